@@ -7,7 +7,7 @@ use std::ops::{Add, Sub};
 use std::time::Duration;
 
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use nix::time::{ClockId, clock_gettime};
 
 pub use self::zone::local as local_zone;
@@ -141,7 +141,7 @@ pub fn clock_time_in(left: Duration) -> String {
     show_time(&local_now().saturating_add(left))
 }
 
-fn show_time(then: &Zoned) -> String {
+fn show_time(then: &ZonedDateTime) -> String {
     let is_today = then.date() == local_now().date();
     then.strftime(if is_today { "%H:%M:%S" } else { "%Y-%m-%d %H:%M:%S" }).to_string()
 }
@@ -157,8 +157,8 @@ pub fn utc_time(ms: u64) -> Option<String> {
     Some(format!("{time:.3}"))
 }
 
-pub fn local_now() -> Zoned {
-    Timestamp::now().to_zoned(local_zone().unwrap_or(TimeZone::UTC))
+pub fn local_now() -> ZonedDateTime {
+    Timestamp::now().to_zoned_datetime(local_zone().unwrap_or(TimeZone::UTC))
 }
 
 #[cfg(test)]

@@ -78,7 +78,7 @@ impl TimeOfDay {
 
     /// When clocks in this zone show this time. Two days in each direction, because one may be skipped.
     fn moments(&self, now: Timestamp, zone: &TimeZone) -> impl Iterator<Item = Timestamp> {
-        let today = now.to_zoned(zone.clone()).date();
+        let today = now.to_zoned_datetime(zone.clone()).date();
         let moment = move |days: i64| self.on(today.checked_add(days.days()).ok()?, zone);
         (-2..=2).filter_map(moment)
     }

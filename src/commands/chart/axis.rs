@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use jiff::civil::{Date, DateTime};
-use jiff::{ToSpan, Zoned};
+use jiff::{ToSpan, ZonedDateTime};
 
 const DAY_MINUTES: u32 = 24 * 60;
 const QUARTER_MINUTES: u32 = 90 * DAY_MINUTES;
@@ -24,7 +24,7 @@ pub fn line(labels: &[Label]) -> String {
 }
 
 /// The labels of an axis that ends now. They do not touch each other.
-pub fn labels(now: &Zoned, span: Duration, columns: usize) -> Vec<Label> {
+pub fn labels(now: &ZonedDateTime, span: Duration, columns: usize) -> Vec<Label> {
     const LABEL_COLUMNS: u32 = 6;
     let minutes = span.as_secs_f64() / 60.0;
     let fits = |step: &u32| f64::from(*step) / minutes * columns as f64 >= f64::from(LABEL_COLUMNS);
@@ -36,7 +36,7 @@ pub fn labels(now: &Zoned, span: Duration, columns: usize) -> Vec<Label> {
     let mut labels: Vec<Label> = Vec::new();
     for time in round_times(start.date(), step).take_while(|time| time.date() <= now.date()) {
         // Where the clock skips a time, the next moment counts.
-        let Ok(time) = time.to_zoned(now.time_zone().clone()) else { continue };
+        let Ok(time) = time.to_zoned_datetime(now.time_zone().clone()) else { continue };
         let offset = time.timestamp().as_millisecond() - start.timestamp().as_millisecond();
         let column = offset as f64 / span.as_millis() as f64 * columns as f64;
         let is_after = |(last, text): &Label| column as usize > last + text.len();
@@ -72,7 +72,8 @@ mod tests {
     use super::*;
 
     fn axis(zone: &str, now: &str, hours: u64, columns: usize) -> String {
-        let now = now.parse::<Timestamp>().unwrap().to_zoned(TimeZone::posix(zone).unwrap());
+        let now =
+            now.parse::<Timestamp>().unwrap().to_zoned_datetime(TimeZone::posix(zone).unwrap());
         line(&labels(&now, Duration::from_secs(hours * 3600), columns))
     }
 

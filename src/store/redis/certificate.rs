@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use jiff::civil::DateTime;
 use jiff::tz::TimeZone;
-use jiff::{Timestamp, Zoned};
+use jiff::{Timestamp, ZonedDateTime};
 use rustls::CertificateError;
 use rustls::pki_types::UnixTime;
 
@@ -69,14 +69,14 @@ fn between(from: &UnixTime, to: &UnixTime) -> String {
 pub fn ends_in(certificate: &[u8]) -> Option<Duration> {
     const RENEWAL_MAX: Duration = Duration::from_hours(14 * 24);
     // In ASN.1, the start and the end are the first two times.
-    let time = |at: usize| -> Option<Zoned> {
+    let time = |at: usize| -> Option<ZonedDateTime> {
         let (format, length) = match certificate[at..] {
             [23, 13, ..] => ("%y%m%d%H%M%SZ", 13),
             [24, 15, ..] => ("%Y%m%d%H%M%SZ", 15),
             _ => return None,
         };
         let text = str::from_utf8(certificate.get(at + 2..at + 2 + length)?).ok()?;
-        DateTime::strptime(format, text).ok()?.to_zoned(TimeZone::UTC).ok()
+        DateTime::strptime(format, text).ok()?.to_zoned_datetime(TimeZone::UTC).ok()
     };
     let mut times = (0..certificate.len()).filter_map(time).map(|it| it.timestamp());
     let (start, end) = (times.next()?, times.next()?);

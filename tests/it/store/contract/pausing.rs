@@ -1,7 +1,7 @@
 //! `tasklock pause` and `resume`.
 
 use jiff::tz::TimeZone;
-use jiff::{ToSpan, Zoned};
+use jiff::{ToSpan, ZonedDateTime};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use tasklock::store::url::Location;
@@ -189,7 +189,7 @@ fn a_pause_before_a_reboot_refuses_names_that_are_probably_wrong(at: &Location) 
 }
 
 fn the_end_of_a_pause_is_shown_as_it_was_given(at: &Location) {
-    let end = (Zoned::now() + 2.hours()).with_time_zone(TimeZone::UTC);
+    let end = (ZonedDateTime::now() + 2.hours()).with_time_zone(TimeZone::UTC);
     let end = end.strftime("%H:%M").to_string();
     let pause = tasklock(at, &format!("pause job {end}")).env("TZ", "UTC0").run();
     assert!(pause.stdout.contains(&format!("{end}:00 (")), "{pause}");
