@@ -4,10 +4,9 @@ use std::ops::Range;
 use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
 use std::thread;
-use std::time::Duration;
 
 use super::redis::{Builder, Server};
-use super::{some_within, wait_until};
+use super::{PATIENCE, wait_until};
 
 pub(crate) const SLOTS: u16 = 16384;
 
@@ -16,9 +15,6 @@ const MASTERS: u16 = 3;
 /// After this many milliseconds without a reply, a node counts as dead. A replica takes over about
 /// a second later.
 const NODE_TIMEOUT: &str = "2000";
-
-/// It fails after the timeout of a node.
-const HANDSHAKE: Duration = Duration::from_secs(3);
 
 /// Nodes 0, 1 and 2 are masters and share the slots in this order. Nodes 3, 4 and 5 are their
 /// replicas.
@@ -55,16 +51,7 @@ impl Cluster {
 
     #[track_caller]
     fn join(&self) {
-        for (index, node) in self.nodes.iter().enumerate() {
-            let epoch = (index + 1).to_string();
-            node.command(&["CLUSTER", "SET-CONFIG-EPOCH", &epoch]);
-        }
-        // On a busy machine, some have to try again: a node that does not reply in time is forgotten.
-        let all_know_each_other = || self.nodes.iter().all(|it| members(it) == self.nodes.len());
-        wait_until(|| {
-            self.meet();
-            some_within(HANDSHAKE, || all_know_each_other().then_some(())).is_some()
-        });
+        self.meet();
         for (index, master) in (0..MASTERS).zip(self.masters()) {
             let first = index * SLOTS / MASTERS;
             let end = (index + 1) * SLOTS / MASTERS;
@@ -78,14 +65,24 @@ impl Cluster {
         self.wait_until_whole();
     }
 
+    /// A node gives up a handshake after its timeout. If the other one then reads the request, Redis 7.0 crashes.
     #[track_caller]
     fn meet(&self) {
+        let set_timeout = |millis: &str| {
+            for node in &self.nodes {
+                node.command(&["CONFIG", "SET", "cluster-node-timeout", millis]);
+            }
+        };
+        set_timeout(&PATIENCE.as_millis().to_string());
         for (index, node) in self.nodes.iter().enumerate() {
+            node.command(&["CLUSTER", "SET-CONFIG-EPOCH", &(index + 1).to_string()]);
             for other in &self.nodes[..index] {
                 let port = other.cluster_port().to_string();
                 node.command(&["CLUSTER", "MEET", "127.0.0.1", &port]);
             }
         }
+        wait_until(|| self.nodes.iter().all(|it| members(it) == self.nodes.len()));
+        set_timeout(NODE_TIMEOUT);
     }
 
     /// Waits until all nodes know each other, and every replica has its data.
