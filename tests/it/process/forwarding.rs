@@ -86,16 +86,16 @@ while True: open('got', 'a').write(''.join(f'{number}\\n' for number in os.read(
 /// Returns false if this machine was too busy to do it at once.
 fn signal_each(bench: &Bench, pids: &[i32], signal: Signal) -> bool {
     let systemd = bench.scratch.file("systemd");
-    let _ = symlink("/bin/sh", &systemd);
+    let _ = symlink("/bin/bash", &systemd);
     let pids = pids.iter().map(i32::to_string);
-    let script =
-        "s=$1; shift; date +%s%N; for pid; do kill -s $s $pid; done; date +%s%N; sleep 0.1";
+    // On a busy machine, starting date(1) would take longer than the signals may.
+    let script = r#"start=$EPOCHREALTIME; kill -s "$@"; end=$EPOCHREALTIME
+        sleep 0.1; echo $((${end/[.,]} - ${start/[.,]}))"#;
     let mut sender = Command::new(systemd);
     sender.args(["-c", script, "systemd", &signal.as_str()[3..]]).args(pids);
     let output = sender.output().unwrap();
-    let times = String::from_utf8(output.stdout).unwrap();
-    let times: Vec<u64> = times.lines().map(|line| line.parse().unwrap()).collect();
-    times[1] - times[0] < 5_000_000
+    let micros: u64 = String::from_utf8(output.stdout).unwrap().trim_end().parse().unwrap();
+    micros < 5000
 }
 
 /// As systemd does to stop a service, and pm2.
