@@ -3,14 +3,17 @@
 use std::collections::VecDeque;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::os::fd::AsFd;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread;
 
+use nix::libc::POLLRDHUP;
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use tasklock::time::Tick;
 
 use super::{Loss, Mode};
-use crate::support::resp;
+use crate::support::{resp, wait_until};
 
 #[derive(Debug, Default)]
 pub(super) struct State {
@@ -42,6 +45,8 @@ pub(super) struct Link {
     /// For each reply that is expected: whether it will be lost, and when its request was passed on.
     expected: Mutex<VecDeque<(Option<Loss>, Tick)>>,
     is_forgotten: AtomicBool,
+    /// The client has gone, and all of its requests were handled.
+    is_drained: AtomicBool,
 }
 
 impl Link {
@@ -53,6 +58,12 @@ impl Link {
         for stream in [&self.client, &self.server] {
             let _ = stream.shutdown(Shutdown::Both); // may be closed already
         }
+    }
+
+    /// Whether the client has gone, but its last request may still be on the way.
+    fn is_draining(&self) -> bool {
+        let client = PollFd::new(self.client.as_fd(), PollFlags::from_bits_retain(POLLRDHUP));
+        poll(&mut [client], PollTimeout::ZERO) == Ok(1) && !self.is_drained.load(Ordering::Relaxed)
     }
 
     fn expected(&self) -> MutexGuard<'_, VecDeque<(Option<Loss>, Tick)>> {
@@ -67,6 +78,13 @@ impl Shared {
 
     pub(super) fn serve(self: &Arc<Self>, listener: &TcpListener) {
         for client in listener.incoming().map_while(Result::ok) {
+            // A run soon repeats a request on a new connection. On a busy machine, the first copy could otherwise
+            // arrive much later, for example after the test has deleted the lock.
+            wait_until(|| {
+                let state = self.state();
+                state.holding > 0
+                    || !state.links.iter().filter_map(Weak::upgrade).any(|it| it.is_draining())
+            });
             // If the server is down, the client's connection is closed.
             let server = {
                 let mut servers = self.servers.lock().unwrap();
@@ -88,6 +106,7 @@ impl Shared {
             server,
             expected: Mutex::default(),
             is_forgotten: AtomicBool::new(false),
+            is_drained: AtomicBool::new(false),
         });
         let mut state = self.state();
         state.connections += 1;
@@ -97,6 +116,7 @@ impl Shared {
         let (shared, other) = (Arc::clone(self), Arc::clone(&link));
         thread::spawn(move || {
             let _ = messages(&link.client, |request| shared.request(&link, request));
+            link.is_drained.store(true, Ordering::Relaxed);
             let _ = link.server.shutdown(Shutdown::Write);
         });
         let shared = Arc::clone(self);
