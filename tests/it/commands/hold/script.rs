@@ -245,7 +245,7 @@ fn messages_and_the_output_of_the_script_share_a_log() {
             let steps = format!(
                 "cd {}; {redirection}
                 tasklock acquire job --while $$ --on-lost continue || exit
-                echo ready; until grep -q ' keeps running ' log; do sleep 0.01; done; echo after",
+                echo ready; until grep -qs ' keeps running ' log; do sleep 0.01; done; echo after",
                 scratch.path().display()
             );
             let text = format!("tasklock() {{ {TASKLOCK} \"$@\"; }}\n{steps}");

@@ -90,8 +90,9 @@ fn ten_deployments_end_with_the_newest_one(at: &Location) {
     newest.expect_code(0);
     for run in runs {
         let run = run.wait();
-        let (code, line) = match run.stdout.as_str() {
-            "" => (75, "has a newer run"),
+        // A command can be stopped before it has written anything.
+        let (code, line) = match (run.code, run.stdout.as_str()) {
+            (Some(75), "") => (75, "has a newer run"),
             _ => (79, "a newer run replaces it"),
         };
         run.expect_code(code).expect_in_stderr(line);
