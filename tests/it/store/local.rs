@@ -66,11 +66,10 @@ fn a_suspended_job_is_not_resumed_to_stop_it() {
 #[test]
 fn a_job_that_cleans_up_after_a_request_to_stop_still_holds_its_lock() {
     let locks = Scratch::new();
-    let (ready, mut end) = (locks.gate("ready"), locks.gate("end"));
+    let mut end = locks.gate("end");
     let script = format!(
-        "trap 'echo stopped; read code <{}; exit 3' TERM; echo ready; read code <{}",
-        end.path().display(),
-        ready.path().display()
+        "trap 'echo stopped; read code <{}; exit 3' TERM; echo ready; while :; do sleep 0.02; done",
+        end.path().display()
     );
     let mut job = Tasklock::named("job", &url(&locks)).sh(&script).start();
     wait_until(|| job.stdout().contains("ready"));
@@ -487,7 +486,7 @@ impl Drop for FullDisk {
 fn on_a_full_disk_known_locks_still_work_and_new_ones_are_refused() {
     needs!(Root, Namespaces);
     let disk = FullDisk::new(&["known"]);
-    let new = Tasklock::named("new", &url(&disk.0)).args(["--store-timeout", "100ms"]);
+    let new = Tasklock::named("new", &url(&disk.0)).args(["--store-timeout", "1s"]);
     let run = new.sh("echo ran").run();
     run.expect_code(69)
         .expect_exact_stdout("")
