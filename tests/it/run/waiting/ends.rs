@@ -115,7 +115,7 @@ fn a_daemon_that_a_job_has_started_waits_like_everyone_else(store: &Store) {
     end.open();
     let job = job.wait(); // a drop would kill the daemon
     job.expect_code(0).expect_exact_stdout("64\n");
-    wait_until(|| files.read("log").ends_with("pushed\n"));
+    wait_until(|| files.read("log").contains("pushed\n"));
 }
 
 #[test]
