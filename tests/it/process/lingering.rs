@@ -15,15 +15,16 @@ const SERVICE: &str = "sh -c 'echo $$ > pid; exec sleep 1000' > /dev/null 2>&1 &
 #[test]
 fn the_lock_is_held_while_something_is_left() {
     // timeout(1) exits with 124, and a shell reports a signal as 128 + its number.
-    let by_shell = "sh script & until [ -s pid ]; do sleep 0.02; done; kill $!; wait $!";
+    let by_shell =
+        "sh script & until [ -s pid ]; do sleep 0.02; done; kill $!; echo killed > got; wait $!";
     let by_timeout = "timeout 2 sh script";
-    for (command, code, got) in [(by_timeout, 124, &["TERM"][..]), (by_shell, 143, &[])] {
+    for (command, code, got) in [(by_timeout, 124, "TERM"), (by_shell, 143, "killed")] {
         on_both(|bench| {
             bench.scratch.write("script", SCRIPT);
             let run = bench.tasklock().args(["--kill-after", "20s"]).sh(command);
-            let run = cancel(bench, run, |_, _| bench.wait_for_signals(got.len()));
+            let run = cancel(bench, run, |_, _| bench.wait_for_signals(1));
             run.expect_code(code);
-            assert_eq!(bench.got(), got);
+            assert_eq!(bench.got(), [got]);
         });
     }
 }

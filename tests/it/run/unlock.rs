@@ -2,9 +2,8 @@
 
 use std::thread;
 
-use nix::sys::signal::Signal;
-
 use super::{DONE, Job, NAME, QUEUE, expect_free, expect_skipped, tasklock, wait_for_refresh};
+use crate::support::process;
 use crate::support::proxy::{Loss, Proxy};
 use crate::support::redis::Server;
 use crate::support::running::Finished;
@@ -20,12 +19,13 @@ fn unlock(server: &Server, flags: &[&str]) -> Finished {
 #[test]
 fn a_forced_unlock_frees_at_once_and_the_old_holder_leaves_the_new_one_alone() {
     let server = Server::start();
-    // It does not refresh before there is another holder.
     let old = Job::start(tasklock(&server.url()).args(["--ttl", "1h"]));
+    // It must not refresh before there is another holder.
+    process::freeze(old.running.pid());
     unlock(&server, &["--force"]).expect_code(0);
     let new = Job::start(tasklock(&server.url()));
     assert!(new.fence > old.fence);
-    old.running.signal(Signal::SIGCONT); // as after a suspension
+    process::thaw(old.running.pid());
     let finished = old.end();
     finished.expect_code(79).expect_in_stderr("taken over by ");
     finished.expect_in_stderr(&format!(" pid {} (/bin/sh);", new.running.pid()));

@@ -24,12 +24,13 @@ promises_of_every_store! {
 
 fn the_newest_run_replaces_those_that_wait(at: &Location) {
     let job = Job::start(tasklock(at, "--name job --"));
-    let earlier = ["--report /dev/stdout", "--log-format json", "--replace waiting"];
+    // In this order, only the newest run replaces any of them.
+    let earlier = ["--replace waiting", "--report /dev/stdout", "--log-format json"];
     let earlier =
         earlier.map(|options| waiting(at, &format!("--name job --wait 1h {options} -- echo ran")));
     let newest = "--name job --wait 1h --replace waiting --reason v4 -- echo ran";
     let newest = waiting(at, newest);
-    let [reported, logged, replaced] = earlier.map(|run| run.wait());
+    let [replaced, reported, logged] = earlier.map(|run| run.wait());
     let report: Value = serde_json::from_str(&reported.stdout).unwrap();
     assert_eq!(report["cause"], "replaced");
     assert!(logged.stderr.contains("\"cause\":\"replaced\""), "{logged}");
