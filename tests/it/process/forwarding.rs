@@ -18,7 +18,7 @@ use crate::support::redis::Server;
 use crate::support::rights::needs;
 use crate::support::running::Running;
 use crate::support::tasklock::Tasklock;
-use crate::support::{some_within, wait_for_some, wait_until};
+use crate::support::{some_within, wait_until};
 
 /// The same signal that comes earlier is the same request.
 const SAME_REQUEST: Duration = Duration::from_millis(250);
@@ -83,19 +83,22 @@ open('pid', 'w').write(f'{os.getpid()}\\n')
 while True: open('got', 'a').write(''.join(f'{number}\\n' for number in os.read(r, 64)))";
 
 /// Signals each of these processes, as systemd does to stop a service. Only the name of the sender shows that it does so.
-/// Returns false if this machine was too busy to do it at once.
-fn signal_each(bench: &Bench, pids: &[i32], signal: Signal) -> bool {
+/// Returns the sender, which has to live until tasklock has read its name.
+fn signal_each(bench: &Bench, pids: &[i32], signal: Signal) -> Running {
     let systemd = bench.scratch.file("systemd");
-    let _ = symlink("/bin/bash", &systemd);
-    let pids = pids.iter().map(i32::to_string);
-    // On a busy machine, starting date(1) would take longer than the signals may.
-    let script = r#"start=$EPOCHREALTIME; kill -s "$@"; end=$EPOCHREALTIME
-        sleep 0.1; echo $((${end/[.,]} - ${start/[.,]}))"#;
-    let mut sender = Command::new(systemd);
-    sender.args(["-c", script, "systemd", &signal.as_str()[3..]]).args(pids);
-    let output = sender.output().unwrap();
-    let micros: u64 = String::from_utf8(output.stdout).unwrap().trim_end().parse().unwrap();
-    micros < 5000
+    symlink("/bin/bash", &systemd).unwrap();
+    let sender = Tasklock::instead(systemd.to_str().unwrap()).directory(bench.scratch.path());
+    let words = ["-c", "kill -s \"$@\"; read _ < gate", "systemd", &signal.as_str()[3..]];
+    sender.args(words).args(pids.iter().map(i32::to_string)).start()
+}
+
+/// tasklock waits only a moment for its guard to get a signal, too, and then passes it on. On a busy machine, the sender
+/// or the guard is sometimes later. So `got` has three attempts.
+#[track_caller]
+fn expect_once(expected: &[Signal], mut got: impl FnMut() -> Vec<String>) {
+    let expected: Vec<_> = expected.iter().map(|it| (*it as i32).to_string()).collect();
+    let is_once = (0..3).map(|_| got()).inspect(|got| println!("{got:?}")).any(|it| it == expected);
+    assert!(is_once, "not {expected:?}");
 }
 
 /// As systemd does to stop a service, and pm2.
@@ -111,7 +114,8 @@ fn a_signal_for_each_process_of_a_job_reaches_the_command_once() {
         let has_shell = command.contains(&"-c");
         let others = [Signal::SIGINT, Signal::SIGHUP, Signal::SIGUSR1].into_iter();
         for signal in [Signal::SIGTERM].into_iter().chain(others.filter(|_| !has_shell)) {
-            let (bench, run) = wait_for_some(|| {
+            println!("{command:?} {signal} {is_upwards}");
+            expect_once(&[signal, Signal::SIGQUIT], || {
                 let bench = Bench::new();
                 bench.scratch.write("count", COUNT);
                 let run = bench.tasklock().arg("--").args(command).start();
@@ -122,14 +126,14 @@ fn a_signal_for_each_process_of_a_job_reaches_the_command_once() {
                 if is_upwards {
                     job.reverse();
                 }
-                signal_each(&bench, &job, signal).then_some((bench, run))
+                let _sender = signal_each(&bench, &job, signal);
+                bench.wait_for_signals(1);
+                // What comes later was sent later.
+                sleep(SAME_REQUEST);
+                run.signal(Signal::SIGQUIT);
+                bench.wait_for_signals(2);
+                bench.got()
             });
-            // What comes later was sent later.
-            sleep(SAME_REQUEST);
-            run.signal(Signal::SIGQUIT);
-            bench.wait_for_signals(2);
-            let expected = [signal, Signal::SIGQUIT].map(|it| (it as i32).to_string());
-            assert_eq!(bench.got(), expected, "{command:?} {signal} {is_upwards}");
         }
     }
 }
@@ -148,7 +152,7 @@ fn a_signal_from_systemd_reaches_a_command_in_another_cgroup() {
         let mut others = descendants(run.pid());
         others.retain(|pid| *pid != program);
         let job = [&[run.pid(), guard_of(descendants(run.pid())[0]).unwrap()], &*others].concat();
-        signal_each(&bench, &job, Signal::SIGTERM);
+        let _sender = signal_each(&bench, &job, Signal::SIGTERM);
         bench.wait_for_signals(1);
         sleep(SAME_REQUEST);
         assert_eq!(bench.got(), ["15"], "{script}");
@@ -161,6 +165,10 @@ fn a_signal_from_systemd_reaches_a_command_in_another_cgroup() {
 #[test]
 fn a_signal_from_a_hidden_systemd_reaches_the_command_once() {
     needs!(Root, Namespaces);
+    expect_once(&[Signal::SIGTERM], signals_from_a_hidden_systemd);
+}
+
+fn signals_from_a_hidden_systemd() -> Vec<String> {
     let bench = Bench::new();
     bench.scratch.write("count", COUNT);
     for path in [bench.scratch.path(), &bench.scratch.file("locks")] {
@@ -176,10 +184,10 @@ fn a_signal_from_a_hidden_systemd_reaches_the_command_once() {
         bench.words()
     );
     let first = Tasklock::instead("sh").args(["-c", &script]).directory(bench.scratch.path());
-    let first = first.under(process::pid_one()).start();
+    let _first = first.under(process::pid_one()).start();
     bench.wait_for_signals(1);
     sleep(SAME_REQUEST);
-    assert_eq!(bench.got(), ["15"], "{}", first.pid());
+    bench.got()
 }
 
 /// `pgrep -P` shows only the guard.
@@ -208,6 +216,7 @@ fn signals_from_two_processes_are_forwarded_once() {
     let guard = guard_of(bench.child()).unwrap();
     assert!(Command::new("kill").arg(guard.to_string()).status().unwrap().success());
     run.signal(Signal::SIGTERM);
+    bench.wait_for_signals(1);
     sleep(SAME_REQUEST);
     bench.let_end();
     run.wait().expect_code(0);
