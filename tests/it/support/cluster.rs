@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::process::{Child, Command, Stdio};
 use std::sync::OnceLock;
 use std::thread;
+use std::time::Duration;
 
 use super::redis::{Builder, Server};
 use super::{PATIENCE, wait_until};
@@ -12,9 +13,12 @@ pub(crate) const SLOTS: u16 = 16384;
 
 const MASTERS: u16 = 3;
 
-/// After this many milliseconds without a reply, a node counts as dead. A replica takes over about
+/// After this time without a reply, a node counts as dead. A replica takes over about
 /// a second later.
-const NODE_TIMEOUT: &str = "2000";
+const NODE_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// That of Redis.
+const DEFAULT_NODE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Nodes 0, 1 and 2 are masters and share the slots in this order. Nodes 3, 4 and 5 are their
 /// replicas.
@@ -23,18 +27,21 @@ pub(crate) struct Cluster {
 }
 
 impl Cluster {
+    /// Its replicas take over within seconds.
     #[track_caller]
     pub(crate) fn start() -> Cluster {
-        Cluster::with(|node| node)
+        let cluster = Cluster::with(|node| node);
+        cluster.set_timeout(NODE_TIMEOUT);
+        cluster
     }
 
-    /// With additions to the configuration of the nodes.
+    /// With additions to the configuration of the nodes. A node that is slow for a moment does not count as dead.
     #[track_caller]
     pub(crate) fn with(more: impl Fn(Builder) -> Builder + Sync) -> Cluster {
         let start = || {
             let builder = Server::with()
                 .config("cluster-enabled", "yes")
-                .config("cluster-node-timeout", NODE_TIMEOUT)
+                .config("cluster-node-timeout", &NODE_TIMEOUT.as_millis().to_string())
                 .config("repl-diskless-sync-delay", "0")
                 // The other nodes learn of a replica when it has received something.
                 .config("repl-ping-replica-period", "1");
@@ -63,17 +70,21 @@ impl Cluster {
             wait_until(|| replica.try_command(&["CLUSTER", "REPLICATE", &id]).is_ok());
         }
         self.wait_until_whole();
+        self.set_timeout(DEFAULT_NODE_TIMEOUT);
+    }
+
+    #[track_caller]
+    fn set_timeout(&self, timeout: Duration) {
+        let millis = timeout.as_millis().to_string();
+        for node in &self.nodes {
+            node.command(&["CONFIG", "SET", "cluster-node-timeout", &millis]);
+        }
     }
 
     /// A node gives up a handshake after its timeout. If the other one then reads the request, Redis 7.0 crashes.
     #[track_caller]
     fn meet(&self) {
-        let set_timeout = |millis: &str| {
-            for node in &self.nodes {
-                node.command(&["CONFIG", "SET", "cluster-node-timeout", millis]);
-            }
-        };
-        set_timeout(&PATIENCE.as_millis().to_string());
+        self.set_timeout(PATIENCE);
         for (index, node) in self.nodes.iter().enumerate() {
             node.command(&["CLUSTER", "SET-CONFIG-EPOCH", &(index + 1).to_string()]);
             for other in &self.nodes[..index] {
@@ -82,7 +93,8 @@ impl Cluster {
             }
         }
         wait_until(|| self.nodes.iter().all(|it| members(it) == self.nodes.len()));
-        set_timeout(NODE_TIMEOUT);
+        // News spreads faster with a short one.
+        self.set_timeout(NODE_TIMEOUT);
     }
 
     /// Waits until all nodes know each other, and every replica has its data.
@@ -187,7 +199,7 @@ fn replicas(node: &Server) -> usize {
 pub(crate) fn shared() -> &'static Cluster {
     static SHARED: OnceLock<(Cluster, Child)> = OnceLock::new();
     let (cluster, _) = SHARED.get_or_init(|| {
-        let cluster = Cluster::start();
+        let cluster = Cluster::with(|node| node);
         let mut script = "cat; kill -9".to_owned();
         for node in &cluster.nodes {
             script += &format!(" {}", node.pid());
