@@ -6,8 +6,9 @@
 //! How a background job was killed, the shell says only now and then: `wait $! 2>/dev/null` hides that.
 
 use std::os::unix::fs::symlink;
+use std::sync::Mutex;
 use std::time::Duration;
-use std::{env, fs, thread};
+use std::{env, fs, iter, thread};
 
 use serde_json::Value;
 use tasklock::cli::SUBCOMMANDS;
@@ -158,15 +159,15 @@ fn compare(earlier: Option<&str>) {
         jobs.extend(kinds.map(|(is_redis, _)| (title, lines, is_redis)));
     }
     // On a busy machine, more servers that start at a time would not reply.
-    let together = |jobs: &[(&str, &str, bool)]| {
-        thread::scope(|scope| {
-            let start =
-                |&(title, lines, is_redis)| scope.spawn(move || run(title, lines, is_redis));
-            let threads: Vec<_> = jobs.iter().map(start).collect();
-            threads.into_iter().flat_map(|it| it.join().unwrap()).collect::<Vec<_>>()
-        })
+    let jobs = Mutex::new(jobs.into_iter());
+    let work = || {
+        let jobs = iter::from_fn(|| jobs.lock().unwrap().next());
+        jobs.flat_map(|(title, lines, is_redis)| run(title, lines, is_redis)).collect::<Vec<_>>()
     };
-    let differences: Vec<_> = jobs.chunks(6).flat_map(together).collect();
+    let differences: Vec<_> = thread::scope(|scope| {
+        let threads = [(); 6].map(|()| scope.spawn(work));
+        threads.into_iter().flat_map(|it| it.join().unwrap()).collect()
+    });
     assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
