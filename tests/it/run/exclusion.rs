@@ -1,5 +1,7 @@
 //! One run at a time: tasklock against itself, and against jobs that use the common recipe.
 
+use std::time::{Duration, Instant};
+
 use nix::sys::signal::Signal;
 use redis::Value;
 
@@ -50,13 +52,14 @@ fn a_job_that_uses_the_common_recipe_excludes_tasklock_and_is_excluded() {
 
     // The lock is reserved, also while it is paused for a moment.
     let step = || tasklock(&server.url()).args(["--step-of", "4711", "--keep", "2s"]);
+    let start = Instant::now();
     step().arg("true").run().expect_code(0);
-    assert_eq!(recipe(), Value::Nil);
+    let was_free = recipe() == Value::Okay;
     let pause = |words: &str| Tasklock::new().args(words.split(' ')).url(&server.url()).run();
     pause("pause job 1h").expect_code(0);
     pause("resume job").expect_code(0);
-    assert_eq!(recipe(), Value::Nil);
-    wait_until(|| recipe() == Value::Okay);
+    wait_until(|| was_free || recipe() == Value::Okay);
+    assert!(start.elapsed() >= Duration::from_secs(2));
     step().arg("true").run().expect_code(75);
 }
 

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use tasklock::store::url::TlsFiles;
-use tasklock::store::{Holder, Refresh};
+use tasklock::store::{Claim, Holder, Refresh};
 
 use super::{DONE, Job, NAME, Trouble, expect_free, tasklock, wait_for_refresh};
 use crate::store::redis::at;
@@ -187,7 +187,10 @@ fn five_hundred_holders_survive_a_restart_of_their_server() {
     const HOLDERS: usize = 500;
     let server = Server::start();
     let start = |number| {
-        let mut run = Run::with(&at(&server.url()), claim(&format!("job-{number}"), "a"));
+        // No lease may end while the others start.
+        let ttl = Duration::from_hours(1);
+        let claim = Claim { ttl, ..claim(&format!("job-{number}"), "a") };
+        let mut run = Run::with(&at(&server.url()), claim);
         run.acquire();
         run.keep();
         run

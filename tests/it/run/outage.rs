@@ -188,8 +188,8 @@ fn a_waiting_run_leaves_the_holder_time_to_take_back_a_lock_that_the_server_has_
         jobs.iter().for_each(|job| freeze(job.running.pid()));
         server.restart();
         wait_until(|| server.text(&["GET", KEY]).as_deref() == Some("tasklock:paused"));
+        jobs.iter().for_each(|job| job.running.signal(Signal::SIGCONT));
         for job in &mut jobs {
-            job.running.signal(Signal::SIGCONT);
             job.running.wait_for_stderr("the key of \"job\" had vanished");
         }
         wait_until(|| server.number(&["ZCARD", QUEUE]) == 3);

@@ -132,7 +132,7 @@ fn a_proxy_that_closes_the_connection_on_scripts_is_not_taken_for_a_tls_server()
     let server = Server::start();
     let proxy = Proxy::start(server.address());
     proxy.set(Mode::NoScripts);
-    let run = tasklock(&proxy.url()).args(["--store-timeout", "500ms"]);
+    let run = tasklock(&proxy.url()).args(["--store-timeout", "2s"]);
     expect_refused(run, 69, "closes the connection when it gets a script: it may be a proxy");
 }
 

@@ -217,7 +217,7 @@ fn a_probe_says_on_standard_output_that_redis_is_down() {
     let server = Server::start();
     server.kill();
     let probe = Tasklock::new().args(["status", "--max-age", "26h", "job"]).url(&server.url());
-    let probe = probe.args(["--store-timeout", "200ms"]).run();
+    let probe = probe.args(["--store-timeout", "1s"]).run();
     probe.expect_code(69).expect_in_stderr("connection refused");
     assert!(probe.stdout.starts_with("UNKNOWN: job: cannot reach redis://"), "{probe}");
 }

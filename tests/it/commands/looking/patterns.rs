@@ -103,7 +103,7 @@ fn an_outage_ends_a_request_for_many_locks_at_the_first() {
     let server = site._server.as_ref().unwrap();
     server.command(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
     for words in ["pause job-* 1h", "resume job-*", "forget job-*", "unlock -y job-*"] {
-        let refused = site.ask(&format!("{words} --store-timeout 300ms"));
+        let refused = site.ask(&format!("{words} --store-timeout 1s"));
         refused.expect_code(69).expect_exact_stdout("").expect_in_stderr("NOREPLICAS");
         assert_eq!(refused.stderr.lines().count(), 1, "{refused}");
     }

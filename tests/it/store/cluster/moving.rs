@@ -1,16 +1,17 @@
 //! The slot of the lock moves to another node.
 
 use std::thread;
+use std::time::Duration;
 
 use redis::Value;
-use tasklock::store::{Claim, StoreErrorKind};
+use tasklock::store::{Claim, Release, StoreErrorKind};
 
 use super::{KEY, STATE};
 use crate::store::redis::{at, failure};
 use crate::support::cluster::{Cluster, id_of, slot_of};
 use crate::support::redis::Server;
 use crate::support::store::{FAILED, Run, claim, wait_for_wake};
-use crate::support::wait_until;
+use crate::support::{wait_for_some, wait_until};
 
 /// Moves keys between two nodes.
 #[track_caller]
@@ -81,7 +82,9 @@ fn a_lock_is_released_while_it_moves() {
     });
     begin_to_move(source, target);
     for mut run in runs {
-        run.end(FAILED);
+        // A run tries again, too, if its last attempt ends without a reply.
+        let release = || run.store.release(&run.claim, &FAILED, Duration::from_secs(4)).ok();
+        assert!(!matches!(wait_for_some(release), Release::Lost(_)));
     }
     assert_eq!(source.text(&["HGET", STATE, "runs"]).as_deref(), Some("2"));
     target.command(&["CLUSTER", "SETSLOT", &slot_of(source, KEY).to_string(), "STABLE"]);

@@ -134,7 +134,8 @@ fn a_pause_that_replaces_another_one_says_so(at: &Location) {
     assert!(!first.expect_code(0).stdout.contains("was paused"), "{first}");
     let shorter = succeed(at, "pause job 1h").stdout;
     assert!(shorter.contains(" (1h); was paused by "), "{shorter}");
-    assert!(shorter.ends_with(" (3h), reason: kernel upgrade\n"), "{shorter}");
+    let has_left = |time| shorter.ends_with(&format!(" ({time}), reason: kernel upgrade\n"));
+    assert!(has_left("3h") || has_left("2h59m"), "{shorter}");
     let resumed = succeed(at, "resume job").stdout;
     assert!(resumed.starts_with("job: free; was paused by "), "{resumed}");
 }

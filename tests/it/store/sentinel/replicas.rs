@@ -68,8 +68,12 @@ fn a_refresh_counts_without_replicas_while_the_sentinels_name_this_master() {
     replica.thaw();
     promote(&replica);
     fake.name(&replica);
-    let error = run.store.refresh(&run.claim, BRIEF).unwrap_err();
-    assert!(error.text.starts_with("0 of 1 replicas of redis://"), "{error}");
+    let new_master = replica.monitor();
+    match run.store.refresh(&run.claim, BRIEF) {
+        Err(error) => assert!(error.text.starts_with("0 of 1 replicas of redis://"), "{error}"),
+        // After a second, it asks the Sentinels earlier, and repeats the request.
+        Ok(_) => assert!(new_master.names().iter().any(|name| name == "EVALSHA")),
+    }
     demote(&master, &replica);
     wait_until(|| run.store.refresh(&run.claim, BRIEF).is_ok());
 }
