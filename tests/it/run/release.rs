@@ -7,7 +7,7 @@ use nix::sys::signal::Signal;
 
 use super::{DONE, Job, KEY, NAME, expect_free, secret, tasklock, wait_for_error, warnings};
 use crate::support::process;
-use crate::support::proxy::{Loss, Mode, Proxy};
+use crate::support::proxy::{Loss, Proxy};
 use crate::support::redis::Server;
 use crate::support::script::{ACQUIRE, REFRESH, RELEASE};
 use crate::support::tasklock::Tasklock;
@@ -165,7 +165,6 @@ fn two_signals_end_the_attempts_to_release() {
     let finished = thread::scope(|scope| {
         let finished = scope.spawn(|| job.finish());
         proxy.wait_for_hold();
-        proxy.set(Mode::BlackHole);
         process::send(pid, Signal::SIGTERM);
         process::send(pid, Signal::SIGINT);
         finished.join().unwrap()

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread;
 
+use const_sha1::sha1;
 use nix::libc::POLLRDHUP;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
 use tasklock::time::Tick;
@@ -68,6 +69,14 @@ impl Link {
 
     fn expected(&self) -> MutexGuard<'_, VecDeque<(Option<Loss>, Tick)>> {
         self.expected.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// A run repeats some requests with the text of their script, and not with its digest.
+fn digest_of(request: &[u8]) -> Option<String> {
+    match &resp::words(request)[..] {
+        [command, script, ..] if command == "EVAL" => Some(sha1(script.as_bytes()).to_string()),
+        _ => None,
     }
 }
 
@@ -147,7 +156,7 @@ impl Shared {
         link.expected().push_back((loss.map(|(_, how)| how), Tick::now()));
         if let Some((fragment, left)) = &mut state.to_hold
             && *left > 0
-            && text.contains(&*fragment)
+            && (text.contains(&*fragment) || digest_of(request).as_ref() == Some(fragment))
         {
             *left -= 1;
             state.holding += 1;
