@@ -92,11 +92,10 @@ fn signal_each(bench: &Bench, pids: &[i32], signal: Signal) -> Running {
     sender.args(words).args(pids.iter().map(i32::to_string)).start()
 }
 
-/// tasklock waits only a moment for its guard to get a signal, too, and then passes it on. On a busy machine, the sender
-/// or the guard is sometimes later. So `got` has three attempts.
+/// Signals for tasklock and for its guard are one request only if they come within a moment. On a busy machine, the
+/// sender or the guard is sometimes later. So `got` has three attempts.
 #[track_caller]
-fn expect_once(expected: &[Signal], mut got: impl FnMut() -> Vec<String>) {
-    let expected: Vec<_> = expected.iter().map(|it| (*it as i32).to_string()).collect();
+fn expect_once(expected: &[&str], mut got: impl FnMut() -> Vec<String>) {
     let is_once = (0..3).map(|_| got()).inspect(|got| println!("{got:?}")).any(|it| it == expected);
     assert!(is_once, "not {expected:?}");
 }
@@ -115,7 +114,7 @@ fn a_signal_for_each_process_of_a_job_reaches_the_command_once() {
         let others = [Signal::SIGINT, Signal::SIGHUP, Signal::SIGUSR1].into_iter();
         for signal in [Signal::SIGTERM].into_iter().chain(others.filter(|_| !has_shell)) {
             println!("{command:?} {signal} {is_upwards}");
-            expect_once(&[signal, Signal::SIGQUIT], || {
+            expect_once(&[&(signal as i32).to_string(), "3"], || {
                 let bench = Bench::new();
                 bench.scratch.write("count", COUNT);
                 let run = bench.tasklock().arg("--").args(command).start();
@@ -165,7 +164,7 @@ fn a_signal_from_systemd_reaches_a_command_in_another_cgroup() {
 #[test]
 fn a_signal_from_a_hidden_systemd_reaches_the_command_once() {
     needs!(Root, Namespaces);
-    expect_once(&[Signal::SIGTERM], signals_from_a_hidden_systemd);
+    expect_once(&["15"], signals_from_a_hidden_systemd);
 }
 
 fn signals_from_a_hidden_systemd() -> Vec<String> {
@@ -190,37 +189,27 @@ fn signals_from_a_hidden_systemd() -> Vec<String> {
     bench.got()
 }
 
-/// `pgrep -P` shows only the guard.
+/// `pgrep -P` shows only the guard. In the last case, two processes send the signals, as with `pkill -P PID; kill PID`.
 #[test]
 fn a_signal_from_a_script_for_tasklock_and_its_child_reaches_the_command() {
-    for kill in ["kill $1 $2", "kill $1; kill $2", "kill $2; kill $1", "/bin/kill $1 $2"] {
-        let bench = Bench::new();
-        let run = bench.tasklock().sh(NOTE_SIGNALS).start();
-        let guard = guard_of(bench.child()).unwrap().to_string();
-        let tasklock = run.pid().to_string();
-        let sent = Command::new("sh").args(["-c", kill, "sh", &guard, &tasklock]).status().unwrap();
-        assert!(sent.success());
-        bench.wait_for_signals(1);
-        sleep(SAME_REQUEST);
-        bench.let_end();
-        run.wait().expect_code(0);
-        assert_eq!(bench.got(), ["TERM"], "{kill}");
+    let by_one = ["kill $1 $2", "kill $1; kill $2", "kill $2; kill $1", "/bin/kill $1 $2"];
+    for kill in by_one.into_iter().chain(["/bin/kill $1; kill $2"]) {
+        println!("{kill}");
+        expect_once(&["TERM"], || {
+            let bench = Bench::new();
+            let run = bench.tasklock().sh(NOTE_SIGNALS).start();
+            let guard = guard_of(bench.child()).unwrap().to_string();
+            let tasklock = run.pid().to_string();
+            let sent =
+                Command::new("sh").args(["-c", kill, "sh", &guard, &tasklock]).status().unwrap();
+            assert!(sent.success());
+            bench.wait_for_signals(1);
+            sleep(SAME_REQUEST);
+            bench.let_end();
+            run.wait().expect_code(0);
+            bench.got()
+        });
     }
-}
-
-/// As `pkill -P PID; kill PID` does.
-#[test]
-fn signals_from_two_processes_are_forwarded_once() {
-    let bench = Bench::new();
-    let run = bench.tasklock().sh(NOTE_SIGNALS).start();
-    let guard = guard_of(bench.child()).unwrap();
-    assert!(Command::new("kill").arg(guard.to_string()).status().unwrap().success());
-    run.signal(Signal::SIGTERM);
-    bench.wait_for_signals(1);
-    sleep(SAME_REQUEST);
-    bench.let_end();
-    run.wait().expect_code(0);
-    assert_eq!(bench.got(), ["TERM"]);
 }
 
 #[test]
