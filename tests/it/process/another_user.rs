@@ -11,6 +11,7 @@ use nix::unistd::Pid;
 use super::cancelled::on_both;
 use super::terminal::{bash, suspend_and_resume};
 use super::{Bench, mask, requests, set_of, wait_until_heard};
+use crate::run::wait_for_refresh;
 use crate::support::process::{alive, freeze, parent, send};
 use crate::support::redis::Server;
 use crate::support::wait_until;
@@ -60,14 +61,14 @@ fn what_cannot_be_killed_keeps_the_lock_and_is_reported() {
     let server = Server::start();
     let bench = Bench::on(server.url());
     let run =
-        bench.tasklock().args(["--ttl", "1s", "--max-runtime", "1s", "--kill-after", "100ms"]);
+        bench.tasklock().args(["--ttl", "6s", "--max-runtime", "1s", "--kill-after", "100ms"]);
     let up = become_root(&bench);
     let run = run.args(["--", &up, "--reuid=0", "--regid=0", "--clear-groups"]).under(AS_NOBODY);
     let run = run.args(["sh", "-c", "trap '' TERM; echo $$ > pid; read _ < gate"]);
     let mut run = run.start();
     let pid = bench.child();
     run.wait_for_stderr(&format!("pid {pid} survives KILL"));
-    // That took two seconds, which is longer than a lease.
+    wait_for_refresh(&server);
     let other = bench.tasklock().args(["--", "true"]).run();
     other.expect_code(75);
     assert!(alive(pid));
