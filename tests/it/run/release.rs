@@ -26,6 +26,40 @@ fn a_release_whose_reply_is_lost_is_repeated() {
 }
 
 #[test]
+fn a_repeated_release_still_says_whether_another_host_tries_again() {
+    let again = "; another host waits, and tries again\n";
+    let over = "; no other host waits to try again\n";
+    let mut wrong = Vec::new();
+    for (options, next, end) in [
+        ("", ["/bin/sh", "-c", "exec sleep 1000"], again),
+        ("", ["/bin/sh", "-c", "exit 0"], again),
+        // That is another job.
+        ("", ["/bin/echo", "", ""], over),
+        ("--min-hold 1h", ["/bin/sh", "-c", "exit 0"], over),
+    ] {
+        let server = Server::start();
+        let proxy = Proxy::start(server.address());
+        let run = |url: &str, host: &str| {
+            let options = ["--wait", "10m", "--once-since", "00:00", "--print-failure"];
+            tasklock(url).args(options).args(["--holder", host])
+        };
+        let first = Job::start(run(&proxy.url(), "a@web1").args(options.split_whitespace()));
+        let mut second = run(&server.url(), "a@web2").args(next).start();
+        second.wait_for_stderr("waiting for");
+        // Otherwise it would give up before the release is repeated.
+        if options.contains("--min-hold") {
+            process::freeze(second.pid());
+        }
+        proxy.lose_reply_to(&RELEASE, Loss::Silent);
+        let failed = first.finish();
+        wrong.extend(
+            (!failed.stderr.ends_with(end)).then(|| format!("{options} {next:?}: {failed}")),
+        );
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
 fn a_lock_stays_reserved_if_a_reply_to_one_of_the_steps_is_lost() {
     for script in [&*ACQUIRE, &*RELEASE] {
         let server = Server::start();
