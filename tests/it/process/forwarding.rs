@@ -192,8 +192,13 @@ fn signals_from_a_hidden_systemd() -> Vec<String> {
 /// `pgrep -P` shows only the guard. In the last case, two processes send the signals, as with `pkill -P PID; kill PID`.
 #[test]
 fn a_signal_from_a_script_for_tasklock_and_its_child_reaches_the_command() {
-    let by_one = ["kill $1 $2", "kill $1; kill $2", "kill $2; kill $1", "/bin/kill $1 $2"];
-    for kill in by_one.into_iter().chain(["/bin/kill $1; kill $2"]) {
+    for kill in [
+        "kill $1 $2",
+        "kill $1; kill $2",
+        "kill $2; kill $1",
+        "/bin/kill $1 $2",
+        "/bin/kill $1; kill $2",
+    ] {
         println!("{kill}");
         expect_once(&["TERM"], || {
             let bench = Bench::new();

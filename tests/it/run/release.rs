@@ -29,7 +29,6 @@ fn a_release_whose_reply_is_lost_is_repeated() {
 fn a_repeated_release_still_says_whether_another_host_tries_again() {
     let again = "; another host waits, and tries again\n";
     let over = "; no other host waits to try again\n";
-    let mut wrong = Vec::new();
     for (options, next, end) in [
         ("", ["/bin/sh", "-c", "exec sleep 1000"], again),
         ("", ["/bin/sh", "-c", "exit 0"], again),
@@ -52,11 +51,8 @@ fn a_repeated_release_still_says_whether_another_host_tries_again() {
         }
         proxy.lose_reply_to(&RELEASE, Loss::Silent);
         let failed = first.finish();
-        wrong.extend(
-            (!failed.stderr.ends_with(end)).then(|| format!("{options} {next:?}: {failed}")),
-        );
+        assert!(failed.stderr.ends_with(end), "{options} {next:?}: {failed}");
     }
-    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
 #[test]
