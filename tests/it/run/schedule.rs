@@ -77,17 +77,18 @@ fn a_simulated_year_on_redis_has_one_backup_each_night_and_one_report_each_day()
 
 /// The second host of a night is skipped, whatever the store.
 fn run_a_night(url: &str) {
-    // The last 02:00 was at most a day ago.
+    // Not a fixed time: in the two minutes before it, a run would count for the next night, too.
+    let since = (Timestamp::now() - 12.hours()).strftime("%H:%M UTC").to_string();
     let run = || {
         let run = Tasklock::named("backup", url).args(["--holder", "root@web3"]);
-        run.args(["--once-since", "02:00", "--", "echo", "ran"])
+        run.args(["--once-since", &since, "--", "echo", "ran"])
     };
     run().run().expect_code(0).expect_exact_stdout("ran\n");
     let skipped = run().run();
     skipped.expect_code(75).expect_exact_stdout("");
     skipped.expect_in_stderr("is done: root@web3 did it at ").expect_in_stderr(" ago)\n");
     Tasklock::named("backup", url)
-        .args(["-q", "--once-since", "02:00", "--", "false"])
+        .args(["-q", "--once-since", &since, "--", "false"])
         .run()
         .expect_code(75)
         .expect_silent();

@@ -135,10 +135,11 @@ fn times_are_in_the_time_zone_of_the_user() {
         ("JST-9", "Asia/Tokyo"),
         ("CET-1CEST", "CET-1CEST,M3.2.0,M11.1.0"),
     ] {
-        let date = Tasklock::instead("date").env("TZ", same).args(["-d", since, "+%H:"]);
-        let hour = format!(" since {}", date.run().stdout.trim_end());
+        // With the date if midnight has passed there.
+        let date = Tasklock::instead("date").env("TZ", same).args(["-d", since]);
+        let hours = date.arg("+since %H:%nsince %F %H:").run().stdout;
         let shown = site.subcommand("status job").env("TZ", zone).run();
-        assert!(shown.stdout.contains(&hour), "{zone}: {hour} {shown}");
+        assert!(hours.lines().any(|hour| shown.stdout.contains(hour)), "{zone}: {hours} {shown}");
     }
 }
 
