@@ -328,8 +328,10 @@ fn a_run_far_back_asks_seldom_and_needs_one_script_and_one_connection() {
     drop(monitor);
     ask();
     wait_until(|| clients().into_iter().filter(|id| *id > last).count() == 5);
-    // After all others have left at once, one of them notices that the first is frozen.
-    near.iter_mut().for_each(|waiter| _ = waiter.release(End::Skipped));
+    // After all others have gone at once, one of them notices that the first is frozen. If each sent
+    // a release, the time for which the five are expected to be silent could be over.
+    drop(near);
+    wait_until(|| listeners(&server) == 5);
     holder.end(FAILED);
     wait_for_wake(&*far[1].store);
     far[1].wait_for_grant();
