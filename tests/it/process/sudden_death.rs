@@ -1,15 +1,16 @@
 //! `kill -9` of tasklock itself.
 
-use std::env;
-use std::thread;
+use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
 use std::time::{Duration, Instant};
+use std::{env, fs, thread};
 
+use nix::libc::O_NONBLOCK;
 use nix::sys::signal::Signal;
 
 use super::another_user::{AS_NOBODY, become_root};
 use super::{Bench, NAME};
 use crate::support::job::Job;
-use crate::support::process::{alive, guard_of, has_ended};
+use crate::support::process::{alive, group, guard_of, has_ended};
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::rights::Right;
@@ -91,6 +92,25 @@ fn a_killed_run_frees_its_lock_in_redis_and_counts_as_crashed() {
     last.wait().expect_code(75).expect_in_stderr(crashed);
     let history = Tasklock::new().args(["history", NAME]).url(&bench.url).run();
     assert_eq!(history.stdout.matches("no result").count(), 2, "{history}");
+}
+
+/// As when a CI runner kills the process group of a step.
+#[test]
+fn the_lock_is_freed_if_the_command_dies_faster_than_tasklock() {
+    let server = Server::start();
+    let bench = Bench::on(server.url());
+    let run = bench.tasklock().args(["--ttl", "10m", "--foreground"]);
+    let run = run.sh("echo $$ > pid; exec sleep 1000").start();
+    let guard = guard_of(bench.child()).unwrap();
+    wait_until(|| group(guard) == Some(guard));
+    // While its pipes are open, tasklock seems to be alive.
+    let files = fs::read_dir(format!("/proc/{}/fd", run.pid())).unwrap().flatten();
+    let is_pipe = |path: &_| fs::metadata(path).is_ok_and(|it| it.file_type().is_fifo());
+    let open = |path| fs::File::options().read(true).custom_flags(O_NONBLOCK).open(path);
+    let _pipes: Vec<_> = files.map(|file| file.path()).filter(is_pipe).flat_map(open).collect();
+    run.signal_group(Signal::SIGKILL);
+    wait_until(|| has_ended(guard));
+    bench.tasklock().args(["--", "true"]).run().expect_code(0);
 }
 
 /// The guard could not reach the server, and the lock has changed hands in the meantime.
