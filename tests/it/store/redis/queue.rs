@@ -49,6 +49,23 @@ fn a_repeated_request_still_reports_the_crash() {
     assert_eq!(repeated.after_crash.unwrap().holder.who, "a");
 }
 
+/// With `-q`, only the run that finds the second crash sends a mail.
+#[test]
+fn a_repeated_request_still_reports_the_crash_that_ends_the_attempts() {
+    let (_server, at) = start();
+    let [mut first, mut second, mut third, mut fourth] = ["a", "b", "c", "d"].map(|who| {
+        let mut run = Run::new(&at, who);
+        (run.claim.once_per, run.claim.once_attempts) = (Some(Duration::from_hours(1)), 2);
+        run.claim.ttl = Duration::from_millis(40);
+        run
+    });
+    first.wait_for_grant();
+    second.wait_for_grant();
+    let replies = [third.wait(), fourth.ask(TRY), third.ask(TRY)];
+    let skips = [Skip::CrashedInPeriod(2), Skip::FailedInPeriod(2), Skip::CrashedInPeriod(2)];
+    assert_eq!(replies, skips.map(Acquire::Skipped));
+}
+
 #[test]
 fn the_order_outlives_lost_data_and_a_restart() {
     let (server, at) = start();
