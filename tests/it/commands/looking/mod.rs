@@ -135,7 +135,7 @@ fn times_are_in_the_time_zone_of_the_user() {
         ("JST-9", "Asia/Tokyo"),
         ("CET-1CEST", "CET-1CEST,M3.2.0,M11.1.0"),
     ] {
-        // With the date if midnight has passed there.
+        // If midnight has just passed in that zone, the date is shown, too.
         let date = Tasklock::instead("date").env("TZ", same).args(["-d", since]);
         let hours = date.arg("+since %H:%nsince %F %H:").run().stdout;
         let shown = site.subcommand("status job").env("TZ", zone).run();

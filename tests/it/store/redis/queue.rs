@@ -345,8 +345,8 @@ fn a_run_far_back_asks_seldom_and_needs_one_script_and_one_connection() {
     drop(monitor);
     ask();
     wait_until(|| clients().into_iter().filter(|id| *id > last).count() == 5);
-    // After all others have gone at once, one of them notices that the first is frozen. If each sent
-    // a release, the time for which the five are expected to be silent could be over.
+    // After all others have gone at once, one of them notices that the first is frozen. They send
+    // no releases: on a busy machine, those could take until the five are due to ask again.
     drop(near);
     wait_until(|| listeners(&server) == 5);
     holder.end(FAILED);
