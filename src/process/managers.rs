@@ -29,10 +29,12 @@ pub(super) fn is_manager(sender: Sender) -> bool {
 }
 
 /// Whether `pid` is in a different cgroup than tasklock, and so may miss the signals that systemd
-/// sends to tasklock's cgroup. su(1), sudo(8) and `systemd-run --scope` all move their command.
+/// sends to tasklock's cgroup. su(1), sudo(8) and `systemd-run --scope` can all move their command
+/// to another cgroup, and tasklock then has to forward the signal itself.
 ///
-/// A child cgroup counts as different, because a duplicate signal is safer than a lost one. If the
-/// system has no cgroups, all processes count as being in the same one.
+/// A child cgroup counts as different too. systemd may signal it as well, but a duplicate signal is
+/// safer than a lost one. If the system has no cgroups, all processes count as being in the same
+/// one.
 pub(super) fn is_out_of_reach(pid: Pid) -> bool {
     let is_elsewhere = process_table::cgroups(pid) != process_table::cgroups(Pid::current());
 

@@ -28,7 +28,7 @@ pub struct ConfigArgs {
 /// The arguments of `tasklock doctor`.
 #[derive(Clone, Debug, Args)]
 pub struct DoctorArgs {
-    /// Check with the settings of this lock
+    /// Run the checks with this lock's settings
     ///
     /// Give a lock name if that lock has its own section in a configuration file, or if your Redis
     /// user may access only that lock.

@@ -1,9 +1,10 @@
 //! Kills what is left of a job after tasklock itself has been killed.
 //!
 //! The job may contain nested runs, whose locks have to be freed too. Only a nested run's own guard
-//! (or the holder of an `acquire --while`) knows how to do that. So we kill all the remaining processes, and
-//! let those *lock keepers* clean up and exit by themselves. Nested locks are thus freed from the
-//! inside out, and whoever gets the outer lock next finds the inner locks free.
+//! (or the holder of an `acquire --while`) knows how to do that. We therefore spare those *lock
+//! keepers* and kill every other process, including the nested tasklock. A lock keeper then notices
+//! the death, cleans up and exits by itself. Nested locks are thus freed from the inside out, and
+//! whoever gets the outer lock next finds the inner locks free.
 
 use std::thread;
 use std::time::Duration;

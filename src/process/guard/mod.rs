@@ -7,7 +7,8 @@
 //!    don't delay the EOF, because they drop their inherited copies of tasklock's end at startup.
 //! 2. The guard kills the command and all of its descendants. None of them can leave the guard's
 //!    subtree, because it is a subreaper: any descendant whose parent exits becomes its child.
-//!    (On systems without subreapers, the guard has to search for those orphans instead.)
+//!    (On systems without subreapers, the guard has to search for those orphans instead, and
+//!    recognizes them by a [`Marker`] that they inherit from the command.)
 //!    The guards of nested runs get time to free their own locks; see [`cleanup`].
 //! 3. Once it has no children left, the guard frees the run's *slot*, which is one of the N places
 //!    in a lock with `--slots N` (a plain lock has just one). For a local lock, the guard closes

@@ -97,10 +97,10 @@ impl Reader {
         Ok(())
     }
 
-    /// Chooses which output to report for a failure. Output written after the command exited is
-    /// included only if the pipe has since reached EOF, as it does when `tee` finishes. If the pipe
-    /// is still open, the writer is a service, and its messages would bury the command's final
-    /// lines.
+    /// Chooses which output to report for a failure. Background processes can keep writing after
+    /// the command exits. If the pipe has since reached EOF, we include their output, because it
+    /// probably came from a filter such as `exec > >(tee log)`. Otherwise, we assume that the
+    /// command left a daemon running, whose messages would bury the command's final lines.
     fn relevant_output<'a>(&'a self, own_output: &'a OutputBuffer) -> &'a OutputBuffer {
         if self.is_pipe_closed {
             &self.buffer

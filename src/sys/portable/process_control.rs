@@ -68,7 +68,7 @@ pub fn send_with_value(signal: Signal, pid: Pid, value: u8) -> Result<(), SendEr
 
 /// Finds the value that a process of our own user, or of root, has sent us with `signal`.
 pub(super) fn find_value(signal: Signal) -> Option<i32> {
-    // tasklock attaches values only to SIGURG, so spare other signals the scan.
+    // tasklock attaches values only to SIGURG, so don't scan the process table for other signals.
     if signal != Signal::URG {
         return None;
     }

@@ -145,7 +145,9 @@ fn subcommand(name: &str, topic: &'static Topic) -> Vec<Block> {
     blocks.extend(command.get_positionals().chain(own).map(argument));
     if !shared.is_empty() {
         let names = code_list(shared.into_iter().map(long_name));
-        let text = format!("`{name}` also accepts these options of a run: {names}");
+        let text = format!(
+            "`{name}` also accepts these options, which work as they do when you run a command: {names}"
+        );
         blocks.push(Block::Paragraph(text));
     }
     blocks.push(Block::Examples(topic.examples));
