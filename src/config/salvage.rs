@@ -49,7 +49,11 @@ fn report_in(file: &Path, lock: &str) -> Option<PathBuf> {
     let Ok(Some(content)) = input::read(file, DEFAULT_TIMEOUT) else {
         return None;
     };
-    let text = content.text()?;
+
+    // The mistake may be the file's encoding, for example a Latin-1 character in a comment.
+    let text = content
+        .text()
+        .unwrap_or_else(|| String::from_utf8_lossy(&content.bytes).into_owned());
     let (document, _errors) = DeTable::parse_recoverable(&text);
 
     let locks = document.get_ref().get("lock")?.get_ref();

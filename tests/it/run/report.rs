@@ -225,15 +225,16 @@ fn a_report_says_that_nothing_was_run_because_of_a_mistake() {
 #[test]
 fn a_report_from_a_configuration_file_is_replaced_after_any_mistake() {
     let site = Site::new();
-    let section = "[lock.job]\nreport = \"report\"\n";
+    let section = b"[lock.job]\nreport = \"report\"\n";
     for (options, other_settings, code) in [
-        (&["--ttl", "x"][..], "", 64),
-        (&["--outpt-on-failure"], "", 64),
-        (&["--replace", "running"], "", 64),
-        (&["--require-redis"], "", 78),
-        (&[], "ttl = \"x\"", 78),
-        (&[], "unknown-key = 1", 78),
-        (&[], "holder = no quotes", 78),
+        (&["--ttl", "x"][..], &b""[..], 64),
+        (&["--outpt-on-failure"], b"", 64),
+        (&["--replace", "running"], b"", 64),
+        (&["--require-redis"], b"", 78),
+        (&[], b"ttl = \"x\"", 78),
+        (&[], b"unknown-key = 1", 78),
+        (&[], b"holder = no quotes", 78),
+        (&[], b"# Latin-1: caf\xe9", 78),
     ] {
         site.work.write("report", "yesterday's success\n");
         let config = site
@@ -246,7 +247,8 @@ fn a_report_from_a_configuration_file_is_replaced_after_any_mistake() {
         let report = site.work.read("report");
         assert!(
             report.contains("\"failed\""),
-            "{options:?} {other_settings}"
+            "{options:?} {}",
+            other_settings.escape_ascii()
         );
         assert_eq!(site.report()["name"], "job");
     }
