@@ -13,7 +13,7 @@ use crate::process::tree::{self, Process};
 use crate::process::{holder, nesting};
 use crate::sys::host::LOOKUP_PROCESS_NAME;
 use crate::sys::orphans::OrphanTracker;
-use crate::sys::process_table::State;
+use crate::sys::process_table::{self, State};
 use crate::sys::{Pid, Signal, Tick, wait};
 
 /// The pause between rounds of SIGKILL starts at `FIRST_PAUSE` and doubles after each round, up to
@@ -29,7 +29,14 @@ const TIME_TO_FREE_LOCKS: Duration = Duration::from_secs(5);
 ///
 /// The lease isn't renewed during this loop, so a Redis lease can expire while an unkillable
 /// process is still running.
-pub(super) fn kill_all_descendants(orphans: &mut OrphanTracker) {
+pub(super) fn kill_all_descendants(command: Pid, orphans: &mut OrphanTracker) {
+    // Without /proc, we can't list our descendants. We can still reach the command, and its process
+    // group if it has one. Skip a command that has been reaped, because its PID may have been reused.
+    if !process_table::is_available() && wait::is_running_child(command) {
+        Signal::KILL.send_to_group(command);
+        Signal::KILL.send(command);
+    }
+
     let mut pause = FIRST_PAUSE;
     let mut survivor_seen_at = Tick::now();
 

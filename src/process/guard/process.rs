@@ -75,8 +75,8 @@ pub(super) fn main<Slot: DeserializeOwned>(
         .chain(marker.fd())
         .collect();
     let _ = descriptor::discard_all_except(&kept);
-    if let Some(orphans) = &mut orphans {
-        kill_all_descendants(orphans);
+    if let (Ok(command), Some(orphans)) = (started, &mut orphans) {
+        kill_all_descendants(command, orphans);
     }
 
     // An flock(2) lock belongs to the open file description, which we shared with tasklock and the

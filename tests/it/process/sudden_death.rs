@@ -1,7 +1,7 @@
 //! `kill -9` of tasklock itself.
 
 use std::time::{Duration, Instant};
-use std::{env, thread};
+use std::{env, fs, thread};
 
 use nix::sys::signal::Signal;
 
@@ -11,7 +11,8 @@ use crate::support::job::Job;
 use crate::support::process::{alive, guard_of, has_ended};
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
-use crate::support::rights::{IS_LINUX, Right};
+use crate::support::rights::{IS_LINUX, Right, needs};
+use crate::support::site::TASKLOCK;
 use crate::support::tasklock::Tasklock;
 use crate::support::wait_until;
 
@@ -143,6 +144,60 @@ fn the_lock_is_freed_if_the_group_is_killed_in_the_first_moment_of_the_command()
 
     let last = bench.tasklock().args(options).sh("true");
     last.run().expect_code(0);
+}
+
+/// A chroot may have no /proc, and then the guard can't list its descendants.
+#[test]
+fn the_command_is_killed_and_the_lock_is_freed_without_proc() {
+    needs!(HiddenProcesses, Root, Namespaces);
+    let hide_proc = "mount -t tmpfs none /proc && exec \"$@\"";
+    let server = Server::start();
+
+    // With --foreground, the command has no process group of its own to lead us to its children.
+    let cases = [
+        (&[][..], "sleep 1000 & echo $! > pid; wait"),
+        (&["--foreground"], "echo $$ > pid; exec sleep 1000"),
+    ];
+    for (options, script) in cases {
+        for bench in [Bench::new(), Bench::on(server.url())] {
+            let run = bench.tasklock().args(["--ttl", "10m"]).args(options);
+            let run = run.under(["unshare", "--mount", "sh", "-c", hide_proc, "sh"]);
+            let run = run.sh(script).start();
+            let process = bench.child();
+
+            run.signal(Signal::SIGKILL);
+
+            let next = bench.tasklock().args(["--wait", "10s", "--", "true"]);
+            next.run().expect_code(0);
+            assert!(!alive(process), "{options:?}");
+        }
+    }
+}
+
+/// A package upgrade replaces the binary, and a helper must not depend on what is there afterwards.
+#[test]
+fn a_run_whose_binary_was_replaced_while_it_waited_still_has_its_guard() {
+    let server = Server::start();
+    for bench in [Bench::new(), Bench::on(server.url())] {
+        let installed = bench
+            .scratch
+            .program("tasklock", fs::read(TASKLOCK).unwrap());
+        let holder = Job::start(bench.tasklock().arg("--"));
+        let run = bench.tasklock().by(installed.to_str().unwrap());
+        let run = run.args(["--ttl", "10m", "--wait", "1m"]);
+        let mut run = run.sh("sleep 1000 & echo $! > pid; wait").start();
+        run.wait_for_stderr("waiting");
+
+        let upgrade = bench.scratch.program("upgrade", "#!/bin/sh\nexit 1\n");
+        fs::rename(upgrade, installed).unwrap();
+        holder.succeed();
+        let process = bench.child();
+        run.signal(Signal::SIGKILL);
+
+        let next = bench.tasklock().args(["--wait", "30s", "--", "true"]);
+        next.run().expect_code(0);
+        assert!(!alive(process));
+    }
 }
 
 /// The guard could not reach the server, and the lock has changed hands in the meantime.
