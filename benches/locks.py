@@ -57,7 +57,13 @@ def tasklock(binary: str, name: str, url: str, count_waiters: Callable[[], int])
 def tasklock_in_files(binary: str) -> Lock:
     name, directory = os.path.basename(binary), f"{binary}.locks"
     os.mkdir(directory)
-    return tasklock(binary, name, f"local:{directory}", lambda: file_waiters(f"{directory}/{name}.lock"))
+
+    def count_waiters() -> int:
+        # Each waiter has a ticket file. Versions up to 0.7 have no queue, and block on the lock file instead.
+        tickets = list(pathlib.Path(directory).glob(f"{name}.wait.*"))
+        return len(tickets) or file_waiters(f"{directory}/{name}.lock")
+
+    return tasklock(binary, name, f"local:{directory}", count_waiters)
 
 
 def tasklock_in_redis(binary: str, port: str) -> Lock:
