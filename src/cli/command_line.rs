@@ -2,6 +2,7 @@
 //!
 //! A *run* is an invocation without a subcommand: `tasklock --name NAME PROGRAM [ARG]...`.
 
+use std::cell::OnceCell;
 use std::ffi::{OsStr, OsString};
 use std::slice;
 
@@ -38,6 +39,8 @@ pub struct CommandLine {
     /// The error to report if the first operand looks like a mistyped subcommand rather than a
     /// program.
     unknown_subcommand: Option<UsageError>,
+    /// The result of [`CommandLine::parse`], which is needed several times during startup.
+    parsed: OnceCell<Result<Command, UsageError>>,
 }
 
 /// An option or operand on the command line.
@@ -100,6 +103,7 @@ impl CommandLine {
             matches,
             help,
             unknown_subcommand: None,
+            parsed: OnceCell::new(),
         }
     }
 
@@ -153,6 +157,15 @@ impl CommandLine {
 
     /// Parses the command line on its own, without any settings from elsewhere.
     pub fn parse(&self) -> Result<Command, UsageError> {
+        let parsed = self.parsed.get_or_init(|| {
+            self.refuse_common_mistakes()?;
+            self.syntax.parse(&self.args)
+        });
+        parsed.clone()
+    }
+
+    /// Reports the mistakes that we can explain better than clap.
+    fn refuse_common_mistakes(&self) -> Result<(), UsageError> {
         for arg in self.own_args().iter().filter(|arg| arg.is_operand) {
             for operand in &arg.values {
                 usage::refuse_typographic_dash(operand, &self.args)?;
@@ -164,7 +177,7 @@ impl CommandLine {
         if self.is_pause_without_time() {
             return Err(usage::missing_pause_time());
         }
-        self.parse_after(Vec::new())
+        Ok(())
     }
 
     /// Whether this is `pause NAME` without a time. clap would mistake the lone operand for the time,
@@ -183,6 +196,10 @@ impl CommandLine {
 
     /// Parses `defaults` followed by the command line, so that the command line overrides them.
     pub fn parse_after(&self, mut defaults: Vec<OsString>) -> Result<Command, UsageError> {
+        if defaults.is_empty() {
+            return self.parse();
+        }
+
         defaults.extend_from_slice(&self.args);
         self.syntax.parse(&defaults)
     }

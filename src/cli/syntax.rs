@@ -2,6 +2,7 @@
 //! is an invocation without a subcommand: `tasklock --name NAME COMMAND`.
 
 use std::ffi::{OsStr, OsString};
+use std::sync::{Arc, LazyLock};
 
 use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches, Subcommand};
 
@@ -25,7 +26,7 @@ tasklock [OPTIONS] --name NAME [--] COMMAND [ARG]...
 /// program to execute: `tasklock --name x status` runs a program called `status`.
 #[derive(Clone, Debug)]
 pub struct Syntax {
-    definition: clap::Command,
+    definition: Arc<clap::Command>,
     kind: Kind,
 }
 
@@ -38,22 +39,33 @@ enum Kind {
 impl Syntax {
     /// The syntax of `tasklock --name NAME COMMAND`.
     pub fn run() -> Syntax {
-        let definition = RunArgs::augment_args(program())
-            .version(env!("CARGO_PKG_VERSION"))
-            .about(topics::RUN.summary)
-            .override_usage(RUN_USAGE);
+        // Startup needs this definition several times, and it is too large to build that often.
+        static DEFINITION: LazyLock<Arc<clap::Command>> = LazyLock::new(|| {
+            let definition = RunArgs::augment_args(program())
+                .version(env!("CARGO_PKG_VERSION"))
+                .about(topics::RUN.summary)
+                .override_usage(RUN_USAGE);
+            Arc::new(definition)
+        });
+
         Syntax {
-            definition,
+            definition: Arc::clone(&DEFINITION),
             kind: Kind::Run,
         }
     }
 
     /// The syntax of the subcommand with this name or alias, if there is such a subcommand.
     pub fn subcommand(name: impl AsRef<OsStr>) -> Option<Syntax> {
+        // A run's first argument is an option. Rule that out first, because defining all the
+        // subcommands takes longer than the rest of the parsing.
+        if name.as_ref().as_encoded_bytes().starts_with(b"-") {
+            return None;
+        }
+
         let definition = subcommands().find_subcommand(name)?.clone();
         let bin_name = format!("tasklock {}", definition.get_name());
         Some(Syntax {
-            definition: with_conventions(definition).bin_name(bin_name),
+            definition: Arc::new(with_conventions(definition).bin_name(bin_name)),
             kind: Kind::Subcommand,
         })
     }
@@ -149,20 +161,20 @@ impl Syntax {
     /// A copy of the definition, including the arguments that clap adds automatically, such as
     /// `--help`.
     pub(super) fn built(&self) -> clap::Command {
-        let mut definition = self.definition.clone();
+        let mut definition = self.definition().clone();
         definition.build();
         definition
     }
 
     /// A copy of the definition in which every argument accepts any value.
     pub(super) fn with_any_values(&self) -> clap::Command {
-        self.definition.clone().mut_args(accept_any_value)
+        self.definition().clone().mut_args(accept_any_value)
     }
 }
 
 /// Parses the arguments of `tasklock --name NAME COMMAND`.
 pub fn parse_run_args(args: &[OsString]) -> Result<RunArgs, UsageError> {
-    parse_with(Syntax::run().definition, args)
+    parse_with(Syntax::run().definition().clone(), args)
 }
 
 /// Parses arguments that consist only of store options.
