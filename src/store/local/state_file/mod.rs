@@ -36,8 +36,8 @@ use crate::sys::file_system::current_length;
 /// A state file larger than this is compacted on the next write. The limit is low because Debian's
 /// /run/lock holds only 5 MB in total.
 const COMPACT_ABOVE_BYTES: u64 = 64 * 1024;
-/// An ordinary state file is shorter than this, so it is read in one piece.
-const ORDINARY_BYTES: u64 = 2 * COMPACT_ABOVE_BYTES;
+/// How much of the file's end is read first. An ordinary state fits in this several times.
+const TAIL_BYTES: u64 = 4 * 1024;
 /// The maximum number of bytes to read at once. Reads are capped because another user could make
 /// the file arbitrarily large. This is far more than a lock with 1,000 slots needs.
 const READ_MAX_BYTES: u64 = 16 * 1024 * 1024;
@@ -309,7 +309,7 @@ fn ends_in_failure(runs: &[PastRun]) -> bool {
 
 /// Finds the current state in a file of `length` bytes. Returns `None` if the file is corrupt.
 fn read_current_state(file: &File, length: u64) -> io::Result<Option<CurrentState>> {
-    let range = last_bytes(ORDINARY_BYTES, length);
+    let range = last_bytes(TAIL_BYTES, length);
     let content = read_range(file, range.clone())?;
     let current = lines::find_current_state(&content, range.start);
 
