@@ -2,8 +2,8 @@
 
 use std::sync::OnceLock;
 
-use const_sha1::sha1;
 use redis::{Cmd, cmd};
+use sha1_smol::Sha1;
 
 macro_rules! script {
     ($file:literal) => {
@@ -57,7 +57,7 @@ impl Script {
 
     fn digest(&self) -> &str {
         self.digest
-            .get_or_init(|| sha1(self.text.as_bytes()).to_string())
+            .get_or_init(|| Sha1::from(self.text).digest().to_string())
     }
 }
 

@@ -8,8 +8,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
 use std::thread;
 
-use const_sha1::sha1;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use sha1_smol::Sha1;
 use tasklock::sys::Tick;
 
 use super::{Loss, Mode};
@@ -107,7 +107,9 @@ fn is_closed_by_peer(stream: &TcpStream) -> bool {
 /// A run repeats some requests with the text of their script, and not with its digest.
 fn digest_of(request: &[u8]) -> Option<String> {
     match &resp::words(request)[..] {
-        [command, script, ..] if command == "EVAL" => Some(sha1(script.as_bytes()).to_string()),
+        [command, script, ..] if command == "EVAL" => {
+            Some(Sha1::from(script.as_bytes()).digest().to_string())
+        }
         _ => None,
     }
 }
