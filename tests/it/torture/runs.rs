@@ -219,7 +219,11 @@ impl Round {
     fn thaw(&self, number: usize, pid: i32, started: Option<String>, pause: Duration) {
         thread::sleep(pause);
         let runs = self.runs.lock().unwrap();
-        if runs[number].pid.is_some() && process::start_time(pid) == started {
+
+        // If the command was killed, we may have stopped a daemon that it left behind. The daemon
+        // outlives the run, and would stay stopped forever.
+        let may_be_alive = runs[number].pid.is_some() || runs[number].has_lost_command;
+        if may_be_alive && process::start_time(pid) == started {
             process::send(pid, Signal::SIGCONT);
         }
     }
