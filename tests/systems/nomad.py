@@ -50,7 +50,7 @@ class Agent:
     def __init__(self, name: str, address: str) -> None:
         self.host = Host(name)
         self.host.install_job("/usr/local/bin/backup.sh")
-        libraries = re.findall(r"(/\S+) \(0x", self.host.run("ldd", *COMMANDS))
+        libraries = re.findall(r"(/\S+) \(0x", self.host.run("ldd", "/usr/bin/tasklock", *COMMANDS))
         files = ", ".join(f'"{file}" = "{file}"' for file in {*COMMANDS, *FILES, *libraries})
         is_server, is_client = ("true", "false") if name == "server" else ("false", "true")
         self.host.write("/etc/nomad.hcl", CONFIG % locals())
