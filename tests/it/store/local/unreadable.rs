@@ -173,7 +173,11 @@ fn a_default_directory_that_cannot_be_examined_is_not_replaced_by_another() {
     for directory in ["/run/lock".to_owned(), format!("/run/tasklock-{uid}")] {
         let fault = Fault::new("stat", Path::new(&directory));
         fault.start();
-        let wrapper = fault.wrapper.iter().cloned().chain(as_user(uid));
+
+        // Inject the fault as the same user, because root in a container can't inspect other users'
+        // processes.
+        fs::set_permissions(fault.scratch.path(), Permissions::from_mode(0o755)).unwrap();
+        let wrapper = as_user(uid).into_iter().chain(fault.wrapper.clone());
 
         let run = Tasklock::named("job", "local:").args(["--store-timeout", "1s"]);
         let run = run.sh("echo ran").under(wrapper).run();
