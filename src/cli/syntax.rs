@@ -56,8 +56,8 @@ impl Syntax {
 
     /// The syntax of the subcommand with this name or alias, if there is such a subcommand.
     pub fn subcommand(name: impl AsRef<OsStr>) -> Option<Syntax> {
-        // A run's first argument is an option. Rule that out first, because defining all the
-        // subcommands takes longer than the rest of the parsing.
+        // A run normally starts with an option, which can't be a subcommand. Return early for it,
+        // because building the definitions of all the subcommands is slow.
         if name.as_ref().as_encoded_bytes().starts_with(b"-") {
             return None;
         }

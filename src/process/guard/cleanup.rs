@@ -4,7 +4,7 @@
 //! (or the holder of an `acquire --while`) knows how to do that. We therefore spare those *lock
 //! keepers* and kill every other process, including the nested tasklock. A lock keeper then notices
 //! the death, cleans up and exits by itself. Nested locks are thus freed from the inside out, and
-//! whoever gets the outer lock next finds the inner locks free.
+//! the next run to acquire the outer lock finds the inner locks free.
 
 use std::thread;
 use std::time::Duration;
