@@ -133,6 +133,14 @@ impl SignalInbox {
             .any(|queued| queued.signal == Signal::CONT)
     }
 
+    /// Whether a signal such as SIGTSTP is waiting in the inbox. The signal stays queued.
+    pub fn has_suspension(&mut self) -> bool {
+        self.collect();
+        self.queue
+            .iter()
+            .any(|queued| queued.signal.is_suspension())
+    }
+
     /// Stops this process as Ctrl-Z would, and returns once the process is resumed.
     ///
     /// Just before stopping, this calls `is_cancelled`, and skips the stop if that returns `true`.

@@ -64,11 +64,13 @@ impl CommandJob {
 
     /// Whether tasklock should be suspended too, now that `signal` has stopped the command.
     fn is_suspension(&mut self, signal: Signal) -> bool {
-        let Some(terminal) = &self.terminal else {
+        let command = self.pid();
+        let Some(terminal) = &mut self.terminal else {
             return false;
         };
-        let processes = self.work.scan();
-        terminal.is_suspension(signal, self.pid(), &processes)
+
+        terminal.note_stop(signal);
+        terminal.is_suspension(signal, command, &self.work.scan())
     }
 
     /// Whether a service manager sent this signal directly to every process in the job.

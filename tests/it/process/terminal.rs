@@ -242,6 +242,25 @@ fn a_run_goes_on_where_no_shell_could_resume_it() {
     assert_eq!(terminal.wait().code(), Some(0));
 }
 
+/// The kernel only ignores Ctrl-Z there once the guard has left the session.
+#[test]
+fn a_run_goes_on_without_a_shell_after_ctrl_z_in_its_first_moment() {
+    needs!(LinuxHost);
+    let bench = Bench::new();
+    let script = "echo $$ > pid; read line; echo got $line";
+    let run = bench.tasklock().under([bench.scratch.compile("late")]);
+    let mut terminal = run.sh(script).on_terminal();
+    let child = bench.child();
+    bench.scratch.wait_for_line("delayed");
+
+    terminal.type_keys("\x1a");
+    wait_until(|| stopped(child));
+    bench.scratch.write("go", "");
+
+    terminal.type_line("more");
+    terminal.wait_for("got more");
+}
+
 #[test]
 fn what_was_suspended_with_a_command_is_resumed_if_the_command_dies() {
     let bench = Bench::new();
