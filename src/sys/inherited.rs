@@ -27,7 +27,7 @@ extern "C" fn record() {
     let ignored = Signal::all().filter(|&signal| disposition::is_ignored(signal));
     let _ = INHERITED.set(Inherited {
         ignored: ignored.collect(),
-        blocked: SignalSet::default().block(),
+        blocked: SignalSet::blocked(),
     });
 }
 

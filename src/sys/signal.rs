@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::mem::MaybeUninit;
+use std::ptr;
 use std::str::FromStr;
 
 use nix::errno::Errno;
@@ -227,12 +228,22 @@ impl SignalSet {
     }
 
     pub(super) fn iter(self) -> impl Iterator<Item = Signal> {
-        Signal::all().filter(move |&signal| self.contains(signal))
+        let signals = (1..=HIGHEST).map(Signal);
+        signals.filter(move |&signal| self.contains(signal))
     }
 
-    /// Blocks these signals in the calling thread, and returns the previous signal mask.
-    pub(super) fn block(self) -> SignalSet {
-        self.change_mask(libc::SIG_BLOCK)
+    /// Returns the calling thread's signal mask.
+    pub(super) fn blocked() -> SignalSet {
+        let mut mask = SignalSet::default().to_libc();
+        // SAFETY: `mask` is an initialized set. The new mask is null, so the call only reads the
+        // current one.
+        unsafe { libc::pthread_sigmask(libc::SIG_BLOCK, ptr::null(), &raw mut mask) };
+        SignalSet::from_libc(&mask)
+    }
+
+    /// Blocks these signals in the calling thread.
+    pub(super) fn block(self) {
+        self.change_mask(libc::SIG_BLOCK);
     }
 
     pub(super) fn unblock(self) {
@@ -244,12 +255,10 @@ impl SignalSet {
         self.change_mask(libc::SIG_SETMASK);
     }
 
-    fn change_mask(self, how: c_int) -> SignalSet {
-        let mut previous = SignalSet::default().to_libc();
-        // SAFETY: both pointers refer to initialized sets. We can ignore the result, because the
-        // call fails only if `how` is invalid.
-        unsafe { libc::pthread_sigmask(how, &self.to_libc(), &raw mut previous) };
-        SignalSet::from_libc(&previous)
+    fn change_mask(self, how: c_int) {
+        // SAFETY: the new mask is an initialized set, and the pointer for the old one may be null.
+        // We can ignore the result, because the call fails only if `how` is invalid.
+        unsafe { libc::pthread_sigmask(how, &self.to_libc(), ptr::null_mut()) };
     }
 
     pub(super) fn to_libc(self) -> libc::sigset_t {

@@ -17,7 +17,8 @@ pub fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<Joi
     };
 
     // A new thread inherits its creator's signal mask, so block all signals while we spawn it.
-    let previous_mask = SignalSet::from_iter(Signal::all()).block();
+    let previous_mask = SignalSet::blocked();
+    SignalSet::from_iter(Signal::all()).block();
     let thread = Builder::new().name(name.to_owned()).spawn(work);
     previous_mask.set_as_mask();
     thread
