@@ -2,7 +2,6 @@
 //!
 //! A *run* is an invocation without a subcommand: `tasklock --name NAME PROGRAM [ARG]...`.
 
-use std::cell::OnceCell;
 use std::ffi::{OsStr, OsString};
 use std::slice;
 
@@ -32,15 +31,15 @@ pub struct CommandLine {
     syntax: Syntax,
     /// The arguments, without the name of the subcommand.
     args: Vec<OsString>,
-    /// The raw argument values, parsed without validation.
+    /// The raw argument values, as far as they could be parsed.
     matches: ArgMatches,
+    /// The typed arguments, or the reason why clap rejected them.
+    command: Result<Command, UsageError>,
     /// The output of `--help`, `-h` or `--version`, if one of them was given.
     help: Option<String>,
     /// The error to report if the first operand looks like a mistyped subcommand rather than a
     /// program.
     unknown_subcommand: Option<UsageError>,
-    /// The result of [`CommandLine::parse`], which is needed several times during startup.
-    parsed: OnceCell<Result<Command, UsageError>>,
 }
 
 /// An option or operand on the command line.
@@ -62,8 +61,8 @@ pub struct IgnoredName {
 }
 
 impl CommandLine {
-    /// Works out which subcommand `args` invoke, and parses them without validation. `args` must
-    /// not include the program name. Errors are reported later, by [`CommandLine::parse`].
+    /// Works out which subcommand `args` invoke, and parses them. `args` must not include the
+    /// program name. Errors are reported later, by [`CommandLine::parse`].
     pub fn new(args: &[OsString]) -> CommandLine {
         let Some((first, rest)) = args.split_first() else {
             return CommandLine::with_syntax(Syntax::run(), Vec::new());
@@ -90,7 +89,11 @@ impl CommandLine {
     }
 
     fn with_syntax(syntax: Syntax, args: Vec<OsString>) -> CommandLine {
-        let (matches, help) = match syntax.parse_leniently(&args) {
+        let (command, raw) = match syntax.parse(&args) {
+            Ok(parsed) => (Ok(parsed.typed), Ok(parsed.raw)),
+            Err(error) => (Err(error), syntax.parse_leniently(&args)),
+        };
+        let (matches, help) = match raw {
             Ok(matches) => (matches, None),
             Err(request) => (
                 ArgMatches::default(),
@@ -101,9 +104,9 @@ impl CommandLine {
             syntax,
             args,
             matches,
+            command,
             help,
             unknown_subcommand: None,
-            parsed: OnceCell::new(),
         }
     }
 
@@ -157,11 +160,8 @@ impl CommandLine {
 
     /// Parses the command line on its own, without any settings from elsewhere.
     pub fn parse(&self) -> Result<Command, UsageError> {
-        let parsed = self.parsed.get_or_init(|| {
-            self.refuse_common_mistakes()?;
-            self.syntax.parse(&self.args)
-        });
-        parsed.clone()
+        self.refuse_common_mistakes()?;
+        self.command.clone()
     }
 
     /// Reports the mistakes that we can explain better than clap.
@@ -197,11 +197,11 @@ impl CommandLine {
     /// Parses `defaults` followed by the command line, so that the command line overrides them.
     pub fn parse_after(&self, mut defaults: Vec<OsString>) -> Result<Command, UsageError> {
         if defaults.is_empty() {
-            return self.parse();
+            return self.command.clone();
         }
 
         defaults.extend_from_slice(&self.args);
-        self.syntax.parse(&defaults)
+        self.syntax.parse(&defaults).map(|parsed| parsed.typed)
     }
 
     /// The options and operands that were given to tasklock itself. They include the name of the

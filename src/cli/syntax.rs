@@ -36,6 +36,13 @@ enum Kind {
     Subcommand,
 }
 
+/// Valid arguments, both as typed values and as the user wrote them.
+#[derive(Debug)]
+pub(super) struct Parsed<T> {
+    pub typed: T,
+    pub raw: ArgMatches,
+}
+
 impl Syntax {
     /// The syntax of `tasklock --name NAME COMMAND`.
     pub fn run() -> Syntax {
@@ -136,18 +143,24 @@ impl Syntax {
     }
 
     /// Parses `args`, which don't include the name of the subcommand.
-    pub fn parse(&self, args: &[OsString]) -> Result<Command, UsageError> {
+    pub(super) fn parse(&self, args: &[OsString]) -> Result<Parsed<Command>, UsageError> {
         let Some(name) = self.subcommand_name() else {
-            return parse_run_args(args).map(Command::Run);
+            let Parsed { typed, raw } = parse_with(self.definition().clone(), args)?;
+            let typed = Command::Run(typed);
+            return Ok(Parsed { typed, raw });
         };
 
         // Parse with the top-level definition rather than `self.definition`, because
         // `Command::from_arg_matches` needs the subcommand's name to pick the enum variant.
         let name_and_args = [&[name.into()], args].concat();
-        subcommands()
+        let explain = |error| UsageError::new(&error, &self.built(), args);
+        let mut matches = subcommands()
             .try_get_matches_from(name_and_args)
-            .and_then(|matches| Command::from_arg_matches(&matches))
-            .map_err(|error| UsageError::new(&error, &self.built(), args))
+            .map_err(explain)?;
+
+        let typed = Command::from_arg_matches(&matches).map_err(explain)?;
+        let (_name, raw) = matches.remove_subcommand().unwrap_or_default();
+        Ok(Parsed { typed, raw })
     }
 
     /// Parses as much of `args` as possible: any value is accepted, and everything after an unknown
@@ -174,22 +187,24 @@ impl Syntax {
 
 /// Parses the arguments of `tasklock --name NAME COMMAND`.
 pub fn parse_run_args(args: &[OsString]) -> Result<RunArgs, UsageError> {
-    parse_with(Syntax::run().definition().clone(), args)
+    parse_with(Syntax::run().definition().clone(), args).map(|parsed| parsed.typed)
 }
 
 /// Parses arguments that consist only of store options.
 pub fn parse_store_args(args: &[OsString]) -> Result<StoreArgs, UsageError> {
-    parse_with(StoreArgs::augment_args(program()), args)
+    parse_with(StoreArgs::augment_args(program()), args).map(|parsed| parsed.typed)
 }
 
 fn parse_with<T: FromArgMatches>(
     mut definition: clap::Command,
     args: &[OsString],
-) -> Result<T, UsageError> {
-    definition
-        .try_get_matches_from_mut(args)
-        .and_then(|matches| T::from_arg_matches(&matches))
-        .map_err(|error| UsageError::new(&error, &definition, args))
+) -> Result<Parsed<T>, UsageError> {
+    let matches = definition.try_get_matches_from_mut(args);
+    let explain = |error| UsageError::new(&error, &definition, args);
+
+    let raw = matches.map_err(explain)?;
+    let typed = T::from_arg_matches(&raw).map_err(explain)?;
+    Ok(Parsed { typed, raw })
 }
 
 /// The top-level clap definition with all the subcommands. It leaves out the options for running a
