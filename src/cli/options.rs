@@ -6,10 +6,23 @@
 
 use std::sync::LazyLock;
 
-use clap::{Arg, ArgGroup, Id, ValueHint};
+use clap::{Arg, ValueHint};
 
 use super::Syntax;
-use super::args::HAS_VARIABLE;
+
+/// The options that an environment variable such as `TASKLOCK_TTL` can set, in addition to all the
+/// store options. Don't add options that are specific to one job, because a nested tasklock would
+/// inherit them.
+const WITH_VARIABLE: [&str; 8] = [
+    "ttl",
+    "holder",
+    "quiet",
+    "log_format",
+    "notify",
+    "print_failure",
+    "output_on_failure",
+    "record_last_line",
+];
 
 /// The options that aren't allowed in configuration files. Most of them only make sense for a
 /// single invocation.
@@ -126,39 +139,21 @@ fn in_files() -> impl Iterator<Item = &'static RunOption> {
         .filter(|option| option.file_scope != FileScope::Nowhere)
 }
 
-/// The ids of the arguments in the clap group `group`. There are none if the group doesn't exist.
-pub(super) fn ids_in_group<'a>(
-    definition: &'a clap::Command,
-    group: &'a str,
-) -> impl Iterator<Item = &'a str> {
-    definition
-        .get_groups()
-        .filter(move |candidate| candidate.get_id() == group)
-        .flat_map(ArgGroup::get_args)
-        .map(Id::as_str)
-}
-
 /// Builds the metadata for every option from the clap definition.
 fn describe_all() -> Vec<RunOption> {
     let run = Syntax::run();
-
-    // clap only populates the groups from `#[arg(group = …)]` when it builds the command, so read
-    // the groups from a built copy. Read everything else from the original, because building also
-    // adds `--help` and implicit defaults.
-    let built = run.built();
-    let with_variable: Vec<_> = ids_in_group(&built, HAS_VARIABLE).collect();
-
     run.definition()
         .get_arguments()
-        .filter_map(|arg| describe(arg, &with_variable))
+        .filter_map(describe)
         .collect()
 }
 
 /// Extracts an option's metadata from its clap definition. Returns `None` for a positional
-/// argument. `with_variable` lists the ids of the options that have an environment variable.
-fn describe(arg: &Arg, with_variable: &[&str]) -> Option<RunOption> {
+/// argument.
+fn describe(arg: &Arg) -> Option<RunOption> {
     let id = arg.get_id().as_str();
     let default = arg.get_default_values().first();
+    let is_for_store = arg.get_help_heading() == Some("Store");
 
     Some(RunOption {
         id: id.to_owned(),
@@ -167,8 +162,8 @@ fn describe(arg: &Arg, with_variable: &[&str]) -> Option<RunOption> {
         default: default.map(|value| value.to_string_lossy().into_owned()),
         value_kind: value_kind(arg),
         file_scope: file_scope(id),
-        has_variable: with_variable.contains(&id),
-        is_for_store: arg.get_help_heading() == Some("Store"),
+        has_variable: is_for_store || WITH_VARIABLE.contains(&id),
+        is_for_store,
         is_legacy: arg.is_hide_set(),
     })
 }
@@ -202,7 +197,13 @@ mod tests {
     #[test]
     fn the_lists_name_only_options_that_exist() {
         let alternatives = ALTERNATIVES.into_iter().flat_map(<[&str; 2]>::from);
-        let listed = [&NOT_IN_FILES[..], &ONLY_FOR_ONE_LOCK, &NEED_A_PROCESS].concat();
+        let listed = [
+            &WITH_VARIABLE[..],
+            &NOT_IN_FILES,
+            &ONLY_FOR_ONE_LOCK,
+            &NEED_A_PROCESS,
+        ]
+        .concat();
 
         for id in alternatives.chain(listed) {
             assert!(find(id).is_some(), "{id}");

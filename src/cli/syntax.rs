@@ -4,7 +4,7 @@
 use std::ffi::{OsStr, OsString};
 use std::sync::{Arc, LazyLock};
 
-use clap::{Arg, ArgAction, ArgMatches, Args, FromArgMatches, Subcommand};
+use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Args, FromArgMatches, Id, Subcommand};
 
 use super::args::OWN_LOCK;
 use super::values::{self, InvalidValue};
@@ -104,7 +104,12 @@ impl Syntax {
 
         // Subcommands that act on the caller's own lock, such as `release`, also read TASKLOCK_NAME
         // and TASKLOCK_TOKEN. Only those subcommands define the `OWN_LOCK` group.
-        let name_and_token = options::ids_in_group(&self.definition, OWN_LOCK);
+        let name_and_token = self
+            .definition
+            .get_groups()
+            .filter(|group| group.get_id() == OWN_LOCK)
+            .flat_map(ArgGroup::get_args)
+            .map(Id::as_str);
         general_options.chain(name_and_token)
     }
 

@@ -30,11 +30,6 @@ pub use self::setup::{CompletionsArgs, ConfigArgs, DoctorArgs, Shell};
 pub use self::shared::{ChildArgs, LogArgs, WaitArgs};
 pub use self::store::StoreArgs;
 
-/// The clap group for options that can also be set by an environment variable, such as
-/// `TASKLOCK_URL`. Don't add options that are specific to one job, because a nested tasklock would
-/// inherit them.
-pub(super) const HAS_VARIABLE: &str = "has_variable";
-
 /// The clap group for the name and token of a lock that the caller holds, as in `tasklock check`.
 /// These arguments default to `TASKLOCK_NAME` and `TASKLOCK_TOKEN`, which tasklock sets for the
 /// command it runs. Subcommands without this group ignore both variables, because a command that

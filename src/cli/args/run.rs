@@ -8,7 +8,7 @@ use std::time::Duration;
 use clap::{Args, ValueHint};
 use jiff::Timestamp;
 
-use super::{ChildArgs, HAS_VARIABLE, LogArgs, StoreArgs, WaitArgs};
+use super::{ChildArgs, LogArgs, StoreArgs, WaitArgs};
 use crate::cli::legacy::LegacyRunArgs;
 use crate::cli::time_of_day::{self, TimeOfDay};
 use crate::cli::values;
@@ -45,7 +45,7 @@ pub struct RunArgs {
     /// A longer ttl lets a running job survive a longer Redis outage, but it also makes other hosts
     /// wait longer after a crash. With the default ttl, a job survives any outage shorter than 30
     /// seconds.
-    #[arg(long, value_name = "DUR", default_value = "60s", group = HAS_VARIABLE)]
+    #[arg(long, value_name = "DUR", default_value = "60s")]
     #[arg(value_parser = values::at_least_a_second)]
     pub ttl: Duration,
 
@@ -261,7 +261,7 @@ pub struct OutputArgs {
     /// A hook is killed after 30 seconds, and never changes tasklock's exit code. A configuration
     /// file can set a hook only if no other user can change that file. To send a test message, run
     /// `tasklock --name notify-test -- false`.
-    #[arg(long, value_name = "COMMAND", value_hint = ValueHint::CommandString, group = HAS_VARIABLE)]
+    #[arg(long, value_name = "COMMAND", value_hint = ValueHint::CommandString)]
     notify: Option<OsString>,
 
     /// Print a message if the command fails
@@ -270,7 +270,7 @@ pub struct OutputArgs {
     /// also prints a line with the exit code and the running time, even under --quiet. The extra
     /// line makes cron send an email about a job that fails silently. --output-on-failure implies
     /// this option.
-    #[arg(long, group = HAS_VARIABLE)]
+    #[arg(long)]
     pub print_failure: bool,
 
     /// Show the command's output only if it fails
@@ -282,7 +282,7 @@ pub struct OutputArgs {
     /// Standard output is held back only if it goes to the same place as standard error. The two go
     /// to the same place under cron, or if you add `2>&1`. A pipeline such as `tasklock ... | gzip`
     /// therefore still gets its data. At a terminal, nothing is held back.
-    #[arg(long, group = HAS_VARIABLE)]
+    #[arg(long)]
     pub output_on_failure: bool,
 
     /// Save a failed command's last line of output
@@ -292,7 +292,7 @@ pub struct OutputArgs {
     ///
     /// Everyone with access to the store can read the saved line. tasklock masks passwords in URLs,
     /// but it can't recognize any other secrets that the command prints.
-    #[arg(long, group = HAS_VARIABLE)]
+    #[arg(long)]
     pub record_last_line: bool,
 
     #[command(flatten)]

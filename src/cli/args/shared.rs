@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use clap::{ArgAction, Args};
 
-use super::HAS_VARIABLE;
 use crate::cli::values::{self, WaitLimit};
 use crate::model::duration::parse_duration;
 use crate::model::limits::SLOTS_MAX;
@@ -93,7 +92,7 @@ pub struct WaitArgs {
     ///
     /// The holder's name appears in messages, in `tasklock status` and in the history. Set it when
     /// the host name is meaningless, for example in a container with a random name.
-    #[arg(long, value_name = "TEXT", value_parser = values::lossy_text(), group = HAS_VARIABLE)]
+    #[arg(long, value_name = "TEXT", value_parser = values::lossy_text())]
     pub holder: Option<String>,
 }
 
@@ -177,7 +176,7 @@ pub struct LogArgs {
     /// Problems that need attention, such as a lost lock or an unreachable store, are still
     /// reported. The command's own output isn't affected. Use this option in crontab entries, where
     /// every message would cause an email.
-    #[arg(short, long, group = HAS_VARIABLE)]
+    #[arg(short, long)]
     pub quiet: bool,
 
     /// Log when the lock is acquired and released
@@ -192,6 +191,6 @@ pub struct LogArgs {
     /// With `json`, each message is written to standard error as one JSON object per line. Its
     /// `event` field holds a stable code that programs can match on. The command's output isn't
     /// affected.
-    #[arg(long, value_name = "FORMAT", default_value = "text", group = HAS_VARIABLE)]
+    #[arg(long, value_name = "FORMAT", default_value = "text")]
     pub log_format: LogFormat,
 }

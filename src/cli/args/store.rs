@@ -6,13 +6,12 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::HAS_VARIABLE;
 use crate::cli::values;
 
 /// The options that select the store and say how to connect to it.
 #[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Store")]
-#[group(id = HAS_VARIABLE)]
+#[group(skip)]
 pub struct StoreArgs {
     /// Store for the locks, such as redis://HOST
     ///
