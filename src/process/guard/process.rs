@@ -75,7 +75,9 @@ pub(super) fn main<Slot: DeserializeOwned>(
         .chain(marker.fd())
         .collect();
     let _ = descriptor::discard_all_except(&kept);
-    if let (Ok(command), Some(orphans)) = (started, &mut orphans) {
+    if let Ok(command) = started
+        && let Some(orphans) = &mut orphans
+    {
         kill_all_descendants(command, orphans);
     }
 
