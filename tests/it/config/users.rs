@@ -2,7 +2,6 @@
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
-use std::process::Command;
 
 use nix::unistd::geteuid;
 
@@ -31,11 +30,7 @@ fn expect_holder(run: Tasklock, host: &Host, user: &str) {
 fn a_user_from_a_directory_service_has_a_name_and_a_configuration() {
     needs!(LinuxHost);
     let host = host_with_sources("files directory");
-    let module = Command::new("cc")
-        .args(["-shared", "-fPIC", "tests/it/support/directory.c", "-o"])
-        .arg(host.home.file("libnss_directory.so.2"))
-        .status();
-    assert!(module.unwrap().success());
+    host.home.compile_directory_service();
 
     let run = host
         .tasklock()

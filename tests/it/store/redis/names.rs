@@ -57,6 +57,24 @@ fn a_job_runs_on_if_one_address_of_its_server_answers() {
 }
 
 #[test]
+fn a_dynamically_linked_build_finds_its_server_in_a_directory_service() {
+    needs!(LinuxHost);
+    let is_static = option_env!("PROGRAM_UNDER_TEST").is_some();
+    if is_static {
+        return;
+    }
+    let (server, scratch) = (Server::start(), Scratch::new());
+    scratch.compile_directory_service();
+    let sources = scratch.write("nsswitch.conf", "hosts: directory\n");
+
+    let run = tasklock(&format!("redis://redis.test:{}", server.address().port()))
+        .env("LD_LIBRARY_PATH", scratch.path())
+        .under(with_file("/etc/nsswitch.conf", &sources));
+
+    run.sh("exit 7").run().expect_code(7).expect_silent();
+}
+
+#[test]
 fn a_cluster_that_is_no_cluster_is_refused_if_its_name_has_several_addresses() {
     needs!(LinuxHost);
     let rules = "job on nopass ~task_lock:* ~{task_lock:* &task_lock:* +@all -cluster";
