@@ -398,8 +398,8 @@ local function join_queue(keys, request, lock, slots, now, micros)
   local arrival = micros - request.queued * 1000
 
   -- If the clock was set back, the runs that are already waiting still come first.
-  local last_arrival = tonumber(redis.call('ZRANGE', keys.queue, -1, -1, 'WITHSCORES')[2]) or 0
-  if last_arrival > micros then arrival = last_arrival + 1 end
+  local latest = latest_arrival(keys)
+  if latest > micros then arrival = latest + 1 end
 
   redis.call('ZADD', keys.queue, 'NX', arrival, id)
   local pipeline = request.holder.step_of

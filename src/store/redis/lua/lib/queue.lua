@@ -40,6 +40,16 @@ local function move_to_front(keys, id)
   if score > 0 then redis.call('ZADD', keys.queue, score - HEAD_START, id) end
 end
 
+--- Returns the latest arrival time of any waiter in microseconds, or 0 if nobody is waiting.
+local function latest_arrival(keys)
+  local last_score = tonumber(redis.call('ZRANGE', keys.queue, -1, -1, 'WITHSCORES')[2]) or 0
+
+  -- A waiter that was moved to the front may have arrived later than all the waiters behind it.
+  local moved = redis.call('ZRANGE', keys.queue, '-inf', 0, 'BYSCORE', 'WITHSCORES')
+  if #moved == 0 then return last_score end
+  return math.max(last_score, tonumber(moved[#moved]) + HEAD_START)
+end
+
 --- Starts the first waiter's turn: its record expires unless it requests the lock within TURN milliseconds.
 local function start_turn(keys, id, waiter, now)
   local expires = natural(waiter.expires)

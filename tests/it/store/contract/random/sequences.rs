@@ -38,6 +38,17 @@ fn setting_the_clock_back_does_not_keep_a_crashed_step_waiting() {
 }
 
 #[test]
+fn waiting_steps_stay_in_order_if_the_clock_is_set_back() {
+    expect_agreement([
+        start_step(0),
+        start_step(1),
+        SetBack(Duration::from_secs(1)),
+        start_step(2),
+        End(0, SUCCESS),
+    ]);
+}
+
+#[test]
 fn a_step_keeps_its_turn_however_long_it_waits() {
     expect_agreement([
         start_step(0),
