@@ -5,7 +5,7 @@ use clap::Subcommand;
 use super::{
     AcquireArgs, CompletionsArgs, ConfigArgs, DoctorArgs, ForgetArgs, HistoryArgs, ListArgs,
     LockArgs, LogArgs, PauseArgs, RefreshArgs, ReleaseArgs, RunArgs, StatsArgs, StatusArgs,
-    TokenArgs, UnlockArgs,
+    StopArgs, TokenArgs,
 };
 use crate::model::LockName;
 
@@ -23,8 +23,8 @@ pub enum Command {
     List(ListArgs),
     History(HistoryArgs),
     Stats(StatsArgs),
-    #[command(name = "stop", alias = "unlock")]
-    Unlock(UnlockArgs),
+    #[command(alias = "unlock")]
+    Stop(StopArgs),
     Pause(PauseArgs),
     Resume(LockArgs),
     Forget(ForgetArgs),

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 
 use clap::Args;
 
-use super::{HistoryArgs, RunArgs, UnlockArgs};
+use super::{HistoryArgs, RunArgs, StopArgs};
 use crate::model::limits::ATTEMPTS_MAX;
 
 /// Another spelling of `--wait forever`.
@@ -59,13 +59,13 @@ impl HistoryArgs {
 
 #[derive(Clone, Debug, Args)]
 #[group(skip)]
-pub(super) struct LegacyUnlockArgs {
+pub(super) struct LegacyStopArgs {
     // Ask the holder to stop, and exit with 0 immediately.
     #[arg(long, hide = true, conflicts_with = "force")]
     no_wait: bool,
 }
 
-impl UnlockArgs {
+impl StopArgs {
     /// Whether `stop` should wait for the holder after asking it to stop.
     pub fn waits_for_holder(&self) -> bool {
         !self.legacy.no_wait

@@ -1,4 +1,4 @@
-//! Waits for a lock's holders to finish, after `unlock` has asked them to stop or `pause --wait`
+//! Waits for a lock's holders to finish, after `stop` has asked them to stop or `pause --wait`
 //! has paused the lock.
 //!
 //! The stop request or pause stays in effect even if we give up waiting. So the functions here take

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Args;
 use jiff::Timestamp;
 
-use crate::cli::legacy::{LegacyForgetArgs, LegacyUnlockArgs};
+use crate::cli::legacy::{LegacyForgetArgs, LegacyStopArgs};
 use crate::cli::time_of_day::Span;
 use crate::cli::values::{self, WaitLimit};
 use crate::model::LockName;
@@ -24,7 +24,7 @@ pub struct LockArgs {
 
 /// The arguments of `tasklock stop`.
 #[derive(Clone, Debug, Args)]
-pub struct UnlockArgs {
+pub struct StopArgs {
     /// Lock name, or a pattern such as 'backup-*'
     ///
     /// A pattern selects every held lock that matches it. If a lock has exactly the given name,
@@ -55,7 +55,7 @@ pub struct UnlockArgs {
     wait: Option<WaitLimit>,
 
     #[command(flatten)]
-    pub(in crate::cli) legacy: LegacyUnlockArgs,
+    pub(in crate::cli) legacy: LegacyStopArgs,
 
     /// Print JSON instead of text
     ///
@@ -65,7 +65,7 @@ pub struct UnlockArgs {
     pub json: bool,
 }
 
-impl UnlockArgs {
+impl StopArgs {
     /// How long to wait for the holder to stop.
     pub fn wait_limit(&self) -> WaitLimit {
         self.wait.unwrap_or(WaitLimit::Forever)

@@ -24,7 +24,7 @@ pub use self::inspect::{
     DisplayArgs, HistoryArgs, HistoryFormat, ListArgs, ListFormat, StatsArgs, StatsOrder,
     StatusArgs,
 };
-pub use self::manage::{ForgetArgs, LockArgs, PauseArgs, UnlockArgs};
+pub use self::manage::{ForgetArgs, LockArgs, PauseArgs, StopArgs};
 pub use self::run::{OutputArgs, RunArgs, ScheduleArgs};
 pub use self::setup::{CompletionsArgs, ConfigArgs, DoctorArgs, Shell};
 pub use self::shared::{ChildArgs, LogArgs, WaitArgs};

@@ -1,11 +1,11 @@
-//! `tasklock unlock`: asks the holder of a lock to stop, or frees the lock by force.
+//! `tasklock stop`: asks the holder of a lock to stop, or frees the lock by force.
 
 use std::io::{IsTerminal, Write, stderr, stdin};
 
 use anyhow::{Result, bail};
 use tracing::warn;
 
-use crate::cli::UnlockArgs;
+use crate::cli::StopArgs;
 use crate::commands::{Client, batch, wait};
 use crate::config::Settings;
 use crate::exit::Code;
@@ -17,7 +17,7 @@ use crate::output::{describe, tokens};
 use crate::run::user_at_host;
 use crate::sys::Tick;
 
-pub fn run(args: &UnlockArgs, settings: &Settings) -> Result<Code> {
+pub fn run(args: &StopArgs, settings: &Settings) -> Result<Code> {
     let mut client = Client::open(settings);
     let deadline = args.wait_limit().deadline(Tick::now());
     let locks = select_locks(args, &mut client)?;
@@ -45,9 +45,9 @@ pub fn run(args: &UnlockArgs, settings: &Settings) -> Result<Code> {
     Ok(request_code.max(wait_code))
 }
 
-/// Finds the locks to unlock. If a pattern or `--force` would affect a held lock, this asks for
+/// Finds the locks to stop. If a pattern or `--force` would affect a held lock, this asks for
 /// confirmation first.
-fn select_locks(args: &UnlockArgs, client: &mut Client) -> Result<Locks> {
+fn select_locks(args: &StopArgs, client: &mut Client) -> Result<Locks> {
     let mut locks = client.find_preferring_exact(&args.name)?;
     let is_pattern = !locks.contains_key(&args.name);
     if is_pattern {
@@ -75,7 +75,7 @@ fn select_locks(args: &UnlockArgs, client: &mut Client) -> Result<Locks> {
 }
 
 /// Shows the locks at the terminal, and fails unless the user confirms.
-fn confirm(locks: &Locks, args: &UnlockArgs) -> Result<()> {
+fn confirm(locks: &Locks, args: &StopArgs) -> Result<()> {
     for (name, lock) in locks {
         let details = describe::details(name, lock);
         writeln!(stderr(), "{}", tokens::without_tokens(&details))?;
@@ -116,7 +116,7 @@ fn force_unlock(name: &LockName, lock: &Status, client: &mut Client) -> Result<(
 fn request_stop(
     name: &LockName,
     lock: &Status,
-    args: &UnlockArgs,
+    args: &StopArgs,
     client: &mut Client,
 ) -> Result<()> {
     let user = Holder::user(user_at_host());
@@ -152,19 +152,19 @@ fn reminder(name: &LockName) -> String {
     format!("the request to stop \"{name}\" remains in effect")
 }
 
-/// Prints the lock's new state. `before` and `after` are its status before and after the unlock.
+/// Prints the lock's new state. `before` and `after` are its status before and after the request.
 fn print_result(
     name: &LockName,
     before: &Status,
     after: &Status,
-    args: &UnlockArgs,
+    args: &StopArgs,
     client: &mut Client,
 ) -> Result<()> {
     if args.json {
         return print_json(&LockView::new(name, after));
     }
 
-    // A waiter may already have taken the lock. If so, make it clear that the unlock still
+    // A waiter may already have taken the lock. If so, make it clear that the request still
     // succeeded.
     let was_released = before.is_held() && args.waits_for_holder();
     let mut state = describe::state(after);
