@@ -18,7 +18,7 @@ use nix::errno::Errno;
 use nix::libc::{self, c_int, siginfo_t};
 
 use super::inherited::inherited;
-use super::{Pid, Signal, SignalSet, disposition, os, poll};
+use super::{Pid, Signal, SignalSet, disposition, os, poll, suspension};
 
 /// Signals that the inbox leaves alone, either because they can't be caught or because tasklock
 /// triggers them itself (through a bug, a write to a closed pipe, or a resource limit).
@@ -141,6 +141,12 @@ impl SignalInbox {
             .any(|queued| queued.signal.is_suspension())
     }
 
+    /// Whether a signal that `matches` is waiting in the inbox. The signal stays queued.
+    pub fn has(&mut self, matches: impl Fn(Signal) -> bool) -> bool {
+        self.collect();
+        self.queue.iter().any(|queued| matches(queued.signal))
+    }
+
     /// Stops this process as Ctrl-Z would, and returns once the process is resumed.
     ///
     /// Just before stopping, this calls `is_cancelled`, and skips the stop if that returns `true`.
@@ -148,6 +154,7 @@ impl SignalInbox {
     /// Returns `false` if the kernel refuses to stop us because there is no shell to resume us (our
     /// process group is orphaned), for example under `ssh -t`.
     pub fn suspend(&mut self, is_cancelled: impl FnOnce() -> bool) -> bool {
+        let _other_threads_are_ready = suspension::wait_until_allowed();
         let stop = SignalSet::from_iter([Signal::TSTP]);
 
         // We're about to stop, which satisfies any queued Ctrl-Z and supersedes any earlier

@@ -25,6 +25,7 @@ pub mod process_table;
 pub mod random;
 mod signal;
 pub mod spawn;
+pub mod suspension;
 pub mod terminal;
 pub mod thread;
 mod tick;
