@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::LockName;
+use super::{Holder, LockName};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreWarning {
@@ -15,6 +15,12 @@ pub enum StoreWarning {
         /// A message that says how many replicas of which server acknowledged the renewal.
         shortfall: String,
     },
+    /// Another user has replaced the lock file that this run holds. Only trusted users can stop a run
+    /// that way, so the run goes on.
+    LockFileReplaced { name: LockName },
+    /// The lock's records were lost, and another user's run was granted the lock in the meantime. The
+    /// run goes on for the same reason.
+    RunningBeside { name: LockName, other: Holder },
     /// The lock directory's file system was full, so we shortened the histories of other locks.
     HistoriesShortened { directory: PathBuf },
     /// The lock directory's file system was full, so we deleted all records of the locks in

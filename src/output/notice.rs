@@ -20,6 +20,20 @@ pub fn log_store_warning(warning: StoreWarning) {
              running, but if that server fails, another run can start"
         ),
 
+        StoreWarning::LockFileReplaced { name } => warn!(
+            target: ALWAYS,
+            event = "overlap",
+            "another user has replaced the lock file of \"{name}\": the command keeps running, but \
+             a second job may be running beside it"
+        ),
+
+        StoreWarning::RunningBeside { name, other } => warn!(
+            target: ALWAYS,
+            event = "overlap",
+            "the records of \"{name}\" were lost, and {other} has taken the lock: the command keeps \
+             running beside it, because that user may not stop this run"
+        ),
+
         StoreWarning::HistoriesShortened { directory } => warn!(
             event = "disk_full",
             "no space is left in {}: shortened older histories",
