@@ -3,6 +3,7 @@
 use std::env;
 use std::fs::File;
 use std::io::Read;
+use std::path::{Component, Path, PathBuf};
 use std::sync::LazyLock;
 
 use jiff::tz::{self, TimeZone};
@@ -11,6 +12,9 @@ use super::cron;
 
 /// The file that holds the host's time zone.
 const HOST_ZONE: &str = "/etc/localtime";
+
+/// Where the C library looks for zone files unless `TZDIR` is set.
+const DEFAULT_DATABASE: &str = "/usr/share/zoneinfo";
 
 /// The US daylight saving rules. The C library uses them if `TZ` names a daylight saving zone but
 /// gives no start and end dates, as in `CET-1CEST`.
@@ -44,6 +48,20 @@ pub fn named(name: &str) -> Option<TimeZone> {
         .get(name)
         .ok()
         .or_else(|| with_directory_prefix(name))
+        .or_else(|| from_database_file(name))
+}
+
+/// Opens a zone's file directly, as the C library does. jiff finds only the files in its index of
+/// the database, which leaves out everything behind a symlinked directory.
+fn from_database_file(name: &str) -> Option<TimeZone> {
+    let mut components = Path::new(name).components();
+    if !components.all(|component| matches!(component, Component::Normal(_))) {
+        return None;
+    }
+
+    let database = env::var_os("TZDIR").filter(|directory| !directory.is_empty());
+    let database = database.map_or(PathBuf::from(DEFAULT_DATABASE), PathBuf::from);
+    from_file(&database.join(name))
 }
 
 /// Looks up a name such as `posix/Asia/Tokyo` or `right/UTC`. jiff doesn't index the `posix` and
@@ -73,7 +91,7 @@ fn find_local() -> Result<TimeZone, UnknownZone> {
 
 /// Like the C library, and therefore like cron, falls back on UTC if the zone file can't be read.
 fn host_zone() -> TimeZone {
-    from_file(HOST_ZONE).unwrap_or(TimeZone::UTC)
+    from_file(Path::new(HOST_ZONE)).unwrap_or(TimeZone::UTC)
 }
 
 /// Parses a `TZ` value, which can be a zone name, the path to a zone file, or a POSIX rule such as
@@ -86,20 +104,20 @@ fn parse_tz(value: &str) -> Result<TimeZone, UnknownZone> {
     let zone = match value {
         "" => Some(TimeZone::UTC),
         HOST_ZONE => Some(host_zone()),
-        path if path.starts_with('/') => from_file(path),
+        path if path.starts_with('/') => from_file(Path::new(path)),
         name => named(name).or_else(|| from_posix_rule(name)),
     };
     zone.ok_or_else(|| UnknownZone(value.to_owned()))
 }
 
-fn from_file(path: &str) -> Option<TimeZone> {
+fn from_file(path: &Path) -> Option<TimeZone> {
     // Zone files have a few kilobytes. The limit protects us from a path such as /dev/zero.
     const MAX_BYTES: u64 = 1 << 20;
 
     let mut data = Vec::new();
     let file = File::open(path).ok()?;
     file.take(MAX_BYTES).read_to_end(&mut data).ok()?;
-    TimeZone::tzif(path, &data).ok()
+    TimeZone::tzif(&path.to_string_lossy(), &data).ok()
 }
 
 fn from_posix_rule(rule: &str) -> Option<TimeZone> {
