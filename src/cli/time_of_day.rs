@@ -85,7 +85,8 @@ impl TimeOfDay {
     /// The time from `now` until the clocks in `zone` next show this time. If the next occurrence
     /// is outside jiff's range of dates, this returns zero.
     fn until_next(&self, now: Timestamp, zone: &TimeZone) -> Duration {
-        let next = self.occurrences(now, zone).find(|moment| *moment > now);
+        let mut moments = self.occurrences(now, zone).flatten();
+        let next = moments.find(|moment| *moment > now);
         next.map_or(Duration::ZERO, |next| {
             next.duration_since(now).unsigned_abs()
         })
@@ -93,39 +94,43 @@ impl TimeOfDay {
 
     /// The time since the clocks in `zone` last showed this time. If the last occurrence is outside
     /// jiff's range of dates, this returns zero.
+    ///
+    /// A time that occurs twice in a day counts only the first time. Otherwise, `--once-since` would
+    /// let a daily job run twice on that day.
     fn since_last(&self, now: Timestamp, zone: &TimeZone) -> Duration {
         let past = self
             .occurrences(now, zone)
+            .map(|[first, _]| first)
             .take_while(|moment| *moment <= now);
         past.last().map_or(Duration::ZERO, |last| {
             now.duration_since(last).unsigned_abs()
         })
     }
 
-    /// Returns each instant near `now` at which the clocks in `zone` show this time, earliest
-    /// first. We search two days in each direction, because a zone skips a whole day if it moves
-    /// across the International Date Line.
-    fn occurrences(&self, now: Timestamp, zone: &TimeZone) -> impl Iterator<Item = Timestamp> {
+    /// Returns [`TimeOfDay::occurrences_on`] for each day near `now`, earliest first. We search two
+    /// days in each direction, because a zone skips a whole day if it moves across the International
+    /// Date Line.
+    fn occurrences(&self, now: Timestamp, zone: &TimeZone) -> impl Iterator<Item = [Timestamp; 2]> {
         let today = now.to_zoned_datetime(zone.clone()).date();
         (-2..=2_i64)
             .filter_map(move |offset| today.checked_add(offset.days()).ok())
-            .filter_map(move |day| self.occurrence_on(day, zone))
+            .filter_map(move |day| self.occurrences_on(day, zone))
     }
 
-    /// The moment at which the clocks in `zone` show this time on `day`. If a daylight saving
-    /// transition repeats the time, the first occurrence counts. If a transition skips the time, the
-    /// moment of the transition counts.
-    fn occurrence_on(&self, day: civil::Date, zone: &TimeZone) -> Option<Timestamp> {
+    /// The first and the last moment at which the clocks in `zone` show this time on `day`. The two
+    /// differ only if a daylight saving transition repeats the time. If a transition skips the time,
+    /// the moment of the transition counts.
+    fn occurrences_on(&self, day: civil::Date, zone: &TimeZone) -> Option<[Timestamp; 2]> {
         let time = zone.to_ambiguous_timestamp(day.to_datetime(self.time));
         let is_skipped = matches!(time.offset(), AmbiguousOffset::Gap { .. });
         let earlier = time.earlier().ok()?;
         if !is_skipped {
-            return Some(earlier);
+            return Some([earlier, time.later().ok()?]);
         }
 
         // For a skipped time, `earlier` is a moment shortly before the transition.
         let transition = zone.following(earlier).next()?;
-        Some(transition.timestamp())
+        Some([transition.timestamp(); 2])
     }
 }
 
@@ -251,6 +256,9 @@ mod tests {
             ("01:00", "2026-12-31T02:00+01:00", "2027-01-01T01:00+01:00"),
             ("02:30", "2026-03-29T01:00+01:00", "2026-03-29T03:00+02:00"),
             ("02:30", "2026-10-25T01:00+02:00", "2026-10-25T02:30+02:00"),
+            ("02:30", "2026-10-25T02:20+01:00", "2026-10-25T02:30+01:00"),
+            ("02:05", "2026-10-25T02:55+02:00", "2026-10-25T02:05+01:00"),
+            ("02:30", "2026-10-25T02:40+01:00", "2026-10-26T02:30+01:00"),
             ("12:00", "2026-10-24T12:30+02:00", "2026-10-25T12:00+01:00"),
         ] {
             let now: Timestamp = now.parse().unwrap();

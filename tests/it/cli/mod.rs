@@ -4,4 +4,5 @@ mod guessed;
 mod help;
 mod old;
 mod options;
+mod time_zones;
 mod usage;

@@ -1,0 +1,50 @@
+//! Times of day in unusual time zones.
+
+use std::os::unix::fs::symlink;
+
+use jiff::{SignedDuration, Timestamp, tz};
+use serde_json::Value;
+
+use crate::support::site::refused;
+use crate::support::stores::Host;
+
+#[test]
+fn a_zone_is_found_behind_a_symlinked_directory() {
+    let host = Host::with_lock_files();
+    std::fs::copy("/usr/share/zoneinfo/UTC", host.work.file("UTC")).unwrap();
+    symlink("/usr/share/zoneinfo/Europe", host.work.file("Europe")).unwrap();
+    let run = |name: &str, since: &str| {
+        let run = host.tasklock(&format!("--name {name}"));
+        let run = run.args(["--once-since", since, "true"]);
+        run.env("TZDIR", host.work.path())
+    };
+
+    let local = run("a", "01:00").env("TZ", "Europe/Berlin").run();
+    local.expect_code(0).expect_silent();
+    let named = run("b", "01:00 Europe/Berlin").run();
+    named.expect_code(0).expect_silent();
+
+    // A name doesn't lead out of the database.
+    let outside = run("c", "01:00 Europe/../Asia/Tokyo").run();
+    refused(&outside, 64, "this host has no time zone");
+}
+
+#[test]
+fn a_pause_ends_within_the_hour_that_daylight_saving_time_repeats() {
+    // In this zone, the clocks went back from UTC+1 to UTC a minute ago.
+    let now = Timestamp::now();
+    let utc = |minutes| tz::Offset::UTC.to_datetime(now + SignedDuration::from_mins(minutes));
+    let change = utc(-1);
+    let day = change.day_of_year() - 1;
+    let (hour, minute) = (change.hour() + 1, change.minute());
+    let zone = format!("STD0DST,{}/0,{day}/{hour}:{minute:02}", (day + 200) % 365);
+
+    let host = Host::with_lock_files();
+    let pause = host.tasklock(&format!("pause job {}", utc(30).strftime("%H:%M")));
+    pause.env("TZ", zone).run().expect_code(0);
+
+    let status = host.tasklock("status --json job").run();
+    let lock: Value = serde_json::from_str(&status.stdout).unwrap();
+    let until: Timestamp = lock["pause"]["until"].as_str().unwrap().parse().unwrap();
+    assert!(until < now + SignedDuration::from_hours(1), "{status}");
+}
