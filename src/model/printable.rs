@@ -6,7 +6,8 @@
 use std::fmt;
 use std::path::Path;
 
-use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
+use unicode_segmentation::UnicodeSegmentation;
+use unicode_width::UnicodeWidthStr;
 
 use super::redact::hide_secrets;
 
@@ -62,23 +63,36 @@ pub fn escape_with(text: &str, escape_char: fn(char) -> String) -> String {
     escaped
 }
 
+/// How many terminal columns `text` takes up. East Asian characters and emoji take two columns each.
+///
+/// Text is always measured and cut by *grapheme*, which is what a reader sees as one character. The
+/// widths of a grapheme's code points don't add up to its own: `⬆️` has two columns, but consists of
+/// an arrow with one column and a modifier with none.
+pub fn width(text: &str) -> usize {
+    // Most cells of a large table are ASCII, which doesn't need the slower segmentation.
+    if text.is_ascii() {
+        return text.len();
+    }
+    text.graphemes(true).map(UnicodeWidthStr::width).sum()
+}
+
 /// Shortens `text` to at most `columns` terminal columns. Shortened text ends with `ellipsis`, which
 /// must be one column wide. The ellipsis is added even if `columns` is zero.
 pub fn truncate(text: &str, columns: usize, ellipsis: char) -> String {
-    if text.width() <= columns {
+    if width(text) <= columns {
         return text.to_owned();
     }
 
     let mut truncated = String::new();
     let mut used_columns = 0;
-    for c in text.chars() {
-        used_columns += c.width().unwrap_or(0);
+    for grapheme in text.graphemes(true) {
+        used_columns += width(grapheme);
 
         // Keep the last column free for the ellipsis.
         if used_columns >= columns {
             break;
         }
-        truncated.push(c);
+        truncated += grapheme;
     }
     truncated.push(ellipsis);
     truncated
@@ -87,7 +101,13 @@ pub fn truncate(text: &str, columns: usize, ellipsis: char) -> String {
 /// Shortens `text` to the maximum length that we store in a lock's records.
 pub fn shorten_for_record(text: &str) -> String {
     const MAX_CHARS: usize = 200;
-    text.chars().take(MAX_CHARS).collect()
+
+    let mut chars = 0;
+    let fits = |grapheme: &&str| {
+        chars += grapheme.chars().count();
+        chars <= MAX_CHARS
+    };
+    text.graphemes(true).take_while(fits).collect()
 }
 
 /// Formats an invalid value from the user for an error message. The result is escaped, shortened,
@@ -133,5 +153,12 @@ mod tests {
         {
             assert_eq!(truncate("深夜備份", columns, '…'), text);
         }
+        for (columns, text) in [(7, "⬆️🇩🇪👩‍🔬e\u{301}"), (6, "⬆️🇩🇪…"), (4, "⬆️…"), (2, "…")]
+        {
+            assert_eq!(truncate("⬆️🇩🇪👩‍🔬e\u{301}", columns, '…'), text);
+        }
+
+        let start = "x".repeat(199);
+        assert_eq!(shorten_for_record(&format!("{start}🇩🇪")), start);
     }
 }

@@ -5,10 +5,10 @@ use std::io::{IsTerminal, stdout};
 use std::os::fd::AsFd;
 
 use terminal_size::{Width, terminal_size_of};
-use unicode_width::UnicodeWidthStr;
 
 use super::tokens::without_tokens;
 use crate::model::printable::truncate;
+pub use crate::model::printable::width;
 
 const DEFAULT_WIDTH: usize = 80;
 
@@ -25,11 +25,6 @@ pub fn width_limit() -> Option<usize> {
 /// The width of a terminal, or [`DEFAULT_WIDTH`] if the terminal doesn't report its size.
 pub fn terminal_width(terminal: impl AsFd) -> usize {
     terminal_size_of(terminal).map_or(DEFAULT_WIDTH, |(Width(columns), _)| columns.into())
-}
-
-/// How many columns `text` takes up. East Asian characters and emoji take two columns each.
-pub fn width(text: &str) -> usize {
-    text.width()
 }
 
 /// Shortens `text` to fit into `columns`. Secret lock tokens are hidden first, because hiding them
