@@ -80,12 +80,12 @@ pub fn labels(now: &ZonedDateTime, period: Duration, width: usize) -> Vec<Label>
         let Ok(time) = time.to_zoned_datetime(now.time_zone().clone()) else {
             continue;
         };
-        let offset_ms = time.timestamp().as_millisecond() - start.timestamp().as_millisecond();
-        if offset_ms < 0 {
+        let offset = time.timestamp().duration_since(start.timestamp());
+        let position = offset.as_secs_f64() / period.as_secs_f64();
+        if !(0.0..1.0).contains(&position) {
             continue;
         }
 
-        let position = offset_ms as f64 / period.as_millis() as f64;
         let label = Label {
             column: (position * width as f64) as usize,
             text: label_text(&time, interval),

@@ -33,6 +33,9 @@ const GAP: &str = "  ";
 /// The width of the chart if the output has no width limit, as in a pipe.
 const DEFAULT_WIDTH: usize = 80;
 
+/// The width of the chart on an even wider screen. COLUMNS can be set to any number.
+const MAX_WIDTH: usize = 1000;
+
 /// The minimum width of a track. Anything narrower would be useless, so on a very narrow screen the
 /// chart overflows instead.
 const MIN_TRACK_WIDTH: usize = 12;
@@ -136,7 +139,7 @@ impl Widths {
     /// Caps the name, host and state columns at a fixed fraction of the screen width, and gives the
     /// remaining width to the track.
     fn new(rows: &[Row], screen: Screen) -> Widths {
-        let total = screen.max_width().unwrap_or(DEFAULT_WIDTH);
+        let total = screen.max_width().unwrap_or(DEFAULT_WIDTH).min(MAX_WIDTH);
         let name = widest(rows.iter().map(|row| &row.name)).min(total / 4);
         let host = widest(rows.iter().filter_map(|row| row.host.as_ref())).min(total / 8);
         let state = widest(rows.iter().map(|row| &row.state.text)).min(total / 5);
