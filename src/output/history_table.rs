@@ -1,5 +1,9 @@
 //! The table that `tasklock history` prints, with one row for each run.
+//!
+//! At a terminal, a column appears only if it has something to show. In a pipe, scripts pick fields
+//! by their position, so the columns don't depend on the runs and no cell is blank.
 
+use std::mem;
 use std::time::Duration;
 
 use crate::model::duration::show_duration;
@@ -10,11 +14,10 @@ use crate::output::style::{Screen, Styled, Tone};
 use crate::output::table::{self, Column, Row};
 use crate::output::time::date_time;
 
-/// Waits shorter than this are left blank, because they are just the latency of the request. Blank
-/// columns are omitted, so the WAITED column appears only if a run really had to wait.
+/// Waits shorter than this are left blank, because they are just the latency of the request.
 const MIN_SHOWN_WAIT: Duration = Duration::from_millis(500);
 
-const COLUMNS: [Column; 7] = [
+const TERMINAL_COLUMNS: [Column; 7] = [
     Column::fixed("STARTED"),
     Column::new("NAME"),
     Column::optional("WAITED"),
@@ -24,7 +27,19 @@ const COLUMNS: [Column; 7] = [
     Column::optional("SKIPPED"),
 ];
 
-type HistoryRow = Row<{ COLUMNS.len() }>;
+/// Add a new column at the end, so that the others keep their positions.
+const PIPE_COLUMNS: [Column; 7] = [
+    Column::fixed("STARTED"),
+    Column::new("NAME"),
+    Column::new("TOOK"),
+    Column::new("OUTCOME"),
+    Column::new("BY"),
+    Column::trailing("SKIPPED"),
+    Column::trailing("WAITED"),
+];
+
+/// A row with its cells in the order of [`TERMINAL_COLUMNS`].
+type HistoryRow = Row<{ TERMINAL_COLUMNS.len() }>;
 
 /// Returns the lines of a table with the finished `runs` of one lock. It has no NAME column.
 pub fn render_one_lock(
@@ -35,7 +50,7 @@ pub fn render_one_lock(
     let rows = runs
         .iter()
         .map(|run| Entry::finished(run).into_row(None, lock));
-    table::render(&COLUMNS, rows.collect(), screen)
+    render(rows.collect(), screen)
 }
 
 /// A table that merges the runs and pauses of several locks in chronological order. Locks are added
@@ -69,7 +84,29 @@ impl Timeline {
     pub fn render(mut self, screen: Screen) -> impl Iterator<Item = String> {
         self.rows.sort_by_key(|(started_at, _)| *started_at);
         let rows = self.rows.into_iter().map(|(_, row)| row);
-        table::render(&COLUMNS, rows.collect(), screen)
+        render(rows.collect(), screen)
+    }
+}
+
+fn render(mut rows: Vec<HistoryRow>, screen: Screen) -> impl Iterator<Item = String> {
+    if screen.is_terminal() {
+        return table::render(&TERMINAL_COLUMNS, rows, screen);
+    }
+
+    for row in &mut rows {
+        let [started, name, waited, took, outcome, by, skipped] = mem::take(&mut row.cells);
+        let [took, outcome, by, skipped, waited] =
+            [took, outcome, by, skipped, waited].map(or_dash);
+        row.cells = [started, name, took, outcome, by, skipped, waited];
+    }
+    table::render(&PIPE_COLUMNS, rows, screen)
+}
+
+fn or_dash(cell: Styled) -> Styled {
+    if cell.text.trim().is_empty() {
+        Styled::plain("-")
+    } else {
+        cell
     }
 }
 

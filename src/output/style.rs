@@ -83,6 +83,7 @@ impl Styled {
 pub struct Screen {
     has_color: bool,
     max_width: Option<usize>,
+    is_terminal: bool,
 }
 
 impl Screen {
@@ -95,15 +96,22 @@ impl Screen {
         Screen {
             has_color,
             max_width: width_limit(),
+            is_terminal: stdout().is_terminal(),
         }
     }
 
-    #[cfg(test)]
-    pub fn monochrome(max_width: Option<usize>) -> Screen {
+    /// A screen without colour, for tests.
+    pub fn monochrome(max_width: Option<usize>, is_terminal: bool) -> Screen {
         Screen {
             has_color: false,
             max_width,
+            is_terminal,
         }
+    }
+
+    /// Whether a person reads the output directly. Otherwise, a program may split it into fields.
+    pub fn is_terminal(self) -> bool {
+        self.is_terminal
     }
 
     /// How wide a line may be, or `None` if there is no limit.

@@ -25,7 +25,10 @@ pub struct Column {
 enum Overflow {
     Truncate,
     Keep,
+    /// The column is dropped. Of several such columns, the leftmost goes first.
     Hide,
+    /// The column is dropped only when it is the last one, so that no other column moves.
+    HideIfLast,
 }
 
 impl Column {
@@ -50,6 +53,14 @@ impl Column {
         Column {
             title,
             overflow: Overflow::Hide,
+        }
+    }
+
+    /// An optional column at the end of a table whose columns have to keep their positions.
+    pub const fn trailing(title: &'static str) -> Column {
+        Column {
+            title,
+            overflow: Overflow::HideIfLast,
         }
     }
 }
@@ -137,16 +148,23 @@ impl Layout {
             .is_some_and(|max| self.width() > max)
     }
 
-    /// Drops optional columns from left to right, until the table fits or none are left.
+    /// Drops optional columns until the table fits or none are left.
     fn hide_optional_columns(&mut self) {
         while self.is_too_wide() {
-            let first_optional = self
-                .columns
-                .iter()
-                .position(|column| column.overflow == Overflow::Hide);
-            let Some(index) = first_optional else { return };
+            let Some(index) = self.next_to_hide() else {
+                return;
+            };
             self.columns.remove(index);
         }
+    }
+
+    fn next_to_hide(&self) -> Option<usize> {
+        if self.columns.last()?.overflow == Overflow::HideIfLast {
+            return Some(self.columns.len() - 1);
+        }
+        self.columns
+            .iter()
+            .position(|column| column.overflow == Overflow::Hide)
     }
 
     /// Repeatedly narrows the widest truncatable column by one character, until the table fits or
@@ -195,7 +213,7 @@ impl Layout {
             let cell = &cells[column.index];
             if room > 0 && !cell.text.is_empty() {
                 let text = cut(&cell.text, room, '…');
-                line += &" ".repeat(column_start - line_width);
+                line += &" ".repeat(column_start.saturating_sub(line_width));
                 line += &self.screen.paint(cell.tone, &text);
                 line_width = column_start + width(&text);
             }
@@ -227,7 +245,8 @@ mod tests {
             },
         ];
 
-        let lines: Vec<String> = render(&columns, rows, Screen::monochrome(max_width)).collect();
+        let lines: Vec<String> =
+            render(&columns, rows, Screen::monochrome(max_width, true)).collect();
         lines.join("\n")
     }
 

@@ -170,14 +170,14 @@ fn a_pipe_gets_a_line_for_each_run() {
     assert_eq!(
         others[..5],
         [
-            "深夜バックアップ 4h timed out root@web2",
-            "reindex no result (killed or cut off) root@web2",
-            "backup 1h30m ok root@web3.example.com",
-            "import 12m exit 3 root@web4",
-            "import 2h ok root@web1",
+            "深夜バックアップ 4h timed out root@web2 - -",
+            "reindex - no result (killed or cut off) root@web2 - -",
+            "backup 1h30m ok root@web3.example.com - -",
+            "import 12m exit 3 root@web4 - -",
+            "import 2h ok root@web1 - -",
         ]
     );
-    assert!(others[5].starts_with("sync ") && others[5].ends_with(" running root@web5"));
+    assert!(others[5].starts_with("sync ") && others[5].contains(" running root@web5 - "));
     assert_eq!(
         lines
             .stdout

@@ -1,6 +1,7 @@
 //! `status`, `list`, `history` and `unlock`, in Redis and on lock files.
 
 mod chart;
+mod layout;
 mod many;
 mod patterns;
 mod probes;
@@ -633,7 +634,7 @@ fn history_shows_skipped_runs_at_the_run_that_was_in_their_way() {
         let lines = site.ask("history job").stdout;
         let lines: Vec<_> = lines.lines().collect();
         assert!(
-            lines[1].ends_with("  2, last pod-7") && !lines[2].contains("pod-7"),
+            lines[1].contains("  2, last pod-7  ") && !lines[2].contains("pod-7"),
             "{lines:?}"
         );
 

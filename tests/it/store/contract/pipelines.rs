@@ -274,9 +274,13 @@ fn a_reservation_is_shown_everywhere(at: &Location) {
     let status: Value = serde_json::from_str(&status.stdout).unwrap();
     assert_eq!(status["holders"][0]["reserved_for"], "4711");
     assert_eq!(status["last_run"]["holder"]["step_of"], "4711");
-    for words in ["status job", "history job", "history"] {
+    for (words, end) in [
+        ("status job", "\n"),
+        ("history job", "  -"),
+        ("history", "  "),
+    ] {
         let shown = tasklock(at, words).run();
-        assert!(shown.stdout.contains(", step of 4711\n"), "{shown}");
+        shown.expect_in_stdout(&format!(", step of 4711{end}"));
     }
 }
 

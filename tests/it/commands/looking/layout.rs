@@ -1,0 +1,225 @@
+//! Tables and charts with any text, on any screen.
+
+use std::time::Duration;
+
+use proptest::collection::vec;
+use proptest::option;
+use proptest::prelude::*;
+use proptest::sample::select;
+use proptest::test_runner::{RngSeed, contextualize_config};
+use tasklock::model::statistics::Statistics;
+use tasklock::model::{Holder, LockName, Locks, PastRun, Pause, RunOutcome, Slot, Status};
+use tasklock::output::chart::Chart;
+use tasklock::output::history_table::{self, Timeline};
+use tasklock::output::stats_table::{self, Trend};
+use tasklock::output::style::Screen;
+use tasklock::output::width::width;
+use tasklock::output::{describe, lock_table};
+
+use crate::support::job::Job;
+use crate::support::stores::on_both_stores;
+
+#[test]
+fn a_reason_with_emoji_is_shortened_to_fit() {
+    const REASON: &str = "⬆️ ⬆️ ⬆️ Bump dependencies and tidy the build scripts for the release";
+    on_both_stores(|host| {
+        host.tasklock("--name job true").run().expect_code(0);
+        let _job = Job::start(host.tasklock("--name job --reason").arg(REASON));
+
+        let list = host.tasklock("list").env("COLUMNS", "100").run();
+        list.expect_code(0).expect_in_stdout("⬆️ ⬆️ ⬆️");
+        assert!(list.stdout.lines().all(|line| width(line) <= 100), "{list}");
+    });
+}
+
+#[test]
+fn a_chart_survives_any_width_and_period() {
+    on_both_stores(|host| {
+        host.tasklock("--name job false").run().expect_code(1);
+        for (columns, since) in [("18446744073709551615", "1h"), ("0", "0.0000001")] {
+            let chart = host.tasklock(&format!("history --format chart --since {since}"));
+            let chart = chart.env("COLUMNS", columns).run();
+            chart.expect_code(0).expect_silent();
+        }
+    });
+}
+
+#[test]
+fn in_a_pipe_the_columns_of_the_history_keep_their_positions() {
+    let run = |duration_ms, waited_ms, blocked| PastRun {
+        duration_ms,
+        waited_ms,
+        blocked,
+        outcome: RunOutcome::Exit(0),
+        holder: Holder::user("ci@web1".to_owned()),
+        ..PastRun::default()
+    };
+    let fields = |run: PastRun, max_width| {
+        let screen = Screen::monochrome(max_width, false);
+        let (lock, runs) = (Status::default(), [&run]);
+        let row = history_table::render_one_lock(&lock, &runs, screen).last();
+        Vec::from_iter(row.unwrap().split_whitespace().skip(2)).join(" ")
+    };
+
+    assert_eq!(fields(run(Some(1000), None, 0), None), "1s ok ci@web1 - -");
+    assert_eq!(fields(run(None, Some(2000), 0), None), "- ok ci@web1 - 2s");
+    assert_eq!(fields(run(None, Some(2000), 3), None), "- ok ci@web1 3 2s");
+    assert_eq!(fields(run(None, Some(2000), 3), Some(55)), "- ok ci@web1 3");
+
+    on_both_stores(|host| {
+        host.tasklock("--name job true").run().expect_code(0);
+        for (args, titles) in [
+            ("history job", "STARTED TOOK OUTCOME BY SKIPPED WAITED"),
+            ("history", "STARTED NAME TOOK OUTCOME BY SKIPPED WAITED"),
+        ] {
+            let history = host.tasklock(args).run();
+            let header = history.stdout.lines().next().unwrap();
+            assert!(header.split_whitespace().eq(titles.split(' ')), "{history}");
+        }
+    });
+}
+
+/// Code points whose width depends on their neighbours, and some that can't be printed.
+const AWKWARD: &str = "a 1#⬆❤深👩🔬🏽🇩🇪لاक्ष\u{301}\u{200d}\u{fe0e}\u{fe0f}\u{20e3}\u{600}\u{1100}\u{1161}\
+    \u{17d2}\u{17d8}\u{202e}\u{1b}\t\n\r";
+
+const NOW: u64 = 1_800_000_000_000;
+
+fn text() -> impl Strategy<Value = String> {
+    let character = prop_oneof![4 => select(Vec::from_iter(AWKWARD.chars())), 1 => any::<char>()];
+    vec(character, 0..40).prop_map(String::from_iter)
+}
+
+/// A time or a duration in milliseconds. Records can be damaged, so they may hold any number.
+fn millis() -> impl Strategy<Value = u64> {
+    prop_oneof![
+        0..5000_u64,
+        NOW - 100_000_000..NOW + 100_000_000,
+        any::<u64>(),
+        Just(u64::MAX),
+    ]
+}
+
+fn holder() -> impl Strategy<Value = Holder> {
+    (text(), text(), option::of(text())).prop_map(|(who, command, reason)| Holder {
+        id: "1".to_owned(),
+        command,
+        reason,
+        ..Holder::user(who)
+    })
+}
+
+prop_compose! {
+    fn past_run()(
+        started in millis(),
+        duration_ms in option::of(millis()),
+        waited_ms in option::of(millis()),
+        outcome in prop_oneof![
+            (0..2_u8).prop_map(RunOutcome::Exit),
+            any::<i32>().prop_map(RunOutcome::Signal),
+            Just(RunOutcome::Vanished),
+        ],
+        holder in holder(),
+        blocked in any::<u32>(),
+        blocked_who in option::of(text()),
+        last_line in option::of(text()),
+    ) -> PastRun {
+        PastRun {
+            started, duration_ms, waited_ms, outcome, holder, blocked, blocked_who, last_line,
+            skips: blocked,
+            ..PastRun::default()
+        }
+    }
+}
+
+prop_compose! {
+    fn slot()(
+        since in millis(),
+        ends in millis(),
+        min_hold_until in millis(),
+        ttl in option::of(millis()),
+        holder in holder(),
+        reserved_for in option::of(text()),
+    ) -> Slot {
+        Slot {
+            since, ends, min_hold_until, ttl, holder, reserved_for,
+            token: "token".to_owned(),
+            ..Slot::default()
+        }
+    }
+}
+
+prop_compose! {
+    fn lock()(
+        name in text(),
+        runs in vec(past_run(), 0..4),
+        slots in vec(slot(), 0..3),
+        pause in option::of((millis(), millis(), text(), option::of(text()))),
+        skips in any::<u32>(),
+    ) -> (LockName, Status) {
+        let name = name.replace(|c: char| c.is_control() || "{}".contains(c), "") + "x";
+        let pause = pause.map(|(since, until, who, reason)| {
+            Pause { since, until, who, reason, ..Pause::default() }
+        });
+        let status = Status { now: NOW, runs, slots, pause, skips, ..Status::default() };
+        (name.parse().unwrap(), status)
+    }
+}
+
+/// Anything from zero to the 100 years that `--since` accepts.
+fn period() -> impl Strategy<Value = Duration> {
+    (0..3_162_240_000_000_000_000_u64, 0..64_u32)
+        .prop_map(|(nanos, shift)| Duration::from_nanos(nanos >> shift))
+}
+
+fn tables(locks: &Locks, period: Duration, screen: Screen) -> Vec<String> {
+    let mut lines = Vec::from_iter(lock_table::render(locks, screen));
+    let mut timeline = Timeline::default();
+    let mut statistics = Vec::new();
+    for (name, lock) in locks {
+        let runs = Vec::from_iter(&lock.runs);
+        lines.extend(history_table::render_one_lock(lock, &runs, screen));
+        timeline.add(name, lock, &runs);
+        for max_age in [None, Some(period)] {
+            statistics.push((name.clone(), Statistics::new(lock, max_age)));
+        }
+    }
+    lines.extend(timeline.render(screen));
+    lines.extend(stats_table::render(&statistics, Trend::Shown, screen));
+    lines
+}
+
+proptest! {
+    #![proptest_config(contextualize_config(ProptestConfig {
+        cases: 200,
+        rng_seed: RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    }))]
+
+    #[test]
+    fn any_records_can_be_shown_on_any_screen(
+        locks in vec(lock(), 1..3),
+        max_width in option::of(prop_oneof![9 => 0..160_usize, 1 => any::<usize>()]),
+        is_terminal in any::<bool>(),
+        period in period(),
+    ) {
+        let locks = Locks::from_iter(locks);
+        let screen = Screen::monochrome(max_width, is_terminal);
+
+        let mut output = tables(&locks, period, screen);
+        for line in output.iter().flat_map(|row| row.lines()) {
+            // A note has at least its indentation and an ellipsis.
+            prop_assert!(max_width.is_none_or(|max| width(line) <= max.max(3)), "{line:?}");
+        }
+
+        let mut chart = Chart::new(period);
+        for (name, lock) in &locks {
+            chart.add(name, lock);
+            output.push(describe::details(name, lock));
+        }
+        output.extend(chart.render(screen));
+        for line in output.iter().flat_map(|row| row.split('\n')) {
+            prop_assert!(!line.contains(char::is_control), "{line:?}");
+        }
+    }
+}
