@@ -29,6 +29,17 @@ pub fn first_readable(
     }
 }
 
+/// Waits up to `timeout` until one of `fds` is writable or has an error, and returns its index.
+pub fn first_writable(fds: &[BorrowedFd<'_>], timeout: Duration) -> Option<usize> {
+    let mut fds: Vec<_> = fds
+        .iter()
+        .map(|&fd| PollFd::new(fd, PollFlags::POLLOUT))
+        .collect();
+
+    poll(&mut fds, rounded_up(timeout)).ok()?;
+    fds.iter().position(|fd| fd.any().unwrap_or(true))
+}
+
 /// Waits up to `timeout` for `fd` to become readable, and returns whether it did.
 pub fn is_readable(fd: impl AsFd, timeout: Duration) -> bool {
     matches!(first_readable(&[fd.as_fd()], Some(timeout)), Ok(Some(_)))
@@ -47,6 +58,27 @@ pub fn is_writable(fd: impl AsFd) -> bool {
         fds[0].revents(),
         Some(PollFlags::POLLOUT | PollFlags::POLLNVAL)
     )
+}
+
+/// Writes all of `bytes` to `writer`, waiting for room if necessary. Unlike `Write::write_all`, this
+/// also works if another process that shares the file has made it non-blocking, as Node.js does.
+pub fn write_all(mut writer: impl Write + AsFd, mut bytes: &[u8]) -> io::Result<()> {
+    while !bytes.is_empty() {
+        match writer.write(bytes) {
+            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Ok(written) => bytes = &bytes[written..],
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                let mut fds = [PollFd::new(writer.as_fd(), PollFlags::POLLOUT)];
+                match poll(&mut fds, PollTimeout::NONE) {
+                    Ok(_) | Err(Errno::EINTR) => {}
+                    Err(error) => return Err(error.into()),
+                }
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(())
 }
 
 /// Converts `timeout` to the whole milliseconds that poll(2) takes. We round up, because otherwise
