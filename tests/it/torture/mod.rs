@@ -11,15 +11,14 @@ use std::time::{Duration, Instant};
 
 use tasklock::sys::Tick;
 
-use self::rng::Rng;
 use self::runs::Run;
 use self::store::Store;
+use crate::support::rng::Rng;
 use crate::support::scratch::Scratch;
 use crate::support::store::{open, status};
 use crate::support::tasklock::Tasklock;
 use crate::support::{process, some_within, wait_until};
 
-mod rng;
 mod runs;
 mod store;
 

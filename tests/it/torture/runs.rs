@@ -10,10 +10,10 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 
-use super::rng::Rng;
 use super::store::Store;
 use super::{NAMES, Round, SLOTTED, TTL_MAX};
 use crate::support::process;
+use crate::support::rng::Rng;
 use crate::support::tasklock::Tasklock;
 use crate::upgrades::version_1;
 

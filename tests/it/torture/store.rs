@@ -6,11 +6,11 @@
 use std::thread;
 use std::time::Duration;
 
-use super::rng::Rng;
 use super::{NAMES, Round};
 use crate::support::cluster::{Cluster, is_master, is_replica};
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
+use crate::support::rng::Rng;
 use crate::support::scratch::Scratch;
 use crate::support::sentinel::{Watched, role};
 use crate::support::tasklock::Tasklock;
