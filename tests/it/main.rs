@@ -16,6 +16,7 @@ mod packaging;
 mod process;
 mod recipes;
 mod run;
+mod scenarios;
 mod store;
 mod support;
 mod torture;

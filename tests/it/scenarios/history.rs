@@ -1,0 +1,417 @@
+//! What has happened in a scenario so far, as far as a user could tell. The rules judge only this.
+//!
+//! A scenario is divided into *rounds*. A round is a step, or several hurried steps, and lasts until the
+//! rules hold again. Events in different rounds have a certain order. Within a round, only the fencing
+//! tokens give an order, and the rules are otherwise unsure.
+
+use std::iter;
+use std::ops::RangeBounds;
+use std::time::Duration;
+
+use nix::unistd::geteuid;
+
+use super::status::Status;
+use super::step::{Flag, Options, Scenario, Step, Store, Verb};
+
+/// The steps after which the store may not know who holds the lock.
+pub(super) const LOSSES: [Verb; 4] = [
+    Verb::LoseData,
+    Verb::DeleteLockFiles,
+    Verb::DeleteStateFile,
+    Verb::DeleteAllFiles,
+];
+
+/// The steps that break a run's connection to Redis, or keep a request from being answered.
+pub(super) const OUTAGES: [Verb; 6] = [
+    Verb::DropConnections,
+    Verb::LoseReply,
+    Verb::DelayRequest,
+    Verb::DeliverRequest,
+    Verb::Restart,
+    Verb::LoseData,
+];
+
+/// How generous the time limits are. A failure only counts if it also occurs at the slow pace.
+#[derive(Clone, Copy)]
+pub(super) enum Pace {
+    Quick,
+    Slow,
+}
+
+impl Pace {
+    pub(super) fn seconds(self, seconds: u64) -> Duration {
+        match self {
+            Pace::Quick => Duration::from_secs(seconds),
+            Pace::Slow => Duration::from_secs(seconds * 3),
+        }
+    }
+
+    /// The `--ttl` for [`Store::RedisWithShortLeases`].
+    pub(super) fn short_lease(self) -> Duration {
+        self.seconds(6)
+    }
+}
+
+/// When the driver did or noticed something.
+#[derive(Clone, Copy, Debug, Default, PartialEq)]
+pub(super) struct Moment {
+    pub(super) round: usize,
+    pub(super) time: Duration,
+}
+
+pub(super) struct PlayedStep {
+    pub(super) step: Step,
+    pub(super) began: Moment,
+    /// When a subcommand exited, or when a trap in the network caught its request.
+    pub(super) finished: Moment,
+    /// The exit code and the messages of a subcommand.
+    pub(super) result: Option<(i32, String)>,
+}
+
+pub(super) struct Job {
+    pub(super) pid: i32,
+    /// A script learns neither its slot nor its fencing token.
+    pub(super) slot: Option<u32>,
+    pub(super) fence: Option<u64>,
+    pub(super) started: Moment,
+    pub(super) finished: Option<Moment>,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Exit {
+    /// As a shell reports it. It is unknown if that shell was killed along with the enclosing job.
+    pub(super) code: Option<i32>,
+    pub(super) seen: Moment,
+}
+
+pub(super) struct Run {
+    pub(super) name: String,
+    pub(super) options: Options,
+    pub(super) launched: Moment,
+    /// The process of tasklock, or of a script.
+    pub(super) pid: Option<i32>,
+    pub(super) has_queued: bool,
+    pub(super) job: Option<Job>,
+    pub(super) exit: Option<Exit>,
+    /// The `cause` of the message that says that the run was skipped.
+    pub(super) skipped: Option<String>,
+    /// The `cause` of the message that says that the run lost its lock.
+    pub(super) lost: Option<String>,
+    pub(super) replaced_by: Option<String>,
+    pub(super) notifications: Vec<String>,
+    pub(super) messages: Vec<String>,
+}
+
+impl Run {
+    pub(super) fn new(step: &Step, launched: Moment) -> Run {
+        Run {
+            name: step.target.clone(),
+            options: step.options.clone(),
+            launched,
+            pid: None,
+            has_queued: false,
+            job: None,
+            exit: None,
+            skipped: None,
+            lost: None,
+            replaced_by: None,
+            notifications: Vec::new(),
+            messages: Vec::new(),
+        }
+    }
+
+    pub(super) fn has(&self, flag: Flag) -> bool {
+        self.options.has(flag)
+    }
+
+    pub(super) fn is(&self, other: &Run) -> bool {
+        self.name == other.name
+    }
+
+    pub(super) fn is_exclusive(&self) -> bool {
+        !self.has(Flag::Slots)
+    }
+
+    pub(super) fn slots(&self) -> u32 {
+        self.options.number(Flag::Slots).unwrap_or(1)
+    }
+
+    pub(super) fn sequence(&self) -> Option<u32> {
+        self.options.number(Flag::Sequence)
+    }
+
+    pub(super) fn pipeline(&self) -> Option<&str> {
+        self.options.value(Flag::StepOf)
+    }
+
+    pub(super) fn shares_pipeline_with(&self, other: &Run) -> bool {
+        self.pipeline().is_some() && self.pipeline() == other.pipeline()
+    }
+
+    pub(super) fn replaces_holders(&self) -> bool {
+        self.options.value(Flag::Replace) == Some("running")
+    }
+
+    pub(super) fn is_working(&self) -> bool {
+        self.job.as_ref().is_some_and(|job| job.finished.is_none())
+    }
+
+    pub(super) fn is_waiting(&self) -> bool {
+        self.has_queued && self.job.is_none() && self.exit.is_none()
+    }
+
+    pub(super) fn was_skipped_as(&self, cause: &str) -> bool {
+        self.skipped.as_deref() == Some(cause)
+    }
+
+    pub(super) fn exit_code(&self) -> Option<i32> {
+        self.exit?.code
+    }
+
+    pub(super) fn start_round(&self) -> Option<usize> {
+        Some(self.job.as_ref()?.started.round)
+    }
+
+    pub(super) fn exit_round(&self) -> Option<usize> {
+        Some(self.exit?.seen.round)
+    }
+
+    /// Whether both jobs have started, and this one certainly got the lock first.
+    pub(super) fn started_before(&self, other: &Run) -> bool {
+        let (Some(own), Some(others)) = (&self.job, &other.job) else {
+            return false;
+        };
+        match (own.fence, others.fence) {
+            // Fencing tokens only increase within a slot.
+            (Some(own_fence), Some(other_fence)) if own.slot == others.slot => {
+                own_fence < other_fence
+            }
+            _ => own.started.round < others.started.round,
+        }
+    }
+}
+
+pub(super) struct History {
+    pub(super) store: Store,
+    pub(super) pace: Pace,
+    pub(super) now: Moment,
+    pub(super) steps: Vec<PlayedStep>,
+    pub(super) runs: Vec<Run>,
+    /// What `status` said at the end of the previous round, when it agreed with the rules.
+    pub(super) previous_status: Status,
+}
+
+impl History {
+    pub(super) fn new(store: Store, pace: Pace) -> History {
+        History {
+            store,
+            pace,
+            now: Moment::default(),
+            steps: Vec::new(),
+            runs: Vec::new(),
+            previous_status: Status::default(),
+        }
+    }
+
+    pub(super) fn scenario(&self) -> Scenario {
+        Scenario {
+            store: self.store,
+            steps: self.steps.iter().map(|done| done.step.clone()).collect(),
+        }
+    }
+
+    pub(super) fn run(&self, name: &str) -> Option<&Run> {
+        self.runs.iter().find(|run| run.name == name)
+    }
+
+    pub(super) fn others<'a>(&'a self, run: &'a Run) -> impl Iterator<Item = &'a Run> {
+        self.runs.iter().filter(|other| !other.is(run))
+    }
+
+    pub(super) fn working(&self) -> impl Iterator<Item = &Run> {
+        self.runs.iter().filter(|run| run.is_working())
+    }
+
+    /// The waiters, apart from the suspended ones.
+    pub(super) fn waiters(&self) -> impl Iterator<Item = &Run> {
+        let is_awake = |run: &&Run| run.is_waiting() && !self.is_suspended(run);
+        self.runs.iter().filter(is_awake)
+    }
+
+    pub(super) fn parent(&self, run: &Run) -> Option<&Run> {
+        self.run(run.options.value(Flag::Inside)?)
+    }
+
+    pub(super) fn ancestors(&self, run: &Run) -> impl Iterator<Item = &Run> {
+        iter::successors(self.parent(run), |ancestor| self.parent(ancestor))
+    }
+
+    pub(super) fn is_inside(&self, run: &Run, outer: &Run) -> bool {
+        self.ancestors(run).any(|ancestor| ancestor.is(outer))
+    }
+
+    /// Whether the runs around `run` may hold every slot that it could get.
+    pub(super) fn waits_for_itself(&self, run: &Run) -> bool {
+        self.ancestors(run).count() as u32 >= run.slots()
+    }
+
+    /// The number of the run's user, or `None` for the user who runs the tests.
+    pub(super) fn user(&self, run: &Run) -> Option<u32> {
+        let outermost = self.ancestors(run).last().unwrap_or(run);
+        outermost.options.number(Flag::User)
+    }
+
+    /// The exit code of a failing job. Nested jobs use other codes than the jobs around them, because an
+    /// outer run doesn't report the exit code that an inner run has already reported.
+    pub(super) fn failure_code(&self, run: &Run) -> i32 {
+        3 + self.ancestors(run).count() as i32
+    }
+
+    /// Whether one of `verbs` was done to `run`.
+    pub(super) fn was_told(&self, run: &Run, verbs: &[Verb]) -> bool {
+        let mut steps = self.steps.iter().map(|played| &played.step);
+        steps.any(|step| step.target == run.name && verbs.contains(&step.verb))
+    }
+
+    pub(super) fn was_told_to_finish(&self, run: &Run) -> bool {
+        self.was_told(run, &[Verb::Succeed, Verb::Fail, Verb::Release])
+    }
+
+    pub(super) fn was_signalled(&self, run: &Run) -> bool {
+        self.was_told(run, &[Verb::Terminate, Verb::Kill, Verb::Crash])
+    }
+
+    /// Whether the run, or a job that it is nested in, was signalled or stopped.
+    pub(super) fn was_cancelled(&self, run: &Run) -> bool {
+        let is_cancelled = |outer: &Run| self.was_signalled(outer) || outer.lost.is_some();
+        self.was_signalled(run) || self.ancestors(run).any(is_cancelled)
+    }
+
+    pub(super) fn is_suspended(&self, run: &Run) -> bool {
+        self.last_of(&[Verb::Suspend, Verb::Continue], &run.name) == Some(Verb::Suspend)
+    }
+
+    /// Which of `verbs` was most recently done to `target`.
+    pub(super) fn last_of(&self, verbs: &[Verb], target: &str) -> Option<Verb> {
+        let mut steps = self.steps.iter().map(|played| &played.step);
+        let last = steps.rfind(|step| step.target == target && verbs.contains(&step.verb));
+        last.map(|step| step.verb)
+    }
+
+    /// Whether one of `verbs` was done in one of `rounds`. A subcommand that failed doesn't count.
+    pub(super) fn happened(&self, verbs: &[Verb], rounds: impl RangeBounds<usize>) -> bool {
+        self.steps.iter().any(|played| {
+            let has_failed = played.result.as_ref().is_some_and(|(code, _)| *code != 0);
+            verbs.contains(&played.step.verb) && rounds.contains(&played.began.round) && !has_failed
+        })
+    }
+
+    pub(super) fn steps_of_round(&self, round: usize) -> impl Iterator<Item = &PlayedStep> {
+        let steps = self.steps.iter();
+        steps.filter(move |played| played.began.round == round)
+    }
+
+    /// How long the manual lets the effects of a step last. No excuse outlasts this time.
+    pub(super) fn aftermath(&self, played: &PlayedStep) -> Duration {
+        let seconds = |seconds| self.pace.seconds(seconds);
+        let lease = self.pace.short_lease();
+        let target = self.run(&played.step.target);
+        let had_started = |run: &Run| {
+            run.start_round()
+                .is_some_and(|round| round < played.began.round)
+        };
+
+        match played.step.verb {
+            // The lease has to expire, or a dead waiter has to miss its turn.
+            Verb::Crash if self.store.is_redis() => lease,
+            Verb::Kill if self.store.is_redis() && !target.is_some_and(had_started) => lease,
+            // A suspended waiter is passed over after five seconds, and the next one polls every two.
+            Verb::Suspend => seconds(7),
+            // A holder checks once a second, and waiters give it two seconds to take its lock back.
+            Verb::LoseData if self.store == Store::Redis => seconds(3),
+            Verb::DeleteLockFiles | Verb::DeleteStateFile | Verb::DeleteAllFiles => seconds(2),
+            // A request may have been granted to a run that has given up.
+            verb if OUTAGES.contains(&verb) => lease,
+            _ => Duration::ZERO,
+        }
+    }
+
+    /// Whether the effects of a step with one of `verbs` may have lasted into the time `from..=to`.
+    pub(super) fn was_affected_by(&self, verbs: &[Verb], from: Moment, to: Moment) -> bool {
+        self.steps.iter().any(|played| {
+            let is_over = played.finished.round < from.round
+                && played.finished.time + self.aftermath(played) < from.time;
+            verbs.contains(&played.step.verb) && played.began.round <= to.round && !is_over
+        })
+    }
+
+    /// Whether `run` was launched in a round of its own, when no earlier mishap had an effect any more.
+    /// It then found the lock as [`History::previous_status`] shows it.
+    pub(super) fn arrived_in_calm(&self, run: &Run) -> bool {
+        let is_over = |played: &PlayedStep| {
+            played.began.round >= run.launched.round
+                || played.finished.time + self.aftermath(played) <= run.launched.time
+        };
+        self.steps_of_round(run.launched.round).count() == 1 && self.steps.iter().all(is_over)
+    }
+
+    /// Whether `step` makes sense now. A replay leaves out the steps that don't.
+    pub(super) fn allows(&self, step: &Step) -> bool {
+        let is_delaying = self.last_of(&[Verb::DelayRequest, Verb::DeliverRequest], "")
+            == Some(Verb::DelayRequest);
+
+        match (step.verb, self.run(&step.target)) {
+            (Verb::Run, None) => self.allows_run(&step.options),
+            (Verb::Run, Some(_)) => false,
+            (Verb::Succeed | Verb::Fail, Some(run)) => self.can_finish(run),
+            (Verb::Release, Some(run)) => run.has(Flag::Script) && self.can_finish(run),
+            (Verb::Terminate | Verb::Kill | Verb::Crash, Some(run)) => {
+                self.can_signal(run, step.verb)
+            }
+            (Verb::Suspend, Some(run)) => {
+                // After a hurried step, the waiter might just have become a holder.
+                let is_at_rest = self.steps_of_round(self.now.round).count() == 0;
+                let is_plain = !run.has(Flag::Script) && !run.has(Flag::Inside);
+                is_at_rest && is_plain && run.is_waiting() && !self.is_suspended(run)
+            }
+            (Verb::Continue, Some(run)) => run.exit.is_none() && self.is_suspended(run),
+            (Verb::DelayRequest, _) => self.store.is_redis() && !is_delaying,
+            (Verb::DeliverRequest, _) => is_delaying,
+            (Verb::ReleasePipeline, _) => true,
+            (verb, _) if OUTAGES.contains(&verb) => self.store.is_redis(),
+            (verb, _) if LOSSES.contains(&verb) => !self.store.is_redis(),
+            _ => step.target.is_empty(),
+        }
+    }
+
+    fn allows_run(&self, options: &Options) -> bool {
+        let has_parent = match options.value(Flag::Inside) {
+            Some(name) => self.run(name).is_some_and(|run| self.takes_orders(run)),
+            None => true,
+        };
+        let can_be_user = !options.has(Flag::User) || geteuid().is_root();
+        options.are_compatible() && has_parent && can_be_user
+    }
+
+    pub(super) fn takes_orders(&self, run: &Run) -> bool {
+        let is_doomed = self.was_cancelled(run) && !run.has(Flag::Stubborn);
+        run.is_working() && !is_doomed && !self.was_told_to_finish(run)
+    }
+
+    /// A job waits for the runs that it has started, as a script should.
+    fn can_finish(&self, run: &Run) -> bool {
+        let is_busy = |inner: &Run| inner.exit.is_none() && self.is_inside(inner, run);
+        self.takes_orders(run) && !self.runs.iter().any(is_busy)
+    }
+
+    fn can_signal(&self, run: &Run, verb: Verb) -> bool {
+        let is_alive = run.pid.is_some() && run.exit.is_none();
+        if !is_alive || self.was_signalled(run) || self.is_suspended(run) {
+            return false;
+        }
+
+        // The manual promises nothing if lock-holder is killed.
+        let is_script = run.has(Flag::Script);
+        !is_script || (run.is_working() && verb != Verb::Crash)
+    }
+}

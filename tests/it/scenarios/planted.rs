@@ -1,0 +1,81 @@
+//! Tests the scenarios themselves, with a tasklock that misreads one of its arguments.
+
+use std::thread;
+
+use super::Program;
+use super::history::Pace;
+use super::kind::Kind;
+use super::play::replay;
+use super::shrink::shrink;
+use super::step::Scenario;
+use crate::support::rights::needs;
+use crate::support::site::TASKLOCK;
+
+/// A tasklock that gets `replacement` for each argument that matches the shell pattern.
+fn misreading(pattern: &str, replacement: &str) -> Program {
+    Program::with_content(format!(
+        r#"#!/bin/sh
+        for arg; do
+            shift
+            case $arg in {pattern}) arg={replacement} ;; esac
+            set -- "$@" "$arg"
+        done
+        exec '{TASKLOCK}' "$@""#
+    ))
+}
+
+#[test]
+fn each_rule_notices_a_fault() {
+    needs!(Subreaper);
+    #[rustfmt::skip]
+    let cases = [
+        (1, "--slots=2", "--slots=3", "run a --slots=2; run b --slots=2 &; run c --slots=2"),
+        (2, "--slots=2", "--slots=1", "run a --slots=2; run b --slots=2 --wait"),
+        (3, "--sequence=1", "--step-of=P", "run a --sequence=1; run b --wait; run c --wait --sequence=1"),
+        (4, "--sequence=1", "--sequence=3", "run a --sequence=2; succeed a; run b --sequence=1"),
+        (5, "--replace=*", "--replace=running", "run a; run b --wait --replace=waiting"),
+        (6, "--slots=2", "--slots=3", "run a --slots=2; run b --slots=2"),
+        (7, "--notify=*", "--notify=true", "run a --notify; fail a"),
+        (8, "--sequence=*", "--no-such-option", "run a --sequence=1"),
+    ];
+
+    // Each case mostly waits for the rule to hold after all.
+    thread::scope(|scope| {
+        for (rule, pattern, replacement, steps) in cases {
+            scope.spawn(move || {
+                let program = misreading(pattern, replacement);
+                let scenario = Scenario::parse(&format!("on redis; {steps}"));
+
+                let failure = replay(&program.path, &scenario, Pace::Slow).pop();
+
+                let violation = failure.expect(steps).violation;
+                assert_eq!(violation.rule, rule, "{violation}");
+            });
+        }
+    });
+}
+
+#[test]
+fn a_failure_is_shrunk_to_steps_that_can_be_pasted() {
+    needs!(Subreaper);
+    let program = misreading("--slots=1", "--slots=2");
+    let scenario = Scenario::parse(
+        "on lock-files
+        run a --sequence=1
+        fail a
+        forget
+        run b --slots=2 --notify
+        run c --slots=1 --wait",
+    );
+
+    let failure = replay(&program.path, &scenario, Pace::Slow).pop();
+    let shrunk = shrink(&program.path, failure.expect("no rule was broken"));
+
+    let printed = shrunk.scenario.to_string();
+    let expected = "on lock-files; run b --slots=2; run c --slots=1";
+    assert_eq!(Scenario::parse(&printed), Scenario::parse(expected));
+    assert_eq!(
+        Kind::of(&shrunk).to_string(),
+        "lock-files | a slot is out of range | --slots"
+    );
+}

@@ -1,0 +1,180 @@
+//! Rule 1: no more jobs run than the lock allows.
+
+use super::Verdict;
+use crate::scenarios::history::{History, LOSSES, Run};
+use crate::scenarios::step::{Flag, Verb};
+
+/// Two jobs never overlap without an excuse, however briefly.
+pub(in crate::scenarios) fn check_at_any_moment(history: &History) -> Verdict {
+    check_overlaps(history, "jobs overlap", |run| {
+        // The manual allows an overlap until the old holder notices that its lock is gone.
+        let started = run.job.as_ref().unwrap().started;
+        !history.was_affected_by(&LOSSES, started, started)
+            && !history.was_affected_by(&[Verb::StopByForce], started, started)
+    })
+}
+
+pub(super) fn check(history: &History) -> Verdict {
+    check_overlaps(history, "jobs overlap for too long", |_| true)?;
+
+    let is_new = |run: &&Run| run.start_round() == Some(history.now.round);
+    for run in history.runs.iter().filter(is_new) {
+        check_pause(history, run)?;
+        check_reservation(history, run)?;
+        check_min_hold(history, run)?;
+        check_repetition(history, run)?;
+    }
+    Ok(())
+}
+
+fn check_overlaps(
+    history: &History,
+    symptom: &'static str,
+    has_no_excuse: impl Fn(&Run) -> bool,
+) -> Verdict {
+    let accused: Vec<&Run> = history.working().filter(|run| has_no_excuse(run)).collect();
+    let started = |run: &Run| run.job.as_ref().unwrap().started.time;
+
+    for run in accused {
+        let slot = run.job.as_ref().unwrap().slot;
+        if slot.is_some_and(|slot| slot >= run.slots()) {
+            broken!(1, "a slot is out of range", "{} has {slot:?}", run.name);
+        }
+
+        let is_earlier = |other: &&Run| other.is_working() && started(other) <= started(run);
+        let earlier: Vec<&Run> = history.others(run).filter(is_earlier).collect();
+        if let Some(other) = earlier.iter().find(|other| conflict(history, run, other)) {
+            broken!(1, symptom, "{} runs beside {}", run.name, other.name);
+        }
+
+        // Counting also covers the scripts, whose slots are unknown.
+        let limits = earlier.iter().map(|other| other.slots());
+        let limit = limits.fold(run.slots(), u32::max);
+        if earlier.len() as u32 >= limit {
+            broken!(1, symptom, "{} jobs run", earlier.len() + 1);
+        }
+    }
+    Ok(())
+}
+
+/// Whether two runs that have both started can't have the lock together.
+fn conflict(history: &History, one: &Run, other: &Run) -> bool {
+    let shuts_out = |outer: &Run, run: &Run| outer.is_exclusive() && !history.is_inside(run, outer);
+    let slot = |run: &Run| run.job.as_ref().unwrap().slot;
+
+    shuts_out(one, other)
+        || shuts_out(other, one)
+        || (slot(one).is_some() && slot(one) == slot(other))
+}
+
+fn check_pause(history: &History, run: &Run) -> Verdict {
+    let round = history.now.round;
+    let may_have_ended =
+        history.happened(&[Verb::Resume], round..) || history.happened(&LOSSES, round..);
+
+    if history.previous_status.is_paused && !may_have_ended {
+        broken!(1, "a job starts during a pause", "{}", run.name);
+    }
+    Ok(())
+}
+
+fn check_reservation(history: &History, run: &Run) -> Verdict {
+    let Some(pipeline) = history.previous_status.reserved_for.as_deref() else {
+        return Ok(());
+    };
+    let round = history.now.round;
+
+    let can_end_it = |other: &Run| {
+        let is_active = other.exit_round().is_none_or(|exit| exit == round);
+        is_active && (other.pipeline() == Some(pipeline) || other.replaces_holders())
+    };
+    let frees = [
+        Verb::Stop,
+        Verb::StopByForce,
+        Verb::ReleasePipeline,
+        Verb::Forget,
+    ];
+    let may_have_ended = history.runs.iter().any(can_end_it)
+        || history.happened(&frees, round..)
+        || history.happened(&LOSSES, round..);
+
+    if !may_have_ended {
+        let name = &run.name;
+        broken!(
+            1,
+            "a job starts during a reservation",
+            "{name}, although {pipeline} has the lock"
+        );
+    }
+    Ok(())
+}
+
+fn check_min_hold(history: &History, run: &Run) -> Verdict {
+    for earlier in history.others(run) {
+        let has_finished_normally = history.was_told_to_finish(earlier)
+            && !history.was_cancelled(earlier)
+            && earlier.lost.is_none();
+        let holds_on = earlier.has(Flag::MinHold) && earlier.pipeline().is_none();
+        if !holds_on || !has_finished_normally || !earlier.started_before(run) {
+            continue;
+        }
+
+        let since = earlier.start_round().unwrap();
+        let may_have_ended = history.happened(&[Verb::StopByForce, Verb::Forget], since..)
+            || history.happened(&LOSSES, since..);
+        // A nested run could only have its slot beside an exclusive job, which then holds on to nothing.
+        let is_nested = run.has(Flag::Inside) || earlier.has(Flag::Inside);
+        if !may_have_ended && !is_nested && conflict(history, run, earlier) {
+            broken!(
+                1,
+                "a job starts during a minimum hold",
+                "{} after {}",
+                run.name,
+                earlier.name
+            );
+        }
+    }
+    Ok(())
+}
+
+/// The `--once-*` options keep a job from running again after a success.
+fn check_repetition(history: &History, run: &Run) -> Verdict {
+    for earlier in history.others(run) {
+        let has_succeeded = earlier.exit_code() == Some(0) && !history.was_cancelled(earlier);
+        let was_over = earlier.started_before(run)
+            && (conflict(history, run, earlier) || earlier.exit_round() < Some(run.launched.round));
+        if !has_succeeded || !was_over || earlier.has(Flag::Script) {
+            continue;
+        }
+
+        let since = earlier.start_round().unwrap();
+        if history.happened(&[Verb::Forget], since..) || history.happened(&LOSSES, since..) {
+            continue;
+        }
+
+        // Only the last step of a pipeline counts as a success, but any step records its key.
+        let counts = earlier.pipeline().is_none() || earlier.has(Flag::Keep);
+        let same_period =
+            run.has(Flag::OnceSince) || (run.has(Flag::OncePer) && earlier.has(Flag::OncePer));
+        let key = run.options.value(Flag::OnceKey);
+        let may_have_changed_key = |other: &Run| {
+            let has_other_key =
+                other.has(Flag::OnceKey) && other.options.value(Flag::OnceKey) != key;
+            has_other_key && other.exit_round().is_none_or(|exit| exit >= since)
+        };
+        let same_key = key.is_some()
+            && earlier.options.value(Flag::OnceKey) == key
+            && !history.runs.iter().any(may_have_changed_key);
+
+        if (counts && same_period) || same_key {
+            broken!(
+                1,
+                "a job that is done runs again",
+                "{} after {}",
+                run.name,
+                earlier.name
+            );
+        }
+    }
+    Ok(())
+}

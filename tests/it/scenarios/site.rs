@@ -1,0 +1,95 @@
+//! The store of a scenario, and the mishaps that can befall it.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+
+use super::step::{Store, Verb};
+use crate::support::proxy::{Loss, Proxy};
+use crate::support::redis::Server;
+use crate::support::scratch::Scratch;
+
+/// The name of the only lock in a scenario.
+pub(super) const LOCK: &str = "job";
+
+pub(super) enum Site {
+    LockFiles(Scratch),
+    Redis { proxy: Proxy, server: Server },
+}
+
+impl Site {
+    pub(super) fn start(store: Store) -> Site {
+        if store.is_redis() {
+            // With this setting, the server saves its data when it is shut down in an orderly way.
+            let server = Server::with().config("save", "3600 1").start();
+            let proxy = Proxy::start(server.address());
+            return Site::Redis { proxy, server };
+        }
+
+        // The directory is shared between users, like /run/lock.
+        let directory = Scratch::new();
+        fs::set_permissions(directory.path(), Permissions::from_mode(0o1777)).unwrap();
+        Site::LockFiles(directory)
+    }
+
+    pub(super) fn url_for_runs(&self) -> String {
+        match self {
+            Site::LockFiles(_) => self.url_for_subcommands(),
+            Site::Redis { proxy, .. } => proxy.url(),
+        }
+    }
+
+    /// Subcommands bypass the failing network, so that their effect is certain.
+    pub(super) fn url_for_subcommands(&self) -> String {
+        match self {
+            Site::LockFiles(directory) => format!("local:{}", directory.path().display()),
+            Site::Redis { server, .. } => server.url(),
+        }
+    }
+
+    /// How many requests the runs have sent to Redis.
+    pub(super) fn requests(&self) -> usize {
+        let Site::Redis { proxy, .. } = self else {
+            return 0;
+        };
+        let requests = proxy.requests();
+        let is_script = |words: &&Vec<String>| words[0].starts_with("EVAL");
+        requests.iter().filter(is_script).count()
+    }
+
+    pub(super) fn harm(&self, verb: Verb) {
+        match self {
+            Site::LockFiles(directory) => delete_files(directory, verb),
+            Site::Redis { proxy, server } => match verb {
+                Verb::DropConnections => proxy.cut(),
+                Verb::LoseReply => proxy.lose_reply_to("eval", Loss::Silent),
+                Verb::DelayRequest => proxy.hold_request("eval"),
+                Verb::DeliverRequest => proxy.let_go(),
+                Verb::Restart => server.restart(),
+                Verb::LoseData => {
+                    server.kill();
+                    // The file exists only after a restart.
+                    let _ = fs::remove_file(server.directory().join("dump.rdb"));
+                    server.start_again();
+                }
+                _ => panic!("{verb:?} can't happen to Redis"),
+            },
+        }
+    }
+}
+
+fn delete_files(directory: &Scratch, verb: Verb) {
+    for entry in fs::read_dir(directory.path()).unwrap() {
+        let name = entry.unwrap().file_name().into_string().unwrap();
+        let is_chosen = match verb {
+            Verb::DeleteLockFiles => name.starts_with(&format!("{LOCK}.lock")),
+            Verb::DeleteStateFile => name == format!("{LOCK}.tasklock"),
+            // Like `rm *`, this spares the temporary files, whose names begin with a dot.
+            Verb::DeleteAllFiles => name.starts_with(LOCK),
+            _ => panic!("{verb:?} can't happen to lock files"),
+        };
+        if is_chosen {
+            // A run may just have removed a file of its own.
+            let _ = fs::remove_file(directory.file(&name));
+        }
+    }
+}
