@@ -9,7 +9,7 @@ use super::record::{is_default, record};
 use super::{Holder, LockName, RunOutcome, Sequence, Token};
 use crate::sys::Tick;
 
-/// The lock that a run wants, and on what terms. A run sends the same claim with every request.
+/// The lock that a run wants, and on what terms. A run sends its claim with every request.
 #[derive(Clone, Debug)]
 pub struct Claim {
     pub name: LockName,
@@ -35,9 +35,12 @@ pub struct Claim {
     pub sequence: Option<Sequence>,
     /// Which older runs have to make way for this run, if any (`--replace`).
     pub replace: Option<Replace>,
+    /// How long after its start the run stops waiting, or `None` if it never does.
+    pub wait_limit: Option<Duration>,
     /// How many Redis replicas must acknowledge the grant and each renewal.
     pub replicas: u32,
-    /// The IDs of the runs that this run is nested in (`TASKLOCK_CHAIN`).
+    /// The IDs of the runs that this run is nested in. `run/nesting.rs` explains how they are
+    /// found.
     pub ancestors: Vec<String>,
 }
 
@@ -66,9 +69,15 @@ impl Claim {
             once_key: None,
             sequence: None,
             replace: None,
+            wait_limit: None,
             replicas: 0,
             ancestors: Vec::new(),
         }
+    }
+
+    /// Whether the run was started, directly or indirectly, by the command or script of `holder`.
+    pub fn is_nested_in(&self, holder: &Holder) -> bool {
+        self.ancestors.contains(&holder.id)
     }
 
     /// Whether the whole job is done if this run succeeds. In a pipeline, that is true only for the
@@ -97,13 +106,17 @@ pub enum Replace {
 record! {
     /// The newest run with `--replace`. Waiters that started before it give up.
     pub struct Replacement {
-        /// When the run started, in milliseconds since 1970.
+        /// The earliest time at which the run can have started, in milliseconds since 1970.
         #[serde(rename = "came")]
         pub started_at: u64,
         pub holder: Holder,
         /// The run's `--sequence`. Waiters with a higher number don't give up.
         #[serde(skip_serializing_if = "is_default")]
         pub sequence: Option<Sequence>,
+        /// The pipeline that had the lock at the time, unless the run has stopped that pipeline. Its
+        /// waiting steps don't give up. The store fills this in.
+        #[serde(skip_serializing_if = "is_default")]
+        pub spares: Option<String>,
     }
 }
 

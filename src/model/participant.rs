@@ -68,7 +68,8 @@ pub enum Refusal {
     /// The lock didn't become free within `--wait`.
     WaitOver,
     /// The lock was free, but it was being kept for a run that was ahead in the queue.
-    Reserved,
+    #[serde(rename = "reserved")]
+    WaiterAhead,
     /// The previous run's `--min-hold` was still in effect.
     MinHold,
     /// The job had already succeeded (`--once-per`, `--once-since`).

@@ -21,6 +21,15 @@ pub enum Acquire {
 }
 
 impl Acquire {
+    /// Whether a holder, a pause or the queue keeps the run from starting.
+    pub fn is_blocked(&self) -> bool {
+        matches!(
+            self,
+            Acquire::Queued(_)
+                | Acquire::Skipped(Skip::Held(_) | Skip::Paused { .. } | Skip::WaiterAhead(_))
+        )
+    }
+
     /// The occupied slot that keeps the run from starting, if any.
     pub fn held(&self) -> Option<&Slot> {
         match self {
@@ -90,7 +99,6 @@ pub enum Skip {
         now: u64,
     },
     /// The lock is free, but the given waiter is ahead of this run in the queue.
-    #[serde(rename = "reserved")]
     WaiterAhead(Holder),
     /// The previous run's `--min-hold` is still in effect. The value is its remaining time.
     #[serde(deserialize_with = "duration_from_millis")]
@@ -125,7 +133,7 @@ impl Skip {
             Skip::Held(_) => Refusal::Held,
             Skip::Paused { .. } => Refusal::Paused,
             Skip::WaitOver { .. } => Refusal::WaitOver,
-            Skip::WaiterAhead(_) => Refusal::Reserved,
+            Skip::WaiterAhead(_) => Refusal::WaiterAhead,
             Skip::MinHold(_) => Refusal::MinHold,
             Skip::DoneInPeriod => Refusal::DoneInPeriod,
             Skip::DoneForKey => Refusal::DoneForKey,
@@ -166,7 +174,7 @@ pub enum Refresh {
     /// The store had lost its record of the lock. No other run had acquired the lock in the meantime,
     /// so this run got it back.
     Retaken,
-    /// A user (`tasklock unlock`) or a newer run (`--replace running`) has asked this run to stop.
+    /// A user (`tasklock stop`) or a newer run (`--replace running`) has asked this run to stop.
     /// The run keeps the lock until its command has exited.
     StopRequested(Holder),
     Lost(Loss),

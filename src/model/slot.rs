@@ -21,12 +21,13 @@ record! {
     pub struct Slot {
         /// The number of the slot, counted from 0.
         pub slot: u32,
-        /// The holder's token. A forced unlock removes it.
+        /// The holder's token. `stop --force` removes it.
         pub token: String,
         pub fence: Fence,
         /// When the slot was granted.
         pub since: u64,
-        /// How long the holder had been running when it was granted the slot.
+        /// How long the holder had been running when it was granted the slot. In a reservation, this
+        /// refers to the step that made the reservation.
         #[serde(rename = "waited", skip_serializing_if = "is_default")]
         pub waited_ms: Option<u64>,
         /// The length of the lease. Lock files and plain `SET NX` locks don't record a length.
@@ -69,6 +70,18 @@ record! {
         /// The pipeline whose next step gets the slot. No other run can take it until `ends`.
         #[serde(skip_serializing_if = "is_default")]
         pub reserved_for: Option<String>,
+        /// The reservation only keeps the turn of a step that was already waiting. The pipeline's
+        /// previous step had failed, or was its last.
+        #[serde(skip_serializing_if = "is_default")]
+        pub is_handover: bool,
+        /// When the reservation that this grant has replaced would have expired. If the holder never
+        /// uses its grant, the pipeline gets that reservation back.
+        #[serde(skip_serializing_if = "is_default")]
+        pub reserved_until: Option<u64>,
+        /// The fencing token of the exclusive holder that this slot's holder is nested in. It shows
+        /// that the two don't conflict if they have to take their slots back.
+        #[serde(skip_serializing_if = "is_default")]
+        pub nested_in: Option<Fence>,
         /// When the store read this slot. It is only set in a store's reply. This field isn't
         /// stored.
         #[serde(skip_serializing)]
@@ -117,6 +130,23 @@ impl Slot {
     /// is false for a foreign slot, because other programs don't identify themselves.
     pub fn is_known(&self) -> bool {
         self.holder.is_run() || self.reserved_for.is_some()
+    }
+
+    /// The pipeline whose step holds the slot or held it last, or that the slot is reserved for.
+    pub fn pipeline(&self) -> Option<&str> {
+        let pipeline = self.reserved_for.as_ref().or(self.holder.step_of.as_ref());
+        pipeline.map(String::as_str)
+    }
+
+    /// Whether the slot's user excludes all other runs, despite occupying only slot 0. That is true
+    /// for a run without `--slots`, a pipeline and another program.
+    pub fn is_exclusive(&self) -> bool {
+        self.slot == 0 && (!self.holder.is_run() || self.slots == 1)
+    }
+
+    /// The latest time at which the holder, or the step that reserved the slot, can have started.
+    pub fn started_at(&self) -> u64 {
+        self.since.saturating_sub(self.waited_ms.unwrap_or(0))
     }
 
     /// Whether the record shows any use of the slot, past or present, even by another program. This

@@ -46,7 +46,7 @@ pub struct Status {
     /// The slots that have a record or a holder, whether or not they are occupied.
     pub slots: Vec<Slot>,
     /// How many runs may hold the lock concurrently, according to the last run's `--slots`. This
-    /// may be 0 if the lock has never been granted. Treat 0 as 1.
+    /// may be 0 if the lock has never been granted. See [`Status::capacity`].
     pub limit: u32,
     /// How many runs are waiting, or `None` if the store can't count them.
     pub waiting: Option<u32>,
@@ -124,10 +124,20 @@ impl Status {
         self.held().next().is_some()
     }
 
+    /// How many runs may hold the lock right now. An exclusive holder leaves no slot available,
+    /// even if the last run was nested in that holder and had `--slots`.
+    pub fn capacity(&self) -> u32 {
+        let mut taken = self.slots.iter().filter(|slot| slot.is_taken(self.now));
+        if taken.next().is_some_and(Slot::is_exclusive) {
+            return 1 + taken.count() as u32;
+        }
+        self.limit.max(1)
+    }
+
     /// Whether the lock has an available slot and isn't paused. The queue isn't taken into account.
     pub fn is_free(&self) -> bool {
         let taken = self.slots.iter().filter(|slot| slot.is_taken(self.now));
-        taken.count() < self.limit.max(1) as usize && self.paused().is_none()
+        taken.count() < self.capacity() as usize && self.paused().is_none()
     }
 
     /// The longest remaining minimum hold among the unoccupied slots, if any.

@@ -56,8 +56,8 @@ fn state(lock: &Status) -> Styled {
 
 /// The text for the STATE column, ignoring any pause, as in `free` or `2/3 held`.
 fn occupancy(lock: &Status) -> String {
-    if lock.limit > 1 {
-        return format!("{}/{} held", lock.held().count(), lock.limit);
+    if lock.capacity() > 1 {
+        return format!("{}/{} held", lock.held().count(), lock.capacity());
     }
 
     let word = match lock.held().next() {

@@ -26,15 +26,21 @@ const CI_REMINDER_INTERVAL: Duration = Duration::from_mins(5);
 pub fn for_command(args: &RunArgs, settings: &Settings) -> Result<Plan> {
     let timing = settings.timing(args)?;
     let claim = claim(args)?;
+    let delay = random_delay(args.schedule.jitter)?;
+
+    let mut plan = for_lock(claim, timing, &args.wait, settings)?;
+    if let Some(limit) = &mut plan.claim.wait_limit {
+        *limit += delay;
+    }
 
     Ok(Plan {
-        delay: random_delay(args.schedule.jitter)?,
+        delay,
         on_unavailable: args.on_unavailable,
         command: command_policy(&args.child),
         // Check for a controlling terminal instead of using isatty(3), because Ctrl-C reaches the
         // command even if its standard streams are redirected.
         shares_terminal: Tty::open().is_some(),
-        ..for_lock(claim, timing, &args.wait, settings)?
+        ..plan
     })
 }
 
@@ -55,7 +61,13 @@ pub fn for_lock(
         return Err(Failure::usage("--replace needs --wait, as in --wait 10m"));
     }
 
+    let wait_limit = match wait {
+        Wait::No => Some(Duration::ZERO),
+        Wait::For(limit) => Some(limit),
+        Wait::Forever => None,
+    };
     let claim = Claim {
+        wait_limit,
         slots: args.slots.unwrap_or(1),
         replace: args.replace,
         sequence: args.sequence.clone(),

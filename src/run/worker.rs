@@ -14,12 +14,11 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::model::lease::RETRY_MAX;
-use crate::model::{Acquire, Attempt, AttemptOutcome, Claim, ReleaseReason, Replace, Reply};
+use crate::model::{Acquire, Attempt, AttemptOutcome, Claim, ReleaseReason, Reply};
 use crate::output::notice::log_store_warning;
-use crate::run::deadlock::{is_below_unlisted_holder, is_blocked_by_ancestors};
-use crate::run::replace::stop_holders;
+use crate::run::applicant::Applicant;
 use crate::store::redis::KnownHosts;
-use crate::store::{Location, LockClient, Result, wait_for_lookups};
+use crate::store::{Location, LockClient, wait_for_lookups};
 use crate::sys::mailbox::MailboxSender;
 use crate::sys::{self, Tick};
 
@@ -58,7 +57,8 @@ impl HeldSlot {
 
 /// The main thread's handle to the store.
 pub struct Worker {
-    claim: Claim,
+    /// The store thread works on a copy of this.
+    applicant: Applicant,
     location: Location,
     /// How long each request may take.
     timeout: Duration,
@@ -86,7 +86,7 @@ impl Worker {
     ) -> Worker {
         Worker {
             store: Some(location.open(log_store_warning)),
-            claim,
+            applicant: Applicant::new(claim),
             location,
             timeout,
             answers,
@@ -129,7 +129,7 @@ impl Worker {
         }
 
         if self.thread.is_none() {
-            self.thread = StoreThread::start(self.claim.clone(), self.answers.clone()).ok();
+            self.thread = StoreThread::start(self.applicant.clone(), self.answers.clone()).ok();
         }
 
         let mut task = Task {
@@ -144,7 +144,7 @@ impl Worker {
                 // the request here. Blocking the event loop briefly is better than losing the lock,
                 // and the next request tries to start the thread again.
                 task.timeout = task.timeout.min(blocking_limit(&task.request));
-                self.answers.send(task.perform(&self.claim));
+                self.answers.send(task.perform(&mut self.applicant));
             }
         }
     }
@@ -203,9 +203,10 @@ impl Worker {
     pub fn end_lease(&self, held: HeldSlot) {
         held.known_hosts.adopt();
 
-        let until = Tick::now() + self.claim.ttl.unwrap_or_default();
+        let claim = self.applicant.claim();
+        let until = Tick::now() + claim.ttl.unwrap_or_default();
         let mut store = self.location.open(log_store_warning);
-        while let Err(error) = store.admin().expire(&self.claim, held.number, self.timeout)
+        while let Err(error) = store.admin().expire(claim, held.number, self.timeout)
             && error.is_transient()
             && Tick::now() < until
         {
@@ -233,11 +234,11 @@ struct StoreThread {
 }
 
 impl StoreThread {
-    fn start(claim: Claim, answers: MailboxSender<Answer>) -> io::Result<StoreThread> {
+    fn start(mut applicant: Applicant, answers: MailboxSender<Answer>) -> io::Result<StoreThread> {
         let (tasks, inbox) = mpsc::channel::<Task>();
         let handle = sys::thread::spawn("store", move || {
             for task in inbox {
-                answers.send(task.perform(&claim));
+                answers.send(task.perform(&mut applicant));
             }
         })?;
         Ok(StoreThread { tasks, handle })
@@ -262,17 +263,21 @@ struct Task {
 }
 
 impl Task {
-    fn perform(self, claim: &Claim) -> Answer {
+    fn perform(self, applicant: &mut Applicant) -> Answer {
         let mut store = self.store;
         let timeout = self.timeout;
 
         let reply = match self.request {
-            Request::Acquire(attempt) => acquire_after_lookup(&mut *store, claim, attempt, timeout),
+            Request::Acquire(attempt) => {
+                acquire_after_lookup(&mut *store, applicant, attempt, timeout)
+            }
             Request::Refresh => {
                 let sent_at = Tick::now();
-                Reply::Refreshed(sent_at, store.refresh(claim, timeout))
+                Reply::Refreshed(sent_at, store.refresh(applicant.claim(), timeout))
             }
-            Request::Release(reason) => Reply::Released(store.release(claim, &reason, timeout)),
+            Request::Release(reason) => {
+                Reply::Released(store.release(applicant.claim(), &reason, timeout))
+            }
         };
         Answer { reply, store }
     }
@@ -284,63 +289,26 @@ impl Task {
 /// the lease allows.
 fn acquire_after_lookup(
     store: &mut dyn LockClient,
-    claim: &Claim,
+    applicant: &mut Applicant,
     attempt: Attempt,
     timeout: Duration,
 ) -> Reply {
     let started_at = Tick::now();
+    let age = || attempt.waited + Tick::now().since(started_at);
 
     // The lease is measured from `sent_at`. The closure runs again after each DNS lookup and resets
     // `sent_at`, so a slow lookup doesn't shorten the lease.
     let mut sent_at = started_at;
     let result = wait_for_lookups(timeout, || {
         sent_at = Tick::now();
-        let waited = attempt.waited + sent_at.since(started_at);
-        acquire(store, claim, Attempt { waited, ..attempt }, timeout)
+        applicant.attempt(store, attempt.waits, &age, timeout)
     });
 
     // If the client had to resend the request, the original may still reach the server and take the
     // lock. A skipped run is about to exit and would never release it, so withdraw the request.
     let is_skipped = matches!(result, Ok(AttemptOutcome::Replied(Acquire::Skipped(_))));
     if store.take_lost_reply() && is_skipped {
-        let _ = store.release(claim, &ReleaseReason::Cancelled, timeout);
+        let _ = store.release(applicant.claim(), &ReleaseReason::Cancelled, timeout);
     }
     Reply::Acquired(sent_at, result)
-}
-
-/// Requests the lock. With `--replace running`, this also asks the current holders to stop.
-pub fn acquire(
-    store: &mut dyn LockClient,
-    claim: &Claim,
-    attempt: Attempt,
-    timeout: Duration,
-) -> Result<AttemptOutcome> {
-    // A nested run must not replace the waiters, because it may be refused as a deadlock. The store
-    // applies that rule itself, but only to the enclosing runs that the claim lists.
-    let must_not_replace = claim.replace.is_some()
-        && is_below_unlisted_holder(store.admin(), claim, attempt, timeout)?;
-    let reply = if must_not_replace {
-        let claim = Claim {
-            replace: None,
-            ..claim.clone()
-        };
-        store.acquire(&claim, attempt, timeout)?
-    } else {
-        store.acquire(claim, attempt, timeout)?
-    };
-
-    if let Some(held) = reply.held()
-        && is_blocked_by_ancestors(store.admin(), claim, held, attempt, timeout)?
-    {
-        return Ok(AttemptOutcome::Nested);
-    }
-
-    if claim.replace == Some(Replace::Running)
-        && let Acquire::Queued(queued) = &reply
-        && queued.held.is_some()
-        && queued.pause.is_none()
-    {
-        stop_holders(store.admin(), claim, timeout)?;
-    }
-    Ok(AttemptOutcome::Replied(reply))
 }

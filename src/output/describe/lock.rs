@@ -19,11 +19,14 @@ pub fn state(lock: &Status) -> String {
     }
 }
 
-/// Says who holds the lock. `lock.limit` is the number of slots, which is more than 1 for a
-/// semaphore.
+/// Says who holds the lock. Only a semaphore has a capacity of more than 1.
 fn occupancy(lock: &Status) -> String {
-    if lock.limit > 1 {
-        format!("{} of {} slots are held", lock.held().count(), lock.limit)
+    if lock.capacity() > 1 {
+        format!(
+            "{} of {} slots are held",
+            lock.held().count(),
+            lock.capacity()
+        )
     } else if let Some(slot) = lock.held().next() {
         held(slot)
     } else if let Some(left) = lock.min_hold_left() {
@@ -49,7 +52,7 @@ pub fn details(name: &LockName, lock: &Status) -> String {
 
 fn slot_lines(lock: &Status) -> Vec<String> {
     // If there is only one slot, the lock's state already names its holder.
-    if lock.limit <= 1 {
+    if lock.capacity() <= 1 {
         return Vec::new();
     }
     lock.held()

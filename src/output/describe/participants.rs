@@ -91,7 +91,7 @@ fn refused(participant: &Participant, refusal: &Refusal) -> String {
         Refusal::Paused => format!("paused by {blocker}"),
         Refusal::Held
         | Refusal::WaitOver
-        | Refusal::Reserved
+        | Refusal::WaiterAhead
         | Refusal::Unavailable
         | Refusal::Other(_) => match &participant.reserved_for {
             Some(pipeline) => format!("reserved for {}", escape(pipeline)),

@@ -49,7 +49,7 @@ impl<'a> LockView<'a> {
             sequences: lock.sequences.iter().map(SequenceView::new).collect(),
             skips: lock.skips,
             // A lock that has never been used has no recorded limit.
-            slots: lock.limit.max(1),
+            slots: lock.capacity(),
             waiters: lock
                 .waiters
                 .iter()

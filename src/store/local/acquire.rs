@@ -112,7 +112,6 @@ impl<'a> Request<'a> {
         let obstacle = self
             .state()
             .find_obstacle(candidate.claim, vacancy, first_waiter, now);
-        self.replace_earlier_waiters(now);
 
         match (obstacle, search) {
             (None, Search::Vacancy { number, file }) => Ok(self.grant(number, file, now)),
@@ -161,33 +160,22 @@ impl<'a> Request<'a> {
         queue::find_live(&self.files, self.state_file.state_mut(), nearest_first)
     }
 
-    /// Makes earlier waiters give up, if this is the first attempt of a run with `--replace`.
-    fn replace_earlier_waiters(&mut self, now: u64) {
-        let Candidate {
-            claim,
-            waits,
-            is_first,
-            started_at,
-            ..
-        } = *self.candidate;
-
-        // Don't replace anyone if a parent tasklock holds this lock. Waiting for the parent would
-        // deadlock, so this run will be refused instead of waiting.
-        if claim.replace.is_some() && waits && is_first && !self.state().is_nested(claim, now) {
-            self.state().record_replacement(claim, started_at, now);
-            self.has_changed = true;
-        }
-    }
-
     fn give_up(&mut self, reason: Skip, now: u64) -> Outcome {
         let claim = self.candidate.claim;
         self.leave_queue();
+
+        if reason == Skip::DoneForKey {
+            self.has_changed |= self
+                .state_file
+                .state_mut()
+                .record_deployed_sequence(claim, now);
+        }
 
         let is_done = matches!(reason, Skip::DoneInPeriod | Skip::DoneForKey);
         if is_done && claim.holder.step_of.is_some() {
             let state = self.state_file.state_mut();
             queue::remove_dead_waiters(&self.files, state);
-            self.has_changed |= state.pass_reservation_on(claim, now);
+            self.has_changed |= state.pass_reservation_on(self.candidate, now);
         }
         Outcome::Skipped(reason)
     }

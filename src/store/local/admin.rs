@@ -14,8 +14,8 @@ use super::state_file::StateFile;
 use super::unlock::{self, Unlock};
 use super::{cleanup, directory, now};
 use crate::model::{
-    Claim, Detail, EndReservation, Forget, Holder, LockName, Participant, PauseRequest, Slot,
-    Status, StoreErrorKind,
+    Claim, Detail, EndReservation, Forget, Holder, LockName, Participant, PauseRequest,
+    Replacement, Slot, Status, StoreErrorKind,
 };
 use crate::store::{self, Listed, Listing, LockAdmin, WarningHandler};
 
@@ -135,6 +135,22 @@ impl LockAdmin for LocalStore {
             Unlock::RequestStop(requester),
             timeout,
         )?)
+    }
+
+    fn replace(
+        &mut self,
+        name: &LockName,
+        replacement: &Replacement,
+        slots: &[Slot],
+        timeout: Duration,
+    ) -> store::Result<()> {
+        // The caller may hold the lock, and then must not open the lock files; see `Hold`.
+        if slots.is_empty() {
+            let record = |state: &mut State| state.record_replacement(replacement, now());
+            return Ok(self.edit(name, timeout, record)?);
+        }
+        let how = Unlock::Replace(replacement);
+        Ok(unlock::unlock(self, name, slots, how, timeout)?)
     }
 
     fn force_unlock(

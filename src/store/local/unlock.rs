@@ -7,13 +7,15 @@ use super::files::LockFiles;
 use super::reconcile::reconcile;
 use super::state::State;
 use super::{LocalStore, now, stop};
-use crate::model::{Holder, LockName, Slot, SlotState};
+use crate::model::{Holder, LockName, Replacement, Slot, SlotState};
 use crate::sys::{Pid, Signal};
 
 #[derive(Clone, Copy)]
 pub enum Unlock<'a> {
-    /// Ask the holders to stop, on behalf of the given user or newer run.
+    /// Ask the holders to stop, on behalf of the given user.
     RequestStop(&'a Holder),
+    /// Ask the holders to stop on behalf of a newer run, and make the older waiters give up.
+    Replace(&'a Replacement),
     /// Free the slots immediately, even though their holders may still be running.
     Force,
 }
@@ -54,8 +56,12 @@ pub fn unlock(
     for slot in &targets {
         match how {
             Unlock::RequestStop(requester) => ask_to_stop(&files, state, slot, requester, now)?,
+            Unlock::Replace(newer) => ask_to_stop(&files, state, slot, &newer.holder, now)?,
             Unlock::Force => force_unlock(&files, state, slot, now)?,
         }
+    }
+    if let Unlock::Replace(replacement) = how {
+        state.record_replacement(replacement, now);
     }
 
     // The holders don't depend on the state file, so they are woken even if it can't be written.

@@ -8,12 +8,12 @@ use serde::de::IgnoredAny;
 
 use super::error;
 use super::listing::{Locks, read_status};
-use super::request::{self, ChangePause, Request, Unlock};
+use super::request::{self, ChangePause, Request, Stop};
 use super::store::RedisStore;
 use crate::model::duration::millis;
 use crate::model::{
     Claim, Detail, EndReservation, Forget, Holder, LockName, Participant, Pause, PauseRequest,
-    Slot, Status,
+    Replacement, Slot, Status,
 };
 use crate::store::{Listing, LockAdmin, Result};
 
@@ -49,15 +49,31 @@ impl LockAdmin for RedisStore {
         requester: &Holder,
         timeout: Duration,
     ) -> Result<()> {
-        let request = Unlock::Stop {
+        let request = Stop::Ask {
             seen: slots,
             requester,
+            replacement: None,
+        };
+        Ok(change(self, name, &request, timeout)?)
+    }
+
+    fn replace(
+        &mut self,
+        name: &LockName,
+        replacement: &Replacement,
+        slots: &[Slot],
+        timeout: Duration,
+    ) -> Result<()> {
+        let request = Stop::Ask {
+            seen: slots,
+            requester: &replacement.holder,
+            replacement: Some(replacement),
         };
         Ok(change(self, name, &request, timeout)?)
     }
 
     fn force_unlock(&mut self, name: &LockName, slots: &[Slot], timeout: Duration) -> Result<()> {
-        Ok(change(self, name, &Unlock::Force { seen: slots }, timeout)?)
+        Ok(change(self, name, &Stop::Force { seen: slots }, timeout)?)
     }
 
     fn end_reservation(

@@ -8,7 +8,7 @@ use super::keys::LockKeys;
 use super::script::{self, Script};
 use crate::model::duration::millis;
 use crate::model::{
-    Claim, Detail, Holder, Participant, Pause, Replace, RunOutcome, Sequence, Slot,
+    Claim, Detail, Holder, Participant, Pause, Replace, Replacement, RunOutcome, Sequence, Slot,
 };
 
 /// The argument of one of the Lua scripts.
@@ -259,19 +259,20 @@ impl Request for ChangePause {
 /// last saw them, so that the script can skip any slot that has since changed hands.
 #[derive(Serialize)]
 #[serde(tag = "action", rename_all = "snake_case")]
-pub enum Unlock<'a> {
-    Stop {
+pub enum Stop<'a> {
+    Ask {
         seen: &'a [Slot],
         requester: &'a Holder,
+        replacement: Option<&'a Replacement>,
     },
     Force {
         seen: &'a [Slot],
     },
 }
 
-impl Request for Unlock<'_> {
+impl Request for Stop<'_> {
     fn script(&self) -> &'static Script {
-        &script::UNLOCK
+        &script::STOP
     }
 }
 

@@ -23,7 +23,7 @@ pub static REFRESH: Script = script!("refresh.lua");
 pub static RELEASE: Script = script!("release.lua");
 pub static RETIRE: Script = script!("retire.lua");
 pub static STATUS: Script = script!("status.lua");
-pub static UNLOCK: Script = script!("unlock.lua");
+pub static STOP: Script = script!("stop.lua");
 
 pub struct Script {
     text: &'static str,

@@ -3,13 +3,13 @@
 //! update the state.
 
 use std::mem;
+use std::time::Duration;
 
 use super::State;
 use super::pipeline::StepEnd;
-use super::slots::is_nested_in;
 use crate::model::duration::millis;
 use crate::model::limits::NEVER_MS;
-use crate::model::{Claim, Fence, Holder, Participant, RunOutcome, Skip, Slot};
+use crate::model::{Claim, Fence, Holder, Participant, RunOutcome, Skip, Slot, SlotState};
 
 /// Whether a run has found an available slot, and has locked the slot's file.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -70,7 +70,7 @@ impl State {
             0 => self.limit,
             slots => slots,
         };
-        slots <= 1 && !is_nested_in(claim, holder)
+        slots <= 1 && !claim.is_nested_in(holder)
     }
 
     /// Checks whether the run must be skipped even if it is willing to wait. Returns the reason, or
@@ -192,9 +192,11 @@ impl State {
     }
 
     /// Handles a pipeline step that was skipped because its work is already done. The pipeline's
-    /// reservation is extended or ended, just as if the step had succeeded. Returns whether the
-    /// pipeline had a reservation.
-    pub fn pass_reservation_on(&mut self, claim: &Claim, now: u64) -> bool {
+    /// reservation is extended or ended, just as if the step had succeeded. A handover is never
+    /// extended, because the pipeline had finished or failed, and the lock was only being kept for
+    /// this step's turn. Returns whether the pipeline had a reservation.
+    pub fn pass_reservation_on(&mut self, candidate: &Candidate<'_>, now: u64) -> bool {
+        let claim = candidate.claim;
         let Some(pipeline) = &claim.holder.step_of else {
             return false;
         };
@@ -202,8 +204,34 @@ impl State {
             return false;
         }
 
+        let is_handover = self.slots.get(&0).is_some_and(|slot| slot.is_handover);
+        let end = if is_handover && !claim.keep.is_zero() {
+            StepEnd::Failed
+        } else {
+            StepEnd::Done
+        };
+        let waited = Duration::from_millis(now.saturating_sub(candidate.started_at));
+
         self.end_reservation(pipeline, now);
-        self.end_step(claim, StepEnd::Done, now);
+        self.end_step(claim, end, waited, now);
+        true
+    }
+
+    /// Records the `--sequence` of a run that `--once-key` has skipped. The build's content is
+    /// already deployed, so no older build may follow it. Returns whether the state has changed.
+    pub fn record_deployed_sequence(&mut self, claim: &Claim, now: u64) -> bool {
+        let Some(sequence) = &claim.sequence else {
+            return false;
+        };
+
+        // Don't strand a deployment that is under way, whose next step would be outdated.
+        let is_own_reservation =
+            |slot: &Slot| slot.reserved_for.is_some() && slot.reserved_for == claim.holder.step_of;
+        if !self.occupied(now).all(|slot| is_own_reservation(&slot)) {
+            return false;
+        }
+
+        self.record_sequence(sequence, &claim.holder, now);
         true
     }
 
@@ -228,6 +256,12 @@ impl State {
         // increasing even if the state file was deleted.
         let last_fence = self.slots.get(&number).map_or(0, |slot| slot.fence.0);
         let fence = Fence(last_fence.saturating_add(1).max(now * 1000));
+
+        let slot_zero = self.slots.get(&0);
+        let reservation = slot_zero.filter(|slot| slot.state(now) == SlotState::Reserved);
+        let exclusive = slot_zero.filter(|slot| slot.is_exclusive() && slot.is_taken(now));
+        let ancestor = exclusive.filter(|slot| claim.is_nested_in(&slot.holder));
+
         let slot = Slot {
             slot: number,
             token: claim.token.as_str().to_owned(),
@@ -240,6 +274,10 @@ impl State {
             skips: mem::take(&mut self.skips),
             slots: claim.slots,
             wakes_on_signal: true,
+            reserved_until: reservation
+                .filter(|slot| !slot.is_handover)
+                .map(|slot| slot.ends),
+            nested_in: ancestor.map(|slot| slot.fence),
             ..Slot::default()
         };
 
@@ -251,6 +289,7 @@ impl State {
             self.once.enter_period(started_at, period, now);
             self.once.attempts += 1;
         }
+        self.once.forget_other_key(claim);
         if let Some(sequence) = &claim.sequence {
             self.record_sequence(sequence, &claim.holder, now);
         }

@@ -83,6 +83,16 @@ impl Once {
         claim.once_key.is_some() && claim.once_key == self.key
     }
 
+    /// Erases the remembered `--once-key` when a deployment with another key begins. Even if that
+    /// deployment fails or is stopped, it may have changed things, so the remembered key's work has
+    /// to be done again.
+    pub(super) fn forget_other_key(&mut self, claim: &Claim) {
+        let is_deployment = claim.replace.is_some() || claim.sequence.is_some();
+        if is_deployment && claim.once_key.is_some() {
+            self.key = None;
+        }
+    }
+
     /// Whether two runs have failed since `started_at`. If so, a run that has been waiting since
     /// then should give up. Failure times in the future are ignored, because the clock must have
     /// been wrong.

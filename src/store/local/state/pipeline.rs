@@ -118,14 +118,22 @@ impl State {
     }
 
     /// Reserves the lock for the pipeline that `step` belongs to. The reservation lasts for `keep`,
-    /// or until the step's minimum hold expires if that is later.
-    fn reserve(&mut self, step: &Holder, keep: Duration, now: u64) {
+    /// or until the step's minimum hold expires if that is later. `waited` is how long ago the step
+    /// started.
+    pub(super) fn reserve(
+        &mut self,
+        step: &Holder,
+        keep: Duration,
+        waited: Duration,
+        now: u64,
+    ) -> &mut Slot {
         let slot = self.slots.entry(0).or_default();
         let ends = slot.min_hold_until.max(now + millis(keep));
 
         *slot = Slot {
             fence: slot.fence,
             since: now,
+            waited_ms: Some(millis(waited)),
             ends,
             // Versions before 0.7 don't know about reservations, but they do respect a minimum
             // hold.
@@ -138,16 +146,17 @@ impl State {
             },
             ..Slot::default()
         };
+        slot
     }
 
     /// Updates the pipeline after one of its steps has released the lock, and reserves the lock if
     /// more steps will follow. Does nothing if `claim` isn't for a pipeline step.
-    pub(super) fn end_step(&mut self, claim: &Claim, end: StepEnd, now: u64) {
+    pub(super) fn end_step(&mut self, claim: &Claim, end: StepEnd, waited: Duration, now: u64) {
         let Some(pipeline) = &claim.holder.step_of else {
             return;
         };
 
-        let mut keep = match end {
+        let keep = match end {
             StepEnd::Done => claim.keep,
             StepEnd::Failed => Duration::ZERO,
         };
@@ -158,15 +167,15 @@ impl State {
         // If another step of this pipeline is waiting, reserve the lock for it. Its place in the
         // queue isn't enough, because older tasklock versions ignore the queue.
         if self.has_waiting_step(pipeline) {
-            keep = keep.max(NEXT_STEP_MAX);
+            let reservation = self.reserve(&claim.holder, keep.max(NEXT_STEP_MAX), waited, now);
+            reservation.is_handover = keep.is_zero();
+        } else if !keep.is_zero() {
+            self.reserve(&claim.holder, keep, waited, now);
         }
+
         // Clearing this is safe: a version 0.7 waiter that is still alive will set it again on its
         // next request.
         self.next_step = None;
-
-        if !keep.is_zero() {
-            self.reserve(&claim.holder, keep, now);
-        }
     }
 
     /// Restarts a reservation whose start time is in the future, which means that the clock was set

@@ -1,5 +1,7 @@
 //! Frees a run's slot and records its result.
 
+use std::time::Duration;
+
 use super::State;
 use super::once::PendingSuccess;
 use super::pipeline::StepEnd;
@@ -36,6 +38,12 @@ impl State {
             // put the count back for the next holder to report.
             slot.ends = 0;
             self.skips += granted.skips;
+
+            // If the run is a step, its pipeline gets the rest of its reservation back.
+            if let Some(reserved_until) = granted.reserved_until.filter(|&until| until > now) {
+                let keep = Duration::from_millis(reserved_until - now);
+                self.reserve(&claim.holder, keep, Duration::ZERO, now);
+            }
             return;
         };
 
@@ -57,7 +65,7 @@ impl State {
         } else {
             StepEnd::Failed
         };
-        self.end_step(claim, step_end, now);
+        self.end_step(claim, step_end, result.waited, now);
     }
 
     /// Records that the whole job has succeeded: either a standalone run, or a pipeline's last
@@ -88,8 +96,17 @@ impl State {
         self.once.uncount_attempt();
     }
 
-    /// Updates the records for `--once-per`, `--once-since` and `--once-key`.
-    fn record_result(&mut self, claim: &Claim, reason: &ReleaseReason, now: u64) {
+    /// Updates the records for `--once-per`, `--once-since` and `--once-key`. A run that
+    /// `was_replaced` doesn't use up an attempt, because the newer run that stopped it would
+    /// otherwise have none left.
+    fn record_result(
+        &mut self,
+        claim: &Claim,
+        reason: &ReleaseReason,
+        was_replaced: bool,
+        now: u64,
+    ) {
+        let is_attempt = finished_command(reason).is_some() && !was_replaced;
         match finished_command(reason) {
             Some(result) if result.outcome.is_success() => {
                 if claim.once_key.is_some() {
@@ -101,8 +118,8 @@ impl State {
                     self.defer_success(claim, started_at(result, now));
                 }
             }
-            None if claim.once_per.is_some() => self.once.uncount_attempt(),
-            Some(_) if claim.once_since.is_some() => self.once.count_failure(now),
+            _ if claim.once_per.is_some() && !is_attempt => self.once.uncount_attempt(),
+            _ if claim.once_since.is_some() && is_attempt => self.once.count_failure(now),
             _ => {}
         }
     }
@@ -127,8 +144,12 @@ impl State {
         reason: &ReleaseReason,
         now: u64,
     ) -> Release {
+        let stored = self.slots.get(&granted.slot);
+        let was_replaced =
+            stored.is_some_and(|slot| slot.token == granted.token && slot.successor.is_some());
+
         self.free_slot(granted, claim, reason, now);
-        self.record_result(claim, reason, now);
+        self.record_result(claim, reason, was_replaced, now);
 
         match finished_command(reason) {
             Some(result) if !result.outcome.is_success() => {

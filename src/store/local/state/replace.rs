@@ -1,19 +1,13 @@
-//! The rules for `--replace`. `State::replaced_by` records the latest run that used the option. Any
-//! waiter that started before that run gives up, unless the waiter has a higher `--sequence`
-//! number from the same source.
+//! The rules for `--replace`. `State::replaced_by` describes the latest run that has replaced the
+//! waiters. Whether a run may replace anybody is decided in `run/replace.rs`, for both stores.
 
 use super::State;
 use crate::model::{Claim, Holder, Replacement};
 
-/// Whether `latest` started after `holder`, whose start time is `started_at`.
-fn is_newer(latest: &Replacement, holder: &Holder, started_at: u64, now: u64) -> bool {
+/// Whether the run in `latest` started after `started_at`.
+fn is_newer(latest: &Replacement, started_at: u64, now: u64) -> bool {
     // Ignore a start time in the future: the clock must have been wrong.
-    if latest.started_at > now {
-        return false;
-    }
-
-    // Break ties by run ID, so that two runs never replace each other.
-    (latest.started_at, &latest.holder.id) > (started_at, &holder.id)
+    latest.started_at > started_at && latest.started_at <= now
 }
 
 impl State {
@@ -25,7 +19,13 @@ impl State {
         now: u64,
     ) -> Option<&Holder> {
         let latest = self.replaced_by.as_ref()?;
-        if !is_newer(latest, &claim.holder, started_at, now) {
+        if !is_newer(latest, started_at, now) || latest.holder.id == claim.holder.id {
+            return None;
+        }
+
+        let pipeline = &claim.holder.step_of;
+        if pipeline.is_some() && (*pipeline == latest.holder.step_of || *pipeline == latest.spares)
+        {
             return None;
         }
         if let Some(own) = &claim.sequence
@@ -37,20 +37,22 @@ impl State {
         Some(&latest.holder)
     }
 
-    /// Records this run as the latest `--replace` run, which makes earlier waiters give up. Does
-    /// nothing if a newer run is already recorded.
-    pub fn record_replacement(&mut self, claim: &Claim, started_at: u64, now: u64) {
+    /// Stores `replacement`, which makes earlier waiters give up. Does nothing if a newer run is
+    /// already recorded.
+    pub fn record_replacement(&mut self, replacement: &Replacement, now: u64) {
         if let Some(latest) = &self.replaced_by
-            && is_newer(latest, &claim.holder, started_at, now)
+            && is_newer(latest, replacement.started_at, now)
         {
             return;
         }
 
+        let slot_zero = self.slots.get(&0);
+        let continuing = slot_zero.filter(|slot| slot.is_occupied(now) && slot.successor.is_none());
         self.replaced_by = Some(Replacement {
-            started_at,
-            holder: claim.holder.clone(),
-            sequence: claim.sequence.clone(),
-            ..Replacement::default()
+            spares: continuing
+                .and_then(|slot| slot.pipeline())
+                .map(str::to_owned),
+            ..replacement.clone()
         });
     }
 }

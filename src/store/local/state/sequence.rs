@@ -1,5 +1,5 @@
 //! The rules for `--sequence`. For each source of build numbers, `State::sequences` has the highest
-//! number that was granted the lock.
+//! number that was granted the lock, or that `--once-key` has found to be deployed already.
 
 use super::State;
 use crate::model::limits::SOURCES_MAX;
@@ -12,7 +12,7 @@ impl State {
         granted.sequence().is_after(sequence).then_some(granted)
     }
 
-    /// Records that `holder` was granted the lock with `sequence`. If there are too many sources, the
+    /// Records `sequence` as its source's highest build. If there are too many sources, the
     /// least recently used source is dropped.
     pub(super) fn record_sequence(&mut self, sequence: &Sequence, holder: &Holder, now: u64) {
         self.sequences.remove(&sequence.source);

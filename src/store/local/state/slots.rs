@@ -4,12 +4,7 @@ use std::time::Duration;
 
 use super::State;
 use crate::model::limits::NEVER_MS;
-use crate::model::{Claim, Holder, RunOutcome, Slot, SlotState};
-
-/// Whether the requesting run was started, directly or indirectly, by `holder`'s command.
-pub(super) fn is_nested_in(claim: &Claim, holder: &Holder) -> bool {
-    claim.ancestors.contains(&holder.id)
-}
+use crate::model::{Claim, RunOutcome, Slot, SlotState};
 
 /// Whether `slot` can be in the run's way. A run without `--slots` (`claim.slots == 1`) excludes
 /// all other runs, so every slot is relevant to it.
@@ -93,7 +88,7 @@ impl State {
     pub fn is_nested(&self, claim: &Claim, now: u64) -> bool {
         self.slots
             .values()
-            .any(|slot| slot.state(now) == SlotState::Held && is_nested_in(claim, &slot.holder))
+            .any(|slot| slot.state(now) == SlotState::Held && claim.is_nested_in(&slot.holder))
     }
 
     /// An occupied slot that is in the run's way.
@@ -101,7 +96,7 @@ impl State {
         // Prefer a slot held by a parent tasklock, so that the caller can detect the deadlock.
         let mut relevant = self.occupied(now).filter(|slot| is_relevant(claim, slot));
         let lowest = relevant.next();
-        let deadlock = relevant.find(|slot| claim.slots == 1 && is_nested_in(claim, &slot.holder));
+        let deadlock = relevant.find(|slot| claim.slots == 1 && claim.is_nested_in(&slot.holder));
         deadlock.or(lowest)
     }
 
@@ -123,6 +118,13 @@ impl State {
 
     /// The time until the claim can be granted, if a minimum hold is in its way.
     pub fn min_hold_left(&self, claim: &Claim, now: u64) -> Option<Duration> {
+        // A pipeline's next step gets its reservation, even if a run that was nested in the previous
+        // step has left a minimum hold on another slot.
+        if let Some(pipeline) = &claim.holder.step_of
+            && self.is_reserved_for(pipeline, now)
+        {
+            return None;
+        }
         self.min_hold_for(claim, now)?.min_hold_left(now)
     }
 

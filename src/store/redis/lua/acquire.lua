@@ -41,15 +41,14 @@
 --                                           new data loss is only detected once a slot is found free.
 --   12. skipped: held(slot)                 No slot is available.
 --   13. error ERR                           The URL is a Cluster URL, but this is a standalone server.
---   14. skipped: reserved(holder)           A slot is available, but it is another waiter's turn. Nested
---                                         runs and steps with a reservation skip the queue.
+--   14. skipped: waiter_ahead(holder)       A slot is available, but it is another waiter's turn. Nested
+--                                           runs and steps with a reservation skip the queue.
 --
 -- Other replies:
 --   queued(position, ask_in, held, pause, now)  Sent instead of 11, 12 or 14 if the run joins the queue.
 --   granted(fence, slot, after_crash)           The run holds the slot.
 --
--- A token that already holds a slot is granted that slot again, right after check 3. The exception is a slot
--- with a stop request: if a different run presents its token, that run goes through all the checks.
+-- A token that already holds a slot is granted that slot again, right after check 4; see `is_repeated`.
 
 --- @include "lib/limits"
 --- @include "lib/records"
@@ -87,20 +86,20 @@ local function has_given_up(keys, request)
   return mark == 'released' or mark == 'lost' or mark == request.holder.id
 end
 
---- Whether slot 0 is taken by a run without --slots or by a plain SET NX lock. Either kind of holder
---- excludes all other runs, even though it occupies only slot 0.
-local function is_taken_alone(lock, slot_zero, now)
-  if taken_until(slot_zero, now) <= now then return false end
+--- Whether the request is for the slot `own`, which its token already holds. Either the first reply was lost,
+--- or `tasklock acquire` was called again with the same token.
+local function is_repeated(request, lock, own)
+  if not own then return false end
+  if own.holder.id == request.holder.id then return true end
 
-  -- Version 0.1 didn't record the holder's --slots.
-  return not slot_zero.token or (natural(slot_zero.slots) or lock.limit) == 1
+  -- Another run can't use the token to get around a stop request, or to turn one slot into the whole lock.
+  return not own.stop and (request.slots > 1 or is_exclusive(own, lock.limit))
 end
 
 --- Returns the lowest available slot numbered `first` or higher, or nil if there is none.
-local function next_available(keys, request, slots, first, now)
+local function next_available(request, survey, first, now)
   for number = first, request.slots - 1 do
-    local slot = slots[number + 1]
-      or reconcile(request, read_slot(keys, number, request.token, now), slots.repairs, now)
+    local slot = survey.by_number[number] or decode_slot(number, false)
     if taken_until(slot, now) <= now then return slot end
   end
   return nil
@@ -111,27 +110,34 @@ end
 ---   slot         The slot.
 ---   has_more     Whether another slot is available for the next waiter.
 ---   is_reserved  Whether the slot is reserved for the run's pipeline.
-local function find_vacancy(keys, request, lock, slots, now)
-  local slot_zero = slots[1]
-  if is_reserved_for(slot_zero, request.holder.step_of, now) then
+---   nested_in    The fencing token of the exclusive holder that the run is nested in, if any.
+local function find_vacancy(request, lock, survey, now)
+  local slot_zero = survey.by_number[0]
+
+  -- A reservation covers only slot 0. A run that was nested in the previous step may still hold another slot.
+  if is_reserved_for(slot_zero, request.holder.step_of, now) and survey.running == 0 then
     return {slot = slot_zero, has_more = false, is_reserved = true}
   end
 
   -- An exclusive holder blocks every slot, except for runs that are nested in that holder.
-  if is_taken_alone(lock, slot_zero, now) and not is_nested_in(request, slot_zero.holder) then return nil end
+  local nested_in
+  if taken_until(slot_zero, now) > now and is_exclusive(slot_zero, lock.limit) then
+    if not is_nested_in(request, slot_zero.holder) then return nil end
+    nested_in = slot_zero.fence
+  end
 
   -- A run without --slots needs every slot to be available.
-  if request.slots == 1 and slots.top > 0 then return nil end
+  if request.slots == 1 and survey.top > 0 then return nil end
 
-  local slot = next_available(keys, request, slots, 0, now)
+  local slot = next_available(request, survey, 0, now)
   if not slot then return nil end
-  local has_more = next_available(keys, request, slots, slot.slot + 1, now) ~= nil
-  return {slot = slot, has_more = has_more, is_reserved = false}
+  local has_more = next_available(request, survey, slot.slot + 1, now) ~= nil
+  return {slot = slot, has_more = has_more, is_reserved = false, nested_in = nested_in}
 end
 
 --- Checks whether the run must be skipped even if it is willing to wait. Returns the reason and the details
 --- for the reply, or nil.
-local function reason_to_give_up(keys, request, lock, slots, vacancy, now)
+local function reason_to_give_up(keys, request, lock, survey, vacancy, now)
   local started_at = now - request.waited
 
   local later_build = request.sequence and outdated_by(lock, request.sequence)
@@ -147,17 +153,17 @@ local function reason_to_give_up(keys, request, lock, slots, vacancy, now)
   if is_done_in_period(request, lock, started_at, now) then return 'done_in_period' end
   if is_done_for_key(request, lock.once) then return 'done_for_key' end
 
-  local once = with_crashes(lock.once, slots.crashed)
-  local attempts = exhausted_attempts(request, once, slots.running, started_at, now)
+  local once = with_crashes(lock.once, survey.crashed)
+  local attempts = exhausted_attempts(request, once, survey.running, started_at, now)
   if attempts then return 'failed_in_period', attempts end
 
   local pipeline = request.holder.step_of
-  if pipeline and is_overtaken(keys, pipeline, slots[1]) then
-    return 'overtaken', table_or_empty(slots[1].holder)
+  if pipeline and is_overtaken(keys, pipeline, survey.by_number[0]) then
+    return 'overtaken', table_or_empty(survey.by_number[0].holder)
   end
 
-  if slots.min_hold and not vacancy and not slots.occupied then
-    return 'min_hold', slots.min_hold.closed_until - now
+  if survey.min_hold and not vacancy and not survey.occupied then
+    return 'min_hold', survey.min_hold.closed_until - now
   end
   return nil
 end
@@ -191,8 +197,8 @@ end
 ---   queue_front         The result of `find_first`, if the run had to look at the queue.
 ---   first_waiter        The record of the waiter whose turn it is.
 ---   is_clear            Nothing is in the way.
-local function find_obstacle(keys, request, lock, slots, vacancy, now)
-  local obstacle = {pause = lock.pause, occupied = slots.occupied}
+local function find_obstacle(keys, request, lock, survey, vacancy, now)
+  local obstacle = {pause = lock.pause, occupied = survey.occupied}
   if obstacle.pause or not vacancy then return obstacle end
 
   obstacle.has_lost_holder = has_lost_holder(keys, request, now)
@@ -203,7 +209,7 @@ local function find_obstacle(keys, request, lock, slots, vacancy, now)
 
   -- A nested run jumps the queue to avoid a deadlock. The waiters may be waiting for the run's ancestor,
   -- which in turn is waiting for the run.
-  if not slots.is_nested then
+  if not survey.is_nested then
     obstacle.queue_front = find_first(keys, request.holder.id, now)
     local waiter = obstacle.queue_front.waiter
     if waiter and must_yield_to(waiter, request, vacancy) then obstacle.first_waiter = waiter end
@@ -217,14 +223,14 @@ end
 
 --- Counts new crashes as failed attempts and saves them. `reason_to_give_up` has already taken them into
 --- account, but it can't write. `reason` is its result, which may be nil.
-local function record_crashes(keys, request, lock, slots, reason, now)
+local function record_crashes(keys, request, lock, survey, reason, now)
   if reason == 'outdated' or reason == 'replaced' then return end
   if reason == 'done_in_period' or reason == 'done_for_key' then return end
 
   local is_out_of_attempts = reason == 'failed_in_period'
   if not is_out_of_attempts and not request.once_since then return end
 
-  local new_crashes = count_crashes(lock.once, slots.crashed)
+  local new_crashes = count_crashes(lock.once, survey.crashed)
   if #new_crashes == 0 then return end
 
   for _, slot in ipairs(new_crashes) do
@@ -237,28 +243,47 @@ local function record_crashes(keys, request, lock, slots, reason, now)
 end
 
 --- Handles a pipeline step that is skipped because its work is already done. The pipeline's reservation is
---- extended or ended, just as if the step had run and succeeded.
+--- extended or ended, just as if the step had run and succeeded. A handover is never extended, because the
+--- pipeline had finished or failed, and the lock was only being kept for this step's turn.
 local function pass_reservation_on(keys, request, lock, reservation, now)
+  local is_done = request.keep == 0 or not reservation.is_handover
+
   reservation.ends = 0
-  local slot_zero = end_step(keys, request, reservation, true, now)
+  local slot_zero = end_step(keys, request, reservation, is_done, now)
   save_slot(keys, slot_zero, now)
   sync_lock_key(keys, lock.pause, slot_zero, now)
 end
 
+--- Whether anybody but the run's own pipeline holds or reserves the lock.
+local function is_in_use_by_others(request, survey, now)
+  for _, slot in pairs(survey.by_number) do
+    if is_occupied(slot, now) and not is_reserved_for(slot, request.holder.step_of, now) then return true end
+  end
+  return false
+end
+
 --- Skips the run for a reason from `reason_to_give_up`, and returns the result.
-local function give_up(keys, request, lock, slots, vacancy, reason, detail, now)
-  if reason == 'min_hold' then count_skip(keys, request.holder, slots.min_hold, now) end
+local function give_up(keys, request, lock, survey, vacancy, reason, detail, now)
+  if reason == 'min_hold' then count_skip(keys, request.holder, survey.min_hold, now) end
   local blocker = detail
   if reason == 'outdated' then blocker = detail.holder end
   record_request(keys, request, reason, blocker, now)
   leave_queue(keys, request.holder.id)
 
+  -- This build's content is already deployed, so no older build may follow it. But don't strand a deployment
+  -- that is under way, whose next step would be outdated.
+  if reason == 'done_for_key' and request.sequence and not is_in_use_by_others(request, survey, now) then
+    record_sequence(keys, lock, request.sequence, request.holder, now)
+  end
+
+  local slot_zero = survey.by_number[0]
   local is_done = reason == 'done_in_period' or reason == 'done_for_key'
-  if is_done and vacancy and vacancy.is_reserved then pass_reservation_on(keys, request, lock, vacancy.slot, now) end
-  update_expiry(keys, lock, now)
+  if is_done and is_reserved_for(slot_zero, request.holder.step_of, now) then
+    pass_reservation_on(keys, request, lock, slot_zero, now)
+  end
 
   -- The next waiter may be able to start, or may have to give up too.
-  if vacancy or not slots.occupied then wake_first(keys, now) end
+  if vacancy or not survey.occupied then wake_first(keys, now) end
 
   if reason == 'failed_in_period' and lock.once.reported_by == request.holder.id then
     return {skipped = {crashed_in_period = detail}}
@@ -269,7 +294,7 @@ end
 
 --- Pauses the lock briefly after the server has lost its data. Also wakes the run that held the slot
 --- `seen`, so that it can take the slot back. Returns the pause.
-local function pause_for_recovery(keys, lock, seen, now)
+local function pause_for_recovery(keys, seen, now)
   -- The stored fencing token has to stay below the holder's, or the holder would conclude that another run
   -- had taken its slot.
   save_slot(keys, {slot = seen.slot, fence = format_fence(tonumber(seen.fence) - 1), ends = 0}, now)
@@ -281,14 +306,13 @@ local function pause_for_recovery(keys, lock, seen, now)
     reason = 'Redis has lost its data',
   }
   redis.call('HSET', keys.state, 'pause', cjson.encode(pause))
-  update_expiry(keys, lock, now)
   wake(keys, seen.holder.id)
   return pause
 end
 
 --- Builds the `granted` result for the holder of `slot`.
 local function granted(slot, now)
-  local result = {fence = slot.fence, slot = slot.slot}
+  local result = {fence = slot.fence, slot = slot.slot, since = slot.since}
 
   if type(slot.after_crash) == 'table' then
     result.after_crash = slot.after_crash
@@ -297,9 +321,8 @@ local function granted(slot, now)
   return {granted = result}
 end
 
---- Grants `slot` again to the token that already holds it, and returns the result. This happens if the
---- first reply was lost, or if `tasklock acquire` is called again with the same token.
-local function repeat_grant(keys, request, slot, now)
+--- Grants `slot` again to the token that already holds it, and returns the result.
+local function repeat_grant(keys, request, lock, slot, now)
   -- Don't report a crash twice. If another run acquired the slot with this token, that run was already
   -- told.
   if slot.holder.id ~= request.holder.id then slot.after_crash = nil end
@@ -307,6 +330,7 @@ local function repeat_grant(keys, request, slot, now)
   slot.holder = request.holder
   slot.ttl = request.ttl
   extend_lease(keys, slot, now)
+  if request.sequence then record_sequence(keys, lock, request.sequence, request.holder, now) end
   return granted(slot, now)
 end
 
@@ -332,9 +356,9 @@ local function clear_crashes(keys, crashed_slots, now)
 end
 
 --- Makes the run the holder of the vacant slot. Returns the result and the new slot.
-local function grant(keys, request, lock, slots, vacancy, now, micros)
+local function grant(keys, request, lock, survey, vacancy, now, micros)
   if request.queued > 0 then leave_queue(keys, request.holder.id) end
-  local after_crash = clear_crashes(keys, slots.crashed, now)
+  local after_crash = clear_crashes(keys, survey.crashed, now)
 
   -- Basing the fencing token on the time keeps it increasing even if the lock's records were lost.
   local fence = math.max(tonumber(vacancy.slot.fence) + 1, micros)
@@ -349,13 +373,15 @@ local function grant(keys, request, lock, slots, vacancy, now, micros)
     holder = request.holder,
     skips = lock.skips,
     slots = request.slots,
+    nested_in = vacancy.nested_in,
     -- Store the earlier run's crash, so that a repeated request gets the same reply.
     after_crash = after_crash,
   }
+  if vacancy.is_reserved and not vacancy.slot.is_handover then slot.reserved_until = vacancy.slot.ends end
   extend_lease(keys, slot, now)
   record_request(keys, request, nil, nil, now)
 
-  local top = math.max(slots.top, slot.slot + 1)
+  local top = math.max(survey.top, slot.slot + 1)
   if lock.limit ~= request.slots or lock.skips > 0 or top ~= lock.top then
     redis.call('HSET', keys.state, 'limit', request.slots, 'skips', 0, 'top', top)
   end
@@ -364,6 +390,7 @@ local function grant(keys, request, lock, slots, vacancy, now, micros)
     lock.once.attempts = lock.once.attempts + 1
     save_once(keys, lock.once)
   end
+  forget_other_key(keys, request, lock.once)
   if request.sequence then record_sequence(keys, lock, request.sequence, request.holder, now) end
   if request.holder.step_of then begin_step(keys, request.holder.step_of, slot.fence, now) end
   if vacancy.has_more then wake_first(keys, now) end
@@ -372,13 +399,14 @@ local function grant(keys, request, lock, slots, vacancy, now, micros)
 end
 
 --- Builds the `skipped` result for a run that isn't joining the queue. The result says what blocks the run.
-local function skip(keys, request, lock, obstacle, now)
+local function skip(keys, request, obstacle, now)
+  if obstacle.queue_front and advance_queue(keys, obstacle.queue_front, now) then wake_nearest_subscribers(keys) end
+
   -- Only a run that won't wait counts as skipped. Any other run will subscribe and then ask again.
   if request.mode == 'try' then record_skip(keys, request, obstacle, now) end
-  update_expiry(keys, lock, now)
 
   if obstacle.first_waiter then
-    return {skipped = {reserved = table_or_empty(obstacle.first_waiter.holder)}}
+    return {skipped = {waiter_ahead = table_or_empty(obstacle.first_waiter.holder)}}
   end
   if obstacle.pause then
     return {skipped = {paused = {pause = obstacle.pause, held = obstacle.occupied, now = now}}}
@@ -387,7 +415,7 @@ local function skip(keys, request, lock, obstacle, now)
 end
 
 --- Adds the run to the queue unless it is already there, and returns its position, counting from 1.
-local function join_queue(keys, request, lock, slots, now, micros)
+local function join_queue(keys, request, survey, now, micros)
   local id = request.holder.id
 
   -- Fast path: most of the server's load comes from runs that are already in the queue.
@@ -403,10 +431,9 @@ local function join_queue(keys, request, lock, slots, now, micros)
 
   redis.call('ZADD', keys.queue, 'NX', arrival, id)
   local pipeline = request.holder.step_of
-  if pipeline and has_lock(slots[1], pipeline, now) then move_to_front(keys, id) end
+  if pipeline and has_lock(survey.by_number[0], pipeline, now) then move_to_front(keys, id) end
 
   record_request(keys, request, 'waiting', nil, now)
-  update_expiry(keys, lock, now)
   return redis.call('ZRANK', keys.queue, id) + 1
 end
 
@@ -446,15 +473,27 @@ local function retry_interval(id, position, first_waiter, now)
 end
 
 --- Queues the run or renews its record, and returns the result.
-local function enqueue(keys, request, lock, slots, obstacle, now, micros)
-  local position = join_queue(keys, request, lock, slots, now, micros)
-  local polls = request.mode == 'poll'
+local function enqueue(keys, request, survey, obstacle, now, micros)
+  local id = request.holder.id
+
+  local search_front_in
+  if obstacle.queue_front then
+    search_front_in = advance_queue(keys, obstacle.queue_front, now)
+  else
+    search_front_in = drop_waiters_at_front(keys, id, now)
+  end
+  local position = join_queue(keys, request, survey, now, micros)
+  local search_behind_in = drop_waiters_behind(keys, position, now)
+
+  -- A load balancer can drop an idle subscription without telling the waiter. That waiter has to poll, or it
+  -- would count as absent.
+  local polls = request.mode == 'poll' or (request.mode == 'queue' and not is_subscribed(keys, id))
 
   local ask_in
   if polls then
     ask_in = polling_interval(position)
   else
-    ask_in = retry_interval(request.holder.id, position, obstacle.first_waiter, now)
+    ask_in = retry_interval(id, position, obstacle.first_waiter, now)
   end
 
   local waiter = {
@@ -464,15 +503,17 @@ local function enqueue(keys, request, lock, slots, obstacle, now, micros)
     expires = now + ask_in + WAITER_GRACE,
     polls = polls or nil,
   }
-  redis.call('HSET', keys.waiters, request.holder.id, cjson.encode(waiter))
+  redis.call('HSET', keys.waiters, id, cjson.encode(waiter))
   redis.call('PEXPIRE', keys.queue, QUEUE_EXPIRY)
   redis.call('PEXPIRE', keys.waiters, QUEUE_EXPIRY)
+
+  ask_in = math.min(ask_in, search_front_in or NEVER, search_behind_in or NEVER)
 
   -- Nothing wakes the first waiter when a pause or a lease expires, so schedule its retry for that moment.
   if position == 1 and obstacle.pause then
     ask_in = math.min(ask_in, obstacle.pause['until'] - now + 1)
   elseif position == 1 and obstacle.occupied then
-    ask_in = math.min(ask_in, slots.next_end - now + 1)
+    ask_in = math.min(ask_in, survey.next_end - now + 1)
   end
 
   return {
@@ -501,51 +542,45 @@ local function main()
     return redis.error_reply('TIMEOUT the request came too late')
   end
 
-  local slots = survey_slots(keys, request, lock, now)
-  local vacancy = find_vacancy(keys, request, lock, slots, now)
+  local survey = survey_slots(keys, request, now)
+  local vacancy = find_vacancy(request, lock, survey, now)
 
-  -- If the token already holds a slot, grant that slot again. But if the holder has been asked to stop,
-  -- don't let a different run get around that by reusing the token.
-  local own = slots.own
-  if own and (not own.stop or own.holder.id == request.holder.id) then
+  -- If the token already holds a slot, grant that slot again, unless the run is outdated.
+  local is_outdated = request.sequence and outdated_by(lock, request.sequence)
+  if is_repeated(request, lock, survey.own) and not is_outdated then
     start_writing(keys)
-    save_repairs(keys, slots.repairs, now)
-    return reply(keys, now, repeat_grant(keys, request, own, now), own)
+    save_repairs(keys, survey.repairs, now)
+    return reply(keys, now, repeat_grant(keys, request, lock, survey.own, now), survey.own)
   end
 
   -- Check whether to skip the run even if it is willing to wait (replies 4 to 10 in this file's header).
-  local reason, detail = reason_to_give_up(keys, request, lock, slots, vacancy, now)
+  local reason, detail = reason_to_give_up(keys, request, lock, survey, vacancy, now)
 
   -- Check whether anything else keeps the run from starting now (replies 11 to 14 in this file's header). A
   -- run can wait for a pause, a holder or its turn, but a Cluster URL for a standalone server is an error.
-  local obstacle = not reason and find_obstacle(keys, request, lock, slots, vacancy, now)
+  local obstacle = not reason and find_obstacle(keys, request, lock, survey, vacancy, now)
   if obstacle and obstacle.is_outside_cluster then return outside_cluster_error() end
 
   start_writing(keys)
-  save_repairs(keys, slots.repairs, now)
-  record_crashes(keys, request, lock, slots, reason, now)
+  save_repairs(keys, survey.repairs, now)
+  record_crashes(keys, request, lock, survey, reason, now)
   if reason then
-    return reply(keys, now, give_up(keys, request, lock, slots, vacancy, reason, detail, now))
+    return finish(keys, now, give_up(keys, request, lock, survey, vacancy, reason, detail, now))
   end
 
-  -- With --replace, make the older waiters give up. Don't do this for a nested run, which may have to give
-  -- up itself to avoid a deadlock with its ancestor.
-  local is_first_request = not request.came
-  if request.replace and request.mode ~= 'try' and is_first_request and not slots.is_nested then
-    record_replacement(keys, lock, request, now - request.waited, now)
+  if obstacle.is_clear then
+    if obstacle.queue_front then advance_queue(keys, obstacle.queue_front, now) end
+    return reply(keys, now, grant(keys, request, lock, survey, vacancy, now, micros))
   end
 
-  if obstacle.queue_front then advance_queue(keys, obstacle.queue_front, now) end
-  if obstacle.is_clear then return reply(keys, now, grant(keys, request, lock, slots, vacancy, now, micros)) end
-
-  if obstacle.has_lost_holder then obstacle.pause = pause_for_recovery(keys, lock, request.seen, now) end
-  if obstacle.pause then sync_lock_key(keys, obstacle.pause, slots[1], now) end
+  if obstacle.has_lost_holder then obstacle.pause = pause_for_recovery(keys, request.seen, now) end
+  if obstacle.pause then sync_lock_key(keys, obstacle.pause, survey.by_number[0], now) end
 
   local must_subscribe_first = request.mode == 'look' and redis.call('ZCARD', keys.queue) < LONG_QUEUE
   if request.mode == 'try' or must_subscribe_first then
-    return reply(keys, now, skip(keys, request, lock, obstacle, now))
+    return finish(keys, now, skip(keys, request, obstacle, now))
   end
-  return reply(keys, now, enqueue(keys, request, lock, slots, obstacle, now, micros))
+  return finish(keys, now, enqueue(keys, request, survey, obstacle, now, micros))
 end
 
 return main()

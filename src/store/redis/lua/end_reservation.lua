@@ -31,16 +31,15 @@ local function main()
   start_writing(keys)
 
   local slot_zero = read_slot(keys, 0, nil, now)
-  if is_running_step_of(slot_zero, pipeline, now) then return reply(keys, now, {step_running = slot_zero}) end
-  if not is_reserved_for(slot_zero, pipeline, now) then return reply(keys, now, 'not_reserved') end
+  if is_running_step_of(slot_zero, pipeline, now) then return finish(keys, now, {step_running = slot_zero}) end
+  if not is_reserved_for(slot_zero, pipeline, now) then return finish(keys, now, 'not_reserved') end
 
   slot_zero.ends = 0
   save_slot(keys, slot_zero, now)
   sync_lock_key(keys, lock.pause, slot_zero, now)
 
-  update_expiry(keys, lock, now)
   wake_first(keys, now)
-  return reply(keys, now, 'ended')
+  return finish(keys, now, 'ended')
 end
 
 return main()

@@ -21,18 +21,18 @@ local function main()
   local now = read_clock()
 
   local lock = read_lock(keys, now)
-  local slot = read_slot(keys, request.number, request.token, now)
-  if slot.token ~= request.token or not is_occupied(slot, now) then return reply(keys, now, 'done') end
-
   start_writing(keys)
+
+  local slot = read_slot(keys, request.number, request.token, now)
+  if slot.token ~= request.token or not is_occupied(slot, now) then return finish(keys, now, 'done') end
+
   slot.ends = now
   slot.was_killed = true
   save_slot(keys, slot, now)
   if slot.slot == 0 then sync_lock_key(keys, lock.pause, slot, now) end
 
-  update_expiry(keys, lock, now)
   wake_first(keys, now)
-  return reply(keys, now, 'done')
+  return finish(keys, now, 'done')
 end
 
 return main()

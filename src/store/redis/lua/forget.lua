@@ -18,15 +18,6 @@
 --- @include "lib/lock"
 --- @include "lib/queue"
 
---- Returns slot 0 and every other slot that has a record.
-local function read_recorded_slots(keys, now)
-  local slots = {}
-  for index, text in ipairs(read_slot_texts(keys, SLOTS_MAX)) do
-    if text or index == 1 then table.insert(slots, load_slot(keys, index - 1, text, nil, now)) end
-  end
-  return slots
-end
-
 --- Writes the pause and the recent fencing tokens back to the deleted state hash, and sets the hash to
 --- expire once they no longer matter.
 local function restore_essentials(keys, slots, pause, now)
@@ -62,14 +53,15 @@ local function main()
 
   local minimum_reader, pause, once = unpack(redis.call('HMGET', keys.state, 'minimum_reader', 'pause', 'once'))
   if needs_newer_version(minimum_reader) then return reply(keys, now, 'newer') end
+  start_writing(keys)
 
-  local slots = read_recorded_slots(keys, now)
+  local slots = read_slots(keys, nil, now)
   for _, slot in ipairs(slots) do
-    if is_occupied(slot, now) then return reply(keys, now, {held = slot}) end
+    if is_occupied(slot, now) then return finish(keys, now, {held = slot}) end
   end
 
   local first_waiter = wake_first(keys, now)
-  if first_waiter then return reply(keys, now, {awaited = table_or_empty(first_waiter.holder)}) end
+  if first_waiter then return finish(keys, now, {awaited = table_or_empty(first_waiter.holder)}) end
 
   -- Delete the lock key too. It still exists if the last run's minimum hold hasn't expired.
   redis.call('DEL', keys.state, keys.lock)

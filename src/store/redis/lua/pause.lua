@@ -73,9 +73,8 @@ local function main()
   end
 
   sync_lock_key(keys, pause, read_slot(keys, 0, nil, now), now)
-  update_expiry(keys, lock, now)
   wake_first(keys, now)
-  return reply(keys, now, 'done')
+  return finish(keys, now, 'done')
 end
 
 return main()

@@ -38,6 +38,27 @@ local function stop_requester(slot)
   return {who = slot.stop}
 end
 
+--- Frees the incompatible slots that a restored snapshot still shows as held. Their runs had lost the lock
+--- before `slot` was granted, and must not carry on as if they hadn't.
+local function clear_stale_holders(keys, slot, now)
+  for _, stale in ipairs(incompatible_slots(keys, slot, now)) do
+    if stale.token and stale.ends > 0 then
+      save_slot(keys, {slot = stale.slot, fence = format_fence(tonumber(stale.fence) + 1), ends = 0}, now)
+    end
+  end
+end
+
+--- Makes sure that `top` and `limit` cover `slot`. Earlier versions read only the slots that those two fields
+--- cover, so their exclusive runs would otherwise overlook a slot that was taken back.
+local function restore_summary(keys, slot, now)
+  local lock = read_lock(keys, now)
+  local limit = lock.limit
+  if slot.slot >= limit or not lock.top then limit = math.max(limit, natural(slot.slots) or 1) end
+
+  local top = math.max(lock.top or limit, slot.slot + 1)
+  redis.call('HSET', keys.state, 'limit', limit, 'top', top)
+end
+
 local function main()
   local keys = read_keys(1)
   local request = read_request()
@@ -47,19 +68,23 @@ local function main()
   local slot, was_forgotten = find_own_slot(keys, request, now)
   if not slot then
     record_loss(keys, request.token, KILL_GRACE, now)
-    return reply(keys, now, {lost = explain_loss(keys, request, now)})
+    return finish(keys, now, {lost = explain_loss(keys, request, now)})
   end
-  if not is_occupied(slot, now) then return reply(keys, now, {lost = 'expired'}) end
+  if not is_occupied(slot, now) then return finish(keys, now, {lost = 'expired'}) end
   if was_forgotten and is_outside_cluster(keys, request.in_cluster) then return outside_cluster_error() end
 
   -- After a stop request, a run keeps the lock until its command has exited. `tasklock refresh` has no
   -- command to stop, so it must not extend the lease.
   local requester = stop_requester(slot)
-  if requester and not request.slot then return reply(keys, now, {stop_requested = requester}) end
+  if requester and not request.slot then return finish(keys, now, {stop_requested = requester}) end
 
   local was_key_missing = slot.slot == 0 and redis.call('EXISTS', keys.lock) ~= 1
   slot.ttl = request.ttl or slot.ttl or DEFAULT_TTL
   extend_lease(keys, slot, now)
+  if was_forgotten then
+    clear_stale_holders(keys, slot, now)
+    restore_summary(keys, slot, now)
+  end
 
   if requester then return reply(keys, now, {stop_requested = requester}) end
   if was_forgotten or was_key_missing then return reply(keys, now, 'retaken', slot) end

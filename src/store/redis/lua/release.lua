@@ -32,7 +32,6 @@
 --- @include "lib/request"
 --- @include "lib/slot"
 --- @include "lib/lock"
---- @include "lib/slots"
 --- @include "lib/own_slot"
 --- @include "lib/history"
 --- @include "lib/participants"
@@ -98,8 +97,13 @@ local function free_slot(keys, request, lock, slot, now)
 
   slot.ends = 0
   if not has_command_started(request) then slot.closed_until = 0 end
+
+  local reserved_until = natural(slot.reserved_until) or 0
   if request.outcome and request.holder.step_of then
     slot = end_step(keys, request, slot, request.is_success, now)
+  elseif request.holder.step_of and reserved_until > now then
+    -- The step never used its grant, so its pipeline gets the rest of its reservation back.
+    slot = reserve(slot, request, reserved_until - now, now)
   end
 
   save_slot(keys, slot, now)
@@ -143,9 +147,11 @@ local function defer_success(request, once, now)
   uncount_attempt(once)
 end
 
---- Updates the records for --once-per, --once-since and --once-key.
-local function record_result(keys, request, lock, now)
+--- Updates the records for --once-per, --once-since and --once-key. A run that `was_replaced` doesn't use up
+--- an attempt, because the newer run that stopped it would otherwise have none left.
+local function record_result(keys, request, lock, was_replaced, now)
   local once = lock.once
+  local is_attempt = has_command_started(request) and not was_replaced
   local completes_job = not request.holder.step_of or request.keep == 0
 
   if request.is_success then
@@ -155,21 +161,29 @@ local function record_result(keys, request, lock, now)
     elseif request.once_per then
       defer_success(request, once, now)
     end
-  elseif request.once_per and not has_command_started(request) then
+  elseif request.once_per and not is_attempt then
     uncount_attempt(once)
-  elseif request.once_since and has_command_started(request) then
+  elseif request.once_since and is_attempt then
     count_failure(once, now)
   end
 
   if next(once) then save_once(keys, once) end
 end
 
+local function count_running(keys, now)
+  local running = 0
+  for _, slot in ipairs(read_slot_records(keys)) do
+    if slot_state(slot, now) == 'held' then running = running + 1 end
+  end
+  return running
+end
+
 --- Returns the number of attempts if the job may not be tried again, otherwise nil. Attempts that are still
 --- running don't count, so this may have to read the other slots to find them.
 local function exhausted_attempts_now(keys, request, lock, started_at, now)
   local running = 0
-  if lock.top > 1 and request.once_per and is_same_period(lock.once.first, started_at, request.once_per, now) then
-    running = survey_slots(keys, request, lock, now).running
+  if request.once_per and is_same_period(lock.once.first, started_at, request.once_per, now) then
+    running = count_running(keys, now)
   end
   return exhausted_attempts(request, lock.once, running, started_at, now)
 end
@@ -240,12 +254,8 @@ local function main()
 
   -- Ignore a delayed request from a run that gave up, if another run now holds the slot with the same token.
   if slot and not request.outcome and slot.holder.id ~= request.holder.id then
-    return reply(keys, now, 'released')
+    return finish(keys, now, 'released')
   end
-
-  -- During a Cluster migration, the caller omits the queue key, and the lock key may be unavailable too.
-  -- Scanning all slots would read the lock key, so treat the lock as having only one slot.
-  if not keys.queue then lock.top = 1 end
 
   -- A run's result is valid even if its lease has expired, because the run either stopped its command in
   -- time or was suspended. `tasklock release` can't guarantee that, so its result is recorded as lost.
@@ -262,21 +272,20 @@ local function main()
   local occupied
   if keys.queue and not slot then
     leave_queue(keys, request.holder.id)
-    occupied = find_occupied(keys, lock, request.token, now)
+    occupied = find_occupied(keys, request.token, now)
   end
   record_giving_up(keys, request, slot, {pause = lock.pause, occupied = occupied}, now)
   if keys.released then bar_token(keys, request, mark, slot, is_late) end
 
   if slot then
+    record_result(keys, request, lock, slot.successor ~= nil, now)
     slot = free_slot(keys, request, lock, slot, now)
-    record_result(keys, request, lock, now)
   end
   local is_lost = not slot and not is_repeated
   if is_lost then record_loss(keys, request.token, 0, now) end
-  update_expiry(keys, lock, now)
   if keys.queue then wake_first(keys, now) end
 
-  if is_lost then return reply(keys, now, {lost = explain_loss(keys, request, now)}) end
+  if is_lost then return finish(keys, now, {lost = explain_loss(keys, request, now)}) end
 
   local result = 'released'
   if is_expired then
@@ -284,7 +293,7 @@ local function main()
   elseif has_command_started(request) and not request.is_success then
     result = after_failure(keys, request, lock, slot, now)
   end
-  return reply(keys, now, result, count_failures(keys, request))
+  return finish(keys, now, result, count_failures(keys, request))
 end
 
 return main()

@@ -21,10 +21,10 @@ local function main()
 
   local lock = read_lock(keys, now)
   if lock.is_newer then return reply(keys, now, 'newer') end
+  start_writing(keys)
 
   redis.call('HSET', keys.state, participant_field(participant.who), cjson.encode(participant))
-  update_expiry(keys, lock, now)
-  return reply(keys, now, 'done')
+  return finish(keys, now, 'done')
 end
 
 return main()

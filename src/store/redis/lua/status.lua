@@ -1,4 +1,4 @@
--- Reads the records of one or more locks, and changes nothing.
+-- Reads the records of one or more locks. Its only write is in `expire_abandoned_records`.
 --
 -- Keys: lock, state, queue and waiters of each lock in turn (see lib/request.lua)
 --
@@ -69,18 +69,27 @@ end
 
 --- Returns two arrays: the slots that have a record or a holder, and a history record for each crashed run.
 --- Those records are built here because a crash isn't added to the history until the next run starts.
-local function describe_slots(keys, texts, now)
+local function describe_slots(keys, now)
+  local numbers, texts = read_slot_texts(keys)
+
   local slots = {}
   local crashes = {}
   for index, text in ipairs(texts) do
-    -- Always load slot 0, because a plain SET NX lock can hold it without writing a record.
-    if text or index == 1 then
-      local slot = load_slot(keys, index - 1, text, nil, now)
-      if text or slot.ends > 0 then table.insert(slots, cjson.encode(slot)) end
-      if slot_state(slot, now) == 'crashed' then table.insert(crashes, cjson.encode(past_run(slot, {}, now))) end
-    end
+    -- Slot 0 may have no record, because a plain SET NX lock can hold it without writing one.
+    local slot = load_slot(keys, numbers[index], text, nil, now)
+    if text or slot.ends > 0 then table.insert(slots, cjson.encode(slot)) end
+    if slot_state(slot, now) == 'crashed' then table.insert(crashes, cjson.encode(past_run(slot, {}, now))) end
   end
   return slots, crashes
+end
+
+--- Lets the records of a lock expire if its holder never released it. A held lock's records have no expiry,
+--- and a listing may be the only request that ever sees this lock again.
+local function expire_abandoned_records(keys, now)
+  if redis.call('PTTL', keys.state) ~= -1 then return end
+
+  local lifetime = records_lifetime(keys, now)
+  if lifetime then redis.call('PEXPIRE', keys.state, lifetime) end
 end
 
 --- Returns the highest build number of each source (as in --sequence SOURCE:N), as an array of JSON
@@ -95,20 +104,22 @@ end
 
 --- Returns the entry for one lock, and how many records were read for it.
 local function read_status(keys, request, now)
-  local limit, skips, success, pause, run_count, top, minimum_reader, last_pause, sequences_text = unpack(
+  local limit, skips, success, pause, run_count, minimum_reader, last_pause, sequences_text = unpack(
     redis.call('HMGET', keys.state,
-      'limit', 'skips', 'success', 'pause', 'runs', 'top', 'minimum_reader', 'last_pause', 'sequences'))
+      'limit', 'skips', 'success', 'pause', 'runs', 'minimum_reader', 'last_pause', 'sequences'))
   if needs_newer_version(minimum_reader) then return 'newer', 1 end
 
   local waiters, waiter_count = read_waiters(keys, now)
   local newest_run = natural(run_count) or 0
   local runs = read_history(keys, newest_run, request.history, now)
 
-  local slot_texts = read_slot_texts(keys, math.max(natural(limit) or 1, natural(top) or 1))
-  local slots, crashes = describe_slots(keys, slot_texts, now)
+  local slots, crashes = describe_slots(keys, now)
   for _, crash in ipairs(crashes) do
     table.insert(runs, crash)
   end
+
+  -- Ignore errors, because a replica or a Redis user that may only read has to get its answer too.
+  if #crashes > 0 then pcall(expire_abandoned_records, keys, now) end
 
   local participants = {}
   if request.with_participants then participants = select(2, read_participants(keys)) end
@@ -119,7 +130,7 @@ local function read_status(keys, request, now)
   local entry = {
     limit, skips, success, pause or last_pause, waiter_count, waiters, runs, slots, participants, failures, sequences,
   }
-  return entry, #waiters + #runs + #slot_texts + #participants + #sequences
+  return entry, 1 + #waiters + #runs + #slots + #participants + #sequences
 end
 
 local function main()

@@ -39,6 +39,11 @@ promises! {
 /// `tasklock WORDS` on this store.
 pub(super) fn tasklock(at: &Location, words: &str) -> Tasklock {
     let run = Tasklock::new().args(words.split(' ').filter(|it| !it.is_empty()));
+    at_store(run, at)
+}
+
+/// Sets the environment variables that make `run` use the store `at`.
+pub(super) fn at_store(run: Tasklock, at: &Location) -> Tasklock {
     let run = run.env("TASKLOCK_URL", at.to_string());
     match at {
         Location::Local(_) => run,

@@ -1,16 +1,17 @@
 //! `--replace`: the newest run wins.
 
 use std::thread;
+use std::time::Duration;
 
 use serde_json::Value;
-use tasklock::model::Refresh;
+use tasklock::model::{Acquire, Refresh, Replace};
 use tasklock::store::Location;
 
 use super::pausing::{tasklock, waiting};
 use crate::support::job::Job;
 use crate::support::scratch::Scratch;
 use crate::support::site::TASKLOCK;
-use crate::support::store::{Run, TIMEOUT, claim};
+use crate::support::store::{Run, SUCCEEDED, TIMEOUT, claim};
 use crate::support::wait_until;
 
 promises_of_every_store! {
@@ -23,6 +24,12 @@ promises_of_every_store! {
     a_nested_run_without_the_chain_replaces_no_waiter
     a_run_hears_which_one_replaces_it_even_if_another_one_follows
     only_a_run_that_waits_can_replace_others
+    a_run_that_would_give_up_displaces_nobody
+    a_holder_is_stopped_once_its_minimum_hold_is_over
+    a_run_whose_request_is_late_displaces_no_newer_run
+    a_step_displaces_no_step_of_its_own_pipeline
+    only_replace_running_cuts_into_the_pipeline_that_has_the_lock
+    a_replaced_run_leaves_its_attempt_to_the_newer_run
 }
 
 fn the_newest_run_replaces_those_that_wait(at: &Location) {
@@ -188,4 +195,104 @@ fn a_run_hears_which_one_replaces_it_even_if_another_one_follows(at: &Location) 
             }
         }
     });
+}
+
+fn a_run_that_would_give_up_displaces_nobody(at: &Location) {
+    for (holder, pause) in [("--min-hold 1h", None), ("", Some("pause job 2h"))] {
+        let job = Job::start(tasklock(at, &format!("--name job {holder} --")));
+        let mut older = Run::new(at, "older");
+        older.queue();
+        if let Some(pause) = pause {
+            tasklock(at, pause).run().expect_code(0);
+        }
+
+        let newer = tasklock(at, "--name job --wait 1s --replace running -- true");
+        newer.run().expect_code(75);
+
+        older.queue();
+        assert_eq!(older.status().slots[0].stop_requested_by, None);
+        older.release(tasklock::model::ReleaseReason::Cancelled);
+        job.succeed();
+        older.unlock(None);
+    }
+}
+
+fn a_holder_is_stopped_once_its_minimum_hold_is_over(at: &Location) {
+    let job = Job::start(tasklock(at, "--name job --min-hold 2s --"));
+
+    let newer = tasklock(at, "--name job --wait 1h --replace running -- true");
+
+    newer.run().expect_code(0);
+    job.end().expect_code(79);
+}
+
+fn a_run_whose_request_is_late_displaces_no_newer_run(at: &Location) {
+    let late_run = || {
+        let mut run = Run::new(at, "late");
+        run.claim.replace = Some(Replace::Running);
+        let reply = run.apply(Duration::from_mins(1));
+        assert!(matches!(reply, Acquire::Queued(_)), "{reply:?}");
+    };
+    let mut holder = Run::new(at, "holder");
+    holder.claim.holder.step_of = Some("newer".to_owned());
+    holder.claim.keep = Duration::from_hours(1);
+    holder.acquire();
+    let mut waiter = Run::new(at, "waiter");
+    waiter.queue();
+
+    late_run();
+    holder.keep();
+    holder.end(SUCCEEDED);
+    late_run();
+
+    assert!(waiter.queue().held.unwrap().reserved_for.is_some());
+}
+
+fn a_step_displaces_no_step_of_its_own_pipeline(at: &Location) {
+    let step = "--name job --step-of 1 --wait 1h --replace running --";
+    let job = Job::start(tasklock(at, step));
+
+    let steps = [(); 2].map(|()| waiting(at, &format!("{step} true")));
+
+    job.succeed();
+    for step in steps {
+        step.wait().expect_code(0);
+    }
+}
+
+fn only_replace_running_cuts_into_the_pipeline_that_has_the_lock(at: &Location) {
+    for (what, code) in [("waiting", 0), ("running", 75)] {
+        let step = format!("--name job --step-of {what} --wait 1h");
+        let job = Job::start(tasklock(at, &format!("{step} --")));
+        let parallel = waiting(at, &format!("{step} --keep 0 -- true"));
+        let other = waiting(at, "--name job --wait 1h -- true");
+
+        let newer = tasklock(
+            at,
+            &format!("--name job --wait 1h --replace {what} -- true"),
+        )
+        .start();
+
+        other.wait().expect_code(75);
+        if what == "waiting" {
+            job.succeed();
+        } else {
+            job.end().expect_code(79);
+        }
+        parallel.wait().expect_code(code);
+        newer.wait().expect_code(0);
+    }
+}
+
+fn a_replaced_run_leaves_its_attempt_to_the_newer_run(at: &Location) {
+    let hourly = "--name job --once-per 1h --wait 1h --replace running --";
+    let mut job = Job::start(tasklock(at, hourly));
+
+    for _ in 0..3 {
+        let newer = Job::start(tasklock(at, hourly));
+        job.end().expect_code(79);
+        job = newer;
+    }
+
+    job.succeed();
 }

@@ -5,13 +5,14 @@ use std::time::Duration;
 use tasklock::model::{Acquire, Detail, EndReservation, ReleaseReason, Replace, Skip};
 use tasklock::store::Location;
 
-use crate::support::store::{
-    FAILED, FORCED, QUEUE, Run, SUCCEEDED, TIMEOUT, TRY, first_slot, name,
-};
+use crate::support::store::{FAILED, FORCED, Run, SUCCEEDED, TIMEOUT, TRY, first_slot, name};
 use crate::support::wait_until;
 
 promises_of_every_store! {
     a_refused_step_replaces_no_waiter
+    a_waiting_step_that_is_done_does_not_reserve_the_lock_for_a_pipeline_that_is_over
+    an_unused_grant_gives_the_reservation_back
+    the_next_step_waits_for_a_run_that_was_nested_in_the_previous_step
     waiters_keep_their_order_behind_a_reservation
     only_the_last_step_is_a_success
     a_period_is_done_once_the_pipeline_of_its_step_has_finished
@@ -64,7 +65,7 @@ fn a_refused_step_replaces_no_waiter(at: &Location) {
     let mut retried = step(at, "old", HOUR);
     retried.claim.replace = Some(Replace::Waiting);
     assert!(matches!(
-        retried.ask(QUEUE),
+        retried.apply(Duration::ZERO),
         Acquire::Skipped(Skip::Overtaken(_))
     ));
 
@@ -253,4 +254,59 @@ fn a_skip_names_the_pipeline_that_the_lock_is_reserved_for(at: &Location) {
         .find(|run| run.who == "cron")
         .unwrap();
     assert_eq!(cron.reserved_for.as_deref(), Some("4711"));
+}
+
+fn a_waiting_step_that_is_done_does_not_reserve_the_lock_for_a_pipeline_that_is_over(
+    at: &Location,
+) {
+    for (pipeline, keep, how) in [("finished", LAST, SUCCEEDED), ("failed", HOUR, FAILED)] {
+        let mut running = step(at, pipeline, keep);
+        let mut twin = step(at, pipeline, HOUR);
+        twin.claim.once_key = Some("v1".to_owned());
+        if pipeline == "finished" {
+            running.claim.once_key = twin.claim.once_key.clone();
+        }
+        running.acquire();
+
+        // The key is done by the time that the second pipeline runs, so its twin joins the queue
+        // without the key.
+        let key = twin.claim.once_key.take();
+        twin.queue();
+        twin.claim.once_key = key;
+        running.end(how);
+
+        assert_eq!(twin.wait(), Acquire::Skipped(Skip::DoneForKey));
+        assert!(twin.status().is_free(), "{pipeline}");
+    }
+}
+
+fn an_unused_grant_gives_the_reservation_back(at: &Location) {
+    finish(step(at, "1", HOUR), SUCCEEDED);
+    let mut second = step(at, "1", LAST);
+    let reserved_until = second.status().slots[0].ends;
+
+    second.acquire();
+    second.release(tasklock::model::ReleaseReason::Cancelled);
+
+    let reservation = step(at, "2", LAST).is_refused();
+    assert_eq!(reservation.reserved_for.as_deref(), Some("1"));
+    assert_eq!(reservation.ends, reserved_until);
+    step(at, "1", LAST).acquire();
+}
+
+fn the_next_step_waits_for_a_run_that_was_nested_in_the_previous_step(at: &Location) {
+    let mut first = step(at, "1", HOUR);
+    first.acquire();
+    let mut nested = Run::new(at, "nested");
+    nested.claim.slots = 2;
+    nested.claim.min_hold = HOUR;
+    nested.claim.ancestors = vec![first.claim.holder.id.clone()];
+    nested.acquire();
+    first.end(SUCCEEDED);
+
+    let mut second = step(at, "1", LAST);
+    second.queue();
+
+    nested.end(SUCCEEDED);
+    second.wait_for_grant();
 }

@@ -1,8 +1,9 @@
 //! `--sequence`: an older build never runs after a newer one.
 
+use std::time::Duration;
+
 use tasklock::model::limits::SOURCES_MAX;
 use tasklock::model::{Acquire, Detail, Refusal, Replace, Skip};
-use tasklock::run::worker;
 use tasklock::store::Location;
 
 use crate::support::store::{FAILED, QUEUE, Run, SUCCEEDED, TIMEOUT, TRY, name};
@@ -14,6 +15,13 @@ promises_of_every_store! {
     an_outdated_run_replaces_nobody
     a_run_does_not_replace_a_waiter_with_a_higher_number
     the_most_recent_sources_are_kept_until_the_lock_is_forgotten
+    a_build_that_is_already_deployed_outdates_older_builds
+    a_skipped_build_does_not_strand_a_deployment_that_is_under_way
+    a_deployment_with_another_key_makes_the_remembered_key_due_again
+}
+
+promises_of_redis! {
+    a_token_that_acquires_again_is_checked_and_recorded
 }
 
 /// A run with this `--sequence`, which is also its name.
@@ -94,7 +102,7 @@ fn an_outdated_run_replaces_nobody(at: &Location) {
     waiter.queue();
 
     let mut late = replacing_build(at, "100");
-    worker::acquire(&mut *late.store, &late.claim, QUEUE, TIMEOUT).unwrap();
+    expect_outdated(late.apply(Duration::ZERO), "101");
 
     holder.keep();
     waiter.queue();
@@ -109,17 +117,18 @@ fn a_run_does_not_replace_a_waiter_with_a_higher_number(at: &Location) {
         waiter.queue();
     }
 
-    // Runs that start in the same millisecond are ordered by their random IDs.
-    let last_start = holder.status().now;
-    wait_until(|| holder.status().now > last_start);
     let mut late = replacing_build(at, "a:100");
-    late.queue();
+    late.claim.replace = Some(Replace::Waiting);
+
+    // A run replaces only waiters that are certainly older, which takes a prompt reply.
+    wait_until(|| {
+        late.apply(Duration::ZERO);
+        !matches!(other_source.ask(QUEUE), Acquire::Queued(_))
+    });
 
     higher.queue();
-    for mut replaced in [equal, other_source] {
-        let skip = Skip::Replaced(late.claim.holder.clone());
-        assert_eq!(replaced.ask(QUEUE), Acquire::Skipped(skip));
-    }
+    let skip = Skip::Replaced(late.claim.holder.clone());
+    assert_eq!(equal.ask(QUEUE), Acquire::Skipped(skip));
 }
 
 fn the_most_recent_sources_are_kept_until_the_lock_is_forgotten(at: &Location) {
@@ -144,4 +153,77 @@ fn the_most_recent_sources_are_kept_until_the_lock_is_forgotten(at: &Location) {
         .forget(&name("job"), TIMEOUT)
         .unwrap();
     deploy(build(at, "reused:4"));
+}
+
+fn with_key(mut run: Run, key: &str) -> Run {
+    run.claim.once_key = Some(key.to_owned());
+    run
+}
+
+const DONE: Acquire = Acquire::Skipped(Skip::DoneForKey);
+
+fn a_build_that_is_already_deployed_outdates_older_builds(at: &Location) {
+    deploy(with_key(build(at, "99"), "good"));
+
+    assert_eq!(with_key(build(at, "101"), "good").ask(TRY), DONE);
+
+    expect_outdated(with_key(build(at, "100"), "broken").ask(TRY), "101");
+}
+
+fn a_skipped_build_does_not_strand_a_deployment_that_is_under_way(at: &Location) {
+    let step = |keep| {
+        let mut run = build(at, "100");
+        run.claim.holder.step_of = Some("100".to_owned());
+        run.claim.keep = keep;
+        run
+    };
+    let skip_newer_build = || assert_eq!(with_key(build(at, "101"), "good").ask(TRY), DONE);
+    deploy(with_key(build(at, "99"), "good"));
+
+    let mut first = step(Duration::from_hours(1));
+    first.acquire();
+    skip_newer_build();
+    first.end(SUCCEEDED);
+    skip_newer_build();
+
+    step(Duration::ZERO).acquire();
+}
+
+fn a_deployment_with_another_key_makes_the_remembered_key_due_again(at: &Location) {
+    let mut replacing = Run::new(at, "replacing");
+    replacing.claim.replace = Some(Replace::Waiting);
+
+    for (run, is_deployment) in [
+        (build(at, "1"), true),
+        (replacing, true),
+        (Run::new(at, "ordinary"), false),
+    ] {
+        let revert = || with_key(Run::new(at, "revert"), "good");
+        deploy(with_key(Run::new(at, "earlier"), "earlier"));
+        deploy(revert());
+
+        let mut broken = with_key(run, "broken");
+        broken.acquire();
+        assert_eq!(revert().ask(TRY) != DONE, is_deployment);
+
+        broken.end(FAILED);
+        let mut revert = revert();
+        assert_eq!(revert.ask(TRY) != DONE, is_deployment);
+        revert.release(FAILED);
+    }
+}
+
+fn a_token_that_acquires_again_is_checked_and_recorded(at: &Location) {
+    let mut first = build(at, "5");
+    let fence = first.acquire().fence;
+    let again = |sequence| {
+        let mut run = build(at, sequence);
+        run.claim.token = first.claim.token.clone();
+        run
+    };
+
+    expect_outdated(again("3").ask(TRY), "5");
+    assert_eq!(again("9").acquire().fence, fence);
+
+    expect_outdated(build(at, "7").ask(TRY), "9");
 }

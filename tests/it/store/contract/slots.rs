@@ -5,7 +5,11 @@ use std::time::Duration;
 use tasklock::model::{Acquire, Fence, Skip};
 use tasklock::store::Location;
 
+use super::pausing::{at_store, tasklock, waiting};
+use crate::support::scratch::Scratch;
+use crate::support::site::TASKLOCK;
 use crate::support::store::{FAILED, Run, SUCCEEDED, TRY};
+use crate::support::tasklock::Tasklock;
 use crate::support::wait_until;
 
 promises_of_every_store! {
@@ -16,6 +20,8 @@ promises_of_every_store! {
     a_run_without_slots_holds_the_lock_alone
     a_run_without_slots_waits_for_slots_that_the_last_run_could_not_use
     a_writer_does_not_starve
+    a_nested_reader_goes_before_a_waiting_writer_however_it_is_nested
+    the_lock_is_not_free_after_a_run_that_was_nested_in_a_writer
     a_run_that_is_nested_in_a_reader_sees_that_it_would_wait_forever
     waiters_share_the_slots_that_become_free
     the_slot_of_a_crashed_holder_is_taken_again
@@ -188,4 +194,41 @@ fn a_run_without_slots_waits_for_slots_that_the_last_run_could_not_use(at: &Loca
     runs[1].end(FAILED);
     let held = Run::new(at, "c").is_refused();
     assert!(runs[2].is(&held));
+}
+
+fn a_nested_reader_goes_before_a_waiting_writer_however_it_is_nested(at: &Location) {
+    let reader = "\"$0\" --name job --slots 9";
+    let prelude = "echo started; read _ <\"$1\"";
+
+    for wait in ["", "--wait 1m"] {
+        let inner = format!("{reader} {wait} -- echo ran");
+        for script in [
+            format!("{reader} -- sh -c '{prelude}; {inner}' \"$0\" \"$1\""),
+            // sudo(8) removes TASKLOCK_CHAIN in the same way.
+            format!("{reader} -- sh -c '{prelude}; unset TASKLOCK_CHAIN; {inner}' \"$0\" \"$1\""),
+            format!("\"$0\" acquire job --slots 9 --while $$; {prelude}; {inner}; exit $?"),
+        ] {
+            let files = Scratch::new();
+            let mut gate = files.gate("gate");
+            let outer = Tasklock::instead("/bin/sh").args(["-c", &script, TASKLOCK]);
+            let outer = at_store(outer.arg(gate.path()), at).start();
+            wait_until(|| outer.stdout() == "started\n");
+            let writer = waiting(at, "--name job --wait 1h -- true");
+
+            gate.open();
+
+            let outer = outer.wait();
+            outer.expect_code(0).expect_exact_stdout("started\nran\n");
+            writer.wait().expect_code(0);
+        }
+    }
+}
+
+fn the_lock_is_not_free_after_a_run_that_was_nested_in_a_writer(at: &Location) {
+    let script = "\"$0\" --name job --slots 2 -- true; \"$0\" status job";
+
+    let run = tasklock(at, "--name job").sh(script).arg(TASKLOCK).run();
+
+    run.expect_code(75);
+    assert!(run.stdout.starts_with("job: held by "), "{run}");
 }

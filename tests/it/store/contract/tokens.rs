@@ -14,6 +14,7 @@ promises_of_redis! {
     a_token_that_holds_nothing_learns_why
     a_longer_ttl_lasts_longer
     a_stop_request_ends_the_refreshes
+    a_token_cannot_turn_one_slot_into_the_whole_lock
 }
 
 const RELEASED: ReleaseReason = ReleaseReason::ran(RunOutcome::Released, Duration::ZERO);
@@ -109,4 +110,17 @@ fn a_stop_request_ends_the_refreshes(at: &Location) {
     );
     assert!(Run::new(at, "b").is_refused().lease_left().unwrap() <= TTL);
     assert_eq!(longer.release(FAILED), Release::Released);
+}
+
+fn a_token_cannot_turn_one_slot_into_the_whole_lock(at: &Location) {
+    let readers = ["a", "b"].map(|who| {
+        let mut run = Run::new(at, who);
+        run.claim.slots = 2;
+        run.acquire();
+        run
+    });
+
+    for reader in readers {
+        with_token(at, &reader.claim.token).is_refused();
+    }
 }

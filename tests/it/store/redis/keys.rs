@@ -7,6 +7,7 @@ use tasklock::model::{
     Acquire, LockName, Loss, Refresh, Release, ReleaseReason, RunOutcome, Skip, Status,
     StoreErrorKind,
 };
+use tasklock::store::Location;
 
 use super::{BRIEF, KEY, STATE, start};
 use crate::support::redis::Server;
@@ -350,4 +351,30 @@ fn a_list_says_the_same_as_the_status_about_strange_records() {
             assert_eq!(listed, [summary(&run.status())], "{number} {command:?}");
         }
     }
+}
+
+fn reader(at: &Location) -> Run {
+    let mut run = Run::new(at, "reader");
+    run.claim.slots = 2;
+    run
+}
+
+#[test]
+fn a_slot_that_was_taken_back_is_visible_to_earlier_versions_and_does_not_depend_on_them() {
+    let (server, at) = start();
+    let [mut first, mut second] = [(); 2].map(|()| reader(&at));
+    first.acquire();
+    second.acquire();
+    first.end(SUCCEEDED);
+    server.command(&["FLUSHALL"]);
+
+    assert_eq!(second.refresh(), Refresh::Retaken);
+
+    for field in ["top", "limit"] {
+        assert_eq!(server.text(&["HGET", STATE, field]).unwrap(), "2");
+        // Version 0.8 takes a slot back without these fields.
+        server.command(&["HDEL", STATE, field]);
+    }
+    assert!(second.is(&Run::new(&at, "writer").is_refused()));
+    assert!(second.status().is_held());
 }

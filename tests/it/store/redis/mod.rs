@@ -11,7 +11,9 @@ use crate::support::store::{PREFIX, Run, TRY, location};
 
 mod clock;
 mod connecting;
+mod housekeeping;
 mod keys;
+mod killed_waiters;
 mod name_servers;
 mod names;
 mod queue;

@@ -22,7 +22,7 @@ use crate::support::wait_until;
 const WAITERS: [&str; 3] = ["a", "b", "c"];
 
 /// A holder, and runs that wait for it.
-fn busy<const N: usize>(at: &Location, waiters: [&str; N]) -> (Run, [Run; N]) {
+pub(super) fn busy<const N: usize>(at: &Location, waiters: [&str; N]) -> (Run, [Run; N]) {
     let mut holder = Run::new(at, "holder");
     holder.acquire();
     let waiters = waiters.map(|who| {
@@ -199,16 +199,6 @@ fn a_waiter_that_is_not_needed_wakes_the_next_for_a_free_slot() {
 }
 
 #[test]
-fn crashed_waiters_cost_no_time() {
-    let (server, at) = start();
-    let (mut holder, [crashed @ .., mut next]) = busy(&at, ["a", "b", "c", "d", "next"]);
-    drop(crashed);
-    wait_until(|| listeners(&server) == 1);
-    holder.end(FAILED);
-    assert!(matches!(next.ask(QUEUE), Acquire::Granted(_)));
-}
-
-#[test]
 fn a_waiter_whose_connections_were_closed_keeps_its_position() {
     let (server, at) = start();
     let (mut holder, [mut first, mut second]) = busy(&at, ["a", "b"]);
@@ -372,11 +362,27 @@ fn a_waiter_costs_the_same_however_many_wait() {
     assert_eq!(cost_of_waiting(10), cost_of_waiting(100));
 }
 
+/// Puts waiters at the front of the queue whose records don't expire, however slowly the test runs. Unless they
+/// poll, they count as killed, because they have no subscription.
+fn fill_queue(server: &Server, count: usize, polls: bool) {
+    let record = format!(r#"{{"expires":9000000000000,"polls":{polls}}}"#);
+    for position in 1..=count {
+        let id = position.to_string();
+        server.command(&["ZADD", "{task_lock:job}:queue", &id, &id]);
+        server.command(&["HSET", "{task_lock:job}:waiters", &id, &record]);
+    }
+}
+
 #[test]
 fn a_run_far_back_asks_seldom_and_needs_one_script_and_one_connection() {
     let (server, at) = start();
-    let (mut holder, mut near) = busy(&at, ["a"; 200]);
-    assert_eq!(near[39].queue().retry_in, Duration::from_secs(2));
+    let (mut holder, []) = busy(&at, []);
+    fill_queue(&server, 39, true);
+    let mut near = Run::new(&at, "a");
+    assert_eq!(near.queue().retry_in, Duration::from_secs(2));
+    drop(near);
+    wait_until(|| listeners(&server) == 0);
+    fill_queue(&server, 200, true);
     let monitor = server.monitor();
     let clients = || -> Vec<u64> {
         let list = server.text(&["CLIENT", "LIST"]).unwrap();
@@ -397,10 +403,8 @@ fn a_run_far_back_asks_seldom_and_needs_one_script_and_one_connection() {
     drop(monitor);
     ask();
     wait_until(|| clients().into_iter().filter(|id| *id > last).count() == 5);
-    // After all others have gone at once, one of them notices that the first is frozen. They send
-    // no releases: on a busy machine, those could take until the five are due to ask again.
-    drop(near);
-    wait_until(|| listeners(&server) == 5);
+    // After all others have been killed at once, one of the five notices that the first of them is frozen.
+    fill_queue(&server, 200, false);
     holder.end(FAILED);
     wait_for_wake(&*far[1].store);
     far[1].wait_for_grant();
@@ -412,10 +416,7 @@ fn runs_at_the_back_of_a_long_queue_spread_their_requests_over_a_fixed_cycle() {
 
     let (server, at) = start();
     let (_holder, []) = busy(&at, []);
-    for position in 1..=300 {
-        let id = position.to_string();
-        server.command(&["ZADD", "{task_lock:job}:queue", &id, &id]);
-    }
+    fill_queue(&server, 300, true);
 
     let point_in_cycle = |waiter: &mut Run| {
         let queued = waiter.queue();

@@ -2,6 +2,7 @@
 
 --- @include "limits"
 --- @include "records"
+--- @include "request"
 --- @include "slot"
 
 --- Whether the stored `minimum_reader` says that only later versions of tasklock may use the lock.
@@ -48,7 +49,7 @@ local function read_lock(keys, now)
     once = decode_once(once),
     skips = natural(skips) or 0,
     limit = limit,
-    top = math.min(natural(top) or limit, SLOTS_MAX),
+    top = natural(top),
     runs = natural(runs) or 0,
     success_started = natural(success_started),
     is_newer = needs_newer_version(minimum_reader),
@@ -60,9 +61,8 @@ local function read_lock(keys, now)
 end
 
 --- Returns the lowest occupied slot, or nil.
-local function find_occupied(keys, lock, token, now)
-  for number = 0, math.max(lock.top, lock.limit) - 1 do
-    local slot = read_slot(keys, number, token, now)
+local function find_occupied(keys, token, now)
+  for _, slot in ipairs(read_slots(keys, token, now)) do
     if is_occupied(slot, now) then return slot end
   end
   return nil
@@ -77,29 +77,37 @@ local function start_writing(keys)
   redis.call('HDEL', keys.state, 'no such field')
 end
 
---- Whether a run holds any slot, according to the slots' records.
-local function has_holder(keys, lock, now)
-  for index, text in ipairs(read_slot_texts(keys, math.max(lock.top, lock.limit))) do
-    if text and slot_state(decode_slot(index - 1, text), now) == 'held' then return true end
-  end
-  return false
-end
-
---- Sets how long the lock's records are kept. Any script that may have created the state hash or freed a
---- slot must call this after its last write.
+--- Returns how many milliseconds the lock's records have to be kept, or nil if they must not expire.
 ---
 --- A held lock's records don't expire, because some eviction policies delete any key that has an expiry.
 --- Records that include a --once-key or a --sequence don't expire either, because losing them would let an
 --- old job run again.
-local function update_expiry(keys, lock, now)
-  if lock.once.key or lock.sequences_text or has_holder(keys, lock, now) then
-    redis.call('PERSIST', keys.state)
-    return
-  end
+local function records_lifetime(keys, now)
+  -- Look at slot 0 first, because that settles most requests for a busy lock.
+  if slot_state(decode_slot(0, redis.call('HGET', keys.state, 0)), now) == 'held' then return nil end
 
-  local days = KEPT_DAYS
-  if next(lock.once) then days = KEPT_DAYS_ONCE end
-  redis.call('PEXPIRE', keys.state, days * DAY)
+  local lock = read_lock(keys, now)
+  if lock.is_newer or lock.once.key or lock.sequences_text then return nil end
+
+  local kept_until = now + KEPT_DAYS * DAY
+  if next(lock.once) then kept_until = now + KEPT_DAYS_ONCE * DAY end
+  for _, slot in ipairs(read_slot_records(keys)) do
+    if slot_state(slot, now) == 'held' then return nil end
+    kept_until = math.max(kept_until, taken_until(slot, now))
+  end
+  return kept_until - now
+end
+
+--- Sets the expiry of the lock's records, and builds the script's reply. Every script that has called
+--- `start_writing` returns through this function, unless it has just started a lease or set its own expiry.
+local function finish(keys, now, result, attachment)
+  local lifetime = records_lifetime(keys, now)
+  if lifetime then
+    redis.call('PEXPIRE', keys.state, lifetime)
+  else
+    redis.call('PERSIST', keys.state)
+  end
+  return reply(keys, now, result, attachment)
 end
 
 --- Adds `count` to a counter in the state hash and returns the sum. A damaged counter counts as zero.

@@ -70,6 +70,16 @@ local function save_once(keys, once)
   redis.call('HSET', keys.state, 'once', cjson.encode(once))
 end
 
+--- Erases the remembered --once-key when a deployment with another key begins. Even if that deployment fails
+--- or is stopped, it may have changed things, so the remembered key's work has to be done again.
+local function forget_other_key(keys, request, once)
+  local is_deployment = request.replace or request.sequence
+  if not is_deployment or not request.once_key or not once.key then return end
+
+  once.key = nil
+  save_once(keys, once)
+end
+
 --- Returns the attempt and failure fields of `once` as they would be if each `crashed` slot counted as a
 --- failure. Unlike `count_crashes`, this doesn't modify its arguments.
 local function with_crashes(once, crashed)

@@ -9,11 +9,12 @@
 
 --- Returns the slot that was granted to `token` and hasn't been released, or nil. Its lease may have expired.
 local function find_slot_by_token(keys, token, now)
-  for index, text in ipairs(read_slot_texts(keys, SLOTS_MAX)) do
+  local numbers, texts = read_slot_texts(keys)
+  for index, text in ipairs(texts) do
     -- Search the raw JSON for the token, to avoid decoding up to 1,000 records. Always load slot 0, because
     -- the lock key may still have the token even if the record doesn't.
     if index == 1 or (text and text:find(token, 1, true)) then
-      local slot = load_slot(keys, index - 1, text, token, now)
+      local slot = load_slot(keys, numbers[index], text, token, now)
       if slot.token == token and slot.ends > 0 then return slot end
     end
   end
@@ -39,9 +40,40 @@ local function has_forgotten_grant(stored, granted, token, now)
   return is_stale and tonumber(stored.fence) < tonumber(granted.fence)
 end
 
+--- Whether the user of `slot` keeps the holder of `other` out. The only run that may hold a slot beside an
+--- exclusive holder is a run that is nested in that holder.
+local function excludes(slot, other, limit)
+  return is_exclusive(slot, limit) and other.nested_in ~= slot.fence
+end
+
+--- Returns the records of the other slots whose users can't share the lock with the holder of `granted`.
+local function incompatible_slots(keys, granted, now)
+  local limit = read_lock(keys, now).limit
+
+  local slots = {}
+  for _, other in ipairs(read_slot_records(keys)) do
+    local is_incompatible = excludes(other, granted, limit) or excludes(granted, other, limit)
+    if other.slot ~= granted.slot and is_incompatible then table.insert(slots, other) end
+  end
+  return slots
+end
+
+--- Returns an incompatible slot that has been in use since the run was `granted` its own, or nil. There can
+--- only be such a slot after the server has lost data.
+local function find_conflict(keys, granted, now)
+  for _, other in ipairs(incompatible_slots(keys, granted, now)) do
+    -- A restored snapshot can show a holder that had in fact finished before our grant, so go by the time of
+    -- the slot's last grant or renewal.
+    local last_used = other.since or 0
+    if other.token and other.ttl then last_used = math.max(last_used, other.ends - other.ttl) end
+    if last_used > granted.since then return other end
+  end
+  return nil
+end
+
 --- Returns the caller's slot, whose lease may have expired, or nil if the caller has lost the slot.
 --- The second result is true if the server had forgotten the grant. The run then gets its slot back,
---- provided that its lease hasn't expired and no other run has been granted the slot in the meantime.
+--- provided that its lease hasn't expired and no run that excludes it has had the lock in the meantime.
 local function find_own_slot(keys, request, now)
   local granted = request.slot
   if not granted then return find_slot_by_token(keys, request.token, now), false end
@@ -49,6 +81,7 @@ local function find_own_slot(keys, request, now)
 
   local stored = read_slot(keys, granted.slot, request.token, now)
   if granted.ends > now and has_forgotten_grant(stored, granted, request.token, now) then
+    if find_conflict(keys, granted, now) then return nil, false end
     return granted, true
   end
   if stored.token ~= request.token or stored.ends == 0 then return nil, false end
@@ -79,10 +112,13 @@ local function explain_loss(keys, request, now)
   local slot
   if request.slot then
     slot = read_slot(keys, request.slot.slot, request.token, now)
+    local was_forgotten = tonumber(slot.fence) < tonumber(request.slot.fence)
+    if was_forgotten then slot = find_conflict(keys, request.slot, now) or slot end
   else
-    slot = find_occupied(keys, read_lock(keys, now), request.token, now)
+    slot = find_occupied(keys, request.token, now)
   end
 
+  if slot then slot.now = now end
   if slot and is_occupied(slot, now) and slot.token ~= request.token then return {taken_over = slot} end
   return 'freed'
 end

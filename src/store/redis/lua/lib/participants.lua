@@ -122,12 +122,16 @@ local function count_skip(keys, holder, slot, now)
   if not is_occupied(slot, now) then copy_blocked_to_history(keys, slot) end
 end
 
+--- The stored `cause` of a run that was skipped because it was another waiter's turn. Despite the spelling,
+--- it has nothing to do with a pipeline's reservation.
+local WAITER_AHEAD = 'reserved'
+
 --- Records that a run was skipped because of `obstacle`, which may have a `pause`, an `occupied` slot
 --- and a `first_waiter` whose turn it is. If it has none of them, the lock was just changing hands.
 local function record_skip(keys, request, obstacle, now)
   if obstacle.first_waiter then
     count_skip(keys, request.holder, nil, now)
-    record_request(keys, request, 'reserved', obstacle.first_waiter.holder, now)
+    record_request(keys, request, WAITER_AHEAD, obstacle.first_waiter.holder, now)
     return
   end
 
@@ -139,6 +143,6 @@ local function record_skip(keys, request, obstacle, now)
     local blocker = {who = holder.who, reason = holder.reason, reserved_for = obstacle.occupied.reserved_for}
     record_request(keys, request, 'held', blocker, now)
   else
-    record_request(keys, request, 'reserved', nil, now)
+    record_request(keys, request, WAITER_AHEAD, nil, now)
   end
 end

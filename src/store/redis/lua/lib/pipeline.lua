@@ -84,15 +84,17 @@ local function finish_pipeline(keys, pipeline, fence)
   record_pipeline(keys, 'finished', pipeline, fence)
 end
 
---- Returns a record for slot 0 that keeps the lock for the pipeline of `step`, for at least as long as the
---- step's minimum hold. The record has no token, because an expired record with a token would look like a
---- crash, to older versions too.
-local function reserve(slot, step, keep, now)
+--- Returns a record for slot 0 that keeps the lock for the pipeline of the requesting step, for at least as
+--- long as the step's minimum hold. The record has no token, because an expired record with a token would
+--- look like a crash, to older versions too.
+local function reserve(slot, request, keep, now)
+  local step = request.holder
   local ends = math.max(now + keep, slot.closed_until)
   return {
     slot = 0,
     fence = slot.fence,
     since = now,
+    waited = request.waited,
     ttl = ends - now,
     ends = ends,
     closed_until = 0,
@@ -109,14 +111,17 @@ local function end_step(keys, request, slot, is_done, now)
   if is_done then keep = request.keep end
   if is_done and keep == 0 then finish_pipeline(keys, pipeline, slot.fence) end
 
-  -- If another step is already waiting, reserve the lock for it. Its place in the queue isn't enough,
+  local waiting = waiting_steps(keys, pipeline, now)
+  if #waiting == 0 and keep == 0 then return slot end
+  if #waiting == 0 then return reserve(slot, request, keep, now) end
+
+  -- Another step is already waiting, so reserve the lock for it. Its place in the queue isn't enough,
   -- because earlier versions of tasklock don't move waiting steps to the front. They do respect a
   -- reservation.
-  for _, id in ipairs(waiting_steps(keys, pipeline, now)) do
-    keep = math.max(keep, NEXT_STEP_MAX)
+  for _, id in ipairs(waiting) do
     wake(keys, id)
   end
-
-  if keep > 0 then return reserve(slot, request.holder, keep, now) end
-  return slot
+  local reservation = reserve(slot, request, math.max(keep, NEXT_STEP_MAX), now)
+  if keep == 0 then reservation.is_handover = true end
+  return reservation
 end

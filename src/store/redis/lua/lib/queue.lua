@@ -1,5 +1,11 @@
 -- The queue of waiters. Each waiter repeats its request periodically, which renews its record. It also
 -- subscribes to its own Pub/Sub channel, so that it can be woken sooner.
+--
+-- A killed waiter can't leave the queue, so other requests drop it. A waiter is *gone* once its record has
+-- expired. It is *absent* if it should have a subscription but has none, which means that it was killed or
+-- is reconnecting. The first of several absent waiters in a row gets ABSENCE_GRACE to come back. If it
+-- doesn't, the absent waiters behind it have had that time too, and are dropped with it. A waiter that was
+-- dropped although it is alive gets its position back with its next request.
 
 --- @include "records"
 
@@ -8,14 +14,35 @@ local TURN = 1000
 --- The record of a waiter near the front of the queue expires within this many milliseconds. Waiters
 --- further back sleep longer, so their records last longer.
 local FRONT_EXPIRY = 6000
+--- How many sleeping waiters are woken to watch the front of the queue. One isn't enough, as it may be stuck.
+local WATCHERS = 4
+--- How many milliseconds an absent waiter keeps its place.
+local ABSENCE_GRACE = 1000
+--- The most waiters that one search drops. Dropping this many blocks the server for about 5 milliseconds.
+local DROPPED_MAX = 250
+--- How soon a waiter continues a search that stopped at DROPPED_MAX.
+local SEARCH_PAUSE = 20
+--- How far `wake_nearest_subscribers` looks, and how many channels it checks with each command. By default,
+--- Redis accepts no more than 10,000 clients.
+local SUBSCRIBERS_MAX = 10000
+local CHANNELS_PER_COMMAND = 500
 --- A waiter's score is its arrival time in microseconds. Subtracting this number moves the waiter to the
 --- front, because it is larger than any arrival time. Waiters that were moved stay in order.
 local HEAD_START = 2 ^ 52
 
---- Tells the run with this id to repeat its request now. Returns the number of subscribers, or an
---- error table if the Redis user isn't allowed to publish.
+local function channel_of(keys, id)
+  return keys.lock .. ':' .. id
+end
+
+--- Tells the run with this id to repeat its request now. Returns false if the run has no subscription. If the
+--- Redis user isn't allowed to publish, this assumes that it has one.
 local function wake(keys, id)
-  return redis.pcall('PUBLISH', keys.lock .. ':' .. id, 'ask')
+  return redis.pcall('PUBLISH', channel_of(keys, id), 'ask') ~= 0
+end
+
+--- Answers the same question as `wake`, but lets the run sleep.
+local function is_subscribed(keys, id)
+  return redis.pcall('PUBSUB', 'NUMSUB', channel_of(keys, id))[2] ~= 0
 end
 
 local function read_waiter(keys, id)
@@ -60,44 +87,136 @@ local function start_turn(keys, id, waiter, now)
   -- was near the back when it went to sleep. The next waiters will then be in a long sleep too, so wake
   -- them.
   if expires > now + FRONT_EXPIRY then
-    for _, next_id in ipairs(redis.call('ZRANGE', keys.queue, 1, 4)) do
+    for _, next_id in ipairs(redis.call('ZRANGE', keys.queue, 1, WATCHERS)) do
       wake(keys, next_id)
     end
   end
 end
 
---- Finds the first live waiter ahead of the caller, whose id is `own_id`. This writes nothing, but it does
---- wake the waiter, because publishing is how we tell that it is alive. Returns a table with these fields:
+--- Finds the first waiter from `rank` on that is neither gone nor has been absent for too long. The search
+--- writes nothing, and stops at the caller, whose id is `own_id`. `has_subscriber` is either `wake` or
+--- `is_subscribed`. Returns a table with these fields:
 ---
----   id, waiter  The waiter's id and record. Both are nil if nobody is waiting before the caller.
----   dead        The ids of the dead waiters that were passed over.
-local function find_first(keys, own_id, now)
-  local dead = {}
-  while true do
-    local id = redis.call('ZRANGE', keys.queue, #dead, #dead)[1]
-    if not id or id == own_id then return {dead = dead} end
+---   id, waiter     The waiter's id and record. Both are nil if the search found nobody.
+---   is_absent      Whether that waiter is absent.
+---   dropped        The ids of the waiters that were passed over.
+---   absentee       The id of a waiter that was passed over because its grace period has run out.
+---   is_unfinished  Whether the search stopped at DROPPED_MAX.
+local function find_waiter(keys, rank, own_id, has_subscriber, now)
+  local found = {dropped = {}}
+  local grace_began = 0
 
-    -- A waiter whose channel has no subscriber has crashed. If the waiter polls, or if we aren't allowed
-    -- to publish, assume that it is alive. It will repeat its request without being woken.
+  for next_rank = rank, rank + DROPPED_MAX - 1 do
+    local id = redis.call('ZRANGE', keys.queue, next_rank, next_rank)[1]
+    if not id or id == own_id then return found end
+
     local waiter = read_waiter(keys, id)
-    if is_waiting(waiter, now) and (waiter.polls == true or wake(keys, id) ~= 0) then
-      return {id = id, waiter = waiter, dead = dead}
+    if is_waiting(waiter, now) then
+      local is_absent = waiter.polls ~= true and not has_subscriber(keys, id)
+      local has_had_grace = (natural(waiter.since) or 0) < grace_began
+      if not (is_absent and has_had_grace) then
+        found.id, found.waiter, found.is_absent = id, waiter, is_absent
+        return found
+      end
     end
-    table.insert(dead, id)
+
+    if not found.absentee and natural(waiter.absent_since) then
+      found.absentee = id
+      grace_began = natural(waiter.absent_since) + 1
+    else
+      table.insert(found.dropped, id)
+    end
   end
+
+  found.is_unfinished = true
+  return found
 end
 
---- Records the result of `find_first`: drops the dead waiters, and starts the first waiter's turn.
-local function advance_queue(keys, first, now)
-  for _, id in ipairs(first.dead) do
+--- Records the result of `find_waiter`: drops the waiters that it passed over, and starts the grace period of
+--- an absent waiter. Returns in how many milliseconds somebody has to search again, or nil.
+local function drop_waiters(keys, found, now)
+  for _, id in ipairs(found.dropped) do
     leave_queue(keys, id)
   end
-  if first.waiter then start_turn(keys, first.id, first.waiter, now) end
+
+  -- Keep the absentee for the next search, which learns from its record that the grace period is over.
+  if found.is_unfinished then return SEARCH_PAUSE end
+  if found.absentee then
+    leave_queue(keys, found.absentee)
+    -- The waiter may have subscribed in the meantime without repeating its request.
+    wake(keys, found.absentee)
+  end
+  if not found.is_absent then return nil end
+
+  local waiter = found.waiter
+  if not waiter.absent_since then
+    waiter.absent_since = now
+    waiter.expires = math.min(natural(waiter.expires), now + ABSENCE_GRACE)
+    redis.call('HSET', keys.waiters, found.id, cjson.encode(waiter))
+  end
+  return natural(waiter.expires) - now + 1
 end
 
---- Gives the first live waiter its turn. Returns that waiter's record, or nil if nobody is waiting.
+--- Finds and wakes the waiter whose turn it is, unless that is the caller, whose id is `own_id`. Returns the
+--- result of `find_waiter`. Its `waiter` is an empty record if the search couldn't finish.
+local function find_first(keys, own_id, now)
+  local first = find_waiter(keys, 0, own_id, wake, now)
+  if first.is_unfinished then first.waiter = {} end
+  return first
+end
+
+--- Wakes the subscribers that are nearest to the front of the queue, so that they continue the search for the
+--- first waiter. They may otherwise be in a long sleep while the lock is free.
+local function wake_nearest_subscribers(keys)
+  local woken = 0
+
+  for rank = 1, SUBSCRIBERS_MAX, CHANNELS_PER_COMMAND do
+    local ids = redis.call('ZRANGE', keys.queue, rank, rank + CHANNELS_PER_COMMAND - 1)
+    if #ids == 0 then return end
+
+    local channels = {}
+    for index, id in ipairs(ids) do
+      channels[index] = channel_of(keys, id)
+    end
+
+    -- The reply has two elements for each channel: its name and its number of subscribers.
+    local counts = redis.pcall('PUBSUB', 'NUMSUB', unpack(channels))
+    for index, id in ipairs(ids) do
+      if counts[2 * index] ~= 0 and wake(keys, id) then woken = woken + 1 end
+      if woken == WATCHERS then return end
+    end
+  end
+end
+
+--- Records the result of `find_first`, and starts the first waiter's turn. Returns the result of
+--- `drop_waiters`.
+local function advance_queue(keys, first, now)
+  local search_in = drop_waiters(keys, first, now)
+  if first.id and not first.is_absent then start_turn(keys, first.id, first.waiter, now) end
+  return search_in
+end
+
+--- Gives the first waiter its turn, on behalf of a caller that isn't waiting. Returns that waiter's record,
+--- or nil if nobody is waiting.
 local function wake_first(keys, now)
   local first = find_first(keys, nil, now)
-  advance_queue(keys, first, now)
+  if advance_queue(keys, first, now) then wake_nearest_subscribers(keys) end
   return first.waiter
+end
+
+--- Drops the killed waiters at the front of the queue while the lock isn't available, on behalf of the waiter
+--- `own_id`. Returns the result of `drop_waiters`.
+local function drop_waiters_at_front(keys, own_id, now)
+  local first = find_waiter(keys, 0, own_id, is_subscribed, now)
+
+  -- A waiter that has become the first has to time its next request to the end of the lease or pause.
+  if first.id and (first.absentee or #first.dropped > 0) then wake(keys, first.id) end
+  return drop_waiters(keys, first, now)
+end
+
+--- Drops the killed waiters that directly follow the waiter at `position`, which counts from 1. Every killed
+--- waiter is either at the front or follows a live one, so the live waiters clean up the whole queue between
+--- them. Returns the result of `drop_waiters`.
+local function drop_waiters_behind(keys, position, now)
+  return drop_waiters(keys, find_waiter(keys, position, nil, is_subscribed, now), now)
 end

@@ -1,35 +1,42 @@
--- The rules for --replace. The `replaced_by` record names the latest run with that option. Every waiter
--- that started before that run gives up, unless the waiter has a higher --sequence number.
+-- The rules for --replace. The `replaced_by` record describes the latest run that has replaced the waiters:
+--
+--   came      The earliest time at which that run can have started.
+--   holder    The run.
+--   sequence  Its --sequence, if any.
+--   spares    The pipeline that had the lock at the time, unless the run has stopped that pipeline.
+--
+-- Whether a run may replace anybody is decided in src/run/replace.rs, for both stores.
 
 --- @include "records"
+--- @include "slot"
 --- @include "sequence"
 
---- Whether the run in the record `latest` started after the run `holder`.
-local function is_newer(latest, holder, started_at, now)
+--- Whether the run in the record `latest` started after `started_at`.
+local function is_newer(latest, started_at, now)
   local latest_started_at = natural(latest.came) or 0
 
   -- Ignore a start time in the future: the clock must have been wrong.
-  if latest_started_at > now then return false end
-  if latest_started_at ~= started_at then return latest_started_at > started_at end
-
-  -- The id breaks a tie, so that two runs never replace each other.
-  local latest_id = text_or_nil(table_or_empty(latest.holder).id) or ''
-  return latest_id > holder.id
+  return latest_started_at > started_at and latest_started_at <= now
 end
 
 --- Returns the holder record of the newer run that replaces the requesting run, or nil.
 local function find_replacement(lock, request, started_at, now)
   local latest = lock.replaced_by
-  if not is_newer(latest, request.holder, started_at, now) then return nil end
-  if request.sequence and is_after(request.sequence, table_or_empty(latest.sequence)) then return nil end
+  local newer_run = table_or_empty(latest.holder)
+  if not is_newer(latest, started_at, now) or newer_run.id == request.holder.id then return nil end
 
-  return table_or_empty(latest.holder)
+  local pipeline = request.holder.step_of
+  if pipeline and (pipeline == newer_run.step_of or pipeline == latest.spares) then return nil end
+  if request.sequence and is_after(request.sequence, table_or_empty(latest.sequence)) then return nil end
+  return newer_run
 end
 
---- Records the requesting run in `replaced_by`, unless a newer run is already recorded there.
-local function record_replacement(keys, lock, request, started_at, now)
-  if is_newer(lock.replaced_by, request.holder, started_at, now) then return end
+--- Stores `replacement` in `replaced_by`, unless a newer run is already recorded there.
+local function record_replacement(keys, lock, replacement, slot_zero, now)
+  if is_newer(lock.replaced_by, replacement.came, now) then return end
 
-  local replacement = {came = started_at, holder = request.holder, sequence = request.sequence}
+  if is_occupied(slot_zero, now) and not slot_zero.successor then
+    replacement.spares = slot_zero.reserved_for or table_or_empty(slot_zero.holder).step_of
+  end
   redis.call('HSET', keys.state, 'replaced_by', cjson.encode(replacement))
 end

@@ -7,7 +7,7 @@
 --   state     A hash with all other records of the lock:
 --               0, 1, ...          one record per slot
 --               limit              the --slots of the last run
---               top                all slots from this number on are free
+--               top                all slots from this number on are free; only earlier versions read it
 --               runs               how many runs have ever finished
 --               run:0 ... run:99   the last 100 of those runs
 --               skips              how many runs were skipped since the last grant

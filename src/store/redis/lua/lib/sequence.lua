@@ -1,5 +1,6 @@
 -- The rules for --sequence SOURCE:N, where the source is, for example, a project and N is its build number.
--- For each source, the `sequences` record stores the highest build that has been granted the lock:
+-- For each source, the `sequences` record stores the highest build that has been granted the lock, or
+-- that --once-key has found to be deployed already:
 --
 --   source, number  The two parts of the --sequence value.
 --   holder, at      The most recent run with that number, and when it was granted the lock.
@@ -24,8 +25,8 @@ local function outdated_by(lock, sequence)
   return nil
 end
 
---- Records that `holder` was granted the lock with `sequence`. If there are too many sources, the
---- least recently used source is dropped.
+--- Records `sequence` as its source's highest build. If there are too many sources, the least recently used
+--- source is dropped.
 local function record_sequence(keys, lock, sequence, holder, now)
   local sequences = decode(lock.sequences_text)
   sequences[sequence.source] = nil

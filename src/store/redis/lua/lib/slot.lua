@@ -44,6 +44,13 @@ local function taken_until(slot, now)
   return slot.ends
 end
 
+--- Whether `slot` belongs to somebody who excludes all other runs, despite occupying only slot 0: a run
+--- without --slots, a pipeline, or a plain SET NX lock. Version 0.1 didn't record the holder's --slots, so
+--- its records fall back to `limit`, the --slots of the lock's last run.
+local function is_exclusive(slot, limit)
+  return slot.slot == 0 and (not slot.token or (natural(slot.slots) or limit) == 1)
+end
+
 --- Decodes a slot's record, keeping unknown fields. `text` is false if there is no record. A damaged
 --- record is marked `is_broken`.
 local function decode_slot(number, text)
@@ -52,7 +59,7 @@ local function decode_slot(number, text)
   local fence = fence_or_nil(slot.fence)
   local ends = natural(slot.ends)
 
-  -- A record without a holder's token is valid, because a forced unlock leaves only the fencing token.
+  -- A record without a holder's token is valid, because `stop --force` leaves only the fencing token.
   local is_valid = fence and (slot.token == nil or (token and ends))
   slot.is_broken = (text and not is_valid) or nil
 
@@ -115,13 +122,42 @@ local function read_slot(keys, number, token, now)
   return load_slot(keys, number, redis.call('HGET', keys.state, number), token, now)
 end
 
---- Returns the undecoded records of the first `count` slots, with false for each missing record.
-local function read_slot_texts(keys, count)
-  local numbers = {}
-  for number = 0, math.min(count, SLOTS_MAX) - 1 do
-    numbers[number + 1] = number
+--- Returns two parallel arrays: the numbers of slot 0 and of every other slot that has a record, in
+--- ascending order, and their undecoded records. The record of slot 0 is false if it is missing.
+---
+--- This lists the fields of the state hash instead of trusting `top` and `limit`, because those two can be
+--- lost or out of date while a slot is held.
+local function read_slot_texts(keys)
+  local numbers = {0}
+  for _, field in ipairs(redis.call('HKEYS', keys.state)) do
+    local number = tonumber(field)
+    if number and number > 0 and number < SLOTS_MAX and number % 1 == 0 then table.insert(numbers, number) end
   end
-  return redis.call('HMGET', keys.state, unpack(numbers))
+
+  table.sort(numbers)
+  return numbers, redis.call('HMGET', keys.state, unpack(numbers))
+end
+
+--- Returns slot 0 and every other slot that has a record, in ascending order.
+local function read_slots(keys, token, now)
+  local numbers, texts = read_slot_texts(keys)
+
+  local slots = {}
+  for index, number in ipairs(numbers) do
+    slots[index] = load_slot(keys, number, texts[index], token, now)
+  end
+  return slots
+end
+
+--- Like `read_slots`, but ignores the lock key. Not every request can name that key; see `LockKeys::minimal`.
+local function read_slot_records(keys)
+  local numbers, texts = read_slot_texts(keys)
+
+  local slots = {}
+  for index, number in ipairs(numbers) do
+    slots[index] = decode_slot(number, texts[index])
+  end
+  return slots
 end
 
 --- Stores a slot without the temporary fields that `load_slot` added. The `now` field is put back
@@ -135,7 +171,7 @@ local function save_slot(keys, slot, now)
 end
 
 --- Starts a new lease of `slot.ttl` for the slot's holder. The lock's records don't expire while the
---- slot is held; see `update_expiry`.
+--- slot is held; see `records_lifetime`.
 local function extend_lease(keys, slot, now)
   -- Run PERSIST first. If the server refuses that command, the script fails before it writes half a grant.
   redis.call('PERSIST', keys.state)

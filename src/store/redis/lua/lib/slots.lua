@@ -44,9 +44,9 @@ local function decides_min_hold(slot, other, needs_all)
   return slot.closed_until < other.closed_until
 end
 
---- Reads and reconciles every slot that may be in use, without writing anything. Returns the slots as an
---- array, in which slot 0 has index 1, with these additional fields:
+--- Reads and reconciles the slots, without writing anything. Returns a table with these fields:
 ---
+---   by_number  Slot 0 and every other slot that has a record, by slot number.
 ---   own        The slot that the request's token holds.
 ---   occupied   An occupied slot that is in the run's way.
 ---   min_hold   The slot whose minimum hold is in the run's way.
@@ -56,39 +56,39 @@ end
 ---   is_nested  Whether the run is nested in one of those runs.
 ---   top        All slots from this number on are available.
 ---   next_end   The earliest time at which a slot that is taken becomes available.
-local function survey_slots(keys, request, lock, now)
+local function survey_slots(keys, request, now)
   -- A run without --slots excludes all other runs, so every slot can be in its way.
   local needs_all = request.slots == 1
-  local slots = {next_end = NEVER, top = 0, running = 0, crashed = {}, repairs = {}}
+  local survey = {by_number = {}, next_end = NEVER, top = 0, running = 0, crashed = {}, repairs = {}}
 
-  for index, text in ipairs(read_slot_texts(keys, math.max(lock.top, lock.limit))) do
-    local slot = reconcile(request, load_slot(keys, index - 1, text, request.token, now), slots.repairs, now)
+  for _, stored in ipairs(read_slots(keys, request.token, now)) do
+    local slot = reconcile(request, stored, survey.repairs, now)
     local state = slot_state(slot, now)
     local available_at = taken_until(slot, now)
-    local is_relevant = needs_all or index <= request.slots
-    slots[index] = slot
+    local is_relevant = needs_all or slot.slot < request.slots
+    survey.by_number[slot.slot] = slot
 
     if available_at > now then
-      slots.top = index
-      slots.next_end = math.min(slots.next_end, available_at)
+      survey.top = slot.slot + 1
+      survey.next_end = math.min(survey.next_end, available_at)
     end
 
     if state == 'held' then
-      slots.running = slots.running + 1
-      if slot.token == request.token then slots.own = slot end
-      if is_nested_in(request, slot.holder) then slots.is_nested = true end
+      survey.running = survey.running + 1
+      if slot.token == request.token then survey.own = slot end
+      if is_nested_in(request, slot.holder) then survey.is_nested = true end
     elseif state == 'crashed' then
-      table.insert(slots.crashed, slot)
+      table.insert(survey.crashed, slot)
     end
 
     if is_relevant and is_occupied(slot, now) then
       -- Prefer to report a slot that is held by a run that this run is nested in, so that the caller can
       -- detect the deadlock.
       local is_deadlock = needs_all and is_nested_in(request, slot.holder)
-      if is_deadlock or not slots.occupied then slots.occupied = slot end
-    elseif is_relevant and available_at > now and decides_min_hold(slot, slots.min_hold, needs_all) then
-      slots.min_hold = slot
+      if is_deadlock or not survey.occupied then survey.occupied = slot end
+    elseif is_relevant and available_at > now and decides_min_hold(slot, survey.min_hold, needs_all) then
+      survey.min_hold = slot
     end
   end
-  return slots
+  return survey
 end

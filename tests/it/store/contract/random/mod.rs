@@ -1,6 +1,7 @@
 //! Random requests get the same replies from Redis and from lock files, and leave the same records. `tests/run` tries
 //! the same ones each time, and `tests/run --all random` thousands of others. The replies also have to follow the
-//! rules in `docs/design.md`, which `rules.rs` checks.
+//! rules in `docs/design.md`, which `rules.rs` checks. `exhaustive.rs` tries all short sequences instead of random ones,
+//! and `data_loss.rs` covers what can't be compared because each store loses data in its own way.
 //!
 //! Both stores see a clock that stands still during a request, so they record the same times. What differs on purpose,
 //! and is left out:
@@ -14,9 +15,9 @@
 
 use std::env;
 use std::fmt::Debug;
-use std::panic;
+use std::panic::{self, AssertUnwindSafe};
 use std::process::Command;
-use std::thread;
+use std::{slice, thread};
 
 use proptest::prelude::*;
 use proptest::test_runner::{RngSeed, TestRunner, contextualize_config};
@@ -27,6 +28,8 @@ use crate::support::clock::Clock;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
 
+mod data_loss;
+mod exhaustive;
 mod rules;
 mod sequences;
 mod steps;
@@ -69,30 +72,62 @@ fn in_own_process(test: impl FnOnce(&Clock, &Server)) {
 }
 
 /// Takes the steps on two empty stores, and panics at the first difference.
-fn compare_stores(clock: &Clock, server: &Server, steps: Vec<Step>) {
+fn compare_stores<'a>(clock: &'a Clock, server: &'a Server, steps: Vec<Step>) -> World<'a> {
     server.command(&["FLUSHALL"]);
-    World::new(clock, server, &steps).run(steps);
+    let mut world = World::new(clock, server, &steps);
+    world.run(steps);
+    world
+}
+
+/// Calls `test` with random values, and panics with the smallest value that makes it panic.
+fn try_random<S: Strategy>(cases: u32, strategy: &S, test: impl Fn(S::Value)) {
+    // The `PROPTEST_*` environment variables override these.
+    let config = ProptestConfig {
+        cases,
+        rng_seed: RngSeed::Fixed(1),
+        max_shrink_time: 60_000,
+        ..ProptestConfig::default()
+    };
+
+    // After a failure, proptest tries shorter sequences. Print only the shortest one that fails.
+    panic::set_hook(Box::new(|_| {}));
+    let result = TestRunner::new(contextualize_config(config)).run(strategy, |value| {
+        test(value);
+        Ok(())
+    });
+    drop(panic::take_hook());
+
+    result.unwrap_or_else(|error| panic!("{error}"));
+}
+
+/// Calls `test` with every sequence of up to `length` of these steps, shortest first, or with one step
+/// more in `tests/run --all random`. `test` returns whether longer sequences that start with the given
+/// steps are worth trying.
+fn try_all<T: Clone + Debug>(length: usize, steps: &[T], test: impl Fn(&[T]) -> bool) {
+    let length = length + usize::from(env::var_os("PROPTEST_CASES").is_some());
+
+    let mut prefixes = vec![Vec::new()];
+    for _ in 0..length {
+        let mut sequences = Vec::new();
+        for prefix in &prefixes {
+            for step in steps {
+                let sequence = [prefix, slice::from_ref(step)].concat();
+                match panic::catch_unwind(AssertUnwindSafe(|| test(&sequence))) {
+                    Ok(true) => sequences.push(sequence),
+                    Ok(false) => {}
+                    Err(_) => panic!("these steps fail: {sequence:?}"),
+                }
+            }
+        }
+        prefixes = sequences;
+    }
 }
 
 #[test]
 fn redis_and_lock_files_have_the_same_rules() {
     in_own_process(|clock, server| {
-        // The `PROPTEST_*` environment variables override these.
-        let config = ProptestConfig {
-            cases: 64,
-            rng_seed: RngSeed::Fixed(1),
-            max_shrink_time: 60_000,
-            ..ProptestConfig::default()
-        };
-
-        // After a failure, proptest tries shorter sequences. Print only the shortest one that fails.
-        panic::set_hook(Box::new(|_| {}));
-        let result = TestRunner::new(contextualize_config(config)).run(&steps(), |steps| {
-            compare_stores(clock, server, steps);
-            Ok(())
+        try_random(64, &steps(), |steps| {
+            drop(compare_stores(clock, server, steps))
         });
-        drop(panic::take_hook());
-
-        result.unwrap_or_else(|error| panic!("{error}"));
     });
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tasklock::model::duration::millis;
 use tasklock::model::limits::NEXT_STEP_MAX;
-use tasklock::model::{Acquire, Claim, EndReservation, Sequence, Skip, Slot, Status};
+use tasklock::model::{Acquire, Claim, EndReservation, Skip, Slot, Status};
 
 #[derive(Default)]
 pub(super) struct Rules {
@@ -14,11 +14,16 @@ pub(super) struct Rules {
     waiters: Vec<Waiter>,
     /// The IDs of the runs whose first request was refused.
     refused: BTreeSet<String>,
-    /// The `--sequence` of each run, by ID.
-    sequences: BTreeMap<String, Sequence>,
-    /// The highest number that was granted for each source.
+    /// The claim and the start time of each run, by ID.
+    runs: BTreeMap<String, (Claim, u64)>,
+    /// The highest number that was recorded for each source.
     highest: BTreeMap<String, u64>,
+    /// The `--once-key` whose work is done.
+    done_key: Option<String>,
+    /// Whether the latest step has left a reservation only for the sake of a waiting step.
+    is_handover: bool,
     last_success: Option<u64>,
+    pub(super) was_set_back: bool,
 }
 
 struct Waiter {
@@ -45,6 +50,11 @@ impl Rules {
             .collect()
     }
 
+    pub(super) fn begin(&mut self, claim: &Claim, started_at: u64) {
+        let id = claim.holder.id.clone();
+        self.runs.insert(id, (claim.clone(), started_at));
+    }
+
     pub(super) fn stop_waiting(&mut self, id: &str) {
         self.waiters.retain(|waiter| waiter.id != id);
     }
@@ -52,7 +62,9 @@ impl Rules {
     pub(super) fn check_reply(&mut self, claim: &Claim, reply: &Acquire, change: &Change<'_>) {
         let id = &claim.holder.id;
         let is_first_request = !self.queue().contains(&id.as_str());
-        self.check_sequence(claim, reply);
+        self.check_sequence(claim, reply, change);
+        self.check_key(claim, reply);
+        self.check_stops(claim, reply, change);
 
         match reply {
             Acquire::Granted(_) => self.check_grant(claim, change.before),
@@ -79,7 +91,7 @@ impl Rules {
         self.refused.insert(id.to_owned());
     }
 
-    fn check_sequence(&mut self, claim: &Claim, reply: &Acquire) {
+    fn check_sequence(&mut self, claim: &Claim, reply: &Acquire, change: &Change<'_>) {
         let is_outdated = claim
             .sequence
             .as_ref()
@@ -90,24 +102,79 @@ impl Rules {
             "{reply:?}"
         );
 
-        let Some(sequence) = &claim.sequence else {
-            return;
+        let is_in_use_by_others = change.before.held().count()
+            > usize::from(own_reservation(claim, change.before).is_some());
+        let is_recorded = match reply {
+            Acquire::Granted(_) => true,
+            Acquire::Skipped(Skip::DoneForKey) => !is_in_use_by_others,
+            _ => false,
         };
-        self.sequences
-            .insert(claim.holder.id.clone(), sequence.clone());
+        if let Some(sequence) = claim.sequence.as_ref().filter(|_| is_recorded) {
+            self.highest
+                .insert(sequence.source.clone(), sequence.number);
+        }
+
+        let stored = change.after.sequences.iter();
+        let stored = stored.map(|granted| (granted.source.clone(), granted.number));
+        assert_eq!(stored.collect::<BTreeMap<_, _>>(), self.highest);
+    }
+
+    /// A key is done from its success until a deployment with another key begins.
+    fn check_key(&mut self, claim: &Claim, reply: &Acquire) {
+        let is_done = claim.once_key.is_some() && claim.once_key == self.done_key;
         match reply {
-            Acquire::Granted(_) => {
-                self.highest
-                    .insert(sequence.source.clone(), sequence.number);
-            }
-            Acquire::Skipped(Skip::Replaced(by)) => {
-                let is_by_older_build = self
-                    .sequences
-                    .get(&by.id)
-                    .is_some_and(|other| sequence.is_after(other));
-                assert!(!is_by_older_build, "an older build has replaced {sequence}");
-            }
+            Acquire::Skipped(Skip::DoneForKey) => assert!(is_done, "the key isn't done"),
+            Acquire::Granted(_) | Acquire::Queued(_) => assert!(!is_done, "the key is done"),
             _ => {}
+        }
+
+        let is_deployment = claim.replace.is_some() || claim.sequence.is_some();
+        if matches!(reply, Acquire::Granted(_)) && is_deployment && claim.once_key.is_some() {
+            self.done_key = None;
+        }
+    }
+
+    /// Rule 6: the run `newer` may displace the run `older`.
+    fn check_displacement(&self, newer: &str, older: &str) {
+        let (newer, newer_started_at) = &self.runs[newer];
+        let (older, older_started_at) = &self.runs[older];
+        assert!(newer.replace.is_some() && !self.refused.contains(&newer.holder.id));
+        assert!(
+            !newer.is_nested_in(&older.holder),
+            "a run has displaced its ancestor"
+        );
+
+        // The store orders runs by its clock, which may have been set back in between.
+        let is_in_order = older_started_at < newer_started_at;
+        assert!(
+            is_in_order || self.was_set_back,
+            "a run has displaced a newer run"
+        );
+
+        let pipeline = &newer.holder.step_of;
+        let is_same_pipeline = pipeline.is_some() && *pipeline == older.holder.step_of;
+        assert!(!is_same_pipeline, "a step has displaced its own pipeline");
+
+        let sequences = older.sequence.as_ref().zip(newer.sequence.as_ref());
+        let is_by_older_build = sequences.is_some_and(|(older, newer)| older.is_after(newer));
+        assert!(
+            !is_by_older_build,
+            "an older build has displaced a later build"
+        );
+    }
+
+    /// Rule 6, for the holders that a request has asked to stop.
+    fn check_stops(&self, claim: &Claim, reply: &Acquire, change: &Change<'_>) {
+        for (before, after) in change.before.held().zip(change.after.held()) {
+            if before.fence != after.fence || before.successor == after.successor {
+                continue;
+            }
+            assert!(matches!(reply, Acquire::Queued(_)), "{reply:?}");
+            assert!(
+                !after.is_in_min_hold(after.now),
+                "the newer run will give up"
+            );
+            self.check_displacement(&claim.holder.id, &after.holder.id);
         }
     }
 
@@ -140,12 +207,9 @@ impl Rules {
     }
 
     /// Rule 1: a skip changes nothing for others. Rule 4 makes an exception for a step that is done.
-    fn check_skip(&self, claim: &Claim, skip: &Skip, change: &Change<'_>) {
+    fn check_skip(&mut self, claim: &Claim, skip: &Skip, change: &Change<'_>) {
         if let Skip::Replaced(by) = skip {
-            assert!(
-                !self.refused.contains(&by.id),
-                "a refused run has replaced a waiter"
-            );
+            self.check_displacement(&by.id, &claim.holder.id);
         }
         if *skip == Skip::DoneInPeriod {
             assert!(
@@ -156,11 +220,15 @@ impl Rules {
 
         let is_done = matches!(skip, Skip::DoneInPeriod | Skip::DoneForKey);
         if is_done && own_reservation(claim, change.before).is_some() {
-            self.check_reservation(claim, claim.keep, change.after);
+            let keep = if self.is_handover {
+                Duration::ZERO
+            } else {
+                claim.keep
+            };
+            self.check_reservation(claim, keep, change.after);
         } else {
             assert_eq!(holders(change.before), holders(change.after));
         }
-        assert_eq!(change.before.sequences, change.after.sequences);
     }
 
     /// Rules 3 and 4, for a holder that has released the lock after its command.
@@ -168,6 +236,10 @@ impl Rules {
         let is_step = claim.holder.step_of.is_some();
         if is_success && (!is_step || claim.keep.is_zero()) {
             self.last_success = Some(after.now);
+        }
+
+        if is_success && claim.once_key.is_some() {
+            self.done_key = claim.once_key.clone();
         }
 
         if is_step {
@@ -181,7 +253,8 @@ impl Rules {
     }
 
     /// Checks that the lock is reserved for `keep` after a step, or long enough for a waiting step.
-    fn check_reservation(&self, step: &Claim, mut keep: Duration, after: &Status) {
+    fn check_reservation(&mut self, step: &Claim, mut keep: Duration, after: &Status) {
+        self.is_handover = keep.is_zero();
         if self
             .waiters
             .iter()
@@ -218,11 +291,43 @@ impl Rules {
     /// Rule 3: nothing but a finished job counts as a success.
     pub(super) fn check_status(&self, status: &Status) {
         assert_eq!(status.last_success, self.last_success);
+
+        let is_exclusive = |slot: &Slot| slot.slots == 1 || slot.reserved_for.is_some();
+        assert!(
+            !(status.is_free() && status.held().any(is_exclusive)),
+            "{status:?}"
+        );
     }
 
     pub(super) fn forget(&mut self) {
         self.highest.clear();
+        self.done_key = None;
         self.last_success = None;
+    }
+}
+
+/// No more runs hold the lock than it allows. Only a run that is nested in an exclusive holder may run
+/// beside it.
+#[track_caller]
+pub(super) fn check_exclusion(holders: &[&Claim]) {
+    let most = holders.iter().map(|claim| claim.slots).max().unwrap_or(0);
+    assert!(
+        holders.len() <= most as usize,
+        "too many holders: {holders:#?}"
+    );
+
+    for exclusive in holders.iter().filter(|claim| claim.slots == 1) {
+        for other in holders
+            .iter()
+            .filter(|other| other.holder.id != exclusive.holder.id)
+        {
+            let is_nested = other.is_nested_in(&exclusive.holder);
+            assert!(
+                is_nested,
+                "{} runs beside {}",
+                other.holder.who, exclusive.holder.who
+            );
+        }
     }
 }
 

@@ -23,7 +23,7 @@ pub(super) enum Step {
     /// The host of the run fails. What happens next does so after the end of its lease.
     Crash(usize),
     /// By force if nobody asks.
-    Unlock(Option<&'static str>),
+    Stop(Option<&'static str>),
     /// Without a length, this ends all pauses.
     Pause(&'static str, Duration),
     /// `tasklock release --step-of` for this pipeline.
@@ -118,7 +118,7 @@ fn step(choices: Vec<Choice>) -> impl Strategy<Value = Step> {
         4 => duration().prop_map(Step::Pass),
         1 => duration().prop_map(Step::SetBack),
         2 => who().prop_map(Step::Crash),
-        2 => weighted(0.5, user()).prop_map(Step::Unlock),
+        2 => weighted(0.5, user()).prop_map(Step::Stop),
         2 => (user(), duration()).prop_map(|(who, length)| Step::Pause(who, length)),
         1 => user().prop_map(|who| Step::Pause(who, Duration::ZERO)),
         2 => pipeline().prop_map(Step::EndReservation),

@@ -7,15 +7,15 @@ use serde_json::{Value, json};
 use tasklock::config::url::TlsFiles;
 use tasklock::model::duration::millis;
 use tasklock::model::{
-    Acquire, Attempt, AttemptOutcome, Claim, Detail, EndReservation, Forget, Grant, Holder,
-    LockName, Loss, PauseRequest, Queued, Refresh, Release, ReleaseReason, RunOutcome, Sequence,
-    Skip, Slot, Status,
+    Acquire, AttemptOutcome, Claim, Detail, EndReservation, Forget, Grant, Holder, LockName, Loss,
+    PauseRequest, Queued, Refresh, Release, ReleaseReason, RunOutcome, Sequence, Skip, Slot,
+    Status,
 };
 use tasklock::output::json::{LockView, PastRunView};
-use tasklock::run::worker;
+use tasklock::run::applicant::Applicant;
 use tasklock::store::{Location, LockAdmin, LockClient, Result};
 
-use super::rules::{Change, Rules};
+use super::rules::{Change, Rules, check_exclusion};
 use super::steps::{Choice, Step, WHO};
 use super::{Both, compare};
 use crate::support::clock::Clock;
@@ -27,12 +27,13 @@ use crate::support::wait_until;
 /// No request is late.
 const LONG: Duration = Duration::from_hours(100);
 /// A minute before midnight.
-const BEGIN: u64 = 2_000_073_540_000;
+pub(super) const BEGIN: u64 = 2_000_073_540_000;
 
 struct Run {
     redis: Location,
     stores: Both<Box<dyn LockClient>>,
     claims: Both<Claim>,
+    applicants: Both<Applicant>,
     started: Duration,
     waits: bool,
     has_token: bool,
@@ -60,6 +61,7 @@ impl Run {
 pub(super) struct World<'a> {
     job: LockName,
     clock: &'a Clock,
+    server: &'a Server,
     now: u64,
     /// This goes on if the clock is set back.
     uptime: Duration,
@@ -72,6 +74,8 @@ pub(super) struct World<'a> {
     /// Of those who run nothing.
     users: Both<Box<dyn LockClient>>,
     runs: [Option<Run>; WHO.len()],
+    /// The latest reply to each participant's request for the lock.
+    replies: [Option<Acquire>; WHO.len()],
     count: u32,
     rules: Rules,
     _locks: Scratch,
@@ -88,6 +92,7 @@ impl World<'_> {
         World {
             job: name("job"),
             clock,
+            server,
             now: BEGIN,
             uptime: LONG,
             ends: Vec::new(),
@@ -96,6 +101,7 @@ impl World<'_> {
             users: at.each_ref().map(|at| at.open(drop)),
             at,
             runs: Default::default(),
+            replies: Default::default(),
             count: 0,
             rules: Rules::default(),
             _locks: locks,
@@ -119,6 +125,8 @@ impl World<'_> {
             }
             let locks = self.send(|store, job| store.status(job, Detail::Recent(LONG), LONG));
             self.rules.check_status(&locks[0]);
+            let holders = self.runs.iter().flatten().filter(|run| !run.waits);
+            check_exclusion(&holders.map(|run| &run.claims[1]).collect::<Vec<_>>());
             let locks = locks.map(|it| shown(&it));
             for field in locks[0].as_object().unwrap().keys() {
                 compare(field, locks.each_ref().map(|lock| lock[field].to_string()));
@@ -143,9 +151,14 @@ impl World<'_> {
     }
 
     /// The status in Redis. After each step, it is compared with the status of the lock files.
-    fn status(&mut self) -> Status {
+    pub(super) fn status(&mut self) -> Status {
         let admin = self.users[0].admin();
-        admin.status(&self.job, Detail::Summary, LONG).unwrap()
+        admin.status(&self.job, Detail::Participants, LONG).unwrap()
+    }
+
+    /// What both stores last replied when this participant requested the lock.
+    pub(super) fn reply(&self, who: usize) -> &Acquire {
+        self.replies[who].as_ref().unwrap()
     }
 
     fn tick(&mut self, time: Duration) {
@@ -177,6 +190,7 @@ impl World<'_> {
                     .any(|end| (earlier..=self.now).contains(end))
                 {
                     self.set_clock(earlier);
+                    self.rules.was_set_back = true;
                 }
             }
             Step::Run(who, ..) if self.runs[who].is_some() => {}
@@ -195,7 +209,7 @@ impl World<'_> {
                 self.ends.push(self.now);
                 self.has_crashed = true;
             }
-            Step::Unlock(by) => {
+            Step::Stop(by) => {
                 let by = by.map(|who| Holder::user(who.to_owned()));
                 self.send(|store, job| {
                     let slots = store.status(job, Detail::Summary, LONG)?.slots;
@@ -260,8 +274,28 @@ impl World<'_> {
         while !time.is_zero() {
             let next = time.min(TTL / 2);
             self.tick(next);
+            self.renew_waiters();
             self.refresh();
             time -= next;
+        }
+    }
+
+    /// Keeps the live waiters' records in Redis from expiring. Real waiters do that by repeating their
+    /// requests every two seconds, which would make long steps too slow.
+    fn renew_waiters(&self) {
+        const WAITERS: &str = "{task_lock:job}:waiters";
+
+        for id in self.rules.queue() {
+            let Some(text) = self.server.text(&["HGET", WAITERS, id]) else {
+                continue;
+            };
+            let mut record: Value = serde_json::from_str(&text).unwrap();
+            record["expires"] = (self.now + 6000).into();
+            self.server
+                .command(&["HSET", WAITERS, id, &record.to_string()]);
+        }
+        for key in [WAITERS, "{task_lock:job}:queue"] {
+            self.server.command(&["PEXPIRE", key, "60000"]);
         }
     }
 
@@ -344,9 +378,11 @@ impl World<'_> {
             claim.slots = claim.slots.min(first_waiter.claims[0].slots);
         }
         claim.replace = claim.replace.filter(|_| waits);
+        self.rules.begin(&claim, self.now - millis(late));
         self.runs[who] = Some(Run {
             redis: self.at[0].clone(),
             stores: self.at.each_ref().map(|at| at.open(drop)),
+            applicants: [(); 2].map(|()| Applicant::new(claim.clone())),
             claims: [claim.clone(), claim],
             started: self.uptime - late,
             waits,
@@ -368,11 +404,12 @@ impl World<'_> {
             self.ends.push(self.now);
         }
 
-        let ask = Attempt {
-            waits: run.waits,
-            waited: self.uptime - run.started,
-        };
-        let outcomes = run.send(|store, claim| worker::acquire(store, claim, ask, LONG));
+        let age = self.uptime - run.started;
+        let outcomes = [0, 1].map(|store| {
+            let client = &mut *run.stores[store];
+            let outcome = run.applicants[store].attempt(client, run.waits, &|| age, LONG);
+            outcome.unwrap()
+        });
         let replies = match outcomes {
             [
                 AttemptOutcome::Replied(first),
@@ -394,6 +431,7 @@ impl World<'_> {
             outcomes => panic!("the stores disagree about {}: {outcomes:#?}", WHO[who]),
         };
         compare(WHO[who], replies.each_ref().map(told));
+        self.replies[who] = Some(replies[0].clone());
 
         run.waits = matches!(replies[0], Acquire::Queued(_));
         match replies[0] {

@@ -4,10 +4,11 @@
 -- Keys: lock, state, queue, waiters (see lib/request.lua)
 --
 -- Request:
---   action     "stop" to ask the holders to stop, or "force" to free their slots.
---   requester  With "stop", the user or the newer run that is making the request.
---   seen       The slots to unlock, as the caller saw them. If a slot's fencing token or secret token
---              has changed since then, the slot belongs to another run, and is left alone.
+--   action       "ask" to ask the holders to stop, or "force" to free their slots.
+--   requester    With "ask", the user or the newer run that is making the request.
+--   replacement  With "ask", the record that makes older waiters give up (see lib/replace.lua). Optional.
+--   seen         The slots to stop, as the caller saw them. If a slot's fencing token or secret token
+--                has changed since then, the slot belongs to another run, and is left alone.
 --
 -- Replies:
 --   done
@@ -20,6 +21,7 @@
 --- @include "lib/history"
 --- @include "lib/queue"
 --- @include "lib/pipeline"
+--- @include "lib/replace"
 
 local function is_unchanged(slot, seen)
   return seen.fence == slot.fence and seen.token == (slot.token or '')
@@ -40,7 +42,7 @@ local function request_stop(keys, slot, requester, now)
   wake_holder(keys, slot.holder)
 end
 
---- Replaces `old_fence` with `new_fence` in the record of each pipeline's latest step. A forced unlock
+--- Replaces `old_fence` with `new_fence` in the record of each pipeline's latest step. Freeing a slot by force
 --- changes the slot's fencing token. Without this update, the pipeline's next step would conclude that
 --- another run had held the lock in between.
 local function carry_over_steps(keys, old_fence, new_fence)
@@ -89,11 +91,10 @@ local function main()
     end
   end
 
-  if is_forced or has_freed_slot then
-    update_expiry(keys, lock, now)
-    wake_first(keys, now)
-  end
-  return reply(keys, now, 'done')
+  if request.replacement then record_replacement(keys, lock, request.replacement, read_slot(keys, 0, nil, now), now) end
+
+  if is_forced or has_freed_slot then wake_first(keys, now) end
+  return finish(keys, now, 'done')
 end
 
 return main()

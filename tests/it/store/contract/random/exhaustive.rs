@@ -1,0 +1,56 @@
+//! Every short sequence of a few requests, so that a short counterexample can't hide behind an unlucky
+//! seed.
+
+use std::time::Duration;
+
+use tasklock::model::{Replace, RunOutcome};
+
+use super::steps::Choice::{self, MinHold, Nested, OnceKey, Sequence, Slots, StepOf, Wait};
+use super::steps::Step;
+use super::{compare_stores, in_own_process, try_all};
+
+const MINUTE: Duration = Duration::from_mins(1);
+const SUCCESS: Option<RunOutcome> = Some(RunOutcome::Exit(0));
+
+/// Tries every sequence of three runs with these options. Afterwards the runs succeed, in the order in
+/// which they started.
+fn try_all_runs(options: &[Vec<Choice>]) {
+    in_own_process(|clock, server| {
+        try_all(3, options, |runs| {
+            let runs = runs.iter().enumerate();
+            let starts = runs
+                .clone()
+                .map(|(who, run)| Step::Run(who, run.clone(), None));
+            let ends = runs.map(|(who, _)| Step::End(who, SUCCESS));
+            compare_stores(clock, server, starts.chain(ends).collect());
+            true
+        });
+    });
+}
+
+#[test]
+fn all_short_sequences_of_deployments_follow_the_rules() {
+    try_all_runs(&[
+        vec![Wait, StepOf("p", MINUTE), OnceKey("x")],
+        vec![Wait, StepOf("p", Duration::ZERO), OnceKey("x")],
+        vec![Wait, StepOf("q", MINUTE), Choice::Replace(Replace::Waiting)],
+        vec![
+            Wait,
+            Choice::Replace(Replace::Running),
+            Sequence("", 1),
+            OnceKey("y"),
+        ],
+        vec![Wait, Sequence("", 2), OnceKey("x")],
+    ]);
+}
+
+#[test]
+fn all_short_sequences_of_readers_and_writers_follow_the_rules() {
+    try_all_runs(&[
+        vec![Wait],
+        vec![MinHold(MINUTE)],
+        vec![Wait, Slots(2)],
+        vec![Wait, Slots(2), Nested(0)],
+        vec![Wait, Slots(2), Choice::Replace(Replace::Running)],
+    ]);
+}

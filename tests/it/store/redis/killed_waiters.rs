@@ -1,0 +1,123 @@
+//! Waiters that have lost their subscription, because they were killed or are reconnecting.
+
+use serde_json::json;
+use tasklock::model::{Acquire, Skip};
+
+use super::queue::busy;
+use super::start;
+use crate::run::listening::listeners;
+use crate::support::redis::Server;
+use crate::support::store::{FAILED, QUEUE, Run, TRY, wait_for_wake};
+use crate::support::wait_until;
+
+const QUEUE_KEY: &str = "{task_lock:job}:queue";
+
+/// Adds the records that `count` waiters leave behind if they are killed right after a request. The records
+/// don't expire during a test.
+fn add_killed_waiters(server: &Server, count: usize) {
+    const SCRIPT: &str = "local time = redis.call('TIME')
+        for _ = 1, tonumber(ARGV[1]) do
+            local id = 'killed-' .. redis.call('INCR', 'killed')
+            redis.call('ZADD', KEYS[1], time[1] * 1000000 + time[2], id)
+            redis.call('HSET', KEYS[2], id, ARGV[2])
+        end";
+    let record =
+        json!({"holder": {"who": "killed"}, "since": 1, "expires": 99_999_999_999_999_u64});
+    let (count, record) = (count.to_string(), record.to_string());
+    server.command(&[
+        "EVAL",
+        SCRIPT,
+        "2",
+        QUEUE_KEY,
+        "{task_lock:job}:waiters",
+        &count,
+        &record,
+    ]);
+}
+
+/// Lets `waiter` repeat its request for as long as the store wants it to come back soon, and returns how many
+/// milliseconds it was told to sleep in all.
+fn follow_short_retries(waiter: &mut Run) -> u128 {
+    let mut slept = 0;
+    while let Acquire::Queued(queued) = waiter.ask(QUEUE)
+        && queued.retry_in.as_millis() < 2000
+    {
+        slept += queued.retry_in.as_millis();
+        std::thread::sleep(queued.retry_in);
+    }
+    slept
+}
+
+#[test]
+fn killed_waiters_share_one_grace_period() {
+    let (server, at) = start();
+    let (mut holder, []) = busy(&at, []);
+    add_killed_waiters(&server, 1000);
+    let mut waiter = Run::new(&at, "live");
+    waiter.queue();
+
+    holder.end(FAILED);
+
+    wait_for_wake(&*waiter.store);
+    assert!(follow_short_retries(&mut waiter) < 1500);
+    assert!(waiter.status().held().any(|slot| slot.holder.who == "live"));
+}
+
+#[test]
+fn killed_waiters_leave_the_queue_while_the_lock_stays_held() {
+    let (server, at) = start();
+    let (_holder, []) = busy(&at, []);
+    let mut waiters = ["a", "b"].map(|who| {
+        add_killed_waiters(&server, 300);
+        let mut waiter = Run::new(&at, who);
+        waiter.queue();
+        waiter
+    });
+    add_killed_waiters(&server, 300);
+
+    wait_until(|| {
+        for waiter in &mut waiters {
+            follow_short_retries(waiter);
+        }
+        waiters[0].status().waiting == Some(2)
+    });
+
+    assert_eq!(
+        waiters.map(|mut waiter| waiter.queue().position),
+        [Some(1), Some(2)]
+    );
+}
+
+#[test]
+fn one_request_drops_a_limited_number_of_killed_waiters() {
+    let (server, at) = start();
+    let (_holder, []) = busy(&at, []);
+    add_killed_waiters(&server, 5000);
+    let mut waiter = Run::new(&at, "live");
+    waiter.queue();
+
+    let mut left = 5001;
+    wait_until(|| {
+        waiter.queue();
+        let before = std::mem::replace(&mut left, server.number(&["ZCARD", QUEUE_KEY]));
+        assert!(before - left <= 500, "{before} to {left}");
+        left == 1
+    });
+}
+
+#[test]
+fn a_waiter_that_is_reconnecting_keeps_its_turn() {
+    // On a busy machine, the grace period may be over before the second request.
+    wait_until(|| {
+        let (server, at) = start();
+        let (mut holder, [mut waiter]) = busy(&at, ["a"]);
+        server.command(&["CLIENT", "KILL", "TYPE", "pubsub"]);
+        wait_until(|| listeners(&server) == 0);
+
+        holder.end(FAILED);
+
+        let reply = Run::new(&at, "late").ask(TRY);
+        let is_kept = reply == Acquire::Skipped(Skip::WaiterAhead(waiter.claim.holder.clone()));
+        is_kept && matches!(waiter.wait(), Acquire::Granted(_))
+    });
+}
