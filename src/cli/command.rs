@@ -2,6 +2,7 @@
 
 use clap::Subcommand;
 
+use super::options::{InvalidOption, RawValues, RunOptions};
 use super::{
     AcquireArgs, CompletionsArgs, ConfigArgs, DoctorArgs, ForgetArgs, HistoryArgs, ListArgs,
     LockArgs, LogArgs, PauseArgs, RefreshArgs, ReleaseArgs, RunArgs, StatsArgs, StatusArgs,
@@ -39,11 +40,25 @@ pub enum Command {
 }
 
 impl Command {
+    /// Takes each option that files or environment variables can set from `values`, which must
+    /// include the command line's own values. A subcommand reads only the options that it has.
+    pub fn with_settings(mut self, values: &impl RawValues) -> Result<Command, InvalidOption> {
+        match &mut self {
+            Command::Run(args) => args.options = RunOptions::read(values)?,
+            Command::Acquire(args) => args.read_settings(values)?,
+            Command::Refresh(RefreshArgs { token, .. })
+            | Command::Release(ReleaseArgs { token, .. })
+            | Command::Check(token) => *token = TokenArgs::read(values)?,
+            _ => {}
+        }
+        Ok(self)
+    }
+
     /// Returns the logging options and the lock name for `run` and `acquire`, and `None` for any
     /// other subcommand.
     pub fn log_args(&self) -> Option<(&LogArgs, &LockName)> {
         match self {
-            Command::Run(args) => Some((&args.output.log, &args.name)),
+            Command::Run(args) => Some((&args.options.log, &args.name)),
             Command::Acquire(args) => Some((&args.log, &args.name)),
             _ => None,
         }

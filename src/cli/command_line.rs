@@ -7,20 +7,18 @@ use std::slice;
 
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
-use clap::{ArgAction, ArgMatches, ValueHint};
+use clap::{ArgAction, ArgMatches};
 
+use super::options::{self, NAME, RawValues, RunOption, TOKEN};
 use super::time_of_day::Span;
 use super::{Command, Syntax, UsageError, guess, help, legacy, usage};
+use crate::output::tokens::Tokens;
 
 /// The optional `run` keyword: `tasklock run --name …` is equivalent to `tasklock --name …`.
-pub(super) const RUN: &str = "run";
+const RUN: &str = "run";
 
 /// clap's id for the trailing `PROGRAM [ARG]...`, which is the command to run under the lock.
 const COMMAND: &str = "command";
-
-/// The clap id of the lock name argument. The name is given with `--name` when running a command,
-/// and as a positional argument to subcommands such as `status`.
-const NAME: &str = "name";
 
 /// A command line, which may be invalid.
 ///
@@ -48,7 +46,6 @@ pub struct GivenArg<'a> {
     pub id: &'a str,
     /// The values as they were typed. An option that takes no value has the value `true`.
     pub values: Vec<&'a OsStr>,
-    pub is_path: bool,
     is_operand: bool,
 }
 
@@ -187,21 +184,28 @@ impl CommandLine {
             return false;
         }
 
-        let operands = [self.values(NAME), self.values("until")].concat();
+        let operands = [self.values(NAME.key), self.values("until")].concat();
         let [operand] = operands[..] else {
             return false;
         };
         operand.to_string_lossy().parse::<Span>().is_err()
     }
 
-    /// Parses `defaults` followed by the command line, so that the command line overrides them.
-    pub fn parse_after(&self, mut defaults: Vec<OsString>) -> Result<Command, UsageError> {
-        if defaults.is_empty() {
-            return self.command.clone();
+    /// The raw value of each option that was given. Of several lock names, this includes the first.
+    ///
+    /// An invalid run also yields the options that follow an unknown option, because it has to
+    /// overwrite its `--report` whatever the mistake is.
+    pub fn option_values(&self) -> Vec<(&'static RunOption, OsString)> {
+        let mut recovered = None;
+        if self.syntax.is_run() && self.command.is_err() {
+            let known = self.syntax.without_unknown_options(&self.args);
+            recovered = self.syntax.parse_leniently(&known).ok();
         }
+        let matches = recovered.as_ref().unwrap_or(&self.matches);
 
-        defaults.extend_from_slice(&self.args);
-        self.syntax.parse(&defaults).map(|parsed| parsed.typed)
+        let options = options::all().chain([&NAME, &TOKEN]);
+        let given = options.filter_map(|option| Some((option, matches.raw(option)?)));
+        given.collect()
     }
 
     /// The options and operands that were given to tasklock itself. They include the name of the
@@ -221,7 +225,6 @@ impl CommandLine {
             given.push(GivenArg {
                 id,
                 values,
-                is_path: arg.get_value_hint() == ValueHint::AnyPath,
                 is_operand: arg.is_positional(),
             });
         }
@@ -230,22 +233,22 @@ impl CommandLine {
 
     /// The lock names or patterns that were given.
     pub fn lock_names(&self) -> Vec<&OsStr> {
-        self.values(NAME)
+        self.values(NAME.key)
     }
 
-    /// Whether an error message could leak a secret lock token that the user passed in the wrong
-    /// place, for example as the lock name. Subcommands such as `status` don't need this check:
-    /// they look the argument up in the store, so they can tell a lock name from a token.
-    pub fn may_reveal_token(&self) -> bool {
-        matches!(
-            self.parse(),
-            Err(_)
-                | Ok(Command::Refresh(_)
-                    | Command::Release(_)
-                    | Command::Check(_)
-                    | Command::Config(_)
-                    | Command::Doctor(_))
-        )
+    /// The lock tokens that messages must not reveal: the value of `--token`, and any argument that
+    /// looks like a generated token, because the user may have passed a token in the wrong place.
+    ///
+    /// A valid run or `acquire` creates the lock that it names, so there such an argument is a name.
+    pub fn tokens(&self) -> Tokens {
+        let mut tokens = match self.parse() {
+            Ok(Command::Run(_) | Command::Acquire(_)) => Tokens::default(),
+            _ => Tokens::probably_in(self.args.iter().map(|arg| arg.to_string_lossy())),
+        };
+        for token in self.values(TOKEN.key) {
+            tokens.add(&token.to_string_lossy());
+        }
+        tokens
     }
 
     /// Whether `--url` was given more than once.
@@ -263,10 +266,10 @@ impl CommandLine {
 
         // clap normally keeps only the last `--name`, so parse again and collect all of them.
         let definition = self.syntax.with_any_values();
-        let keep_all_names = definition.mut_arg(NAME, |name| name.action(ArgAction::Append));
+        let keep_all_names = definition.mut_arg(NAME.key, |name| name.action(ArgAction::Append));
         let matches = keep_all_names.try_get_matches_from(&self.args).ok()?;
 
-        let mut names = matches.get_raw(NAME)?;
+        let mut names = matches.get_raw(NAME.key)?;
         let locked = names.next_back()?;
         let ignored = names.find(|name| *name != locked)?;
         Some(IgnoredName {

@@ -2,11 +2,6 @@
 //! reference. The variables that set options are not listed here, because they are derived
 //! from the options themselves (see [`super::options`]).
 
-/// The environment variable for the option with this id, such as `TASKLOCK_URL_FILE`.
-pub fn variable(id: &str) -> String {
-    format!("TASKLOCK_{}", id.to_ascii_uppercase())
-}
-
 /// The introduction to the list of environment variables that correspond to options.
 pub const OPTIONS_INTRODUCTION: &str = "Each of the following environment variables sets the \
     option of the same name. The command line overrides these variables. The variables in turn \
@@ -57,7 +52,8 @@ pub const SET_FOR_COMMAND: [(&str, &str); 7] = [
 /// The paragraph that introduces [`SET_FOR_HOOK`].
 pub const HOOK_INTRODUCTION: &str = "The hook of --notify inherits tasklock's environment and the \
     store options, but not tasklock's secrets: TASKLOCK_TOKEN and TASKLOCK_NOTIFY are removed, and \
-    so is TASKLOCK_URL if it contains a password. In addition, tasklock sets these variables:";
+    so is any TASKLOCK_ variable that contains a password. In addition, tasklock sets these \
+    variables:";
 
 /// The variables that tell the `--notify` hook what happened, each with its description.
 pub const SET_FOR_HOOK: [(&str, &str); 3] = [

@@ -5,42 +5,16 @@
 
 use clap::{Arg, Command};
 
-use super::environment::{SET_FOR_COMMAND, variable};
+use super::AcquireArgs;
+use super::environment::SET_FOR_COMMAND;
 use super::exit_codes::{self, EXIT_CODES};
-use super::options;
+use super::options::{self, NAME, URL, VERBOSE};
 use super::syntax::Syntax;
 use super::topics::{self, ALIASES, SUBCOMMANDS, Topic};
 
 /// The paragraph that explains the placeholder `DUR`.
 pub const DURATIONS: &str = "DUR is a duration such as `500ms`, `30s`, `5m`, `1h30m` or `7d`. A \
     number without a unit means seconds.";
-
-/// The ids of the options that `tasklock -h` shows.
-const COMMON_FOR_RUN: [&str; 11] = [
-    "name",
-    "wait",
-    "slots",
-    "ttl",
-    "reason",
-    "min_hold",
-    "once_since",
-    "max_runtime",
-    "url",
-    "quiet",
-    "verbose",
-];
-
-/// The ids of the options that `tasklock acquire -h` shows.
-const COMMON_FOR_ACQUIRE: [&str; 8] = [
-    "process",
-    "lease",
-    "wait",
-    "slots",
-    "reason",
-    "max_runtime",
-    "url",
-    "quiet",
-];
 
 const SHORT_NOTES_FOR_RUN: &str = "\
 DUR is a duration such as 30s, 5m or 1h30m.
@@ -108,10 +82,14 @@ fn definition_for_help(syntax: &Syntax) -> Command {
 
 /// Whether `-h` shows the option with this id.
 fn is_common(syntax: &Syntax, id: &str) -> bool {
+    let is_common_for_run =
+        id == NAME.key || options::find(id).is_some_and(|option| option.is_common);
     match syntax.subcommand_name() {
-        None => COMMON_FOR_RUN.contains(&id),
-        Some("acquire") => COMMON_FOR_ACQUIRE.contains(&id),
-        Some(_) => id == "url" || !options::for_store().any(|option| option.id == id),
+        None => is_common_for_run,
+        Some("acquire") => {
+            AcquireArgs::COMMON.contains(&id) || (is_common_for_run && id != VERBOSE.key)
+        }
+        Some(_) => id == URL.key || !options::for_store().any(|option| option.key == id),
     }
 }
 
@@ -124,14 +102,14 @@ fn takes_duration(arg: &Arg) -> bool {
 
 /// Appends `[env: TASKLOCK_…]` to the long help of an option that has an environment variable.
 fn mention_variable(arg: Arg) -> Arg {
-    let Some(option) = options::with_variable().find(|option| *arg.get_id() == option.id) else {
+    let Some(option) = options::with_variable().find(|option| *arg.get_id() == option.key) else {
         return arg;
     };
     let Some(explanation) = arg.get_long_help() else {
         return arg;
     };
 
-    let text = format!("{explanation}\n\n[env: {}]", variable(&option.id));
+    let text = format!("{explanation}\n\n[env: {}]", option.variable());
     arg.long_help(text)
 }
 

@@ -1,36 +1,40 @@
 //! Options and spellings that exist only so that old scripts and configuration files keep working.
 //!
-//! None of them appears in the help or the documentation. That is why the fields have plain
-//! comments: clap would turn doc comments into help text. `tests/it/cli/old.rs` tests them.
+//! None of them appears in the help or the documentation. `tests/it/cli/old.rs` tests them.
 
 use std::ffi::OsString;
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{Args, value_parser};
 
-use super::{HistoryArgs, RunArgs, StopArgs};
+use super::options::FileScope::Anywhere;
+use super::options::{RunOptions, options};
+use super::{HistoryArgs, StopArgs};
 use crate::model::limits::ATTEMPTS_MAX;
 
 /// Another spelling of `--wait forever`.
 pub(super) const FOREVER: &str = "infinity";
 
-#[derive(Clone, Debug, Args)]
-#[group(skip)]
-pub(super) struct LegacyRunArgs {
-    // Exit with this code instead of 79 if the lock is lost.
-    #[arg(long, hide = true)]
-    lost_exit_code: Option<u8>,
+options! {
+    pub struct LegacyRunArgs {
+        /// Exit with N instead of 79 if the lock is lost
+        #[option(LOST_EXIT_CODE = "lost-exit-code", parser = value_parser!(u8),
+            value_name = "N", files = Anywhere, hidden)]
+        lost_exit_code: Option<u8>,
 
-    // The maximum number of attempts in each --once-per period.
-    #[arg(long, hide = true, value_parser = clap::value_parser!(u32).range(1..=1000))]
-    once_attempts: Option<u32>,
+        /// The maximum number of attempts in each --once-per period
+        #[option(ONCE_ATTEMPTS = "once-attempts", parser = value_parser!(u32).range(1..=1000),
+            value_name = "N", files = Anywhere, hidden)]
+        once_attempts: Option<u32>,
 
-    // Ignored, because the length of the history is fixed.
-    #[arg(long, hide = true)]
-    history: Option<u32>,
+        /// Ignored, because the length of the history is fixed
+        #[option(HISTORY = "history", parser = value_parser!(u32),
+            value_name = "N", files = Anywhere, hidden)]
+        _history: Option<u32>,
+    }
 }
 
-impl RunArgs {
+impl RunOptions {
     /// The exit code that replaces 79 if the lock is lost.
     pub fn lost_exit_code(&self) -> Option<u8> {
         self.legacy.lost_exit_code

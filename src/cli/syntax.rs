@@ -4,11 +4,12 @@
 use std::ffi::{OsStr, OsString};
 use std::sync::{Arc, LazyLock};
 
-use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Args, FromArgMatches, Id, Subcommand};
+use clap::error::{ContextKind, ErrorKind};
+use clap::{Arg, ArgMatches, Args, FromArgMatches, Subcommand};
 
 use super::args::OWN_LOCK;
-use super::values::{self, InvalidValue};
-use super::{Command, RunArgs, StoreArgs, UsageError, options, topics};
+use super::options::{self, RunOption};
+use super::{Command, RunArgs, StoreArgs, UsageError, topics, usage};
 
 /// The subcommands that don't accept the store options. They don't read any settings, so they work
 /// even if the configuration is broken.
@@ -38,8 +39,8 @@ enum Kind {
 
 /// Valid arguments, both as typed values and as the user wrote them.
 #[derive(Debug)]
-pub(super) struct Parsed<T> {
-    pub typed: T,
+pub(super) struct Parsed {
+    pub typed: Command,
     pub raw: ArgMatches,
 }
 
@@ -98,67 +99,27 @@ impl Syntax {
         !WITHOUT_STORE.contains(&self.definition.get_name())
     }
 
-    /// The ids of the arguments that a `TASKLOCK_*` environment variable can set.
-    pub fn ids_set_by_environment(&self) -> impl Iterator<Item = &str> {
-        let general_options = options::with_variable().map(|option| option.id.as_str());
-
-        // Subcommands that act on the caller's own lock, such as `release`, also read TASKLOCK_NAME
-        // and TASKLOCK_TOKEN. Only those subcommands define the `OWN_LOCK` group.
-        let name_and_token = self
-            .definition
-            .get_groups()
-            .filter(|group| group.get_id() == OWN_LOCK)
-            .flat_map(ArgGroup::get_args)
-            .map(Id::as_str);
-        general_options.chain(name_and_token)
-    }
-
-    /// Formats a setting as a command-line argument. For example, the id `ttl` with the text `5m`
-    /// becomes `--ttl=5m`. For a positional argument, the result is just `text`.
-    ///
-    /// Returns `None` if there is nothing to pass, because:
-    /// - this syntax has no such option,
-    /// - the option is a flag and `text` turns it off, or
-    /// - the option is `--verbose`, which only the command line can set.
-    ///
-    /// Fails if the option is a flag and `text` isn't a boolean.
-    pub fn to_argument(&self, id: &str, text: &OsStr) -> Result<Option<OsString>, InvalidValue> {
-        let Some(arg) = self
-            .definition
-            .get_arguments()
-            .find(|arg| arg.get_id() == id)
-        else {
-            return Ok(None);
-        };
-        let Some(long) = arg.get_long() else {
-            return Ok(Some(text.to_owned()));
-        };
-
-        let mut argument = OsString::from(format!("--{long}"));
-        match arg.get_action() {
-            // `--verbose` is the only option that uses `Count`.
-            ArgAction::Count => Ok(None),
-            ArgAction::SetTrue => Ok(values::boolean(text)?.then_some(argument)),
-            _ => {
-                argument.push("=");
-                argument.push(text);
-                Ok(Some(argument))
-            }
-        }
+    /// The options whose `TASKLOCK_*` environment variables are read.
+    pub fn variables(&self) -> impl Iterator<Item = &'static RunOption> {
+        let mut groups = self.definition.get_groups();
+        let acts_on_own_lock = groups.any(|group| group.get_id() == OWN_LOCK);
+        let name_and_token = acts_on_own_lock.then_some([&options::NAME, &options::TOKEN]);
+        options::with_variable().chain(name_and_token.into_iter().flatten())
     }
 
     /// Parses `args`, which don't include the name of the subcommand.
-    pub(super) fn parse(&self, args: &[OsString]) -> Result<Parsed<Command>, UsageError> {
+    pub(super) fn parse(&self, args: &[OsString]) -> Result<Parsed, UsageError> {
+        let explain = |error| UsageError::new(&error, &self.built(), args);
         let Some(name) = self.subcommand_name() else {
-            let Parsed { typed, raw } = parse_with(self.definition().clone(), args)?;
-            let typed = Command::Run(typed);
+            let definition = self.definition().clone();
+            let raw = definition.try_get_matches_from(args).map_err(explain)?;
+            let typed = Command::Run(RunArgs::from_arg_matches(&raw).map_err(explain)?);
             return Ok(Parsed { typed, raw });
         };
 
         // Parse with the top-level definition rather than `self.definition`, because
         // `Command::from_arg_matches` needs the subcommand's name to pick the enum variant.
         let name_and_args = [&[name.into()], args].concat();
-        let explain = |error| UsageError::new(&error, &self.built(), args);
         let mut matches = subcommands()
             .try_get_matches_from(name_and_args)
             .map_err(explain)?;
@@ -176,6 +137,25 @@ impl Syntax {
             .try_get_matches_from(args)
     }
 
+    /// Removes the unknown options from `args`, so that a lenient parse doesn't stop at them.
+    pub(super) fn without_unknown_options(&self, args: &[OsString]) -> Vec<OsString> {
+        let mut args = args.to_vec();
+        while let Some(position) = self.position_of_unknown_option(&args) {
+            args.remove(position);
+        }
+        args
+    }
+
+    fn position_of_unknown_option(&self, args: &[OsString]) -> Option<usize> {
+        let error = self.with_any_values().try_get_matches_from(args).err()?;
+        if error.kind() != ErrorKind::UnknownArgument {
+            return None;
+        }
+
+        let option = error.get(ContextKind::InvalidArg)?.to_string();
+        args.iter().position(|arg| usage::is_option(arg, &option))
+    }
+
     /// A copy of the definition, including the arguments that clap adds automatically, such as
     /// `--help`.
     pub(super) fn built(&self) -> clap::Command {
@@ -188,28 +168,6 @@ impl Syntax {
     pub(super) fn with_any_values(&self) -> clap::Command {
         self.definition().clone().mut_args(accept_any_value)
     }
-}
-
-/// Parses the arguments of `tasklock --name NAME COMMAND`.
-pub fn parse_run_args(args: &[OsString]) -> Result<RunArgs, UsageError> {
-    parse_with(Syntax::run().definition().clone(), args).map(|parsed| parsed.typed)
-}
-
-/// Parses arguments that consist only of store options.
-pub fn parse_store_args(args: &[OsString]) -> Result<StoreArgs, UsageError> {
-    parse_with(StoreArgs::augment_args(program()), args).map(|parsed| parsed.typed)
-}
-
-fn parse_with<T: FromArgMatches>(
-    mut definition: clap::Command,
-    args: &[OsString],
-) -> Result<Parsed<T>, UsageError> {
-    let matches = definition.try_get_matches_from_mut(args);
-    let explain = |error| UsageError::new(&error, &definition, args);
-
-    let raw = matches.map_err(explain)?;
-    let typed = T::from_arg_matches(&raw).map_err(explain)?;
-    Ok(Parsed { typed, raw })
 }
 
 /// The top-level clap definition with all the subcommands. It leaves out the options for running a

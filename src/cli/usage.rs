@@ -11,6 +11,7 @@ use std::num::ParseIntError;
 use clap::Arg;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
+use super::options::TOKEN;
 use crate::model::Failure;
 use crate::model::printable::user_value;
 use crate::output::spelling::closest;
@@ -19,8 +20,7 @@ use crate::pasted::{describe as describe_typographic_character, plain as replace
 /// A mistake in the arguments.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum UsageError {
-    /// A problem with a particular option or operand. The name is a separate field so that the
-    /// `config` module can replace it when the value came from a file or an environment variable.
+    /// A problem with a particular option or operand.
     #[error("{name}{problem}")]
     InArgument {
         /// For example, `--ttl` or `NAME`.
@@ -51,6 +51,16 @@ pub enum Problem {
     InvalidValue { value: String, reason: String },
     /// Gives a reason without showing any value, as in `--token: REASON`.
     Reason(String),
+}
+
+impl Problem {
+    /// The same problem without the rejected value.
+    pub(super) fn without_value(self) -> Problem {
+        match self {
+            Problem::InvalidValue { reason, .. } => Problem::Reason(reason),
+            other => other,
+        }
+    }
 }
 
 impl fmt::Display for Problem {
@@ -88,7 +98,12 @@ impl UsageError {
             ErrorKind::UnknownArgument => unknown(argument, definition),
             _ => {
                 let name = bare_name(&argument);
-                let problem = problem(error, &name);
+                let mut problem = problem(error);
+
+                // Never show a rejected token: it may be a real secret with one stray character.
+                if name.strip_prefix("--") == Some(TOKEN.key) {
+                    problem = problem.without_value();
+                }
                 UsageError::InArgument { name, problem }
             }
         }
@@ -123,19 +138,29 @@ pub(super) fn is_option(arg: &OsStr, option: &str) -> bool {
     arg.to_string_lossy().split('=').next() == Some(option)
 }
 
-/// Says what is wrong with the argument `name`.
-fn problem(error: &clap::Error, name: &str) -> Problem {
+/// Explains the `error` with which an option's parser rejected `value`.
+pub(super) fn value_problem(error: &clap::Error, value: &OsStr) -> Problem {
+    match invalid_byte(value) {
+        Some(problem) => problem,
+        None => problem(error),
+    }
+}
+
+pub(super) fn needs_value() -> Problem {
+    Problem::Phrase("needs a value".to_owned())
+}
+
+/// Says what is wrong with the argument that `error` is about.
+fn problem(error: &clap::Error) -> Problem {
     let value = context(error, ContextKind::InvalidValue);
 
     match error.kind() {
-        ErrorKind::InvalidValue if value.is_empty() => Problem::Phrase("needs a value".to_owned()),
+        ErrorKind::InvalidValue if value.is_empty() => needs_value(),
         ErrorKind::InvalidValue => {
             let choices = context(error, ContextKind::ValidValue);
             let reason = format!("must be {choices}");
             Problem::InvalidValue { value, reason }
         }
-        // Never show a rejected token: it may be a real secret with one stray character added.
-        ErrorKind::ValueValidation if name == "--token" => Problem::Reason(reason(error)),
         ErrorKind::ValueValidation => {
             let mut reason = reason(error);
             if let Some(character) = describe_typographic_character(&value) {
@@ -166,8 +191,6 @@ fn reason(error: &clap::Error) -> String {
 fn invalid_utf8(args: &[OsString]) -> Option<UsageError> {
     let position = args.iter().position(|arg| arg.to_str().is_none())?;
     let arg = &args[position];
-    let mut chunks = arg.as_encoded_bytes().utf8_chunks();
-    let byte = chunks.find_map(|chunk| chunk.invalid().first())?;
 
     // The option's name is either part of this argument, as in `--url=…`, or the previous argument.
     let mut candidates = args[..=position].iter().rev().take(2);
@@ -176,10 +199,16 @@ fn invalid_utf8(args: &[OsString]) -> Option<UsageError> {
 
     Some(UsageError::InArgument {
         name: bare_name(&shown),
-        problem: Problem::Phrase(format!(
-            "is not valid UTF-8: it contains the byte 0x{byte:02X}"
-        )),
+        problem: invalid_byte(arg)?,
     })
+}
+
+/// Names the first byte of `value` that isn't valid UTF-8, if there is one.
+fn invalid_byte(value: &OsStr) -> Option<Problem> {
+    let mut chunks = value.as_encoded_bytes().utf8_chunks();
+    let byte = chunks.find_map(|chunk| chunk.invalid().first())?;
+    let phrase = format!("is not valid UTF-8: it contains the byte 0x{byte:02X}");
+    Some(Problem::Phrase(phrase))
 }
 
 /// Lists the required arguments that `error` reports as missing.
@@ -250,7 +279,7 @@ fn unknown(argument: String, definition: &clap::Command) -> UsageError {
     let hint = unknown_argument_hint(&argument, definition);
     let takes_token = definition
         .get_arguments()
-        .any(|arg| arg.get_id() == "token");
+        .any(|arg| arg.get_id() == TOKEN.key);
 
     if argument.starts_with('-') {
         UsageError::UnknownOption {

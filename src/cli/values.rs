@@ -1,6 +1,5 @@
 //! Parsers for option values.
 
-use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -11,6 +10,7 @@ use clap::builder::{
 use super::legacy;
 use super::time_of_day::{InvalidTime, Span};
 use crate::model::duration::{InvalidDuration, parse_duration};
+use crate::model::redact;
 use crate::sys::Tick;
 
 /// Pauses are limited so that a forgotten pause can't block a job forever.
@@ -118,11 +118,11 @@ pub(super) fn pause_length(text: &str) -> Result<Span, InvalidValue> {
     }
 }
 
-/// Parses the value of a flag such as `--quiet` when it is set in a configuration file or an
-/// environment variable.
-pub(super) fn boolean(text: &OsStr) -> Result<bool, InvalidValue> {
+/// Parses the value of a flag such as `--quiet`, which a configuration file or an environment
+/// variable can also turn off.
+pub(super) fn boolean(text: &str) -> Result<bool, InvalidValue> {
     BoolishValueParser::new()
-        .parse_ref(&clap::Command::default(), None, text)
+        .parse_ref(&clap::Command::default(), None, text.as_ref())
         .map_err(|_| InvalidValue::Boolean)
 }
 
@@ -160,10 +160,11 @@ pub(super) fn key_prefix(prefix: &str) -> Result<String, InvalidValue> {
     Ok(prefix.to_owned())
 }
 
-/// Accepts text in any encoding. This is for text that is only displayed, such as a commit title in
-/// `--reason`, where invalid UTF-8 shouldn't keep the job from running.
-pub(super) fn lossy_text() -> impl TypedValueParser<Value = String> {
-    OsStringValueParser::new().map(|text| text.to_string_lossy().into_owned())
+/// Parses text that is stored with the lock for everyone to read, and hides any credentials in it.
+/// The text can have any encoding, because a commit title with invalid UTF-8 in `--reason` shouldn't
+/// keep the job from running.
+pub(super) fn public_text() -> impl TypedValueParser<Value = String> {
+    OsStringValueParser::new().map(|text| redact::hide_credentials(&text.to_string_lossy()))
 }
 
 pub(super) fn report_path() -> impl TypedValueParser<Value = PathBuf> {

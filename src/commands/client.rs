@@ -103,13 +103,15 @@ impl Client {
             return self.list(name.as_str(), detail, unreadable)?.collect();
         }
 
-        let lock = self.send(|store, timeout| store.status(name, detail, timeout));
-        if !lock.as_ref().is_ok_and(Status::is_recorded) {
-            // An unknown name may be a secret token that was passed in the wrong place, so keep it
-            // out of our messages.
-            tokens::hide_probable_tokens(name.as_str());
-        }
-        Ok(Locks::from([(name.clone(), lock?)]))
+        // An unknown name may be a secret token that was passed in the wrong place, so keep it out
+        // of our output.
+        let lock = self.send(|store, timeout| store.status(name, detail, timeout))?;
+        let name = if lock.is_recorded() {
+            name.clone()
+        } else {
+            tokens::conceal(name)
+        };
+        Ok(Locks::from([(name, lock)]))
     }
 
     /// Like [`Client::find`], but for destructive subcommands. Lock names may contain `*` and `?`,

@@ -14,7 +14,7 @@ use crate::cli::TokenArgs;
 use crate::commands::Client;
 use crate::config::Settings;
 use crate::model::{Failure, FailureKind, Holder, LockName, Loss, Slot, Status, Token, printable};
-use crate::output::{describe, shell, tokens};
+use crate::output::{describe, shell};
 use crate::process::holder;
 use crate::process::nesting::inherited_runs;
 use crate::store;
@@ -49,7 +49,7 @@ impl<'a> HeldLock<'a> {
         self.name
     }
 
-    /// Returns the caller's token, and hides it in all further output.
+    /// Returns the caller's token.
     ///
     /// Call this only after ruling out a background holder (`acquire --while`), because the error
     /// for a missing token says that the script doesn't hold the lock at all.
@@ -64,7 +64,6 @@ impl<'a> HeldLock<'a> {
             return Err(Failure::new(FailureKind::NotHeld, message));
         };
 
-        tokens::hide_token(token.as_str());
         Ok(token)
     }
 

@@ -1,23 +1,23 @@
-//! Reads and caches the files that settings refer to, such as configuration files and certificates.
-//!
-//! Several startup steps may need the same file, but a pipe, as in `--config <(…)`, is empty
-//! once it has been read. So the result of every read is cached until [`forget_regular_files`]
-//! is called.
+//! Reads the files that settings refer to, such as configuration files and certificates.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind, Read};
 use std::os::fd::AsFd;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use super::trust::{self, Opened, Untrusted};
+use super::trust::{Opened, Weaknesses};
 use crate::model::{Failure, printable};
 use crate::pasted;
 use crate::sys::mailbox::Mailbox;
 use crate::sys::{self, Tick, poll, user};
+
+/// The default of `--store-timeout`, which also limits the wait for a FIFO's writer.
+pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The size limit for a file, which is far more than any configuration or CA bundle needs.
 const MAX_BYTES: u64 = 1 << 20;
@@ -34,8 +34,6 @@ const WORLD_SEARCHABLE: u32 = 0o001;
 
 /// The content of a file, or `None` if the file doesn't exist.
 type ReadResult = Result<Option<Input>, ReadError>;
-
-static CACHE: Mutex<BTreeMap<PathBuf, ReadResult>> = Mutex::new(BTreeMap::new());
 
 /// A file that exists but couldn't be read. It holds only text so that it can be cached and cloned.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -67,8 +65,8 @@ pub struct Input {
     pub exposure: Exposure,
     /// Whether the content came from a pipe or a file descriptor, and so can't be read a second time.
     pub is_stream: bool,
-    /// Whether the file is safe from modification by other users, and if not, why.
-    pub(super) trust: Result<(), Untrusted>,
+    /// What lets other users change the file.
+    pub(super) weaknesses: Weaknesses,
 }
 
 impl Input {
@@ -88,32 +86,69 @@ pub enum Exposure {
     PublicAndForeign,
 }
 
-/// Returns the content of a file, or `None` if it doesn't exist. If the file is a FIFO, `timeout`
-/// limits the wait for a writer.
-pub fn read(path: &Path, timeout: Duration) -> ReadResult {
-    if let Some(result) = cache().get(path) {
-        return result.clone();
+/// Reads each file only once, and remembers the result. Clones share what has been read.
+///
+/// Several settings may name the same file, but a pipe, as in `--config <(…)`, is empty once it has
+/// been read.
+#[derive(Clone)]
+pub struct Reader {
+    /// How long to wait for a writer if a file is a FIFO.
+    timeout: Duration,
+    results: Arc<Mutex<BTreeMap<PathBuf, ReadResult>>>,
+}
+
+impl Reader {
+    pub(super) fn set_timeout(&mut self, timeout: Duration) {
+        self.timeout = timeout;
     }
 
-    let result = match open_and_read(path, timeout) {
-        Ok(input) => Ok(Some(input)),
-        Err(error) if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::NotADirectory) => {
-            Ok(None)
+    /// Returns the content of a file, or `None` if it doesn't exist.
+    pub(super) fn read(&self, path: &Path) -> ReadResult {
+        if let Some(result) = self.results().get(path) {
+            return result.clone();
         }
-        Err(error) => Err(ReadError::new(path, &error)),
-    };
-    cache().insert(path.to_owned(), result.clone());
-    result
+
+        let result = match open_and_read(path, self.timeout) {
+            Ok(input) => Ok(Some(input)),
+            Err(error) => match error.kind() {
+                ErrorKind::NotFound | ErrorKind::NotADirectory => Ok(None),
+                _ => Err(ReadError::new(path, &error)),
+            },
+        };
+        self.results().insert(path.to_owned(), result.clone());
+        result
+    }
+
+    /// A separate reader that sees changes to files. It remembers only the streams, because they
+    /// can't be read again.
+    pub(super) fn without_regular_files(&self) -> Reader {
+        let mut results = self.results().clone();
+        results.retain(|_, result| matches!(result, Ok(Some(input)) if input.is_stream));
+        Reader {
+            timeout: self.timeout,
+            results: Arc::new(Mutex::new(results)),
+        }
+    }
+
+    fn results(&self) -> MutexGuard<'_, BTreeMap<PathBuf, ReadResult>> {
+        self.results.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
-/// Clears the cache, so that [`read`] sees changes to files. Streams stay cached, because they can't
-/// be read again.
-pub fn forget_regular_files() {
-    cache().retain(|_, result| matches!(result, Ok(Some(input)) if input.is_stream));
+impl Default for Reader {
+    fn default() -> Reader {
+        Reader {
+            timeout: DEFAULT_TIMEOUT,
+            results: Arc::default(),
+        }
+    }
 }
 
-fn cache() -> MutexGuard<'static, BTreeMap<PathBuf, ReadResult>> {
-    CACHE.lock().unwrap_or_else(PoisonError::into_inner)
+/// Leaves out the files' content, which may include passwords and keys.
+impl fmt::Debug for Reader {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Reader").finish_non_exhaustive()
+    }
 }
 
 fn open_and_read(path: &Path, timeout: Duration) -> io::Result<Input> {
@@ -150,7 +185,7 @@ fn read_file(file: &File, path: &Path) -> io::Result<Input> {
 
     Ok(Input {
         bytes,
-        trust: trust::check(path, &metadata, opened),
+        weaknesses: Weaknesses::of(file, &metadata, path, opened),
         exposure: exposure(file, &metadata, path)?,
         is_stream: is_descriptor || !metadata.is_file(),
     })

@@ -1,18 +1,22 @@
 //! The raw settings from every source, and their order of precedence.
 
 use std::ffi::OsStr;
-use std::path::{self, Path};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use super::environment;
-use super::file::{self, ConfigFile, FileState};
+use tracing::warn;
+
+use super::environment::{self, CronEnvironment};
+use super::file::{self, ConfigFile, FileState, IgnoredKey};
+use super::input::{DEFAULT_TIMEOUT, Reader};
 use super::merged::Merged;
-use super::setting::{RawSetting, Setting, Source};
-use super::store::DEFAULT_TIMEOUT;
-use crate::cli::{CommandLine, GivenArg, options};
+use super::setting::{RawSetting, Source};
+use super::url;
+use crate::cli::options::{self, RunOption, StoreArgs, ValueKind};
+use crate::cli::{CommandLine, legacy};
 use crate::model::Failure;
 use crate::model::duration::parse_duration;
-use crate::output::log::LogFormat;
+use crate::output::log::{ALWAYS, LogFormat};
 
 /// The settings of each source, before they are merged.
 ///
@@ -21,68 +25,99 @@ use crate::output::log::LogFormat;
 #[derive(Clone, Debug, Default)]
 pub struct Layers {
     command_line: Vec<RawSetting>,
+    /// Why the command line is invalid, if it is.
+    usage_error: Option<Failure>,
     variables: Vec<RawSetting>,
+    /// The cron daemon that some of the `variables` may have come from.
+    cron: Option<CronEnvironment>,
     /// Lowest precedence first, so the system-wide file comes before the user's file.
     files: Vec<ConfigFile>,
+    reader: Reader,
 }
 
 impl Layers {
-    /// Collects the settings from the command line and the environment. No file is read yet.
-    pub fn new(command_line: &CommandLine) -> Layers {
-        let ids = command_line.syntax().ids_set_by_environment();
-        Layers {
-            command_line: command_line
-                .own_args()
-                .iter()
-                .filter_map(from_argument)
+    /// Collects the settings from all sources. A source that has a mistake contributes the settings
+    /// that are intact, and [`Layers::check`] reports the mistake.
+    pub fn load(command_line: &CommandLine) -> Layers {
+        let syntax = command_line.syntax();
+        let given = command_line.option_values().into_iter();
+        let mut layers = Layers {
+            command_line: given
+                .map(|(option, value)| RawSetting::new(option, value, Source::CommandLine))
                 .collect(),
-            variables: ids.filter_map(environment::read).collect(),
-            files: Vec::new(),
+            usage_error: check_command_line(command_line).err(),
+            variables: syntax.variables().filter_map(environment::read).collect(),
+            ..Layers::default()
+        };
+
+        // A run needs its files even after a usage error, because they may name its report.
+        let will_use_store = syntax.uses_store() && layers.usage_error.is_none();
+        if command_line.help().is_none() && (will_use_store || syntax.is_run()) {
+            layers.read_files();
+            layers.fall_back_to_cron_environment();
         }
+        layers
     }
 
-    /// The format for tasklock's messages. An invalid value falls back to text, because we need a
-    /// format even to report that the settings are invalid.
-    pub fn log_format(&self) -> LogFormat {
-        match self.winner("log_format", self.lock_name()) {
-            Some(format) if format.value == "json" => LogFormat::Json,
-            _ => LogFormat::Text,
+    /// A copy with the current content of the files. What came from a pipe stays as it is.
+    pub(super) fn reread(&self) -> Layers {
+        let mut layers = Layers {
+            reader: self.reader.without_regular_files(),
+            ..self.clone()
+        };
+        layers.read_files();
+        layers
+    }
+
+    fn read_files(&mut self) {
+        self.reader.set_timeout(self.fifo_timeout());
+        let named = self.command_line_or_variable(&options::CONFIG);
+        self.files = file::read_all(named, &self.reader);
+    }
+
+    /// How long to wait for a writer if a file turns out to be a FIFO. We use the store timeout,
+    /// but only from the command line or the environment, because the files haven't been read yet.
+    fn fifo_timeout(&self) -> Duration {
+        self.command_line_or_variable(&options::STORE_TIMEOUT)
+            .and_then(|timeout| timeout.value.to_str())
+            .and_then(|text| parse_duration(text).ok())
+            .unwrap_or(DEFAULT_TIMEOUT)
+    }
+
+    /// If no store URL is configured, looks for store settings such as TASKLOCK_URL in the environment
+    /// of the cron daemon that started us. This is needed because cron doesn't pass its own environment
+    /// on to its jobs.
+    fn fall_back_to_cron_environment(&mut self) {
+        if self.winner(&options::URL, self.lock_name()).is_some() {
+            return;
         }
-    }
+        let Some(cron) = CronEnvironment::find() else {
+            return;
+        };
 
-    /// The highest-precedence setting of the option `id` for `lock`. If `lock` is `None`, the
-    /// `[lock.NAME]` sections are ignored.
-    pub(super) fn winner(&self, id: &str, lock: Option<&str>) -> Option<&RawSetting> {
-        let mut settings = self.by_precedence(lock).into_iter().flatten();
-        settings.find(|setting| setting.id() == id)
-    }
-
-    /// Reads the configuration files, replacing any that were read before. If one of the files is
-    /// unreadable or invalid, the layers are left unchanged.
-    pub(super) fn read_files(&mut self) -> Result<(), Failure> {
-        let named = self
-            .command_line_or_variable("config")
-            .map(|config| Setting {
-                value: Path::new(&config.value),
-                origin: config.origin.clone(),
-            });
-        self.files = file::read_all(named, self.fifo_timeout())?;
-        Ok(())
-    }
-
-    /// Adds `fallbacks` to the environment layer without overriding anything already there. A
-    /// fallback is also skipped if a mutually exclusive option is set: for example,
-    /// TASKLOCK_URL_FILE isn't added if TASKLOCK_URL is set.
-    pub(super) fn add_fallback_variables(&mut self, fallbacks: Vec<RawSetting>) {
-        for fallback in fallbacks {
-            let choice = options::choice(fallback.id());
-            let is_already_set = self
-                .variables
-                .iter()
-                .any(|variable| options::choice(variable.id()) == choice);
-            if !is_already_set {
+        for fallback in cron.store_variables() {
+            let choice = fallback.option().choice();
+            let mut variables = self.variables.iter();
+            if !variables.any(|variable| variable.option().choice() == choice) {
                 self.variables.push(fallback);
             }
+        }
+        self.cron = Some(cron);
+
+        // One of the new variables may be TASKLOCK_CONFIG. However, a broken file has to be reported
+        // rather than replaced, because its mistake may be what hides the URL.
+        if self.check().is_ok() {
+            self.read_files();
+        }
+    }
+
+    /// Fails if the command line is invalid, or if a configuration file can't be read or understood.
+    /// The values in files and environment variables are checked later, and only if they apply.
+    pub(super) fn check(&self) -> Result<(), Failure> {
+        let in_files = self.files.iter().filter_map(ConfigFile::mistake);
+        match self.usage_error.iter().chain(in_files).next() {
+            Some(mistake) => Err(mistake.clone()),
+            None => Ok(()),
         }
     }
 
@@ -92,42 +127,119 @@ impl Layers {
         Merged::new(&self.by_precedence(lock))
     }
 
-    /// The lock name that the user gave, or the first of several. Returns `None` if no name was
-    /// given, or if the name isn't valid UTF-8.
+    /// The highest-precedence setting of `option` or its alternative, for `lock`. Unlike
+    /// [`Layers::merge`], this works whatever is wrong with the other settings.
+    pub(super) fn winner(
+        &self,
+        option: &'static RunOption,
+        lock: Option<&str>,
+    ) -> Option<&RawSetting> {
+        let mut settings = self.by_precedence(lock).into_iter().flatten();
+        settings.find(|setting| setting.option().choice() == option.choice())
+    }
+
+    /// The lock name as the user gave it, or the first of several. It may be empty or invalid.
+    pub fn raw_lock_name(&self) -> Option<&OsStr> {
+        Some(&self.command_line_or_variable(&options::NAME)?.value)
+    }
+
+    /// Like [`Layers::raw_lock_name`], but also returns `None` if the name isn't valid UTF-8.
     pub fn lock_name(&self) -> Option<&str> {
-        self.command_line_or_variable("name")?.value.to_str()
+        self.raw_lock_name()?.to_str()
+    }
+
+    /// The format for tasklock's messages. An invalid value falls back to text, because we need a
+    /// format even to report that the settings are invalid. The files count only if all of them and
+    /// the command line could be understood.
+    pub fn log_format(&self) -> LogFormat {
+        let format = match self.check() {
+            Ok(()) => self.winner(&options::LOG_FORMAT, self.lock_name()),
+            Err(_) => self.command_line_or_variable(&options::LOG_FORMAT),
+        };
+        match format {
+            Some(format) if format.value == "json" => LogFormat::Json,
+            _ => LogFormat::Text,
+        }
+    }
+
+    /// The setting that gives `lock` its `--notify` hook, or `None` if the lock has no hook. An empty
+    /// value turns the hook off.
+    pub fn hook(&self, lock: Option<&str>) -> Option<&RawSetting> {
+        let hook = self.winner(&options::NOTIFY, lock)?;
+        (!hook.value.is_empty()).then_some(hook)
+    }
+
+    /// Where the current run has to write its `--report`.
+    pub fn report(&self) -> Option<PathBuf> {
+        let report = self.winner(&options::REPORT, self.lock_name())?;
+        Some(legacy::expand_descriptor(report.value.clone().into()))
+    }
+
+    /// Warns about each key that would have applied to the current run if its file were trusted.
+    pub fn warn_about_ignored_keys(&self) {
+        if self.usage_error.is_some() {
+            return;
+        }
+
+        for key in self.ignored_keys() {
+            let option = key.origin.option;
+            let is_for_this_lock = key.lock.is_none() || key.lock.as_deref() == self.lock_name();
+            if !is_for_this_lock || self.command_line_or_variable(option).is_some() {
+                continue;
+            }
+
+            let message = format!("{} ({})", key.problem(), key.remedy());
+            if *option == options::REPORT {
+                warn!(target: ALWAYS, event = "report_ignored", "{message}");
+            } else {
+                warn!(target: ALWAYS, event = "notify_ignored", "{message}");
+            }
+        }
+    }
+
+    pub(super) fn ignored_keys(&self) -> impl Iterator<Item = &IgnoredKey> {
+        self.files.iter().flat_map(ConfigFile::ignored_keys)
     }
 
     /// Whether two locks are configured with the same URL and key prefix. Pass `None` to compare
-    /// against the settings outside any `[lock.NAME]` section. If a lock's settings fail to merge,
-    /// they are treated as empty.
+    /// against the settings outside any `[lock.NAME]` section.
     pub(super) fn is_same_store(&self, first: Option<&str>, second: Option<&str>) -> bool {
-        let first = self.merge(first).unwrap_or_default();
-        let second = self.merge(second).unwrap_or_default();
-
-        ["url", "url_file", "key_prefix"].into_iter().all(|id| {
-            let first = first.get(id).map(|setting| &setting.value);
-            let second = second.get(id).map(|setting| &setting.value);
-            first == second
-        })
+        let value = |option, lock| {
+            let setting = self.winner(option, lock)?;
+            Some((setting.option(), &setting.value))
+        };
+        [&options::URL, &options::KEY_PREFIX]
+            .into_iter()
+            .all(|option| value(option, first) == value(option, second))
     }
 
-    /// How long to wait for a writer if a file turns out to be a FIFO. We use the store timeout,
-    /// but only from the command line or the environment, because the files may not have been read
-    /// yet.
-    pub(super) fn fifo_timeout(&self) -> Duration {
-        self.command_line_or_variable("store_timeout")
-            .and_then(|timeout| timeout.value.to_str())
-            .and_then(|text| parse_duration(text).ok())
-            .unwrap_or(DEFAULT_TIMEOUT)
+    /// Whether a section of `lock` sets any of these `options`.
+    pub(super) fn section_sets(&self, lock: Option<&str>, options: &[&RunOption]) -> bool {
+        let Some(lock) = lock else { return false };
+        let mut settings = self.files.iter().flat_map(|file| file.settings_for(lock));
+        settings.any(|setting| options.contains(&setting.option()))
+    }
+
+    /// Whether a section of `lock` sets any of the store's options.
+    pub(super) fn changes_store(&self, lock: Option<&str>) -> bool {
+        self.section_sets(lock, StoreArgs::OPTIONS)
     }
 
     pub(super) fn command_line(&self) -> &[RawSetting] {
         &self.command_line
     }
 
+    pub(super) fn cron(&self) -> Option<&CronEnvironment> {
+        self.cron.as_ref()
+    }
+
     pub(super) fn files(&self) -> &[ConfigFile] {
         &self.files
+    }
+
+    /// The reader for the files that the settings name, such as certificates.
+    pub(super) fn reader(&self) -> &Reader {
+        &self.reader
     }
 
     /// A configuration file that exists, but that this user isn't allowed to read.
@@ -137,10 +249,10 @@ impl Layers {
             .find(|file| file.state() == FileState::Denied)
     }
 
-    /// The setting of the option `id`, ignoring the configuration files.
-    fn command_line_or_variable(&self, id: &str) -> Option<&RawSetting> {
+    /// The setting of `option` or its alternative, ignoring the configuration files.
+    fn command_line_or_variable(&self, option: &'static RunOption) -> Option<&RawSetting> {
         let mut settings = self.command_line.iter().chain(&self.variables);
-        settings.find(|setting| setting.id() == id)
+        settings.find(|setting| setting.option().choice() == option.choice())
     }
 
     /// The layers that apply to `lock`, highest precedence first.
@@ -156,15 +268,25 @@ impl Layers {
     }
 }
 
-/// Converts the argument's first value to a setting. Returns `None` if the argument has no value.
-fn from_argument(arg: &GivenArg<'_>) -> Option<RawSetting> {
-    let value: &OsStr = arg.values.first()?;
+/// Fails if the command line is invalid, or if it passes a store URL to tasklock without `--url`.
+/// Such a URL, with its password, could otherwise end up as a lock name or in an error message.
+///
+/// A shell command and the arguments of the wrapped program may legitimately contain a store URL.
+fn check_command_line(command_line: &CommandLine) -> Result<(), Failure> {
+    for arg in command_line.own_args() {
+        let kind = options::find(arg.id).map(|option| option.kind);
+        if matches!(kind, Some(ValueKind::StoreUrl | ValueKind::ShellCommand)) {
+            continue;
+        }
 
-    // Make paths absolute, because they are passed on to the command, which may run a nested
-    // tasklock in another directory.
-    let value = match path::absolute(value) {
-        Ok(path) if arg.is_path => path.into_os_string(),
-        _ => value.to_owned(),
-    };
-    Some(RawSetting::new(arg.id, value, Source::CommandLine))
+        for value in &arg.values {
+            let value = value.to_string_lossy();
+            if value.contains("://") && url::is_store_url(&value) {
+                return Err(Failure::usage("pass the URL of the store with --url"));
+            }
+        }
+    }
+
+    command_line.parse()?;
+    Ok(())
 }

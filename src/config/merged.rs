@@ -1,37 +1,35 @@
-//! Picks the highest-precedence setting for each option. The winners are then turned into
-//! command-line arguments, so that clap validates every value, whatever its source.
+//! Picks the highest-precedence setting for each option.
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 
 use super::setting::{Origin, RawSetting, Setting};
-use crate::cli::{self, Command, CommandLine, RunArgs, StoreArgs, Syntax, UsageError, options};
+use crate::cli::options::{self, InvalidOption, RawValues, RunOption, ValueKind};
 use crate::model::Failure;
 
 /// The raw settings that are in effect for one lock. Defaults aren't included.
 #[derive(Debug, Default)]
 pub(super) struct Merged {
     /// The winning setting for each *choice*. A choice is usually a single option, but alternatives
-    /// such as `url` and `url_file` form one choice and override each other. See
-    /// [`options::choice`].
-    by_choice: BTreeMap<String, RawSetting>,
+    /// such as `url` and `url-file` form one choice and override each other. See
+    /// [`RunOption::choice`].
+    by_choice: BTreeMap<&'static str, RawSetting>,
 }
 
 impl Merged {
-    /// Merges `layers`, which must be ordered from highest to lowest precedence. Fails if the URL
-    /// is empty. Also fails if one layer sets two mutually exclusive options, unless a higher layer
-    /// overrides them.
+    /// Merges `layers`, which must be ordered from highest to lowest precedence. Fails if one layer
+    /// sets two alternatives, unless a higher layer overrides them.
     pub(super) fn new(layers: &[&[RawSetting]]) -> Result<Merged, Failure> {
         let mut by_choice = BTreeMap::new();
 
         for layer in layers {
             let mut winners = BTreeMap::new();
             for setting in *layer {
-                let choice = options::choice(setting.id());
+                let choice = setting.option().choice().key;
                 if by_choice.contains_key(choice) {
                     continue;
                 }
-                if let Some(other) = winners.insert(choice.to_owned(), setting.clone()) {
+                if let Some(other) = winners.insert(choice, setting.clone()) {
                     let problem = format!("{} is also set (remove one of them)", setting.origin);
                     return Err(other.origin.failure(problem));
                 }
@@ -39,106 +37,79 @@ impl Merged {
             by_choice.append(&mut winners);
         }
 
-        // An empty URL usually means that a CI secret is missing. Treating it as unset would silently
-        // turn a distributed lock into a local one.
-        if let Some(url) = by_choice.get("url")
-            && url.value.is_empty()
-        {
-            return Err(url
-                .origin
-                .failure("the value is empty (set it, or remove it)"));
+        let merged = Merged { by_choice };
+        merged.refuse_empty_url()?;
+        merged.refuse_passwords_in_identifiers()?;
+        Ok(merged)
+    }
+
+    /// An empty URL usually means that a CI secret is missing. Treating it as unset would silently
+    /// turn a distributed lock into a local one.
+    fn refuse_empty_url(&self) -> Result<(), Failure> {
+        let problem = "the value is empty (set it, or remove it)";
+        match self.get_choice(&options::URL) {
+            Some(url) if url.value.is_empty() => Err(url.origin.failure(problem)),
+            _ => Ok(()),
         }
-        Ok(Merged { by_choice })
     }
 
-    /// Returns the effective setting for the option `id`, if there is one.
-    pub(super) fn get(&self, id: &str) -> Option<&RawSetting> {
-        self.get_choice(id).filter(|setting| setting.id() == id)
+    /// The key prefix is left to the store's settings, because lock files ignore it.
+    fn refuse_passwords_in_identifiers(&self) -> Result<(), Failure> {
+        for setting in self.by_choice.values() {
+            let option = setting.option();
+            if option.kind == ValueKind::Identifier && *option != options::KEY_PREFIX {
+                let value = setting.value.to_string_lossy();
+                setting.origin.refuse_store_password(&value)?;
+            }
+        }
+        Ok(())
     }
 
-    /// Like [`Merged::get`], but also matches the option that is mutually exclusive with `id`. For
-    /// example, asking for `url` may return the `url_file` setting.
-    pub(super) fn get_choice(&self, id: &str) -> Option<&RawSetting> {
-        self.by_choice.get(options::choice(id))
+    /// Returns the effective setting for `option`, if there is one.
+    pub(super) fn get(&self, option: &'static RunOption) -> Option<&RawSetting> {
+        self.get_choice(option)
+            .filter(|setting| setting.option() == option)
     }
 
-    pub(super) fn origin(&self, id: &str) -> Option<&Origin> {
-        self.get(id).map(|setting| &setting.origin)
+    /// Like [`Merged::get`], but also matches the option's alternative. For example, asking for
+    /// `url` may return the `url-file` setting.
+    pub(super) fn get_choice(&self, option: &'static RunOption) -> Option<&RawSetting> {
+        self.by_choice.get(option.choice().key)
     }
 
-    /// Whether `url` or `url-file` is set.
-    pub(super) fn has_url(&self) -> bool {
-        self.get_choice("url").is_some()
+    pub(super) fn origin(&self, option: &'static RunOption) -> Option<&Origin> {
+        self.get(option).map(|setting| &setting.origin)
     }
 
-    /// Pairs the parsed `value` of the option `id` with its origin. Returns `None` if it isn't set.
-    pub(super) fn with_origin<T>(&self, id: &str, value: Option<T>) -> Option<Setting<T>> {
+    /// Pairs the parsed `value` of `option` with its origin. Returns `None` if it isn't set.
+    pub(super) fn with_origin<T>(
+        &self,
+        option: &'static RunOption,
+        value: Option<T>,
+    ) -> Option<Setting<T>> {
         Some(Setting {
             value: value?,
-            origin: self.origin(id)?.clone(),
+            origin: self.origin(option)?.clone(),
         })
     }
 
-    /// Parses the command line together with the settings from the other sources.
-    pub(super) fn parse_with(&self, command_line: &CommandLine) -> Result<Command, Failure> {
-        let from_elsewhere = self
-            .by_choice
-            .values()
-            .filter(|setting| !setting.origin.is_command_line());
-        let defaults = to_arguments(from_elsewhere, command_line.syntax())?;
-
-        command_line
-            .parse_after(defaults)
-            .map_err(|error| self.blame(error))
-    }
-
-    /// Parses the settings as options for running a command under a lock, whichever subcommand was
-    /// actually invoked.
-    pub(super) fn parse_as_run(&self) -> Result<RunArgs, Failure> {
-        let mut args = to_arguments(self.by_choice.values(), &Syntax::run())?;
-
-        // The parser requires a lock name and a command, so pass placeholders.
-        args.extend(["--name=NAME", "COMMAND"].map(OsString::from));
-        cli::parse_run_args(&args).map_err(|error| self.blame(error))
-    }
-
-    /// Parses only the store's settings.
-    pub(super) fn parse_store(&self) -> Result<StoreArgs, Failure> {
-        let settings = options::for_store().filter_map(|option| self.get(&option.id));
-        let args = to_arguments(settings, &Syntax::run())?;
-
-        cli::parse_store_args(&args).map_err(|error| self.blame(error))
-    }
-
-    /// Converts `error` to a [`Failure`]. If the bad value came from a configuration file or an
-    /// environment variable, the message names that source instead of the command-line option.
-    fn blame(&self, error: UsageError) -> Failure {
-        let UsageError::InArgument { name, problem } = &error else {
-            return error.into();
-        };
-
-        let mut origins = self.by_choice.values().map(|setting| &setting.origin);
-        match origins.find(|origin| *name == format!("--{}", origin.key())) {
-            Some(origin) if !origin.is_command_line() => {
-                Failure::config(format!("{origin}{problem}"))
-            }
-            _ => error.into(),
-        }
+    /// Parses the settings with a function such as `StoreArgs::read`. An error names the place where
+    /// the invalid value was set.
+    pub(super) fn parse<T>(
+        &self,
+        read: impl FnOnce(&Merged) -> Result<T, InvalidOption>,
+    ) -> Result<T, Failure> {
+        read(self).map_err(
+            |InvalidOption { option, problem }| match self.origin(option) {
+                Some(origin) => Failure::new(origin.failure_kind(), format!("{origin}{problem}")),
+                None => Failure::usage(format!("--{}{problem}", option.key)),
+            },
+        )
     }
 }
 
-/// Turns settings into arguments, leaving out the options that `syntax` doesn't have.
-fn to_arguments<'a>(
-    settings: impl Iterator<Item = &'a RawSetting>,
-    syntax: &Syntax,
-) -> Result<Vec<OsString>, Failure> {
-    let mut args = Vec::new();
-    for setting in settings {
-        match syntax.to_argument(setting.id(), &setting.value) {
-            Ok(Some(arg)) => args.push(arg),
-            Ok(None) => {}
-            Err(error) => return Err(setting.origin.failure(error)),
-        }
+impl RawValues for Merged {
+    fn raw(&self, option: &'static RunOption) -> Option<OsString> {
+        self.get(option).map(|setting| setting.value.clone())
     }
-    Ok(args)
 }

@@ -1,11 +1,11 @@
-//! Finds passwords and private keys in files that other users can read.
+//! Finds passwords and private keys in text, and in files that other users can read.
 
 use std::path::{Path, PathBuf};
 
-use super::Settings;
-use super::input::{self, Exposure};
-use super::store::Url;
-use crate::model::{Failure, printable, redact};
+use super::input::{Exposure, Reader};
+use super::url::{self, Password};
+use crate::model::{Failure, printable};
+use crate::output::shell;
 
 /// A world-readable file that contains a secret.
 pub struct PublicSecret {
@@ -15,12 +15,33 @@ pub struct PublicSecret {
 }
 
 #[derive(Clone, Copy)]
-enum SecretKind {
+pub(super) enum SecretKind {
     Password,
     PrivateKey,
 }
 
 impl PublicSecret {
+    /// Checks whether the file at `path` exposes a secret of this `kind`. Returns `None` if the
+    /// file is private, has no such secret, or can't be read as text.
+    pub(super) fn find(path: &Path, kind: SecretKind, reader: &Reader) -> Option<PublicSecret> {
+        let input = reader.read(path).ok()??;
+        let text = input.text()?;
+
+        let has_secret = match kind {
+            SecretKind::Password => has_password(&text),
+            SecretKind::PrivateKey => text.contains("PRIVATE KEY"),
+        };
+        if !has_secret || input.exposure == Exposure::Private {
+            return None;
+        }
+
+        Some(PublicSecret {
+            path: path.to_owned(),
+            kind,
+            exposure: input.exposure,
+        })
+    }
+
     pub fn problem(&self) -> String {
         let path = printable::path(&self.path);
         match self.kind {
@@ -30,24 +51,28 @@ impl PublicSecret {
     }
 
     pub fn remedy(&self) -> String {
-        format!("chmod 600 {}", printable::path(&self.path))
+        format!("chmod 600 {}", shell::quote(&self.path.to_string_lossy()))
     }
 }
 
 /// Refuses a file that contains a password and is world-readable, if the current user owns the file
 /// and can therefore fix its permissions.
 ///
-/// The URL options `password=` and `sentinel_password=` don't count here, because refusing them would
-/// break existing installations. [`Settings::public_secrets`] reports them instead.
+/// This accepts some files that [`has_password`] flags, because refusing them would stop existing
+/// installations: those with the URL options `password=` and `sentinel_password=`, or with a quote
+/// in the password. `config` and `doctor` report those files instead.
 pub(super) fn refuse_public_password(
     path: &Path,
     exposure: Exposure,
     text: &str,
 ) -> Result<(), Failure> {
-    let has_password = text
-        .lines()
-        .any(|line| has_login_password(line) || has_url_option(line, "pass="));
-    if exposure != Exposure::PublicAndOurs || !has_password {
+    let is_refused = |url| {
+        matches!(
+            url::password(url),
+            Some(Password::InLogin | Password::InPass)
+        )
+    };
+    if exposure != Exposure::PublicAndOurs || !urls_in(text).any(is_refused) {
         return Ok(());
     }
 
@@ -63,70 +88,22 @@ pub(super) fn refuse_public_password(
     )))
 }
 
-impl Settings {
-    /// Finds secrets in the world-readable files that these settings use. This covers the cases
-    /// that [`refuse_public_password`] allows, such as a private key or a file owned by another
-    /// user.
-    pub fn public_secrets(&self) -> Vec<PublicSecret> {
-        let mut candidates = Vec::new();
-        for file in self.files() {
-            candidates.push((file.path(), SecretKind::Password));
-        }
-        if let Some(key) = &self.store.tls_key {
-            candidates.push((&key.value, SecretKind::PrivateKey));
-        }
-        if let Some(url) = &self.store.url
-            && let Url::InFile(path) = &url.value
-        {
-            candidates.push((path, SecretKind::Password));
-        }
+/// Whether `text` is or contains a URL with a password.
+pub(super) fn has_password(text: &str) -> bool {
+    // A store's password may contain the quotes and spaces at which `urls_in` stops.
+    url::is_store_url_with_password(text)
+        || text.lines().any(url::is_store_url_with_password)
+        || urls_in(text).any(|url| url::password(url).is_some())
+}
 
-        candidates
-            .into_iter()
-            .filter_map(|(path, kind)| self.public_secret(path, kind))
-            .collect()
-    }
-
-    /// Checks whether the file at `path` exposes a secret of this `kind`. Returns `None` if the
-    /// file is private, has no such secret, or can't be read as text.
-    fn public_secret(&self, path: &Path, kind: SecretKind) -> Option<PublicSecret> {
-        let input = input::read(path, self.layers.fifo_timeout()).ok()??;
-        let text = input.text()?;
-
-        let has_secret = match kind {
-            SecretKind::Password => has_any_password(&text),
-            SecretKind::PrivateKey => text.contains("PRIVATE KEY"),
-        };
-        if !has_secret || input.exposure == Exposure::Private {
-            return None;
-        }
-
-        Some(PublicSecret {
-            path: path.to_owned(),
-            kind,
-            exposure: input.exposure,
+/// The URLs in a longer text, where each ends at whitespace, a quote or an angle bracket.
+fn urls_in(text: &str) -> impl Iterator<Item = &str> {
+    let words = text.split(|c: char| c.is_whitespace() || "\"'<>`".contains(c));
+    words.flat_map(|word| {
+        word.match_indices("://").map(move |(end_of_scheme, _)| {
+            let is_scheme = |c: char| c.is_ascii_alphanumeric() || c == '+';
+            let before_url = word[..end_of_scheme].trim_end_matches(is_scheme);
+            &word[before_url.len()..]
         })
-    }
-}
-
-/// Whether `text` contains a URL with a password, in any of the forms that tasklock accepts.
-pub fn has_any_password(text: &str) -> bool {
-    text.lines().any(|line| {
-        has_login_password(line)
-            || has_url_option(line, "pass=")
-            || has_url_option(line, "password=")
     })
-}
-
-/// Whether `line` contains a URL such as `redis://user:password@host`. We detect this by checking
-/// whether password redaction changes the line.
-fn has_login_password(line: &str) -> bool {
-    redact::hide_passwords(line) != line
-}
-
-/// Whether `option` appears anywhere after a URL scheme in `line`. This is a substring match, so
-/// `password=` also finds `sentinel_password=`.
-fn has_url_option(line: &str, option: &str) -> bool {
-    line.split_once("://")
-        .is_some_and(|(_, rest)| rest.contains(option))
 }

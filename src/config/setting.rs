@@ -2,10 +2,11 @@
 
 use std::ffi::OsString;
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{self, PathBuf};
 
-use crate::cli::environment::variable;
-use crate::model::{Failure, printable};
+use super::url;
+use crate::cli::options::{self, RunOption, ValueKind};
+use crate::model::{Failure, FailureKind, printable};
 
 /// A value that the user has set, as opposed to a default.
 #[derive(Clone, Debug)]
@@ -15,7 +16,7 @@ pub struct Setting<T> {
 }
 
 /// A setting whose value hasn't been parsed yet.
-pub(super) type RawSetting = Setting<OsString>;
+pub type RawSetting = Setting<OsString>;
 
 /// Which option was set, and where.
 ///
@@ -23,8 +24,7 @@ pub(super) type RawSetting = Setting<OsString>;
 /// `/etc/tasklock/config.toml:3: ttl`.
 #[derive(Clone, Debug)]
 pub struct Origin {
-    /// The id of the option, such as `kill_after`.
-    pub(super) id: String,
+    pub option: &'static RunOption,
     pub source: Source,
 }
 
@@ -44,19 +44,27 @@ pub enum Source {
 }
 
 impl RawSetting {
-    pub(super) fn new(id: &str, value: impl Into<OsString>, source: Source) -> RawSetting {
-        let origin = Origin {
-            id: id.to_owned(),
-            source,
+    /// Makes a path absolute if it is passed on in an environment variable, because the command may
+    /// run a nested tasklock in another directory. The paths in a file are absolute already.
+    pub(super) fn new(option: &'static RunOption, value: OsString, source: Source) -> RawSetting {
+        // A URL in the place of a path stays as it is. Making it absolute would merge its slashes,
+        // and nothing could then recognize it and hide its password.
+        let is_path = option.kind == ValueKind::Path && !value.to_string_lossy().contains("://");
+        let is_passed_on = option.has_variable && !matches!(source, Source::File { .. });
+
+        let value = if is_path && is_passed_on {
+            path::absolute(&value).map_or(value, PathBuf::into_os_string)
+        } else {
+            value
         };
         Setting {
-            value: value.into(),
-            origin,
+            value,
+            origin: Origin { option, source },
         }
     }
 
-    pub(super) fn id(&self) -> &str {
-        &self.origin.id
+    pub(super) fn option(&self) -> &'static RunOption {
+        self.origin.option
     }
 }
 
@@ -65,35 +73,41 @@ impl Origin {
         self.source == Source::CommandLine
     }
 
-    /// An error that blames this setting for `problem`. It is a usage error if the setting is on the
-    /// command line, and a configuration error otherwise.
+    /// An error that blames this setting for `problem`.
     pub fn failure(&self, problem: impl fmt::Display) -> Failure {
-        let message = format!("{self}: {problem}");
-
-        // `--config` and `--url-file` name a file of settings, so a problem with either of them is
-        // a configuration error even on the command line.
-        let names_settings_file = matches!(self.id.as_str(), "config" | "url_file");
-        if self.is_command_line() && !names_settings_file {
-            Failure::usage(message)
-        } else {
-            Failure::config(message)
-        }
+        Failure::new(self.failure_kind(), format!("{self}: {problem}"))
     }
 
-    /// The name of the option as a key in a configuration file, such as `kill-after`.
-    pub(super) fn key(&self) -> String {
-        self.id.replace('_', "-")
+    /// Fails if this setting's `value` is a store URL with a password. Use this for a value that is
+    /// stored and shown exactly as it is, so that its password couldn't be hidden.
+    pub(super) fn refuse_store_password(&self, value: &str) -> Result<(), Failure> {
+        if url::is_store_url_with_password(value) {
+            return Err(self.failure("the value is a store URL with a password (set url instead)"));
+        }
+        Ok(())
+    }
+
+    /// A mistake on the command line is a usage error, and any other is a configuration error.
+    /// TASKLOCK_NAME counts as part of the command line, because it stands in for an operand.
+    pub(super) fn failure_kind(&self) -> FailureKind {
+        let is_argument = self.is_command_line() || *self.option == options::NAME;
+        if is_argument && !self.option.names_settings_file {
+            FailureKind::Usage
+        } else {
+            FailureKind::Config
+        }
     }
 }
 
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let option = self.option;
         match &self.source {
-            Source::CommandLine => write!(f, "--{}", self.key()),
-            Source::Variable => write!(f, "{}", variable(&self.id)),
-            Source::VariableOf { process } => write!(f, "{} of {process}", variable(&self.id)),
+            Source::CommandLine => write!(f, "--{}", option.key),
+            Source::Variable => write!(f, "{}", option.variable()),
+            Source::VariableOf { process } => write!(f, "{} of {process}", option.variable()),
             Source::File { path, line } => {
-                write!(f, "{}:{line}: {}", printable::path(path), self.key())
+                write!(f, "{}:{line}: {}", printable::path(path), option.key)
             }
         }
     }

@@ -1,24 +1,27 @@
 //! The resolved configuration, as the rest of the program sees it.
 
-use std::ffi::OsString;
-use std::path::Path;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use rustls::pki_types::CertificateDer;
+
+use super::exports::exports;
 use super::file::ConfigFile;
-use super::hook::NOTIFY;
 use super::layers::Layers;
 use super::merged::Merged;
-use super::setting::Setting;
+use super::setting::{Origin, Setting};
 use super::store::StoreSettings;
-use crate::cli::RunArgs;
-use crate::cli::options::{self, RunOption};
+use super::url;
+use super::validate::{self, Purpose, StoreKind, validate};
+use crate::cli::options::{self, ChildArgs, RunOption, RunOptions, ValueKind, WaitArgs};
+use crate::cli::{Command, CommandLine};
 use crate::model::lease::Timing;
-use crate::model::{Failure, LockName, OnUnavailable, redact};
+use crate::model::{Failure, redact};
 use crate::store::Location;
-use crate::sys::Signal;
+use crate::sys::spawn::Variable;
 
 /// The store to use, and the origin of each setting. The values of all other options are in
-/// [`crate::cli::Command`].
+/// [`Command`].
 #[derive(Debug)]
 pub struct Settings {
     pub location: Location,
@@ -26,7 +29,7 @@ pub struct Settings {
     pub store_timeout: Duration,
     /// The environment variables that let a nested tasklock find the same store. A value of `None`
     /// means that the variable has to be removed from the command's environment.
-    pub exports: Vec<(String, Option<OsString>)>,
+    pub exports: Vec<Variable>,
     pub(super) store: StoreSettings,
     pub(super) merged: Merged,
     pub(super) layers: Layers,
@@ -41,42 +44,122 @@ pub struct LockSettings {
     pub replicas: u32,
 }
 
-impl Settings {
-    /// Computes the timeouts for the current run. Fails if its options contradict
-    /// each other.
-    pub fn timing(&self, args: &RunArgs) -> Result<Timing, Failure> {
-        let timing = if self.location.is_local() {
-            lock_file_timing(args)
-        } else {
-            lease_timing(args, &self.merged)?
-        };
+/// Merges `layers`, which must have been loaded for `command_line`, and returns the subcommand and
+/// its settings.
+///
+/// Only the options that the subcommand uses are parsed, so an invalid `ttl` in a file doesn't keep
+/// `tasklock status` from working.
+pub fn resolve(
+    command_line: &CommandLine,
+    layers: &Layers,
+) -> Result<(Command, Settings), Failure> {
+    layers.check()?;
 
-        self.check_on_unavailable(args)?;
-        Ok(timing)
+    // `man` and `completions` need no settings, so an invalid environment variable must not make
+    // them fail.
+    let layers = if command_line.syntax().uses_store() {
+        layers.clone()
+    } else {
+        Layers::default()
+    };
+    refuse_different_stores(command_line, &layers)?;
+
+    let merged = layers.merge(layers.lock_name())?;
+    let command = command_line.parse()?;
+    let command = merged.parse(|values| command.with_settings(values))?;
+    let store = StoreSettings::new(&merged)?;
+    let location = store.locate(&layers)?;
+
+    // Don't enforce `--require-redis` for `config` and `doctor`, because users run them to find out
+    // why Redis isn't configured. They show a warning instead.
+    if !matches!(command, Command::Config(_) | Command::Doctor(_)) {
+        store.ensure_redis_if_required(&location)?;
     }
 
-    /// The timeouts that a run of `lock` would use.
-    pub fn timing_of(&self, lock: &LockName) -> Result<Timing, Failure> {
-        Ok(self.for_lock(Some(lock.as_str()))?.timing)
+    let settings = Settings {
+        location,
+        store_timeout: store.timeout(),
+        exports: exports(&merged, &layers),
+        store,
+        merged,
+        layers,
+    };
+    Ok((command, settings))
+}
+
+/// Fails unless all locks on the command line are in the same store. Subcommands such as `status`
+/// accept several locks, but connect only to the first lock's store.
+fn refuse_different_stores(command_line: &CommandLine, layers: &Layers) -> Result<(), Failure> {
+    let names = command_line.lock_names();
+    let mut others = names.iter().skip(1);
+
+    if others.all(|other| layers.is_same_store(layers.lock_name(), other.to_str())) {
+        return Ok(());
+    }
+    Err(Failure::usage(
+        "these locks are in different stores: use a separate command for each store",
+    ))
+}
+
+impl Settings {
+    /// Computes the timeouts for the current run. Fails if its options contradict each other.
+    pub fn validate_run(&self, options: &RunOptions) -> Result<Timing, Failure> {
+        let store = StoreKind::of(&self.location);
+        validate(options, &self.merged, store, Purpose::Acquire)
+    }
+
+    /// Fails if the options of `tasklock acquire` contradict each other.
+    pub fn validate_acquire(&self, wait: &WaitArgs) -> Result<(), Failure> {
+        validate::check_replace(wait, &self.merged, Purpose::Acquire)
+    }
+
+    /// The timeouts that a run of the current lock would use.
+    pub fn timing(&self) -> Result<Timing, Failure> {
+        let options = self.merged.parse(RunOptions::read)?;
+        validate::timing(&options, &self.merged, StoreKind::of(&self.location))
     }
 
     /// Validates and returns the settings for running a command under `lock`. If `lock` is `None`,
     /// the `[lock.NAME]` sections are ignored.
     pub fn for_lock(&self, lock: Option<&str>) -> Result<LockSettings, Failure> {
         let merged = self.layers.merge(lock)?;
-        let args = merged.parse_as_run()?;
+        let options = merged.parse(RunOptions::read)?;
 
-        // The lock's `[lock.NAME]` section may select a different store. Assume Redis if we can't
-        // tell which, for example because only the job's user can read the URL file.
-        let timing = match StoreSettings::new(&merged)?.locate(&self.layers) {
-            Ok(location) if location.is_local() => lock_file_timing(&args),
-            _ => lease_timing(&args, &merged)?,
+        // Assume Redis if only the job's own user can read the files that describe its store.
+        let store = match self.locate(&StoreSettings::new(&merged)?, lock)? {
+            Some(location) => StoreKind::of(&location),
+            None => StoreKind::Redis,
         };
+        let has_own_replace = self.layers.section_sets(lock, &[&options::REPLACE]);
         Ok(LockSettings {
-            ttl: args.ttl,
-            timing,
-            replicas: args.wait.replicas,
+            ttl: options.locking.ttl,
+            timing: validate(
+                &options,
+                &merged,
+                store,
+                Purpose::Inspect { has_own_replace },
+            )?,
+            replicas: options.wait.replicas,
         })
+    }
+
+    /// Where `store`, which belongs to `lock`, keeps its locks. Returns `None` if the current user
+    /// isn't allowed to read the files that would tell.
+    pub(super) fn locate(
+        &self,
+        store: &StoreSettings,
+        lock: Option<&str>,
+    ) -> Result<Option<Location>, Failure> {
+        // Loading certificates for each of a thousand sections would be slow.
+        if !self.layers.changes_store(lock) && !self.layers.changes_store(self.layers.lock_name()) {
+            return Ok(Some(self.location.clone()));
+        }
+
+        match store.locate(&self.layers) {
+            Ok(location) => Ok(Some(location)),
+            Err(_) if store.has_denied_file() => Ok(None),
+            Err(error) => Err(error),
+        }
     }
 
     /// The store timeout, or `None` if the user hasn't set one.
@@ -84,12 +167,11 @@ impl Settings {
         self.store.timeout.as_ref().map(|timeout| timeout.value)
     }
 
-    /// The path of `--tls-cert`.
-    pub fn client_certificate(&self) -> Option<&Path> {
-        self.store
-            .tls_cert
-            .as_ref()
-            .map(|file| file.value.as_path())
+    /// The certificate of `--tls-cert`, or `None` if there is none or it can't be read.
+    pub fn client_certificate(&self) -> Option<CertificateDer<'static>> {
+        let path = &self.store.tls_cert.as_ref()?.value;
+        let chain = url::read_certificates(&options::TLS_CERT, path, self.layers.reader()).ok()?;
+        chain.into_iter().next()
     }
 
     /// Fails with `problem` if the command line has an option that applies to a supervised process,
@@ -97,7 +179,7 @@ impl Settings {
     /// other invocations may use them.
     pub fn refuse_child_flags(&self, problem: &str) -> Result<(), Failure> {
         let mut given = self.layers.command_line().iter();
-        match given.find(|setting| options::NEED_A_PROCESS.contains(&setting.id())) {
+        match given.find(|setting| ChildArgs::OPTIONS.contains(&setting.option())) {
             Some(setting) => Err(setting.origin.failure(problem)),
             None => Ok(()),
         }
@@ -110,7 +192,8 @@ impl Settings {
 
     /// The locks that have a section in one of the configuration files.
     pub fn locks_with_section(&self) -> impl Iterator<Item = &str> {
-        self.files().iter().flat_map(ConfigFile::locks)
+        let locks = self.files().iter().flat_map(ConfigFile::locks);
+        BTreeSet::from_iter(locks).into_iter()
     }
 
     /// Whether `lock` uses the default store, meaning the one configured outside any `[lock.NAME]`
@@ -119,68 +202,26 @@ impl Settings {
         self.layers.is_same_store(Some(lock), None)
     }
 
-    /// The value that `option` was set to, as text without any passwords.
-    pub fn redacted(&self, option: &RunOption) -> Option<Setting<String>> {
-        let setting = self.merged.get(&option.id)?;
-        let value = match setting.id() {
-            "url" => self.location.to_string(),
-            // Hide the whole `--notify` command, because any part of it may be a secret, such as a
-            // webhook URL.
-            NOTIFY if !setting.value.is_empty() => "(hidden)".to_owned(),
-            _ => redact::hide_secrets(&setting.value.to_string_lossy()),
+    /// Where the hook for `lock` is set, or `None` if the lock has no hook. Pass `None` as `lock` to
+    /// ask about the locks that have no section of their own.
+    pub fn hook_origin(&self, lock: Option<&str>) -> Option<&Origin> {
+        self.layers.hook(lock).map(|hook| &hook.origin)
+    }
+
+    /// The value that `option` was set to, as text without any secrets.
+    pub fn redacted(&self, option: &'static RunOption) -> Option<Setting<String>> {
+        let setting = self.merged.get(option)?;
+        let text = setting.value.to_string_lossy();
+
+        let value = match option.kind {
+            ValueKind::StoreUrl => self.location.to_string(),
+            ValueKind::ShellCommand | ValueKind::Token if !text.is_empty() => "(hidden)".to_owned(),
+            ValueKind::Text => redact::hide_credentials(&text),
+            _ => redact::hide_secrets(&text),
         };
         Some(Setting {
             value,
             origin: setting.origin.clone(),
         })
-    }
-
-    /// Refuses `--on-unavailable run` together with options that depend on the store. Without the
-    /// store, tasklock can't assign a slot, or tell whether the work is already done or outdated.
-    fn check_on_unavailable(&self, args: &RunArgs) -> Result<(), Failure> {
-        let conflicting = if args.wait.slots.is_some() || args.schedule.runs_only_once() {
-            "--slots, --once-since, --once-per or --once-key"
-        } else if args.wait.sequence.is_some() {
-            "--sequence"
-        } else {
-            return Ok(());
-        };
-
-        if args.on_unavailable == OnUnavailable::Run
-            && let Some(origin) = self.merged.origin("on_unavailable")
-        {
-            return Err(origin.failure(format!("\"run\" cannot be combined with {conflicting}")));
-        }
-        Ok(())
-    }
-}
-
-fn lock_file_timing(args: &RunArgs) -> Timing {
-    Timing::for_lock_file(grace_period(args), args.store.store_timeout)
-}
-
-/// Computes the timeouts for a lock in Redis. Fails if the ttl leaves too little time
-/// to stop the command before the lease expires.
-fn lease_timing(args: &RunArgs, merged: &Merged) -> Result<Timing, Failure> {
-    Timing::for_lease(args.ttl, grace_period(args), args.store.store_timeout).map_err(|error| {
-        // Any of these three options could be at fault. Blame one from the command line if
-        // possible, because the configuration files may be valid on their own.
-        let involved = ["ttl", "kill_after", "store_timeout"];
-        let origins = involved.into_iter().filter_map(|id| merged.origin(id));
-        let on_command_line = origins.clone().find(|origin| origin.is_command_line());
-
-        match on_command_line.or(origins.clone().next()) {
-            Some(origin) => origin.failure(error),
-            None => Failure::usage(error.to_string()),
-        }
-    })
-}
-
-/// The time between the stop signal and SIGKILL, or `None` to use the default. It is zero if the stop
-/// signal is itself SIGKILL.
-fn grace_period(args: &RunArgs) -> Option<Duration> {
-    match args.child.signal {
-        Signal::KILL => Some(Duration::ZERO),
-        _ => args.child.kill_after,
     }
 }

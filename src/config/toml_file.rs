@@ -12,6 +12,7 @@ use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};
 
 use super::setting::{RawSetting, Source};
+use super::url;
 use crate::cli::legacy;
 use crate::cli::options::{self, FileScope, RunOption, ValueKind};
 use crate::model::{Failure, LockName, printable};
@@ -32,13 +33,26 @@ pub(super) struct Sections {
     pub by_lock: BTreeMap<String, Vec<RawSetting>>,
 }
 
-/// Parses `text`, which is the content of the file at `path`.
-pub(super) fn parse(path: &Path, text: &str) -> Result<Sections, Failure> {
-    let parser = Parser::new(path, text);
-    match DeTable::parse(text) {
-        Ok(document) => parser.sections(document.get_ref()),
-        Err(error) => Err(parser.syntax_error(&error)),
+impl Sections {
+    /// The settings of each section, with the name of its lock. The top-level settings come first.
+    pub(super) fn iter_mut(
+        &mut self,
+    ) -> impl Iterator<Item = (Option<&str>, &mut Vec<RawSetting>)> {
+        let by_lock = self.by_lock.iter_mut();
+        let by_lock = by_lock.map(|(lock, settings)| (Some(lock.as_str()), settings));
+        [(None, &mut self.for_all)].into_iter().chain(by_lock)
     }
+}
+
+/// Parses `text`, which is the content of the file at `path`. Returns the settings that are intact,
+/// and the first mistake if there is one.
+pub(super) fn parse(path: &Path, text: &str) -> (Sections, Option<Failure>) {
+    let (document, errors) = DeTable::parse_recoverable(text);
+
+    let mut parser = Parser::new(path, text);
+    parser.note_syntax_errors(&errors);
+    let sections = parser.sections(document.get_ref());
+    (sections, parser.mistake)
 }
 
 /// The line that starts the section of a lock, such as `[lock.backup]` or `[lock."a b"]`.
@@ -56,7 +70,7 @@ pub fn section_header(lock: &str) -> String {
 
 /// Resolves a `path` that appears in the configuration file `file`. Relative paths are resolved
 /// against that file's directory, and `fd:N` stands for `/dev/fd/N`.
-pub(super) fn resolve_path(file: &Path, path: &str) -> PathBuf {
+fn resolve_path(file: &Path, path: &str) -> PathBuf {
     let path = legacy::expand_descriptor(path.into());
     match file.parent() {
         Some(directory) => directory.join(path),
@@ -70,6 +84,9 @@ struct Parser<'a> {
     /// The offset of each newline. A generated file can have thousands of keys, so recounting the
     /// lines for each key would be too slow.
     newlines: Vec<usize>,
+    /// The first line that isn't valid TOML. What the parser recovers from there on is a guess.
+    first_invalid_line: Option<usize>,
+    mistake: Option<Failure>,
 }
 
 impl<'a> Parser<'a> {
@@ -79,67 +96,116 @@ impl<'a> Parser<'a> {
             path,
             text,
             newlines,
+            first_invalid_line: None,
+            mistake: None,
+        }
+    }
+
+    fn note_syntax_errors(&mut self, errors: &[toml::de::Error]) {
+        let offsets = errors
+            .iter()
+            .map(|error| error.span().map_or(0, |span| span.start));
+        self.first_invalid_line = offsets.min().map(|offset| self.line_number(offset));
+        self.mistake = errors.first().map(|error| self.syntax_error(error));
+    }
+
+    /// Returns the value of `result`, or remembers its error if it is the file's first mistake.
+    fn note<T>(&mut self, result: Result<T, Failure>) -> Option<T> {
+        match result {
+            Ok(value) => Some(value),
+            Err(mistake) => {
+                self.mistake.get_or_insert(mistake);
+                None
+            }
         }
     }
 
     /// Splits the document into top-level settings and `[lock.NAME]` sections.
-    fn sections(&self, document: &DeTable<'_>) -> Result<Sections, Failure> {
+    fn sections(&mut self, document: &DeTable<'_>) -> Sections {
         let mut sections = Sections::default();
 
         for (key, value) in document.iter() {
             match value.get_ref() {
                 DeValue::Table(locks) if key.get_ref() == "lock" => {
-                    for (name, section) in locks.iter() {
-                        let settings = self.lock_section(name, section.get_ref())?;
-                        sections
-                            .by_lock
-                            .insert(name.get_ref().to_string(), settings);
-                    }
+                    sections.by_lock = self.lock_sections(locks);
                 }
-                value => sections.for_all.push(self.setting_for_all(key, value)?),
+                _ => sections
+                    .for_all
+                    .extend(self.read_key(key, value, FileScope::Anywhere)),
             }
         }
-        Ok(sections)
+        sections
     }
 
-    /// Parses one `[lock.NAME]` section, and checks that `name` is a valid lock name.
-    fn lock_section(
+    fn lock_sections(&mut self, locks: &DeTable<'_>) -> BTreeMap<String, Vec<RawSetting>> {
+        let mut by_lock = BTreeMap::new();
+
+        for (name, section) in locks.iter() {
+            let Some(section) = self.note(self.lock_section(name, section.get_ref())) else {
+                continue;
+            };
+
+            let mut settings = Vec::new();
+            for (key, value) in section.iter() {
+                settings.extend(self.read_key(key, value, FileScope::OneLock));
+            }
+            by_lock.insert(name.get_ref().to_string(), settings);
+        }
+        by_lock
+    }
+
+    /// Checks that `section` is a table and that `name` is a valid lock name.
+    fn lock_section<'t, 'i>(
         &self,
         name: &Key<'_>,
-        section: &DeValue<'_>,
-    ) -> Result<Vec<RawSetting>, Failure> {
+        section: &'t DeValue<'i>,
+    ) -> Result<&'t DeTable<'i>, Failure> {
         let DeValue::Table(section) = section else {
             return Err(self.error(name, "the name of the lock is missing: [lock.NAME]"));
         };
         if let Err(error) = name.get_ref().parse::<LockName>() {
             return Err(self.error(name, error));
         }
-
-        let mut settings = Vec::new();
-        for (key, value) in section.iter() {
-            let option = self.option(key, value.get_ref())?;
-            settings.push(self.setting(option, key, value.get_ref())?);
+        if url::is_store_url_with_password(name.get_ref()) {
+            return Err(self.error(name, "a lock name must not be a store URL with a password"));
         }
-        Ok(settings)
+        Ok(section)
     }
 
-    /// Parses a top-level key. Fails if the option is only allowed in a `[lock.NAME]` section.
-    fn setting_for_all(&self, key: &Key<'_>, value: &DeValue<'_>) -> Result<RawSetting, Failure> {
-        let option = self.option(key, value)?;
-        if option.file_scope == FileScope::OneLock {
+    /// Parses one key, in a place where it needs the scope `needed`. Returns `None` if the key has a
+    /// mistake, or if a syntax error casts doubt on it.
+    fn read_key(
+        &mut self,
+        key: &Key<'_>,
+        value: &Spanned<DeValue<'_>>,
+        needed: FileScope,
+    ) -> Option<RawSetting> {
+        let option = self.note(self.option(key, value.get_ref()))?;
+        if needed == FileScope::Anywhere && option.file_scope == FileScope::OneLock {
             let problem = format!(
                 "{} can only be set for a single lock: move it to [lock.NAME]",
                 option.key
             );
-            return Err(self.error(key, problem));
+            return self.note(Err(self.error(key, problem)));
         }
-        self.setting(option, key, value)
+
+        // Never run a command that is only a guess. It could be cut short, or belong to another lock.
+        let last_line = self.line_number(value.span().end.saturating_sub(1));
+        let is_guess = self
+            .first_invalid_line
+            .is_some_and(|line| line <= last_line);
+        if is_guess && option.kind == ValueKind::ShellCommand {
+            return None;
+        }
+        self.note(self.setting(option, key, value.get_ref()))
     }
 
     /// Looks up the option for `key`. If the key is unknown, the error suggests a similar one.
     fn option(&self, key: &Key<'_>, value: &DeValue<'_>) -> Result<&'static RunOption, Failure> {
         let name = key.get_ref().as_ref();
-        if let Some(option) = options::find_key(name) {
+        if let Some(option) = options::find(name)
+            && option.file_scope != FileScope::Nowhere
+        {
             return Ok(option);
         }
         if let DeValue::Table(_) = value {
@@ -147,7 +213,7 @@ impl<'a> Parser<'a> {
         }
 
         let mut problem = format!("unknown key {}", printable::user_value(name));
-        let known = options::keys().map(|option| option.key.as_str());
+        let known = options::keys().map(|option| option.key);
         if let Some(similar) = spelling::closest(&name.to_lowercase(), known) {
             problem += &format!(": did you mean {similar}?");
         }
@@ -157,27 +223,27 @@ impl<'a> Parser<'a> {
     /// Converts a TOML value to a raw setting that records its file and line.
     fn setting(
         &self,
-        option: &RunOption,
+        option: &'static RunOption,
         key: &Key<'_>,
         value: &DeValue<'_>,
     ) -> Result<RawSetting, Failure> {
-        let Some(text) = to_text(value, option.value_kind) else {
-            let expected = match option.value_kind {
-                ValueKind::Command => "a shell command in quotes, or false",
+        let Some(text) = to_text(value, option.kind) else {
+            let expected = match option.kind {
+                ValueKind::ShellCommand => "a shell command in quotes, or false",
                 _ => "a quoted string, a number, true or false",
             };
             return Err(self.error(key, format!("{}: must be {expected}", option.key)));
         };
 
-        let value = match option.value_kind {
+        let value = match option.kind {
             ValueKind::Path => resolve_path(self.path, &text).into_os_string(),
-            ValueKind::Command | ValueKind::List | ValueKind::Other => text.into(),
+            _ => text.into(),
         };
         let source = Source::File {
             path: self.path.to_owned(),
             line: self.line_number(key.span().start),
         };
-        Ok(RawSetting::new(&option.id, value, source))
+        Ok(RawSetting::new(option, value, source))
     }
 
     /// Describes a syntax error without quoting the line, which may contain a password.
@@ -224,8 +290,8 @@ fn to_text(value: &DeValue<'_>, kind: ValueKind) -> Option<String> {
     match value {
         DeValue::String(text) => Some(text.to_string()),
         // Someone who writes `notify = false` wants no hook, rather than the program false(1).
-        DeValue::Boolean(false) if kind == ValueKind::Command => Some(String::new()),
-        _ if kind == ValueKind::Command => None,
+        DeValue::Boolean(false) if kind == ValueKind::ShellCommand => Some(String::new()),
+        _ if kind == ValueKind::ShellCommand => None,
         DeValue::Boolean(value) => Some(value.to_string()),
         DeValue::Float(number) => Some(number.as_str().trim_start_matches('+').to_owned()),
         DeValue::Integer(number) => match i64::from_str_radix(number.as_str(), number.radix()) {
@@ -236,7 +302,7 @@ fn to_text(value: &DeValue<'_>, kind: ValueKind) -> Option<String> {
         DeValue::Array(items) if kind == ValueKind::List => {
             let items: Option<Vec<_>> = items
                 .iter()
-                .map(|item| to_text(item.get_ref(), ValueKind::Other))
+                .map(|item| to_text(item.get_ref(), ValueKind::Plain))
                 .collect();
             Some(items?.join(","))
         }

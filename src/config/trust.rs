@@ -1,51 +1,36 @@
-//! Decides whether a configuration file may name a command for tasklock to run.
+//! Finds out who else can change a configuration file.
 //!
-//! Anyone who can modify such a file can execute arbitrary code as the user who runs tasklock. So,
-//! as with ssh(1), the file and every directory above it must belong to that user or to root, and
-//! must not be group- or world-writable. Sticky directories and directories on a read-only mount
-//! may have any permissions.
+//! Some keys give power over the user who runs tasklock: `notify` runs any command, and `report`
+//! overwrites any file. Whoever can write to the file has that power, and so does whoever can replace
+//! it. So, as ssh(1) does, we also check every directory and symlink on the way to the file.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{self, Path, PathBuf};
 
-use crate::model::printable;
+use crate::cli::options::Writers;
 use crate::output::shell;
 use crate::sys::{self, user};
 
 pub(super) const ROOT_UID: u32 = 0;
 
-/// The write permission bits for the group and for everyone else.
-const GROUP_OR_WORLD_WRITABLE: u32 = 0o022;
+const GROUP_WRITABLE: u32 = 0o020;
+const WORLD_WRITABLE: u32 = 0o002;
 
 /// In a directory with this mode bit, such as `/tmp`, users can replace only their own files.
 const STICKY: u32 = 0o1000;
 
-/// How many levels of symlinks to follow, so that a loop of symlinks can't make us recurse forever.
-const MAX_SYMLINK_DEPTH: u32 = 40;
+/// How many symlinks to follow, so that a loop of symlinks can't make us recurse forever.
+const MAX_SYMLINKS: u32 = 40;
 
-/// Why a file isn't trusted. Each variant holds the offending file, directory or symlink.
-#[derive(Clone, Debug, thiserror::Error)]
-pub enum Untrusted {
-    #[error("other users can write to {}", printable::path(.0))]
-    Writable(PathBuf),
-    #[error("{} belongs to another user", printable::path(.0))]
-    Foreign(PathBuf),
-    #[error("the permissions of {} cannot be checked", printable::path(.0))]
-    Unknown(PathBuf),
-}
-
-impl Untrusted {
-    pub(super) fn remedy(&self) -> String {
-        match self {
-            Untrusted::Writable(path) => {
-                format!("chmod go-w {}", shell::quote(&path.to_string_lossy()))
-            }
-            Untrusted::Foreign(_) | Untrusted::Unknown(_) => {
-                "use a file that only you or root can change, or pass --notify".to_owned()
-            }
-        }
-    }
+/// How a file, directory or symlink lets other users change a configuration file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Weakness {
+    WritableByEveryone,
+    WritableBySome,
+    Foreign,
+    Unknown,
 }
 
 /// How a file was opened.
@@ -56,20 +41,173 @@ pub(super) enum Opened {
     ByDescriptor,
 }
 
-/// Checks that no other user can modify the file that was opened as `path`, or put another file in
-/// its place. `metadata` has to come from the open file.
-pub(super) fn check(path: &Path, metadata: &Metadata, opened: Opened) -> Result<(), Untrusted> {
-    // If `path` is a symlink, a message about the file has to name the symlink's target.
-    let target = path.canonicalize().unwrap_or_else(|_| path.to_owned());
-    check_owner(&target, metadata)?;
-    if metadata.mode() & GROUP_OR_WORLD_WRITABLE != 0 && !has_placeholder_mode(metadata) {
-        return Err(Untrusted::Writable(target));
+/// Everything that lets other users change or replace one file.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Weaknesses {
+    paths: BTreeMap<Weakness, Vec<PathBuf>>,
+}
+
+/// Why a file may not set a key, and what to do about it.
+#[derive(Clone, Debug)]
+pub(super) struct Untrusted {
+    pub cause: String,
+    pub remedy: String,
+}
+
+impl Weaknesses {
+    /// Examines `file`, which was opened as `path`. `metadata` has to come from the open file.
+    pub(super) fn of(file: &File, metadata: &Metadata, path: &Path, opened: Opened) -> Weaknesses {
+        let mut found = Weaknesses::default();
+
+        // If `path` is a symlink, a message about the file has to name the symlink's target.
+        let target = path.canonicalize().unwrap_or_else(|_| path.to_owned());
+        found.check_owner(&target, metadata);
+        if !has_placeholder_mode(metadata) {
+            let is_reachable = metadata.nlink() > 0 && !is_read_only(file);
+            if metadata.mode() & WORLD_WRITABLE != 0 && is_reachable {
+                found.add(Weakness::WritableByEveryone, &target);
+            } else if metadata.mode() & (GROUP_WRITABLE | WORLD_WRITABLE) != 0 {
+                found.add(Weakness::WritableBySome, &target);
+            }
+        }
+
+        if let Opened::ByPath = opened {
+            found.check_path(path, metadata);
+        }
+        found
     }
 
-    match opened {
-        Opened::ByPath => check_path(path, metadata),
-        Opened::ByDescriptor => Ok(()),
+    /// Fails if more users than `writers` can change the file. The error names every path that has
+    /// to be fixed.
+    pub(super) fn check(&self, writers: Writers) -> Result<(), Untrusted> {
+        let by_everyone = self.quoted(Weakness::WritableByEveryone);
+        match writers {
+            Writers::Anyone => Ok(()),
+            Writers::NotEveryone if by_everyone.is_empty() => Ok(()),
+            Writers::NotEveryone => Err(Untrusted {
+                cause: format!("everyone can write to {}", by_everyone.join(" and ")),
+                remedy: format!("chmod o-w {}", by_everyone.join(" ")),
+            }),
+            Writers::OnlyUserAndRoot if self.paths.is_empty() => Ok(()),
+            Writers::OnlyUserAndRoot => Err(self.describe_all()),
+        }
     }
+
+    fn describe_all(&self) -> Untrusted {
+        let mut writable = self.quoted(Weakness::WritableByEveryone);
+        writable.extend(self.quoted(Weakness::WritableBySome));
+
+        let mut causes = Vec::new();
+        for path in self.quoted(Weakness::Foreign) {
+            causes.push(format!("{path} belongs to another user"));
+        }
+        for path in self.quoted(Weakness::Unknown) {
+            causes.push(format!("the permissions of {path} cannot be checked"));
+        }
+
+        let mut remedies = Vec::new();
+        if !causes.is_empty() {
+            remedies.push("use a file that only you or root can change, or pass --notify".into());
+        }
+        if !writable.is_empty() {
+            causes.push(format!(
+                "other users can write to {}",
+                writable.join(" and ")
+            ));
+            remedies.push(format!("chmod go-w {}", writable.join(" ")));
+        }
+        Untrusted {
+            cause: causes.join(", and "),
+            remedy: remedies.join("; "),
+        }
+    }
+
+    /// The paths that have `weakness`, quoted for the shell.
+    fn quoted(&self, weakness: Weakness) -> Vec<String> {
+        let paths = self.paths.get(&weakness).into_iter().flatten();
+        Vec::from_iter(paths.map(|path| shell::quote(&path.to_string_lossy())))
+    }
+
+    fn add(&mut self, weakness: Weakness, path: &Path) {
+        let paths = self.paths.entry(weakness).or_default();
+        if !paths.iter().any(|known| known == path) {
+            paths.push(path.to_owned());
+        }
+    }
+
+    /// Checks that `path` still leads to the `opened` file, and who could change that.
+    fn check_path(&mut self, path: &Path, opened: &Metadata) {
+        let absolute = path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        let mut links_left = MAX_SYMLINKS;
+        self.check_components(&absolute, &mut links_left);
+
+        let identity = |metadata: &Metadata| (metadata.dev(), metadata.ino());
+        let current = absolute.metadata();
+        if !current.is_ok_and(|current| identity(&current) == identity(opened)) {
+            self.add(Weakness::Unknown, path);
+        }
+    }
+
+    /// Checks each component of the absolute `path`, and recurses into the target of each symlink.
+    fn check_components(&mut self, path: &Path, links_left: &mut u32) {
+        for ancestor in path.ancestors() {
+            let Ok(metadata) = ancestor.symlink_metadata() else {
+                self.add(Weakness::Unknown, ancestor);
+                continue;
+            };
+
+            // Several paths can lead to one directory, which the message should name only once.
+            let name = real_name(ancestor);
+            self.check_owner(&name, &metadata);
+            if metadata.is_symlink() {
+                self.check_target(&name, links_left);
+            } else if metadata.is_dir() {
+                self.check_directory(&name, &metadata);
+            }
+        }
+    }
+
+    fn check_target(&mut self, symlink: &Path, links_left: &mut u32) {
+        let (Ok(target), 1..) = (fs::read_link(symlink), *links_left) else {
+            return self.add(Weakness::Unknown, symlink);
+        };
+        *links_left -= 1;
+
+        // Resolve a relative target against the symlink's directory. Collecting the components
+        // drops a trailing slash, which would make `symlink_metadata` follow a second symlink.
+        let target: PathBuf = symlink.with_file_name(target).components().collect();
+        self.check_components(&target, links_left);
+    }
+
+    fn check_directory(&mut self, directory: &Path, metadata: &Metadata) {
+        let weakness = match metadata.mode() {
+            mode if mode & STICKY != 0 => return,
+            mode if mode & WORLD_WRITABLE != 0 => Weakness::WritableByEveryone,
+            mode if mode & GROUP_WRITABLE != 0 => Weakness::WritableBySome,
+            _ => return,
+        };
+
+        // Accept a read-only mount, because Kubernetes mounts a ConfigMap read-only but with mode 777.
+        // We can't tell whether the same directory is also mounted writable somewhere else.
+        if !File::open(directory).is_ok_and(|file| is_read_only(&file)) {
+            self.add(weakness, directory);
+        }
+    }
+
+    fn check_owner(&mut self, path: &Path, metadata: &Metadata) {
+        if metadata.uid() != user::id() && metadata.uid() != ROOT_UID {
+            self.add(Weakness::Foreign, path);
+        }
+    }
+}
+
+/// Resolves the symlinks in the directories above `path`, but not `path` itself.
+fn real_name(path: &Path) -> PathBuf {
+    let resolved = match (path.parent(), path.file_name()) {
+        (Some(parent), Some(name)) => parent.canonicalize().map(|parent| parent.join(name)),
+        _ => path.canonicalize(),
+    };
+    resolved.unwrap_or_else(|_| path.to_owned())
 }
 
 /// Whether the file is a pipe that belongs to no file system, so that nobody can open it by name.
@@ -78,56 +216,6 @@ fn has_placeholder_mode(metadata: &Metadata) -> bool {
     metadata.file_type().is_fifo() && metadata.dev() == 0 && metadata.nlink() == 0
 }
 
-/// Checks that `path` still leads to the `opened` file, and that no other user can change that.
-fn check_path(path: &Path, opened: &Metadata) -> Result<(), Untrusted> {
-    let unknown = || Untrusted::Unknown(path.to_owned());
-    let absolute = path::absolute(path).map_err(|_| unknown())?;
-    check_components(&absolute, MAX_SYMLINK_DEPTH)?;
-
-    let current = absolute.metadata().map_err(|_| unknown())?;
-    if (current.dev(), current.ino()) != (opened.dev(), opened.ino()) {
-        return Err(unknown());
-    }
-    Ok(())
-}
-
-/// Checks each component of the absolute `path`, and recurses into the target of each symlink.
-fn check_components(path: &Path, links_left: u32) -> Result<(), Untrusted> {
-    for ancestor in path.ancestors() {
-        let unknown = || Untrusted::Unknown(ancestor.to_owned());
-        let metadata = ancestor.symlink_metadata().map_err(|_| unknown())?;
-        check_owner(ancestor, &metadata)?;
-
-        if metadata.is_symlink() {
-            let target = fs::read_link(ancestor).map_err(|_| unknown())?;
-            let links_left = links_left.checked_sub(1).ok_or_else(unknown)?;
-
-            // Resolve a relative target against the symlink's directory. Collecting the components
-            // drops a trailing slash, which would make `symlink_metadata` follow a second symlink.
-            let target: PathBuf = ancestor.with_file_name(target).components().collect();
-            check_components(&target, links_left)?;
-        } else if metadata.is_dir() && lets_others_replace_files(ancestor, &metadata) {
-            return Err(Untrusted::Writable(ancestor.to_owned()));
-        }
-    }
-    Ok(())
-}
-
-fn check_owner(path: &Path, metadata: &Metadata) -> Result<(), Untrusted> {
-    if metadata.uid() != user::id() && metadata.uid() != ROOT_UID {
-        return Err(Untrusted::Foreign(path.to_owned()));
-    }
-    Ok(())
-}
-
-fn lets_others_replace_files(directory: &Path, metadata: &Metadata) -> bool {
-    if metadata.mode() & GROUP_OR_WORLD_WRITABLE == 0 || metadata.mode() & STICKY != 0 {
-        return false;
-    }
-
-    // Accept a read-only mount, because Kubernetes mounts a ConfigMap read-only but with mode 777.
-    // We can't tell whether the same directory is also mounted writable somewhere else.
-    let is_read_only =
-        File::open(directory).and_then(|file| sys::file::is_on_read_only_file_system(&file));
-    !is_read_only.unwrap_or(false)
+fn is_read_only(file: &File) -> bool {
+    sys::file::is_on_read_only_file_system(file).unwrap_or(false)
 }

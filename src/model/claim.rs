@@ -94,12 +94,12 @@ impl Claim {
 }
 
 /// Which older runs have to make way for a run with `--replace`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, clap::ValueEnum)]
 #[serde(rename_all = "snake_case")]
 pub enum Replace {
-    /// Older runs that are waiting give up.
+    // Older runs that are waiting give up.
     Waiting,
-    /// Older runs that are waiting give up, and the holders are asked to stop.
+    // Older runs that are waiting give up, and the holders are asked to stop.
     Running,
 }
 

@@ -13,7 +13,7 @@ pub enum Wait {
 }
 
 /// What to do with a running command if the lock is lost (`--on-lost`).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum OnLost {
     #[default]
     Stop,
@@ -21,11 +21,11 @@ pub enum OnLost {
 }
 
 /// What to do if the store can't be reached before the command starts (`--on-unavailable`).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum OnUnavailable {
     #[default]
     Fail,
-    Skip,
-    /// Run the command without the lock.
+    // Run the command without the lock.
     Run,
+    Skip,
 }

@@ -9,7 +9,7 @@ use crate::model::RunOutcome;
 use crate::output::width::width_limit;
 
 /// When to use colour.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum ColorMode {
     Auto,
     Always,

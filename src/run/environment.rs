@@ -37,7 +37,7 @@ pub fn for_command(
     }
 
     match grant {
-        Some(grant) if args.wait.slots.is_some() => {
+        Some(grant) if args.options.wait.slots.is_some() => {
             variables.push(set("TASKLOCK_SLOT", grant.slot.to_string()));
         }
         _ => variables.push(remove("TASKLOCK_SLOT")),

@@ -27,7 +27,7 @@ pub fn prepare<'a>(session: &Session, args: &'a RunArgs) -> Launcher<'a, HeldSlo
 }
 
 fn program<'a>(args: &'a RunArgs, plan: &Plan) -> Program<'a> {
-    let grouping = if plan.shares_terminal || args.foreground {
+    let grouping = if plan.shares_terminal || args.options.launch.foreground {
         Grouping::Shared
     } else {
         Grouping::Own
@@ -45,7 +45,7 @@ fn program<'a>(args: &'a RunArgs, plan: &Plan) -> Program<'a> {
 
 /// How to capture the command's output, or `None` if no option needs the output.
 fn capture(args: &RunArgs) -> Option<Capture> {
-    let options = &args.output;
+    let options = &args.options.output;
     let visibility = if options.output_on_failure {
         Visibility::OnFailure
     } else if options.record_last_line {
@@ -55,7 +55,7 @@ fn capture(args: &RunArgs) -> Option<Capture> {
     };
 
     // With a short ttl, wait less, so that the wait uses up only a small part of the lease.
-    let last_line_timeout = LAST_LINE_TIMEOUT.min(args.ttl / 10);
+    let last_line_timeout = LAST_LINE_TIMEOUT.min(args.options.locking.ttl / 10);
     let killed_message = format!("tasklock: \"{}\" failed: tasklock was killed\n", args.name);
     Some(Capture {
         visibility,

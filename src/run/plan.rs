@@ -10,9 +10,7 @@ use super::identity;
 use crate::cli::{ChildArgs, RunArgs, WaitArgs, WaitLimit};
 use crate::config::Settings;
 use crate::model::lease::Timing;
-use crate::model::{
-    Claim, CommandPolicy, Failure, Holder, OnUnavailable, Plan, Repeat, Token, Wait,
-};
+use crate::model::{Claim, CommandPolicy, Holder, OnUnavailable, Plan, Repeat, Token, Wait};
 use crate::output::log;
 use crate::process::nesting::enclosing_runs;
 use crate::sys::random;
@@ -24,19 +22,19 @@ const CI_REMINDER_INTERVAL: Duration = Duration::from_mins(5);
 
 /// The plan for running a command under a lock.
 pub fn for_command(args: &RunArgs, settings: &Settings) -> Result<Plan> {
-    let timing = settings.timing(args)?;
+    let timing = settings.validate_run(&args.options)?;
     let claim = claim(args)?;
-    let delay = random_delay(args.schedule.jitter)?;
+    let delay = random_delay(args.options.schedule.jitter)?;
 
-    let mut plan = for_lock(claim, timing, &args.wait, settings)?;
+    let mut plan = for_lock(claim, timing, &args.options.wait, settings);
     if let Some(limit) = &mut plan.claim.wait_limit {
         *limit += delay;
     }
 
     Ok(Plan {
         delay,
-        on_unavailable: args.on_unavailable,
-        command: command_policy(&args.child),
+        on_unavailable: args.options.locking.on_unavailable,
+        command: command_policy(&args.options.child),
         // Check for a controlling terminal instead of using isatty(3), because Ctrl-C reaches the
         // command even if its standard streams are redirected.
         shares_terminal: Tty::open().is_some(),
@@ -46,20 +44,12 @@ pub fn for_command(args: &RunArgs, settings: &Settings) -> Result<Plan> {
 
 /// Builds a plan for acquiring a lock, leaving the command-related fields at their defaults. The
 /// plan's claim is `claim` with the options from `args` filled in.
-pub fn for_lock(
-    claim: Claim,
-    timing: Timing,
-    args: &WaitArgs,
-    settings: &Settings,
-) -> Result<Plan, Failure> {
+pub fn for_lock(claim: Claim, timing: Timing, args: &WaitArgs, settings: &Settings) -> Plan {
     let wait = match args.wait_limit() {
         None | Some(WaitLimit::UpTo(Duration::ZERO)) => Wait::No,
         Some(WaitLimit::UpTo(limit)) => Wait::For(limit),
         Some(WaitLimit::Forever) => Wait::Forever,
     };
-    if args.replace.is_some() && wait == Wait::No {
-        return Err(Failure::usage("--replace needs --wait, as in --wait 10m"));
-    }
 
     let wait_limit = match wait {
         Wait::No => Some(Duration::ZERO),
@@ -81,7 +71,7 @@ pub fn for_lock(
         Repeat::Never
     };
 
-    Ok(Plan {
+    Plan {
         claim,
         timing,
         wait,
@@ -91,7 +81,7 @@ pub fn for_lock(
         reminders,
         command: CommandPolicy::default(),
         shares_terminal: false,
-    })
+    }
 }
 
 /// The options that say when to stop the command, and what counts as a success.
@@ -109,27 +99,31 @@ fn claim(args: &RunArgs) -> Result<Claim> {
     // The argument parser requires a command, so `args.command` is never empty.
     let program = &args.command[0];
     let holder = Holder {
-        step_of: args.step_of.clone(),
-        ..identity::holder(&args.wait, program)?
+        step_of: args.options.locking.step_of.clone(),
+        ..identity::holder(&args.options.wait, program)?
     };
 
     // `--keep` has a default value, but it only applies to the steps of a pipeline.
-    let keep = if args.step_of.is_some() {
-        args.keep
+    let keep = if args.options.locking.step_of.is_some() {
+        args.options.locking.keep
     } else {
         Duration::ZERO
     };
 
-    let schedule = &args.schedule;
+    let schedule = &args.options.schedule;
     Ok(Claim {
         holder,
         keep,
         min_hold: schedule.min_hold,
         once_per: schedule.once_per(),
-        once_attempts: args.once_attempts(),
+        once_attempts: args.options.once_attempts(),
         once_since: schedule.once_since(Timestamp::now())?,
         once_key: schedule.once_key.clone(),
-        ..Claim::new(args.name.clone(), Token::random()?, args.ttl)
+        ..Claim::new(
+            args.name.clone(),
+            Token::random()?,
+            args.options.locking.ttl,
+        )
     })
 }
 

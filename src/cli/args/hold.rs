@@ -1,14 +1,23 @@
 //! The options of the subcommands that let a script hold a lock: `acquire`, `refresh`, `release`
 //! and `check`.
 
+use std::str::FromStr;
 use std::time::Duration;
 
-use clap::{Args, ValueEnum};
+use clap::{Args, ValueEnum, value_parser};
 
-use super::{ChildArgs, LogArgs, OWN_LOCK, WaitArgs};
+use super::OWN_LOCK;
+use crate::cli::options::{
+    CONFLICT_EXIT_CODE, ChildArgs, InvalidOption, LogArgs, NAME, RawValues, TOKEN, WaitArgs,
+};
 use crate::cli::values;
-use crate::exit::Code;
 use crate::model::{LockName, Token};
+
+/// The clap id of `--while`.
+const PROCESS: &str = "process";
+
+/// The clap id of `--ttl`. The `ttl` setting is meant for runs, so it must not apply here.
+const LEASE: &str = "lease";
 
 /// The arguments of `tasklock acquire`.
 #[derive(Clone, Debug, Args)]
@@ -21,8 +30,8 @@ pub struct AcquireArgs {
     /// In a shell script, pass `$$` to lock the rest of the script. A background process named
     /// `lock-holder` keeps the lock until the script exits or calls `tasklock release`. If the lock
     /// is lost, `lock-holder` stops the script.
-    #[arg(id = "process", long = "while", value_name = "PID")]
-    #[arg(conflicts_with_all = ["lease", "token", "format", "json"])]
+    #[arg(id = PROCESS, long = "while", value_name = "PID")]
+    #[arg(conflicts_with_all = [LEASE, TOKEN.key, "format", "json"])]
     pub process: Option<i32>,
 
     /// Hold the lock for DUR and print a token
@@ -30,8 +39,8 @@ pub struct AcquireArgs {
     /// Use this option instead of --while when no single process lives for the whole job. Nothing
     /// renews the lock automatically, so it expires after DUR unless you renew it with `tasklock
     /// refresh`. This option requires Redis.
-    #[arg(id = "lease", long = "ttl", value_name = "DUR", value_parser = values::at_least_a_second)]
-    #[arg(required_unless_present = "process")]
+    #[arg(id = LEASE, long = "ttl", value_name = "DUR", value_parser = values::at_least_a_second)]
+    #[arg(required_unless_present = PROCESS)]
     pub ttl: Option<Duration>,
 
     /// Use T as the token instead of a random one
@@ -49,7 +58,8 @@ pub struct AcquireArgs {
     /// Exit with N if the lock is held or paused
     ///
     /// The exit codes for errors, such as an unreachable store, don't change.
-    #[arg(short = 'E', long, value_name = "N", default_value_t = Code::Skipped as u8)]
+    #[arg(id = CONFLICT_EXIT_CODE.key, short = 'E', long = CONFLICT_EXIT_CODE.key)]
+    #[arg(value_name = "N", default_value = CONFLICT_EXIT_CODE.default)]
     pub conflict_exit_code: u8,
 
     #[command(flatten)]
@@ -72,6 +82,23 @@ pub struct AcquireArgs {
     /// This is shorthand for `--format json`.
     #[arg(long, conflicts_with = "format")]
     pub json: bool,
+}
+
+impl AcquireArgs {
+    /// The ids of the options that `acquire -h` shows, apart from those that it shares with a run.
+    pub(in crate::cli) const COMMON: [&str; 2] = [PROCESS, LEASE];
+
+    /// Takes the options that `acquire` shares with a run from `values`.
+    pub(in crate::cli) fn read_settings(
+        &mut self,
+        values: &impl RawValues,
+    ) -> Result<(), InvalidOption> {
+        self.wait = WaitArgs::read(values)?;
+        self.conflict_exit_code = CONFLICT_EXIT_CODE.read(values, value_parser!(u8))?;
+        self.child = ChildArgs::read(values)?;
+        self.log = LogArgs::read(values)?;
+        Ok(())
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -98,13 +125,22 @@ pub struct TokenArgs {
     pub token: Option<Token>,
 }
 
+impl TokenArgs {
+    pub(in crate::cli) fn read(values: &impl RawValues) -> Result<TokenArgs, InvalidOption> {
+        Ok(TokenArgs {
+            name: NAME.read(values, LockName::from_str)?,
+            token: TOKEN.read(values, Token::from_str)?,
+        })
+    }
+}
+
 /// The arguments of `tasklock refresh`.
 #[derive(Clone, Debug, Args)]
 pub struct RefreshArgs {
     /// Make the lock expire DUR from now
     ///
     /// By default, the lock is renewed for the ttl that was last given to `acquire` or `refresh`.
-    #[arg(id = "lease", long = "ttl", value_name = "DUR", value_parser = values::at_least_a_second)]
+    #[arg(id = LEASE, long = "ttl", value_name = "DUR", value_parser = values::at_least_a_second)]
     pub ttl: Option<Duration>,
 
     #[command(flatten)]

@@ -50,7 +50,6 @@ pub struct StatusArgs {
     /// With --max-age or --min-hosts, only the warnings are printed, so a check run by cron sends
     /// an email only when it fails. If you pass neither --max-age nor --min-hosts, only the locks
     /// whose last run failed are shown.
-    // The explicit id keeps the `quiet` setting, which is meant for runs, from applying here.
     #[arg(id = "only_problems", short = 'q', long = "quiet")]
     pub quiet: bool,
 

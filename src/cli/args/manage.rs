@@ -87,9 +87,7 @@ pub struct PauseArgs {
     /// Tell others why the locks are paused
     ///
     /// The text appears in `tasklock status` and in the message of every run that the pause blocks.
-    // Use a separate id, so that a `reason` from a configuration file doesn't become the reason for
-    // the pause. That setting is only meant for running commands.
-    #[arg(id = "pause_reason", long = "reason", value_name = "TEXT", value_parser = values::lossy_text())]
+    #[arg(id = "pause_reason", long = "reason", value_name = "TEXT", value_parser = values::public_text())]
     pub reason: Option<String>,
 
     /// Wait up to DUR for running jobs to finish

@@ -1,11 +1,10 @@
-//! The definition of every option and operand.
+//! The arguments of a run and of each subcommand.
 //!
-//! Adding a field to [`RunArgs`], or to a struct flattened into it, creates both a command-line
-//! option and a configuration key. [`super::options`] lists the exceptions.
+//! The options that files and environment variables can set are declared in [`super::options`], and
+//! are flattened into these structs. The other fields exist only on the command line.
 //!
-//! A setting from a file or the environment applies to every subcommand that has an argument with
-//! the same clap id. Some arguments have an explicit id to opt out of this. For example, a lock's
-//! `wait` setting must not affect `tasklock stop --wait`.
+//! An argument whose clap id is the key of such an option counts as that option, as `doctor --ttl`
+//! does. An argument that merely has the same name, such as `stop --wait`, needs an id of its own.
 //!
 //! A field's doc comment is the option's documentation. `-h` shows the first paragraph, while
 //! `--help`, the man page and `docs/reference.md` show all of it. Write names of options and
@@ -16,8 +15,6 @@ mod inspect;
 mod manage;
 mod run;
 mod setup;
-mod shared;
-mod store;
 
 pub use self::hold::{AcquireArgs, HoldFormat, RefreshArgs, ReleaseArgs, TokenArgs};
 pub use self::inspect::{
@@ -25,13 +22,9 @@ pub use self::inspect::{
     StatusArgs,
 };
 pub use self::manage::{ForgetArgs, LockArgs, PauseArgs, StopArgs};
-pub use self::run::{OutputArgs, RunArgs, ScheduleArgs};
+pub use self::run::RunArgs;
 pub use self::setup::{CompletionsArgs, ConfigArgs, DoctorArgs, Shell};
-pub use self::shared::{ChildArgs, LogArgs, WaitArgs};
-pub use self::store::StoreArgs;
 
 /// The clap group for the name and token of a lock that the caller holds, as in `tasklock check`.
-/// These arguments default to `TASKLOCK_NAME` and `TASKLOCK_TOKEN`, which tasklock sets for the
-/// command it runs. Subcommands without this group ignore both variables, because a command that
-/// runs under one lock often inspects or acquires another.
+/// These arguments default to `TASKLOCK_NAME` and `TASKLOCK_TOKEN`.
 pub(super) const OWN_LOCK: &str = "own_lock";

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 
+use crate::cli::options::TTL;
 use crate::cli::values;
 use crate::model::LockName;
 
@@ -38,7 +39,8 @@ pub struct DoctorArgs {
     ///
     /// Some checks depend on the ttl, such as whether a running job would survive a failover. Pass
     /// the same value that your jobs use.
-    #[arg(long, value_name = "DUR", default_value = "60s", value_parser = values::at_least_a_second)]
+    #[arg(id = TTL.key, long = TTL.key, value_name = "DUR", default_value = TTL.default)]
+    #[arg(value_parser = values::at_least_a_second)]
     pub ttl: Duration,
 
     /// Print JSON instead of text

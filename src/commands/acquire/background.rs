@@ -49,7 +49,8 @@ pub fn hold_while(raw_pid: i32, args: &AcquireArgs, settings: &Settings) -> Resu
 /// Builds the plan (the claim on the lock, the timing and the policies) for holding the lock on
 /// behalf of the `watched` process.
 fn plan(watched: Pid, args: &AcquireArgs, settings: &Settings) -> Result<Plan> {
-    let timing = settings.timing_of(&args.name)?;
+    let timing = settings.timing()?;
+    settings.validate_acquire(&args.wait)?;
 
     let script = script::name_of(watched).unwrap_or_default();
     let description = format!("{TITLE_PREFIX}{watched} {}", script.display());
@@ -63,7 +64,7 @@ fn plan(watched: Pid, args: &AcquireArgs, settings: &Settings) -> Result<Plan> {
 
     Ok(Plan {
         command: plan::command_policy(&args.child),
-        ..plan::for_lock(claim, timing, &args.wait, settings)?
+        ..plan::for_lock(claim, timing, &args.wait, settings)
     })
 }
 

@@ -18,8 +18,8 @@ use crate::exit::{Code, Exit};
 use crate::model::lease::Timing;
 use crate::model::{Claim, Failure, FailureKind, Grant, Holder, Plan, Token};
 use crate::output::json::json_line;
+use crate::output::shell;
 use crate::output::stdout::{PrintError, print_secret};
-use crate::output::{shell, tokens};
 use crate::process::script;
 use crate::run::session::Session;
 use crate::run::{identity, plan};
@@ -91,11 +91,12 @@ fn plan(args: &AcquireArgs, settings: &Settings) -> Result<Plan> {
     let timing = Timing::for_lease(ttl, kill_after, settings.explicit_store_timeout())
         .map_err(|error| Failure::usage(error.to_string()))?;
 
+    settings.validate_acquire(&args.wait)?;
+
     let token = match &args.token {
         Some(token) => token.clone(),
         None => Token::random()?,
     };
-    tokens::hide_token(token.as_str());
 
     let (pid, program) = calling_script();
     let holder = Holder {
@@ -107,7 +108,7 @@ fn plan(args: &AcquireArgs, settings: &Settings) -> Result<Plan> {
         holder,
         ..Claim::new(args.name.clone(), token, ttl)
     };
-    Ok(plan::for_lock(claim, timing, &args.wait, settings)?)
+    Ok(plan::for_lock(claim, timing, &args.wait, settings))
 }
 
 /// The pid and name of the script that is taking the lock. We record the script as the holder,

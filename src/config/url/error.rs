@@ -1,20 +1,21 @@
 //! Errors in store URLs. The messages never quote anything that could be a password.
 
+use crate::cli::options::{RunOption, URL};
 use crate::store::redis::Topology;
 
 /// An invalid store URL, or a TLS file that can't be used.
 #[derive(Debug, thiserror::Error)]
 #[error("{message}")]
 pub struct InvalidSetting {
-    /// The setting to blame, such as `url` or `tls_ca`.
-    pub setting: &'static str,
+    /// The option to blame, such as `url` or `tls-ca`.
+    pub option: &'static RunOption,
     pub message: String,
 }
 
 impl InvalidSetting {
-    pub(super) fn new(setting: &'static str, problem: impl ToString) -> InvalidSetting {
+    pub(super) fn new(option: &'static RunOption, problem: impl ToString) -> InvalidSetting {
         InvalidSetting {
-            setting,
+            option,
             message: problem.to_string(),
         }
     }
@@ -22,7 +23,7 @@ impl InvalidSetting {
 
 impl From<UrlError> for InvalidSetting {
     fn from(error: UrlError) -> InvalidSetting {
-        InvalidSetting::new("url", error)
+        InvalidSetting::new(&URL, error)
     }
 }
 

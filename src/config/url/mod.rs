@@ -5,7 +5,9 @@
 
 mod error;
 mod options;
+mod password;
 mod redis;
+mod scheme;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -14,8 +16,10 @@ use std::path::PathBuf;
 
 pub use self::error::InvalidSetting;
 use self::error::UrlError;
+pub use self::password::{Password, is_store_url_with_password, password};
+use self::scheme::split_scheme;
+pub use self::scheme::{find_url, has_tls, is_store_url};
 pub use self::tls::{TlsFiles, read_certificates};
-use crate::pasted;
 use crate::store::Location;
 
 /// Parses `url`, and loads the TLS files if the URL calls for TLS. `key_prefix` applies only to
@@ -35,37 +39,6 @@ pub fn parse(url: &str, tls: &TlsFiles, key_prefix: &str) -> Result<Location, In
         target,
         key_prefix: key_prefix.to_owned(),
     })
-}
-
-/// Extracts the store URL from text such as `export TASKLOCK_URL="redis://host" # production`. If
-/// the text has no URL or several, it is returned whole, so that [`parse`] can report the problem.
-pub fn find_url(text: &str) -> &str {
-    pasted::find_value(text, is_store_url).unwrap_or_else(|| pasted::trim(text))
-}
-
-/// Whether `text` starts like a store URL. The rest of it may still be invalid.
-pub fn is_store_url(text: &str) -> bool {
-    let (scheme, _) = split_scheme(text);
-    let protocol = scheme.split('+').next().unwrap_or_default();
-    matches!(protocol, "local" | "unix" | "redis" | "rediss")
-}
-
-/// Whether the scheme of `url` asks for TLS.
-pub fn has_tls(url: &str) -> bool {
-    let (scheme, _) = split_scheme(url);
-    scheme.starts_with("rediss")
-}
-
-/// Splits `url` at the first colon. The scheme is lowercased, and a `valkey` prefix becomes `redis`.
-/// If there is no colon, both parts are empty.
-fn split_scheme(url: &str) -> (String, &str) {
-    let (scheme, rest) = url.split_once(':').unwrap_or_default();
-    let scheme = scheme.to_ascii_lowercase();
-
-    match scheme.strip_prefix("valkey") {
-        Some(suffix) => (format!("redis{suffix}"), rest),
-        None => (scheme, rest),
-    }
 }
 
 fn check_characters(url: &str) -> Result<(), UrlError> {

@@ -1,12 +1,12 @@
 //! Loads the files that the TLS options name.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 
 use super::error::{InvalidSetting, UrlError};
-use crate::config::input;
+use crate::cli::options::{RunOption, TLS_CA, TLS_CERT, TLS_KEY, URL};
+use crate::config::input::Reader;
 use crate::model::printable;
 use crate::pasted::pem::{self, PemError};
 use crate::store::redis::{ClientIdentity, Tls, TlsSetupError, Trust};
@@ -19,8 +19,7 @@ pub struct TlsFiles {
     pub cert: Option<PathBuf>,
     pub key: Option<PathBuf>,
     pub insecure: bool,
-    /// How long to wait for a writer if one of the files is a FIFO.
-    pub timeout: Duration,
+    pub reader: Reader,
 }
 
 impl TlsFiles {
@@ -45,7 +44,7 @@ impl TlsFiles {
 
         match &self.ca {
             Some(path) => {
-                let certificates = read_certificates("tls_ca", path, self.timeout)?;
+                let certificates = read_certificates(&TLS_CA, path, &self.reader)?;
                 Ok(Trust::Custom(certificates))
             }
             None => Ok(Trust::System(host::trusted_certificates())),
@@ -60,59 +59,59 @@ impl TlsFiles {
             _ => return Err(UrlError::IncompleteClientIdentity.into()),
         };
 
-        let chain = read_certificates("tls_cert", cert, self.timeout)?;
-        let key = read_private_key("tls_key", key, self.timeout)?;
+        let chain = read_certificates(&TLS_CERT, cert, &self.reader)?;
+        let key = read_private_key(&TLS_KEY, key, &self.reader)?;
         Ok(Some(ClientIdentity::new(chain, &key)?))
     }
 }
 
 impl From<TlsSetupError> for InvalidSetting {
     fn from(error: TlsSetupError) -> InvalidSetting {
-        let setting = match error {
-            TlsSetupError::UnusableCa => "tls_ca",
-            TlsSetupError::UnsupportedKey | TlsSetupError::KeyMismatch => "tls_key",
-            TlsSetupError::Library(_) => "url",
+        let option = match error {
+            TlsSetupError::UnusableCa => &TLS_CA,
+            TlsSetupError::UnsupportedKey | TlsSetupError::KeyMismatch => &TLS_KEY,
+            TlsSetupError::Library(_) => &URL,
         };
-        InvalidSetting::new(setting, error)
+        InvalidSetting::new(option, error)
     }
 }
 
-/// Reads the certificates in the file at `path`, and fails if there are none. `setting` names the
-/// option to blame in an error. `timeout` limits the wait for a writer if the file is a FIFO.
+/// Reads the certificates in the file at `path`, and fails if there are none. An error blames
+/// `option`.
 pub fn read_certificates(
-    setting: &'static str,
+    option: &'static RunOption,
     path: &Path,
-    timeout: Duration,
+    reader: &Reader,
 ) -> Result<Vec<CertificateDer<'static>>, InvalidSetting> {
-    let content = read_file(setting, path, timeout)?;
-    pem::certificates(&content).map_err(|error| invalid_content(setting, path, error))
+    let content = read_file(option, path, reader)?;
+    pem::certificates(&content).map_err(|error| invalid_content(option, path, error))
 }
 
 fn read_private_key(
-    setting: &'static str,
+    option: &'static RunOption,
     path: &Path,
-    timeout: Duration,
+    reader: &Reader,
 ) -> Result<PrivateKeyDer<'static>, InvalidSetting> {
-    let content = read_file(setting, path, timeout)?;
-    pem::private_key(&content).map_err(|error| invalid_content(setting, path, error))
+    let content = read_file(option, path, reader)?;
+    pem::private_key(&content).map_err(|error| invalid_content(option, path, error))
 }
 
 fn read_file(
-    setting: &'static str,
+    option: &'static RunOption,
     path: &Path,
-    timeout: Duration,
+    reader: &Reader,
 ) -> Result<Vec<u8>, InvalidSetting> {
-    match input::read(path, timeout) {
+    match reader.read(path) {
         Ok(Some(input)) => Ok(input.bytes),
         Ok(None) => {
             let message = format!("no such file: {}", printable::path(path));
-            Err(InvalidSetting::new(setting, message))
+            Err(InvalidSetting::new(option, message))
         }
-        Err(error) => Err(InvalidSetting::new(setting, error)),
+        Err(error) => Err(InvalidSetting::new(option, error)),
     }
 }
 
-fn invalid_content(setting: &'static str, path: &Path, error: PemError) -> InvalidSetting {
+fn invalid_content(option: &'static RunOption, path: &Path, error: PemError) -> InvalidSetting {
     let path = printable::path(path);
     let message = match error {
         PemError::EncryptedKey => format!(
@@ -120,5 +119,5 @@ fn invalid_content(setting: &'static str, path: &Path, error: PemError) -> Inval
         ),
         _ => format!("{path} has {error}"),
     };
-    InvalidSetting::new(setting, message)
+    InvalidSetting::new(option, message)
 }

@@ -43,7 +43,7 @@ impl<'a> LockView<'a> {
             last_run: lock.last_run().map(PastRunView::new),
             last_success_at: lock.last_success.and_then(utc_time),
             min_hold_left_ms: lock.min_hold_left().map(millis),
-            name: name.as_str(),
+            name: name.shown(),
             participants: None,
             pause: lock.paused().map(PauseView::new),
             sequences: lock.sequences.iter().map(SequenceView::new).collect(),
@@ -83,7 +83,7 @@ impl<'a> HistoryView<'a> {
     pub fn new(name: &'a LockName, lock: &'a Status, runs: &[&'a PastRun]) -> Self {
         HistoryView {
             holders: lock.held().map(SlotView::new).collect(),
-            name: name.as_str(),
+            name: name.shown(),
             participants: participants(lock),
             pause: lock.paused().map(PauseView::new),
             runs: runs.iter().copied().map(PastRunView::new).collect(),

@@ -11,19 +11,22 @@ use tracing_subscriber::layer::{Context, Layer};
 
 use super::{LogFormat, stderr};
 use crate::output::json::json_line;
+use crate::output::tokens::Tokens;
 
 /// A `tracing` layer that writes each event to standard error as one line.
 pub struct MessageLayer {
     format: LogFormat,
     /// The lock name to include in JSON messages, if any.
     lock_name: Option<String>,
+    tokens: Tokens,
 }
 
 impl MessageLayer {
-    pub fn new(format: LogFormat, lock_name: Option<&str>) -> MessageLayer {
+    pub fn new(format: LogFormat, lock_name: Option<&str>, tokens: Tokens) -> MessageLayer {
         MessageLayer {
             format,
             lock_name: lock_name.map(str::to_owned),
+            tokens,
         }
     }
 
@@ -45,7 +48,7 @@ impl<S: Subscriber> Layer<S> for MessageLayer {
             LogFormat::Text => format!("tasklock: {}", fields.message()),
             LogFormat::Json => self.to_json(fields),
         };
-        stderr::write_line(&line);
+        stderr::write_line(&self.tokens.hide(&line));
     }
 }
 

@@ -19,25 +19,27 @@ use tracing_subscriber::util::SubscriberInitExt;
 pub use self::layer::Json;
 use self::layer::MessageLayer;
 pub use self::stderr::{redirect, write_in_background};
+use super::tokens::Tokens;
 
 /// The `target` for a message that isn't an error, but that `-q` must not hide.
 pub const ALWAYS: &str = "always";
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum LogFormat {
     Text,
     Json,
 }
 
-/// Starts showing messages. JSON messages include `lock_name`, if there is one.
-pub fn start(level: LevelFilter, format: LogFormat, lock_name: Option<&str>) {
+/// Starts showing messages. JSON messages include `lock_name`, if there is one. No message
+/// shows any of the `tokens`.
+pub fn start(level: LevelFilter, format: LogFormat, lock_name: Option<&str>, tokens: Tokens) {
     let filter = Targets::new()
         .with_default(level)
         .with_target(ALWAYS, LevelFilter::TRACE);
 
     // This only fails if logging has already been started, in which case messages are shown anyway.
     let _ = tracing_subscriber::registry()
-        .with(MessageLayer::new(format, lock_name))
+        .with(MessageLayer::new(format, lock_name, tokens))
         .with(filter)
         .try_init();
 }

@@ -84,7 +84,7 @@ pub fn write_line(line: &str) {
     } else {
         ""
     };
-    stderr.write(format!("{erase}{}\n", without_tokens(line)));
+    stderr.write(format!("{erase}{line}\n"));
 }
 
 /// Writes text that the next write will replace.

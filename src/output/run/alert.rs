@@ -4,7 +4,7 @@
 use super::holding::describe_cause;
 use crate::model::duration::show_duration;
 use crate::model::printable::escape;
-use crate::model::{Claim, Failure, Incident, RunOutcome, Slot, Summary, redact};
+use crate::model::{Claim, Failure, Incident, RunOutcome, Slot, Summary};
 use crate::output::describe;
 use crate::sys::host;
 
@@ -21,15 +21,12 @@ pub fn for_run(claim: &Claim, summary: &Summary, incidents: &[Incident]) -> Stri
     }
     clauses.extend(incidents.iter().map(|incident| clause(incident, summary)));
 
-    // The message goes to an outside service, and `--reason` is free text that may contain a URL with
-    // a secret. Error messages never contain secrets, and the caller also hides tokens and passwords.
-    let reason = claim.holder.reason.as_deref().map(redact::hide_secrets);
     format!(
         "\"{}\" on {} {}{}",
         escape(claim.name.as_str()),
         host_and_holder(&claim.holder.who),
         clauses.join("; it "),
-        describe::because(reason.as_deref())
+        describe::because(claim.holder.reason.as_deref())
     )
 }
 

@@ -3,20 +3,16 @@
 use std::env;
 use std::ffi::OsString;
 
-use super::{Notification, nested, without_secrets};
-use crate::config::has_any_password;
+use super::{Notification, nested};
+use crate::config::secret_variables;
 use crate::sys::spawn::Variable;
 
 const MESSAGE: &str = "TASKLOCK_MESSAGE";
 const FAILURES: &str = "TASKLOCK_FAILURES";
-const URL: &str = "TASKLOCK_URL";
 
-/// The environment variables that the hook doesn't inherit.
-const WITHHELD: [&str; 6] = [
-    // These are secrets.
-    "TASKLOCK_NOTIFY",
-    "TASKLOCK_TOKEN",
-    // These describe an enclosing run rather than the run that is being reported.
+/// The environment variables that describe an enclosing run rather than the run that is being
+/// reported. The hook doesn't inherit them.
+const WITHHELD: [&str; 4] = [
     "TASKLOCK_FENCE",
     "TASKLOCK_HELD",
     "TASKLOCK_SLOT",
@@ -34,23 +30,24 @@ pub fn is_in_hook() -> bool {
 /// The changes to make to the hook's environment, in order. A value of `None` unsets a variable.
 ///
 /// Like the command, the hook gets the store's settings (`exports`), so that it can call
-/// `tasklock history`. However, the store's URL is withheld if it contains a password.
+/// `tasklock history`. However, it gets no variable that holds a secret, such as a store URL with a
+/// password.
 pub fn for_hook(notification: &Notification<'_>, exports: &[Variable]) -> Vec<Variable> {
     let mut variables = exports.to_vec();
     variables.extend(WITHHELD.map(|name| (name.to_owned(), None)));
-
-    let url = match exports.iter().find(|(name, _)| name == URL) {
-        Some((_, exported)) => exported.clone(),
-        None => env::var_os(URL),
-    };
-    if url.is_some_and(|url| has_any_password(&url.to_string_lossy())) {
-        variables.push((URL.to_owned(), None));
-    }
+    variables.extend(
+        secret_variables(exports)
+            .into_iter()
+            .map(|name| (name, None)),
+    );
 
     let failures = notification.failures.map(|count| count.to_string());
     for (name, value) in [
-        ("TASKLOCK_NAME", without_secrets(notification.name)),
-        (MESSAGE, without_secrets(&notification.text)),
+        (
+            "TASKLOCK_NAME",
+            notification.without_secrets(notification.name),
+        ),
+        (MESSAGE, notification.without_secrets(&notification.text)),
         (FAILURES, failures.unwrap_or_default()),
     ] {
         variables.push((name.to_owned(), Some(OsString::from(value))));

@@ -11,6 +11,7 @@ use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use serde::Serialize;
+use serde_json::Value;
 use tracing::{Level, enabled, error, info};
 
 pub(super) use self::nested::NestedRuns;
@@ -22,7 +23,8 @@ use crate::exit::{Code, Exit, NothingRun};
 use crate::model::{Detail, Failure, Incident, Outcome, Status, Summary, redact};
 use crate::output::notice::log_store_warning;
 use crate::output::run::alert;
-use crate::output::{json, log, tokens};
+use crate::output::tokens::Tokens;
+use crate::output::{json, log};
 use crate::process::hook::{Hook, HookError, HookOutput};
 use crate::sys::spawn::Variable;
 
@@ -40,6 +42,41 @@ struct Notification<'a> {
     /// How many runs in a row have failed, or `None` if the store wasn't reached.
     #[serde(skip)]
     failures: Option<u32>,
+    #[serde(skip)]
+    tokens: Tokens,
+}
+
+impl Notification<'_> {
+    /// The line of JSON for the hook's standard input.
+    fn to_line(&self) -> String {
+        // Serialization can't fail, because every map in a report has string keys.
+        let mut json = serde_json::to_value(self).unwrap_or_default();
+        self.hide_secrets_in(&mut json);
+        json::json_line(&json) + "\n"
+    }
+
+    /// Hides the secrets in each string on its own, so that the JSON stays valid.
+    fn hide_secrets_in(&self, json: &mut Value) {
+        match json {
+            Value::String(text) => *text = self.without_secrets(text),
+            Value::Object(fields) => {
+                for field in fields.values_mut() {
+                    self.hide_secrets_in(field);
+                }
+            }
+            Value::Array(items) => {
+                for item in items {
+                    self.hide_secrets_in(item);
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Hides lock tokens and the passwords in URLs.
+    fn without_secrets(&self, text: &str) -> String {
+        redact::hide_passwords(&self.tokens.hide(text))
+    }
 }
 
 /// Returns the `--notify` command, or `None` if there isn't one or this run was itself started by a
@@ -48,7 +85,7 @@ pub(super) fn effective_hook(args: &RunArgs) -> Option<&OsStr> {
     if environment::is_in_hook() {
         return None;
     }
-    args.output.hook()
+    args.options.output.hook()
 }
 
 /// Runs the `--notify` hook if the run had an incident that no nested or enclosing run reports.
@@ -85,13 +122,12 @@ pub(super) fn after_run(
     }
 
     if !unreported.is_empty() {
-        tokens::hide_token(claim.token.as_str());
-
         let notification = Notification {
             report: Report::new(run, args, settings),
             text: alert::for_run(claim, &run.summary, &unreported),
             name: claim.name.as_str(),
             failures: count_failures(run, status.as_ref()),
+            tokens: Tokens::of(&claim.token),
         };
         if send(hook, &notification, &settings.exports).is_err() {
             // Nobody has been notified, so give an enclosing run's hook the chance to do it.
@@ -110,8 +146,10 @@ pub fn after_error(error: &anyhow::Error, layers: &Layers) {
     if code == Code::Usage || environment::is_in_hook() {
         return;
     }
-    let Some(hook) = layers.hook() else { return };
     let Some(name) = layers.lock_name() else {
+        return;
+    };
+    let Some(hook) = layers.hook(Some(name)) else {
         return;
     };
 
@@ -127,8 +165,9 @@ pub fn after_error(error: &anyhow::Error, layers: &Layers) {
         text: alert::for_error(&name, &failure),
         name: &name,
         failures: None,
+        tokens: Tokens::default(),
     };
-    if send(hook, &notification, &[]).is_ok() {
+    if send(&hook.value, &notification, &[]).is_ok() {
         nested::tell_enclosing_run(code.into(), &[Incident::NotStarted(failure)]);
     }
 }
@@ -187,11 +226,9 @@ fn send(
     notification: &Notification<'_>,
     exports: &[Variable],
 ) -> Result<(), HookError> {
-    // Serialization can't fail, because every map in a report has string keys.
-    let input = json::to_line(notification).unwrap_or_default();
     let hook = Hook {
         command,
-        input: &(without_secrets(&input) + "\n"),
+        input: &notification.to_line(),
         variables: &environment::for_hook(notification, exports),
         output: hook_output(),
     };
@@ -215,9 +252,4 @@ fn hook_output() -> HookOutput {
     } else {
         HookOutput::Discarded
     }
-}
-
-/// Hides lock tokens and the passwords in URLs.
-fn without_secrets(text: &str) -> String {
-    redact::hide_passwords(&tokens::without_tokens(text))
 }

@@ -4,7 +4,7 @@
 use std::{env, fs};
 
 use clap::{Arg, ArgAction, Command};
-use tasklock::cli::environment::{self, variable};
+use tasklock::cli::environment;
 use tasklock::cli::exit_codes::{self, EXIT_CODES};
 use tasklock::cli::options::{self, FileScope};
 use tasklock::cli::topics::{self, Example, SUBCOMMANDS, Topic};
@@ -129,7 +129,8 @@ fn run_options() -> Vec<Block> {
 fn subcommand(name: &str, topic: &'static Topic) -> Vec<Block> {
     let command = Syntax::subcommand(name).unwrap().definition().clone();
     let run = Syntax::run().definition().clone();
-    let is_store_option = |arg: &Arg| options::for_store().any(|option| *arg.get_id() == option.id);
+    let is_store_option =
+        |arg: &Arg| options::for_store().any(|option| *arg.get_id() == option.key);
     let is_run_option =
         |arg: &&Arg| documented_options(&run).any(|other| explanation(other) == explanation(arg));
     let (shared, own): (Vec<_>, Vec<_>) = documented_options(&command)
@@ -183,7 +184,7 @@ fn exit_codes() -> Vec<Block> {
 }
 
 fn environment() -> Vec<Block> {
-    let option_variables = code_list(options::with_variable().map(|option| variable(&option.id)));
+    let option_variables = code_list(options::with_variable().map(|option| option.variable()));
     let table = |variables: &[(&str, &str)]| {
         let rows = variables
             .iter()
@@ -218,7 +219,7 @@ fn configuration_keys() -> Vec<Block> {
     .flat_map(|(heading, options)| {
         let rows = options
             .into_iter()
-            .map(|option| (option.key.clone(), format!("{}.", option.summary)));
+            .map(|option| (option.key.to_owned(), format!("{}.", option.summary())));
         [
             Block::Heading(heading.to_owned()),
             Block::Table(["Key", "Meaning"], rows.collect()),

@@ -63,14 +63,46 @@ fn each_module_uses_only_the_modules_that_the_table_allows() {
 fn each_library_stays_in_its_module() {
     for (pattern, home) in [
         (r"\b(nix|libc|rustix)::|\bunsafe\b", "src/sys/"),
-        (r"\bclap::", "src/cli/"),
+        (r"\bclap::\w*", "src/cli/"),
         (r"use redis::", "src/store/redis/"),
     ] {
         let uses = search(pattern, "src");
         assert!(!uses.is_empty(), "{pattern}");
         for (path, found) in uses {
-            assert!(path.starts_with(home), "{path} has `{found}`");
+            // An enum that is the value of an option derives its spellings where it is defined.
+            let is_allowed = path.starts_with(home) || found == "clap::ValueEnum";
+            assert!(is_allowed, "{path} has `{found}`");
         }
+    }
+}
+
+#[test]
+fn the_files_of_config_do_not_import_each_other_in_a_circle() {
+    let mut imports: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for (path, found) in search(r"^use (super|crate::config)::(\w+|\{[^}]*)", "src/config") {
+        let path = path.trim_start_matches("src/config/");
+        let module = path.split(['/', '.']).next().unwrap();
+
+        // In a folder, `super` is that folder. `*` can't match, so unit tests don't count.
+        let used = match found.strip_prefix("use super::") {
+            Some(_) if path.contains('/') => continue,
+            Some(used) => used,
+            None => found.trim_start_matches("use crate::config::"),
+        };
+        for used in used.trim_start_matches('{').split(',').map(str::trim) {
+            let is_module = used.starts_with(char::is_lowercase);
+            assert!(is_module, "{path} imports `{used}` through mod.rs");
+            let entry = imports.entry(module.to_owned()).or_default();
+            entry.insert(used.to_owned());
+        }
+    }
+    assert!(imports.len() > 5, "{imports:?}");
+
+    // Keep removing the modules that import none of the remaining modules. A circle stays.
+    while !imports.is_empty() {
+        let remaining = BTreeSet::from_iter(imports.keys().cloned());
+        imports.retain(|_, used| !used.is_disjoint(&remaining));
+        assert!(imports.len() < remaining.len(), "{imports:?}");
     }
 }
 

@@ -12,7 +12,6 @@ use clap::Command;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use tasklock::cli::Syntax;
-use tasklock::cli::environment::variable;
 use tasklock::cli::options::{self, FileScope};
 use tasklock::cli::topics::{ALIASES, SUBCOMMANDS};
 use tasklock::model::{Detail, Holder, RunOutcome, Skip};
@@ -163,7 +162,7 @@ impl Site {
             }
         }
         for option in options::with_variable() {
-            self.add(format!("variable {}", variable(&option.id)));
+            self.add(format!("variable {}", option.variable()));
         }
         for option in options::keys() {
             let name = &option.key;

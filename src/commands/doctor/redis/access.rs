@@ -1,12 +1,12 @@
 //! Checks whether runs can reach the servers and are allowed to use them.
 
-use std::path::Path;
 use std::time::Duration;
+
+use rustls::pki_types::CertificateDer;
 
 use super::servers::Servers;
 use super::{ACL_HEADING, StopRequests};
 use crate::commands::doctor::{Finding, Level, see};
-use crate::config::url::read_certificates;
 use crate::exit::Code;
 use crate::model::duration::show_duration;
 use crate::model::{LockName, StoreError};
@@ -109,7 +109,7 @@ pub fn permissions(
 pub fn certificates(
     servers: &Servers,
     target: &Target,
-    client_certificate: Option<&Path>,
+    client_certificate: Option<CertificateDer<'_>>,
 ) -> Option<Finding> {
     if target.first_server().tls().is_some_and(Tls::is_insecure) {
         return Some(Finding::warning(
@@ -118,7 +118,7 @@ pub fn certificates(
         ));
     }
 
-    if let Some(time_left) = client_certificate.and_then(file_expires_soon) {
+    if let Some(time_left) = client_certificate.as_deref().and_then(expires_soon) {
         return Some(expiry_warning("--tls-cert", time_left));
     }
 
@@ -126,14 +126,6 @@ pub fn certificates(
         let time_left = report.certificate_expires_in?;
         Some(expiry_warning(&report.server.to_string(), time_left))
     })
-}
-
-/// The time left on the certificate at `path`, if it expires soon. Read errors are ignored here,
-/// because loading the settings would already have reported them.
-fn file_expires_soon(path: &Path) -> Option<Duration> {
-    // No timeout is needed, because the file was cached when the settings were loaded.
-    let chain = read_certificates("tls_cert", path, Duration::ZERO).ok()?;
-    expires_soon(chain.first()?)
 }
 
 fn expiry_warning(owner: &str, time_left: Duration) -> Finding {

@@ -155,7 +155,7 @@ fn a_tls_file_that_cannot_be_used_is_named() {
                 ca: Some(PathBuf::from("/dev/null")),
                 ..files.clone()
             },
-            "tls_ca",
+            "tls-ca",
             "/dev/null",
         ),
         (
@@ -164,14 +164,14 @@ fn a_tls_file_that_cannot_be_used_is_named() {
                 key: cert,
                 ..TlsFiles::default()
             },
-            "tls_cert",
+            "tls-cert",
             "no certificate",
         ),
         (TlsFiles { key: None, ..files }, "url", "--tls-key"),
     ] {
         let error = url::parse("rediss://host", &files, PREFIX).unwrap_err();
         assert!(
-            error.setting == setting && error.message.contains(text),
+            error.option.key == setting && error.message.contains(text),
             "{error}"
         );
     }

@@ -1,0 +1,84 @@
+//! Decides which settings the command and the `--notify` hook get as environment variables.
+
+use std::collections::BTreeMap;
+use std::env;
+use std::ffi::OsStr;
+
+use super::layers::Layers;
+use super::merged::Merged;
+use super::secrets::has_password;
+use super::setting::{RawSetting, Source};
+use super::url;
+use crate::cli::options::{self, ValueKind};
+use crate::sys::spawn::Variable;
+
+/// Returns the environment variables to set for the command, so that a nested tasklock finds the
+/// same store. A value of `None` means that the variable must be removed. If TZ is unset, the
+/// result also includes the cron daemon's TZ.
+pub(super) fn exports(merged: &Merged, layers: &Layers) -> Vec<Variable> {
+    let mut exports = Vec::new();
+
+    for option in options::for_store() {
+        if let Some(setting) = merged.get_choice(option)
+            && needs_export(setting, layers)
+        {
+            // If the option's alternative is set instead (such as `url-file` instead of `url`),
+            // `value` is `None`, which removes this option's variable.
+            let value = merged.get(option).map(|setting| setting.value.clone());
+            exports.push((option.variable(), value));
+        }
+    }
+
+    // The command should see the time zone in which cron scheduled it.
+    if env::var_os("TZ").is_none()
+        && let Some(zone) = layers.cron().and_then(|cron| cron.time_zone())
+    {
+        exports.push(("TZ".to_owned(), Some(zone)));
+    }
+    exports
+}
+
+/// Whether `setting` has to be exported for a nested tasklock to see it. Most settings don't,
+/// because a nested tasklock inherits our environment and reads the same configuration files.
+fn needs_export(setting: &RawSetting, layers: &Layers) -> bool {
+    match &setting.origin.source {
+        Source::CommandLine | Source::VariableOf { .. } => true,
+        // Re-export paths in absolute form, because the command may change directory.
+        Source::Variable => setting.option().kind == ValueKind::Path,
+        // A nested tasklock can't read a pipe again, so settings from a pipe are exported. Passwords
+        // are the exception, because people use a pipe precisely to keep them out of the environment.
+        Source::File { path, .. } => {
+            let mut files = layers.files().iter();
+            let is_from_pipe = files.any(|file| file.path() == path && file.is_stream());
+            is_from_pipe && !has_password(&setting.value.to_string_lossy())
+        }
+    }
+}
+
+/// The names of the `TASKLOCK_*` environment variables that hold a secret once `exports` have been
+/// applied to our own environment. A misspelled variable counts too.
+pub fn secret_variables(exports: &[Variable]) -> Vec<String> {
+    let mut variables = BTreeMap::new();
+    for (name, value) in env::vars_os() {
+        variables.insert(name.to_string_lossy().into_owned(), Some(value));
+    }
+    variables.extend(exports.iter().cloned());
+
+    variables.retain(|name, value| {
+        name.starts_with("TASKLOCK_") && value.as_ref().is_some_and(|value| is_secret(name, value))
+    });
+    variables.into_keys().collect()
+}
+
+fn is_secret(name: &str, value: &OsStr) -> bool {
+    let value = value.to_string_lossy();
+    let mut known = options::with_variable().chain([&options::TOKEN]);
+    let option = known.find(|option| option.variable() == name);
+
+    match option.map(|option| option.kind) {
+        Some(ValueKind::ShellCommand | ValueKind::Token) => true,
+        // If the value isn't a store URL at all, nobody can tell which part of it is the password.
+        Some(ValueKind::StoreUrl) if !url::is_store_url(url::find_url(&value)) => true,
+        _ => has_password(&value),
+    }
+}

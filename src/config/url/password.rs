@@ -1,0 +1,64 @@
+//! Tells whether a URL has a password.
+//!
+//! The URL doesn't have to be valid, because the password in a mistyped URL is still a secret.
+
+use super::scheme::{find_url, is_store_url, split_scheme};
+
+/// Where a URL has its password.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Password {
+    /// Before the host, as in `redis://user:password@host`.
+    InLogin,
+    /// In the option `pass`, as in `unix:///redis.sock?pass=password`.
+    InPass,
+    /// In another option, such as `password` or `sentinel_password`.
+    InOtherOption,
+}
+
+/// Finds the password of a store URL, or of any other URL.
+pub fn password(url: &str) -> Option<Password> {
+    let (scheme, rest) = split_scheme(url);
+    if !is_store_url(url) {
+        let authority = rest.strip_prefix("//")?.split(['/', '?', '#']).next()?;
+        return has_login_password(authority).then_some(Password::InLogin);
+    }
+
+    // An `@` is never valid after a Redis server's address, so it ends the credentials even if they
+    // contain an unescaped `/`, `?` or `#`. The path of a directory or a socket can contain anything.
+    let is_path = matches!(scheme.as_str(), "local" | "unix")
+        && (rest.starts_with("///") || !rest.starts_with("//"));
+    if !is_path && has_login_password(rest) {
+        return Some(Password::InLogin);
+    }
+
+    // Look for the options after any delimiter, in case the `?` is missing.
+    let options = rest
+        .split(['?', '&', '/'])
+        .filter_map(|part| part.split_once('='));
+    let names = Vec::from_iter(options.map(|(name, _)| name.to_ascii_lowercase()));
+    if scheme == "local" {
+        None
+    } else if names.iter().any(|name| name == "pass") {
+        Some(Password::InPass)
+    } else if names
+        .iter()
+        .any(|name| name.contains("pass") || name == "auth")
+    {
+        Some(Password::InOtherOption)
+    } else {
+        None
+    }
+}
+
+/// Whether `text` is a store URL with a password, in any of the forms that [`find_url`] accepts.
+pub fn is_store_url_with_password(text: &str) -> bool {
+    let url = find_url(text);
+    url.contains(":/") && is_store_url(url) && password(url).is_some()
+}
+
+/// Whether `text` starts with `[user]:password@`.
+fn has_login_password(text: &str) -> bool {
+    let credentials = text.rsplit_once('@').map(|(credentials, _)| credentials);
+    let login = credentials.and_then(|credentials| credentials.split_once(':'));
+    login.is_some_and(|(_user, password)| !password.is_empty())
+}

@@ -1,0 +1,220 @@
+//! A password stays secret wherever it is put, and only a password is treated as one.
+
+use std::fs;
+
+use proptest::prelude::*;
+use proptest::sample::select;
+use proptest::test_runner::{RngSeed, contextualize_config};
+use tasklock::cli::options::{self, RunOption};
+
+use super::{refused, set_mode, write};
+use crate::support::stores::{Host, on_both_stores};
+use crate::support::tasklock::Tasklock;
+
+/// Every password starts and ends with these, so that a leak of either end is noticed.
+const ENDS: [&str; 2] = ["Zq7x", "Wk9v"];
+
+/// Saves everything that the hook receives.
+const HOOK: &str = "cat >>seen-by-hook; env >>seen-by-hook";
+
+#[derive(Clone, Copy, Debug)]
+enum Place {
+    Argument,
+    Variable,
+    TopOfFile,
+    Section,
+}
+
+const PLACES: [Place; 4] = [
+    Place::Argument,
+    Place::Variable,
+    Place::TopOfFile,
+    Place::Section,
+];
+
+/// A store URL whose password has awkward characters. HOST and DIRECTORY are placeholders.
+fn url() -> impl Strategy<Value = String> {
+    let forms = vec![
+        "redis://:PASSWORD@HOST",
+        "REDIS://user:PASSWORD@HOST/2",
+        "redis+cluster://user:PASSWORD@HOST",
+        "valkey+sentinel://HOST/main?sentinel_password=PASSWORD",
+        "unix://DIRECTORY/no.sock?pass=PASSWORD",
+    ];
+    let middle = "[/@:?#&%\"'`<>$\\\\,;*{}\\[\\]é1.-]{0,4}";
+    (select(forms), middle).prop_map(|(form, middle)| form.replace("PASSWORD", &ENDS.join(&middle)))
+}
+
+/// Runs each of `commands` with `url` as the value of `option`, and returns everything that left
+/// tasklock: its output, its report, and what the hook received.
+fn outputs(host: &Host, commands: &[&str], option: &RunOption, place: Place, url: &str) -> String {
+    let key = format!("{} = {}\n", option.key, serde_json::Value::from(url));
+    let mut top = format!("url = \"{}\"\nnotify = '{HOOK}'\n", host.url);
+    let mut section = "[lock.job]\nreport = 'report'\n".to_owned();
+    match place {
+        Place::TopOfFile => top += &key,
+        Place::Section => section += &key,
+        Place::Argument | Place::Variable => {}
+    }
+    let config = write(&host.work.file("config.toml"), top + &section);
+
+    let mut seen = String::new();
+    for command in commands {
+        let mut run = Tasklock::new().directory(host.work.path());
+        run = run.args(command.split(' ')).env("TASKLOCK_CONFIG", &config);
+        run = match place {
+            Place::Argument => run.arg(format!("--{}={url}", option.key)),
+            Place::Variable => run.env(&option.variable(), url),
+            Place::TopOfFile | Place::Section => run,
+        };
+        if command.starts_with("--") {
+            run = run.arg("false");
+        }
+
+        let finished = run.run();
+        assert_ne!(finished.code, Some(70), "{finished}");
+        seen += &(finished.stdout + &finished.stderr + &host.work.read("report"));
+    }
+    seen + &host.work.read("seen-by-hook")
+}
+
+/// The names and contents of all lock files, or of all keys in Redis.
+fn records(host: &Host) -> String {
+    let directory = match &host.server {
+        Some(server) => {
+            server.command(&["CONFIG", "SET", "rdbcompression", "no"]);
+            server.command(&["SAVE"]);
+            server.directory()
+        }
+        None => host.url.trim_start_matches("local:").as_ref(),
+    };
+
+    let mut records = String::new();
+    for entry in fs::read_dir(directory).unwrap() {
+        let path = entry.unwrap().path();
+        records += &path.to_string_lossy();
+        records += &String::from_utf8_lossy(&fs::read(&path).unwrap_or_default());
+    }
+    records
+}
+
+#[track_caller]
+fn expect_no_password(text: &str, case: &str) {
+    assert!(!ENDS.iter().any(|end| text.contains(end)), "{case}: {text}");
+}
+
+proptest! {
+    // Each case tries every option in every place, with another URL each time.
+    #![proptest_config(contextualize_config(ProptestConfig {
+        cases: 1,
+        max_shrink_iters: 0,
+        rng_seed: RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    }))]
+
+    #[test]
+    fn no_option_variable_or_key_reveals_a_password(urls in proptest::collection::vec(url(), 199)) {
+        let mut urls = urls.iter().cycle();
+        let (files, redis) = (Host::with_lock_files(), Host::with_redis());
+        let address = redis.server.as_ref().unwrap().address().to_string();
+
+        for option in options::all().chain([&options::NAME, &options::TOKEN]) {
+            for place in PLACES {
+                let url = urls.next().unwrap().replace("HOST", &address);
+                let url = &url.replace("DIRECTORY", &files.work.path().to_string_lossy());
+                let mut commands = vec!["--name job", "config"];
+                if option.kind == options::ValueKind::Identifier || *option == options::TOKEN {
+                    commands.extend(["check", "doctor job"]);
+                }
+
+                // A plain value is refused before it can reach a store.
+                let is_plain = option.kind == options::ValueKind::Plain;
+                for host in [&files, &redis].into_iter().take(if is_plain { 1 } else { 2 }) {
+                    let seen = outputs(host, &commands, option, place, url);
+                    expect_no_password(&seen, &format!("{} in {place:?}: {url}", option.key));
+                }
+            }
+        }
+
+        for host in [&files, &redis] {
+            let records = records(host);
+            prop_assert!(records.contains("job"));
+            expect_no_password(&records, &host.url);
+            prop_assert!(host.work.read("seen-by-hook").contains("TASKLOCK_MESSAGE="));
+        }
+    }
+}
+
+#[test]
+fn a_url_that_only_resembles_one_with_a_password_may_be_public() {
+    let host = Host::with_lock_files();
+    set_mode(host.work.path(), 0o755);
+    let run = |line: &str| {
+        set_mode(&host.work.write("config.toml", line), 0o644);
+        host.tasklock("--config config.toml --name job true").run()
+    };
+
+    for line in [
+        "notify = 'true http://h:8080/send?to=ops@example.com'",
+        "notify = 'true http://h:8080/send?bypass=1'",
+        "lock.other = {url='redis://h:1',holder='ops@example.com'}",
+        "lock.other.url = 'local:///srv/a:b@c'",
+    ] {
+        run(line).expect_code(0).expect_silent();
+        let config = host.tasklock("config --config config.toml").run();
+        assert!(!config.stdout.contains("chmod"), "{config}");
+    }
+    for line in [
+        "notify = 'true https://ci:hunter2@h:8080/send'",
+        "# redis://:hunter2/x@h",
+    ] {
+        refused(&run(line), 78, &["chmod 600"]);
+    }
+}
+
+#[test]
+fn a_reason_keeps_its_links_without_their_credentials() {
+    const REASON: &str = "see https://h:8443/T-7?by=a@b and https://ci:hunter2@h/log, please";
+    let shown = REASON.replace("hunter2", "…");
+
+    on_both_stores(|host| {
+        write(
+            &host.work.file("c.toml"),
+            format!("lock.job.reason = '{REASON}'"),
+        );
+        let tasklock = |args| host.tasklock(args).env("TASKLOCK_CONFIG", "c.toml");
+
+        let run = tasklock("--name job false").env("TASKLOCK_NOTIFY", "cat >sent");
+        run.run().expect_code(1);
+        let sent = host.work.read("sent");
+        assert!(sent.contains(&shown), "{sent}");
+
+        for args in ["config job", "history --json job"] {
+            tasklock(args).run().expect_in_stdout(&shown);
+        }
+        let pause = tasklock("pause job 1h --reason").arg(REASON).run();
+        pause.expect_in_stdout(&shown);
+    });
+}
+
+#[test]
+fn the_hook_gets_no_variable_with_a_password_even_if_the_url_is_invalid() {
+    let server = Host::with_redis().server.unwrap();
+    let address = server.address().to_string();
+
+    for (name, value) in [
+        ("TASKLOCK_URL", ":hunter2@HOST"),
+        ("TASKLOCK_URL", "redis://:hunter2 x@HOST"),
+        ("TASKLOCK_URL_FILE", "redis://:hunter2@HOST"),
+        ("TASKLOCK_ULR", "redis://:hunter2@HOST"),
+    ] {
+        let host = Host::with_lock_files();
+        let value = value.replace("HOST", &address);
+        let run = host.tasklock("--name job false").env(name, &value);
+        run.env("TASKLOCK_NOTIFY", HOOK).run();
+
+        let seen = host.work.read("seen-by-hook");
+        let is_hidden = seen.contains("TASKLOCK_MESSAGE=") && !seen.contains("hunter2");
+        assert!(is_hidden, "{name}: {seen}");
+    }
+}
