@@ -60,6 +60,10 @@ record! {
         /// holders must not be sent that signal, because older versions forward it to their command.
         #[serde(rename = "hears", skip_serializing_if = "is_default")]
         pub wakes_on_signal: bool,
+        /// Whether a lock file's holder wakes the first waiter when it releases the slot. Versions up
+        /// to 0.8 don't.
+        #[serde(rename = "wakes", skip_serializing_if = "is_default")]
+        pub wakes_waiters: bool,
         /// The holder crashed, and the crash has already been counted as a failed attempt.
         #[serde(skip_serializing_if = "is_default")]
         pub has_failed: bool,

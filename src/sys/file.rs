@@ -1,8 +1,9 @@
 //! File operations that the standard library doesn't provide.
 
-use std::fs::{File, OpenOptions};
+use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::os::unix::fs::{OpenOptionsExt, symlink};
+use std::ops::Range;
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, symlink};
 use std::path::Path;
 
 use nix::errno::Errno;
@@ -10,14 +11,19 @@ use nix::fcntl::{FcntlArg, fcntl};
 use nix::libc;
 use nix::sys::stat::{Mode, umask};
 use nix::sys::statvfs::{FsFlags, fstatvfs, statvfs};
-use nix::unistd::{AccessFlags, access};
+use nix::unistd::{AccessFlags, access, mkfifo};
 
 use super::{Pid, os};
 
 /// Whether a file can have both an flock(2) lock and a record lock. If it can't, then
-/// [`lock_first_byte`] fails for a file that we have locked with flock(2), and
-/// [`owner_of_first_byte`] reports that lock instead.
+/// [`lock_byte`] fails for a file that we have locked with flock(2), and
+/// [`owner_of_bytes`] reports that lock instead.
 pub const HAS_INDEPENDENT_RECORD_LOCKS: bool = os::HAS_INDEPENDENT_RECORD_LOCKS;
+
+/// Whether a thread that is blocked in flock(2) leaves the lock to others while its process is
+/// suspended. On macOS, such a thread takes the lock and keeps it until the process is resumed.
+pub const SUSPENSION_INTERRUPTS_FLOCK: bool =
+    cfg!(all(target_os = "linux", not(feature = "portable")));
 
 /// The errors for an unsupported operation. The last two are equal on Linux, but not on macOS.
 const UNSUPPORTED: [Errno; 3] = [Errno::ENOSYS, Errno::EOPNOTSUPP, Errno::ENOTSUP];
@@ -72,6 +78,11 @@ pub fn is_read_denied(path: &Path) -> bool {
     access(path, AccessFlags::R_OK) == Err(Errno::EACCES)
 }
 
+/// Whether we lack permission to write to `path`. Returns `false` if the file doesn't exist.
+pub fn is_write_denied(path: &Path) -> bool {
+    access(path, AccessFlags::W_OK) == Err(Errno::EACCES)
+}
+
 pub fn is_on_read_only_file_system(file: &File) -> io::Result<bool> {
     Ok(fstatvfs(file)?.flags().contains(FsFlags::ST_RDONLY))
 }
@@ -119,18 +130,20 @@ pub enum LockOwner {
     Unknown,
 }
 
-/// Takes a shared POSIX record lock (an fcntl(2) lock) on the first byte of `file`.
+/// Takes a shared POSIX record lock (an fcntl(2) lock) on the byte at `offset` in `file`, which may
+/// be a directory. The byte doesn't have to exist.
 ///
 /// Unlike an flock(2) lock, a record lock belongs to the process and isn't inherited by children.
 /// The kernel releases it when the process exits or closes *any* descriptor for the file.
-pub fn lock_first_byte(file: &File) -> io::Result<()> {
-    fcntl(file, FcntlArg::F_SETLK(&first_byte(libc::F_RDLCK as _)))?;
+pub fn lock_byte(file: &File, offset: i64) -> io::Result<()> {
+    let lock = record_lock(libc::F_RDLCK as _, offset..offset + 1);
+    fcntl(file, FcntlArg::F_SETLK(&lock))?;
     Ok(())
 }
 
-/// Returns another process that has locked `file` with [`lock_first_byte`], if there is one.
-pub fn owner_of_first_byte(file: &File) -> io::Result<Option<LockOwner>> {
-    let mut lock = first_byte(libc::F_WRLCK as _);
+/// Returns another process that has locked one of these bytes with [`lock_byte`], if there is one.
+pub fn owner_of_bytes(file: &File, offsets: Range<i64>) -> io::Result<Option<LockOwner>> {
+    let mut lock = record_lock(libc::F_WRLCK as _, offsets);
     fcntl(file, FcntlArg::F_GETLK(&mut lock))?;
 
     if lock.l_type == libc::F_UNLCK as libc::c_short {
@@ -140,12 +153,36 @@ pub fn owner_of_first_byte(file: &File) -> io::Result<Option<LockOwner>> {
     Ok(Some(owner))
 }
 
-fn first_byte(lock_type: libc::c_short) -> libc::flock {
+fn record_lock(lock_type: libc::c_short, offsets: Range<i64>) -> libc::flock {
     libc::flock {
         l_type: lock_type,
         l_whence: libc::SEEK_SET as _,
-        l_start: 0,
-        l_len: 1,
+        l_start: offsets.start as _,
+        l_len: (offsets.end - offsets.start) as _,
         l_pid: 0,
     }
+}
+
+/// Returns a process that has locked `file` with flock(2). Only Linux reveals that, and only for
+/// processes that are visible in this container.
+pub fn owner_of_flock(file: &File) -> Option<Pid> {
+    let inode = file.metadata().ok()?.ino();
+    let locks = fs::read_to_string("/proc/locks").ok()?;
+
+    // A line looks like `1: FLOCK ADVISORY WRITE 4121 fe:01:5678 0 EOF`. Compare only the inode
+    // number, because btrfs and overlayfs report a different device here than in stat(2).
+    let suffix = format!(":{inode}");
+    locks.lines().find_map(
+        |line| match line.split_whitespace().collect::<Vec<_>>()[..] {
+            [_, "FLOCK", _, _, pid, id, ..] if id.ends_with(&suffix) => {
+                Pid::new(pid.parse::<i32>().ok()?)
+            }
+            _ => None,
+        },
+    )
+}
+
+/// Creates a named pipe (FIFO) that only this user can open.
+pub fn create_named_pipe(path: &Path) -> io::Result<()> {
+    Ok(mkfifo(path, Mode::S_IRUSR | Mode::S_IWUSR)?)
 }

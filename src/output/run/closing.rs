@@ -7,7 +7,6 @@ use tracing::{error, info};
 use super::skip;
 use crate::exit::NOTHING_RUN;
 use crate::model::duration::show_duration;
-use crate::model::lease::Expiry;
 use crate::model::{Claim, Outcome, PastRun, Plan, Release, RunOutcome, Summary};
 use crate::output::describe;
 use crate::output::log::ALWAYS;
@@ -109,18 +108,13 @@ fn log_out_of_attempts(claim: &Claim, attempts: u32) {
 fn describe_next_attempt(summary: &Summary, plan: &Plan) -> String {
     let claim = &plan.claim;
 
-    // Say "no other host is waiting to retry" only if that is both relevant and known. It is
-    // relevant if a waiter would be doing the same job, which requires a `--once-*` option and a
-    // single slot. It is known only with Redis, because lock files (`Expiry::Never`) don't track
-    // waiters.
-    let would_know_about_retries =
-        claim.is_once() && claim.slots == 1 && plan.timing.expiry != Expiry::Never;
+    // Say "no other host is waiting to retry" only if a waiter would be doing the same job, which
+    // requires a `--once-*` option and a single slot.
+    let could_be_retried = claim.is_once() && claim.slots == 1;
 
     match &summary.release {
         Some(Release::Retried(waiters)) => describe::next_runs(waiters, &claim.holder),
-        Some(Release::Released) if would_know_about_retries => {
-            describe::next_runs(&[], &claim.holder)
-        }
+        Some(Release::Released) if could_be_retried => describe::next_runs(&[], &claim.holder),
         _ => String::new(),
     }
 }

@@ -8,14 +8,15 @@ use wildmatch::WildMatch;
 
 use super::error::{Error, Result};
 use super::files::LockFiles;
-use super::reconcile::{read_state, reconcile};
+use super::queue::{Line, Queue};
+use super::reconcile::{find_unrecorded_holders, read_state, reconcile};
 use super::state::State;
 use super::state_file::StateFile;
-use super::unlock::{self, Unlock};
+use super::stop::{StopKind, stop};
 use super::{cleanup, directory, now};
 use crate::model::{
     Claim, Detail, EndReservation, Forget, Holder, LockName, Participant, PauseRequest,
-    Replacement, Slot, Status, StoreErrorKind,
+    Replacement, Slot, Status, StoreErrorKind, StoreWarning, Waiter,
 };
 use crate::store::{self, Listed, Listing, LockAdmin, WarningHandler};
 
@@ -58,11 +59,25 @@ impl LocalStore {
         let files = self.files(name)?;
         let mut state_file = StateFile::open(files.state_path(), timeout)?;
         state_file.state_mut().name = name.as_str().to_owned();
+        find_unrecorded_holders(state_file.state_mut(), &files)?;
         Ok((files, state_file))
     }
 
     pub(super) fn save(&self, state_file: &mut StateFile) -> Result<()> {
         cleanup::save(state_file, self.on_warning)
+    }
+
+    /// Saves and unlocks the state file, and then wakes the waiters that may be able to start now.
+    pub(super) fn commit(&self, files: &LockFiles, mut state_file: StateFile) -> Result<()> {
+        let saved = self.save(&mut state_file);
+
+        // Even if the state couldn't be saved, a lock file may have become free.
+        Queue::read(files).save_and_wake(state_file);
+        saved
+    }
+
+    pub(super) fn warn(&self, warning: StoreWarning) {
+        (self.on_warning)(warning);
     }
 
     /// Applies `change` to a lock's state, and saves the result.
@@ -72,9 +87,9 @@ impl LocalStore {
         timeout: Duration,
         change: impl FnOnce(&mut State),
     ) -> Result<()> {
-        let (_, mut state_file) = self.open(name, timeout)?;
+        let (files, mut state_file) = self.open(name, timeout)?;
         change(state_file.state_mut());
-        self.save(&mut state_file)
+        self.commit(&files, state_file)
     }
 }
 
@@ -85,8 +100,8 @@ impl LockAdmin for LocalStore {
         detail: Detail,
         timeout: Duration,
     ) -> store::Result<Status> {
-        let state = read_state(&self.files(name)?, detail, timeout)?;
-        Ok(state.status(now()))
+        let (_name, status) = read_status(&self.files(name)?, detail, timeout)?;
+        Ok(status)
     }
 
     fn list(
@@ -128,11 +143,11 @@ impl LockAdmin for LocalStore {
         requester: &Holder,
         timeout: Duration,
     ) -> store::Result<()> {
-        Ok(unlock::unlock(
+        Ok(stop(
             self,
             name,
             slots,
-            Unlock::RequestStop(requester),
+            StopKind::Request(requester),
             timeout,
         )?)
     }
@@ -149,8 +164,8 @@ impl LockAdmin for LocalStore {
             let record = |state: &mut State| state.record_replacement(replacement, now());
             return Ok(self.edit(name, timeout, record)?);
         }
-        let how = Unlock::Replace(replacement);
-        Ok(unlock::unlock(self, name, slots, how, timeout)?)
+        let kind = StopKind::Replace(replacement);
+        Ok(stop(self, name, slots, kind, timeout)?)
     }
 
     fn force_unlock(
@@ -159,7 +174,7 @@ impl LockAdmin for LocalStore {
         slots: &[Slot],
         timeout: Duration,
     ) -> store::Result<()> {
-        Ok(unlock::unlock(self, name, slots, Unlock::Force, timeout)?)
+        Ok(stop(self, name, slots, StopKind::Force, timeout)?)
     }
 
     fn end_reservation(
@@ -180,7 +195,7 @@ impl LockAdmin for LocalStore {
 
         let reply = state.end_reservation(pipeline, now);
         if reply == EndReservation::Ended {
-            self.save(&mut state_file)?;
+            self.commit(&files, state_file)?;
         }
         Ok(reply)
     }
@@ -194,6 +209,17 @@ impl LockAdmin for LocalStore {
         if let Some(held) = state.occupied(now).next() {
             return Ok(Forget::Held(held));
         }
+
+        let mut queue = Queue::read(&files);
+        let (waiters, count) = queue.describe(state);
+        if count > 0 {
+            let first = waiters.into_iter().next().unwrap_or_default();
+            return Ok(Forget::Awaited(first.holder));
+        }
+
+        // Looking for a live waiter removes all the others, and with them the files of the queue.
+        queue.first(Line::Everyone);
+        queue.save();
 
         let reply = match state.once.key {
             Some(_) => Forget::KeyForgotten,
@@ -226,6 +252,24 @@ impl LockAdmin for LocalStore {
     }
 }
 
+/// Reads a lock's state and its queue. Also returns the lock's name, if the state file has it.
+fn read_status(
+    files: &LockFiles,
+    detail: Detail,
+    timeout: Duration,
+) -> Result<(Option<LockName>, Status)> {
+    let state = read_state(files, detail, timeout)?;
+    let name = state.name.parse().ok();
+    let (waiters, count) = Queue::read(files).describe(&state);
+
+    let status = Status {
+        waiting: Some(count),
+        waiters: waiters.into_iter().map(Waiter::from).collect(),
+        ..state.status(now())
+    };
+    Ok((name, status))
+}
+
 /// Reads one lock for a listing. Returns `None` if the lock doesn't match `pattern`, has no
 /// records, or is another program's private file.
 fn read_listed(
@@ -235,14 +279,13 @@ fn read_listed(
     detail: Detail,
     timeout: Duration,
 ) -> Option<Listed> {
-    let state = match read_state(files, detail, timeout) {
-        Ok(state) => state,
+    let (name, status) = match read_status(files, detail, timeout) {
+        Ok(found) => found,
         Err(error) if is_private_to_other_program(files, &error) => return None,
         Err(error) => return Some(Listed::Unreadable(error.into())),
     };
 
-    let name = state.name.parse().unwrap_or(name_from_file);
-    let status = state.status(now());
+    let name = name.unwrap_or(name_from_file);
     let is_wanted = status.is_recorded() && pattern.matches(name.as_str());
     is_wanted.then_some(Listed::Lock(name, status))
 }

@@ -5,6 +5,7 @@ use std::{fmt, io};
 
 use crate::model::{Holder, StoreError, StoreErrorKind, printable};
 use crate::sys::file::Problem;
+use crate::sys::{Pid, process_table};
 
 pub type Result<T> = std::result::Result<T, Error>;
 
@@ -33,14 +34,11 @@ pub enum Error {
     #[error("{} is corrupt: fix its last line, or delete the file", printable::path(.0))]
     CorruptState(PathBuf),
 
-    #[error("another process keeps {} locked", printable::path(.0))]
-    StateLocked(PathBuf),
+    #[error("another process keeps {} locked{}", printable::path(.path), name_process(*.process))]
+    StateLocked { path: PathBuf, process: Option<Pid> },
 
     #[error("{}", StoreError::needs_upgrade(.name))]
     NeedsUpgrade { name: String },
-
-    #[error("cannot wait for a lock file: {}", printable::io_error(.0))]
-    CannotWait(io::Error),
 
     #[error(
         "cannot stop {holder}: only its own user, root, and the owner of {} can",
@@ -79,7 +77,7 @@ impl Error {
             | Error::DirectoryNotPrivate(_)
             | Error::CorruptState(_)
             | Error::NeedsUpgrade { .. } => StoreErrorKind::Misconfigured,
-            Error::StateLocked(_) | Error::CannotWait(_) => StoreErrorKind::Unavailable,
+            Error::StateLocked { .. } => StoreErrorKind::Unavailable,
             Error::MayNotStop { .. } | Error::StopUnsupported { .. } => StoreErrorKind::Denied,
             Error::NotRecorded(_) => StoreErrorKind::NotRecorded,
         }
@@ -90,6 +88,22 @@ impl From<Error> for StoreError {
     fn from(error: Error) -> StoreError {
         StoreError::new(error.kind(), error.to_string())
     }
+}
+
+/// Returns the clause that tells the user which process is in the way, if that is known.
+fn name_process(process: Option<Pid>) -> String {
+    let Some(pid) = process else {
+        return String::new();
+    };
+
+    let mut clause = format!(": pid {}", pid.get());
+    if let Some(name) = process_table::name(pid) {
+        clause += &format!(" ({})", printable::escape(&name));
+    }
+    if process_table::state(pid) == process_table::State::Stopped {
+        clause += " is suspended; resume it or kill it";
+    }
+    clause
 }
 
 fn kind_of_io_error(error: &io::Error) -> StoreErrorKind {

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions, TryLockError};
+use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -14,15 +15,17 @@ use super::error::{Action, IoContext, Result};
 use super::open::{
     self, AtPath, examine, find_at_path, got_lock, open, open_or_create, protect_from_tmpfiles,
 };
+use crate::model::limits::SLOTS_MAX;
 use crate::model::{LockName, Slot};
 use crate::sys::file::{self, LockOwner, Problem};
+use crate::sys::suspension::NoSuspension;
 use crate::sys::{Pid, process_table, user};
 
 /// The user ID of root.
 pub const ROOT: u32 = 0;
 
 /// The maximum length of the lock name part of a file name. File names are limited to 255 bytes,
-/// and this leaves room for the longest suffix, `.stop.999.4294967295`.
+/// and this leaves room for the longest suffix, `.wait.` and 16 digits.
 const STEM_MAX_BYTES: usize = 230;
 /// If a lock name is too long for a file name, this prefix and a hash of the name are used instead.
 const HASHED_PREFIX: &str = "%long-";
@@ -33,14 +36,6 @@ pub struct LockFiles {
     directory: PathBuf,
     /// The encoded lock name. All of the lock's file names start with it.
     stem: String,
-}
-
-/// The result of trying to lock a slot's file.
-pub enum SlotLock {
-    /// The slot stays locked until the file is closed or unlocked.
-    Acquired(Arc<File>),
-    /// Another process has locked the file.
-    Busy(Arc<File>),
 }
 
 impl LockFiles {
@@ -62,6 +57,16 @@ impl LockFiles {
             directory: path.parent()?.to_owned(),
             stem: stem.to_owned(),
         })
+    }
+
+    /// Returns the lock and the ticket number that `path` belongs to, if `path` is a ticket file.
+    pub fn from_ticket_path(path: &Path) -> Option<(LockFiles, u64)> {
+        let (stem, number) = path.file_name()?.to_str()?.rsplit_once(".wait.")?;
+        let files = LockFiles {
+            directory: path.parent()?.to_owned(),
+            stem: stem.to_owned(),
+        };
+        Some((files, number.parse().ok()?))
     }
 
     /// Finds all locks in `directory`, keyed by name. If a lock has a hashed name, its key is the
@@ -116,6 +121,15 @@ impl LockFiles {
         self.path(&format!("wait.{ticket}"))
     }
 
+    /// The path of the named pipe that wakes the waiter with this ticket.
+    pub fn bell_path(&self, ticket: u64) -> PathBuf {
+        self.path(&format!("wake.{ticket}"))
+    }
+
+    pub fn queue_path(&self) -> PathBuf {
+        self.path("tasklock-queue")
+    }
+
     fn path(&self, suffix: &str) -> PathBuf {
         self.directory.join(format!("{}.{suffix}", self.stem))
     }
@@ -135,18 +149,43 @@ impl LockFiles {
         users
     }
 
-    /// Tries to lock a slot's file, and creates the file if necessary.
-    pub fn try_lock(&self, slot: u32) -> Result<SlotLock> {
-        // Open the file read-only. That is enough for flock(2) on local file systems, and also
-        // works for users who have no write permission.
-        let file = open_or_create(&self.slot_path(slot), OpenOptions::new().read(true))?;
-        self.try_lock_open_file(slot, Arc::new(file))
+    /// Whether only [trusted users](Self::trusted_users) can have written the state file.
+    pub fn is_state_trusted(&self) -> bool {
+        const WRITABLE_BY_GROUP_OR_OTHERS: u32 = 0o022;
+
+        let Ok(Some(file)) = examine(&self.state_path()) else {
+            return false;
+        };
+        self.trusted_users().contains(&file.uid()) && file.mode() & WRITABLE_BY_GROUP_OR_OTHERS == 0
     }
 
-    /// Like [`Self::try_lock`], but uses a `file` that the caller has already opened. This also
-    /// succeeds if the caller has already locked `file`.
-    pub fn try_lock_open_file(&self, slot: u32, mut file: Arc<File>) -> Result<SlotLock> {
+    /// Returns a file of this lock that exists, but that this user can't use.
+    pub fn find_inaccessible_file(&self) -> Option<PathBuf> {
+        let state_path = self.state_path();
+        if file::is_write_denied(&state_path) {
+            return Some(state_path);
+        }
+        let paths = [state_path, self.slot_path(0)];
+        paths.into_iter().find(|path| file::is_read_denied(path))
+    }
+
+    /// Tries to lock a slot's file, and creates the file if necessary. Returns `None` if the slot is
+    /// taken. Otherwise, the slot stays locked until the file is closed or unlocked.
+    pub fn try_lock(&self, slot: u32) -> Result<Option<Arc<File>>> {
+        // Only the holder may create its missing file again. Anyone else would run beside the holder.
+        if !self.has_lock_file(slot)? && self.has_marked_holder(slot..slot + 1) {
+            return Ok(None);
+        }
+        let (file, is_locked) = self.open_and_try_lock(slot)?;
+        Ok(is_locked.then_some(file))
+    }
+
+    /// Opens a slot's file, creating it if necessary. Returns the file, and whether we could lock it.
+    pub fn open_and_try_lock(&self, slot: u32) -> Result<(Arc<File>, bool)> {
+        // Open the file read-only. That is enough for flock(2) on local file systems, and also
+        // works for users who have no write permission.
         let path = self.slot_path(slot);
+        let mut file = open_or_create(&path, OpenOptions::new().read(true))?;
         protect_from_tmpfiles(&file);
         let mut result = file.try_lock();
 
@@ -154,29 +193,66 @@ impl LockFiles {
         if let Err(TryLockError::Error(error)) = &result
             && Problem::of(error) == Problem::NotOpenForWriting
         {
-            file = Arc::new(open_or_create(&path, OpenOptions::new().write(true))?);
+            file = open_or_create(&path, OpenOptions::new().write(true))?;
             result = file.try_lock();
         }
-
-        if got_lock(result, &path)? {
-            Ok(SlotLock::Acquired(file))
-        } else {
-            Ok(SlotLock::Busy(file))
-        }
+        Ok((Arc::new(file), got_lock(result, &path)?))
     }
 
-    /// Whether a process has locked the slot exclusively. If the slot is free, this check briefly
-    /// takes a shared lock on it.
+    pub fn has_lock_file(&self, slot: u32) -> Result<bool> {
+        Ok(examine(&self.slot_path(slot))?.is_some())
+    }
+
+    /// Whether a process has locked the slot exclusively, even if its file has been deleted since. If
+    /// the slot is free, this check briefly takes a shared lock on it.
     pub fn is_held(&self, slot: u32) -> Result<bool> {
         let path = self.slot_path(slot);
+        let _no_suspension = NoSuspension::begin();
         let Some(file) = open(&path, OpenOptions::new().read(true))? else {
-            return Ok(false);
+            return Ok(self.has_marked_holder(slot..slot + 1));
         };
         Ok(!got_lock(file.try_lock_shared(), &path)?)
     }
 
+    /// Lets other processes see that this tasklock process holds `slot`, whose locked file is `file`.
+    ///
+    /// The flock(2) lock doesn't show that tasklock is alive, because the command and its descendants
+    /// inherit it. So tasklock also takes fcntl(2) record locks, which aren't inherited. Unlike a
+    /// process ID, a record lock means the same thing in every container. Closing any descriptor for
+    /// a file releases the record locks on it, so call this again after examining the lock's files.
+    pub fn mark_holder_alive(&self, slot: u32, file: &File, directory: Option<&File>) {
+        // This fails on macOS and on NFS, where our flock(2) lock is itself a kind of record lock.
+        // That's harmless, because other processes see that lock instead.
+        let _ = file::lock_byte(file, 0);
+
+        // The mark on the directory survives if someone deletes the lock file.
+        if let Some(directory) = directory {
+            let _ = file::lock_byte(directory, self.byte_in_directory(slot));
+        }
+    }
+
+    /// Returns `None` if this user may create files in the directory, but not read it.
+    pub fn open_directory(&self) -> Option<File> {
+        File::open(&self.directory).ok()
+    }
+
+    /// Whether another process has marked the directory as the holder of one of `slots`. A holder
+    /// keeps its mark after a forced unlock, so the mark counts only if the slot's file is missing.
+    pub fn has_marked_holder(&self, slots: Range<u32>) -> bool {
+        let bytes = self.byte_in_directory(slots.start)..self.byte_in_directory(slots.end);
+        self.open_directory()
+            .is_some_and(|directory| matches!(file::owner_of_bytes(&directory, bytes), Ok(Some(_))))
+    }
+
+    /// The offset of the record lock that the holder of `slot` takes on the directory.
+    fn byte_in_directory(&self, slot: u32) -> i64 {
+        const LOW_52_BITS: u128 = (1 << 52) - 1;
+        let hash = (fnv1a(self.stem.as_bytes()) & LOW_52_BITS) as i64;
+        hash * i64::from(SLOTS_MAX) + i64::from(slot)
+    }
+
     /// Finds the tasklock process that holds a slot, using the fcntl(2) record lock that
-    /// [`mark_holder_alive`] takes. Returns `None` if there is definitely no such process, and
+    /// [`Self::mark_holder_alive`] takes. Returns `None` if there is definitely no such process, and
     /// `LockOwner::Unknown` if the check fails.
     pub fn find_holder_process(&self, slot: &Slot) -> Option<LockOwner> {
         // Without record locks, we have to rely on the process ID in the state file. Other users may
@@ -192,7 +268,7 @@ impl LockFiles {
         let Ok(Some(file)) = open(&self.slot_path(slot.slot), OpenOptions::new().read(true)) else {
             return Some(LockOwner::Unknown);
         };
-        file::owner_of_first_byte(&file).unwrap_or(Some(LockOwner::Unknown))
+        file::owner_of_bytes(&file, 0..1).unwrap_or(Some(LockOwner::Unknown))
     }
 
     /// Frees a held slot by replacing its lock file with a new file, because there is no way to
@@ -218,17 +294,6 @@ impl LockFiles {
     }
 }
 
-/// Lets other processes see that this tasklock process, which has locked `file`, is still alive.
-///
-/// The flock(2) lock doesn't show that, because the command and its descendants inherit it. So
-/// tasklock also takes an fcntl(2) record lock, which isn't inherited. Unlike a process ID, a
-/// record lock means the same thing in every container.
-pub fn mark_holder_alive(file: &File) {
-    // This fails on macOS and on NFS, where our flock(2) lock is itself a kind of record lock.
-    // That's harmless, because other processes see that lock instead.
-    let _ = file::lock_first_byte(file);
-}
-
 /// Turns a lock name into the stem of its file names. As few characters as possible are escaped, so
 /// that users of flock(1) can guess the name of the lock file.
 fn encode(name: &LockName) -> String {
@@ -245,7 +310,7 @@ fn decode(stem: &str) -> Option<LockName> {
 
 /// Computes the 128-bit FNV-1a hash. The hashers in `std` won't do, because their output may change
 /// between Rust versions.
-fn fnv1a(bytes: &[u8]) -> u128 {
+pub fn fnv1a(bytes: &[u8]) -> u128 {
     const OFFSET_BASIS: u128 = 0x6c62_272e_07bb_0142_62b8_2175_6295_c58d;
     const PRIME: u128 = (1 << 88) + 0x13b;
 

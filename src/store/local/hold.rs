@@ -1,36 +1,61 @@
 //! Tracks the slot that a run holds, and detects when the run has to give it up.
 
 use std::fs::File;
+use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 use std::time::Duration;
 
 use super::error::Result;
-use super::files::{LockFiles, SlotLock, mark_holder_alive};
-use super::open::{AtPath, find_at_path};
-use super::reconcile::read_state;
+use super::files::LockFiles;
+use super::open::{AtPath, examine, find_at_path};
+use super::reconcile::{read_state, reconcile_holders};
 use super::state::State;
-use super::state_file::StateFile;
-use super::{now, stop};
-use crate::model::{Detail, Grant, Holder, Loss, Refresh, Slot};
+use super::state_file::{StateFile, StateWatch};
+use super::{LocalStore, now, stop_request};
+use crate::model::{Claim, Detail, Grant, Holder, Loss, Refresh, Slot, StoreWarning};
+use crate::sys::file::HAS_INDEPENDENT_RECORD_LOCKS;
+use crate::sys::process_table;
 
 #[derive(Debug)]
 pub struct Hold {
     /// The slot's record as it was when the lock was granted.
     slot: Slot,
     file: Arc<File>,
+    /// The lock directory, which has to stay open for [`LockFiles::mark_holder_alive`].
+    directory: Option<File>,
     /// The crashed holder's record, if this is the first run to get the lock after a crash.
     after_crash: Option<Slot>,
+    /// Whether the user has been told that a second job may be running.
+    has_warned: bool,
+    watch: StateWatch,
+}
+
+/// What a holder finds at the path of its lock file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum LockFile {
+    /// The file is there, and the run has it locked.
+    Held,
+    /// The file had been deleted, and the run has locked a new one.
+    Retaken,
+    /// A user who may not stop the run has put another file there, which the run can't lock.
+    Usurped,
+    /// The slot was freed by force, or given to another run.
+    Lost,
 }
 
 impl Hold {
     /// Creates a hold on `slot`. `file` is the slot's lock file, and must already be locked.
-    pub fn new(slot: Slot, file: Arc<File>, after_crash: Option<Slot>) -> Hold {
-        mark_holder_alive(&file);
-        Hold {
+    pub fn new(files: &LockFiles, slot: Slot, file: Arc<File>, after_crash: Option<Slot>) -> Hold {
+        let hold = Hold {
             slot,
             file,
+            directory: files.open_directory(),
             after_crash,
-        }
+            has_warned: false,
+            watch: StateWatch::default(),
+        };
+        hold.mark_alive(files);
+        hold
     }
 
     pub fn grant(&self) -> Grant {
@@ -49,30 +74,143 @@ impl Hold {
         &self.file
     }
 
-    /// Checks whether the run still holds its slot, and whether it has been asked to stop.
+    /// Checks whether the run still holds its slot, and whether it has been asked to stop. If the
+    /// slot's lock file or its record has vanished, this restores it.
     ///
-    /// The answer never depends on the state file, because other users may be able to write to it.
-    /// That file only supplies details, such as who took over the slot.
-    pub fn refresh(&mut self, files: &LockFiles, timeout: Duration) -> Result<Refresh> {
-        let number = self.slot.slot;
+    /// Only a [trusted user](LockFiles::trusted_users) can make the run stop. Others may be able to
+    /// write to the state file, so what that file says is never enough.
+    pub fn refresh(
+        &mut self,
+        store: &LocalStore,
+        claim: &Claim,
+        timeout: Duration,
+    ) -> Result<Refresh> {
+        let files = &store.files(&claim.name)?;
 
-        // If someone has deleted the lock file, recreate and lock it before another run does.
-        if find_at_path(&files.slot_path(number), &self.file)? == AtPath::Nothing
-            && let SlotLock::Acquired(file) = files.try_lock(number)?
-        {
-            mark_holder_alive(&file);
-            self.file = file;
+        let lock_file = self.keep_lock_file(files)?;
+        match lock_file {
+            LockFile::Lost => {
+                let state = read_state(files, Detail::Summary, timeout).unwrap_or_default();
+                return Ok(Refresh::Lost(self.explain_loss(&state)));
+            }
+            LockFile::Usurped => {
+                let name = claim.name.clone();
+                self.warn_once(store, StoreWarning::LockFileReplaced { name });
+            }
+            LockFile::Held | LockFile::Retaken => {
+                // A state file that can't be used doesn't affect the job. The next refresh tries again.
+                let rival = self
+                    .keep_record(store, files, claim, timeout)
+                    .unwrap_or(None);
+                self.mark_alive(files);
+                if let Some(rival) = rival {
+                    return Ok(Refresh::Lost(Loss::TakenOver(rival)));
+                }
+            }
+        }
+
+        if lock_file == LockFile::Retaken {
             return Ok(Refresh::Retaken);
         }
-
-        if self.is_freed(files)? {
-            let state = read_state(files, Detail::Summary, timeout).unwrap_or_default();
-            return Ok(Refresh::Lost(self.explain_loss(&state)));
-        }
-
         match self.stop_requester(files, timeout)? {
             Some(requester) => Ok(Refresh::StopRequested(requester)),
             None => Ok(Refresh::Held),
+        }
+    }
+
+    /// Makes sure that the run has locked the file that is now at the slot's path, if it may.
+    fn keep_lock_file(&mut self, files: &LockFiles) -> Result<LockFile> {
+        let path = files.slot_path(self.slot.slot);
+
+        match find_at_path(&path, &self.file)? {
+            AtPath::SameFile => return Ok(LockFile::Held),
+            AtPath::Nothing if self.was_superseded(files) => return Ok(LockFile::Lost),
+            AtPath::Nothing if self.lock_new_file(files)? => return Ok(LockFile::Retaken),
+            AtPath::Nothing | AtPath::OtherFile => {}
+        }
+        if self.is_freed(files)? {
+            return Ok(LockFile::Lost);
+        }
+
+        // Another user has created the file. Lock it as soon as it is free, to keep further jobs out.
+        // Leave a hard link alone, because it could lead to any file, even the state file.
+        let is_plain_file = examine(&path)?.is_some_and(|file| file.is_file() && file.nlink() == 1);
+        if is_plain_file && self.lock_new_file(files).unwrap_or(false) {
+            Ok(LockFile::Held)
+        } else {
+            Ok(LockFile::Usurped)
+        }
+    }
+
+    /// Whether the slot was freed by force or granted again, according to a trustworthy state file.
+    /// The lock file would show that too, unless it has been deleted since.
+    fn was_superseded(&self, files: &LockFiles) -> bool {
+        let state = StateFile::peek(files.state_path()).unwrap_or_default();
+        let record = state.slots.get(&self.slot.slot);
+        record.is_some_and(|slot| slot.fence > self.slot.fence) && files.is_state_trusted()
+    }
+
+    /// Tries to lock the file at the slot's path, and creates the file if necessary.
+    fn lock_new_file(&mut self, files: &LockFiles) -> Result<bool> {
+        let (file, is_locked) = files.open_and_try_lock(self.slot.slot)?;
+        if is_locked {
+            self.file = file;
+            // While the file was missing, an earlier version may have recorded this run as crashed.
+            self.watch = StateWatch::default();
+            // The whole directory may be new as well.
+            self.directory = files.open_directory();
+            self.mark_alive(files);
+        }
+        Ok(is_locked)
+    }
+
+    /// Writes the slot's record again if it is missing, so that other runs and subcommands can find
+    /// this run. If the run has to stop instead, returns the slot of the run that has taken the lock.
+    fn keep_record(
+        &mut self,
+        store: &LocalStore,
+        files: &LockFiles,
+        claim: &Claim,
+        timeout: Duration,
+    ) -> Result<Option<Slot>> {
+        let has_record = |state: &State| state.has_record_of(&self.slot, now());
+        if self.watch.check(files.state_path(), has_record)? {
+            return Ok(None);
+        }
+
+        // A forced unlock removes the record too. It does so with the state file locked, so we can
+        // rule that out only now. The next refresh reports the loss.
+        let (files, mut state_file) = store.open(&claim.name, timeout)?;
+        if find_at_path(&files.slot_path(self.slot.slot), &self.file)? != AtPath::SameFile {
+            return Ok(None);
+        }
+
+        let now = now();
+        let state = state_file.state_mut();
+        state.restore(&self.slot);
+        reconcile_holders(state, &files, 0, now)?;
+        self.mark_alive(&files);
+
+        if let Some(rival) = state.find_rival(&self.slot, now) {
+            if is_trusted(&files, &rival) {
+                return Ok(Some(rival));
+            }
+            let (name, other) = (claim.name.clone(), rival.holder);
+            self.warn_once(store, StoreWarning::RunningBeside { name, other });
+        }
+
+        store.commit(&files, state_file)?;
+        Ok(None)
+    }
+
+    fn mark_alive(&self, files: &LockFiles) {
+        files.mark_holder_alive(self.slot.slot, &self.file, self.directory.as_ref());
+    }
+
+    fn warn_once(&mut self, store: &LocalStore, warning: StoreWarning) {
+        if !self.has_warned {
+            store.warn(warning);
+            self.has_warned = true;
         }
     }
 
@@ -99,11 +237,11 @@ impl Hold {
     /// Returns the user or the newer run that has asked this run to stop, if any.
     ///
     /// This method must not open any lock file. Closing any descriptor for this run's lock file
-    /// would release the record lock from [`mark_holder_alive`].
+    /// would release the record lock from [`LockFiles::mark_holder_alive`].
     fn stop_requester(&self, files: &LockFiles, timeout: Duration) -> Result<Option<Holder>> {
         let number = self.slot.slot;
         let run_id = &self.slot.holder.id;
-        let Some(who) = stop::find_requester(files, number, run_id)? else {
+        let Some(who) = stop_request::find_requester(files, number, run_id)? else {
             return Ok(None);
         };
 
@@ -113,7 +251,7 @@ impl Hold {
         let Ok(state_file) = StateFile::open(files.state_path(), timeout) else {
             return Ok(Some(Holder::user(who)));
         };
-        let who = stop::find_requester(files, number, run_id)?.unwrap_or(who);
+        let who = stop_request::find_requester(files, number, run_id)?.unwrap_or(who);
 
         let record = state_file.state().slots.get(&number);
         match record.and_then(|slot| slot.successor.as_ref()) {
@@ -121,4 +259,14 @@ impl Hold {
             _ => Ok(Some(Holder::user(who))),
         }
     }
+}
+
+/// Whether a trusted user vouches for the record `rival`, either because only such users can write
+/// the state file, or because the kernel says that one of them runs the process that holds the slot.
+fn is_trusted(files: &LockFiles, rival: &Slot) -> bool {
+    let owner = stop_request::holder_process(files, rival).and_then(process_table::owner);
+    let is_trusted_process = owner.is_some_and(|uid| files.trusted_users().contains(&uid));
+
+    // Without independent record locks, the process ID comes from the state file.
+    files.is_state_trusted() || (is_trusted_process && HAS_INDEPENDENT_RECORD_LOCKS)
 }

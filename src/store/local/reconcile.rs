@@ -9,14 +9,43 @@ use super::files::LockFiles;
 use super::now;
 use super::state::State;
 use super::state_file::StateFile;
-use crate::model::Detail;
 use crate::model::limits::SLOTS_MAX;
+use crate::model::{Detail, Slot};
 
 /// Reads and reconciles the state of a lock, without changing or creating any file.
 pub fn read_state(files: &LockFiles, detail: Detail, timeout: Duration) -> Result<State> {
-    let mut state = StateFile::snapshot(files.state_path(), detail, timeout)?;
-    reconcile(&mut state, files, now())?;
-    Ok(state)
+    StateFile::snapshot(files.state_path(), detail, timeout, |state| {
+        find_unrecorded_holders(state, files)?;
+        reconcile(state, files, now())
+    })
+}
+
+/// Looks for holders of the higher slots if `state` has no slot records at all. Requests examine
+/// only slot 0 and the recorded slots, so deleting the state file would otherwise hide those holders.
+pub fn find_unrecorded_holders(state: &mut State, files: &LockFiles) -> Result<()> {
+    if !state.slots.is_empty() {
+        return Ok(());
+    }
+
+    // Runs take the lowest free slot, so the first missing file is normally the end of the search.
+    let has_marked_holder = files.has_marked_holder(1..SLOTS_MAX);
+    for number in 1..SLOTS_MAX {
+        if !has_marked_holder && !files.has_lock_file(number)? {
+            break;
+        }
+        state.reconcile(number, files.is_held(number)?, now());
+    }
+    Ok(())
+}
+
+/// Updates the records that say that someone has locked the slot's file, beginning with slot
+/// `first`. The files of free slots are left alone, however many there are.
+pub fn reconcile_holders(state: &mut State, files: &LockFiles, first: u32, now: u64) -> Result<()> {
+    let numbers = state.locked_slots(now).into_iter();
+    for number in numbers.filter(|&number| number >= first) {
+        state.reconcile(number, files.is_held(number)?, now);
+    }
+    Ok(())
 }
 
 /// Updates every slot's record to match its lock file.
@@ -32,19 +61,19 @@ pub fn reconcile(state: &mut State, files: &LockFiles, now: u64) -> Result<()> {
         state.reconcile(number, files.is_held(number)?, now);
     }
 
-    mark_killed_holders(state, files, now);
+    for slot in state.slots.values_mut() {
+        mark_if_killed(slot, files, now);
+    }
     Ok(())
 }
 
-/// Flags slots whose tasklock process has been killed, but whose lock file is still held by one of
-/// its descendants.
-pub fn mark_killed_holders(state: &mut State, files: &LockFiles, now: u64) {
-    for slot in state.slots.values_mut() {
-        // Skip slots without a `uid`, such as those written by tasklock 0.1. That version doesn't
-        // take the fcntl(2) lock that we use to detect a live holder, so all of its runs would
-        // appear to have been killed.
-        if slot.uid.is_some() && slot.is_occupied(now) {
-            slot.is_killed = files.find_holder_process(slot).is_none();
-        }
+/// Flags `slot` if its tasklock process has been killed, but one of its descendants still holds the
+/// lock file.
+pub fn mark_if_killed(slot: &mut Slot, files: &LockFiles, now: u64) {
+    // Skip slots without a `uid`, such as those written by tasklock 0.1. That version doesn't take the
+    // fcntl(2) lock that we use to detect a live holder, so all of its runs would appear to have been
+    // killed.
+    if slot.uid.is_some() && slot.is_occupied(now) {
+        slot.is_killed = files.find_holder_process(slot).is_none();
     }
 }

@@ -13,18 +13,33 @@ use crate::docs::text;
 use crate::support::job::Job;
 use crate::support::process::{alive, freeze, pid_one, send, thaw, wait_for_end};
 use crate::support::rights::needs;
+use crate::support::running::Running;
 use crate::support::scratch::Scratch;
-use crate::support::store::{FORCED, PREFIX, Run, SUCCEEDED, location, wait_for_wake};
+use crate::support::store::{PREFIX, Run, SUCCEEDED, location};
 use crate::support::tasklock::Tasklock;
 use crate::support::wait_until;
 
+mod lost_files;
 #[cfg(target_os = "linux")] // inotify
 mod opened_files;
+mod queue;
 mod release;
 mod unreadable;
+mod users;
 
 fn url(locks: &Scratch) -> String {
     format!("local:{}", locks.path().display())
+}
+
+fn subcommand(locks: &Scratch, args: &str) -> Tasklock {
+    Tasklock::new().args(args.split(' ')).url(&url(locks))
+}
+
+#[track_caller]
+fn start_waiting(run: Tasklock) -> Running {
+    let mut waiter = run.start();
+    waiter.wait_for_stderr("waiting for");
+    waiter
 }
 
 #[track_caller]
@@ -198,39 +213,6 @@ fn a_run_takes_its_lock_back_when_someone_deletes_the_files() {
     expect_held(&locks, "job", "is held by");
     holder.succeed();
     expect_free(&locks, "job");
-}
-
-#[test]
-fn a_waiter_does_not_get_the_lock_through_a_file_that_was_replaced() {
-    let locks = Scratch::new();
-    let at = location(&url(&locks), &TlsFiles::default(), PREFIX);
-    let [mut holder, mut waiter, mut next] = ["a", "b", "c"].map(|who| Run::new(&at, who));
-    holder.acquire();
-    waiter.queue();
-    holder.unlock(FORCED);
-    // Without its ticket, the waiter can be overtaken, as it can by flock(1) and earlier versions.
-    fs::remove_file(locks.file("job.wait.0")).unwrap();
-    next.acquire();
-    drop(holder); // frees the old file
-    wait_for_wake(&*waiter.store);
-    assert!(next.is(&waiter.queue().held.unwrap()));
-}
-
-#[test]
-fn a_killed_waiter_delays_nobody_and_its_ticket_is_removed() {
-    let locks = Scratch::new();
-    let holder = Job::start(Tasklock::named("job", &url(&locks)));
-    let waiter = Tasklock::named("job", &url(&locks)).args(["--wait", "1h", "true"]);
-    let mut waiter = waiter.start();
-    waiter.wait_for_stderr("waiting for");
-
-    waiter.signal(Signal::SIGKILL);
-    waiter.wait();
-    assert!(locks.file("job.wait.0").exists());
-    holder.succeed();
-
-    expect_free(&locks, "job");
-    assert!(!locks.file("job.wait.0").exists());
 }
 
 #[test]
@@ -750,9 +732,9 @@ fn on_a_full_disk_long_histories_are_shortened_first() {
     for name in ["short", "long"] {
         expect_free(&disk.0, name);
     }
-    // The history of fifty runs.
+    // The history of forty runs.
     let run = disk.0.read("long.tasklock");
-    disk.0.write("long.tasklock", run.repeat(50));
+    disk.0.write("long.tasklock", run.repeat(40));
     fs::write(&rest, [0; 64 * 1024]).unwrap_err();
     let new = Tasklock::named("new", &url(&disk.0)).arg("true").run();
     new.expect_code(0).expect_in_stderr("no space is left in ");

@@ -1,7 +1,8 @@
 // faulty CALL FILE SWITCH PROGRAM [ARGUMENT]...: runs a program for which one kind of access to FILE fails with EIO, as on a
 // failing disk or network share. The fault lasts for as long as the file SWITCH exists.
 //
-// CALL is "stat" (by path), "fstat" (by descriptor), "readlink", or "read" (only of the start of FILE).
+// CALL is "stat" (by path), "fstat" (by descriptor), "readlink", or "read" (only of the start of FILE). With
+// "quota", writes to FILE fail with EDQUOT instead.
 
 #include "answers.h"
 
@@ -32,6 +33,8 @@ static int is_failing(struct call *call) {
         return !strcmp(failing_call, "stat") && is_failing_path(call, 1);
     case SYS_pread64:
         return !strcmp(failing_call, "read") && args[3] == 0 && is_failing_descriptor(call);
+    case SYS_pwrite64:
+        return !strcmp(failing_call, "quota") && is_failing_descriptor(call);
     case SYS_readlinkat:
         return !strcmp(failing_call, "readlink") && is_failing_path(call, 1);
     default: // readlink, on the architectures that have it
@@ -41,12 +44,12 @@ static int is_failing(struct call *call) {
 
 static void answer(struct call *call) {
     if (access(switch_file, F_OK) != 0 || !is_failing(call)) return let_kernel_answer(call);
-    call->reply.error = -EIO;
+    call->reply.error = strcmp(failing_call, "quota") ? -EIO : -EDQUOT;
 }
 
 int main(int argc, char **argv) {
     static const int calls[] = {
-        SYS_statx, SYS_pread64, SYS_readlinkat,
+        SYS_statx, SYS_pread64, SYS_pwrite64, SYS_readlinkat,
 #ifdef SYS_readlink
         SYS_readlink,
 #endif

@@ -1,4 +1,4 @@
-//! Decides whether a run gets a slot. `Request::decide` first runs the checks
+//! Decides whether a run gets a slot. `Decider::decide` first runs the checks
 //! ([`State::reason_to_give_up`] and [`State::find_obstacle`]), and then calls the functions that
 //! update the state.
 
@@ -6,7 +6,7 @@ use std::mem;
 use std::time::Duration;
 
 use super::State;
-use super::pipeline::StepEnd;
+use super::pipeline::{NextStep, StepEnd};
 use crate::model::duration::millis;
 use crate::model::limits::NEVER_MS;
 use crate::model::{Claim, Fence, Holder, Participant, RunOutcome, Skip, Slot, SlotState};
@@ -166,14 +166,8 @@ impl State {
     }
 
     /// Records newly found crashes as failed attempts. [`State::reason_to_give_up`] counts them
-    /// without changing the state, so call this afterwards with its result as `reason`. Returns
-    /// whether the state has changed.
-    pub fn record_crashes(
-        &mut self,
-        candidate: &Candidate<'_>,
-        reason: Option<&Skip>,
-        now: u64,
-    ) -> bool {
+    /// without changing the state, so call this afterwards with its result as `reason`.
+    pub fn record_crashes(&mut self, candidate: &Candidate<'_>, reason: Option<&Skip>, now: u64) {
         let is_out_of_attempts = matches!(reason, Some(Skip::CrashedInPeriod(_)));
         let counts_crashes = match reason {
             Some(Skip::Outdated(_) | Skip::Replaced(_)) => false,
@@ -181,27 +175,31 @@ impl State {
             _ => is_out_of_attempts || candidate.claim.once_since.is_some(),
         };
         if !counts_crashes {
-            return false;
+            return;
         }
 
-        let mut new_crashes = self.count_crashes(candidate.crashed_by(now), now);
-        for slot in &mut new_crashes {
+        let new_crashes = self.count_crashes(candidate.crashed_by(now), now);
+        for slot in new_crashes {
             slot.is_reported = is_out_of_attempts;
         }
-        !new_crashes.is_empty()
     }
 
     /// Handles a pipeline step that was skipped because its work is already done. The pipeline's
     /// reservation is extended or ended, just as if the step had succeeded. A handover is never
     /// extended, because the pipeline had finished or failed, and the lock was only being kept for
-    /// this step's turn. Returns whether the pipeline had a reservation.
-    pub fn pass_reservation_on(&mut self, candidate: &Candidate<'_>, now: u64) -> bool {
+    /// this step's turn.
+    pub fn pass_reservation_on(
+        &mut self,
+        candidate: &Candidate<'_>,
+        next_step: NextStep,
+        now: u64,
+    ) {
         let claim = candidate.claim;
         let Some(pipeline) = &claim.holder.step_of else {
-            return false;
+            return;
         };
         if !self.is_reserved_for(pipeline, now) {
-            return false;
+            return;
         }
 
         let is_handover = self.slots.get(&0).is_some_and(|slot| slot.is_handover);
@@ -213,26 +211,24 @@ impl State {
         let waited = Duration::from_millis(now.saturating_sub(candidate.started_at));
 
         self.end_reservation(pipeline, now);
-        self.end_step(claim, end, waited, now);
-        true
+        self.end_step(claim, end, next_step, waited, now);
     }
 
     /// Records the `--sequence` of a run that `--once-key` has skipped. The build's content is
-    /// already deployed, so no older build may follow it. Returns whether the state has changed.
-    pub fn record_deployed_sequence(&mut self, claim: &Claim, now: u64) -> bool {
+    /// already deployed, so no older build may follow it.
+    pub fn record_deployed_sequence(&mut self, claim: &Claim, now: u64) {
         let Some(sequence) = &claim.sequence else {
-            return false;
+            return;
         };
 
         // Don't strand a deployment that is under way, whose next step would be outdated.
         let is_own_reservation =
             |slot: &Slot| slot.reserved_for.is_some() && slot.reserved_for == claim.holder.step_of;
         if !self.occupied(now).all(|slot| is_own_reservation(&slot)) {
-            return false;
+            return;
         }
 
         self.record_sequence(sequence, &claim.holder, now);
-        true
     }
 
     /// Moves all crashed runs to the history. Returns the first one's slot record, so that the
@@ -274,6 +270,7 @@ impl State {
             skips: mem::take(&mut self.skips),
             slots: claim.slots,
             wakes_on_signal: true,
+            wakes_waiters: true,
             reserved_until: reservation
                 .filter(|slot| !slot.is_handover)
                 .map(|slot| slot.ends),

@@ -20,6 +20,13 @@ pub(super) enum StepEnd {
     Failed,
 }
 
+/// Whether the queue has a live step of the pipeline whose step is finishing.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum NextStep {
+    Waiting,
+    NotWaiting,
+}
+
 /// Sets the fencing token of `pipeline`. If there are too many pipelines, the oldest is dropped.
 fn record_pipeline(pipelines: &mut BTreeMap<String, Fence>, pipeline: &str, fence: Fence) {
     pipelines.insert(pipeline.to_owned(), fence);
@@ -33,7 +40,7 @@ fn record_pipeline(pipelines: &mut BTreeMap<String, Fence>, pipeline: &str, fenc
 }
 
 impl State {
-    pub(super) fn is_reserved_for(&self, pipeline: &str, now: u64) -> bool {
+    pub fn is_reserved_for(&self, pipeline: &str, now: u64) -> bool {
         self.slots.get(&0).is_some_and(|slot| {
             slot.state(now) == SlotState::Reserved && slot.reserved_for.as_deref() == Some(pipeline)
         })
@@ -53,9 +60,10 @@ impl State {
         })
     }
 
-    /// Whether `pipeline` has the lock, either during a step or between two steps.
-    pub(super) fn has_lock(&self, pipeline: &str, now: u64) -> bool {
-        self.running_step_of(pipeline, now).is_some() || self.is_reserved_for(pipeline, now)
+    /// The pipeline that has the lock, either during a step or between two steps.
+    pub fn current_pipeline(&self, now: u64) -> Option<&str> {
+        let slot_zero = self.slots.get(&0)?;
+        slot_zero.pipeline().filter(|_| slot_zero.is_occupied(now))
     }
 
     /// If another run has taken the lock since `pipeline`'s latest step, returns that run. Always
@@ -69,19 +77,16 @@ impl State {
         is_overtaken.then_some(&slot_zero.holder)
     }
 
-    /// Records `waiter` in `next_step` if another step of its pipeline holds the lock. The holder
-    /// may be running version 0.7, which doesn't read the queue. Returns whether the state has
-    /// changed.
-    pub fn announce_next_step(&mut self, waiter: &Holder, now: u64) -> bool {
-        let Some(pipeline) = &waiter.step_of else {
-            return false;
-        };
-        if self.running_step_of(pipeline, now).is_none() || self.is_next_step_of(pipeline) {
-            return false;
+    /// Records `waiter` in `next_step` if an earlier version, which doesn't read our queue, is running
+    /// another step of its pipeline.
+    pub fn announce_next_step(&mut self, waiter: &Holder, now: u64) {
+        if let Some(pipeline) = &waiter.step_of
+            && self.running_step_of(pipeline, now).is_some()
+            && self.has_silent_holder(now)
+            && !self.is_next_step_of(pipeline)
+        {
+            self.next_step = Some(waiter.clone());
         }
-
-        self.next_step = Some(waiter.clone());
-        true
     }
 
     fn is_next_step_of(&self, pipeline: &str) -> bool {
@@ -89,21 +94,9 @@ impl State {
         next_step.is_some_and(|step| step.step_of.as_deref() == Some(pipeline))
     }
 
-    fn has_waiting_step(&self, pipeline: &str) -> bool {
-        self.queue.values().any(|run| run.is_step_of(pipeline)) || self.is_next_step_of(pipeline)
-    }
-
-    /// Records a new step's fencing token, and moves the pipeline's waiting steps to the front of
-    /// the queue. That keeps them ahead of other pipelines even if this step crashes or loses the
-    /// lock.
+    /// Records a new step's fencing token.
     pub(super) fn begin_step(&mut self, pipeline: &str, fence: Fence) {
         record_pipeline(&mut self.steps, pipeline, fence);
-
-        for run in self.queue.values_mut() {
-            if run.is_step_of(pipeline) {
-                run.goes_first = true;
-            }
-        }
     }
 
     fn finish_pipeline(&mut self, pipeline: &str) {
@@ -151,7 +144,14 @@ impl State {
 
     /// Updates the pipeline after one of its steps has released the lock, and reserves the lock if
     /// more steps will follow. Does nothing if `claim` isn't for a pipeline step.
-    pub(super) fn end_step(&mut self, claim: &Claim, end: StepEnd, waited: Duration, now: u64) {
+    pub(super) fn end_step(
+        &mut self,
+        claim: &Claim,
+        end: StepEnd,
+        next_step: NextStep,
+        waited: Duration,
+        now: u64,
+    ) {
         let Some(pipeline) = &claim.holder.step_of else {
             return;
         };
@@ -166,32 +166,31 @@ impl State {
 
         // If another step of this pipeline is waiting, reserve the lock for it. Its place in the
         // queue isn't enough, because older tasklock versions ignore the queue.
-        if self.has_waiting_step(pipeline) {
+        if next_step == NextStep::Waiting || self.is_next_step_of(pipeline) {
             let reservation = self.reserve(&claim.holder, keep.max(NEXT_STEP_MAX), waited, now);
             reservation.is_handover = keep.is_zero();
         } else if !keep.is_zero() {
             self.reserve(&claim.holder, keep, waited, now);
         }
 
-        // Clearing this is safe: a version 0.7 waiter that is still alive will set it again on its
+        // Clearing this is safe: a waiter of an earlier version that is still alive will set it again on its
         // next request.
         self.next_step = None;
     }
 
     /// Restarts a reservation whose start time is in the future, which means that the clock was set
-    /// back. The reservation keeps its length. Returns whether there was such a reservation.
-    pub fn restart_future_reservation(&mut self, now: u64) -> bool {
+    /// back. The reservation keeps its length.
+    pub fn restart_future_reservation(&mut self, now: u64) {
         let Some(slot) = self.slots.get_mut(&0) else {
-            return false;
+            return;
         };
         if slot.reserved_for.is_none() || slot.since <= now {
-            return false;
+            return;
         }
 
         let length = slot.min_hold_until.saturating_sub(slot.since);
         slot.since = now;
         slot.ends = now + length;
         slot.min_hold_until = slot.ends;
-        true
     }
 }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::State;
 use super::once::PendingSuccess;
-use super::pipeline::StepEnd;
+use super::pipeline::{NextStep, StepEnd};
 use crate::model::duration::millis;
-use crate::model::{Claim, Release, ReleaseReason, RunOutcome, RunResult, Slot};
+use crate::model::{Claim, Holder, Release, ReleaseReason, RunOutcome, RunResult, Slot};
 
 /// Returns the later of two start times. Ignores `recorded` if it is in the future, because the
 /// clock must have been wrong.
@@ -19,7 +19,14 @@ fn latest_start(recorded: Option<u64>, started_at: u64, now: u64) -> u64 {
 
 impl State {
     /// Frees the slot that the run was `granted`.
-    fn free_slot(&mut self, granted: &Slot, claim: &Claim, reason: &ReleaseReason, now: u64) {
+    fn free_slot(
+        &mut self,
+        granted: &Slot,
+        claim: &Claim,
+        reason: &ReleaseReason,
+        next_step: NextStep,
+        now: u64,
+    ) {
         // Prefer the stored slot record, because it counts the runs that this holder blocked. Fall
         // back to our own copy if the record is gone, for example because the state file was
         // deleted.
@@ -65,7 +72,7 @@ impl State {
         } else {
             StepEnd::Failed
         };
-        self.end_step(claim, step_end, result.waited, now);
+        self.end_step(claim, step_end, next_step, result.waited, now);
     }
 
     /// Records that the whole job has succeeded: either a standalone run, or a pipeline's last
@@ -136,19 +143,36 @@ impl State {
         }
     }
 
+    /// Whether waiters may try the job again that a run has just released. Without a `--once-*`
+    /// option, the waiters may be running different jobs. Under a minimum hold, they give up.
+    pub fn may_be_retried(&self, claim: &Claim, reason: &ReleaseReason, now: u64) -> bool {
+        let has_failed = finished_command(reason).is_some_and(|run| !run.outcome.is_success());
+        let is_taken = self.slots.get(&0).is_some_and(|slot| slot.is_taken(now));
+        has_failed && claim.is_once() && claim.slots == 1 && !is_taken
+    }
+
+    /// Whether `waiter`, which started at `started_at`, will try the failed job of `claim` again.
+    pub fn will_retry(&self, claim: &Claim, waiter: &Holder, started_at: u64, now: u64) -> bool {
+        let exhausted = self
+            .once
+            .exhausted_attempts(claim, self.running(now), started_at, now);
+        waiter.command == claim.holder.command && exhausted.is_none()
+    }
+
     /// Frees the slot that the run was `granted`, and records how the run finished.
     pub fn release(
         &mut self,
         granted: &Slot,
         claim: &Claim,
         reason: &ReleaseReason,
+        next_step: NextStep,
         now: u64,
     ) -> Release {
         let stored = self.slots.get(&granted.slot);
         let was_replaced =
             stored.is_some_and(|slot| slot.token == granted.token && slot.successor.is_some());
 
-        self.free_slot(granted, claim, reason, now);
+        self.free_slot(granted, claim, reason, next_step, now);
         self.record_result(claim, reason, was_replaced, now);
 
         match finished_command(reason) {

@@ -10,6 +10,7 @@ mod lines;
 mod sequence_backup;
 #[cfg(test)]
 mod tests;
+mod watch;
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions, TryLockError};
@@ -22,6 +23,7 @@ use std::{io, iter, mem, thread};
 use serde_json::Value;
 
 use self::lines::CurrentState;
+pub use self::watch::StateWatch;
 use super::error::{Action, Error, IoContext, Result};
 use super::now;
 use super::open::{AtPath, find_at_path, got_lock, open, open_or_create, protect_from_tmpfiles};
@@ -31,7 +33,9 @@ use crate::model::limits::HISTORY_MAX;
 use crate::model::record::READER;
 use crate::model::{Detail, Participant, PastRun, RunOutcome};
 use crate::sys::Tick;
+use crate::sys::file::owner_of_flock;
 use crate::sys::file_system::current_length;
+use crate::sys::suspension::NoSuspension;
 
 /// A state file larger than this is compacted on the next write. The limit is low because Debian's
 /// /run/lock holds only 5 MB in total.
@@ -63,6 +67,9 @@ pub struct StateFile {
     /// `state.ended`, which holds only the runs that haven't been written yet.
     recorded_runs: Vec<PastRun>,
     state: State,
+    /// A process that was suspended with the file locked would block every other request. This field
+    /// comes after `file`, so that it is dropped once the file is closed.
+    no_suspension: Option<NoSuspension>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,13 +84,14 @@ impl StateFile {
     pub fn open(path: PathBuf, timeout: Duration) -> Result<StateFile> {
         loop {
             let file = open_or_create(&path, OpenOptions::new().read(true).write(true))?;
-            lock_within(timeout, &path, || file.try_lock())?;
+            let no_suspension = lock_within(timeout, &path, &file, File::try_lock)?;
 
             // `tasklock forget` or a cleanup may have deleted the file while we were waiting to
             // lock it.
             if find_at_path(&path, &file)? == AtPath::SameFile {
                 protect_from_tmpfiles(&file);
                 let mut state_file = StateFile::read(file, path)?;
+                state_file.no_suspension = Some(no_suspension);
                 sequence_backup::restore(&state_file.path, &mut state_file.state)?;
                 return Ok(state_file);
             }
@@ -93,13 +101,22 @@ impl StateFile {
     /// Reads the state without changing or creating the file. Unlike [`Self::open`], this also
     /// loads the run history and the participants, if `detail` asks for them. A missing file yields
     /// the default state, plus any `--sequence` numbers from the backup.
-    pub fn snapshot(path: PathBuf, detail: Detail, timeout: Duration) -> Result<State> {
+    ///
+    /// `reconcile` is applied to the state before the file is unlocked. Otherwise, a run that
+    /// released the lock in between would appear to have crashed.
+    pub fn snapshot(
+        path: PathBuf,
+        detail: Detail,
+        timeout: Duration,
+        reconcile: impl FnOnce(&mut State) -> Result<()>,
+    ) -> Result<State> {
         let Some(file) = open(&path, OpenOptions::new().read(true))? else {
             let mut state = State::default();
             sequence_backup::restore(&path, &mut state)?;
+            reconcile(&mut state)?;
             return Ok(state);
         };
-        lock_within(timeout, &path, || file.try_lock_shared())?;
+        let _no_suspension = lock_within(timeout, &path, &file, File::try_lock_shared)?;
         let mut state_file = StateFile::read(file, path)?;
         let path = &state_file.path;
         sequence_backup::restore(path, &mut state_file.state)?;
@@ -112,11 +129,23 @@ impl StateFile {
             BTreeMap::new()
         };
 
-        Ok(State {
+        let mut state = State {
             ended,
             participants,
-            ..state_file.state
-        })
+            ..mem::take(&mut state_file.state)
+        };
+        reconcile(&mut state)?;
+        Ok(state)
+    }
+
+    /// Reads the current state without locking the file, so that the caller can't hold anyone up.
+    /// The state may be out of date, and reading it may fail because of a concurrent write. Don't act
+    /// on it without opening the file properly. A missing file yields the default state.
+    pub fn peek(path: PathBuf) -> Result<State> {
+        match open(&path, OpenOptions::new().read(true))? {
+            Some(file) => Ok(StateFile::read(file, path)?.state),
+            None => Ok(State::default()),
+        }
     }
 
     fn read(file: File, path: PathBuf) -> Result<StateFile> {
@@ -142,6 +171,7 @@ impl StateFile {
             span,
             recorded_runs,
             state,
+            no_suspension: None,
         })
     }
 
@@ -155,6 +185,11 @@ impl StateFile {
 
     pub fn state_mut(&mut self) -> &mut State {
         &mut self.state
+    }
+
+    /// Unlocks the file, and returns the state.
+    pub fn close(self) -> State {
+        self.state
     }
 
     /// Writes the changed state. It is safe to retry this method after an error, but it must not be
@@ -349,17 +384,26 @@ fn read_range(file: &File, range: Range<u64>) -> io::Result<Vec<u8>> {
 fn lock_within(
     timeout: Duration,
     path: &Path,
-    try_lock: impl Fn() -> std::result::Result<(), TryLockError>,
-) -> Result<()> {
+    file: &File,
+    try_lock: fn(&File) -> std::result::Result<(), TryLockError>,
+) -> Result<NoSuspension> {
     let started_at = Tick::now();
     let mut pause = LOCK_RETRY.start;
 
-    while !got_lock(try_lock(), path)? {
+    loop {
+        let no_suspension = NoSuspension::begin();
+        if got_lock(try_lock(file), path)? {
+            return Ok(no_suspension);
+        }
+        drop(no_suspension);
+
         if Tick::now().since(started_at) >= timeout {
-            return Err(Error::StateLocked(path.to_owned()));
+            return Err(Error::StateLocked {
+                path: path.to_owned(),
+                process: owner_of_flock(file),
+            });
         }
         thread::sleep(pause);
         pause = (pause * 2).min(LOCK_RETRY.end);
     }
-    Ok(())
 }

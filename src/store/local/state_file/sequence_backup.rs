@@ -1,8 +1,9 @@
 //! The file `NAME.tasklock-sequences`, which is a backup of a lock's `--sequence` numbers.
 //!
 //! Version 0.1 drops the numbers whenever it writes to the state file, and versions up to 0.7 delete
-//! a state file that looks unused to them. Either would let an outdated deployment run. No earlier
-//! version touches the backup, so the numbers can be restored from there.
+//! a state file that looks unused to them. A power failure can cut off the last lines. Each of
+//! these would let an outdated deployment run. Versions up to 0.7 don't touch the backup, so the
+//! numbers can be restored from there.
 //!
 //! The backup has the same format as a state file. It isn't locked itself, because only a process
 //! that has locked the state file writes to it.
@@ -23,19 +24,23 @@ fn backup_path(state_path: &Path) -> PathBuf {
     path.into()
 }
 
-/// Copies the numbers from the backup into `state`, unless `state` still has its own.
+/// Copies the numbers from the backup that `state` lacks, or that are higher than its own. Neither
+/// file is synced to disk, so after a power failure either of them can be the older one.
 pub fn restore(state_path: &Path, state: &mut State) -> Result<()> {
-    if !state.sequences.is_empty() {
-        return Ok(());
+    let backup = match StateFile::peek(backup_path(state_path)) {
+        Ok(backup) => backup,
+        Err(error) if state.sequences.is_empty() => return Err(error),
+        // A damaged backup is no reason to refuse a run while the state file has the numbers.
+        Err(_) => return Ok(()),
+    };
+
+    for (source, saved) in backup.sequences {
+        let recorded = state.sequences.get(&source);
+        if recorded.is_none_or(|recorded| recorded.number < saved.number) {
+            state.sequences.insert(source, saved);
+        }
     }
 
-    let path = backup_path(state_path);
-    let Some(file) = open(&path, OpenOptions::new().read(true))? else {
-        return Ok(());
-    };
-    let backup = StateFile::read(file, path)?.state;
-
-    state.sequences = backup.sequences;
     // The name is empty if the state file was deleted, and a hashed file name doesn't reveal it.
     if state.name.is_empty() {
         state.name = backup.name;

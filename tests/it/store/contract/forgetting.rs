@@ -9,9 +9,6 @@ promises! {
     [local redis redis_cluster]
     only_the_fence_of_a_forgotten_lock_remains
     a_lock_that_is_held_is_not_forgotten
-}
-
-promises_of_redis! {
     a_lock_for_which_others_wait_is_not_forgotten
 }
 

@@ -241,22 +241,17 @@ fn a_run_that_was_ended_while_it_waited_is_remembered(at: &Location) {
         run.signal(Signal::SIGTERM);
         run.wait().expect_signal(Signal::SIGTERM);
     }
-    // A run that was killed cannot record it, but Redis notices that it no longer waits.
+    // A run that was killed cannot record it, but the store notices that it no longer waits.
     let killed = waiting(at, "--name job --holder web4 --wait 1h -- true");
     killed.signal(Signal::SIGKILL);
     killed.wait();
-    let count = if matches!(at, Location::Local(_)) {
-        2
-    } else {
-        3
-    };
     let is_ended = |it: &Value| it["cause"] == "interrupted";
     wait_until(|| {
         participants(at, "status")
             .iter()
             .filter(|it| is_ended(it))
             .count()
-            == count
+            == 3
     });
     let status = tasklock(at, "status job").run();
     assert!(

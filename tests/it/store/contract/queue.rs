@@ -24,13 +24,13 @@ promises! {
     waiters_are_served_in_the_order_of_their_arrival
     waiters_keep_their_order_with_slots_and_during_a_pause
     a_suspended_waiter_delays_the_others_only_briefly
+    a_single_try_does_not_overtake_a_waiter
+    status_shows_the_waiters_in_order
 }
 
 promises! {
     [redis redis_cluster]
     only_the_first_waiter_is_woken
-    a_single_try_does_not_overtake_a_waiter
-    status_shows_the_waiters_in_order
     a_waiter_that_was_released_does_not_come_back
     a_waiter_gets_the_lock_of_a_killed_run_at_once
 }

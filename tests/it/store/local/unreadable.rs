@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use nix::unistd::geteuid;
 use serde_json::Value;
 
-use super::{OwnDirectories, as_user, expect_free, expect_held, url};
+use super::{OwnDirectories, as_user, expect_free, expect_held, subcommand, url};
 use crate::support::job::Job;
 use crate::support::rights::needs;
 use crate::support::scratch::Scratch;
@@ -44,10 +44,6 @@ impl Fault {
     fn stop(&self) {
         fs::remove_file(self.scratch.file("switch")).unwrap();
     }
-}
-
-fn subcommand(locks: &Scratch, args: &str) -> Tasklock {
-    Tasklock::new().args(args.split(' ')).url(&url(locks))
 }
 
 /// The link through which this user asks the holder of `job` to stop.

@@ -223,7 +223,6 @@ fn holders_exclude_each_other_although_redis_loses_data() {
 }
 
 #[test]
-#[ignore = "lock files don't restore a lost record yet"]
 fn holders_exclude_each_other_although_files_are_deleted() {
     let files = ["job.lock", "job.lock.1", "job.tasklock"];
     check_store(Kind::LockFiles, &files.map(Step::DeleteFile));

@@ -6,7 +6,6 @@
 //! Both stores see a clock that stands still during a request, so they record the same times. What differs on purpose,
 //! and is left out:
 //!
-//! - Only Redis shows who waits.
 //! - Only Redis has leases. So what follows a crash here does so after the end of the lease, and the clock is not set
 //!   back before it. Lock files do not show when the crash was, which matters to runs that were delayed since.
 //! - Only Redis has tokens. On lock files, a run takes their place. It knows which slot it has lost, and a token does not.

@@ -1,6 +1,5 @@
 //! Takes the steps on Redis and on lock files, and compares all that people see.
 
-use std::fs;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -22,7 +21,6 @@ use crate::support::clock::Clock;
 use crate::support::redis::Server;
 use crate::support::scratch::Scratch;
 use crate::support::store::{PREFIX, TTL, claim, location, name};
-use crate::support::wait_until;
 
 /// No request is late.
 const LONG: Duration = Duration::from_hours(100);
@@ -111,7 +109,7 @@ impl World<'_> {
     pub(super) fn run(&mut self, steps: Vec<Step>) {
         for step in steps {
             self.tick(Duration::from_millis(1));
-            let may_ask_in_reverse = self.may_ask_in_reverse(&step);
+            let may_ask_in_reverse = Self::may_ask_in_reverse(&step);
             self.take(step);
             if may_ask_in_reverse {
                 // Asking first must not bring a waiter forward.
@@ -135,19 +133,9 @@ impl World<'_> {
     }
 
     /// Whether the stores will agree even if later waiters ask before the first waiter after `step`.
-    fn may_ask_in_reverse(&mut self, step: &Step) -> bool {
+    fn may_ask_in_reverse(step: &Step) -> bool {
         // Waiters don't ask while time passes, so each of them seems dead until it has asked again.
-        if matches!(step, Step::Pass(_) | Step::SetBack(_) | Step::Crash(_)) {
-            return false;
-        }
-        let Some(&first) = self.waiters().first() else {
-            return false;
-        };
-
-        // The kernel hands a released lock file to an exclusive first waiter. Until that waiter has
-        // asked, the others see an unknown holder.
-        let is_exclusive = self.runs[first].as_ref().unwrap().claims[0].slots == 1;
-        !is_exclusive || self.status().held().all(|slot| slot.run().is_none())
+        !matches!(step, Step::Pass(_) | Step::SetBack(_) | Step::Crash(_))
     }
 
     /// The status in Redis. After each step, it is compared with the status of the lock files.
@@ -173,7 +161,6 @@ impl World<'_> {
 
     /// Sends a request that is not for a run.
     fn send<T>(&mut self, request: impl Fn(&mut dyn LockAdmin, &LockName) -> Result<T>) -> Both<T> {
-        settle();
         self.users
             .each_mut()
             .map(|store| request(store.admin(), &self.job).unwrap())
@@ -242,11 +229,10 @@ impl World<'_> {
                 });
                 compare("end of the reservation", described);
             }
-            Step::Forget if !self.waiters().is_empty() => {}
             Step::Forget => {
                 self.ends.push(self.now);
                 let replies = self.send(|store, job| store.forget(job, LONG));
-                if !matches!(replies[0], Forget::Held(_)) {
+                if !matches!(replies[0], Forget::Held(_) | Forget::Awaited(_)) {
                     self.rules.forget();
                 }
                 let is_held = |reply| {
@@ -369,14 +355,6 @@ impl World<'_> {
         if self.has_crashed && claim.once_since.is_some() {
             late = Duration::ZERO;
         }
-        if let Some(&first) = self.waiters().first()
-            && !claim.ancestors.is_empty()
-        {
-            // A nested run jumps the queue. With lock files, it can't use slot 0 while an exclusive
-            // waiter has locked that slot's file.
-            let first_waiter = self.runs[first].as_ref().unwrap();
-            claim.slots = claim.slots.min(first_waiter.claims[0].slots);
-        }
         claim.replace = claim.replace.filter(|_| waits);
         self.rules.begin(&claim, self.now - millis(late));
         self.runs[who] = Some(Run {
@@ -393,7 +371,6 @@ impl World<'_> {
 
     /// Lets a run request the lock from both stores, and compares the replies.
     fn ask(&mut self, who: usize) {
-        settle();
         let before = &self.status();
         let Some(run) = &mut self.runs[who] else {
             return;
@@ -513,31 +490,26 @@ impl World<'_> {
                 .check_release(&run.claims[1], result.outcome.is_success(), &after);
         }
 
-        // A run that waited ignores it. Only Redis knows who waits.
-        if !run.waits && !matches!(replies[0], Release::Retried(_)) {
+        // A run that was still waiting ignores the reply.
+        if !run.waits {
             compare("release", replies);
         }
     }
 }
 
-/// Waits until the threads that wait for lock files sleep: those that could get one have it.
-fn settle() {
-    let own = fs::read_link("/proc/thread-self").unwrap();
-    wait_until(|| {
-        let threads = fs::read_dir("/proc/self/task").unwrap().flatten();
-        let mut others = threads.filter(|thread| !own.ends_with(thread.file_name()));
-        // One may have ended by now.
-        others.all(|thread| {
-            fs::read_to_string(thread.path().join("stat")).is_ok_and(|stat| stat.contains(") S "))
-        })
-    });
-}
-
 /// What a run is told.
 fn told(reply: &Acquire) -> String {
     match reply {
-        Acquire::Queued(Queued { held, pause, .. }) => {
-            format!("Queued {:?} {pause:?}", held.as_ref().map(self::held))
+        Acquire::Queued(Queued {
+            held,
+            pause,
+            position,
+            ..
+        }) => {
+            format!(
+                "Queued {position:?} {:?} {pause:?}",
+                held.as_ref().map(self::held)
+            )
         }
         Acquire::Skipped(Skip::Paused { pause, held, .. }) => {
             format!("Paused {:?} {pause:?}", held.as_ref().map(self::held))
@@ -580,9 +552,11 @@ fn shown(lock: &Status) -> Value {
     shown["failures_in_a_row"] = lock.failures_in_a_row.into();
     shown["waits"] = lock.runs.iter().map(|run| run.waited_ms).collect();
     shown["is_listed"] = lock.is_recorded().into();
+    // Redis dates a waiter by the run's own monotonic clock, which these tests don't stop.
+    for waiter in shown["waiters"].as_array_mut().unwrap() {
+        waiter["waited_ms"].take();
+    }
     // Only one of the stores knows these.
-    shown["waiting"].take();
-    shown["waiters"].take();
     for holder in shown["holders"].as_array_mut().unwrap() {
         holder["left_ms"].take();
         holder["killed"].take();

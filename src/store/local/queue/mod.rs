@@ -1,0 +1,305 @@
+//! The queue of waiting runs. `docs/design.md` lists the properties that it has to keep.
+//!
+//! The kernel doesn't wake flock(2) waiters in any guaranteed order, and it knows nothing about
+//! slots, reservations or pauses. So the waiters keep a queue of their own, in three kinds of files:
+//!
+//! | File | Says | Written by |
+//! |---|---|---|
+//! | the [list] | in which order the waiters may start | whoever has locked the state file |
+//! | a [ticket] per waiter | whether the waiter is alive, and who it is | the waiter |
+//! | a [bell] per waiter | that the waiter should make an attempt now | whoever has changed the lock |
+//!
+//! An entry in the list counts only while its ticket is live. A request examines just the tickets
+//! that it needs, usually one, and removes the entries that no longer count. A waiter that was only
+//! suspended puts its entry back, and its ticket number gives it its old place.
+
+mod bell;
+mod earlier;
+mod list;
+mod ticket;
+
+use std::collections::BTreeSet;
+
+pub use self::bell::Bell;
+use self::list::{Entry, PipelineHash};
+use self::ticket::Liveness;
+pub use self::ticket::{LiveTicket, Ticket, TicketRecord};
+use super::files::LockFiles;
+use super::now;
+use super::state::{NextStep, State};
+use super::state_file::StateFile;
+use crate::model::{Claim, Holder, Waiter};
+
+/// How many waiters `status` lists. Redis lists as many.
+const WAITERS_SHOWN: usize = 100;
+
+/// Only this many waiters at the front describe themselves in their tickets. A file with content
+/// takes a whole page, so a thousand of them would fill Debian's /run/lock.
+pub const WAITERS_DESCRIBED: usize = WAITERS_SHOWN + 20;
+
+/// How many ticket numbers to try before giving up. A number is normally free, because it is based
+/// on the time.
+const NUMBERS_TO_TRY: u64 = 5;
+
+/// The waiters that a run takes turns with.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Line {
+    Everyone,
+    /// The lock is reserved for this pipeline, so its steps wait only for each other.
+    Steps(PipelineHash),
+    /// The runs that are nested in a holder. They don't have to wait for anyone in the queue, which
+    /// may be waiting for that holder. The line only decides which of them is woken.
+    Nested,
+}
+
+impl Line {
+    pub fn of(claim: &Claim, state: &State, now: u64) -> Line {
+        if state.is_nested(claim, now) {
+            return Line::Nested;
+        }
+        match &claim.holder.step_of {
+            Some(pipeline) if state.is_reserved_for(pipeline, now) => Line::steps_of(pipeline),
+            _ => Line::Everyone,
+        }
+    }
+
+    fn steps_of(pipeline: &str) -> Line {
+        Line::Steps(PipelineHash::of(pipeline))
+    }
+
+    fn includes(self, entry: &Entry) -> bool {
+        match self {
+            Line::Everyone => true,
+            Line::Steps(pipeline) => entry.pipeline == Some(pipeline),
+            Line::Nested => entry.is_nested,
+        }
+    }
+}
+
+/// A copy of a lock's queue. Changes take effect when it is [saved](Queue::save).
+pub struct Queue<'a> {
+    files: &'a LockFiles,
+    /// The list as it was read.
+    stored: Vec<Entry>,
+    /// The list with our changes, sorted by [`Entry::rank`].
+    entries: Vec<Entry>,
+    /// The ticket numbers of the killed waiters that we have come across.
+    killed: Vec<u64>,
+}
+
+impl<'a> Queue<'a> {
+    /// Reads the queue. An unreadable list counts as empty, because mutual exclusion doesn't depend on
+    /// the queue, and a run that is out of order is better than a run that fails.
+    pub fn read(files: &'a LockFiles) -> Queue<'a> {
+        let entries = list::read(&files.queue_path()).unwrap_or_default();
+        Queue {
+            files,
+            stored: entries.clone(),
+            entries,
+            killed: Vec::new(),
+        }
+    }
+
+    pub fn has_changed(&self) -> bool {
+        self.entries != self.stored
+    }
+
+    /// Writes the changes. The caller must have locked the state file before it read the queue.
+    pub fn save(&mut self) {
+        for number in self.killed.drain(..) {
+            ticket::delete(self.files, number);
+        }
+
+        // If the disk is full, a new waiter waits without a place, and tries to join again later.
+        if self.has_changed() {
+            let _ = list::write(&self.files.queue_path(), &self.entries);
+        }
+    }
+
+    /// Creates a ticket for the back of the queue. Returns `None` if its file can't be created. The
+    /// run can still wait without a ticket, but every run that has one goes first.
+    pub fn new_ticket(&self, now: u64) -> Option<Ticket> {
+        // The number is at least the time in microseconds. It therefore comes after the numbers of
+        // suspended waiters, which aren't in the list, and differs from those of leftover files.
+        let last = self.stored.iter().map(|entry| entry.ticket).max();
+        let first = last.map_or(0, |last| last + 1).max(now * 1000);
+        (first..first + NUMBERS_TO_TRY).find_map(|number| Ticket::create(self.files, number))
+    }
+
+    /// Adds the entry for `ticket`, or brings it up to date. `goes_first` says whether the waiter had
+    /// been moved to the front before its entry was removed.
+    pub fn join(&mut self, ticket: u64, holder: &Holder, line: Line, goes_first: bool) {
+        let is_nested = line == Line::Nested;
+        if let Some(index) = self.index_of(ticket) {
+            self.entries[index].is_nested = is_nested;
+            return;
+        }
+
+        let entry = Entry {
+            ticket,
+            goes_first,
+            is_nested,
+            pipeline: holder.step_of.as_deref().map(PipelineHash::of),
+        };
+        let index = self
+            .entries
+            .partition_point(|other| other.rank() < entry.rank());
+        self.entries.insert(index, entry);
+    }
+
+    /// Whether the waiter with this ticket has been moved to the front.
+    pub fn goes_first(&self, ticket: u64) -> bool {
+        self.index_of(ticket)
+            .is_some_and(|index| self.entries[index].goes_first)
+    }
+
+    pub fn leave(&mut self, ticket: u64) {
+        self.entries.retain(|entry| entry.ticket != ticket);
+    }
+
+    /// Moves the waiting steps of the pipeline that has the lock to the front. They stay there even
+    /// if the pipeline's running step crashes or loses the lock.
+    pub fn move_steps_to_front(&mut self, state: &State, now: u64) {
+        let Some(pipeline) = state.current_pipeline(now) else {
+            return;
+        };
+
+        let steps = Line::steps_of(pipeline);
+        for entry in &mut self.entries {
+            entry.goes_first |= steps.includes(entry);
+        }
+        self.entries.sort_by_key(Entry::rank);
+    }
+
+    /// Where the waiter with this ticket stands in `line`, counted from 1.
+    pub fn position(&self, ticket: u64, line: Line) -> Option<usize> {
+        let ahead = &self.entries[..self.index_of(ticket)?];
+        Some(ahead.iter().filter(|entry| line.includes(entry)).count() + 1)
+    }
+
+    /// Finds the first live waiter in `line`.
+    pub fn first(&mut self, line: Line) -> Option<LiveTicket> {
+        let entries = self.entries.iter().filter(|entry| line.includes(entry));
+        let (live, passed_over) = find_live(self.files, entries, &mut self.killed);
+        self.remove(&passed_over);
+        live
+    }
+
+    /// Finds the live waiter in `line` that is directly ahead of the waiter with this ticket.
+    pub fn predecessor(&mut self, ticket: u64, line: Line) -> Option<LiveTicket> {
+        let ahead = &self.entries[..self.index_of(ticket)?];
+        let nearest_first = ahead.iter().rev().filter(|entry| line.includes(entry));
+        let (live, passed_over) = find_live(self.files, nearest_first, &mut self.killed);
+        self.remove(&passed_over);
+        live
+    }
+
+    /// Finds out whether a live step of the pipeline that `claim` belongs to is waiting.
+    pub fn next_step(&mut self, claim: &Claim, state: &State) -> NextStep {
+        match &claim.holder.step_of {
+            Some(pipeline)
+                if self.first(Line::steps_of(pipeline)).is_some()
+                    || earlier::has_step_of(pipeline, self.files, state) =>
+            {
+                NextStep::Waiting
+            }
+            _ => NextStep::NotWaiting,
+        }
+    }
+
+    /// Saves the queue, unlocks the state file, and wakes the waiters that may be able to start now,
+    /// which are the first of each line. Returns the state.
+    ///
+    /// A run that keeps waiting must not call this, or two waiters could wake each other forever.
+    pub fn save_and_wake(mut self, state_file: StateFile) -> State {
+        let pipeline = state_file.state().current_pipeline(now());
+        let mut lines = vec![Line::Everyone, Line::Nested];
+        lines.extend(pipeline.map(Line::steps_of));
+
+        let firsts = lines.into_iter().filter_map(|line| self.first(line));
+        let tickets: BTreeSet<u64> = firsts.map(|ticket| ticket.number).collect();
+        self.save();
+
+        // Unlock the state file first, because the waiters need it at once.
+        let state = state_file.close();
+        for number in tickets {
+            ticket::wake(self.files, number);
+        }
+        state
+    }
+
+    /// Describes the live waiters at the front, and counts all waiters.
+    pub fn describe(&self, state: &State) -> (Vec<TicketRecord>, u32) {
+        let mut records = Vec::new();
+        let mut live = 0;
+
+        let mut unexamined = self.entries.iter();
+        while live < WAITERS_SHOWN
+            && let Some(entry) = unexamined.next()
+        {
+            if let Liveness::Live(ticket) = ticket::check(self.files, entry.ticket) {
+                live += 1;
+                records.extend(ticket.read());
+            }
+        }
+
+        let earlier = earlier::describe(self.files, state);
+        let count = live + unexamined.len() + earlier.len();
+        records.extend(earlier.into_iter().flatten());
+        records.truncate(WAITERS_SHOWN);
+        (records, count as u32)
+    }
+
+    /// Removes the waiters of version 0.8 that are gone from `state`.
+    pub fn remove_earlier_waiters(&mut self, state: &mut State) {
+        self.killed
+            .extend(earlier::remove_killed(self.files, state));
+    }
+
+    fn index_of(&self, ticket: u64) -> Option<usize> {
+        self.entries.iter().position(|entry| entry.ticket == ticket)
+    }
+
+    fn remove(&mut self, tickets: &BTreeSet<u64>) {
+        if !tickets.is_empty() {
+            self.entries
+                .retain(|entry| !tickets.contains(&entry.ticket));
+        }
+    }
+}
+
+/// Returns the first of `entries` whose waiter is live, and the ticket numbers before it. Those that
+/// belong to killed waiters are also added to `killed`.
+fn find_live<'e>(
+    files: &LockFiles,
+    entries: impl Iterator<Item = &'e Entry>,
+    killed: &mut Vec<u64>,
+) -> (Option<LiveTicket>, BTreeSet<u64>) {
+    let mut passed_over = BTreeSet::new();
+    for entry in entries {
+        match ticket::check(files, entry.ticket) {
+            Liveness::Live(ticket) => return (Some(ticket), passed_over),
+            Liveness::Stalled => {}
+            Liveness::Gone => killed.push(entry.ticket),
+        }
+        passed_over.insert(entry.ticket);
+    }
+    (None, passed_over)
+}
+
+/// Deletes the files of the waiter with this ticket if it has been killed.
+pub fn delete_if_killed(files: &LockFiles, ticket: u64) {
+    if matches!(ticket::check(files, ticket), Liveness::Gone) {
+        ticket::delete(files, ticket);
+    }
+}
+
+impl From<TicketRecord> for Waiter {
+    fn from(record: TicketRecord) -> Waiter {
+        Waiter {
+            holder: record.holder,
+            since: record.since,
+            ..Waiter::default()
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! Works out which slots a run could take, going by the records alone.
+//!
+//! A run without `--slots` is exclusive, like `flock -x NAME.lock`. It takes slot 0, but only while
+//! all other slots are free too. A run with `--slots` takes the lowest free slot, unless slot 0 is
+//! held exclusively.
+
+use super::State;
+use crate::model::{Claim, Slot, SlotState};
+
+impl State {
+    /// The slots that the run could take, best first. A pause and the queue aren't considered.
+    pub fn vacant_slots(&self, claim: &Claim, now: u64) -> Vec<u32> {
+        if self.is_reserved_for_other(&claim.holder, now) {
+            return Vec::new();
+        }
+        if claim.slots == 1 {
+            let is_vacant =
+                self.locked_slots(now).is_empty() && self.min_hold_left(claim, now).is_none();
+            return if is_vacant { vec![0] } else { Vec::new() };
+        }
+
+        let is_taken = |number: &u32| {
+            self.slots
+                .get(number)
+                .is_some_and(|slot| slot.is_taken(now))
+        };
+        let is_slot_zero_in_use = is_taken(&0) || self.exclusive_waiter.is_some();
+        if is_slot_zero_in_use && self.is_taken_alone(claim, now) {
+            return Vec::new();
+        }
+        (0..claim.slots)
+            .filter(|number| !is_taken(number))
+            .collect()
+    }
+
+    /// The slots whose files are locked, according to the records.
+    pub fn locked_slots(&self, now: u64) -> Vec<u32> {
+        let is_locked = |number: u32, slot: &Slot| {
+            matches!(slot.state(now), SlotState::Held | SlotState::Foreign)
+                || (number == 0 && self.exclusive_waiter.is_some())
+        };
+
+        let slots = self.slots.iter();
+        slots
+            .filter(|(number, slot)| is_locked(**number, slot))
+            .map(|(number, _)| *number)
+            .collect()
+    }
+
+    /// Whether slot 0 is held by a process that won't wake the first waiter when it releases the slot.
+    pub fn has_silent_holder(&self, now: u64) -> bool {
+        self.slots.get(&0).is_some_and(|slot| {
+            matches!(slot.state(now), SlotState::Held | SlotState::Foreign) && !slot.wakes_waiters
+        })
+    }
+}

@@ -1,0 +1,151 @@
+//! Losing a file doesn't let a second job in for long.
+
+use std::fs::{self, File};
+
+use serde_json::Value;
+
+use super::{expect_free, expect_held, subcommand, url};
+use crate::support::job::Job;
+use crate::support::process::{freeze, thaw};
+use crate::support::scratch::Scratch;
+use crate::support::site::TASKLOCK;
+use crate::support::tasklock::Tasklock;
+use crate::support::wait_until;
+
+fn job(locks: &Scratch, options: &str) -> Tasklock {
+    Tasklock::named("job", &url(locks)).args(options.split_whitespace())
+}
+
+/// Starts a job that holds slot 2 of 3, while the lower slots are free. The job is suspended at a
+/// moment when it isn't using the state file, so that it can't repair anything.
+pub(super) fn suspended_reader(locks: &Scratch, run: Tasklock) -> Job {
+    let lower = [0, 1].map(|_| Job::start(job(locks, "--slots 3")));
+    let reader = Job::start(run.args(["--slots", "3", "--holder", "reader"]));
+    for job in lower {
+        job.succeed();
+    }
+    freeze(reader.running.pid());
+    reader
+}
+
+/// Removes all lines but the first, as a power failure or an editor might.
+pub(super) fn lose_recent_records(locks: &Scratch) {
+    let state = locks.read("job.tasklock");
+    locks.write("job.tasklock", state.split_inclusive('\n').next().unwrap());
+}
+
+#[test]
+fn a_reader_keeps_a_writer_out_whichever_files_are_deleted() {
+    let lock_files = ["job.lock", "job.lock.1", "job.lock.2"];
+    let all = [&lock_files[..], &["job.tasklock"]].concat();
+
+    for files in [&["job.tasklock"][..], &lock_files, &all] {
+        let locks = Scratch::new();
+        let reader = suspended_reader(&locks, job(&locks, ""));
+        for file in files {
+            fs::remove_file(locks.file(file)).unwrap();
+        }
+
+        job(&locks, "--slots 3 true").run().expect_code(0);
+        expect_held(&locks, "job", "is held by");
+
+        thaw(reader.running.pid());
+        wait_until(|| {
+            let status = subcommand(&locks, "status job").run();
+            status.stdout.contains("held by reader") && locks.file("job.lock.2").exists()
+        });
+        // The reader is still running, so it must not be on record as crashed.
+        let history = subcommand(&locks, "history --json job").run();
+        let history: Value = serde_json::from_str(&history.stdout).unwrap();
+        let runs = history["runs"].to_string();
+        assert!(
+            runs.contains("outcome") && !runs.contains("reader"),
+            "{files:?}: {runs}"
+        );
+
+        subcommand(&locks, "stop job").run().expect_code(0);
+        reader.end().expect_code(79);
+        expect_free(&locks, "job");
+    }
+}
+
+#[test]
+fn a_holder_whose_lock_file_is_missing_can_be_freed_by_force() {
+    let locks = Scratch::new();
+    let holder = Job::start(job(&locks, ""));
+    freeze(holder.running.pid());
+    fs::remove_file(locks.file("job.lock")).unwrap();
+    expect_held(&locks, "job", "is held by");
+
+    let force = subcommand(&locks, "stop --force --yes job").run();
+    force.expect_code(0);
+    expect_free(&locks, "job");
+
+    // The holder must not mistake this for an accident, and take the lock back.
+    fs::remove_file(locks.file("job.lock")).unwrap();
+    thaw(holder.running.pid());
+    holder.end().expect_code(79);
+}
+
+#[test]
+fn a_reader_whose_record_was_lost_stops_if_a_writer_has_started() {
+    let locks = Scratch::new();
+    let reader = suspended_reader(&locks, job(&locks, ""));
+    lose_recent_records(&locks);
+    let writer = Job::start(job(&locks, "--holder writer"));
+
+    thaw(reader.running.pid());
+
+    reader.end().expect_code(79).expect_in_stderr("writer");
+    writer.succeed();
+}
+
+#[test]
+fn a_nested_reader_and_its_writer_both_restore_their_records() {
+    let locks = Scratch::new();
+    let inner = job(&locks, "--holder inner --slots 2");
+    let outer = [TASKLOCK, "--holder", "outer"];
+    let outer = [&outer[..], &["--name", "job", "--"]].concat();
+    let both = Job::start(inner.env("TASKLOCK_URL", url(&locks)).under(outer));
+
+    fs::remove_file(locks.file("job.tasklock")).unwrap();
+
+    wait_until(|| {
+        let status = subcommand(&locks, "status job").run().stdout;
+        status.contains("outer") && status.contains("inner")
+    });
+    both.succeed();
+}
+
+#[test]
+fn a_step_that_has_restored_its_record_does_not_overtake_its_own_pipeline() {
+    let locks = Scratch::new();
+    job(&locks, "--step-of 1 true").run().expect_code(0);
+    let before_second_step = locks.read("job.tasklock");
+    let step = Job::start(job(&locks, "--step-of 1 --holder second"));
+
+    locks.write("job.tasklock", before_second_step);
+
+    wait_until(|| {
+        let status = subcommand(&locks, "status job").run();
+        status.stdout.contains("held by second")
+    });
+    step.succeed();
+    job(&locks, "--step-of 1 true").run().expect_code(0);
+}
+
+#[test]
+fn the_higher_sequence_number_counts_whichever_file_has_lost_its_last_lines() {
+    for file in ["job.tasklock", "job.tasklock-sequences"] {
+        let locks = Scratch::new();
+        job(&locks, "--sequence 5 true").run().expect_code(0);
+        let length = locks.file(file).metadata().unwrap().len();
+        job(&locks, "--sequence 9 true").run().expect_code(0);
+
+        let damaged = File::options().write(true).open(locks.file(file));
+        damaged.unwrap().set_len(length).unwrap();
+        expect_free(&locks, "job");
+
+        job(&locks, "--sequence 7 true").run().expect_code(79);
+    }
+}
