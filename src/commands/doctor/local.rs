@@ -5,15 +5,17 @@ use std::path::Path;
 use super::rehearsal::rehearse_run;
 use super::{Finding, Level};
 use crate::config::{Settings, lock_file_scope};
-use crate::model::{Claim, printable};
+use crate::model::{Claim, LockName, StoreErrorKind, printable};
 use crate::store;
-use crate::store::local::default_directory;
+use crate::store::local::{default_directory, find_inaccessible_file};
 use crate::sys::{file, file_system};
 
 /// Does a trial run on the throwaway lock in `claim`, and then examines the lock directory.
 /// `configured` is the directory from the store's URL, or `None` for the user's private directory.
+/// `lock` is the lock that the user has asked about, if any.
 pub fn examine(
     configured: Option<&Path>,
+    lock: Option<&LockName>,
     claim: &Claim,
     settings: &Settings,
 ) -> store::Result<Finding> {
@@ -25,6 +27,21 @@ pub fn examine(
         None => default_directory()?,
     };
     let shown = printable::path(&directory);
+
+    // The trial run has used files of its own, so it says nothing about those that already exist.
+    if let Some(path) = find_inaccessible_file(&directory, lock) {
+        let problem = format!(
+            "this user cannot use {}, so runs of that lock fail",
+            printable::path(&path)
+        );
+        let advice = "give the lock's files the owner and the permissions of their directory";
+        let level = if lock.is_some() {
+            Level::Error(StoreErrorKind::Denied.into())
+        } else {
+            Level::Warning
+        };
+        return Ok(Finding::new(level, problem, advice));
+    }
 
     if file::is_file_system_full(&directory) {
         return Ok(Finding::warning(
