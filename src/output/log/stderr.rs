@@ -126,7 +126,7 @@ fn write_now(text: &str) {
 fn try_write_now(text: &str) -> io::Result<()> {
     match REDIRECTION.get() {
         Some(path) => file::open_for_appending(path)?.write_all(text.as_bytes()),
-        None => io::stderr().write_all(text.as_bytes()),
+        None => poll::write_all(io::stderr(), text.as_bytes()),
     }
 }
 
