@@ -8,7 +8,7 @@ use nix::sys::signal::Signal;
 use super::another_user::{AS_NOBODY, become_root};
 use super::{Bench, NAME};
 use crate::support::job::Job;
-use crate::support::process::{alive, guard_of, has_ended};
+use crate::support::process::{alive, command_line, freeze, guard_of, has_ended, send};
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::rights::{IS_LINUX, Right, needs};
@@ -120,6 +120,26 @@ fn the_lock_is_freed_if_the_whole_process_group_is_killed() {
     let run = run.sh("echo $$ > pid; exec sleep 1000").start();
     let guard = guard_of(bench.child()).unwrap();
 
+    run.signal_group(Signal::SIGKILL);
+
+    wait_until(|| has_ended(guard));
+    bench.tasklock().args(["--", "true"]).run().expect_code(0);
+}
+
+/// A signal for a process group reaches its members one by one. So the guard can see the command die
+/// while tasklock is still alive, and must not conclude that tasklock will release the lock.
+#[test]
+fn the_lock_is_freed_if_the_command_dies_faster_than_tasklock() {
+    let server = Server::start();
+    let bench = Bench::on(server.url());
+    let run = bench.tasklock().args(["--ttl", "10m", "--foreground"]);
+    let run = run.sh("echo $$ > pid; exec sleep 1000").start();
+    let command = bench.child();
+    let guard = guard_of(command).unwrap();
+
+    freeze(run.pid());
+    send(command, Signal::SIGKILL);
+    wait_until(|| command_line(guard).contains("(done)"));
     run.signal_group(Signal::SIGKILL);
 
     wait_until(|| has_ended(guard));

@@ -201,12 +201,26 @@ fn a_process_that_survives_kill_keeps_the_lock_as_long_as_possible() {
     );
 
     let mut run = Run::running(limited(Some(seconds(1))));
+    let mut refreshed_at = 0;
     for now in (1000..600_000).step_by(1000) {
         run.now = now;
-        if run.event(Event::Timer).contains(&Action::Refresh) {
-            assert_eq!(run.refreshed(Ok(Refresh::Held)), []);
+        let mut actions = run.event(Event::Timer);
+        if actions.contains(&Action::Refresh) {
+            refreshed_at = now;
+            actions.extend(run.refreshed(Ok(Refresh::Held)));
         }
+
+        assert!(
+            now - refreshed_at <= 10_000,
+            "no renewal since {refreshed_at}"
+        );
+        let is_expected = |action| [Action::Refresh, TERM, KILL].contains(action);
+        assert!(actions.iter().all(is_expected), "{actions:?} at {now}");
     }
+    assert_eq!(
+        run.exit(KILLED),
+        [Action::Release(ran(RunOutcome::Timeout, 599_000))]
+    );
 }
 
 #[test]
