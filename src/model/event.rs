@@ -3,8 +3,8 @@
 
 use std::process::ExitStatus;
 
-use super::{Acquire, Refresh, Release, StoreError};
-use crate::sys::{Delivery, Pid, Sender, Signal, Tick};
+use super::{Acquire, Failure, Refresh, Release, StoreError};
+use crate::sys::{Pid, Signal, Tick};
 
 /// The result of a request to the store. The `Tick` is the time just before the request was sent.
 /// The lease is counted from that time, so that the run never overestimates how long it has left.
@@ -36,9 +36,14 @@ impl AttemptOutcome {
 }
 
 /// A change in the processes that the lock protects.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum JobEvent {
-    /// The job was suspended, either by Ctrl-Z or because it used the terminal from the background.
+    /// tasklock has received a signal, and now knows whether the job has received it too.
+    Signal(Signal, Reach),
+    /// The command's program couldn't be executed. `Exited` follows.
+    NotStarted(Failure),
+    /// Every process of the job has stopped, either after Ctrl-Z or because the job used the
+    /// terminal from the background.
     Suspended,
     /// The main process has exited. This event repeats until `leftover` is `None`.
     Exited {
@@ -61,12 +66,20 @@ pub enum Leftover {
     /// The exit code suggests that the job was cancelled, but we can't be sure. This process may be
     /// a service that was left running on purpose, so it isn't signalled.
     Doubtful(Pid),
+    /// This process seems to write the job's log, and has a moment to finish before it is signalled.
+    LogReader(Pid),
+    /// The job was cancelled, and a process is left that we can't find in the process table.
+    Unseen,
 }
 
 impl Leftover {
-    pub fn pid(self) -> Pid {
-        let (Leftover::Cancelled(pid) | Leftover::Doubtful(pid)) = self;
-        pid
+    pub fn pid(self) -> Option<Pid> {
+        match self {
+            Leftover::Cancelled(pid) | Leftover::Doubtful(pid) | Leftover::LogReader(pid) => {
+                Some(pid)
+            }
+            Leftover::Unseen => None,
+        }
     }
 }
 
@@ -78,18 +91,4 @@ pub enum Reach {
     /// The job received the signal too, because it was sent to the whole process group or to each
     /// process individually.
     WholeJob,
-}
-
-impl Reach {
-    /// Infers which processes a signal reached, based on who sent it. A signal from the kernel is
-    /// assumed to come from the terminal, which signals a whole process group.
-    pub fn of(delivery: Delivery) -> Reach {
-        // SIGALRM also comes from the kernel, but not from the terminal. It means that a timer
-        // inherited from tasklock's caller has fired, and only tasklock receives it.
-        if delivery.sender == Sender::Kernel && delivery.signal != Signal::ALRM {
-            Reach::WholeJob
-        } else {
-            Reach::TasklockOnly
-        }
-    }
 }

@@ -45,7 +45,7 @@ impl Summary {
                 cause => Some(Incident::LockLost(cause.clone())),
             },
             Outcome::Ran(RunOutcome::Timeout) => Some(Incident::CommandFailed(RunOutcome::Timeout)),
-            Outcome::Ran(outcome) if outcome.is_success() || self.was_cancelled => None,
+            Outcome::Ran(outcome) if outcome.is_success() || self.was_interrupted => None,
             Outcome::Ran(outcome) => Some(Incident::CommandFailed(*outcome)),
 
             Outcome::Failed(failure) => Some(Incident::NotStarted(failure.clone())),

@@ -8,6 +8,7 @@
 pub mod attendance;
 mod claim;
 pub mod duration;
+mod ending;
 mod error;
 mod event;
 mod history;
@@ -35,6 +36,7 @@ mod token;
 mod warning;
 
 pub use self::claim::{Attempt, Claim, ReleaseReason, Replace, Replacement, RunResult};
+pub use self::ending::{Ending, interrupting_signal};
 pub use self::error::{Failure, FailureKind, StoreError, StoreErrorKind};
 pub use self::event::{AttemptOutcome, JobEvent, Leftover, Reach, Reply};
 pub use self::history::{PastRun, RunOutcome};

@@ -67,6 +67,8 @@ pub enum Notice {
         reaction: Reaction,
     },
 
+    /// A termination signal is ignored, because the same signal has only just been handled.
+    RepeatedSignal(Signal),
     /// The command has exceeded `--max-runtime`.
     TimedOut {
         limit: Duration,
@@ -125,6 +127,7 @@ pub enum Reaction {
     /// The command is left alone because of `--on-lost continue`.
     KeepsRunning,
     AlreadyExited,
+    NotStarted,
 }
 
 /// How often to repeat a message about a condition that persists.

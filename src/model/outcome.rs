@@ -64,7 +64,7 @@ pub struct Summary {
     /// is `None` if the command wasn't started or couldn't be killed.
     pub command_status: Option<RunOutcome>,
     /// Whether the command exited because someone had sent tasklock a signal, as Ctrl-C does.
-    pub was_cancelled: bool,
+    pub was_interrupted: bool,
     /// Why the run lost its lock, if it did.
     pub loss: Option<LossCause>,
     /// The store's reply to the release, if the lock was released.
@@ -83,7 +83,7 @@ impl Summary {
             waited,
             ran_for: Duration::ZERO,
             command_status: None,
-            was_cancelled: false,
+            was_interrupted: false,
             loss: None,
             release: None,
             has_open_problem: false,

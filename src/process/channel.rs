@@ -4,6 +4,7 @@
 
 use std::io::{self, Read, Write};
 use std::marker::PhantomData;
+use std::net::Shutdown;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::time::Duration;
@@ -58,12 +59,17 @@ impl<Out: Serialize, In: DeserializeOwned> Channel<Out, In> {
         self.read().map_err(|_| Disconnected)
     }
 
-    /// Returns `None` if no message arrives within `timeout`.
-    pub fn receive_within(&self, timeout: Duration) -> Result<Option<In>, Disconnected> {
-        if !poll::is_readable(&self.socket, timeout) {
+    /// Returns `None` if no message has arrived.
+    pub fn try_receive(&self) -> Result<Option<In>, Disconnected> {
+        if !poll::is_readable(&self.socket, Duration::ZERO) {
             return Ok(None);
         }
         self.receive().map(Some)
+    }
+
+    /// Makes the other process see EOF, as if this one had exited.
+    pub fn hang_up(&self) {
+        let _ = self.socket.shutdown(Shutdown::Both);
     }
 
     fn write(&self, message: &Out, fds: &[BorrowedFd<'_>]) -> io::Result<()> {

@@ -3,8 +3,8 @@
 use std::thread;
 use std::time::Duration;
 
-use super::tree::{descendants, wait_for_exits};
-use super::work::TIME_TO_FLUSH;
+use super::scan::{wait_for_exits, walk};
+use super::shutdown::TIME_TO_FLUSH;
 use crate::sys::{Pid, Signal, Tick, process_table, wait};
 
 /// Gives any processes that the command left running up to `grace` to exit cleanly. Otherwise the
@@ -31,9 +31,13 @@ pub fn shut_down_container(grace: Duration) {
 /// They are probably writing the last lines of a log and will exit by themselves.
 fn pipe_readers() -> Vec<Pid> {
     let own_stdin = process_table::pipe(Pid::current(), 0);
-    descendants(Pid::current(), &[])
-        .into_iter()
-        .filter(|process| process.stdin.is_some() && process.stdin != own_stdin)
-        .map(|process| process.pid)
-        .collect()
+
+    let mut readers = Vec::new();
+    walk(process_table::children(Pid::current()), |pid| {
+        let stdin = process_table::pipe(pid, 0);
+        if stdin.is_some() && stdin != own_stdin {
+            readers.push(pid);
+        }
+    });
+    readers
 }

@@ -4,16 +4,16 @@
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{self, Seek, Write};
-use std::os::fd::{AsFd, AsRawFd};
+use std::os::fd::AsRawFd;
 use std::os::unix::process::ExitStatusExt;
-use std::path::Path;
 use std::process::ExitStatus;
+use std::sync::Arc;
 use std::time::Duration;
 
-use super::tree;
+use super::scan;
 use crate::model::duration::show_duration;
 use crate::model::printable;
-use crate::sys::spawn::{self, ProcessGroup, SpawnSpec, Variable};
+use crate::sys::spawn::{self, Gate, Inheritance, ProcessGroup, Program, Purpose, Variable};
 use crate::sys::wait::{self, Wait};
 use crate::sys::{Pid, Signal, SignalInbox, Tick, descriptor, scratch_file};
 
@@ -65,9 +65,13 @@ impl Hook<'_> {
     /// If the hook finishes in time, anything that it has left in the background keeps running.
     pub fn run(&self) -> Result<(), HookError> {
         let mut signals = SignalInbox::open().map_err(HookError::NotRun)?;
-        let shell = self.spawn().map_err(HookError::NotRun)?;
+        let (shell, gate) = self.spawn().map_err(HookError::NotRun)?;
 
         let status = wait_for(shell, &mut signals).inspect_err(|_| kill(shell))?;
+        if let Some(error) = gate.failure() {
+            return Err(HookError::NotRun(error.into()));
+        }
+
         match (status.code(), status.signal()) {
             (_, Some(number)) => Err(HookError::Killed(Signal::from_number(number))),
             (Some(0) | None, None) => Ok(()),
@@ -75,7 +79,7 @@ impl Hook<'_> {
         }
     }
 
-    fn spawn(&self) -> io::Result<Pid> {
+    fn spawn(&self) -> io::Result<(Pid, Gate)> {
         // Pass the input in a file, because writing to a pipe could block if the hook never reads
         // it.
         let mut input = scratch_file::create("tasklock-report")?;
@@ -87,18 +91,20 @@ impl Hook<'_> {
             HookOutput::ToStderr => descriptor::duplicate(io::stderr().as_raw_fd())?,
         };
 
-        let shell = spawn::spawn(&SpawnSpec {
-            path: Path::new(SHELL),
-            args: &[SHELL.into(), "-c".into(), self.command.into()],
-            variables: self.variables,
-            group: ProcessGroup::New,
+        let output = Arc::new(output);
+        let mut inheritance = Inheritance::new(self.variables.to_vec());
+        inheritance.insert(Purpose::Stdin, Arc::new(input));
+        inheritance.insert(Purpose::Stdout, Arc::clone(&output));
+        inheritance.insert(Purpose::Stderr, output);
+
+        let program = Program {
+            args: vec![SHELL.into(), "-c".into(), self.command.into()],
             dies_with_parent: true,
-            stdin: Some(input.as_fd()),
-            stdout: Some(output.as_fd()),
-            stderr: Some(output.as_fd()),
-            shared_fd: None,
-        })?;
-        Ok(shell)
+        };
+        let gate = inheritance.add_gate()?;
+        let shell = spawn::spawn(&program, &inheritance, ProcessGroup::New)?;
+        gate.open();
+        Ok((shell, gate))
     }
 }
 
@@ -143,14 +149,14 @@ fn try_reap(shell: Pid) -> Option<ExitStatus> {
 fn kill(shell: Pid) {
     // Stop the group first, so that it can't start more processes while we list them.
     Signal::STOP.send_to_group(shell);
-    let mut pids = vec![shell];
-    pids.extend(tree::descendants(shell, &[]).iter().map(|child| child.pid));
+    let mut pids = Vec::new();
+    scan::walk(vec![shell], |pid| pids.push(pid));
 
     Signal::KILL.send_to_group(shell);
     for pid in &pids {
         Signal::KILL.send(*pid);
     }
 
-    tree::wait_for_exits(&pids, Tick::now() + KILL_TIMEOUT);
+    scan::wait_for_exits(&pids, Tick::now() + KILL_TIMEOUT);
     wait::reap_all();
 }

@@ -1,55 +1,641 @@
-//! The interface between a run's event loop and the processes that the lock protects.
+//! The processes that a lock protects, as the event loop sees them. This file has the whole path of
+//! a signal, from its arrival to the moment when the lock can be released:
+//!
+//! 1. [`Job::signal_arrived`] queues the signal, and [`Job::find_recipients`] works out whether the
+//!    job has received it too. That may take a word from the guard or the witness.
+//! 2. [`Job::poll`] reports the signal to the supervisor. Unless the job has it already, or it merely
+//!    repeats the last signal, the supervisor calls [`Job::forward`].
+//! 3. [`Job::decide`] takes a snapshot of the processes, and sends the signals that `shutdown.rs`
+//!    chooses.
+//! 4. Once the main process has exited, each poll decides again and reports what is left. When
+//!    nothing is left, the supervisor releases the lock.
+//!
+//! Nothing here blocks, because the event loop has to renew the lease. To wait for something, we
+//! set a time for the next poll.
 
+use std::collections::VecDeque;
 use std::os::fd::BorrowedFd;
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
+use std::time::Duration;
 
-use crate::model::{JobEvent, Reach};
-use crate::sys::{Delivery, Pid, Signal, SignalInbox, Tick};
+use tracing::{debug, error};
 
-/// A main process and all of its descendants. The main process is either a command that tasklock
-/// started or a script that acquired a lock.
-pub trait Job {
+use super::command::{Change, Command};
+use super::scan::OutOfTime;
+use super::script::Script;
+use super::shutdown::{Recipients, Shutdown, Stop};
+use super::snapshot::Snapshot;
+use super::terminal::{Terminal, shares_our_group};
+use super::witness::Witness;
+use super::{holder, managers};
+use crate::model::{Ending, JobEvent, Leftover, Reach, printable};
+use crate::sys::{Delivery, Pid, SendError, Sender, Signal, SignalInbox, Tick, process_table};
+
+/// How often to check whether the job's processes have stopped after Ctrl-Z.
+const SUSPENSION_INTERVAL: Duration = Duration::from_millis(10);
+
+/// A main process and all of its descendants.
+///
+/// Dropping a job kills its guard, so any daemons that the job has started survive even if tasklock
+/// is killed afterwards. To give up on a job that is still running, call [`Job::abort`].
+pub struct Job {
+    main: Main,
+    shutdown: Shutdown,
+    terminal: Option<Terminal>,
+    witness: Option<Witness>,
+    /// The signals that haven't been reported to the supervisor yet, oldest first.
+    arrivals: VecDeque<Arrival>,
+    /// The main process's exit, from when we learn of it until nothing is left to wait for.
+    exit: Option<Exit>,
+    /// The process that the lock was last known to be waiting for.
+    leftover: Option<Leftover>,
+    /// When the job is due to be killed unless the lease is renewed. A scan gives way at this time.
+    kill_at: Option<Tick>,
+    is_killed: bool,
+    poll_at: Option<Tick>,
+}
+
+enum Main {
+    /// tasklock has started the process.
+    Command(Command),
+    /// The process has called `tasklock acquire --while`.
+    Script(Script),
+}
+
+#[derive(Clone, Copy)]
+struct Exit {
+    /// Only a process's parent gets its exit status, so a script usually has none.
+    status: Option<ExitStatus>,
+}
+
+#[derive(Clone, Copy)]
+struct Arrival {
+    delivery: Delivery,
+    arrived_at: Tick,
+    /// Whether the job can't have received the signal, so that there is no need to find out.
+    has_missed_job: bool,
+}
+
+impl Job {
+    /// Takes over a command that is waiting at its gate. The first poll lets it start.
+    pub(super) fn of_command(
+        command: Command,
+        terminal: Option<Terminal>,
+        witness: Option<Witness>,
+    ) -> Job {
+        let shutdown = Shutdown::new(command.pid(), Pid::current().session());
+        Job {
+            terminal,
+            witness,
+            ..Job::new(Main::Command(command), shutdown)
+        }
+    }
+
+    pub fn of_script(script: Script) -> Job {
+        let shutdown = Shutdown::new(script.pid(), script.session());
+        Job::new(Main::Script(script), shutdown)
+    }
+
+    fn new(main: Main, shutdown: Shutdown) -> Job {
+        Job {
+            main,
+            shutdown,
+            terminal: None,
+            witness: None,
+            arrivals: VecDeque::new(),
+            exit: None,
+            leftover: None,
+            kill_at: None,
+            is_killed: false,
+            poll_at: Some(Tick::now()),
+        }
+    }
+
     /// The main process: the command or the script.
-    fn pid(&self) -> Pid;
+    pub fn pid(&self) -> Pid {
+        match &self.main {
+            Main::Command(command) => command.pid(),
+            Main::Script(script) => script.pid(),
+        }
+    }
 
-    /// Checks the job for state changes. The event loop calls this after SIGCHLD, when
-    /// [`Job::wake_fd`] is readable, and when [`Job::next_poll`] is due.
-    fn poll(&mut self) -> Vec<JobEvent>;
+    /// The descriptors that become readable when the job needs polling.
+    pub fn wake_fds(&self) -> Vec<BorrowedFd<'_>> {
+        let main = match &self.main {
+            Main::Command(command) => command.wake_fd(),
+            Main::Script(script) => script.wake_fd(),
+        };
+        let witness = self.witness.as_ref().and_then(Witness::wake_fd);
+        main.into_iter().chain(witness).collect()
+    }
 
-    /// A descriptor that becomes readable when the job needs polling, if the job has one.
-    fn wake_fd(&self) -> Option<BorrowedFd<'_>>;
+    /// When the job next needs polling, unless a descriptor or a signal comes first.
+    pub fn next_poll(&self) -> Option<Tick> {
+        let main = match &self.main {
+            Main::Command(command) => command.next_update(),
+            Main::Script(script) => Some(script.next_update()),
+        };
+        main.into_iter().chain(self.poll_at).min()
+    }
 
-    /// When the job next needs polling, or `None` if no poll is scheduled.
-    fn next_poll(&self) -> Option<Tick>;
+    /// Tells the job when it will be killed unless the lease is renewed.
+    pub fn set_kill_time(&mut self, kill_at: Option<Tick>) {
+        self.kill_at = kill_at.filter(|_| !self.is_killed);
+    }
+
+    /// Takes note of a signal that tasklock has received. Call [`Job::poll`] next.
+    pub fn signal_arrived(&mut self, delivery: Delivery) {
+        // `tasklock release` sends the script's exit code to its holder in the form of a signal.
+        if let Some(exit_code) = holder::exit_code_in(delivery) {
+            if let Main::Script(script) = &mut self.main {
+                script.release();
+                // A raw wait status stores the exit code in bits 8 to 15.
+                let status = Some(ExitStatus::from_raw(i32::from(exit_code) << 8));
+                self.exit = Some(Exit { status });
+            }
+            return;
+        }
+
+        // A signal for our process group may have been sent before the command joined it. If the
+        // command did get it, the two copies merge while it waits at the gate.
+        let has_missed_job = matches!(&self.main, Main::Command(command) if command.is_at_gate());
+        self.arrivals.push_back(Arrival {
+            delivery,
+            arrived_at: Tick::now(),
+            has_missed_job,
+        });
+    }
+
+    /// Finds out what has happened to the job, and does whatever is due.
+    pub fn poll(&mut self, signals: &mut SignalInbox) -> Vec<JobEvent> {
+        self.poll_at = None;
+
+        let mut events = self.update();
+        events.extend(self.report_signals(signals));
+
+        // Let the supervisor deal with every signal first. A signal may be the reason why the main
+        // process has exited, and it may be a reason not to let the command start.
+        if !self.arrivals.is_empty() {
+            return events;
+        }
+        if !events.is_empty() || signals.has(Signal::is_termination) {
+            self.poll_by(Tick::now());
+            return events;
+        }
+
+        // If we have been suspended since the supervisor last checked, the lease may have expired.
+        let is_lease_over = self.kill_at.is_some_and(|time| Tick::now() >= time);
+        if let Main::Command(command) = &mut self.main
+            && !is_lease_over
+        {
+            command.open_gate();
+        }
+        events.extend(self.advance_suspension(signals));
+        events.extend(self.advance_shutdown());
+        events
+    }
+
+    /// Collects the changes to the main process and its helpers.
+    fn update(&mut self) -> Vec<JobEvent> {
+        let changes = match &mut self.main {
+            Main::Command(command) => command.update(),
+            Main::Script(script) => Vec::from_iter(script.update(self.shutdown.stop())),
+        };
+
+        let mut events = Vec::new();
+        for change in changes {
+            match change {
+                Change::NotExecuted(failure) => events.push(JobEvent::NotStarted(failure)),
+                Change::Stopped(signal) => self.main_stopped(signal),
+                Change::Exited(status) => {
+                    self.exit.get_or_insert(Exit { status });
+                    if let Some(terminal) = &mut self.terminal {
+                        terminal.resume_job();
+                    }
+                }
+                // The sender was aiming at the command's parent (`kill $PPID`) or at tasklock's
+                // child (`pkill -P`), and the guard sits between the two.
+                Change::SignalForGuard(signal) => {
+                    debug!(event = "signal_received", "the guard received {signal}");
+                    let delivery = Delivery {
+                        signal,
+                        sender: Sender::Unknown,
+                        value: None,
+                    };
+                    self.arrivals.push_back(Arrival {
+                        delivery,
+                        arrived_at: Tick::now(),
+                        has_missed_job: true,
+                    });
+                }
+            }
+        }
+        events
+    }
+
+    /// Turns the queued signals into events, as far as we know who else has received them.
+    fn report_signals(&mut self, signals: &mut SignalInbox) -> Vec<JobEvent> {
+        if let Some(witness) = &mut self.witness {
+            witness.read_reports();
+        }
+
+        let mut events = Vec::new();
+        while let Some(&arrival) = self.arrivals.front() {
+            let recipients = match self.find_recipients(arrival) {
+                Ok(recipients) => recipients,
+                Err(NotKnownUntil(time)) => {
+                    self.poll_by(time);
+                    return events;
+                }
+            };
+            self.arrivals.pop_front();
+            events.extend(self.report_signal(arrival.delivery, recipients));
+        }
+
+        // A signal for the whole group is in our inbox by the time the witness reports it. Any other
+        // signal was for the witness alone, and must not be mistaken for a later one.
+        if let Some(witness) = &mut self.witness {
+            witness.keep_only(|signal| signals.has(|queued| queued == signal));
+        }
+        events
+    }
+
+    /// Works out which of the job's processes have received the same signal as tasklock.
+    fn find_recipients(&mut self, arrival: Arrival) -> Result<Recipients, NotKnownUntil> {
+        let Delivery { signal, sender, .. } = arrival.delivery;
+        // It doesn't matter who else got SIGCONT, because only stopped processes react to it.
+        if arrival.has_missed_job || signal == Signal::CONT {
+            return Ok(Recipients::Nobody);
+        }
+
+        if managers::is_manager(sender) && self.is_whole_job_signalled(arrival)? {
+            return Ok(Recipients::Everybody);
+        }
+        if self.terminal.is_none() {
+            return Ok(Recipients::Nobody);
+        }
+
+        let is_witnessed = match &mut self.witness {
+            Some(witness) => witness.has_received(signal)?,
+            None => false,
+        };
+        // The kernel sends the terminal's signals to the whole group. The exceptions are SIGHUP,
+        // which only the session leader gets, and SIGALRM from a timer that tasklock has inherited.
+        let is_from_terminal =
+            sender == Sender::Kernel && !matches!(signal, Signal::HUP | Signal::ALRM);
+
+        Ok(if is_witnessed || is_from_terminal {
+            Recipients::Group(Pid::current().group())
+        } else {
+            Recipients::Nobody
+        })
+    }
+
+    /// Whether the service manager that has signalled tasklock is signalling every process of the job.
+    fn is_whole_job_signalled(&mut self, arrival: Arrival) -> Result<bool, NotKnownUntil> {
+        let Main::Command(command) = &mut self.main else {
+            return Ok(false);
+        };
+        let Some(guard) = command.guard_mut() else {
+            return Ok(false);
+        };
+        if !guard.is_signalled_too(arrival.delivery.signal, arrival.arrived_at)? {
+            return Ok(false);
+        }
+
+        let Ok(processes) = self.scan() else {
+            return Ok(false);
+        };
+        let covered = self.shutdown.covered(&processes);
+        Ok(!covered
+            .iter()
+            .any(|process| managers::is_out_of_reach(process.pid)))
+    }
+
+    fn report_signal(&mut self, delivery: Delivery, recipients: Recipients) -> Option<JobEvent> {
+        let signal = delivery.signal;
+
+        if signal.is_suspension() {
+            // Ctrl-Z isn't forwarded even if it has missed the command, just as it wouldn't have
+            // reached the command without tasklock.
+            let is_from_process = matches!(delivery.sender, Sender::Process(_));
+            if recipients == Recipients::Nobody || is_from_process {
+                self.forward(signal);
+            }
+            self.suspension_requested();
+            return None;
+        }
+        if signal == Signal::CONT
+            && let Some(terminal) = &mut self.terminal
+        {
+            terminal.cancel_suspension();
+        }
+
+        if signal.is_termination() && recipients != Recipients::Nobody {
+            self.shutdown.terminate(signal, recipients);
+            let _ = self.decide();
+        }
+
+        let reason = match recipients {
+            Recipients::Everybody => "a service manager sent it to every process",
+            Recipients::Group(_) if shares_our_group(self.pid()) => {
+                "it was sent to the whole process group"
+            }
+            Recipients::Group(_) | Recipients::Nobody => {
+                return Some(JobEvent::Signal(signal, Reach::TasklockOnly));
+            }
+        };
+        debug!(
+            event = "signal_ignored",
+            "not forwarding {signal}: {reason}"
+        );
+        Some(JobEvent::Signal(signal, Reach::WholeJob))
+    }
 
     /// Passes on a signal that tasklock received.
-    fn forward(&mut self, signal: Signal);
+    pub fn forward(&mut self, signal: Signal) {
+        if signal.is_termination() {
+            return self.terminate(signal);
+        }
+        if signal == Signal::CONT
+            && let Some(terminal) = &mut self.terminal
+        {
+            return terminal.resume_job();
+        }
+
+        let targets = if signal == Signal::CONT || signal.is_suspension() {
+            let processes = self.scan().unwrap_or_default();
+            let covered = self.shutdown.covered(&processes);
+            let proven = covered.iter().filter(|process| !process.is_suspect);
+            proven.map(|process| process.pid).collect()
+        } else {
+            // Signals such as SIGUSR1 would kill the descendants, which don't expect them.
+            Vec::from_iter(self.running_main())
+        };
+
+        for &pid in &targets {
+            signal.send(pid);
+        }
+        log_sent(signal, &targets);
+    }
 
     /// Terminates the job because tasklock itself decided to, for example after losing the lock.
-    /// Unlike [`Job::forward`], this also signals any daemons that the job started.
-    fn stop(&mut self, signal: Signal);
+    /// Unlike [`Job::forward`], this doesn't spare the job's daemons.
+    pub fn stop(&mut self, signal: Signal) {
+        self.shutdown.force();
+        if let Main::Command(command) = &mut self.main {
+            command.abandon_gate();
+        }
 
-    /// Determines whether a signal that tasklock received also reached the job.
-    fn reach_of(&mut self, delivery: Delivery) -> Reach {
-        Reach::of(delivery)
+        if signal == Signal::KILL {
+            self.kill();
+        } else {
+            self.terminate(signal);
+        }
+        self.poll_by(Tick::now());
     }
 
-    /// Determines whether a stop signal such as SIGTSTP came from the terminal, in which case it
-    /// also reached the job.
-    fn reach_of_suspension(&mut self, delivery: Delivery) -> Reach {
-        Reach::of(delivery)
+    fn kill(&mut self) {
+        self.is_killed = true;
+        self.kill_at = None;
+
+        let killed = match &mut self.main {
+            Main::Command(command) => command.kill(),
+            Main::Script(script) => script.kill(),
+        };
+        log_sent(Signal::KILL, &killed);
     }
 
-    /// Records that the user asked to suspend the job. Returns [`JobEvent::Suspended`] if the job
-    /// has already stopped.
-    fn expect_suspension(&mut self) -> Option<JobEvent> {
+    /// Kills a job that tasklock can't supervise any longer. The guard then finishes the work and
+    /// frees the lock, as if tasklock had been killed.
+    pub fn abort(mut self) {
+        self.kill();
+        if let Main::Command(command) = self.main {
+            command.leave_to_guard();
+        }
+    }
+
+    fn terminate(&mut self, signal: Signal) {
+        let mut recipients = Recipients::Nobody;
+
+        // Without /proc, the process group is the only way to reach the descendants.
+        if let Main::Command(command) = &self.main
+            && let Some(group) = command.own_group()
+            && !process_table::is_available()
+        {
+            signal.send_to_group(group);
+            debug!(
+                event = "signal_sent",
+                "sent {signal} to process group {group}"
+            );
+            recipients = Recipients::Everybody;
+        }
+
+        self.shutdown.terminate(signal, recipients);
+        let _ = self.decide();
+    }
+
+    /// Takes a snapshot if there is anything to decide, and sends the signals that are due. Returns
+    /// the process that the lock has to wait for.
+    fn decide(&mut self) -> Result<Option<Leftover>, OutOfTime> {
+        if !self.shutdown.needs_snapshot() {
+            return Ok(None);
+        }
+
+        let processes = self.scan()?;
+        let decision = self.shutdown.decide(&processes, Tick::now());
+        for &(signal, pid) in &decision.signals {
+            send_or_complain(signal, pid);
+        }
+        for batch in decision.signals.chunk_by(|a, b| a.0 == b.0) {
+            let pids: Vec<_> = batch.iter().map(|&(_, pid)| pid).collect();
+            log_sent(batch[0].0, &pids);
+        }
+
+        if let Some(time) = self.shutdown.next_decision(Tick::now()) {
+            self.poll_by(time);
+        }
+
+        // If we can't see a single process although the guard has children left, either its report
+        // is on the way or we are out of file descriptors. When in doubt, keep the lock.
+        if let Main::Command(command) = &mut self.main
+            && matches!(self.shutdown.ending(), Some(Ending::Cancelled(_)))
+            && processes.is_empty()
+            && command.guard_has_children()
+            && process_table::is_available()
+        {
+            return Ok(Some(Leftover::Unseen));
+        }
+        Ok(decision.leftover)
+    }
+
+    /// Sends any signals that are due, and reports how far the job is from being over.
+    fn advance_shutdown(&mut self) -> Vec<JobEvent> {
+        // If tasklock were killed after its guard, nothing would be left to stop the job.
+        if let Main::Command(command) = &mut self.main
+            && command.has_lost_guard()
+        {
+            if !command.is_gone() {
+                self.kill();
+                return Vec::new();
+            }
+            // Without a subreaper, the command's own status is lost with the guard.
+            let status = Some(ExitStatus::from_raw(Signal::KILL.number()));
+            self.exit.get_or_insert(Exit { status });
+        }
+
+        if let Some(exit) = self.exit {
+            self.shutdown.main_exited(exit.status);
+        }
+        let Ok(leftover) = self.decide() else {
+            return Vec::new();
+        };
+
+        let mut events = Vec::new();
+        if let Some(Exit { status }) = self.exit {
+            self.log_leftover(leftover);
+            events.push(JobEvent::Exited { status, leftover });
+        }
+        if self.shutdown.stop() != Stop::NotRequested && self.is_gone(leftover) {
+            if let Some(terminal) = &self.terminal {
+                terminal.restore_settings(self.pid());
+            }
+            events.push(JobEvent::TreeGone);
+        }
+        events
+    }
+
+    fn is_gone(&mut self, leftover: Option<Leftover>) -> bool {
+        self.exit.is_some()
+            && match &mut self.main {
+                Main::Command(command) => command.is_gone(),
+                Main::Script(_) => leftover.is_none(),
+            }
+    }
+
+    fn log_leftover(&mut self, leftover: Option<Leftover>) {
+        if leftover != self.leftover
+            && let Some(pid) = leftover.and_then(Leftover::pid)
+        {
+            debug!(
+                event = "process_awaited",
+                pid = pid.get(),
+                "keeping the lock for {}, which has outlived the command",
+                describe(pid)
+            );
+        }
+        self.leftover = leftover;
+    }
+
+    fn main_stopped(&mut self, signal: Signal) {
+        let command = self.pid();
+        if let Some(terminal) = &mut self.terminal {
+            terminal.command_stopped(command, signal);
+        }
+    }
+
+    fn suspension_requested(&mut self) {
+        let command = self.running_main();
+        if let Some(terminal) = &mut self.terminal {
+            terminal.suspension_requested(command);
+        }
+    }
+
+    /// Stops the rest of a job whose command has been suspended, and reports when that is done.
+    fn advance_suspension(&mut self, signals: &mut SignalInbox) -> Option<JobEvent> {
+        if !self.terminal.as_ref()?.is_suspending() {
+            return None;
+        }
+        let processes = self.scan().ok()?;
+        let command = self.running_main();
+        let terminal = self.terminal.as_mut()?;
+
+        // A job that is being stopped by force has to be able to exit.
+        if self.shutdown.stop() == Stop::Forced {
+            terminal.cancel_suspension();
+            return None;
+        }
+        if terminal.stop_job(command, &processes, signals) {
+            return Some(JobEvent::Suspended);
+        }
+        self.poll_by(Tick::now() + SUSPENSION_INTERVAL);
         None
     }
 
-    /// Suspends both the job and tasklock, and returns once tasklock is resumed.
-    fn suspend(&mut self, _signals: &mut SignalInbox) {}
-
-    /// Handles a `tasklock release` call from the script, which passes its exit code along.
-    fn release(&mut self, _exit_code: u8) -> Vec<JobEvent> {
-        Vec::new()
+    /// Suspends tasklock after [`JobEvent::Suspended`], and returns once it is resumed.
+    pub fn suspend(&mut self, signals: &mut SignalInbox) {
+        let command = self.running_main();
+        if let Some(terminal) = &mut self.terminal {
+            terminal.suspend(command, signals);
+        }
     }
+
+    /// Lists all of the job's processes, including those that the lock doesn't cover. If that takes
+    /// too long, the next poll is due at once.
+    fn scan(&mut self) -> Result<Snapshot, OutOfTime> {
+        let processes = match &mut self.main {
+            Main::Command(command) => command.scan(self.kill_at),
+            Main::Script(script) => script.scan(self.shutdown.stop(), self.kill_at),
+        };
+        if processes.is_err() {
+            self.poll_by(Tick::now());
+        }
+        processes
+    }
+
+    /// Returns the main process, unless it has exited and its PID may have been reused.
+    fn running_main(&self) -> Option<Pid> {
+        let is_running = match &self.main {
+            Main::Command(command) => command.is_running(),
+            Main::Script(script) => script.is_running(),
+        };
+        is_running.then(|| self.pid())
+    }
+
+    fn poll_by(&mut self, time: Tick) {
+        self.poll_at = Some(self.poll_at.map_or(time, |earlier| earlier.min(time)));
+    }
+}
+
+/// A helper process hasn't answered yet. Ask again when it sends a message, or at this time.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct NotKnownUntil(pub Tick);
+
+fn send_or_complain(signal: Signal, pid: Pid) {
+    if signal.try_send(pid) == Err(SendError::NotPermitted) && signal != Signal::CONT {
+        error!(
+            event = "unkillable",
+            pid = pid.get(),
+            "cannot send {signal} to {} of another user; the lock is held until that process exits",
+            describe(pid)
+        );
+    }
+}
+
+fn log_sent(signal: Signal, pids: &[Pid]) {
+    if pids.is_empty() {
+        debug!(
+            event = "signal_ignored",
+            "not sending {signal}: no process needs it"
+        );
+    } else {
+        debug!(event = "signal_sent", "sent {signal} to {}", list(pids));
+    }
+}
+
+fn list(pids: &[Pid]) -> String {
+    const MOST_SHOWN: usize = 10;
+
+    let shown: Vec<_> = pids.iter().take(MOST_SHOWN).map(Pid::to_string).collect();
+    match pids.len().saturating_sub(MOST_SHOWN) {
+        0 => format!("pid {}", shown.join(", ")),
+        more => format!("pid {} and {more} more", shown.join(", ")),
+    }
+}
+
+/// Names a process in a message, as in `pid 4121 (rsync)`.
+pub(super) fn describe(pid: Pid) -> String {
+    let name = printable::escape(&process_table::name(pid).unwrap_or_default());
+    format!("pid {pid} ({name})")
 }

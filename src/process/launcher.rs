@@ -1,216 +1,381 @@
-//! Forks the helper processes before tasklock waits for the lock, and starts the command once the
-//! lock is granted.
+//! Forks the helper processes before tasklock waits for the lock, and creates the command's process
+//! once the lock is granted.
 //!
-//! There are up to three helpers. The *guard* kills the command if tasklock is killed, the
-//! *witness* detects signals sent to the whole process group, and the *output reader* captures the
-//! command's output.
+//! That process waits at a [`Gate`] until the [`Job`] opens it. So whatever goes wrong here, nothing
+//! has run yet, and it is safe to try another way:
+//!
+//! 1. Ask the guard to create the process.
+//! 2. If the guard has died, fork a new guard and ask that one.
+//! 3. If there is no guard to be had, create the process ourselves and tell the user.
+//! 4. If a process limit prevents even that, give up our threads, and then the other helpers.
+//!
+//! The lease is already running, so the event loop drives these steps through [`Launcher::poll`].
 
-use std::marker::PhantomData;
+use std::fs::File;
+use std::io;
+use std::mem;
 use std::os::fd::BorrowedFd;
-use std::thread;
+use std::sync::Arc;
 use std::time::Duration;
 
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tracing::{debug, error};
 
-use super::command::{CommandJob, CommandTree};
-use super::guard::Guard;
-use super::output::{Capture, Output, OutputPipe};
-use super::program::{Grouping, Inheritance, Lifetime, Program};
+use super::command::{Command, OtherChildren};
+use super::guard::{Guard, StartError};
+use super::output::{Capture, Output};
 use super::terminal::Terminal;
 use super::witness::Witness;
 use super::{Job, nesting, spawn_failure};
-use crate::model::Failure;
+use crate::model::{Failure, printable};
 use crate::sys::orphans::Marker;
-use crate::sys::spawn::{ProcessGroup, SpawnError, Variable};
+use crate::sys::process_control::{self, Scheduling};
+use crate::sys::spawn::{
+    self, ExecError, Gate, Inheritance, ProcessGroup, Program, Purpose, Variable,
+};
 use crate::sys::terminal::Tty;
-use crate::sys::{Pid, process_control, process_table};
+use crate::sys::{Pid, Tick, process_table};
 
-/// Owns the helper processes until the command starts. Dropping the launcher kills them.
-///
-/// `Slot` identifies the lock slot that the run holds. This module treats it as opaque and only
-/// passes it on to the guard.
-pub struct Launcher<'a, Slot> {
-    program: Program<'a>,
+/// A thread or a process still counts for a moment after it has been told to exit, so a step that
+/// needs its place is retried for this long.
+const TIME_TO_MAKE_ROOM: Duration = Duration::from_millis(200);
+const RETRY_INTERVAL: Duration = Duration::from_millis(10);
+
+/// The process group that the command runs in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Grouping {
+    /// The command gets its own process group. A signal sent to tasklock's group then reaches the
+    /// command only once, when tasklock forwards it.
+    Own,
+    /// The command shares tasklock's process group. This is needed at a terminal, where only the
+    /// foreground group can read keyboard input.
+    Shared,
+}
+
+/// What the launcher needs from the part of tasklock that talks to the store.
+pub trait StoreAccess {
+    /// Stops the threads that are idle, because they prevent a fork and count towards a process
+    /// limit.
+    fn stop_threads(&mut self);
+
+    /// Frees the run's slot in the lock. Only the guard calls this, on its forked copy of `self`.
+    fn free_slot(&self, slot: Value);
+}
+
+/// Owns the helper processes until the command's process exists. Dropping the launcher kills them.
+pub struct Launcher {
+    program: Program,
+    grouping: Grouping,
+    run_id: String,
+    marker: Marker,
+    /// Our settings at the time when the guard inherited them.
+    scheduling: Scheduling,
     guard: Option<Guard>,
+    /// What went wrong with the last guard, in words that follow "lock-guard".
+    guard_problem: Option<String>,
+    has_replaced_guard: bool,
     witness: Option<Witness>,
     output: Option<Output>,
-    marker: Marker,
-    slot_type: PhantomData<Slot>,
+    inheritance: Inheritance,
+    slot: Option<Value>,
+    other_children: Vec<Pid>,
+    step: Step,
 }
 
-/// The launch parameters that aren't known until the lock is granted.
+enum Step {
+    AskGuard,
+    AwaitGuard(Gate),
+    ReplaceGuard(Retry),
+    SpawnDirectly(Retry),
+}
+
 #[derive(Clone, Copy)]
-pub struct Launch<'a> {
-    pub variables: &'a [Variable],
-    /// The locked file, for a local lock. The command and the guard share its open file
-    /// description, so the file stays locked until all of them have closed it, even if tasklock is
-    /// killed.
-    pub lock_file: Option<BorrowedFd<'a>>,
+struct Retry {
+    at: Tick,
+    until: Tick,
 }
 
-impl<'a, Slot: Serialize + DeserializeOwned> Launcher<'a, Slot> {
+impl Retry {
+    fn from_now() -> Retry {
+        let now = Tick::now();
+        Retry {
+            at: now,
+            until: now + TIME_TO_MAKE_ROOM,
+        }
+    }
+
+    fn next(self) -> Option<Retry> {
+        let at = Tick::now() + RETRY_INTERVAL;
+        (self.at < self.until).then_some(Retry { at, ..self })
+    }
+}
+
+impl Launcher {
     /// Forks the helper processes that the command needs. Call this after opening the run's signal
     /// inbox and before starting any threads.
-    ///
-    /// If tasklock is killed while the command is running, the guard kills the command and its
-    /// descendants, and then calls `free_slot` to give up the run's slot in the lock. With Redis,
-    /// that callback opens a new connection and expires the lease, retrying for up to one TTL.
     ///
     /// If a helper can't be forked, the run goes ahead without it. A job shouldn't fail just
     /// because a process limit leaves no room for tasklock's helpers.
     pub fn new(
-        program: Program<'a>,
+        program: Program,
+        grouping: Grouping,
         run_id: &str,
         capture: Option<Capture>,
-        free_slot: impl FnOnce(Slot),
-    ) -> Self {
-        // No guard is needed with `--on-lost continue`, where the command should outlive tasklock,
-        // or when tasklock is PID 1, because the kernel kills the whole container when PID 1 dies.
-        let needs_guard =
-            program.lifetime == Lifetime::DiesWithTasklock && Pid::current() != Pid::INIT;
-        let needs_witness = program.grouping == Grouping::Shared && Tty::open().is_some();
-
-        let marker = Marker::new(nesting::CHAIN, run_id);
-
-        // Fork the guard first, so that it doesn't inherit the channels to the other helpers. Those
-        // helpers do inherit our end of the guard's channel, but they discard it at startup, so the
-        // guard still sees EOF when tasklock dies.
-        let guard = needs_guard.then(|| Guard::spawn(program, run_id, &marker, free_slot));
-        let witness = needs_witness.then(Witness::spawn);
-        let output = capture.and_then(|capture| Output::spawn(capture, program.lifetime));
-
-        Launcher {
+        store: &impl StoreAccess,
+    ) -> Launcher {
+        let mut launcher = Launcher {
             program,
-            guard: guard.and_then(Result::ok),
-            witness: witness.and_then(Result::ok),
-            output,
-            marker,
-            slot_type: PhantomData,
-        }
-    }
-
-    /// Starts the command. Returns the job and, separately, the handle to the output reader
-    /// process, because that process outlives the job.
-    ///
-    /// `slot` is what the guard passes to `free_slot`. It is `None` if the store is down and
-    /// `--on-unavailable run` lets the command run without the lock.
-    ///
-    /// `stop_thread` is called if a process limit prevents the command from starting. It should
-    /// stop a nonessential thread, and return whether it stopped one.
-    ///
-    /// Call this on the main thread. If there is no guard, the kernel kills the command as soon as
-    /// the thread that spawned it exits.
-    pub fn start(
-        mut self,
-        launch: Launch<'_>,
-        slot: Option<Slot>,
-        stop_thread: impl FnOnce() -> bool,
-    ) -> (Result<Box<dyn Job>, Failure>, Option<Output>) {
-        let terminal = match self.program.grouping {
-            Grouping::Shared => Terminal::open(self.witness.take()),
-            Grouping::Own => None,
+            grouping,
+            run_id: run_id.to_owned(),
+            marker: Marker::new(nesting::CHAIN, run_id),
+            scheduling: Scheduling::current(),
+            guard: None,
+            guard_problem: None,
+            has_replaced_guard: false,
+            witness: None,
+            output: None,
+            inheritance: Inheritance::default(),
+            slot: None,
+            other_children: Vec::new(),
+            step: Step::AskGuard,
         };
 
-        process_control::adopt_orphans();
-        let unrelated = self.unrelated_children(terminal.as_ref());
-
-        let slot = slot.and_then(|slot| serde_json::to_value(slot).ok());
-        let job = match self.spawn(launch, slot, stop_thread) {
-            Ok(pid) => {
-                let grouping = self.program.grouping;
-                let tree = CommandTree::new(pid, grouping, self.guard, unrelated, self.marker);
-                Ok(Box::new(CommandJob::new(tree, terminal)) as Box<dyn Job>)
+        // Fork the guard first, so that it doesn't inherit the channels to the other helpers.
+        if launcher.program.dies_with_parent && Pid::current() != Pid::INIT {
+            match launcher.fork_guard(store) {
+                Ok(guard) => launcher.guard = Some(guard),
+                Err(error) => launcher.guard_problem = Some(cannot_start(&error)),
             }
-            Err(error) => Err(spawn_failure::explain(self.program.name(), error)),
-        };
-        (job, self.output)
+        }
+        if grouping == Grouping::Shared && Tty::open().is_some() {
+            launcher.witness = Witness::spawn().ok();
+        }
+        let dies_with_tasklock = launcher.program.dies_with_parent;
+        launcher.output = capture.and_then(|capture| Output::spawn(capture, dies_with_tasklock));
+        launcher
     }
 
-    /// Lists the children of tasklock that aren't part of the job: the witness, the output reader,
-    /// and any processes inherited from a shell that ran `exec tasklock`.
-    fn unrelated_children(&self, terminal: Option<&Terminal>) -> Vec<Pid> {
-        let mut children = process_table::children(Pid::current());
-        children.retain(|&child| self.guard.as_ref().is_none_or(|guard| guard.pid() != child));
-
-        // Add the witness explicitly, because without /proc the list of children is empty.
-        children.extend(terminal.and_then(Terminal::witness_pid));
-        children
+    fn fork_guard(&self, store: &impl StoreAccess) -> io::Result<Guard> {
+        Guard::spawn(
+            &self.program,
+            self.grouping,
+            &self.run_id,
+            &self.marker,
+            self.has_replaced_guard,
+            |slot| store.free_slot(slot),
+        )
     }
 
-    /// Spawns the command. If a process limit prevents that, this frees up one process or thread at
-    /// a time and retries: first the guard, then the caller's thread, and finally the output
-    /// reader.
-    fn spawn(
+    /// Supplies what isn't known until the lock is granted. Call [`Launcher::poll`] next.
+    ///
+    /// The command and the guard share the open `lock_file`, so it stays locked until all of them
+    /// have closed it, even if tasklock is killed. `slot` is for [`StoreAccess::free_slot`], and is
+    /// `None` if the command runs without the lock.
+    pub fn begin(
         &mut self,
-        launch: Launch<'_>,
+        variables: Vec<Variable>,
+        lock_file: Option<Arc<File>>,
         slot: Option<Value>,
-        stop_thread: impl FnOnce() -> bool,
-    ) -> Result<Pid, SpawnError> {
-        let pipe = self.output.as_ref().and_then(Output::connect);
-        if pipe.is_none() {
+    ) {
+        self.slot = slot;
+        self.inheritance = Inheritance::new(variables);
+        if let Some(lock_file) = lock_file {
+            self.inheritance.insert(Purpose::LockFile, lock_file);
+        }
+
+        // Someone may have stopped or killed a helper during the wait.
+        self.witness = self.witness.take().filter(Witness::resume);
+        if let Some(output) = &self.output
+            && let Err(error) = output.connect(&mut self.inheritance)
+        {
+            debug!(event = "helper_failed", "not capturing the output: {error}");
             self.output = None;
         }
 
-        if let Some(guard) = &self.guard {
-            match guard.start_command(launch, pipe.as_ref(), slot) {
-                Err(SpawnError::NoProcess(_)) => self.guard = None,
-                result => return result,
-            }
-        }
+        process_control::adopt_orphans();
+    }
 
-        let mut result = self.spawn_without_guard(launch, pipe.as_ref());
-        if matches!(result, Err(SpawnError::NoProcess(_))) && stop_thread() {
-            result = self.spawn_after_thread_exit(launch, pipe.as_ref());
-        }
+    /// A descriptor that becomes readable when the launcher needs polling.
+    pub fn wake_fd(&self) -> Option<BorrowedFd<'_>> {
+        self.guard.as_ref()?.wake_fd()
+    }
 
-        match result {
-            Err(SpawnError::NoProcess(_)) if self.output.is_some() => {
-                self.output = None;
-                self.spawn_without_guard(launch, None)
-            }
-            result => result,
+    /// When the launcher next needs polling, unless its descriptor or SIGCHLD comes first.
+    pub fn next_poll(&self) -> Option<Tick> {
+        match self.step {
+            Step::AskGuard => Some(Tick::now()),
+            Step::AwaitGuard(_) => None,
+            Step::ReplaceGuard(retry) | Step::SpawnDirectly(retry) => Some(retry.at),
         }
     }
 
-    /// Spawns the command just after a thread was stopped to make room for it. The thread still
-    /// counts towards the process limit for a moment after it is joined, so this retries for up to
-    /// 200 ms.
-    fn spawn_after_thread_exit(
-        &self,
-        launch: Launch<'_>,
-        pipe: Option<&OutputPipe>,
-    ) -> Result<Pid, SpawnError> {
-        for _ in 0..20 {
-            match self.spawn_without_guard(launch, pipe) {
-                Err(SpawnError::NoProcess(_)) => thread::sleep(Duration::from_millis(10)),
-                result => return result,
-            }
+    /// Takes the next step. Returns `None` if there is no result yet. Call this on the main thread,
+    /// because the kernel kills a command without a guard when the thread that spawned it exits.
+    pub fn poll(&mut self, store: &mut impl StoreAccess) -> Option<Result<Job, Failure>> {
+        match mem::replace(&mut self.step, Step::AskGuard) {
+            Step::AskGuard => self.ask_guard(),
+            Step::AwaitGuard(gate) => return self.await_guard(gate).map(Ok),
+            Step::ReplaceGuard(retry) => self.replace_guard(retry, store),
+            Step::SpawnDirectly(retry) => return self.spawn_directly(retry, store),
         }
-        self.spawn_without_guard(launch, pipe)
+        None
     }
 
-    fn spawn_without_guard(
-        &self,
-        launch: Launch<'_>,
-        pipe: Option<&OutputPipe>,
-    ) -> Result<Pid, SpawnError> {
-        let group = match self.program.grouping {
+    /// Hands over the output reader, which outlives the job.
+    pub fn take_output(&mut self) -> Option<Output> {
+        self.output.take()
+    }
+
+    fn ask_guard(&mut self) {
+        let Some(guard) = &self.guard else {
+            self.step = Step::SpawnDirectly(Retry::from_now());
+            return;
+        };
+        let gate = match self.inheritance.add_gate() {
+            Ok(gate) => gate,
+            Err(error) => return self.lose_guard(StartError::Failed(error)),
+        };
+
+        match guard.start_command(&self.inheritance, self.slot.as_ref()) {
+            Ok(()) => {
+                self.step = Step::AwaitGuard(gate);
+                self.list_other_children();
+            }
+            Err(error) => self.lose_guard(error),
+        }
+    }
+
+    fn await_guard(&mut self, gate: Gate) -> Option<Job> {
+        match self.guard.as_mut()?.started_command() {
+            Ok(Some(pid)) => {
+                self.scheduling.pass_changes_to(pid);
+                return Some(self.finish(pid, gate));
+            }
+            Ok(None) => self.step = Step::AwaitGuard(gate),
+            Err(error) => self.lose_guard(error),
+        }
+        None
+    }
+
+    fn lose_guard(&mut self, error: StartError) {
+        self.guard = None;
+        self.step = match error {
+            StartError::Died if !self.has_replaced_guard => Step::ReplaceGuard(Retry::from_now()),
+            StartError::Died | StartError::Failed(_) => Step::SpawnDirectly(Retry::from_now()),
+        };
+        self.guard_problem = Some(match error {
+            StartError::Died => "has died".to_owned(),
+            StartError::Failed(error) => {
+                format!("cannot start the command ({})", printable::io_error(&error))
+            }
+        });
+    }
+
+    fn replace_guard(&mut self, retry: Retry, store: &mut impl StoreAccess) {
+        self.has_replaced_guard = true;
+        store.stop_threads();
+
+        match self.fork_guard(store) {
+            Ok(guard) => self.guard = Some(guard),
+            Err(error) => match retry.next() {
+                Some(retry) if error.kind() == io::ErrorKind::ResourceBusy => {
+                    self.step = Step::ReplaceGuard(retry);
+                }
+                _ => self.guard_problem = Some(format!("has died and {}", cannot_start(&error))),
+            },
+        }
+    }
+
+    fn spawn_directly(
+        &mut self,
+        retry: Retry,
+        store: &mut impl StoreAccess,
+    ) -> Option<Result<Job, Failure>> {
+        let group = match self.grouping {
             Grouping::Own => ProcessGroup::New,
             Grouping::Shared => ProcessGroup::Inherit,
         };
-        self.program.spawn(group, launch.inheritance(pipe))
+        self.list_other_children();
+
+        let spawned = self.inheritance.add_gate().and_then(|gate| {
+            let pid = spawn::spawn(&self.program, &self.inheritance, group)?;
+            Ok((pid, gate))
+        });
+        let error = match spawned {
+            Ok((pid, gate)) => return Some(Ok(self.finish(pid, gate))),
+            Err(error) => error,
+        };
+
+        store.stop_threads();
+        if let Some(retry) = retry.next() {
+            self.step = Step::SpawnDirectly(retry);
+        } else if self.output.is_some() || self.witness.is_some() {
+            self.output = None;
+            self.witness = None;
+            self.inheritance.remove(Purpose::Stdout);
+            self.inheritance.remove(Purpose::Stderr);
+            self.step = Step::SpawnDirectly(Retry::from_now());
+        } else {
+            let name = self.program.args.first().cloned().unwrap_or_default();
+            return Some(Err(spawn_failure::explain(
+                &name,
+                ExecError::NoProcess(error),
+            )));
+        }
+        None
+    }
+
+    fn list_other_children(&mut self) {
+        let guard = self.guard.as_ref().map(Guard::pid);
+        self.other_children = process_table::children(Pid::current());
+        self.other_children.retain(|&child| Some(child) != guard);
+
+        // Add the witness explicitly, because without /proc the list of children is empty.
+        self.other_children
+            .extend(self.witness.as_ref().map(Witness::pid));
+    }
+
+    /// Creates the job for the process `pid`, which is waiting at `gate`.
+    fn finish(&mut self, pid: Pid, gate: Gate) -> Job {
+        let others = OtherChildren {
+            witness: self.witness.as_ref().map(Witness::pid),
+            output_reader: self.output.as_ref().map(Output::pid),
+            all: mem::take(&mut self.other_children),
+        };
+        self.log_start(pid);
+
+        let terminal = match self.grouping {
+            Grouping::Shared => Terminal::open(),
+            Grouping::Own => None,
+        };
+        let name = self.program.args.first().cloned().unwrap_or_default();
+        let marker = self.marker.clone();
+        let command = Command::new(pid, name, gate, self.guard.take(), others, marker);
+        Job::of_command(command, terminal, self.witness.take())
+    }
+
+    fn log_start(&self, pid: Pid) {
+        match (&self.guard_problem, &self.guard) {
+            (None, _) => {}
+            (Some(problem), Some(_)) => error!(
+                event = "guard_failed",
+                "the helper process lock-guard {problem}; a new one has taken its place"
+            ),
+            (Some(problem), None) => error!(
+                event = "guard_failed",
+                "the helper process lock-guard {problem}; running the command without it, so its \
+                 processes can outlive the lock if tasklock is killed"
+            ),
+        }
+
+        debug!(
+            event = "command_started",
+            pid = pid.get(),
+            "starting the command as pid {pid}"
+        );
     }
 }
 
-impl<'a> Launch<'a> {
-    pub(super) fn inheritance(self, pipe: Option<&'a OutputPipe>) -> Inheritance<'a> {
-        Inheritance {
-            variables: self.variables,
-            lock_file: self.lock_file,
-            stdout: pipe.and_then(OutputPipe::for_stdout),
-            stderr: pipe.map(OutputPipe::for_stderr),
-        }
-    }
+fn cannot_start(error: &io::Error) -> String {
+    format!("cannot be started ({})", printable::io_error(error))
 }

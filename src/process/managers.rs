@@ -4,9 +4,9 @@
 //! SIGTERM makes Celery drop its tasks and makes Terraform leave its state locked.
 //!
 //! There is no direct way to tell whether the command received a signal. So tasklock skips
-//! forwarding only if a known manager sent the signal to both tasklock and its guard, the helper
-//! process between tasklock and the command. Any other sender may have signalled just those two
-//! processes, as `pkill -P` does, and a request to stop must never be lost.
+//! forwarding only if a known manager sent the signal to both tasklock and its guard. Any other
+//! sender may have signalled just those two processes,
+//! as `pkill -P` does, and a request to stop must never be lost.
 
 use crate::sys::{Pid, Sender, process_table};
 

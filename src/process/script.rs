@@ -1,47 +1,30 @@
-//! The [`Job`] implementation for the process that `tasklock acquire --while` watches, which is
-//! usually the calling script.
+//! Keeps track of the process that `tasklock acquire --while` watches, which is usually the calling
+//! script, and of its descendants.
 //!
-//! The script isn't our child, so we get no SIGCHLD for it, and some other process adopts its
-//! orphans. We therefore poll the script's children and remember their pids, so that we can
+//! The script isn't our child, so we get no SIGCHLD for it, and some other process (the *adopter*)
+//! gets its orphans. We therefore poll the script's children and remember them, so that we can
 //! recognize them after they are reparented.
+//!
+//! A step that starts after the last poll is orphaned before we have seen it. So we also poll the
+//! adopter's children. One that appears just as the script dies, and looks like the script's
+//! foreground step, is a *suspect*: the lock waits for it, but it is never signalled.
 
+use std::collections::{HashMap, HashSet};
 use std::ffi::OsString;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
-use std::process::ExitStatus;
 use std::time::Duration;
 
-use super::Job;
+use super::command::Change;
 use super::receivers::{is_in_foreground, is_shell};
-use super::tree::{Process, descendants};
-use super::work::{JobTree, Stop, Work};
-use crate::model::{JobEvent, Leftover};
-use crate::sys::{Pid, Signal, Tick, process_control, process_table};
+use super::scan::{self, OutOfTime};
+use super::shutdown::Stop;
+use super::snapshot::{Process, Snapshot};
+use crate::sys::process_table::{self, Identity};
+use crate::sys::{Pid, Signal, Tick, process_control};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-
-/// Starts watching a process. Only call this in the background process that holds the lock (the
-/// *holder*), after it has detached: we assume that its new parent will also adopt the script's
-/// orphans. `ancestors` lists the holder's ancestors from before it detached.
-pub fn watch(pid: Pid, ancestors: &[Pid]) -> Box<dyn Job> {
-    let script = Process::read(pid, Vec::new());
-    let session = script.session;
-    let tree = ScriptTree {
-        script,
-        is_running: true,
-        subreaper: Pid::parent().unwrap_or(Pid::INIT),
-        known: Vec::new(),
-    };
-
-    Box::new(ScriptJob {
-        work: Work::new(tree, session),
-        exit_fd: process_control::exit_descriptor(pid),
-        next_poll: Tick::now() + POLL_INTERVAL,
-        has_released: false,
-        started_by_docker_exec: !ancestors.contains(&Pid::INIT),
-    })
-}
 
 /// Returns a display name for a process: the script that it is running, if any, or else the
 /// program.
@@ -57,207 +40,301 @@ pub fn name_of(pid: Pid) -> Option<OsString> {
     Some(script.unwrap_or(program).clone())
 }
 
-struct ScriptJob {
-    work: Work<ScriptTree>,
+pub struct Script {
+    identity: Identity,
+    /// The script's process as it was when the lock was acquired.
+    process: Process,
+    parent: Option<Pid>,
     /// A pidfd that becomes readable as soon as the script exits. Without pidfds, as on macOS or
     /// an old kernel, we notice the exit at the next poll instead.
     exit_fd: Option<OwnedFd>,
-    next_poll: Tick,
+    stage: Stage,
     /// Whether the script has called `tasklock release`.
     has_released: bool,
-    /// Whether `tasklock acquire` was started from outside its container, as with `docker exec`,
-    /// and so isn't a descendant of PID 1.
-    started_by_docker_exec: bool,
+    next_update: Tick,
+    /// The processes that we have seen in the script's process tree.
+    known: HashMap<Pid, Identity>,
+    suspects: HashMap<Pid, Identity>,
+    /// The holder's ancestors from before it detached. One of them, or PID 1, is the adopter.
+    ancestors: Vec<Pid>,
+    /// The adopter's children when the script was last seen alive.
+    bystanders: HashSet<Pid>,
 }
 
-impl ScriptJob {
-    /// Returns the script's background jobs if tasklock is stopping the script by force. The lock
-    /// has to wait for them even after the script's exit trap has called `tasklock release`.
-    fn unfinished_background_jobs(&mut self) -> Vec<Pid> {
-        if self.work.stop_state() != Stop::Forced {
-            return Vec::new();
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Running,
+    /// The script has just exited. A service that it started last may not have detached yet, and
+    /// would look like an unfinished step, so we give it until this time.
+    Settling(Tick),
+    Exited,
+}
+
+impl Script {
+    /// Starts watching a process. Call this in the holder just before it detaches: we assume that the
+    /// holder's new parent also adopts the script's orphans.
+    pub fn watch(identity: Identity) -> Script {
+        let pid = identity.pid;
+        let mut script = Script {
+            identity,
+            process: scan::read(pid),
+            parent: process_table::parent(pid),
+            exit_fd: process_control::exit_descriptor(pid),
+            stage: Stage::Running,
+            has_released: false,
+            next_update: Tick::now(),
+            known: HashMap::new(),
+            suspects: HashMap::new(),
+            ancestors: process_table::ancestors(),
+            bystanders: HashSet::new(),
+        };
+
+        // If the script has exited during the wait, its PID may belong to another process by now.
+        if identity.has_exited() {
+            script.stage = Stage::Settling(Tick::now());
+        }
+        script.bystanders = script.adopted();
+        script
+    }
+
+    pub(super) fn pid(&self) -> Pid {
+        self.identity.pid
+    }
+
+    pub(super) fn session(&self) -> Option<Pid> {
+        self.process.session
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        self.stage == Stage::Running
+    }
+
+    pub(super) fn release(&mut self) {
+        self.has_released = true;
+    }
+
+    pub(super) fn wake_fd(&self) -> Option<BorrowedFd<'_>> {
+        // Stop watching the pidfd once the script has exited, because it stays readable forever.
+        let exit_fd = self.exit_fd.as_ref()?;
+        self.is_running().then(|| exit_fd.as_fd())
+    }
+
+    pub(super) fn next_update(&self) -> Tick {
+        self.next_update
+    }
+
+    /// Looks at the script's children, and reports the script's exit once.
+    pub(super) fn update(&mut self, stop: Stop) -> Option<Change> {
+        self.next_update = Tick::now() + POLL_INTERVAL;
+
+        if self.is_running() {
+            // Both lists are only valid if the script is still alive afterwards.
+            let adopted = self.adopted();
+            let children = process_table::children(self.pid());
+            if !self.identity.has_exited() && !self.is_idle_container(stop) {
+                self.bystanders = adopted;
+                self.remember(children.into_iter().collect());
+                return None;
+            }
+
+            self.stage = Stage::Settling(self.next_update);
+            self.find_suspects();
+            let has_orphans = self.scan(stop, None).is_ok_and(|found| !found.is_empty());
+            if stop == Stop::Forced || !has_orphans {
+                self.stage = Stage::Settling(Tick::now());
+            }
         }
 
-        let processes = self.work.scan();
-        let script = &self.work.tree().script;
-        processes
-            .iter()
-            .filter(|process| process.is_child_of(script.pid))
-            .filter(|child| !is_in_foreground(&processes, child, script))
-            .map(|child| child.pid)
+        match self.stage {
+            Stage::Settling(until) if Tick::now() >= until => {
+                self.stage = Stage::Exited;
+                Some(Change::Exited(None))
+            }
+            _ => None,
+        }
+    }
+
+    /// Lists the adopter's children. Until the holder has been orphaned, we don't know which process
+    /// that is, so we list the children of every candidate.
+    fn adopted(&self) -> HashSet<Pid> {
+        let parent = Pid::parent().unwrap_or(Pid::INIT);
+        let mut candidates = vec![parent];
+        if self.ancestors.first() == Some(&parent) {
+            candidates.extend(&self.ancestors);
+            candidates.push(Pid::INIT);
+        }
+        candidates
+            .into_iter()
+            .flat_map(process_table::children)
             .collect()
+    }
+
+    /// Records that `pids` are in the script's tree, and forgets the processes that are gone.
+    fn remember(&mut self, pids: HashSet<Pid>) {
+        self.known
+            .retain(|pid, identity| pids.contains(pid) || identity.exists());
+
+        for pid in pids {
+            if !self.known.contains_key(&pid)
+                && pid != self.pid()
+                && let Some(identity) = Identity::of(pid)
+            {
+                self.known.insert(pid, identity);
+            }
+        }
+    }
+
+    /// Looks for a step that started after the last poll. Call this as soon as the script has exited.
+    fn find_suspects(&mut self) {
+        let status = self.exit_fd.as_ref();
+        let status = status.and_then(|fd| process_control::exit_status(self.pid(), fd));
+        let adopter = Pid::parent();
+
+        let may_have_left_step = match status {
+            // A shell doesn't exit by itself while it is waiting for a step.
+            Some(status) => status.signal().is_some(),
+            // If the adopter has run the script, as a container's entry point does, the next program
+            // that it runs looks just like an orphan.
+            None => self.parent != adopter || adopter.and_then(Pid::group) != self.process.group,
+        };
+        if !may_have_left_step || self.pid() == Pid::INIT {
+            return;
+        }
+
+        for pid in self.adopted() {
+            let is_new = !self.bystanders.contains(&pid) && !self.known.contains_key(&pid);
+            if is_new && pid.session() == self.process.session {
+                self.suspects
+                    .extend(Identity::of(pid).map(|identity| (pid, identity)));
+            }
+        }
     }
 
     /// Whether we are stopping a job that `docker exec` started, and only the container's PID 1 is
     /// left. PID 1 can't be killed from inside the container, but in this case it isn't doing any
     /// of the job's work, so the job counts as finished.
-    fn is_idle_container(&mut self) -> bool {
+    fn is_idle_container(&mut self, stop: Stop) -> bool {
+        let is_started_by_docker_exec = !self.ancestors.contains(&Pid::INIT);
         self.pid() == Pid::INIT
-            && self.work.stop_state() == Stop::Forced
-            && self.started_by_docker_exec
-            && self.work.scan().len() == 1
-    }
-}
-
-impl Job for ScriptJob {
-    fn pid(&self) -> Pid {
-        self.work.tree().main_pid()
+            && stop == Stop::Forced
+            && is_started_by_docker_exec
+            && self
+                .scan_all(stop, None)
+                .is_ok_and(|processes| processes.iter().count() == 1)
     }
 
-    fn poll(&mut self) -> Vec<JobEvent> {
-        self.next_poll = Tick::now() + POLL_INTERVAL;
+    /// Lists the processes that still matter to the lock.
+    pub(super) fn scan(
+        &mut self,
+        stop: Stop,
+        deadline: Option<Tick>,
+    ) -> Result<Snapshot, OutOfTime> {
+        let processes = self.scan_all(stop, deadline)?;
+        if !self.has_released {
+            return Ok(processes);
+        }
 
-        // List the children before checking whether the script has exited. In the opposite order,
-        // the script could exit in between, and we would replace the known children with an empty
-        // list.
-        let children = process_table::children(self.pid());
-        let was_running = self.work.tree().is_running;
-        let has_exited = process_table::state(self.pid()).has_exited() || self.is_idle_container();
-
-        if was_running && !has_exited {
-            self.work.tree_mut().known = children;
-            if self.has_released && self.unfinished_background_jobs().is_empty() {
-                return vec![JobEvent::TreeGone];
+        // The script has declared its work done. But if we are stopping it by force, its exit trap
+        // has done that, and its background jobs may still be working.
+        let mut background = Snapshot::default();
+        if stop == Stop::Forced {
+            for process in processes.iter().filter(|process| process.pid != self.pid()) {
+                let is_topmost = process.parent.is_none_or(|parent| parent == self.pid());
+                if is_topmost && !is_in_foreground(&processes, process, &self.process) {
+                    scan::add_tree(&mut background, process.pid, deadline)?;
+                }
             }
-            return Vec::new();
+        }
+        Ok(background)
+    }
+
+    fn scan_all(&mut self, stop: Stop, deadline: Option<Tick>) -> Result<Snapshot, OutOfTime> {
+        let mut processes = Snapshot::default();
+        if self.is_running() && self.identity.exists() {
+            scan::add_tree(&mut processes, self.pid(), deadline)?;
         }
 
-        // A service that the script started just before exiting may not have detached yet, and
-        // would look like an unfinished part of the job. So wait one more poll interval before
-        // signalling the orphans.
-        self.work.tree_mut().is_running = false;
-        if was_running && self.work.stop_state() != Stop::Forced && !self.work.scan().is_empty() {
-            return Vec::new();
+        let strays = self.strays().into_iter().map(|pid| (pid, false));
+        let suspects = topmost(&self.suspects).into_iter().map(|pid| (pid, true));
+        for (pid, is_suspect) in strays.chain(suspects) {
+            if processes.contains(pid) {
+                continue;
+            }
+
+            let mut tree = Snapshot::default();
+            scan::add_tree(&mut tree, pid, deadline)?;
+            if (stop == Stop::Forced && !is_suspect) || self.was_awaited(pid, &tree) {
+                for process in tree.iter().cloned() {
+                    processes.push(Process {
+                        is_suspect,
+                        ..process
+                    });
+                }
+            }
         }
 
-        exited(None, &self.work.terminate_orphans(Signal::TERM))
+        let (suspects, proven): (Vec<_>, Vec<_>) =
+            processes.iter().partition(|process| process.is_suspect);
+        for process in suspects {
+            self.suspects
+                .extend(Identity::of(process.pid).map(|identity| (process.pid, identity)));
+        }
+        self.remember(proven.iter().map(|process| process.pid).collect());
+        Ok(processes)
     }
 
-    fn wake_fd(&self) -> Option<BorrowedFd<'_>> {
-        // Stop watching the pidfd once the script has exited, because it stays readable forever.
-        let exit_fd = self.exit_fd.as_ref()?;
-        self.work.tree().is_running.then(|| exit_fd.as_fd())
-    }
-
-    fn next_poll(&self) -> Option<Tick> {
-        Some(self.next_poll)
-    }
-
-    fn forward(&mut self, signal: Signal) {
-        self.work.forward(signal);
-    }
-
-    fn stop(&mut self, signal: Signal) {
-        self.work.force_stop(signal);
-    }
-
-    fn release(&mut self, exit_code: u8) -> Vec<JobEvent> {
-        self.has_released = true;
-
-        let processes = self.work.scan();
-        let background_jobs = self.unfinished_background_jobs();
-        self.work
-            .signal_downwards(processes, background_jobs.clone(), Signal::TERM);
-
-        // A raw wait status stores the exit code in bits 8 to 15.
-        let status = ExitStatus::from_raw(i32::from(exit_code) << 8);
-        exited(Some(status), &background_jobs)
-    }
-}
-
-/// Builds the events to report when the script exits or releases its lock.
-fn exited(status: Option<ExitStatus>, leftovers: &[Pid]) -> Vec<JobEvent> {
-    let leftover = leftovers.first().copied().map(Leftover::Cancelled);
-
-    let mut events = vec![JobEvent::Exited { status, leftover }];
-    if leftover.is_none() {
-        events.push(JobEvent::TreeGone);
-    }
-    events
-}
-
-struct ScriptTree {
-    /// A snapshot of the script's process, taken when the lock was acquired.
-    script: Process,
-    is_running: bool,
-    subreaper: Pid,
-    /// The pids that we have seen in the script's process tree. Any other children of the subreaper
-    /// are unrelated to the script and must be left alone.
-    known: Vec<Pid>,
-}
-
-impl ScriptTree {
-    /// Returns the *strays*: processes that belong to the script even though they aren't currently
-    /// its descendants.
+    /// Returns the topmost processes that belong to the script, other than the script itself. Some
+    /// of them may still be its children.
     fn strays(&self) -> Vec<Pid> {
-        let mut strays = if self.script.pid == Pid::INIT {
-            // A lock held for PID 1 covers the whole container, including processes started by
-            // `docker exec`.
-            process_table::with_outside_parent()
-        } else {
-            let mut orphans = process_table::children(self.subreaper);
-            orphans.retain(|orphan| self.known.contains(orphan));
-            orphans
-        };
-        strays.retain(|&pid| pid != self.script.pid && pid != Pid::current());
+        if self.pid() != Pid::INIT {
+            return topmost(&self.known);
+        }
+
+        // A lock held for PID 1 covers the whole container, including processes started by
+        // `docker exec`.
+        let mut strays = process_table::with_outside_parent();
+        strays.retain(|&pid| pid != Pid::INIT && !process_table::state(pid).has_exited());
         strays
     }
 
-    /// Whether the script was waiting for `stray` to finish, rather than leaving it running as a
-    /// service.
-    fn was_awaited(&self, stray: &Process, its_descendants: &[Process]) -> bool {
+    /// Whether the script was waiting for the root of `tree` to finish, rather than leaving it
+    /// running as a service.
+    fn was_awaited(&self, root: Pid, tree: &Snapshot) -> bool {
         // We recognize a background job by the fact that it ignores SIGINT. That only works if the
         // script is a shell and doesn't ignore SIGINT itself.
-        let script = &self.script;
+        let script = &self.process;
         let can_tell = is_shell(script) && !script.ignores(Signal::INT);
 
-        (can_tell || script.pid == Pid::INIT) && is_in_foreground(its_descendants, stray, script)
+        let root = tree.get(root);
+        (can_tell || script.pid == Pid::INIT)
+            && root.is_some_and(|root| is_in_foreground(tree, root, script))
+    }
+
+    /// Sends SIGKILL to the script and everything that provably belongs to it, and returns the PIDs.
+    pub(super) fn kill(&mut self) -> Vec<Pid> {
+        let mut killed = HashSet::new();
+        let mut kill = |pid| {
+            if killed.insert(pid) {
+                Signal::KILL.send(pid);
+            }
+        };
+
+        if self.is_running() && self.identity.exists() {
+            scan::walk(vec![self.pid()], &mut kill);
+        }
+        scan::walk(self.strays(), &mut kill);
+
+        self.remember(killed.clone());
+        killed.into_iter().collect()
     }
 }
 
-impl JobTree for ScriptTree {
-    fn main_pid(&self) -> Pid {
-        self.script.pid
-    }
+/// Returns those of `processes` that are still running and whose parent isn't one of them.
+fn topmost(processes: &HashMap<Pid, Identity>) -> Vec<Pid> {
+    let is_running = |pid| processes.get(&pid).is_some_and(|known| !known.has_exited());
 
-    fn is_main_running(&self) -> bool {
-        self.is_running
-    }
-
-    fn own_group(&self) -> Option<Pid> {
-        None
-    }
-
-    fn subreaper(&self) -> Pid {
-        self.subreaper
-    }
-
-    fn scan(&mut self, stop: Stop) -> Vec<Process> {
-        let holder = [Pid::current()];
-
-        // List the script with no ancestors, so that it isn't mistaken for one of its own orphans.
-        // Once the script is gone, leave it out, because its pid may be reused.
-        let mut processes = Vec::new();
-        if self.is_running || self.script.pid == Pid::INIT {
-            processes.push(Process::read(self.script.pid, Vec::new()));
-            processes.extend(descendants(self.script.pid, &holder));
-        }
-
-        // For the same reason, forget the other processes that are gone.
-        self.known.retain(|pid| pid.exists());
-
-        for pid in self.strays() {
-            let stray = Process::read(pid, vec![self.subreaper]);
-            let its_descendants = descendants(pid, &holder);
-            if stop == Stop::Forced || self.was_awaited(&stray, &its_descendants) {
-                processes.push(stray);
-                processes.extend(its_descendants);
-            }
-        }
-
-        processes.retain(|process| !process.state.has_exited());
-        self.known
-            .extend(processes.iter().map(|process| process.pid));
-        processes
-    }
+    let mut pids: Vec<_> = processes.keys().copied().collect();
+    pids.retain(|&pid| is_running(pid) && !process_table::parent(pid).is_some_and(is_running));
+    pids.sort_by_key(|pid| pid.get());
+    pids
 }

@@ -2,13 +2,11 @@
 
 use std::ffi::OsStr;
 use std::io;
-use std::path::Path;
 
-use super::program::{find, first_line, search_path};
 use crate::model::duration::parse_duration;
 use crate::model::{Failure, FailureKind, printable, redact};
 use crate::pasted::describe;
-use crate::sys::spawn::SpawnError;
+use crate::sys::spawn::{ExecError, search_path};
 
 /// Keywords and built-in commands, which only a shell can run.
 const SHELL_WORDS: [&str; 12] = [
@@ -17,25 +15,30 @@ const SHELL_WORDS: [&str; 12] = [
 
 /// Builds the error message for a failed spawn. The exit code matches what env(1) and timeout(1)
 /// would return.
-pub(super) fn explain(program: &OsStr, error: SpawnError) -> Failure {
+pub(super) fn explain(program: &OsStr, error: ExecError) -> Failure {
     let typed = program.to_string_lossy();
     // If the user typed `PASSWORD=secret command`, keep the value out of the error message.
     let shown =
         redact::hide_assigned_value(&typed).unwrap_or_else(|| printable::path(program.as_ref()));
-    let system_reason = printable::io_error(&io::Error::from(error));
 
-    let (kind, reason) = match error {
-        SpawnError::NoProcess(_) => {
-            let message = format!("cannot start a process for {shown}: {system_reason}");
+    let (kind, reason) = match &error {
+        ExecError::NoProcess(error) => {
+            let reason = printable::io_error(error);
+            let message = format!("cannot start a process for {shown}: {reason}");
             return Failure::new(FailureKind::System, message);
         }
-        SpawnError::NotFound => (FailureKind::CommandNotFound, why_not_found(program, &shown)),
-        SpawnError::UnknownFormat => {
+        ExecError::NotFound => (FailureKind::CommandNotFound, why_not_found(program, &shown)),
+        ExecError::NoInterpreter { first_line } => {
+            let reason = why_no_interpreter(first_line);
+            (FailureKind::CommandNotFound, Some(reason.to_owned()))
+        }
+        ExecError::UnknownFormat => {
             let reason = "it is neither a script nor a program for this machine";
             (FailureKind::CommandNotExecutable, Some(reason.to_owned()))
         }
-        SpawnError::Refused(_) => (FailureKind::CommandNotExecutable, None),
+        ExecError::Refused(_) => (FailureKind::CommandNotExecutable, None),
     };
+    let system_reason = printable::io_error(&io::Error::from(error));
     let reason = if SHELL_WORDS.contains(&&*typed) {
         format!("it needs a shell: sh -c '{typed} …'")
     } else {
@@ -60,11 +63,6 @@ fn why_not_found(program: &OsStr, shown: &str) -> Option<String> {
         return Some(format!(
             "to set an environment variable, put env in front of it: env {assignment}"
         ));
-    }
-    if let Ok(path) = find(program)
-        && path.exists()
-    {
-        return Some(why_no_interpreter(&path).to_owned());
     }
 
     // A program name with spaces suggests that the user quoted the whole command, as in
@@ -100,8 +98,8 @@ fn why_not_found(program: &OsStr, shown: &str) -> Option<String> {
 
 /// Explains a "no such file" error for a program that does exist. The kernel returns that error
 /// when the program's interpreter or dynamic loader is missing.
-fn why_no_interpreter(path: &Path) -> &'static str {
-    match first_line(path).as_slice() {
+fn why_no_interpreter(first_line: &[u8]) -> &'static str {
+    match first_line {
         [b'#', b'!', .., b'\r', b'\n'] => {
             "it has Windows line endings: convert it with dos2unix, or save it with LF"
         }

@@ -4,51 +4,53 @@
 //! At a terminal, the command shares tasklock's process group. If someone signals the whole group,
 //! as CI agents do, the command receives the signal directly and tasklock must not forward it. A
 //! signal carries no indication that it was sent to a group. But the witness is in the same group,
-//! and nobody has a reason to signal it individually, so if the witness received a signal, the
-//! command did too.
+//! so if both tasklock and the witness have just received a signal, the command has too.
 
 use std::io;
-use std::os::fd::AsFd;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::channel::Channel;
 use super::helper::Helper;
+use super::job::NotKnownUntil;
 use super::nesting;
-use crate::sys::{Pid, Signal, SignalInbox, SignalSet, descriptor};
+use crate::sys::{Pid, Signal, SignalInbox, Tick, descriptor};
 
-/// How long tasklock waits for the witness to reply. The timeout is only reached if someone has
-/// suspended the witness.
+/// How long tasklock waits for the witness to reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Asks the witness to confirm that it has reported every signal so far.
 #[derive(Debug, Serialize, Deserialize)]
-enum Request {
-    /// Asks whether the witness has received this signal since it was last asked about it.
-    Take(Signal),
-    ForgetAll,
-}
+struct CatchUp;
 
 #[derive(Debug, Serialize, Deserialize)]
-enum Reply {
-    Received,
-    NotReceived,
-    Forgotten,
+enum Report {
+    Received(Signal),
+    CaughtUp,
 }
 
 #[derive(Debug)]
 pub(super) struct Witness {
-    helper: Helper<Request, Reply>,
-    /// Whether a request has timed out. If so, we send no more requests, because the late reply
-    /// would be mistaken for the answer to the next one.
-    has_timed_out: bool,
+    helper: Helper<CatchUp, Report>,
+    is_connected: bool,
+    /// The reported signals that haven't been matched with one of tasklock's yet.
+    received: Vec<Signal>,
+    /// How many requests the witness hasn't answered yet.
+    unanswered: usize,
+    /// When we stop waiting for an answer about the current signal, if we have asked for one.
+    reply_by: Option<Tick>,
 }
 
 impl Witness {
     pub fn spawn() -> io::Result<Witness> {
         Ok(Witness {
-            helper: Helper::spawn(nesting::HELPER_NAME, answer_requests)?,
-            has_timed_out: false,
+            helper: Helper::spawn(nesting::HELPER_NAME, report_signals)?,
+            is_connected: true,
+            received: Vec::new(),
+            unanswered: 0,
+            reply_by: None,
         })
     }
 
@@ -56,56 +58,72 @@ impl Witness {
         self.helper.pid()
     }
 
-    /// Discards the signals that the witness has received so far. Call this just before starting
-    /// the command, because the command can't have received any earlier signals.
-    pub fn forget_signals(&mut self) {
-        self.helper.resume();
-        self.ask(&Request::ForgetAll);
+    pub fn resume(&self) -> bool {
+        self.helper.resume()
     }
 
-    /// Whether the witness received `signal`. Returns `false` if the witness doesn't reply, because
-    /// delivering a signal to the command twice does less harm than losing it.
-    pub fn has_received(&mut self, signal: Signal) -> bool {
-        matches!(self.ask(&Request::Take(signal)), Some(Reply::Received))
+    pub fn wake_fd(&self) -> Option<BorrowedFd<'_>> {
+        self.is_connected.then(|| self.helper.channel().as_fd())
     }
 
-    fn ask(&mut self, request: &Request) -> Option<Reply> {
-        if self.has_timed_out {
-            return None;
+    pub fn read_reports(&mut self) {
+        while self.is_connected {
+            match self.helper.channel().try_receive() {
+                Ok(Some(Report::Received(signal))) => self.received.push(signal),
+                Ok(Some(Report::CaughtUp)) => self.unanswered = self.unanswered.saturating_sub(1),
+                Ok(None) => return,
+                Err(_) => self.is_connected = false,
+            }
+        }
+    }
+
+    /// Whether the witness has also received `signal`, which has just reached tasklock. If the
+    /// witness doesn't reply, the answer is no, because delivering a signal to the command twice does
+    /// less harm than losing it.
+    pub fn has_received(&mut self, signal: Signal) -> Result<bool, NotKnownUntil> {
+        let is_reported = self.received.contains(&signal);
+
+        if !is_reported && self.is_connected {
+            if self.reply_by.is_none() && self.helper.channel().send(&CatchUp).is_ok() {
+                self.unanswered += 1;
+            }
+            let reply_by = *self.reply_by.get_or_insert(Tick::now() + REPLY_TIMEOUT);
+            if self.unanswered > 0 && Tick::now() < reply_by {
+                return Err(NotKnownUntil(reply_by));
+            }
         }
 
-        let channel = self.helper.channel();
-        channel.send(request).ok()?;
-        let reply = channel.receive_within(REPLY_TIMEOUT).ok()?;
-        self.has_timed_out = reply.is_none();
-        reply
+        self.reply_by = None;
+        if let Some(index) = self.received.iter().position(|&other| other == signal) {
+            self.received.remove(index);
+        }
+        Ok(is_reported)
+    }
+
+    /// Forgets the reported signals for which `is_needed` returns `false`.
+    pub fn keep_only(&mut self, mut is_needed: impl FnMut(Signal) -> bool) {
+        self.received.retain(|&signal| is_needed(signal));
     }
 }
 
 /// The witness's main loop. Returns when tasklock is gone.
-fn answer_requests(channel: Channel<Reply, Request>) {
-    // Discard our inherited descriptors, which include tasklock's end of its channel to the guard
-    // (another helper process). The guard detects that tasklock has died by reading EOF on that
-    // channel.
+fn report_signals(channel: Channel<Report, CatchUp>) {
+    // Our inherited descriptors include tasklock's end of its channel to the guard.
     let _ = descriptor::discard_all_except(&[channel.as_fd()]);
     let Ok(mut signals) = SignalInbox::open_after_fork() else {
         return;
     };
 
-    let mut received = SignalSet::default();
-    while let Ok(request) = channel.receive() {
-        while let Some(delivery) = signals.take() {
-            received.insert(delivery.signal);
+    while let Ok(readable) = signals.wait(&[channel.as_fd()], None) {
+        if readable.is_some() && channel.receive().is_err() {
+            return;
         }
 
-        let reply = match request {
-            Request::Take(signal) if received.remove(signal) => Reply::Received,
-            Request::Take(_) => Reply::NotReceived,
-            Request::ForgetAll => {
-                received = SignalSet::default();
-                Reply::Forgotten
-            }
-        };
-        let _ = channel.send(&reply);
+        while let Some(delivery) = signals.take() {
+            let _ = channel.send(&Report::Received(delivery.signal));
+        }
+        if readable.is_some() {
+            let _ = channel.send(&Report::CaughtUp);
+        }
     }
 }

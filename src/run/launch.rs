@@ -2,44 +2,56 @@
 
 use std::time::Duration;
 
+use serde_json::Value;
+
 use super::session::Session;
-use super::worker::HeldSlot;
+use super::worker::Worker;
 use crate::cli::RunArgs;
 use crate::model::{OnLost, Plan};
-use crate::output::tokens;
-use crate::process::{Capture, Grouping, Launcher, Lifetime, Program, Visibility};
+use crate::output::{log, tokens};
+use crate::process::{Capture, Grouping, Launcher, StoreAccess, Visibility};
+use crate::sys::spawn::Program;
 
 /// How long to wait for a failed command's last line of output before releasing the lock. That line
 /// may still be passing through a program such as `tee`.
 const LAST_LINE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Forks the helper processes that will start and guard the command.
-pub fn prepare<'a>(session: &Session, args: &'a RunArgs) -> Launcher<'a, HeldSlot> {
+pub fn prepare(session: &Session, args: &RunArgs) -> Launcher {
     let plan = session.plan();
+    let program = Program {
+        args: args.command.clone(),
+        dies_with_parent: plan.command.on_lost == OnLost::Stop,
+    };
+
+    let run_id = &plan.claim.holder.id;
     Launcher::new(
-        program(args, plan),
-        &plan.claim.holder.id,
+        program,
+        grouping(args, plan),
+        run_id,
         capture(args),
-        |slot| {
-            session.free_slot_of_killed_run(slot);
-        },
+        session.worker(),
     )
 }
 
-fn program<'a>(args: &'a RunArgs, plan: &Plan) -> Program<'a> {
-    let grouping = if plan.shares_terminal || args.options.launch.foreground {
+impl StoreAccess for Worker {
+    fn stop_threads(&mut self) {
+        self.stop_thread();
+        log::finish();
+    }
+
+    fn free_slot(&self, slot: Value) {
+        if let Ok(slot) = serde_json::from_value(slot) {
+            self.end_lease(slot);
+        }
+    }
+}
+
+fn grouping(args: &RunArgs, plan: &Plan) -> Grouping {
+    if plan.shares_terminal || args.options.launch.foreground {
         Grouping::Shared
     } else {
         Grouping::Own
-    };
-    let lifetime = match plan.command.on_lost {
-        OnLost::Stop => Lifetime::DiesWithTasklock,
-        OnLost::Continue => Lifetime::Independent,
-    };
-    Program {
-        args: &args.command,
-        grouping,
-        lifetime,
     }
 }
 

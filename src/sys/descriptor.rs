@@ -12,7 +12,7 @@ use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, recvmsg, s
 use nix::{cmsg_space, libc, unistd};
 
 /// The maximum number of file descriptors that one message can carry.
-const MAX_PER_MESSAGE: usize = 3;
+const MAX_PER_MESSAGE: usize = 4;
 
 /// If we can't list /dev/fd, we assume that all open file descriptors are below this limit.
 const USUAL_LIMIT: RawFd = 1024;
@@ -94,14 +94,39 @@ pub fn redirect_stderr(file: &File) -> io::Result<()> {
 /// We can't simply close the descriptors, because the Rust values that own them may still exist.
 /// Instead we redirect them to an empty pipe, which looks the same to other processes.
 pub fn discard_all_except(kept: &[BorrowedFd<'_>]) -> io::Result<()> {
+    discard(kept, |_| true)
+}
+
+/// Like [`discard_all_except`], but also keeps the descriptors that tasklock inherited from its
+/// caller. Unlike those that tasklock opened, they don't have the close-on-exec flag.
+pub fn discard_own_except(kept: &[BorrowedFd<'_>]) -> io::Result<()> {
+    discard(kept, |flags| flags & libc::FD_CLOEXEC != 0)
+}
+
+fn discard(kept: &[BorrowedFd<'_>], has_matching_flags: impl Fn(i32) -> bool) -> io::Result<()> {
     let numbers = open_numbers();
-    let (empty_pipe, _) = io::pipe()?;
+
+    // A pipe works in a chroot without /dev/null, but takes two free descriptors instead of one.
+    let nothing: OwnedFd = match io::pipe() {
+        Ok((empty_pipe, _)) => empty_pipe.into(),
+        Err(_) => File::open("/dev/null")?.into(),
+    };
 
     for number in numbers {
         let is_kept = kept.iter().any(|fd| fd.as_raw_fd() == number);
-        if !is_kept && number != empty_pipe.as_raw_fd() && is_open(number) {
+        if is_kept || number == nothing.as_raw_fd() {
+            continue;
+        }
+
+        if let Some(flags) = flags_of(number)
+            && has_matching_flags(flags)
+        {
             // SAFETY: dup2(2) leaves `number` open, so it stays valid for whichever value owns it.
-            unsafe { libc::dup2(empty_pipe.as_raw_fd(), number) };
+            // `F_SETFD` only restores the close-on-exec flag, which dup2 has cleared.
+            unsafe {
+                libc::dup2(nothing.as_raw_fd(), number);
+                libc::fcntl(number, libc::F_SETFD, flags);
+            }
         }
     }
     Ok(())
@@ -118,7 +143,8 @@ fn open_numbers() -> Vec<RawFd> {
         .collect()
 }
 
-fn is_open(number: RawFd) -> bool {
+/// Returns the flags of a file descriptor, or `None` if it isn't open.
+fn flags_of(number: RawFd) -> Option<i32> {
     // SAFETY: `F_GETFD` only reads the descriptor's flags, and fails if `number` isn't open.
-    unsafe { libc::fcntl(number, libc::F_GETFD) != -1 }
+    Errno::result(unsafe { libc::fcntl(number, libc::F_GETFD) }).ok()
 }

@@ -12,14 +12,15 @@ pub enum Forked {
     Child,
 }
 
-/// Forks the process. Fails if any other thread is running.
+/// Forks the process. Fails with [`io::ErrorKind::ResourceBusy`] if any other thread is running.
 ///
 /// After a multithreaded process forks, the child may only make async-signal-safe calls, because
 /// another thread may have been holding a mutex at the time of the fork. Our helper processes do
 /// much more than that, so we fork all of them before starting any threads.
 pub fn fork() -> io::Result<Forked> {
     if thread::any_running() {
-        return Err(io::Error::other("cannot fork while a thread is running"));
+        let message = "cannot fork while a thread is running";
+        return Err(io::Error::new(io::ErrorKind::ResourceBusy, message));
     }
 
     // SAFETY: a run starts all of its threads through `thread::spawn`, and we just checked that

@@ -24,6 +24,10 @@ static INHERITED: OnceLock<Inherited> = OnceLock::new();
 static RECORD_BEFORE_MAIN: extern "C" fn() = record;
 
 extern "C" fn record() {
+    // Don't inherit an ignored SIGCHLD, because the kernel would then discard the exit statuses of
+    // child processes.
+    disposition::set_default(Signal::CHLD);
+
     let ignored = Signal::all().filter(|&signal| disposition::is_ignored(signal));
     let _ = INHERITED.set(Inherited {
         ignored: ignored.collect(),
@@ -51,32 +55,24 @@ pub fn restore_signals() {
     for signal in super::inbox::caught_signals().iter() {
         restore_disposition(signal);
     }
-    inherited().blocked.set_as_mask();
+    restore_mask();
 }
 
-/// Restores the signal dispositions and mask that tasklock started with. A forked child calls this
-/// just before it execs the command, so this function has to be async-signal-safe.
-pub(super) fn restore_before_exec() {
+/// Restores the disposition of every signal, for a child that is about to exec. This function is
+/// async-signal-safe.
+pub(super) fn restore_all_dispositions() {
     for signal in Signal::all() {
         restore_disposition(signal);
     }
+}
 
-    // Ignore the job control stop signals until the exec. Our parent blocks until we exec, so if
-    // Ctrl-Z stopped us first, the parent couldn't report the stop and the shell would never get
-    // the terminal back.
-    for signal in [Signal::TSTP, Signal::TTIN, Signal::TTOU] {
-        if !inherited().ignored.contains(signal) {
-            disposition::set_ignored_until_exec(signal);
-        }
-    }
-
+/// Restores the signal mask that tasklock started with. This function is async-signal-safe.
+pub(super) fn restore_mask() {
     inherited().blocked.set_as_mask();
 }
 
 fn restore_disposition(signal: Signal) {
-    // Never ignore SIGCHLD, even if it was ignored at startup, because the kernel would then
-    // discard the exit statuses of child processes.
-    if inherited().ignored.contains(signal) && signal != Signal::CHLD {
+    if inherited().ignored.contains(signal) {
         disposition::set_ignored(signal);
     } else {
         disposition::set_default(signal);

@@ -26,8 +26,9 @@ impl Tty {
         })
     }
 
+    /// Doesn't wait for pending output to be written, because that blocks after Ctrl-S.
     pub fn restore_settings(&self) {
-        let _ = tcsetattr(&self.file, SetArg::TCSADRAIN, &self.saved_settings);
+        let _ = tcsetattr(&self.file, SetArg::TCSANOW, &self.saved_settings);
     }
 
     /// Returns the foreground process group, which receives keyboard input and signals such as

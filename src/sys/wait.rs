@@ -22,6 +22,16 @@ pub fn any_child() -> Wait {
     waitpid(-1, libc::WNOHANG | libc::WUNTRACED)
 }
 
+/// Returns whether the child `pid` has exited or stopped, without blocking.
+pub fn child(pid: Pid) -> Wait {
+    waitpid(pid.raw(), libc::WNOHANG | libc::WUNTRACED)
+}
+
+/// Blocks until the child `pid` exits or stops.
+pub fn for_change(pid: Pid) -> Wait {
+    waitpid(pid.raw(), libc::WUNTRACED)
+}
+
 /// Reaps all children that have exited, and returns whether any children remain.
 pub fn reap_all() -> bool {
     loop {

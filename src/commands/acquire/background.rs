@@ -12,9 +12,11 @@ use crate::exit::Exit;
 use crate::model::{Claim, Failure, FailureKind, Plan, RunOutcome, Token};
 use crate::output::log;
 use crate::process::holder::{self, Holder, Messages, Role, TITLE_PREFIX};
+use crate::process::script::Script;
 use crate::process::{Job, script};
 use crate::run::session::Session;
 use crate::run::{identity, plan};
+use crate::sys::process_table::Identity;
 use crate::sys::{Pid, SendError, process_table, user};
 
 /// Forks a background holder, which acquires the lock and keeps it until the process with ID
@@ -29,13 +31,13 @@ pub fn hold_while(raw_pid: i32, args: &AcquireArgs, settings: &Settings) -> Resu
     // talks to a system daemon, which isn't safe in a child that has forked without calling exec.
     user::current();
 
-    let role = holder::fork(watched).context("cannot start a process in the background")?;
+    let role = holder::fork(watched.pid).context("cannot start a process in the background")?;
     let holder = match role {
         Role::Foreground(status) => return Ok(RunOutcome::from(status).into()),
         Role::Holder(holder) => holder,
     };
 
-    let mut session = Session::new(plan(watched, args, settings)?, settings, &args.log)?;
+    let mut session = Session::new(plan(watched.pid, args, settings)?, settings, &args.log)?;
     let summary = match session.acquire(settings)? {
         Break(summary) => summary,
         Continue(_) => {
@@ -69,13 +71,9 @@ fn plan(watched: Pid, args: &AcquireArgs, settings: &Settings) -> Result<Plan> {
 }
 
 /// Detaches the holder from the terminal, and returns a job that tracks the watched process.
-fn watch_from_background(
-    holder: Holder,
-    watched: Pid,
-    claim: &Claim,
-) -> Result<Box<dyn Job>, Failure> {
-    // List our ancestors first, because detaching gives the holder a new parent.
-    let ancestors = process_table::ancestors();
+fn watch_from_background(holder: Holder, watched: Identity, claim: &Claim) -> Result<Job, Failure> {
+    // Start watching first, because detaching gives the holder a new parent and lets the script go on.
+    let script = Script::watch(watched);
     match holder.detach(claim.name.as_str(), &claim.holder.id) {
         Ok(Messages::ToOwnStderr) => {}
         Ok(Messages::ToPath(path)) => log::redirect(path),
@@ -84,11 +82,12 @@ fn watch_from_background(
             return Err(Failure::new(FailureKind::System, message));
         }
     }
-    Ok(script::watch(watched, &ancestors))
+    Ok(Job::of_script(script))
 }
 
-/// Checks that the argument of `--while` names a process that we can watch and stop.
-fn watchable_process(raw_pid: i32) -> Result<Pid, Failure> {
+/// Checks that the argument of `--while` names a process that we can watch and stop. The result
+/// identifies that process even if its ID is reused while we wait for the lock.
+fn watchable_process(raw_pid: i32) -> Result<Identity, Failure> {
     if !process_table::is_available() {
         let message = "--while needs /proc, which this system does not have";
         return Err(Failure::new(FailureKind::System, message));
@@ -105,6 +104,6 @@ fn watchable_process(raw_pid: i32) -> Result<Pid, Failure> {
             refusal("that is this host's init process; use $$")
         }
         Ok(()) if pid == Pid::current() => refusal("tasklock has replaced this shell: remove exec"),
-        Ok(()) => Ok(pid),
+        Ok(()) => Ok(Identity::of_visible_or_hidden(pid)),
     }
 }

@@ -13,7 +13,7 @@ use crate::sys::host;
 pub fn for_run(claim: &Claim, summary: &Summary, incidents: &[Incident]) -> String {
     // A run can succeed and still have an incident, such as finding that the previous run crashed.
     let mut clauses = Vec::new();
-    if summary.outcome.is_success() && !summary.was_cancelled {
+    if summary.outcome.is_success() && !summary.was_interrupted {
         clauses.push(format!(
             "succeeded after {}",
             show_duration(summary.ran_for)

@@ -214,6 +214,7 @@ fn describe_reaction(reaction: Reaction, pid: Option<Pid>) -> String {
         Reaction::Killing => format!("killing {process}"),
         Reaction::KeepsRunning => format!("{process} keeps running (--on-lost continue)"),
         Reaction::AlreadyExited => "noticed after the command had exited".to_owned(),
+        Reaction::NotStarted => "the command was not started".to_owned(),
     }
 }
 

@@ -103,6 +103,10 @@ impl RunLog {
                 holding::lost(name, &cause, held_for, pid, reaction);
             }
 
+            Notice::RepeatedSignal(signal) => debug!(
+                event = "signal_ignored",
+                "ignoring {signal}: it only repeats the previous signal"
+            ),
             Notice::TimedOut {
                 limit,
                 pid,

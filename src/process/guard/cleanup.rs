@@ -6,11 +6,11 @@
 //! the death, cleans up and exits by itself. Nested locks are thus freed from the inside out, and
 //! the next run to acquire the outer lock finds the inner locks free.
 
+use std::collections::HashSet;
 use std::thread;
 use std::time::Duration;
 
-use crate::process::tree::{self, Process};
-use crate::process::{holder, nesting};
+use crate::process::{holder, nesting, scan};
 use crate::sys::host::LOOKUP_PROCESS_NAME;
 use crate::sys::orphans::OrphanTracker;
 use crate::sys::process_table::{self, State};
@@ -44,25 +44,32 @@ pub(super) fn kill_all_descendants(command: Pid, orphans: &mut OrphanTracker) {
     // process may fork after we list the descendants. A process that survives many rounds either
     // belongs to another user or is stuck in the kernel.
     while wait::reap_all() || !orphans.search().is_empty() {
-        let processes = tree::descendants_and_orphans(Pid::current(), &[], orphans);
-        let (keepers, victims): (Vec<_>, Vec<_>) = processes.into_iter().partition(is_lock_keeper);
-
-        for process in &victims {
-            Signal::KILL.send(process.pid);
-        }
+        let mut keepers = HashSet::new();
+        let mut has_survivors = false;
+        let mut kill = |pid| {
+            // Until its exec, the command still has our name.
+            if pid != command && is_lock_keeper(pid) {
+                keepers.insert(pid);
+            } else {
+                has_survivors |= !process_table::state(pid).has_exited();
+                Signal::KILL.send(pid);
+            }
+        };
+        scan::walk(process_table::children(Pid::current()), &mut kill);
+        scan::walk(orphans.search(), &mut kill);
 
         // Keep resetting the timer while any of the job's own processes is alive. A nested run's
         // lock must stay held until then, and its guard may be the only process with the lock file
         // open.
-        if victims.iter().any(|process| !process.state.has_exited()) {
+        if has_survivors {
             survivor_seen_at = Tick::now();
         }
         let is_overdue = Tick::now() >= survivor_seen_at + TIME_TO_FREE_LOCKS;
         for keeper in keepers {
             if is_overdue {
-                Signal::KILL.send(keeper.pid);
-            } else if keeper.state == State::Stopped {
-                Signal::CONT.send(keeper.pid);
+                Signal::KILL.send(keeper);
+            } else if process_table::state(keeper) == State::Stopped {
+                Signal::CONT.send(keeper);
             }
         }
 
@@ -71,10 +78,10 @@ pub(super) fn kill_all_descendants(command: Pid, orphans: &mut OrphanTracker) {
     }
 }
 
-/// Whether `process` is responsible for freeing a nested run's lock, or is looking up the address of
+/// Whether `pid` is responsible for freeing a nested run's lock, or is looking up the address of
 /// the Redis server for such a process.
-fn is_lock_keeper(process: &Process) -> bool {
-    nesting::is_guard(process.pid)
-        || holder::is_holder(process.pid)
-        || process.program == LOOKUP_PROCESS_NAME
+pub(in crate::process) fn is_lock_keeper(pid: Pid) -> bool {
+    nesting::is_guard(pid)
+        || holder::is_holder(pid)
+        || scan::program_name(pid) == LOOKUP_PROCESS_NAME
 }

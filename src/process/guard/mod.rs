@@ -20,107 +20,112 @@
 //! expire while that process is still running, whereas a lock file stays locked.
 //!
 //! In a normal run, the guard just starts the command and reports its status, and tasklock kills
-//! the guard when it releases the lock. Some runs have no guard at all: those with
-//! `--on-lost continue`, those in which tasklock is PID 1, and those that hit a process limit.
+//! the guard when it releases the lock. If the guard dies first, tasklock kills the job, which
+//! would otherwise be unprotected.
+//!
+//! Some runs have no guard, and tasklock itself is then the command's parent: runs with
+//! `--on-lost continue` (the command is meant to outlive tasklock), runs in which tasklock is PID 1
+//! (the kernel kills the whole container if PID 1 dies), and runs that hit a resource limit.
 //!
 //! This file implements tasklock's side of the protocol, and `process.rs` implements the guard's.
 
 mod cleanup;
 mod process;
 
-use std::collections::VecDeque;
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
+use std::{mem, thread};
 
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+pub(super) use self::cleanup::is_lock_keeper;
 use super::channel::Disconnected;
 use super::helper::Helper;
-use super::launcher::Launch;
+use super::job::NotKnownUntil;
+use super::launcher::Grouping;
 use super::nesting;
-use super::output::OutputPipe;
-use super::program::Program;
 use crate::sys::orphans::Marker;
-use crate::sys::spawn::{SpawnError, Variable};
-use crate::sys::{Pid, Signal, Tick};
+use crate::sys::spawn::{Inheritance, Program};
+use crate::sys::{Pid, Signal, Tick, descriptor};
 
 /// A service manager such as systemd may signal both tasklock and the guard. This is the longest
 /// delay that we expect between the two signals. If only tasklock is signalled, we wait this long
 /// before forwarding the signal to the command.
 const MANAGER_DELAY: Duration = Duration::from_millis(30);
 
-/// The only request that tasklock sends to the guard.
-#[derive(Debug, Serialize, Deserialize)]
-struct StartCommand {
-    variables: Vec<Variable>,
-    /// Describes the slot that the run holds, if any. The guard frees it if tasklock is killed.
-    slot: Option<Value>,
-    /// The purpose of each file descriptor attached to this message, in order.
-    descriptors: Vec<Purpose>,
-}
+/// How long tasklock waits for the guard to clean up before it exits itself.
+const TIME_TO_TAKE_OVER: Duration = Duration::from_secs(2);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum Purpose {
-    LockFile,
-    Stdout,
-    Stderr,
-}
+/// The only request that tasklock sends to the guard: what the command inherits, and the slot to
+/// free if tasklock is killed.
+type StartCommand = (Inheritance, Option<Value>);
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 enum GuardMessage {
-    /// The reply to [`StartCommand`]. This is always the guard's first message.
-    Started(Result<Pid, SpawnError>),
-    Child(ChildReport),
+    /// The reply to [`StartCommand`], which is always the first message. The error is an errno.
+    Started(Result<Pid, i32>),
+    Report(Report),
     /// A service manager such as systemd sent this signal to the guard.
     SignalFromManager(Signal),
 }
 
-/// A waitpid(2) result that the guard reports to tasklock.
+/// Something that the guard has noticed.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) enum ChildReport {
+pub(super) enum Report {
     /// The command exited or was stopped. The value is the raw wait status.
     Command(i32),
-    /// An orphan adopted by the guard exited.
     OrphanExited,
+    /// The guard has no children left.
     NoneLeft,
+    /// A process that isn't a service manager sent this signal to the guard.
+    Signal(Signal),
 }
 
-/// tasklock's handle to the guard process. Dropping the handle kills the guard, so any daemons
-/// started by the command will then survive even if tasklock is killed.
+/// Why the guard didn't create the command's process.
+#[derive(Debug)]
+pub(super) enum StartError {
+    Died,
+    Failed(io::Error),
+}
+
+/// tasklock's handle to the guard process. Dropping the handle kills the guard.
 #[derive(Debug)]
 pub(super) struct Guard {
     helper: Helper<StartCommand, GuardMessage>,
     is_connected: bool,
-    /// Reports that were read from the channel but not yet returned by [`Guard::next_report`].
-    reports: VecDeque<ChildReport>,
     /// Signals that a service manager recently sent to the guard, and when the guard reported each
     /// one.
     manager_signals: Vec<(Signal, Tick)>,
 }
 
 impl Guard {
-    /// Forks the guard, which then waits for [`Guard::start_command`].
+    /// Forks the guard, which then waits for [`Guard::start_command`]. If tasklock is killed, the
+    /// guard kills the job and then calls `free_slot`.
     ///
-    /// If tasklock is killed, the guard process kills the job and then calls `free_slot` with the
-    /// description of the slot that was passed to [`Guard::start_command`].
-    pub fn spawn<Slot: DeserializeOwned>(
-        program: Program<'_>,
+    /// A guard that `is_replacement` is forked after the wait for the lock.
+    pub fn spawn(
+        program: &Program,
+        grouping: Grouping,
         run_id: &str,
         marker: &Marker,
-        free_slot: impl FnOnce(Slot),
+        is_replacement: bool,
+        free_slot: impl FnOnce(Value),
     ) -> io::Result<Guard> {
         let tasklock = Pid::current();
         let helper = Helper::spawn(&nesting::guard_name(run_id), |channel| {
-            process::main(channel, tasklock, program, marker, free_slot);
+            // Don't keep tasklock's connections, its place in the queue or the channels to its
+            // other helpers open.
+            if is_replacement && descriptor::discard_own_except(&[channel.as_fd()]).is_err() {
+                return;
+            }
+            process::main(channel, tasklock, program, grouping, marker, free_slot);
         })?;
 
         Ok(Guard {
             helper,
             is_connected: true,
-            reports: VecDeque::new(),
             manager_signals: Vec::new(),
         })
     }
@@ -129,60 +134,54 @@ impl Guard {
         self.helper.pid()
     }
 
-    /// Tells the guard to start the command, and returns the command's pid.
+    /// Tells the guard to create the command's process. [`Guard::started_command`] has the result.
     pub fn start_command(
         &self,
-        launch: Launch<'_>,
-        pipe: Option<&OutputPipe>,
-        slot: Option<Value>,
-    ) -> Result<Pid, SpawnError> {
-        let inheritance = launch.inheritance(pipe);
-        let attachments = [
-            (Purpose::LockFile, inheritance.lock_file),
-            (Purpose::Stdout, inheritance.stdout),
-            (Purpose::Stderr, inheritance.stderr),
-        ];
-        let (descriptors, fds): (Vec<_>, Vec<_>) = attachments
-            .into_iter()
-            .filter_map(|(purpose, fd)| Some((purpose, fd?)))
-            .unzip();
-        let request = StartCommand {
-            variables: launch.variables.to_vec(),
-            slot,
-            descriptors,
-        };
-
-        // Someone may have killed or stopped the guard while we were waiting for the lock. Resume a
-        // stopped guard before sending the request. Otherwise it could start the command much
-        // later, after the lease has expired.
+        inheritance: &Inheritance,
+        slot: Option<&Value>,
+    ) -> Result<(), StartError> {
+        // Someone may have killed or stopped the guard while we were waiting for the lock.
         if !self.helper.resume() {
-            return Err(SpawnError::NO_PARENT);
-        }
-        let channel = self.helper.channel();
-        if channel.send_with_fds(&request, &fds).is_err() {
-            return Err(SpawnError::NO_PARENT);
+            return Err(StartError::Died);
         }
 
-        match channel.receive() {
-            Ok(GuardMessage::Started(result)) => result,
-            // The guard was killed before it could reply, perhaps by the command itself. The
-            // command may have run, so we must not start it again. Return the guard's pid in place
-            // of the command's. tasklock will then reap the guard, report its SIGKILL as the
-            // command's exit status, and kill any remaining processes.
-            _ => Ok(self.pid()),
+        let request = (inheritance.clone(), slot.cloned());
+        let sent = self
+            .helper
+            .channel()
+            .send_with_fds(&request, &inheritance.fds());
+        sent.map_err(|Disconnected| StartError::Died)
+    }
+
+    /// Returns the command's PID, or `None` if the guard hasn't replied yet.
+    pub fn started_command(&self) -> Result<Option<Pid>, StartError> {
+        if !self.helper.resume_if_stopped() {
+            return Err(StartError::Died);
+        }
+
+        match self.helper.channel().try_receive() {
+            Ok(None) => Ok(None),
+            Ok(Some(GuardMessage::Started(Ok(pid)))) => Ok(Some(pid)),
+            Ok(Some(GuardMessage::Started(Err(errno)))) => {
+                Err(StartError::Failed(io::Error::from_raw_os_error(errno)))
+            }
+            Ok(Some(_)) | Err(Disconnected) => Err(StartError::Died),
         }
     }
 
-    /// Returns the oldest unhandled report from the guard, if there is one. Never blocks.
-    pub fn next_report(&mut self) -> Option<ChildReport> {
-        while self.receive(Duration::ZERO) {}
-        self.reports.pop_front()
-    }
-
-    /// Whether any reports are queued. They have already been read from the channel, so they won't
-    /// make [`Guard::wake_fd`] readable.
-    pub fn has_queued_reports(&self) -> bool {
-        !self.reports.is_empty()
+    /// Returns the oldest unread report from the guard, if there is one.
+    pub fn next_report(&mut self) -> Option<Report> {
+        while self.is_connected {
+            match self.helper.channel().try_receive() {
+                Ok(Some(GuardMessage::Report(report))) => return Some(report),
+                Ok(Some(GuardMessage::SignalFromManager(signal))) => {
+                    self.manager_signals.push((signal, Tick::now()));
+                }
+                Ok(Some(GuardMessage::Started(_)) | None) => return None,
+                Err(Disconnected) => self.is_connected = false,
+            }
+        }
+        None
     }
 
     /// A descriptor that becomes readable when the guard sends a message.
@@ -190,36 +189,34 @@ impl Guard {
         self.is_connected.then(|| self.helper.channel().as_fd())
     }
 
-    /// Whether the guard also received `signal`, which a service manager just sent to tasklock.
-    /// Blocks for up to [`MANAGER_DELAY`] while waiting to hear from the guard.
-    pub fn is_signalled_too(&mut self, signal: Signal) -> bool {
-        let now = Tick::now();
+    /// Whether the guard also received `signal`, which a service manager sent to tasklock at
+    /// `arrived_at`.
+    pub fn is_signalled_too(
+        &mut self,
+        signal: Signal,
+        arrived_at: Tick,
+    ) -> Result<bool, NotKnownUntil> {
         self.manager_signals
-            .retain(|&(_, heard_at)| now < heard_at + MANAGER_DELAY);
+            .retain(|&(_, heard_at)| arrived_at < heard_at + MANAGER_DELAY);
+        let is_heard = self.manager_signals.iter().any(|&(sent, _)| sent == signal);
 
-        let deadline = now + MANAGER_DELAY;
-        while !self.manager_signals.iter().any(|&(sent, _)| sent == signal) {
-            if !self.receive(deadline.since(Tick::now())) {
-                return false;
-            }
+        let deadline = arrived_at + MANAGER_DELAY;
+        if !is_heard && Tick::now() < deadline {
+            return Err(NotKnownUntil(deadline));
         }
-        true
+        Ok(is_heard)
     }
 
-    /// Waits up to `timeout` for a message from the guard and records it. Returns whether one
-    /// arrived.
-    fn receive(&mut self, timeout: Duration) -> bool {
-        match self.helper.channel().receive_within(timeout) {
-            Ok(Some(GuardMessage::Child(report))) => self.reports.push_back(report),
-            Ok(Some(GuardMessage::SignalFromManager(signal))) => {
-                self.manager_signals.push((signal, Tick::now()));
-            }
-            Ok(Some(GuardMessage::Started(_)) | None) => return false,
-            Err(Disconnected) => {
-                self.is_connected = false;
-                return false;
-            }
+    /// Makes the guard act as if tasklock had been killed, and gives it a moment to do so.
+    pub fn take_over(self) {
+        self.helper.channel().hang_up();
+
+        let deadline = Tick::now() + TIME_TO_TAKE_OVER;
+        while self.helper.resume() && Tick::now() < deadline {
+            thread::sleep(Duration::from_millis(5));
         }
-        true
+
+        // If the guard is still busy, it has to outlive us, and dropping the handle would kill it.
+        mem::forget(self);
     }
 }

@@ -10,15 +10,18 @@
 mod buffer;
 mod reader;
 
-use std::io::{self, IsTerminal, PipeWriter};
-use std::os::fd::{AsFd, BorrowedFd};
+use std::fs::File;
+use std::io::{self, IsTerminal};
+use std::mem;
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use super::helper::Helper;
-use super::program::Lifetime;
-use crate::sys::{descriptor, process_control, process_table};
+use crate::sys::spawn::{Inheritance, Purpose};
+use crate::sys::{Pid, Tick, descriptor, process_control, process_table};
 
 /// The size of the output pipe. On a busy host, the output reader may not be scheduled for several
 /// milliseconds, and a large pipe keeps a chatty command from blocking in the meantime.
@@ -62,16 +65,10 @@ pub struct Output {
     last_line_timeout: Option<Duration>,
 }
 
-/// The write end of the pipe that captures the command's output.
-pub(super) struct OutputPipe {
-    writer: PipeWriter,
-    includes_stdout: bool,
-}
-
 impl Output {
     /// Forks the output reader. Returns `None` if the output won't be captured, in which case the
     /// command writes directly to tasklock's stdout and stderr.
-    pub(super) fn spawn(capture: Capture, lifetime: Lifetime) -> Option<Output> {
+    pub(super) fn spawn(capture: Capture, dies_with_tasklock: bool) -> Option<Output> {
         // Don't capture at a terminal, where the user may need to see and answer a prompt. Don't
         // capture without /proc either, because tasklock couldn't then distinguish the output
         // reader from the command's processes.
@@ -82,7 +79,7 @@ impl Output {
         let last_line_timeout = capture.last_line_timeout;
         let helper = Helper::spawn("lock-output", |channel| {
             // Ignore errors, because the helper process has nowhere to report them.
-            let _ = reader::main(channel, capture, lifetime);
+            let _ = reader::main(channel, capture, dies_with_tasklock);
         });
         Some(Output {
             helper: helper.ok()?,
@@ -90,35 +87,62 @@ impl Output {
         })
     }
 
-    /// Creates the output pipe and sends its read end to the helper process. Returns the write end,
-    /// or `None` on failure.
-    pub(super) fn connect(&self) -> Option<OutputPipe> {
-        let (reader, writer) = io::pipe().ok()?;
+    pub(super) fn pid(&self) -> Pid {
+        self.helper.pid()
+    }
+
+    /// Creates the output pipe, sends its read end to the helper process, and adds its write end to
+    /// what the command inherits.
+    pub(super) fn connect(&self, inheritance: &mut Inheritance) -> io::Result<()> {
+        let (reader, writer) = io::pipe()?;
         process_control::set_pipe_capacity(&reader, PIPE_CAPACITY);
+
         let channel = self.helper.channel();
-        channel
-            .send_with_fds(&Request::Start, &[reader.as_fd()])
-            .ok()?;
+        if !self.helper.resume()
+            || channel
+                .send_with_fds(&Request::Start, &[reader.as_fd()])
+                .is_err()
+        {
+            return Err(io::Error::other("lock-output has died"));
+        }
 
         // Capture stdout only if it goes to the same place as stderr. Otherwise it may carry data
         // for another program, as in `tasklock … pg_dump | gzip`.
-        let includes_stdout = descriptor::is_same_file(io::stdout(), io::stderr());
-        Some(OutputPipe {
-            writer,
-            includes_stdout,
-        })
+        let writer = Arc::new(File::from(OwnedFd::from(writer)));
+        if descriptor::is_same_file(io::stdout(), io::stderr()) {
+            inheritance.insert(Purpose::Stdout, Arc::clone(&writer));
+        }
+        inheritance.insert(Purpose::Stderr, writer);
+        Ok(())
     }
 
-    /// Returns the command's last line of output, or `None` without `--record-last-line`.
-    pub fn last_line(&self) -> Option<String> {
+    /// Requests the command's last line of output, and returns until when to wait for
+    /// [`Output::wake_fd`]. Returns `None` without `--record-last-line`.
+    pub fn request_last_line(&self) -> Option<Tick> {
         // The helper process may wait up to `last_line_timeout` before it replies, so allow twice
-        // that. If there is still no reply, the helper has probably been stopped.
+        // that. If there is still no reply, the helper is probably stuck writing the output.
         let timeout = self.last_line_timeout? * 2;
 
-        let channel = self.helper.channel();
-        channel.send(&Request::SendLastLine).ok()?;
-        let LastLine(line) = channel.receive_within(timeout).ok()??;
+        self.helper.resume();
+        self.helper.channel().send(&Request::SendLastLine).ok()?;
+        Some(Tick::now() + timeout)
+    }
+
+    /// A descriptor that becomes readable when the last line has arrived.
+    pub fn wake_fd(&self) -> BorrowedFd<'_> {
+        self.helper.channel().as_fd()
+    }
+
+    /// Returns the requested last line, if there is one and it has arrived.
+    pub fn last_line(&self) -> Option<String> {
+        let LastLine(line) = self.helper.channel().try_receive().ok()??;
         line
+    }
+
+    /// Lets the output reader outlive tasklock. It then acts as if tasklock had been killed.
+    pub fn abandon(self) {
+        // Dropping the handle would kill the helper.
+        mem::forget(self);
     }
 
     /// Tells the output reader to finish and waits for it to exit. If `has_failed` is set, it first
@@ -131,15 +155,5 @@ impl Output {
         };
         let _ = self.helper.channel().send(&request);
         self.helper.wait();
-    }
-}
-
-impl OutputPipe {
-    pub fn for_stdout(&self) -> Option<BorrowedFd<'_>> {
-        self.includes_stdout.then(|| self.writer.as_fd())
-    }
-
-    pub fn for_stderr(&self) -> BorrowedFd<'_> {
-        self.writer.as_fd()
     }
 }

@@ -2,14 +2,13 @@
 //! passes it through or holds it back until tasklock reports that the command failed.
 
 use std::env;
-use std::io::{self, PipeReader, Read, Write};
+use std::io::{self, PipeReader, Read};
 use std::os::fd::AsFd;
 use std::time::Duration;
 
 use super::buffer::OutputBuffer;
-use super::{Capture, LastLine, Request, Visibility};
+use super::{Capture, LastLine, PIPE_CAPACITY, Request, Visibility};
 use crate::process::channel::{Channel, Disconnected};
-use crate::process::program::Lifetime;
 use crate::sys::fork::{self, Forked};
 use crate::sys::{Pid, Tick, descriptor, poll};
 
@@ -20,11 +19,14 @@ const DRAIN_TIME: Duration = Duration::from_millis(20);
 /// another program, such as the `tee` in `exec > >(tee -a log) 2>&1`.
 const LATE_OUTPUT_TIME: Duration = Duration::from_secs(2);
 
-/// The output reader's entry point.
+const CHUNK_BYTES: usize = 64 << 10;
+
+/// The output reader's entry point. `dies_with_tasklock` says what happens to the command if tasklock
+/// is killed.
 pub(super) fn main(
     channel: Channel<LastLine, Request>,
     capture: Capture,
-    lifetime: Lifetime,
+    dies_with_tasklock: bool,
 ) -> io::Result<()> {
     // This process may outlive the run, so leave tasklock's process group, which a CI runner may
     // kill. Leave the working directory too, so that it can be unmounted. Finally, discard the
@@ -44,12 +46,12 @@ pub(super) fn main(
         channel,
         capture,
     };
-    reader.run(lifetime)
+    reader.run(dies_with_tasklock)
 }
 
 struct Reader {
     pipe: PipeReader,
-    /// Whether the pipe has reached EOF, meaning that every writer has closed it.
+    /// Whether there is nothing more to read, because every writer has closed the pipe or we have.
     is_pipe_closed: bool,
     buffer: OutputBuffer,
     channel: Channel<LastLine, Request>,
@@ -58,11 +60,12 @@ struct Reader {
 
 impl Reader {
     /// Buffers the command's output and answers tasklock's requests until the run is over.
-    fn run(mut self, lifetime: Lifetime) -> io::Result<()> {
+    fn run(mut self, dies_with_tasklock: bool) -> io::Result<()> {
         let mut request = self.read_until_request()?;
 
         // The command has exited by now. Drain the pipe and take a snapshot, so that we can tell
         // the command's own output from anything that other processes write later.
+        self.read_backlog()?;
         self.read_for(DRAIN_TIME)?;
         let own_output = self.buffer.clone();
 
@@ -82,10 +85,10 @@ impl Reader {
             }
             Ok(_) => {}
             Err(Disconnected) => {
-                match lifetime {
-                    Lifetime::DiesWithTasklock => self.read_for(late_output_time)?,
-                    // The command outlives tasklock and may print more.
-                    Lifetime::Independent => self.read_until_eof()?,
+                if dies_with_tasklock {
+                    self.read_for(late_output_time)?;
+                } else {
+                    self.read_until_eof()?;
                 }
                 self.show_if_hidden(&self.capture.killed_message, &own_output);
             }
@@ -114,7 +117,7 @@ impl Reader {
     fn show_if_hidden(&self, heading: &str, own_output: &OutputBuffer) {
         if self.capture.visibility == Visibility::OnFailure {
             let output = self.relevant_output(own_output).contents();
-            let _ = io::stderr().write_all(&[heading.as_bytes(), &output].concat());
+            let _ = poll::write_all(io::stderr(), &[heading.as_bytes(), &output].concat());
         }
     }
 
@@ -127,15 +130,11 @@ impl Reader {
         };
         fork::start_session()?;
 
-        match self.capture.visibility {
-            Visibility::Immediate => io::copy(&mut self.pipe, &mut io::stderr())?,
-            Visibility::OnFailure => {
-                // Release stderr, because cron keeps waiting as long as any process has it open.
-                descriptor::discard_all_except(&[self.pipe.as_fd()])?;
-                io::copy(&mut self.pipe, &mut io::sink())?
-            }
-        };
-        Ok(())
+        // Release stderr if we don't need it, because cron waits as long as any process has it open.
+        if self.capture.visibility == Visibility::OnFailure {
+            let _ = descriptor::discard_all_except(&[self.pipe.as_fd()]);
+        }
+        self.read_until_eof()
     }
 
     /// Reads the pipe until tasklock sends a request or dies.
@@ -147,6 +146,18 @@ impl Reader {
             self.read_chunk()?;
         }
         Ok(self.channel.receive())
+    }
+
+    /// Reads what is already in the pipe, however long it takes to pass that on.
+    fn read_backlog(&mut self) -> io::Result<()> {
+        // A service may keep the pipe filled, so read no more than it can hold.
+        for _ in 0..PIPE_CAPACITY as usize / CHUNK_BYTES {
+            if self.is_pipe_closed || !poll::is_readable(&self.pipe, Duration::ZERO) {
+                break;
+            }
+            self.read_chunk()?;
+        }
+        Ok(())
     }
 
     /// Reads the pipe until EOF or until `duration` has elapsed.
@@ -170,14 +181,27 @@ impl Reader {
     }
 
     fn read_chunk(&mut self) -> io::Result<()> {
-        let mut chunk = [0; 64 << 10];
+        let mut chunk = [0; CHUNK_BYTES];
         let length = self.pipe.read(&mut chunk)?;
         let chunk = &chunk[..length];
 
         self.is_pipe_closed = chunk.is_empty();
         self.buffer.push(chunk);
         if self.capture.visibility == Visibility::Immediate {
-            io::stderr().write_all(chunk)?;
+            self.pass_through(chunk)?;
+        }
+        Ok(())
+    }
+
+    /// Writes `chunk` to stderr. The command should notice no more of a failure than it would without
+    /// tasklock: it gets SIGPIPE if the reader of stderr has gone, but a full disk doesn't kill it.
+    fn pass_through(&mut self, chunk: &[u8]) -> io::Result<()> {
+        if let Err(error) = poll::write_all(io::stderr(), chunk)
+            && error.kind() == io::ErrorKind::BrokenPipe
+        {
+            // This closes our end of the command's pipe.
+            self.is_pipe_closed = true;
+            descriptor::discard_all_except(&[self.channel.as_fd()])?;
         }
         Ok(())
     }

@@ -1,5 +1,5 @@
 use super::{log_readers, receivers};
-use crate::process::tree::Process;
+use crate::process::snapshot::{Process, Snapshot};
 use crate::sys::process_table::{PipeId, State};
 use crate::sys::{Pid, Signal, SignalSet};
 
@@ -87,7 +87,7 @@ fn process(pid: Pid, notation: &str, parent: Option<&Process>) -> Process {
 
     let mut process = Process {
         pid,
-        ancestors: vec![Pid::INIT],
+        parent: parent.map(|parent| parent.pid),
         group: Some(pid),
         session: Some(pid),
         state: State::Running,
@@ -96,9 +96,9 @@ fn process(pid: Pid, notation: &str, parent: Option<&Process>) -> Process {
         stdin: pipe('<'),
         stdout: pipe('>'),
         stderr: pipe('^'),
+        is_suspect: false,
     };
     if let Some(parent) = parent {
-        process.ancestors = [&[parent.pid], &parent.ancestors[..]].concat();
         if !marks.contains(['%', '@']) {
             process.group = parent.group;
         }
@@ -109,16 +109,18 @@ fn process(pid: Pid, notation: &str, parent: Option<&Process>) -> Process {
     process
 }
 
-/// Parses a job in the notation of [`JOBS`] into a snapshot, sorted by depth in the process tree.
-fn tree(job: &str) -> Vec<Process> {
-    let mut tree: Vec<Process> = Vec::new();
+/// Parses a job in the notation of [`JOBS`].
+fn tree(job: &str) -> Snapshot {
+    let mut tree = Snapshot::default();
+    let mut lineage: Vec<Process> = Vec::new();
     for (number, word) in (COMMAND..).zip(job.split(' ')) {
         let notation = word.trim_start_matches('.');
-        let depth = word.len() - notation.len();
-        let parent = tree.iter().rfind(|other| other.ancestors.len() == depth);
-        tree.push(process(pid(number), notation, parent));
+        lineage.truncate(word.len() - notation.len());
+
+        let process = process(pid(number), notation, lineage.last());
+        tree.push(process.clone());
+        lineage.push(process);
     }
-    tree.sort_by_key(|process| process.ancestors.len());
     tree
 }
 
@@ -126,20 +128,26 @@ fn tree(job: &str) -> Vec<Process> {
 fn each_job_gets_a_signal_where_it_can_react() {
     for (job, processes, signal, expected) in JOBS {
         let tree = tree(processes);
-        let name = |pid: &Pid| {
-            let process = tree.iter().find(|process| process.pid == *pid).unwrap();
-            process.program.as_str()
-        };
+        let name = |pid: &Pid| tree.get(*pid).unwrap().program.as_str();
 
         let mut names = Vec::new();
-        for receiver in receivers(&tree, &[pid(COMMAND)], &log_readers(&tree), signal) {
+        for receiver in receivers(
+            &tree,
+            &[pid(COMMAND)],
+            &log_readers(&tree, |_| true),
+            signal,
+        ) {
             let dependents: Vec<_> = receiver.dependents.iter().map(name).collect();
             if receiver.is_bypassed {
                 continue;
             } else if dependents.is_empty() {
-                names.push(name(&receiver.pid).to_owned());
+                names.push(receiver.process.program.clone());
             } else {
-                names.push(format!("{}({})", name(&receiver.pid), dependents.join(" ")));
+                names.push(format!(
+                    "{}({})",
+                    receiver.process.program,
+                    dependents.join(" ")
+                ));
             }
         }
         assert_eq!(names.join(" "), expected, "{job}: {processes}");

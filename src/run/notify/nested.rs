@@ -105,7 +105,9 @@ impl NestedRuns {
 /// In an outage, the inner and the outer run both lose their locks. If the outer run notices first,
 /// it signals its command to stop, so the inner run ends up both cancelled and without its lock.
 pub fn is_left_to_enclosing_run(incident: &Incident, summary: &Summary) -> bool {
-    matches!(incident, Incident::LockLost(_)) && summary.was_cancelled && enclosing_file().is_some()
+    matches!(incident, Incident::LockLost(_))
+        && summary.was_interrupted
+        && enclosing_file().is_some()
 }
 
 /// Tells the nearest enclosing run that has a hook not to report this run's `exit` status or

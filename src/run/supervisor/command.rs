@@ -8,7 +8,9 @@ use std::time::Duration;
 use super::lock::Lock;
 use super::{Action, Context};
 use crate::model::lease::Lease;
-use crate::model::{Failure, Leftover, Notice, Outcome, Reach, RunOutcome, RunResult, Summary};
+use crate::model::{
+    Failure, Leftover, Notice, Outcome, Reach, RunOutcome, RunResult, Summary, interrupting_signal,
+};
 use crate::sys::{Pid, Signal, Tick};
 
 #[derive(Debug)]
@@ -21,7 +23,7 @@ pub struct Command {
     /// When the supervisor stopped waiting for the command and any processes it left behind.
     finished_at: Option<Tick>,
     /// The termination signals, such as SIGTERM, that have arrived since the command started.
-    cancelled_by: Vec<Signal>,
+    received_signals: Vec<Signal>,
     has_timed_out: bool,
     /// Whether tasklock has suspended the command, and therefore has to resume it.
     is_suspended: bool,
@@ -32,6 +34,7 @@ enum Status {
     Running,
     Exited(RunOutcome),
     NotStarted(Failure),
+    Withheld,
 }
 
 impl Command {
@@ -43,13 +46,18 @@ impl Command {
         Command::new(Status::NotStarted(failure), None, wait_ended_at)
     }
 
+    /// A command that isn't started, because the lock was lost first.
+    pub fn withheld(wait_ended_at: Tick) -> Command {
+        Command::new(Status::Withheld, None, wait_ended_at)
+    }
+
     fn new(status: Status, pid: Option<Pid>, wait_ended_at: Tick) -> Command {
         Command {
             status,
             pid,
             wait_ended_at,
             finished_at: None,
-            cancelled_by: Vec::new(),
+            received_signals: Vec::new(),
             has_timed_out: false,
             is_suspended: false,
         }
@@ -60,7 +68,7 @@ impl Command {
     }
 
     pub fn was_started(&self) -> bool {
-        !matches!(self.status, Status::NotStarted(_))
+        !matches!(self.status, Status::NotStarted(_) | Status::Withheld)
     }
 
     pub fn ran_for(&self, now: Tick) -> Duration {
@@ -70,8 +78,15 @@ impl Command {
     /// Records that the main process has exited. `status` is `None` if its exit status is unknown,
     /// and `leftover` is a process that it left behind.
     pub fn record_exit(&mut self, status: Option<ExitStatus>, leftover: Option<Leftover>) {
-        self.status = Status::Exited(status.map_or(RunOutcome::Vanished, RunOutcome::from));
-        self.pid = leftover.map(Leftover::pid);
+        if self.was_started() {
+            self.status = Status::Exited(status.map_or(RunOutcome::Vanished, RunOutcome::from));
+        }
+        self.pid = leftover.and_then(Leftover::pid);
+    }
+
+    /// Records that the command's process couldn't execute the program.
+    pub fn record_failure(&mut self, failure: Failure) {
+        self.status = Status::NotStarted(failure);
     }
 
     pub fn record_timeout(&mut self) {
@@ -85,7 +100,7 @@ impl Command {
     /// Remembers `signal` if it asks the command to exit, because that affects the outcome.
     pub fn record_signal(&mut self, signal: Signal) {
         if signal.is_termination() {
-            self.cancelled_by.push(signal);
+            self.received_signals.push(signal);
         }
     }
 
@@ -140,11 +155,11 @@ impl Command {
             Status::NotStarted(ref failure) => return Outcome::Failed(failure.clone()),
             _ if lock.loss().is_some() => RunOutcome::Lost,
             _ if self.has_timed_out => RunOutcome::Timeout,
-            // The command has survived SIGKILL, so it has no exit status to report.
-            Status::Running => RunOutcome::Lost,
-            // `--success-codes` doesn't apply to a command that was cancelled.
+            // A command that is still running has survived SIGKILL, and has no exit status.
+            Status::Running | Status::Withheld => RunOutcome::Lost,
+            // `--success-codes` doesn't apply to a command that was interrupted.
             Status::Exited(RunOutcome::Exit(code))
-                if success_codes.contains(&code) && self.cancelling_signal(code).is_none() =>
+                if success_codes.contains(&code) && self.interrupted_by(code).is_none() =>
             {
                 RunOutcome::Exit(0)
             }
@@ -162,7 +177,7 @@ impl Command {
 
         // A command that exits with 0 because it was told to stop hasn't necessarily done its work,
         // so that must not be recorded as a success.
-        let recorded = match (outcome, self.cancelling_signal(0)) {
+        let recorded = match (outcome, self.interrupted_by(0)) {
             (RunOutcome::Exit(0), Some(signal)) => RunOutcome::Signal(signal.number()),
             _ => outcome,
         };
@@ -192,7 +207,7 @@ impl Command {
             waited: self.wait_ended_at.since(cx.started_at()),
             ran_for: self.ran_for(cx.now()),
             command_status: self.exit_status(),
-            was_cancelled: self.was_cancelled(),
+            was_interrupted: self.was_interrupted(),
             loss: lock.loss().cloned(),
             release: None,
             has_open_problem: cx.has_open_problem() && !is_outcome_known,
@@ -202,28 +217,21 @@ impl Command {
     fn exit_status(&self) -> Option<RunOutcome> {
         match self.status {
             Status::Exited(status) => Some(status),
-            Status::Running | Status::NotStarted(_) => None,
+            Status::Running | Status::NotStarted(_) | Status::Withheld => None,
         }
     }
 
     /// Whether the command appears to have exited because of a termination signal.
-    fn was_cancelled(&self) -> bool {
+    fn was_interrupted(&self) -> bool {
         let code = match self.exit_status() {
             Some(RunOutcome::Exit(code)) => Some(code),
             Some(RunOutcome::Signal(number)) => u8::try_from(number + 128).ok(),
             _ => None,
         };
-        code.is_some_and(|code| self.cancelling_signal(code).is_some())
+        code.is_some_and(|code| self.interrupted_by(code).is_some())
     }
 
-    /// The signal that presumably made the command exit with `code`, if any.
-    ///
-    /// SIGTERM and SIGINT count regardless of the exit code. Many programs keep running after
-    /// SIGHUP or SIGQUIT, so those two count only if the code is 128 plus the signal number.
-    fn cancelling_signal(&self, code: u8) -> Option<Signal> {
-        self.cancelled_by.iter().copied().find(|signal| {
-            matches!(*signal, Signal::TERM | Signal::INT)
-                || signal.number() + 128 == i32::from(code)
-        })
+    fn interrupted_by(&self, code: u8) -> Option<Signal> {
+        interrupting_signal(&self.received_signals, code)
     }
 }

@@ -34,6 +34,10 @@ impl Lingering {
         })
     }
 
+    pub fn lock(&self) -> &Lock {
+        &self.lock
+    }
+
     pub fn next_timer(&self) -> Option<Tick> {
         earliest([self.release_at(), self.lock.refresh_at()])
     }

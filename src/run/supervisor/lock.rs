@@ -94,6 +94,15 @@ impl Lock {
         }
     }
 
+    /// Explains why the lease is running out. If its deadline has passed without a single failed
+    /// refresh, tasklock or the host must have been suspended.
+    pub fn why_lease_ran_out(&self, cx: &Context) -> LossCause {
+        match self.lease() {
+            Some(lease) if cx.is_due(lease.deadline()) && !lease.is_failing() => LossCause::Asleep,
+            _ => LossCause::NotRefreshed,
+        }
+    }
+
     /// Whether to watch for wake-ups from the store. A wake-up only brings the next refresh
     /// forward, so there's no need to watch if that refresh is already as early as it can be.
     pub fn is_listening(&self) -> bool {

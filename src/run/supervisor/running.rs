@@ -37,6 +37,10 @@ impl Running {
         })
     }
 
+    pub fn lock(&self) -> &Lock {
+        &self.lock
+    }
+
     pub fn next_timer(&self) -> Option<Tick> {
         earliest([
             self.lock.kill_at(),
@@ -66,6 +70,7 @@ impl Running {
                     return self.lose_lock(cause, cx);
                 }
             }
+            Event::Job(JobEvent::NotStarted(failure)) => self.command.record_failure(failure),
             Event::Job(JobEvent::Suspended) => self.command.suspend(&self.lock, cx),
             Event::Job(JobEvent::Exited { status, leftover }) => {
                 self.command.record_exit(status, leftover);
@@ -104,12 +109,7 @@ impl Running {
     }
 
     fn lease_ran_out(self, cx: &mut Context) -> Phase {
-        // If the deadline has passed without a single failed refresh, tasklock or the host must
-        // have been suspended.
-        let cause = match self.lock.lease() {
-            Some(lease) if cx.is_due(lease.deadline()) && !lease.is_failing() => LossCause::Asleep,
-            _ => LossCause::NotRefreshed,
-        };
+        let cause = self.lock.why_lease_ran_out(cx);
         self.lose_lock(cause, cx)
     }
 
@@ -131,7 +131,9 @@ impl Running {
             None => Releasing::begin(self.lock, self.command, cx),
             // The process may be a service that should keep running, so wait only for a while.
             Some(Leftover::Doubtful(pid)) => Lingering::begin(self.lock, self.command, pid, cx),
-            Some(Leftover::Cancelled(_)) => {
+            // The job reports again within a second, when it stops sparing the log reader.
+            Some(Leftover::LogReader(_)) => Phase::Running(self),
+            Some(Leftover::Cancelled(_) | Leftover::Unseen) => {
                 if matches!(self.leftovers, Leftovers::None) {
                     self.leftovers = Leftovers::ReportAt(cx.now() + cx.plan().timing.kill_after);
                 }

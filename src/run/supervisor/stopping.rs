@@ -64,6 +64,10 @@ impl Stopping {
         }
     }
 
+    pub fn lock(&self) -> &Lock {
+        &self.lock
+    }
+
     pub fn next_timer(&self) -> Option<Tick> {
         earliest([Some(self.next_kill_at), self.lock.refresh_at()])
     }
@@ -90,6 +94,7 @@ impl Stopping {
                 }
             }
 
+            Event::Job(JobEvent::NotStarted(failure)) => self.command.record_failure(failure),
             // Don't release the lock yet. The command's descendants have to exit too.
             Event::Job(JobEvent::Exited { status, leftover }) => {
                 self.command.record_exit(status, leftover);

@@ -6,6 +6,7 @@ pub mod lookup;
 pub mod orphans;
 pub mod process_control;
 pub mod process_table;
+mod scheduling;
 pub mod scratch_file;
 
 use std::ffi::c_int;

@@ -1,9 +1,11 @@
 //! Linux-specific process control: subreapers, parent-death signals, pidfds and process names.
 
 use std::ffi::{CString, c_char};
-use std::os::fd::{AsFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::unix::process::ExitStatusExt;
+use std::process::ExitStatus;
 use std::sync::OnceLock;
-use std::{env, io, ptr, slice};
+use std::{env, io, mem, ptr, slice};
 
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, fcntl};
@@ -12,6 +14,7 @@ use nix::sys::prctl;
 use rustix::process::{PidfdFlags, pidfd_open};
 
 use super::process_table;
+pub use super::scheduling::Scheduling;
 use crate::sys::{Pid, SendError, Signal};
 
 unsafe extern "C" {
@@ -62,6 +65,23 @@ pub fn outlive_parent() -> io::Result<()> {
 pub fn exit_descriptor(pid: Pid) -> Option<OwnedFd> {
     let pid = rustix::process::Pid::from_raw(pid.raw())?;
     pidfd_open(pid, PidfdFlags::empty()).ok()
+}
+
+/// Returns the wait status of a process that has just exited and isn't our child. `exit_fd` is its
+/// [`exit_descriptor`]. Before Linux 6.15, the status is only known until the process is reaped.
+pub fn exit_status(pid: Pid, exit_fd: &OwnedFd) -> Option<ExitStatus> {
+    if let Some(status) = process_table::status_of_zombie(pid) {
+        return Some(ExitStatus::from_raw(status));
+    }
+
+    // SAFETY: an all-zero `pidfd_info` is valid, and the request writes only to that struct.
+    let mut info: libc::pidfd_info = unsafe { mem::zeroed() };
+    info.mask = libc::PIDFD_INFO_EXIT.into();
+    // SAFETY: as above. An older kernel rejects the request.
+    let result = unsafe { libc::ioctl(exit_fd.as_raw_fd(), libc::PIDFD_GET_INFO, &raw mut info) };
+
+    let has_status = result == 0 && info.mask & u64::from(libc::PIDFD_INFO_EXIT) != 0;
+    has_status.then(|| ExitStatus::from_raw(info.exit_code))
 }
 
 /// Sends a signal with an integer attached. The receiver sees the integer as [`Delivery::value`].

@@ -44,6 +44,33 @@ pub fn state(pid: Pid) -> State {
     }
 }
 
+/// Returns when a process started, in clock ticks since boot.
+pub fn start_time(pid: Pid) -> Option<u64> {
+    const START_TIME: usize = 22;
+    stat_field(&read_text(pid, "stat")?, START_TIME)?
+        .parse()
+        .ok()
+}
+
+/// Returns the raw wait status of a process that has exited but hasn't been reaped.
+pub(super) fn status_of_zombie(pid: Pid) -> Option<i32> {
+    const STATE: usize = 3;
+    const EXIT_CODE: usize = 52;
+
+    let stat = read_text(pid, "stat")?;
+    if stat_field(&stat, STATE)? != "Z" {
+        return None;
+    }
+    stat_field(&stat, EXIT_CODE)?.parse().ok()
+}
+
+/// Returns a field of /proc/PID/stat, numbered as in proc(5). The second field is the process's name
+/// in parentheses, which may itself contain spaces and parentheses.
+fn stat_field(stat: &str, number: usize) -> Option<&str> {
+    let (_, from_third_field) = stat.rsplit_once(')')?;
+    from_third_field.split_whitespace().nth(number - 3)
+}
+
 pub(super) fn thread_count(pid: Pid) -> Option<u32> {
     Some(Status::read(pid)?.thread_count())
 }

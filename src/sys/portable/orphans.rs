@@ -15,7 +15,8 @@
 use std::time::Duration;
 
 pub use super::marker::Marker;
-use super::process_table::{self, Identity};
+use super::process_table;
+use crate::sys::process_table::Identity;
 use crate::sys::{Pid, Tick};
 
 /// The shortest and the longest time between two updates while the command is running.
@@ -155,10 +156,7 @@ impl OrphanTracker {
     /// Forgets the processes and the process group that no longer exist, because their IDs may be
     /// given to unrelated processes.
     fn forget_reusable_ids(&mut self) {
-        self.known.retain(|known| match Identity::of(known.pid) {
-            Some(current) => current == *known,
-            None => known.pid.exists(),
-        });
+        self.known.retain(|known| known.exists());
 
         if !self.known_pids().contains(&self.command) {
             let is_pid_reused = Identity::of(self.command).is_some();

@@ -2,12 +2,14 @@
 
 use std::io;
 use std::os::fd::{AsFd, OwnedFd};
+use std::process::ExitStatus;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use super::label;
 pub use super::label::{set_name, set_title};
 use super::process_table;
+pub use super::scheduling::Scheduling;
 use crate::sys::{Pid, SendError, Signal, thread, user};
 
 const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -51,6 +53,11 @@ pub fn outlive_parent() -> io::Result<()> {
 
 /// Returns `None`, because POSIX has no descriptor that reports the exit of a process.
 pub fn exit_descriptor(_pid: Pid) -> Option<OwnedFd> {
+    None
+}
+
+/// Returns `None`, because POSIX gives a process's exit status only to its parent.
+pub fn exit_status(_pid: Pid, _exit_fd: &OwnedFd) -> Option<ExitStatus> {
     None
 }
 

@@ -11,27 +11,12 @@ use super::label;
 use super::native::{self, Status};
 pub use super::native::{ignored_signals, pipe};
 use crate::sys::Pid;
-use crate::sys::process_table::State;
+use crate::sys::process_table::{Identity, State};
 
 /// The prefix that the names of all our helper processes share.
 const HELPER_PREFIX: &str = "lock-";
 
 const READ_ATTEMPTS: u32 = 3;
-
-/// Identifies a process even after its PID has been reused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Identity {
-    pub pid: Pid,
-    /// The time in seconds since 1970.
-    pub started_at: u64,
-}
-
-impl Identity {
-    pub fn of(pid: Pid) -> Option<Identity> {
-        let started_at = status(pid)?.started_at;
-        Some(Identity { pid, started_at })
-    }
-}
 
 /// Whether we can see any processes at all, which a sandbox may prevent.
 pub fn is_available() -> bool {
@@ -65,6 +50,11 @@ pub fn state(pid: Pid) -> State {
         None if pid.exists() => State::Hidden,
         None => State::Gone,
     }
+}
+
+/// Returns when a process started, in seconds since 1970.
+pub fn start_time(pid: Pid) -> Option<u64> {
+    Some(status(pid)?.started_at)
 }
 
 /// Returns the parent of `pid`, or `None` if the lookup fails.

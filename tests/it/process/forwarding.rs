@@ -449,3 +449,18 @@ fn a_command_that_ignores_a_forwarded_signal_is_not_killed() {
     send(bench.child(), Signal::SIGKILL);
     run.wait().expect_signal(Signal::SIGKILL);
 }
+
+#[test]
+fn a_signal_that_is_repeated_without_pause_gets_through_again() {
+    let bench = Bench::new();
+    let run = bench.tasklock().sh(NOTE_SIGNALS).start();
+    bench.child();
+
+    wait_until(|| {
+        run.signal(Signal::SIGTERM);
+        bench.got().len() >= 3
+    });
+
+    bench.let_end();
+    run.wait().expect_code(0);
+}

@@ -51,10 +51,12 @@ fn nothing_runs_on_if_only_the_guard_is_killed() {
     let bench = Bench::new();
     let script = "sleep 1000 & setsid sleep 1000 & (setsid sleep 1000 &)
         echo $$ > pid; while :; do sleep 0.02; done";
-    let run = bench.tasklock().sh(script).start();
+    let run = bench.tasklock().arg("-q").sh(script).start();
     send(guard_of(bench.child()).unwrap(), Signal::SIGKILL);
     let finished = run.wait();
-    finished.expect_signal(Signal::SIGKILL).expect_silent();
+    finished
+        .expect_signal(Signal::SIGKILL)
+        .expect_in_stderr("has died; killing the command");
     assert_eq!(finished.survivors(), [0; 0]);
     bench.expect_free();
 }
@@ -170,7 +172,14 @@ fn a_limit_that_leaves_room_for_only_one_process_is_enough() {
             .run();
         run.expect_code(7);
         let reports_failure = options == ["--output-on-failure"];
-        assert_eq!(run.stderr.is_empty(), !reports_failure, "{run}");
+        let lacks_guard = options != ["--on-lost=continue"];
+        assert_eq!(
+            run.stderr.contains("running the command without it"),
+            lacks_guard,
+            "{run}"
+        );
+        let lines = usize::from(reports_failure) + usize::from(lacks_guard);
+        assert_eq!(run.stderr.lines().count(), lines, "{run}");
     }
 }
 
@@ -188,7 +197,8 @@ fn a_host_name_is_looked_up_even_if_there_is_no_room_for_a_thread() {
     let wrappers = hosts.iter().map(String::as_str).chain(limited.split(' '));
     let run = bench.tasklock().sh("exit 7").under(wrappers).run();
 
-    run.expect_code(7).expect_silent();
+    run.expect_code(7).expect_in_stderr("lock-guard");
+    assert_eq!(run.stderr.lines().count(), 1, "{run}");
 }
 
 #[test]
@@ -215,8 +225,10 @@ fn what_is_left_in_the_background_lives_on_although_the_guard_was_stopped() {
     let script = "(setsid sleep 1000 > /dev/null 2>&1 &); echo $$ > pid; read _ < gate";
     let run = bench.tasklock().sh(script).start();
     let guard = guard_of(bench.child()).unwrap();
+    freeze(run.pid());
     freeze(guard);
     thaw(guard);
+    thaw(run.pid());
     bench.gate.open();
     let finished = run.wait();
     finished.expect_code(0);

@@ -17,6 +17,7 @@ mod exit_status;
 mod forced_stop;
 mod forwarding;
 mod guard;
+mod helpers;
 mod inheritance;
 mod lingering;
 mod nested;
@@ -31,6 +32,7 @@ mod startup;
 mod streams;
 mod sudden_death;
 mod terminal;
+mod watched_script;
 
 const NAME: &str = "job";
 

@@ -75,6 +75,8 @@ fn a_stopped_inner_guard_still_frees_its_lock() {
     let bench = Bench::on(server.url());
     let script = "$T --name inner -- sh -c 'echo $$ > pid; exec sleep 1000'";
     let outer = start(&bench, script);
+    // The inner tasklock would resume its guard.
+    freeze(parent(bench.child()).unwrap());
     freeze(guard_of(bench.child()).unwrap());
 
     outer.signal(Signal::SIGKILL);

@@ -312,3 +312,34 @@ fn the_last_line_is_recorded_for_all() {
         assert!(line.starts_with(expected), "{history}");
     }
 }
+
+#[test]
+fn a_full_disk_does_not_kill_a_command_whose_output_is_watched() {
+    needs!(LinuxHost);
+    let bench = Bench::new();
+    let run = bench.tasklock().arg("--record-last-line");
+    let run = run.sh("head -c 3000000 /dev/zero >&2 && exit 7");
+
+    let run = run
+        .under(["sh", "-c", "exec \"$@\" 2> /dev/full", "sh"])
+        .run();
+
+    run.expect_code(7);
+}
+
+/// Node.js makes the pipes that it shares with its children non-blocking.
+#[test]
+fn a_slow_reader_of_a_non_blocking_pipe_gets_all_of_the_output() {
+    let pipeline = "perl -MFcntl -e 'fcntl STDERR, F_SETFL, O_NONBLOCK; exec @ARGV' \"$@\" 2>&1 |
+        { until [ -e written ]; do sleep 0.02; done; sleep 0.3; grep -c line; }";
+
+    for option in [OPTION, "--record-last-line"] {
+        let bench = Bench::new();
+        let run = bench.tasklock().arg(option);
+        let run = run.sh("yes line | head -n 100000; : > written; exit 1");
+
+        let run = run.under(["sh", "-c", pipeline, "sh"]).run();
+
+        run.expect_exact_stdout("100000\n");
+    }
+}

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal::{SIGHUP, SIGINT, SIGTERM};
 
-use super::cancelled::on_both;
+use super::cancelled::{SCRIPT, cancel, on_both};
 use super::{Bench, NAME};
 use crate::support::process::{alive, wait_for_end};
 use crate::support::rights::Right;
@@ -87,28 +87,42 @@ fn a_deployment_rolls_back_however_it_logs() {
     }
 }
 
-/// It reads more than the output of the command, or does not end with it.
+/// The reader reads more than the output of the command, or does not exit with it.
 #[test]
-fn a_reader_that_goes_on_holds_no_lock() {
-    for reader in [
-        "cat >> log; exec sleep 1000",
-        "trap '' TERM; cat >> log; exec sleep 1000",
-    ] {
-        on_both(|bench| {
-            let script = format!("{DEPLOY}\nexec > >({reader}) 2>&1; deploy");
-            let run = bench
-                .tasklock()
-                .args(["--kill-after", "20s", "--", "bash", "-c", &script]);
-            let run = run.start();
-            bench.scratch.wait_for_line("log");
-            let stopped = Instant::now();
+fn a_reader_that_goes_on_is_terminated() {
+    on_both(|bench| {
+        let script = format!("{DEPLOY}\nexec > >(cat >> log; exec sleep 1000) 2>&1; deploy");
+        let run = bench
+            .tasklock()
+            .args(["--kill-after", "20s", "--", "bash", "-c", &script]);
+        let run = run.start();
+        bench.scratch.wait_for_line("log");
+        let stopped = Instant::now();
+        run.signal(SIGTERM);
+        let run = run.wait();
+        run.expect_code(1).expect_silent();
+        assert!(stopped.elapsed() < Duration::from_secs(10), "{run}");
+        assert_eq!(run.survivors(), [0; 0]);
+        bench.expect_free();
+    });
+}
+
+/// By its pipes alone, the loop can't be told from a logger.
+#[test]
+fn a_loop_that_reads_messages_keeps_the_lock_until_its_step_has_exited() {
+    on_both(|bench| {
+        bench.scratch.write("step", SCRIPT);
+        let script = "{ echo web1; sleep 1000; } 2>&1 | while read -r host; do sh step; done";
+        let run = bench.tasklock().args(["--", "bash", "-c", script]);
+
+        let run = cancel(bench, run, |run, _| {
             run.signal(SIGTERM);
-            let run = run.wait();
-            run.expect_code(1).expect_silent();
-            assert!(stopped.elapsed() < Duration::from_secs(10), "{run}");
-            bench.expect_free();
+            bench.wait_for_signals(1);
         });
-    }
+
+        run.expect_signal(SIGTERM);
+        assert_eq!(bench.got(), ["TERM"]);
+    });
 }
 
 #[test]

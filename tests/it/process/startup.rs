@@ -6,9 +6,12 @@ use std::{fs, thread};
 use nix::sys::signal::Signal;
 
 use super::{Bench, NAME};
+use crate::run::wait_for_refresh;
+use crate::support::job::Job;
 use crate::support::redis::Server;
 use crate::support::rights::{IS_PORTABLE, needs};
 use crate::support::store::{holder, open};
+use crate::support::tasklock::Tasklock;
 use crate::support::wait_until;
 
 const MOMENTS: u32 = 40;
@@ -87,4 +90,44 @@ fn a_kernel_without_getrandom_is_too_old_only_for_a_static_build() {
     } else {
         finished.expect_code(7).expect_silent();
     }
+}
+
+/// A write lease on the program's file blocks exec, as a file server that hangs would.
+#[test]
+fn a_blocked_exec_delays_neither_renewals_nor_signals() {
+    needs!(LinuxHost);
+    let server = Server::start();
+    let bench = Bench::on(server.url());
+    bench.scratch.program("job", "#!/bin/sh\necho ran\n");
+    let take_lease = "$SIG{IO} = sub { open B, '>blocked'; print B qq(\\n); close B };
+        open F, 'job'; fcntl(F, 1024, 1) or die $!;
+        open P, '>leased'; print P qq(\\n); close P; sleep 1 while 1";
+    let lease = Tasklock::instead("perl").args(["-e", take_lease]);
+    let _lease = lease.directory(bench.scratch.path()).start();
+    bench.scratch.wait_for_line("leased");
+
+    let run = bench.tasklock().args(["--ttl", "6s", "./job"]).start();
+    bench.scratch.wait_for_line("blocked");
+    wait_for_refresh(&server);
+    run.signal(Signal::SIGTERM);
+
+    run.wait()
+        .expect_signal(Signal::SIGTERM)
+        .expect_exact_stdout("");
+    bench.expect_free();
+}
+
+#[test]
+fn a_renice_during_the_wait_reaches_the_command() {
+    let bench = Bench::new();
+    let holder = Job::start(bench.tasklock().arg("--"));
+    let run = bench.tasklock().args(["--wait", "1m"]);
+    let mut run = run.sh("ps -o nice= -p $$").start();
+    run.wait_for_stderr("waiting");
+
+    let renice = Tasklock::instead("renice").args(["19", "-p", &run.pid().to_string()]);
+    renice.run().expect_code(0);
+    holder.succeed();
+
+    assert_eq!(run.wait().stdout.trim(), "19");
 }

@@ -1,11 +1,13 @@
 //! At a terminal: keys, job control, hang-ups.
 
 use std::os::unix::process::ExitStatusExt;
+use std::thread;
+use std::time::Instant;
 
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
-use super::{Bench, NOTE_SIGNALS, wait_until_heard};
+use super::{Bench, NOTE_SIGNALS, mask, set_of, wait_until_heard};
 use crate::support::job::Job;
 use crate::support::process::{self, alive, group, parent, send, stopped};
 use crate::support::pty::Terminal;
@@ -29,6 +31,13 @@ pub(super) fn suspend_and_resume(terminal: &mut Terminal, processes: [i32; 2]) {
         terminal.wait_for("sh script"); // bash repeats the command
         wait_until(|| !processes.into_iter().any(stopped));
     }
+}
+
+/// Lists all descendants of a process, including helper processes.
+fn below(pid: i32) -> Vec<i32> {
+    let children = process::helpers_of(pid);
+    let others = children.iter().flat_map(|&child| below(child));
+    others.chain(children.iter().copied()).collect()
 }
 
 /// `$?`
@@ -250,11 +259,11 @@ fn a_run_goes_on_without_a_shell_after_ctrl_z_in_its_first_moment() {
     let script = "echo $$ > pid; read line; echo got $line";
     let run = bench.tasklock().under([bench.scratch.compile("late")]);
     let mut terminal = run.sh(script).on_terminal();
-    let child = bench.child();
     bench.scratch.wait_for_line("delayed");
 
     terminal.type_keys("\x1a");
-    wait_until(|| stopped(child));
+    let is_pending = |pid| mask(pid, "ShdPnd") & set_of(&[Signal::SIGTSTP]) != 0;
+    wait_until(|| below(terminal.pid()).into_iter().any(is_pending));
     bench.scratch.write("go", "");
 
     terminal.type_line("more");
@@ -461,4 +470,59 @@ fn a_stopped_command_leaves_the_terminal_as_it_was() {
     terminal.shell(&format!("{words} sh script"));
     assert_eq!(status(&mut terminal), "124");
     assert_eq!(terminal.shell("stty -g"), before);
+}
+
+/// Sidekiq, for example, takes SIGTSTP as a request to finish its current tasks.
+#[test]
+fn a_process_that_handles_ctrl_z_is_stopped_before_tasklock_is() {
+    let bench = Bench::new();
+    let worker = "trap : TSTP; echo $$ > pid; while :; do :; done";
+    bench.scratch.write("worker", worker);
+    bench.scratch.write("script", "sh worker; exit 9");
+    let mut terminal = bash(&bench);
+    terminal.type_line(&format!("{} sh script", bench.words()));
+    let worker = bench.child();
+    let run = parent(parent(worker).unwrap()).unwrap();
+
+    suspend_and_resume(&mut terminal, [run, worker]);
+
+    send(worker, Signal::SIGKILL);
+    terminal.wait_for_prompt();
+    assert_eq!(status(&mut terminal), "9");
+}
+
+/// As `pkill -P` does.
+#[test]
+fn a_signal_for_all_children_of_tasklock_reaches_the_command() {
+    let bench = Bench::new();
+    let mut terminal = bench
+        .tasklock()
+        .sh("echo $$ > pid; exec sleep 1000")
+        .on_terminal();
+    bench.child();
+
+    for helper in process::helpers_of(terminal.pid()).into_iter().rev() {
+        send(helper, Signal::SIGTERM);
+    }
+
+    assert_eq!(terminal.wait().signal(), Some(Signal::SIGTERM as i32));
+}
+
+#[test]
+fn ctrl_c_cancels_a_run_at_any_moment_of_its_start() {
+    const MOMENTS: u32 = 40;
+
+    let bench = Bench::new();
+    let start = Instant::now();
+    bench.tasklock().args(["--", "true"]).on_terminal().wait();
+    let span = start.elapsed();
+
+    for moment in 0..MOMENTS {
+        let run = bench.tasklock().args(["--", "sleep", "1000"]);
+        let mut terminal = run.on_terminal();
+        thread::sleep(span * moment / MOMENTS);
+        terminal.type_keys("\x03");
+
+        assert_eq!(terminal.wait().signal(), Some(Signal::SIGINT as i32));
+    }
 }

@@ -1,0 +1,418 @@
+//! Decides which of a job's processes get a signal, and which of them the lock has to wait for.
+//! This module does no I/O: [`Shutdown::decide`] takes a snapshot and the time, and `job.rs` carries
+//! out the result.
+//!
+//! While the main process is running, the lock covers that process and its descendants. After that,
+//! it depends on the job's [`Ending`]:
+//!
+//! | Ending | The lock waits for | Signals |
+//! |---|---|---|
+//! | finished | nothing | none |
+//! | possibly cancelled | the orphans, for a limited time | none, because they may be services |
+//! | cancelled | the orphans | SIGTERM for each that hasn't been signalled yet |
+//!
+//! A *daemon* is an orphan in a session of its own. The lock covers daemons only when tasklock stops
+//! the job by force.
+//!
+//! A process that seems to write the job's log, such as `tee`, is spared at first, so that a cleanup
+//! can still print. That is only a guess, since a `while read` loop may be doing the job's real work.
+//! So the guess only postpones the signal: once nothing else is left, a log reader gets a moment to
+//! finish, and is then treated like any other process.
+
+#[cfg(test)]
+mod tests;
+
+use std::collections::{HashMap, HashSet};
+use std::mem;
+use std::process::ExitStatus;
+use std::time::Duration;
+
+use super::receivers::{is_known_logger, is_started_with_ampersand, log_readers, receivers};
+use super::snapshot::{Process, Snapshot};
+use crate::model::{Ending, Leftover};
+use crate::sys::process_table::State;
+use crate::sys::{Pid, Signal, Tick};
+
+/// How long we watch whether a signal kills a process. If the process is still alive after that, we
+/// assume that it is handling the signal.
+const TIME_TO_DIE: Duration = Duration::from_millis(50);
+const WATCH_INTERVAL: Duration = Duration::from_millis(10);
+
+/// How long a program such as `tee` gets to write the last lines of the job's log.
+pub(super) const TIME_TO_FLUSH: Duration = Duration::from_secs(1);
+
+/// Whether the job has been told to stop, and by whom.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Stop {
+    NotRequested,
+    /// Someone sent SIGTERM to tasklock or to the job.
+    Requested,
+    /// tasklock itself is stopping the job, for example because it lost the lock.
+    Forced,
+}
+
+/// Which of the job's processes got a signal directly from its sender.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Recipients {
+    Nobody,
+    /// The members of a process group. The ID is `None` if it isn't visible in our container.
+    Group(Option<Pid>),
+    Everybody,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Decision {
+    /// The signals to send, in order.
+    pub signals: Vec<(Signal, Pid)>,
+    /// Once the main process has exited, a process that the lock still has to wait for.
+    pub leftover: Option<Leftover>,
+}
+
+#[derive(Debug)]
+pub(super) struct Shutdown {
+    main: Pid,
+    stop: Stop,
+    /// How the main process has exited, if it has.
+    ending: Option<Ending>,
+    /// The termination signals that have arrived since the last decision.
+    requests: Vec<(Signal, Recipients)>,
+    /// The sessions that belong to the job. An orphan in one of them isn't a daemon.
+    sessions: HashSet<Pid>,
+    has_seen_ending: bool,
+    /// The processes that have had a termination signal. They get no other signal unless the user
+    /// sends one, because it could interrupt their cleanup.
+    signalled: HashSet<Pid>,
+    log_readers: HashSet<Pid>,
+    /// The descendants of the programs that we have just signalled.
+    dependents: HashMap<Pid, Watch>,
+    /// When the log readers run out of time, if they are all that is left.
+    flush_until: Option<Tick>,
+}
+
+/// We can't tell in advance whether a program handles a signal, so we watch whether it dies. If that
+/// orphans a process before `until`, the orphan needs `signal` too.
+#[derive(Debug)]
+struct Watch {
+    signal: Signal,
+    until: Tick,
+}
+
+impl Shutdown {
+    /// `session` is the session that the job started in.
+    pub fn new(main: Pid, session: Option<Pid>) -> Shutdown {
+        Shutdown {
+            main,
+            stop: Stop::NotRequested,
+            ending: None,
+            requests: Vec::new(),
+            sessions: session.into_iter().chain([main]).collect(),
+            has_seen_ending: false,
+            signalled: HashSet::new(),
+            log_readers: HashSet::new(),
+            dependents: HashMap::new(),
+            flush_until: None,
+        }
+    }
+
+    pub fn stop(&self) -> Stop {
+        self.stop
+    }
+
+    pub fn ending(&self) -> Option<Ending> {
+        self.ending
+    }
+
+    /// Records a signal that tells the job to exit. The next decision passes it on to the processes
+    /// that need it and aren't among the `recipients`.
+    pub fn terminate(&mut self, signal: Signal, recipients: Recipients) {
+        self.requests.push((signal, recipients));
+
+        if signal == Signal::TERM {
+            self.stop = self.stop.max(Stop::Requested);
+            if let Some(Ending::Cancelled(earlier)) = &mut self.ending {
+                *earlier = Signal::TERM;
+            }
+        }
+    }
+
+    /// Records that tasklock is stopping the job itself, which spares no process.
+    pub fn force(&mut self) {
+        self.stop = Stop::Forced;
+        if self.ending.is_some() {
+            self.ending = Some(Ending::Cancelled(Signal::TERM));
+        }
+    }
+
+    /// Records that the main process has exited. `status` is `None` if it is unknown.
+    pub fn main_exited(&mut self, status: Option<ExitStatus>) {
+        let was_told_to_stop = self.stop != Stop::NotRequested;
+        self.ending = self.ending.or(Some(Ending::of(status, was_told_to_stop)));
+    }
+
+    /// Whether there is anything to decide. A job that runs and exits undisturbed is never scanned.
+    pub fn needs_snapshot(&self) -> bool {
+        let may_have_leftovers = match self.ending {
+            None => false,
+            Some(Ending::Finished) => !self.log_readers.is_empty(),
+            Some(Ending::PossiblyCancelled | Ending::Cancelled(_)) => true,
+        };
+        may_have_leftovers || !self.requests.is_empty() || !self.dependents.is_empty()
+    }
+
+    /// When to decide again. Also do so whenever the main process or an orphan exits.
+    pub fn next_decision(&self, now: Tick) -> Option<Tick> {
+        if self.dependents.is_empty() {
+            self.flush_until
+        } else {
+            Some(now + WATCH_INTERVAL)
+        }
+    }
+
+    pub fn decide(&mut self, processes: &Snapshot, now: Tick) -> Decision {
+        let mut signals = self.follow_watches(processes, now);
+        for (signal, recipients) in mem::take(&mut self.requests) {
+            signals.extend(self.pass_on(signal, recipients, processes, now));
+        }
+
+        let mut leftover = None;
+        if let Some(ending) = self.ending {
+            if let Ending::Cancelled(_) = ending {
+                signals.extend(self.terminate_leftovers(processes, now));
+            }
+            signals.extend(self.finish_log(processes, now));
+            leftover = self.leftover(ending, processes);
+        }
+
+        signals.retain(|&(_, pid)| processes.get(pid).is_some_and(|target| !target.is_suspect));
+        Decision { signals, leftover }
+    }
+
+    /// Returns the processes that the lock covers.
+    pub fn covered<'a>(&self, processes: &'a Snapshot) -> Vec<&'a Process> {
+        processes.with_descendants(&self.roots(processes))
+    }
+
+    /// Signals the children of the programs that an earlier signal has killed.
+    fn follow_watches(&mut self, processes: &Snapshot, now: Tick) -> Vec<(Signal, Pid)> {
+        let mut due = Vec::new();
+        for orphan in self.orphans(processes) {
+            if let Some(watch) = self.dependents.remove(&orphan)
+                && !self.is_spared_reader(orphan)
+            {
+                due.push((watch.signal, orphan));
+            }
+        }
+
+        let mut signals = Vec::new();
+        for batch in due.chunk_by(|a, b| a.0 == b.0) {
+            let targets: Vec<_> = batch.iter().map(|&(_, pid)| pid).collect();
+            signals.extend(self.signal_downwards(&targets, batch[0].0, processes, now));
+        }
+
+        self.dependents
+            .retain(|&pid, watch| now < watch.until && processes.contains(pid));
+        signals
+    }
+
+    /// Passes on a termination signal that tasklock has received or has decided to send.
+    fn pass_on(
+        &mut self,
+        signal: Signal,
+        recipients: Recipients,
+        processes: &Snapshot,
+        now: Tick,
+    ) -> Vec<(Signal, Pid)> {
+        self.remember_sessions(processes);
+
+        let mut targets = self.roots(processes);
+        if recipients != Recipients::Nobody {
+            // Processes that a script started with `&` are in its group, but they ignore SIGINT.
+            let reached: HashSet<_> = processes
+                .iter()
+                .filter(|process| match recipients {
+                    Recipients::Group(group) => process.group == group && !process.ignores(signal),
+                    Recipients::Nobody | Recipients::Everybody => true,
+                })
+                .map(|process| process.pid)
+                .collect();
+            self.signalled.extend(&reached);
+
+            // As long as the main process lives, passing the signal on is up to that process.
+            if self.ending.is_none() || signal == Signal::HUP {
+                return Vec::new();
+            }
+            targets.retain(|pid| !reached.contains(pid));
+        }
+
+        self.log_readers.extend(log_readers(processes, |_| true));
+        targets.retain(|&pid| pid == self.main || !self.is_spared_reader(pid));
+        self.signal_downwards(&targets, signal, processes, now)
+    }
+
+    /// Sends SIGTERM to the orphans of a cancelled job that haven't been signalled yet.
+    fn terminate_leftovers(&mut self, processes: &Snapshot, now: Tick) -> Vec<(Signal, Pid)> {
+        if !mem::replace(&mut self.has_seen_ending, true) {
+            self.remember_sessions(processes);
+        }
+        self.log_readers.extend(log_readers(processes, |_| true));
+
+        let mut targets = self.roots(processes);
+        targets.retain(|pid| !self.signalled.contains(pid) && !self.log_readers.contains(pid));
+        self.signal_downwards(&targets, Signal::TERM, processes, now)
+    }
+
+    /// If only log readers are left, gives them [`TIME_TO_FLUSH`] and then stops sparing them.
+    fn finish_log(&mut self, processes: &Snapshot, now: Tick) -> Vec<(Signal, Pid)> {
+        let mut readers = self.awaited(processes);
+        if readers.is_empty() || !readers.iter().all(|&pid| self.is_spared_reader(pid)) {
+            self.flush_until = None;
+            return Vec::new();
+        }
+        if now < *self.flush_until.get_or_insert(now + TIME_TO_FLUSH) {
+            return Vec::new();
+        }
+        self.flush_until = None;
+
+        // In a chain of readers, start with the first, whose last words the others still have to log.
+        let in_use = log_readers(processes, |_| true);
+        if readers.iter().any(|pid| !in_use.contains(pid)) {
+            readers.retain(|pid| !in_use.contains(pid));
+        }
+
+        let former_readers = processes.with_descendants(&readers);
+        for process in former_readers {
+            self.log_readers.remove(&process.pid);
+        }
+        self.signal_downwards(&readers, Signal::TERM, processes, now)
+    }
+
+    /// Signals `targets`, and those of their descendants that the targets won't shut down themselves.
+    fn signal_downwards(
+        &mut self,
+        targets: &[Pid],
+        signal: Signal,
+        processes: &Snapshot,
+        now: Tick,
+    ) -> Vec<(Signal, Pid)> {
+        if targets.is_empty() {
+            return Vec::new();
+        }
+        self.remember_sessions(processes);
+
+        let mut signals = Vec::new();
+        for receiver in receivers(processes, targets, &self.log_readers, signal) {
+            let pid = receiver.process.pid;
+            if !receiver.is_bypassed {
+                signals.push((signal, pid));
+            }
+            // A process that ignores this signal still needs SIGTERM if the job is cancelled.
+            if signal == Signal::TERM || !receiver.process.ignores(signal) {
+                self.signalled.insert(pid);
+            }
+
+            self.dependents.remove(&pid);
+            for dependent in receiver.dependents {
+                let until = now + TIME_TO_DIE;
+                self.dependents.insert(dependent, Watch { signal, until });
+            }
+        }
+
+        // A stopped process can't act on the signal until it is resumed.
+        if signal == Signal::TERM || self.stop == Stop::Forced {
+            let stopped = processes
+                .iter()
+                .filter(|other| other.state == State::Stopped);
+            signals.extend(stopped.map(|process| (Signal::CONT, process.pid)));
+        }
+        signals
+    }
+
+    /// Records which sessions belong to the job. su(1) and `setsid --wait` run their child in a new
+    /// session, and that child would look like a daemon once a signal has killed its parent.
+    fn remember_sessions(&mut self, processes: &Snapshot) {
+        for process in self.covered(processes) {
+            let parent = process.parent.and_then(|parent| processes.get(parent));
+            let is_awaited =
+                parent.is_some_and(|parent| !is_started_with_ampersand(process, parent));
+            if is_awaited && process.session == Some(process.pid) {
+                self.sessions.insert(process.pid);
+            }
+        }
+    }
+
+    fn leftover(&self, ending: Ending, processes: &Snapshot) -> Option<Leftover> {
+        let awaited = self.awaited(processes);
+        let worker = awaited.iter().find(|&&pid| !self.is_spared_reader(pid));
+
+        Some(match (worker, ending) {
+            (None, _) => Leftover::LogReader(*awaited.first()?),
+            (Some(&pid), Ending::Cancelled(_)) => Leftover::Cancelled(pid),
+            (Some(&pid), Ending::PossiblyCancelled | Ending::Finished) => Leftover::Doubtful(pid),
+        })
+    }
+
+    /// Returns the roots that the lock waits for. That leaves out a log reader that is still needed
+    /// by a process that lives on without the lock, such as a daemon.
+    fn awaited(&self, processes: &Snapshot) -> Vec<Pid> {
+        let covered: HashSet<_> = self.covered(processes).iter().map(|p| p.pid).collect();
+        let still_needed = log_readers(processes, |writer| !covered.contains(&writer.pid));
+
+        // After a cancellation, a mistake would leave the job working without its lock. So don't go
+        // by the pipes alone.
+        let is_cancelled = matches!(self.ending, Some(Ending::Cancelled(_)));
+        let may_stay = |pid| {
+            self.is_spared_reader(pid)
+                && still_needed.contains(&pid)
+                && (!is_cancelled || is_known_logger(processes, pid))
+        };
+
+        let mut roots = self.roots(processes);
+        roots.retain(|&pid| !may_stay(pid));
+        roots
+    }
+
+    /// Returns the roots of the process trees that the lock covers: the main process while it is
+    /// alive, and some of its orphans after that.
+    fn roots(&self, processes: &Snapshot) -> Vec<Pid> {
+        // Check the snapshot too, because the main process may have exited without our knowing yet.
+        let main = processes.get(self.main);
+        if self.ending.is_none() && main.is_some_and(|main| !main.state.has_exited()) {
+            return vec![self.main];
+        }
+
+        let mut roots = self.orphans(processes);
+        match self.ending {
+            Some(Ending::Finished) => roots.retain(|&pid| self.is_spared_reader(pid)),
+            // A command that was run under nohup(1) is supposed to survive a hangup.
+            Some(Ending::Cancelled(Signal::HUP)) => roots.retain(|&pid| {
+                let orphan = processes.get(pid);
+                orphan.is_some_and(|orphan| !orphan.ignores(Signal::HUP))
+            }),
+            _ => {}
+        }
+        roots
+    }
+
+    /// Returns the orphans, apart from any daemons that are allowed to live on.
+    fn orphans(&self, processes: &Snapshot) -> Vec<Pid> {
+        processes
+            .iter()
+            .filter(|process| process.parent.is_none())
+            .filter(|root| root.pid != self.main || self.ending.is_some())
+            .filter(|orphan| self.stop == Stop::Forced || !self.is_daemon(orphan))
+            .map(|orphan| orphan.pid)
+            .collect()
+    }
+
+    fn is_daemon(&self, orphan: &Process) -> bool {
+        // A process without a session may have exited during the scan, which can make the scan miss
+        // other processes. Don't count it as a daemon, so that the lock waits for another scan.
+        orphan
+            .session
+            .is_some_and(|session| !self.sessions.contains(&session))
+    }
+
+    fn is_spared_reader(&self, pid: Pid) -> bool {
+        self.log_readers.contains(&pid) && !self.signalled.contains(&pid)
+    }
+}

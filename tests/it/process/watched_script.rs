@@ -1,0 +1,87 @@
+//! The processes of a script that has called `tasklock acquire --while`.
+
+use std::time::Duration;
+
+use nix::sys::signal::Signal;
+
+use super::cancelled::{on_both, waiter};
+use super::{Bench, NAME};
+use crate::support::job::Job;
+use crate::support::process::{self, alive, freeze, thaw};
+use crate::support::rights::needs;
+use crate::support::site::TASKLOCK;
+use crate::support::tasklock::Tasklock;
+use crate::support::{some_within, wait_for_some};
+
+fn script(bench: &Bench, text: &str) -> Tasklock {
+    let text = format!("tasklock() {{ {TASKLOCK} \"$@\"; }}\n{text}");
+    let shell = Tasklock::instead("bash").args(["-c", &text]);
+    shell
+        .env("TASKLOCK_URL", &bench.url)
+        .directory(bench.scratch.path())
+}
+
+#[test]
+fn a_step_that_the_holder_has_never_seen_keeps_the_lock_but_gets_no_signal() {
+    on_both(|bench| {
+        let step = "echo $$ > pid; until [ -e end ]; do sleep 0.02; done; echo x > done";
+        bench.scratch.write("step", step);
+        let text = "tasklock acquire job --while $$ || exit; echo > acquired
+            while [ ! -e go ]; do :; done; sh step; :";
+        let run = script(bench, text).start();
+        bench.scratch.wait_for_line("acquired");
+        let is_holder = |&pid: &i32| process::title(pid).starts_with("lock-holder");
+        let holder = wait_for_some(|| run.processes().into_iter().find(is_holder));
+        let mut next = waiter(bench);
+
+        freeze(holder);
+        bench.scratch.write("go", "");
+        let step = bench.child();
+        run.signal(Signal::SIGKILL);
+        let _killed = run.wait();
+        thaw(holder);
+
+        // The holder needs two polls to release the lock by mistake.
+        let too_early = some_within(Duration::from_millis(500), || {
+            (!next.is_running()).then_some(())
+        });
+        assert!(too_early.is_none() && alive(step));
+        bench.let_end();
+        next.wait().expect_code(0);
+        assert_eq!(bench.scratch.read("seen"), "x\n");
+    });
+}
+
+#[test]
+fn a_held_lock_is_reported_although_sigchld_is_ignored() {
+    let bench = Bench::new();
+    let _holder = Job::start(bench.tasklock().arg("--"));
+
+    let acquire =
+        Tasklock::new().args(["acquire", NAME, "--while", &std::process::id().to_string()]);
+    let acquire = acquire.url(&bench.url).ignoring(Signal::SIGCHLD);
+
+    acquire.run().expect_code(75);
+}
+
+#[test]
+fn a_process_that_reuses_the_id_of_the_script_is_not_watched() {
+    needs!(Namespaces, Subreaper);
+    let bench = Bench::new();
+    let holder = Job::start(bench.tasklock().arg("--"));
+    // Start times have a resolution of 10 ms.
+    let text = "sleep 1000 & watched=$!
+        tasklock acquire job --while $watched --wait 1m 2> log & acquire=$!
+        until grep -q waiting log; do sleep 0.02; done
+        kill $watched; wait $watched; sleep 0.05
+        echo $((watched - 1)) > /proc/sys/kernel/ns_last_pid
+        sleep 1000 & echo $(($! - watched)) > reused
+        wait $acquire
+        tasklock --name job --wait 20s true";
+    let run = script(&bench, text).under(process::pid_one()).start();
+
+    assert_eq!(bench.scratch.wait_for_line("reused"), "0");
+    holder.succeed();
+
+    run.wait().expect_code(0);
+}
