@@ -3,7 +3,7 @@
 use std::fs;
 
 use rcgen::DnType::{CommonName, OrganizationName};
-use rcgen::{CustomExtension, KeyPair, PublicKeyData};
+use rcgen::{CustomExtension, GeneralSubtree, KeyPair, NameConstraints, PublicKeyData};
 
 use super::{DONE, Job, expect_free, expect_refused, secret, tasklock, wait_for_refresh};
 use crate::support::proxy::Proxy;
@@ -88,6 +88,38 @@ fn only_the_common_name_of_the_subject_can_stand_in_for_the_host() {
         let finished = trusting(&url, &certificates).arg("true").run();
         finished.expect_code(code);
         assert_eq!(finished.stderr.contains("names no host"), code == 78);
+    }
+}
+
+#[test]
+fn a_common_name_has_to_satisfy_the_name_constraints_of_every_ca() {
+    let domain = |name: &str| vec![GeneralSubtree::DnsName(name.to_owned())];
+    let network = |text: &str| vec![GeneralSubtree::IpAddress(text.parse().unwrap())];
+
+    for (host, permitted_subtrees, excluded_subtrees, code) in [
+        ("localhost", domain("localhost"), vec![], 0),
+        ("localhost", vec![], domain("dev.test"), 0),
+        ("localhost", domain("dev.test"), vec![], 78),
+        ("localhost", domain("host"), vec![], 78),
+        ("localhost", vec![], domain("LOCALHOST"), 78),
+        ("127.0.0.1", network("127.0.0.0/8"), vec![], 0),
+        ("127.0.0.1", network("10.0.0.0/8"), vec![], 78),
+        ("127.0.0.1", domain("dev.test"), vec![], 78),
+    ] {
+        let constraints = NameConstraints {
+            permitted_subtrees,
+            excluded_subtrees,
+        };
+        for is_at_root in [false, true] {
+            let certificates = Certificates::constrained(host, &constraints, is_at_root);
+            let server = Server::with().tls(&certificates, "no").start();
+            let url = server.tls_url().replace("127.0.0.1", host);
+
+            trusting(&url, &certificates)
+                .arg("true")
+                .run()
+                .expect_code(code);
+        }
     }
 }
 

@@ -1,25 +1,103 @@
 //! Reads the certificate fields that rustls doesn't expose. All certificates here are DER-encoded.
 
+use std::net::IpAddr;
 use std::time::{Duration, UNIX_EPOCH};
 
 use x509_cert::certificate::{CertificateInner, Raw};
 use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
-use x509_cert::der::{Decode, Encode};
+use x509_cert::der::{Decode, Encode, Tag, Tagged};
+use x509_cert::ext::pkix::NameConstraints;
+use x509_cert::ext::pkix::constraints::name::GeneralSubtree;
+use x509_cert::ext::pkix::name::GeneralName;
 
 /// The `Raw` profile accepts certificates that break minor rules of RFC 5280, as OpenSSL does.
 type Certificate = CertificateInner<Raw>;
 
-/// Whether the certificate's subject has a common name (CN) that matches `host`.
-pub fn has_common_name(certificate: &[u8], host: &str) -> bool {
-    let Ok(certificate) = Certificate::from_der(certificate) else {
+/// The common names (CN) in the certificate's subject, in lowercase. Returns `None` if we can't
+/// read all of them.
+pub fn common_names(certificate: &[u8]) -> Option<Vec<String>> {
+    use Tag::{Ia5String, PrintableString, TeletexString, Utf8String};
+
+    let certificate = Certificate::from_der(certificate).ok()?;
+    let subject = certificate.tbs_certificate().subject();
+
+    let mut names = Vec::new();
+    for name in subject.iter().filter(|field| field.oid == COMMON_NAME) {
+        // The other string types use several bytes per character.
+        let tag = name.value.tag();
+        if !matches!(
+            tag,
+            Ia5String | PrintableString | TeletexString | Utf8String
+        ) {
+            return None;
+        }
+        names.push(String::from_utf8_lossy(name.value.value()).to_ascii_lowercase());
+    }
+    Some(names)
+}
+
+/// Whether the name constraints of the certificate `authority` let it vouch for `host`, which must
+/// be in lowercase.
+pub fn may_vouch_for(authority: &[u8], host: &str) -> bool {
+    let Ok(authority) = Certificate::from_der(authority) else {
         return false;
     };
+    let constraints: NameConstraints = match authority.tbs_certificate().get_extension() {
+        Ok(Some((_is_critical, constraints))) => constraints,
+        Ok(None) => return true,
+        Err(_) => return false,
+    };
+    let permitted = constraints.permitted_subtrees.unwrap_or_default();
+    let excluded = constraints.excluded_subtrees.unwrap_or_default();
 
-    let subject = certificate.tbs_certificate().subject();
-    subject
-        .iter()
-        .filter(|attribute| attribute.oid == COMMON_NAME)
-        .any(|name| name.value.value().eq_ignore_ascii_case(host.as_bytes()))
+    // Each kind of constraint only limits names of its own kind. OpenSSL treats every common name
+    // as a DNS name, so an IP address has to satisfy both kinds.
+    let kinds: [fn(&GeneralSubtree, &str) -> Option<bool>; 2] = [is_in_domain, is_in_network];
+    kinds.into_iter().all(|is_in| {
+        let matches = |subtrees: &[GeneralSubtree]| -> Vec<bool> {
+            let subtrees = subtrees.iter();
+            subtrees
+                .filter_map(|subtree| is_in(subtree, host))
+                .collect()
+        };
+        let permissions = matches(&permitted);
+        let is_permitted = permissions.is_empty() || permissions.contains(&true);
+        is_permitted && !matches(&excluded).contains(&true)
+    })
+}
+
+/// Returns `None` if `subtree` isn't a domain. `dev.test` includes itself and its subdomains, and
+/// `.dev.test` only the subdomains.
+fn is_in_domain(subtree: &GeneralSubtree, host: &str) -> Option<bool> {
+    let GeneralName::DnsName(domain) = &subtree.base else {
+        return None;
+    };
+    let domain = domain.as_str().to_ascii_lowercase();
+
+    let Some(labels) = host.trim_end_matches('.').strip_suffix(&domain) else {
+        return Some(false);
+    };
+    let is_at_label = labels.is_empty() || labels.ends_with('.') || domain.starts_with('.');
+    Some(domain.is_empty() || is_at_label)
+}
+
+/// Returns `None` unless `subtree` is a network and `host` is an IP address.
+fn is_in_network(subtree: &GeneralSubtree, host: &str) -> Option<bool> {
+    let GeneralName::IpAddress(network) = &subtree.base else {
+        return None;
+    };
+    let address = match host.parse().ok()? {
+        IpAddr::V4(address) => address.octets().to_vec(),
+        IpAddr::V6(address) => address.octets().to_vec(),
+    };
+
+    // The constraint is an address followed by a mask of the same length.
+    let network = network.as_bytes();
+    if network.len() != address.len() * 2 {
+        return Some(false);
+    }
+    let (base, mask) = network.split_at(address.len());
+    Some((0..address.len()).all(|index| (address[index] ^ base[index]) & mask[index] == 0))
 }
 
 /// The subject's public key as a DER-encoded SubjectPublicKeyInfo, if the certificate can be

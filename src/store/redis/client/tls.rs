@@ -12,7 +12,7 @@ use rustls::{
     SignatureScheme,
 };
 
-use super::certificate::{has_common_name, public_key};
+use super::certificate::{common_names, may_vouch_for, public_key};
 use crate::store::redis::error::{InvalidHostName, TlsSetupError};
 
 /// Which server certificates to accept.
@@ -171,25 +171,58 @@ impl Verifier {
     fn is_excused(
         &self,
         certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
+        now: UnixTime,
         defect: &CertificateError,
     ) -> bool {
-        use CertificateError::{ExpiredContext, NotValidForNameContext, NotValidYetContext};
+        use CertificateError::{ExpiredContext, NotValidYetContext};
 
         // The user has pinned this exact certificate, so it needs neither a CA nor a matching name.
         if self.custom_certificates.contains(certificate) {
             return !matches!(defect, ExpiredContext { .. } | NotValidYetContext { .. });
         }
 
-        // Some certificates, such as Google Memorystore's, name the host only in the common name,
-        // which rustls ignores. We accept those if the user has chosen the CA. rustls checks the
-        // name last, so a name error implies that the signature and the dates are valid.
-        let lacks_alternative_names =
-            matches!(defect, NotValidForNameContext { presented, .. } if presented.is_empty());
-        lacks_alternative_names
-            && !self.custom_certificates.is_empty()
-            && has_common_name(certificate, &name.to_str())
+        lacks_alternative_names(defect)
+            && self.is_valid_by_common_name(certificate, intermediates, name, now)
     }
+
+    /// Some certificates, such as Google Memorystore's, name the host only in the common name, which
+    /// rustls ignores. We accept those if the user has chosen the CA.
+    fn is_valid_by_common_name(
+        &self,
+        certificate: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        now: UnixTime,
+    ) -> bool {
+        let host = name.to_str().to_ascii_lowercase();
+        let mut hosts = common_names(certificate).unwrap_or_default();
+        if !hosts.contains(&host) {
+            return false;
+        }
+
+        // rustls doesn't apply name constraints to common names either. OpenSSL applies them to
+        // every common name that looks like a host name. So verify the certificate once more, using
+        // only the CAs that may vouch for all of those names.
+        hosts.retain(|other| *other == host || other.contains('.'));
+        let may_vouch = |ca: &&CertificateDer<'_>| hosts.iter().all(|host| may_vouch_for(ca, host));
+        let roots = self.custom_certificates.iter().filter(may_vouch);
+        let intermediates: Vec<_> = intermediates.iter().filter(may_vouch).cloned().collect();
+
+        let roots = root_store(roots.cloned().collect());
+        let builder = WebPkiServerVerifier::builder_with_provider(roots.into(), provider());
+        let Ok(verifier) = builder.build() else {
+            return false;
+        };
+        let result = verifier.verify_server_cert(certificate, &intermediates, name, &[], now);
+        matches!(result, Err(Error::InvalidCertificate(defect)) if lacks_alternative_names(&defect))
+    }
+}
+
+/// rustls checks the name last, so this defect implies that the signatures and the dates are valid.
+fn lacks_alternative_names(defect: &CertificateError) -> bool {
+    matches!(defect, CertificateError::NotValidForNameContext { presented, .. } if presented.is_empty())
 }
 
 impl ServerCertVerifier for Verifier {
@@ -219,7 +252,9 @@ impl ServerCertVerifier for Verifier {
         }
 
         match &error {
-            Error::InvalidCertificate(defect) if self.is_excused(certificate, name, defect) => {
+            Error::InvalidCertificate(defect)
+                if self.is_excused(certificate, intermediates, name, now, defect) =>
+            {
                 Ok(ServerCertVerified::assertion())
             }
             _ => Err(error),
