@@ -36,7 +36,15 @@ pub fn run(args: &StopArgs, settings: &Settings) -> Result<Code> {
 
     let wait_code = batch::for_each(requested, |name, before| {
         let after = if args.waits_for_holder() && !args.force {
-            wait::until_released(&mut client, &name, &before, deadline, &reminder(&name))?
+            let user = Holder::user(user_at_host());
+            wait::until_stopped(
+                &mut client,
+                &name,
+                &before,
+                &user,
+                deadline,
+                &reminder(&name),
+            )?
         } else {
             client.status(&name)?
         };

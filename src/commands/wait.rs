@@ -11,7 +11,8 @@ use anyhow::{Result, bail};
 use tracing::warn;
 
 use crate::commands::Client;
-use crate::model::{Failure, FailureKind, LockName, Slot, Status};
+use crate::model::limits::HISTORY_MAX;
+use crate::model::{Detail, Failure, FailureKind, Holder, LockName, Slot, SlotState, Status};
 use crate::output::describe;
 use crate::output::log::{self, ALWAYS};
 use crate::sys::{Signal, Tick, die_by};
@@ -20,21 +21,45 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Waits until the holders in the snapshot `before` have released the lock, and returns the lock's
 /// new status. Runs that have acquired the lock since the snapshot aren't waited for.
-pub fn until_released(
+///
+/// The holders have been asked to stop in the name of `requester`. If the store loses that request,
+/// we repeat it.
+pub fn until_stopped(
     client: &mut Client,
     name: &LockName,
     before: &Status,
+    requester: &Holder,
     deadline: Option<Tick>,
     reminder: &str,
 ) -> Result<Status> {
-    poll_while(client, name, deadline, reminder, |slot| {
-        has_same_holder(slot, before)
-    })
+    let mut watch = Watch::new(name, before, deadline, reminder);
+    loop {
+        let lock = client.status(name)?;
+
+        let mut unaware: Vec<Slot> = lock.running().cloned().collect();
+        unaware.retain(|slot| {
+            slot.run().is_some()
+                && slot.stop_requested_by.is_none()
+                && has_same_holder(slot, before)
+        });
+        if !unaware.is_empty() {
+            client.retry(|store, timeout| {
+                store
+                    .admin()
+                    .request_stop(name, &unaware, requester, timeout)
+            })?;
+        }
+
+        if watch.is_over(client, &lock, |slot| has_same_holder(slot, before))? {
+            return Ok(lock);
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
 }
 
-/// Like [`until_released`], but also waits for any pipeline that held or had reserved the lock in
-/// the snapshot `before`. A pipeline reserves the lock between its steps, so this waits for its
-/// remaining steps too.
+/// Waits until the holders in the snapshot `before` have released the lock, and for any pipeline
+/// that held or had reserved the lock in that snapshot. A pipeline reserves the lock between its
+/// steps, so this waits for its remaining steps too.
 pub fn until_released_and_unreserved(
     client: &mut Client,
     name: &LockName,
@@ -43,9 +68,18 @@ pub fn until_released_and_unreserved(
     reminder: &str,
 ) -> Result<Status> {
     let pipelines: Vec<&str> = before.held().filter_map(pipeline_of).collect();
-    poll_while(client, name, deadline, reminder, |slot| {
+    let is_awaited = |slot: &Slot| {
         has_same_holder(slot, before) || pipeline_of(slot).is_some_and(|id| pipelines.contains(&id))
-    })
+    };
+
+    let mut watch = Watch::new(name, before, deadline, reminder);
+    loop {
+        let lock = client.status(name)?;
+        if watch.is_over(client, &lock, is_awaited)? {
+            return Ok(lock);
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
 }
 
 /// Whether the current holder of `slot` already held the lock in the snapshot `before`.
@@ -62,27 +96,128 @@ fn pipeline_of(slot: &Slot) -> Option<&str> {
         .or(slot.holder.step_of.as_deref())
 }
 
-/// Polls the lock for as long as `is_awaited` returns true for any occupied slot, and then returns
-/// the lock's status. Fails once `deadline` has passed. Without a deadline, this waits
-/// indefinitely.
-fn poll_while(
-    client: &mut Client,
-    name: &LockName,
+/// Follows the awaited holders of a lock from one poll to the next.
+///
+/// A holder that is missing from the status hasn't necessarily finished. If Redis has lost its data,
+/// the job runs on, and takes its lock back when it reconnects. So we wait until the store has a
+/// record of the job's end, or until the job's lease must have expired.
+struct Watch<'a> {
+    name: &'a LockName,
+    /// The runs that may still be running.
+    runs: Vec<AwaitedRun>,
     deadline: Option<Tick>,
-    reminder: &str,
-    is_awaited: impl Fn(&Slot) -> bool,
-) -> Result<Status> {
-    loop {
-        let lock = client.status(name)?;
-        let Some(slot) = lock.held().find(|slot| is_awaited(slot)) else {
-            return Ok(lock);
+    reminder: &'a str,
+}
+
+impl<'a> Watch<'a> {
+    fn new(
+        name: &'a LockName,
+        before: &Status,
+        deadline: Option<Tick>,
+        reminder: &'a str,
+    ) -> Watch<'a> {
+        Watch {
+            name,
+            runs: before.running().filter_map(AwaitedRun::new).collect(),
+            deadline,
+            reminder,
+        }
+    }
+
+    /// Whether all awaited holders have finished, given the latest status. Fails if they haven't and
+    /// the deadline has passed.
+    fn is_over(
+        &mut self,
+        client: &mut Client,
+        lock: &Status,
+        is_awaited: impl Fn(&Slot) -> bool,
+    ) -> Result<bool> {
+        let name = self.name;
+        let awaited: Vec<&Slot> = lock.held().filter(|slot| is_awaited(slot)).collect();
+
+        let mut runs: Vec<AwaitedRun> = awaited
+            .iter()
+            .copied()
+            .filter_map(AwaitedRun::new)
+            .collect();
+        for mut run in self.runs.drain(..) {
+            // Only a store that has gone back to a snapshot shortens the lease of a running job.
+            let listed = runs
+                .iter()
+                .position(|other| other.slot.holder.id == run.slot.holder.id);
+            let is_forgotten = match listed {
+                Some(index) => runs[index].slot.ends < run.slot.ends,
+                None => !run.has_ended(lock, name, client)?,
+            };
+
+            if is_forgotten && Tick::now() < *run.forgotten_at.get_or_insert(Tick::now()) + run.ttl
+            {
+                runs.retain(|other| other.slot.holder.id != run.slot.holder.id);
+                runs.push(run);
+            }
+        }
+        self.runs = runs;
+
+        let state = if let Some(slot) = awaited.first() {
+            format!("is still {}; {}", describe::held(slot), self.reminder)
+        } else if let Some(run) = self.runs.first() {
+            let holder = describe::slot_holder(&run.slot);
+            format!("may still be in use by {holder}, because Redis has lost its data; try again")
+        } else {
+            return Ok(true);
+        };
+        if self.deadline.is_some_and(|time| Tick::now() >= time) {
+            bail!(Failure::new(
+                FailureKind::Busy,
+                format!("\"{name}\" {state}")
+            ));
+        }
+        Ok(false)
+    }
+}
+
+/// A run with a lease.
+struct AwaitedRun {
+    /// The run's slot, as of the last poll before the store forgot anything.
+    slot: Slot,
+    ttl: Duration,
+    /// When we noticed that the store had forgotten the run's lease.
+    forgotten_at: Option<Tick>,
+}
+
+impl AwaitedRun {
+    /// Returns `None` unless a run holds `slot` with a lease. A lock file has no lease, and the
+    /// kernel doesn't forget its holder.
+    fn new(slot: &Slot) -> Option<AwaitedRun> {
+        slot.run()?;
+        Some(AwaitedRun {
+            slot: slot.clone(),
+            ttl: Duration::from_millis(slot.ttl?),
+            forgotten_at: None,
+        })
+    }
+
+    /// Whether the store knows that the run has released its slot or has crashed.
+    fn has_ended(&self, lock: &Status, name: &LockName, client: &mut Client) -> Result<bool> {
+        let fence = self.slot.fence;
+
+        // Fencing tokens only increase, so a missing or lower token means that data was lost.
+        let record = lock.slots.iter().find(|slot| slot.slot == self.slot.slot);
+        let Some(record) = record.filter(|slot| slot.fence >= fence) else {
+            return Ok(false);
         };
 
-        if deadline.is_some_and(|deadline| Tick::now() >= deadline) {
-            let message = format!("\"{name}\" is still {}; {reminder}", describe::held(slot));
-            bail!(Failure::new(FailureKind::Busy, message));
+        // An expired lease means a crash, unless the record comes from a snapshot.
+        if record.fence == fence {
+            let is_from_snapshot = self.forgotten_at.is_some() || record.ends < self.slot.now;
+            return Ok(record.state(lock.now) != SlotState::Crashed || !is_from_snapshot);
         }
-        thread::sleep(POLL_INTERVAL);
+
+        // Another run has taken the slot, perhaps because the store had forgotten this run.
+        let full =
+            client.retry(|store, timeout| store.admin().status(name, Detail::Full, timeout))?;
+        let is_recorded = full.runs.iter().any(|run| run.fence == fence);
+        Ok(is_recorded || full.runs.len() >= HISTORY_MAX)
     }
 }
 
