@@ -21,6 +21,8 @@ pub enum StoreWarning {
     /// The lock's records were lost, and another user's run was granted the lock in the meantime. The
     /// run goes on for the same reason.
     RunningBeside { name: LockName, other: Holder },
+    /// The run's result was acknowledged by fewer replicas than `--replicas` requires.
+    ResultOnFewReplicas { name: LockName, shortfall: String },
     /// The lock directory's file system was full, so we shortened the histories of other locks.
     HistoriesShortened { directory: PathBuf },
     /// The lock directory's file system was full, so we deleted all records of the locks in

@@ -34,6 +34,12 @@ pub fn log_store_warning(warning: StoreWarning) {
              running beside it, because that user may not stop this run"
         ),
 
+        StoreWarning::ResultOnFewReplicas { name, shortfall } => warn!(
+            event = "few_replicas",
+            "the result of \"{name}\" is recorded on fewer replicas than requested ({shortfall}): if \
+             that server fails, later runs won't know of it"
+        ),
+
         StoreWarning::HistoriesShortened { directory } => warn!(
             event = "disk_full",
             "no space is left in {}: shortened older histories",

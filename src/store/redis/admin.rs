@@ -8,7 +8,7 @@ use serde::de::IgnoredAny;
 
 use super::error;
 use super::listing::{Locks, read_status};
-use super::request::{self, ChangePause, Request, Stop};
+use super::request::{self, ChangePause, ScriptRequest, Stop};
 use super::store::RedisStore;
 use crate::model::duration::millis;
 use crate::model::{
@@ -132,7 +132,7 @@ impl LockAdmin for RedisStore {
 fn change(
     store: &mut RedisStore,
     name: &LockName,
-    request: &impl Request,
+    request: &impl ScriptRequest,
     timeout: Duration,
 ) -> error::Result<()> {
     let mut reply = store.send_patiently(name, request, timeout)?;

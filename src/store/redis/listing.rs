@@ -3,14 +3,14 @@
 use std::collections::{BTreeMap, VecDeque, btree_map};
 use std::time::{Duration, Instant};
 
-use redis::cmd;
+use redis::{cmd, from_redis_value};
 use wildmatch::WildMatch;
 
-use super::client::{Connection, Diagnosis, RequestKind, Route};
+use super::client::{Command, Route};
 use super::error::{Error, Result};
 use super::keys::Keyspace;
-use super::reply::Reply;
-use super::request::{self, Request};
+use super::reply::ScriptReply;
+use super::request::{self, ScriptRequest};
 use super::script::Delivery;
 use super::store::{RedisStore, retry_until_resolved};
 use crate::model::{Detail, LockName, Status, StoreErrorKind};
@@ -43,7 +43,7 @@ pub struct Locks<'a> {
     detail: Detail,
     timeout: Duration,
     batch_size: usize,
-    masters: Vec<Connection>,
+    masters: Vec<Route>,
     /// The locks that haven't been read yet, each with the index of its server in `masters`.
     unread: btree_map::IntoIter<LockName, usize>,
     /// The locks in the current batch that haven't been yielded yet. A status of `None` means that
@@ -60,8 +60,7 @@ impl<'a> Locks<'a> {
         timeout: Duration,
     ) -> Result<Locks<'a>> {
         let pattern = WildMatch::new(pattern);
-        let Scan { masters, locks } =
-            store.with_current_credentials(|store| Scan::run(store, &pattern, timeout))?;
+        let Scan { masters, locks } = Scan::run(store, &pattern, timeout)?;
 
         // In a Cluster, all keys of a request must be in the same hash slot, which rules out
         // batches.
@@ -107,10 +106,10 @@ impl<'a> Locks<'a> {
         // ignore the error, because `make_item` then reads each lock separately, with full error
         // handling.
         let result = self.masters[master].query(&command, Instant::now() + self.timeout);
-        let mut reply = result.ok().and_then(Reply::parse);
+        let mut reply = result.ok().and_then(ScriptReply::parse);
 
         for (name, _) in locks {
-            let status = reply.as_mut().and_then(Reply::next_status);
+            let status = reply.as_mut().and_then(ScriptReply::next_status);
             self.batch.push_back((name, status));
         }
     }
@@ -157,15 +156,16 @@ impl Iterator for Locks<'_> {
 
 /// The result of searching all masters for locks.
 struct Scan {
-    masters: Vec<Connection>,
+    masters: Vec<Route>,
     /// For each lock, the index of its server in `masters`.
     locks: BTreeMap<LockName, usize>,
 }
 
 impl Scan {
     fn run(store: &mut RedisStore, pattern: &WildMatch, timeout: Duration) -> Result<Scan> {
-        let masters = store.query_directly(timeout, Route::masters)?;
-        let mut masters: Vec<_> = masters.into_iter().map(Connection::new).collect();
+        let masters =
+            retry_until_resolved(timeout, |deadline| store.route_mut().masters(deadline))?;
+        let mut masters: Vec<_> = masters.into_iter().map(Route::pinned).collect();
 
         let mut locks = BTreeMap::new();
         for (index, master) in masters.iter_mut().enumerate() {
@@ -181,7 +181,7 @@ impl Scan {
 
 /// The names of all locks on one server. A name may be repeated, because a lock has several keys.
 fn scan_server(
-    connection: &mut Connection,
+    server: &mut Route,
     keyspace: &Keyspace,
     timeout: Duration,
 ) -> Result<Vec<LockName>> {
@@ -191,7 +191,7 @@ fn scan_server(
     let mut cursor = 0;
     loop {
         let (next_cursor, keys) = retry_until_resolved(timeout, |deadline| {
-            scan_page(connection, cursor, &pattern, deadline)
+            scan_page(server, cursor, &pattern, deadline)
         })?;
         names.extend(keys.iter().filter_map(|key| keyspace.lock_of(key)));
 
@@ -204,7 +204,7 @@ fn scan_server(
 
 /// Reads one page of the keys that match `pattern`. Returns the next cursor and the keys.
 fn scan_page(
-    connection: &mut Connection,
+    server: &mut Route,
     cursor: u64,
     pattern: &str,
     deadline: Instant,
@@ -213,8 +213,8 @@ fn scan_page(
     command.arg(cursor).arg("MATCH").arg(pattern);
     command.arg("COUNT").arg(SCAN_COUNT);
 
-    let diagnosis = Diagnosis::prepare(connection.server(), RequestKind::PlainCommand, deadline);
-    connection
-        .query(&command, deadline)
-        .map_err(|error| diagnosis.explain(connection, error))
+    let (reply, receipt) = server.send(&Command::optional(&command), deadline)?;
+    from_redis_value(reply).map_err(|_| Error::NotRedis {
+        server: Box::new(receipt.server()),
+    })
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use redis::{Cmd, Value, cmd, from_redis_value};
 
-use super::client::{Address, Route, Server, Target, describe_master, expires_soon};
+use super::client::{Address, Command, Connection, Server, Target, expires_soon, take_census};
 use super::run::RedisRun;
 use super::store::{RedisStore, retry_until_resolved};
 use crate::model::{Claim, LockName, StoreErrorKind};
@@ -40,6 +40,14 @@ impl ServerReport {
             .map(|address| self.server.peer(address))
             .collect()
     }
+}
+
+/// The result of probing the Sentinels.
+pub struct SentinelReport {
+    /// How many Sentinels the URL stands for.
+    pub count: usize,
+    /// What each of them knows about the master.
+    pub views: Vec<Info>,
 }
 
 /// The fields in a reply to `INFO` or `SENTINEL MASTER`.
@@ -91,12 +99,13 @@ impl Probe {
     /// If the masters can't be listed, for example because permission is denied, the current server
     /// is treated as the only master.
     pub fn masters(&mut self, timeout: Duration) -> (Server, Vec<Server>) {
-        let listed = self.store.query_directly(timeout, Route::masters);
+        let listed =
+            retry_until_resolved(timeout, |deadline| self.store.route_mut().masters(deadline));
         let mut masters = listed.unwrap_or_default().into_iter();
 
         match masters.next() {
             Some(first) => (first, masters.collect()),
-            None => (self.store.route().server().clone(), Vec::new()),
+            None => (self.store.route().server(), Vec::new()),
         }
     }
 
@@ -120,12 +129,13 @@ impl Probe {
             _ => run.refresh(claim, timeout),
         };
 
-        let connection = run.store().route().connection();
+        let route = run.store().route();
+        let certificate = route.connection().and_then(Connection::server_certificate);
         let renewal_time = match renewal {
             // Treat READONLY as a success. A replica checks permissions before it rejects a write,
             // so this error shows that our permissions are fine.
             Err(error) if error.kind != StoreErrorKind::ReadOnly => Err(error),
-            _ => Ok(connection.last_round_trip()),
+            _ => Ok(route.last_round_trip()),
         };
 
         ServerReport {
@@ -133,7 +143,7 @@ impl Probe {
             info,
             clock_offset,
             renewal_time,
-            certificate_expires_in: connection.server_certificate().and_then(expires_soon),
+            certificate_expires_in: certificate.and_then(expires_soon),
         }
     }
 
@@ -149,21 +159,15 @@ impl Probe {
         Ok(name_and_value.pop())
     }
 
-    /// Asks each Sentinel in the URL what it knows about the master. Returns an empty list if this
-    /// isn't a Sentinel URL.
-    pub fn ask_sentinels(&self, timeout: Duration) -> Vec<Result<Info>> {
-        let Some(master) = self.target().master() else {
-            return Vec::new();
-        };
-
-        let mut replies = Vec::new();
-        for sentinel in self.target().servers() {
-            let reply = retry_until_resolved(timeout, |deadline| {
-                describe_master(sentinel, &master.name, deadline)
-            });
-            replies.push(reply.map(Info).map_err(Into::into));
-        }
-        replies
+    /// Asks each Sentinel in the URL what it knows about the master. Fails if one of them doesn't
+    /// reply.
+    pub fn ask_sentinels(&self, timeout: Duration) -> Result<SentinelReport> {
+        let census =
+            retry_until_resolved(timeout, |deadline| take_census(self.target(), deadline))?;
+        Ok(SentinelReport {
+            count: census.count,
+            views: census.views.into_iter().map(Info).collect(),
+        })
     }
 
     /// Tries the commands that tasklock needs only occasionally, and returns the ACL names of those
@@ -190,15 +194,16 @@ impl Probe {
         }
 
         // After SUBSCRIBE, the connection accepts no other commands.
-        self.store.route_mut().connection_mut().close();
+        self.store.route_mut().take_connection();
         forbidden
     }
 }
 
 /// Sends a command that the server may refuse, and returns all strings in the reply.
 fn query(store: &mut RedisStore, command: &Cmd, timeout: Duration) -> Result<Vec<String>> {
-    let reply = store.query_directly(timeout, |route, deadline| {
-        route.query_optional(command, deadline)
+    let reply = retry_until_resolved(timeout, |deadline| {
+        let command = Command::optional(command);
+        Ok(store.route_mut().send(&command, deadline)?.0)
     })?;
     Ok(strings_in(reply))
 }

@@ -1,8 +1,9 @@
-//! Implements `--replicas`: waits for replicas to acknowledge that a lock was acquired or renewed.
+//! Implements `--replicas`: waits for replicas to acknowledge that a lock was acquired or renewed,
+//! or that a result was recorded.
 
 use std::time::{Duration, Instant};
 
-use super::client::Connection;
+use super::client::Receipt;
 use super::client::deadline::{halfway, time_left};
 use super::error::{Error, Result, Shortfall};
 use super::store::RedisStore;
@@ -12,53 +13,25 @@ use crate::model::{Claim, StoreWarning};
 /// short, because it delays every renewal's result, which may include a request to stop the job.
 const DEGRADED_WAIT: Duration = Duration::from_millis(100);
 
-/// Whether enough replicas acknowledged the last renewal.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Replication {
-    Healthy,
-    /// Replicas are missing, and the user has been warned.
-    Degraded,
+/// How long after promoting a replica the Sentinels may still name the old master. They need about
+/// two seconds to notice the promotion and tell each other.
+const PROMOTION_UNNOTICED_MAX: Duration = Duration::from_secs(5);
+
+/// What a run knows about the replicas.
+#[derive(Default)]
+pub struct Replication {
+    /// Whether replicas missed the last renewal. If so, the user has been warned.
+    is_degraded: bool,
+    /// When the run first recorded its result without enough replicas.
+    result_missed_at: Option<Instant>,
 }
 
 impl Replication {
-    /// Waits for the replicas after a renewal.
-    ///
-    /// Losing a replica shouldn't stop a running job. The renewal therefore succeeds even if
-    /// replicas are missing, provided we can confirm that none of them has been promoted to master.
-    pub fn confirm_renewal(
-        &mut self,
-        store: &mut RedisStore,
-        claim: &Claim,
-        deadline: Instant,
-    ) -> Result<()> {
-        let connection = store.route_mut().connection_mut();
-        let shortfall = self
-            .wait(connection, claim.replicas, deadline)
-            .map_err(|error| Error::RenewalUnconfirmed(Box::new(error)))?;
-        let Some(shortfall) = shortfall else {
-            *self = Replication::Healthy;
-            return Ok(());
-        };
-
-        if !store.route_mut().confirm_master(deadline) {
-            return Err(Error::MasterInDoubt(shortfall));
-        }
-
-        if *self == Replication::Healthy {
-            *self = Replication::Degraded;
-            store.warn(StoreWarning::FewReplicas {
-                name: claim.name.clone(),
-                shortfall: shortfall.to_string(),
-            });
-        }
-        Ok(())
-    }
-
-    /// Waits for `wanted` replicas to acknowledge the last write on `connection`. Returns the
+    /// Waits for `wanted` replicas to acknowledge the write that `receipt` stands for. Returns the
     /// shortfall if too few of them do, and `None` on success.
     pub fn wait(
-        self,
-        connection: &mut Connection,
+        &self,
+        receipt: Receipt,
         wanted: u32,
         deadline: Instant,
     ) -> Result<Option<Shortfall>> {
@@ -68,20 +41,88 @@ impl Replication {
 
         // Use only half of the remaining time. If replicas are missing, the caller needs the other
         // half to check for a failover or to release the lock.
-        let half = time_left(halfway(deadline));
-        let wait = match self {
-            Replication::Healthy => half,
-            Replication::Degraded => half.min(DEGRADED_WAIT),
-        };
+        let mut wait = time_left(halfway(deadline));
+        if self.is_degraded {
+            wait = wait.min(DEGRADED_WAIT);
+        }
 
-        let acknowledged = connection.wait_for_replicas(wanted, wait, deadline)?;
+        let server = Box::new(receipt.server());
+        let acknowledged = receipt.wait_for_replicas(wanted, wait, deadline)?;
         if acknowledged >= wanted {
             return Ok(None);
         }
         Ok(Some(Shortfall {
-            server: Box::new(connection.server().clone()),
+            server,
             acknowledged,
             wanted,
         }))
+    }
+
+    /// Decides whether a renewal counts. `waited` is the result of [`Replication::wait`].
+    ///
+    /// Losing a replica shouldn't stop a running job. The renewal therefore succeeds even if
+    /// replicas are missing, provided we can confirm that none of them has been promoted to master.
+    pub fn confirm_renewal(
+        &mut self,
+        waited: Result<Option<Shortfall>>,
+        store: &mut RedisStore,
+        claim: &Claim,
+        deadline: Instant,
+    ) -> Result<()> {
+        let Some(shortfall) = tolerable_shortfall(waited, store, deadline)? else {
+            self.is_degraded = false;
+            return Ok(());
+        };
+
+        if !self.is_degraded {
+            self.is_degraded = true;
+            store.warn(StoreWarning::FewReplicas {
+                name: claim.name.clone(),
+                shortfall: shortfall.to_string(),
+            });
+        }
+        Ok(())
+    }
+
+    /// Decides whether a result is safely recorded. If not, the run repeats its release, which
+    /// takes the result to the new master if there has been a failover.
+    ///
+    /// A renewal that goes to an old master is made up for by the next renewal, but nothing follows
+    /// a release. So if replicas are missing, the master has to remain the master for a while.
+    pub fn confirm_result(
+        &mut self,
+        waited: Result<Option<Shortfall>>,
+        store: &mut RedisStore,
+        claim: &Claim,
+        deadline: Instant,
+    ) -> Result<()> {
+        let Some(shortfall) = tolerable_shortfall(waited, store, deadline)? else {
+            return Ok(());
+        };
+
+        let missed_at = self.result_missed_at.get_or_insert_with(Instant::now);
+        if missed_at.elapsed() < PROMOTION_UNNOTICED_MAX {
+            return Err(Error::MasterInDoubt(shortfall));
+        }
+
+        store.warn(StoreWarning::ResultOnFewReplicas {
+            name: claim.name.clone(),
+            shortfall: shortfall.to_string(),
+        });
+        Ok(())
+    }
+}
+
+/// Returns the shortfall, if there is one. Fails if a missing replica may have been promoted.
+fn tolerable_shortfall(
+    waited: Result<Option<Shortfall>>,
+    store: &mut RedisStore,
+    deadline: Instant,
+) -> Result<Option<Shortfall>> {
+    match waited.map_err(|error| Error::Unconfirmed(Box::new(error)))? {
+        Some(shortfall) if !store.route_mut().confirm_master(deadline) => {
+            Err(Error::MasterInDoubt(shortfall))
+        }
+        shortfall => Ok(shortfall),
     }
 }

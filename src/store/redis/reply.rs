@@ -12,21 +12,21 @@ use crate::model::{GrantedSequence, LockName, Slot, Status};
 const NEEDS_UPGRADE: &[u8] = b"\"newer\"";
 
 /// The array that every script returns: the server's time, followed by the script's results.
-pub struct Reply {
+pub struct ScriptReply {
     now: u64,
     results: vec::IntoIter<Value>,
 }
 
-impl Reply {
+impl ScriptReply {
     /// Returns `None` if `value` can't have come from one of our scripts.
-    pub fn parse(value: Value) -> Option<Reply> {
+    pub fn parse(value: Value) -> Option<ScriptReply> {
         let Value::Array(items) = value else {
             return None;
         };
 
         let mut items = items.into_iter();
         let now = from_redis_value(items.next()?).ok()?;
-        Some(Reply {
+        Some(ScriptReply {
             now,
             results: items,
         })

@@ -12,7 +12,7 @@ use crate::model::{
 };
 
 /// The argument of one of the Lua scripts.
-pub trait Request: Serialize {
+pub trait ScriptRequest: Serialize {
     /// The script that handles this request.
     fn script(&self) -> &'static Script;
 
@@ -114,7 +114,7 @@ pub enum Mode {
     Poll,
 }
 
-impl Request for Acquire<'_> {
+impl ScriptRequest for Acquire<'_> {
     fn script(&self) -> &'static Script {
         &script::ACQUIRE
     }
@@ -139,7 +139,7 @@ pub struct Refresh<'a> {
     pub cluster_size: Option<usize>,
 }
 
-impl Request for Refresh<'_> {
+impl ScriptRequest for Refresh<'_> {
     fn script(&self) -> &'static Script {
         &script::REFRESH
     }
@@ -177,7 +177,7 @@ pub struct RunResult<'a> {
     pub finished_at: Option<u64>,
 }
 
-impl Request for Release<'_> {
+impl ScriptRequest for Release<'_> {
     fn script(&self) -> &'static Script {
         &script::RELEASE
     }
@@ -193,7 +193,7 @@ impl Request for Release<'_> {
 #[derive(Serialize)]
 pub struct ReleaseDuringMigration<'a>(pub Release<'a>);
 
-impl Request for ReleaseDuringMigration<'_> {
+impl ScriptRequest for ReleaseDuringMigration<'_> {
     fn script(&self) -> &'static Script {
         &script::RELEASE
     }
@@ -211,7 +211,7 @@ pub struct Expire<'a> {
     pub slot_number: u32,
 }
 
-impl Request for Expire<'_> {
+impl ScriptRequest for Expire<'_> {
     fn script(&self) -> &'static Script {
         &script::EXPIRE
     }
@@ -234,7 +234,7 @@ impl Status {
     }
 }
 
-impl Request for Status {
+impl ScriptRequest for Status {
     fn script(&self) -> &'static Script {
         &script::STATUS
     }
@@ -249,7 +249,7 @@ pub enum ChangePause {
     Resume,
 }
 
-impl Request for ChangePause {
+impl ScriptRequest for ChangePause {
     fn script(&self) -> &'static Script {
         &script::PAUSE
     }
@@ -270,7 +270,7 @@ pub enum Stop<'a> {
     },
 }
 
-impl Request for Stop<'_> {
+impl ScriptRequest for Stop<'_> {
     fn script(&self) -> &'static Script {
         &script::STOP
     }
@@ -282,7 +282,7 @@ pub struct EndReservation<'a> {
     pub pipeline: &'a str,
 }
 
-impl Request for EndReservation<'_> {
+impl ScriptRequest for EndReservation<'_> {
     fn script(&self) -> &'static Script {
         &script::END_RESERVATION
     }
@@ -294,7 +294,7 @@ impl Request for EndReservation<'_> {
 #[derive(Serialize)]
 pub struct Forget {}
 
-impl Request for Forget {
+impl ScriptRequest for Forget {
     fn script(&self) -> &'static Script {
         &script::FORGET
     }
@@ -306,7 +306,7 @@ pub struct Retire {
     pub participant: Participant,
 }
 
-impl Request for Retire {
+impl ScriptRequest for Retire {
     fn script(&self) -> &'static Script {
         &script::RETIRE
     }

@@ -8,14 +8,14 @@ use serde::de::DeserializeOwned;
 
 use super::client::deadline::time_left;
 use super::error::Result;
-use super::reply::Reply;
+use super::reply::ScriptReply;
 use super::request::{self, Mode};
 use crate::model::duration::millis;
 use crate::model::{Acquire, Claim, Release, ReleaseReason, Slot};
 use crate::sys::Tick;
 
-/// A connection never resends a request sooner than this. So if a reply arrives within this time,
-/// we know that no duplicate of the request is in flight.
+/// We never give up on a reply sooner than this and then resend the request. So if a reply arrives
+/// within this time, we know that no duplicate of the request is in flight.
 const PROMPT_REPLY: Duration = Duration::from_millis(100);
 
 /// Builds a run's requests, and keeps the data from each reply that later requests will need.
@@ -32,6 +32,9 @@ pub struct RunState {
     /// When the run started, on the server's clock. The first reply to an acquire request sets
     /// this.
     started_at: Option<u64>,
+    /// Whether `started_at` comes from a prompt reply. A request that was delayed on its way makes
+    /// the run look newer than it is, so until then, later replies may correct the time.
+    is_start_exact: bool,
     /// When the run began waiting for the lock, which is when it first subscribed to its Pub/Sub
     /// channel.
     waiting_since: Option<Instant>,
@@ -152,8 +155,11 @@ impl RunState {
         if let Some(reply) = reply
             && let Some(clock) = self.server_clock
         {
-            self.started_at
-                .get_or_insert(clock.reading.saturating_sub(millis(waited)));
+            if !self.is_start_exact {
+                let measured = clock.reading.saturating_sub(millis(waited));
+                self.started_at = Some(self.started_at.unwrap_or(measured).min(measured));
+                self.is_start_exact = round_trip < PROMPT_REPLY;
+            }
             self.blocking_slot = reply.held().filter(|slot| slot.run().is_some()).cloned();
         }
     }
@@ -203,7 +209,7 @@ impl RunState {
     pub fn read_reply<T: DeserializeOwned>(
         &mut self,
         claim: &Claim,
-        mut reply: Reply,
+        mut reply: ScriptReply,
     ) -> Result<T> {
         self.server_clock = Some(ServerClock {
             reading: reply.now(),
@@ -219,7 +225,7 @@ impl RunState {
 
     /// Decodes the reply to a release request. Remembers the number of consecutive failed runs, if
     /// the reply includes it.
-    pub fn read_release_reply(&mut self, claim: &Claim, mut reply: Reply) -> Result<Release> {
+    pub fn read_release_reply(&mut self, claim: &Claim, mut reply: ScriptReply) -> Result<Release> {
         let result = reply.next_json(&claim.name)?;
         if reply.has_more() {
             self.failures_in_a_row = Some(reply.next_json(&claim.name)?);

@@ -5,145 +5,282 @@
 //! the reply to the next request says what has happened. A run that can't subscribe therefore still
 //! works, but takes longer to react.
 
-use std::time::Instant;
+use std::mem;
+use std::os::fd::{AsFd, BorrowedFd};
+use std::time::{Duration, Instant};
 
-use redis::{Value, cmd};
-
-use super::client::{Address, Connection, Server};
+use super::client::{Address, Connection, ConnectionId, Route};
 use super::error::Result;
 use super::request::Mode;
 use crate::model::StoreErrorKind;
+use crate::sys::poll::Wakeup;
+
+/// A waiter doesn't test a subscription that has worked within this time.
+const TEST_AFTER: Duration = Duration::from_secs(1);
+
+/// After this many subscriptions in a row have been lost unnoticed, a waiter polls instead.
+/// Something on the network evidently drops connections faster than the waiter uses them.
+const SILENT_LOSSES_MAX: u32 = 3;
+
+/// How long a holder waits before it tries again to subscribe. This doubles with each failure.
+const FIRST_PAUSE: Duration = Duration::from_secs(30);
+const LONGEST_PAUSE: Duration = Duration::from_hours(1);
 
 /// The Pub/Sub subscription of a run that is waiting for the lock. It uses a dedicated connection,
 /// so it doesn't require RESP3.
-pub enum WaiterSubscription {
+///
+/// A subscription gives no sign when a load balancer drops it, or when a proxy sends our requests to
+/// another server. So it only counts as long as the request connection stays the same, and the
+/// waiter tests it with each regular request, which also keeps it from being idle.
+#[derive(Default)]
+pub struct WaiterSubscription {
+    state: State,
+    silent_losses: u32,
+}
+
+#[derive(Default)]
+enum State {
     /// The run hasn't subscribed yet, or its subscription has ended.
+    #[default]
     None,
-    Active(Connection),
-    /// The server at this address doesn't let us subscribe.
-    Refused(Address),
+    Active {
+        subscriber: Connection,
+        partner: Partner,
+        worked_at: Instant,
+    },
+    /// We can't keep a subscription with the server at this address.
+    Unavailable(Address),
+}
+
+/// The request connection that is known to lead to the same server as the subscription.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Partner {
+    /// The connection that the waiter opens right after subscribing.
+    Next,
+    Open(ConnectionId),
+    /// The waiter has closed its request connection on purpose.
+    Closed,
+}
+
+/// The result of [`WaiterSubscription::check`].
+#[derive(PartialEq, Eq)]
+pub enum Health {
+    /// The waiter can go to sleep.
+    Settled,
+    /// A message has arrived during the check, so the waiter has to repeat its request.
+    Woken,
+    /// The waiter has to subscribe, and then repeat its request.
+    Missing,
 }
 
 impl WaiterSubscription {
-    /// Takes the open socket from `connection` and subscribes it to `channel`. The next request on
-    /// `connection` opens a new socket.
-    pub fn start(
-        connection: &mut Connection,
-        channel: &str,
-        deadline: Instant,
-    ) -> Result<WaiterSubscription> {
+    /// Takes the connection that has just carried a request and subscribes it to `channel`. Any
+    /// earlier subscription is kept until then.
+    pub fn start(&mut self, route: &mut Route, channel: &str, deadline: Instant) -> Result<()> {
         use StoreErrorKind::{Closed, Misconfigured, NoPermission, UnknownCommand, UnknownError};
 
-        let mut subscriber = connection.split_off();
-        let Err(error) = subscriber.query::<Value>(cmd("SUBSCRIBE").arg(channel), deadline) else {
-            return Ok(WaiterSubscription::Active(subscriber));
+        let address = route.server().address().clone();
+        if self.silent_losses >= SILENT_LOSSES_MAX {
+            self.silent_losses = 0;
+            self.state = State::Unavailable(address);
+            return Ok(());
+        }
+        let Some(mut subscriber) = route.take_connection() else {
+            self.state = State::None;
+            return Ok(());
         };
 
-        match error.kind() {
-            // Some proxies refuse a command by closing the connection. If the server itself is
-            // down, the next request reports that.
-            Closed | Misconfigured | NoPermission | UnknownCommand | UnknownError => Ok(
-                WaiterSubscription::Refused(subscriber.server().address().clone()),
-            ),
-            _ => Err(error),
+        self.state = match subscriber.subscribe(channel, deadline) {
+            Ok(()) => State::Active {
+                subscriber,
+                partner: Partner::Next,
+                worked_at: Instant::now(),
+            },
+            Err(error) => match error.kind() {
+                Misconfigured | NoPermission | UnknownCommand | UnknownError => {
+                    State::Unavailable(address)
+                }
+                // Some proxies refuse a command by closing the connection. If the server itself is
+                // down, the next request reports that.
+                Closed => {
+                    self.silent_losses += 1;
+                    State::None
+                }
+                _ => return Err(error),
+            },
+        };
+        Ok(())
+    }
+
+    /// Checks whether the server that has just answered a request on `route` can wake the waiter.
+    pub fn check(&mut self, route: &Route, channel: &str, deadline: Instant) -> Health {
+        let (subscriber, partner, worked_at) = match &mut self.state {
+            State::Active {
+                subscriber,
+                partner,
+                worked_at,
+            } => (subscriber, partner, worked_at),
+            State::Unavailable(address) if address == route.server().address() => {
+                return Health::Settled;
+            }
+            State::Unavailable(_) | State::None => return Health::Missing,
+        };
+
+        let Some(connection) = route.connection() else {
+            return Health::Missing;
+        };
+        if *partner == Partner::Closed
+            || connection.endpoint().address != subscriber.endpoint().address
+        {
+            return Health::Missing;
+        }
+
+        let own = Partner::Open(connection.id());
+        if *partner == Partner::Next {
+            *partner = own;
+        }
+        if *partner == own && worked_at.elapsed() < TEST_AFTER {
+            return Health::Settled;
+        }
+
+        // Unlike PING, a repeated SUBSCRIBE needs no further permission.
+        let deadline = subscriber.idle_deadline(deadline);
+        if *partner != own || subscriber.subscribe(channel, deadline).is_err() {
+            self.silent_losses += 1;
+            return Health::Missing;
+        }
+
+        self.silent_losses = 0;
+        *worked_at = Instant::now();
+        if subscriber.take_message() {
+            Health::Woken
+        } else {
+            Health::Settled
+        }
+    }
+
+    /// Closes the request connection of a waiter that is going to sleep for a long time. The
+    /// connection of its next request will replace the subscription.
+    pub fn close_partner(&mut self, route: &mut Route) {
+        if let State::Active { partner, .. } = &mut self.state {
+            *partner = Partner::Closed;
+            route.take_connection();
         }
     }
 
     /// Discards any pending messages, and returns the mode for the next acquire request. Without a
     /// subscription, the mode is [`Mode::Look`], which tries the lock without joining the queue.
     pub fn next_mode(&mut self) -> Mode {
-        match self {
-            WaiterSubscription::None => Mode::Look,
-            WaiterSubscription::Refused(_) => Mode::Poll,
-            WaiterSubscription::Active(subscriber) => {
-                let is_open = subscriber.drain();
-                if is_open { Mode::Queue } else { Mode::Look }
-            }
+        let is_open = match &mut self.state {
+            State::None => false,
+            State::Active { subscriber, .. } => subscriber.drain(),
+            State::Unavailable(_) => return Mode::Poll,
+        };
+        if is_open {
+            return Mode::Queue;
         }
+
+        // Drop a closed connection, because it would stay readable and wake the run again.
+        self.state = State::None;
+        Mode::Look
     }
 
-    /// Discards any pending messages, and drops the connection if the server has closed it.
-    /// Otherwise, an unread message or an EOF would keep the socket readable and wake the run
-    /// again.
+    /// Discards any pending messages, which would otherwise wake the run again.
     pub fn drain(&mut self) {
-        if let WaiterSubscription::Active(subscriber) = self
-            && !subscriber.drain()
-        {
-            *self = WaiterSubscription::None;
-        }
+        self.next_mode();
     }
 
-    /// Whether `server` has already accepted or refused the subscription, so that there is no need
-    /// to try again.
-    pub fn is_settled_with(&self, server: &Server) -> bool {
-        match self {
-            WaiterSubscription::None => false,
-            WaiterSubscription::Active(subscriber) => {
-                subscriber.server().address() == server.address()
-            }
-            WaiterSubscription::Refused(address) => address == server.address(),
+    pub fn end(&mut self) {
+        self.state = State::None;
+    }
+
+    pub fn has_started(&self) -> bool {
+        !matches!(self.state, State::None)
+    }
+
+    pub fn socket(&self) -> Option<BorrowedFd<'_>> {
+        match &self.state {
+            State::Active { subscriber, .. } => Some(subscriber.as_fd()),
+            State::None | State::Unavailable(_) => None,
         }
     }
 }
 
-/// Whether a holder can subscribe on the connection that it uses for its renewals.
+/// The subscription of a holder, on the connection that it uses for its renewals.
 ///
-/// Using one connection for both renewals and messages saves a connection per holder, but requires
-/// RESP3. Some proxies accept the subscription and then fail the next request, so we assume that
-/// subscribing doesn't work until a renewal has succeeded on the subscribed connection. The table
-/// shows the resulting state after each event:
-///
-/// | State | Subscribing fails | Subscribing succeeds | Then a renewal succeeds |
-/// |---|---|---|---|
-/// | `Untested` | `Unsupported` | `Unsupported` | `Working` |
-/// | `Working` | `Working` | `Untested` | `Working` |
-///
-/// So if subscribing has never worked on a server, the holder tries it only once. If it has worked
-/// before, a single outage doesn't make the holder give up.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum HolderSubscription {
-    Untested,
-    Working,
-    Unsupported,
+/// Using one connection for both saves a connection per holder, and each renewal tests the
+/// subscription. However, it requires RESP3. Some proxies accept the subscription and then fail the
+/// next request, so subscribing has only worked once a renewal has succeeded on that connection.
+#[derive(Default)]
+pub struct HolderSubscription {
+    /// Whether the last attempt to subscribe has worked. If so, one failure is probably an outage.
+    has_worked: bool,
+    /// How long to wait after the last attempt, if it has failed, and when that attempt was made.
+    pause: Option<(Duration, Instant)>,
+    /// Whether subscribing has been put off because the server was slow.
+    is_postponed: bool,
+    /// A descriptor that is always readable. While it exists, it makes the run renew again soon.
+    reminder: Option<Wakeup>,
 }
 
 impl HolderSubscription {
-    /// Subscribes `connection` to `channel`. Does nothing if it is already subscribed, or if the
-    /// server doesn't support commands and Pub/Sub messages on the same connection.
-    ///
-    /// Returns whether the caller should renew the lease once more. The extra renewal picks up any
-    /// stop request that was published before we subscribed. It also reconnects if subscribing
-    /// broke the connection. If the renewal succeeds, the caller must call
-    /// [`HolderSubscription::confirm`].
-    pub fn subscribe(
-        &mut self,
-        connection: &mut Connection,
-        channel: &str,
-        deadline: Instant,
-    ) -> bool {
-        if connection.is_listening() {
-            return false;
-        }
+    /// Whether the holder isn't subscribed and should try to subscribe.
+    pub fn is_due(&self, route: &Route) -> bool {
+        let is_paused = self
+            .pause
+            .is_some_and(|(length, since)| since.elapsed() < length);
+        !is_paused && !is_listening(route)
+    }
 
-        match self {
-            HolderSubscription::Unsupported => false,
-            HolderSubscription::Untested => {
-                *self = HolderSubscription::Unsupported;
-                connection.listen(channel, deadline)
-            }
-            HolderSubscription::Working => {
-                if connection.listen(channel, deadline) {
-                    *self = HolderSubscription::Untested;
-                }
-                true
-            }
+    /// Tries to subscribe the route's connection to `channel`. The caller has to renew the lease
+    /// afterwards, to pick up any earlier stop request, and then call [`Self::confirm`].
+    pub fn subscribe(&mut self, route: &mut Route, channel: &str, deadline: Instant) {
+        // Without a connection, the caller's renewal opens one, and we subscribe after that.
+        let result = route.on_connection(|connection| connection.listen(channel, deadline));
+        self.is_postponed = false;
+
+        if result.is_some() && !mem::take(&mut self.has_worked) {
+            let length = match self.pause {
+                Some((previous, _)) => LONGEST_PAUSE.min(previous * 2),
+                None => FIRST_PAUSE,
+            };
+            self.pause = Some((length, Instant::now()));
         }
     }
 
-    /// Records that a renewal has succeeded on `connection`.
-    pub fn confirm(&mut self, connection: &Connection) {
-        if connection.is_listening() {
-            *self = HolderSubscription::Working;
+    /// Records that a renewal has succeeded on `route`.
+    pub fn confirm(&mut self, route: &Route) {
+        if is_listening(route) {
+            self.has_worked = true;
+            self.pause = None;
         }
     }
+
+    /// Puts off subscribing. The server may only have stalled for a moment, so the run renews again
+    /// soon. If the server stays slow, subscribing waits for a regular renewal that is fast.
+    pub fn postpone(&mut self) {
+        if !mem::replace(&mut self.is_postponed, true) {
+            self.remind();
+        }
+    }
+
+    /// Has the run renew again soon, because this renewal had to leave something undone.
+    pub fn remind(&mut self) {
+        self.reminder = Wakeup::new().ok();
+        if let Some(reminder) = &self.reminder {
+            reminder.notify();
+        }
+    }
+
+    pub fn cancel_reminder(&mut self) {
+        self.reminder = None;
+    }
+
+    pub fn reminder(&self) -> Option<BorrowedFd<'_>> {
+        self.reminder.as_ref().map(Wakeup::as_fd)
+    }
+}
+
+fn is_listening(route: &Route) -> bool {
+    route.connection().is_some_and(Connection::is_listening)
 }

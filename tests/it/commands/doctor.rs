@@ -437,6 +437,32 @@ fn all_connections_have_to_reach_the_primary() {
 }
 
 #[test]
+fn the_sentinels_in_the_url_have_to_give_a_real_majority() {
+    let watched = Watched::start();
+    let [a, b, c] = [0, 1, 2].map(|index| watched.sentinels[index].address());
+    let balancer = Proxy::start(a);
+    balancer.lead_to_each(&[a, b, c]);
+
+    for (sentinels, level, fragment) in [
+        (
+            &[balancer.address()][..],
+            "warning",
+            "stands for 1 of 3 Sentinels",
+        ),
+        (&[a, a], "warning", "stands for 1 of 3 Sentinels"),
+        (&[a, b, c, balancer.address()], "warning", "counted twice"),
+        (&[a, b], "ok", ""),
+    ] {
+        let url = crate::support::sentinel::url_of(sentinels);
+        let (actual, text, _) = finding(&url, "", "failover");
+        assert!(
+            actual == level && text.contains(fragment),
+            "{url}: {actual}: {text}"
+        );
+    }
+}
+
+#[test]
 fn all_sentinels_in_the_url_have_to_run() {
     let watched = Watched::start();
     assert_eq!(finding(&watched.url(), "", "failover").0, "ok");

@@ -44,7 +44,7 @@ fn a_forced_unlock_frees_at_once_and_the_old_holder_leaves_the_new_one_alone() {
 fn a_request_whose_reply_is_lost_does_not_reach_the_next_holder() {
     let server = Server::start();
     let digest = server
-        .text(&["SCRIPT", "LOAD", script::text("unlock")])
+        .text(&["SCRIPT", "LOAD", script::text("stop")])
         .unwrap();
     for flags in [&[][..], &["--force"]] {
         let proxy = Proxy::start(server.address());

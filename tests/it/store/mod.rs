@@ -2,6 +2,7 @@
 
 mod cluster;
 mod contract;
+mod following;
 mod kvrocks;
 mod local;
 mod records;

@@ -1,24 +1,28 @@
 //! A DNS server on loopback that can be slow or silent. Only root can start one, because the C
 //! library always sends its queries to port 53.
 
-use std::net::{Ipv4Addr, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 use std::sync::{Arc, Mutex, Weak};
 use std::thread;
 use std::time::Duration;
 
+use super::process::with_file;
+use super::proxy::Proxy;
+use super::scratch::Scratch;
+use super::tasklock::Tasklock;
 use super::{wait_for_some, wait_until};
 
 const HEADER_LENGTH: usize = 12;
 const TYPE_A: u8 = 1;
 
-/// Gives every name the same IPv4 address, at first 127.0.0.1.
+/// Gives every name the same IPv4 addresses, at first 127.0.0.1.
 pub(crate) struct NameServer {
     socket: Arc<UdpSocket>,
     state: Arc<Mutex<State>>,
 }
 
 struct State {
-    address: Ipv4Addr,
+    addresses: Vec<Ipv4Addr>,
     delay: Duration,
     is_silent: bool,
     queries: usize,
@@ -30,7 +34,7 @@ impl NameServer {
         let bind = |number| UdpSocket::bind((Ipv4Addr::new(127, 83, 0, number), 53)).ok();
         let socket = Arc::new(wait_for_some(|| (1..u8::MAX).find_map(bind)));
         let state = Arc::new(Mutex::new(State {
-            address: Ipv4Addr::LOCALHOST,
+            addresses: vec![Ipv4Addr::LOCALHOST],
             delay: Duration::ZERO,
             is_silent: false,
             queries: 0,
@@ -48,7 +52,15 @@ impl NameServer {
     }
 
     pub(crate) fn point_to(&self, address: Ipv4Addr) {
-        self.state.lock().unwrap().address = address;
+        self.state.lock().unwrap().addresses = vec![address];
+    }
+
+    pub(crate) fn point_to_proxies<'a>(&self, proxies: impl IntoIterator<Item = &'a Proxy>) {
+        let address_of = |proxy: &Proxy| match proxy.address().ip() {
+            IpAddr::V4(address) => address,
+            IpAddr::V6(address) => panic!("{address} doesn't fit in an A record"),
+        };
+        self.state.lock().unwrap().addresses = proxies.into_iter().map(address_of).collect();
     }
 
     pub(crate) fn delay_answers(&self, delay: Duration) {
@@ -65,6 +77,25 @@ impl NameServer {
     }
 }
 
+/// Starts tasklock with its own /etc/resolv.conf.
+pub(crate) struct Host {
+    scratch: Scratch,
+}
+
+impl Host {
+    pub(crate) fn with_resolv_conf(content: &str) -> Host {
+        let scratch = Scratch::new();
+        scratch.write("resolv.conf", content);
+        Host { scratch }
+    }
+
+    pub(crate) fn tasklock(&self, url: &str, args: &str) -> Tasklock {
+        let resolv_conf = with_file("/etc/resolv.conf", &self.scratch.file("resolv.conf"));
+        let tasklock = Tasklock::new().args(args.split(' '));
+        tasklock.env("TASKLOCK_URL", url).under(resolv_conf)
+    }
+}
+
 /// Answers queries until the [`NameServer`] has been dropped.
 fn serve(socket: &Arc<UdpSocket>, state: &Weak<Mutex<State>>) {
     let mut buffer = [0; 512];
@@ -76,7 +107,7 @@ fn serve(socket: &Arc<UdpSocket>, state: &Weak<Mutex<State>>) {
             continue;
         }
 
-        let response = response_to(&buffer[..length], state.address);
+        let response = response_to(&buffer[..length], &state.addresses);
         let delay = state.delay;
         let socket = Arc::clone(socket);
         thread::spawn(move || {
@@ -87,17 +118,18 @@ fn serve(socket: &Arc<UdpSocket>, state: &Weak<Mutex<State>>) {
 }
 
 /// Builds a response as in RFC 1035, section 4.1. Only a query for an A record gets an answer.
-fn response_to(query: &[u8], address: Ipv4Addr) -> Vec<u8> {
+fn response_to(query: &[u8], addresses: &[Ipv4Addr]) -> Vec<u8> {
     // The question is a name that ends with a zero, two bytes for the type and two for the class.
     let body = &query[HEADER_LENGTH..];
     let name_length = body.iter().position(|byte| *byte == 0).unwrap() + 1;
     let question = &body[..name_length + 4];
     let wants_ipv4 = question[name_length + 1] == TYPE_A;
+    let answers = if wants_ipv4 { addresses } else { &[] };
 
     let mut response = query[..2].to_vec();
-    response.extend([0x81, 0x80, 0, 1, 0, u8::from(wants_ipv4), 0, 0, 0, 0]);
+    response.extend([0x81, 0x80, 0, 1, 0, answers.len() as u8, 0, 0, 0, 0]);
     response.extend(question);
-    if wants_ipv4 {
+    for address in answers {
         response.extend([0xc0, 12, 0, TYPE_A, 0, 1, 0, 0, 0, 0, 0, 4]);
         response.extend(address.octets());
     }

@@ -3,6 +3,7 @@
 //! It handles whole requests and replies, in whatever pieces they arrive. On a TLS connection it sees
 //! only pieces: there, it can neither lose a certain reply nor hold a certain request.
 
+use std::array;
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -54,6 +55,20 @@ pub(crate) struct Proxy {
 
 impl Proxy {
     pub(crate) fn start(server: SocketAddr) -> Proxy {
+        Proxy::at((Ipv4Addr::LOCALHOST, free_port()).into(), server)
+    }
+
+    /// Starts a proxy for each server. They share a port, so one host name can stand for all of
+    /// them, and their addresses are 127.0.0.2, 127.0.0.3 and so on.
+    pub(crate) fn on_one_port<const N: usize>(servers: [SocketAddr; N]) -> [Proxy; N] {
+        let port = free_port();
+        array::from_fn(|index| {
+            let address = Ipv4Addr::new(127, 0, 0, 2 + index as u8);
+            Proxy::at((address, port).into(), servers[index])
+        })
+    }
+
+    fn at(address: SocketAddr, server: SocketAddr) -> Proxy {
         let state = Mutex::new(State::default());
         let proxy = Proxy {
             shared: Arc::new(Shared {
@@ -61,7 +76,7 @@ impl Proxy {
                 state,
                 changed: Condvar::new(),
             }),
-            address: (Ipv4Addr::LOCALHOST, free_port()).into(),
+            address,
             acceptor: Mutex::new(None),
         };
         proxy.accept();

@@ -8,7 +8,7 @@ use crate::commands::doctor::{Finding, see};
 use crate::model::duration::show_duration;
 use crate::model::lease::Timing;
 use crate::store;
-use crate::store::redis::{Probe, Target, Topology};
+use crate::store::redis::{Probe, SentinelReport, Target, Topology};
 
 /// How long it takes to promote a replica once the master's failure has been detected.
 const PROMOTION_TIME: Duration = Duration::from_secs(5);
@@ -58,22 +58,61 @@ pub fn failover(probe: &mut Probe, timing: Timing) -> Finding {
     }
 }
 
-/// Checks that every Sentinel replies, and that they would detect a failed master soon enough.
+/// Checks that every Sentinel replies, that their majority is a real one, and that they would detect
+/// a failed master soon enough.
 fn sentinel_failover(probe: &Probe, timing: Timing) -> Finding {
     const SETTING: &str = "down-after-milliseconds";
 
-    let replies = probe.ask_sentinels(timing.store_timeout.min(STANDBY_TIMEOUT));
-    match replies.into_iter().collect::<store::Result<Vec<_>>>() {
-        Ok(views) => {
-            // The Sentinels normally share their settings, so check only the first one.
-            let value = views.first().and_then(|master| master.get(SETTING));
-            judge_detection_time(SETTING, value, timing)
+    let report = match probe.ask_sentinels(timing.store_timeout.min(STANDBY_TIMEOUT)) {
+        Ok(report) => report,
+        Err(error) => {
+            return Finding::warning(
+                format!("a Sentinel is missing: {error}"),
+                "start it again: jobs can start only while a majority of the Sentinels in the URL \
+                 reply",
+            );
         }
-        Err(error) => Finding::warning(
-            format!("a Sentinel is missing: {error}"),
-            "start it again: jobs can start only while a majority of the Sentinels in the URL reply",
-        ),
+    };
+    if let Some(finding) = false_majority(&report) {
+        return finding;
     }
+
+    // The Sentinels normally share their settings, so check only the first one.
+    let value = report.views.first().and_then(|master| master.get(SETTING));
+    judge_detection_time(SETTING, value, timing)
+}
+
+/// Warns if the Sentinels that make up a majority of the URL could all be unaware of a failover.
+fn false_majority(report: &SentinelReport) -> Option<Finding> {
+    let others = report
+        .views
+        .iter()
+        .filter_map(|master| master.get("num-other-sentinels")?.parse::<usize>().ok());
+    let actual = others.max()? + 1;
+    let listed = report.count;
+
+    // A failover needs a majority of all Sentinels, so at most the rest can be unaware of it.
+    let unaware = actual - (actual / 2 + 1);
+    let (problem, advice) = if listed > actual {
+        (
+            "one of them may be counted twice",
+            "list each Sentinel only once in the URL, by a name or address of its own",
+        )
+    } else if listed / 2 < unaware {
+        (
+            "that is too few for a real majority",
+            "list every Sentinel in the URL, or use a name that resolves to all of them; a load \
+             balancer counts as one",
+        )
+    } else {
+        return None;
+    };
+
+    let text = format!(
+        "the URL stands for {listed} of {actual} Sentinels: {problem}, so two \
+         jobs can overlap during a network partition"
+    );
+    Some(Finding::warning(text, advice))
 }
 
 /// Checks that the Cluster would detect a failed master soon enough.

@@ -8,41 +8,41 @@ use redis::{ErrorKind, RedisError};
 
 use super::server::{Server, Topology};
 use crate::model::printable;
-use crate::store::redis::error::{Error, LookupError, NetworkError, Refusal};
+use crate::store::redis::error::{Error, LookupError, NetworkError, Rejection};
 
 /// Phrases that identify each kind of error reply. The first matching row wins.
 ///
 /// The error code at the start of a reply isn't enough, because many replies use the generic code
 /// ERR. Also, before Redis 7, errors raised inside a script have their code in the middle of the
 /// text.
-const REFUSALS: &[(Refusal, &[&str])] = &[
-    (Refusal::NeedlessCredentials, &["without any password"]),
+const REJECTIONS: &[(Rejection, &[&str])] = &[
+    (Rejection::NeedlessCredentials, &["without any password"]),
     (
-        Refusal::WrongCredentials,
+        Rejection::WrongCredentials,
         &["NOAUTH", "WRONGPASS", "unauthenticated"],
     ),
     (
-        Refusal::NoPermission,
+        Rejection::NoPermission,
         &["NOPERM", "The user executing the script", "ACL failure"],
     ),
-    (Refusal::ProtectedMode, &["protected mode"]),
-    (Refusal::NotACluster, &["cluster support disabled"]),
-    (Refusal::DatabaseInCluster, &["SELECT is not allowed"]),
+    (Rejection::ProtectedMode, &["protected mode"]),
+    (Rejection::NotACluster, &["cluster support disabled"]),
+    (Rejection::DatabaseInCluster, &["SELECT is not allowed"]),
     // A server that isn't a Sentinel replies with "unknown command 'SENTINEL'".
-    (Refusal::NotASentinel, &["SENTINEL"]),
-    (Refusal::NoScripting, &["find scripting engine"]),
+    (Rejection::NotASentinel, &["SENTINEL"]),
+    (Rejection::NoScripting, &["find scripting engine"]),
     (
-        Refusal::UnknownCommand,
+        Rejection::UnknownCommand,
         &["unknown command", "command called from"],
     ),
-    (Refusal::Replica, &["READONLY"]),
-    (Refusal::WrongType, &["WRONGTYPE"]),
-    (Refusal::NoSuchDatabase, &["DB index", "out of range"]),
-    (Refusal::UnknownScript, &["NOSCRIPT"]),
-    (Refusal::ScriptFailed, &[" user_script:"]),
-    (Refusal::HashSlotMoving, &["TRYAGAIN"]),
+    (Rejection::Replica, &["READONLY"]),
+    (Rejection::WrongType, &["WRONGTYPE"]),
+    (Rejection::NoSuchDatabase, &["DB index", "out of range"]),
+    (Rejection::UnknownScript, &["NOSCRIPT"]),
+    (Rejection::ScriptFailed, &[" user_script:"]),
+    (Rejection::HashSlotMoving, &["TRYAGAIN"]),
     (
-        Refusal::Outage,
+        Rejection::Outage,
         &[
             "BUSY",
             "CLUSTERDOWN",
@@ -85,15 +85,15 @@ fn classify_reply(server: &Server, code: &str, detail: &str) -> Error {
     // With Sentinel or a Cluster, reaching a replica means that a failover is in progress. READONLY
     // then counts as an outage instead of a mistake in the URL.
     let can_fail_over = server.topology() != Topology::Standalone;
-    let refusal = REFUSALS
+    let rejection = REJECTIONS
         .iter()
-        .filter(|(refusal, _)| !(can_fail_over && *refusal == Refusal::Replica))
+        .filter(|(rejection, _)| !(can_fail_over && *rejection == Rejection::Replica))
         .find(|(_, phrases)| phrases.iter().any(|phrase| reply.contains(phrase)))
-        .map_or(Refusal::Unknown, |&(refusal, _)| refusal);
+        .map_or(Rejection::Unknown, |&(rejection, _)| rejection);
 
-    Error::Refused {
+    Error::Rejected {
         server: Box::new(server.clone()),
-        refusal,
+        rejection,
         reply,
     }
 }
@@ -158,6 +158,8 @@ fn classify_transport_error(server: &Server, error: &RedisError) -> Error {
         cause.clone()
     } else if error.is_timeout() {
         NetworkError::ReplyTimeout
+    } else if io_kind == Some(io::ErrorKind::ConnectionRefused) {
+        NetworkError::Refused
     } else if error.is_connection_dropped() && !error.is_connection_refusal() {
         NetworkError::Closed
     } else if io_kind == Some(io::ErrorKind::PermissionDenied) {
@@ -168,13 +170,13 @@ fn classify_transport_error(server: &Server, error: &RedisError) -> Error {
     Error::Unreachable { server, cause }
 }
 
-pub fn io_error(error: &RedisError) -> Option<&io::Error> {
+fn io_error(error: &RedisError) -> Option<&io::Error> {
     // The redis crate keeps the source in an `Arc`, so that its errors can be cloned.
     let shared: &Arc<dyn StdError + Send + Sync> = error.source()?.downcast_ref()?;
     shared.downcast_ref()
 }
 
-pub fn tls_error(error: &RedisError) -> Option<&rustls::Error> {
+fn tls_error(error: &RedisError) -> Option<&rustls::Error> {
     inner_error(error)
 }
 

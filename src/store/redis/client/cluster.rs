@@ -1,160 +1,46 @@
-//! Routes a command to the Redis Cluster node that holds its keys.
+//! Reads what Redis Cluster nodes say about each other.
 //!
 //! A run uses only one hash slot, so we don't keep a slot map. We send the first command to any
 //! node, follow that node's redirection, and then stay connected to the right node.
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use redis::{
-    Cmd, ErrorKind, RedisError, RedisResult, ServerErrorKind, Value, cmd, from_redis_value,
-    from_redis_value_ref,
+    Cmd, ErrorKind, RedisError, ServerErrorKind, Value, cmd, from_redis_value, from_redis_value_ref,
 };
 
-use super::classify::classify;
 use super::connection::Connection;
-use super::deadline::halfway;
-use super::server::{Server, Topology};
-use super::target::Target;
-use crate::store::redis::error::{Error, Result};
-
-/// How many redirections to follow for one command. There has to be a limit, because the nodes may
-/// briefly redirect to each other in a loop while the Cluster is being reconfigured.
-const REDIRECTIONS_MAX: u32 = 5;
-
-/// How long to wait before fetching the list of Cluster nodes for the first time. We need the list
-/// in case the nodes in the URL go down. The delay lets short runs skip that round trip.
-const FIRST_DISCOVERY_AFTER: Duration = Duration::from_secs(1);
-const DISCOVERY_INTERVAL: Duration = Duration::from_mins(1);
+use super::server::Server;
 
 /// The placeholder that a node announces if the Cluster prefers host names but the node has none.
 const UNKNOWN_HOST: &str = "?";
 
-/// The known nodes of a Cluster. This is also used for a standalone server, because that server may
-/// turn out to be a Cluster node.
-pub struct Nodes {
-    /// The servers in the URL, plus the nodes that we have discovered. This list is never empty,
-    /// because a [`Target`] has at least one server and nodes are never removed.
-    known: Vec<Server>,
-    is_cluster: bool,
-    next_discovery_at: Instant,
-}
-
-impl Nodes {
-    pub fn new(target: &Target) -> Nodes {
-        Nodes {
-            known: target.servers().cloned().collect(),
-            is_cluster: target.topology() == Topology::Cluster,
-            next_discovery_at: Instant::now() + FIRST_DISCOVERY_AFTER,
-        }
-    }
-
-    pub fn is_cluster(&self) -> bool {
-        self.is_cluster
-    }
-
-    /// Returns the next known node, in round-robin order.
-    pub fn rotate(&mut self) -> Server {
-        self.known.rotate_left(1);
-        self.known[0].clone()
-    }
-
-    /// Sends a command and follows any redirections. Afterwards, `connection` points at the last
-    /// node that was tried.
-    pub fn query(
-        &mut self,
-        connection: &mut Connection,
-        command: &Cmd,
-        deadline: Instant,
-    ) -> Result<Value> {
-        let mut is_ask_redirection = false;
-        for _ in 0..=REDIRECTIONS_MAX {
-            // Leave time to try another node in case this node doesn't reply.
-            let node_deadline = if self.is_cluster {
-                halfway(deadline)
-            } else {
-                deadline
-            };
-
-            let result = if is_ask_redirection {
-                query_importing_node(connection, command, node_deadline)
-            } else {
-                connection.query_raw(command, node_deadline)
-            };
-            let error = match result {
-                Ok(reply) => {
-                    self.discover_if_due(connection, deadline);
-                    return Ok(reply);
-                }
-                Err(error) => error,
-            };
-
-            let Some(node) = redirection_target(connection, &error, node_deadline) else {
-                return Err(classify(connection.server(), &error));
-            };
-            is_ask_redirection = error.kind() == ErrorKind::Server(ServerErrorKind::Ask);
-            self.is_cluster = true;
-            *connection = Connection::new(node);
-        }
-        Err(Error::RedirectionLoop)
-    }
-
-    pub fn postpone_discovery(&mut self) {
-        self.next_discovery_at = Instant::now() + DISCOVERY_INTERVAL;
-    }
-
-    fn discover_if_due(&mut self, connection: &mut Connection, deadline: Instant) {
-        if !self.is_cluster || Instant::now() < self.next_discovery_at {
-            return;
-        }
-        self.postpone_discovery();
-
-        // The Redis user may not be allowed to run CLUSTER SLOTS. In that case, make do with the
-        // nodes in the URL.
-        let Ok(reply) = connection.query(&slots_command(), halfway(deadline)) else {
-            return;
-        };
-        for shard in parse_shards(reply, connection.server()) {
-            for node in shard.master.into_iter().chain(shard.replicas) {
-                add_if_new(&mut self.known, node);
-            }
-        }
-    }
-}
-
-/// Sends a command after an ASK redirection. A node that is still importing a hash slot accepts
-/// commands for that slot only if they are preceded by `ASKING`.
-fn query_importing_node(
-    connection: &mut Connection,
-    command: &Cmd,
-    deadline: Instant,
-) -> RedisResult<Value> {
-    connection.query_raw::<()>(&cmd("ASKING"), deadline)?;
-    connection.query_raw(command, deadline)
-}
-
-/// If `error` is a redirection, returns the node that it points to.
+/// If `error` is a redirection, returns the node that it points to, and whether it is an `ASK`.
 ///
 /// The node's address normally looks like `10.0.0.1:6379` or `::1:6379`. It can also be `:6379` for
 /// a node on the same host, or `?:6379` for a node without a host name.
-fn redirection_target(
+pub fn redirection(
     connection: &mut Connection,
     error: &RedisError,
     deadline: Instant,
-) -> Option<Server> {
+) -> Option<(Server, bool)> {
     let (node, hash_slot) = error.redirect_node()?;
     let (host, port) = node.rsplit_once(':')?;
     let port = port.parse().ok()?;
+    let is_asking = error.kind() == ErrorKind::Server(ServerErrorKind::Ask);
 
+    let source = connection.endpoint().server.clone();
     if host != UNKNOWN_HOST {
-        return Some(connection.server().referral(host.to_owned(), port));
+        return Some((source.referral(host.to_owned(), port), is_asking));
     }
 
     // Look up the node's IP address with CLUSTER SLOTS. If that fails, assume that the node is on
     // the current host. Passing an empty host name to `referral` selects that host.
     let master = look_up_master(connection, hash_slot, deadline);
-    Some(master.unwrap_or_else(|| connection.server().referral(String::new(), port)))
+    let node = master.unwrap_or_else(|| source.referral(String::new(), port));
+    Some((node, is_asking))
 }
 
 fn look_up_master(
@@ -163,7 +49,7 @@ fn look_up_master(
     deadline: Instant,
 ) -> Option<Server> {
     let reply = connection.query(&slots_command(), deadline).ok()?;
-    let mut shards = parse_shards(reply, connection.server());
+    let mut shards = parse_shards(reply, &connection.endpoint().server);
     shards
         .find(|shard| shard.hash_slots.contains(&hash_slot))?
         .master
@@ -183,8 +69,18 @@ pub fn masters(reply: Value, source: &Server) -> Vec<Server> {
     masters
 }
 
+/// Like [`masters`], but the replicas follow. The masters come first because they are the least
+/// likely to have left the Cluster by the time we need them.
+pub fn nodes(reply: Value, source: &Server) -> Vec<Server> {
+    let mut nodes = masters(reply.clone(), source);
+    for replica in parse_shards(reply, source).flat_map(|shard| shard.replicas) {
+        add_if_new(&mut nodes, replica);
+    }
+    nodes
+}
+
 fn add_if_new(nodes: &mut Vec<Server>, node: Server) {
-    if nodes.iter().all(|known| known.address() != node.address()) {
+    if !nodes.iter().any(|known| known.is_same_as(&node)) {
         nodes.push(node);
     }
 }

@@ -1,100 +1,108 @@
-//! Sends commands to one server, and reconnects when necessary.
+//! The Redis protocol on one open connection: commands, replies and Pub/Sub messages.
 
+use std::io::{ErrorKind, Read};
 use std::os::fd::{AsFd, BorrowedFd};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
-use std::{io, mem};
+use std::{mem, slice};
 
-use redis::{Cmd, FromRedisValue, RedisError, RedisResult, cmd};
-use socket2::SockAddr;
+use redis::{Cmd, FromRedisValue, Parser, PushKind, RedisResult, Value, cmd, from_redis_value};
 
-use super::classify::{classify, io_error, tls_error};
-use super::deadline::first_share;
-use super::link::Link;
-use super::resolver::resolve;
-use super::server::{Login, Server};
-use super::socket::Socket;
-use crate::model::duration::millis;
+use super::classify::classify;
+use super::server::{Endpoint, Login};
+use super::socket::{Blocking, Socket};
+use super::stream::Stream;
 use crate::store::redis::error::Result;
 
-/// How long to wait for a reply on a reused connection before opening a new connection. A firewall
-/// may have silently dropped the connection while it was idle.
-const REUSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long to wait for a reply on a connection that has been idle. A firewall may have silently
+/// dropped the connection in the meantime.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// When a host has several addresses, how long to wait for a connection before trying the next
-/// address.
-const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(100);
+/// Tells a connection from every other connection of this process.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct ConnectionId(u64);
 
-/// A function that sends a command on a link and reads the reply. It may be called more than once.
-type Exchange<'a, T> = &'a dyn Fn(&mut Link) -> RedisResult<T>;
-
-/// A connection that is opened by the first command, and reopened after an error.
+/// An open connection to one address. It must be dropped after any error other than an error reply,
+/// because a late reply could be mistaken for the reply to the next command.
 pub struct Connection {
-    server: Server,
-    /// The open socket and its protocol state, or `None` while we're disconnected.
-    link: Option<Link>,
-    /// The addresses from the last successful DNS lookup, in the order we should try them.
-    addresses: Vec<SockAddr>,
+    id: ConnectionId,
+    endpoint: Endpoint,
+    stream: Stream,
+    parser: Parser,
     last_round_trip: Duration,
-    /// Whether a command has failed without a reply. The server may still execute such a command.
-    has_lost_reply: bool,
+    /// Whether we have subscribed to a channel. If so, Pub/Sub messages can arrive between replies.
+    is_listening: bool,
+    /// Whether we skipped a Pub/Sub message while waiting for a reply.
+    has_skipped_message: bool,
 }
 
 impl Connection {
-    pub fn new(server: Server) -> Connection {
-        Connection {
-            server,
-            link: None,
-            addresses: Vec::new(),
+    /// Connects to `endpoint` and logs in.
+    pub fn open(endpoint: Endpoint, deadline: Instant) -> Result<Connection> {
+        let socket = Socket::connect(&endpoint.address, deadline)
+            .map_err(|error| classify(&endpoint.server, &error.into()))?;
+        Connection::log_in(endpoint, socket, deadline)
+    }
+
+    /// Sets up a new socket: logs in and selects the database, in a single round trip.
+    ///
+    /// Pipelining the first request with the login would save a round trip, but it isn't safe.
+    /// Redis executes pipelined commands even if an earlier one has failed, so the request could
+    /// take a lock as the default user, or in database 0.
+    pub(super) fn log_in(
+        endpoint: Endpoint,
+        socket: Socket,
+        deadline: Instant,
+    ) -> Result<Connection> {
+        static NEXT_ID: AtomicU64 = AtomicU64::new(0);
+
+        let stream = Stream::new(&endpoint.server, socket)
+            .map_err(|error| classify(&endpoint.server, &error.into()))?;
+        let setup = login_commands(endpoint.server.login());
+        let mut connection = Connection {
+            id: ConnectionId(NEXT_ID.fetch_add(1, Ordering::Relaxed)),
+            endpoint,
+            stream,
+            parser: Parser::new(),
             last_round_trip: Duration::ZERO,
-            has_lost_reply: false,
+            is_listening: false,
+            has_skipped_message: false,
+        };
+
+        if !setup.is_empty() {
+            let result = connection.pipeline(&setup, deadline);
+            connection.classified(result)?;
         }
+        Ok(connection)
     }
 
-    pub fn server(&self) -> &Server {
-        &self.server
+    pub fn id(&self) -> ConnectionId {
+        self.id
     }
 
-    pub fn is_open(&self) -> bool {
-        self.link.is_some()
+    pub fn endpoint(&self) -> &Endpoint {
+        &self.endpoint
     }
 
-    pub fn close(&mut self) {
-        self.link = None;
-    }
-
-    /// Moves the open socket, if any, to a new `Connection`. The next command on `self` reconnects.
-    pub fn split_off(&mut self) -> Connection {
-        Connection {
-            link: self.link.take(),
-            ..Connection::new(self.server.clone())
-        }
-    }
-
-    pub fn socket(&self) -> Option<BorrowedFd<'_>> {
-        self.link.as_ref().map(Link::as_fd)
-    }
-
-    /// The DER-encoded certificate that the server presented on the open connection.
+    /// The DER-encoded certificate that the server presented.
     pub fn server_certificate(&self) -> Option<&[u8]> {
-        Some(self.link.as_ref()?.server_certificate()?)
+        Some(self.stream.server_certificate()?)
     }
 
-    /// How long the last command took, not counting the time to connect.
-    pub fn last_round_trip(&self) -> Duration {
+    pub(super) fn last_round_trip(&self) -> Duration {
         self.last_round_trip
     }
 
-    /// Whether any command has gone unanswered since this method was last called, even if a retry
-    /// succeeded.
-    pub fn take_lost_reply(&mut self) -> bool {
-        mem::take(&mut self.has_lost_reply)
+    /// When to stop waiting for a reply if this connection may have been dropped while it was idle.
+    pub fn idle_deadline(&self, deadline: Instant) -> Instant {
+        // Give a slow server more time, or we would reconnect for every command.
+        let timeout = IDLE_TIMEOUT.max(self.last_round_trip * 2);
+        deadline.min(Instant::now() + timeout)
     }
 
-    /// Sends a command. The command must be idempotent, because it is repeated if the connection
-    /// breaks.
     pub fn query<T: FromRedisValue>(&mut self, command: &Cmd, deadline: Instant) -> Result<T> {
-        self.query_raw(command, deadline)
-            .map_err(|error| classify(&self.server, &error))
+        let result = self.query_raw(command, deadline);
+        self.classified(result)
     }
 
     /// Like [`Connection::query`], but returns the redis crate's original error, for callers that
@@ -104,179 +112,144 @@ impl Connection {
         command: &Cmd,
         deadline: Instant,
     ) -> RedisResult<T> {
-        self.exchange(deadline, &|link| link.query(command))
+        let reply = self.pipeline(slice::from_ref(command), deadline)?;
+        Ok(from_redis_value(reply)?)
     }
 
-    /// Sends a read-only command. If the server demands a password, this logs in on the same
-    /// connection and repeats the command.
-    pub(super) fn query_with_login_on_demand<T: FromRedisValue>(
+    /// Logs in and sends `command` in the same round trip. The command must be read-only, because
+    /// the server receives the command even if the login fails.
+    pub(super) fn log_in_and_query<T: FromRedisValue>(
         &mut self,
-        command: &Cmd,
         login: &Login,
+        command: &Cmd,
         deadline: Instant,
     ) -> RedisResult<T> {
-        self.exchange(deadline, &|link| match link.query(command) {
-            Err(error) if error.code() == Some("NOAUTH") => link.log_in_and_query(login, command),
-            reply => reply,
-        })
+        let mut commands = login_commands(login);
+        commands.push(command.clone());
+
+        let reply = self.pipeline(&commands, deadline)?;
+        Ok(from_redis_value(reply)?)
     }
 
-    /// Waits up to `wait` for `wanted` replicas to acknowledge this connection's last write, and
-    /// returns how many have done so.
-    pub fn wait_for_replicas(
-        &mut self,
-        wanted: u32,
-        wait: Duration,
-        deadline: Instant,
-    ) -> Result<u32> {
-        // Don't reconnect. A new connection hasn't written anything, so WAIT would always succeed.
-        let Some(link) = self.link.take() else {
-            return Ok(0);
-        };
-
-        // For WAIT, a timeout of zero means forever.
-        let command = cmd("WAIT").arg(wanted).arg(millis(wait).max(1)).take();
-        self.exchange_on(link, deadline, &|link| link.query(&command))
-            .map_err(|error| classify(&self.server, &error))
+    /// Subscribes to `channel`. Afterwards, the connection accepts no other commands, but this
+    /// method can be called again.
+    pub fn subscribe(&mut self, channel: &str, deadline: Instant) -> Result<()> {
+        self.is_listening = true;
+        self.query::<Value>(cmd("SUBSCRIBE").arg(channel), deadline)?;
+        Ok(())
     }
 
-    /// Tries to subscribe the open connection to `channel` while keeping it usable for commands.
-    /// Returns whether that worked.
-    pub fn listen(&mut self, channel: &str, deadline: Instant) -> bool {
-        let Some(link) = self.link.take() else {
-            return false;
-        };
+    /// Subscribes to `channel` while keeping the connection usable for other commands. If the
+    /// server refuses, this still returns `Ok`, but [`Connection::is_listening`] stays false.
+    pub fn listen(&mut self, channel: &str, deadline: Instant) -> Result<()> {
+        // In RESP2, a subscribed connection accepts no other commands, so switch to RESP3 first.
+        // Some proxies accept HELLO but carry on in RESP2. Maps and pushes exist only in RESP3, so
+        // the type of each reply shows whether the switch has really happened.
+        for command in [cmd("HELLO").arg(3), cmd("SUBSCRIBE").arg(channel)] {
+            match self.query(command, self.idle_deadline(deadline)) {
+                Ok(Value::Map(_) | Value::Push { .. }) => {}
+                Err(error) if !error.is_reply() => return Err(error),
+                Ok(_) | Err(_) => return Ok(()),
+            }
+        }
 
-        let result = self.exchange_on(link, deadline, &|link| link.listen(channel));
-        result.is_ok() && self.is_listening()
+        self.is_listening = true;
+        Ok(())
     }
 
     pub fn is_listening(&self) -> bool {
-        self.link.as_ref().is_some_and(Link::is_listening)
+        self.is_listening
     }
 
     /// Whether a Pub/Sub message arrived while we were reading replies. The message has already
-    /// been read from the socket, so polling the socket wouldn't detect it.
+    /// been read from the socket, so polling the socket won't detect it.
     pub fn take_message(&mut self) -> bool {
-        self.link.as_mut().is_some_and(Link::take_message)
+        // Set an expired deadline, so that the parser reads only what is already in its buffer.
+        self.stream.set_blocking(Blocking::Until(Instant::now()));
+        mem::take(&mut self.has_skipped_message) || self.read_value().is_ok()
     }
 
     /// Discards all pending input, and returns whether the connection is still open.
     pub fn drain(&mut self) -> bool {
-        self.link.as_mut().is_some_and(Link::drain)
-    }
+        self.stream.set_blocking(Blocking::Never);
+        self.stream.reset_size_limit();
 
-    /// Runs `exchange` on the open link. If there is no link, or it fails with an I/O error,
-    /// connects again and runs `exchange` on the new link.
-    fn exchange<T>(&mut self, deadline: Instant, exchange: Exchange<T>) -> RedisResult<T> {
-        if let Some(link) = self.link.take() {
-            // Give a slow server more time, or we would reconnect for every command.
-            let timeout = REUSE_TIMEOUT.max(self.last_round_trip * 2);
-            let reuse_deadline = deadline.min(Instant::now() + timeout);
-
-            match self.exchange_on(link, reuse_deadline, exchange) {
-                Err(error) if error.is_io_error() && Instant::now() < deadline => {}
-                result => return result,
+        loop {
+            match self.stream.read(&mut [0; 1024]) {
+                Ok(0) => return false,
+                Ok(_) => {}
+                Err(error) => return error.kind() == ErrorKind::WouldBlock,
             }
         }
-
-        self.update_addresses(deadline)?;
-        self.try_each_address(deadline, exchange)
     }
 
-    /// Looks up the server's addresses, and puts any new ones first. Addresses that we already knew
-    /// keep their order, so unresponsive ones stay at the back.
-    fn update_addresses(&mut self, deadline: Instant) -> io::Result<()> {
-        let mut addresses = resolve(self.server.address(), deadline)?;
-        addresses.sort_by_key(|address| self.addresses.iter().position(|known| known == address));
-        self.addresses = addresses;
-        Ok(())
+    fn classified<T>(&self, result: RedisResult<T>) -> Result<T> {
+        result.map_err(|error| classify(&self.endpoint.server, &error))
     }
 
-    /// Tries each of the server's addresses until the server replies. Each attempt uses the first
-    /// address in the list. If it fails, that address is moved to the back.
-    fn try_each_address<T>(&mut self, deadline: Instant, exchange: Exchange<T>) -> RedisResult<T> {
-        let mut errors = Vec::new();
-        for untried in (1..=self.addresses.len()).rev() {
-            let is_last = untried == 1;
-            let attempt_deadline = first_share(deadline, untried);
-            let connect_timeout = if is_last {
-                Duration::MAX
-            } else {
-                NEXT_ADDRESS_AFTER
-            };
-
-            let result = Socket::connect(&self.addresses[0], connect_timeout, attempt_deadline)
-                .map_err(RedisError::from)
-                .and_then(|socket| Link::new(&self.server, socket))
-                .and_then(|link| self.exchange_on(link, attempt_deadline, exchange));
-            match result {
-                Err(error) if error.is_io_error() => errors.push(error),
-                result => return result,
-            }
-
-            if !is_last {
-                self.addresses.rotate_left(1);
-            }
-        }
-
-        // `errors` is empty only if the lookup returned no addresses.
-        let error = errors.into_iter().max_by_key(progress);
-        Err(error.unwrap_or_else(|| io::Error::from(io::ErrorKind::NotFound).into()))
-    }
-
-    /// Runs `exchange` on `link`, and keeps the link for the next command if that is safe.
-    fn exchange_on<T>(
-        &mut self,
-        mut link: Link,
-        deadline: Instant,
-        exchange: Exchange<T>,
-    ) -> RedisResult<T> {
-        link.set_deadline(deadline);
+    /// Sends several commands at once. Returns the first error, or the last reply if they all
+    /// succeed.
+    fn pipeline(&mut self, commands: &[Cmd], deadline: Instant) -> RedisResult<Value> {
         let sent_at = Instant::now();
-        let result = exchange(&mut link);
-        self.last_round_trip = sent_at.elapsed();
-        self.has_lost_reply |= result.as_ref().is_err_and(RedisError::is_io_error);
+        self.stream.set_blocking(Blocking::Until(deadline));
+        let packed: Vec<u8> = commands.iter().flat_map(Cmd::get_packed_command).collect();
+        self.stream.send(&packed)?;
 
-        // Drop the link after an I/O error, because a late reply could be mistaken for the next
-        // one. Also drop it after an error reply: there may have been a failover, and the host name
-        // may now point to another server. The exception is NOSCRIPT, which is routine.
-        let is_reusable = match &result {
-            Ok(_) => true,
-            Err(error) => error.code() == Some("NOSCRIPT"),
-        };
-        if is_reusable {
-            self.link = Some(link);
+        let mut reply = Value::Nil;
+        for _ in commands {
+            let value = self.read_reply()?;
+            self.last_round_trip = sent_at.elapsed();
+            reply = value.extract_error()?;
         }
-        result
+        Ok(reply)
+    }
+
+    fn read_reply(&mut self) -> RedisResult<Value> {
+        loop {
+            let value = self.read_value()?;
+            if !self.is_message(&value) {
+                return Ok(value);
+            }
+            self.has_skipped_message = true;
+        }
+    }
+
+    /// Reads the next reply or message.
+    fn read_value(&mut self) -> RedisResult<Value> {
+        self.stream.reset_size_limit();
+        self.parser.parse_value(&mut self.stream)
+    }
+
+    /// Whether `value` is a message from our channel, as opposed to the reply to a command.
+    fn is_message(&self, value: &Value) -> bool {
+        match value {
+            Value::Push { kind, .. } => *kind != PushKind::Subscribe,
+            // In RESP2, messages are plain arrays. Kvrocks sends them that way in RESP3 too.
+            Value::Array(items) if self.is_listening => {
+                matches!(&items[..], [Value::BulkString(kind), _, _] if kind == b"message")
+            }
+            _ => false,
+        }
     }
 }
 
-/// How far a failed connection attempt got, ordered from least to most progress.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Progress {
-    /// This host can't use the address, for example because IPv6 is disabled.
-    Unusable,
-    Refused,
-    TimedOut,
-    Connected,
+impl AsFd for Connection {
+    fn as_fd(&self) -> BorrowedFd<'_> {
+        self.stream.as_fd()
+    }
 }
 
-/// Ranks an error, so that we can report the attempt that got furthest. Many servers listen on only
-/// one of their addresses, and "connection refused" from another address would hide the real
-/// problem.
-fn progress(error: &RedisError) -> Progress {
-    use io::ErrorKind::{
-        BrokenPipe, ConnectionRefused, ConnectionReset, FileTooLarge, TimedOut, UnexpectedEof,
-        WouldBlock,
-    };
+/// The `AUTH` and `SELECT` commands that `login` calls for, if any.
+fn login_commands(login: &Login) -> Vec<Cmd> {
+    let mut commands = Vec::new();
+    if login.username.is_some() || login.password.is_some() {
+        let password = login.password.as_deref().unwrap_or_default();
 
-    match io_error(error).map(io::Error::kind) {
-        Some(ConnectionRefused) => Progress::Refused,
-        Some(TimedOut | WouldBlock) => Progress::TimedOut,
-        // `FileTooLarge` is how `Stream` reports a reply that exceeds its size limit.
-        Some(BrokenPipe | ConnectionReset | FileTooLarge | UnexpectedEof) => Progress::Connected,
-        _ if tls_error(error).is_some() => Progress::Connected,
-        _ => Progress::Unusable,
+        // A username of `None` adds no argument, which gives the one-argument form of AUTH.
+        commands.push(cmd("AUTH").arg(&login.username).arg(password).take());
     }
+    if login.database != 0 {
+        commands.push(cmd("SELECT").arg(login.database).take());
+    }
+    commands
 }

@@ -6,74 +6,109 @@ use std::collections::HashMap;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
-use redis::{Cmd, Value, cmd};
+use redis::{Cmd, cmd, from_redis_value};
 
-use super::classify::tls_error;
-use super::connection::Connection;
 use super::deadline::{halfway, has_passed, time_left};
+use super::route::Route;
+use super::router::Purpose;
 use super::server::{Login, Server};
 use super::tls::{Tls, Trust};
 use crate::model::StoreErrorKind;
-use crate::store::redis::error::{Error, Result};
+use crate::store::redis::error::Error;
 use crate::sys;
 
 /// The time limit for each diagnostic request. The original request's deadline also applies.
 const PROBE_MAX: Duration = Duration::from_secs(1);
 
-/// The kind of request being diagnosed. Some proxies accept only scripts, and others accept only
-/// plain commands.
-#[derive(Clone, Copy)]
-pub enum RequestKind {
-    Script,
-    PlainCommand,
+/// Explains the failed requests of one route.
+#[derive(Default)]
+pub struct Diagnostician {
+    /// Whether any script has run successfully. If so, the URL must be right, and later failures of
+    /// scripts don't need to be diagnosed.
+    has_run_script: bool,
+    /// The most recent explanation for why the server closes the connection when it gets a script.
+    /// Only a diagnosis that finished before its deadline is saved here.
+    why_closed: Option<Error>,
 }
 
-/// Explains the failure of one request. Create it before the request is sent.
+impl Diagnostician {
+    /// Call this before the request is sent. Returns `None` if a failure needs no diagnosis.
+    pub fn prepare(
+        &self,
+        server: &Server,
+        purpose: Purpose,
+        deadline: Instant,
+    ) -> Option<Diagnosis> {
+        let is_script = purpose != Purpose::Optional;
+        if is_script && self.has_run_script {
+            return None;
+        }
+
+        let plaintext_probe = if server.has_tls() {
+            PlaintextProbe::schedule(server.clone(), deadline)
+        } else {
+            None
+        };
+        Some(Diagnosis {
+            is_script,
+            deadline,
+            plaintext_probe,
+        })
+    }
+
+    pub fn record_success(&mut self, purpose: Purpose) {
+        self.has_run_script |= purpose != Purpose::Optional;
+    }
+
+    /// Adds the likely cause to an `error` from `server`, if there is enough time to find it.
+    pub fn explain(
+        &mut self,
+        diagnosis: Option<Diagnosis>,
+        server: &Server,
+        error: Error,
+    ) -> Error {
+        let Some(diagnosis) = diagnosis else {
+            return error;
+        };
+
+        match error.kind() {
+            StoreErrorKind::Closed if diagnosis.is_script => {
+                // Subcommands retry until they time out, and show only the last error. The last
+                // attempt may not have had time for a diagnosis, so reuse an earlier explanation.
+                let error = diagnosis.explain_closed(server, error);
+                if !has_passed(diagnosis.deadline) {
+                    self.why_closed = Some(error.clone());
+                }
+                self.why_closed.clone().unwrap_or(error)
+            }
+            StoreErrorKind::Closed => diagnosis.explain_closed(server, error),
+            StoreErrorKind::Silent => diagnosis.explain_handshake_timeout(server, error),
+            StoreErrorKind::UnknownCommand => diagnosis.explain_unknown_command(server, error),
+            _ => error,
+        }
+    }
+}
+
+/// What we need to explain the failure of one request.
 pub struct Diagnosis {
-    request_kind: RequestKind,
+    /// Some proxies accept only scripts, and others accept only plain commands.
+    is_script: bool,
     deadline: Instant,
     /// This is `None` if the URL doesn't use TLS, or if no thread could be started.
     plaintext_probe: Option<PlaintextProbe>,
 }
 
 impl Diagnosis {
-    pub fn prepare(server: &Server, request_kind: RequestKind, deadline: Instant) -> Diagnosis {
-        let plaintext_probe = if server.has_tls() {
-            PlaintextProbe::schedule(server.clone(), deadline)
-        } else {
-            None
-        };
-
-        Diagnosis {
-            request_kind,
-            deadline,
-            plaintext_probe,
-        }
-    }
-
-    /// Adds the likely cause to `error`, if there is enough time to find it.
-    pub fn explain(self, connection: &mut Connection, error: Error) -> Error {
-        match error.kind() {
-            StoreErrorKind::Closed => self.explain_closed(connection, error),
-            StoreErrorKind::Silent => self.explain_handshake_timeout(connection.server(), error),
-            StoreErrorKind::UnknownCommand => self.explain_unknown_command(connection, error),
-            _ => error,
-        }
-    }
-
-    fn explain_closed(self, connection: &mut Connection, error: Error) -> Error {
-        let server = Box::new(connection.server().clone());
+    fn explain_closed(&self, server: &Server, error: Error) -> Error {
+        let server = Box::new(server.clone());
 
         // If the other kind of request gets through, a proxy is filtering the commands.
-        let other_request = match self.request_kind {
-            RequestKind::Script => cmd("PING"),
-            RequestKind::PlainCommand => cmd("EVAL").arg("return 1").arg(0).take(),
-        };
-        if answers(connection, &other_request, self.deadline) {
-            return match self.request_kind {
-                RequestKind::Script => Error::ClosesOnScripts { server },
-                RequestKind::PlainCommand => Error::ClosesOnPlainCommands { server },
-            };
+        if self.is_script {
+            if answers(&server, &cmd("PING"), self.deadline) {
+                return Error::ClosesOnScripts { server };
+            }
+        } else if answers(&server, cmd("EVAL").arg("return 1").arg(0), self.deadline) {
+            return Error::ClosesOnPlainCommands { server };
         }
 
         if answers_with_other_scheme(&server, self.deadline) {
@@ -101,16 +136,15 @@ impl Diagnosis {
     }
 
     /// A Sentinel rejects most commands as unknown, so check whether the server is a Sentinel.
-    fn explain_unknown_command(self, connection: &mut Connection, error: Error) -> Error {
+    fn explain_unknown_command(&self, server: &Server, error: Error) -> Error {
         let command = cmd("SENTINEL").arg("MASTERS").take();
-        let reply: Result<Vec<HashMap<String, String>>> =
-            connection.query(&command, probe_deadline(self.deadline));
-        let Ok(masters) = reply else {
+        let reply = Route::pinned(server.clone()).query(&command, probe_deadline(self.deadline));
+        let Ok(Ok(masters)) = reply.map(from_redis_value::<Vec<HashMap<String, String>>>) else {
             return error;
         };
 
         Error::IsSentinel {
-            server: Box::new(connection.server().clone()),
+            server: Box::new(server.clone()),
             master_name: masters
                 .first()
                 .and_then(|master| master.get("name"))
@@ -164,20 +198,19 @@ fn answers_with_other_scheme(server: &Server, deadline: Instant) -> bool {
 
     // The connection is either unencrypted or unverified, so it must not carry the password.
     let anonymous = server.clone().with_tls(tls).with_login(Login::default());
-    answers(&mut Connection::new(anonymous), &cmd("PING"), deadline)
+    answers(&anonymous, &cmd("PING"), deadline)
 }
 
 /// Whether the server sends any reply, even an error reply or a TLS alert.
-fn answers(connection: &mut Connection, command: &Cmd, deadline: Instant) -> bool {
-    let Err(error) = connection.query_raw::<Value>(command, probe_deadline(deadline)) else {
+fn answers(server: &Server, command: &Cmd, deadline: Instant) -> bool {
+    let Err(error) = Route::pinned(server.clone()).query(command, probe_deadline(deadline)) else {
         return true;
     };
 
-    match tls_error(&error) {
-        // What the server sent wasn't TLS at all.
-        Some(rustls::Error::InvalidMessage(_)) => false,
-        Some(_) => true,
-        None => error.code().is_some(),
+    match error.without_referrer() {
+        // With an invalid message, what the server sent wasn't TLS at all.
+        Error::Tls { cause, .. } => !matches!(**cause, rustls::Error::InvalidMessage(_)),
+        error => error.is_reply(),
     }
 }
 

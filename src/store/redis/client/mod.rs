@@ -4,9 +4,9 @@
 //! apply their timeout to each read separately, so a request could outlast the lease that it is
 //! meant to renew. Its Sentinel support also trusts a single Sentinel, whereas we need a majority.
 //!
-//! The layers, from the outside in: a [`Route`] finds the server that stores the locks, a
-//! [`Connection`] talks to one server and reconnects as needed, a `Link` is one open connection,
-//! and a `Socket` enforces the deadline.
+//! The `router` decides where a request goes and whether it is repeated, and a [`Route`] carries
+//! out those decisions. Nothing else here retries or reconnects: a [`Connection`] is one open
+//! socket, and is dropped when it fails.
 
 mod certificate;
 mod classify;
@@ -14,9 +14,9 @@ mod cluster;
 mod connection;
 pub mod deadline;
 mod diagnosis;
-mod link;
 mod resolver;
 mod route;
+mod router;
 mod sentinel;
 mod server;
 mod socket;
@@ -25,11 +25,11 @@ mod target;
 mod tls;
 
 pub use self::certificate::expires_soon;
-pub use self::connection::Connection;
-pub use self::diagnosis::{Diagnosis, RequestKind};
+pub use self::connection::{Connection, ConnectionId};
 pub use self::resolver::KnownHosts;
-pub use self::route::Route;
-pub use self::sentinel::describe_master;
-pub use self::server::{Address, Login, LoginHint, Server, Topology};
+pub use self::route::{Command, Receipt, Route};
+pub use self::router::Purpose;
+pub use self::sentinel::take_census;
+pub use self::server::{Address, Endpoint, Login, LoginHint, Server, Topology};
 pub use self::target::{Master, Reload, Target};
 pub use self::tls::{ClientIdentity, Tls, Trust};

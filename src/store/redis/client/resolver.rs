@@ -2,8 +2,8 @@
 //!
 //! The C library offers no way to cancel a lookup, and a single lookup can outlast a whole lease,
 //! because glibc waits five seconds for each name server that is down. Lookups therefore run in
-//! background threads. A request waits briefly for the lookup, and then falls back on the previous
-//! answer. If there is no previous answer, the request fails with [`LookupError::Pending`], and the
+//! background threads. A request waits briefly for the lookup or not at all, and then falls back on
+//! the previous answer. If there is no previous answer, the request fails with [`LookupError::Pending`], and the
 //! caller retries with [`wait_for_lookups`](crate::store::wait_for_lookups).
 
 use std::collections::BTreeMap;
@@ -15,10 +15,11 @@ use std::time::{Duration, Instant};
 use serde::{Deserialize, Serialize};
 use socket2::SockAddr;
 
+use super::classify::classify;
 use super::deadline::{halfway, time_left};
-use super::server::Address;
+use super::server::{Address, Server};
 use crate::model::printable;
-use crate::store::redis::error::{LookupError, SocketPathTooLong};
+use crate::store::redis::error::{self, LookupError, SocketPathTooLong};
 use crate::sys;
 
 /// How long a request waits for a lookup. A healthy name server answers sooner.
@@ -29,14 +30,16 @@ static HOSTS: Mutex<BTreeMap<String, Host>> = Mutex::new(BTreeMap::new());
 
 /// A host's addresses, each with port 0. We use `SocketAddr` because `IpAddr` can't store an IPv6
 /// scope ID.
-type Answer = Result<Vec<SocketAddr>, LookupError>;
+type Addresses = Result<Vec<SocketAddr>, LookupError>;
 
 #[derive(Clone)]
 struct Host {
     /// The last known addresses, or the last error if no lookup has succeeded. Until the first
     /// lookup finishes, the error is [`LookupError::Pending`].
-    answer: Answer,
+    answer: Addresses,
     running_lookup: Option<Arc<Lookup>>,
+    last_started_at: Option<Instant>,
+    finished_lookups: u64,
 }
 
 impl Default for Host {
@@ -44,8 +47,29 @@ impl Default for Host {
         Host {
             answer: Err(LookupError::Pending),
             running_lookup: None,
+            last_started_at: None,
+            finished_lookups: 0,
         }
     }
+}
+
+/// The addresses of a server, without duplicates.
+#[derive(Debug)]
+pub struct Answer {
+    pub addresses: Vec<SockAddr>,
+    /// A number that changes whenever a lookup of the name finishes.
+    pub lookup: u64,
+}
+
+/// How much time to spend on a name whose addresses we already know.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Freshness {
+    /// None: use the previous answer.
+    Remembered,
+    /// Look the name up again, but wait only as long as a healthy name server needs.
+    Renewed,
+    /// Look the name up again, and wait until the deadline.
+    Awaited,
 }
 
 /// A serializable copy of this process's DNS cache, for passing to another process.
@@ -91,50 +115,111 @@ impl Lookup {
     }
 }
 
-/// Returns the socket addresses of a server. If its host name can't be resolved, the error wraps a
-/// [`LookupError`].
-pub fn resolve(server: &Address, deadline: Instant) -> io::Result<Vec<SockAddr>> {
-    match server {
-        Address::Tcp { host, port } => {
-            let mut addresses = addresses_of(host, deadline).map_err(io::Error::other)?;
-            for address in &mut addresses {
-                address.set_port(*port);
-            }
-            Ok(addresses.into_iter().map(SockAddr::from).collect())
-        }
-        Address::Unix(path) => {
-            let address = SockAddr::unix(path)
-                .map_err(|_| io::Error::new(io::ErrorKind::InvalidInput, SocketPathTooLong))?;
-            Ok(vec![address])
-        }
+/// Returns the socket addresses of a server.
+pub fn resolve(server: &Server, freshness: Freshness, deadline: Instant) -> error::Result<Answer> {
+    let answer = match server.address() {
+        Address::Tcp { host, port } => resolve_host(host, *port, freshness, deadline),
+        Address::Unix(path) => match SockAddr::unix(path) {
+            Ok(address) => Ok(Answer {
+                addresses: vec![address],
+                lookup: 0,
+            }),
+            Err(_) => Err(io::Error::new(
+                io::ErrorKind::InvalidInput,
+                SocketPathTooLong,
+            )),
+        },
+    };
+    answer.map_err(|error| classify(server, &error.into()))
+}
+
+/// Starts a lookup of the server's name, unless one was started within about the last `interval`.
+pub fn renew_in_background(server: &Server, interval: Duration) {
+    let Address::Tcp { host: name, .. } = server.address() else {
+        return;
+    };
+    if fixed_addresses(name).is_some() {
+        return;
+    }
+
+    // A caller that comes once per interval may be a little early, and shouldn't miss its turn.
+    let host = remembered(name);
+    let is_recent = |time: Instant| time.elapsed() < interval - interval / 10;
+    if host.running_lookup.is_none() && !host.last_started_at.is_some_and(is_recent) {
+        start_lookup(name);
     }
 }
 
-fn addresses_of(name: &str, deadline: Instant) -> Answer {
+/// How many servers have these addresses. IPv4 and IPv6 addresses are counted separately and the
+/// larger count is returned, because adding them up would count a dual-stack server twice.
+pub fn count_servers<'a>(addresses: impl IntoIterator<Item = &'a SockAddr>) -> usize {
+    let (ipv6, others): (Vec<_>, Vec<_>) =
+        addresses.into_iter().partition(|address| address.is_ipv6());
+    ipv6.len().max(others.len())
+}
+
+fn resolve_host(
+    name: &str,
+    port: u16,
+    freshness: Freshness,
+    deadline: Instant,
+) -> io::Result<Answer> {
+    let (found, lookup) = match fixed_addresses(name) {
+        Some(addresses) => (addresses, 0),
+        None => {
+            let host = look_up(name, freshness, deadline);
+            let found = host.answer.map_err(io::Error::other)?;
+            (found, host.finished_lookups)
+        }
+    };
+
+    let mut addresses = Vec::new();
+    for mut address in found {
+        // An IPv4 address can also be written in IPv6 notation, but it is still the same server.
+        address.set_ip(address.ip().to_canonical());
+        address.set_port(port);
+
+        let address = SockAddr::from(address);
+        if !addresses.contains(&address) {
+            addresses.push(address);
+        }
+    }
+    Ok(Answer { addresses, lookup })
+}
+
+/// The addresses of a host that needs no lookup.
+fn fixed_addresses(name: &str) -> Option<Vec<SocketAddr>> {
     if let Ok(address) = name.parse::<IpAddr>() {
-        return Ok(vec![(address, 0).into()]);
+        return Some(vec![(address, 0).into()]);
     }
 
     // RFC 6761 reserves this name for loopback. If /etc/hosts lacks it, the C library would ask a
     // name server instead.
-    if name.trim_end_matches('.').eq_ignore_ascii_case("localhost") {
-        return Ok(vec![
+    let is_localhost = name.trim_end_matches('.').eq_ignore_ascii_case("localhost");
+    is_localhost.then(|| {
+        vec![
             (Ipv6Addr::LOCALHOST, 0).into(),
             (Ipv4Addr::LOCALHOST, 0).into(),
-        ]);
+        ]
+    })
+}
+
+/// Returns what we know about `name`, after waiting for a lookup as long as `freshness` allows.
+fn look_up(name: &str, freshness: Freshness, deadline: Instant) -> Host {
+    let host = remembered(name);
+    if freshness == Freshness::Remembered && host.answer.is_ok() {
+        return host;
     }
 
-    // Look up the name even if it is cached, because it may point elsewhere after a failover.
-    let host = remembered(name);
     let lookup = host.running_lookup.unwrap_or_else(|| start_lookup(name));
-
     let wait_ends_at = match host.answer {
+        _ if freshness == Freshness::Awaited => deadline,
         Err(LookupError::Pending) => deadline.min(Instant::now() + WAIT_MAX),
         // We can fall back on the previous answer, so leave enough time for the request itself.
         _ => halfway(deadline).min(lookup.started_at + WAIT_MAX),
     };
     lookup.wait_until(wait_ends_at);
-    remembered(name).answer
+    remembered(name)
 }
 
 fn start_lookup(name: &str) -> Arc<Lookup> {
@@ -143,7 +228,10 @@ fn start_lookup(name: &str) -> Arc<Lookup> {
         is_finished: Mutex::new(false),
         finished: Condvar::new(),
     });
-    update(name, |host| host.running_lookup = Some(Arc::clone(&lookup)));
+    update(name, |host| {
+        host.running_lookup = Some(Arc::clone(&lookup));
+        host.last_started_at = Some(lookup.started_at);
+    });
 
     let spawned = sys::thread::spawn("resolve", {
         let name = name.to_owned();
@@ -165,7 +253,7 @@ fn start_lookup(name: &str) -> Arc<Lookup> {
 /// If no lookup has succeeded yet, we assume that the run is still starting and holds no lease, so
 /// a blocking lookup is safe. After that, the lease could expire while we block, so we return an
 /// error instead.
-fn look_up_without_thread(name: &str, error: &io::Error) -> Answer {
+fn look_up_without_thread(name: &str, error: &io::Error) -> Addresses {
     if KnownHosts::of_this_process().0.is_empty() {
         return blocking_lookup(name);
     }
@@ -173,9 +261,10 @@ fn look_up_without_thread(name: &str, error: &io::Error) -> Answer {
     Err(LookupError::NoThread(printable::io_error(error)))
 }
 
-fn record_answer(name: &str, answer: &Answer) {
+fn record_answer(name: &str, answer: &Addresses) {
     update(name, |host| {
         host.running_lookup = None;
+        host.finished_lookups += 1;
 
         // Don't overwrite known addresses with an error. Even if the name servers are down, the
         // addresses are probably still right.
@@ -200,8 +289,11 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// Looks up `name` with the system resolver, which blocks for as long as /etc/resolv.conf allows.
-fn blocking_lookup(name: &str) -> Answer {
+fn blocking_lookup(name: &str) -> Addresses {
     match sys::host::look_up(name) {
+        Ok(addresses) if addresses.is_empty() => {
+            Err(LookupError::Failed("it has no address".to_owned()))
+        }
         Ok(addresses) => Ok(addresses),
         Err(error) => {
             // Strip the standard library's prefix, because our own error message already says that

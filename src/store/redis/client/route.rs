@@ -1,57 +1,88 @@
-//! Sends commands to the server that stores the locks. That is either the server in the URL, a node
-//! in the same Cluster, or the master that the Sentinels report.
+//! Delivers commands to the server that stores the locks, by carrying out the steps that the
+//! [`Router`] decides on.
 
 use std::time::{Duration, Instant};
 use std::{mem, thread};
 
-use redis::{Cmd, Value};
+use redis::{Cmd, RedisResult, Value, cmd};
 
 use super::classify::classify;
-use super::cluster::{self, Nodes};
+use super::cluster;
 use super::connection::Connection;
-use super::resolver::resolve;
+use super::deadline::{first_share, halfway, time_left};
+use super::diagnosis::Diagnostician;
+use super::resolver::{self, Freshness};
+use super::router::{Attempt, Purpose, Response, Router, Step};
 use super::sentinel::Sentinels;
-use super::server::Server;
+use super::server::{Endpoint, Server, Topology};
+use super::socket::Socket;
 use super::target::Target;
-use crate::model::StoreErrorKind;
-use crate::model::lease::{RETRY_MAX, RETRY_MIN};
+use crate::model::StoreWarning;
+use crate::model::duration::millis;
+use crate::store::WarningHandler;
 use crate::store::redis::error::Result;
 
-/// The time that one attempt can need on a busy host. We don't retry if less than this is left.
-const ATTEMPT_MIN: Duration = Duration::from_millis(400);
-
-/// A connection that switches servers as needed, following Cluster redirections and failovers.
-pub struct Route {
-    target: Target,
-    discovery: Discovery,
-    /// The connection to the server that we believe stores the locks.
-    connection: Connection,
-    /// The result of [`Route::count_servers`], once it is known.
-    server_count: Option<usize>,
-    /// Whether we gave up waiting for a reply. A server may still execute the unanswered command.
-    has_lost_reply: bool,
+/// An idempotent command, which may be sent several times and to several servers.
+pub struct Command<'a> {
+    pub cmd: &'a Cmd,
+    /// For `EVALSHA`, builds the `EVAL` to send if the script isn't in the server's cache.
+    pub uncached: Option<&'a dyn Fn() -> Cmd>,
+    pub purpose: Purpose,
 }
 
-/// How to find the right server.
-enum Discovery {
-    /// Follow redirections. This also covers a standalone server, which never sends any.
-    Redirections(Nodes),
-    Sentinels(Sentinels),
+impl<'a> Command<'a> {
+    /// A plain command that even a healthy server may reject.
+    pub fn optional(cmd: &'a Cmd) -> Command<'a> {
+        Command {
+            cmd,
+            uncached: None,
+            purpose: Purpose::Optional,
+        }
+    }
+}
+
+/// A connection that switches servers as needed, following names, redirections and failovers.
+pub struct Route {
+    target: Target,
+    router: Router,
+    sentinels: Sentinels,
+    /// The connection to the address in use, if one is open.
+    connection: Option<Connection>,
+    diagnostician: Diagnostician,
+    last_round_trip: Duration,
+    /// Whether we gave up waiting for a reply. A server may still execute the unanswered command.
+    has_lost_reply: bool,
+    on_warning: WarningHandler,
+    /// The text of the last warning about a failed reload, so that we don't repeat it.
+    last_reload_warning: Option<String>,
 }
 
 impl Route {
-    pub fn new(target: Target) -> Route {
-        let discovery = match target.master() {
-            Some(master) => Discovery::Sentinels(Sentinels::new(&target, master.clone())),
-            None => Discovery::Redirections(Nodes::new(&target)),
-        };
+    pub fn new(target: Target, on_warning: WarningHandler) -> Route {
+        let router = Router::new(&target, Instant::now());
+        Route::with_router(target, router, on_warning)
+    }
 
+    /// A route that only ever leads to `server`.
+    pub fn pinned(server: Server) -> Route {
+        let target = Target::single(server);
+        let router = Router::pinned(&target, Instant::now());
+
+        // The target has no configuration to reload, so there is nothing to warn about.
+        Route::with_router(target, router, drop)
+    }
+
+    fn with_router(target: Target, router: Router, on_warning: WarningHandler) -> Route {
         Route {
-            connection: Connection::new(target.first_server().clone()),
             target,
-            discovery,
-            server_count: None,
+            router,
+            sentinels: Sentinels::default(),
+            connection: None,
+            diagnostician: Diagnostician::default(),
+            last_round_trip: Duration::ZERO,
             has_lost_reply: false,
+            on_warning,
+            last_reload_warning: None,
         }
     }
 
@@ -59,86 +90,40 @@ impl Route {
         &self.target
     }
 
-    /// The server that the last command was sent to.
-    pub fn server(&self) -> &Server {
-        self.connection.server()
+    /// The server that answered the last command, or whose error was reported.
+    pub fn server(&self) -> Server {
+        self.target.apply_settings(self.router.server())
     }
 
-    pub fn connection(&self) -> &Connection {
-        &self.connection
-    }
-
-    pub fn connection_mut(&mut self) -> &mut Connection {
-        &mut self.connection
-    }
-
-    /// Whether we are talking to a Cluster, either because the URL says so or because the server
-    /// sent a redirection.
     pub fn is_cluster(&self) -> bool {
-        matches!(&self.discovery, Discovery::Redirections(nodes) if nodes.is_cluster())
+        self.router.is_cluster()
     }
 
-    /// Sends an idempotent command, and follows failovers until the deadline.
-    pub fn query(&mut self, command: &Cmd, deadline: Instant) -> Result<Value> {
-        self.query_with_retries(command, deadline, StoreErrorKind::is_transient)
+    pub fn connection(&self) -> Option<&Connection> {
+        self.connection.as_ref()
     }
 
-    /// Like [`Route::query`], but for a command that even a healthy server may reject. Unrecognized
-    /// error replies are treated as rejections and aren't retried.
-    pub fn query_optional(&mut self, command: &Cmd, deadline: Instant) -> Result<Value> {
-        self.query_with_retries(command, deadline, StoreErrorKind::is_outage)
+    /// Hands over the open connection. The next command opens a new one to the same address.
+    pub fn take_connection(&mut self) -> Option<Connection> {
+        self.connection.take()
     }
 
-    fn query_with_retries(
+    /// Runs `exchange` on the open connection, and closes the connection if that fails. Returns
+    /// `None` if no connection is open.
+    pub fn on_connection<T>(
         &mut self,
-        command: &Cmd,
-        deadline: Instant,
-        should_retry: fn(StoreErrorKind) -> bool,
-    ) -> Result<Value> {
-        // Back off exponentially, because a failover takes seconds and many runs may be querying
-        // the same Sentinels.
-        let mut pause = RETRY_MIN;
-        loop {
-            let can_fail_over = self.target.master().is_some() || self.is_cluster();
-            let error = match self.query_once(command, deadline) {
-                Err(error) if can_fail_over && should_retry(error.kind()) => error,
-                result => return result,
-            };
-
-            // Don't wait for the DNS lookup here, because that would use up the timeout and part of
-            // the lease. Let the caller retry with another server, whose name may resolve sooner.
-            if error.kind() == StoreErrorKind::Resolving {
-                self.try_another_server();
-                return Err(error);
-            }
-
-            if Instant::now() + pause + ATTEMPT_MIN >= deadline {
-                return Err(error);
-            }
-            thread::sleep(pause);
-            pause = (pause * 2).min(RETRY_MAX);
-            self.try_another_server();
+        exchange: impl FnOnce(&mut Connection) -> Result<T>,
+    ) -> Option<Result<T>> {
+        let result = exchange(self.connection.as_mut()?);
+        if result.as_ref().is_err_and(|error| !error.is_reply()) {
+            self.connection = None;
         }
+        Some(result)
     }
 
-    fn query_once(&mut self, command: &Cmd, deadline: Instant) -> Result<Value> {
-        let connection = &mut self.connection;
-        let result = match &mut self.discovery {
-            Discovery::Redirections(nodes) => nodes.query(connection, command, deadline),
-            Discovery::Sentinels(sentinels) => {
-                sentinels.query_master(connection, command, deadline)
-            }
-        };
-        self.has_lost_reply |= connection.take_lost_reply();
-        result
-    }
-
-    /// Makes the next command use the next Cluster node, or ask the Sentinels for the master again.
-    fn try_another_server(&mut self) {
-        match &mut self.discovery {
-            Discovery::Redirections(nodes) => self.connection = Connection::new(nodes.rotate()),
-            Discovery::Sentinels(sentinels) => sentinels.distrust_master(),
-        }
+    /// How long the last command took, not counting the time to connect.
+    pub fn last_round_trip(&self) -> Duration {
+        self.last_round_trip
     }
 
     /// Whether any command has gone unanswered since this method was last called, even if a retry
@@ -147,32 +132,268 @@ impl Route {
         mem::take(&mut self.has_lost_reply)
     }
 
-    /// Postpones the periodic request for the list of Cluster nodes, which might otherwise be sent
-    /// right after the next command.
-    pub fn postpone_node_discovery(&mut self) {
-        if let Discovery::Redirections(nodes) = &mut self.discovery {
-            nodes.postpone_discovery();
+    /// Sends a command, and returns its reply. If it fails, the error includes the likely cause.
+    pub fn send(&mut self, command: &Command, deadline: Instant) -> Result<(Value, Receipt<'_>)> {
+        let diagnosis = self
+            .diagnostician
+            .prepare(&self.server(), command.purpose, deadline);
+
+        match self.deliver(command, deadline) {
+            Ok(reply) => {
+                self.diagnostician.record_success(command.purpose);
+                Ok((reply, Receipt { route: self }))
+            }
+            Err(error) => {
+                let server = self.server();
+                Err(self.diagnostician.explain(diagnosis, &server, error))
+            }
         }
     }
 
-    /// Whether we can be sure that the current server is still the only master. Call this when
-    /// replicas are missing, because one of them may have been promoted.
-    pub fn confirm_master(&mut self, deadline: Instant) -> bool {
-        match &mut self.discovery {
-            // A Cluster master refuses writes once it is cut off from the other nodes, so we can
-            // trust it. With a standalone server, we have no way to tell.
-            Discovery::Redirections(nodes) => nodes.is_cluster(),
-            Discovery::Sentinels(sentinels) => {
-                sentinels.confirm_master(&mut self.connection, deadline)
+    /// Sends a command that the server may reject, without looking for the cause of a failure.
+    pub fn query(&mut self, command: &Cmd, deadline: Instant) -> Result<Value> {
+        self.deliver(&Command::optional(command), deadline)
+    }
+
+    fn deliver(&mut self, command: &Command, deadline: Instant) -> Result<Value> {
+        let mut reply = Value::Nil;
+        let mut earlier_target = None;
+
+        self.router.begin(command.purpose, deadline);
+        loop {
+            let now = Instant::now();
+            match self.router.next(now, self.connection.is_some()) {
+                Step::Vote { deadline } => _ = self.vote(deadline),
+                Step::LookUp(server, freshness) => {
+                    let answer = resolver::resolve(&server, freshness, deadline);
+                    self.router.looked_up(answer, Instant::now());
+                }
+                Step::Send(attempt) => reply = self.attempt(&attempt, command).unwrap_or(reply),
+                Step::Pause(pause) => thread::sleep(pause),
+                Step::Reload => match self.reload_target() {
+                    Some(target) if target.has_same_servers(&self.target) => {
+                        earlier_target = Some(mem::replace(&mut self.target, target));
+                        self.connection = None;
+                        self.router.start_round();
+                    }
+                    Some(target) => return self.switch_to(target, command, deadline),
+                    None => {}
+                },
+                Step::Finish(result) => {
+                    // Keep reloaded settings only if they work.
+                    if let (Err(_), Some(target)) = (&result, earlier_target) {
+                        self.target = target;
+                    }
+                    return result.map(|()| reply);
+                }
+            }
+            self.close_unless_in_use();
+        }
+    }
+
+    fn close_unless_in_use(&mut self) {
+        self.connection
+            .take_if(|connection| !self.router.is_in_use(connection.endpoint()));
+    }
+
+    /// Asks the Sentinels for the master, and returns whether that is the server in use.
+    fn vote(&mut self, deadline: Instant) -> bool {
+        let started_at = Instant::now();
+        let result = self.sentinels.elect_master(&self.target, deadline);
+        self.router.voted(result, started_at)
+    }
+
+    /// Makes one attempt and tells the router what happened. Returns the reply, if there is one.
+    fn attempt(&mut self, attempt: &Attempt, command: &Command) -> Option<Value> {
+        let (mut connection, deadline) =
+            match self.connection.take_if(|_| attempt.reuses_connection) {
+                Some(connection) => (connection, attempt.deadline),
+                None => self.connect(attempt)?,
+            };
+
+        // If a connection that has worked falls silent, leave time to try a new connection.
+        let mut send = |command: &Cmd, has_worked: bool| {
+            let deadline = if has_worked {
+                connection.idle_deadline(deadline)
+            } else {
+                deadline
+            };
+            if attempt.is_asking {
+                connection.query_raw::<()>(&cmd("ASKING"), deadline)?;
+            }
+            connection.query_raw(command, deadline)
+        };
+
+        let mut has_worked = attempt.reuses_connection;
+        let mut result: RedisResult<Value> = send(command.cmd, has_worked);
+        if let (Err(error), Some(uncached)) = (&result, command.uncached)
+            && error.code() == Some("NOSCRIPT")
+        {
+            has_worked |= attempt.may_turn_stale;
+            result = send(&uncached(), has_worked);
+        }
+        self.last_round_trip = connection.last_round_trip();
+
+        let mut reply = None;
+        let mut is_usable = true;
+        let response = match result {
+            Ok(value) => {
+                reply = Some(value);
+                Response::Accepted
+            }
+            Err(error) if error.code().is_some() => {
+                let rejection = classify(&connection.endpoint().server, &error);
+                match cluster::redirection(&mut connection, &error, deadline) {
+                    Some((node, is_asking)) => Response::Redirected {
+                        node,
+                        is_asking,
+                        error: rejection,
+                    },
+                    None => Response::Rejected(rejection),
+                }
+            }
+            Err(error) => {
+                is_usable = false;
+                self.has_lost_reply |= error.is_io_error();
+                let failure = classify(&connection.endpoint().server, &error);
+                if has_worked && error.is_io_error() {
+                    Response::Stale(failure)
+                } else {
+                    Response::Failed(failure)
+                }
+            }
+        };
+
+        let endpoint = connection.endpoint();
+        self.router
+            .attempted(&endpoint.address, response, Instant::now());
+        if is_usable && self.router.is_in_use(endpoint) {
+            self.connection = Some(connection);
+        }
+        reply
+    }
+
+    /// Connects and logs in to one of the attempt's addresses, and tells the router about those that
+    /// fail. Returns the connection, and the deadline for the command.
+    fn connect(&mut self, attempt: &Attempt) -> Option<(Connection, Instant)> {
+        let server = self.target.apply_settings(&attempt.server);
+        let race = Socket::connect_to_any(&attempt.addresses, attempt.deadline);
+
+        let mut failures = Vec::new();
+        for (address, error) in race.failures {
+            failures.push((address, classify(&server, &error.into())));
+        }
+
+        // A server may accept the connection and then stay silent, so leave time for the addresses
+        // that we haven't tried yet.
+        let deadline = first_share(attempt.deadline, 1 + race.untried);
+        let mut connection = None;
+        if let Some((address, socket)) = race.winner {
+            let endpoint = Endpoint {
+                server,
+                address: address.clone(),
+            };
+            match Connection::log_in(endpoint, socket, deadline) {
+                Ok(opened) => connection = Some((opened, deadline)),
+                Err(error) => failures.push((address, error)),
             }
         }
+
+        for (address, error) in failures {
+            self.router
+                .attempted(&address, Response::Failed(error), Instant::now());
+        }
+        connection
+    }
+
+    /// Reloads the configuration and returns the new target. Returns `None` if a retry would be
+    /// pointless, because the configuration can't be reloaded or is known to be unchanged.
+    fn reload_target(&mut self) -> Option<Target> {
+        let failure = match self.target.source()?.reload() {
+            Ok(target) => return target.filter(|target| target.may_differ_from(&self.target)),
+            Err(error) => error.to_string(),
+        };
+
+        // A lock holder keeps retrying until its lease expires, so avoid repeating the same
+        // warning.
+        if self.last_reload_warning.as_ref() != Some(&failure) {
+            (self.on_warning)(StoreWarning::ReloadFailed(failure.clone()));
+            self.last_reload_warning = Some(failure);
+        }
+        None
+    }
+
+    /// Sends `command` to the servers of another URL, and stays with them if that works.
+    fn switch_to(
+        &mut self,
+        mut target: Target,
+        command: &Command,
+        deadline: Instant,
+    ) -> Result<Value> {
+        // Without its source, the new target isn't reloaded a second time for the same command.
+        let source = target.take_source();
+        let mut route = Route::new(target, self.on_warning);
+        let result = route.deliver(command, deadline);
+        let has_lost_reply = self.has_lost_reply || route.has_lost_reply;
+
+        if result.is_ok() {
+            if let Some(source) = source {
+                route.target.set_source(source);
+            }
+            *self = route;
+        }
+        self.has_lost_reply = has_lost_reply;
+        result
+    }
+
+    /// Looks up the server's name in the background, unless that was done within the last `interval`.
+    /// A later command uses the answer.
+    pub fn watch_name(&self, interval: Duration) {
+        resolver::renew_in_background(self.router.server(), interval);
+    }
+
+    /// Fetches the list of Cluster nodes, if it is due. Call this after a successful command, when
+    /// nobody is waiting for the result.
+    pub fn discover_nodes(&mut self, deadline: Instant) {
+        // A reply that comes too late would cost us the connection.
+        let deadline = halfway(deadline);
+        let has_time = time_left(deadline) > self.last_round_trip * 3 / 2;
+        if !has_time || !self.router.is_discovery_due(Instant::now()) {
+            return;
+        }
+
+        let result = self.on_connection(|connection| {
+            let deadline = connection.idle_deadline(deadline);
+            let reply = connection.query(&cluster::slots_command(), deadline)?;
+            Ok(cluster::nodes(reply, &connection.endpoint().server))
+        });
+        if let Some(result) = result {
+            self.router.discovered(result, Instant::now());
+        }
+    }
+
+    /// Whether we can be sure that the server in use is still the only master. Call this when
+    /// replicas are missing, because one of them may have been promoted.
+    pub fn confirm_master(&mut self, deadline: Instant) -> bool {
+        // A Cluster master refuses writes once it is cut off from the other nodes, so we can trust
+        // it. With a standalone server, we have no way to tell.
+        if self.target.master().is_none() {
+            return self.is_cluster();
+        }
+
+        let is_confirmed = self.vote(halfway(deadline));
+        self.close_unless_in_use();
+        is_confirmed
     }
 
     /// Returns every server that stores locks: all masters in a Cluster, or just the current server
     /// otherwise.
     pub fn masters(&mut self, deadline: Instant) -> Result<Vec<Server>> {
-        let masters = match self.query_optional(&cluster::slots_command(), deadline) {
-            Ok(reply) => cluster::masters(reply, self.server()),
+        let command = cluster::slots_command();
+        let result = self.send(&Command::optional(&command), deadline);
+
+        let masters = match result.map(|(reply, _)| reply) {
+            Ok(reply) => cluster::masters(reply, &self.server()),
             // A server that isn't in a Cluster rejects this command. The error text varies between
             // servers and hosting services, so assume that any error other than an outage means
             // "not a Cluster".
@@ -183,33 +404,69 @@ impl Route {
         // If there is only one master, keep using the address that just worked. The address that
         // the master announces may not be reachable from here.
         if masters.len() < 2 {
-            return Ok(vec![self.server().clone()]);
+            return Ok(vec![self.server()]);
         }
         Ok(masters)
     }
 
-    /// Counts the servers in the URL. If the URL lists only one host, counts that host's IP
-    /// addresses instead.
-    pub fn count_servers(&mut self, deadline: Instant) -> Result<usize> {
-        if let Some(count) = self.server_count {
-            return Ok(count);
+    /// How many servers the URL claims to be nodes of one Cluster, or `None` if we aren't using a
+    /// Cluster. If the URL lists only one host, that host's addresses are counted.
+    pub fn cluster_size(&self, deadline: Instant) -> Result<Option<usize>> {
+        if self.target.topology() != Topology::Cluster {
+            return Ok(self.is_cluster().then_some(1));
         }
 
-        let count = match self.target.servers().count() {
-            1 => count_addresses(self.target.first_server(), deadline)?,
-            hosts => hosts,
-        };
-        self.server_count = Some(count);
-        Ok(count)
+        let hosts = self.target.servers().count();
+        if hosts > 1 {
+            return Ok(Some(hosts));
+        }
+        let server = self.target.first_server();
+        let answer = resolver::resolve(server, Freshness::Remembered, deadline)?;
+        Ok(Some(resolver::count_servers(&answer.addresses)))
     }
 }
 
-/// Counts the server's IPv4 and IPv6 addresses separately, and returns the larger count. Adding
-/// them up would count a dual-stack server twice.
-fn count_addresses(server: &Server, deadline: Instant) -> Result<usize> {
-    let addresses =
-        resolve(server.address(), deadline).map_err(|error| classify(server, &error.into()))?;
+/// Proof that the route's open connection has just carried a command.
+///
+/// `WAIT` only counts the writes of its own connection, so on any other connection it could confirm
+/// a lock that no replica has. A receipt is the only way to send `WAIT`, and it borrows the route,
+/// so nothing can replace the connection between the write and the `WAIT`.
+pub struct Receipt<'a> {
+    route: &'a mut Route,
+}
 
-    let ipv4_count = addresses.iter().filter(|address| address.is_ipv4()).count();
-    Ok(ipv4_count.max(addresses.len() - ipv4_count))
+impl Receipt<'_> {
+    pub fn server(&self) -> Server {
+        self.route.server()
+    }
+
+    /// The address that the command has made the route leave, because the server's name has moved.
+    pub fn abandoned(&self) -> Option<Endpoint> {
+        let endpoint = self.route.router.abandoned()?;
+        Some(Endpoint {
+            server: self.route.target.apply_settings(&endpoint.server),
+            address: endpoint.address.clone(),
+        })
+    }
+
+    /// Looks up the server's name, and returns whether the answer lacks the address that replied.
+    /// If no answer arrives by `deadline`, the previous answer is used.
+    pub fn has_name_moved(&self, deadline: Instant) -> bool {
+        let Some(endpoint) = self.route.connection().map(Connection::endpoint) else {
+            return false;
+        };
+        resolver::resolve(&endpoint.server, Freshness::Awaited, deadline)
+            .is_ok_and(|answer| !answer.addresses.contains(&endpoint.address))
+    }
+
+    /// Waits up to `wait` for `wanted` replicas to acknowledge the command, and returns how many
+    /// have done so.
+    pub fn wait_for_replicas(self, wanted: u32, wait: Duration, deadline: Instant) -> Result<u32> {
+        // For WAIT, a timeout of zero means forever.
+        let command = cmd("WAIT").arg(wanted).arg(millis(wait).max(1)).take();
+        let result = self
+            .route
+            .on_connection(|connection| connection.query(&command, deadline));
+        result.unwrap_or(Ok(0))
+    }
 }

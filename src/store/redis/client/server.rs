@@ -3,6 +3,8 @@
 use std::fmt;
 use std::path::PathBuf;
 
+use socket2::SockAddr;
+
 use super::tls::Tls;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -84,6 +86,13 @@ pub struct Server {
     named_by: Option<Address>,
 }
 
+/// A server at one of the addresses that its name resolves to.
+#[derive(Clone, Debug)]
+pub struct Endpoint {
+    pub server: Server,
+    pub address: SockAddr,
+}
+
 impl Server {
     pub fn new(address: Address, topology: Topology, login: Login, tls: Option<Tls>) -> Server {
         Server {
@@ -97,6 +106,11 @@ impl Server {
 
     pub fn address(&self) -> &Address {
         &self.address
+    }
+
+    /// Whether both servers have the same host and port, spelled the same way.
+    pub fn is_same_as(&self, other: &Server) -> bool {
+        self.address == other.address
     }
 
     pub fn topology(&self) -> Topology {

@@ -10,6 +10,10 @@ use super::deadline;
 use crate::store::redis::error::NetworkError;
 use crate::sys::poll;
 
+/// When a host has several addresses, how long to wait for a connection before also trying the next
+/// address.
+const NEXT_ADDRESS_AFTER: Duration = Duration::from_millis(100);
+
 /// How long a read or write may block.
 #[derive(Clone, Copy)]
 pub enum Blocking {
@@ -25,31 +29,101 @@ pub struct Socket {
     blocking: Blocking,
 }
 
+/// The result of [`Socket::connect_to_any`].
+#[derive(Default)]
+pub struct Race {
+    pub winner: Option<(SockAddr, Socket)>,
+    pub failures: Vec<(SockAddr, io::Error)>,
+    /// How many addresses we didn't get to, because the winner connected first.
+    pub untried: usize,
+}
+
 impl Socket {
-    /// Connects to `address`, giving up after `connect_timeout` or at `deadline`, whichever comes
-    /// first. The deadline also applies to later reads and writes.
-    pub fn connect(
-        address: &SockAddr,
-        connect_timeout: Duration,
-        deadline: Instant,
-    ) -> io::Result<Socket> {
+    /// Connects to `address`. The deadline also applies to later reads and writes.
+    pub fn connect(address: &SockAddr, deadline: Instant) -> io::Result<Socket> {
+        let socket = Socket::unconnected(address, deadline)?;
+        let timeout = timeout_until(deadline)?;
+        match socket.inner.connect_timeout(address, timeout) {
+            Ok(()) => Ok(socket),
+            Err(error) if is_timeout(&error) => Err(connect_timeout()),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Connects to the first of `addresses` that accepts.
+    ///
+    /// If an address is slow, we start on the next address without giving up on the slow one. Giving
+    /// up would make a distant server unreachable, and waiting would let a dead address use up the
+    /// time.
+    pub fn connect_to_any(addresses: &[SockAddr], deadline: Instant) -> Race {
+        let mut race = Race::default();
+        if let [address] = addresses {
+            match Socket::connect(address, deadline) {
+                Ok(socket) => race.winner = Some((address.clone(), socket)),
+                Err(error) => race.failures.push((address.clone(), error)),
+            }
+            return race;
+        }
+
+        let mut untried = addresses.iter();
+        let mut pending: Vec<(SockAddr, Socket)> = Vec::new();
+        while race.winner.is_none() && (untried.len() > 0 || !pending.is_empty()) {
+            if let Some(address) = untried.next() {
+                match Socket::start_connecting(address, deadline) {
+                    Ok(socket) => pending.push((address.clone(), socket)),
+                    Err(error) => {
+                        race.failures.push((address.clone(), error));
+                        continue;
+                    }
+                }
+            }
+
+            let mut timeout = deadline::time_left(deadline);
+            if untried.len() > 0 {
+                timeout = timeout.min(NEXT_ADDRESS_AFTER);
+            }
+            let sockets: Vec<_> = pending.iter().map(|(_, socket)| socket.as_fd()).collect();
+
+            if let Some(index) = poll::first_writable(&sockets, timeout) {
+                let (address, socket) = pending.remove(index);
+                match socket.inner.take_error() {
+                    Ok(None) => race.winner = Some((address, socket)),
+                    Ok(Some(error)) | Err(error) => race.failures.push((address, error)),
+                }
+            } else if deadline::has_passed(deadline) {
+                for (address, _) in pending.drain(..) {
+                    race.failures.push((address, connect_timeout()));
+                }
+            }
+        }
+
+        race.untried = untried.len();
+        race
+    }
+
+    /// Returns a socket that becomes writable once it has connected or failed.
+    fn start_connecting(address: &SockAddr, deadline: Instant) -> io::Result<Socket> {
+        let socket = Socket::unconnected(address, deadline)?;
+
+        // The kernel carries on connecting after this call has timed out.
+        match socket
+            .inner
+            .connect_timeout(address, Duration::from_millis(1))
+        {
+            Err(error) if !is_timeout(&error) => Err(error),
+            _ => Ok(socket),
+        }
+    }
+
+    fn unconnected(address: &SockAddr, deadline: Instant) -> io::Result<Socket> {
         let inner = socket2::Socket::new(address.domain(), Type::STREAM, None)?;
         if address.domain() != Domain::UNIX {
             inner.set_tcp_nodelay(true)?;
         }
-
-        let timeout = timeout_until(deadline)?.min(connect_timeout);
-        match inner.connect_timeout(address, timeout) {
-            Ok(()) => Ok(Socket {
-                inner,
-                blocking: Blocking::Until(deadline),
-            }),
-            Err(error) if is_timeout(&error) => Err(io::Error::new(
-                ErrorKind::TimedOut,
-                NetworkError::ConnectTimeout,
-            )),
-            Err(error) => Err(error),
-        }
+        Ok(Socket {
+            inner,
+            blocking: Blocking::Until(deadline),
+        })
     }
 
     pub fn set_blocking(&mut self, blocking: Blocking) {
@@ -112,6 +186,10 @@ fn timeout_until(deadline: Instant) -> io::Result<Duration> {
         return Err(ErrorKind::TimedOut.into());
     }
     Ok(timeout)
+}
+
+fn connect_timeout() -> io::Error {
+    io::Error::new(ErrorKind::TimedOut, NetworkError::ConnectTimeout)
 }
 
 /// Whether a socket operation ran out of time. Linux reports a read or write timeout as EAGAIN.

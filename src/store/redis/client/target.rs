@@ -50,6 +50,10 @@ impl Target {
         self.source = Some(source);
     }
 
+    pub(super) fn take_source(&mut self) -> Option<Arc<dyn Reload>> {
+        self.source.take()
+    }
+
     pub fn source(&self) -> Option<&dyn Reload> {
         self.source.as_deref()
     }
@@ -72,12 +76,28 @@ impl Target {
         self.first_server.topology()
     }
 
+    /// Gives `server` this target's login and TLS settings. They may have been
+    /// reloaded since we learned of the server.
+    pub(super) fn apply_settings(&self, server: &Server) -> Server {
+        let is_sentinel = self.master.is_some() && server.named_by().is_none();
+        let login = match &self.master {
+            Some(master) if !is_sentinel => &master.login,
+            _ => self.first_server.login(),
+        };
+        let tls = self.first_server.tls().cloned();
+        server.clone().with_login(login.clone()).with_tls(tls)
+    }
+
+    /// Whether both URLs have the same addresses, master and database.
+    pub(super) fn has_same_servers(&self, other: &Target) -> bool {
+        self.to_string() == other.to_string()
+    }
+
     /// Whether the settings may differ from those of `other`. Certificates can't be compared once
     /// they are loaded, so with TLS the answer is always yes.
     pub fn may_differ_from(&self, other: &Target) -> bool {
         self.first_server.has_tls()
-            // Comparing the URLs checks the addresses, the master's name and the database.
-            || self.to_string() != other.to_string()
+            || !self.has_same_servers(other)
             || !self.credentials().eq(other.credentials())
     }
 

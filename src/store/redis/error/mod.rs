@@ -3,10 +3,10 @@
 //! Each message names the server, says what went wrong and, if possible, suggests a fix. Messages
 //! never contain a password or a token.
 
-mod refusal;
+mod rejection;
 mod tls;
 
-pub use self::refusal::Refusal;
+pub use self::rejection::Rejection;
 pub use self::tls::{InvalidHostName, TlsSetupError};
 use super::client::{Address, Server, Topology};
 use crate::model::{LockName, StoreError, StoreErrorKind};
@@ -45,10 +45,10 @@ pub enum Error {
     ReplyTooLarge { server: Box<Server> },
 
     /// The server sent an error reply.
-    #[error("{}", refusal.describe(server, reply))]
-    Refused {
+    #[error("{}", rejection.describe(server, reply))]
+    Rejected {
         server: Box<Server>,
-        refusal: Refusal,
+        rejection: Rejection,
         reply: String,
     },
 
@@ -87,15 +87,15 @@ pub enum Error {
     #[error(transparent)]
     NotReplicated(Shortfall),
 
-    /// Too few replicas acknowledged a lease renewal, and one of the missing replicas may have been
+    /// Too few replicas acknowledged a renewal or a result, and one of the missing replicas may have been
     /// promoted to master.
     #[error(transparent)]
     MasterInDoubt(Shortfall),
 
-    /// The master renewed the lease, but the `WAIT` command that followed failed. This counts as an
+    /// The master renewed the lease or recorded a result, but the `WAIT` command that followed failed. This counts as an
     /// outage whatever the cause, so `--quiet` hides it until the lease is about to expire.
     #[error(transparent)]
-    RenewalUnconfirmed(Box<Error>),
+    Unconfirmed(Box<Error>),
 
     // Failures to read a lock's records.
     /// The message doesn't quote the record, which may contain the token of another run.
@@ -128,12 +128,36 @@ pub enum Error {
 const PROXY_ADVICE: &str = "it may be a proxy, so use the server behind it";
 
 impl Error {
+    /// The error without the note about which server referred us to the failing server.
+    pub fn without_referrer(&self) -> &Error {
+        match self {
+            Error::NamedBy { error, .. } => error,
+            error => error,
+        }
+    }
+
+    /// Whether the server sent an error reply, which leaves its connection usable.
+    pub fn is_reply(&self) -> bool {
+        matches!(self.without_referrer(), Error::Rejected { .. })
+    }
+
+    pub fn is_timeout(&self) -> bool {
+        use NetworkError::{ConnectTimeout, HandshakeTimeout, ReplyTimeout};
+        matches!(
+            self.without_referrer(),
+            Error::Unreachable {
+                cause: ConnectTimeout | HandshakeTimeout | ReplyTimeout,
+                ..
+            }
+        )
+    }
+
     /// The category of this error, which decides whether to retry and which exit code to use.
     pub fn kind(&self) -> StoreErrorKind {
         match self {
             Error::Lookup { cause, .. } => cause.kind(),
             Error::Unreachable { cause, .. } => cause.kind(),
-            Error::Refused { refusal, .. } => refusal.kind(),
+            Error::Rejected { rejection, .. } => rejection.kind(),
 
             Error::ClosesOnScripts { .. } => StoreErrorKind::Closed,
             Error::IsSentinel { .. } => StoreErrorKind::UnknownCommand,
@@ -143,7 +167,7 @@ impl Error {
             Error::SentinelsDisagree
             | Error::RedirectionLoop
             | Error::MasterInDoubt(_)
-            | Error::RenewalUnconfirmed(_) => StoreErrorKind::Unavailable,
+            | Error::Unconfirmed(_) => StoreErrorKind::Unavailable,
 
             Error::CannotConnect { .. }
             | Error::Tls { .. }
@@ -195,6 +219,8 @@ impl LookupError {
 pub enum NetworkError {
     #[error("connection timed out")]
     ConnectTimeout,
+    #[error("connection refused")]
+    Refused,
     #[error("TLS handshake timed out")]
     HandshakeTimeout,
     #[error("no reply in time")]
@@ -214,9 +240,10 @@ impl NetworkError {
             NetworkError::HandshakeTimeout => StoreErrorKind::Silent,
             NetworkError::Closed => StoreErrorKind::Closed,
             NetworkError::Forbidden(_) => StoreErrorKind::Denied,
-            NetworkError::ConnectTimeout | NetworkError::ReplyTimeout | NetworkError::Other(_) => {
-                StoreErrorKind::Unavailable
-            }
+            NetworkError::ConnectTimeout
+            | NetworkError::Refused
+            | NetworkError::ReplyTimeout
+            | NetworkError::Other(_) => StoreErrorKind::Unavailable,
         }
     }
 }

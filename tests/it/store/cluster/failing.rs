@@ -3,10 +3,12 @@
 use std::thread;
 
 use tasklock::model::Refresh;
+use tasklock::store::Location;
 
 use super::{KEY, through};
 use crate::store::redis::at;
 use crate::support::cluster::{Cluster, is_master};
+use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
 use crate::support::store::{FAILED, Run, TIMEOUT};
 use crate::support::wait_until;
@@ -87,9 +89,16 @@ fn calls(server: &Server, command: &str) -> u64 {
 
 #[test]
 fn the_only_node_of_the_url_may_fail_once_a_run_knows_the_others() {
+    thread::scope(|scope| {
+        scope.spawn(|| lose_the_only_node_of(through));
+        scope.spawn(|| lose_the_only_node_of(|node| at(&node.url())));
+    });
+}
+
+fn lose_the_only_node_of(url_of: fn(&Server) -> Location) {
     let cluster = Cluster::start();
     let (master, replica) = (cluster.master_of(KEY), cluster.replica_of(KEY));
-    let mut run = Run::new(&through(master), "a");
+    let mut run = Run::new(&url_of(master), "a");
     run.acquire();
     // A short run does not ask for them.
     master.command(&["CONFIG", "RESETSTAT"]);
@@ -101,4 +110,74 @@ fn the_only_node_of_the_url_may_fail_once_a_run_knows_the_others() {
     ReleaseReason::Killed.begin(master, replica);
     run.keep();
     run.end(FAILED);
+}
+
+#[test]
+fn nodes_that_refuse_us_do_not_end_a_job_or_a_wait_during_a_failover() {
+    let cluster = Cluster::start();
+    let (master, replica) = (cluster.master_of(KEY), cluster.replica_of(KEY));
+
+    // Of the nodes that never have the lock, one rejects the login, and one forbids scripts.
+    let is_bystander = |node: &&Server| ![master.pid(), replica.pid()].contains(&node.pid());
+    let bystanders: Vec<&Server> = cluster.nodes.iter().filter(is_bystander).collect();
+    for node in &cluster.nodes {
+        node.command(&[
+            "ACL", "SETUSER", "job", "on", ">secret", "~*", "&*", "+@all",
+        ]);
+    }
+    bystanders[0].command(&["ACL", "DELUSER", "job"]);
+    bystanders[1].command(&["ACL", "SETUSER", "job", "-@scripting"]);
+
+    let at = at(&cluster.url().replace("://", "://job:secret@"));
+    let (mut run, mut waiter) = (Run::new(&at, "a"), Run::new(&at, "b"));
+    run.acquire();
+    waiter.queue();
+    wait_for_replica(master);
+
+    master.kill();
+
+    thread::scope(|scope| {
+        scope.spawn(|| run.keep());
+        scope.spawn(|| waiter.queue());
+    });
+    run.end(FAILED);
+    waiter.wait_for_grant();
+}
+
+#[test]
+fn a_node_that_has_left_the_cluster_is_not_asked_again() {
+    let cluster = Cluster::start();
+    let (master, replica) = (cluster.master_of(KEY), cluster.replica_of(KEY));
+    let stranger = Server::start();
+    let proxy = Proxy::start(master.address());
+    let slots_with = |other: &Server| {
+        let ports = [proxy.address().port(), other.address().port()];
+        let nodes = ports.map(|port| format!("\r\n*2\r\n$9\r\n127.0.0.1\r\n:{port}"));
+        format!("*1\r\n*4\r\n:0\r\n:16383{}", nodes.concat())
+    };
+    let discoveries = || {
+        proxy
+            .requests()
+            .iter()
+            .filter(|words| words[0] == "CLUSTER")
+            .count()
+    };
+    let mut run = Run::new(&at(&proxy.url()), "a");
+    run.acquire();
+
+    // A run fetches the list of nodes again after a reconnect.
+    for node in [&stranger, replica] {
+        proxy.answer("CLUSTER", &slots_with(node));
+        proxy.cut();
+        let before = discoveries();
+        wait_until(|| {
+            run.keep();
+            discoveries() > before
+        });
+    }
+
+    wait_for_replica(master);
+    master.kill();
+    run.keep();
+    assert_eq!(calls(&stranger, "evalsha"), 0);
 }

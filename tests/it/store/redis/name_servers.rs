@@ -11,37 +11,16 @@ use super::KEY;
 use crate::run::wait_for_refresh;
 use crate::support::cluster::Cluster;
 use crate::support::job::{DONE, Job};
-use crate::support::name_server::NameServer;
-use crate::support::process::{send, with_file};
+use crate::support::name_server::{Host, NameServer};
+use crate::support::process::send;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
 use crate::support::running::Running;
-use crate::support::scratch::Scratch;
 use crate::support::sentinel::{Fake, MASTER};
-use crate::support::tasklock::Tasklock;
 use crate::support::wait_until;
 
 /// The exit code of the program that replaces /etc/resolv.conf if a signal has killed tasklock.
 const KILLED_BY_SIGNAL: i32 = 126;
-
-/// Starts tasklock with its own /etc/resolv.conf.
-struct Host {
-    scratch: Scratch,
-}
-
-impl Host {
-    fn with_resolv_conf(content: &str) -> Host {
-        let scratch = Scratch::new();
-        scratch.write("resolv.conf", content);
-        Host { scratch }
-    }
-
-    fn tasklock(&self, url: &str, args: &str) -> Tasklock {
-        let resolv_conf = with_file("/etc/resolv.conf", &self.scratch.file("resolv.conf"));
-        let tasklock = Tasklock::new().args(args.split(' '));
-        tasklock.env("TASKLOCK_URL", url).under(resolv_conf)
-    }
-}
 
 /// Signals tasklock itself, which is the child of the program that replaces /etc/resolv.conf.
 fn signal_tasklock(running: &Running, signal: Signal) {

@@ -57,6 +57,30 @@ fn a_job_runs_on_if_one_address_of_its_server_answers() {
 }
 
 #[test]
+fn a_server_that_is_slow_to_accept_is_reached_although_its_other_address_is_dead() {
+    needs!(LinuxHost);
+    let server = Server::with().config("tcp-backlog", "1").start();
+    let scratch = Scratch::new();
+    let hosts = scratch.write("hosts", "127.0.0.1 redis.test\n127.0.0.2 redis.test\n");
+    let port = server.address().port();
+    let _dead = swallow_connections(SocketAddr::from(([127, 0, 0, 2], port)));
+
+    // The kernel drops the run's SYN while the backlog is full, and resends it after a second.
+    server.freeze();
+    let connect = || TcpStream::connect_timeout(&server.address(), Duration::from_millis(200)).ok();
+    let _backlog: Vec<TcpStream> = iter::from_fn(connect).collect();
+    let run = tasklock(&format!("redis://redis.test:{port}")).args(["--ttl", "5m"]);
+    let run = run
+        .arg("true")
+        .under(with_file("/etc/hosts", &hosts))
+        .start();
+    thread::sleep(Duration::from_millis(700));
+    server.thaw();
+
+    run.wait().expect_code(0).expect_silent();
+}
+
+#[test]
 fn a_dynamically_linked_build_finds_its_server_in_a_directory_service() {
     needs!(LinuxHost);
     let is_static = option_env!("PROGRAM_UNDER_TEST").is_some();

@@ -10,6 +10,7 @@ use crate::support::redis::Server;
 use crate::support::sentinel::{Fake, url_of};
 use crate::support::wait_until;
 
+mod counting;
 mod finding;
 mod following;
 mod refusing;
@@ -30,7 +31,7 @@ fn named_by(fakes: &[&Fake]) -> Location {
 
 /// A master, and a replica that has all of its data.
 #[track_caller]
-fn pair() -> (Server, Server) {
+pub(super) fn pair() -> (Server, Server) {
     let master = Server::with()
         .config("repl-diskless-sync-delay", "0")
         .start();
@@ -42,7 +43,7 @@ fn pair() -> (Server, Server) {
     (master, replica)
 }
 
-fn promote(server: &Server) {
+pub(super) fn promote(server: &Server) {
     server.command(&["REPLICAOF", "NO", "ONE"]);
 }
 

@@ -1,4 +1,4 @@
-//! `--replicas`: a grant and each refresh have to reach this many replicas.
+//! `--replicas`: a grant, each refresh and some results have to reach this many replicas.
 
 use std::time::{Duration, Instant};
 
@@ -6,13 +6,14 @@ use nix::sys::signal::Signal;
 use tasklock::model::{Acquire, Claim, StoreErrorKind};
 use tasklock::store::Location;
 
-use super::{BRIEF, SLACK, demote, named_by, pair, promote};
+use super::{BRIEF, KEY, SLACK, demote, named_by, pair, promote};
 use crate::run::{tasklock, wait_for_refresh};
 use crate::store::redis::at;
 use crate::support::job::{DONE, Job};
+use crate::support::proxy::{Loss, Proxy};
 use crate::support::redis::Server;
-use crate::support::sentinel::{Fake, Watched};
-use crate::support::store::{FAILED, Run, TRY, claim};
+use crate::support::sentinel::{Fake, Watched, wait_for_copy};
+use crate::support::store::{FAILED, Run, SUCCEEDED, TIMEOUT, TRY, claim};
 use crate::support::tasklock::Tasklock;
 use crate::support::{cluster, wait_until};
 
@@ -153,4 +154,106 @@ fn a_command_is_stopped_when_no_replica_has_its_lease() {
     );
     replica.thaw();
     Job::start(run).finish().expect_code(DONE);
+}
+
+#[test]
+fn wait_is_never_repeated_on_a_connection_that_has_written_nothing() {
+    let (master, replica) = pair();
+    let proxy = Proxy::start(master.address());
+    let mut run = replicated(&at(&proxy.url()), 1);
+    replica.freeze();
+
+    proxy.lose_reply_to("\r\nWAIT\r\n", Loss::Cut);
+    for _ in 0..2 {
+        let result = run.store.acquire(&run.claim, TRY, BRIEF);
+        assert!(!matches!(result, Ok(Acquire::Granted(_))), "{result:?}");
+    }
+    proxy.wait_for_loss();
+}
+
+#[test]
+fn replicas_are_counted_for_a_user_who_may_not_list_the_nodes() {
+    let cluster = cluster::Cluster::with(|node| node.user("job on nopass ~* &* +@all -cluster"));
+    let url = cluster.url().replace("://", "://job@");
+    let mut holder = replicated(&at(&url), 1);
+    let mut waiter = replicated(&at(&url), 1);
+    holder.acquire();
+
+    // The waiter's next request is the first that is late enough to be followed by CLUSTER SLOTS.
+    waiter.queue();
+    std::thread::sleep(Duration::from_secs(1));
+    holder.end(FAILED);
+
+    waiter.wait_for_grant();
+    waiter.keep();
+}
+
+#[test]
+fn a_result_that_later_runs_depend_on_follows_a_failover() {
+    let (master, replica) = pair();
+    let fake = Fake::naming(&master);
+    let url = named_by(&[&fake]).to_string();
+    let run = tasklock(&url).args(["--ttl", "1m", "--once-key", "v1"]);
+    let job = Job::start(run.clone().args(["--replicas", "1"]));
+    wait_for_refresh(&master);
+    wait_for_copy(&master, &replica);
+
+    // The Sentinels name the new master only after the old one has recorded the result.
+    promote(&replica);
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            wait_until(|| master.text(&["GET", KEY]).is_none());
+            fake.name(&replica);
+        });
+        job.succeed();
+    });
+
+    run.arg("true")
+        .run()
+        .expect_code(75)
+        .expect_in_stderr("done");
+}
+
+#[test]
+fn a_result_is_accepted_with_a_warning_if_the_replica_is_down() {
+    let (master, replica) = pair();
+    let fake = Fake::naming(&master);
+    let url = named_by(&[&fake]).to_string();
+    let run = tasklock(&url).args(["--ttl", "1m", "--once-key", "v1"]);
+    let job = Job::start(run.clone().args(["--replicas", "1"]));
+
+    replica.kill();
+
+    job.succeed()
+        .expect_in_stderr("the result of \"job\" is recorded on fewer replicas");
+    run.arg("true").run().expect_code(75);
+}
+
+#[test]
+fn a_result_that_nothing_depends_on_does_not_wait_for_replicas() {
+    let (master, replica) = pair();
+    let mut run = replicated(&at(&master.url()), 1);
+    run.acquire();
+
+    replica.freeze();
+
+    run.store.release(&run.claim, &SUCCEEDED, TIMEOUT).unwrap();
+}
+
+#[test]
+fn a_step_that_lacks_a_replica_leaves_the_reservation_alone() {
+    let (master, replica) = pair();
+    let step = |pipeline| tasklock(&master.url()).args(["--step-of", pipeline]);
+    let replicated_step = || step("first").args(["--replicas", "1", "true"]);
+    replicated_step().run().expect_code(0);
+
+    replica.freeze();
+    replicated_step().run().expect_code(69);
+    step("second")
+        .args(["--wait", "0", "true"])
+        .run()
+        .expect_code(75);
+
+    replica.thaw();
+    replicated_step().run().expect_code(0);
 }

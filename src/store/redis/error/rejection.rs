@@ -7,7 +7,7 @@ use crate::store::redis::client::{LoginHint, Server, Topology};
 
 /// What an error reply means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Refusal {
+pub enum Rejection {
     WrongCredentials,
     /// We sent a password, but the server isn't configured to require one.
     NeedlessCredentials,
@@ -36,76 +36,78 @@ pub enum Refusal {
     Unknown,
 }
 
-impl Refusal {
+impl Rejection {
     pub(super) fn kind(self) -> StoreErrorKind {
         match self {
-            Refusal::WrongCredentials | Refusal::NeedlessCredentials | Refusal::ProtectedMode => {
-                StoreErrorKind::Denied
-            }
-            Refusal::NotACluster
-            | Refusal::DatabaseInCluster
-            | Refusal::NoSuchDatabase
-            | Refusal::NotASentinel
-            | Refusal::NoScripting => StoreErrorKind::Misconfigured,
-            Refusal::NoPermission => StoreErrorKind::NoPermission,
-            Refusal::UnknownCommand => StoreErrorKind::UnknownCommand,
-            Refusal::Replica => StoreErrorKind::ReadOnly,
-            Refusal::WrongType => StoreErrorKind::WrongType,
-            Refusal::UnknownScript => StoreErrorKind::UnknownScript,
-            Refusal::ScriptFailed => StoreErrorKind::Bug,
-            Refusal::HashSlotMoving => StoreErrorKind::Moving,
-            Refusal::Outage => StoreErrorKind::Unavailable,
-            Refusal::Unknown => StoreErrorKind::UnknownError,
+            Rejection::WrongCredentials
+            | Rejection::NeedlessCredentials
+            | Rejection::ProtectedMode => StoreErrorKind::Denied,
+            Rejection::NotACluster
+            | Rejection::DatabaseInCluster
+            | Rejection::NoSuchDatabase
+            | Rejection::NotASentinel
+            | Rejection::NoScripting => StoreErrorKind::Misconfigured,
+            Rejection::NoPermission => StoreErrorKind::NoPermission,
+            Rejection::UnknownCommand => StoreErrorKind::UnknownCommand,
+            Rejection::Replica => StoreErrorKind::ReadOnly,
+            Rejection::WrongType => StoreErrorKind::WrongType,
+            Rejection::UnknownScript => StoreErrorKind::UnknownScript,
+            Rejection::ScriptFailed => StoreErrorKind::Bug,
+            Rejection::HashSlotMoving => StoreErrorKind::Moving,
+            Rejection::Outage => StoreErrorKind::Unavailable,
+            Rejection::Unknown => StoreErrorKind::UnknownError,
         }
     }
 
     /// The message for the user. `reply` is what the server said.
     pub(super) fn describe(self, server: &Server, reply: &str) -> String {
         match self {
-            Refusal::WrongCredentials => match server.login().hint {
+            Rejection::WrongCredentials => match server.login().hint {
                 Some(hint) => format!("{server} rejected the credentials: {reply} ({hint})"),
                 None => format!("{server} rejected the credentials: {reply}"),
             },
-            Refusal::NeedlessCredentials => {
+            Rejection::NeedlessCredentials => {
                 format!("{server} rejected the credentials: {reply} (remove them from the URL)")
             }
-            Refusal::NoPermission => {
+            Rejection::NoPermission => {
                 format!(
                     "{server} denied permission: {reply} (tasklock doctor shows what is needed)"
                 )
             }
-            Refusal::ProtectedMode => format!(
+            Rejection::ProtectedMode => format!(
                 "{server} is in protected mode, and refuses other hosts: set a password (its other \
                  clients will need it too), or set \"protected-mode no\" if the network is trusted"
             ),
 
-            Refusal::NotACluster => {
+            Rejection::NotACluster => {
                 let url = server.url_as(Topology::Standalone);
                 format!("{server} is not a Redis Cluster: use {url}")
             }
-            Refusal::DatabaseInCluster => {
+            Rejection::DatabaseInCluster => {
                 let url = server.url_as(Topology::Cluster);
                 format!("{server} is a Redis Cluster, and has only database 0: use {url}")
             }
-            Refusal::NotASentinel => {
+            Rejection::NotASentinel => {
                 let url = server.url_as(Topology::Standalone);
                 format!("{server} is not a Sentinel: use {url}")
             }
 
-            Refusal::NoScripting => format!(
+            Rejection::NoScripting => format!(
                 "{server} cannot run scripts: install its Lua module (valkey-lua on Alpine Linux)"
             ),
-            Refusal::UnknownCommand => format!("{server} cannot store locks: {reply}"),
-            Refusal::Replica => format!(
+            Rejection::UnknownCommand => format!("{server} cannot store locks: {reply}"),
+            Rejection::Replica => format!(
                 "{server} is a replica (READONLY), and only the primary can store locks: the URL \
                  must name the primary, or the Sentinels"
             ),
-            Refusal::WrongType | Refusal::NoSuchDatabase => format!("cannot use {server}: {reply}"),
+            Rejection::WrongType | Rejection::NoSuchDatabase => {
+                format!("cannot use {server}: {reply}")
+            }
 
-            Refusal::UnknownScript | Refusal::ScriptFailed => {
+            Rejection::UnknownScript | Rejection::ScriptFailed => {
                 format!("a script failed on {server}: {reply}")
             }
-            Refusal::HashSlotMoving | Refusal::Outage | Refusal::Unknown => {
+            Rejection::HashSlotMoving | Rejection::Outage | Rejection::Unknown => {
                 format!("{server} cannot serve requests now: {reply}")
             }
         }

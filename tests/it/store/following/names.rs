@@ -1,0 +1,184 @@
+//! The name in the URL moves to another server, and the old server stays up.
+
+use std::thread;
+use std::time::Duration;
+
+use crate::run::wait_for_refresh;
+use crate::store::redis::at;
+use crate::store::sentinel::{pair, promote};
+use crate::support::job::{DONE, Job};
+use crate::support::name_server::{Host, NameServer};
+use crate::support::proxy::{Mode, Proxy};
+use crate::support::redis::Server;
+use crate::support::rights::needs;
+use crate::support::sentinel::wait_for_copy;
+use crate::support::store::Run;
+use crate::support::tasklock::Tasklock;
+use crate::support::wait_until;
+
+/// A master and its replica, at two addresses with the same port.
+struct Servers {
+    old: Server,
+    new: Server,
+    old_address: Proxy,
+    new_address: Proxy,
+}
+
+/// A host with a name server of its own, which at first points to the old server.
+struct Client {
+    name_server: NameServer,
+    host: Host,
+    url: String,
+}
+
+impl Servers {
+    fn start() -> Servers {
+        let (old, new) = pair();
+        let [old_address, new_address] = Proxy::on_one_port([old.address(), new.address()]);
+        Servers {
+            old,
+            new,
+            old_address,
+            new_address,
+        }
+    }
+
+    fn client(&self) -> Client {
+        let name_server = NameServer::start();
+        name_server.point_to_proxies([&self.old_address]);
+        Client {
+            host: Host::with_resolv_conf(&name_server.line()),
+            name_server,
+            url: format!("redis://redis.test:{}", self.old_address.address().port()),
+        }
+    }
+
+    fn promote_replica(&self) {
+        wait_for_copy(&self.old, &self.new);
+        promote(&self.new);
+    }
+
+    fn runs_on_new_server(&self) -> usize {
+        Run::new(&at(&self.new.url()), "reader").history().len()
+    }
+}
+
+impl Client {
+    fn run(&self, args: &str) -> Tasklock {
+        self.host.tasklock(&self.url, &format!("--name job {args}"))
+    }
+}
+
+#[test]
+fn a_holder_and_its_standby_follow_the_name() {
+    needs!(LinuxHost, Root);
+    let follow = |lookup_time: Duration, is_cut: bool| {
+        let servers = Servers::start();
+        let client = servers.client();
+        let job = Job::start(client.run("--ttl 12s"));
+        let mut standby = client.run("--ttl 12s --wait 5m echo started").start();
+        standby.wait_for_stderr("waiting for");
+
+        servers.promote_replica();
+        client.name_server.delay_answers(lookup_time);
+        client.name_server.point_to_proxies([&servers.new_address]);
+        if is_cut {
+            servers.old_address.cut();
+        }
+
+        wait_for_refresh(&servers.new);
+        wait_for_refresh(&servers.new);
+        assert_eq!(standby.stdout(), "");
+
+        job.finish().expect_code(DONE);
+        standby.wait().expect_code(0);
+        assert_eq!(servers.runs_on_new_server(), 2);
+    };
+
+    thread::scope(|scope| {
+        scope.spawn(|| follow(Duration::ZERO, false));
+        scope.spawn(|| follow(Duration::from_millis(500), false));
+        scope.spawn(|| follow(Duration::from_millis(500), true));
+    });
+}
+
+#[test]
+fn a_standby_that_learns_of_the_move_late_never_starts_on_the_old_server() {
+    needs!(LinuxHost, Root);
+    let servers = Servers::start();
+    let (early, late) = (servers.client(), servers.client());
+    let job = Job::start(early.run("--ttl 12s"));
+
+    // With this lease, the standby's next regular lookup is ten minutes away.
+    let mut standby = late.run("--ttl 1h --wait 5m echo started").start();
+    standby.wait_for_stderr("waiting for");
+
+    // Eight renewals take longer than a whole lease.
+    servers.promote_replica();
+    early.name_server.point_to_proxies([&servers.new_address]);
+    for _ in 0..8 {
+        wait_for_refresh(&servers.new);
+    }
+    assert_eq!(standby.stdout(), "");
+
+    late.name_server.point_to_proxies([&servers.new_address]);
+    job.finish().expect_code(DONE).expect_silent();
+    standby.wait().expect_code(0);
+    assert_eq!(servers.runs_on_new_server(), 2);
+}
+
+#[test]
+fn a_holder_stays_unless_the_new_address_is_a_writable_master() {
+    needs!(LinuxHost, Root);
+    let stay = |spoil: fn(&Servers)| {
+        let servers = Servers::start();
+        let client = servers.client();
+        let job = Job::start(client.run("--ttl 12s"));
+
+        spoil(&servers);
+        client.name_server.point_to_proxies([&servers.new_address]);
+
+        wait_until(|| servers.new_address.connections() >= 2);
+        wait_for_refresh(&servers.old);
+        job.finish().expect_code(DONE).expect_silent();
+        assert_eq!(servers.old_address.connections(), 1);
+    };
+
+    thread::scope(|scope| {
+        // The new address belongs to a replica.
+        scope.spawn(|| stay(|_| {}));
+        scope.spawn(|| stay(|servers| servers.new_address.set(Mode::BlackHole)));
+        scope.spawn(|| {
+            stay(|servers| {
+                servers
+                    .new_address
+                    .answer("EVALSHA", "-NOAUTH Authentication required.")
+            })
+        });
+    });
+}
+
+#[test]
+fn answers_that_rotate_through_the_addresses_of_one_server_are_harmless() {
+    needs!(LinuxHost, Root);
+    let servers = Servers::start();
+    servers.new_address.lead_to(servers.old.address());
+    let client = servers.client();
+    let job = Job::start(client.run("--ttl 12s"));
+    let mut standby = client.run("--ttl 12s --wait 5m echo started").start();
+    standby.wait_for_stderr("waiting for");
+
+    for address in [
+        &servers.new_address,
+        &servers.old_address,
+        &servers.new_address,
+    ] {
+        client.name_server.point_to_proxies([address]);
+        wait_for_refresh(&servers.old);
+        wait_for_refresh(&servers.old);
+    }
+    assert_eq!(standby.stdout(), "");
+
+    job.finish().expect_code(DONE).expect_silent();
+    standby.wait().expect_code(0);
+}

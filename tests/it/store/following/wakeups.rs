@@ -1,0 +1,113 @@
+//! A subscription that has died without a sign is replaced, and so is a stop request that the
+//! server has forgotten.
+
+use std::time::Duration;
+
+use tasklock::model::Refresh;
+
+use crate::run::{tasklock, wait_for_refresh};
+use crate::store::redis::at;
+use crate::support::job::Job;
+use crate::support::proxy::{Mode, Proxy};
+use crate::support::redis::Server;
+use crate::support::store::{ASKED, FAILED, Run, wait_for_wake, wakes_within};
+use crate::support::tasklock::Tasklock;
+use crate::support::wait_until;
+
+fn subscriptions(proxy: &Proxy) -> usize {
+    let requests = proxy.requests();
+    requests
+        .iter()
+        .filter(|words| words[0] == "SUBSCRIBE")
+        .count()
+}
+
+#[test]
+fn a_waiter_replaces_a_dead_subscription_and_keeps_its_turn() {
+    for loses_both_connections in [false, true] {
+        let server = Server::start();
+        let direct = at(&server.url());
+        let (mut holder, mut later) = (Run::new(&direct, "holder"), Run::new(&direct, "later"));
+        holder.acquire();
+
+        // A waiter subscribes on its first connection, and sends its requests on the second.
+        let paths = [(); 3].map(|()| Proxy::start(server.address()));
+        let [for_messages, for_requests, healthy] = &paths;
+        let balancer = Proxy::start(server.address());
+        balancer.lead_to_each(&[for_requests.address(), for_messages.address()]);
+        let mut first = Run::new(&at(&balancer.url()), "first");
+        first.queue();
+        later.queue();
+        assert!(subscriptions(for_messages) > 0);
+
+        balancer.lead_to(healthy.address());
+        for_messages.forget();
+        if loses_both_connections {
+            for_requests.forget();
+        }
+        wait_until(|| {
+            assert_eq!(first.queue().position, Some(1));
+            subscriptions(for_requests) + subscriptions(healthy) > 0
+        });
+
+        holder.end(FAILED);
+        wait_for_wake(&*first.store);
+        first.wait_for_grant();
+    }
+}
+
+#[test]
+fn a_holder_subscribes_again_after_a_slow_reconnect() {
+    let server = Server::start();
+    let proxy = Proxy::start(server.address());
+    let mut holder = Run::new(&at(&proxy.url()), "holder");
+    holder.acquire();
+    holder.keep();
+
+    // Giving up on the old connection takes more than a quarter of this renewal's time.
+    proxy.forget();
+    wait_until(|| {
+        holder
+            .store
+            .refresh(&holder.claim, Duration::from_secs(3))
+            .is_ok()
+    });
+    while wakes_within(&*holder.store, Duration::ZERO) {
+        holder.keep();
+    }
+
+    Run::new(&at(&server.url()), "admin").unlock(ASKED);
+    wait_for_wake(&*holder.store);
+    assert!(matches!(holder.refresh(), Refresh::StopRequested(_)));
+}
+
+#[test]
+fn stop_does_not_report_success_for_a_job_that_the_server_has_forgotten() {
+    let server = Server::start();
+    let (job_path, stop_path) = (
+        Proxy::start(server.address()),
+        Proxy::start(server.address()),
+    );
+    let job = Job::start(tasklock(&job_path.url()).args(["--ttl", "5m"]));
+    wait_for_refresh(&server);
+
+    // The job can't hear of the request before the server forgets it.
+    job_path.set(Mode::BlackHole);
+    let stop = Tasklock::new().args(["stop", "job", "--wait", "5m"]);
+    let mut stop = stop.url(&stop_path.url()).start();
+    wait_until(|| {
+        server
+            .text(&["HGET", "{task_lock:job}:state", "0"])
+            .unwrap()
+            .contains("\"stop\"")
+    });
+    server.command(&["FLUSHALL"]);
+
+    stop_path.wait_for_requests(stop_path.requests().len() + 4);
+    assert!(stop.is_running());
+
+    job_path.set(Mode::Pass);
+    job_path.cut();
+    stop.wait().expect_code(0);
+    job.end().expect_code(79);
+}
