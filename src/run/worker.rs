@@ -36,8 +36,7 @@ pub struct Answer {
     store: Box<dyn LockClient>,
 }
 
-/// What the guard needs to know in order to free a run's slot. The guard is the helper process that
-/// cleans up if tasklock is killed.
+/// What the guard needs to know in order to free the slot of a run that was killed.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct HeldSlot {
     number: u32,
@@ -184,18 +183,12 @@ impl Worker {
         }
     }
 
-    /// Stops the store thread so that the command can start despite a process limit, which counts
-    /// threads too. Returns `false` if there is no idle thread to stop.
-    pub fn stop_thread(&mut self) -> bool {
+    /// Stops the store thread if it is idle. The next request starts a new thread.
+    pub fn stop_thread(&mut self) {
         let is_request_in_flight = self.store.is_none();
-        if is_request_in_flight {
-            return false;
+        if !is_request_in_flight && let Some(thread) = self.thread.take() {
+            thread.stop();
         }
-        let Some(thread) = self.thread.take() else {
-            return false;
-        };
-        thread.stop();
-        true
     }
 
     /// Frees the slot of a run that was killed. The guard calls this once the job is gone. If the

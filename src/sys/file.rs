@@ -69,10 +69,6 @@ impl Problem {
     }
 }
 
-pub fn may_execute(path: &Path) -> bool {
-    access(path, AccessFlags::X_OK).is_ok()
-}
-
 /// Whether we lack permission to read `path`. Returns `false` if the file doesn't exist.
 pub fn is_read_denied(path: &Path) -> bool {
     access(path, AccessFlags::R_OK) == Err(Errno::EACCES)
