@@ -174,7 +174,9 @@ impl SignalInbox {
 
         if self.caught.contains(Signal::TSTP) {
             disposition::set_default(Signal::TSTP);
-            stop.unblock(); // The process stops here.
+            // The process stops in the next call. If another Ctrl-Z arrives before the process has
+            // run again, it stops once more without our noticing. POSIX has no way to prevent that.
+            stop.unblock();
             stop.block();
             // SAFETY: `forward_to_inbox` only calls write(2), which is async-signal-safe.
             unsafe { disposition::set_handler(Signal::TSTP, forward_to_inbox) };

@@ -24,16 +24,16 @@ fn a_program_that_handles_a_signal_keeps_what_it_has_started() {
                 bench.scratch.compile("waits");
                 let run = bench
                     .tasklock()
-                    .args(["--ttl", "10m", "--kill-after", "1m"]);
+                    .args(["-vv", "--ttl", "10m", "--kill-after", "1m"]);
                 let mut run = run.sh(script).start();
                 bench.child();
                 if is_forced {
                     let unlock = Tasklock::new().args(["unlock", "--no-wait", NAME]);
                     unlock.url(&bench.url).run();
-                    run.wait_for_stderr("stopping");
                 } else {
                     run.signal(SIGTERM);
                 }
+                run.wait_for_stderr("sent TERM");
                 sleep(Duration::from_millis(200));
                 bench.let_end();
                 run.wait().expect_code(if is_forced { 79 } else { code });

@@ -331,12 +331,12 @@ fn a_full_disk_does_not_kill_a_command_whose_output_is_watched() {
 #[test]
 fn a_slow_reader_of_a_non_blocking_pipe_gets_all_of_the_output() {
     let pipeline = "perl -MFcntl -e 'fcntl STDERR, F_SETFL, O_NONBLOCK; exec @ARGV' \"$@\" 2>&1 |
-        { until [ -e written ]; do sleep 0.02; done; sleep 0.3; grep -c line; }";
+        { until [ -e started ]; do sleep 0.02; done; sleep 0.3; grep -c line; }";
 
     for option in [OPTION, "--record-last-line"] {
         let bench = Bench::new();
         let run = bench.tasklock().arg(option);
-        let run = run.sh("yes line | head -n 100000; : > written; exit 1");
+        let run = run.sh(": > started; yes line | head -n 100000; exit 1");
 
         let run = run.under(["sh", "-c", pipeline, "sh"]).run();
 

@@ -475,6 +475,7 @@ fn a_stopped_command_leaves_the_terminal_as_it_was() {
 /// Sidekiq, for example, takes SIGTSTP as a request to finish its current tasks.
 #[test]
 fn a_process_that_handles_ctrl_z_is_stopped_before_tasklock_is() {
+    needs!(LinuxHost);
     let bench = Bench::new();
     let worker = "trap : TSTP; echo $$ > pid; while :; do :; done";
     bench.scratch.write("worker", worker);
@@ -484,7 +485,14 @@ fn a_process_that_handles_ctrl_z_is_stopped_before_tasklock_is() {
     let worker = bench.child();
     let run = parent(parent(worker).unwrap()).unwrap();
 
-    suspend_and_resume(&mut terminal, [run, worker]);
+    for _ in 0..3 {
+        terminal.type_keys("\x1a");
+        assert!(terminal.wait_for_prompt().contains("Stopped"));
+        wait_until(|| stopped(worker));
+
+        terminal.type_line("fg");
+        wait_until(|| !stopped(worker) && process::catches(run, Signal::SIGTSTP));
+    }
 
     send(worker, Signal::SIGKILL);
     terminal.wait_for_prompt();
