@@ -4,7 +4,7 @@ use std::fs::File;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::error::Result;
+use super::error::{Error, Result};
 use super::files::LockFiles;
 use super::hold::Hold;
 use super::queue::{Line, Queue};
@@ -34,14 +34,24 @@ pub fn attempt(
     mut timeout: Duration,
 ) -> Result<Decision> {
     let name = &candidate.claim.name;
+    let mut rehearsed_reply = None;
     if place.ticket().is_some() {
-        if let Some(queued) = place.glance(&store.files(name)?, candidate) {
-            return Ok(Decision::Queued(queued));
+        match place.glance(&store.files(name)?, candidate) {
+            Some(glance) if !glance.is_update_due => return Ok(Decision::Queued(glance.reply)),
+            // The update can wait for a later poll. On an overloaded host, hundreds of waiters may
+            // have one to make, and if they all insisted, they would starve the run whose turn it is.
+            Some(glance) => {
+                rehearsed_reply = Some(glance.reply);
+                timeout = Duration::ZERO;
+            }
+            None => timeout = timeout.min(QUEUED_TIMEOUT),
         }
-        timeout = timeout.min(QUEUED_TIMEOUT);
     }
 
-    let (files, mut state_file) = store.open(name, timeout)?;
+    let (files, mut state_file) = match (store.open(name, timeout), rehearsed_reply) {
+        (Err(Error::StateLocked { .. }), Some(reply)) => return Ok(Decision::Queued(reply)),
+        (opened, _) => opened?,
+    };
     let mut queue = Queue::read(&files);
     let stored = state_file.state().clone();
 
@@ -205,6 +215,7 @@ impl Decider<'_, '_> {
         let queued = self
             .place
             .settle_down(self.files, self.state, self.queue, candidate, holdup);
+        self.place.confirm(&queued);
         Decision::Queued(queued)
     }
 

@@ -18,7 +18,14 @@ use crate::model::{Claim, Holder, Queued, Skip};
 /// reservation runs out. The second waiter polls half as often, and so on.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Even the last waiter has to renew its ticket, and to notice that it has been replaced.
-const LONGEST_POLL_INTERVAL: Duration = Duration::from_secs(2);
+const LONGEST_POLL_INTERVAL: Duration = Duration::from_secs(3);
+
+/// The result of a rehearsal in which the run has to keep waiting.
+pub struct Glance {
+    pub reply: Queued,
+    /// Whether a real attempt would bring the state or the queue up to date.
+    pub is_update_due: bool,
+}
 
 /// A run's place in the queue. It is empty unless the run is waiting.
 #[derive(Debug, Default)]
@@ -29,7 +36,7 @@ pub struct Place {
     since: Option<u64>,
     /// Whether the run has been moved to the front. It returns there if it is passed over.
     goes_first: bool,
-    /// The token of the killed holder that the last reply has named, if any.
+    /// The token of the killed holder that the last real attempt has found, if any.
     killed_holder: Option<String>,
     file_wait: Option<FileWait>,
 }
@@ -44,12 +51,12 @@ impl Place {
         Some(self.ticket.as_ref()?.bell().as_fd())
     }
 
-    /// Rehearses an attempt on a copy of the state, without locking anything. If the run would keep
-    /// waiting and change nothing, returns the reply. Otherwise, the run has to make a real attempt.
+    /// Rehearses an attempt on a copy of the state, without locking anything. Returns `None` if the run
+    /// may be able to start, or has to give up. Only a real attempt can decide that.
     ///
     /// Nearly all of a waiter's attempts end here. A long queue therefore doesn't compete for the
     /// state file, and a waiter that is suspended doesn't have that file locked.
-    pub fn glance(&mut self, files: &LockFiles, candidate: &Candidate<'_>) -> Option<Queued> {
+    pub fn glance(&mut self, files: &LockFiles, candidate: &Candidate<'_>) -> Option<Glance> {
         // Silence the bell before reading anything, so that a later change rings it again.
         let ticket = self.ticket.as_ref()?;
         ticket.bell().silence();
@@ -76,8 +83,7 @@ impl Place {
         } else {
             Vacancy::Found
         };
-        let reason_to_give_up = state.reason_to_give_up(candidate, vacancy, now);
-        if reason_to_give_up.is_some() || state != stored || queue.has_changed() {
+        if state.reason_to_give_up(candidate, vacancy, now).is_some() {
             return None;
         }
 
@@ -88,13 +94,28 @@ impl Place {
             ahead,
             now,
         };
-        let known_as_killed = self.killed_holder.take();
-        let queued = self.settle_down(files, &state, &queue, candidate, holdup);
+        let mut reply = self.settle_down(files, &state, &queue, candidate, holdup);
+        let mut is_update_due = state != stored || queue.has_changed();
 
         // A holder that has finished since we read the state looks as if it had been killed. Only a
         // real attempt can tell the difference.
-        let is_certain = self.killed_holder.is_none() || self.killed_holder == known_as_killed;
-        is_certain.then_some(queued)
+        if let Some(held) = &mut reply.held
+            && held.is_killed
+            && self.killed_holder.as_ref() != Some(&held.token)
+        {
+            held.is_killed = false;
+            is_update_due = true;
+        }
+        Some(Glance {
+            reply,
+            is_update_due,
+        })
+    }
+
+    /// Takes note of the reply to a real attempt.
+    pub fn confirm(&mut self, reply: &Queued) {
+        let killed = reply.held.as_ref().filter(|held| held.is_killed);
+        self.killed_holder = killed.map(|held| held.token.clone());
     }
 
     /// Makes sure that the run has a valid ticket. The caller must have locked the state file.
@@ -138,7 +159,7 @@ impl Place {
     pub fn waiter_ahead(&self, queue: &mut Queue<'_>, line: Line) -> Option<LiveTicket> {
         match self.ticket() {
             _ if line == Line::Nested => None,
-            Some(ticket) => queue.predecessor(ticket, line),
+            Some(ticket) => queue.ahead_of(ticket, line),
             None => queue.first(line),
         }
     }
@@ -182,8 +203,6 @@ impl Place {
         if let Some(held) = &mut held {
             mark_if_killed(held, files, now);
         }
-        let killed = held.as_ref().filter(|held| held.is_killed);
-        self.killed_holder = killed.map(|held| held.token.clone());
 
         Queued {
             held,
@@ -209,7 +228,7 @@ impl Place {
 /// Why a run has to keep waiting at the time `now`.
 pub struct Holdup {
     pub obstacle: Option<Skip>,
-    /// The waiter directly ahead of the run, if any.
+    /// A live waiter that is ahead of the run, if any.
     pub ahead: Option<LiveTicket>,
     pub now: u64,
 }

@@ -177,21 +177,59 @@ impl<'a> Queue<'a> {
         Some(ahead.iter().filter(|entry| line.includes(entry)).count() + 1)
     }
 
-    /// Finds the first live waiter in `line`.
+    /// Finds the first live waiter in `line`, and removes the entries before it.
     pub fn first(&mut self, line: Line) -> Option<LiveTicket> {
-        let entries = self.entries.iter().filter(|entry| line.includes(entry));
-        let (live, passed_over) = find_live(self.files, entries, &mut self.killed);
-        self.remove(&passed_over);
-        live
+        self.first_among(self.entries.len(), line)
     }
 
-    /// Finds the live waiter in `line` that is directly ahead of the waiter with this ticket.
-    pub fn predecessor(&mut self, ticket: u64, line: Line) -> Option<LiveTicket> {
-        let ahead = &self.entries[..self.index_of(ticket)?];
-        let nearest_first = ahead.iter().rev().filter(|entry| line.includes(entry));
-        let (live, passed_over) = find_live(self.files, nearest_first, &mut self.killed);
+    /// Finds a live waiter in `line` that is ahead of the waiter with this ticket, preferably the one
+    /// directly ahead. Removes the killed waiters in between.
+    pub fn ahead_of(&mut self, ticket: u64, line: Line) -> Option<LiveTicket> {
+        let own_index = self.index_of(ticket)?;
+        let mut killed = BTreeSet::new();
+        let mut predecessor = None;
+
+        let ahead = self.entries[..own_index].iter();
+        for entry in ahead.rev().filter(|entry| line.includes(entry)) {
+            match ticket::check(self.files, entry.ticket) {
+                Liveness::Gone => {
+                    killed.insert(entry.ticket);
+                    continue;
+                }
+                Liveness::Live(ticket) => predecessor = Some(ticket),
+                // On an overloaded host, many waiters are late. Removing their entries would only
+                // add to the load, so a stalled waiter stays until it is in the way at the front.
+                Liveness::Stalled => {}
+            }
+            break;
+        }
+        self.remove(&killed);
+        self.killed.extend(killed);
+
+        predecessor.or_else(|| self.first_among(self.index_of(ticket)?, line))
+    }
+
+    /// Like [`Queue::first`], but considers only the first `count` entries.
+    fn first_among(&mut self, count: usize, line: Line) -> Option<LiveTicket> {
+        let mut passed_over = BTreeSet::new();
+        let mut first = None;
+
+        for entry in self.entries[..count]
+            .iter()
+            .filter(|entry| line.includes(entry))
+        {
+            match ticket::check(self.files, entry.ticket) {
+                Liveness::Live(ticket) => {
+                    first = Some(ticket);
+                    break;
+                }
+                Liveness::Stalled => {}
+                Liveness::Gone => self.killed.push(entry.ticket),
+            }
+            passed_over.insert(entry.ticket);
+        }
         self.remove(&passed_over);
-        live
+        first
     }
 
     /// Finds out whether a live step of the pipeline that `claim` belongs to is waiting.
@@ -266,25 +304,6 @@ impl<'a> Queue<'a> {
                 .retain(|entry| !tickets.contains(&entry.ticket));
         }
     }
-}
-
-/// Returns the first of `entries` whose waiter is live, and the ticket numbers before it. Those that
-/// belong to killed waiters are also added to `killed`.
-fn find_live<'e>(
-    files: &LockFiles,
-    entries: impl Iterator<Item = &'e Entry>,
-    killed: &mut Vec<u64>,
-) -> (Option<LiveTicket>, BTreeSet<u64>) {
-    let mut passed_over = BTreeSet::new();
-    for entry in entries {
-        match ticket::check(files, entry.ticket) {
-            Liveness::Live(ticket) => return (Some(ticket), passed_over),
-            Liveness::Stalled => {}
-            Liveness::Gone => killed.push(entry.ticket),
-        }
-        passed_over.insert(entry.ticket);
-    }
-    (None, passed_over)
 }
 
 /// Deletes the files of the waiter with this ticket if it has been killed.

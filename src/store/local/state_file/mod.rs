@@ -48,7 +48,7 @@ const READ_MAX_BYTES: u64 = 16 * 1024 * 1024;
 
 /// The minimum and maximum delay between attempts to lock the state file. Without exponential
 /// backoff, hundreds of runs starting at once would starve the file's current holder of CPU time.
-const LOCK_RETRY: Range<Duration> = Duration::from_millis(1)..Duration::from_millis(20);
+const LOCK_RETRY: Range<Duration> = Duration::from_millis(1)..Duration::from_millis(100);
 
 /// An open state file, which stays locked until this value is dropped.
 ///
@@ -388,7 +388,8 @@ fn lock_within(
     try_lock: fn(&File) -> std::result::Result<(), TryLockError>,
 ) -> Result<NoSuspension> {
     let started_at = Tick::now();
-    let mut pause = LOCK_RETRY.start;
+    let modified_at = || file.metadata().and_then(|file| file.modified()).ok();
+    let mut first_modified_at = None;
 
     loop {
         let no_suspension = NoSuspension::begin();
@@ -397,13 +398,17 @@ fn lock_within(
         }
         drop(no_suspension);
 
-        if Tick::now().since(started_at) >= timeout {
+        let first_modified_at = *first_modified_at.get_or_insert_with(modified_at);
+        let waited = Tick::now().since(started_at);
+        if waited >= timeout {
+            // Name a process only if the file is stuck rather than busy. Finding that process holds up
+            // every flock(2) call on the host, which would make a busy file busier.
+            let is_stuck = !timeout.is_zero() && modified_at() == first_modified_at;
             return Err(Error::StateLocked {
                 path: path.to_owned(),
-                process: owner_of_flock(file),
+                process: is_stuck.then(|| owner_of_flock(file)).flatten(),
             });
         }
-        thread::sleep(pause);
-        pause = (pause * 2).min(LOCK_RETRY.end);
+        thread::sleep((waited / 4).clamp(LOCK_RETRY.start, LOCK_RETRY.end));
     }
 }

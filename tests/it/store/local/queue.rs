@@ -134,6 +134,36 @@ fn waiters_keep_waiting_without_locking_the_state_file() {
     for (position, waiter) in (1..).zip(&mut waiters) {
         assert_eq!(waiter.queue().position, Some(position));
     }
+
+    // Not even a waiter that has lost its entry insists on the state file.
+    fs::remove_file(locks.file("job.tasklock-queue")).unwrap();
+    for waiter in &mut waiters {
+        assert!(holder.is(&waiter.queue().held.unwrap()));
+    }
+}
+
+#[test]
+fn a_late_waiter_keeps_its_entry_while_it_is_in_nobodys_way() {
+    let locks = Scratch::new();
+    let at = &at(&locks);
+    let mut holder = Run::new(at, "holder");
+    holder.acquire();
+    let [mut first, mut late, mut last] = ["a", "b", "c"].map(|who| Run::new(at, who));
+    for waiter in [&mut first, &mut late, &mut last] {
+        waiter.queue();
+    }
+
+    let mut tickets = queue_files(&locks);
+    tickets.retain(|path| path.to_string_lossy().contains(".wait."));
+    tickets.sort();
+    let late_ticket = File::open(&tickets[1]).unwrap();
+    late_ticket.set_modified(SystemTime::UNIX_EPOCH).unwrap();
+
+    first.queue();
+    assert_eq!(last.queue().position, Some(3));
+
+    first.release(ReleaseReason::Cancelled);
+    assert_eq!(last.queue().position, Some(1));
 }
 
 #[test]
