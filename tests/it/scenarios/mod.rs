@@ -27,6 +27,7 @@ mod history;
 mod kind;
 mod planted;
 mod play;
+mod regressions;
 mod rules;
 mod search;
 mod shrink;
@@ -77,14 +78,17 @@ fn number_from_environment(name: &str) -> Option<u64> {
 /// Plays a scenario in the form that a failure prints, and panics if it breaks a rule.
 #[track_caller]
 fn assert_holds(text: &str) {
+    needs!(Subreaper);
     let program = Program::new();
     let scenario = Scenario::parse(text);
 
-    for failure in replay(&program.path, &scenario, Pace::Slow) {
-        if let Some(confirmed) = confirm(&program.path, &failure) {
-            panic!("the scenario breaks {}", describe(&confirmed));
-        }
-    }
+    let failures = replay(&program.path, &scenario, Pace::Slow);
+
+    let confirmed = failures
+        .iter()
+        .filter_map(|failure| confirm(&program.path, failure));
+    let descriptions: Vec<String> = confirmed.map(|failure| describe(&failure)).collect();
+    assert!(descriptions.is_empty(), "{}", descriptions.join("\n"));
 }
 
 #[test]

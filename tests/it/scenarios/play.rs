@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::thread;
 use std::time::Duration;
 
-use super::history::{History, Pace};
+use super::history::{History, Pace, Run};
 use super::rules::{self, Verdict, Violation};
 use super::stage::Stage;
 use super::status::Status;
@@ -176,7 +176,13 @@ fn check_round(stage: &mut Stage) -> Result<Status, Violation> {
 /// When the rules have to hold again, if the driver began to wait for that at `began`.
 fn deadline(history: &History, began: Duration) -> Duration {
     // A waiter that misses a wake-up message polls after two seconds.
-    let patience = history.pace.seconds(3);
+    let mut patience = history.pace.seconds(3);
+
+    // The lock is kept for a waiting step for five seconds, even if that step then gives up.
+    let is_waiting_step = |run: &Run| run.has(Flag::StepOf) && run.has_queued && run.job.is_none();
+    if history.runs.iter().any(is_waiting_step) {
+        patience += Duration::from_secs(5);
+    }
 
     let mishaps = history.steps.iter();
     let ends = mishaps.filter_map(|played| {

@@ -1,7 +1,6 @@
 //! Plays many seeds in parallel, and reports each kind of failure once.
 
 use std::collections::BTreeMap;
-use std::mem;
 use std::ops::Range;
 use std::sync::{Mutex, MutexGuard};
 use std::thread;
@@ -16,7 +15,7 @@ use super::shrink::{confirm, shrink};
 pub(super) struct Search<'a> {
     pub(super) program: &'a str,
     pub(super) known: Vec<Kind>,
-    /// No scenario begins after this time.
+    /// No new seed is played after this time, but the failures so far are still shrunk.
     pub(super) deadline: Option<Instant>,
     pub(super) threads: usize,
 }
@@ -50,10 +49,7 @@ impl Search<'_> {
             }
         });
 
-        let mut tally = tally.into_inner().unwrap();
-        let mut unexplained = mem::take(&mut tally.postponed);
-        unexplained.retain(|(_, failure)| !tally.count_if_seen(&Kind::of(failure)));
-
+        let tally = tally.into_inner().unwrap();
         println!(
             "Played {} scenarios, from seed {first_seed} on.",
             tally.played
@@ -67,23 +63,20 @@ impl Search<'_> {
                 println!("{count:5} {label}: {kind}");
             }
         }
-        for (seed, failure) in &unexplained {
-            println!("No time was left for seed {seed}: {}", Kind::of(failure));
-        }
         tally.new.into_keys().collect()
     }
 
     fn work(&self, tally: &Mutex<Tally>) {
-        while self
-            .deadline
-            .is_none_or(|deadline| Instant::now() < deadline)
-        {
+        loop {
             let postponed = lock(tally).take_postponed();
             if let Some((seed, failure)) = postponed {
                 self.investigate(tally, seed, failure);
                 continue;
             }
 
+            if self.deadline.is_some_and(|end| Instant::now() >= end) {
+                return;
+            }
             let Some(seed) = lock(tally).seeds.next() else {
                 return;
             };
@@ -122,7 +115,7 @@ impl Search<'_> {
             Some(shrunk) if tally.count_if_seen(&Kind::of(&shrunk)) => {}
             Some(shrunk) => {
                 println!("Seed {seed} breaks {}", describe(&shrunk));
-                tally.new.insert(Kind::of(&shrunk), 1);
+                tally.add_new(Kind::of(&shrunk));
             }
             None => {
                 println!("Seed {seed} once broke {}", describe(&failure));
@@ -140,6 +133,13 @@ impl Tally {
         };
         *count += 1;
         true
+    }
+
+    /// Adds a kind, which takes the place of any that weren't shrunk as far.
+    fn add_new(&mut self, kind: Kind) {
+        let covered = self.new.extract_if(.., |other, _| kind.covers(other));
+        let count: usize = covered.map(|(_, count)| count).sum();
+        self.new.insert(kind, count + 1);
     }
 
     fn is_being_shrunk(&self, kind: &Kind) -> bool {

@@ -5,7 +5,7 @@ use super::play::{Failure, replay};
 use super::step::{Scenario, Step, Verb};
 
 /// A failure that depends on a race may not occur in every replay.
-const CONFIRMATION_ATTEMPTS: usize = 2;
+const CONFIRMATION_ATTEMPTS: usize = 5;
 
 /// Replays a failure with generous time limits, so that a busy machine raises no false alarm.
 pub(super) fn confirm(program: &str, failure: &Failure) -> Option<Failure> {

@@ -9,8 +9,7 @@ pub(super) struct Status {
     pub(super) holders: Vec<String>,
     pub(super) asked_to_stop: Vec<String>,
     pub(super) waiters: Vec<String>,
-    /// The number of waiters, unless the store doesn't tell.
-    pub(super) waiting: Option<usize>,
+    pub(super) waiting: usize,
     pub(super) reserved_for: Option<String>,
     pub(super) is_paused: bool,
     pub(super) is_in_min_hold: bool,
@@ -41,7 +40,7 @@ impl Status {
             holders: held.map(holder_name).collect(),
             asked_to_stop: stopping.filter_map(name).collect(),
             waiters: waiters.iter().filter_map(name).collect(),
-            waiting: json["waiting"].as_u64().map(|count| count as usize),
+            waiting: json["waiting"].as_u64().unwrap_or(0) as usize,
             reserved_for: reserved_for.map(str::to_owned),
             is_paused: !json["pause"].is_null(),
             is_in_min_hold: !json["min_hold_left_ms"].is_null(),

@@ -7,10 +7,10 @@ use crate::scenarios::step::{Flag, Verb};
 /// Two jobs never overlap without an excuse, however briefly.
 pub(in crate::scenarios) fn check_at_any_moment(history: &History) -> Verdict {
     check_overlaps(history, "jobs overlap", |run| {
-        // The manual allows an overlap until the old holder notices that its lock is gone.
+        // The manual allows an overlap until the old holder notices that its lock is gone. Deleting
+        // lock files is no excuse, because the holder also locks the directory.
         let started = run.job.as_ref().unwrap().started;
-        !history.was_affected_by(&LOSSES, started, started)
-            && !history.was_affected_by(&[Verb::StopByForce], started, started)
+        !history.was_affected_by(&[Verb::LoseData, Verb::StopByForce], started, started)
     })
 }
 

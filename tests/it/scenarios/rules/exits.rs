@@ -1,7 +1,7 @@
 //! Rule 8: nothing panics, and every exit code, skip and lost lock has a reason that the manual gives.
 
 use super::Verdict;
-use crate::scenarios::history::{Exit, History, LOSSES, OUTAGES, Run};
+use crate::scenarios::history::{Exit, History, OUTAGES, Run};
 use crate::scenarios::step::{Flag, Verb};
 
 /// How a shell reports death by SIGKILL and by SIGTERM.
@@ -108,7 +108,7 @@ fn check_loss(history: &History, run: &Run, cause: &str) -> Verdict {
     let was_asked =
         run.replaced_by.is_some() || history.happened(&[Verb::Stop, Verb::StopByForce], since..);
 
-    // A holder takes its lock back after a loss, unless another run was quicker.
+    // A holder takes its lock back after a data loss in Redis, unless another run was quicker.
     let now = history.now;
     let has_rival = history.others(run).any(|other| {
         let was_active = other.exit_round().is_none_or(|exit| exit == now.round);
@@ -119,7 +119,7 @@ fn check_loss(history: &History, run: &Run, cause: &str) -> Verdict {
             });
         was_active && may_have_started
     });
-    let was_overtaken = has_rival && history.was_affected_by(&LOSSES, now, now);
+    let was_overtaken = has_rival && history.was_affected_by(&[Verb::LoseData], now, now);
 
     if !was_asked && !was_overtaken && !history.was_cancelled(run) {
         broken!(

@@ -27,7 +27,9 @@ pub(in crate::scenarios) fn check(history: &History) -> Verdict {
         if count > 1 {
             broken!(7, "a crash is reported twice", "of {name}");
         }
-        if count == 0 && must_be_reported(history, run) {
+        // A run that is skipped because the last attempt crashed doesn't say whose attempt that was.
+        let is_unnamed = reports.iter().any(|text| text.contains("no attempts left"));
+        if count == 0 && !is_unnamed && must_be_reported(history, run) {
             broken!(7, "a crash isn't reported", "of {name}");
         }
     }
@@ -52,11 +54,13 @@ fn check_own_outcome(history: &History, run: &Run) -> Verdict {
     let was_refused = matches!(run.exit_code(), Some(69 | 77));
     let needs_attention = has_failed || has_lost_lock || was_refused;
 
-    // The manual doesn't say whether a deadlock counts as an invalid command line, and a run can't tell a
-    // deleted lock file from one that `stop --force` has replaced.
+    // The manual doesn't say whether a deadlock counts as an invalid command line. A run that finds its
+    // lock gone or taken can't always tell whether `stop --force` or a mishap was the cause.
+    let may_mistake_cause = history.happened(&LOSSES, run.launched.round..)
+        || (!was_stopped && history.happened(&[Verb::StopByForce], run.launched.round..));
     let is_unclear = run.exit_code() == Some(64)
         || history.was_cancelled(run) && history.was_told(run, &[Verb::Fail])
-        || (run.lost.is_some() && history.happened(&LOSSES, run.launched.round..));
+        || (run.lost.is_some() && may_mistake_cause);
 
     if run.notifications.len() > 1 {
         broken!(7, "a run notifies twice", "{name}");

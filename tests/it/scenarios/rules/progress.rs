@@ -131,11 +131,18 @@ fn is_shut_out(history: &History, status: &Status, run: &Run) -> bool {
         return true;
     }
 
-    // A run that only its own ancestors keep out has to exit instead of waiting.
+    // A run that only its own ancestors keep out has to exit instead of waiting. So does a run that only
+    // minimum holds keep out, but a nested run may wait for the end of a minimum hold beside its parent.
     let is_stranger = |holder: &Run| !history.is_inside(run, holder);
-    if !history.working().any(is_stranger) {
+    let may_share = !run.is_exclusive() && history.ancestors(run).any(Run::is_working);
+    let is_worth_waiting_for = |other: &Run| {
+        let holds_on = other.has(Flag::MinHold) && other.job.is_some();
+        is_stranger(other) && (other.is_working() || (may_share && holds_on))
+    };
+    if !history.runs.iter().any(is_worth_waiting_for) {
         return false;
     }
+
     let needs_all = |holder: &Run| holder.is_exclusive() && is_stranger(holder);
     if run.is_exclusive() || history.working().any(needs_all) {
         return true;

@@ -49,9 +49,6 @@ fn check_holders(history: &History, status: &Status) -> Verdict {
 
 fn check_waiters(history: &History, status: &Status) -> Verdict {
     for run in history.waiters() {
-        if status.waiting.is_none() {
-            broken!(6, "status doesn't know the waiters", "{}", run.name);
-        }
         if !status.waiters.contains(&run.name) {
             broken!(6, "status omits a waiter", "{}, in {status:?}", run.name);
         }
@@ -62,7 +59,7 @@ fn check_waiters(history: &History, status: &Status) -> Verdict {
             broken!(6, "status lists a waiter that is gone", "{name}");
         }
     }
-    if status.waiting.unwrap_or(0) != status.waiters.len() {
+    if status.waiting != status.waiters.len() {
         broken!(6, "status miscounts the waiters", "{status:?}");
     }
     Ok(())

@@ -1,0 +1,34 @@
+//! Scenarios that once broke a rule, as the shrinker printed them.
+
+use super::assert_holds;
+
+#[test]
+fn a_run_whose_request_is_repeated_does_not_replace_itself() {
+    assert_holds(
+        "on redis-with-short-leases
+        run a
+        lose-reply
+        run b --wait --replace=running",
+    );
+}
+
+#[test]
+fn a_run_stops_nobody_if_that_would_use_up_the_last_attempt() {
+    assert_holds(
+        "on redis
+        run a --once-per
+        run b --wait --once-per
+        stop
+        run c --wait --replace=running --once-per",
+    );
+}
+
+#[test]
+fn a_refused_run_does_not_stop_a_holder_whose_lock_file_was_deleted() {
+    assert_holds(
+        "on lock-files
+        run a --sequence=3
+        delete-lock-files &
+        run b --sequence=1",
+    );
+}
