@@ -77,7 +77,10 @@ fn a_node_that_cannot_be_reached_is_shown_with_the_one_that_named_it() {
 #[test]
 fn a_redirection_may_name_only_a_port() {
     let server = Server::start();
-    let error = failure(&at(&pointing_to(&format!(":{}", server.address().port()))));
+    let node = pointing_to(&format!(":{}", server.address().port()));
+
+    // With a second host in the URL, every kind of server is refused for being standalone.
+    let error = failure(&at(&format!("{node},127.0.0.1:{}", free_port())));
     assert!(
         error
             .message
@@ -103,7 +106,8 @@ fn independent_servers_are_refused_whatever_the_user_may_do() {
         };
         refused(&all);
         // One alone excludes. It is refused only if it says itself that it is no Cluster.
-        if rules.ends_with("+@all") {
+        let admits_it = servers[0].try_command(&["CLUSTER", "KEYSLOT", "job"]).is_err();
+        if rules.ends_with("+@all") && admits_it {
             refused(&one);
         } else {
             let mut run = Run::with(&one, claim("job", "a"));

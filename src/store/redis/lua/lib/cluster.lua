@@ -19,9 +19,12 @@ local function is_outside_cluster(keys, server_count)
   -- a single server provides mutual exclusion whether or not it is in a Cluster.
   if is_only_server or problem == '' then return false end
 
-  -- This Redis user isn't allowed to run CLUSTER. Try a command with keys from two hash slots, which only
-  -- a standalone server accepts. This test is the last resort, because in a Cluster it makes Valkey 9.1
-  -- refuse the rest of the script.
+  -- This Redis user isn't allowed to run CLUSTER, but may be allowed to run INFO.
+  local info = redis.pcall('INFO', 'cluster')
+  if type(info) == 'string' and info:find('cluster_enabled:1') then return false end
+
+  -- Try a command with keys from two hash slots, which only a standalone server accepts. This test is the
+  -- last resort, because in a Cluster it makes Valkey 9.1 refuse the rest of the script.
   return type(redis.pcall('EXISTS', name .. 0, name .. 1)) == 'number'
 end
 
