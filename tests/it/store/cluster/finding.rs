@@ -106,7 +106,9 @@ fn independent_servers_are_refused_whatever_the_user_may_do() {
         };
         refused(&all);
         // One alone excludes. It is refused only if it says itself that it is no Cluster.
-        let admits_it = servers[0].try_command(&["CLUSTER", "KEYSLOT", "job"]).is_err();
+        let admits_it = servers[0]
+            .try_command(&["CLUSTER", "KEYSLOT", "job"])
+            .is_err();
         if rules.ends_with("+@all") && admits_it {
             refused(&one);
         } else {
