@@ -7,7 +7,7 @@
 //!
 //! | Ending | The lock waits for | Signals |
 //! |---|---|---|
-//! | finished | nothing | none |
+//! | finished | nothing, except briefly for the log of a job that was signalled | none |
 //! | possibly cancelled | the orphans, for a limited time | none, because they may be services |
 //! | cancelled | the orphans | SIGTERM for each that hasn't been signalled yet |
 //!
@@ -273,15 +273,23 @@ impl Shutdown {
         }
         self.flush_until = None;
 
+        // Only a cancelled job's processes are signalled.
+        if !matches!(self.ending, Some(Ending::Cancelled(_))) {
+            self.log_readers.clear();
+            return Vec::new();
+        }
+
         // In a chain of readers, start with the first, whose last words the others still have to log.
         let in_use = log_readers(processes, |_| true);
         if readers.iter().any(|pid| !in_use.contains(pid)) {
             readers.retain(|pid| !in_use.contains(pid));
         }
 
-        let former_readers = processes.with_descendants(&readers);
-        for process in former_readers {
-            self.log_readers.remove(&process.pid);
+        let lasting = self.lasting_readers(processes);
+        for process in processes.with_descendants(&readers) {
+            if !lasting.contains(&process.pid) {
+                self.log_readers.remove(&process.pid);
+            }
         }
         self.signal_downwards(&readers, Signal::TERM, processes, now)
     }
@@ -351,24 +359,28 @@ impl Shutdown {
         })
     }
 
-    /// Returns the roots that the lock waits for. That leaves out a log reader that is still needed
-    /// by a process that lives on without the lock, such as a daemon.
+    /// Returns the roots that the lock waits for.
     fn awaited(&self, processes: &Snapshot) -> Vec<Pid> {
+        let lasting = self.lasting_readers(processes);
+
+        let mut roots = self.roots(processes);
+        roots.retain(|pid| !lasting.contains(pid));
+        roots
+    }
+
+    /// Returns the log readers that may outlive the lock, because they are still needed by a process
+    /// that does so too, such as a daemon.
+    fn lasting_readers(&self, processes: &Snapshot) -> HashSet<Pid> {
         let covered: HashSet<_> = self.covered(processes).iter().map(|p| p.pid).collect();
-        let still_needed = log_readers(processes, |writer| !covered.contains(&writer.pid));
+        let mut readers = log_readers(processes, |writer| !covered.contains(&writer.pid));
+        readers.retain(|&pid| self.is_spared_reader(pid));
 
         // After a cancellation, a mistake would leave the job working without its lock. So don't go
         // by the pipes alone.
-        let is_cancelled = matches!(self.ending, Some(Ending::Cancelled(_)));
-        let may_stay = |pid| {
-            self.is_spared_reader(pid)
-                && still_needed.contains(&pid)
-                && (!is_cancelled || is_known_logger(processes, pid))
-        };
-
-        let mut roots = self.roots(processes);
-        roots.retain(|&pid| !may_stay(pid));
-        roots
+        if matches!(self.ending, Some(Ending::Cancelled(_))) {
+            readers.retain(|&pid| is_known_logger(processes, pid));
+        }
+        readers
     }
 
     /// Returns the roots of the process trees that the lock covers: the main process while it is

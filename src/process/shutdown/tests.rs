@@ -325,10 +325,7 @@ impl World {
         let is_under_nohup = is_hangup && !self.was_told_to_stop && orphan.ignores(Signal::HUP);
 
         // A logger may stay for as long as another survivor writes to it.
-        let tree = processes.with_descendants(&[orphan.pid]);
-        let only_logs = tree
-            .iter()
-            .all(|process| matches!(&*process.program, "tee" | "sh" | "bash"));
+        let only_logs = orphan.program == "tee" && processes.children(orphan.pid).next().is_none();
         let has_writer = processes.iter().any(|other| {
             other.pid != orphan.pid
                 && orphan.stdin.is_some()

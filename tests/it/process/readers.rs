@@ -141,10 +141,16 @@ fn a_forced_stop_ends_a_reader_that_goes_on() {
 
 #[test]
 fn a_daemon_keeps_the_reader_of_its_output() {
+    for reader in ["tee -a log", "sed -u 's/^/web3 /' | tee -a log"] {
+        expect_daemon_to_keep(reader);
+    }
+}
+
+fn expect_daemon_to_keep(reader: &str) {
     on_both(|bench| {
         let daemon = "echo $$ > pid; until [ -e end ]; do sleep 0.02; done; echo served";
         bench.scratch.write("daemon", daemon);
-        let script = format!("exec > >(tee -a log) 2>&1; setsid sh daemon & {DEPLOY}\ndeploy");
+        let script = format!("exec > >({reader}) 2>&1; setsid sh daemon & {DEPLOY}\ndeploy");
         let run = bench.tasklock().args(["--", "bash", "-c", &script]).start();
         let daemon = bench.child();
         bench.scratch.wait_for_line("log");
@@ -170,4 +176,38 @@ fn what_works_on_data_gets_each_signal() {
     run.signal(SIGTERM);
     run.wait().expect_signal(SIGTERM);
     assert!(!bench.scratch.file("commit").exists());
+}
+
+/// An ssh connection that is kept for later use is such a daemon.
+#[test]
+fn a_loop_does_not_pass_for_the_logger_of_a_daemon() {
+    let bench = Bench::new();
+    let script = "{ setsid -f sleep 1000; seq 20; sleep 1000; } 2>&1 |
+        while read -r host; do echo $BASHPID > pid; cat gate; done";
+    let run = bench.tasklock().args(["--", "bash", "-c", script]).start();
+    let loop_shell = bench.child();
+
+    run.signal(SIGTERM);
+
+    let run = run.wait();
+    assert!(!alive(loop_shell), "{run}");
+}
+
+#[test]
+fn a_reader_in_the_background_survives_a_normal_exit_after_a_signal() {
+    let bench = Bench::new();
+    let script = "trap 'echo HUP >> got' HUP
+        { until [ -e end ]; do sleep 0.02; done; } 2>&1 |
+            sh -c 'echo $$ > pid; cat; exec sleep 1000' &
+        until [ -e end ]; do sleep 0.02; done; sleep 0.2; exit 0";
+    let run = bench.tasklock().args(["--", "bash", "-c", script]).start();
+    let reader = bench.child();
+
+    run.signal(SIGHUP);
+    bench.wait_for_signals(1);
+    bench.let_end();
+
+    let run = run.wait();
+    run.expect_code(0);
+    assert!(alive(reader), "{run}");
 }
