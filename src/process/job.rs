@@ -53,6 +53,8 @@ pub struct Job {
     /// When the job is due to be killed unless the lease is renewed. A scan gives way at this time.
     kill_at: Option<Tick>,
     is_killed: bool,
+    /// The process that the user was last told we won't signal.
+    reported_suspect: Option<Pid>,
     poll_at: Option<Tick>,
 }
 
@@ -108,6 +110,7 @@ impl Job {
             leftover: None,
             kill_at: None,
             is_killed: false,
+            reported_suspect: None,
             poll_at: Some(Tick::now()),
         }
     }
@@ -200,7 +203,13 @@ impl Job {
     fn update(&mut self) -> Vec<JobEvent> {
         let changes = match &mut self.main {
             Main::Command(command) => command.update(),
-            Main::Script(script) => Vec::from_iter(script.update(self.shutdown.stop())),
+            Main::Script(script) => {
+                let change = script.update(self.shutdown.stop());
+                if script.was_killed() {
+                    self.shutdown.script_killed();
+                }
+                Vec::from_iter(change)
+            }
         };
 
         let mut events = Vec::new();
@@ -455,6 +464,20 @@ impl Job {
 
         if let Some(time) = self.shutdown.next_decision(Tick::now()) {
             self.poll_by(time);
+        }
+
+        if self.shutdown.stop() == Stop::Forced
+            && let Some(pid) = decision.leftover.and_then(Leftover::pid)
+            && processes.get(pid).is_some_and(|process| process.is_suspect)
+            && self.reported_suspect.replace(pid) != Some(pid)
+        {
+            error!(
+                event = "unkillable",
+                pid = pid.get(),
+                "sending no signal to {}, because it may not belong to the script; the lock is held \
+                 until that process exits",
+                describe(pid)
+            );
         }
 
         // If we can't see a single process although the guard has children left, either its report

@@ -49,6 +49,9 @@ pub struct Script {
     /// an old kernel, we notice the exit at the next poll instead.
     exit_fd: Option<OwnedFd>,
     stage: Stage,
+    /// Whether the script is known to have died from a signal. Older kernels and portable mode may
+    /// not tell us.
+    was_killed: bool,
     /// Whether the script has called `tasklock release`.
     has_released: bool,
     next_update: Tick,
@@ -81,6 +84,7 @@ impl Script {
             parent: process_table::parent(pid),
             exit_fd: process_control::exit_descriptor(pid),
             stage: Stage::Running,
+            was_killed: false,
             has_released: false,
             next_update: Tick::now(),
             known: HashMap::new(),
@@ -107,6 +111,10 @@ impl Script {
 
     pub(super) fn is_running(&self) -> bool {
         self.stage == Stage::Running
+    }
+
+    pub(super) fn was_killed(&self) -> bool {
+        self.was_killed
     }
 
     pub(super) fn release(&mut self) {
@@ -188,11 +196,12 @@ impl Script {
     fn find_suspects(&mut self) {
         let status = self.exit_fd.as_ref();
         let status = status.and_then(|fd| process_control::exit_status(self.pid(), fd));
+        self.was_killed = status.is_some_and(|status| status.signal().is_some());
         let adopter = Pid::parent();
 
         let may_have_left_step = match status {
             // A shell doesn't exit by itself while it is waiting for a step.
-            Some(status) => status.signal().is_some(),
+            Some(_) => self.was_killed,
             // If the adopter has run the script, as a container's entry point does, the next program
             // that it runs looks just like an orphan.
             None => self.parent != adopter || adopter.and_then(Pid::group) != self.process.group,

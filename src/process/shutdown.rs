@@ -79,6 +79,8 @@ pub(super) struct Shutdown {
     /// The sessions that belong to the job. An orphan in one of them isn't a daemon.
     sessions: HashSet<Pid>,
     has_seen_ending: bool,
+    /// Whether the main process is a script that we know was killed.
+    was_script_killed: bool,
     /// The processes that have had a termination signal. They get no other signal unless the user
     /// sends one, because it could interrupt their cleanup.
     signalled: HashSet<Pid>,
@@ -107,6 +109,7 @@ impl Shutdown {
             requests: Vec::new(),
             sessions: session.into_iter().chain([main]).collect(),
             has_seen_ending: false,
+            was_script_killed: false,
             signalled: HashSet::new(),
             log_readers: HashSet::new(),
             dependents: HashMap::new(),
@@ -147,6 +150,12 @@ impl Shutdown {
     pub fn main_exited(&mut self, status: Option<ExitStatus>) {
         let was_told_to_stop = self.stop != Stop::NotRequested;
         self.ending = self.ending.or(Some(Ending::of(status, was_told_to_stop)));
+    }
+
+    /// Records that the main process is a script that has died from a signal. Its snapshots list only
+    /// the steps that it was waiting for, so no orphan is a daemon, whatever its session.
+    pub fn script_killed(&mut self) {
+        self.was_script_killed = true;
     }
 
     /// Whether there is anything to decide. A job that runs and exits undisturbed is never scanned.
@@ -352,8 +361,16 @@ impl Shutdown {
         let awaited = self.awaited(processes);
         let worker = awaited.iter().find(|&&pid| !self.is_spared_reader(pid));
 
+        // A script whose exit status is unknown has probably just finished. A suspect is then more
+        // likely a service than an unfinished step, and must not keep the lock indefinitely.
+        let is_doubtful = |pid| {
+            let is_suspect = processes.get(pid).is_some_and(|process| process.is_suspect);
+            is_suspect && !self.was_script_killed && self.stop == Stop::NotRequested
+        };
+
         Some(match (worker, ending) {
             (None, _) => Leftover::LogReader(*awaited.first()?),
+            (Some(&pid), _) if is_doubtful(pid) => Leftover::Doubtful(pid),
             (Some(&pid), Ending::Cancelled(_)) => Leftover::Cancelled(pid),
             (Some(&pid), Ending::PossiblyCancelled | Ending::Finished) => Leftover::Doubtful(pid),
         })
@@ -411,7 +428,9 @@ impl Shutdown {
             .iter()
             .filter(|process| process.parent.is_none())
             .filter(|root| root.pid != self.main || self.ending.is_some())
-            .filter(|orphan| self.stop == Stop::Forced || !self.is_daemon(orphan))
+            .filter(|orphan| {
+                self.stop == Stop::Forced || self.was_script_killed || !self.is_daemon(orphan)
+            })
             .map(|orphan| orphan.pid)
             .collect()
     }

@@ -5,10 +5,11 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 
 use super::cancelled::{on_both, waiter};
-use super::{Bench, NAME};
+use super::{Bench, NAME, wait_until_heard};
 use crate::support::job::Job;
-use crate::support::process::{self, alive, freeze, thaw};
+use crate::support::process::{self, alive, freeze, send, thaw};
 use crate::support::rights::needs;
+use crate::support::running::Running;
 use crate::support::site::TASKLOCK;
 use crate::support::tasklock::Tasklock;
 use crate::support::{some_within, wait_for_some};
@@ -21,6 +22,11 @@ fn script(bench: &Bench, text: &str) -> Tasklock {
         .directory(bench.scratch.path())
 }
 
+fn holder_of(script: &Running) -> i32 {
+    let is_holder = |&pid: &i32| process::title(pid).starts_with("lock-holder");
+    wait_for_some(|| script.processes().into_iter().find(is_holder))
+}
+
 #[test]
 fn a_step_that_the_holder_has_never_seen_keeps_the_lock_but_gets_no_signal() {
     on_both(|bench| {
@@ -30,8 +36,7 @@ fn a_step_that_the_holder_has_never_seen_keeps_the_lock_but_gets_no_signal() {
             while [ ! -e go ]; do :; done; sh step; :";
         let run = script(bench, text).start();
         bench.scratch.wait_for_line("acquired");
-        let is_holder = |&pid: &i32| process::title(pid).starts_with("lock-holder");
-        let holder = wait_for_some(|| run.processes().into_iter().find(is_holder));
+        let holder = holder_of(&run);
         let mut next = waiter(bench);
 
         freeze(holder);
@@ -84,4 +89,72 @@ fn a_process_that_reuses_the_id_of_the_script_is_not_watched() {
     holder.succeed();
 
     run.wait().expect_code(0);
+}
+
+/// Without the exit status, the service looks just like a step of a script that was killed.
+#[test]
+fn a_service_from_the_last_moment_of_a_script_keeps_the_lock_only_for_a_while() {
+    needs!(LinuxHost);
+    let bench = Bench::new();
+    let text = "tasklock acquire job --kill-after 300ms --while $$ || exit; echo > acquired
+        while [ ! -e go ]; do :; done
+        perl -e 'exit if fork; exec qw(sh -c), q(echo $$ > pid; exec sleep 1000)'; exit 0";
+    let run = script(&bench, text)
+        .under([&bench.scratch.compile("without"), "pidfd"])
+        .start();
+    bench.scratch.wait_for_line("acquired");
+    let holder = holder_of(&run);
+
+    freeze(holder);
+    bench.scratch.write("go", "");
+    let _finished = run.wait();
+    thaw(holder);
+
+    bench
+        .tasklock()
+        .args(["--wait", "30s", "true"])
+        .run()
+        .expect_code(0);
+    assert!(alive(bench.child()));
+}
+
+#[test]
+fn a_step_in_another_session_is_stopped_if_the_script_is_killed() {
+    needs!(Subreaper);
+    let bench = Bench::new();
+    let text = "tasklock acquire job --while $$ || exit
+        setsid --wait sh -c 'echo $$ > pid; exec sleep 1000'; :";
+    let run = script(&bench, text).start();
+    let step = bench.child();
+
+    // Any signal makes the holder look at the script's children, before it takes the next signal.
+    let holder = holder_of(&run);
+    for _ in 0..3 {
+        send(holder, Signal::SIGWINCH);
+        wait_until_heard(holder);
+    }
+    // The script stays a zombie until the end of the test, so any kernel has its exit status.
+    run.signal(Signal::SIGKILL);
+
+    bench
+        .tasklock()
+        .args(["--wait", "30s", "true"])
+        .run()
+        .expect_code(0);
+    assert!(!alive(step));
+}
+
+#[test]
+fn release_resumes_a_stopped_holder() {
+    let mut bench = Bench::new();
+    let text = "tasklock acquire job --while $$ || exit; echo > acquired
+        read _ < gate; tasklock release job; exit $?";
+    let run = script(&bench, text).start();
+    bench.scratch.wait_for_line("acquired");
+
+    freeze(holder_of(&run));
+    bench.gate.open();
+
+    run.wait().expect_code(0);
+    bench.expect_free();
 }

@@ -16,6 +16,7 @@ int main(int count, char **words) {
     } calls[] = {
         {"getrandom", SYS_getrandom, ENOSYS}, // before Linux 3.17
         {"timerfd", SYS_timerfd_create, EINVAL}, // with CLOCK_BOOTTIME before Linux 3.15
+        {"pidfd", SYS_pidfd_open, ENOSYS}, // before Linux 5.3
         {"setpgid", SYS_setpgid, EPERM},
     };
     for (unsigned i = 0; count > 2 && i < sizeof calls / sizeof *calls; i++) {
