@@ -567,11 +567,15 @@ impl Job {
 
     /// Stops the rest of a job whose command has been suspended, and reports when that is done.
     fn advance_suspension(&mut self, signals: &mut SignalInbox) -> Option<JobEvent> {
+        let command = self.running_main();
+        if let Some(time) = self.terminal.as_mut()?.resume_late_stoppers(command) {
+            self.poll_by(time);
+        }
+
         if !self.terminal.as_ref()?.is_suspending() {
             return None;
         }
         let processes = self.scan().ok()?;
-        let command = self.running_main();
         let terminal = self.terminal.as_mut()?;
 
         // A job that is being stopped by force has to be able to exit.

@@ -52,7 +52,8 @@ impl Starting {
             }
 
             Event::Signal(signal, _) if signal.ends_wait() => return self.interrupt(signal, cx),
-            // Ctrl-Z needs no reaction yet. It stops the command as soon as that starts.
+            // Ctrl-Z needs no reaction yet. If the command's process exists, it stops as soon
+            // as it is let go. Otherwise Ctrl-Z is lost, which the user sees and can repeat.
             Event::Signal(signal, _) => self.lock.handle_signal(signal, cx.now()),
             _ => {}
         }

@@ -534,3 +534,23 @@ fn ctrl_c_cancels_a_run_at_any_moment_of_its_start() {
         assert_eq!(terminal.wait().signal(), Some(Signal::SIGINT as i32));
     }
 }
+
+#[test]
+fn a_step_that_stops_itself_only_after_fg_is_resumed() {
+    let bench = Bench::new();
+    let step = "trap 'until [ -e go ]; do :; done; kill -STOP $$; exit' TSTP
+        echo $$ > pid; while :; do :; done";
+    bench.scratch.write("step", step);
+    bench.scratch.write("script", "sh step; exit 9");
+    let mut terminal = bash(&bench);
+    terminal.type_line(&format!("{} sh script", bench.words()));
+    bench.child();
+
+    terminal.type_keys("\x1a");
+    assert!(terminal.wait_for_prompt().contains("Stopped"));
+    bench.scratch.write("go", "");
+    terminal.type_line("fg");
+
+    terminal.wait_for_prompt();
+    assert_eq!(status(&mut terminal), "9");
+}
