@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::sys::clock::Alarm;
 use crate::sys::mailbox::{Mailbox, MailboxSender};
-use crate::sys::{Delivery, SignalInbox, Tick, poll};
+use crate::sys::{Delivery, Signal, SignalInbox, Tick, poll};
 
 #[derive(Debug)]
 pub enum Incoming<Message, Source> {
@@ -89,9 +89,10 @@ impl<Message> Events<Message> {
         }
     }
 
-    /// Returns the next pending signal or, if there is none, the next message. Signals have
-    /// priority so that a run doesn't start its command if SIGTERM and the lock grant arrive at the
-    /// same moment.
+    /// Returns the next message or signal. A message gives way to a signal that cancels or suspends
+    /// the run, so that a run doesn't start its command if SIGTERM and the lock grant arrive at the
+    /// same moment. It doesn't give way to other signals, because a stream of those would keep the
+    /// reply to a renewal from ever being read.
     fn take_signal_or_message<Source>(&mut self) -> Option<Incoming<Message, Source>> {
         // Take the message before checking for signals. In the opposite order, a signal and then a
         // message could both arrive between the two steps, and we would return the message first.
@@ -99,9 +100,12 @@ impl<Message> Events<Message> {
             self.held_back = self.mailbox.take();
         }
 
-        match self.signals.take() {
-            Some(delivery) => Some(Incoming::Signal(delivery)),
-            None => self.held_back.take().map(Incoming::Message),
+        let is_urgent = |signal: Signal| {
+            signal != Signal::CHLD && (signal.ends_wait() || signal.is_suspension())
+        };
+        if self.held_back.is_some() && !self.signals.has(is_urgent) {
+            return self.held_back.take().map(Incoming::Message);
         }
+        self.signals.take().map(Incoming::Signal)
     }
 }

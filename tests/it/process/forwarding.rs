@@ -464,3 +464,26 @@ fn a_signal_that_is_repeated_without_pause_gets_through_again() {
     bench.let_end();
     run.wait().expect_code(0);
 }
+
+/// Each SIGCONT makes tasklock read all of the job's processes.
+#[test]
+fn a_stream_of_signals_does_not_keep_the_lease_from_being_renewed() {
+    let server = Server::start();
+    let monitor = server.monitor();
+    let bench = Bench::on(server.url());
+    let script = "for i in $(seq 40); do sleep 1000 & done; echo $$ > pid; wait";
+    let mut run = bench.tasklock().args(["--ttl", "6s"]).sh(script).start();
+    bench.child();
+
+    // A renewal is only sent once the reply to the previous one has been read.
+    let before = requests(&monitor);
+    while run.is_running() && requests(&monitor) < before + 3 {
+        for _ in 0..200 {
+            run.signal(Signal::SIGCONT);
+            sleep(Duration::from_micros(200));
+        }
+    }
+
+    assert!(run.is_running(), "{}", run.stderr());
+    assert_eq!(run.stderr(), "");
+}
