@@ -241,7 +241,8 @@ impl Command {
             self.others.output_reader = None;
             error!(
                 event = "helper_failed",
-                "the helper process lock-output (pid {pid}) has died, so the command's output is lost"
+                "the helper process lock-output (pid {pid}) has died, so the command's output is \
+                 lost, and writing more will give it SIGPIPE"
             );
         } else if is_witness {
             self.others.witness = None;
