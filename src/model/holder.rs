@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use super::Sequence;
 use super::printable::escape;
 use super::record::{is_default, record};
 
@@ -67,5 +68,8 @@ record! {
         pub holder: Holder,
         /// When the run joined the queue, in milliseconds since 1970.
         pub since: u64,
+        /// The run's `--sequence`. Versions up to 0.8 don't record this.
+        #[serde(skip_serializing_if = "is_default")]
+        pub sequence: Option<Sequence>,
     }
 }

@@ -60,7 +60,7 @@ impl Applicant {
         }
 
         if let Some(replacer) = &mut self.replacer {
-            replacer.act_on(&reply, store.admin(), &self.claim, age, timeout)?;
+            replacer.act_on(&mut reply, store.admin(), &self.claim, age, timeout)?;
         }
         Ok(AttemptOutcome::Replied(reply))
     }

@@ -6,12 +6,13 @@
 //! - A run displaces others only after the store has queued it or granted it the lock, and only
 //!   while it sees nothing that will keep it from starting.
 //! - It displaces only runs that certainly began before it.
-//! - It never displaces a run that it is nested in, or a step of its own pipeline.
+//! - It never displaces itself, a run that it is nested in, or a step of its own pipeline.
+//! - If it belongs to a holder, it displaces no waiter, because the waiters are newer than that holder.
 
 use std::time::Duration;
 
 use crate::model::duration::millis;
-use crate::model::{Acquire, Claim, Detail, Replace, Replacement, Slot, SlotState, Status};
+use crate::model::{Acquire, Claim, Detail, Displaced, Replace, Replacement, Slot, SlotState, Status};
 use crate::store::{LockAdmin, Result};
 
 /// The state of a run with `--replace`.
@@ -23,8 +24,11 @@ pub struct Replacer {
     /// at which that run can have started. However long a request or a reply is delayed, comparing
     /// the two therefore never makes this run look newer than it is.
     started_at: u64,
+    /// The slots that were held or reserved when the run began.
+    held_at_start: Vec<Slot>,
     has_replaced_waiters: bool,
-    has_been_queued: bool,
+    /// When the store first replied that the run is in the queue.
+    queued_at: Option<u64>,
 }
 
 impl Replacer {
@@ -35,18 +39,20 @@ impl Replacer {
         age: &dyn Fn() -> Duration,
         timeout: Duration,
     ) -> Result<Replacer> {
-        let now = store.status(&claim.name, Detail::Summary, timeout)?.now;
+        let status = store.status(&claim.name, Detail::Summary, timeout)?;
         Ok(Replacer {
-            started_at: now.saturating_sub(millis(age())),
+            started_at: status.now.saturating_sub(millis(age())),
+            held_at_start: status.held().cloned().collect(),
             has_replaced_waiters: false,
-            has_been_queued: false,
+            queued_at: None,
         })
     }
 
-    /// Displaces the runs that the rules allow, now that the store has sent `reply`.
+    /// Displaces the runs that the rules allow, now that the store has sent `reply`. If the run has to
+    /// hold back, this may bring its next attempt forward.
     pub fn act_on(
         &mut self,
-        reply: &Acquire,
+        reply: &mut Acquire,
         store: &mut dyn LockAdmin,
         claim: &Claim,
         age: &dyn Fn() -> Duration,
@@ -64,21 +70,74 @@ impl Replacer {
         };
 
         // Take a second reading of the clock, in case the reply with the first was delayed.
-        if !self.has_been_queued {
+        if self.queued_at.is_none() {
             let started_at = queued.now.saturating_sub(millis(age()));
             self.started_at = self.started_at.max(started_at);
-            self.has_been_queued = true;
+            self.queued_at = Some(queued.now);
         }
         if self.has_replaced_waiters && claim.replace == Some(Replace::Waiting) {
             return Ok(());
         }
 
         let status = store.status(&claim.name, Detail::Summary, timeout)?;
-        if !can_expect_to_start(claim, &status, age()) {
-            return Ok(());
+        if let Some(slots) = self.choose(claim, &status, age()) {
+            return self.displace(store, claim, &slots, timeout);
         }
-        let slots = slots_to_stop(claim, &status, self.started_at);
-        self.displace(store, claim, &slots, timeout)
+
+        // Nothing wakes the run when a minimum hold expires, and an older waiter could then start.
+        for slot in &status.slots {
+            if has_min_hold(slot, status.now) {
+                let left = Duration::from_millis(slot.min_hold_until - status.now);
+                queued.retry_in = queued.retry_in.min(left);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the slots whose holders a queued run stops, or `None` if it may not displace anybody
+    /// yet. The run asks again after each attempt.
+    fn choose(&self, claim: &Claim, status: &Status, age: Duration) -> Option<Vec<Slot>> {
+        if !can_expect_to_start(claim, status, age) {
+            return None;
+        }
+        if claim.replace != Some(Replace::Running) {
+            return Some(Vec::new());
+        }
+
+        let Clearance { slots, is_complete } = find_clearance(claim, status, &|slot| self.is_newer_than(slot, status.now));
+
+        // Stopping holders gains nothing while a pause or another holder keeps the run out. The
+        // waiters are left alone too, because only the request to stop shows whether this user may
+        // stop those holders.
+        let is_in_vain = status.paused().is_some() || !is_complete;
+        (slots.is_empty() || !is_in_vain).then_some(slots)
+    }
+
+    /// Whether this run began after the holder of `slot`.
+    fn is_newer_than(&self, slot: &Slot, now: u64) -> bool {
+        // Versions up to 0.7 don't record when a run started. If such a run has got the lock since
+        // this run joined the queue, it was waiting ahead of this run.
+        let was_ahead =
+            slot.waited_ms.is_none() && self.queued_at.is_some_and(|time| slot.since >= time);
+
+        // A start time in the future says nothing about the order, because the clock was set back.
+        was_ahead || slot.started_at() < self.started_at || slot.started_at() > now
+    }
+
+    /// Says whom a queued run would displace right now.
+    pub fn preview(&self, claim: &Claim, status: &Status) -> Displaced {
+        match self.choose(claim, status, Duration::ZERO) {
+            Some(slots) => Displaced {
+                slots,
+                has_waiters: !status.waiters.is_empty() && !self.belongs_to_holder(claim),
+            },
+            None => Displaced::default(),
+        }
+    }
+
+    /// Whether the run continues the work of somebody who already had the lock.
+    fn belongs_to_holder(&self, claim: &Claim) -> bool {
+        self.held_at_start.iter().any(|slot| is_own(claim, slot))
     }
 
     /// Makes the older waiters give up, and asks the holders of `slots` to stop.
@@ -89,8 +148,12 @@ impl Replacer {
         slots: &[Slot],
         timeout: Duration,
     ) -> Result<()> {
-        if self.has_replaced_waiters && slots.is_empty() {
+        let belongs_to_holder = self.belongs_to_holder(claim);
+        if slots.is_empty() && (self.has_replaced_waiters || belongs_to_holder) {
             return Ok(());
+        }
+        if belongs_to_holder {
+            return store.request_stop(&claim.name, slots, &claim.holder, timeout);
         }
 
         let replacement = Replacement {
@@ -105,15 +168,18 @@ impl Replacer {
     }
 }
 
-/// Whether a queued run will start once the older runs are out of its way, as far as `status`
-/// shows. The run asks again after each attempt, so it displaces others as soon as the answer
-/// changes.
+/// Whether a queued run will start once the older runs are out of its way, as far as `status` shows.
 fn can_expect_to_start(claim: &Claim, status: &Status, age: Duration) -> bool {
-    // A build with a higher `--sequence` number may have acquired the lock since our request.
-    if let Some(sequence) = &claim.sequence
-        && status.has_granted_after(sequence)
-    {
-        return false;
+    // A build with a higher `--sequence` number makes this run outdated if it has acquired the lock
+    // since our request, or if it is ahead in the queue.
+    if let Some(sequence) = &claim.sequence {
+        let waiters = status.waiters.iter();
+        let ahead = waiters.take_while(|waiter| waiter.holder.id != claim.holder.id);
+        let mut builds_ahead = ahead.filter_map(|waiter| waiter.sequence.as_ref());
+        if status.has_granted_after(sequence) || builds_ahead.any(|build| build.is_after(sequence))
+        {
+            return false;
+        }
     }
 
     if let Some(pause) = status.paused()
@@ -136,39 +202,48 @@ fn can_expect_to_start(claim: &Claim, status: &Status, age: Duration) -> bool {
     }
 }
 
-/// Returns just enough slots for the run to start once their holders have stopped. A slot that is
-/// reserved for another pipeline's next step counts too, and stopping it cancels the reservation.
-fn slots_to_stop(claim: &Claim, status: &Status, started_at: u64) -> Vec<Slot> {
-    // During a pause the holders may as well finish, because the run couldn't start anyway.
-    if claim.replace != Some(Replace::Running) || status.paused().is_some() {
-        return Vec::new();
-    }
+/// The holders that a run with `--replace running` can clear out of its way.
+struct Clearance {
+    /// A slot that is reserved for another pipeline's next step counts too, and stopping it cancels
+    /// the reservation.
+    slots: Vec<Slot>,
+    /// Whether stopping those holders is enough for the run to start.
+    is_complete: bool,
+}
 
+/// Finds just enough slots for the run to start once their holders have stopped.
+fn find_clearance(claim: &Claim, status: &Status, is_older: &dyn Fn(&Slot) -> bool) -> Clearance {
     let now = status.now;
-    let taken: Vec<&Slot> = relevant_slots(claim, status)
+    let is_stoppable = |slot: &Slot| may_stop(claim, slot, now) && is_older(slot);
+    let is_being_freed = |slot: &Slot| slot.is_occupied(now) && slot.stop_requested_by.is_some();
+
+    let mut in_the_way: Vec<&Slot> = relevant_slots(claim, status)
         .filter(|slot| slot.is_taken(now))
         .collect();
-    let stoppable = |slot: &&&Slot| may_stop(claim, slot, started_at, now);
 
-    // A run without `--slots` excludes all other runs.
-    if claim.slots == 1 {
-        return taken.iter().filter(stoppable).copied().cloned().collect();
+    // A run without `--slots` needs every slot. Any other run needs only one, unless an exclusive
+    // holder blocks them all.
+    if claim.slots > 1 {
+        let blocks_all = |slot: &Slot| slot.is_exclusive() && !claim.is_nested_in(&slot.holder);
+        if in_the_way.iter().any(|slot| blocks_all(slot)) {
+            in_the_way.retain(|slot| blocks_all(slot));
+        } else if in_the_way.len() < claim.slots as usize
+            || in_the_way.iter().any(|slot| is_being_freed(slot))
+        {
+            in_the_way.clear();
+        } else {
+            let stoppable = in_the_way.into_iter().filter(|slot| is_stoppable(slot));
+            in_the_way = Vec::from_iter(stoppable.min_by_key(|slot| slot.since));
+        }
     }
 
-    // An exclusive holder blocks every slot, so stopping anybody else wouldn't help.
-    let blocks_all = |slot: &&&Slot| slot.is_exclusive() && !claim.is_nested_in(&slot.holder);
-    if let Some(exclusive) = taken.iter().find(blocks_all) {
-        let exclusive = Some(exclusive).filter(stoppable);
-        return exclusive.into_iter().copied().cloned().collect();
+    in_the_way.retain(|slot| !is_being_freed(slot));
+    let is_complete = in_the_way.iter().all(|slot| is_stoppable(slot));
+    in_the_way.retain(|slot| is_stoppable(slot));
+    Clearance {
+        slots: in_the_way.into_iter().cloned().collect(),
+        is_complete,
     }
-
-    // Otherwise the run needs only one slot, so it stops at most the oldest holder.
-    let is_being_freed = |slot: &&Slot| slot.is_occupied(now) && slot.stop_requested_by.is_some();
-    if taken.len() < claim.slots as usize || taken.iter().any(is_being_freed) {
-        return Vec::new();
-    }
-    let oldest = taken.iter().filter(stoppable).min_by_key(|slot| slot.since);
-    oldest.into_iter().copied().cloned().collect()
 }
 
 /// The slots that can be in the run's way.
@@ -184,21 +259,16 @@ fn has_min_hold(slot: &Slot, now: u64) -> bool {
     slot.is_in_min_hold(now) && slot.state(now) != SlotState::Reserved
 }
 
-/// Whether a run that began at `started_at` may stop the holder of `slot`, and would gain by it.
-fn may_stop(claim: &Claim, slot: &Slot, started_at: u64, now: u64) -> bool {
+/// Whether the run may stop an older holder of `slot`, and would gain by it.
+fn may_stop(claim: &Claim, slot: &Slot, now: u64) -> bool {
     // Another program, such as flock(1), would never see the request.
     let would_stop = slot.is_occupied(now) && slot.is_known() && slot.stop_requested_by.is_none();
-    if !would_stop || has_min_hold(slot, now) {
-        return false;
-    }
+    would_stop && !has_min_hold(slot, now) && !is_own(claim, slot)
+}
 
-    // If this run is nested in the holder, stopping the holder would stop this run too.
+/// Whether `slot` is used by the run's own token or pipeline, or by a run that it is nested in.
+fn is_own(claim: &Claim, slot: &Slot) -> bool {
     let is_own_pipeline =
         slot.pipeline().is_some() && slot.pipeline() == claim.holder.step_of.as_deref();
-    if is_own_pipeline || claim.is_nested_in(&slot.holder) {
-        return false;
-    }
-
-    // A start time in the future says nothing about the order, because the clock was set back.
-    slot.started_at() < started_at || slot.started_at() > now
+    is_own_pipeline || claim.is_nested_in(&slot.holder) || slot.token == claim.token.as_str()
 }

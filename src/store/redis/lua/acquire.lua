@@ -212,6 +212,9 @@ local function find_obstacle(keys, request, lock, survey, vacancy, now)
   if not survey.is_nested then
     obstacle.queue_front = find_first(keys, request.holder.id, now)
     local waiter = obstacle.queue_front.waiter
+
+    -- An absent waiter has probably been killed, so a run that won't wait must not be skipped for its sake.
+    if obstacle.queue_front.is_absent and request.mode == 'try' then waiter = first_present_waiter(keys, now) end
     if waiter and must_yield_to(waiter, request, vacancy) then obstacle.first_waiter = waiter end
   end
 
@@ -502,6 +505,7 @@ local function enqueue(keys, request, survey, obstacle, now, micros)
     since = now - request.queued,
     expires = now + ask_in + WAITER_GRACE,
     polls = polls or nil,
+    sequence = request.sequence,
   }
   redis.call('HSET', keys.waiters, id, cjson.encode(waiter))
   redis.call('PEXPIRE', keys.queue, QUEUE_EXPIRY)

@@ -38,12 +38,14 @@ local function stop_requester(slot)
   return {who = slot.stop}
 end
 
---- Frees the incompatible slots that a restored snapshot still shows as held. Their runs had lost the lock
---- before `slot` was granted, and must not carry on as if they hadn't.
-local function clear_stale_holders(keys, slot, now)
+--- Marks the holders of incompatible slots that a restored snapshot still shows. They had lost the lock before
+--- `slot` was granted, and must not carry on as if they hadn't. Their records have to stay, because a token
+--- that is only in the lock key would pass for a plain SET NX lock.
+local function mark_stale_holders(keys, slot, now)
   for _, stale in ipairs(incompatible_slots(keys, slot, now)) do
     if stale.token and stale.ends > 0 then
-      save_slot(keys, {slot = stale.slot, fence = format_fence(tonumber(stale.fence) + 1), ends = 0}, now)
+      stale.is_lost = true
+      save_slot(keys, stale, now)
     end
   end
 end
@@ -70,6 +72,7 @@ local function main()
     record_loss(keys, request.token, KILL_GRACE, now)
     return finish(keys, now, {lost = explain_loss(keys, request, now)})
   end
+  if slot.is_lost then return finish(keys, now, {lost = 'freed'}) end
   if not is_occupied(slot, now) then return finish(keys, now, {lost = 'expired'}) end
   if was_forgotten and is_outside_cluster(keys, request.in_cluster) then return outside_cluster_error() end
 
@@ -82,7 +85,7 @@ local function main()
   slot.ttl = request.ttl or slot.ttl or DEFAULT_TTL
   extend_lease(keys, slot, now)
   if was_forgotten then
-    clear_stale_holders(keys, slot, now)
+    mark_stale_holders(keys, slot, now)
     restore_summary(keys, slot, now)
   end
 

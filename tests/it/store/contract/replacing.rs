@@ -4,7 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use serde_json::Value;
-use tasklock::model::{Acquire, Refresh, Replace};
+use tasklock::model::{Acquire, Refresh, ReleaseReason, Replace};
 use tasklock::store::Location;
 
 use super::pausing::{tasklock, waiting};
@@ -28,6 +28,9 @@ promises_of_every_store! {
     a_holder_is_stopped_once_its_minimum_hold_is_over
     a_run_whose_request_is_late_displaces_no_newer_run
     a_step_displaces_no_step_of_its_own_pipeline
+    a_run_that_belongs_to_a_holder_displaces_no_waiter
+    a_run_looks_again_as_soon_as_a_minimum_hold_expires
+    no_holder_is_stopped_while_another_keeps_the_run_out
     only_replace_running_cuts_into_the_pipeline_that_has_the_lock
     a_replaced_run_leaves_its_attempt_to_the_newer_run
 }
@@ -295,4 +298,64 @@ fn a_replaced_run_leaves_its_attempt_to_the_newer_run(at: &Location) {
     }
 
     job.succeed();
+}
+
+fn a_run_that_belongs_to_a_holder_displaces_no_waiter(at: &Location) {
+    let mut first_step = Run::new(at, "step");
+    first_step.claim.holder.step_of = Some("older".to_owned());
+    first_step.claim.keep = Duration::from_hours(1);
+    first_step.acquire();
+    let newer = waiting(at, "--name job --wait 1h -- true");
+
+    let mut nested = Run::new(at, "nested");
+    nested.claim.slots = 2;
+    nested.claim.replace = Some(Replace::Running);
+    nested.claim.ancestors = vec![first_step.claim.holder.id.clone()];
+    assert!(matches!(nested.apply(Duration::ZERO), Acquire::Granted(_)));
+    nested.end(SUCCEEDED);
+    first_step.end(SUCCEEDED);
+
+    let last_step = "--name job --step-of older --keep 0 --wait 1h --replace running -- true";
+    tasklock(at, last_step).run().expect_code(0);
+    newer.wait().expect_code(0);
+}
+
+fn a_run_looks_again_as_soon_as_a_minimum_hold_expires(at: &Location) {
+    const MIN_HOLD: Duration = Duration::from_millis(900);
+
+    // On a busy machine, the minimum hold may be over before the newer run has looked.
+    wait_until(|| {
+        let mut holder = Run::new(at, "holder");
+        holder.claim.min_hold = MIN_HOLD;
+        holder.wait_for_grant();
+        let mut newer = Run::new(at, "newer");
+        newer.claim.replace = Some(Replace::Waiting);
+
+        let reply = newer.apply(Duration::ZERO);
+
+        thread::sleep(MIN_HOLD);
+        newer.release(ReleaseReason::Cancelled);
+        holder.end(SUCCEEDED);
+        matches!(reply, Acquire::Queued(queued) if queued.retry_in <= MIN_HOLD)
+    });
+}
+
+fn no_holder_is_stopped_while_another_keeps_the_run_out(at: &Location) {
+    let reader = |who| {
+        let mut run = Run::new(at, who);
+        run.claim.slots = 2;
+        run.acquire();
+        run
+    };
+    let [mut other, own] = ["other", "own"].map(reader);
+    let mut writer = Run::new(at, "writer");
+    writer.claim.token = own.claim.token.clone();
+    writer.claim.replace = Some(Replace::Running);
+    thread::sleep(Duration::from_millis(50));
+
+    assert!(matches!(writer.apply(Duration::ZERO), Acquire::Queued(_)));
+
+    other.keep();
+    let status = other.status();
+    assert!(status.held().all(|slot| slot.stop_requested_by.is_none()));
 }

@@ -1,5 +1,6 @@
 //! Keys that others delete or set, and keys that are left behind.
 
+use std::thread;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -377,4 +378,25 @@ fn a_slot_that_was_taken_back_is_visible_to_earlier_versions_and_does_not_depend
     }
     assert!(second.is(&Run::new(&at, "writer").is_refused()));
     assert!(second.status().is_held());
+}
+
+#[test]
+fn readers_survive_a_snapshot_that_shows_an_earlier_writer() {
+    let (server, at) = start();
+    let mut writer = Run::new(&at, "writer");
+    writer.acquire();
+    for key in [KEY, STATE] {
+        server.command(&["COPY", key, &format!("saved:{key}")]);
+    }
+    writer.end(SUCCEEDED);
+    thread::sleep(Duration::from_millis(2));
+    let [mut first, mut second] = [(); 2].map(|()| reader(&at));
+    first.acquire();
+    second.acquire();
+    for key in [KEY, STATE] {
+        server.command(&["COPY", &format!("saved:{key}"), key, "REPLACE"]);
+    }
+
+    assert_eq!(second.refresh(), Refresh::Retaken);
+    assert_eq!(first.refresh(), Refresh::Retaken);
 }

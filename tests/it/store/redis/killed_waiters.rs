@@ -116,8 +116,26 @@ fn a_waiter_that_is_reconnecting_keeps_its_turn() {
 
         holder.end(FAILED);
 
-        let reply = Run::new(&at, "late").ask(TRY);
-        let is_kept = reply == Acquire::Skipped(Skip::WaiterAhead(waiter.claim.holder.clone()));
+        let mut late = Run::new(&at, "late");
+        let is_kept = matches!(late.ask(QUEUE), Acquire::Queued(_));
         is_kept && matches!(waiter.wait(), Acquire::Granted(_))
     });
+}
+
+#[test]
+fn a_run_that_does_not_wait_is_skipped_only_for_a_live_waiter() {
+    let (server, at) = start();
+    add_killed_waiters(&server, 3);
+    let mut holder = Run::new(&at, "first");
+    assert!(matches!(holder.ask(TRY), Acquire::Granted(_)));
+
+    let mut waiter = Run::new(&at, "live");
+    waiter.queue();
+    holder.end(FAILED);
+
+    let reply = Run::new(&at, "second").ask(TRY);
+    assert_eq!(
+        reply,
+        Acquire::Skipped(Skip::WaiterAhead(waiter.claim.holder.clone()))
+    );
 }

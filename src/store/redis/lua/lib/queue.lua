@@ -165,6 +165,19 @@ local function find_first(keys, own_id, now)
   return first
 end
 
+--- Returns the record of the first waiter that isn't absent, or nil. The record is empty if the search stopped at
+--- DROPPED_MAX.
+local function first_present_waiter(keys, now)
+  local ids = redis.call('ZRANGE', keys.queue, 0, DROPPED_MAX - 1)
+  for _, id in ipairs(ids) do
+    local waiter = read_waiter(keys, id)
+    if is_waiting(waiter, now) and (waiter.polls == true or is_subscribed(keys, id)) then return waiter end
+  end
+
+  if #ids == DROPPED_MAX then return {} end
+  return nil
+end
+
 --- Wakes the subscribers that are nearest to the front of the queue, so that they continue the search for the
 --- first waiter. They may otherwise be in a long sleep while the lock is free.
 local function wake_nearest_subscribers(keys)
