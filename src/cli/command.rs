@@ -5,8 +5,8 @@ use clap::Subcommand;
 use super::options::{InvalidOption, RawValues, RunOptions};
 use super::{
     AcquireArgs, CompletionsArgs, ConfigArgs, DoctorArgs, ForgetArgs, HistoryArgs, ListArgs,
-    LockArgs, LogArgs, PauseArgs, RefreshArgs, ReleaseArgs, RunArgs, StatsArgs, StatusArgs,
-    StopArgs, TokenArgs,
+    LockArgs, LogArgs, LogsArgs, PauseArgs, RefreshArgs, ReleaseArgs, RunArgs, StatsArgs,
+    StatusArgs, StopArgs, TokenArgs,
 };
 use crate::model::LockName;
 
@@ -23,6 +23,7 @@ pub enum Command {
     #[command(alias = "ls")]
     List(ListArgs),
     History(HistoryArgs),
+    Logs(LogsArgs),
     Stats(StatsArgs),
     #[command(alias = "unlock")]
     Stop(StopArgs),

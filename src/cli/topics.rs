@@ -20,10 +20,11 @@ pub struct Example {
 }
 
 /// The name and the topic of each subcommand, in the order in which the help lists them.
-pub const SUBCOMMANDS: [(&str, &Topic); 16] = [
+pub const SUBCOMMANDS: [(&str, &Topic); 17] = [
     ("status", &STATUS),
     ("list", &LIST),
     ("history", &HISTORY),
+    ("logs", &LOGS),
     ("stats", &STATS),
     ("stop", &STOP),
     ("pause", &PAUSE),
@@ -148,6 +149,20 @@ pub const HISTORY: Topic = Topic {
     ],
 };
 
+pub const LOGS: Topic = Topic {
+    summary: "Show a failed or running job's last output",
+    description: &[
+        "`logs` shows the end of the latest failure's output, even if the job has succeeded since, \
+         and then the end of the running job's output. It works from any host, but only for jobs \
+         that run with --record-output. If no output is saved, `logs` says where the job last ran, \
+         and exits with 1.",
+    ],
+    examples: &[Example {
+        purpose: "Find out why the backup failed, or what it is doing",
+        command: "tasklock logs backup",
+    }],
+};
+
 pub const STATS: Topic = Topic {
     summary: "Show which jobs fail most, take longest or wait longest",
     description: &[
@@ -176,6 +191,7 @@ pub const STOP: Topic = Topic {
         "`stop` asks the holder to stop its command, on whichever host it runs, and waits until \
          the lock has been released. The holder sends its stop signal (SIGTERM by default), kills \
          the command if it doesn't exit within the grace period, and exits with 79.",
+        "If the lock has several holders (--slots), `stop` stops all of them, unless you add --slot.",
         "`stop` also cancels a reservation made by --step-of. It leaves a minimum hold \
          (--min-hold) in place unless you add --force.",
         "`tasklock unlock` is another name for this subcommand. Versions up to 0.7 know only that \
@@ -370,14 +386,14 @@ pub const COMPLETIONS: Topic = Topic {
 };
 
 pub const MAN: Topic = Topic {
-    summary: "Print the man page",
+    summary: "Show the man page",
     description: &[
         "The man page is built into the binary, so you can read it even if no man pages are \
-         installed. The output is roff source, which man(1) can display if you save it to a file \
-         and give a path that contains a slash.",
+         installed. At a terminal, tasklock opens the page with man(1). Into a pipe or a file, it \
+         prints the page's roff source.",
     ],
     examples: &[Example {
-        purpose: "Read the man page",
-        command: "tasklock man > tasklock.1 && man ./tasklock.1",
+        purpose: "Save the man page",
+        command: "tasklock man > tasklock.1",
     }],
 };

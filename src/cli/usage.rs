@@ -11,7 +11,7 @@ use std::num::ParseIntError;
 use clap::Arg;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-use super::options::TOKEN;
+use super::options::{MAX_RUNTIME, TOKEN};
 use crate::model::Failure;
 use crate::model::printable::user_value;
 use crate::output::spelling::closest;
@@ -301,6 +301,12 @@ fn unknown(argument: String, definition: &clap::Command) -> UsageError {
 fn unknown_argument_hint(argument: &str, definition: &clap::Command) -> String {
     if let Some(character) = describe_typographic_character(argument) {
         return format!("it has {character}");
+    }
+
+    // Other tools use this name for either kind of time limit.
+    let has = |key| definition.get_arguments().any(|arg| arg.get_id() == key);
+    if argument == "--timeout" && has(MAX_RUNTIME.key) {
+        return "--max-runtime limits the command, and --wait the wait for the lock".to_owned();
     }
 
     let options = definition.get_arguments().filter_map(Arg::get_long);

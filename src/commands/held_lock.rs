@@ -119,7 +119,7 @@ impl<'a> HeldLock<'a> {
     /// The error to return when `requester` has asked the caller to give up the lock.
     pub fn stop_requested(&self, requester: &str) -> Failure {
         let message = format!(
-            "{} asked to unlock \"{}\": stop the work, then release the lock",
+            "{} asked to stop \"{}\": stop the work, then release the lock",
             printable::escape(requester),
             self.name
         );

@@ -58,6 +58,11 @@ pub fn run(args: &StopArgs, settings: &Settings) -> Result<Code> {
 fn select_locks(args: &StopArgs, client: &mut Client) -> Result<Locks> {
     let mut locks = client.find_preferring_exact(&args.name)?;
     let is_pattern = !locks.contains_key(&args.name);
+    if let Some(number) = args.slot {
+        for lock in locks.values_mut() {
+            lock.slots.retain(|slot| slot.slot == number);
+        }
+    }
     if is_pattern {
         locks.retain(|_, lock| lock.is_held());
     }
@@ -76,7 +81,7 @@ fn select_locks(args: &StopArgs, client: &mut Client) -> Result<Locks> {
         confirm(&locks, args)?;
     } else if is_pattern {
         let names: Vec<String> = locks.keys().map(LockName::to_string).collect();
-        let message = format!("add -y to unlock all of these: {}", names.join(", "));
+        let message = format!("add -y to stop all of these: {}", names.join(", "));
         bail!(Failure::usage(message));
     }
     Ok(locks)
@@ -130,6 +135,14 @@ fn request_stop(
     let user = Holder::user(user_at_host());
     client.send(|store, timeout| store.request_stop(name, &lock.slots, &user, timeout))?;
 
+    let holders = lock.running().count();
+    if holders > 1 {
+        warn!(
+            event = "stopping_all",
+            "stopping all {holders} holders of \"{name}\" (--slot N stops only one)"
+        );
+    }
+
     for slot in lock.running() {
         if slot.is_killed || slot.run().is_none() {
             let message = format!(
@@ -176,10 +189,15 @@ fn print_result(
     // succeeded.
     let was_released = before.is_held() && args.waits_for_holder();
     let mut state = describe::state(after);
-    if was_released && !after.is_free() {
-        state = format!("released, and now {state}");
+    match args.slot {
+        Some(slot) if was_released => state = format!("slot {slot} was released; {state}"),
+        Some(slot) if !before.is_held() => state = format!("slot {slot} is not held; {state}"),
+        None if was_released && !after.is_free() => state = format!("released, and now {state}"),
+        _ => {}
     }
 
-    let unknown_name_hint = describe::unknown_name(before, client.similar_name(name, before));
+    // With `--slot`, `before` lacks the other slots, so it can't tell whether the lock is known.
+    let known = if args.slot.is_some() { after } else { before };
+    let unknown_name_hint = describe::unknown_name(known, client.similar_name(name, known));
     print(&format!("{name}: {state}{unknown_name_hint}"))
 }

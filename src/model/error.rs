@@ -29,6 +29,13 @@ pub enum FailureKind {
 }
 
 impl Failure {
+    /// A run can never get the lock `name`, because it is nested in the lock's holder.
+    pub fn deadlock(name: &super::LockName) -> Failure {
+        Failure::usage(format!(
+            "deadlock: a parent tasklock or script already holds \"{name}\"; use a different --name"
+        ))
+    }
+
     pub fn new(kind: FailureKind, message: impl Into<String>) -> Failure {
         Failure {
             kind,

@@ -23,11 +23,11 @@ pub enum Acquire {
 impl Acquire {
     /// Whether a holder, a pause or the queue keeps the run from starting.
     pub fn is_blocked(&self) -> bool {
-        matches!(
-            self,
-            Acquire::Queued(_)
-                | Acquire::Skipped(Skip::Held(_) | Skip::Paused { .. } | Skip::WaiterAhead(_))
-        )
+        match self {
+            Acquire::Queued(_) => true,
+            Acquire::Skipped(skip) => skip.is_obstacle(),
+            Acquire::Granted(_) | Acquire::Refused => false,
+        }
     }
 
     /// The occupied slot that keeps the run from starting, if any.
@@ -127,6 +127,14 @@ pub enum Skip {
 }
 
 impl Skip {
+    /// Whether a run with `--wait` would wait instead of being skipped.
+    pub fn is_obstacle(&self) -> bool {
+        matches!(
+            self,
+            Skip::Held(_) | Skip::Paused { .. } | Skip::WaiterAhead(_)
+        )
+    }
+
     /// The reason for the skip without its details, as it appears in records and JSON output.
     pub fn cause(&self) -> Refusal {
         match self {

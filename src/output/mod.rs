@@ -6,6 +6,7 @@ pub mod history_table;
 pub mod json;
 pub mod lock_table;
 pub mod log;
+pub mod logs;
 pub mod metrics;
 pub mod nagios;
 pub mod notice;

@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use super::nesting::{self, is_blocked_by_ancestors};
+use super::nesting::{is_blocked_by_ancestors, is_waiting_for_us};
 use super::replace::Replacer;
-use crate::model::{Acquire, Attempt, AttemptOutcome, Claim, Detail};
+use crate::model::{Attempt, AttemptOutcome, Claim, Detail, Displaced, Slot, Verdict};
 use crate::store::{LockAdmin, LockClient, Result};
 
 /// A run that wants the lock, and what it has learned in its attempts so far.
@@ -14,8 +14,17 @@ pub struct Applicant {
     /// The run's claim. Its `ancestors` grow as the run finds holders that it is nested in.
     claim: Claim,
     has_checked_all_holders: bool,
+    /// The ID of the holder that blocked the previous attempt.
+    last_blocker: Option<String>,
     /// This is `None` until the first attempt of a run with `--replace`.
     replacer: Option<Replacer>,
+}
+
+/// What an attempt would lead to.
+pub enum Prospect {
+    Verdict(Verdict),
+    /// The run can never get the lock, because it is nested in the holder.
+    Deadlock,
 }
 
 impl Applicant {
@@ -23,6 +32,7 @@ impl Applicant {
         Applicant {
             claim,
             has_checked_all_holders: false,
+            last_blocker: None,
             replacer: None,
         }
     }
@@ -41,7 +51,10 @@ impl Applicant {
         timeout: Duration,
     ) -> Result<AttemptOutcome> {
         if self.claim.replace.is_some() && self.replacer.is_none() {
-            self.replacer = Some(Replacer::new(store.admin(), &self.claim, age, timeout)?);
+            let status = store
+                .admin()
+                .status(&self.claim.name, Detail::Summary, timeout)?;
+            self.replacer = Some(Replacer::new(&status, age()));
         }
 
         let attempt = || Attempt {
@@ -49,7 +62,7 @@ impl Applicant {
             waited: age(),
         };
         let mut reply = store.acquire(&self.claim, attempt(), timeout)?;
-        if self.find_ancestors(store.admin(), &reply, timeout)? {
+        if reply.is_blocked() && self.find_ancestors(store.admin(), reply.held(), timeout)? {
             reply = store.acquire(&self.claim, attempt(), timeout)?;
         }
 
@@ -65,30 +78,81 @@ impl Applicant {
         Ok(AttemptOutcome::Replied(reply))
     }
 
+    /// Finds out what [`Applicant::attempt`] would do, and changes nothing in the store.
+    pub fn preview(
+        &mut self,
+        store: &mut dyn LockAdmin,
+        waits: bool,
+        timeout: Duration,
+    ) -> Result<Prospect> {
+        let attempt = Attempt {
+            waits,
+            waited: Duration::ZERO,
+        };
+        let mut reply = store.preview(&self.claim, attempt, timeout)?;
+        if let Some(skip) = reply.as_ref().filter(|skip| skip.is_obstacle())
+            && self.find_ancestors(store, skip.held(), timeout)?
+        {
+            reply = store.preview(&self.claim, attempt, timeout)?;
+        }
+        let Some(reason) = reply else {
+            return Ok(Prospect::Verdict(Verdict::Run));
+        };
+
+        if let Some(obstacle) = reason.held()
+            && is_blocked_by_ancestors(store, &self.claim, obstacle, timeout)?
+        {
+            return Ok(Prospect::Deadlock);
+        }
+        if !waits || !reason.is_obstacle() {
+            return Ok(Prospect::Verdict(Verdict::Skip(reason)));
+        }
+
+        let mut displaced = Displaced::default();
+        if self.claim.replace.is_some() {
+            let status = store.status(&self.claim.name, Detail::Summary, timeout)?;
+            displaced = Replacer::new(&status, Duration::ZERO).preview(&self.claim, &status);
+        }
+        Ok(Prospect::Verdict(Verdict::Wait { reason, displaced }))
+    }
+
     /// Adds the holders that this run is nested in to its claim, and returns whether any of them
     /// weren't listed yet. Only a run that is blocked has to know, so a free lock costs nothing.
+    /// `held` is the occupied slot that the store has reported.
     fn find_ancestors(
         &mut self,
         store: &mut dyn LockAdmin,
-        reply: &Acquire,
+        held: Option<&Slot>,
         timeout: Duration,
     ) -> Result<bool> {
-        if !reply.is_blocked() {
+        // Examining a holder reads /proc, which thousands of waiters shouldn't do with every attempt.
+        let blocker = held.map(|slot| slot.holder.id.clone());
+        if blocker.is_some() && blocker == self.last_blocker {
             return Ok(false);
         }
 
-        // The reply names at most one holder. Read the others once, unless that holder has the
-        // lock to itself. A run that acquires the lock later can't have started this one.
-        let mut slots: Vec<_> = reply.held().into_iter().cloned().collect();
-        if !self.has_checked_all_holders && nesting::may_have_other_holders(reply) {
-            let status = store.status(&self.claim.name, Detail::Summary, timeout)?;
-            slots = status.running().cloned().collect();
-        }
-        self.has_checked_all_holders = true;
+        let known = self.claim.ancestors.len();
+        self.add_ancestors(held);
 
-        let unlisted = nesting::unlisted_ancestors(&self.claim, &slots);
-        let has_found_any = !unlisted.is_empty();
-        self.claim.ancestors.extend(unlisted);
-        Ok(has_found_any)
+        // Read the other holders once, because a run that acquires the lock later can't have started
+        // this one. Beside an exclusive holder, there are only runs that are nested in it.
+        let is_outside_exclusive_holder =
+            held.is_some_and(|slot| slot.is_exclusive() && !self.claim.is_nested_in(&slot.holder));
+        if !self.has_checked_all_holders && !is_outside_exclusive_holder {
+            let status = store.status(&self.claim.name, Detail::Summary, timeout)?;
+            self.add_ancestors(status.running());
+        }
+
+        self.has_checked_all_holders = true;
+        self.last_blocker = blocker;
+        Ok(self.claim.ancestors.len() > known)
+    }
+
+    fn add_ancestors<'a>(&mut self, slots: impl IntoIterator<Item = &'a Slot>) {
+        for run in slots.into_iter().filter_map(Slot::run) {
+            if !self.claim.is_nested_in(run) && is_waiting_for_us(run) {
+                self.claim.ancestors.push(run.id.clone());
+            }
+        }
     }
 }

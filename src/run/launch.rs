@@ -1,5 +1,6 @@
 //! Translates a run's options into instructions for starting its command.
 
+use std::env;
 use std::time::Duration;
 
 use serde_json::Value;
@@ -29,7 +30,7 @@ pub fn prepare(session: &Session, args: &RunArgs) -> Launcher {
         program,
         grouping(args, plan),
         run_id,
-        capture(args),
+        capture(args, plan),
         session.worker(),
     )
 }
@@ -56,11 +57,12 @@ fn grouping(args: &RunArgs, plan: &Plan) -> Grouping {
 }
 
 /// How to capture the command's output, or `None` if no option needs the output.
-fn capture(args: &RunArgs) -> Option<Capture> {
+fn capture(args: &RunArgs, plan: &Plan) -> Option<Capture> {
     let options = &args.options.output;
+    let records_last_line = options.record_last_line || options.record_output;
     let visibility = if options.output_on_failure {
         Visibility::OnFailure
-    } else if options.record_last_line {
+    } else if records_last_line {
         Visibility::Immediate
     } else {
         return None;
@@ -69,9 +71,13 @@ fn capture(args: &RunArgs) -> Option<Capture> {
     // With a short ttl, wait less, so that the wait uses up only a small part of the lease.
     let last_line_timeout = LAST_LINE_TIMEOUT.min(args.options.locking.ttl / 10);
     let killed_message = format!("tasklock: \"{}\" failed: tasklock was killed\n", args.name);
+    let own_token = plan.claim.token.as_str().to_owned();
+    let inherited_token = env::var("TASKLOCK_TOKEN").ok();
     Some(Capture {
         visibility,
-        last_line_timeout: options.record_last_line.then_some(last_line_timeout),
+        last_line_timeout: records_last_line.then_some(last_line_timeout),
+        keeps_tail: options.record_output,
+        tokens: Vec::from_iter(inherited_token.into_iter().chain([own_token])),
         killed_message: tokens::without_tokens(&killed_message),
     })
 }

@@ -8,28 +8,14 @@
 
 use std::time::Duration;
 
-use crate::model::{Acquire, Claim, Detail, Holder, Slot};
+use crate::model::{Claim, Detail, Holder, Slot};
 use crate::process::holder::is_for_ancestor;
 use crate::process::nesting::is_below_run;
 use crate::store::{self, LockAdmin};
 use crate::sys::Pid;
 
-/// Whether the lock can have a holder besides the one in `reply`.
-pub fn may_have_other_holders(reply: &Acquire) -> bool {
-    !reply.held().is_some_and(Slot::is_exclusive)
-}
-
-/// Returns the IDs of the holders of `slots` that the run is nested in, unless `claim` already
-/// lists them.
-pub fn unlisted_ancestors(claim: &Claim, slots: &[Slot]) -> Vec<String> {
-    let runs = slots.iter().filter_map(Slot::run);
-    runs.filter(|run| !claim.is_nested_in(run) && is_waiting_for_us(run))
-        .map(|run| run.id.clone())
-        .collect()
-}
-
 /// Whether `run` started this process, or holds the lock for the script that started this process.
-fn is_waiting_for_us(run: &Holder) -> bool {
+pub fn is_waiting_for_us(run: &Holder) -> bool {
     Pid::new(run.pid).is_some_and(|pid| is_for_ancestor(&run.id, pid) || is_below_run(&run.id, pid))
 }
 

@@ -12,7 +12,9 @@
 use std::time::Duration;
 
 use crate::model::duration::millis;
-use crate::model::{Acquire, Claim, Detail, Displaced, Replace, Replacement, Slot, SlotState, Status};
+use crate::model::{
+    Acquire, Claim, Detail, Displaced, Replace, Replacement, Slot, SlotState, Status,
+};
 use crate::store::{LockAdmin, Result};
 
 /// The state of a run with `--replace`.
@@ -32,20 +34,15 @@ pub struct Replacer {
 }
 
 impl Replacer {
-    /// Reads the store's clock. `age` returns how long ago the run started.
-    pub fn new(
-        store: &mut dyn LockAdmin,
-        claim: &Claim,
-        age: &dyn Fn() -> Duration,
-        timeout: Duration,
-    ) -> Result<Replacer> {
-        let status = store.status(&claim.name, Detail::Summary, timeout)?;
-        Ok(Replacer {
-            started_at: status.now.saturating_sub(millis(age())),
+    /// `status` is the store's reply to a request that precedes the run's first attempt, and `age` is
+    /// how long ago the run had started when that reply arrived.
+    pub fn new(status: &Status, age: Duration) -> Replacer {
+        Replacer {
+            started_at: status.now.saturating_sub(millis(age)),
             held_at_start: status.held().cloned().collect(),
             has_replaced_waiters: false,
             queued_at: None,
-        })
+        }
     }
 
     /// Displaces the runs that the rules allow, now that the store has sent `reply`. If the run has to
@@ -104,7 +101,8 @@ impl Replacer {
             return Some(Vec::new());
         }
 
-        let Clearance { slots, is_complete } = find_clearance(claim, status, &|slot| self.is_newer_than(slot, status.now));
+        let Clearance { slots, is_complete } =
+            find_clearance(claim, status, &|slot| self.is_newer_than(slot, status.now));
 
         // Stopping holders gains nothing while a pause or another holder keeps the run out. The
         // waiters are left alone too, because only the request to stop shows whether this user may

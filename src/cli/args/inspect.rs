@@ -196,6 +196,20 @@ pub enum StatsOrder {
     Wait,
 }
 
+/// The arguments of `tasklock logs`.
+#[derive(Clone, Debug, Args)]
+pub struct LogsArgs {
+    /// Lock name
+    pub name: LockName,
+
+    /// Print JSON instead of text
+    ///
+    /// The object has the fields `name`, `failed` and `running`. The last two are null, or have the
+    /// saved text in `output`.
+    #[arg(long)]
+    pub json: bool,
+}
+
 /// The options of the subcommands that print tables and charts.
 #[derive(Clone, Debug, Args)]
 pub struct DisplayArgs {

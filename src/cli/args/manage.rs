@@ -3,13 +3,14 @@
 
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Args, value_parser};
 use jiff::Timestamp;
 
 use crate::cli::legacy::{LegacyForgetArgs, LegacyStopArgs};
 use crate::cli::time_of_day::Span;
 use crate::cli::values::{self, WaitLimit};
 use crate::model::LockName;
+use crate::model::limits::SLOTS_MAX;
 
 /// The names of the locks to act on. `tasklock resume` takes only these.
 #[derive(Clone, Debug, Args)]
@@ -30,6 +31,13 @@ pub struct StopArgs {
     /// A pattern selects every held lock that matches it. If a lock has exactly the given name,
     /// only that lock is selected.
     pub name: LockName,
+
+    /// Stop only the holder of slot N
+    ///
+    /// If a lock has several holders (--slots), `stop` normally stops all of them, including other
+    /// users' jobs. `tasklock status NAME` shows the slot numbers.
+    #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(..i64::from(SLOTS_MAX)))]
+    pub slot: Option<u32>,
 
     /// Free the lock without waiting for its holder
     ///

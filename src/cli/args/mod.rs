@@ -18,7 +18,7 @@ mod setup;
 
 pub use self::hold::{AcquireArgs, HoldFormat, RefreshArgs, ReleaseArgs, TokenArgs};
 pub use self::inspect::{
-    DisplayArgs, HistoryArgs, HistoryFormat, ListArgs, ListFormat, StatsArgs, StatsOrder,
+    DisplayArgs, HistoryArgs, HistoryFormat, ListArgs, ListFormat, LogsArgs, StatsArgs, StatsOrder,
     StatusArgs,
 };
 pub use self::manage::{ForgetArgs, LockArgs, PauseArgs, StopArgs};

@@ -70,6 +70,18 @@ options! {
         #[option(ON_UNAVAILABLE = "on-unavailable", parser = value_parser!(OnUnavailable),
             value_name = "WHAT", default = "fail", files = Anywhere)]
         pub on_unavailable: OnUnavailable,
+
+        /// Only say whether the command would run
+        ///
+        /// Use this option to try a new crontab entry. tasklock makes the checks of a real run, and
+        /// says whether the run would start, wait or be skipped. It runs neither the command nor a
+        /// hook, writes no report, and changes nothing in the store. It doesn't check --replicas.
+        ///
+        /// The exit code is 0 if the command would start now, and 75 if the run would wait or be
+        /// skipped. Errors have their usual exit codes. The option can only be given on the command
+        /// line, so that a forgotten setting can't disable a job.
+        #[option(DRY_RUN = "dry-run", parser = values::boolean)]
+        pub dry_run: bool,
     }
 }
 
@@ -274,6 +286,19 @@ options! {
         #[option(RECORD_LAST_LINE = "record-last-line", parser = values::boolean,
             files = Anywhere, environment)]
         pub record_last_line: bool,
+
+        /// Save the end of the output for tasklock logs
+        ///
+        /// tasklock saves about 3,800 bytes when the command fails, and every 10 seconds while it
+        /// runs, so you can see from any host why a job failed or what it is doing. This option
+        /// implies --record-last-line. Standard output is saved only if it goes to the same place as
+        /// standard error, and nothing is saved at a terminal.
+        ///
+        /// Everyone with access to Redis can read the saved output. tasklock masks its own tokens and
+        /// the passwords in URLs, but it can't recognize any other secrets that the command prints.
+        #[option(RECORD_OUTPUT = "record-output", parser = values::boolean,
+            files = Anywhere, environment)]
+        pub record_output: bool,
     }
 }
 

@@ -1,5 +1,7 @@
 //! The result of one `tasklock doctor` check.
 
+use std::path::Path;
+
 use crate::exit::Code;
 use crate::model::StoreError;
 
@@ -21,6 +23,8 @@ pub enum Level {
     Warning,
     /// The check couldn't be carried out.
     Unknown,
+    /// The setup is common and usually good enough, but it has a limit that the user should know.
+    Note,
     Ok,
 }
 
@@ -51,12 +55,21 @@ impl Finding {
 }
 
 impl Level {
+    /// The word in front of a finding.
+    pub fn label(self) -> &'static str {
+        match self {
+            Level::Note => "note",
+            level => level.name(),
+        }
+    }
+
+    /// The `level` in JSON, where scripts expect "ok" for anything that needs no action.
     pub fn name(self) -> &'static str {
         match self {
             Level::Error(_) => "error",
             Level::Warning => "warning",
             Level::Unknown => "unknown",
-            Level::Ok => "ok",
+            Level::Note | Level::Ok => "ok",
         }
     }
 }
@@ -64,5 +77,10 @@ impl Level {
 /// Appends `see "HEADING" in PATH` to `advice`, pointing to a section of the Redis guide. `advice`
 /// must end with something that leads into "see", such as a colon or "or".
 pub fn see(advice: &str, heading: &str) -> String {
-    format!("{advice} see \"{heading}\" in {REDIS_GUIDE}")
+    let place = if Path::new(REDIS_GUIDE).exists() {
+        REDIS_GUIDE
+    } else {
+        "docs/redis.md in tasklock's source code"
+    };
+    format!("{advice} see \"{heading}\" in {place}")
 }

@@ -61,7 +61,7 @@ impl Report {
         let mut lines = Vec::new();
 
         for Entry { check, finding } in &self.entries {
-            let level = finding.level.name();
+            let level = finding.level.label();
             let text = printable::escape(&finding.text);
             lines.push(format!("{level:LEVEL_WIDTH$}{check:CHECK_WIDTH$}{text}"));
 

@@ -5,6 +5,7 @@
 //! fields alphabetically, which is the order in which they are printed.
 
 mod lock;
+mod logs;
 mod run;
 mod statistics;
 
@@ -12,6 +13,7 @@ use serde::Serialize;
 use serde_json::Value;
 
 pub use self::lock::{HistoryView, LockView};
+pub use self::logs::LogsView;
 pub use self::run::PastRunView;
 pub use self::statistics::StatisticsView;
 use crate::model::printable::escape_with;

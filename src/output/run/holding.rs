@@ -36,13 +36,13 @@ pub fn after_crash(name: &LockName, crashed: &Slot) {
     );
 }
 
-/// Warns that a refresh has failed and the lock may be lost. `stop_in` is the time until the
+/// Warns that a renewal has failed and the lock may be lost. `stop_in` is the time until the
 /// command will be stopped, or `None` if it will keep running (as with `--on-lost continue`).
 pub fn lock_at_risk(name: &LockName, error: &StoreError, stop_in: Option<Duration>) {
-    let mut text = format!("cannot refresh \"{name}\": {error}; trying again");
+    let mut text = format!("cannot renew \"{name}\": {error}; trying again");
     if let Some(stop_in) = stop_in {
         let stop_in = show_duration(stop_in);
-        text += &format!("; the command will be stopped in {stop_in} unless a refresh succeeds");
+        text += &format!("; the command will be stopped in {stop_in} unless a renewal succeeds");
     }
     warn!(target: ALWAYS, event = "refresh_failed", error = error.message, "{text}");
 }
@@ -173,7 +173,7 @@ pub fn release_failed(name: &LockName, failure: &ReleaseFailure) {
     error!(event = "release_failed", "{problem}: {reason}{consequence}");
 }
 
-/// Says why the lock was lost, as in `the lease expired before it was refreshed`.
+/// Says why the lock was lost, as in `the lease expired before it was renewed`.
 pub(super) fn describe_cause(cause: &LossCause) -> String {
     match cause {
         LossCause::Gone(Loss::TakenOver(slot)) => {
@@ -182,7 +182,7 @@ pub(super) fn describe_cause(cause: &LossCause) -> String {
         LossCause::Gone(Loss::Freed) => {
             "it was freed by force, or granted to another run".to_owned()
         }
-        LossCause::Gone(Loss::Expired) => "the lease expired before it was refreshed".to_owned(),
+        LossCause::Gone(Loss::Expired) => "the lease expired before it was renewed".to_owned(),
         // A stop request comes either from a newer run of tasklock (`--replace running`) or from a
         // person who ran `tasklock unlock`. `is_run()` is true in the first case.
         LossCause::StopRequested(run) if run.is_run() => {
@@ -190,11 +190,9 @@ pub(super) fn describe_cause(cause: &LossCause) -> String {
             format!("replaced by a newer run: {run}{reason}")
         }
         LossCause::StopRequested(user) => {
-            format!("{} asked to unlock it", printable::escape(&user.who))
+            format!("{} asked this run to stop", printable::escape(&user.who))
         }
-        LossCause::NotRefreshed => {
-            "the lease cannot be refreshed and is about to expire".to_owned()
-        }
+        LossCause::NotRefreshed => "the lease cannot be renewed and is about to expire".to_owned(),
         LossCause::Asleep => {
             "tasklock or the host was suspended until after the lease had expired".to_owned()
         }

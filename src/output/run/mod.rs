@@ -6,8 +6,9 @@
 
 pub mod alert;
 pub mod closing;
+pub mod dry_run;
 mod holding;
-mod skip;
+pub mod skip;
 mod waiting;
 
 use std::time::Duration;
@@ -80,17 +81,17 @@ impl RunLog {
                 "{error}; running without the lock (--on-unavailable run)"
             ),
 
-            Notice::Refreshed => debug!(event = "refreshed", "refreshed \"{name}\""),
+            Notice::Refreshed => debug!(event = "refreshed", "renewed \"{name}\""),
             Notice::RefreshFailed(error) => info!(
                 event = "refresh_failed",
                 error = error.message,
-                "cannot refresh \"{name}\": {error}"
+                "cannot renew \"{name}\": {error}"
             ),
             Notice::LockAtRisk { error, stop_in } => holding::lock_at_risk(name, &error, stop_in),
             Notice::OutageOver => info!(
                 target: ALWAYS,
                 event = "refreshed",
-                "refreshed \"{name}\": the outage is over"
+                "renewed \"{name}\": the outage is over"
             ),
             Notice::Retaken(expiry) => holding::retaken(name, expiry),
             Notice::Suspending { expires_in } => holding::suspending(name, expires_in),

@@ -14,6 +14,29 @@ use crate::output::{describe, shell};
 /// problem was reported earlier. `done_by` is the earlier run that already did the job, if known.
 pub fn log(skip: &Skip, summary: &Summary, claim: &Claim, done_by: Option<&EarlierSuccess>) {
     let text = explain(skip, claim, done_by);
+    let is_important = summary.has_open_problem || needs_attention(skip, claim);
+    log_text(skip, &text, is_important);
+}
+
+/// Tells a person why the run was skipped despite `quiet`, and how to run the job anyway.
+pub fn log_with_advice(skip: &Skip, claim: &Claim, done_by: Option<&EarlierSuccess>) {
+    let name = shell::quote(claim.name.as_str());
+    let advice = match skip {
+        Skip::DoneInPeriod | Skip::FailedInPeriod(_) | Skip::CrashedInPeriod(_) => {
+            "; to run it anyway, add --once-per 0".to_owned()
+        }
+        Skip::DoneForKey => "; to run it anyway, give another --once-key".to_owned(),
+        Skip::MinHold(_) => format!("; to run it anyway, first run tasklock stop --force {name}"),
+        Skip::Paused { .. } => format!("; to run it anyway, first run tasklock resume {name}"),
+        Skip::Held(_) | Skip::WaiterAhead(_) | Skip::WaitOver { .. } => {
+            "; to wait for the lock, add --wait forever".to_owned()
+        }
+        _ => String::new(),
+    };
+    log_text(skip, &(explain(skip, claim, done_by) + &advice), true);
+}
+
+fn log_text(skip: &Skip, text: &str, is_important: bool) {
     let cause = skip.cause().to_string();
 
     let slot = skip.held();
@@ -26,7 +49,7 @@ pub fn log(skip: &Skip, summary: &Summary, claim: &Claim, done_by: Option<&Earli
     let left_ms = time_left.map(millis);
 
     // `tracing` needs the target at compile time, so the two cases can't share one `warn!` call.
-    if summary.has_open_problem || needs_attention(skip, claim) {
+    if is_important {
         warn!(target: ALWAYS, event = "skipped", cause, holder, age_ms, left_ms, "skipped: {text}");
     } else {
         warn!(
@@ -59,7 +82,7 @@ fn is_missed_during_pause(skip: &Skip, claim: &Claim) -> bool {
 }
 
 /// Returns the text that follows `skipped: ` in the message.
-fn explain(skip: &Skip, claim: &Claim, done_by: Option<&EarlierSuccess>) -> String {
+pub(super) fn explain(skip: &Skip, claim: &Claim, done_by: Option<&EarlierSuccess>) -> String {
     let name = &claim.name;
     let quoted_name = shell::quote(name.as_str());
 

@@ -2,6 +2,9 @@
 
 use std::collections::VecDeque;
 
+use crate::model::{Excerpt, SAVED_OUTPUT_BYTES, without_colour_codes};
+use crate::sys::Tick;
+
 const HEAD_BYTES: usize = 64 << 10;
 const TAIL_BYTES: usize = 1 << 20;
 
@@ -9,18 +12,21 @@ const TAIL_BYTES: usize = 1 << 20;
 /// before it is recorded in the store.
 const LINE_BYTES: usize = 4096;
 
-const ESCAPE: char = '\u{1b}';
-
 #[derive(Clone, Default)]
 pub(super) struct OutputBuffer {
     head: Vec<u8>,
     tail: VecDeque<u8>,
     /// How many bytes were dropped between the head and the tail.
     omitted: usize,
+    written_at: Option<Tick>,
 }
 
 impl OutputBuffer {
     pub fn push(&mut self, bytes: &[u8]) {
+        if !bytes.is_empty() {
+            self.written_at = Some(Tick::now());
+        }
+
         let room = HEAD_BYTES - self.head.len();
         let (for_head, for_tail) = bytes.split_at(room.min(bytes.len()));
         self.head.extend_from_slice(for_head);
@@ -43,18 +49,34 @@ impl OutputBuffer {
         contents
     }
 
+    pub fn total_bytes(&self) -> u64 {
+        (self.head.len() + self.omitted + self.tail.len()) as u64
+    }
+
+    /// When the last output arrived.
+    pub fn written_at(&self) -> Option<Tick> {
+        self.written_at
+    }
+
+    /// Returns the end of the output, back to where bytes were dropped.
+    fn end(&self) -> Vec<u8> {
+        let head: &[u8] = if self.omitted == 0 { &self.head } else { &[] };
+        let (older, newer) = self.tail.as_slices();
+        [head, older, newer].concat()
+    }
+
+    /// Returns as much of the end of the output as can be saved, with `tokens` masked.
+    pub fn excerpt(&self, tokens: &[String]) -> Excerpt {
+        let mut excerpt = Excerpt::of(&self.end(), tokens, SAVED_OUTPUT_BYTES);
+        excerpt.is_cut |= self.omitted > 0;
+        excerpt
+    }
+
     /// Returns the last line that contains a letter or digit, with colour codes stripped.
     pub fn last_line(&self) -> Option<String> {
-        // Skip the head if any bytes were dropped after it, because it can't contain the last line.
-        let mut end = if self.omitted == 0 {
-            self.head.clone()
-        } else {
-            Vec::new()
-        };
-        end.extend(&self.tail);
-
         // Split on `\r` too, because progress bars end each update with a bare `\r`.
-        let line = end
+        let line = self
+            .end()
             .rsplit(|&byte| byte == b'\n' || byte == b'\r')
             .map(|line| without_colour_codes(&String::from_utf8_lossy(line)))
             .find(|line| line.contains(char::is_alphanumeric))?;
@@ -62,17 +84,4 @@ impl OutputBuffer {
         let line = line.trim();
         Some(line[..line.floor_char_boundary(LINE_BYTES)].to_owned())
     }
-}
-
-/// Strips ANSI escape sequences such as `ESC[31m` and `ESC(B`. A sequence is assumed to end at its
-/// first letter.
-fn without_colour_codes(line: &str) -> String {
-    let mut parts = line.split(ESCAPE);
-    let mut plain = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        if let Some((_code, text)) = part.split_once(char::is_alphabetic) {
-            plain += text;
-        }
-    }
-    plain
 }

@@ -1,4 +1,4 @@
-//! Captures the command's output for `--output-on-failure` and `--record-last-line`.
+//! Captures the command's output for `--output-on-failure`, `--record-last-line` and `--record-output`.
 //!
 //! The command writes to a pipe, as it would under cron. The pipe is read by a helper process, the
 //! *output reader*, rather than by tasklock itself. That way, the command never blocks because
@@ -19,7 +19,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::channel::{self, Channel};
 use super::helper::Helper;
+use crate::model::Excerpt;
 use crate::sys::spawn::{Inheritance, Purpose};
 use crate::sys::{Pid, Tick, descriptor, process_control, process_table};
 
@@ -34,6 +36,10 @@ pub struct Capture {
     /// How long to wait for a failed command's last line of output, or `None` if that line isn't
     /// being recorded.
     pub last_line_timeout: Option<Duration>,
+    /// Whether tasklock wants the [`Tail`] of the output.
+    pub keeps_tail: bool,
+    /// The lock tokens to mask in the tail.
+    pub tokens: Vec<String>,
     /// The line to print before the held-back output if tasklock is killed.
     pub killed_message: String,
 }
@@ -50,19 +56,47 @@ pub enum Visibility {
 enum Request {
     /// The command is about to start. The read end of its output pipe is attached to this message.
     Start,
-    /// Asks for a [`LastLine`].
+    /// Asks for a [`Reply::LastLine`].
     SendLastLine,
     FinishAfterSuccess,
     FinishAfterFailure,
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-struct LastLine(Option<String>);
+enum Reply {
+    LastLine(Option<String>),
+    /// The reply to either request to finish, if tasklock wants the tail.
+    Tail(Tail),
+}
+
+/// The end of the command's output so far.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Tail {
+    pub excerpt: Excerpt,
+    /// How much the command has written in all.
+    pub total_bytes: u64,
+    /// How long ago the command last wrote anything.
+    pub idle: Option<Duration>,
+    /// Standard output isn't captured, because it goes somewhere else.
+    pub is_stderr_only: bool,
+}
+
+/// A channel on which another thread can request the [`Tail`] while the command is running.
+pub struct TailSource(Channel<(), Tail>);
+
+impl TailSource {
+    /// Blocks until the output reader replies. Returns `None` if it has exited.
+    pub fn read(&self) -> Option<Tail> {
+        self.0.send(&()).ok()?;
+        self.0.receive().ok()
+    }
+}
 
 /// tasklock's handle to the output reader process.
 pub struct Output {
-    helper: Helper<Request, LastLine>,
+    helper: Helper<Request, Reply>,
     last_line_timeout: Option<Duration>,
+    tail_source: Option<TailSource>,
 }
 
 impl Output {
@@ -77,14 +111,22 @@ impl Output {
         }
 
         let last_line_timeout = capture.last_line_timeout;
+        let tail_channel = capture.keeps_tail.then(channel::pair).and_then(Result::ok);
+        let (own_end, helper_end) = tail_channel.unzip();
+
         let helper = Helper::spawn("lock-output", |channel| {
             // Ignore errors, because the helper process has nowhere to report them.
-            let _ = reader::main(channel, capture, dies_with_tasklock);
+            let _ = reader::main(channel, helper_end, capture, dies_with_tasklock);
         });
         Some(Output {
             helper: helper.ok()?,
             last_line_timeout,
+            tail_source: own_end.map(TailSource),
         })
+    }
+
+    pub fn take_tail_source(&mut self) -> Option<TailSource> {
+        self.tail_source.take()
     }
 
     pub(super) fn pid(&self) -> Pid {
@@ -106,10 +148,8 @@ impl Output {
             return Err(io::Error::other("lock-output has died"));
         }
 
-        // Capture stdout only if it goes to the same place as stderr. Otherwise it may carry data
-        // for another program, as in `tasklock … pg_dump | gzip`.
         let writer = Arc::new(File::from(OwnedFd::from(writer)));
-        if descriptor::is_same_file(io::stdout(), io::stderr()) {
+        if captures_stdout() {
             inheritance.insert(Purpose::Stdout, Arc::clone(&writer));
         }
         inheritance.insert(Purpose::Stderr, writer);
@@ -135,8 +175,10 @@ impl Output {
 
     /// Returns the requested last line, if there is one and it has arrived.
     pub fn last_line(&self) -> Option<String> {
-        let LastLine(line) = self.helper.channel().try_receive().ok()??;
-        line
+        match self.helper.channel().try_receive().ok()?? {
+            Reply::LastLine(line) => line,
+            Reply::Tail(_) => None,
+        }
     }
 
     /// Lets the output reader outlive tasklock. It then acts as if tasklock had been killed.
@@ -147,7 +189,8 @@ impl Output {
 
     /// Tells the output reader to finish and waits for it to exit. If `has_failed` is set, it first
     /// prints the held-back output, so this call blocks for as long as writing to stderr blocks.
-    pub fn finish(self, has_failed: bool) {
+    /// Returns the final tail, if it was wanted.
+    pub fn finish(self, has_failed: bool) -> Option<Tail> {
         let request = if has_failed {
             Request::FinishAfterFailure
         } else {
@@ -155,5 +198,18 @@ impl Output {
         };
         let _ = self.helper.channel().send(&request);
         self.helper.wait();
+
+        // Pass over a last line that has arrived too late for the release.
+        loop {
+            if let Reply::Tail(tail) = self.helper.channel().try_receive().ok()?? {
+                return Some(tail);
+            }
+        }
     }
+}
+
+/// Stdout is captured only if it goes to the same place as stderr. Otherwise it may carry data for
+/// another program, as in `tasklock … pg_dump | gzip`.
+fn captures_stdout() -> bool {
+    descriptor::is_same_file(io::stdout(), io::stderr())
 }

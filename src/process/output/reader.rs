@@ -7,7 +7,7 @@ use std::os::fd::AsFd;
 use std::time::Duration;
 
 use super::buffer::OutputBuffer;
-use super::{Capture, LastLine, PIPE_CAPACITY, Request, Visibility};
+use super::{Capture, PIPE_CAPACITY, Reply, Request, Tail, Visibility, captures_stdout};
 use crate::process::channel::{Channel, Disconnected};
 use crate::sys::fork::{self, Forked};
 use crate::sys::{Pid, Tick, descriptor, poll};
@@ -24,7 +24,8 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// The output reader's entry point. `dies_with_tasklock` says what happens to the command if tasklock
 /// is killed.
 pub(super) fn main(
-    channel: Channel<LastLine, Request>,
+    channel: Channel<Reply, Request>,
+    tail_channel: Option<Channel<Tail, ()>>,
     capture: Capture,
     dies_with_tasklock: bool,
 ) -> io::Result<()> {
@@ -33,7 +34,11 @@ pub(super) fn main(
     // inherited descriptors, because other processes may be waiting for EOF on them.
     let _ = Pid::current().join_group(Pid::current());
     let _ = env::set_current_dir("/");
-    descriptor::discard_all_except(&[channel.as_fd(), io::stderr().as_fd()])?;
+    let is_stderr_only = !captures_stdout();
+    let stderr = io::stderr();
+    let mut needed = vec![channel.as_fd(), stderr.as_fd()];
+    needed.extend(tail_channel.as_ref().map(AsFd::as_fd));
+    descriptor::discard_all_except(&needed)?;
 
     // If tasklock dies while it is still waiting for the lock, there is no output to show.
     let Ok((Request::Start, mut fds)) = channel.receive_with_fds() else {
@@ -44,7 +49,9 @@ pub(super) fn main(
         is_pipe_closed: false,
         buffer: OutputBuffer::default(),
         channel,
+        tail_channel,
         capture,
+        is_stderr_only,
     };
     reader.run(dies_with_tasklock)
 }
@@ -54,8 +61,11 @@ struct Reader {
     /// Whether there is nothing more to read, because every writer has closed the pipe or we have.
     is_pipe_closed: bool,
     buffer: OutputBuffer,
-    channel: Channel<LastLine, Request>,
+    channel: Channel<Reply, Request>,
+    /// Where tasklock's recorder requests the tail. This becomes `None` when the recorder hangs up.
+    tail_channel: Option<Channel<Tail, ()>>,
     capture: Capture,
+    is_stderr_only: bool,
 }
 
 impl Reader {
@@ -73,7 +83,12 @@ impl Reader {
         if let Ok(Request::SendLastLine) = request {
             self.read_for(last_line_timeout)?;
             let line = self.relevant_output(&own_output).last_line();
-            let _ = self.channel.send(&LastLine(line));
+
+            // If the next request is already here, tasklock has given up on the line, and an unread
+            // reply could leave no room for the tail.
+            if !poll::is_readable(&self.channel, Duration::ZERO) {
+                let _ = self.channel.send(&Reply::LastLine(line));
+            }
             request = self.read_until_request()?;
         }
 
@@ -94,6 +109,13 @@ impl Reader {
             }
         }
 
+        if self.capture.keeps_tail {
+            let tail = self.tail_of(self.relevant_output(&own_output));
+            let _ = self.channel.send(&Reply::Tail(tail));
+        }
+
+        // The recorder may be waiting for a reply, and would keep waiting for the background process.
+        self.tail_channel = None;
         if !self.is_pipe_closed {
             self.keep_reading_in_background()?;
         }
@@ -137,15 +159,42 @@ impl Reader {
         self.read_until_eof()
     }
 
-    /// Reads the pipe until tasklock sends a request or dies.
-    fn read_until_request(&mut self) -> io::Result<Result<Request, Disconnected>> {
-        // List the channel before the pipe, so that a flood of output can't delay a request.
-        while !self.is_pipe_closed
-            && poll::first_readable(&[self.channel.as_fd(), self.pipe.as_fd()], None)? != Some(0)
-        {
-            self.read_chunk()?;
+    fn tail_of(&self, output: &OutputBuffer) -> Tail {
+        Tail {
+            excerpt: output.excerpt(&self.capture.tokens),
+            total_bytes: output.total_bytes(),
+            idle: output.written_at().map(|time| Tick::now().since(time)),
+            is_stderr_only: self.is_stderr_only,
         }
-        Ok(self.channel.receive())
+    }
+
+    /// Reads the pipe and answers the recorder until tasklock sends a request or dies.
+    fn read_until_request(&mut self) -> io::Result<Result<Request, Disconnected>> {
+        loop {
+            // List the channels before the pipe, so that a flood of output can't delay a request.
+            let mut fds = vec![self.channel.as_fd()];
+            fds.extend(self.tail_channel.as_ref().map(AsFd::as_fd));
+            let pipe_index = fds.len();
+            if !self.is_pipe_closed {
+                fds.push(self.pipe.as_fd());
+            }
+
+            match poll::first_readable(&fds, None)? {
+                Some(0) => return Ok(self.channel.receive()),
+                Some(index) if index == pipe_index => self.read_chunk()?,
+                Some(_) => self.answer_recorder(),
+                None => {}
+            }
+        }
+    }
+
+    fn answer_recorder(&mut self) {
+        if let Some(channel) = self.tail_channel.take()
+            && channel.receive().is_ok()
+            && channel.send(&self.tail_of(&self.buffer)).is_ok()
+        {
+            self.tail_channel = Some(channel);
+        }
     }
 
     /// Reads what is already in the pipe, however long it takes to pass that on.
@@ -201,6 +250,7 @@ impl Reader {
         {
             // This closes our end of the command's pipe.
             self.is_pipe_closed = true;
+            self.tail_channel = None;
             descriptor::discard_all_except(&[self.channel.as_fd()])?;
         }
         Ok(())

@@ -142,10 +142,7 @@ impl Acquiring {
     fn answered(self, sent_at: Tick, outcome: AttemptOutcome, cx: &mut Context) -> Phase {
         // Any other outcome means that this run is nested inside the run that holds the lock.
         let AttemptOutcome::Replied(reply) = outcome else {
-            let failure = Failure::usage(format!(
-                "deadlock: a parent tasklock or script already holds \"{}\"; use a different --name",
-                cx.plan().claim.name
-            ));
+            let failure = Failure::deadlock(&cx.plan().claim.name);
             // The attempt may have put this run into the queue, so it has to be cancelled.
             return Cancelling::begin(Outcome::Failed(failure), cx);
         };

@@ -13,10 +13,11 @@ use super::reconcile::{find_unrecorded_holders, read_state, reconcile};
 use super::state::State;
 use super::state_file::StateFile;
 use super::stop::{StopKind, stop};
-use super::{cleanup, directory, now};
+use super::{cleanup, directory, now, output, preview};
 use crate::model::{
-    Claim, Detail, EndReservation, Forget, Holder, LockName, Participant, PauseRequest,
-    Replacement, Slot, Status, StoreErrorKind, StoreWarning, Waiter,
+    Attempt, Claim, Detail, EndReservation, Forget, Holder, LockName, OutputChange, Participant,
+    PauseRequest, Replacement, SavedOutputs, Skip, Slot, Status, StoreErrorKind, StoreWarning,
+    Waiter,
 };
 use crate::store::{self, Listed, Listing, LockAdmin, WarningHandler};
 
@@ -123,6 +124,31 @@ impl LockAdmin for LocalStore {
         Ok(Box::new(listing.map(Ok)))
     }
 
+    fn preview(
+        &mut self,
+        claim: &Claim,
+        attempt: Attempt,
+        timeout: Duration,
+    ) -> store::Result<Option<Skip>> {
+        if self.directory.is_none() && !directory::default_exists()? {
+            return Ok(None);
+        }
+        Ok(preview::preview(self, claim, attempt, timeout)?)
+    }
+
+    fn saved_output(&mut self, name: &LockName, _timeout: Duration) -> store::Result<SavedOutputs> {
+        Ok(output::read(&self.files(name)?.state_path())?)
+    }
+
+    fn change_output(
+        &mut self,
+        name: &LockName,
+        change: &OutputChange,
+        _timeout: Duration,
+    ) -> store::Result<()> {
+        Ok(output::change(&self.files(name)?.state_path(), change)?)
+    }
+
     fn pause(
         &mut self,
         name: &LockName,
@@ -225,6 +251,7 @@ impl LockAdmin for LocalStore {
             Some(_) => Forget::KeyForgotten,
             None => Forget::Forgotten,
         };
+        output::delete(state_file.path());
         state_file.forget()?;
         Ok(reply)
     }

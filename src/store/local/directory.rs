@@ -39,6 +39,11 @@ pub fn create_default() -> Result<PathBuf> {
     Ok(path)
 }
 
+/// Whether the current user's default lock directory has been created.
+pub fn default_exists() -> Result<bool> {
+    Ok(choose(user::id())?.symlink_metadata().is_ok())
+}
+
 /// Chooses the path of a user's lock directory.
 ///
 /// All of the user's processes must pick the same path, even if their groups, capabilities and

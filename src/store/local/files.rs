@@ -180,6 +180,15 @@ impl LockFiles {
         Ok(is_locked.then_some(file))
     }
 
+    /// Whether [`Self::try_lock`] would succeed. This creates nothing, but briefly locks the file.
+    pub fn can_lock(&self, slot: u32) -> Result<bool> {
+        if !self.has_lock_file(slot)? {
+            return Ok(!self.has_marked_holder(slot..slot + 1));
+        }
+        let _no_suspension = NoSuspension::begin();
+        Ok(self.try_lock(slot)?.is_some())
+    }
+
     /// Opens a slot's file, creating it if necessary. Returns the file, and whether we could lock it.
     pub fn open_and_try_lock(&self, slot: u32) -> Result<(Arc<File>, bool)> {
         // Open the file read-only. That is enough for flock(2) on local file systems, and also

@@ -9,11 +9,12 @@ use serde::de::IgnoredAny;
 use super::error;
 use super::listing::{Locks, read_status};
 use super::request::{self, ChangePause, ScriptRequest, Stop};
+use super::script::Delivery;
 use super::store::RedisStore;
 use crate::model::duration::millis;
 use crate::model::{
-    Claim, Detail, EndReservation, Forget, Holder, LockName, Participant, Pause, PauseRequest,
-    Replacement, Slot, Status,
+    Acquire, Attempt, Claim, Detail, EndReservation, Forget, Holder, LockName, OutputChange,
+    Participant, Pause, PauseRequest, Replacement, SavedOutputs, Skip, Slot, Status,
 };
 use crate::store::{Listing, LockAdmin, Result};
 
@@ -24,6 +25,44 @@ impl LockAdmin for RedisStore {
 
     fn list(&mut self, pattern: &str, detail: Detail, timeout: Duration) -> Result<Listing<'_>> {
         Ok(Box::new(Locks::find(self, pattern, detail, timeout)?))
+    }
+
+    fn preview(
+        &mut self,
+        claim: &Claim,
+        attempt: Attempt,
+        timeout: Duration,
+    ) -> Result<Option<Skip>> {
+        let deadline = Instant::now() + timeout;
+        let request = request::Preview::new(claim, attempt, self.route().cluster_size(deadline)?);
+        let mut reply = self.send_patiently(&claim.name, &request, timeout)?;
+
+        Ok(match reply.next_json(&claim.name)? {
+            Acquire::Skipped(skip) => Some(skip),
+            _ => None,
+        })
+    }
+
+    fn saved_output(&mut self, name: &LockName, timeout: Duration) -> Result<SavedOutputs> {
+        let mut reply = self.send_patiently(name, &request::Output::read(), timeout)?;
+
+        // A record that is missing or damaged can't be decoded.
+        Ok(SavedOutputs {
+            live: reply.next_json(name).ok(),
+            failed: reply.next_json(name).ok(),
+        })
+    }
+
+    fn change_output(
+        &mut self,
+        name: &LockName,
+        change: &OutputChange,
+        timeout: Duration,
+    ) -> Result<()> {
+        // Don't wait for a slow lookup, because the end of a run has a time limit.
+        let request = request::Output::change(change);
+        self.send(name, &request, Delivery::Digest, Instant::now() + timeout)?;
+        Ok(())
     }
 
     fn pause(&mut self, name: &LockName, request: &PauseRequest, timeout: Duration) -> Result<()> {

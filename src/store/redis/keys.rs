@@ -72,6 +72,11 @@ impl LockKeys {
         keys
     }
 
+    /// The keys with the output of the running job and of the latest failure.
+    pub fn output(&self) -> Vec<String> {
+        vec![self.tagged("output:live"), self.tagged("output:failed")]
+    }
+
     /// Only the `lock` and `state` keys. `own_slot` is the semaphore slot (see `--slots`) that the
     /// run holds, if any.
     ///

@@ -8,7 +8,8 @@ use super::keys::LockKeys;
 use super::script::{self, Script};
 use crate::model::duration::millis;
 use crate::model::{
-    Claim, Detail, Holder, Participant, Pause, Replace, Replacement, RunOutcome, Sequence, Slot,
+    Attempt, Claim, Detail, Fence, Holder, OutputChange, Participant, Pause, Replace, Replacement,
+    RunOutcome, Sequence, Slot,
 };
 
 /// The argument of one of the Lua scripts.
@@ -19,6 +20,11 @@ pub trait ScriptRequest: Serialize {
     /// Selects the keys to pass to the script.
     fn keys(&self, lock: &LockKeys) -> Vec<String> {
         lock.records()
+    }
+
+    /// Whether a replica would answer this request too.
+    fn is_read_only(&self) -> bool {
+        false
     }
 
     fn to_json(&self) -> String {
@@ -121,6 +127,42 @@ impl ScriptRequest for Acquire<'_> {
 
     fn keys(&self, lock: &LockKeys) -> Vec<String> {
         lock.records_and_token(self.run.token)
+    }
+}
+
+/// Asks what the reply to an [`Acquire`] request would be.
+#[derive(Serialize)]
+pub struct Preview<'a> {
+    #[serde(flatten)]
+    request: Acquire<'a>,
+    is_preview: bool,
+}
+
+impl<'a> Preview<'a> {
+    pub fn new(claim: &'a Claim, attempt: Attempt, cluster_size: Option<usize>) -> Preview<'a> {
+        let request = Acquire {
+            run: Run::new(claim, None, None),
+            mode: if attempt.waits { Mode::Look } else { Mode::Try },
+            waited: millis(attempt.waited),
+            queued: 0,
+            expires: None,
+            blocking_slot: None,
+            cluster_size,
+        };
+        Preview {
+            request,
+            is_preview: true,
+        }
+    }
+}
+
+impl ScriptRequest for Preview<'_> {
+    fn script(&self) -> &'static Script {
+        self.request.script()
+    }
+
+    fn keys(&self, lock: &LockKeys) -> Vec<String> {
+        self.request.keys(lock)
     }
 }
 
@@ -238,6 +280,10 @@ impl ScriptRequest for Status {
     fn script(&self) -> &'static Script {
         &script::STATUS
     }
+
+    fn is_read_only(&self) -> bool {
+        true
+    }
 }
 
 /// Pauses or resumes a lock. The script sets the pause's start and end times from the server's
@@ -298,6 +344,10 @@ impl ScriptRequest for Forget {
     fn script(&self) -> &'static Script {
         &script::FORGET
     }
+
+    fn keys(&self, lock: &LockKeys) -> Vec<String> {
+        [lock.records(), lock.output()].concat()
+    }
 }
 
 /// Marks a participant as retired, so that it is no longer reported as missing.
@@ -313,5 +363,51 @@ impl ScriptRequest for Retire {
 
     fn keys(&self, lock: &LockKeys) -> Vec<String> {
         lock.minimal(None)
+    }
+}
+
+/// Reads or changes a lock's saved output.
+#[derive(Serialize)]
+pub struct Output {
+    action: &'static str,
+    fence: Option<Fence>,
+    /// The record is sent as text, so that the script stores exactly the bytes that were measured.
+    record: Option<String>,
+}
+
+impl Output {
+    pub fn read() -> Output {
+        Output {
+            action: "read",
+            fence: None,
+            record: None,
+        }
+    }
+
+    pub fn change(change: &OutputChange) -> Output {
+        let (action, fence, record) = match change {
+            OutputChange::Upload { record } => ("upload", record.fence, Some(record)),
+            OutputChange::Fail { record } => ("fail", record.fence, Some(record)),
+            OutputChange::Succeed { fence } => ("succeed", *fence, None),
+        };
+        Output {
+            action,
+            fence: Some(fence),
+            record: record.and_then(|record| serde_json::to_string(record).ok()),
+        }
+    }
+}
+
+impl ScriptRequest for Output {
+    fn script(&self) -> &'static Script {
+        &script::OUTPUT
+    }
+
+    fn keys(&self, lock: &LockKeys) -> Vec<String> {
+        lock.output()
+    }
+
+    fn is_read_only(&self) -> bool {
+        self.fence.is_none()
     }
 }

@@ -9,6 +9,7 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::RawFd;
 use std::os::unix::ffi::OsStrExt;
+use std::path::PathBuf;
 use std::{env, ptr};
 
 use nix::errno::Errno;
@@ -247,6 +248,35 @@ impl Location {
         }
         Err(errno)
     }
+}
+
+/// Finds the program that a child would execute, and makes the checks that don't need an exec.
+pub fn find_program(name: &OsStr) -> Result<PathBuf, ExecError> {
+    let refusal = |errno| match errno {
+        Errno::ENOENT => ExecError::NotFound,
+        errno => ExecError::Refused(errno.into()),
+    };
+    let location = Location::of(name).map_err(ExecError::Refused)?;
+    let path = location.find().map_err(refusal)?;
+
+    if stat(path).map_err(refusal)?.st_mode & libc::S_IFMT != libc::S_IFREG {
+        return Err(refusal(Errno::EACCES));
+    }
+    access(path, AccessFlags::X_OK).map_err(refusal)?;
+
+    // A carriage return counts as part of the interpreter's name, as it does for the kernel.
+    let mut header = [0; HEADER_BYTES];
+    let first_line = read_first_line(path, &mut header);
+    let after_mark = first_line.strip_prefix(b"#!").unwrap_or_default();
+    let mut words = after_mark.split(|byte| b" \t\n".contains(byte));
+    if let Some(interpreter) = words.find(|word| !word.is_empty())
+        && stat(OsStr::from_bytes(interpreter)).err() == Some(Errno::ENOENT)
+    {
+        let first_line = first_line.to_vec();
+        return Err(ExecError::NoInterpreter { first_line });
+    }
+
+    Ok(OsStr::from_bytes(path.to_bytes()).into())
 }
 
 fn environment(inheritance: &Inheritance) -> io::Result<CStringArray> {

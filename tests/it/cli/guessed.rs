@@ -58,7 +58,7 @@ fn a_wrong_guess_leads_to_the_right_command() {
         ("kill import", "\"kill\" (did you mean tasklock stop?)"),
         ("cancel import", "(did you mean tasklock stop?)"),
         ("kill --name import", "(did you mean tasklock stop?)"),
-        ("logs import", "(did you mean tasklock history?)"),
+        ("log import", "(did you mean tasklock logs?)"),
         ("-q stauts import", "(did you mean tasklock status?)"),
         ("LIST", "(did you mean tasklock list?)"),
         ("stpo import", "(did you mean tasklock stop?)"),

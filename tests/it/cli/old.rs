@@ -55,7 +55,7 @@ fn old_options_keep_their_effect() {
     ask("unlock --no-wait job").expect_code(0).expect_silent();
     lost.end()
         .expect_code(9)
-        .expect_in_stderr("asked to unlock it");
+        .expect_in_stderr("asked this run to stop");
     site.job().arg("true").run().expect_code(0);
     let history = ask("history --limit 1 --json job").stdout;
     assert_eq!(history.matches("started_at").count(), 1, "{history}");

@@ -1,5 +1,6 @@
 //! The subcommands.
 
+mod at_terminal;
 mod doctor;
 mod hold;
 mod looking;

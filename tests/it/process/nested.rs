@@ -116,6 +116,7 @@ fn a_run_fails_if_its_ancestors_hold_all_slots() {
             // Like `env -i`, sudo(8) drops TASKLOCK_CHAIN.
             format!("{shared} {shared} env -i {shared} echo ran"),
             format!("{run} -- env -i {shared} {shared} echo ran"),
+            format!("{run} -- {shared} env -i {shared} echo ran"),
             format!("{acquire} --slots 2; {shared} {shared} echo ran; exit $?"),
         ] {
             let finished = Tasklock::instead("/bin/sh").args(["-c", &script]).run();

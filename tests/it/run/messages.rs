@@ -53,7 +53,7 @@ fn verbose_reports_acquire_and_release_and_twice_each_refresh() {
     );
 
     let mut job = Job::start(site.job().args(["-vv", "--ttl", "1s"]));
-    job.running.wait_for_stderr("tasklock: refreshed \"job\"");
+    job.running.wait_for_stderr("tasklock: renewed \"job\"");
     job.succeed();
 }
 

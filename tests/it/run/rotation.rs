@@ -162,7 +162,7 @@ fn jobs_and_waiting_runs_survive_new_passwords_and_certificates() {
                 site.change_server();
             } else {
                 site.change_server();
-                job.running.wait_for_stderr("cannot refresh");
+                job.running.wait_for_stderr("cannot renew");
                 job.running.wait_for_stderr(site.refusal);
                 (site.change_files)(&site);
                 job.running.wait_for_stderr("the outage is over");

@@ -385,7 +385,7 @@ fn only_root_the_user_of_a_run_and_the_owner_of_the_directory_can_stop_it() {
                 .running
                 .wait()
                 .expect_code(79)
-                .expect_in_stderr("asked to unlock it");
+                .expect_in_stderr("asked this run to stop");
         } else {
             unlock
                 .expect_code(77)

@@ -74,7 +74,7 @@ pub fn persistence(
             "nothing is saved: a restart of Redis frees all locks and lets --once-since jobs run again",
         ),
         Ok(Some(_)) => (
-            Level::Ok,
+            Level::Note,
             "snapshots: a crash loses the locks acquired since the last snapshot",
         ),
         Err(error) if error.kind == StoreErrorKind::NoPermission => (
@@ -84,7 +84,7 @@ pub fn persistence(
         Err(error) => return Err(error),
     };
 
-    let advice = see("to keep them,", "Turn on appendonly");
+    let advice = see("to keep them, set appendonly yes:", "Turn on appendonly");
     Ok(Finding::new(level, text, advice))
 }
 
@@ -109,9 +109,13 @@ pub fn eviction(servers: &Servers) -> store::Result<Finding> {
         // A `volatile-*` policy evicts only keys that have an expiry time. Those keys either belong
         // to free locks, or are recreated by the lock's holder if they go missing. So no running
         // job loses its lock.
-        Finding::ok(text + ": if the memory is full, finished jobs may run again")
+        let text = text + ": if the memory is full, finished jobs may run again";
+        Finding::new(Level::Note, text, "")
     } else {
-        let advice = see("use another server for locks, or", "Turn off eviction");
+        let advice = see(
+            "use another server for locks, or set maxmemory-policy noeviction:",
+            "Turn off eviction",
+        );
         Finding::warning(text + ": Redis may delete locks that are held", advice)
     };
     Ok(finding)

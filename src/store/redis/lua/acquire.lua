@@ -20,6 +20,7 @@
 --   expires        When the run stops waiting for this reply. Optional.
 --   seen           The occupied slot that the previous reply reported. Optional.
 --   ancestors      The ids of the runs that this run is nested in. Optional.
+--   is_preview     Reply as usual, but change nothing and never queue the run. A grant has no details.
 --   in_cluster     For a Cluster URL, how many servers the URL names.
 --   slots, min_hold, keep, sequence, replace, once_per, once_attempts, once_since, once_key
 --                  The command-line options of the same names.
@@ -210,7 +211,7 @@ local function find_obstacle(keys, request, lock, survey, vacancy, now)
   -- A nested run jumps the queue to avoid a deadlock. The waiters may be waiting for the run's ancestor,
   -- which in turn is waiting for the run.
   if not survey.is_nested then
-    obstacle.queue_front = find_first(keys, request.holder.id, now)
+    obstacle.queue_front = find_first(keys, request.holder.id, request.is_preview and is_subscribed or wake, now)
     local waiter = obstacle.queue_front.waiter
 
     -- An absent waiter has probably been killed, so a run that won't wait must not be skipped for its sake.
@@ -220,6 +221,30 @@ local function find_obstacle(keys, request, lock, survey, vacancy, now)
 
   obstacle.is_clear = not obstacle.first_waiter
   return obstacle
+end
+
+--- Builds the `skipped` result for a reason from `reason_to_give_up`.
+local function skipped_for(reason, detail)
+  if detail then return {skipped = {[reason] = detail}} end
+  return {skipped = reason}
+end
+
+--- Builds the `skipped` result that says what blocks the run.
+local function blocked_by(obstacle, now)
+  if obstacle.first_waiter then
+    return {skipped = {waiter_ahead = table_or_empty(obstacle.first_waiter.holder)}}
+  end
+  if obstacle.pause then
+    return {skipped = {paused = {pause = obstacle.pause, held = obstacle.occupied, now = now}}}
+  end
+  return {skipped = {held = obstacle.occupied}}
+end
+
+--- Builds the result of a preview.
+local function preview(reason, detail, obstacle, now)
+  if reason then return skipped_for(reason, detail) end
+  if obstacle.is_clear then return {granted = {slot = 0}} end
+  return blocked_by(obstacle, now)
 end
 
 ---- Effects
@@ -291,8 +316,7 @@ local function give_up(keys, request, lock, survey, vacancy, reason, detail, now
   if reason == 'failed_in_period' and lock.once.reported_by == request.holder.id then
     return {skipped = {crashed_in_period = detail}}
   end
-  if detail then return {skipped = {[reason] = detail}} end
-  return {skipped = reason}
+  return skipped_for(reason, detail)
 end
 
 --- Pauses the lock briefly after the server has lost its data. Also wakes the run that held the slot
@@ -401,20 +425,13 @@ local function grant(keys, request, lock, survey, vacancy, now, micros)
   return granted(slot, now), slot
 end
 
---- Builds the `skipped` result for a run that isn't joining the queue. The result says what blocks the run.
+--- Skips a run that is blocked and isn't joining the queue, and returns the result.
 local function skip(keys, request, obstacle, now)
   if obstacle.queue_front and advance_queue(keys, obstacle.queue_front, now) then wake_nearest_subscribers(keys) end
 
   -- Only a run that won't wait counts as skipped. Any other run will subscribe and then ask again.
   if request.mode == 'try' then record_skip(keys, request, obstacle, now) end
-
-  if obstacle.first_waiter then
-    return {skipped = {waiter_ahead = table_or_empty(obstacle.first_waiter.holder)}}
-  end
-  if obstacle.pause then
-    return {skipped = {paused = {pause = obstacle.pause, held = obstacle.occupied, now = now}}}
-  end
-  return {skipped = {held = obstacle.occupied}}
+  return blocked_by(obstacle, now)
 end
 
 --- Adds the run to the queue unless it is already there, and returns its position, counting from 1.
@@ -566,6 +583,8 @@ local function main()
   if obstacle and obstacle.is_outside_cluster then return outside_cluster_error() end
 
   start_writing(keys)
+  if request.is_preview then return reply(keys, now, preview(reason, detail, obstacle, now)) end
+
   save_repairs(keys, survey.repairs, now)
   record_crashes(keys, request, lock, survey, reason, now)
   if reason then

@@ -1,6 +1,6 @@
 -- Deletes an unused lock's records. An active pause and recently issued fencing tokens are kept.
 --
--- Keys: lock, state, queue, waiters (see lib/request.lua)
+-- Keys: lock, state, queue, waiters (see lib/request.lua), and then the two keys of output.lua
 --
 -- Request: empty
 --
@@ -64,7 +64,7 @@ local function main()
   if first_waiter then return finish(keys, now, {awaited = table_or_empty(first_waiter.holder)}) end
 
   -- Delete the lock key too. It still exists if the last run's minimum hold hasn't expired.
-  redis.call('DEL', keys.state, keys.lock)
+  redis.call('DEL', keys.state, keys.lock, unpack(KEYS, 5))
   restore_essentials(keys, slots, decode_pause(pause, now), now)
 
   if text_or_nil(decode(once).key) then return reply(keys, now, 'key_forgotten') end

@@ -307,7 +307,7 @@ fn an_ended_lease_and_an_unlocked_one_are_lost() {
         let asked = run(&format!("{words} --token some-token"), &server);
         asked
             .expect_code(79)
-            .expect_in_stderr("asked to unlock \"job\"");
+            .expect_in_stderr("asked to stop \"job\"");
     }
     run("unlock job --force", &server).expect_code(0);
     for words in [

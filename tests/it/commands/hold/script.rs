@@ -226,7 +226,7 @@ fn a_script_is_stopped_before_another_run_can_start() {
 fn others_stop_the_script_as_they_stop_a_command() {
     on_both(|url| {
         for (words, text) in [
-            ("unlock job", "asked to unlock it; stopping pid "),
+            ("unlock job", "asked this run to stop; stopping pid "),
             (
                 "--name job --replace running --wait 1m true",
                 "replaced by a newer run",

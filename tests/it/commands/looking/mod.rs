@@ -667,7 +667,7 @@ fn unlock_asks_the_holder_and_waits_until_it_has_released_the_lock() {
             .expect_in_stderr("waiting until \"job\" is released");
         job.end()
             .expect_code(79)
-            .expect_in_stderr("asked to unlock it");
+            .expect_in_stderr("asked this run to stop");
         site.ask("unlock job").expect_code(0).expect_silent();
         let me = site.json("history --json job")["runs"][0]["stopped_by"].clone();
         let stopped = format!("last run: stopped by {} after ", me.as_str().unwrap());
@@ -708,7 +708,7 @@ fn unlock_asks_the_holder_and_waits_until_it_has_released_the_lock() {
         );
         job.end()
             .expect_code(79)
-            .expect_in_stderr("asked to unlock it");
+            .expect_in_stderr("asked this run to stop");
     });
 }
 

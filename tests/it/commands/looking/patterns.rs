@@ -80,7 +80,7 @@ fn unlock_asks_before_it_stops_all_that_match() {
         let other = site.hold("other", "");
         let refused = site.ask("unlock job-*");
         refused.expect_code(64).expect_exact_stdout("");
-        refused.expect_in_stderr("add -y to unlock all of these: job-1, job-2");
+        refused.expect_in_stderr("add -y to stop all of these: job-1, job-2");
 
         let mut terminal = site.subcommand("unlock job-*").on_terminal();
         let shown = terminal.wait_for("[y/N] ");
@@ -99,7 +99,7 @@ fn unlock_asks_before_it_stops_all_that_match() {
         for job in jobs {
             job.end()
                 .expect_code(79)
-                .expect_in_stderr("asked to unlock it");
+                .expect_in_stderr("asked this run to stop");
         }
         site.ask("unlock job-*")
             .expect_code(0)

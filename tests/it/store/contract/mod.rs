@@ -45,12 +45,14 @@ macro_rules! test_on {
     )+ };
 }
 
+mod dry_run;
 mod expiry;
 mod failures;
 mod forgetting;
 mod history;
 mod holding;
 mod listing;
+mod logs;
 mod min_hold;
 mod once;
 mod participants;

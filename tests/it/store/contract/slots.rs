@@ -6,6 +6,7 @@ use tasklock::model::{Acquire, Fence, Skip};
 use tasklock::store::Location;
 
 use super::pausing::{at_store, tasklock, waiting};
+use crate::support::job::Job;
 use crate::support::scratch::Scratch;
 use crate::support::site::TASKLOCK;
 use crate::support::store::{FAILED, Run, SUCCEEDED, TRY};
@@ -20,6 +21,7 @@ promises_of_every_store! {
     a_run_without_slots_holds_the_lock_alone
     a_run_without_slots_waits_for_slots_that_the_last_run_could_not_use
     a_writer_does_not_starve
+    stop_stops_one_slot_or_says_that_it_stops_all
     a_nested_reader_goes_before_a_waiting_writer_however_it_is_nested
     the_lock_is_not_free_after_a_run_that_was_nested_in_a_writer
     a_run_that_is_nested_in_a_reader_sees_that_it_would_wait_forever
@@ -231,4 +233,23 @@ fn the_lock_is_not_free_after_a_run_that_was_nested_in_a_writer(at: &Location) {
 
     run.expect_code(75);
     assert!(run.stdout.starts_with("job: held by "), "{run}");
+}
+
+fn stop_stops_one_slot_or_says_that_it_stops_all(at: &Location) {
+    let [first, second, third] = [(); 3].map(|()| Job::start(tasklock(at, "--name job --slots 3")));
+    let status = tasklock(at, "status job").run();
+    status.expect_in_stdout("\n  slot 1: held by ");
+
+    let one = tasklock(at, "stop job --slot 1").run();
+    second.end().expect_code(79);
+    one.expect_exact_stdout("job: slot 1 was released; 2 of 3 slots are held\n");
+    let again = tasklock(at, "stop job --slot 1").run();
+    again.expect_exact_stdout("job: slot 1 is not held; 2 of 3 slots are held\n");
+    tasklock(at, "stop job --slot 1000").run().expect_code(64);
+
+    let all = tasklock(at, "stop job").run();
+    all.expect_in_stderr("stopping all 2 holders of \"job\" (--slot N stops only one)");
+    for job in [first, third] {
+        job.end().expect_code(79);
+    }
 }

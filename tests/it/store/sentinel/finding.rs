@@ -85,7 +85,7 @@ fn a_job_goes_on_if_its_sentinels_are_soon_back() {
     let mut job = Job::start(tasklock(&url_of(&[sentinel.address()])).arg("-v"));
     sentinel.kill();
     job.running
-        .wait_for_stderr("cannot refresh \"job\": too few Sentinels of ");
+        .wait_for_stderr("cannot renew \"job\": too few Sentinels of ");
     sentinel.start_again();
     wait_for_refresh(&server);
     job.finish().expect_code(DONE);

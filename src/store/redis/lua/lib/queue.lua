@@ -157,10 +157,10 @@ local function drop_waiters(keys, found, now)
   return natural(waiter.expires) - now + 1
 end
 
---- Finds and wakes the waiter whose turn it is, unless that is the caller, whose id is `own_id`. Returns the
---- result of `find_waiter`. Its `waiter` is an empty record if the search couldn't finish.
-local function find_first(keys, own_id, now)
-  local first = find_waiter(keys, 0, own_id, wake, now)
+--- Finds the waiter whose turn it is. The arguments and the result are those of `find_waiter`, but `waiter` is
+--- an empty record if the search couldn't finish.
+local function find_first(keys, own_id, has_subscriber, now)
+  local first = find_waiter(keys, 0, own_id, has_subscriber, now)
   if first.is_unfinished then first.waiter = {} end
   return first
 end
@@ -212,7 +212,7 @@ end
 --- Gives the first waiter its turn, on behalf of a caller that isn't waiting. Returns that waiter's record,
 --- or nil if nobody is waiting.
 local function wake_first(keys, now)
-  local first = find_first(keys, nil, now)
+  local first = find_first(keys, nil, wake, now)
   if advance_queue(keys, first, now) then wake_nearest_subscribers(keys) end
   return first.waiter
 end

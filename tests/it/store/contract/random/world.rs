@@ -1,14 +1,16 @@
 //! Takes the steps on Redis and on lock files, and compares all that people see.
 
+use std::collections::BTreeSet;
+use std::fs;
 use std::time::Duration;
 
 use serde_json::{Value, json};
 use tasklock::config::url::TlsFiles;
 use tasklock::model::duration::millis;
 use tasklock::model::{
-    Acquire, AttemptOutcome, Claim, Detail, EndReservation, Forget, Grant, Holder, LockName, Loss,
-    PauseRequest, Queued, Refresh, Release, ReleaseReason, RunOutcome, Sequence, Skip, Slot,
-    Status,
+    Acquire, Attempt, AttemptOutcome, Claim, Detail, EndReservation, Forget, Grant, Holder,
+    LockName, Loss, PauseRequest, Queued, Refresh, Release, ReleaseReason, RunOutcome, Sequence,
+    Skip, Slot, Status,
 };
 use tasklock::output::json::{LockView, PastRunView};
 use tasklock::run::applicant::Applicant;
@@ -76,7 +78,7 @@ pub(super) struct World<'a> {
     replies: [Option<Acquire>; WHO.len()],
     count: u32,
     rules: Rules,
-    _locks: Scratch,
+    locks: Scratch,
 }
 
 impl World<'_> {
@@ -102,7 +104,7 @@ impl World<'_> {
             replies: Default::default(),
             count: 0,
             rules: Rules::default(),
-            _locks: locks,
+            locks,
         }
     }
 
@@ -361,12 +363,49 @@ impl World<'_> {
             redis: self.at[0].clone(),
             stores: self.at.each_ref().map(|at| at.open(drop)),
             applicants: [(); 2].map(|()| Applicant::new(claim.clone())),
-            claims: [claim.clone(), claim],
+            claims: [claim.clone(), claim.clone()],
             started: self.uptime - late,
             waits,
             has_token,
         });
+
+        let previews = self.preview(
+            &claim,
+            Attempt {
+                waits,
+                waited: late,
+            },
+        );
+        self.replies[who] = None;
         self.ask(who);
+
+        // A run that deadlocks gets no reply.
+        if let Some(reply) = &self.replies[who] {
+            for preview in previews {
+                let is_same = match (&preview, reply) {
+                    (None, Acquire::Granted(_)) => true,
+                    (Some(skip), Acquire::Queued(_)) => skip.is_obstacle(),
+                    (Some(skip), Acquire::Skipped(real)) => skip.cause() == real.cause(),
+                    _ => false,
+                };
+                assert!(is_same, "a dry run said {preview:?}, but got {reply:?}");
+            }
+        }
+    }
+
+    /// Makes a dry run on both stores, and checks that it changes neither.
+    fn preview(&mut self, claim: &Claim, attempt: Attempt) -> Both<Option<Skip>> {
+        let changes = |world: &World<'_>| {
+            let entries = fs::read_dir(world.locks.path()).unwrap().flatten();
+            let files = entries.map(|entry| (entry.path(), entry.metadata().unwrap().len()));
+            let writes = world.server.info("persistence")["rdb_changes_since_last_save"].clone();
+            (BTreeSet::from_iter(files), writes)
+        };
+
+        let before = changes(self);
+        let previews = self.send(|store, _| store.preview(claim, attempt, LONG));
+        assert_eq!(changes(self), before, "a dry run has changed the store");
+        previews
     }
 
     /// Lets a run request the lock from both stores, and compares the replies.

@@ -1,0 +1,53 @@
+//! `tasklock logs`: shows the output that `--record-output` has saved.
+
+use anyhow::Result;
+use tracing::error;
+
+use crate::cli::LogsArgs;
+use crate::commands::Client;
+use crate::config::Settings;
+use crate::exit::Code;
+use crate::model::Detail;
+use crate::output::json::LogsView;
+use crate::output::stdout::{print_json, print_lines};
+use crate::output::{describe, logs, tokens};
+
+pub fn run(args: &LogsArgs, settings: &Settings) -> Result<Code> {
+    let mut client = Client::open(settings);
+
+    // Read the output first. If its run finishes in between, the history then has the result.
+    let saved = client.send(|store, timeout| store.saved_output(&args.name, timeout))?;
+    let lock = client.send(|store, timeout| store.status(&args.name, Detail::Full, timeout))?;
+    let has_output = saved.latest_failure(&lock).is_some() || saved.running(&lock).is_some();
+
+    // An unknown name may be a secret token that was passed in the wrong place.
+    let name = if lock.is_recorded() || has_output {
+        args.name.clone()
+    } else {
+        tokens::conceal(&args.name)
+    };
+
+    if args.json {
+        print_json(&LogsView::new(&name, &saved, &lock))?;
+    } else if has_output {
+        print_lines(logs::render(&saved, &lock))?;
+    }
+    if has_output {
+        return Ok(Code::Ok);
+    }
+
+    if lock.is_recorded() {
+        error!(
+            event = "no_output",
+            "{}",
+            logs::explain_absence(&name, &lock)
+        );
+    } else {
+        let suggestion = describe::suggestion(client.similar_name(&name, &lock));
+        error!(
+            event = "no_output",
+            "the store has no lock \"{name}\"{suggestion}"
+        );
+    }
+    Ok(Code::Warning)
+}

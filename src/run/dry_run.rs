@@ -1,0 +1,67 @@
+//! `--dry-run`: says what a run would do right now, and changes nothing.
+//!
+//! The verdict comes from the store's real checks, and from the same code that finds a real run's
+//! ancestors and chooses whom `--replace` displaces.
+
+use anyhow::Result;
+
+use super::applicant::{Applicant, Prospect};
+use super::{find_done_by, plan};
+use crate::cli::RunArgs;
+use crate::config::{Settings, names};
+use crate::exit::{Code, Exit};
+use crate::model::{
+    Displaced, Failure, OnUnavailable, Outcome, Plan, Skip, StoreError, Verdict, Wait,
+};
+use crate::output::notice::log_store_warning;
+use crate::output::run::dry_run::{log_setup, log_verdict};
+use crate::{process, store};
+
+pub fn run(args: &RunArgs, settings: &Settings) -> Result<Exit> {
+    let plan = plan::for_command(args, settings)?;
+    names::warn_about_file_name(&plan.claim.name, &settings.location);
+    settings.warn_if_incomplete();
+
+    let mut store = settings.location.open(log_store_warning);
+    let mut applicant = Applicant::new(plan.claim.clone());
+    let timeout = settings.store_timeout;
+    let prospect = store::wait_for_lookups(timeout, || {
+        applicant.preview(store.admin(), plan.wait != Wait::No, timeout)
+    });
+
+    let verdict = match prospect {
+        Ok(Prospect::Verdict(verdict)) => verdict,
+        Ok(Prospect::Deadlock) => return Err(Failure::deadlock(&plan.claim.name).into()),
+        Err(error) => judge_outage(error, &plan)?,
+    };
+    let done_by = match &verdict {
+        Verdict::Skip(skip) => find_done_by(skip, &plan.claim, store.admin(), timeout),
+        _ => None,
+    };
+    log_verdict(&verdict, &plan.claim, done_by.as_ref());
+
+    // Look for the command even if it wouldn't start now, because a later run will need it.
+    let program = process::find_program(&args.command[0])?;
+    let has_hook = args.options.output.hook().is_some();
+    log_setup(&settings.location, &program, has_hook);
+
+    Ok(match verdict {
+        Verdict::Run | Verdict::RunWithoutLock(_) => Code::Ok.into(),
+        Verdict::Wait { .. } => Code::Skipped.into(),
+        Verdict::Skip(skip) => Exit::of_run(&Outcome::Skipped(skip), Code::Skipped as u8),
+    })
+}
+
+/// Applies `--on-unavailable`.
+fn judge_outage(error: StoreError, plan: &Plan) -> Result<Verdict> {
+    Ok(match plan.on_unavailable {
+        _ if !error.is_unavailable() => return Err(error.into()),
+        OnUnavailable::Fail => return Err(error.into()),
+        _ if plan.wait != Wait::No => Verdict::Wait {
+            reason: Skip::Unavailable(error),
+            displaced: Displaced::default(),
+        },
+        OnUnavailable::Run => Verdict::RunWithoutLock(error),
+        OnUnavailable::Skip => Verdict::Skip(Skip::Unavailable(error)),
+    })
+}

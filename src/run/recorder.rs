@@ -1,0 +1,189 @@
+//! Saves the end of the command's output in the store, for `--record-output`.
+//!
+//! Recording must never harm the job. The uploads therefore have a thread and a connection of their
+//! own, and an error is only logged, at the level that `--verbose` shows.
+
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::time::Duration;
+
+use tracing::info;
+
+use crate::model::duration::millis;
+use crate::model::{
+    Claim, Excerpt, Grant, LockName, Outcome, OutputChange, RunOutcome, SAVED_OUTPUT_BYTES,
+    SavedOutput, Summary,
+};
+use crate::process::{Tail, TailSource};
+use crate::store::Location;
+use crate::sys::{self, Tick};
+
+const UPLOAD_INTERVAL: Duration = Duration::from_secs(10);
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long the end of a run may be delayed. Up to half of it goes to an upload that is under way.
+const FINISH_TIME: Duration = Duration::from_secs(2);
+
+/// Records the output of one run, from the grant onwards.
+pub struct Recorder {
+    destination: Destination,
+    /// Only the holder of slot 0 uploads while it runs, because a lock has only one live record.
+    uploads: bool,
+    uploader: Option<Uploader>,
+}
+
+/// The main thread's handle to the thread that uploads.
+struct Uploader {
+    /// Dropping this tells the thread to exit.
+    stop: Sender<()>,
+    /// Gets a message before the first upload, and is disconnected when the thread exits.
+    activity: Receiver<()>,
+}
+
+impl Recorder {
+    /// Call this as soon as `grant` has arrived.
+    pub fn new(location: &Location, claim: &Claim, grant: &Grant) -> Recorder {
+        Recorder {
+            destination: Destination {
+                location: location.clone(),
+                name: claim.name.clone(),
+                empty_record: SavedOutput {
+                    fence: grant.fence,
+                    who: claim.holder.who.clone(),
+                    ..SavedOutput::default()
+                },
+                granted_at: Tick::now(),
+            },
+            uploads: grant.slot == 0,
+            uploader: None,
+        }
+    }
+
+    /// Starts the uploads. This starts a thread, so the run must have forked its helpers.
+    pub fn start(&mut self, source: TailSource) {
+        if !self.uploads {
+            return;
+        }
+
+        let (stop, stopped) = mpsc::channel();
+        let (active, activity) = mpsc::channel();
+        let destination = self.destination.clone();
+        let upload = move || destination.upload_regularly(&source, &stopped, active);
+
+        match sys::thread::spawn("recorder", upload) {
+            Ok(_) => self.uploader = Some(Uploader { stop, activity }),
+            Err(error) => log_error(&error),
+        }
+    }
+
+    /// Deletes the live record of a run that has succeeded.
+    pub fn succeed(mut self) {
+        let deadline = Tick::now() + FINISH_TIME;
+        let fence = self.destination.empty_record.fence;
+
+        if self.stop_uploads() {
+            let timeout = deadline.since(Tick::now());
+            self.destination
+                .send(&OutputChange::Succeed { fence }, timeout);
+        }
+    }
+
+    /// Saves the output of a run that hasn't succeeded.
+    pub fn fail(mut self, summary: &Summary, mut tail: Tail) {
+        let deadline = Tick::now() + FINISH_TIME;
+        self.stop_uploads();
+
+        let outcome = match &summary.outcome {
+            Outcome::Ran(outcome) => *outcome,
+            // The command couldn't be started, so tasklock's message is all there is to read.
+            Outcome::Failed(failure) => {
+                tail.excerpt = Excerpt::of(failure.message.as_bytes(), &[], SAVED_OUTPUT_BYTES);
+                RunOutcome::NotStarted
+            }
+            _ => return,
+        };
+
+        let destination = &self.destination;
+        let record = destination.record(tail, Some(outcome), summary.ran_for);
+        destination.send(&OutputChange::Fail { record }, deadline.since(Tick::now()));
+    }
+
+    /// Returns whether the run may have a live record.
+    fn stop_uploads(&mut self) -> bool {
+        let Some(Uploader { stop, activity }) = self.uploader.take() else {
+            return false;
+        };
+        drop(stop);
+
+        // Wait for the thread to exit, so that an upload doesn't arrive after the run's result.
+        let deadline = Tick::now() + FINISH_TIME / 2;
+        let mut has_uploaded = false;
+        while activity.recv_timeout(deadline.since(Tick::now())).is_ok() {
+            has_uploaded = true;
+        }
+        has_uploaded
+    }
+}
+
+/// Where a run's output goes, and what its records say about the run.
+#[derive(Clone)]
+struct Destination {
+    location: Location,
+    name: LockName,
+    empty_record: SavedOutput,
+    granted_at: Tick,
+}
+
+impl Destination {
+    fn upload_regularly(&self, source: &TailSource, stopped: &Receiver<()>, active: Sender<()>) {
+        let mut uploaded_bytes = 0;
+        let mut has_announced = false;
+
+        while stopped.recv_timeout(UPLOAD_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            let Some(tail) = source.read() else { return };
+            let total_bytes = tail.total_bytes;
+            if total_bytes == uploaded_bytes {
+                continue;
+            }
+            if !has_announced {
+                has_announced = true;
+                let _ = active.send(());
+            }
+
+            let record = self.record(tail, None, Tick::now().since(self.granted_at));
+            if self.send(&OutputChange::Upload { record }, UPLOAD_TIMEOUT) {
+                uploaded_bytes = total_bytes;
+            }
+        }
+    }
+
+    /// Builds the record of a run that has held the lock for `age`.
+    fn record(&self, tail: Tail, outcome: Option<RunOutcome>, age: Duration) -> SavedOutput {
+        // Count from the fencing token, so that the hosts' clocks needn't agree with the store's.
+        let saved_at = self.empty_record.started_at() + millis(age);
+
+        let record = SavedOutput {
+            saved_at,
+            written_at: tail.idle.map(|idle| saved_at.saturating_sub(millis(idle))),
+            outcome,
+            is_stderr_only: tail.is_stderr_only,
+            ..self.empty_record.clone()
+        };
+        record.with_text(tail.excerpt)
+    }
+
+    /// Sends `change` on a new connection, which follows any failover since the previous change.
+    /// Returns whether that has worked.
+    fn send(&self, change: &OutputChange, timeout: Duration) -> bool {
+        // The run's own connection has already shown any warning about the store.
+        let mut store = self.location.open(|_warning| ());
+
+        let result = store.admin().change_output(&self.name, change, timeout);
+        result.inspect_err(|error| log_error(error)).is_ok()
+    }
+}
+
+fn log_error(error: &dyn std::error::Error) {
+    info!(
+        event = "output_not_saved",
+        "cannot save the command's output: {error}"
+    );
+}

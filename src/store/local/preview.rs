@@ -1,0 +1,82 @@
+//! Answers `--dry-run` with the checks that `acquire.rs` makes, and then discards the state.
+
+use std::io::ErrorKind;
+use std::time::Duration;
+
+use super::error::{Action, Error, Result};
+use super::files::LockFiles;
+use super::queue::{Line, Queue};
+use super::reconcile::{mark_if_killed, read_state, reconcile_holders};
+use super::state::{Candidate, State, Vacancy};
+use super::waiting::Place;
+use super::{LocalStore, now};
+use crate::model::duration::millis;
+use crate::model::{Attempt, Claim, Detail, Skip};
+use crate::sys::file::is_write_denied;
+
+/// Returns what would keep a new run from starting, or `None` if it would be granted the lock.
+pub fn preview(
+    store: &LocalStore,
+    claim: &Claim,
+    attempt: Attempt,
+    timeout: Duration,
+) -> Result<Option<Skip>> {
+    let started_at = now().saturating_sub(millis(attempt.waited));
+    let candidate = Candidate {
+        claim,
+        waits: attempt.waits,
+        is_first: true,
+        started_at,
+        first_started_at: started_at,
+    };
+
+    // Probe the lock files while the state file is locked, so that no run can see the probe.
+    let files = store.files(&claim.name)?;
+    if files.has_state_file()? {
+        let (files, mut state_file) = store.open(&claim.name, timeout)?;
+        return check(&files, state_file.state_mut(), &candidate);
+    }
+
+    // A real run would have to create the state file.
+    if is_write_denied(files.directory()) {
+        let error = ErrorKind::PermissionDenied.into();
+        return Err(Error::io(Action::Create, &files.state_path(), error));
+    }
+    let mut state = read_state(&files, Detail::Summary, timeout)?;
+    check(&files, &mut state, &candidate)
+}
+
+fn check(files: &LockFiles, state: &mut State, candidate: &Candidate<'_>) -> Result<Option<Skip>> {
+    let claim = candidate.claim;
+    let mut queue = Queue::read(files);
+    state.restart_future_reservation(now());
+    queue.remove_earlier_waiters(state);
+
+    let vacancy = find_vacancy(files, state, claim)?;
+    let now = now();
+    if let Some(reason) = state.reason_to_give_up(candidate, vacancy, now) {
+        return Ok(Some(reason));
+    }
+
+    let ahead = Place::default().waiter_ahead(&mut queue, Line::of(claim, state, now));
+    let mut obstacle =
+        state.find_obstacle(claim, vacancy, ahead.map(|ticket| ticket.holder()), now);
+    if let Some(Skip::Held(held)) = &mut obstacle {
+        mark_if_killed(held, files, now);
+    }
+    Ok(obstacle)
+}
+
+fn find_vacancy(files: &LockFiles, state: &mut State, claim: &Claim) -> Result<Vacancy> {
+    let now = now();
+    state.reconcile(0, files.is_held(0)?, now);
+    reconcile_holders(state, files, 1, now)?;
+
+    for number in state.vacant_slots(claim, now) {
+        if files.can_lock(number)? {
+            return Ok(Vacancy::Found);
+        }
+        state.reconcile(number, true, now);
+    }
+    Ok(Vacancy::NotFound)
+}

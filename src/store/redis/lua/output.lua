@@ -1,0 +1,61 @@
+-- Reads or changes the output that --record-output saves. src/model/saved_output.rs explains the two records,
+-- and has the same rules for lock files.
+--
+-- This script doesn't call `start_writing`, so a server that is out of memory refuses to store more output.
+--
+-- Keys:
+--   live    A string with the record of the running job.
+--   failed  A string with the record of the latest failure.
+--
+-- Request:
+--   action  "read", "upload", "fail" or "succeed".
+--   record  With "upload" and "fail", the record to store, as JSON text.
+--   fence   The run's fencing token.
+--
+-- Reply: the server's time. With "read", it is followed by the live and the failed record, each of which
+-- may be missing.
+
+--- @include "lib/limits"
+--- @include "lib/records"
+--- @include "lib/request"
+
+local OUTPUT_EXPIRY = 14 * DAY
+
+--- Returns the text of a record, or false if the key is missing or has the wrong type.
+local function read_text(key)
+  local text = redis.pcall('GET', key)
+  return type(text) == 'string' and text
+end
+
+local function keep_as_failure(failed_key, text, now)
+  local stored_at = natural(decode(read_text(failed_key)).saved_at) or 0
+  local is_more_recent = stored_at > (natural(decode(text).saved_at) or 0) and stored_at <= now
+  if not is_more_recent then redis.call('SET', failed_key, text, 'PX', OUTPUT_EXPIRY) end
+end
+
+local function main()
+  local live_key, failed_key = unpack(KEYS)
+  local request = read_request()
+  local now = read_clock()
+
+  local live_text = read_text(live_key)
+  if request.action == 'read' then return {now, live_text, read_text(failed_key)} end
+
+  local live_fence = tonumber(text_or_nil(decode(live_text).fence))
+  local fence = tonumber(request.fence)
+
+  if request.action == 'upload' then
+    if live_fence and live_fence ~= fence then
+      if live_fence > fence and math.floor(live_fence / 1000) <= now then return {now} end
+      keep_as_failure(failed_key, live_text, now)
+    end
+    redis.call('SET', live_key, request.record, 'PX', OUTPUT_EXPIRY)
+    return {now}
+  end
+
+  if request.action == 'fail' then keep_as_failure(failed_key, request.record, now) end
+  if live_fence == fence then redis.call('DEL', live_key) end
+  return {now}
+end
+
+return main()
