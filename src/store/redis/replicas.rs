@@ -69,10 +69,13 @@ impl Replication {
         claim: &Claim,
         deadline: Instant,
     ) -> Result<()> {
-        let Some(shortfall) = tolerable_shortfall(waited, store, deadline)? else {
+        let Some(shortfall) = waited.map_err(|error| Error::Unconfirmed(Box::new(error)))? else {
             self.is_degraded = false;
             return Ok(());
         };
+        if !store.route_mut().confirm_master(deadline) {
+            return Err(Error::MasterInDoubt(shortfall));
+        }
 
         if !self.is_degraded {
             self.is_degraded = true;
@@ -96,12 +99,15 @@ impl Replication {
         claim: &Claim,
         deadline: Instant,
     ) -> Result<()> {
-        let Some(shortfall) = tolerable_shortfall(waited, store, deadline)? else {
+        let Some(shortfall) = waited.map_err(|error| Error::Unconfirmed(Box::new(error)))? else {
             return Ok(());
         };
 
+        // Only Sentinels can tell us that a master which accepts writes has been replaced.
+        let route = store.route_mut();
+        let may_be_replaced = route.target().master().is_some() && !route.confirm_master(deadline);
         let missed_at = self.result_missed_at.get_or_insert_with(Instant::now);
-        if missed_at.elapsed() < PROMOTION_UNNOTICED_MAX {
+        if may_be_replaced || missed_at.elapsed() < PROMOTION_UNNOTICED_MAX {
             return Err(Error::MasterInDoubt(shortfall));
         }
 
@@ -110,19 +116,5 @@ impl Replication {
             shortfall: shortfall.to_string(),
         });
         Ok(())
-    }
-}
-
-/// Returns the shortfall, if there is one. Fails if a missing replica may have been promoted.
-fn tolerable_shortfall(
-    waited: Result<Option<Shortfall>>,
-    store: &mut RedisStore,
-    deadline: Instant,
-) -> Result<Option<Shortfall>> {
-    match waited.map_err(|error| Error::Unconfirmed(Box::new(error)))? {
-        Some(shortfall) if !store.route_mut().confirm_master(deadline) => {
-            Err(Error::MasterInDoubt(shortfall))
-        }
-        shortfall => Ok(shortfall),
     }
 }

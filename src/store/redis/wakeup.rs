@@ -129,23 +129,21 @@ impl WaiterSubscription {
         let Some(connection) = route.connection() else {
             return Health::Missing;
         };
-        if *partner == Partner::Closed
-            || connection.endpoint().address != subscriber.endpoint().address
-        {
+        let own = Partner::Open(connection.id());
+        let is_new = *partner == Partner::Next;
+        let is_same_address = connection.endpoint().address == subscriber.endpoint().address;
+        if !is_same_address || !(is_new || *partner == own) {
             return Health::Missing;
         }
 
-        let own = Partner::Open(connection.id());
-        if *partner == Partner::Next {
-            *partner = own;
-        }
-        if *partner == own && worked_at.elapsed() < TEST_AFTER {
+        *partner = own;
+        if is_new || worked_at.elapsed() < TEST_AFTER || !route.has_time_for(1, deadline) {
             return Health::Settled;
         }
 
         // Unlike PING, a repeated SUBSCRIBE needs no further permission.
         let deadline = subscriber.idle_deadline(deadline);
-        if *partner != own || subscriber.subscribe(channel, deadline).is_err() {
+        if subscriber.subscribe(channel, deadline).is_err() {
             self.silent_losses += 1;
             return Health::Missing;
         }

@@ -13,6 +13,7 @@ use redis::{
 
 use super::connection::Connection;
 use super::server::Server;
+use crate::store::redis::error::Result;
 
 /// The placeholder that a node announces if the Cluster prefers host names but the node has none.
 const UNKNOWN_HOST: &str = "?";
@@ -53,6 +54,18 @@ fn look_up_master(
     shards
         .find(|shard| shard.hash_slots.contains(&hash_slot))?
         .master
+}
+
+/// Whether the server says that it isn't in a Cluster. Unlike `CLUSTER`, `HELLO` is allowed for every
+/// user, so asking doesn't leave a denial in the server's ACL log.
+pub fn is_standalone(connection: &mut Connection, deadline: Instant) -> Result<bool> {
+    let reply = match connection.query(&cmd("HELLO"), connection.idle_deadline(deadline)) {
+        Ok(reply) => reply,
+        Err(error) if error.is_reply() => return Ok(false),
+        Err(error) => return Err(error),
+    };
+    let fields: HashMap<String, Value> = from_redis_value(reply).unwrap_or_default();
+    Ok(matches!(fields.get("mode"), Some(Value::BulkString(mode)) if mode == b"standalone"))
 }
 
 pub fn slots_command() -> Cmd {

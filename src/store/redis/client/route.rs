@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use std::{mem, thread};
 
 use redis::{Cmd, RedisResult, Value, cmd};
+use socket2::SockAddr;
 
 use super::classify::classify;
 use super::cluster;
@@ -126,6 +127,12 @@ impl Route {
         self.last_round_trip
     }
 
+    /// Whether that many round trips are likely to finish by `deadline`. Optional commands need this
+    /// check, because a reply that comes too late costs us the connection.
+    pub fn has_time_for(&self, round_trips: u32, deadline: Instant) -> bool {
+        time_left(deadline) > self.last_round_trip * round_trips * 3 / 2
+    }
+
     /// Whether any command has gone unanswered since this method was last called, even if a retry
     /// succeeded.
     pub fn take_lost_reply(&mut self) -> bool {
@@ -173,8 +180,7 @@ impl Route {
                 Step::Reload => match self.reload_target() {
                     Some(target) if target.has_same_servers(&self.target) => {
                         earlier_target = Some(mem::replace(&mut self.target, target));
-                        self.connection = None;
-                        self.router.start_round();
+                        self.router.reloaded();
                     }
                     Some(target) => return self.switch_to(target, command, deadline),
                     None => {}
@@ -355,14 +361,17 @@ impl Route {
     /// Fetches the list of Cluster nodes, if it is due. Call this after a successful command, when
     /// nobody is waiting for the result.
     pub fn discover_nodes(&mut self, deadline: Instant) {
-        // A reply that comes too late would cost us the connection.
         let deadline = halfway(deadline);
-        let has_time = time_left(deadline) > self.last_round_trip * 3 / 2;
+        let is_cluster = self.is_cluster();
+        let has_time = self.has_time_for(if is_cluster { 1 } else { 2 }, deadline);
         if !has_time || !self.router.is_discovery_due(Instant::now()) {
             return;
         }
 
         let result = self.on_connection(|connection| {
+            if !is_cluster && cluster::is_standalone(connection, deadline)? {
+                return Ok(Vec::new());
+            }
             let deadline = connection.idle_deadline(deadline);
             let reply = connection.query(&cluster::slots_command(), deadline)?;
             Ok(cluster::nodes(reply, &connection.endpoint().server))
@@ -441,12 +450,8 @@ impl Receipt<'_> {
     }
 
     /// The address that the command has made the route leave, because the server's name has moved.
-    pub fn abandoned(&self) -> Option<Endpoint> {
-        let endpoint = self.route.router.abandoned()?;
-        Some(Endpoint {
-            server: self.route.target.apply_settings(&endpoint.server),
-            address: endpoint.address.clone(),
-        })
+    pub fn abandoned(&self) -> Option<&SockAddr> {
+        self.route.router.abandoned()
     }
 
     /// Looks up the server's name, and returns whether the answer lacks the address that replied.
@@ -457,6 +462,18 @@ impl Receipt<'_> {
         };
         resolver::resolve(&endpoint.server, Freshness::Awaited, deadline)
             .is_ok_and(|answer| !answer.addresses.contains(&endpoint.address))
+    }
+
+    /// The address that replied.
+    pub fn address(&self) -> Option<&SockAddr> {
+        Some(&self.route.connection()?.endpoint().address)
+    }
+
+    /// Makes the route give up the address that replied. It only returns if the name lists that
+    /// address again.
+    pub fn leave_address(self) {
+        self.route.router.leave_address();
+        self.route.connection = None;
     }
 
     /// Waits up to `wait` for `wanted` replicas to acknowledge the command, and returns how many

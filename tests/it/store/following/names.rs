@@ -11,6 +11,7 @@ use crate::support::name_server::{Host, NameServer};
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::rights::needs;
+use crate::support::scratch::Scratch;
 use crate::support::sentinel::wait_for_copy;
 use crate::support::store::Run;
 use crate::support::tasklock::Tasklock;
@@ -181,4 +182,102 @@ fn answers_that_rotate_through_the_addresses_of_one_server_are_harmless() {
 
     job.finish().expect_code(DONE).expect_silent();
     standby.wait().expect_code(0);
+}
+
+#[test]
+fn a_holder_follows_the_name_with_a_password_that_has_changed() {
+    needs!(LinuxHost, Root);
+    let servers = Servers::start();
+    let client = servers.client();
+    let scratch = Scratch::new();
+    let set_password = |password: &str| {
+        let rule = format!(">{password}");
+        for server in [&servers.old, &servers.new] {
+            server.command(&[
+                "ACL",
+                "SETUSER",
+                "job",
+                "on",
+                "resetpass",
+                &rule,
+                "~*",
+                "&*",
+                "+@all",
+            ]);
+        }
+        scratch.write(
+            "url",
+            client.url.replace("://", &format!("://job:{password}@")),
+        )
+    };
+    let url_file = set_password("first");
+    let job = Job::start(client.run("--ttl 12s --url-file").arg(url_file));
+
+    set_password("second");
+    servers.promote_replica();
+    client.name_server.point_to_proxies([&servers.new_address]);
+
+    wait_for_refresh(&servers.new);
+    wait_for_refresh(&servers.old);
+    job.finish().expect_code(DONE).expect_silent();
+}
+
+#[test]
+fn a_holder_that_is_led_back_keeps_its_lease_on_the_new_master() {
+    needs!(LinuxHost, Root);
+    let servers = Servers::start();
+    let client = servers.client();
+    let job = Job::start(client.run("--ttl 12s"));
+    servers.promote_replica();
+    client.name_server.point_to_proxies([&servers.new_address]);
+    wait_for_refresh(&servers.new);
+
+    client.name_server.point_to_proxies([&servers.old_address]);
+
+    for _ in 0..5 {
+        wait_for_refresh(&servers.new);
+    }
+    job.finish().expect_code(DONE).expect_silent();
+}
+
+#[test]
+fn a_standby_does_not_fall_back_on_the_old_server_while_the_new_one_is_silent() {
+    needs!(LinuxHost, Root);
+    let servers = Servers::start();
+    let (early, late) = (servers.client(), servers.client());
+    let job = Job::start(early.run("--ttl 6s"));
+    let mut standby = late.run("--ttl 1h --wait 5m echo started").start();
+    standby.wait_for_stderr("waiting for");
+    servers.promote_replica();
+    early.name_server.point_to_proxies([&servers.new_address]);
+    wait_for_refresh(&servers.new);
+    job.finish().expect_code(DONE);
+
+    late.name_server.point_to_proxies([&servers.new_address]);
+    servers.new_address.set(Mode::BlackHole);
+    standby.wait_for_stderr("no reply in time");
+    assert_eq!(standby.stdout(), "");
+
+    servers.new_address.set(Mode::Pass);
+    standby.wait().expect_code(0);
+    assert_eq!(servers.runs_on_new_server(), 2);
+}
+
+#[test]
+fn looking_for_a_cluster_leaves_no_denial_in_the_log_of_a_standalone_server() {
+    let server = Server::with()
+        .user("job on nopass ~* &* +@all -cluster")
+        .start();
+    let url = server.url().replace("://", "://job@");
+    let job = Job::start(Tasklock::named("job", &url).args(["--ttl", "12s"]));
+
+    for _ in 0..3 {
+        wait_for_refresh(&server);
+    }
+
+    job.finish().expect_code(DONE);
+    assert_eq!(
+        server.command(&["ACL", "LOG"]),
+        redis::Value::Array(Vec::new())
+    );
 }

@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use tasklock::model::Refresh;
+use tasklock::model::{Acquire, Refresh};
 
 use crate::run::{tasklock, wait_for_refresh};
 use crate::store::redis::at;
 use crate::support::job::Job;
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
-use crate::support::store::{ASKED, FAILED, Run, wait_for_wake, wakes_within};
+use crate::support::store::{ASKED, FAILED, QUEUE, Run, wait_for_wake, wakes_within};
 use crate::support::tasklock::Tasklock;
 use crate::support::wait_until;
 
@@ -110,4 +110,42 @@ fn stop_does_not_report_success_for_a_job_that_the_server_has_forgotten() {
     job_path.cut();
     stop.wait().expect_code(0);
     job.end().expect_code(79);
+}
+
+#[test]
+fn a_waiter_stays_subscribed_although_its_request_connection_is_closed_again_and_again() {
+    let server = Server::start();
+    let direct = at(&server.url());
+    let (mut holder, mut waiter) = (Run::new(&direct, "holder"), Run::new(&direct, "waiter"));
+    holder.acquire();
+
+    for _ in 0..6 {
+        waiter.queue();
+        server.command(&["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"]);
+    }
+
+    holder.end(FAILED);
+    assert!(waiter.store.wake_fd().is_some());
+    wait_for_wake(&*waiter.store);
+}
+
+#[test]
+fn joining_the_queue_takes_no_more_than_five_replies() {
+    let server = Server::with().password("secret").start();
+    let with_password = |url: String| at(&url.replace("://", "://:secret@"));
+    let proxy = Proxy::start(server.address());
+    let mut holder = Run::new(
+        &with_password(format!("redis://{}", server.address())),
+        "holder",
+    );
+    holder.acquire();
+
+    // There is time for two logins, two scripts and the subscription, but not for a sixth reply.
+    proxy.set(Mode::Delay(Duration::from_secs(2)));
+    let mut waiter = Run::new(&with_password(proxy.url()), "waiter");
+    let reply = waiter
+        .store
+        .acquire(&waiter.claim, QUEUE, Duration::from_millis(11_900));
+
+    assert!(matches!(reply, Ok(Acquire::Queued(_))), "{reply:?}");
 }

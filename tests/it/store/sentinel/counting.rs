@@ -54,7 +54,7 @@ fn a_job_that_is_cut_off_with_one_sentinel_is_stopped_even_if_the_name_drops_the
 
     job.end()
         .expect_code(79)
-        .expect_in_stderr("too few Sentinels");
+        .expect_in_stderr("(counted as 3, by address)");
 }
 
 #[test]

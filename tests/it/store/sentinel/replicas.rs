@@ -216,17 +216,23 @@ fn a_result_that_later_runs_depend_on_follows_a_failover() {
 
 #[test]
 fn a_result_is_accepted_with_a_warning_if_the_replica_is_down() {
-    let (master, replica) = pair();
-    let fake = Fake::naming(&master);
-    let url = named_by(&[&fake]).to_string();
-    let run = tasklock(&url).args(["--ttl", "1m", "--once-key", "v1"]);
-    let job = Job::start(run.clone().args(["--replicas", "1"]));
+    for has_sentinel in [true, false] {
+        let (master, replica) = pair();
+        let fake = Fake::naming(&master);
+        let url = if has_sentinel {
+            named_by(&[&fake]).to_string()
+        } else {
+            master.url()
+        };
+        let run = tasklock(&url).args(["--ttl", "5m", "--once-key", "v1"]);
+        let job = Job::start(run.clone().args(["--replicas", "1"]));
 
-    replica.kill();
+        replica.kill();
 
-    job.succeed()
-        .expect_in_stderr("the result of \"job\" is recorded on fewer replicas");
-    run.arg("true").run().expect_code(75);
+        job.succeed()
+            .expect_in_stderr("the result of \"job\" is recorded on fewer replicas");
+        run.arg("true").run().expect_code(75);
+    }
 }
 
 #[test]

@@ -18,8 +18,8 @@
 //! | a network error on a connection that was already open | The address gets a new connection. |
 //! | any other error | The round goes on without that address. |
 //!
-//! If a server refused our settings in a failed round, they are reloaded once. With Sentinel or a
-//! Cluster, rounds are repeated until the deadline, because a failover takes seconds.
+//! If a server refused our settings in a trial or a failed round, they are reloaded once. With
+//! Sentinel or a Cluster, rounds are repeated until the deadline, because a failover takes seconds.
 
 #[cfg(test)]
 mod tests;
@@ -82,7 +82,7 @@ pub enum Step {
     LookUp(Server, Freshness),
     /// Send the request, and call [`Router::attempted`] for each address that was tried.
     Send(Attempt),
-    /// Read the configuration again. If it may have changed, call [`Router::start_round`].
+    /// Read the configuration again. If it may have changed, call [`Router::reloaded`].
     Reload,
     Pause(Duration),
     /// The request is over. If it succeeded, the last reply is its result.
@@ -166,8 +166,8 @@ struct Request {
     has_reloaded: bool,
     /// The server that replied, or whose error is reported.
     server: Server,
-    /// The endpoint that a successful trial has replaced.
-    abandoned: Option<Endpoint>,
+    /// The address that a successful trial has replaced.
+    abandoned: Option<SockAddr>,
 }
 
 #[derive(Default)]
@@ -272,8 +272,8 @@ impl Router {
         self.address_in_use_of(&endpoint.server) == Some(&endpoint.address)
     }
 
-    /// The endpoint that was in use until the last request moved to a new address of the same name.
-    pub fn abandoned(&self) -> Option<&Endpoint> {
+    /// The address that was in use until the last request moved to a new address of the same name.
+    pub fn abandoned(&self) -> Option<&SockAddr> {
         self.request.abandoned.as_ref()
     }
 
@@ -282,7 +282,18 @@ impl Router {
         self.start_round();
     }
 
-    pub fn start_round(&mut self) {
+    /// Starts over with new settings, which may suit an address that has failed its trial.
+    pub fn reloaded(&mut self) {
+        self.tried_lookup = None;
+        self.start_round();
+    }
+
+    /// Gives up the address in use, so that only the addresses that the name lists are tried.
+    pub fn leave_address(&mut self) {
+        self.in_use = None;
+    }
+
+    fn start_round(&mut self) {
         let mut servers: Vec<&Server> = Vec::new();
         for server in self.home.iter().chain(&self.seeds).chain(&self.members) {
             if !servers.iter().any(|known| known.is_same_as(server)) {
@@ -342,6 +353,16 @@ impl Router {
             }
             return self.next(now, is_connected);
         };
+
+        // The open connection keeps working with an old password, so the round wouldn't fail.
+        let is_refusal = |failure: &Failure| {
+            failure.standing == Standing::Inconclusive && is_about_settings(&failure.error)
+        };
+        if !self.request.has_reloaded && self.round.failures.iter().any(is_refusal) {
+            self.request.has_reloaded = true;
+            return Step::Reload;
+        }
+
         let Some(addresses) = &visit.addresses else {
             let freshness = if self.is_shaken {
                 Freshness::Renewed
@@ -587,9 +608,8 @@ impl Router {
     /// Makes `address` the address in use.
     fn settle_at(&mut self, visit: &Visit, address: &SockAddr, now: Instant) {
         let previous = self.in_use.replace(address.clone());
-        if let (Reason::Trial { .. }, Some(address)) = (visit.reason, previous) {
-            let server = visit.server.clone();
-            self.request.abandoned = Some(Endpoint { server, address });
+        if matches!(visit.reason, Reason::Trial { .. }) {
+            self.request.abandoned = previous;
         }
 
         // A failover is when nodes come and go, so don't rely on the old list afterwards.
@@ -649,6 +669,7 @@ impl Router {
                     .retain(|(name, _)| known().any(|server| server.address() == name));
             }
             // The server isn't in a Cluster, or this user may not ask. Neither is likely to change.
+            Ok(nodes) if nodes.is_empty() && !self.is_cluster() => self.discover_at = None,
             Err(error) if !error.kind().is_outage() && !self.is_cluster() => {
                 self.discover_at = None;
             }

@@ -84,6 +84,7 @@ impl World {
                     self.facts.insert(key.to_owned(), value.to_owned());
                 }
                 None if change == "later" => self.now += Duration::from_secs(10),
+                None if change == "leave" => self.router.leave_address(),
                 None => {}
             }
         }
@@ -114,7 +115,13 @@ impl World {
                 }
                 Step::LookUp(server, _) => self.router.looked_up(self.look_up(server), self.now),
                 Step::Send(attempt) => trace.push(self.attempt(&attempt, has("cut"))),
-                Step::Reload => trace.push("reload".to_owned()),
+                Step::Reload => {
+                    trace.push("reload".to_owned());
+                    if has("rotated") {
+                        self.facts.retain(|_, behaviour| behaviour != "denies");
+                        self.router.reloaded();
+                    }
+                }
                 Step::Pause(_) => {
                     trace.push("again".to_owned());
                     break;
@@ -225,7 +232,9 @@ fn a_name_is_followed_only_to_a_writable_master() {
         ("one trial per lookup", "single a", &[
             ("", "1 ok"), ("a=2 2=replica", "2 1+ ok"), ("", "1+ ok"), ("a=2 2=ok", "2 ok"),
         ]),
-        ("a failed trial leaves time", "single a", &[("", "1 ok"), ("a=23 2=silent 3=denies", "2 3 1+ ok")]),
+        ("a failed trial leaves time", "single a", &[("", "1 ok"), ("a=23 2=silent 3=denies", "2 3 reload 1+ ok")]),
+        ("a trial with a new password", "single a", &[("", "1 ok"), ("a=2 2=denies rotated", "2 reload 2 ok")]),
+        ("an address that was left", "single a", &[("", "1 ok"), ("a=2 2=down leave", "2 Unavailable")]),
         ("a trial's error is no verdict", "single a", &[
             ("", "1 ok"), ("a=2 2=bug 1=busy", "2 1+ Unavailable"),
         ]),

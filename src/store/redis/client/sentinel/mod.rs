@@ -101,8 +101,15 @@ impl Sentinels {
         if !cause.kind().is_transient() {
             return Err(cause);
         }
+
+        let count = self.roster.size();
+        let url = if count == target.servers().count() {
+            target.to_string()
+        } else {
+            format!("{target} (counted as {count}, by address)")
+        };
         Err(Error::NoMajority {
-            url: target.to_string(),
+            url,
             cause: Box::new(cause),
         })
     }
