@@ -23,6 +23,11 @@ use crate::sys::{Pid, inherited, process_control};
 
 const SHELL: &CStr = c"/bin/sh";
 
+/// Built-in commands whose purpose is to change the calling shell. macOS and Fedora also have them as
+/// programs, which succeed without any effect. We never search `PATH` for those, because the job in
+/// `tasklock --name job -- cd /app && ./job` would then run without its lock.
+const SHELL_BUILTINS: [&str; 3] = ["cd", "ulimit", "umask"];
+
 /// The number of bytes that the kernel reads from the start of an executable to identify its
 /// format.
 const HEADER_BYTES: usize = 256;
@@ -218,6 +223,10 @@ impl Location {
     fn of(name: &OsStr) -> io::Result<Location> {
         if name.is_empty() || name.as_bytes().contains(&b'/') {
             return Ok(Location::Path(CString::new(name.as_bytes())?));
+        }
+
+        if SHELL_BUILTINS.iter().any(|builtin| name == *builtin) {
+            return Ok(Location::Candidates(Vec::new()));
         }
 
         let mut candidates = Vec::new();

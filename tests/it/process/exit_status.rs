@@ -110,6 +110,25 @@ fn a_command_that_cannot_be_executed_is_126_and_one_that_is_not_found_127() {
         .expect_in_stderr("not found in PATH (/bin:/usr/bin)");
 }
 
+/// macOS and Fedora have programs with these names, which succeed without any effect on the caller. In
+/// `tasklock --name job -- cd /app && ./job`, the job would then run without its lock.
+#[test]
+fn a_shell_builtin_is_refused_even_if_a_program_has_its_name() {
+    let bench = Bench::new();
+    for name in ["cd", "ulimit", "umask"] {
+        bench.scratch.program(name, b"#!/bin/sh\n");
+        let run = |command: &str| {
+            let run = bench.tasklock().args(["--", command]);
+            run.env("PATH", bench.scratch.path()).run()
+        };
+
+        run(name)
+            .expect_code(127)
+            .expect_in_stderr(&format!("it needs a shell: sh -c '{name} …'"));
+        run(&format!("./{name}")).expect_code(0);
+    }
+}
+
 #[test]
 fn a_script_without_a_first_line_is_run_by_the_shell() {
     let bench = Bench::new();
