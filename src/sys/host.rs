@@ -11,6 +11,10 @@ use super::os::lookup;
 /// The name of the short-lived process that does a helper's lookups in portable mode.
 pub const LOOKUP_PROCESS_NAME: &str = "lock-lookup";
 
+/// Whether the user has to allow a program to reach the local network. Since macOS 15, a connection
+/// without that permission fails as if there were no route to the host.
+pub const LOCAL_NETWORK_NEEDS_PERMISSION: bool = cfg!(target_os = "macos");
+
 /// Returns the local hostname, or an empty string if it's unavailable.
 pub fn name() -> String {
     let name = nix::unistd::gethostname().unwrap_or_default();

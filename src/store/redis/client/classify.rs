@@ -9,6 +9,7 @@ use redis::{ErrorKind, RedisError};
 use super::server::{Server, Topology};
 use crate::model::printable;
 use crate::store::redis::error::{Error, LookupError, NetworkError, Rejection};
+use crate::sys::host::LOCAL_NETWORK_NEEDS_PERMISSION;
 
 /// Phrases that identify each kind of error reply. The first matching row wins.
 ///
@@ -164,6 +165,11 @@ fn classify_transport_error(server: &Server, error: &RedisError) -> Error {
         NetworkError::Closed
     } else if io_kind == Some(io::ErrorKind::PermissionDenied) {
         NetworkError::Forbidden(reason)
+    } else if io_kind == Some(io::ErrorKind::HostUnreachable) && LOCAL_NETWORK_NEEDS_PERMISSION {
+        NetworkError::Other(format!(
+            "{reason} (macOS may be blocking it: see Privacy & Security > Local Network in System \
+             Settings)"
+        ))
     } else {
         NetworkError::Other(reason)
     };
