@@ -38,7 +38,7 @@ const DAMAGES: &[(&str, Copy)] = &[
 #[track_caller]
 fn expect_hidden(finished: &Finished, secret: &str, case: &str) {
     let output = finished.stdout.clone() + &finished.stderr;
-    for part in secret.as_bytes().chunks_exact(8) {
+    for part in secret.as_bytes().as_chunks::<8>().0 {
         let text = str::from_utf8(part).unwrap();
         let numbers = format!("{part:?}");
         let is_hidden =

@@ -242,8 +242,9 @@ fn fields(answer: &Value) -> HashMap<String, String> {
     let Value::Array(words) = answer else {
         panic!("{answer:?} is no list of fields");
     };
-    let pairs = words.chunks_exact(2);
-    pairs.map(|pair| (text(&pair[0]), text(&pair[1]))).collect()
+    let (pairs, _) = words.as_chunks();
+    let fields = pairs.iter().map(|[name, value]| (text(name), text(value)));
+    fields.collect()
 }
 
 fn text(value: &Value) -> String {
