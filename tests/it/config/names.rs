@@ -1,6 +1,7 @@
 //! Names that are easily mistaken for each other.
 
 use crate::support::redis::Server;
+use crate::support::rights::IS_LINUX;
 use crate::support::site::Site;
 use crate::support::tasklock::Tasklock;
 
@@ -16,14 +17,15 @@ fn a_name_that_looks_like_another_one_is_reported() {
                 .sh("echo \"$TASKLOCK_NAME.\"")
                 .run()
         };
-        for name in [
-            "backup",
-            COMPOSED,
-            DECOMPOSED,
-            " backup",
-            "back\u{200b}up",
-            "“backup”",
-        ] {
+        let mut names = vec!["backup", COMPOSED, " backup", "back\u{200b}up", "“backup”"];
+        let mut lookalikes = 3;
+        // A Mac's file system treats both spellings of "Café" as one name.
+        if IS_LINUX || url == server.url() {
+            names.push(DECOMPOSED);
+            lookalikes += 1;
+        }
+
+        for name in names {
             run(name)
                 .expect_code(0)
                 .expect_silent()
@@ -32,7 +34,7 @@ fn a_name_that_looks_like_another_one_is_reported() {
         let list = Tasklock::new().args(["list", "--url", &url]).run();
         list.expect_code(0)
             .expect_in_stderr("\"back\\u{200b}up\" look alike but are different locks");
-        assert_eq!(list.stderr.lines().count(), 4, "{list}");
+        assert_eq!(list.stderr.lines().count(), lookalikes, "{list}");
         // cron sends a mail for each line on standard error.
         for format in ["json", "prometheus"] {
             let list = Tasklock::new()

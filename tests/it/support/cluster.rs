@@ -1,11 +1,12 @@
 //! A Redis Cluster: three masters, each with a replica.
 
 use std::ops::Range;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::OnceLock;
 use std::thread;
 use std::time::Duration;
 
+use super::process::long_running;
 use super::redis::{Builder, Server};
 use super::{PATIENCE, wait_until};
 
@@ -224,7 +225,7 @@ pub(crate) fn shared() -> &'static Cluster {
             script += &format!(" '{}'", node.directory().display());
         }
         // However this process ends, the kernel closes the input of the script.
-        let undertaker = Command::new("/bin/sh")
+        let undertaker = long_running("/bin/sh")
             .args(["-c", &script])
             .stdin(Stdio::piped())
             .stdout(Stdio::null())

@@ -10,6 +10,7 @@ use std::time::Instant;
 use nix::sys::signal::{SigHandler, SigSet, Signal, signal};
 use nix::unistd::setsid;
 
+use super::process::long_running;
 use super::pty::Terminal;
 use super::running::{Finished, Guard, Home, Running, markers};
 use super::site::TASKLOCK;
@@ -170,7 +171,7 @@ impl Tasklock {
     pub(super) fn command(&self, home: &Path) -> Command {
         let under = self.under.iter().map(OsString::from);
         let mut words = under.chain(self.words.iter().cloned());
-        let mut command = Command::new(words.next().unwrap());
+        let mut command = long_running(words.next().unwrap());
         command.args(words).env_clear().envs(markers(home));
         command.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
         command.envs(self.environment.iter().cloned());

@@ -2,8 +2,7 @@
 
 use std::process::Command;
 
-use super::{Process, first_word};
-use crate::support::rights::IS_LINUX;
+use super::Process;
 
 const COLUMNS: [&str; 5] = ["pid", "ppid", "pgid", "state", "args"];
 
@@ -35,18 +34,38 @@ pub(super) fn is_stopped(pid: i32) -> bool {
     find(pid).is_some_and(|process| process.state == 'T')
 }
 
+/// This function uses the sysinfo crate, which only portable builds have. Apple's ps can't do the job,
+/// because it stops reading at two NUL bytes in a row, and a helper process pads its title with those.
+///
 /// With System Integrity Protection, macOS hides the environment of Apple's own programs, such as
 /// /bin/sh, so this function misses them.
+#[cfg(any(not(target_os = "linux"), feature = "portable"))]
 pub(super) fn with_environment(entries: &[String], _last: i32) -> Vec<i32> {
-    let show_environment = if IS_LINUX { "e" } else { "-E" };
-    let listing = ps(&["-A", show_environment], &["pid", "args"]);
+    use sysinfo::{ProcessRefreshKind, ProcessesToUpdate, System, UpdateKind};
 
-    let is_wanted = |word: &str| entries.iter().any(|entry| entry == word);
-    listing
-        .lines()
-        .filter(|line| line.split(' ').any(is_wanted))
-        .filter_map(|line| first_word(line).parse().ok())
-        .collect()
+    let details = ProcessRefreshKind::nothing()
+        .without_tasks()
+        .with_cmd(UpdateKind::Always)
+        .with_environ(UpdateKind::Always);
+
+    // On macOS, sysinfo finds nothing at all if many processes start while it is listing them.
+    let mut system = System::new();
+    crate::support::wait_until(|| {
+        system.refresh_processes_specifics(ProcessesToUpdate::All, false, details) > 0
+    });
+
+    // On macOS, sysinfo reports a helper's first few environment variables as its arguments.
+    let is_wanted = |process: &&sysinfo::Process| {
+        let mut strings = process.environ().iter().chain(process.cmd());
+        strings.any(|found| entries.iter().any(|entry| found == entry.as_str()))
+    };
+    let wanted = system.processes().values().filter(is_wanted);
+
+    let mut pids: Vec<i32> = wanted
+        .map(|process| process.pid().as_u32().cast_signed())
+        .collect();
+    pids.sort_unstable();
+    pids
 }
 
 fn parse(line: &str) -> Option<Process> {
