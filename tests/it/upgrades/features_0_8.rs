@@ -1,4 +1,4 @@
-//! The features of version 0.8 beside earlier releases, which don't have them. Neither version may lose
+//! The features of version 0.8 beside earlier releases, most of which don't have them. Neither version may lose
 //! the other's records, apart from the exceptions in `docs/formats.md`.
 
 use nix::sys::signal::Signal;
@@ -164,7 +164,11 @@ fn the_statistics_and_the_history_cover_the_runs_of_both_versions() {
 
         let history = hosts.json("history --json job");
         let waits = [0, 1, 2].map(|run| history["runs"][run]["waited_ms"].clone());
-        assert_eq!(waits, [Value::Null, waited.clone(), Value::Null]);
+        assert_eq!(waits[1], waited);
+        let earlier_records_waits = earlier_version() >= (0, 8);
+        for wait in [&waits[0], &waits[2]] {
+            assert_eq!(wait.is_null(), !earlier_records_waits, "{history}");
+        }
 
         let stats = hosts.json("stats --json job");
         let expected = serde_json::json!({

@@ -1,7 +1,7 @@
 //! Hosts are upgraded one at a time, so earlier releases use the same locks for weeks.
 //!
-//! `version-1` and `release-0.7` contain records that releases 0.1 and 0.7 have written, both as Redis commands
-//! and as lock files, together with what those releases printed about them.
+//! `version-1`, `release-0.7` and `release-0.8` contain records that releases 0.1, 0.7 and 0.8 have written,
+//! both as Redis commands and as lock files, together with what those releases printed about them.
 
 use std::fs;
 use std::process::Command;
@@ -22,7 +22,9 @@ mod interface;
 mod pausing;
 mod pipelines;
 mod records_0_7;
+mod records_0_8;
 mod sequences;
+mod waiters;
 
 /// The program of version 1, which `tests/run --all` builds.
 pub(crate) fn version_1() -> Option<String> {
@@ -137,7 +139,7 @@ fn expect_same_json(old: &Old, subcommand: &str, printed: &str) {
 
 #[test]
 fn the_histories_of_earlier_releases_are_complete() {
-    for directory in ["version-1", "release-0.7"] {
+    for directory in ["version-1", "release-0.7", "release-0.8"] {
         for old in [redis(directory), local(directory)] {
             expect_same_json(&old, "history", &old.history);
 

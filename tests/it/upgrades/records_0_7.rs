@@ -1,9 +1,10 @@
 //! The records of release 0.7, which has many that 0.1 lacks: reservations, pipelines, pauses, participants
 //! and the details of past runs.
 //!
-//! The files in `release-0.7` are as that release wrote and printed them, with two exceptions. Its pauses,
-//! which last at most 30 days, were extended by 100 years, and JSON fields that change with the time of the
-//! request were removed.
+//! The files in `release-0.7` are as that release wrote and printed them, with three exceptions. Its pauses,
+//! which last at most 30 days, were extended by 100 years. JSON fields that change with the time of the
+//! request were removed. And `waiting` is 0 instead of null for lock files, whose waiters that release
+//! couldn't count.
 
 use super::{Old, expect_same_json, fixture, local, redis};
 

@@ -1,4 +1,4 @@
-//! No earlier release knows `--sequence`, but none of them may erase the numbers, because an outdated
+//! Releases before 0.8 don't know `--sequence`, but no release may erase the numbers, because an outdated
 //! deployment could then run.
 
 use std::fs;
@@ -97,7 +97,7 @@ fn an_outdated_build_is_refused_after_many_runs_of_an_earlier_version() {
 
 #[test]
 #[ignore = "needs an earlier release: tests/run --all"]
-fn forget_in_an_earlier_version_deletes_the_numbers_only_in_redis() {
+fn forget_in_a_version_before_0_8_deletes_the_numbers_only_in_redis() {
     on_both_stores(|hosts| {
         deploy(hosts, 5, 0);
 
@@ -105,7 +105,28 @@ fn forget_in_an_earlier_version_deletes_the_numbers_only_in_redis() {
         let forget = hosts.earlier("forget job").run();
         forget.expect_code(if has_forget { 0 } else { 64 });
 
-        let is_forgotten = has_forget && hosts.is_redis();
+        let knows_backup = earlier_version() >= (0, 8);
+        let is_forgotten = has_forget && (hosts.is_redis() || knows_backup);
         deploy(hosts, 4, if is_forgotten { 0 } else { 79 });
+    });
+}
+
+#[test]
+#[ignore = "needs an earlier release: tests/run --all"]
+fn either_version_refuses_a_build_that_the_other_has_outdated() {
+    on_both_stores(|hosts| {
+        let deploy_with_earlier = |build: u32| {
+            let args = format!("--name job --sequence shop:{build} -- true");
+            hosts.earlier(&args).run()
+        };
+        deploy(hosts, 5, 0);
+
+        if earlier_version() < (0, 8) {
+            deploy_with_earlier(4).expect_code(64);
+            return;
+        }
+        deploy_with_earlier(4).expect_code(79);
+        deploy_with_earlier(7).expect_code(0);
+        deploy(hosts, 6, 79);
     });
 }
