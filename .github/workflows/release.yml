@@ -1,13 +1,13 @@
 # Publishes a release when a tag such as v1.2.3 is pushed. Any job can be rerun.
 #
-# The Linux files never wait for macOS. The macOS files are added to the published release, and only
-# if the tests pass on macOS.
+# The release is published once, with all its files, because an immutable release can't get more of
+# them later. It includes the macOS files only if the tests pass on macOS.
 name: release
 on:
   push:
     tags: ["v*"]
 
-# Only the jobs that publish may write, because the others run code from many third-party crates.
+# Only the job that publishes may write, because the others run code from many third-party crates.
 permissions:
   contents: read
 
@@ -16,7 +16,7 @@ concurrency: release-${{ github.ref }}
 
 jobs:
   check-tag:
-    runs-on: ubuntu-latest
+    runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v7
       - run: .ci/release check-tag "$GITHUB_REF_NAME"
@@ -36,6 +36,7 @@ jobs:
         run: |
           sudo apt-get -q update
           sudo env DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 apt-get -q install -y libc6-dev
+      - uses: ./.github/actions/install-rust
       - run: .ci/package
       - run: .ci/add-glibc-source
       - run: sudo .ci/test-packages
@@ -46,21 +47,20 @@ jobs:
           if-no-files-found: error
           overwrite: true
 
-  publish-linux:
-    needs: package-linux
-    runs-on: ubuntu-latest
-    permissions:
-      contents: write
+  test-upgrades:
+    needs: check-tag
+    strategy:
+      fail-fast: false
+      matrix:
+        release: [first-release, latest-release]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v7
-      - uses: actions/download-artifact@v8
         with:
-          pattern: linux-*
-          path: dist
-          merge-multiple: true
-      - run: .ci/release publish "$GITHUB_REF_NAME"
-        env:
-          GH_TOKEN: ${{ github.token }}
+          fetch-depth: 0 # the earlier releases are built from the history
+      - uses: ./.github/actions/install-rust
+      - run: tests/run --all ${{ matrix.release }}
 
   test-macos:
     needs: check-tag
@@ -72,10 +72,11 @@ jobs:
       fail-fast: false
       matrix:
         target: [aarch64-apple-darwin, x86_64-apple-darwin]
-    runs-on: macos-latest
+    runs-on: macos-15
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v7
+      - uses: ./.github/actions/install-rust
       - run: rustup target add ${{ matrix.target }}
       - run: .ci/package ${{ matrix.target }}
       - uses: actions/upload-artifact@v7
@@ -85,16 +86,17 @@ jobs:
           if-no-files-found: error
           overwrite: true
 
-  publish-macos:
-    needs: [publish-linux, package-macos]
-    runs-on: ubuntu-latest
+  publish:
+    needs: [package-linux, test-upgrades, package-macos]
+    # Wait for the macOS jobs, but publish even if they have failed.
+    if: ${{ !cancelled() && needs.package-linux.result == 'success' && needs.test-upgrades.result == 'success' }}
+    runs-on: ubuntu-24.04
     permissions:
       contents: write
     steps:
       - uses: actions/checkout@v7
       - uses: actions/download-artifact@v8
         with:
-          pattern: macos-*
           path: dist
           merge-multiple: true
       - run: .ci/release publish "$GITHUB_REF_NAME"

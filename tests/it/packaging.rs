@@ -22,21 +22,38 @@ echo notices >target/third-party/crates.txt
 "#;
 
 /// Stands in for `gh release`, and keeps GitHub's state in files. Like GitHub, it creates a second
-/// draft for the same tag if asked to. The subcommand named in `$FAILING` gets a server error.
+/// draft for the same tag if asked to. The subcommand named in `$FAILING` gets a server error, and
+/// `upload` makes `create` fail halfway.
 const GH: &str = r#"
 fail() { echo "$1" >&2; exit 1; }
+attempt() { [ "$1" != "${FAILING:-}" ] || fail "HTTP 502: Bad Gateway"; }
 subcommand=$2
 shift 3
-[ "$subcommand" != "${FAILING:-}" ] || fail "HTTP 502: Bad Gateway"
+attempt "$subcommand"
 [ "$subcommand" = create ] || [ -s releases ] || fail "release not found"
 
 case "$subcommand $*" in
 "view ") ;;
-"create --draft "*) echo draft >>releases; mkdir -p assets ;;
-"upload --clobber "*) shift; cp "$@" assets ;;
-"edit --draft=false") sed 1s/draft/published/ releases >edited; mv edited releases ;;
+"view --json isDraft --jq "*) sed 1q releases ;;
+"delete --yes") sed 1d releases >edited; mv edited releases; rm -r assets ;;
+"create --verify-tag --generate-notes "*)
+    shift 2
+    echo draft >>releases
+    mkdir -p assets
+    attempt upload
+    cp "$@" assets
+    sed '$s/draft/published/' releases >edited; mv edited releases
+    ;;
 *) fail "unexpected arguments: $subcommand $*" ;;
 esac
+"#;
+
+/// Stands in for cargo in `packaging/collect-notices`. The only crate is from `$REPOSITORY`, and has no
+/// license file.
+const CARGO_ABOUT: &str = r#"
+if [ "$1" = tree ]; then echo "block2 v0.6.2"; exit; fi
+printf '%s\n' "======== MIT License ========" "* block2 0.6.2 $REPOSITORY" \
+    "Copyright (c) <year> <copyright holders>" >notices/crates.txt
 "#;
 
 /// A copy of the files that the release scripts need.
@@ -51,8 +68,7 @@ impl Repository {
         };
 
         let copy = r#"set -e
-            mkdir packaging
-            for path in .ci Cargo.toml README.md CHANGELOG.md CONTRIBUTING.md LICENSE docs man completions; do
+            for path in .ci packaging Cargo.toml README.md CHANGELOG.md CONTRIBUTING.md LICENSE docs man completions; do
                 cp -R "$SOURCE/$path" .
             done"#;
         let copied = repository.script(copy).env("SOURCE", file("")).run();
@@ -172,7 +188,7 @@ fn a_release_is_published_once_however_often_its_job_is_rerun() {
 
     // The first attempt leaves a draft behind. The second must not take a failed lookup to mean that
     // there is no draft.
-    for failing_subcommand in ["upload", "view", "edit"] {
+    for failing_subcommand in ["upload", "view", "delete", "upload"] {
         repository
             .publish("linux", "first", Some(failing_subcommand))
             .expect_code(1)
@@ -180,10 +196,11 @@ fn a_release_is_published_once_however_often_its_job_is_rerun() {
         assert_eq!(repository.releases(), "draft\n", "{failing_subcommand}");
     }
 
+    // A published release is never changed.
     for content in ["second", "third"] {
         repository.publish("linux", content, None).expect_code(0);
         assert_eq!(repository.releases(), "published\n");
-        assert_eq!(repository.scratch.read("assets/linux"), content);
+        assert_eq!(repository.scratch.read("assets/linux"), "second");
     }
 }
 
@@ -196,4 +213,55 @@ fn a_release_without_files_is_not_published() {
         .expect_code(1)
         .expect_in_stderr("no files");
     assert_eq!(repository.releases(), "");
+}
+
+#[test]
+fn cargo_binstall_finds_the_binary_for_each_target() {
+    let manifest = fs::read_to_string(file("Cargo.toml")).unwrap();
+    let repository = Repository::new();
+
+    for target in [
+        "x86_64-unknown-linux-gnu",
+        "aarch64-unknown-linux-gnu",
+        "x86_64-apple-darwin",
+        "aarch64-apple-darwin",
+    ] {
+        let heading = format!("[package.metadata.binstall.overrides.{target}]");
+        let (_, table) = manifest.split_once(&heading).unwrap();
+        let expand = |key: &str| {
+            let (_, rest) = table.split_once(&format!("\n{key} = \"")).unwrap();
+            let (template, _) = rest.split_once('"').unwrap();
+            template.replace("{ version }", VERSION)
+        };
+        let tarball =
+            expand("pkg-url").replace(&format!("{{ repo }}/releases/download/{TAG}"), "dist");
+
+        repository.package(target);
+        repository
+            .run(&format!("tar -tf '{tarball}' '{}'", expand("bin-dir")))
+            .expect_code(0);
+    }
+}
+
+#[test]
+fn a_crate_without_a_license_file_needs_a_known_copyright_holder() {
+    let repository = Repository::new();
+    repository.stub("cargo", CARGO_ABOUT);
+    repository.stub("cargo-about", "");
+    repository.stub("rustc", "echo rust");
+    let create_toolchain = "mkdir -p rust/share/doc/rust/licenses && cd rust/share/doc/rust && \
+        touch COPYRIGHT-library.html licenses/{Apache-2.0,LLVM-exception,MIT,Unicode-3.0}.txt";
+    repository.run(create_toolchain).expect_code(0);
+    let collect = |url: &str| {
+        let script = repository.script("packaging/collect-notices aarch64-apple-darwin notices");
+        script.env("REPOSITORY", url).run()
+    };
+
+    collect("https://github.com/madsmtm/objc2").expect_code(0);
+    let notices = repository.scratch.read("notices/crates.txt");
+    assert!(notices.ends_with("Copyright Mads Marquart\n"), "{notices}");
+
+    collect("https://example.org/other")
+        .expect_code(1)
+        .expect_in_stderr("without a copyright holder");
 }
