@@ -51,21 +51,32 @@ pub const SET_FOR_COMMAND: [(&str, &str); 7] = [
 
 /// The paragraph that introduces [`SET_FOR_HOOK`].
 pub const HOOK_INTRODUCTION: &str = "The hook of --notify inherits tasklock's environment and the \
-    store options, but not tasklock's secrets: TASKLOCK_TOKEN and TASKLOCK_NOTIFY are removed, and \
+    store options, but not tasklock's secrets: TASKLOCK_TOKEN and the hook itself are removed, and \
     so is any TASKLOCK_ variable that contains a password. In addition, tasklock sets these \
     variables:";
 
 /// The variables that tell the `--notify` hook what happened, each with its description.
-pub const SET_FOR_HOOK: [(&str, &str); 3] = [
+pub const SET_FOR_HOOK: [(&str, &str); 5] = [
     ("TASKLOCK_NAME", "The name of the lock."),
     (
         "TASKLOCK_MESSAGE",
         "One line that names the job and the host, and says what happened.",
     ),
     (
+        "TASKLOCK_EVENT",
+        "What happened: `misconfigured`, `failed`, `unavailable` or `crashed`. With --notify-all, \
+         it can also be `terminated`, `outage` or `recovered`.",
+    ),
+    (
+        "TASKLOCK_RETRY",
+        "`yes` if a waiting run will try the failed job again, `no` if the attempts are used up or \
+         nobody is waiting, and empty if tasklock can't tell.",
+    ),
+    (
         "TASKLOCK_FAILURES",
-        "The number of failed runs in a row, including this run. It is 0 if this run succeeded \
-         after a crash, and empty if the store couldn't be reached.",
+        "The number of failed runs in a row, including the one that is being reported. After a \
+         success, it is the length of the series that has ended. It is empty if the store couldn't \
+         be reached.",
     ),
 ];
 

@@ -167,8 +167,9 @@ pub const STATS: Topic = Topic {
     summary: "Show which jobs fail most, take longest or wait longest",
     description: &[
         "For each lock, `stats` shows how many runs finished, failed and were skipped, the median \
-         and the latest duration, and the longest time that a run waited before it got the lock. \
-         Any run that didn't succeed counts as failed, even if someone stopped it.",
+         duration of the successful runs, the latest duration, and the longest time that a run \
+         waited before it got the lock. A crash counts as a failure, but a run that someone \
+         stopped doesn't.",
         "The store keeps only the last 100 runs of each lock, so the PERIOD column says how far \
          back the figures go. At a terminal, the TREND column draws the durations of the latest \
          runs, oldest first, and marks the runs that failed or left no result.",

@@ -49,15 +49,15 @@ impl CronEnvironment {
         cron::daemon().map(|daemon| CronEnvironment { daemon })
     }
 
-    /// Reads the store settings from the cron daemon's environment, followed by those from PID 1's
+    /// Reads the store settings and the hook from the cron daemon's environment, followed by those from PID 1's
     /// environment. The daemon's settings come first because they take precedence.
-    pub(super) fn store_variables(&self) -> Vec<RawSetting> {
+    pub(super) fn variables(&self) -> Vec<RawSetting> {
         let mut settings = Vec::new();
 
         // `service cron start` clears the daemon's environment, but PID 1 still has the container's
         // variables.
         for (pid, process) in [(self.daemon, "cron"), (Pid::INIT, "pid 1")] {
-            for option in options::for_store() {
+            for option in options::for_store().chain([&options::NOTIFY, &options::NOTIFY_ALL]) {
                 if let Some(value) = cron::variable_of(pid, &option.variable()) {
                     settings.extend(to_setting(option, value, Source::VariableOf { process }));
                 }

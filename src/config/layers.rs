@@ -84,8 +84,8 @@ impl Layers {
             .unwrap_or(DEFAULT_TIMEOUT)
     }
 
-    /// If no store URL is configured, looks for store settings such as TASKLOCK_URL in the environment
-    /// of the cron daemon that started us. This is needed because cron doesn't pass its own environment
+    /// If no store URL is configured, looks for store settings such as TASKLOCK_URL, and for a hook, in
+    /// the environment of the cron daemon that started us. This is needed because cron doesn't pass its own environment
     /// on to its jobs.
     fn fall_back_to_cron_environment(&mut self) {
         if self.winner(&options::URL, self.lock_name()).is_some() {
@@ -95,8 +95,15 @@ impl Layers {
             return;
         };
 
-        for fallback in cron.store_variables() {
+        // A hook that the job has of its own comes first, and so does `notify = false`.
+        let has_hook = self.winner(&options::NOTIFY, self.lock_name()).is_some();
+
+        for fallback in cron.variables() {
             let choice = fallback.option().choice();
+            if has_hook && *choice == options::NOTIFY {
+                continue;
+            }
+
             let mut variables = self.variables.iter();
             if !variables.any(|variable| variable.option().choice() == choice) {
                 self.variables.push(fallback);

@@ -1,6 +1,7 @@
 //! The resolved configuration, as the rest of the program sees it.
 
 use std::collections::BTreeSet;
+use std::ffi::OsString;
 use std::time::Duration;
 
 use rustls::pki_types::CertificateDer;
@@ -9,7 +10,7 @@ use super::exports::exports;
 use super::file::ConfigFile;
 use super::layers::Layers;
 use super::merged::Merged;
-use super::setting::{Origin, Setting};
+use super::setting::Setting;
 use super::store::StoreSettings;
 use super::url;
 use super::validate::{self, Purpose, StoreKind, validate};
@@ -202,10 +203,10 @@ impl Settings {
         self.layers.is_same_store(Some(lock), None)
     }
 
-    /// Where the hook for `lock` is set, or `None` if the lock has no hook. Pass `None` as `lock` to
-    /// ask about the locks that have no section of their own.
-    pub fn hook_origin(&self, lock: Option<&str>) -> Option<&Origin> {
-        self.layers.hook(lock).map(|hook| &hook.origin)
+    /// The hook for `lock`, or `None` if the lock has no hook. Pass `None` as `lock` to ask about the
+    /// locks that have no section of their own. The value is a secret.
+    pub fn hook(&self, lock: Option<&str>) -> Option<&Setting<OsString>> {
+        self.layers.hook(lock)
     }
 
     /// The value that `option` was set to, as text without any secrets.

@@ -145,6 +145,7 @@ impl ReleaseReason {
     /// recorded, with no further details.
     pub const fn ran(outcome: RunOutcome, waited: Duration) -> ReleaseReason {
         ReleaseReason::Ran(RunResult {
+            is_neutral: false,
             outcome,
             waited,
             finished_at: None,
@@ -158,6 +159,8 @@ impl ReleaseReason {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunResult {
     pub outcome: RunOutcome,
+    /// Whether the run's [`Assessment`](super::Assessment) is neutral.
+    pub is_neutral: bool,
     /// How long ago the run started, counting both the wait for the lock and the command's runtime.
     pub waited: Duration,
     /// When the command finished. During an outage, this can be long before the release reaches the

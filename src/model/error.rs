@@ -101,6 +101,19 @@ pub enum StoreErrorKind {
 }
 
 impl StoreErrorKind {
+    /// Whether someone has to change a setting or a permission before a request can succeed.
+    pub fn is_misconfiguration(self) -> bool {
+        use StoreErrorKind as Kind;
+        matches!(
+            self,
+            Kind::Denied
+                | Kind::NoPermission
+                | Kind::Misconfigured
+                | Kind::UnknownCommand
+                | Kind::WrongType
+        )
+    }
+
     /// Whether repeating the request may succeed.
     pub fn is_transient(self) -> bool {
         self.is_outage() || self == StoreErrorKind::UnknownError

@@ -9,7 +9,7 @@ use std::process::ExitStatus;
 use serde::{Deserialize, Serialize};
 
 use super::record::{is_default, record};
-use super::{Fence, Holder};
+use super::{Fence, Holder, SkipTally};
 
 record! {
     /// A run that has finished.
@@ -26,13 +26,21 @@ record! {
         #[serde(rename = "waited", skip_serializing_if = "is_default")]
         pub waited_ms: Option<u64>,
         pub outcome: RunOutcome,
-        /// For a failed run, how many runs in a row had failed, including this run. Not every failed
-        /// run records this number, so use [`Status::failures_in_a_row`](super::Status) instead.
+        /// The run neither failed nor completed the job. Use [`PastRun::assessment`] to find out why.
+        #[serde(skip_serializing_if = "is_default")]
+        pub is_neutral: bool,
+        /// How many runs in a row had failed when this run finished, unless it was a success. Not
+        /// every run records this number, so use [`Status::failures_in_a_row`](super::Status) instead.
         #[serde(skip_serializing_if = "is_default")]
         pub failures: Option<u32>,
+        /// For a success, how many runs in a row had failed before it.
+        #[serde(skip_serializing_if = "is_default")]
+        pub recovered_from: u32,
         pub holder: Holder,
         /// How many runs were skipped between the previous grant and this run's grant.
         pub skips: u32,
+        #[serde(skip_serializing_if = "is_default")]
+        pub skip_tally: SkipTally,
         /// Who asked the run to stop.
         #[serde(skip_serializing_if = "is_default")]
         pub stopped_by: Option<String>,

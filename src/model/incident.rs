@@ -1,9 +1,15 @@
-//! Decides what, if anything, in a finished run needs a person's attention.
+//! Decides what, if anything, a run has to tell its hook.
 
-use super::{Failure, Grant, Loss, LossCause, Outcome, RunOutcome, Skip, Slot, Status, Summary};
+use serde::{Deserialize, Serialize};
 
-/// Something that the `--notify` hook has to report. A run can have several incidents, for example
-/// if it finds that the previous run has crashed and then fails too.
+use super::{
+    Assessment, Failure, FailureKind, Grant, Loss, LossCause, Outcome, Plan, Release, RunOutcome,
+    Skip, Slot, Status, StoreError, Summary,
+};
+use crate::sys::Signal;
+
+/// Something that a hook has to report. One message can cover several incidents, for example if a
+/// job runs without the lock and then fails too.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Incident {
     /// The command failed or timed out.
@@ -11,59 +17,155 @@ pub enum Incident {
     /// An error kept the command from starting.
     NotStarted(Failure),
     LockLost(LossCause),
-    /// The store was unreachable or refused the request. The value is the error message.
-    StoreFailed(String),
+    /// The store was unreachable or refused the request.
+    StoreFailed(StoreError),
     /// The store was unreachable, so the command ran without the lock (`--on-unavailable run`).
     RanUnlocked,
     /// The previous run, which held this slot, left no result.
     PreviousRunCrashed(Box<Slot>),
     /// The run was skipped because the previous run crashed during the job's last permitted attempt.
     LastAttemptCrashed,
+    /// This signal to tasklock ended the job.
+    Terminated(Signal),
+    /// The run is still waiting, but hasn't reached the store for a long time.
+    WaitingForStore(StoreError),
+    /// The command succeeded, but the store doesn't know that.
+    SuccessNotRecorded,
+    /// The job succeeded after this many failures in a row.
+    Recovered(u32),
+}
+
+/// The value of `TASKLOCK_EVENT`. If a message covers several incidents, the first variant counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum HookEvent {
+    Misconfigured,
+    Failed,
+    Unavailable,
+    Crashed,
+    Terminated,
+    Outage,
+    Recovered,
+}
+
+/// Which events a hook has asked for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Subscription {
+    /// `--notify`. People point it at a pager, so it must never get a new kind of event.
+    Problems,
+    /// `--notify-all`.
+    Everything,
+}
+
+impl Subscription {
+    pub fn includes(self, event: HookEvent) -> bool {
+        self == Subscription::Everything || event <= HookEvent::Crashed
+    }
+}
+
+/// Whether another run is going to try a failed job again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Retry {
+    ByWaiter,
+    NobodyWaits,
+    /// The job has used up this many attempts.
+    OutOfAttempts(u32),
 }
 
 impl Summary {
-    /// The run's incidents, starting with the one that decided its outcome.
-    pub fn incidents(&self) -> Vec<Incident> {
-        let mut incidents = Vec::from_iter(self.incident_of_outcome());
+    /// The run's incidents, starting with the one that decided its outcome. `series_length` is the
+    /// number of failures in a row that this run has continued or ended, if the store has told.
+    ///
+    /// A crash of the previous run isn't included, because it is known as soon as the lock is
+    /// granted. See [`Grant::unreported_crash`].
+    pub fn incidents(&self, series_length: Option<u32>) -> Vec<Incident> {
+        let mut incidents = Vec::from_iter(self.incident_of_outcome(series_length));
 
         // Only `--on-unavailable run` starts the command without a grant.
         if matches!(self.outcome, Outcome::Ran(_)) && self.grant.is_none() {
             incidents.push(Incident::RanUnlocked);
         }
-        if let Some(crashed) = self.grant.as_ref().and_then(unreported_crash) {
-            let crashed = Box::new(crashed.clone());
-            incidents.push(Incident::PreviousRunCrashed(crashed));
-        }
         incidents
     }
 
-    /// Returns `None` for a success, an ordinary skip, or a stop that someone asked for.
-    fn incident_of_outcome(&self) -> Option<Incident> {
-        match &self.outcome {
-            Outcome::Ran(RunOutcome::Lost) => match self.loss.as_ref()? {
-                LossCause::StopRequested(_) => None,
-                cause => Some(Incident::LockLost(cause.clone())),
-            },
-            Outcome::Ran(RunOutcome::Timeout) => Some(Incident::CommandFailed(RunOutcome::Timeout)),
-            Outcome::Ran(outcome) if outcome.is_success() || self.was_interrupted => None,
-            Outcome::Ran(outcome) => Some(Incident::CommandFailed(*outcome)),
-
-            Outcome::Failed(failure) => Some(Incident::NotStarted(failure.clone())),
+    fn incident_of_outcome(&self, series_length: Option<u32>) -> Option<Incident> {
+        let outcome = match &self.outcome {
+            Outcome::Ran(outcome) => *outcome,
+            Outcome::Failed(failure) => return Some(Incident::NotStarted(failure.clone())),
             Outcome::Unavailable(error) | Outcome::Skipped(Skip::Unavailable(error)) => {
-                Some(Incident::StoreFailed(error.message.clone()))
+                return Some(Incident::StoreFailed(error.clone()));
             }
-            Outcome::Skipped(Skip::CrashedInPeriod(_)) => Some(Incident::LastAttemptCrashed),
-            Outcome::Skipped(_) | Outcome::Interrupted(_) => None,
+            Outcome::Skipped(Skip::CrashedInPeriod(_)) => {
+                return Some(Incident::LastAttemptCrashed);
+            }
+            Outcome::Skipped(_) | Outcome::Interrupted(_) => return None,
+        };
+
+        let is_unrecorded = self.grant.is_some() && self.release.is_none();
+        match self.assessment? {
+            Assessment::Success | Assessment::StepDone if is_unrecorded => {
+                Some(Incident::SuccessNotRecorded)
+            }
+            Assessment::Success => series_length
+                .filter(|&failures| failures > 0)
+                .map(Incident::Recovered),
+            Assessment::StepDone | Assessment::Stopped | Assessment::ScriptExited => None,
+            Assessment::Failure | Assessment::Crash => match (outcome, self.interrupted_by) {
+                (RunOutcome::Lost, _) => self.loss.clone().map(Incident::LockLost),
+                (RunOutcome::Timeout, _) | (_, None) => Some(Incident::CommandFailed(outcome)),
+                (_, Some(signal)) => Some(Incident::Terminated(signal)),
+            },
+        }
+    }
+
+    /// Whether the job will be tried again, or `None` if it hasn't failed or nobody can tell.
+    pub fn retry(&self, plan: &Plan) -> Option<Retry> {
+        if let Outcome::Skipped(Skip::CrashedInPeriod(attempts)) = self.outcome {
+            return Some(Retry::OutOfAttempts(attempts));
+        }
+        if !matches!(self.outcome, Outcome::Ran(_)) || !self.assessment?.is_failure() {
+            return None;
+        }
+
+        // A waiter is only known to do the same job if there is a `--once-*` option and a single slot.
+        let knows_waiters = plan.claim.is_once() && plan.claim.slots == 1;
+
+        match self.release.as_ref()? {
+            Release::Retried(_) => Some(Retry::ByWaiter),
+            Release::OutOfAttempts(attempts) => Some(Retry::OutOfAttempts(*attempts)),
+            Release::Released if knows_waiters => Some(Retry::NobodyWaits),
+            Release::Released | Release::Lost(_) => None,
         }
     }
 }
 
-/// The slot of a run that crashed before this grant, unless another run has reported the crash.
-fn unreported_crash(grant: &Grant) -> Option<&Slot> {
-    grant.after_crash.as_ref().filter(|slot| !slot.is_reported)
+impl Grant {
+    /// The crash of a run before this grant, unless another run has reported it.
+    pub fn unreported_crash(&self) -> Option<Incident> {
+        let crashed = self.after_crash.as_ref().filter(|slot| !slot.is_reported)?;
+        Some(Incident::PreviousRunCrashed(Box::new(crashed.clone())))
+    }
 }
 
 impl Incident {
+    pub fn event(&self) -> HookEvent {
+        match self {
+            Incident::NotStarted(failure) => match failure.kind {
+                FailureKind::Usage | FailureKind::Config => HookEvent::Misconfigured,
+                _ => HookEvent::Failed,
+            },
+            Incident::StoreFailed(error) if error.kind.is_misconfiguration() => {
+                HookEvent::Misconfigured
+            }
+            Incident::CommandFailed(_) | Incident::LockLost(_) => HookEvent::Failed,
+            Incident::StoreFailed(_) | Incident::RanUnlocked => HookEvent::Unavailable,
+            Incident::PreviousRunCrashed(_) | Incident::LastAttemptCrashed => HookEvent::Crashed,
+            Incident::Terminated(_) => HookEvent::Terminated,
+            Incident::WaitingForStore(_) | Incident::SuccessNotRecorded => HookEvent::Outage,
+            Incident::Recovered(_) => HookEvent::Recovered,
+        }
+    }
+
     /// Whether the run `run_id` lost its lock because someone ran `tasklock stop --force`.
     ///
     /// The run gets the same reply from the store as it would if Redis had lost its data. To tell

@@ -5,6 +5,7 @@
 //! `docs/formats.md` describes. Their times are milliseconds since the Unix epoch, on the
 //! store's clock.
 
+mod assessment;
 pub mod attendance;
 mod claim;
 pub mod duration;
@@ -30,6 +31,7 @@ pub mod redact;
 mod replies;
 mod saved_output;
 mod sequence;
+mod skips;
 mod slot;
 pub mod statistics;
 mod status;
@@ -38,6 +40,7 @@ mod token;
 mod verdict;
 mod warning;
 
+pub use self::assessment::{Assessment, Circumstances, failures_in_a_row};
 pub use self::claim::{Attempt, Claim, ReleaseReason, Replace, Replacement, RunResult};
 pub use self::ending::{Ending, interrupting_signal};
 pub use self::error::{Failure, FailureKind, StoreError, StoreErrorKind};
@@ -45,7 +48,7 @@ pub use self::event::{AttemptOutcome, JobEvent, Leftover, Reach, Reply};
 pub use self::excerpt::{Excerpt, without_colour_codes};
 pub use self::history::{PastRun, RunOutcome};
 pub use self::holder::{Holder, Waiter};
-pub use self::incident::Incident;
+pub use self::incident::{HookEvent, Incident, Retry, Subscription};
 pub use self::name::LockName;
 pub use self::notice::{Notice, Outage, Reaction, ReleaseFailure, Repeat};
 pub use self::outcome::{LossCause, Outcome, Summary};
@@ -58,6 +61,7 @@ pub use self::replies::{
 };
 pub use self::saved_output::{OutputChange, SAVED_OUTPUT_BYTES, SavedOutput, SavedOutputs};
 pub use self::sequence::{GrantedSequence, InvalidSequence, Sequence};
+pub use self::skips::SkipTally;
 pub use self::slot::{Slot, SlotState};
 pub use self::status::{Detail, Locks, Status};
 pub use self::token::{Fence, Token, random_id};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Failure, Grant, Holder, Loss, Release, RunOutcome, Skip, StoreError};
+use super::{Assessment, Failure, Grant, Holder, Loss, Release, RunOutcome, Skip, StoreError};
 use crate::sys::Signal;
 
 /// The overall result of a run, which determines tasklock's exit code.
@@ -63,8 +63,10 @@ pub struct Summary {
     /// The command's own exit status, which differs from `outcome` after a timeout, for example. It
     /// is `None` if the command wasn't started or couldn't be killed.
     pub command_status: Option<RunOutcome>,
-    /// Whether the command exited because someone had sent tasklock a signal, as Ctrl-C does.
-    pub was_interrupted: bool,
+    /// What the outcome means, or `None` if the run ended while it was waiting for the lock.
+    pub assessment: Option<Assessment>,
+    /// The signal that someone sent to tasklock, as Ctrl-C does, if it made the command exit.
+    pub interrupted_by: Option<Signal>,
     /// Why the run lost its lock, if it did.
     pub loss: Option<LossCause>,
     /// The store's reply to the release, if the lock was released.
@@ -83,7 +85,8 @@ impl Summary {
             waited,
             ran_for: Duration::ZERO,
             command_status: None,
-            was_interrupted: false,
+            assessment: None,
+            interrupted_by: None,
             loss: None,
             release: None,
             has_open_problem: false,

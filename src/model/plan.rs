@@ -46,6 +46,8 @@ pub struct CommandPolicy {
     pub on_lost: OnLost,
     /// The exit codes besides 0 that count as success.
     pub success_codes: Vec<u8>,
+    /// Whether the job is a script under `acquire --while`, rather than our own command.
+    pub is_script: bool,
 }
 
 impl Default for CommandPolicy {
@@ -55,6 +57,7 @@ impl Default for CommandPolicy {
             stop_signal: Signal::TERM,
             on_lost: OnLost::Stop,
             success_codes: Vec::new(),
+            is_script: false,
         }
     }
 }

@@ -13,7 +13,7 @@ use super::duration::millis;
 use super::lease::refresh_every;
 use super::limits::{CLOCKS_DIFFER_MAX, NEVER_MS};
 use super::record::{is_default, record};
-use super::{Fence, Holder, PastRun, RunOutcome};
+use super::{Fence, Holder, PastRun, RunOutcome, SkipTally};
 
 record! {
     /// One slot of a lock, with its current or most recent holder. Use [`Slot::state`] to find out
@@ -50,6 +50,8 @@ record! {
         pub successor: Option<Holder>,
         /// How many runs were skipped between the previous grant and this grant.
         pub skips: u32,
+        #[serde(skip_serializing_if = "is_default")]
+        pub skip_tally: SkipTally,
         /// The holder's value of `--slots`, or 0 in a record from version 0.1.
         #[serde(skip_serializing_if = "is_default")]
         pub slots: u32,
@@ -226,6 +228,7 @@ impl Slot {
             outcome,
             holder: self.holder.clone(),
             skips: self.skips,
+            skip_tally: self.skip_tally.clone(),
             stopped_by: self.stop_requested_by.clone(),
             blocked: self.blocked,
             blocked_at: self.blocked_at,

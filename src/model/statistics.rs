@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::duration::millis;
 use super::limits::HISTORY_MAX;
-use super::{PastRun, RunOutcome, Status};
+use super::{Assessment, PastRun, RunOutcome, Status};
 
 /// How many of a lock's latest runs are shown in the trend.
 const TREND_LENGTH: usize = 20;
@@ -13,14 +13,16 @@ const TREND_LENGTH: usize = 20;
 #[derive(Clone, Debug)]
 pub struct Statistics {
     pub runs: usize,
-    /// How many of the runs didn't succeed, for whatever reason.
+    /// How many of the runs failed or crashed.
     pub failures: usize,
     /// How many runs have failed since the last success, including runs from before `period`.
     pub failures_in_a_row: u32,
-    /// How many runs were skipped. This may include a few from just before `period` began.
+    /// How many runs were skipped, for any reason.
     pub skips: u64,
     /// The median duration of the runs, or `None` if no run has a known duration.
     pub median_ms: Option<u64>,
+    /// The median duration of the successful runs. Quick failures don't make a slow job look fast.
+    pub median_success_ms: Option<u64>,
     /// The duration of the latest run, or `None` if it is unknown, as it is after a crash.
     pub last_ms: Option<u64>,
     /// The longest wait of any run that got the lock, or `None` if no run has recorded its wait.
@@ -43,7 +45,7 @@ pub struct Period {
 /// One run in a trend.
 #[derive(Clone, Copy, Debug)]
 pub struct Sample {
-    pub outcome: RunOutcome,
+    pub assessment: Assessment,
     pub duration_ms: Option<u64>,
 }
 
@@ -51,7 +53,8 @@ impl Statistics {
     /// Counts the runs that finished within `max_age`, or all recorded runs if there is no limit.
     pub fn new(lock: &Status, max_age: Option<Duration>) -> Statistics {
         let runs: Vec<&PastRun> = lock.recent(max_age.unwrap_or(Duration::MAX)).collect();
-        let failed = runs.iter().filter(|run| !run.outcome.is_success());
+        let failed = runs.iter().filter(|run| run.assessment().is_failure());
+        let successes = runs.iter().filter(|run| run.outcome.is_success());
         let durations = runs.iter().filter_map(|run| command_duration(run));
         let latest = &runs[runs.len().saturating_sub(TREND_LENGTH)..];
 
@@ -61,6 +64,7 @@ impl Statistics {
             failures_in_a_row: lock.failures_in_a_row,
             skips: count_skips(lock, &runs, max_age),
             median_ms: median(durations.collect()),
+            median_success_ms: median(successes.filter_map(|run| run.duration_ms).collect()),
             last_ms: runs.last().and_then(|run| command_duration(run)),
             max_waited_ms: runs.iter().filter_map(|run| run.waited_ms).max(),
             period: covered_period(lock, &runs, max_age),
@@ -72,7 +76,7 @@ impl Statistics {
 impl Sample {
     fn of(run: &PastRun) -> Sample {
         Sample {
-            outcome: run.outcome,
+            assessment: run.assessment(),
             duration_ms: command_duration(run),
         }
     }
@@ -96,27 +100,31 @@ fn median(mut values: Vec<u64>) -> Option<u64> {
     Some(lower.midpoint(*upper))
 }
 
-/// Adds up the skipped runs.
+/// Adds up the runs that were skipped within `max_age`.
 ///
-/// The store doesn't record skips individually. It keeps a counter on the lock, and moves the count
-/// to the next run that gets the lock. Each skip is therefore in one of three places: a finished
-/// run's record, a current holder's slot, or the lock's counter.
+/// Each skip is counted in one of three places: a finished run's record, a current holder's slot, or
+/// the lock itself.
 fn count_skips(lock: &Status, runs: &[&PastRun], max_age: Option<Duration>) -> u64 {
-    let before_finished: u64 = runs.iter().map(|run| u64::from(run.skips)).sum();
-    let before_current: u64 = lock.running().map(|slot| u64::from(slot.skips)).sum();
+    let start = max_age.map_or(0, |max_age| lock.now.saturating_sub(millis(max_age)));
 
-    // The lock's counter has no timestamp. However, if nobody has requested the lock within
-    // `max_age`, all of those skips must be too old to count.
+    let mut tallies = Vec::from_iter(runs.iter().map(|run| (run.skips, &run.skip_tally)));
+    tallies.extend(lock.running().map(|slot| (slot.skips, &slot.skip_tally)));
+
+    // Earlier versions don't record when they skip. However, if nobody has requested the lock within
+    // `max_age`, all skips since the last grant must be too old to count.
     let last_request = lock
         .participants
         .iter()
         .map(|participant| participant.at)
         .max();
-    let since_last_grant = match (max_age, last_request) {
-        (Some(max_age), Some(time)) if lock.ago(time) > max_age => 0,
-        _ => u64::from(lock.skips),
-    };
-    before_finished + before_current + since_last_grant
+    if lock.skip_tally.last > 0 || last_request.is_none_or(|time| time >= start) {
+        tallies.push((lock.skips, &lock.skip_tally));
+    }
+
+    let counts = tallies
+        .into_iter()
+        .map(|(skips, tally)| tally.count_since(skips, start));
+    counts.sum()
 }
 
 /// The period that the figures cover. This is normally `max_age`. It starts with the oldest of the

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::{
-    GrantedSequence, LockName, Participant, PastRun, Pause, Sequence, Slot, Token, Waiter,
+    GrantedSequence, LockName, Participant, PastRun, Pause, Sequence, SkipTally, Slot, Token,
+    Waiter,
 };
 
 /// Snapshots of several locks, sorted by name.
@@ -62,6 +63,7 @@ pub struct Status {
     pub sequences: Vec<GrantedSequence>,
     /// How many runs were skipped since the last grant.
     pub skips: u32,
+    pub skip_tally: SkipTally,
     /// The most recent pause, even if it is over. Use [`Status::paused`] for the current pause.
     pub pause: Option<Pause>,
     /// Everyone who has tried to acquire the lock. This is empty with [`Detail::Summary`].

@@ -138,7 +138,7 @@ impl Entry {
             started_at: run.started,
             waited: run.waited_ms.map(Duration::from_millis),
             took: run.duration_ms.map(Duration::from_millis),
-            outcome: Styled::new(describe::outcome(run), Tone::of(run.outcome)),
+            outcome: Styled::new(describe::outcome(run), Tone::of(run.assessment())),
             by: describe::started_by(&run.holder),
             skipped,
             last_line: describe::last_line(run),

@@ -97,5 +97,5 @@ fn last_run(lock: &Status) -> Styled {
 
     let outcome = describe::outcome_briefly(run);
     let age = show_age(lock.ago(run.ended()));
-    Styled::new(format!("{outcome} {age} ago"), Tone::of(run.outcome))
+    Styled::new(format!("{outcome} {age} ago"), Tone::of(run.assessment()))
 }

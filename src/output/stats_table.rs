@@ -69,7 +69,7 @@ fn row(name: &LockName, statistics: &Statistics) -> Row<{ COLUMNS.len() }> {
         Styled::plain(statistics.runs.to_string()),
         Styled::new(statistics.failures.to_string(), failure_tone),
         Styled::plain(statistics.skips.to_string()),
-        duration_cell(statistics.median_ms),
+        duration_cell(statistics.median_success_ms),
         duration_cell(statistics.last_ms),
         duration_cell(statistics.max_waited_ms),
         Styled::plain(period),
@@ -92,10 +92,12 @@ fn room_for_trend(rows: &[Row<{ COLUMNS.len() }>], screen: Screen) -> usize {
 }
 
 /// Draws the last `length` runs. Each success is a bar, scaled so that the slowest success has the
-/// full height. Other runs get the same markers as in the `tasklock history` chart.
+/// full height. Failures get the same markers as in the `tasklock history` chart.
 fn sparkline(samples: &[Sample], length: usize) -> String {
     let shown = &samples[samples.len().saturating_sub(length)..];
-    let successes = shown.iter().filter(|sample| sample.outcome.is_success());
+    let successes = shown
+        .iter()
+        .filter(|sample| Tone::of(sample.assessment) == Tone::Good);
     let slowest = successes.filter_map(|sample| sample.duration_ms).max();
 
     // Use at least 1 ms, to avoid dividing by zero.
@@ -103,7 +105,7 @@ fn sparkline(samples: &[Sample], length: usize) -> String {
 
     let symbol = |sample: &Sample| {
         let share = sample.duration_ms.unwrap_or(0) as f64 / full_height;
-        symbols::marker(Tone::of(sample.outcome)).unwrap_or(symbols::bar(share))
+        symbols::marker(Tone::of(sample.assessment)).unwrap_or(symbols::bar(share))
     };
     shown.iter().map(symbol).collect()
 }

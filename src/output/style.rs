@@ -5,7 +5,7 @@ use std::io::{IsTerminal, stdout};
 
 use anstyle::{AnsiColor, Style};
 
-use crate::model::RunOutcome;
+use crate::model::Assessment;
 use crate::output::width::width_limit;
 
 /// When to use colour.
@@ -31,11 +31,12 @@ pub enum Tone {
 }
 
 impl Tone {
-    pub fn of(outcome: RunOutcome) -> Tone {
-        match outcome {
-            RunOutcome::Vanished | RunOutcome::Unknown => Tone::Unclear,
-            outcome if outcome.is_success() => Tone::Good,
-            _ => Tone::Bad,
+    pub fn of(assessment: Assessment) -> Tone {
+        match assessment {
+            Assessment::Success | Assessment::StepDone => Tone::Good,
+            Assessment::Failure => Tone::Bad,
+            Assessment::Crash => Tone::Unclear,
+            Assessment::Stopped | Assessment::ScriptExited => Tone::Faint,
         }
     }
 

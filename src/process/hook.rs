@@ -19,7 +19,11 @@ use crate::sys::{Pid, Signal, SignalInbox, Tick, descriptor, scratch_file};
 
 const SHELL: &str = "/bin/sh";
 
-const TIME_LIMIT: Duration = Duration::from_secs(30);
+pub(super) const TIME_LIMIT: Duration = Duration::from_secs(30);
+
+/// How much longer a hook may run after SIGTERM. A service manager often stops the whole service
+/// just after its job has failed, which is when the hook is sending the news.
+const GRACE: Duration = Duration::from_secs(5);
 
 /// How long to wait for a hook to exit after SIGKILL. The wait is limited because we may not be
 /// permitted to kill all of its processes, for example if it uses sudo(8).
@@ -48,6 +52,11 @@ pub enum HookOutput {
 pub enum HookError {
     #[error("could not be run: {}", printable::io_error(.0))]
     NotRun(io::Error),
+    #[error(
+        "is a URL, but has to be a shell command, such as: \
+         curl -fsS --data-raw \"$TASKLOCK_MESSAGE\" URL"
+    )]
+    IsUrl,
     #[error("exited with {0}")]
     Failed(i32),
     #[error("was killed by {0}")]
@@ -64,6 +73,10 @@ impl Hook<'_> {
     ///
     /// If the hook finishes in time, anything that it has left in the background keeps running.
     pub fn run(&self) -> Result<(), HookError> {
+        if is_url(self.command) {
+            return Err(HookError::IsUrl);
+        }
+
         let mut signals = SignalInbox::open().map_err(HookError::NotRun)?;
         let (shell, gate) = self.spawn().map_err(HookError::NotRun)?;
 
@@ -108,15 +121,41 @@ impl Hook<'_> {
     }
 }
 
+/// Whether `command` is just the URL of a webhook, which the shell would take for a program's path.
+pub fn is_url(command: &OsStr) -> bool {
+    let command = command.to_string_lossy().trim().to_ascii_lowercase();
+    let has_scheme = command.starts_with("https://") || command.starts_with("http://");
+    has_scheme && !command.contains(char::is_whitespace)
+}
+
+/// Whether `signal`, sent to tasklock, ends a hook.
+pub(super) fn is_interruption(signal: Signal) -> bool {
+    signal != Signal::CHLD && signal.ends_wait()
+}
+
+/// Whether a hook gets a moment to finish after `signal`. Someone who presses Ctrl-C shouldn't have
+/// to wait.
+pub(super) fn allows_grace(signal: Signal) -> bool {
+    matches!(signal, Signal::TERM | Signal::HUP)
+}
+
 /// Waits until `shell` exits. If this returns an error, the caller has to kill the shell.
 fn wait_for(shell: Pid, signals: &mut SignalInbox) -> Result<ExitStatus, HookError> {
-    let deadline = Tick::now() + TIME_LIMIT;
+    let mut deadline = Tick::now() + TIME_LIMIT;
+    let mut error_at_deadline = HookError::TimedOut;
     loop {
         // Empty the inbox before reaping. In the opposite order, we could discard the SIGCHLD of an
         // exit that we haven't seen yet.
         while let Some(delivery) = signals.take() {
-            if delivery.signal != Signal::CHLD && delivery.signal.ends_wait() {
-                return Err(HookError::Interrupted(delivery.signal));
+            let signal = delivery.signal;
+            if is_interruption(signal) {
+                let grace = if allows_grace(signal) {
+                    GRACE
+                } else {
+                    Duration::ZERO
+                };
+                deadline = deadline.min(Tick::now() + grace);
+                error_at_deadline = HookError::Interrupted(signal);
             }
         }
         if let Some(status) = try_reap(shell) {
@@ -125,7 +164,7 @@ fn wait_for(shell: Pid, signals: &mut SignalInbox) -> Result<ExitStatus, HookErr
 
         let time_left = deadline.since(Tick::now());
         if time_left.is_zero() {
-            return Err(HookError::TimedOut);
+            return Err(error_at_deadline);
         }
         signals
             .wait(&[], Some(time_left))

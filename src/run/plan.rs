@@ -91,6 +91,7 @@ pub fn command_policy(args: &ChildArgs) -> CommandPolicy {
         stop_signal: args.signal,
         on_lost: args.on_lost,
         success_codes: args.success_codes.clone(),
+        is_script: false,
     }
 }
 

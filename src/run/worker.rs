@@ -106,8 +106,8 @@ impl Worker {
     }
 
     /// How many runs in a row have failed. Returns `None` until the store has answered the release.
-    pub fn failures_in_a_row(&self) -> Option<u32> {
-        self.store.as_ref()?.failures_in_a_row()
+    pub fn series_length(&self) -> Option<u32> {
+        self.store.as_ref()?.series_length()
     }
 
     /// The descriptor that becomes readable when the store wants to wake this run. Returns `None`

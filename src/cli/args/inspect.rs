@@ -161,15 +161,16 @@ pub struct StatsArgs {
     /// How to order the locks
     ///
     /// Except with `name`, the worst lock comes first: the one with the most `failures`, the longest
-    /// median `duration`, or the longest `wait`.
+    /// median `duration` of its successful runs, or the longest `wait`.
     #[arg(long, value_name = "KEY", default_value = "name")]
     pub sort: StatsOrder,
 
     /// Print JSON instead of text
     ///
     /// Each lock is printed as one JSON object on its own line, with the fields `name`, `runs`,
-    /// `failures`, `failures_in_a_row`, `skips`, `median_ms`, `last_ms`, `max_waited_ms` and
-    /// `since`, which is the start of the period that the figures cover. An unknown value is null.
+    /// `failures`, `failures_in_a_row`, `skips`, `median_ms`, `median_success_ms`, `last_ms`,
+    /// `max_waited_ms` and `since`, which is the start of the period that the figures cover. An
+    /// unknown value is null.
     #[arg(long)]
     pub json: bool,
 

@@ -246,7 +246,7 @@ impl RunOption {
     }
 
     /// The two options are ways to set the same thing, so either of them overrides both in a source
-    /// with lower precedence. On the command line, the last one counts.
+    /// with lower precedence. On the command line, the last one counts, unless they also conflict.
     pub(in crate::cli) const fn alternative_to(mut self, other: &'static RunOption) -> Self {
         self.alternative_to = Some(other);
         self
@@ -300,8 +300,10 @@ impl RunOption {
             .long(self.key)
             .short(self.short)
             .hide(self.is_hidden)
-            .overrides_with_all(self.alternative_to.map(|other| other.key))
             .conflicts_with_all(self.conflicts_with.map(|other| other.key));
+        if self.alternative_to != self.conflicts_with {
+            arg = arg.overrides_with_all(self.alternative_to.map(|other| other.key));
+        }
         if let Some(other) = self.requires {
             arg = arg.requires(other.key);
         }

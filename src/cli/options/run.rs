@@ -16,6 +16,7 @@ use super::declaration::options;
 use super::shared::SLOTS;
 use crate::cli::time_of_day::{self, TimeOfDay};
 use crate::cli::values;
+use crate::model::Subscription;
 use crate::model::duration::parse_duration;
 use crate::model::{Failure, OnUnavailable};
 
@@ -233,16 +234,19 @@ options! {
         /// Run a shell command if the job needs attention
         ///
         /// Use this option to send a chat message or to page someone. COMMAND runs through `/bin/sh
-        /// -c` after the lock has been released. It runs if the job failed, couldn't start or timed
-        /// out, if the lock was lost, if the store was unreachable or refused the login, or if the
-        /// previous run turns out to have crashed. It doesn't run for a success, an ordinary skip,
-        /// or a stop that someone asked for. Pass an empty string to turn off a hook that is set
-        /// elsewhere.
+        /// -c` if the job failed, couldn't start or timed out, if the lock was lost, if the store
+        /// was unreachable, if the settings are wrong, or if the previous run turns out to have
+        /// crashed. It doesn't run for a success, an ordinary skip, or a stop that someone asked
+        /// for. Pass an empty string to turn off a hook that is set elsewhere.
         ///
-        /// The hook's standard input is the JSON of --report, plus a one-line message in the field
-        /// `text`. Its environment has TASKLOCK_NAME, TASKLOCK_MESSAGE and TASKLOCK_FAILURES.
-        /// Nothing is substituted into COMMAND. The hook's output is discarded, except at a
-        /// terminal or with --verbose, where it goes to standard error.
+        /// A crash is reported as soon as the lock is granted, while the job runs. Everything else
+        /// is reported after the lock has been released.
+        ///
+        /// The hook's standard input is the JSON of --report, plus the fields `event`, `retry` and
+        /// `text`, which is a one-line message. Its environment has TASKLOCK_NAME, TASKLOCK_EVENT,
+        /// TASKLOCK_MESSAGE, TASKLOCK_RETRY and TASKLOCK_FAILURES. Nothing is substituted into
+        /// COMMAND. The hook's output is discarded, except at a terminal or with --verbose, where it
+        /// goes to standard error.
         ///
         /// A hook is killed after 30 seconds, and never changes tasklock's exit code. A
         /// configuration file can set a hook only if no other user can change that file. To send a
@@ -251,6 +255,20 @@ options! {
             value_name = "COMMAND", kind = ShellCommand, files = Anywhere, environment,
             writers = OnlyUserAndRoot)]
         notify: Option<OsString>,
+
+        /// Like --notify, but also report recoveries
+        ///
+        /// COMMAND hears about everything that --notify reports, and about three more events:
+        /// `recovered` if a success ends a series of failures, `terminated` if SIGTERM or SIGHUP
+        /// ends the job, and `outage` if a waiter can't reach the store for a long time or a success
+        /// can't be recorded.
+        ///
+        /// The two options are one setting, so either overrides the other in a source with lower
+        /// priority, and they can't be used in the same place.
+        #[option(NOTIFY_ALL = "notify-all", parser = OsStringValueParser::new(),
+            value_name = "COMMAND", kind = ShellCommand, files = Anywhere, environment,
+            writers = OnlyUserAndRoot, alternative_to = &NOTIFY, conflicts_with = &NOTIFY)]
+        notify_all: Option<OsString>,
 
         /// Print a message if the command fails
         ///
@@ -302,9 +320,23 @@ options! {
     }
 }
 
+/// The value of `--notify` or `--notify-all`.
+#[derive(Clone, Copy)]
+pub struct HookSetting<'a> {
+    pub command: &'a OsStr,
+    pub subscription: Subscription,
+}
+
 impl OutputArgs {
-    /// The `--notify` shell command, or `None` if the option is unset or empty.
-    pub fn hook(&self) -> Option<&OsStr> {
-        self.notify.as_deref().filter(|command| !command.is_empty())
+    /// The hook, or `None` if neither option is set or the value is empty.
+    pub fn hook(&self) -> Option<HookSetting<'_>> {
+        let (command, subscription) = match &self.notify_all {
+            Some(command) => (command, Subscription::Everything),
+            None => (self.notify.as_ref()?, Subscription::Problems),
+        };
+        (!command.is_empty()).then_some(HookSetting {
+            command,
+            subscription,
+        })
     }
 }

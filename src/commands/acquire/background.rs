@@ -9,7 +9,7 @@ use super::conclude;
 use crate::cli::AcquireArgs;
 use crate::config::Settings;
 use crate::exit::Exit;
-use crate::model::{Claim, Failure, FailureKind, Plan, RunOutcome, Token};
+use crate::model::{Claim, CommandPolicy, Failure, FailureKind, Plan, RunOutcome, Token};
 use crate::output::log;
 use crate::process::holder::{self, Holder, Messages, Role, TITLE_PREFIX};
 use crate::process::script::Script;
@@ -65,7 +65,10 @@ fn plan(watched: Pid, args: &AcquireArgs, settings: &Settings) -> Result<Plan> {
     };
 
     Ok(Plan {
-        command: plan::command_policy(&args.child),
+        command: CommandPolicy {
+            is_script: true,
+            ..plan::command_policy(&args.child)
+        },
         ..plan::for_lock(claim, timing, &args.wait, settings)
     })
 }

@@ -33,7 +33,7 @@ pub struct Run {
     pub tone: Tone,
 }
 
-/// The latest run in the period that didn't succeed.
+/// The latest run in the period that failed or crashed.
 #[derive(Debug)]
 pub struct Problem {
     /// How long ago the run finished.
@@ -80,7 +80,7 @@ fn runs(lock: &Status, period: Duration) -> Vec<Run> {
         runs.push(Run {
             start: position(run.started, lock, period),
             end: position(run.ended(), lock, period),
-            tone: Tone::of(run.outcome),
+            tone: Tone::of(run.assessment()),
         });
     }
 
@@ -142,14 +142,14 @@ fn finished_state(run: &PastRun, lock: &Status, period: Duration) -> Styled {
         }
         _ => outcome,
     };
-    Styled::new(text, Tone::of(run.outcome))
+    Styled::new(text, Tone::of(run.assessment()))
 }
 
-/// Describes the latest unsuccessful run in the period, or returns `None` if there was none.
+/// Describes the latest failed or crashed run in the period, or returns `None` if there was none.
 fn latest_problem(name: &LockName, lock: &Status, period: Duration) -> Option<Problem> {
     let failures: Vec<&PastRun> = lock
         .recent(period)
-        .filter(|run| !run.outcome.is_success())
+        .filter(|run| run.assessment().is_failure())
         .collect();
     let latest = failures.last()?;
 
@@ -165,7 +165,7 @@ fn latest_problem(name: &LockName, lock: &Status, period: Duration) -> Option<Pr
 
     Some(Problem {
         age: lock.ago(latest.ended()),
-        tone: Tone::of(latest.outcome),
+        tone: Tone::of(latest.assessment()),
         summary,
         last_line: describe::last_line(latest),
     })

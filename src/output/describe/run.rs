@@ -32,6 +32,7 @@ pub fn took(run: &PastRun) -> String {
 pub fn outcome(run: &PastRun) -> String {
     match (run.outcome, &run.stopped_by, run.exit_code) {
         (RunOutcome::Lost, Some(who), _) => format!("stopped by {}", escape(who)),
+        (RunOutcome::Vanished, ..) if run.is_neutral => "no result (script exited)".to_owned(),
         // The command exited with one of its `--success-codes`.
         (RunOutcome::Exit(0), _, Some(code)) => format!("ok (exit {code})"),
         // The command has an exit code, so it handled the signal instead of being killed by it.

@@ -15,6 +15,7 @@ pub struct StatisticsView<'a> {
     last_ms: Option<u64>,
     max_waited_ms: Option<u64>,
     median_ms: Option<u64>,
+    median_success_ms: Option<u64>,
     name: &'a str,
     runs: usize,
     /// The start of the period that the figures cover, in UTC.
@@ -30,6 +31,7 @@ impl<'a> StatisticsView<'a> {
             last_ms: statistics.last_ms,
             max_waited_ms: statistics.max_waited_ms,
             median_ms: statistics.median_ms,
+            median_success_ms: statistics.median_success_ms,
             name: name.as_str(),
             runs: statistics.runs,
             since: statistics.period.and_then(|period| utc_time(period.start)),

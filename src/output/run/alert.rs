@@ -1,32 +1,52 @@
-//! Builds the one-line message for the `--notify` hook. An *incident* is a problem that the hook
-//! has to report, such as a failed command or a lost lock.
+//! Builds the one-line message for a hook. An *incident* is something that the hook has to report,
+//! such as a failed command or a lost lock.
+
+use std::time::Duration;
 
 use super::holding::describe_cause;
 use crate::model::duration::show_duration;
+use crate::model::lease::Expiry;
 use crate::model::printable::escape;
-use crate::model::{Claim, Failure, Incident, RunOutcome, Slot, Summary};
+use crate::model::{Assessment, Failure, Incident, Plan, Retry, RunOutcome, Summary};
 use crate::output::describe;
+use crate::output::time::clock_time;
 use crate::sys::host;
+
+/// What a message can say about a run, apart from its incidents.
+pub struct Facts<'a> {
+    pub plan: &'a Plan,
+    /// How the run turned out, or `None` if it is still under way.
+    pub summary: Option<&'a Summary>,
+    /// How long ago the last crashed run in the history started, if the history was read.
+    pub crash_age: Option<Duration>,
+}
 
 /// Describes a run's incidents, as in `"backup" on web3 failed: exit 3 after 12m, reason: nightly`.
 /// `incidents` must not be empty.
-pub fn for_run(claim: &Claim, summary: &Summary, incidents: &[Incident]) -> String {
-    // A run can succeed and still have an incident, such as finding that the previous run crashed.
+pub fn for_run(incidents: &[Incident], facts: &Facts<'_>) -> String {
+    // A run can succeed and still have an incident, such as running without the lock.
     let mut clauses = Vec::new();
-    if summary.outcome.is_success() && !summary.was_interrupted {
-        clauses.push(format!(
-            "succeeded after {}",
-            show_duration(summary.ran_for)
-        ));
+    if let Some(summary) = facts.summary
+        && matches!(
+            summary.assessment,
+            Some(Assessment::Success | Assessment::StepDone)
+        )
+        && !matches!(incidents, [Incident::Recovered(_), ..])
+    {
+        let duration = show_duration(summary.ran_for);
+        clauses.push(format!("succeeded after {duration}"));
     }
-    clauses.extend(incidents.iter().map(|incident| clause(incident, summary)));
+    clauses.extend(incidents.iter().map(|incident| clause(incident, facts)));
 
+    let claim = &facts.plan.claim;
+    let retry = facts.summary.and_then(|summary| summary.retry(facts.plan));
     format!(
-        "\"{}\" on {} {}{}",
+        "\"{}\" on {} {}{}{}",
         escape(claim.name.as_str()),
         host_and_holder(&claim.holder.who),
         clauses.join("; it "),
-        describe::because(claim.holder.reason.as_deref())
+        describe::because(claim.holder.reason.as_deref()),
+        retry.map(next_attempt).unwrap_or_default()
     )
 }
 
@@ -49,8 +69,10 @@ fn host_and_holder(who: &str) -> String {
 
 /// Describes an incident as a verb phrase, such as `timed out after 5m`. The caller puts the lock
 /// name and the host in front of it.
-fn clause(incident: &Incident, summary: &Summary) -> String {
-    let duration = show_duration(summary.ran_for);
+fn clause(incident: &Incident, facts: &Facts<'_>) -> String {
+    let ran_for = facts.summary.map(|summary| summary.ran_for);
+    let duration = show_duration(ran_for.unwrap_or_default());
+
     match incident {
         Incident::CommandFailed(RunOutcome::Timeout) => format!("timed out after {duration}"),
         Incident::CommandFailed(outcome) => {
@@ -60,20 +82,60 @@ fn clause(incident: &Incident, summary: &Summary) -> String {
         Incident::LockLost(cause) => {
             format!("lost its lock after {duration}: {}", describe_cause(cause))
         }
-        Incident::StoreFailed(error) => format!("did not run: {}", escape(error)),
+        Incident::StoreFailed(error) => format!("did not run: {}", escape(&error.message)),
         Incident::RanUnlocked => "ran without the lock, because the store was unreachable".into(),
-        Incident::PreviousRunCrashed(crashed) => found_crash(crashed),
+        Incident::PreviousRunCrashed(slot) => {
+            let who = describe::holder(slot);
+            if has_lease(facts.plan) {
+                let started = slot
+                    .age()
+                    .map(|age| format!(", started {}", clock_time(age)));
+                let started = started.unwrap_or_default();
+                format!("found that the previous run ({who}{started}) {CRASHED_OR_CUT_OFF}")
+            } else {
+                format!("found that the previous run ({who}) had crashed")
+            }
+        }
         Incident::LastAttemptCrashed => {
-            "did not run: the previous run crashed, and the job has no attempts left".into()
+            let crashed = match facts.crash_age {
+                _ if !has_lease(facts.plan) => "crashed".to_owned(),
+                Some(age) => format!("(started {}) {CRASHED_OR_CUT_OFF}", clock_time(age)),
+                None => CRASHED_OR_CUT_OFF.to_owned(),
+            };
+            format!("did not run: the previous run {crashed}, and the job has no attempts left")
+        }
+        Incident::Terminated(signal) => format!("was terminated by SIG{signal} after {duration}"),
+        Incident::WaitingForStore(error) => {
+            format!("is waiting for the store: {}", escape(&error.message))
+        }
+        Incident::SuccessNotRecorded => "could not record that in the store".into(),
+        Incident::Recovered(failures) => {
+            let failures = count(*failures, "failure");
+            format!("recovered: succeeded after {duration}, following {failures}")
         }
     }
+}
+
+/// An expired lease looks the same whether its run crashed or finished during an outage.
+const CRASHED_OR_CUT_OFF: &str = "had crashed or lost contact with the store";
+
+fn has_lease(plan: &Plan) -> bool {
+    plan.timing.expiry != Expiry::Never
 }
 
 fn not_started(failure: &Failure) -> String {
     format!("could not start: {}", escape(&failure.message))
 }
 
-fn found_crash(crashed: &Slot) -> String {
-    let who = describe::holder(crashed);
-    format!("found that the previous run ({who}) had crashed")
+fn next_attempt(retry: Retry) -> String {
+    match retry {
+        Retry::ByWaiter => "; another host is waiting and will retry".to_owned(),
+        Retry::NobodyWaits => "; no other host is waiting to retry".to_owned(),
+        Retry::OutOfAttempts(attempts) => format!("; gave up after {}", count(attempts, "attempt")),
+    }
+}
+
+fn count(number: u32, noun: &str) -> String {
+    let plural = if number == 1 { "" } else { "s" };
+    format!("{number} {noun}{plural}")
 }

@@ -1,140 +1,167 @@
-//! `--notify`: runs a hook at the end of a run that needs a person's attention.
+//! `--notify` and `--notify-all`: run a hook when something has happened that a person should know.
 //!
-//! [`Summary::incidents`] decides what is worth reporting. This module drops the incidents that a
-//! nested run has already reported, fetches any missing details from the store, and runs the hook.
+//! Every incident gives one message, and a healthy system gives none. Where we can't have both, a
+//! duplicate is better than silence.
+//!
+//! | File | What it does |
+//! |---|---|
+//! | `model/incident.rs` | decides what a run has to report |
+//! | this file | reports how the run ended, after the lock has been released |
+//! | `early.rs` | reports a crash or an outage while the run goes on |
+//! | `nested.rs` | keeps nested runs from reporting the same incident |
+//! | `notification.rs` | passes one message to the hook |
 
-mod environment;
+mod early;
 mod nested;
+mod notification;
 
-use std::ffi::OsStr;
-use std::io::{self, IsTerminal};
+use std::fmt::Display;
 use std::time::Duration;
 
-use serde::Serialize;
-use serde_json::Value;
-use tracing::{Level, enabled, error, info};
+use jiff::Timestamp;
+use tracing::{error, info};
 
-pub(super) use self::nested::NestedRuns;
+use self::early::EarlyReports;
+use self::nested::NestedRuns;
+use self::notification::{Notification, is_in_hook};
 use super::FinishedRun;
 use super::report::Report;
 use crate::cli::RunArgs;
+use crate::cli::options::HookSetting;
 use crate::config::{Layers, Settings};
 use crate::exit::{Code, Exit, NothingRun};
-use crate::model::{Detail, Failure, Incident, Outcome, Status, Summary, redact};
-use crate::output::notice::log_store_warning;
-use crate::output::run::alert;
+use crate::model::{
+    Assessment, Claim, Detail, Failure, Grant, HookEvent, Incident, Notice, Plan, Status,
+    Subscription, redact,
+};
+use crate::output::log;
+use crate::output::run::alert::{self, Facts};
 use crate::output::tokens::Tokens;
-use crate::output::{json, log};
-use crate::process::hook::{Hook, HookError, HookOutput};
 use crate::sys::spawn::Variable;
 
 /// The longest that a request to the store may delay a notification.
 const STORE_TIMEOUT_MAX: Duration = Duration::from_secs(2);
 
-/// The information passed to the hook. The serialized fields go to its stdin as JSON.
-#[derive(Serialize)]
-struct Notification<'a> {
-    #[serde(flatten)]
-    report: Report<'a>,
-    text: String,
-    #[serde(skip)]
-    name: &'a str,
-    /// How many runs in a row have failed, or `None` if the store wasn't reached.
-    #[serde(skip)]
-    failures: Option<u32>,
-    #[serde(skip)]
-    tokens: Tokens,
+/// Sends the notifications of a run that has a hook.
+pub(super) struct Notifier<'a> {
+    hook: HookSetting<'a>,
+    nested: Option<NestedRuns>,
+    early: EarlyReports<'a>,
 }
 
-impl Notification<'_> {
-    /// The line of JSON for the hook's standard input.
-    fn to_line(&self) -> String {
-        // Serialization can't fail, because every map in a report has string keys.
-        let mut json = serde_json::to_value(self).unwrap_or_default();
-        self.hide_secrets_in(&mut json);
-        json::json_line(&json) + "\n"
+impl<'a> Notifier<'a> {
+    /// Returns `None` if the run has no hook, or was itself started by a hook.
+    ///
+    /// This forks, so call it before opening the signal inbox or starting any other helper process.
+    pub(super) fn new(
+        plan: &'a Plan,
+        started_at: Timestamp,
+        args: &'a RunArgs,
+        settings: &Settings,
+    ) -> Option<Notifier<'a>> {
+        let hook = args.options.output.hook().filter(|_| !is_in_hook())?;
+        Some(Notifier {
+            hook,
+            early: EarlyReports::new(hook, plan, started_at, settings),
+            nested: NestedRuns::listen(),
+        })
     }
 
-    /// Hides the secrets in each string on its own, so that the JSON stays valid.
-    fn hide_secrets_in(&self, json: &mut Value) {
-        match json {
-            Value::String(text) => *text = self.without_secrets(text),
-            Value::Object(fields) => {
-                for field in fields.values_mut() {
-                    self.hide_secrets_in(field);
-                }
+    /// Call this for each notice while the run waits for the lock.
+    pub(super) fn observe(&mut self, notice: &Notice) {
+        self.early.observe(notice);
+    }
+
+    /// Call this just before the command starts. Returns a variable for the command's environment.
+    pub(super) fn before_command(&mut self, grant: Option<&Grant>) -> Option<Variable> {
+        let mut crash = grant.and_then(Grant::unreported_crash);
+        if crash.is_some() {
+            if let Some(nested) = &self.nested {
+                nested.announce_crash(self.hook.command);
             }
-            Value::Array(items) => {
-                for item in items {
-                    self.hide_secrets_in(item);
-                }
+            if nested::is_crash_announced(self.hook.command) {
+                crash = None;
             }
-            _ => {}
         }
-    }
 
-    /// Hides lock tokens and the passwords in URLs.
-    fn without_secrets(&self, text: &str) -> String {
-        redact::hide_passwords(&self.tokens.hide(text))
+        self.early.end_wait(crash, grant);
+        self.nested.as_ref().map(NestedRuns::variable)
     }
 }
 
-/// Returns the `--notify` command, or `None` if there isn't one or this run was itself started by a
-/// hook.
-pub(super) fn effective_hook(args: &RunArgs) -> Option<&OsStr> {
-    if environment::is_in_hook() {
-        return None;
-    }
-    args.options.output.hook()
-}
-
-/// Runs the `--notify` hook if the run had an incident that no nested or enclosing run reports.
+/// Reports the incidents of a finished run, except those that a nested or enclosing run reports.
 /// `exit` is the status that tasklock is about to exit with.
 ///
 /// The caller must have closed its signal inbox, because running the hook opens a new one.
 pub(super) fn after_run(
+    notifier: Option<Notifier<'_>>,
     run: &FinishedRun<'_>,
-    nested: Option<NestedRuns>,
     exit: Exit,
     args: &RunArgs,
     settings: &Settings,
 ) {
-    let mut incidents = run.summary.incidents();
-    let Some(hook) = effective_hook(args) else {
-        // We have no hook, so leave any incidents for an enclosing run to report. If nothing went
-        // wrong, tell the enclosing run not to treat our exit status as a failure.
-        if incidents.is_empty() {
-            nested::tell_enclosing_run(exit, &[]);
+    let mut incidents = run.summary.incidents(run.series_length);
+    let Some(Notifier {
+        hook,
+        nested,
+        early,
+    }) = notifier
+    else {
+        // Leave any problem for an enclosing run to report. If there was none, tell the enclosing
+        // run not to treat our exit status as a failure.
+        let is_problem = |incident: &Incident| Subscription::Problems.includes(incident.event());
+        if !incidents.iter().any(is_problem) {
+            nested::tell_enclosing_run(exit, nested::terminated_by(&incidents), &[]);
         }
         return;
     };
 
+    // Wait for the earlier messages, so that a recovery can't arrive before its crash.
+    incidents.extend(early.finish(run.summary.interrupted_by));
+
     let claim = &run.plan.claim;
-    let status = read_status_if_needed(run, &incidents, settings);
+    let status = read_status_if_needed(run, &incidents, hook, settings);
     if let Some(status) = &status {
         incidents.retain(|incident| !incident.is_forced_stop(&claim.holder.id, status));
     }
-    incidents.retain(|incident| !nested::is_left_to_enclosing_run(incident, &run.summary));
 
     let mut unreported = incidents.clone();
     if let Some(nested) = nested {
-        nested.remove_handled(&mut unreported, &run.summary);
+        nested.remove_handled(&mut unreported, run);
+    }
+    let terminated_by = nested::terminated_by(&unreported);
+
+    for list in [&mut incidents, &mut unreported] {
+        list.retain(|incident| {
+            hook.subscription.includes(incident.event())
+                && !nested::is_left_to_enclosing_run(incident, &run.summary)
+        });
     }
 
-    if !unreported.is_empty() {
+    if let Some(event) = unreported.iter().map(Incident::event).min() {
+        let facts = Facts {
+            plan: run.plan,
+            summary: Some(&run.summary),
+            crash_age: status.as_ref().and_then(last_crash_age),
+        };
         let notification = Notification {
-            report: Report::new(run, args, settings),
-            text: alert::for_run(claim, &run.summary, &unreported),
             name: claim.name.as_str(),
+            event,
+            text: alert::for_run(&unreported, &facts),
+            retry: run.summary.retry(run.plan),
             failures: count_failures(run, status.as_ref()),
+            report: Report::new(run, args, settings),
             tokens: Tokens::of(&claim.token),
         };
-        if send(hook, &notification, &settings.exports).is_err() {
+
+        // The run's own messages should appear before anything that the hook prints.
+        log::finish();
+        if !log_result(notification.send(hook.command, &settings.exports)) {
             // Nobody has been notified, so give an enclosing run's hook the chance to do it.
             return;
         }
     }
-    nested::tell_enclosing_run(exit, &incidents);
+    nested::tell_enclosing_run(exit, terminated_by, &incidents);
 }
 
 /// Runs the hook after `error` has aborted a run, for example because the `--url-file` is missing.
@@ -143,7 +170,7 @@ pub(super) fn after_run(
 /// away.
 pub fn after_error(error: &anyhow::Error, layers: &Layers) {
     let code = Code::of(error);
-    if code == Code::Usage || environment::is_in_hook() {
+    if code == Code::Usage || is_in_hook() {
         return;
     }
     let Some(name) = layers.lock_name() else {
@@ -158,17 +185,25 @@ pub fn after_error(error: &anyhow::Error, layers: &Layers) {
         None => error,
     };
     let failure = Failure::config(format!("{cause:#}"));
+    let event = match code {
+        Code::Config | Code::Denied => HookEvent::Misconfigured,
+        _ => HookEvent::Failed,
+    };
 
     let name = redact::hide_secrets(name);
     let notification = Notification {
-        report: Report::without_run(&name),
-        text: alert::for_error(&name, &failure),
         name: &name,
+        event,
+        text: alert::for_error(&name, &failure),
+        retry: None,
         failures: None,
+        report: Report::without_run(&name),
         tokens: Tokens::default(),
     };
-    if send(&hook.value, &notification, &[]).is_ok() {
-        nested::tell_enclosing_run(code.into(), &[Incident::NotStarted(failure)]);
+
+    log::finish();
+    if log_result(notification.send(&hook.value, &[])) {
+        nested::tell_enclosing_run(code.into(), None, &[]);
     }
 }
 
@@ -180,76 +215,62 @@ pub fn after_error(error: &anyhow::Error, layers: &Layers) {
 fn read_status_if_needed(
     run: &FinishedRun<'_>,
     incidents: &[Incident],
+    hook: HookSetting<'_>,
     settings: &Settings,
 ) -> Option<Status> {
-    let has_store_failed = incidents
-        .iter()
-        .any(|incident| matches!(incident, Incident::StoreFailed(_) | Incident::RanUnlocked));
-    if incidents.is_empty() || has_store_failed || run.failures_in_a_row.is_some() {
+    let mut events = incidents.iter().map(Incident::event);
+    let is_wanted = events.any(|event| hook.subscription.includes(event));
+    let has_store_failed = incidents.iter().any(|incident| {
+        matches!(
+            incident,
+            Incident::StoreFailed(_) | Incident::RanUnlocked | Incident::SuccessNotRecorded
+        )
+    });
+
+    if !is_wanted || has_store_failed || run.series_length.is_some() {
         return None;
     }
-
-    let timeout = settings.store_timeout.min(STORE_TIMEOUT_MAX);
-    let mut store = settings.location.open(log_store_warning);
-    let name = &run.plan.claim.name;
-    store.admin().status(name, Detail::Full, timeout).ok()
+    read_status(&run.plan.claim, settings)
 }
 
-/// The number of failed runs in a row, including this run, or `None` if the store wasn't reached.
+fn read_status(claim: &Claim, settings: &Settings) -> Option<Status> {
+    // The run itself has already shown the store's warnings.
+    let mut store = settings.location.open(|_| {});
+    let timeout = settings.store_timeout.min(STORE_TIMEOUT_MAX);
+    store
+        .admin()
+        .status(&claim.name, Detail::Full, timeout)
+        .ok()
+}
+
+/// How long ago the last crashed run started.
+fn last_crash_age(status: &Status) -> Option<Duration> {
+    let mut runs = status.runs.iter();
+    let crashed = runs.rfind(|run| run.assessment() == Assessment::Crash)?;
+    Some(status.ago(crashed.started))
+}
+
+/// The value of `TASKLOCK_FAILURES`, or `None` if the store wasn't reached.
 fn count_failures(run: &FinishedRun<'_>, status: Option<&Status>) -> Option<u32> {
     let Some(status) = status else {
-        return run.failures_in_a_row;
+        return run.series_length;
     };
-    if run.summary.outcome.is_success() {
-        return Some(0);
-    }
 
     // A run that has lost its lock may be missing from the history, so add it to the count.
     let id = &run.plan.claim.holder.id;
     let is_recorded = status.runs.iter().any(|past| past.holder.id == *id);
-    let is_missing = !is_recorded && was_attempted(&run.summary);
+    let is_missing = !is_recorded && run.summary.assessment.is_some_and(Assessment::is_failure);
     let failures = status.failures_in_a_row.saturating_add(is_missing.into());
 
     // Report at least one failure, even if a later run has already succeeded and reset the count.
     Some(failures.max(1))
 }
 
-/// Whether the run tried to do the job, as opposed to being skipped or interrupted.
-fn was_attempted(summary: &Summary) -> bool {
-    matches!(summary.outcome, Outcome::Ran(_) | Outcome::Failed(_))
-}
-
-/// Runs the hook and logs whether it succeeded, so the caller doesn't need to log the error.
-/// `exports` holds the store's settings as environment variables.
-fn send(
-    command: &OsStr,
-    notification: &Notification<'_>,
-    exports: &[Variable],
-) -> Result<(), HookError> {
-    let hook = Hook {
-        command,
-        input: &notification.to_line(),
-        variables: &environment::for_hook(notification, exports),
-        output: hook_output(),
-    };
-
-    // The run's own messages should appear before anything that the hook prints.
-    log::finish();
-
-    let result = hook.run();
+/// Logs how a hook has fared, and returns whether it succeeded.
+fn log_result(result: Result<(), impl Display>) -> bool {
     match &result {
         Ok(()) => info!(event = "notified", "the --notify hook has succeeded"),
         Err(error) => error!(event = "notify_failed", "the --notify hook {error}"),
     }
-    result
-}
-
-/// Shows the hook's output only at a terminal or with `--verbose`. Otherwise cron would email the
-/// webhook's reply, and an error from the shell could put the webhook's URL into a log.
-fn hook_output() -> HookOutput {
-    if io::stderr().is_terminal() || enabled!(Level::INFO) {
-        HookOutput::ToStderr
-    } else {
-        HookOutput::Discarded
-    }
+    result.is_ok()
 }

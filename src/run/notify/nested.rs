@@ -4,40 +4,52 @@
 //! run also fails if the inner run is merely skipped or stopped. The outer run can't tell these
 //! cases apart by the exit code, so the inner run leaves a note saying what it has already handled.
 //!
-//! A run with a `--notify` hook collects those notes in a temporary file, and passes the file's
+//! A run with a hook collects those notes in a temporary file, and passes the file's
 //! path to its command in [`VARIABLE`]. If a note can't be delivered, for example because the
 //! nested run belongs to another user, the worst that can happen is a duplicate notification.
 
 use std::env;
+use std::ffi::OsStr;
 use std::fs::File;
+use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::exit::Exit;
+use crate::exit::{Code, Exit};
 use crate::model::{Incident, RunOutcome, Summary};
-use crate::sys::file;
+use crate::run::FinishedRun;
 use crate::sys::scratch_file::{self, SharedFile};
 use crate::sys::spawn::Variable;
+use crate::sys::{Pid, Signal, file};
 
 /// The environment variable that holds the path of the enclosing run's note file.
 pub const VARIABLE: &str = "TASKLOCK_NOTIFIED";
 
 const FILE_NAME: &str = "tasklock-notified";
 
-/// Something that a nested run has dealt with. Each note is one line of JSON.
+/// Something that a run has dealt with. Each note is one line of JSON. Version 0.8 reads and writes
+/// `Exit`, `Loss` and `Outage` too.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 enum Note {
-    /// The run exited with this status, and has either reported why or had nothing to report.
+    /// A nested run exited with this status, and has either reported why or had nothing to report.
     Exit(ShellStatus),
-    /// The run has reported that it lost its lock.
+    /// The nested run with this PID has written an `Exit` note. If a signal has terminated its job,
+    /// the run has left that for the enclosing run to report.
+    ExitOf {
+        pid: u32,
+        terminated_by: Option<i32>,
+    },
+    /// A nested run has reported that it lost its lock.
     Loss,
-    /// The run has reported that it couldn't use the store.
+    /// A nested run has reported that it couldn't use the store.
     Outage,
-    /// The run has reported that the previous run crashed.
-    Crash,
+    /// A nested run has reported a recovery.
+    Recovery,
+    /// The enclosing run is reporting a crash to the hook with this fingerprint.
+    CrashAnnounced(u64),
 }
 
 /// An exit status as a shell reports it: the exit code, or 128 plus the number of a fatal signal.
@@ -72,58 +84,116 @@ impl NestedRuns {
         (VARIABLE.to_owned(), Some(self.notes.path().into()))
     }
 
-    /// Removes the incidents that a nested run has dealt with.
-    pub fn remove_handled(self, incidents: &mut Vec<Incident>, summary: &Summary) {
-        let lines = BufReader::new(self.notes.file())
-            .lines()
-            .map_while(Result::ok);
-        let notes: Vec<Note> = lines
-            .filter_map(|line| serde_json::from_str(&line).ok())
-            .collect();
+    /// Tells nested runs that `hook` hears of a crash. A host crash leaves all nested locks without
+    /// a result, but is only one incident.
+    pub fn announce_crash(&self, hook: &OsStr) {
+        write_notes(
+            self.notes.file(),
+            &[Note::CrashAnnounced(fingerprint(hook))],
+        );
+    }
 
-        // If the command's exit status matches a nested run's, assume that the command has merely
-        // passed that status on. Otherwise, the command has failed for a reason of its own.
-        let is_status_passed_on = summary
-            .command_status
-            .is_some_and(|status| notes.contains(&Note::Exit(Exit::from(status).into())));
+    /// Removes the incidents that a nested run has dealt with, and takes over a termination that a
+    /// nested run has left to us.
+    pub fn remove_handled(self, incidents: &mut Vec<Incident>, run: &FinishedRun<'_>) {
+        let notes = read_notes(self.notes.file());
+        let command = run.command_pid.map(Pid::get);
+        let command_note = notes.iter().find_map(|note| match note {
+            Note::ExitOf { pid, terminated_by } if Some(*pid) == command => Some(*terminated_by),
+            _ => None,
+        });
 
-        incidents.retain(|incident| match incident {
+        // A script may tolerate a nested run's failure, and later fail with the same exit code for
+        // a reason of its own. So a matching status only counts if there is no script in between,
+        // or if it is one of the two codes that hardly any other program uses.
+        let status = run.summary.command_status.map(Exit::from);
+        let is_status_passed_on = status.is_some_and(|status| {
+            let is_distinctive = status == Code::Skipped.into() || status == Code::Lost.into();
+            (is_distinctive || command_note.is_some()) && notes.contains(&Note::Exit(status.into()))
+        });
+
+        incidents.retain_mut(|incident| match incident {
             Incident::CommandFailed(RunOutcome::Timeout) => true,
-            Incident::CommandFailed(_) => !is_status_passed_on,
+            Incident::CommandFailed(_) => match command_note.flatten() {
+                Some(number) => {
+                    *incident = Incident::Terminated(Signal::from_number(number));
+                    true
+                }
+                None => !is_status_passed_on,
+            },
             Incident::LockLost(_) => !(is_status_passed_on && notes.contains(&Note::Loss)),
-            Incident::RanUnlocked => !notes.contains(&Note::Outage),
-            Incident::PreviousRunCrashed(_) | Incident::LastAttemptCrashed => {
-                !notes.contains(&Note::Crash)
-            }
-            Incident::NotStarted(_) | Incident::StoreFailed(_) => true,
+            _ => note_about(incident).is_none_or(|note| !notes.contains(&note)),
         });
     }
 }
 
 /// Whether an enclosing run is going to report `incident`.
 ///
+/// An enclosing run stops its command with SIGTERM, so only that run knows what a termination means.
 /// In an outage, the inner and the outer run both lose their locks. If the outer run notices first,
-/// it signals its command to stop, so the inner run ends up both cancelled and without its lock.
+/// the inner run ends up both cancelled and without its lock.
 pub fn is_left_to_enclosing_run(incident: &Incident, summary: &Summary) -> bool {
-    matches!(incident, Incident::LockLost(_))
-        && summary.was_interrupted
-        && enclosing_file().is_some()
+    let may_be_its_doing = match incident {
+        Incident::Terminated(_) => true,
+        Incident::LockLost(_) => summary.interrupted_by.is_some(),
+        _ => false,
+    };
+    may_be_its_doing && enclosing_path().is_some()
 }
 
-/// Tells the nearest enclosing run that has a hook not to report this run's `exit` status or
-/// `incidents`. Does nothing if there is no such run.
-pub fn tell_enclosing_run(exit: Exit, incidents: &[Incident]) {
-    let mut notes: Vec<Note> = incidents.iter().filter_map(note_about).collect();
+/// Whether the enclosing run is already telling `hook` about a crash.
+pub fn is_crash_announced(hook: &OsStr) -> bool {
+    let Some(Ok(file)) = enclosing_path().map(File::open) else {
+        return false;
+    };
+    read_notes(&file).contains(&Note::CrashAnnounced(fingerprint(hook)))
+}
+
+/// The signal that has terminated the job, according to `incidents`.
+pub fn terminated_by(incidents: &[Incident]) -> Option<Signal> {
+    incidents.iter().find_map(|incident| match incident {
+        Incident::Terminated(signal) => Some(*signal),
+        _ => None,
+    })
+}
+
+/// Tells the nearest enclosing run that has a hook not to report this run's `exit` status or the
+/// `reported` incidents. Does nothing if there is no such run.
+pub fn tell_enclosing_run(exit: Exit, terminated_by: Option<Signal>, reported: &[Incident]) {
+    let mut notes: Vec<Note> = reported.iter().filter_map(note_about).collect();
     if exit != Exit::Code(0) {
         notes.push(Note::Exit(exit.into()));
+        notes.push(Note::ExitOf {
+            pid: Pid::current().get(),
+            terminated_by: terminated_by.map(Signal::number),
+        });
     }
-    if notes.is_empty() {
-        return;
-    }
-    let Some(mut file) = enclosing_file() else {
-        return;
-    };
 
+    if !notes.is_empty()
+        && let Some(path) = enclosing_path()
+        && let Ok(file) = file::open_for_appending(&path)
+    {
+        write_notes(&file, &notes);
+    }
+}
+
+fn note_about(incident: &Incident) -> Option<Note> {
+    match incident {
+        Incident::LockLost(_) => Some(Note::Loss),
+        Incident::StoreFailed(_) | Incident::RanUnlocked | Incident::SuccessNotRecorded => {
+            Some(Note::Outage)
+        }
+        Incident::Recovered(_) => Some(Note::Recovery),
+        _ => None,
+    }
+}
+
+fn read_notes(file: &File) -> Vec<Note> {
+    let lines = BufReader::new(file).lines().map_while(Result::ok);
+    Vec::from_iter(lines.filter_map(|line| serde_json::from_str(&line).ok()))
+}
+
+fn write_notes(mut file: &File, notes: &[Note]) {
     // Write each note in a single call, so that notes from parallel runs don't interleave.
     for line in notes.iter().flat_map(serde_json::to_string) {
         // A lost note only causes a duplicate notification.
@@ -131,23 +201,18 @@ pub fn tell_enclosing_run(exit: Exit, incidents: &[Incident]) {
     }
 }
 
-fn note_about(incident: &Incident) -> Option<Note> {
-    match incident {
-        Incident::LockLost(_) => Some(Note::Loss),
-        Incident::StoreFailed(_) | Incident::RanUnlocked => Some(Note::Outage),
-        Incident::PreviousRunCrashed(_) | Incident::LastAttemptCrashed => Some(Note::Crash),
-        Incident::CommandFailed(_) | Incident::NotStarted(_) => None,
-    }
+/// Tells hooks apart without writing them down, because a hook is a secret.
+fn fingerprint(hook: &OsStr) -> u64 {
+    let mut hasher = DefaultHasher::new();
+    hook.hash(&mut hasher);
+    hasher.finish()
 }
 
-/// Opens the note file of the nearest enclosing run that has a hook, if there is such a run.
-fn enclosing_file() -> Option<File> {
+/// The note file of the nearest enclosing run that has a hook, if there is such a run.
+fn enclosing_path() -> Option<PathBuf> {
     let path = PathBuf::from(env::var_os(VARIABLE)?);
 
     // A daemon may still have the environment variable after the enclosing run has exited. By then,
     // the path may lead to a file of an unrelated process, which we must not write to.
-    if !scratch_file::is_shared_file(&path, FILE_NAME) {
-        return None;
-    }
-    file::open_for_appending(&path).ok()
+    scratch_file::is_shared_file(&path, FILE_NAME).then_some(path)
 }

@@ -9,7 +9,8 @@ use super::lock::Lock;
 use super::{Action, Context};
 use crate::model::lease::Lease;
 use crate::model::{
-    Failure, Leftover, Notice, Outcome, Reach, RunOutcome, RunResult, Summary, interrupting_signal,
+    Assessment, Circumstances, Failure, Leftover, LossCause, Notice, Outcome, Reach, RunOutcome,
+    RunResult, Summary, interrupting_signal,
 };
 use crate::sys::{Pid, Signal, Tick};
 
@@ -168,26 +169,45 @@ impl Command {
         Outcome::Ran(outcome)
     }
 
+    /// The outcome for the lock's history.
+    fn recorded_outcome(&self, lock: &Lock, cx: &Context) -> RunOutcome {
+        match (self.outcome(lock, cx), self.interrupted_by(0)) {
+            // A command that exits with 0 because it was told to stop hasn't necessarily done its
+            // work, so that must not be recorded as a success.
+            (Outcome::Ran(RunOutcome::Exit(0)), Some(signal)) => {
+                RunOutcome::Signal(signal.number())
+            }
+            (Outcome::Ran(outcome), _) => outcome,
+            _ => RunOutcome::NotStarted,
+        }
+    }
+
+    fn assessment(&self, lock: &Lock, cx: &Context) -> Assessment {
+        // SIGINT and SIGQUIT come from a keyboard. SIGTERM may just as well come from a deadline.
+        let was_stopped = match lock.loss() {
+            Some(cause) => matches!(cause, LossCause::StopRequested(_)),
+            None => matches!(self.interruption(), Some(Signal::INT | Signal::QUIT)),
+        };
+        let circumstances = Circumstances {
+            has_next_step: !cx.plan().claim.completes_job(),
+            was_stopped,
+            is_script: cx.plan().command.is_script,
+        };
+        Assessment::of(self.recorded_outcome(lock, cx), circumstances)
+    }
+
     /// Builds this run's entry for the lock's history.
     pub fn result_for_history(&self, lock: &Lock, cx: &Context) -> RunResult {
-        let outcome = match self.outcome(lock, cx) {
-            Outcome::Ran(outcome) => outcome,
-            _ => RunOutcome::NotStarted,
-        };
-
-        // A command that exits with 0 because it was told to stop hasn't necessarily done its work,
-        // so that must not be recorded as a success.
-        let recorded = match (outcome, self.interrupted_by(0)) {
-            (RunOutcome::Exit(0), Some(signal)) => RunOutcome::Signal(signal.number()),
-            _ => outcome,
-        };
+        let recorded = self.recorded_outcome(lock, cx);
+        let has_exit_code = matches!(self.outcome(lock, cx), Outcome::Ran(RunOutcome::Exit(_)));
 
         // If the recorded outcome replaces the command's exit code, store the real code alongside
         // it.
         let real_code = self.exit_status().and_then(RunOutcome::code);
-        let is_reinterpreted = outcome.code().is_some() && recorded.code() != real_code;
+        let is_reinterpreted = has_exit_code && recorded.code() != real_code;
         RunResult {
             outcome: recorded,
+            is_neutral: self.assessment(lock, cx).is_neutral(),
             waited: cx.elapsed(),
             finished_at: self.finished_at,
             exit_code: if is_reinterpreted { real_code } else { None },
@@ -207,7 +227,8 @@ impl Command {
             waited: self.wait_ended_at.since(cx.started_at()),
             ran_for: self.ran_for(cx.now()),
             command_status: self.exit_status(),
-            was_interrupted: self.was_interrupted(),
+            assessment: Some(self.assessment(lock, cx)),
+            interrupted_by: self.interruption(),
             loss: lock.loss().cloned(),
             release: None,
             has_open_problem: cx.has_open_problem() && !is_outcome_known,
@@ -221,14 +242,14 @@ impl Command {
         }
     }
 
-    /// Whether the command appears to have exited because of a termination signal.
-    fn was_interrupted(&self) -> bool {
+    /// The termination signal that appears to have made the command exit, if any.
+    fn interruption(&self) -> Option<Signal> {
         let code = match self.exit_status() {
             Some(RunOutcome::Exit(code)) => Some(code),
             Some(RunOutcome::Signal(number)) => u8::try_from(number + 128).ok(),
             _ => None,
         };
-        code.is_some_and(|code| self.interrupted_by(code).is_some())
+        self.interrupted_by(code?)
     }
 
     fn interrupted_by(&self, code: u8) -> Option<Signal> {

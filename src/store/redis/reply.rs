@@ -73,7 +73,8 @@ impl ScriptReply {
             participants,
             failures_in_a_row,
             sequences,
-        ] = <[Value; 11]>::try_from(fields).ok()?;
+            skip_tally,
+        ] = <[Value; 12]>::try_from(fields).ok()?;
 
         let mut sequences: Vec<GrantedSequence> = records(sequences);
         sequences.sort_by(|a, b| a.source.cmp(&b.source));
@@ -84,6 +85,7 @@ impl ScriptReply {
             now,
             limit: number(&limit).unwrap_or(1),
             skips: number(&skips).unwrap_or(0),
+            skip_tally: record(skip_tally).unwrap_or_default(),
             last_success: number(&last_success),
             pause: record(pause),
             waiting: number(&waiting),

@@ -213,6 +213,7 @@ pub struct Release<'a> {
 pub struct RunResult<'a> {
     pub outcome: RunOutcome,
     pub is_success: bool,
+    pub is_neutral: bool,
     pub exit_code: Option<u8>,
     pub last_line: Option<&'a str>,
     #[serde(rename = "ended_at")]

@@ -48,7 +48,7 @@ pub struct RunState {
     server_clock: Option<ServerClock>,
     acquire_requests: AcquireRequests,
     /// The number of consecutive failed runs, as reported by the server when we released the lock.
-    failures_in_a_row: Option<u32>,
+    series_length: Option<u32>,
 }
 
 /// Whether a delayed acquire request could still reach the server after we release the lock. Such a
@@ -196,6 +196,7 @@ impl RunState {
             request.result = Some(request::RunResult {
                 outcome: result.outcome,
                 is_success: result.outcome.is_success(),
+                is_neutral: result.is_neutral,
                 exit_code: result.exit_code,
                 last_line: result.last_line.as_deref(),
                 finished_at: clock_and_time.map(|(clock, time)| clock.estimate(time)),
@@ -223,18 +224,18 @@ impl RunState {
         Ok(result)
     }
 
-    /// Decodes the reply to a release request. Remembers the number of consecutive failed runs, if
+    /// Decodes the reply to a release request. Remembers the length of the series of failures, if
     /// the reply includes it.
     pub fn read_release_reply(&mut self, claim: &Claim, mut reply: ScriptReply) -> Result<Release> {
         let result = reply.next_json(&claim.name)?;
         if reply.has_more() {
-            self.failures_in_a_row = Some(reply.next_json(&claim.name)?);
+            self.series_length = Some(reply.next_json(&claim.name)?);
         }
         Ok(result)
     }
 
-    pub fn failures_in_a_row(&self) -> Option<u32> {
-        self.failures_in_a_row
+    pub fn series_length(&self) -> Option<u32> {
+        self.series_length
     }
 
     fn describe_run<'a>(&'a self, claim: &'a Claim) -> request::Run<'a> {

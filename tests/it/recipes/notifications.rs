@@ -1,5 +1,6 @@
 //! The hooks in the monitoring guide, which post to a mock of the service.
 
+use std::fs;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::sync::mpsc::{self, Receiver};
@@ -7,11 +8,17 @@ use std::thread;
 
 use serde_json::Value;
 
-use super::{Site, block, blocks};
+use super::{Site, block, blocks, cron};
 use crate::support::tasklock::Tasklock;
+use crate::support::wait_until;
 
 /// A name that would ping a channel, start a shell command, or make curl read a file.
 const HOSTILE_NAME: &str = "@/etc/passwd <!channel> & *$(touch injected)* \"\\";
+
+const ACCEPTED: &str = "200 OK";
+
+/// Refusals that are worth retrying.
+const BUSY: [&str; 2] = ["429 Too Many Requests", "503 Service Unavailable"];
 
 struct Request {
     /// The request line and the headers.
@@ -19,7 +26,7 @@ struct Request {
     body: String,
 }
 
-/// An HTTP server that accepts every request.
+/// An HTTP server that records the requests that it accepts.
 struct Mock {
     url: String,
     requests: Receiver<Request>,
@@ -27,15 +34,24 @@ struct Mock {
 
 impl Mock {
     fn start() -> Mock {
+        Mock::refusing(&[])
+    }
+
+    /// A server that answers its first requests with these `statuses`.
+    fn refusing(statuses: &'static [&'static str]) -> Mock {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let (sender, requests) = mpsc::channel();
 
         thread::spawn(move || {
-            for mut stream in listener.incoming().map(Result::unwrap) {
-                sender.send(read_request(&stream)).unwrap();
-                let reply = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok";
-                stream.write_all(reply.as_bytes()).unwrap();
+            for (index, mut stream) in listener.incoming().map(Result::unwrap).enumerate() {
+                let request = read_request(&stream);
+                let status = statuses.get(index).unwrap_or(&ACCEPTED);
+                if *status == ACCEPTED {
+                    sender.send(request).unwrap();
+                }
+                let head = "Connection: close\r\nContent-Length: 2";
+                write!(stream, "HTTP/1.1 {status}\r\n{head}\r\n\r\nok").unwrap();
             }
         });
         Mock { url, requests }
@@ -86,7 +102,8 @@ fn site(mock: &Mock, config: &str) -> Site {
 
 fn configured(site: &Site, script: &str) -> Tasklock {
     let config = site.scratch.file("config.toml");
-    site.script(script).env("TASKLOCK_CONFIG", config)
+    let script = site.script(script).env("HOME", site.scratch.path());
+    script.env("TASKLOCK_CONFIG", config)
 }
 
 fn fail_with_hostile_name(site: &Site) {
@@ -98,7 +115,7 @@ fn fail_with_hostile_name(site: &Site) {
 
 #[test]
 fn slack_gets_names_and_reasons_as_plain_text() {
-    let mock = Mock::start();
+    let mock = Mock::refusing(&BUSY);
     let site = site(&mock, &blocks("docs/monitoring.md", "Slack")[1]);
     fail_with_hostile_name(&site);
 
@@ -121,7 +138,7 @@ fn slack_gets_names_and_reasons_as_plain_text() {
 
 #[test]
 fn ntfy_gets_the_message_as_the_body() {
-    let mock = Mock::start();
+    let mock = Mock::refusing(&BUSY);
     let site = site(&mock, &block("docs/monitoring.md", "ntfy"));
     fail_with_hostile_name(&site);
 
@@ -163,13 +180,8 @@ fn a_hook_can_wait_for_the_third_failure() {
 
 #[test]
 fn an_outage_causes_one_message_for_all_jobs() {
-    let mock = Mock::start();
+    let mock = Mock::refusing(&[ACCEPTED, ACCEPTED, "403 Forbidden"]);
     let site = site(&mock, &blocks("docs/monitoring.md", "Fewer messages")[1]);
-    let config = site.scratch.read("config.toml");
-    let private = format!("local:{}", site.scratch.path().display());
-    site.scratch
-        .write("config.toml", config.replace("local:", &private));
-
     for _ in 0..2 {
         configured(&site, "tasklock --name job false")
             .run()
@@ -177,11 +189,77 @@ fn an_outage_causes_one_message_for_all_jobs() {
         mock.only_request();
     }
 
+    // The first message is refused, so it must not hold back the second.
     site.server.kill();
-    let jobs = "for job in a b c; do tasklock --name $job --store-timeout 0.1 true & done; wait";
+    let jobs = "for job in a b c; do tasklock --name $job --store-timeout 0.1 true; done";
     let outage = configured(&site, jobs).run();
-    assert!(!outage.stderr.contains("hook"), "{outage}");
-    assert!(mock.only_request().body.contains("cannot reach"));
+    assert_eq!(outage.stderr.matches("hook").count(), 1, "{outage}");
+    assert!(mock.only_request().body.contains(r#"\"b\" on "#));
+
+    configured(&site, "tasklock --name job --url-file missing true").run();
+    mock.only_request();
+}
+
+#[test]
+fn three_hosts_report_a_failure_a_final_failure_and_a_recovery() {
+    let site = Site::new();
+    let entry = cron::commands(&site, &blocks("README.md", "Cron")[0]).remove(0);
+    let hook = r#"echo "$TASKLOCK_EVENT/$TASKLOCK_RETRY $TASKLOCK_MESSAGE" >>sent"#;
+
+    // The job starts its work once all hosts are there.
+    let night = |job: &str| {
+        site.job(
+            "backup.sh",
+            &format!("until [ -e go ]; do sleep 0.02; done\n{job}"),
+        );
+        let _ = fs::remove_file(site.scratch.file("go"));
+        let runs = ["web1", "web2", "web3"].map(|host| {
+            let run = cron::cron(&site, &entry).directory(site.scratch.path());
+            let run = run.env("TASKLOCK_HOLDER", format!("root@{host}"));
+            let run = run.env("TASKLOCK_NOTIFY_ALL", hook).start();
+            wait_until(|| {
+                let status = site.run("tasklock status backup").stdout;
+                let mut lines = status.lines();
+                lines.any(|line| line.contains(&format!("root@{host} pid")))
+            });
+            run
+        });
+        site.scratch.write("go", "");
+        for run in runs {
+            run.wait();
+        }
+    };
+    night("mkdir first || until [ -s sent ]; do sleep 0.02; done; exit 3");
+    night("exit 0");
+
+    // Here, all hosts have the same name, and jobs take less time than in the manual.
+    let without_durations = |text: &str| {
+        let mut text = text.to_owned();
+        for verb in ["exit 3 after ", "succeeded after "] {
+            let mut parts = Vec::from_iter(text.split(verb));
+            for part in &mut parts[1..] {
+                *part = part.trim_start_matches(|c: char| c.is_alphanumeric() || c == '.');
+            }
+            text = parts.join(verb);
+        }
+        text
+    };
+    let prefix = format!("{} (root@", tasklock::sys::host::name());
+    let sent = site
+        .scratch
+        .read("sent")
+        .replace(&prefix, "")
+        .replace(')', "");
+
+    let shown = block("docs/monitoring.md", "Does anyone have to get up?");
+    let expected = ["failed/yes", "failed/no", "recovered/"]
+        .iter()
+        .zip(shown.lines());
+    let expected = Vec::from_iter(expected.map(|(event, line)| format!("{event} {line}\n")));
+    assert_eq!(
+        without_durations(&sent),
+        without_durations(&expected.concat())
+    );
 }
 
 #[test]

@@ -66,7 +66,12 @@ fn a_stop_request_leaves_the_command_its_time_and_the_lock_is_released() {
     let request = Refresh::StopRequested(Holder::user("root@adm".to_owned()));
     assert_eq!(run.refreshed(Ok(request)), [TERM]);
     assert_eq!(run.signals_until(11_000), [(11_000, KILL)]);
-    assert_eq!(run.exit(KILLED), [Action::Release(lost(11_000))]);
+
+    let mut stopped = lost(11_000);
+    if let ReleaseReason::Ran(result) = &mut stopped {
+        result.is_neutral = true;
+    }
+    assert_eq!(run.exit(KILLED), [Action::Release(stopped)]);
 }
 
 #[test]

@@ -268,6 +268,7 @@ impl State {
             min_hold_until: now + millis(claim.min_hold),
             holder: claim.holder.clone(),
             skips: mem::take(&mut self.skips),
+            skip_tally: mem::take(&mut self.skip_tally),
             slots: claim.slots,
             wakes_on_signal: true,
             wakes_waiters: true,

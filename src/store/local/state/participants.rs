@@ -2,7 +2,7 @@
 //! participant.
 
 use super::State;
-use crate::model::{Claim, Participant, Refusal, Skip};
+use crate::model::{Claim, Participant, Refusal, Skip, SkipTally};
 
 impl State {
     /// Records a participant's latest request.
@@ -23,6 +23,7 @@ impl State {
     /// skip is counted in that slot's record too.
     fn count_skip(&mut self, who: &str, blocker: Option<u32>, now: u64) {
         self.skips += 1;
+        self.skip_tally.add(&SkipTally::one(false, now));
 
         if let Some(slot) = blocker.and_then(|number| self.slots.get_mut(&number)) {
             slot.blocked += 1;
@@ -31,7 +32,7 @@ impl State {
         }
     }
 
-    /// Records why a run was skipped. The skip count goes up only if the lock was unavailable, not
+    /// Records why a run was skipped. `skips` goes up only if the lock was unavailable, not
     /// if the run was unnecessary (for example under `--once-per`).
     pub fn record_skip(&mut self, participant: Participant, claim: &Claim, skip: &Skip, now: u64) {
         match skip {
@@ -43,7 +44,7 @@ impl State {
                 let held_by_run = skip.held().filter(|held| held.run().is_some());
                 self.count_skip(&participant.who, held_by_run.map(|held| held.slot), now);
             }
-            _ => {}
+            _ => self.skip_tally.add(&SkipTally::one(true, now)),
         }
 
         self.record_request(participant.skipped(skip));

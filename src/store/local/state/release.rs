@@ -45,6 +45,7 @@ impl State {
             // put the count back for the next holder to report.
             slot.ends = 0;
             self.skips += granted.skips;
+            self.skip_tally.add(&granted.skip_tally);
 
             // If the run is a step, its pipeline gets the rest of its reservation back.
             if let Some(reserved_until) = granted.reserved_until.filter(|&until| until > now) {
@@ -58,6 +59,7 @@ impl State {
         if finished_command(reason).is_some()
             && let Some(run) = self.ended.last_mut()
         {
+            run.is_neutral = result.is_neutral;
             run.exit_code = result.exit_code;
             run.last_line = result.last_line.clone();
             run.once_key = if result.outcome.is_success() {

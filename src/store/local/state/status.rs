@@ -1,8 +1,7 @@
 //! Builds the report that `tasklock status` and `tasklock list` show for a lock.
 
 use super::State;
-use super::history::failures_in_a_row;
-use crate::model::{PastRun, RunOutcome, Slot, Status};
+use crate::model::{PastRun, RunOutcome, Slot, Status, failures_in_a_row};
 
 impl State {
     /// Converts the state into a status report. The caller must first reconcile the state with the
@@ -26,6 +25,7 @@ impl State {
             limit: self.limit,
             last_success: self.last_success,
             skips: self.skips,
+            skip_tally: self.skip_tally,
             pause: self.pause.or(self.last_pause),
             participants: self.participants.into_values().collect(),
             ..Status::default()

@@ -42,7 +42,9 @@ impl State {
 
     /// Records the slot's run as having lost the lock, and resets the slot with a new fencing token.
     pub fn free_by_force(&mut self, number: u32, now: u64) {
-        self.append_to_history(number, RunOutcome::Lost, now);
+        if let Some(run) = self.append_to_history(number, RunOutcome::Lost, now) {
+            run.is_neutral = true;
+        }
         let Some(slot) = self.slots.get_mut(&number) else {
             return;
         };

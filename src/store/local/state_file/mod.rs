@@ -27,11 +27,11 @@ pub use self::watch::StateWatch;
 use super::error::{Action, Error, IoContext, Result};
 use super::now;
 use super::open::{AtPath, find_at_path, got_lock, open, open_or_create, protect_from_tmpfiles};
-use super::state::{State, failures_in_a_row};
+use super::state::State;
 use crate::model::duration::millis;
 use crate::model::limits::HISTORY_MAX;
 use crate::model::record::READER;
-use crate::model::{Detail, Participant, PastRun, RunOutcome};
+use crate::model::{Assessment, Detail, Participant, PastRun, RunOutcome, failures_in_a_row};
 use crate::sys::Tick;
 use crate::sys::file::owner_of_flock;
 use crate::sys::file_system::current_length;
@@ -204,13 +204,13 @@ impl StateFile {
     }
 
     fn write_state(&mut self) -> io::Result<()> {
-        // If the newest run failed, add the number of consecutive failures to its record. Ignore
-        // errors, because readers can also work out that number from the history.
-        if ends_in_failure(&self.state.ended)
-            && let Ok(failures) = self.count_failures()
+        // Record what the newest run means for the series of failures. Ignore errors, because
+        // readers can also work out the number of failures from the history.
+        if !self.state.ended.is_empty()
+            && let Ok(before) = self.count_failures(1)
             && let Some(newest) = self.state.ended.last_mut()
         {
-            newest.failures = Some(failures);
+            newest.continue_series(before);
         }
 
         // If compacting fails, appending may still work, and the next write tries to compact again.
@@ -295,8 +295,8 @@ impl StateFile {
     }
 
     /// Returns the run history from `since` (Unix time in milliseconds) onward, oldest first. This
-    /// includes runs that haven't been written yet. If the newest run failed, its record includes
-    /// the number of consecutive failures.
+    /// includes runs that haven't been written yet. Unless the newest run was a success, its record
+    /// includes the number of consecutive failures.
     fn history(&self, since: u64) -> io::Result<Vec<PastRun>> {
         let current = State {
             ended: [&self.recorded_runs[..], &self.state.ended[..]].concat(),
@@ -308,25 +308,25 @@ impl StateFile {
         let newest_first = iter::once(current).chain(lines::states(&earlier_lines).rev());
         let mut runs = lines::collect_history(newest_first, since);
 
-        if ends_in_failure(&runs)
-            && let Some(newest) = runs.last_mut()
+        if let Some(newest) = runs.last_mut()
+            && newest.assessment() != Assessment::Success
             && newest.failures.is_none()
         {
-            newest.failures = Some(self.count_failures()?);
+            newest.failures = Some(self.count_failures(0)?);
         }
         Ok(runs)
     }
 
     /// Counts the consecutive failures at the end of the history, including runs that haven't been
-    /// written yet.
-    fn count_failures(&self) -> io::Result<u32> {
+    /// written yet, but without the `left_out` newest runs.
+    fn count_failures(&self, left_out: usize) -> io::Result<u32> {
         let earlier_lines = read_range(&self.file, last_bytes(READ_MAX_BYTES, self.span.start))?;
         let earlier_runs = lines::states(&earlier_lines).flat_map(|state| state.ended);
 
         let runs = earlier_runs
             .chain(self.recorded_runs.iter().cloned())
             .chain(self.state.ended.iter().cloned());
-        Ok(failures_in_a_row(runs.rev()))
+        Ok(failures_in_a_row(runs.rev().skip(left_out)))
     }
 
     /// Returns the latest request of each participant, including requests that aren't written yet.
@@ -336,10 +336,6 @@ impl StateFile {
         let unwritten = self.state.participants.clone();
         Ok(lines::collect_participants(written.chain(unwritten)))
     }
-}
-
-fn ends_in_failure(runs: &[PastRun]) -> bool {
-    runs.last().is_some_and(|run| !run.outcome.is_success())
 }
 
 /// Finds the current state in a file of `length` bytes. Returns `None` if the file is corrupt.

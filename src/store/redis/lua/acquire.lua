@@ -59,6 +59,7 @@
 --- @include "lib/lock"
 --- @include "lib/slots"
 --- @include "lib/history"
+--- @include "lib/skips"
 --- @include "lib/participants"
 --- @include "lib/queue"
 --- @include "lib/once"
@@ -292,7 +293,12 @@ end
 
 --- Skips the run for a reason from `reason_to_give_up`, and returns the result.
 local function give_up(keys, request, lock, survey, vacancy, reason, detail, now)
-  if reason == 'min_hold' then count_skip(keys, request.holder, survey.min_hold, now) end
+  if reason == 'min_hold' then
+    count_skip(keys, request.holder, survey.min_hold, now)
+  else
+    count_other_skip(keys, request.holder, now)
+  end
+
   local blocker = detail
   if reason == 'outdated' then blocker = detail.holder end
   record_request(keys, request, reason, blocker, now)
@@ -399,6 +405,7 @@ local function grant(keys, request, lock, survey, vacancy, now, micros)
     closed_until = now + request.min_hold,
     holder = request.holder,
     skips = lock.skips,
+    skip_tally = take_tally(keys),
     slots = request.slots,
     nested_in = vacancy.nested_in,
     -- Store the earlier run's crash, so that a repeated request gets the same reply.

@@ -11,7 +11,7 @@
 --   token, holder  As for acquire.lua. `tasklock release` knows only the token, so its holder.id is "".
 --   slot           The run's copy of its slot from the last reply. Optional.
 --   outcome        How the run finished. It is missing if the run gave up before it had the lock.
---   is_success, exit_code, last_line, ended_at
+--   is_success, is_neutral, exit_code, last_line, ended_at
 --                  Details of the outcome. `ended_at` uses this server's clock.
 --   is_skipped     Whether the run gave up because its --wait ran out.
 --   is_answered    Whether all of the run's acquire requests were answered, so that none can still arrive.
@@ -25,7 +25,8 @@
 --   lost: expired, freed or taken_over(slot)
 --   newer                   Only a later version of tasklock may use this lock.
 --
--- If the run's result is recorded, the reply's attachment is the number of failed runs in a row.
+-- If the run's result is recorded, the reply's attachment is the length of the series of failures that the
+-- run belongs to or has ended.
 
 --- @include "lib/limits"
 --- @include "lib/records"
@@ -34,6 +35,7 @@
 --- @include "lib/lock"
 --- @include "lib/own_slot"
 --- @include "lib/history"
+--- @include "lib/skips"
 --- @include "lib/participants"
 --- @include "lib/queue"
 --- @include "lib/once"
@@ -93,6 +95,7 @@ local function free_slot(keys, request, lock, slot, now)
     -- The run never used its grant. Give the lock back the count of skipped runs that the grant moved into
     -- the slot.
     increment(keys, 'skips', slot.skips or 0)
+    add_to_tally(keys, checked_tally(slot.skip_tally))
   end
 
   slot.ends = 0
@@ -235,13 +238,6 @@ local function after_failure(keys, request, lock, slot, now)
   return 'released'
 end
 
---- Returns the number of failed runs in a row, or nil if the caller has no result.
-local function count_failures(keys, request)
-  if not request.outcome then return nil end
-  if request.is_success then return 0 end
-  return failures_in_a_row(keys, natural(redis.call('HGET', keys.state, 'runs')) or 0)
-end
-
 local function main()
   local keys = read_keys(1)
   local request = read_request()
@@ -264,6 +260,7 @@ local function main()
   if is_late then
     request.outcome = 'lost'
     request.is_success = false
+    request.is_neutral = false
   end
 
   local mark = keys.released and redis.call('GET', keys.released)
@@ -293,7 +290,7 @@ local function main()
   elseif has_command_started(request) and not request.is_success then
     result = after_failure(keys, request, lock, slot, now)
   end
-  return finish(keys, now, result, count_failures(keys, request))
+  return finish(keys, now, result, request.outcome and series_length(keys, request.holder.id))
 end
 
 return main()

@@ -56,7 +56,7 @@ local function carry_over_steps(keys, old_fence, new_fence)
 end
 
 local function free_by_force(keys, lock, slot, now)
-  if slot.token and slot.ends > 0 then append_to_history(keys, slot, {outcome = 'lost'}, now) end
+  if slot.token and slot.ends > 0 then append_to_history(keys, slot, {outcome = 'lost', is_neutral = true}, now) end
 
   -- Increase the fencing token. Otherwise the old holder could assume that the server had lost its data,
   -- and take the slot back.

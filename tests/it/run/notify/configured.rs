@@ -6,6 +6,7 @@ use std::path::PathBuf;
 
 use super::RECORD;
 use crate::support::rights::needs;
+use crate::support::site::TASKLOCK;
 use crate::support::site::refused;
 use crate::support::stores::{Host, on_both_stores};
 use crate::support::tasklock::Tasklock;
@@ -209,5 +210,22 @@ fn no_error_quotes_a_hook() {
         (&["--name=x", "--notify"], "--notify needs a value"),
     ] {
         refused(&Tasklock::new().args(args).run(), 64, fragment);
+    }
+}
+
+#[test]
+fn a_cron_job_takes_the_hook_from_the_daemon_along_with_the_url() {
+    needs!(LinuxHost);
+    let host = Host::with_lock_files();
+    let daemon = host.work.program("cron", fs::read("/bin/sh").unwrap());
+
+    for (options, is_sent) in [("", true), ("--notify ''", false)] {
+        let entry = format!("env -i PATH=/usr/bin:/bin {TASKLOCK} --name job {options} false; :");
+        let cron = Tasklock::instead(daemon.to_str().unwrap()).args(["-c", &entry]);
+        let cron = cron
+            .env("TASKLOCK_URL", &host.url)
+            .env("TASKLOCK_NOTIFY", RECORD);
+        cron.directory(host.work.path()).run().expect_silent();
+        assert_eq!(host.take_sent().len(), usize::from(is_sent));
     }
 }

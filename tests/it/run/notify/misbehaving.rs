@@ -23,7 +23,12 @@ fn a_failed_hook_is_reported_in_one_line_that_does_not_quote_it() {
     let host = Host::with_lock_files();
     for (hook, problem) in [
         ("echo reply; echo error >&2; exit 22", "exited with 22"),
-        ("https://hooks.example.com/secret", "exited with 127"),
+        ("./secret", "exited with 127"),
+        (
+            "https://hooks.example.com/secret?a=1&b=2",
+            "is a URL, but has to be a shell command, such as: \
+             curl -fsS --data-raw \"$TASKLOCK_MESSAGE\" URL",
+        ),
         ("echo 'secret", "exited with 2"),
         ("kill $$", "was killed by TERM"),
     ] {
@@ -73,6 +78,17 @@ fn a_signal_ends_the_hook() {
         run.expect_code(3).expect_in_stderr("hook was stopped");
         wait_until(|| run.survivors().is_empty());
     }
+}
+
+#[test]
+fn a_hook_that_is_sending_may_finish_after_sigterm() {
+    let host = Host::with_lock_files();
+    let hook = "kill $PPID; sleep 0.2; echo done >finished";
+    failing_job(&host, "", hook)
+        .run()
+        .expect_code(3)
+        .expect_silent();
+    assert_eq!(host.work.read("finished"), "done\n");
 }
 
 #[test]

@@ -14,6 +14,8 @@ use crate::support::tasklock::Tasklock;
 use crate::support::wait_until;
 
 mod configured;
+mod early;
+mod events;
 mod misbehaving;
 mod nested;
 
@@ -24,6 +26,10 @@ impl Host {
     /// Like [`Host::tasklock`], but with a hook that records each notification.
     fn notifying(&self, args: &str) -> Tasklock {
         self.tasklock(args).env("TASKLOCK_NOTIFY", RECORD)
+    }
+
+    fn notifying_all(&self, args: &str) -> Tasklock {
+        self.tasklock(args).env("TASKLOCK_NOTIFY_ALL", RECORD)
     }
 
     /// The notifications since the last call.
@@ -93,7 +99,10 @@ fn the_hook_gets_the_report_and_a_message_after_the_lock_is_released() {
         run.run().expect_code(3).expect_silent();
 
         let mut input: Value = serde_json::from_str(&host.work.read("input")).unwrap();
-        let text = input.as_object_mut().unwrap().remove("text").unwrap();
+        let fields = input.as_object_mut().unwrap();
+        assert_eq!(fields.remove("event").unwrap(), "failed");
+        assert_eq!(fields.remove("retry").unwrap(), Value::Null);
+        let text = fields.remove("text").unwrap();
         let text = text.as_str().unwrap();
         let report: Value = serde_json::from_str(&host.work.read("report")).unwrap();
         assert_eq!(input, report);
@@ -196,7 +205,7 @@ fn a_lost_lock_is_reported() {
     job.end().expect_code(79);
     host.expect_sent("lost its lock after ");
 
-    let job = Job::start(host.notifying("--name job --ttl 6s"));
+    let job = Job::start(host.notifying("--name third --ttl 6s"));
     server.kill();
     job.end().expect_code(79);
     assert_eq!(host.expect_sent("lost its lock after ")["failures"], "");
@@ -223,6 +232,12 @@ fn a_store_that_cannot_be_used_is_reported_without_a_count() {
         host.notifying(&args).arg("true").run().expect_code(code);
 
         let sent = host.expect_sent(fragment);
+        let event = if code == 77 {
+            "misconfigured"
+        } else {
+            "unavailable"
+        };
+        assert_eq!(sent["event"], event);
         assert_eq!(sent["failures"], "");
         assert!(!sent.to_string().contains("secret"), "{sent}");
     }
@@ -241,19 +256,20 @@ fn only_one_of_many_waiters_reports_a_crash() {
         for waiter in waiters {
             waiter.wait().expect_code(0);
         }
-        let sent = host.expect_sent("the previous run (root@web3) had crashed");
-        assert_eq!(sent["success"], true);
-        assert_eq!(sent["failures"], "0");
+        let sent = host.expect_sent("the previous run (root@web3");
+        assert_eq!(sent["failures"], "1");
     });
 }
 
 #[test]
-fn a_crash_and_a_failure_share_one_message() {
+fn a_crash_and_a_failure_are_two_incidents() {
     on_both_stores(|host| {
         host.crash("job", "");
         host.notifying("--name job false").run().expect_code(1);
-        let sent = host.expect_sent("; it found that the previous run");
-        assert_eq!(sent["failures"], "2");
+
+        let sent = host.take_sent();
+        let events = Vec::from_iter(sent.iter().map(|sent| [&sent["event"], &sent["failures"]]));
+        assert_eq!(events, [["crashed", "1"], ["failed", "2"]]);
     });
 }
 

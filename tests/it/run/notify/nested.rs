@@ -9,8 +9,14 @@ fn a_failure_is_reported_by_the_innermost_run_that_has_a_hook() {
     on_both_stores(|host| {
         for (script, reporters) in [
             ("exec $T --name b -- $T --name c false", &["c"][..]),
-            ("$T --name b sh -c 'kill -SEGV $$'; exit $?", &["b"]),
-            ("$T --name b --max-runtime 0.1 sleep 600", &["b"]),
+            ("exec $T --name b sh -c 'kill -SEGV $$'", &["b"]),
+            // The script may have tolerated the failure, and then failed by itself.
+            ("$T --name b false; false", &["b", "a"]),
+            (
+                "$T --name b --once-key k true; $T --name b --once-key k true; exit $?",
+                &[],
+            ),
+            ("exec $T --name b --max-runtime 0.1 sleep 600", &["b"]),
             ("$T --name b false || true", &["b"]),
             ("$T --name b --notify '' false", &["a"]),
             ("$T --name b --notify false false", &["a"]),
@@ -53,6 +59,14 @@ fn a_crash_of_nested_runs_is_reported_once() {
         let run = host.notifying("--name a").sh("$T --name b true").run();
         run.expect_code(0);
         host.expect_sent("had crashed");
+
+        // Another hook may reach other people.
+        host.crash("a", "");
+        host.crash("b", "");
+        let script = "$T --name b --notify 'echo >other' true";
+        host.notifying("--name a").sh(script).run().expect_code(0);
+        host.expect_sent("had crashed");
+        assert!(host.work.file("other").exists());
     });
 }
 

@@ -20,7 +20,7 @@ fn run_job(at: &Location, how: ReleaseReason) -> Option<u32> {
     let mut run = Run::new(at, "a");
     run.wait_for_grant();
     run.end(how);
-    run.store.failures_in_a_row()
+    run.store.series_length()
 }
 
 /// Frees the slot of `run` in the way that the kernel or the guard does after SIGKILL.
@@ -40,8 +40,9 @@ fn failures_are_counted_beyond_the_history_until_a_run_succeeds(at: &Location) {
     }
     assert_eq!(observer.status().failures_in_a_row, failures);
 
-    assert_eq!(run_job(at, SUCCEEDED), Some(0));
+    assert_eq!(run_job(at, SUCCEEDED), Some(failures));
     assert_eq!(observer.status().failures_in_a_row, 0);
+    assert_eq!(run_job(at, SUCCEEDED), Some(0));
     assert_eq!(run_job(at, FAILED), Some(1));
 }
 
@@ -63,7 +64,7 @@ fn a_crash_counts_as_a_failure_and_one_run_learns_of_it(at: &Location) {
     }
 
     first.end(FAILED);
-    assert_eq!(first.store.failures_in_a_row(), Some(3));
+    assert_eq!(first.store.series_length(), Some(3));
 }
 
 fn a_crash_that_a_skipped_run_has_reported_is_marked(at: &Location) {

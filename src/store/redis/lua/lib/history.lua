@@ -3,6 +3,7 @@
 --- @include "limits"
 --- @include "records"
 --- @include "lock"
+--- @include "skips"
 
 local function history_field(number)
   return 'run:' .. number % HISTORY_MAX
@@ -26,6 +27,8 @@ local function past_run(slot, result, now)
     outcome = outcome,
     holder = slot.holder,
     skips = slot.skips or 0,
+    skip_tally = checked_tally(slot.skip_tally),
+    is_neutral = result.is_neutral or nil,
     stopped_by = slot.stop,
     blocked = slot.blocked,
     blocked_at = slot.blocked_at,
@@ -38,31 +41,62 @@ local function past_run(slot, result, now)
   return run
 end
 
-local function is_success(outcome)
-  return outcome == 'released' or table_or_empty(outcome).exit == 0
+--- Whether the run neither continues nor ends a series of failures. The Rust counterpart is
+--- `PastRun::assessment`.
+local function is_neutral(run)
+  return run.is_neutral == true or (run.outcome == 'lost' and type(run.stopped_by) == 'string')
+end
+
+local function is_success(run)
+  local has_succeeded = run.outcome == 'released' or table_or_empty(run.outcome).exit == 0
+  return has_succeeded and not is_neutral(run)
+end
+
+local function read_run(keys, number)
+  return decode(redis.call('HGET', keys.state, history_field(number)))
 end
 
 --- Returns the number of consecutive failed runs, counting back from run number `newest`.
 ---
---- A failed run's record normally includes this count, so only one record is read. Versions up to 0.7
---- don't write the count, so their runs are counted one by one.
+--- A run's record normally includes this count, so only one record is read. Versions up to 0.7 don't
+--- write the count, so their runs are counted one by one.
 local function failures_in_a_row(keys, newest)
   local failures = 0
   for number = newest, math.max(newest - HISTORY_MAX + 1, 1), -1 do
-    local run = decode(redis.call('HGET', keys.state, history_field(number)))
-    if not run.outcome or is_success(run.outcome) then break end
+    local run = read_run(keys, number)
+    if not run.outcome or is_success(run) then break end
 
     local recorded = natural(run.failures)
     if recorded then return failures + recorded end
-    failures = failures + 1
+    if not is_neutral(run) then failures = failures + 1 end
   end
   return failures
 end
 
+--- Returns the length of the series of failures that the run `id` belongs to or has ended, or nil if the run
+--- isn't in the history. The run is the newest one, unless it is repeating its release.
+local function series_length(keys, id)
+  if id == '' then return nil end
+
+  local newest = natural(redis.call('HGET', keys.state, 'runs')) or 0
+  for number = newest, math.max(newest - HISTORY_MAX + 1, 1), -1 do
+    local run = read_run(keys, number)
+    if table_or_empty(run.holder).id == id then return natural(run.failures) or natural(run.recovered_from) or 0 end
+  end
+  return nil
+end
+
 local function append_to_history(keys, slot, result, now)
   local number = increment(keys, 'runs', 1)
-
   local run = past_run(slot, result, now)
-  if not is_success(run.outcome) then run.failures = failures_in_a_row(keys, number - 1) + 1 end
+
+  local before = failures_in_a_row(keys, number - 1)
+  if is_neutral(run) then
+    run.failures = before
+  elseif not is_success(run) then
+    run.failures = before + 1
+  elseif before > 0 then
+    run.recovered_from = before
+  end
   redis.call('HSET', keys.state, history_field(number), cjson.encode(run))
 end

@@ -5,6 +5,7 @@
 --- @include "slot"
 --- @include "lock"
 --- @include "history"
+--- @include "skips"
 
 local function participant_field(who)
   return 'participant:' .. who
@@ -110,6 +111,7 @@ end
 local function count_skip(keys, holder, slot, now)
   if is_skip_recorded(keys, holder) then return end
   increment(keys, 'skips', 1)
+  add_to_tally(keys, {first = now, last = now})
   if not slot or not slot.token then return end
 
   slot.blocked = (natural(slot.blocked) or 0) + 1
@@ -120,6 +122,12 @@ local function count_skip(keys, holder, slot, now)
   -- If only a minimum hold was in the way, the slot's run has already finished. Update its history record
   -- too.
   if not is_occupied(slot, now) then copy_blocked_to_history(keys, slot) end
+end
+
+--- Counts a run that was skipped although the lock may have been free, for example because the job is done.
+local function count_other_skip(keys, holder, now)
+  if is_skip_recorded(keys, holder) then return end
+  add_to_tally(keys, {others = 1, first = now, last = now})
 end
 
 --- The stored `cause` of a run that was skipped because it was another waiter's turn. Despite the spelling,

@@ -11,6 +11,7 @@
 --               runs               how many runs have ever finished
 --               run:0 ... run:99   the last 100 of those runs
 --               skips              how many runs were skipped since the last grant
+--               skip_tally         when they were skipped, and how many more for other reasons
 --               success            when the last successful run or pipeline finished
 --               success_started    when that run started
 --               once               the results for --once-per, --once-since and --once-key

@@ -1,0 +1,103 @@
+//! The *messenger*: a helper process that runs hooks while tasklock is busy with the lock.
+//!
+//! The messenger is forked before tasklock has a lock file, an output pipe or any other helper, so
+//! a hook can't inherit them. It adopts the orphans of its hooks, so none of them is mistaken for a
+//! process of the job. If tasklock is killed, the messenger still delivers what it was given.
+
+use std::os::fd::AsFd;
+use std::time::Duration;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::helper::Helper;
+use super::hook::{self, HookError};
+use crate::sys::{Signal, SignalInbox, Tick, fork, process_control};
+
+/// How long the messenger may take for one message, in addition to the hook's time limit.
+const OVERHEAD: Duration = Duration::from_secs(5);
+
+/// Whether a hook succeeded, or else the text of its [`HookError`].
+type HookResult = Result<(), String>;
+
+pub struct Messenger<Message> {
+    helper: Helper<Message, HookResult>,
+    sent: u32,
+}
+
+impl<Message: Serialize + DeserializeOwned> Messenger<Message> {
+    /// Forks a messenger that calls `deliver` for each message, one after the other. Call this
+    /// before forking any other helper, because the messenger would keep that helper's channel open.
+    pub fn spawn(deliver: impl Fn(Message) -> Result<(), HookError>) -> Option<Self> {
+        let helper = Helper::spawn("lock-notify", |channel| {
+            // Keep out of the way of Ctrl-C and Ctrl-Z, which are meant for the job. If that fails,
+            // a message may be cut short, and is then repeated.
+            let _ = fork::start_session();
+            process_control::adopt_orphans();
+
+            while let Ok(message) = channel.receive() {
+                let result = deliver(message).map_err(|error| error.to_string());
+                // If tasklock is gone, nobody needs the result.
+                let _ = channel.send(&result);
+            }
+        });
+        Some(Messenger {
+            helper: helper.ok()?,
+            sent: 0,
+        })
+    }
+
+    /// Passes `message` on without waiting for its hook.
+    pub fn send(&mut self, message: &Message) {
+        if self.helper.resume() && self.helper.channel().send(message).is_ok() {
+            self.sent += 1;
+        }
+    }
+
+    /// Waits for the hooks, and returns their results in order. Results are missing at the end if
+    /// the messenger has died. The caller must not have a [`SignalInbox`] open.
+    ///
+    /// Signals are passed on to the messenger, so they limit a hook's time as they do for any hook.
+    /// That includes `earlier_signal`, which tasklock has received already, unless it was Ctrl-C.
+    pub fn finish(self, earlier_signal: Option<Signal>) -> Vec<HookResult> {
+        let mut results = Vec::new();
+        if self.sent == 0 {
+            return results;
+        }
+        let Ok(mut signals) = SignalInbox::open() else {
+            return results;
+        };
+
+        let channel = self.helper.channel();
+        let deadline = Tick::now() + (hook::TIME_LIMIT + OVERHEAD) * self.sent;
+        let mut signal = earlier_signal.filter(|&signal| hook::allows_grace(signal));
+
+        while results.len() < self.sent as usize {
+            match channel.try_receive() {
+                Ok(Some(result)) => {
+                    results.push(result);
+                    continue;
+                }
+                Ok(None) => {}
+                Err(_) => break,
+            }
+
+            while let Some(delivery) = signals.take() {
+                if hook::is_interruption(delivery.signal) {
+                    signal = Some(delivery.signal);
+                }
+            }
+            if self.helper.resume()
+                && let Some(signal) = signal.take()
+            {
+                signal.send(self.helper.pid());
+            }
+
+            let time_left = deadline.since(Tick::now());
+            if time_left.is_zero() || signals.wait(&[channel.as_fd()], Some(time_left)).is_err() {
+                break;
+            }
+        }
+        results
+    }
+}
