@@ -15,6 +15,7 @@ use crate::model::{
     Status, printable,
 };
 use crate::output::stdout::print;
+use crate::output::tokens::Tokens;
 use crate::output::{describe, shell};
 use crate::process::holder::{self, ReleaseError};
 use crate::sys::Pid;
@@ -37,7 +38,8 @@ fn end_reservation(name: &LockName, pipeline: &str, settings: &Settings) -> Resu
     let reply =
         client.retry(|store, timeout| store.admin().end_reservation(name, pipeline, timeout))?;
 
-    let pipeline = printable::escape(pipeline);
+    // The ID may be a token that was passed in the wrong place.
+    let pipeline = Tokens::probably_in([pipeline]).hide(&printable::escape(pipeline));
     match reply {
         EndReservation::Ended => print(&format!("{name}: no longer reserved for {pipeline}"))?,
         // This isn't an error, so that a pipeline's cleanup step can always run this command.

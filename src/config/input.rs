@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use super::trust::{Opened, Weaknesses};
+use super::trust::{Opened, Weaknesses, is_in_private_directory};
 use crate::model::{Failure, printable};
 use crate::pasted;
 use crate::sys::mailbox::Mailbox;
@@ -30,7 +30,6 @@ const WRITER_TIMEOUT_FACTOR: u32 = 12;
 const DESCRIPTOR_DIRECTORIES: [&str; 2] = ["/dev/fd", "/proc/self/fd"];
 
 const WORLD_READABLE: u32 = 0o004;
-const WORLD_SEARCHABLE: u32 = 0o001;
 
 /// The content of a file, or `None` if the file doesn't exist.
 type ReadResult = Result<Option<Input>, ReadError>;
@@ -215,15 +214,6 @@ fn exposure(file: &File, metadata: &Metadata, path: &Path) -> io::Result<Exposur
     } else {
         Ok(Exposure::PublicAndForeign)
     }
-}
-
-/// Whether one of the directories above a file keeps other users out.
-fn is_in_private_directory(path: &Path) -> bool {
-    let Ok(path) = path.canonicalize() else {
-        return false;
-    };
-    let mut directories = path.ancestors().skip(1).flat_map(Path::metadata);
-    directories.any(|directory| directory.mode() & WORLD_SEARCHABLE == 0)
 }
 
 /// Runs a blocking call in a thread, and fails with `problem` if it doesn't return in time. The call

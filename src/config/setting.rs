@@ -2,7 +2,7 @@
 
 use std::ffi::OsString;
 use std::fmt;
-use std::path::{self, PathBuf};
+use std::path::{self, Path, PathBuf};
 
 use super::url;
 use crate::cli::options::{self, RunOption, ValueKind};
@@ -49,7 +49,9 @@ impl RawSetting {
     pub(super) fn new(option: &'static RunOption, value: OsString, source: Source) -> RawSetting {
         // A URL in the place of a path stays as it is. Making it absolute would merge its slashes,
         // and nothing could then recognize it and hide its password.
-        let is_path = option.kind == ValueKind::Path && !value.to_string_lossy().contains("://");
+        let text = value.to_string_lossy();
+        let is_url = text.contains("://") || url::is_store_url_with_password(&text);
+        let is_path = option.kind == ValueKind::Path && (!is_url || Path::new(&value).exists());
         let is_passed_on = option.has_variable && !matches!(source, Source::File { .. });
 
         let value = if is_path && is_passed_on {
@@ -81,7 +83,7 @@ impl Origin {
     /// Fails if this setting's `value` is a store URL with a password. Use this for a value that is
     /// stored and shown exactly as it is, so that its password couldn't be hidden.
     pub(super) fn refuse_store_password(&self, value: &str) -> Result<(), Failure> {
-        if url::is_store_url_with_password(value) {
+        if value.contains("://") && url::is_store_url_with_password(value) {
             return Err(self.failure("the value is a store URL with a password (set url instead)"));
         }
         Ok(())

@@ -1,5 +1,6 @@
 //! The resolved configuration, as the rest of the program sees it.
 
+use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::time::Duration;
@@ -131,14 +132,18 @@ impl Settings {
             Some(location) => StoreKind::of(&location),
             None => StoreKind::Redis,
         };
-        let has_own_replace = self.layers.section_sets(lock, &[&options::REPLACE]);
+        let is_decided_by_section = self
+            .layers
+            .section_sets(lock, &[&options::REPLACE, &options::WAIT]);
         Ok(LockSettings {
             ttl: options.locking.ttl,
             timing: validate(
                 &options,
                 &merged,
                 store,
-                Purpose::Inspect { has_own_replace },
+                Purpose::Inspect {
+                    is_decided_by_section,
+                },
             )?,
             replicas: options.wait.replicas,
         })
@@ -184,6 +189,12 @@ impl Settings {
             Some(setting) => Err(setting.origin.failure(problem)),
             None => Ok(()),
         }
+    }
+
+    /// The values on the command line, including the lock name.
+    pub fn arguments(&self) -> impl Iterator<Item = Cow<'_, str>> {
+        let given = self.layers.command_line().iter();
+        given.map(|setting| setting.value.to_string_lossy())
     }
 
     /// The configuration files that tasklock looked for, lowest precedence first.

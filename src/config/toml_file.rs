@@ -166,7 +166,7 @@ impl<'a> Parser<'a> {
         if let Err(error) = name.get_ref().parse::<LockName>() {
             return Err(self.error(name, error));
         }
-        if url::is_store_url_with_password(name.get_ref()) {
+        if name.get_ref().contains("://") && url::is_store_url_with_password(name.get_ref()) {
             return Err(self.error(name, "a lock name must not be a store URL with a password"));
         }
         Ok(section)

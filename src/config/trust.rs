@@ -17,6 +17,7 @@ pub(super) const ROOT_UID: u32 = 0;
 
 const GROUP_WRITABLE: u32 = 0o020;
 const WORLD_WRITABLE: u32 = 0o002;
+const WORLD_SEARCHABLE: u32 = 0o001;
 
 /// In a directory with this mode bit, such as `/tmp`, users can replace only their own files.
 const STICKY: u32 = 0o1000;
@@ -128,7 +129,11 @@ impl Weaknesses {
         Vec::from_iter(paths.map(|path| shell::quote(&path.to_string_lossy())))
     }
 
-    fn add(&mut self, weakness: Weakness, path: &Path) {
+    fn add(&mut self, mut weakness: Weakness, path: &Path) {
+        if weakness == Weakness::WritableByEveryone && is_in_private_directory(path) {
+            weakness = Weakness::WritableBySome;
+        }
+
         let paths = self.paths.entry(weakness).or_default();
         if !paths.iter().any(|known| known == path) {
             paths.push(path.to_owned());
@@ -199,6 +204,15 @@ impl Weaknesses {
             self.add(Weakness::Foreign, path);
         }
     }
+}
+
+/// Whether one of the directories above a file keeps other users out.
+pub(super) fn is_in_private_directory(path: &Path) -> bool {
+    let Ok(path) = path.canonicalize() else {
+        return false;
+    };
+    let mut directories = path.ancestors().skip(1).flat_map(Path::metadata);
+    directories.any(|directory| directory.mode() & WORLD_SEARCHABLE == 0)
 }
 
 /// Resolves the symlinks in the directories above `path`, but not `path` itself.

@@ -40,9 +40,9 @@ pub(super) enum Purpose {
     Acquire,
     /// To check the configuration, with a command line that can't have options such as `--wait`.
     Inspect {
-        /// Whether the lock's own section sets `replace`. Elsewhere, the key is a default for the
-        /// jobs that wait, and those may have `--wait` on their command lines.
-        has_own_replace: bool,
+        /// Whether the lock's own section sets `replace` or `wait`. Otherwise, `replace` is a default
+        /// for the jobs that wait, and those may have `--wait` on their command lines.
+        is_decided_by_section: bool,
     },
 }
 
@@ -156,7 +156,7 @@ pub(super) fn check_replace(
             "{origin} needs --wait, as in --wait 10m"
         ))),
         Purpose::Inspect {
-            has_own_replace: true,
+            is_decided_by_section: true,
         } => Err(Failure::config(format!(
             "{origin} needs wait, as in wait = \"10m\""
         ))),

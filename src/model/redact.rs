@@ -5,8 +5,8 @@
 
 use std::ops::Range;
 
-/// Text that follows one of these markers is a private key or a token.
-const SECRET_MARKERS: [&str; 2] = ["-----BEGIN", "TASKLOCK_TOKEN="];
+const TOKEN_MARKER: &str = "TASKLOCK_TOKEN=";
+const PEM_MARKER: &str = "-----BEGIN";
 
 /// The characters that may surround a URL in a longer text.
 const QUOTES: [char; 5] = ['"', '\'', '<', '>', '`'];
@@ -14,12 +14,26 @@ const QUOTES: [char; 5] = ['"', '\'', '<', '>', '`'];
 /// Cuts `text` off at the first place where a secret may start. Use this when echoing a value that
 /// the user may have pasted in the wrong place.
 pub fn hide_secrets(text: &str) -> String {
-    cut_after(&cut_after(text, &SECRET_MARKERS), &["://"])
+    // A store URL is still recognizable with one slash, as in `unix:/run/redis.sock?pass=secret`.
+    let mut slashes = text.match_indices(":/").map(|(start, _)| start);
+    let has_store_url = slashes.any(|start| Scheme::at_end_of(&text[..start]) == Scheme::Store);
+    let url_marker = if has_store_url && !text.contains("://") {
+        ":/"
+    } else {
+        "://"
+    };
+
+    cut_after(text, &[TOKEN_MARKER, PEM_MARKER, url_marker])
 }
 
 /// Hides the credentials in text that people write for each other, and keeps its links readable.
 pub fn hide_credentials(text: &str) -> String {
-    hide_passwords(&cut_after(text, &SECRET_MARKERS))
+    let text = if text.contains("PRIVATE KEY") {
+        cut_after(text, &[TOKEN_MARKER, PEM_MARKER])
+    } else {
+        cut_after(text, &[TOKEN_MARKER])
+    };
+    hide_in_urls(&text, InDoubt::KeepLink)
 }
 
 fn cut_after(text: &str, markers: &[&str]) -> String {
@@ -45,15 +59,35 @@ pub fn hide_assigned_value(arg: &str) -> Option<String> {
 /// Hides the credentials of every URL in `text`, as in `redis://user:…@host` or
 /// `https://host/?token=…`, and keeps the rest.
 pub fn hide_passwords(text: &str) -> String {
+    hide_in_urls(text, InDoubt::Hide)
+}
+
+/// What to do with `https://a:1/b@c`, which has either a port or a password with a slash in it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum InDoubt {
+    KeepLink,
+    Hide,
+}
+
+fn hide_in_urls(text: &str, in_doubt: InDoubt) -> String {
     let mut hidden = String::new();
     let mut rest = text;
 
     while let Some((before, after_scheme)) = rest.split_once("://") {
+        let is_whole_text = hidden.is_empty() && !before.contains(char::is_whitespace);
+        let secret = match Scheme::at_end_of(before) {
+            // A store URL that was put in the wrong place may have any character in its password.
+            Scheme::Store if is_whole_text && before.starts_with(char::is_alphabetic) => {
+                password_before(after_scheme, after_scheme.rfind('@'))
+            }
+            scheme => secret_in_login(scheme, after_scheme, in_doubt),
+        };
+
         hidden += before;
         hidden += "://";
         rest = after_scheme;
 
-        if let Some(secret) = secret_in_login(Scheme::at_end_of(before), rest) {
+        if let Some(secret) = secret {
             hidden += &rest[..secret.start];
             hidden.push('…');
             rest = &rest[secret.end..];
@@ -70,8 +104,8 @@ pub fn hide_passwords(text: &str) -> String {
 enum Scheme {
     /// Special characters in the credentials are escaped, and a lone user name is an access token.
     Web,
-    /// Any `@` ends the credentials, because it can't occur after the host.
-    Redis,
+    /// tasklock accepts unescaped characters in the password.
+    Store,
     Other,
 }
 
@@ -82,8 +116,8 @@ impl Scheme {
 
         if name == "http" || name == "https" {
             Scheme::Web
-        } else if name.contains("redis") || name.contains("valkey") {
-            Scheme::Redis
+        } else if name.contains("redis") || name.contains("valkey") || name == "unix" {
+            Scheme::Store
         } else {
             Scheme::Other
         }
@@ -91,24 +125,34 @@ impl Scheme {
 }
 
 /// Finds the password in `text`, which is what follows a URL's `://`.
-fn secret_in_login(scheme: Scheme, text: &str) -> Option<Range<usize>> {
+fn secret_in_login(scheme: Scheme, text: &str, in_doubt: InDoubt) -> Option<Range<usize>> {
     let word = text.split(char::is_whitespace).next()?;
     let url = word.split(QUOTES).next()?;
     let authority = url.split(['/', '?', '#']).next()?;
 
-    let end = match (authority.rfind('@'), scheme) {
-        (Some(at_sign), Scheme::Web) if !authority[..at_sign].contains(':') => {
-            return Some(0..at_sign);
-        }
-        (Some(at_sign), Scheme::Web) => at_sign,
-        (Some(at_sign), _) if !authority[..at_sign].contains(':') => return None,
-        (None, Scheme::Redis) if is_address(authority) && !url.contains('@') => return None,
-        (None, Scheme::Web | Scheme::Other) if is_address(authority) => return None,
+    let login = authority.rsplit_once('@').map(|(login, _)| login);
+    let has_path = url[authority.len()..].starts_with('/');
+    let is_link = scheme == Scheme::Web && has_path && in_doubt == InDoubt::KeepLink;
 
-        // The password may contain any unescaped character, so it reaches as far as it can.
-        (None, Scheme::Redis) if !word.contains('@') => text.rfind('@')?,
-        _ => word.rfind('@')?,
+    let at_sign = match login {
+        Some(token) if !token.contains(':') => {
+            return (scheme == Scheme::Web).then_some(0..token.len());
+        }
+        Some(login) if scheme == Scheme::Web => Some(login.len()),
+        None if !authority.contains(':') => None,
+        None if is_address(authority) && is_link => None,
+        None if is_address(authority) => url.rfind('@'),
+
+        // The password may contain any unescaped character, so it reaches as far as it can. Without
+        // a user name, this can't be a host and a port, so even a space doesn't end the password.
+        _ if text.starts_with(':') => word.rfind('@').or(text.rfind('@')),
+        _ => word.rfind('@'),
     };
+    password_before(text, at_sign)
+}
+
+fn password_before(text: &str, at_sign: Option<usize>) -> Option<Range<usize>> {
+    let end = at_sign?;
     Some(text[..end].find(':')? + 1..end)
 }
 
@@ -128,38 +172,43 @@ fn is_address(authority: &str) -> bool {
 /// Hides the values of options such as `password=` if `word` is a URL.
 fn hide_secret_options(word: &str) -> String {
     let url = word.trim_end();
-    let Some((address, query)) = url
-        .split_once('?')
-        .filter(|(address, _)| address.contains("://"))
-    else {
+    if !url.contains(":/") {
         return word.to_owned();
-    };
+    }
 
-    let mut options: Vec<String> = Vec::new();
+    // Each part but the first starts with its delimiter.
+    let starts = Vec::from_iter(url.match_indices(['?', '&', '#']).map(|(start, _)| start));
+    let ends = starts.iter().copied().skip(1).chain([url.len()]);
+
+    let mut hidden = url[..starts.first().copied().unwrap_or(url.len())].to_owned();
     let mut is_in_secret = false;
-    for option in query.split('&') {
-        match option.split_once('=') {
-            Some((name, _)) if is_secret_option(name) => {
+    for (&start, end) in starts.iter().zip(ends) {
+        let part = &url[start..end];
+        match part.split_once('=') {
+            Some((name, _)) if is_secret_option(&name[1..]) => {
                 is_in_secret = true;
-                options.push(format!("{name}=…"));
+                hidden += &format!("{name}=…");
             }
-            // This is the second half of a password that contains an unescaped `&`.
-            None if is_in_secret => {}
-            _ => {
+            Some(_) if part.starts_with('&') => {
                 is_in_secret = false;
-                options.push(option.to_owned());
+                hidden += part;
             }
+            // This is the rest of a password that contains an unescaped delimiter.
+            _ if is_in_secret => {}
+            _ => hidden += part,
         }
     }
-    format!("{address}?{}{}", options.join("&"), &word[url.len()..])
+    hidden + &word[url.len()..]
 }
 
 fn is_secret_option(name: &str) -> bool {
-    const NAMES: [&str; 3] = ["pass", "auth", "sig"];
-    const ENDINGS: [&str; 5] = ["password", "token", "secret", "signature", "key"];
+    // These only count as whole words, so that `bypass` and `issueKey` stay readable.
+    const WORDS: [&str; 6] = ["pass", "pwd", "auth", "sig", "key", "apikey"];
+    const ENDINGS: [&str; 5] = ["password", "passwd", "token", "secret", "signature"];
 
     let name = name.to_ascii_lowercase();
-    NAMES.contains(&name.as_str()) || ENDINGS.iter().any(|ending| name.ends_with(ending))
+    let last_word = name.rsplit(['_', '-']).next().unwrap_or_default();
+    WORDS.contains(&last_word) || ENDINGS.iter().any(|ending| name.ends_with(ending))
 }
 
 #[cfg(test)]
@@ -181,6 +230,11 @@ mod tests {
             ("redis://u:1/c@h", "redis://u:…@h"),
             ("see redis://:a\"b c@h now", "see redis://:…@h now"),
             ("redis://:a@b/'c@h", "redis://:…@h"),
+            ("at postgres://app:123/pw@db/x", "at postgres://app:…@db/x"),
+            ("at https://app:12#pw@db", "at https://app:…@db"),
+            ("redis://app:12 pw@h", "redis://app:…@h"),
+            ("unix:///s&pass=pw", "unix:///s&pass=…"),
+            ("https://h/#access_token=t", "https://h/#access_token=…"),
             ("https://t0ken@h/x", "https://…@h/x"),
             ("unix:///s?pass=a?b&c&db=1 x", "unix:///s?pass=…&db=1 x"),
             ("https://h/?id=7&api_token=t", "https://h/?id=7&api_token=…"),
@@ -190,15 +244,22 @@ mod tests {
             ),
         ] {
             assert_eq!(hide_passwords(text), shown);
+            assert_eq!(hide_credentials(text), shown);
         }
 
         for text in [
             "http://h:8080/send?to=ops@example.com&bypass=1",
             "cannot reach redis+sentinel://a:1,b:2/m: held by root@web1",
-            "redis://[::1]:6379, says root@web1",
+            "https://h/view?projectKey=OPS&issueKey=OPS-12",
+            "flush redis://cache:$PORT today, then ask ops@example.com",
+            "replace -----BEGIN CERTIFICATE----- blocks",
+            "at redis://[::1]:6379, says root@web1",
             r#"{"url":"redis://h:1","who":"root@web1"}"#,
         ] {
-            assert_eq!(hide_passwords(text), text);
+            assert_eq!(hide_credentials(text), text);
         }
+
+        // Nobody has vouched for a program's output, so a doubtful link is hidden there.
+        assert_eq!(hide_passwords("https://a:1/pw@h"), "https://a:…@h");
     }
 }

@@ -19,8 +19,7 @@ pub enum Password {
 pub fn password(url: &str) -> Option<Password> {
     let (scheme, rest) = split_scheme(url);
     if !is_store_url(url) {
-        let authority = rest.strip_prefix("//")?.split(['/', '?', '#']).next()?;
-        return has_login_password(authority).then_some(Password::InLogin);
+        return foreign_password(rest.strip_prefix("//")?);
     }
 
     // An `@` is never valid after a Redis server's address, so it ends the credentials even if they
@@ -48,6 +47,27 @@ pub fn password(url: &str) -> Option<Password> {
     } else {
         None
     }
+}
+
+/// Finds the password in what follows the `//` of a URL that isn't a store's.
+fn foreign_password(rest: &str) -> Option<Password> {
+    let authority = rest.split(['/', '?', '#']).next()?;
+
+    // If the colon isn't followed by a port, or by a shell variable that stands for one, it starts a
+    // password that contains an unescaped delimiter.
+    let is_port = |text: &str| text.contains(['$', ']']) || text.parse::<u16>().is_ok();
+    let is_cut_short = !authority.contains('@')
+        && authority
+            .rsplit_once(':')
+            .is_some_and(|(_, port)| !is_port(port));
+    if has_login_password(if is_cut_short { rest } else { authority }) {
+        return Some(Password::InLogin);
+    }
+
+    let mut options = rest.split(['?', '&']).skip(1);
+    let has_option =
+        options.any(|option| option.starts_with("password=") || option.starts_with("pass="));
+    has_option.then_some(Password::InOtherOption)
 }
 
 /// Whether `text` is a store URL with a password, in any of the forms that [`find_url`] accepts.

@@ -139,7 +139,7 @@ impl Notification<'_> {
 
     /// Hides lock tokens and the passwords in URLs.
     fn without_secrets(&self, text: &str) -> String {
-        redact::hide_passwords(&self.tokens.hide(text))
+        redact::hide_credentials(&self.tokens.hide(text))
     }
 }
 

@@ -107,6 +107,7 @@ fn config_checks_the_store_of_every_section() {
 #[test]
 fn a_file_that_everyone_can_change_cannot_set_a_report() {
     let host = Host::with_lock_files();
+    set_mode(host.work.path(), 0o755);
     fs::create_dir(host.work.file("a b")).unwrap();
     let config = host.work.file("a b/config.toml");
     let run = |modes: [u32; 2], more: &str, options: &str| {
@@ -147,6 +148,10 @@ fn a_file_that_everyone_can_change_cannot_set_a_report() {
         run(modes, "", "").expect_code(0).expect_silent();
         assert!(host.work.read("precious").contains("\"outcome\""));
     }
+
+    // Nobody else can get at a file in a private directory.
+    set_mode(host.work.path(), 0o700);
+    run([0o666, 0o777], "", "").expect_code(0).expect_silent();
 
     let hook = run([0o664, 0o775], "notify = 'true'", "");
     refused(&hook, 0, &[&format!("(chmod go-w {file} {directory})")]);

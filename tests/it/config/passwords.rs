@@ -158,6 +158,7 @@ fn a_url_that_only_resembles_one_with_a_password_may_be_public() {
         "notify = 'true http://h:8080/send?to=ops@example.com'",
         "notify = 'true http://h:8080/send?bypass=1'",
         "lock.other = {url='redis://h:1',holder='ops@example.com'}",
+        "notify = 'true http://$HOST:$PORT/send?to=ops@example.com'",
         "lock.other.url = 'local:///srv/a:b@c'",
     ] {
         run(line).expect_code(0).expect_silent();
@@ -167,6 +168,7 @@ fn a_url_that_only_resembles_one_with_a_password_may_be_public() {
     for line in [
         "notify = 'true https://ci:hunter2@h:8080/send'",
         "# redis://:hunter2/x@h",
+        "# postgres://app:ab/hunter2@db/x",
     ] {
         refused(&run(line), 78, &["chmod 600"]);
     }
@@ -206,6 +208,8 @@ fn the_hook_gets_no_variable_with_a_password_even_if_the_url_is_invalid() {
         ("TASKLOCK_URL", ":hunter2@HOST"),
         ("TASKLOCK_URL", "redis://:hunter2 x@HOST"),
         ("TASKLOCK_URL_FILE", "redis://:hunter2@HOST"),
+        ("TASKLOCK_URL_FILE", "redis:/:hunter2@HOST"),
+        ("TASKLOCK_URL_FILE", "unix:/missing.sock?pass=hunter2"),
         ("TASKLOCK_ULR", "redis://:hunter2@HOST"),
     ] {
         let host = Host::with_lock_files();
@@ -216,5 +220,24 @@ fn the_hook_gets_no_variable_with_a_password_even_if_the_url_is_invalid() {
         let seen = host.work.read("seen-by-hook");
         let is_hidden = seen.contains("TASKLOCK_MESSAGE=") && !seen.contains("hunter2");
         assert!(is_hidden, "{name}: {seen}");
+    }
+}
+
+#[test]
+fn a_name_that_only_resembles_a_store_url_works() {
+    let host = Host::with_lock_files();
+    let args = "--name redis:/bypass=1 --once-key redis:/data:v2@eu true";
+    host.tasklock(args).run().expect_code(0);
+}
+
+#[test]
+fn a_token_in_the_place_of_another_value_is_not_printed() {
+    let host = Host::with_redis();
+    let acquired = host.tasklock("acquire job --ttl 1m").run();
+    let token = acquired.stdout.split_whitespace().next().unwrap();
+
+    for args in ["release job --step-of", "config --key-prefix", "config"] {
+        let run = host.tasklock(args).arg(token).run();
+        assert!(!(run.stdout + &run.stderr).contains(token), "{args}");
     }
 }

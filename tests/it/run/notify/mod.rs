@@ -106,6 +106,8 @@ fn the_hook_gets_the_report_and_a_message_after_the_lock_is_released() {
         let text = text.as_str().unwrap();
         let report: Value = serde_json::from_str(&host.work.read("report")).unwrap();
         assert_eq!(input, report);
+        let fields_in_order = host.work.read("report").replace("}\n", ",");
+        assert!(host.work.read("input").starts_with(&fields_in_order));
 
         let start = format!("\"{name}\" on {} failed", tasklock::sys::host::name());
         assert!(text.starts_with(&start), "{text}");
