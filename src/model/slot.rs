@@ -69,8 +69,8 @@ record! {
         /// The holder crashed, and the crash has already been counted as a failed attempt.
         #[serde(skip_serializing_if = "is_default")]
         pub has_failed: bool,
-        /// The holder crashed, and the crash has already been reported by a run that it caused to
-        /// be skipped.
+        /// The holder left no result, and that has already been reported, either by a run that was
+        /// skipped because of it, or by the holder when it found that its lease had expired.
         #[serde(skip_serializing_if = "is_default")]
         pub is_reported: bool,
         /// The pipeline whose next step gets the slot. No other run can take it until `ends`.

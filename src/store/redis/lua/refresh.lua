@@ -73,7 +73,14 @@ local function main()
     return finish(keys, now, {lost = explain_loss(keys, request, now)})
   end
   if slot.is_lost then return finish(keys, now, {lost = 'freed'}) end
-  if not is_occupied(slot, now) then return finish(keys, now, {lost = 'expired'}) end
+  if not is_occupied(slot, now) then
+    -- A run reports the loss of its lock itself, so the next run must not report a crash as well.
+    if request.slot then
+      slot.is_reported = true
+      save_slot(keys, slot, now)
+    end
+    return finish(keys, now, {lost = 'expired'})
+  end
   if was_forgotten and is_outside_cluster(keys, request.in_cluster) then return outside_cluster_error() end
 
   -- After a stop request, a run keeps the lock until its command has exited. `tasklock refresh` has no

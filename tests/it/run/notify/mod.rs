@@ -201,6 +201,10 @@ fn a_lost_lock_is_reported() {
     job.end().expect_code(79);
     assert_eq!(host.expect_sent("lost its lock after ")["failures"], "1");
 
+    // The run has left no result, but that is the same incident.
+    host.notifying("--name job true").run().expect_code(0);
+    host.expect_nothing_sent();
+
     let job = Job::start(host.notifying("--name other --ttl 6s"));
     let server = host.server.as_ref().unwrap();
     server.command(&["SET", "task_lock:other", "another program"]);
