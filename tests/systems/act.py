@@ -39,6 +39,7 @@ class Deployment(pipelines.Deployment):
             *SETTINGS,
             f"--env=GITHUB_RUN_ID={pipeline}",
             f"--env=GITHUB_RUN_NUMBER={pipeline}",
+            "--env=GITHUB_RUN_ATTEMPT=1",
         ]
         with open(f"/srv/output-{len(self.runs)}", "w") as output:
             self.runs.append(self.host.start(*command, stdout=output, stderr=output))
@@ -74,7 +75,7 @@ class Steps(Deployment):
         return self.start_workflow(pipeline, workflow)
 
     def lock_id(self, pipeline: str) -> str:
-        return f"nektos/act-{pipeline}"
+        return f"nektos/act-{pipeline}-1"
 
     def kill_runner(self, run: str) -> None:
         kill(self.runs[int(run)])

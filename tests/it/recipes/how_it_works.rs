@@ -5,22 +5,24 @@ use std::time::Duration;
 use tasklock::model::lease::{Lease, Timing};
 use tasklock::sys::Tick;
 
-use super::output::expect_output;
-use super::{Site, blocks};
+use super::Site;
 use crate::docs::text;
-use crate::support::wait_until;
 
 #[test]
-fn a_second_command_with_the_same_lock_is_skipped() {
+fn a_longer_cleanup_needs_both_options_that_the_guides_name() {
     let site = Site::new();
-    let examples = blocks("docs/how-it-works.md", "Skipping and waiting");
-    let [first, second] = &examples[..] else {
-        panic!("{examples:?}")
-    };
+    let run = |options: &str| site.run(&format!("tasklock --name worker {options} -- true"));
 
-    let _holder = site.script(&format!("{first}wait")).start();
-    wait_until(|| site.run("tasklock status demo").code == Some(75));
-    expect_output(&site, &second.replacen('\n', " 2>&1\n", 1));
+    for page in ["docs/how-it-works.md", "docs/scripts.md"] {
+        let page = text(page);
+        let mut spans = page.split('`');
+        let options = spans.find(|span| span.starts_with("--kill-after "));
+        let options = options.unwrap();
+        run(options).expect_code(0);
+
+        let (without_ttl, _) = options.split_once(" --ttl ").unwrap();
+        run(without_ttl).expect_code(64);
+    }
 }
 
 #[test]
