@@ -1,5 +1,5 @@
 //! The portable implementation of the platform layer, for macOS and other Unix systems. `../linux`
-//! has the same interface, and `docs/guarantees.md` lists what is weaker here.
+//! has the same interface, and `docs/macos.md` lists what is weaker here.
 //!
 //! The same code runs on Linux if the cargo feature `portable` is enabled, which is how we test it.
 //! The few calls that POSIX doesn't cover are in [`native`].
