@@ -13,23 +13,7 @@ const USER_IDS: u32 = 61_000;
 /// becomes tasklock, or the job if the run uses `acquire --while`.
 pub(super) fn start_script(history: &History, run: &Run, program: &str, url: &str) -> String {
     let name = &run.name;
-    let options = tasklock_options(run).join(" ");
-    let options = format!("--url '{url}' --holder {name} --log-format json {options}");
-    let job = if run.has(Flag::Stubborn) {
-        format!("sh job.sh {name} stubborn")
-    } else {
-        format!("sh job.sh {name}")
-    };
-
-    // `acquire --while` takes its ttl only from the environment or a configuration file.
-    let mut environment = "env".to_owned();
-    if run.has(Flag::ClearedEnvironment) {
-        environment += r#" -i "PATH=$PATH" "HOME=$HOME""#;
-    }
-    if history.store == Store::RedisWithShortLeases {
-        environment += &format!(" TASKLOCK_TTL={}", history.pace.short_lease().as_secs());
-    }
-    let tasklock = format!("{environment} '{program}'");
+    let (tasklock, options, job) = (tasklock(history, run, program), options(run, url), job(run));
 
     let command = if run.has(Flag::Script) {
         format!("{tasklock} acquire {LOCK} --while $$ {options} || exit\nexec {job}")
@@ -39,19 +23,60 @@ pub(super) fn start_script(history: &History, run: &Run, program: &str, url: &st
     format!("exec 2>>{name}.log 3<&-\necho \"pid {name} $$ $PPID\" >>journal\n{command}\n")
 }
 
+/// A script that makes a dry run. The last line of its log is the exit code.
+pub(super) fn dry_run_script(history: &History, run: &Run, program: &str, url: &str) -> String {
+    let name = &run.name;
+    let (tasklock, options, job) = (tasklock(history, run, program), options(run, url), job(run));
+
+    let command = format!("{tasklock} --dry-run --name {LOCK} {options} -- {job}");
+    format!("exec 2>>{name}.dry-log 3<&-\n{command}\necho $? >&2\n")
+}
+
 /// A shell command that runs the start script, and notes the exit code in the journal.
 pub(super) fn launch_command(run: &Run) -> String {
     let name = &run.name;
-    let become_user = run.options.number(Flag::User).map(|number| {
-        let id = USER_IDS + number;
-        format!("setpriv --reuid={id} --regid={id} --clear-groups ")
-    });
-    let become_user = become_user.unwrap_or_default();
-    format!("{become_user}sh {name}.start; echo \"exit {name} $?\" >>journal")
+    format!(
+        "{} {name}.start; echo \"exit {name} $?\" >>journal",
+        shell(run)
+    )
 }
 
-fn tasklock_options(run: &Run) -> Vec<String> {
-    let mut options = Vec::new();
+/// The command that starts a shell as the run's user.
+pub(super) fn shell(run: &Run) -> String {
+    let Some(number) = run.options.number(Flag::User) else {
+        return "sh".to_owned();
+    };
+    let id = USER_IDS + number;
+    format!("setpriv --reuid={id} --regid={id} --clear-groups sh")
+}
+
+fn tasklock(history: &History, run: &Run, program: &str) -> String {
+    let mut environment = "env".to_owned();
+    if run.has(Flag::ClearedEnvironment) {
+        environment += r#" -i "PATH=$PATH" "HOME=$HOME""#;
+    }
+
+    // `acquire --while` takes its ttl only from the environment or a configuration file.
+    if history.store == Store::RedisWithShortLeases {
+        environment += &format!(" TASKLOCK_TTL={}", history.pace.short_lease().as_secs());
+    }
+    format!("{environment} '{program}'")
+}
+
+fn job(run: &Run) -> String {
+    let manner = if run.has(Flag::Stubborn) {
+        " stubborn"
+    } else {
+        ""
+    };
+    format!("sh job.sh {}{manner}", run.name)
+}
+
+fn options(run: &Run, url: &str) -> String {
+    let mut options = vec![format!(
+        "--url '{url}' --holder {} --log-format json",
+        run.name
+    )];
     for flag in run.options.flags() {
         let value = match flag {
             Flag::Wait | Flag::MinHold => "1h".to_owned(),
@@ -60,15 +85,22 @@ fn tasklock_options(run: &Run) -> Vec<String> {
                 let an_hour_ago = Timestamp::now() - SignedDuration::from_hours(1);
                 an_hour_ago.strftime("'%H:%M UTC'").to_string()
             }
-            Flag::Notify => format!("'echo \"notify {} $TASKLOCK_MESSAGE\" >>journal'", run.name),
+            Flag::Notify | Flag::NotifyAll => {
+                let line = format!("notify {} $TASKLOCK_EVENT $TASKLOCK_MESSAGE", run.name);
+                format!("'echo \"{line}\" >>journal'")
+            }
             Flag::Stubborn => {
                 options.push("--kill-after=300ms".to_owned());
                 continue;
             }
-            Flag::Inside | Flag::ClearedEnvironment | Flag::Script | Flag::User => continue,
+            Flag::Inside
+            | Flag::ClearedEnvironment
+            | Flag::Script
+            | Flag::User
+            | Flag::AfterDryRun => continue,
             _ => run.options.value(flag).unwrap().to_owned(),
         };
         options.push(format!("{}={value}", flag.word()));
     }
-    options
+    options.join(" ")
 }

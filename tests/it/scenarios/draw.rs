@@ -14,7 +14,7 @@ enum Feature {
 }
 
 /// The features with their weights. `--wait` is part of every scenario.
-const FEATURES: [(Feature, usize); 17] = [
+const FEATURES: [(Feature, usize); 19] = [
     (Feature::Option(Flag::Slots), 5),
     (Feature::Option(Flag::Replace), 5),
     (Feature::Option(Flag::MinHold), 2),
@@ -24,10 +24,12 @@ const FEATURES: [(Feature, usize); 17] = [
     (Feature::Option(Flag::StepOf), 4),
     (Feature::Option(Flag::Sequence), 3),
     (Feature::Option(Flag::Notify), 3),
+    (Feature::Option(Flag::NotifyAll), 2),
     (Feature::Option(Flag::Inside), 3),
     (Feature::Option(Flag::Script), 2),
     (Feature::Option(Flag::User), 2),
     (Feature::Option(Flag::Stubborn), 1),
+    (Feature::Option(Flag::AfterDryRun), 5),
     (Feature::Subcommand(Verb::Stop), 2),
     (Feature::Subcommand(Verb::StopByForce), 1),
     (Feature::Subcommand(Verb::Pause), 2),
@@ -62,8 +64,9 @@ pub(super) struct Draw {
 }
 
 impl Draw {
-    /// Even seeds use Redis, and odd seeds use lock files.
-    pub(super) fn new(seed: u64) -> Draw {
+    /// Even seeds use Redis, and odd seeds use lock files. The scenario leaves out the options in
+    /// `unsupported`.
+    pub(super) fn new(seed: u64, unsupported: &[Flag]) -> Draw {
         let mut rng = Rng::new(seed, 0);
         let is_redis = seed.is_multiple_of(2);
 
@@ -75,6 +78,10 @@ impl Draw {
                 features.push(feature);
             }
         }
+
+        features.retain(
+            |feature| !matches!(feature, Feature::Option(flag) if unsupported.contains(flag)),
+        );
 
         let of_store: &[Verb] = if is_redis {
             &MISHAPS_OF_REDIS
@@ -201,7 +208,7 @@ impl Draw {
     fn maybe_add(&mut self, options: &Options, flag: Flag, history: &History) -> Options {
         let rng = &mut self.rng;
         let percent = match flag {
-            Flag::Notify => 100,
+            Flag::Notify | Flag::NotifyAll | Flag::AfterDryRun => 100,
             Flag::OnceSince | Flag::OncePer | Flag::OnceKey | Flag::Sequence | Flag::StepOf => 80,
             Flag::Slots | Flag::User | Flag::Inside => 65,
             Flag::MinHold => 30,

@@ -84,10 +84,27 @@ pub(super) struct Exit {
     pub(super) seen: Moment,
 }
 
+pub(super) struct Notification {
+    /// Versions up to 0.8 leave this empty.
+    pub(super) event: String,
+    pub(super) message: String,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct DryRun {
+    /// `None` if the dry run hangs.
+    pub(super) code: Option<i32>,
+    /// The fields of the message that says what the run would do, if there is such a message.
+    pub(super) verdict: Option<String>,
+    pub(super) cause: Option<String>,
+    pub(super) has_changed_store: bool,
+}
+
 pub(super) struct Run {
     pub(super) name: String,
     pub(super) options: Options,
     pub(super) launched: Moment,
+    pub(super) dry_run: Option<DryRun>,
     /// The process of tasklock, or of a script.
     pub(super) pid: Option<i32>,
     pub(super) has_queued: bool,
@@ -98,7 +115,7 @@ pub(super) struct Run {
     /// The `cause` of the message that says that the run lost its lock.
     pub(super) lost: Option<String>,
     pub(super) replaced_by: Option<String>,
-    pub(super) notifications: Vec<String>,
+    pub(super) notifications: Vec<Notification>,
     pub(super) messages: Vec<String>,
 }
 
@@ -108,6 +125,7 @@ impl Run {
             name: step.target.clone(),
             options: step.options.clone(),
             launched,
+            dry_run: None,
             pid: None,
             has_queued: false,
             job: None,
@@ -122,6 +140,10 @@ impl Run {
 
     pub(super) fn has(&self, flag: Flag) -> bool {
         self.options.has(flag)
+    }
+
+    pub(super) fn has_hook(&self) -> bool {
+        self.has(Flag::Notify) || self.has(Flag::NotifyAll)
     }
 
     pub(super) fn is(&self, other: &Run) -> bool {

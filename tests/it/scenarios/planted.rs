@@ -37,6 +37,7 @@ fn each_rule_notices_a_fault() {
         (6, "--slots=2", "--slots=3", "run a --slots=2; run b --slots=2"),
         (7, "--notify=*", "--notify=true", "run a --notify; fail a"),
         (8, "--sequence=*", "--no-such-option", "run a --sequence=1"),
+        (9, "--dry-run", "--version", "run a after-dry-run"),
     ];
 
     // Each case mostly waits for the rule to hold after all.

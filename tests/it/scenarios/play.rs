@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::thread;
 use std::time::Duration;
 
-use super::history::{History, Pace, Run};
+use super::history::{History, Notification, Pace, Run};
 use super::rules::{self, Verdict, Violation};
 use super::stage::Stage;
 use super::status::Status;
@@ -224,7 +224,7 @@ fn closing_step(history: &History) -> Option<Step> {
 
     // The last run also reports a crash that no other run has found.
     let mut options = Options::default().with(Flag::Wait, "");
-    if history.runs.iter().any(|run| run.has(Flag::Notify)) {
+    if history.runs.iter().any(Run::has_hook) {
         options = options.with(Flag::Notify, "");
     }
     steps.push(Step::run(LAST_RUN, options));
@@ -253,8 +253,8 @@ fn transcript(history: &History) -> String {
         for message in &run.messages {
             writeln!(text, "        said: {message}").unwrap();
         }
-        for notification in &run.notifications {
-            writeln!(text, "        notified: {notification}").unwrap();
+        for Notification { event, message } in &run.notifications {
+            writeln!(text, "        notified ({event}): {message}").unwrap();
         }
     }
     text

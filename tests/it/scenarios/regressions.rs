@@ -13,6 +13,16 @@ fn a_run_whose_request_is_repeated_does_not_replace_itself() {
 }
 
 #[test]
+fn a_reader_without_its_environment_does_not_wait_for_two_ancestors() {
+    assert_holds(
+        "on redis
+        run a
+        run b --slots=3 inside=a
+        run c --wait --slots=2 inside=b cleared-environment",
+    );
+}
+
+#[test]
 fn a_run_stops_nobody_if_that_would_use_up_the_last_attempt() {
     assert_holds(
         "on redis

@@ -1,5 +1,6 @@
 //! The store of a scenario, and the mishaps that can befall it.
 
+use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 
@@ -54,6 +55,27 @@ impl Site {
         let requests = proxy.requests();
         let is_script = |words: &&Vec<String>| words[0].starts_with("EVAL");
         requests.iter().filter(is_script).count()
+    }
+
+    /// A value that changes with every write to the store.
+    pub(super) fn fingerprint(&self) -> BTreeMap<String, Vec<u8>> {
+        let directory = match self {
+            Site::LockFiles(directory) => directory,
+            Site::Redis { server, .. } => {
+                let counter = "rdb_changes_since_last_save";
+                let changes = server.info("persistence").remove(counter).unwrap();
+                return BTreeMap::from([(counter.to_owned(), changes.into_bytes())]);
+            }
+        };
+
+        let mut files = BTreeMap::new();
+        for entry in fs::read_dir(directory.path()).unwrap() {
+            // Reading a killed waiter's named pipe would block.
+            let path = entry.unwrap().path();
+            let content = path.is_file().then(|| fs::read(&path).unwrap());
+            files.insert(path.display().to_string(), content.unwrap_or_default());
+        }
+        files
     }
 
     pub(super) fn harm(&self, verb: Verb) {

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use super::command_line::{launch_command, start_script};
-use super::history::{Exit, History, Job, Moment, Pace, PlayedStep, Run};
+use super::command_line::{dry_run_script, launch_command, shell, start_script};
+use super::history::{DryRun, Exit, History, Job, Moment, Notification, Pace, PlayedStep, Run};
 use super::site::{LOCK, Site};
 use super::status::Status;
 use super::step::{Flag, Step, Store, Verb};
@@ -132,7 +132,7 @@ impl Stage {
     }
 
     fn launch(&mut self, step: &Step) {
-        let run = Run::new(step, self.history.now);
+        let mut run = Run::new(step, self.history.now);
         let name = &step.target;
 
         let actor = Actor {
@@ -144,20 +144,60 @@ impl Stage {
         set_mode(actor.orders.path(), 0o666);
         self.actors.insert(name.clone(), actor);
 
+        if run.has(Flag::AfterDryRun) && self.history.arrived_in_calm(&run) {
+            run.dry_run = Some(self.dry_run(&run));
+        }
+
         let url = self.site.url_for_runs();
         let script = start_script(&self.history, &run, &self.program, &url);
         let script = self.directory.write(&format!("{name}.start"), script);
         set_mode(&script, 0o644);
 
-        let command = launch_command(&run);
-        if let Some(parent) = step.options.value(Flag::Inside) {
+        self.start_for(&run, &launch_command(&run));
+        self.history.runs.push(run);
+    }
+
+    /// Makes a dry run, and waits for it.
+    fn dry_run(&mut self, run: &Run) -> DryRun {
+        let name = &run.name;
+        let url = self.site.url_for_subcommands();
+        let script = dry_run_script(&self.history, run, &self.program, &url);
+        set_mode(&self.directory.write(&format!("{name}.dry"), script), 0o644);
+        let mut log = Tail::create(&self.directory, &format!("{name}.dry-log"));
+
+        // Holders and waiters write to the store all the time.
+        let is_idle = self.survivors().is_empty();
+        let before = is_idle.then(|| self.site.fingerprint());
+
+        self.start_for(run, &format!("{} {name}.dry", shell(run)));
+        let mut dry_run = DryRun::default();
+        dry_run.code = some_within(self.history.pace.seconds(10), || {
+            for line in log.new_lines() {
+                let json: Value = serde_json::from_str(&line).unwrap_or_default();
+                if let Some(code) = json.as_i64() {
+                    return Some(code as i32);
+                }
+                if json["event"] == "dry_run" {
+                    dry_run.verdict = json["verdict"].as_str().map(str::to_owned);
+                    dry_run.cause = json["cause"].as_str().map(str::to_owned);
+                }
+            }
+            None
+        });
+
+        dry_run.has_changed_store = before.is_some_and(|before| before != self.site.fingerprint());
+        dry_run
+    }
+
+    /// Starts a shell command, inside the job of the run's parent if it has one.
+    fn start_for(&mut self, run: &Run, command: &str) {
+        if let Some(parent) = run.options.value(Flag::Inside) {
             self.order(parent, &format!("({command}) &"));
         } else {
-            let shell = Tasklock::instead("/bin/sh").args(["-c", &command]);
+            let shell = Tasklock::instead("/bin/sh").args(["-c", command]);
             let shell = self.spawn(shell, "shell.log");
             self.shells.push(shell);
         }
-        self.history.runs.push(run);
     }
 
     fn order(&mut self, name: &str, command: &str) {
@@ -274,7 +314,10 @@ impl Stage {
                 let code = code.parse().ok();
                 run.exit = Some(Exit { code, seen: now });
             }
-            ["notify", _, ..] => run.notifications.push(words[2..].join(" ")),
+            ["notify", _, event, ..] => run.notifications.push(Notification {
+                event: event.to_owned(),
+                message: words[3..].join(" "),
+            }),
             _ => panic!("unknown line in the journal: {line}"),
         }
         self.changes += 1;

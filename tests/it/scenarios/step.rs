@@ -116,6 +116,7 @@ words! {
         Keep = "--keep",
         Sequence = "--sequence",
         Notify = "--notify",
+        NotifyAll = "--notify-all",
         /// The job of the named run starts this run.
         Inside = "inside",
         /// The nested run doesn't inherit tasklock's environment variables, as under sudo.
@@ -124,6 +125,8 @@ words! {
         Script = "script",
         /// The run belongs to the ordinary user with this number, instead of root.
         User = "user",
+        /// The same command line is first run with `--dry-run`, unless the lock may be about to change.
+        AfterDryRun = "after-dry-run",
         /// The job ignores SIGTERM.
         Stubborn = "stubborn",
     }
@@ -165,15 +168,17 @@ impl Options {
     /// Whether tasklock accepts this combination, and the driver can play it.
     pub(super) fn are_compatible(&self) -> bool {
         use Flag::{
-            ClearedEnvironment, Inside, Keep, MinHold, Notify, OnceKey, OncePer, OnceSince,
-            Replace, Script, Slots, StepOf, Stubborn, User, Wait,
+            AfterDryRun, ClearedEnvironment, Inside, Keep, MinHold, Notify, NotifyAll, OnceKey,
+            OncePer, OnceSince, Replace, Script, Slots, StepOf, Stubborn, User, Wait,
         };
         const NEEDS: [(Flag, Flag); 3] = [
             (Replace, Wait),
             (Keep, StepOf),
             (ClearedEnvironment, Inside),
         ];
-        const EXCLUDES: [(Flag, &[Flag]); 4] = [
+        const EXCLUDES: [(Flag, &[Flag]); 6] = [
+            (AfterDryRun, &[Script]),
+            (NotifyAll, &[Notify, Script]),
             (StepOf, &[Slots]),
             (OnceSince, &[OncePer]),
             (Inside, &[StepOf, Script, User, Stubborn]),

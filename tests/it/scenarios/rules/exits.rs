@@ -14,7 +14,13 @@ pub(super) fn check(history: &History) -> Verdict {
             continue;
         };
         let can_find_it_busy = matches!(played.step.verb, Verb::Forget | Verb::ReleasePipeline);
-        if *code != 0 && !(*code == 75 && can_find_it_busy) {
+
+        // `stop` can't find a holder that hasn't restored its deleted record yet, and says so.
+        let deletions = [Verb::DeleteStateFile, Verb::DeleteAllFiles];
+        let can_miss_holder = played.step.verb == Verb::Stop
+            && history.was_affected_by(&deletions, played.began, played.began);
+
+        if *code != 0 && !(*code == 75 && (can_find_it_busy || can_miss_holder)) {
             broken!(
                 8,
                 "a subcommand fails",
@@ -54,7 +60,7 @@ pub(super) fn check(history: &History) -> Verdict {
 
 fn symptom_of_code(code: i32) -> &'static str {
     match code {
-        64 => "a run is refused as a deadlock",
+        64 => "a run is refused as a deadlock or usage error",
         69 => "a run finds a healthy store unavailable",
         77 => "a run is denied permission",
         _ => "a run has the wrong exit code",

@@ -8,8 +8,9 @@
 //! | 4 | No lower `--sequence` starts after a higher one. | `order.rs` |
 //! | 5 | A run displaces only older runs of other pipelines, and then starts. | `replacing.rs` |
 //! | 6 | `status --json` agrees with reality. | `status.rs` |
-//! | 7 | Each failure or crash gives one notification. | `notifications.rs` |
+//! | 7 | Each failure, crash or recovery gives one notification. | `notifications.rs` |
 //! | 8 | Nothing panics, and every exit code has a documented reason. | `exits.rs` |
+//! | 9 | A dry run changes nothing, and predicts the real run. | `dry_run.rs` |
 //!
 //! A rule passes whenever it is unsure, so each violation is certain. Every excuse for a mishap ends
 //! after [`History::aftermath`].
@@ -33,6 +34,7 @@ macro_rules! broken {
     };
 }
 
+mod dry_run;
 mod exclusion;
 mod exits;
 mod notifications;
@@ -63,7 +65,9 @@ pub(super) fn check_processes(history: &History) -> Verdict {
     order::check(history)?;
     replacing::check(history)?;
     exits::check(history)?;
-    progress::check_processes(history)
+    notifications::check_promptness(history)?;
+    progress::check_processes(history)?;
+    dry_run::check(history)
 }
 
 /// The remaining rules for the end of a round. Returns the status if it is right.

@@ -1,78 +1,249 @@
-//! Rule 7: each failure or crash gives one notification, and a healthy scenario gives none.
+//! Rule 7: each incident gives one notification, and a healthy scenario gives none.
 //!
-//! This rule is checked when every run has exited, because a crash is reported by a later run.
+//! Most of this rule is checked when every run has exited, because a crash is reported by a later run.
 
 use super::Verdict;
-use crate::scenarios::history::{History, LOSSES, OUTAGES, Run};
+use crate::scenarios::history::{History, LOSSES, Notification, OUTAGES, Run};
 use crate::scenarios::step::{Flag, Verb};
 
+/// The events that only `--notify-all` gets.
+const OPTIONAL_EVENTS: [&str; 3] = ["terminated", "outage", "recovered"];
+
+/// Whether a notification must be sent.
+#[derive(Clone, Copy, PartialEq)]
+enum Due {
+    Yes,
+    No,
+    Unsure,
+}
+
 pub(in crate::scenarios) fn check(history: &History) -> Verdict {
-    for run in history.runs.iter().filter(|run| run.has(Flag::Notify)) {
-        check_own_outcome(history, run)?;
+    for run in history.runs.iter().filter(|run| run.has_hook()) {
+        check_own_problem(history, run)?;
+        check_optional_events(history, run)?;
     }
-
-    let reports = history.runs.iter().flat_map(|run| &run.notifications);
-    let reports: Vec<&String> = reports.filter(|text| is_about_a_crash(text)).collect();
     for run in &history.runs {
-        let name = &run.name;
-        let names_run = |text: &str| {
-            text.split_once("found that")
-                .is_some_and(|(_, rest)| rest.contains(&format!("({name})")))
-        };
-        let count = reports.iter().filter(|text| names_run(text)).count();
+        check_crash(history, run)?;
+    }
+    Ok(())
+}
 
-        if count > 0 && !may_have_crashed(history, run) {
-            broken!(7, "a crash is reported that didn't happen", "of {name}");
-        }
-        if count > 1 {
-            broken!(7, "a crash is reported twice", "of {name}");
-        }
-        // A run that is skipped because the last attempt crashed doesn't say whose attempt that was.
-        let is_unnamed = reports.iter().any(|text| text.contains("no attempts left"));
-        if count == 0 && !is_unnamed && must_be_reported(history, run) {
-            broken!(7, "a crash isn't reported", "of {name}");
+/// A crash is reported when the next run gets the lock, because that run may crash too.
+pub(super) fn check_promptness(history: &History) -> Verdict {
+    for run in history.runs.iter().filter(|run| run.is_exclusive()) {
+        let is_successor = |next: &Run| run.started_before(next) && !next.has(Flag::Inside);
+        let is_overdue = history.working().any(is_successor) && must_be_reported(history, run);
+        if is_overdue && !may_have_been_reported(history, run) {
+            broken!(
+                7,
+                "a crash isn't reported at the next start",
+                "of {}",
+                run.name
+            );
         }
     }
     Ok(())
 }
 
-fn is_about_a_crash(notification: &str) -> bool {
-    notification.contains("crashed")
+fn check_own_problem(history: &History, run: &Run) -> Verdict {
+    let name = &run.name;
+    let is_own_problem = |sent: &&Notification| match sent.event.as_str() {
+        // Versions up to 0.8 may mention a crash in the message about the run's own failure.
+        "" => {
+            !is_about_a_crash(sent) || run.exit_code().is_some_and(|code| ![0, 75].contains(&code))
+        }
+        event => event != "crashed" && !OPTIONAL_EVENTS.contains(&event),
+    };
+    let sent: Vec<&Notification> = run.notifications.iter().filter(is_own_problem).collect();
+
+    match (problem_is_due(history, run), &sent[..]) {
+        (Due::Yes, []) => broken!(7, "a failure isn't reported", "of {name}"),
+        (_, [_, _, ..]) => broken!(7, "a failure is reported twice", "of {name}"),
+        (Due::No, [only]) if !is_about_a_crash(only) => {
+            broken!(7, "a healthy run notifies", "{name}")
+        }
+        (Due::Yes, [only]) => {
+            let event = only.event.as_str();
+            let is_right = match run.exit_code() {
+                Some(69) => event == "unavailable",
+                Some(77) => event == "failed" || event == "misconfigured",
+                _ => event == "failed",
+            };
+            if !is_right && !event.is_empty() {
+                broken!(7, "a failure has the wrong event", "{event} of {name}");
+            }
+        }
+        _ => {}
+    }
+    Ok(())
 }
 
-fn check_own_outcome(history: &History, run: &Run) -> Verdict {
-    let name = &run.name;
-    let own = run
-        .notifications
-        .iter()
-        .filter(|text| !is_about_a_crash(text))
-        .count();
-
+fn problem_is_due(history: &History, run: &Run) -> Due {
     let has_failed = run.exit_code() == Some(history.failure_code(run));
     let was_stopped = matches!(run.lost.as_deref(), Some("stop_requested" | "freed"));
     let has_lost_lock = run.lost.is_some() && !was_stopped;
     let was_refused = matches!(run.exit_code(), Some(69 | 77));
     let needs_attention = has_failed || has_lost_lock || was_refused;
 
-    // The manual doesn't say whether a deadlock counts as an invalid command line. A run that finds its
-    // lock gone or taken can't always tell whether `stop --force` or a mishap was the cause.
-    let may_mistake_cause = history.happened(&LOSSES, run.launched.round..)
-        || (!was_stopped && history.happened(&[Verb::StopByForce], run.launched.round..));
-    let is_unclear = run.exit_code() == Some(64)
-        || history.was_cancelled(run) && history.was_told(run, &[Verb::Fail])
-        || (run.lost.is_some() && may_mistake_cause);
+    // A run that finds its lock gone or taken can't always tell whether `stop --force` or a mishap was
+    // the cause.
+    let since = run.launched.round;
+    let may_mistake_cause = history.happened(&LOSSES, since..)
+        || (has_lost_lock && history.happened(&[Verb::StopByForce], since..));
 
-    if run.notifications.len() > 1 {
-        broken!(7, "a run notifies twice", "{name}");
+    // The manual doesn't say whether a deadlock counts as an invalid command line.
+    let is_unclear = run.exit_code() == Some(64)
+        || (run.lost.is_some() && may_mistake_cause)
+        || (history.was_cancelled(run)
+            && (needs_attention || history.was_told(run, &[Verb::Fail])));
+
+    match (is_unclear, needs_attention) {
+        (true, _) => Due::Unsure,
+        (false, true) => Due::Yes,
+        (false, false) => Due::No,
     }
-    if needs_attention && run.notifications.is_empty() && !history.was_cancelled(run) && !is_unclear
-    {
-        broken!(7, "a failure isn't reported", "of {name}");
-    }
-    if own > 0 && !needs_attention && !is_unclear {
-        broken!(7, "a healthy run notifies", "{name}");
+}
+
+fn check_optional_events(history: &History, run: &Run) -> Verdict {
+    let name = &run.name;
+    for event in OPTIONAL_EVENTS {
+        let due = match event {
+            _ if !run.has(Flag::NotifyAll) => Due::No,
+            "terminated" => termination_is_due(history, run),
+            "recovered" => recovery_is_due(history, run),
+            _ if history.happened(&OUTAGES, ..) => Due::Unsure,
+            _ => Due::No,
+        };
+
+        let notifications = run.notifications.iter();
+        match (
+            due,
+            notifications.filter(|sent| sent.event == event).count(),
+        ) {
+            (Due::Yes, 0) => broken!(7, "an event isn't reported", "{event} of {name}"),
+            (Due::No, 1..) => broken!(7, "an event is reported wrongly", "{event} of {name}"),
+            (_, 2..) => broken!(7, "an event is reported twice", "{event} of {name}"),
+            _ => {}
+        }
     }
     Ok(())
+}
+
+fn termination_is_due(history: &History, run: &Run) -> Due {
+    if !history.was_cancelled(run) {
+        return Due::No;
+    }
+
+    let is_plain = !run.has(Flag::Inside) && !run.has(Flag::Stubborn);
+    let was_ended_by_it = history.was_told(run, &[Verb::Terminate])
+        && run.job.is_some()
+        && run.lost.is_none()
+        && !history.was_told_to_finish(run);
+    if is_plain && was_ended_by_it {
+        Due::Yes
+    } else {
+        Due::Unsure
+    }
+}
+
+/// A success ends a series of failures.
+fn recovery_is_due(history: &History, run: &Run) -> Due {
+    let is_last_step = |run: &Run| !run.has(Flag::StepOf) || run.has(Flag::Keep);
+    if !history.was_told(run, &[Verb::Succeed]) || !is_last_step(run) {
+        return Due::No;
+    }
+
+    // Only runs that exit in different rounds have a certain order.
+    let is_success = |run: &Run| run.exit_code() == Some(0) && !history.was_cancelled(run);
+    let may_come_between = |first: &Run, other: &Run| {
+        (first.exit_round()..=run.exit_round()).contains(&other.exit_round())
+    };
+    let comes_between = |first: &Run, other: &Run| {
+        first.exit_round() < other.exit_round() && other.exit_round() < run.exit_round()
+    };
+    let erasures = [&[Verb::Forget][..], &LOSSES, &OUTAGES].concat();
+    let is_undisturbed = !history.happened(&erasures, ..);
+
+    let is_open_failure = |failed: &Run| {
+        let has_failed = failed.exit_code() == Some(history.failure_code(failed))
+            && !history.was_cancelled(failed)
+            && !failed.has(Flag::Script);
+        let may_end_it = |other: &Run| {
+            history.was_told(other, &[Verb::Succeed, Verb::Release])
+                && may_come_between(failed, other)
+        };
+        has_failed && failed.exit_round() < run.exit_round() && !history.others(run).any(may_end_it)
+    };
+    if is_undisturbed && is_success(run) && history.others(run).any(is_open_failure) {
+        return Due::Yes;
+    }
+
+    // A crash can be recorded long after it happened.
+    let may_be_open_failure = |other: &Run| {
+        let ends_it = |success: &Run| {
+            is_success(success)
+                && is_last_step(success)
+                && !success.has(Flag::Script)
+                && comes_between(other, success)
+        };
+        let may_have_failed =
+            history.was_told(other, &[Verb::Fail]) && !history.others(run).any(ends_it);
+        may_have_failed || history.was_cancelled(other)
+    };
+    if is_undisturbed && !history.others(run).any(may_be_open_failure) {
+        Due::No
+    } else {
+        Due::Unsure
+    }
+}
+
+fn check_crash(history: &History, run: &Run) -> Verdict {
+    let name = &run.name;
+    let count = crash_reports(history)
+        .filter(|report| names(report, run))
+        .count();
+
+    if count > 0 && !may_have_crashed(history, run) {
+        broken!(7, "a crash is reported that didn't happen", "of {name}");
+    }
+    if count > 1 && !may_have_killed_a_hook(history) {
+        broken!(7, "a crash is reported twice", "of {name}");
+    }
+    if must_be_reported(history, run) && !may_have_been_reported(history, run) {
+        broken!(7, "a crash isn't reported", "of {name}");
+    }
+    Ok(())
+}
+
+fn is_about_a_crash(notification: &Notification) -> bool {
+    notification.message.contains("crashed")
+}
+
+fn crash_reports(history: &History) -> impl Iterator<Item = &str> {
+    let notifications = history.runs.iter().flat_map(|run| &run.notifications);
+    let reports = notifications.filter(|notification| is_about_a_crash(notification));
+    reports.map(|report| report.message.as_str())
+}
+
+/// The message says "the previous run (NAME)", or "the previous run (NAME, started …)".
+fn names(report: &str, run: &Run) -> bool {
+    let rest = report.split_once("previous run (").map(|(_, rest)| rest);
+    rest.and_then(|rest| rest.split([',', ')']).next()) == Some(&run.name)
+}
+
+fn may_have_been_reported(history: &History, run: &Run) -> bool {
+    // A run that is skipped because the last attempt crashed doesn't say whose attempt that was.
+    crash_reports(history).any(|report| names(report, run) || report.contains("no attempts left"))
+}
+
+/// Whether a run with a hook was cancelled before the rules could wait for that hook.
+fn may_have_killed_a_hook(history: &History) -> bool {
+    history.runs.iter().any(|run| {
+        let was_brief = run
+            .start_round()
+            .is_none_or(|start| Some(start) == run.exit_round());
+        run.has_hook() && history.was_cancelled(run) && was_brief
+    })
 }
 
 fn may_have_crashed(history: &History, run: &Run) -> bool {
@@ -96,15 +267,20 @@ fn must_be_reported(history: &History, run: &Run) -> bool {
     else {
         return false;
     };
-    if history.was_told_to_finish(run) || run.lost.is_some() {
+    if history.was_told_to_finish(run) || run.lost.is_some() || may_have_killed_a_hook(history) {
         return false;
     }
 
     // A run without a hook may have found the crash, or the records may be gone.
-    let is_deaf = |other: &Run| !other.has(Flag::Notify) && other.exit_round() >= run.exit_round();
+    let is_deaf = |other: &Run| {
+        !other.has_hook()
+            && other
+                .exit_round()
+                .is_none_or(|exit| Some(exit) >= run.exit_round())
+    };
     let has_listener = history
         .others(run)
-        .any(|other| other.has(Flag::Notify) && other.launched.round > since);
+        .any(|other| other.has_hook() && other.launched.round > since);
     let erasures = [Verb::Forget, Verb::StopByForce, Verb::Stop];
     has_listener
         && !history.others(run).any(is_deaf)

@@ -77,7 +77,20 @@ fn gave_up_predictably(history: &History, run: &Run) -> bool {
     }
 
     // Nothing else happens in a calm round, so the reason can't have arisen later.
-    run.exit_round() == Some(run.launched.round)
+    if run.exit_round() == Some(run.launched.round) {
+        return true;
+    }
+
+    let is_foreign = |other: &Run| history.user(other) != history.user(run);
+    let can_be_reason = |other: &&Run| {
+        let holds_on = run.was_skipped_as("min_hold") && other.has(Flag::MinHold);
+        holds_on || (run.exit_code() == Some(77) && is_foreign(other))
+    };
+    let reasons = history.others(run).filter(can_be_reason);
+    let last_start = reasons.filter_map(Run::start_round).max();
+
+    // A run with --slots may have counted on another slot.
+    run.is_exclusive() && last_start.is_some_and(|start| start < run.launched.round)
 }
 
 /// A run with `--replace` doesn't wait behind a run that it should have displaced.
