@@ -8,7 +8,7 @@ use super::error::{Error, Result};
 use super::files::LockFiles;
 use super::hold::Hold;
 use super::queue::{Line, Queue};
-use super::reconcile::{mark_if_killed, reconcile_holders};
+use super::reconcile::{mark_if_killed, reconcile_higher_slots, reconcile_slot};
 use super::state::{Candidate, State, Vacancy};
 use super::waiting::{Holdup, Place};
 use super::{LocalStore, now};
@@ -137,16 +137,24 @@ impl Decider<'_, '_> {
         let mut slot_zero = self.place.take_locked_file(self.files);
 
         // Slot 0 is examined whatever its record says, because flock(1) leaves no record.
-        let is_slot_zero_held = slot_zero.is_none() && self.files.is_held(0)?;
-        self.state.reconcile(0, is_slot_zero_held, now);
-        reconcile_holders(self.state, self.files, 1, now)?;
+        match slot_zero {
+            Some(_) => self.state.reconcile(0, false, now),
+            None => reconcile_slot(self.state, self.files, 0, now)?,
+        }
+        reconcile_higher_slots(self.state, self.files, self.candidate.claim, now)?;
+
+        // If the whole directory was deleted, the holder's mark is gone too. Give the holder time to
+        // notice, and to restore its files.
+        if self.state.slots.is_empty() && self.place.has_just_lost_ticket() {
+            return Ok(None);
+        }
 
         // A slot can still turn out to be locked. For example, `flock -s` occupies slot 0, but unlike
         // an exclusive lock it doesn't keep the run from trying the other slots.
         for number in self.state.vacant_slots(self.candidate.claim, now) {
             let file = match slot_zero.take_if(|_| number == 0) {
                 Some(file) => Some(file),
-                None => self.files.try_lock(number)?,
+                None => self.files.try_lock(number, self.state.slots.get(&number))?,
             };
             match file {
                 Some(file) => return Ok(Some(LockedSlot { number, file })),

@@ -6,16 +6,15 @@
 
 use std::collections::BTreeMap;
 use std::fs::{File, OpenOptions, TryLockError};
-use std::ops::Range;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::error::{Action, IoContext, Result};
+use super::mark;
 use super::open::{
     self, AtPath, examine, find_at_path, got_lock, open, open_or_create, protect_from_tmpfiles,
 };
-use crate::model::limits::SLOTS_MAX;
 use crate::model::{LockName, Slot};
 use crate::sys::file::{self, LockOwner, Problem};
 use crate::sys::suspension::NoSuspension;
@@ -88,6 +87,11 @@ impl LockFiles {
     /// is only in the state file.
     pub fn has_hashed_name(&self) -> bool {
         self.stem.starts_with(HASHED_PREFIX)
+    }
+
+    /// A number that stands for this lock, and is the same in every version of tasklock.
+    pub fn hash(&self) -> u128 {
+        fnv1a(self.stem.as_bytes())
     }
 
     pub fn directory(&self) -> &Path {
@@ -171,22 +175,23 @@ impl LockFiles {
 
     /// Tries to lock a slot's file, and creates the file if necessary. Returns `None` if the slot is
     /// taken. Otherwise, the slot stays locked until the file is closed or unlocked.
-    pub fn try_lock(&self, slot: u32) -> Result<Option<Arc<File>>> {
-        // Only the holder may create its missing file again. Anyone else would run beside the holder.
-        if !self.has_lock_file(slot)? && self.has_marked_holder(slot..slot + 1) {
+    pub fn try_lock(&self, slot: u32, record: Option<&Slot>) -> Result<Option<Arc<File>>> {
+        // Only the holder may lock the slot again. Anyone else would run beside the holder.
+        if mark::is_on_slot(self, slot, record) && self.is_held(slot, record)? {
             return Ok(None);
         }
+
         let (file, is_locked) = self.open_and_try_lock(slot)?;
         Ok(is_locked.then_some(file))
     }
 
     /// Whether [`Self::try_lock`] would succeed. This creates nothing, but briefly locks the file.
-    pub fn can_lock(&self, slot: u32) -> Result<bool> {
+    pub fn can_lock(&self, slot: u32, record: Option<&Slot>) -> Result<bool> {
         if !self.has_lock_file(slot)? {
-            return Ok(!self.has_marked_holder(slot..slot + 1));
+            return Ok(!mark::is_on_slot(self, slot, record));
         }
         let _no_suspension = NoSuspension::begin();
-        Ok(self.try_lock(slot)?.is_some())
+        Ok(self.try_lock(slot, record)?.is_some())
     }
 
     /// Opens a slot's file, creating it if necessary. Returns the file, and whether we could lock it.
@@ -212,56 +217,51 @@ impl LockFiles {
         Ok(examine(&self.slot_path(slot))?.is_some())
     }
 
-    /// Whether a process has locked the slot exclusively, even if its file has been deleted since. If
-    /// the slot is free, this check briefly takes a shared lock on it.
-    pub fn is_held(&self, slot: u32) -> Result<bool> {
+    /// Whether a process has locked the slot exclusively, even if its file has been deleted since.
+    /// `record` is what the state says about the slot. If the slot is free, this check briefly takes a
+    /// shared lock on it.
+    pub fn is_held(&self, slot: u32, record: Option<&Slot>) -> Result<bool> {
         let path = self.slot_path(slot);
         let _no_suspension = NoSuspension::begin();
-        let Some(file) = open(&path, OpenOptions::new().read(true))? else {
-            return Ok(self.has_marked_holder(slot..slot + 1));
-        };
-        Ok(!got_lock(file.try_lock_shared(), &path)?)
-    }
+        let file = open(&path, OpenOptions::new().read(true))?;
 
-    /// Lets other processes see that this tasklock process holds `slot`, whose locked file is `file`.
-    ///
-    /// The flock(2) lock doesn't show that tasklock is alive, because the command and its descendants
-    /// inherit it. So tasklock also takes fcntl(2) record locks, which aren't inherited. Unlike a
-    /// process ID, a record lock means the same thing in every container. Closing any descriptor for
-    /// a file releases the record locks on it, so call this again after examining the lock's files.
-    pub fn mark_holder_alive(&self, slot: u32, file: &File, directory: Option<&File>) {
-        // This fails on macOS and on NFS, where our flock(2) lock is itself a kind of record lock.
-        // That's harmless, because other processes see that lock instead.
-        let _ = file::lock_byte(file, 0);
-
-        // The mark on the directory survives if someone deletes the lock file.
-        if let Some(directory) = directory {
-            let _ = file::lock_byte(directory, self.byte_in_directory(slot));
+        // Check this first, because our shared lock would keep that holder from locking a new file.
+        if self.has_holder_without_file(slot, record, file.as_ref()) {
+            return Ok(true);
+        }
+        match file {
+            Some(file) => Ok(!got_lock(file.try_lock_shared(), &path)?),
+            None => Ok(false),
         }
     }
 
-    /// Returns `None` if this user may create files in the directory, but not read it.
-    pub fn open_directory(&self) -> Option<File> {
-        File::open(&self.directory).ok()
+    /// Whether the slot has a live holder whose lock file was deleted. `file` is what is now at the
+    /// slot's path, and may have been created by anyone since.
+    fn has_holder_without_file(
+        &self,
+        slot: u32,
+        record: Option<&Slot>,
+        file: Option<&File>,
+    ) -> bool {
+        let is_holders_file =
+            file.is_some_and(|file| matches!(file::owner_of_bytes(file, 0..1), Ok(Some(_))));
+        !is_holders_file && mark::is_on_slot(self, slot, record)
     }
 
-    /// Whether another process has marked the directory as the holder of one of `slots`. A holder
-    /// keeps its mark after a forced unlock, so the mark counts only if the slot's file is missing.
-    pub fn has_marked_holder(&self, slots: Range<u32>) -> bool {
-        let bytes = self.byte_in_directory(slots.start)..self.byte_in_directory(slots.end);
-        self.open_directory()
-            .is_some_and(|directory| matches!(file::owner_of_bytes(&directory, bytes), Ok(Some(_))))
-    }
-
-    /// The offset of the record lock that the holder of `slot` takes on the directory.
-    fn byte_in_directory(&self, slot: u32) -> i64 {
-        const LOW_52_BITS: u128 = (1 << 52) - 1;
-        let hash = (fnv1a(self.stem.as_bytes()) & LOW_52_BITS) as i64;
-        hash * i64::from(SLOTS_MAX) + i64::from(slot)
+    /// Lets other processes see that this tasklock process is the one that has locked `file`.
+    ///
+    /// The flock(2) lock doesn't show that tasklock is alive, because the command and its descendants
+    /// inherit it. So tasklock also takes an fcntl(2) record lock, which isn't inherited. Unlike a
+    /// process ID, a record lock means the same thing in every container. Closing any descriptor for
+    /// the file releases the record lock, so call this again after examining the lock's files.
+    pub fn show_holder_alive(file: &File) {
+        // This fails on macOS and on NFS, where our flock(2) lock is itself a kind of record lock.
+        // That's harmless, because other processes see that lock instead.
+        let _ = file::lock_byte(file, 0);
     }
 
     /// Finds the tasklock process that holds a slot, using the fcntl(2) record lock that
-    /// [`Self::mark_holder_alive`] takes. Returns `None` if there is definitely no such process, and
+    /// [`Self::show_holder_alive`] takes. Returns `None` if there is definitely no such process, and
     /// `LockOwner::Unknown` if the check fails.
     pub fn find_holder_process(&self, slot: &Slot) -> Option<LockOwner> {
         // Without record locks, we have to rely on the process ID in the state file. Other users may

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use super::error::Result;
 use super::files::LockFiles;
+use super::mark::{self, Mark};
 use super::open::{AtPath, examine, find_at_path};
 use super::reconcile::{read_state, reconcile_holders};
 use super::state::State;
@@ -21,8 +22,7 @@ pub struct Hold {
     /// The slot's record as it was when the lock was granted.
     slot: Slot,
     file: Arc<File>,
-    /// The lock directory, which has to stay open for [`LockFiles::mark_holder_alive`].
-    directory: Option<File>,
+    mark: Option<Mark>,
     /// The crashed holder's record, if this is the first run to get the lock after a crash.
     after_crash: Option<Slot>,
     /// Whether the user has been told that a second job may be running.
@@ -47,14 +47,14 @@ impl Hold {
     /// Creates a hold on `slot`. `file` is the slot's lock file, and must already be locked.
     pub fn new(files: &LockFiles, slot: Slot, file: Arc<File>, after_crash: Option<Slot>) -> Hold {
         let hold = Hold {
+            mark: Mark::new(files, &slot),
             slot,
             file,
-            directory: files.open_directory(),
             after_crash,
             has_warned: false,
             watch: StateWatch::default(),
         };
-        hold.mark_alive(files);
+        hold.show_alive();
         hold
     }
 
@@ -90,6 +90,7 @@ impl Hold {
         let lock_file = self.keep_lock_file(files)?;
         match lock_file {
             LockFile::Lost => {
+                self.mark = None;
                 let state = read_state(files, Detail::Summary, timeout).unwrap_or_default();
                 return Ok(Refresh::Lost(self.explain_loss(&state)));
             }
@@ -102,7 +103,7 @@ impl Hold {
                 let rival = self
                     .keep_record(store, files, claim, timeout)
                     .unwrap_or(None);
-                self.mark_alive(files);
+                self.show_alive();
                 if let Some(rival) = rival {
                     return Ok(Refresh::Lost(Loss::TakenOver(rival)));
                 }
@@ -142,12 +143,28 @@ impl Hold {
         }
     }
 
-    /// Whether the slot was freed by force or granted again, according to a trustworthy state file.
-    /// The lock file would show that too, unless it has been deleted since.
+    /// Whether the state says that the slot was freed by force or granted again, and a trusted user
+    /// vouches for that. The lock file would show it too, unless the file has been deleted since.
     fn was_superseded(&self, files: &LockFiles) -> bool {
+        let Slot {
+            slot,
+            holder,
+            fence,
+            ..
+        } = &self.slot;
         let state = StateFile::peek(files.state_path()).unwrap_or_default();
-        let record = state.slots.get(&self.slot.slot);
-        record.is_some_and(|slot| slot.fence > self.slot.fence) && files.is_state_trusted()
+        let has_later_record = state
+            .slots
+            .get(slot)
+            .is_some_and(|record| record.fence > *fence);
+
+        let is_stop_requested = || {
+            matches!(
+                stop_request::find_requester(files, *slot, &holder.id),
+                Ok(Some(_))
+            )
+        };
+        has_later_record && (files.is_state_trusted() || is_stop_requested())
     }
 
     /// Tries to lock the file at the slot's path, and creates the file if necessary.
@@ -158,8 +175,8 @@ impl Hold {
             // While the file was missing, an earlier version may have recorded this run as crashed.
             self.watch = StateWatch::default();
             // The whole directory may be new as well.
-            self.directory = files.open_directory();
-            self.mark_alive(files);
+            self.mark = Mark::new(files, &self.slot);
+            self.show_alive();
         }
         Ok(is_locked)
     }
@@ -189,9 +206,13 @@ impl Hold {
         let state = state_file.state_mut();
         state.restore(&self.slot);
         reconcile_holders(state, &files, 0, now)?;
-        self.mark_alive(&files);
 
-        if let Some(rival) = state.find_rival(&self.slot, now) {
+        // If the state file has lost its last lines, it may list a run that has long finished.
+        let rival = state.find_rival(&self.slot, now);
+        let rival = rival.filter(|rival| !mark::contradicts(&files, rival));
+        self.show_alive();
+
+        if let Some(rival) = rival {
             if is_trusted(&files, &rival) {
                 return Ok(Some(rival));
             }
@@ -203,8 +224,12 @@ impl Hold {
         Ok(None)
     }
 
-    fn mark_alive(&self, files: &LockFiles) {
-        files.mark_holder_alive(self.slot.slot, &self.file, self.directory.as_ref());
+    /// Takes the record locks that show other processes that this run is alive.
+    fn show_alive(&self) {
+        LockFiles::show_holder_alive(&self.file);
+        if let Some(mark) = &self.mark {
+            mark.renew();
+        }
     }
 
     fn warn_once(&mut self, store: &LocalStore, warning: StoreWarning) {
@@ -237,7 +262,7 @@ impl Hold {
     /// Returns the user or the newer run that has asked this run to stop, if any.
     ///
     /// This method must not open any lock file. Closing any descriptor for this run's lock file
-    /// would release the record lock from [`LockFiles::mark_holder_alive`].
+    /// would release the record lock from [`LockFiles::show_holder_alive`].
     fn stop_requester(&self, files: &LockFiles, timeout: Duration) -> Result<Option<Holder>> {
         let number = self.slot.slot;
         let run_id = &self.slot.holder.id;

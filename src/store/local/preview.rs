@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::error::{Action, Error, Result};
 use super::files::LockFiles;
 use super::queue::{Line, Queue};
-use super::reconcile::{mark_if_killed, read_state, reconcile_holders};
+use super::reconcile::{mark_if_killed, read_state, reconcile_higher_slots, reconcile_slot};
 use super::state::{Candidate, State, Vacancy};
 use super::waiting::Place;
 use super::{LocalStore, now};
@@ -69,11 +69,11 @@ fn check(files: &LockFiles, state: &mut State, candidate: &Candidate<'_>) -> Res
 
 fn find_vacancy(files: &LockFiles, state: &mut State, claim: &Claim) -> Result<Vacancy> {
     let now = now();
-    state.reconcile(0, files.is_held(0)?, now);
-    reconcile_holders(state, files, 1, now)?;
+    reconcile_slot(state, files, 0, now)?;
+    reconcile_higher_slots(state, files, claim, now)?;
 
     for number in state.vacant_slots(claim, now) {
-        if files.can_lock(number)? {
+        if files.can_lock(number, state.slots.get(&number))? {
             return Ok(Vacancy::Found);
         }
         state.reconcile(number, true, now);

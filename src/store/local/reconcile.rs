@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use super::error::Result;
 use super::files::LockFiles;
-use super::now;
 use super::state::State;
 use super::state_file::StateFile;
+use super::{mark, now};
 use crate::model::limits::SLOTS_MAX;
-use crate::model::{Detail, Slot};
+use crate::model::{Claim, Detail, Slot};
 
 /// Reads and reconciles the state of a lock, without changing or creating any file.
 pub fn read_state(files: &LockFiles, detail: Detail, timeout: Duration) -> Result<State> {
@@ -27,13 +27,44 @@ pub fn find_unrecorded_holders(state: &mut State, files: &LockFiles) -> Result<(
         return Ok(());
     }
 
-    // Runs take the lowest free slot, so the first missing file is normally the end of the search.
-    let has_marked_holder = files.has_marked_holder(1..SLOTS_MAX);
+    // Holders of earlier versions have no marks. Runs take the lowest free slot, so the first missing
+    // file is normally the end of the search for them.
     for number in 1..SLOTS_MAX {
-        if !has_marked_holder && !files.has_lock_file(number)? {
+        if !files.has_lock_file(number)? {
             break;
         }
-        state.reconcile(number, files.is_held(number)?, now());
+        reconcile_slot(state, files, number, now())?;
+    }
+    reconcile_marked_slots(state, files, now())
+}
+
+fn reconcile_marked_slots(state: &mut State, files: &LockFiles, now: u64) -> Result<()> {
+    for number in mark::find_marked_slots(files, 1..SLOTS_MAX) {
+        reconcile_slot(state, files, number, now)?;
+    }
+    Ok(())
+}
+
+/// Updates a slot's record to match its lock file.
+pub fn reconcile_slot(state: &mut State, files: &LockFiles, number: u32, now: u64) -> Result<()> {
+    let is_held = files.is_held(number, state.slots.get(&number))?;
+    state.reconcile(number, is_held, now);
+    Ok(())
+}
+
+/// Updates the records of the slots from 1 upwards, as far as they can keep `claim` from starting.
+pub fn reconcile_higher_slots(
+    state: &mut State,
+    files: &LockFiles,
+    claim: &Claim,
+    now: u64,
+) -> Result<()> {
+    reconcile_holders(state, files, 1, now)?;
+
+    // An exclusive run doesn't lock the files of these slots, so it would overlook a holder whose
+    // record was lost with the last lines of the state file.
+    if claim.slots == 1 && state.locked_slots(now).is_empty() {
+        reconcile_marked_slots(state, files, now)?;
     }
     Ok(())
 }
@@ -43,7 +74,7 @@ pub fn find_unrecorded_holders(state: &mut State, files: &LockFiles) -> Result<(
 pub fn reconcile_holders(state: &mut State, files: &LockFiles, first: u32, now: u64) -> Result<()> {
     let numbers = state.locked_slots(now).into_iter();
     for number in numbers.filter(|&number| number >= first) {
-        state.reconcile(number, files.is_held(number)?, now);
+        reconcile_slot(state, files, number, now)?;
     }
     Ok(())
 }
@@ -58,7 +89,7 @@ pub fn reconcile(state: &mut State, files: &LockFiles, now: u64) -> Result<()> {
     let recorded = state.slots.keys().copied();
     let numbers: BTreeSet<u32> = (0..limit).chain(recorded).collect();
     for number in numbers {
-        state.reconcile(number, files.is_held(number)?, now);
+        reconcile_slot(state, files, number, now)?;
     }
 
     for slot in state.slots.values_mut() {

@@ -8,17 +8,21 @@ use std::time::Duration;
 use super::file_wait::FileWait;
 use super::files::LockFiles;
 use super::now;
-use super::queue::{Line, LiveTicket, Queue, Ticket, TicketRecord, WAITERS_DESCRIBED};
+use super::queue::{Line, LiveTicket, Queue, Ticket, TicketRecord};
 use super::reconcile::{mark_if_killed, reconcile_holders};
 use super::state::{Candidate, State, Vacancy};
 use super::state_file::StateFile;
 use crate::model::{Claim, Holder, Queued, Skip};
+use crate::sys::Tick;
 
 /// How often the first waiter polls. Nothing wakes it when a holder crashes, or when a pause or a
 /// reservation runs out. The second waiter polls half as often, and so on.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Even the last waiter has to renew its ticket, and to notice that it has been replaced.
 const LONGEST_POLL_INTERVAL: Duration = Duration::from_secs(3);
+
+/// How long a holder needs to notice that its files are gone. It checks them once a second.
+const TIME_TO_RESTORE: Duration = Duration::from_secs(2);
 
 /// The result of a rehearsal in which the run has to keep waiting.
 pub struct Glance {
@@ -38,12 +42,20 @@ pub struct Place {
     goes_first: bool,
     /// The token of the killed holder that the last real attempt has found, if any.
     killed_holder: Option<String>,
+    /// When the run last found that someone had deleted its ticket.
+    ticket_lost_at: Option<Tick>,
     file_wait: Option<FileWait>,
 }
 
 impl Place {
     pub fn ticket(&self) -> Option<u64> {
         self.ticket.as_ref().map(Ticket::number)
+    }
+
+    /// Whether someone has deleted the run's ticket so recently that the holder's files may be missing too.
+    pub fn has_just_lost_ticket(&self) -> bool {
+        self.ticket_lost_at
+            .is_some_and(|time| Tick::now().since(time) < TIME_TO_RESTORE)
     }
 
     /// A descriptor that becomes readable when the run should try again.
@@ -60,7 +72,11 @@ impl Place {
         // Silence the bell before reading anything, so that a later change rings it again.
         let ticket = self.ticket.as_ref()?;
         ticket.bell().silence();
-        if !ticket.renew() || self.is_file_wait_over(files) {
+        if !ticket.renew() {
+            self.ticket_lost_at = Some(Tick::now());
+            return None;
+        }
+        if self.is_file_wait_over(files) {
             return None;
         }
 
@@ -180,11 +196,12 @@ impl Place {
         let position_in_line = position_in(Line::of(claim, state, now));
 
         if let Some(ticket) = &self.ticket {
-            if position.is_some_and(|position| position <= WAITERS_DESCRIBED) {
-                ticket.describe(|| TicketRecord {
+            if position.is_some_and(|position| ticket.should_describe(position)) {
+                ticket.describe(&TicketRecord {
                     holder: claim.holder.clone(),
                     started_at: candidate.first_started_at,
                     since: self.since.unwrap_or(now),
+                    sequence: claim.sequence.clone(),
                     ..TicketRecord::default()
                 });
             }
@@ -195,6 +212,9 @@ impl Place {
                 self.file_wait = FileWait::start(files, ticket.bell());
             }
         }
+
+        let is_only_behind_waiter = matches!(holdup.obstacle, Some(Skip::WaiterAhead(_)));
+        let in_the_way = holdup.ahead.filter(|_| is_only_behind_waiter);
 
         let mut held = match holdup.obstacle {
             Some(Skip::Held(held)) => Some(held),
@@ -209,7 +229,7 @@ impl Place {
             pause: state.paused(now).cloned(),
             now,
             position: position.map(|position| position as u32),
-            retry_in: poll_interval(position_in_line, holdup.ahead.as_ref()),
+            retry_in: poll_interval(position_in_line, in_the_way.as_ref()),
         }
     }
 
@@ -233,13 +253,14 @@ pub struct Holdup {
     pub now: u64,
 }
 
-fn poll_interval(position_in_line: Option<usize>, ahead: Option<&LiveTicket>) -> Duration {
+/// `in_the_way` is the waiter ahead, if nothing else keeps the run from starting.
+fn poll_interval(position_in_line: Option<usize>, in_the_way: Option<&LiveTicket>) -> Duration {
     let position = position_in_line.unwrap_or(1) as u32;
     let interval = LONGEST_POLL_INTERVAL.min(POLL_INTERVAL * position);
 
-    // If the waiter ahead is suspended, look again as soon as it can be passed over.
-    match ahead {
-        Some(ahead) => interval.min(ahead.valid_for).max(POLL_INTERVAL),
+    // That waiter may be suspended, so look again as soon as it can be passed over.
+    match in_the_way {
+        Some(waiter) => interval.min(waiter.valid_for).max(POLL_INTERVAL),
         None => interval,
     }
 }

@@ -33,10 +33,6 @@ use crate::model::{Claim, Holder, Waiter};
 /// How many waiters `status` lists. Redis lists as many.
 const WAITERS_SHOWN: usize = 100;
 
-/// Only this many waiters at the front describe themselves in their tickets. A file with content
-/// takes a whole page, so a thousand of them would fill Debian's /run/lock.
-pub const WAITERS_DESCRIBED: usize = WAITERS_SHOWN + 20;
-
 /// How many ticket numbers to try before giving up. A number is normally free, because it is based
 /// on the time.
 const NUMBERS_TO_TRY: u64 = 5;
@@ -318,6 +314,7 @@ impl From<TicketRecord> for Waiter {
         Waiter {
             holder: record.holder,
             since: record.since,
+            sequence: record.sequence,
             ..Waiter::default()
         }
     }

@@ -10,18 +10,26 @@ use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use super::WAITERS_SHOWN;
 use super::bell::{self, Bell};
-use crate::model::Holder;
 use crate::model::duration::millis;
-use crate::model::record::record;
+use crate::model::record::{is_default, record};
+use crate::model::{Holder, Sequence};
 use crate::store::local::files::LockFiles;
 use crate::store::local::open::{AtPath, find_at_path, open, open_or_create};
+use crate::sys::file::available_bytes;
 
 /// Other runs pass over a waiter that hasn't renewed its ticket for this long. The manual promises
 /// five seconds, which leaves half a second for the next waiter to start.
 const STALLED_AFTER: Duration = Duration::from_millis(4500);
 /// Reads are capped, because another user could make a ticket arbitrarily large.
 const READ_MAX_BYTES: u64 = 64 * 1024;
+
+// A ticket with content takes a whole page, so a thousand of them would fill Debian's /run/lock.
+/// Only this many waiters at the front describe themselves in their tickets.
+const WAITERS_DESCRIBED: usize = WAITERS_SHOWN + 20;
+/// The descriptions leave this much space for state files and for other programs.
+const SPARE_BYTES: u64 = 1024 * 1024;
 
 record! {
     /// The content of a ticket file.
@@ -32,6 +40,8 @@ record! {
         pub started_at: u64,
         /// When the run joined the queue, in milliseconds since 1970.
         pub since: u64,
+        #[serde(skip_serializing_if = "is_default")]
+        pub sequence: Option<Sequence>,
     }
 }
 
@@ -78,12 +88,20 @@ impl Ticket {
             && self.file.set_modified(SystemTime::now()).is_ok()
     }
 
-    /// Writes `record` into the ticket, unless the ticket already has a record. If the disk is full,
-    /// the waiter remains anonymous.
-    pub fn describe(&self, record: impl FnOnce() -> TicketRecord) {
-        if self.file.metadata().is_ok_and(|file| file.len() == 0)
-            && let Ok(json) = serde_json::to_vec(&record())
-        {
+    /// Whether the waiter at this position should describe itself, and hasn't done so yet. The first
+    /// waiter always should, because messages name it.
+    pub fn should_describe(&self, position: usize) -> bool {
+        let is_space_short =
+            || available_bytes(&self.file).is_some_and(|bytes| bytes < SPARE_BYTES);
+
+        position <= WAITERS_DESCRIBED
+            && self.file.metadata().is_ok_and(|file| file.len() == 0)
+            && (position == 1 || !is_space_short())
+    }
+
+    /// Writes `record` into the ticket. If the disk is full, the waiter remains anonymous.
+    pub fn describe(&self, record: &TicketRecord) {
+        if let Ok(json) = serde_json::to_vec(record) {
             let _ = self.file.write_all_at(&json, 0);
             self.renew();
         }

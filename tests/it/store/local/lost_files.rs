@@ -1,14 +1,18 @@
 //! Losing a file doesn't let a second job in for long.
 
-use std::fs::{self, File};
+use std::fs::{self, File, Permissions};
+use std::os::unix::fs::PermissionsExt;
 
 use serde_json::Value;
+use tasklock::model::Refresh;
 
+use super::queue::at;
 use super::{expect_free, expect_held, subcommand, url};
 use crate::support::job::Job;
 use crate::support::process::{freeze, thaw};
 use crate::support::scratch::Scratch;
 use crate::support::site::TASKLOCK;
+use crate::support::store::Run;
 use crate::support::tasklock::Tasklock;
 use crate::support::wait_until;
 
@@ -28,10 +32,13 @@ pub(super) fn suspended_reader(locks: &Scratch, run: Tasklock) -> Job {
     reader
 }
 
-/// Removes all lines but the first, as a power failure or an editor might.
-pub(super) fn lose_recent_records(locks: &Scratch) {
-    let state = locks.read("job.tasklock");
-    locks.write("job.tasklock", state.split_inclusive('\n').next().unwrap());
+/// Puts an empty directory in the place of `locks`, so that nothing shows the holders any more.
+pub(super) fn recreate_directory(locks: &Scratch) {
+    let permissions = locks.path().metadata().unwrap().permissions();
+    let trash = Scratch::new();
+    fs::rename(locks.path(), trash.file("locks")).unwrap();
+    fs::create_dir(locks.path()).unwrap();
+    fs::set_permissions(locks.path(), permissions).unwrap();
 }
 
 #[test]
@@ -70,28 +77,96 @@ fn a_reader_keeps_a_writer_out_whichever_files_are_deleted() {
 }
 
 #[test]
-fn a_holder_whose_lock_file_is_missing_can_be_freed_by_force() {
+fn a_reader_keeps_a_writer_out_if_the_state_file_has_lost_its_last_lines() {
     let locks = Scratch::new();
-    let holder = Job::start(job(&locks, ""));
-    freeze(holder.running.pid());
-    fs::remove_file(locks.file("job.lock")).unwrap();
+    let reader = suspended_reader(&locks, job(&locks, ""));
+    let state = locks.read("job.tasklock");
+    locks.write("job.tasklock", state.split_inclusive('\n').next().unwrap());
+
     expect_held(&locks, "job", "is held by");
 
-    let force = subcommand(&locks, "stop --force --yes job").run();
-    force.expect_code(0);
-    expect_free(&locks, "job");
+    thaw(reader.running.pid());
+    reader.succeed();
+}
 
-    // The holder must not mistake this for an accident, and take the lock back.
+#[test]
+fn a_reader_does_not_yield_to_the_record_of_a_writer_that_has_finished() {
+    let locks = Scratch::new();
+    let writer = Job::start(job(&locks, ""));
+    let while_writing = locks.read("job.tasklock");
+    writer.succeed();
+    let zero = Job::start(job(&locks, "--slots 2"));
+    let one = Job::start(job(&locks, "--slots 2 --holder one"));
+
+    freeze(zero.running.pid());
+    locks.write("job.tasklock", while_writing);
+
+    wait_until(|| {
+        subcommand(&locks, "status job")
+            .run()
+            .stdout
+            .contains("held by one")
+    });
+    thaw(zero.running.pid());
+    one.succeed();
+    zero.succeed();
+}
+
+#[test]
+fn a_lock_file_that_someone_has_created_again_lets_nobody_in() {
+    let locks = Scratch::new();
+    let holder = Job::start(job(&locks, "--holder first"));
+    freeze(holder.running.pid());
+
     fs::remove_file(locks.file("job.lock")).unwrap();
+    locks.write("job.lock", "");
+
+    expect_held(&locks, "job", "is held by first");
     thaw(holder.running.pid());
-    holder.end().expect_code(79);
+}
+
+#[test]
+fn a_waiter_lets_the_holder_go_first_if_the_directory_was_recreated() {
+    let locks = Scratch::new();
+    let [mut holder, mut waiter] = ["a", "b"].map(|who| Run::new(&at(&locks), who));
+    holder.acquire();
+    waiter.queue();
+
+    recreate_directory(&locks);
+
+    waiter.queue();
+    assert_eq!(holder.refresh(), Refresh::Retaken);
+    assert!(holder.is(&waiter.queue().held.unwrap()));
+}
+
+#[test]
+fn a_holder_that_was_freed_by_force_stays_out_if_lock_files_are_deleted() {
+    for mode in [0o700, 0o1777] {
+        let locks = Scratch::new();
+        fs::set_permissions(locks.path(), Permissions::from_mode(mode)).unwrap();
+        let holder = Job::start(job(&locks, ""));
+        freeze(holder.running.pid());
+        fs::remove_file(locks.file("job.lock")).unwrap();
+        expect_held(&locks, "job", "is held by");
+
+        let force = subcommand(&locks, "stop --force --yes job").run();
+        force.expect_code(0);
+        for _ in 0..2 {
+            expect_free(&locks, "job");
+            fs::remove_file(locks.file("job.lock")).unwrap();
+        }
+
+        // The holder must not mistake this for an accident, and take the lock back.
+        thaw(holder.running.pid());
+        holder.end().expect_code(79).expect_in_stderr("lost");
+    }
 }
 
 #[test]
 fn a_reader_whose_record_was_lost_stops_if_a_writer_has_started() {
     let locks = Scratch::new();
     let reader = suspended_reader(&locks, job(&locks, ""));
-    lose_recent_records(&locks);
+    recreate_directory(&locks);
     let writer = Job::start(job(&locks, "--holder writer"));
 
     thaw(reader.running.pid());

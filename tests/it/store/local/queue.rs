@@ -7,10 +7,10 @@ use std::time::{Duration, Instant, SystemTime};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use tasklock::config::url::TlsFiles;
-use tasklock::model::{Acquire, ReleaseReason, Skip};
+use tasklock::model::{Acquire, ReleaseReason, Sequence, Skip};
 use tasklock::store::Location;
 
-use super::{expect_free, start_waiting, subcommand, url};
+use super::{FullDisk, expect_free, start_waiting, subcommand, url};
 use crate::support::job::Job;
 use crate::support::process::{freeze, send, stopped, thaw};
 use crate::support::rights::{IS_PORTABLE, needs};
@@ -176,10 +176,12 @@ fn a_long_queue_leaves_the_state_file_and_most_tickets_small() {
 
     let mut waiters = Vec::new();
     let mut line_lengths = Vec::new();
+    // This is 120, unless the machine stalls for so long that the earlier waiters are passed over.
+    let mut near_front = 0;
     for number in 0..150 {
         let mut waiter = Run::new(at, "waiter");
         waiter.claim.holder.step_of = Some(format!("pipeline {number}"));
-        waiter.queue();
+        near_front += usize::from(waiter.queue().position.unwrap() <= 120);
         waiters.push(waiter);
         line_lengths.push(last_line());
     }
@@ -189,7 +191,8 @@ fn a_long_queue_leaves_the_state_file_and_most_tickets_small() {
     let with_content = files
         .iter()
         .filter(|file| file.metadata().unwrap().len() > 0);
-    assert!(with_content.count() <= 125);
+    // The list has content too.
+    assert_eq!(with_content.count(), near_front + 1);
 
     // On a busy machine, some of the tickets have gone stale by now.
     wait_until(|| {
@@ -199,6 +202,25 @@ fn a_long_queue_leaves_the_state_file_and_most_tickets_small() {
         let status = holder.status();
         (status.waiting, status.waiters.len()) == (Some(150), 100)
     });
+}
+
+#[test]
+fn waiters_do_not_use_up_a_small_disk() {
+    needs!(Root, Namespaces);
+    let disk = FullDisk::new(&["known"]);
+    let locks = &disk.0;
+    fs::remove_file(locks.file("rest")).unwrap();
+    let at = &at(locks);
+    let mut holder = Run::new(at, "holder");
+    holder.acquire();
+
+    let mut waiters: Vec<Run> = (0..20).map(|_| Run::new(at, "waiter")).collect();
+    for waiter in &mut waiters {
+        waiter.queue();
+    }
+
+    expect_free(locks, "other");
+    locks.write("room", [0; 16 * 1024]);
 }
 
 #[test]
@@ -395,6 +417,20 @@ fn waiters_show_up_in_every_subcommand() {
 
     subcommand(&locks, "resume job").run().expect_code(0);
     waiter.wait().expect_code(0);
+}
+
+#[test]
+fn a_waiter_shows_its_build_number_so_that_an_older_build_displaces_nobody() {
+    let locks = Scratch::new();
+    let [mut holder, mut waiter] = ["a", "b"].map(|who| Run::new(&at(&locks), who));
+    waiter.claim.sequence = Some(Sequence {
+        source: "ci".to_owned(),
+        number: 7,
+    });
+    holder.acquire();
+    waiter.queue();
+
+    assert_eq!(holder.status().waiters[0].sequence, waiter.claim.sequence);
 }
 
 #[test]

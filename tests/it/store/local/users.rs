@@ -8,7 +8,7 @@ use std::time::{Duration, SystemTime};
 
 use nix::sys::signal::Signal;
 
-use super::lost_files::{lose_recent_records, suspended_reader};
+use super::lost_files::{recreate_directory, suspended_reader};
 use super::queue::queue_files;
 use super::{as_user, expect_held, start_waiting, subcommand, url};
 use crate::support::job::Job;
@@ -218,7 +218,7 @@ fn a_reader_whose_record_was_lost_yields_only_to_a_trusted_user() {
     for writer_uid in [ANN, BOB] {
         let locks = directory(0, 0o1777);
         let mut reader = suspended_reader(&locks, run_as(ANN, "job", &locks));
-        lose_recent_records(&locks);
+        recreate_directory(&locks);
         let writer = Job::start(run_as(writer_uid, "job", &locks));
 
         thaw(reader.running.pid());
