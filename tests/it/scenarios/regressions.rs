@@ -23,6 +23,16 @@ fn a_reader_without_its_environment_does_not_wait_for_two_ancestors() {
 }
 
 #[test]
+fn a_run_stops_nobody_if_a_higher_sequence_waits_ahead() {
+    assert_holds(
+        "on lock-files
+        run a
+        run b --wait --sequence=4
+        run c --wait --replace=running --sequence=3",
+    );
+}
+
+#[test]
 fn a_run_stops_nobody_if_that_would_use_up_the_last_attempt() {
     assert_holds(
         "on redis
