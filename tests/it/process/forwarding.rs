@@ -314,7 +314,7 @@ fn a_run_that_continues_refreshes_its_lease_and_wakes_the_command() {
     let run = bench.tasklock().args(["--ttl", "600s", "-vv"]);
     let mut run = run.sh(NOTE_SIGNALS).start();
     bench.child();
-    run.wait_for_stderr("refreshed");
+    run.wait_for_stderr("renewed");
     let before = requests(&monitor);
     freeze(run.pid());
     thaw(run.pid());
