@@ -138,8 +138,7 @@ fn secret_in_login(scheme: Scheme, text: &str, in_doubt: InDoubt) -> Option<Rang
         Some(token) if !token.contains(':') => {
             return (scheme == Scheme::Web).then_some(0..token.len());
         }
-        Some(login) if scheme == Scheme::Web => Some(login.len()),
-        None if !authority.contains(':') => None,
+        Some(_) if scheme == Scheme::Web => url.split('/').next()?.rfind('@'),
         None if is_address(authority) && is_link => None,
         None if is_address(authority) => url.rfind('@'),
 
@@ -232,6 +231,8 @@ mod tests {
             ("redis://:a@b/'c@h", "redis://:…@h"),
             ("at postgres://app:123/pw@db/x", "at postgres://app:…@db/x"),
             ("at https://app:12#pw@db", "at https://app:…@db"),
+            ("at smb://CORP/bob:pw@h", "at smb://CORP/bob:…@h"),
+            ("at https://app:p@ss#pw@h/x", "at https://app:…@h/x"),
             ("redis://app:12 pw@h", "redis://app:…@h"),
             ("unix:///s&pass=pw", "unix:///s&pass=…"),
             ("https://h/#access_token=t", "https://h/#access_token=…"),
