@@ -14,10 +14,13 @@ use std::fs::File;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
+use std::time::Duration;
 
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::exit::{Code, Exit};
+use crate::model::duration::millis;
 use crate::model::{Incident, RunOutcome, Summary};
 use crate::run::FinishedRun;
 use crate::sys::scratch_file::{self, SharedFile};
@@ -46,10 +49,11 @@ enum Note {
     Loss,
     /// A nested run has reported that it couldn't use the store.
     Outage,
-    /// A nested run has reported a recovery.
-    Recovery,
-    /// The enclosing run is reporting a crash to the hook with this fingerprint.
-    CrashAnnounced(u64),
+    /// A nested run has reported a recovery to the hook with this fingerprint.
+    Recovery(u64),
+    /// The enclosing run is reporting a crash to the hook with this fingerprint. It found the crash
+    /// at this time, in milliseconds since 1970.
+    CrashAnnounced { hook: u64, at: i64 },
 }
 
 /// An exit status as a shell reports it: the exit code, or 128 plus the number of a fatal signal.
@@ -87,21 +91,26 @@ impl NestedRuns {
     /// Tells nested runs that `hook` hears of a crash. A host crash leaves all nested locks without
     /// a result, but is only one incident.
     pub fn announce_crash(&self, hook: &OsStr) {
-        write_notes(
-            self.notes.file(),
-            &[Note::CrashAnnounced(fingerprint(hook))],
-        );
+        let note = Note::CrashAnnounced {
+            hook: fingerprint(hook),
+            at: Timestamp::now().as_millisecond(),
+        };
+        write_notes(self.notes.file(), &[note]);
     }
 
     /// Removes the incidents that a nested run has dealt with, and takes over a termination that a
     /// nested run has left to us.
-    pub fn remove_handled(self, incidents: &mut Vec<Incident>, run: &FinishedRun<'_>) {
+    pub fn remove_handled(
+        self,
+        incidents: &mut Vec<Incident>,
+        run: &FinishedRun<'_>,
+        hook: &OsStr,
+    ) {
         let notes = read_notes(self.notes.file());
         let command = run.command_pid.map(Pid::get);
-        let command_note = notes.iter().find_map(|note| match note {
-            Note::ExitOf { pid, terminated_by } if Some(*pid) == command => Some(*terminated_by),
-            _ => None,
-        });
+        let is_command_nested_run = notes
+            .iter()
+            .any(|note| matches!(note, Note::ExitOf { pid, .. } if Some(*pid) == command));
 
         // A script may tolerate a nested run's failure, and later fail with the same exit code for
         // a reason of its own. So a matching status only counts if there is no script in between,
@@ -109,20 +118,31 @@ impl NestedRuns {
         let status = run.summary.command_status.map(Exit::from);
         let is_status_passed_on = status.is_some_and(|status| {
             let is_distinctive = status == Code::Skipped.into() || status == Code::Lost.into();
-            (is_distinctive || command_note.is_some()) && notes.contains(&Note::Exit(status.into()))
+            (is_distinctive || is_command_nested_run) && notes.contains(&Note::Exit(status.into()))
+        });
+
+        // A script also passes a termination on if it exits with the code that stands for the signal.
+        let terminated_by = notes.iter().find_map(|note| match *note {
+            Note::ExitOf { pid, terminated_by } => {
+                let signal = Signal::from_number(terminated_by?);
+                let is_signals_code =
+                    status.map(ShellStatus::from) == Some(Exit::Signal(signal).into());
+                (Some(pid) == command || is_signals_code).then_some(signal)
+            }
+            _ => None,
         });
 
         incidents.retain_mut(|incident| match incident {
             Incident::CommandFailed(RunOutcome::Timeout) => true,
-            Incident::CommandFailed(_) => match command_note.flatten() {
-                Some(number) => {
-                    *incident = Incident::Terminated(Signal::from_number(number));
+            Incident::CommandFailed(_) => match terminated_by {
+                Some(signal) => {
+                    *incident = Incident::Terminated(signal);
                     true
                 }
                 None => !is_status_passed_on,
             },
             Incident::LockLost(_) => !(is_status_passed_on && notes.contains(&Note::Loss)),
-            _ => note_about(incident).is_none_or(|note| !notes.contains(&note)),
+            _ => note_about(incident, hook).is_none_or(|note| !notes.contains(&note)),
         });
     }
 }
@@ -141,12 +161,23 @@ pub fn is_left_to_enclosing_run(incident: &Incident, summary: &Summary) -> bool 
     may_be_its_doing && enclosing_path().is_some()
 }
 
-/// Whether the enclosing run is already telling `hook` about a crash.
-pub fn is_crash_announced(hook: &OsStr) -> bool {
+/// Whether the enclosing run is already telling `hook` about the crash of a run that started `age`
+/// ago. A run that started after the enclosing run found its crash is another incident.
+pub fn is_crash_announced(hook: &OsStr, age: Duration) -> bool {
     let Some(Ok(file)) = enclosing_path().map(File::open) else {
         return false;
     };
-    read_notes(&file).contains(&Note::CrashAnnounced(fingerprint(hook)))
+
+    let started = Timestamp::now()
+        .as_millisecond()
+        .saturating_sub_unsigned(millis(age));
+    read_notes(&file).iter().any(|note| match *note {
+        Note::CrashAnnounced {
+            hook: announced,
+            at,
+        } => announced == fingerprint(hook) && started < at,
+        _ => false,
+    })
 }
 
 /// The signal that has terminated the job, according to `incidents`.
@@ -158,9 +189,17 @@ pub fn terminated_by(incidents: &[Incident]) -> Option<Signal> {
 }
 
 /// Tells the nearest enclosing run that has a hook not to report this run's `exit` status or the
-/// `reported` incidents. Does nothing if there is no such run.
-pub fn tell_enclosing_run(exit: Exit, terminated_by: Option<Signal>, reported: &[Incident]) {
-    let mut notes: Vec<Note> = reported.iter().filter_map(note_about).collect();
+/// incidents that were `reported` to `hook`. Does nothing if there is no such run.
+pub fn tell_enclosing_run(
+    exit: Exit,
+    terminated_by: Option<Signal>,
+    reported: &[Incident],
+    hook: &OsStr,
+) {
+    let mut notes: Vec<Note> = reported
+        .iter()
+        .filter_map(|incident| note_about(incident, hook))
+        .collect();
     if exit != Exit::Code(0) {
         notes.push(Note::Exit(exit.into()));
         notes.push(Note::ExitOf {
@@ -177,13 +216,13 @@ pub fn tell_enclosing_run(exit: Exit, terminated_by: Option<Signal>, reported: &
     }
 }
 
-fn note_about(incident: &Incident) -> Option<Note> {
+fn note_about(incident: &Incident, hook: &OsStr) -> Option<Note> {
     match incident {
         Incident::LockLost(_) => Some(Note::Loss),
         Incident::StoreFailed(_) | Incident::RanUnlocked | Incident::SuccessNotRecorded => {
             Some(Note::Outage)
         }
-        Incident::Recovered(_) => Some(Note::Recovery),
+        Incident::Recovered(_) => Some(Note::Recovery(fingerprint(hook))),
         _ => None,
     }
 }

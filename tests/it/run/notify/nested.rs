@@ -105,3 +105,46 @@ fn a_stale_path_for_notes_is_not_written_to() {
     host.expect_sent("failed");
     assert_eq!(host.work.read("unrelated"), "");
 }
+
+#[test]
+fn an_inner_run_that_crashes_after_the_outer_run_started_is_another_incident() {
+    on_both_stores(|host| {
+        host.crash("a", "");
+        let script = "until [ -e go ]; do sleep 0.02; done; $T --name b true";
+        let outer = host.notifying("--name a").sh(script).start();
+        host.work.wait_for_line("sent");
+        host.expect_sent("had crashed");
+
+        host.crash("b", "");
+        host.work.write("go", "");
+        outer.wait().expect_code(0);
+        assert_eq!(host.expect_sent("had crashed")["name"], "b");
+    });
+}
+
+#[test]
+fn a_termination_that_a_script_passes_on_is_no_failure() {
+    let host = Host::with_lock_files();
+    let inner = "$T --name b sh -c 'echo >started; exec sleep 600' &";
+    let script = format!(
+        "rm -f started; {inner} until [ -e started ]; do sleep 0.02; done; kill $!; wait $!"
+    );
+
+    host.notifying("--name a")
+        .sh(&script)
+        .run()
+        .expect_code(143);
+    host.expect_nothing_sent();
+    host.notifying_all("--name a").sh(&script).run();
+    assert_eq!(host.expect_sent("was terminated")["name"], "a");
+}
+
+#[test]
+fn a_recovery_that_went_to_another_hook_is_reported_again() {
+    let host = Host::with_lock_files();
+    for command in ["false", "true"] {
+        let script = format!("$T --name b --notify-all true {command}; exit $?");
+        host.notifying_all("--name a").sh(&script).run();
+        host.expect_sent("\"a\"");
+    }
+}
