@@ -280,7 +280,7 @@ fn must_be_reported(history: &History, run: &Run) -> bool {
     };
     let has_listener = history
         .others(run)
-        .any(|other| other.has_hook() && other.launched.round > since);
+        .any(|other| other.has_hook() && other.job.is_some() && other.launched.round > since);
     let erasures = [Verb::Forget, Verb::StopByForce, Verb::Stop];
     has_listener
         && !history.others(run).any(is_deaf)
