@@ -140,11 +140,11 @@ fn the_hook_reports_the_crashes_and_failures_of_an_earlier_version() {
         crashed.running.signal(Signal::SIGKILL);
         crashed.end();
         run_with_hook("true").expect_code(0);
-        assert_eq!(work.read("failures"), "0\n");
+        assert_eq!(work.read("failures"), "1\n");
 
         hosts.earlier("--name job -- false").run().expect_code(1);
         run_with_hook("false").expect_code(1);
-        assert_eq!(work.read("failures"), "0\n2\n");
+        assert_eq!(work.read("failures"), "1\n2\n");
     });
 }
 
