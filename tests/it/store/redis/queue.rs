@@ -319,13 +319,27 @@ fn a_run_that_cannot_subscribe_waits_for_its_turn_by_asking() {
     }
 }
 
+/// Queues this many runs. They don't poll, so their records are extended to outlast a slow test.
+fn lasting_queue(server: &Server, at: &Location, waiters: usize) -> Vec<Run> {
+    const EXTEND: &str = "local waiter = cjson.decode(redis.call('HGET', KEYS[1], ARGV[1]))
+        waiter.expires = waiter.expires + 3600000
+        redis.call('HSET', KEYS[1], ARGV[1], cjson.encode(waiter))";
+
+    let mut queue: Vec<Run> = (0..waiters).map(|_| Run::new(at, "a")).collect();
+    for waiter in &mut queue {
+        waiter.queue();
+        let id = &waiter.claim.holder.id;
+        server.command(&["EVAL", EXTEND, "1", "{task_lock:job}:waiters", id]);
+    }
+    queue
+}
+
 /// What the clients send in a hand-over, and how many commands the scripts call.
 fn cost_of_a_hand_over(waiters: usize) -> (Vec<String>, usize) {
     let (server, at) = start();
     let mut holder = Run::new(&at, "holder");
     holder.acquire();
-    let mut queue: Vec<Run> = (0..waiters).map(|_| Run::new(&at, "a")).collect();
-    queue.iter_mut().for_each(|waiter| drop(waiter.queue()));
+    let mut queue = lasting_queue(&server, &at, waiters);
     let monitor = server.monitor();
     holder.end(FAILED);
     wait_for_wake(&*queue[0].store);
@@ -340,7 +354,7 @@ fn cost_of_a_hand_over(waiters: usize) -> (Vec<String>, usize) {
 
 #[test]
 fn a_hand_over_costs_the_same_however_many_wait() {
-    let few = thread::spawn(|| cost_of_a_hand_over(2));
+    let few = thread::spawn(|| cost_of_a_hand_over(10));
     let many = cost_of_a_hand_over(50);
     assert_eq!(many.0, ["EVALSHA", "EVALSHA"]);
     assert_eq!(few.join().unwrap(), many);
@@ -350,8 +364,7 @@ fn a_hand_over_costs_the_same_however_many_wait() {
 fn cost_of_waiting(waiters: usize) -> usize {
     let (server, at) = start();
     Run::new(&at, "holder").acquire();
-    let mut queue: Vec<Run> = (0..waiters).map(|_| Run::new(&at, "a")).collect();
-    queue.iter_mut().for_each(|waiter| drop(waiter.queue()));
+    let mut queue = lasting_queue(&server, &at, waiters);
     let monitor = server.monitor();
     queue[waiters - 1].queue();
     monitor.words_in_scripts()
