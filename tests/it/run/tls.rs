@@ -94,6 +94,7 @@ fn only_the_common_name_of_the_subject_can_stand_in_for_the_host() {
 #[test]
 fn a_common_name_has_to_satisfy_the_name_constraints_of_every_ca() {
     let domain = |name: &str| vec![GeneralSubtree::DnsName(name.to_owned())];
+    let email = |name: &str| vec![GeneralSubtree::Rfc822Name(name.to_owned())];
     let network = |text: &str| vec![GeneralSubtree::IpAddress(text.parse().unwrap())];
 
     for (host, permitted_subtrees, excluded_subtrees, code) in [
@@ -102,6 +103,8 @@ fn a_common_name_has_to_satisfy_the_name_constraints_of_every_ca() {
         ("localhost", domain("dev.test"), vec![], 78),
         ("localhost", domain("host"), vec![], 78),
         ("localhost", vec![], domain("LOCALHOST"), 78),
+        ("localhost", email("prod.test"), vec![], 0),
+        ("localhost", email("dev.test"), vec![], 78),
         ("127.0.0.1", network("127.0.0.0/8"), vec![], 0),
         ("127.0.0.1", network("10.0.0.0/8"), vec![], 78),
         ("127.0.0.1", domain("dev.test"), vec![], 78),

@@ -4,6 +4,8 @@ use std::net::IpAddr;
 use std::time::{Duration, UNIX_EPOCH};
 
 use x509_cert::certificate::{CertificateInner, Raw};
+use x509_cert::der::oid::ObjectIdentifier;
+use x509_cert::der::oid::db::rfc3280::EMAIL_ADDRESS;
 use x509_cert::der::oid::db::rfc4519::COMMON_NAME;
 use x509_cert::der::{Decode, Encode, Tag, Tagged};
 use x509_cert::ext::pkix::NameConstraints;
@@ -16,13 +18,22 @@ type Certificate = CertificateInner<Raw>;
 /// The common names (CN) in the certificate's subject, in lowercase. Returns `None` if we can't
 /// read all of them.
 pub fn common_names(certificate: &[u8]) -> Option<Vec<String>> {
+    subject_fields(certificate, COMMON_NAME)
+}
+
+/// Like [`common_names`], for the email addresses in the subject.
+pub fn email_addresses(certificate: &[u8]) -> Option<Vec<String>> {
+    subject_fields(certificate, EMAIL_ADDRESS)
+}
+
+fn subject_fields(certificate: &[u8], kind: ObjectIdentifier) -> Option<Vec<String>> {
     use Tag::{Ia5String, PrintableString, TeletexString, Utf8String};
 
     let certificate = Certificate::from_der(certificate).ok()?;
     let subject = certificate.tbs_certificate().subject();
 
     let mut names = Vec::new();
-    for name in subject.iter().filter(|field| field.oid == COMMON_NAME) {
+    for name in subject.iter().filter(|field| field.oid == kind) {
         // The other string types use several bytes per character.
         let tag = name.value.tag();
         if !matches!(
@@ -36,9 +47,9 @@ pub fn common_names(certificate: &[u8]) -> Option<Vec<String>> {
     Some(names)
 }
 
-/// Whether the name constraints of the certificate `authority` let it vouch for `host`, which must
-/// be in lowercase.
-pub fn may_vouch_for(authority: &[u8], host: &str) -> bool {
+/// Whether the name constraints of the certificate `authority` let it vouch for `name`, which is a
+/// host or an email address in lowercase.
+pub fn may_vouch_for(authority: &[u8], name: &str) -> bool {
     let Ok(authority) = Certificate::from_der(authority) else {
         return false;
     };
@@ -52,12 +63,16 @@ pub fn may_vouch_for(authority: &[u8], host: &str) -> bool {
 
     // Each kind of constraint only limits names of its own kind. OpenSSL treats every common name
     // as a DNS name, so an IP address has to satisfy both kinds.
-    let kinds: [fn(&GeneralSubtree, &str) -> Option<bool>; 2] = [is_in_domain, is_in_network];
-    kinds.into_iter().all(|is_in| {
+    let kinds: &[fn(&GeneralSubtree, &str) -> Option<bool>] = if name.contains('@') {
+        &[is_in_mailboxes]
+    } else {
+        &[is_in_domain, is_in_network]
+    };
+    kinds.iter().all(|is_in| {
         let matches = |subtrees: &[GeneralSubtree]| -> Vec<bool> {
             let subtrees = subtrees.iter();
             subtrees
-                .filter_map(|subtree| is_in(subtree, host))
+                .filter_map(|subtree| is_in(subtree, name))
                 .collect()
         };
         let permissions = matches(&permitted);
@@ -79,6 +94,22 @@ fn is_in_domain(subtree: &GeneralSubtree, host: &str) -> Option<bool> {
     };
     let is_at_label = labels.is_empty() || labels.ends_with('.') || domain.starts_with('.');
     Some(domain.is_empty() || is_at_label)
+}
+
+/// Returns `None` if `subtree` isn't about email. It is a whole address, a host, or with a leading
+/// dot, all subdomains.
+fn is_in_mailboxes(subtree: &GeneralSubtree, email: &str) -> Option<bool> {
+    let GeneralName::Rfc822Name(pattern) = &subtree.base else {
+        return None;
+    };
+    let pattern = pattern.as_str().to_ascii_lowercase();
+
+    let (_, host) = email.rsplit_once('@')?;
+    Some(
+        pattern == email
+            || pattern == host
+            || (pattern.starts_with('.') && host.ends_with(&pattern)),
+    )
 }
 
 /// Returns `None` unless `subtree` is a network and `host` is an IP address.

@@ -12,7 +12,7 @@ use rustls::{
     SignatureScheme,
 };
 
-use super::certificate::{common_names, may_vouch_for, public_key};
+use super::certificate::{common_names, email_addresses, may_vouch_for, public_key};
 use crate::store::redis::error::{InvalidHostName, TlsSetupError};
 
 /// Which server certificates to accept.
@@ -203,10 +203,14 @@ impl Verifier {
         }
 
         // rustls doesn't apply name constraints to common names either. OpenSSL applies them to
-        // every common name that looks like a host name. So verify the certificate once more, using
-        // only the CAs that may vouch for all of those names.
+        // every common name that looks like a host name, and to the subject's email addresses. So
+        // verify the certificate once more, using only the CAs that may vouch for all of those names.
         hosts.retain(|other| *other == host || other.contains('.'));
-        let may_vouch = |ca: &&CertificateDer<'_>| hosts.iter().all(|host| may_vouch_for(ca, host));
+        let Some(emails) = email_addresses(certificate) else {
+            return false;
+        };
+        let names = [hosts, emails].concat();
+        let may_vouch = |ca: &&CertificateDer<'_>| names.iter().all(|name| may_vouch_for(ca, name));
         let roots = self.custom_certificates.iter().filter(may_vouch);
         let intermediates: Vec<_> = intermediates.iter().filter(may_vouch).cloned().collect();
 
