@@ -14,8 +14,9 @@ use std::time::{Duration, Instant};
 use redis::{Cmd, Value};
 use socket2::SockAddr;
 
-use super::client::{Connection, Endpoint, Receipt, Server};
+use super::client::{Connection, Endpoint, Receipt};
 use super::error::Result;
+use crate::model::StoreErrorKind;
 use crate::sys;
 
 /// How long an old server may take to answer. Nothing waits for it, so we can be generous.
@@ -33,8 +34,7 @@ pub struct FormerServers {
 /// A thread that sends renewals to one address.
 struct FormerServer {
     address: SockAddr,
-    /// Each renewal comes with the current settings, because the password may have been rotated.
-    renewals: Sender<(Server, Cmd)>,
+    renewals: Sender<Cmd>,
 }
 
 impl FormerServers {
@@ -44,36 +44,41 @@ impl FormerServers {
             .retain(|former| Some(&former.address) != receipt.address());
         if let Some(address) = receipt.abandoned() {
             self.servers.truncate(1);
-            self.servers.extend(FormerServer::start(address.clone()));
+            self.servers.extend(FormerServer::start(Endpoint {
+                server: receipt.server(),
+                address: address.clone(),
+            }));
         }
 
         // Sending fails once the thread has exited.
         self.servers
-            .retain(|former| former.renewals.send((receipt.server(), renewal())).is_ok());
+            .retain(|former| former.renewals.send(renewal()).is_ok());
     }
 }
 
 impl FormerServer {
     /// Returns `None` if no thread can be started.
-    fn start(address: SockAddr) -> Option<FormerServer> {
+    fn start(endpoint: Endpoint) -> Option<FormerServer> {
         let (renewals, inbox) = mpsc::channel();
-        let destination = address.clone();
+        let address = endpoint.address.clone();
 
-        sys::thread::spawn("former-server", move || drop(forward(&inbox, &destination))).ok()?;
+        sys::thread::spawn("former-server", move || drop(forward(&inbox, endpoint))).ok()?;
         Some(FormerServer { address, renewals })
     }
 }
 
-/// Sends renewals until one fails. The server is then gone or has become a
-/// replica, and its address may later be given to an unrelated server.
-fn forward(inbox: &Receiver<(Server, Cmd)>, address: &SockAddr) -> Result<()> {
-    for (server, renewal) in inbox {
-        let endpoint = Endpoint {
-            server,
-            address: address.clone(),
-        };
-        let deadline = Instant::now() + TIMEOUT;
-        Connection::open(endpoint, deadline)?.query::<Value>(&renewal, deadline)?;
+/// Sends renewals until the server becomes a replica or the connection breaks. We never reconnect,
+/// because the address may by then belong to an unrelated server, which would get our password.
+fn forward(inbox: &Receiver<Cmd>, endpoint: Endpoint) -> Result<()> {
+    let mut connection = Connection::open(endpoint, Instant::now() + TIMEOUT)?;
+
+    for renewal in inbox {
+        // Any other error reply may pass, for example if the server is short of replicas.
+        if let Err(error) = connection.query::<Value>(&renewal, Instant::now() + TIMEOUT)
+            && (!error.is_reply() || error.kind() == StoreErrorKind::ReadOnly)
+        {
+            return Err(error);
+        }
     }
     Ok(())
 }

@@ -68,7 +68,7 @@ fn a_run_that_has_lost_its_connection_listens_again_at_once() {
     let server = Server::start();
     let proxy = Proxy::start(server.address());
     let mut job = start(&proxy.url(), &["-vv"]);
-    job.running.wait_for_stderr("refreshed");
+    job.running.wait_for_stderr("renewed");
     let troubles: &[(&str, Trouble)] = &[
         ("the server closes it", |server, _| {
             server.command(&["CLIENT", "KILL", "TYPE", "pubsub"]);
@@ -125,11 +125,12 @@ fn a_run_that_cannot_listen_is_refreshed_as_before_and_tries_once() {
         let proxy = Proxy::start(server.address());
         proxy.set(mode);
         let job = Job::start(tasklock(&proxy.url().replace("//", &format!("//{login}"))));
+        // A HELLO without arguments only asks whether the server is in a Cluster.
         let tries = || {
             proxy
                 .requests()
                 .iter()
-                .filter(|it| it[0] == refused)
+                .filter(|words| words[0] == refused && words.len() > 1)
                 .count()
         };
         wait_until(|| tries() > 0);

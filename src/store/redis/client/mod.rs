@@ -26,7 +26,7 @@ mod tls;
 
 pub use self::certificate::expires_soon;
 pub use self::connection::{Connection, ConnectionId};
-pub use self::resolver::KnownHosts;
+pub use self::resolver::{Freshness, KnownHosts};
 pub use self::route::{Command, Receipt, Route};
 pub use self::router::Purpose;
 pub use self::sentinel::take_census;

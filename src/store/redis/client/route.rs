@@ -165,6 +165,7 @@ impl Route {
     fn deliver(&mut self, command: &Command, deadline: Instant) -> Result<Value> {
         let mut reply = Value::Nil;
         let mut earlier_target = None;
+        let first_connection = self.connection().map(Connection::id);
 
         self.router.begin(command.purpose, deadline);
         loop {
@@ -177,17 +178,21 @@ impl Route {
                 }
                 Step::Send(attempt) => reply = self.attempt(&attempt, command).unwrap_or(reply),
                 Step::Pause(pause) => thread::sleep(pause),
-                Step::Reload => match self.reload_target() {
+                Step::Reload { may_switch } => match self.reload_target() {
                     Some(target) if target.has_same_servers(&self.target) => {
                         earlier_target = Some(mem::replace(&mut self.target, target));
                         self.router.reloaded();
                     }
-                    Some(target) => return self.switch_to(target, command, deadline),
-                    None => {}
+                    Some(target) if may_switch => return self.switch_to(target, command, deadline),
+                    Some(_) | None => {}
                 },
                 Step::Finish(result) => {
-                    // Keep reloaded settings only if they work.
-                    if let (Err(_), Some(target)) = (&result, earlier_target) {
+                    // Keep reloaded settings only if they work. A connection that was opened with
+                    // the earlier settings doesn't show that.
+                    let has_logged_in = self.connection().map(Connection::id) != first_connection;
+                    if let Some(target) = earlier_target
+                        && !(result.is_ok() && has_logged_in)
+                    {
                         self.target = target;
                     }
                     return result.map(|()| reply);
@@ -455,12 +460,12 @@ impl Receipt<'_> {
     }
 
     /// Looks up the server's name, and returns whether the answer lacks the address that replied.
-    /// If no answer arrives by `deadline`, the previous answer is used.
-    pub fn has_name_moved(&self, deadline: Instant) -> bool {
+    /// If no answer arrives in time, the previous answer is used.
+    pub fn has_name_moved(&self, freshness: Freshness, deadline: Instant) -> bool {
         let Some(endpoint) = self.route.connection().map(Connection::endpoint) else {
             return false;
         };
-        resolver::resolve(&endpoint.server, Freshness::Awaited, deadline)
+        resolver::resolve(&endpoint.server, freshness, deadline)
             .is_ok_and(|answer| !answer.addresses.contains(&endpoint.address))
     }
 

@@ -237,6 +237,20 @@ fn a_holder_that_is_led_back_keeps_its_lease_on_the_new_master() {
     for _ in 0..5 {
         wait_for_refresh(&servers.new);
     }
+
+    // The new master refuses a renewal. The holder must neither give up on it nor log in again.
+    let connections = servers.new_address.connections();
+    let refusals = servers.new.info("errorstats");
+    servers
+        .new
+        .command(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
+    wait_until(|| servers.new.info("errorstats") != refusals);
+    servers
+        .new
+        .command(&["CONFIG", "SET", "min-replicas-to-write", "0"]);
+    wait_for_refresh(&servers.new);
+    assert_eq!(servers.new_address.connections(), connections);
+
     job.finish().expect_code(DONE).expect_silent();
 }
 
@@ -280,4 +294,47 @@ fn looking_for_a_cluster_leaves_no_denial_in_the_log_of_a_standalone_server() {
         server.command(&["ACL", "LOG"]),
         redis::Value::Array(Vec::new())
     );
+}
+
+#[test]
+fn a_waiter_checks_the_name_even_if_it_sees_no_crash() {
+    needs!(LinuxHost, Root);
+    let servers = Servers::start();
+    let (stale, late) = (servers.client(), servers.client());
+    servers.promote_replica();
+    let job = Job::start(stale.run("--ttl 12s"));
+    let mut waiter = late.run("--ttl 1h --wait 5m sleep 1000").start();
+    waiter.wait_for_stderr("waiting for");
+
+    late.name_server.point_to_proxies([&servers.new_address]);
+    job.finish().expect_code(DONE);
+
+    wait_until(|| servers.new.text(&["GET", "task_lock:job"]).is_some());
+}
+
+#[test]
+fn a_refused_trial_does_not_replace_a_password_that_works() {
+    needs!(LinuxHost, Root);
+    let servers = Servers::start();
+    let client = servers.client();
+    let scratch = Scratch::new();
+    let write_url = |login: &str| scratch.write("url", client.url.replace("://", login));
+    servers
+        .old
+        .command(&["ACL", "SETUSER", "job", "on", ">first", "~*", "&*", "+@all"]);
+    let job = Job::start(
+        client
+            .run("--ttl 12s --url-file")
+            .arg(write_url("://job:first@")),
+    );
+
+    write_url("://job:unknown@");
+    client.name_server.point_to_proxies([&servers.new_address]);
+    wait_until(|| servers.new_address.connections() >= 3);
+    client.name_server.point_to_proxies([&servers.old_address]);
+    servers.old_address.cut();
+
+    wait_for_refresh(&servers.old);
+    wait_for_refresh(&servers.old);
+    job.finish().expect_code(DONE);
 }

@@ -83,7 +83,11 @@ pub enum Step {
     /// Send the request, and call [`Router::attempted`] for each address that was tried.
     Send(Attempt),
     /// Read the configuration again. If it may have changed, call [`Router::reloaded`].
-    Reload,
+    Reload {
+        /// Whether to go to other servers if the URL has changed. We never leave a working server
+        /// that way.
+        may_switch: bool,
+    },
     Pause(Duration),
     /// The request is over. If it succeeded, the last reply is its result.
     Finish(Result<()>),
@@ -360,7 +364,7 @@ impl Router {
         };
         if !self.request.has_reloaded && self.round.failures.iter().any(is_refusal) {
             self.request.has_reloaded = true;
-            return Step::Reload;
+            return Step::Reload { may_switch: false };
         }
 
         let Some(addresses) = &visit.addresses else {
@@ -399,7 +403,7 @@ impl Router {
         let request = &mut self.request;
         if self.round.was_refused && now < request.deadline && !request.has_reloaded {
             request.has_reloaded = true;
-            return Step::Reload;
+            return Step::Reload { may_switch: true };
         }
 
         let may_pass = match (error.kind(), request.purpose) {

@@ -115,7 +115,7 @@ impl World {
                 }
                 Step::LookUp(server, _) => self.router.looked_up(self.look_up(server), self.now),
                 Step::Send(attempt) => trace.push(self.attempt(&attempt, has("cut"))),
-                Step::Reload => {
+                Step::Reload { .. } => {
                     trace.push("reload".to_owned());
                     if has("rotated") {
                         self.facts.retain(|_, behaviour| behaviour != "denies");
