@@ -475,14 +475,14 @@ fn a_stream_of_signals_does_not_keep_the_lease_from_being_renewed() {
     let mut run = bench.tasklock().args(["--ttl", "6s"]).sh(script).start();
     bench.child();
 
+    let flood = "select undef, undef, undef, 0.0005 while kill 'CONT', $ARGV[0]";
+    let _flood = Tasklock::instead("perl")
+        .args(["-e", flood, &run.pid().to_string()])
+        .start();
+
     // A renewal is only sent once the reply to the previous one has been read.
     let before = requests(&monitor);
-    while run.is_running() && requests(&monitor) < before + 3 {
-        for _ in 0..200 {
-            run.signal(Signal::SIGCONT);
-            sleep(Duration::from_micros(200));
-        }
-    }
+    wait_until(|| !run.is_running() || requests(&monitor) > before + 30);
 
     assert!(run.is_running(), "{}", run.stderr());
     assert_eq!(run.stderr(), "");

@@ -116,8 +116,10 @@ fn a_signal_gets_through_although_the_witness_is_dead_or_stopped() {
 fn with_few_descriptors_the_command_runs_or_the_error_is_explained() {
     needs!(LinuxHost);
     on_both(|bench| {
-        for limit in 6..26 {
-            let run = Tasklock::named(&format!("job{limit}"), &bench.url).arg("--record-last-line");
+        let options = [&[][..], &["--record-last-line"]];
+        for (limit, options) in (6..26).flat_map(|limit| options.map(|option| (limit, option))) {
+            let name = format!("job{limit}-{}", options.len());
+            let run = Tasklock::named(&name, &bench.url).args(options);
             let run = run
                 .sh("exit 7")
                 .under(["prlimit".to_owned(), format!("--nofile={limit}")]);

@@ -518,7 +518,7 @@ fn a_signal_for_all_children_of_tasklock_reaches_the_command() {
 
 #[test]
 fn ctrl_c_cancels_a_run_at_any_moment_of_its_start() {
-    const MOMENTS: u32 = 40;
+    const MOMENTS: u32 = 200;
 
     let bench = Bench::new();
     let start = Instant::now();
