@@ -86,11 +86,10 @@ fn the_count_passes_over_runs_that_say_nothing_about_the_job() {
         job.end().expect_signal(Signal::SIGINT);
         expect_count("Ctrl-C");
 
+        // Dropping the result would kill the background holder before it has released the lock.
         let script = host.tasklock("--name outer");
-        script
-            .sh("$T acquire job --while $$; true")
-            .run()
-            .expect_code(0);
+        let finished = script.sh("$T acquire job --while $$; true").run();
+        finished.expect_code(0);
         expect_count("acquire --while");
 
         let step = "--name job --step-of 2";
