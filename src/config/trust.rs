@@ -129,11 +129,7 @@ impl Weaknesses {
         Vec::from_iter(paths.map(|path| shell::quote(&path.to_string_lossy())))
     }
 
-    fn add(&mut self, mut weakness: Weakness, path: &Path) {
-        if weakness == Weakness::WritableByEveryone && is_in_private_directory(path) {
-            weakness = Weakness::WritableBySome;
-        }
-
+    fn add(&mut self, weakness: Weakness, path: &Path) {
         let paths = self.paths.entry(weakness).or_default();
         if !paths.iter().any(|known| known == path) {
             paths.push(path.to_owned());

@@ -149,10 +149,6 @@ fn a_file_that_everyone_can_change_cannot_set_a_report() {
         assert!(host.work.read("precious").contains("\"outcome\""));
     }
 
-    // Nobody else can get at a file in a private directory.
-    set_mode(host.work.path(), 0o700);
-    run([0o666, 0o777], "", "").expect_code(0).expect_silent();
-
     let hook = run([0o664, 0o775], "notify = 'true'", "");
     refused(&hook, 0, &[&format!("(chmod go-w {file} {directory})")]);
 }
