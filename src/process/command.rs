@@ -316,7 +316,7 @@ impl Command {
         killed.into_iter().collect()
     }
 
-    /// Lists the command and the orphans that its parent has adopted.
+    /// Lists the command and the orphans that the guard, or else this process, has adopted.
     fn adopted(&self) -> Vec<Pid> {
         let parent = self.guard().map_or_else(Pid::current, Guard::pid);
         let mut children = process_table::children(parent);

@@ -282,7 +282,7 @@ impl Shutdown {
         }
         self.flush_until = None;
 
-        // Only a cancelled job's processes are signalled.
+        // If the job wasn't cancelled, its log readers get no signal, and are left to exit by themselves.
         if !matches!(self.ending, Some(Ending::Cancelled(_))) {
             self.log_readers.clear();
             return Vec::new();

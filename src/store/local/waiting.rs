@@ -40,7 +40,7 @@ pub struct Place {
     since: Option<u64>,
     /// Whether the run has been moved to the front. It returns there if it is passed over.
     goes_first: bool,
-    /// The token of the killed holder that the last real attempt has found, if any.
+    /// The token of the killed holder that the last attempt with the state file locked has found.
     killed_holder: Option<String>,
     /// When the run last found that someone had deleted its ticket.
     ticket_lost_at: Option<Tick>,
@@ -113,8 +113,8 @@ impl Place {
         let mut reply = self.settle_down(files, &state, &queue, candidate, holdup);
         let mut is_update_due = state != stored || queue.has_changed();
 
-        // A holder that has finished since we read the state looks as if it had been killed. Only a
-        // real attempt can tell the difference.
+        // A holder that has finished since we read the state looks as if it had been killed. Only an
+        // attempt with the state file locked can tell the difference.
         if let Some(held) = &mut reply.held
             && held.is_killed
             && self.killed_holder.as_ref() != Some(&held.token)

@@ -155,7 +155,7 @@ pub struct Router {
     is_shaken: bool,
     /// The addresses that have timed out and haven't replied since, with the most recent last.
     silent: Vec<(Address, SockAddr)>,
-    /// The lookup whose addresses last had a trial. Each lookup causes at most one trial, so that
+    /// The number of the last lookup that made us try a new address. Each lookup causes at most one trial, so that
     /// an unusable address doesn't delay every request.
     tried_lookup: Option<u64>,
     request: Request,
