@@ -74,13 +74,12 @@ impl Level {
     }
 }
 
-/// Appends `see "HEADING" in PATH` to `advice`, pointing to a section of the Redis guide. `advice`
-/// must end with something that leads into "see", such as a colon or "or".
+/// Adds a pointer to a section of the Redis guide to `advice`, if the guide is installed. The bare
+/// binary comes without it, so `advice` has to be enough by itself.
 pub fn see(advice: &str, heading: &str) -> String {
-    let place = if Path::new(REDIS_GUIDE).exists() {
-        REDIS_GUIDE
+    if Path::new(REDIS_GUIDE).exists() {
+        format!("{advice} (see \"{heading}\" in {REDIS_GUIDE})")
     } else {
-        "docs/redis.md in tasklock's source code"
-    };
-    format!("{advice} see \"{heading}\" in {place}")
+        advice.to_owned()
+    }
 }

@@ -88,7 +88,10 @@ fn a_public_secret_that_a_sidecar_wrote_is_accepted() {
     let doctor = tasklock().arg("doctor").run();
     let mut lines = doctor.stdout.lines();
     let line = lines.find(|line| line.contains(&file.display().to_string()));
-    assert!(line.is_some_and(|line| line.starts_with("ok")), "{doctor}");
+    assert!(
+        line.is_some_and(|line| line.starts_with("note")),
+        "{doctor}"
+    );
     assert!(!doctor.stdout.contains("chmod"), "{doctor}");
 }
 

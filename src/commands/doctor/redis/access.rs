@@ -5,7 +5,7 @@ use std::time::Duration;
 use rustls::pki_types::CertificateDer;
 
 use super::servers::Servers;
-use super::{ACL_HEADING, StopRequests};
+use super::{ACL_ADVICE, ACL_HEADING, StopRequests};
 use crate::commands::doctor::{Finding, Level, see};
 use crate::exit::Code;
 use crate::model::duration::show_duration;
@@ -73,7 +73,7 @@ pub fn permissions(
     timeout: Duration,
 ) -> Finding {
     let forbidden = probe.forbidden_commands(lock, timeout);
-    let advice = see("give tasklock its own Redis user:", ACL_HEADING);
+    let advice = see(ACL_ADVICE, ACL_HEADING);
 
     let Ok(stop_requests) = rehearsal else {
         return Finding::new(

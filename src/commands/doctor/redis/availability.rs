@@ -34,7 +34,7 @@ pub fn replicas(servers: &Servers, target: &Target) -> store::Result<Finding> {
     if let Some(error) = refusal {
         let text = format!("{text}; after a failover, running jobs would be stopped: {error}");
         let advice = see(
-            "give this user the same ACL rules on the replica:",
+            "give this user the same ACL rules on the replica",
             ACL_HEADING,
         );
         return Ok(Finding::warning(text, advice));

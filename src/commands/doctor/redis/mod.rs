@@ -23,6 +23,11 @@ use crate::store::{self, Location};
 
 /// The heading of the section on ACL rules in the Redis guide.
 const ACL_HEADING: &str = "A Redis user for tasklock";
+/// The rule in that section.
+const ACL_ADVICE: &str = "give tasklock its own Redis user, with your --key-prefix in place of \
+    task_lock: if you have one: ACL SETUSER tasklock on >PASSWORD resetchannels ~task_lock:* \
+    ~{task_lock:* &task_lock:* +@all -@dangerous -@scripting +eval +evalsha +script|load +info \
+    +cluster|slots +cluster|keyslot";
 
 /// Runs all checks, and returns each finding with the name of its check. An error means that no run
 /// can start, which makes further checks pointless. There are no findings if the store isn't Redis.

@@ -84,7 +84,10 @@ pub fn persistence(
         Err(error) => return Err(error),
     };
 
-    let advice = see("to keep them, set appendonly yes:", "Turn on appendonly");
+    let advice = see(
+        "to keep them, run CONFIG SET appendonly yes and CONFIG REWRITE on each server",
+        "Turn on appendonly",
+    );
     Ok(Finding::new(level, text, advice))
 }
 
@@ -113,7 +116,7 @@ pub fn eviction(servers: &Servers) -> store::Result<Finding> {
         Finding::new(Level::Note, text, "")
     } else {
         let advice = see(
-            "use another server for locks, or set maxmemory-policy noeviction:",
+            "use another server for locks, or set maxmemory-policy noeviction",
             "Turn off eviction",
         );
         Finding::warning(text + ": Redis may delete locks that are held", advice)
