@@ -135,7 +135,8 @@ pub const HISTORY: Topic = Topic {
     summary: "Show past runs as a chart or a table",
     description: &[
         "The history shows when each run started, how long it waited and took, how it finished and \
-         who ran it. The store keeps the last 100 runs of each lock.",
+         who ran it. The store keeps the last 100 runs of each lock. To see a failed job's output, \
+         use `tasklock logs`.",
     ],
     examples: &[
         Example {
@@ -195,8 +196,7 @@ pub const STOP: Topic = Topic {
         "If the lock has several holders (--slots), `stop` stops all of them, unless you add --slot.",
         "`stop` also cancels a reservation made by --step-of. It leaves a minimum hold \
          (--min-hold) in place unless you add --force.",
-        "`tasklock unlock` is another name for this subcommand. Versions up to 0.7 know only that \
-         name.",
+        "`tasklock unlock` is another name for this subcommand.",
     ],
     examples: &[
         Example {

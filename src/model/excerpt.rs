@@ -8,6 +8,9 @@ use super::{Token, redact};
 /// can be saved, so a secret that is cut in half here doesn't make it into the store.
 const LINE_BYTES: usize = 16 << 10;
 
+/// If no more than this is left of a line that was cut, the rest of it is dropped too.
+const FRAGMENT_BYTES: usize = 100;
+
 const ESCAPE: char = '\u{1b}';
 const BELL: char = '\u{7}';
 const TOKEN_ASSIGNMENT: &str = "TASKLOCK_TOKEN=";
@@ -31,7 +34,7 @@ impl Excerpt {
         while length <= max_bytes
             && let Some(line) = newest_first.next()
         {
-            let line = mask(&last_state(line), tokens);
+            let line = mask_secrets(&last_state(line), tokens);
             length += line.len() + 1;
             lines.push(line);
         }
@@ -44,8 +47,7 @@ impl Excerpt {
         excerpt.cut_to(max_bytes)
     }
 
-    /// Drops text from the start until the rest takes at most `max_bytes` as a JSON string. A line is
-    /// cut only if it is the last.
+    /// Drops text from the start until the rest takes at most `max_bytes` as a JSON string.
     pub fn cut_to(self, max_bytes: usize) -> Excerpt {
         let mut size = "\"\"".len();
         let mut newest_first = self.text.char_indices().rev();
@@ -57,8 +59,8 @@ impl Excerpt {
         };
 
         let text = match self.text[index..].split_once('\n') {
-            Some((_, whole_lines)) => whole_lines,
-            None => &self.text[index + character.len_utf8()..],
+            Some((fragment, whole_lines)) if fragment.len() <= FRAGMENT_BYTES => whole_lines,
+            _ => &self.text[index + character.len_utf8()..],
         };
         Excerpt {
             text: text.to_owned(),
@@ -86,7 +88,8 @@ fn last_state(line: &[u8]) -> String {
     visible.next().unwrap_or_default()
 }
 
-fn mask(line: &str, tokens: &[String]) -> String {
+/// Hides the passwords in URLs, and the values in `tokens`.
+pub fn mask_secrets(line: &str, tokens: &[String]) -> String {
     let mut line = redact::hide_passwords(line);
     for token in tokens {
         if token.len() >= Token::MIN_LENGTH {
@@ -101,22 +104,33 @@ fn mask(line: &str, tokens: &[String]) -> String {
     }
 }
 
-/// Strips ANSI escape sequences. Most of them, such as `ESC[31m` and `ESC(B`, end at their first
-/// letter. A link or a window title starts with `ESC]`, and ends with a bell or with `ESC\`.
+/// Strips ANSI escape sequences.
 pub fn without_colour_codes(line: &str) -> String {
     let mut parts = line.split(ESCAPE);
     let mut plain = parts.next().unwrap_or_default().to_owned();
     for part in parts {
-        let code_and_text = match part.chars().next() {
-            Some(']') => part.split_once(BELL),
-            Some('\\') => part.split_once('\\'),
-            _ => part.split_once(char::is_alphabetic),
-        };
-        if let Some((_code, text)) = code_and_text {
-            plain += text;
-        }
+        plain += after_escape_code(part).unwrap_or_default();
     }
     plain
+}
+
+/// Returns the text in `part`, which is what follows an escape character.
+fn after_escape_code(part: &str) -> Option<&str> {
+    let mut characters = part.chars();
+    let (_code, text) = match characters.next()? {
+        // A colour or a cursor movement, such as `ESC[31m`.
+        '[' => characters
+            .as_str()
+            .split_once(|c| ('@'..='~').contains(&c))?,
+        // A link or a window title. It ends with a bell, or with the sequence `ESC\`.
+        ']' => characters.as_str().split_once(BELL)?,
+        // A character set, such as `ESC(B`.
+        ' '..='/' => characters
+            .as_str()
+            .split_once(|c| ('0'..='~').contains(&c))?,
+        _ => ("", characters.as_str()),
+    };
+    Some(text)
 }
 
 #[cfg(test)]
@@ -134,6 +148,10 @@ mod tests {
             ("\u{1b}[1;31merror\u{1b}(B\u{1b}[m: x", "error: x"),
             ("\u{1b}]8;;http://h\u{1b}\\link\u{1b}]8;;\u{7}!", "link!"),
             ("at redis://:\u{1b}[1mpw@h\nb@c", "at redis://:…@h\nb@c"),
+            (
+                "\u{1b}712345 files\u{1b}8\u{1b}= failed",
+                "12345 files failed",
+            ),
             ("--token 0123456789 x", "--token … x"),
             ("TASKLOCK_TOKEN=abc\nX=1", "TASKLOCK_TOKEN=…\nX=1"),
         ] {
@@ -153,6 +171,13 @@ mod tests {
         let excerpt = Excerpt::of(b"first\nsecond\nthird\n", &[], 18);
         assert_eq!(excerpt.text, "second\nthird");
         assert!(excerpt.is_cut);
+    }
+
+    #[test]
+    fn the_end_of_a_long_line_is_kept_before_a_short_line() {
+        let output = format!("{}: no space left\ncleaning up", "x".repeat(5000));
+        let excerpt = Excerpt::of(output.as_bytes(), &[], 4000);
+        assert!(excerpt.text.ends_with("xx: no space left\ncleaning up"));
     }
 
     proptest! {

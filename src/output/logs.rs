@@ -24,14 +24,18 @@ pub fn render(saved: &SavedOutputs, lock: &Status) -> Vec<String> {
         lines.push(format!("== {}; no output saved ==", failed(run, lock)));
     }
 
-    if let Some((slot, record)) = saved.running(lock) {
-        let mut heading = running(slot);
+    let live = saved.running(lock);
+    for slot in lock.running().filter(|slot| slot.run().is_some()) {
+        let mut heading = running(slot, lock);
+        let Some((_, record)) = live.filter(|(uploader, _)| uploader.slot == slot.slot) else {
+            lines.push(format!("== {heading}; no output saved =="));
+            continue;
+        };
+
         if let Some(written_at) = record.written_at {
             heading += &format!(", last output {} ago", show_duration(lock.ago(written_at)));
         }
         lines.extend(section(&heading, record));
-    } else if let Some(slot) = lock.running().find(|slot| slot.run().is_some()) {
-        lines.push(format!("== {}; no output saved ==", running(slot)));
     }
     lines
 }
@@ -46,9 +50,14 @@ fn failed(run: &PastRun, lock: &Status) -> String {
     )
 }
 
-fn running(slot: &Slot) -> String {
+fn running(slot: &Slot, lock: &Status) -> String {
+    let who = escape(&slot.holder.who);
     let age = show_duration(slot.age().unwrap_or_default());
-    format!("running on {} for {age}", escape(&slot.holder.who))
+    if lock.capacity() > 1 {
+        format!("running on {who} in slot {} for {age}", slot.slot)
+    } else {
+        format!("running on {who} for {age}")
+    }
 }
 
 fn section(heading: &str, record: &SavedOutput) -> Vec<String> {
@@ -75,7 +84,7 @@ pub fn explain_absence(name: &LockName, lock: &Status) -> String {
     let mut text = format!("no output of \"{name}\" is saved");
 
     if let Some(slot) = lock.running().find(|slot| slot.run().is_some()) {
-        text += &format!("; it has been {}", running(slot));
+        text += &format!("; it has been {}", running(slot, lock));
     }
     if let Some(run) = lock.last_run() {
         let who = escape(&run.holder.who);
@@ -86,5 +95,5 @@ pub fn explain_absence(name: &LockName, lock: &Status) -> String {
     }
 
     text + "; with --record-output, a job that isn't at a terminal saves its output when it fails, \
-            and every 10 seconds while it runs"
+            and every 10 seconds while it runs (with --slots, only in slot 0)"
 }

@@ -6,6 +6,7 @@
 use anyhow::Result;
 
 use super::applicant::{Applicant, Prospect};
+use super::report::ReportFile;
 use super::{find_done_by, plan};
 use crate::cli::RunArgs;
 use crate::config::{Settings, names};
@@ -19,6 +20,9 @@ use crate::{process, store};
 
 pub fn run(args: &RunArgs, settings: &Settings) -> Result<Exit> {
     let plan = plan::for_command(args, settings)?;
+    if let Some(path) = &args.options.output.report {
+        ReportFile::check(path)?;
+    }
     names::warn_about_file_name(&plan.claim.name, &settings.location);
     settings.warn_if_incomplete();
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use super::buffer::OutputBuffer;
 use super::{Capture, PIPE_CAPACITY, Reply, Request, Tail, Visibility, captures_stdout};
+use crate::model::mask_secrets;
 use crate::process::channel::{Channel, Disconnected};
 use crate::sys::fork::{self, Forked};
 use crate::sys::{Pid, Tick, descriptor, poll};
@@ -83,6 +84,7 @@ impl Reader {
         if let Ok(Request::SendLastLine) = request {
             self.read_for(last_line_timeout)?;
             let line = self.relevant_output(&own_output).last_line();
+            let line = line.map(|line| mask_secrets(&line, &self.capture.tokens));
 
             // If the next request is already here, tasklock has given up on the line, and an unread
             // reply could leave no room for the tail.

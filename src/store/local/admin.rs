@@ -13,7 +13,7 @@ use super::reconcile::{find_unrecorded_holders, read_state, reconcile};
 use super::state::State;
 use super::state_file::StateFile;
 use super::stop::{StopKind, stop};
-use super::{cleanup, directory, now, output, preview};
+use super::{cleanup, directory, now, output, preview, stop_request};
 use crate::model::{
     Attempt, Claim, Detail, EndReservation, Forget, Holder, LockName, OutputChange, Participant,
     PauseRequest, Replacement, SavedOutputs, Skip, Slot, Status, StoreErrorKind, StoreWarning,
@@ -176,6 +176,14 @@ impl LockAdmin for LocalStore {
             StopKind::Request(requester),
             timeout,
         )?)
+    }
+
+    fn check_permission_to_stop(&mut self, name: &LockName, slots: &[Slot]) -> store::Result<()> {
+        let files = self.files(name)?;
+        for slot in slots.iter().filter(|slot| slot.run().is_some()) {
+            stop_request::check_permission(&files, slot)?;
+        }
+        Ok(())
     }
 
     fn replace(

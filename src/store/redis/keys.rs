@@ -72,6 +72,10 @@ impl LockKeys {
         keys
     }
 
+    pub fn state(&self) -> String {
+        self.tagged("state")
+    }
+
     /// The keys with the output of the running job and of the latest failure.
     pub fn output(&self) -> Vec<String> {
         vec![self.tagged("output:live"), self.tagged("output:failed")]

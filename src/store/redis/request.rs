@@ -405,7 +405,7 @@ impl ScriptRequest for Output {
     }
 
     fn keys(&self, lock: &LockKeys) -> Vec<String> {
-        lock.output()
+        [lock.output(), vec![lock.state()]].concat()
     }
 
     fn is_read_only(&self) -> bool {

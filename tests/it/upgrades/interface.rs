@@ -263,7 +263,7 @@ impl Site {
         );
 
         let mut holder = Job::start(self.run("job", ""));
-        holder.running.wait_for_stderr("refreshed");
+        holder.running.wait_for_stderr("renewed");
         self.end(self.run("job", "true"));
         self.end(self.run("job", "--wait 0.1 true"));
         let mut waiter = self.run("job", "--wait 10m true").start();

@@ -6,6 +6,7 @@
 -- Keys:
 --   live    A string with the record of the running job.
 --   failed  A string with the record of the latest failure.
+--   state   The lock's other records (see lib/request.lua). Only "upload" needs this key.
 --
 -- Request:
 --   action  "read", "upload", "fail" or "succeed".
@@ -18,6 +19,7 @@
 --- @include "lib/limits"
 --- @include "lib/records"
 --- @include "lib/request"
+--- @include "lib/history"
 
 local OUTPUT_EXPIRY = 14 * DAY
 
@@ -33,21 +35,32 @@ local function keep_as_failure(failed_key, text, now)
   if not is_more_recent then redis.call('SET', failed_key, text, 'PX', OUTPUT_EXPIRY) end
 end
 
+--- Whether the history shows that the run with this fencing token has succeeded. Such a run leaves its live
+--- record behind if it can't reach the server once more after its release.
+local function has_succeeded(state_key, fence_text)
+  for number = 1, HISTORY_MAX do
+    local text = redis.call('HGET', state_key, history_field(number))
+    if text and text:find(fence_text, 1, true) then return table_or_empty(decode(text).outcome).exit == 0 end
+  end
+  return false
+end
+
 local function main()
-  local live_key, failed_key = unpack(KEYS)
+  local live_key, failed_key, state_key = unpack(KEYS)
   local request = read_request()
   local now = read_clock()
 
   local live_text = read_text(live_key)
   if request.action == 'read' then return {now, live_text, read_text(failed_key)} end
 
-  local live_fence = tonumber(text_or_nil(decode(live_text).fence))
+  local live_fence_text = text_or_nil(decode(live_text).fence)
+  local live_fence = tonumber(live_fence_text)
   local fence = tonumber(request.fence)
 
   if request.action == 'upload' then
     if live_fence and live_fence ~= fence then
       if live_fence > fence and math.floor(live_fence / 1000) <= now then return {now} end
-      keep_as_failure(failed_key, live_text, now)
+      if not has_succeeded(state_key, live_fence_text) then keep_as_failure(failed_key, live_text, now) end
     end
     redis.call('SET', live_key, request.record, 'PX', OUTPUT_EXPIRY)
     return {now}

@@ -86,6 +86,12 @@ fn a_dry_run_creates_no_file_and_runs_no_hook_even_after_an_error() {
         (&["no-such-program"], 127, "not found in PATH"),
         (&["/etc/passwd"], 126, "cannot run /etc/passwd"),
         (&["/etc"], 126, "cannot run /etc"),
+        (
+            &["--report", "no/report", "true"],
+            78,
+            "cannot write no/report",
+        ),
+        (&["--report", ".", "true"], 78, "cannot write ."),
         (&["--ttl", "soon", "true"], 64, "--ttl"),
         (&["--timeout", "1", "true"], 64, "--max-runtime"),
         (&["--url", &missing, "true"], 78, "missing"),

@@ -10,12 +10,16 @@ use tasklock::store::Location;
 use super::pausing::{at_store, tasklock};
 use crate::support::running::Finished;
 use crate::support::site::TASKLOCK;
-use crate::support::store::{Run, TIMEOUT};
+use crate::support::store::{Run, SUCCEEDED, TIMEOUT};
 use crate::support::tasklock::Tasklock;
 use crate::support::wait_until;
 
 promises! { [local redis redis_cluster]
     the_latest_failure_is_shown_after_a_success_until_it_is_forgotten
+}
+
+promises_of_redis! {
+    a_live_record_that_a_success_has_left_behind_is_no_failure
 }
 
 promises_of_every_store! {
@@ -112,6 +116,8 @@ fn the_end_is_saved_without_secrets_and_printed_as_text(at: &Location) {
     let end = "\n100000\nred\n99%\n\\u{7}\u{fffd}\n… at ftp://user:…@host\n";
     assert!(shown.stdout.ends_with(end), "{shown}");
     assert_eq!(shown.stdout.lines().nth(1), Some("…"));
+    let history = tasklock(at, "history job --json").run();
+    history.expect_in_stdout(r#""last_line":"… at ftp://user:…@host""#);
 
     let mut run = Run::new(at, "reader");
     let saved = run.store.admin().saved_output(&run.claim.name, TIMEOUT);
@@ -144,6 +150,7 @@ fn a_failure_in_any_slot_is_saved(at: &Location) {
     recording(at, "--slots 2", "echo in $TASKLOCK_SLOT >&2; exit 1").run();
 
     assert_eq!(logs_json(at)["failed"]["output"], "in 1");
+    logs(at).expect_in_stdout("== running on other in slot 0 for ");
 }
 
 fn an_older_record_never_replaces_a_newer_one(at: &Location) {
@@ -180,5 +187,27 @@ fn an_older_record_never_replaces_a_newer_one(at: &Location) {
         let saved = store.saved_output(name, TIMEOUT).unwrap();
         let expected = (live.map(of), failed.map(of));
         assert_eq!((saved.live, saved.failed), expected, "{change:?}");
+    }
+}
+
+fn a_live_record_that_a_success_has_left_behind_is_no_failure(at: &Location) {
+    recording(at, "", "echo broken >&2; exit 1").run();
+
+    for who in ["first", "second"] {
+        let mut run = Run::new(at, who);
+        let fence = run.acquire().fence;
+        let record = SavedOutput {
+            fence,
+            saved_at: fence.0 / 1000,
+            ..SavedOutput::default()
+        };
+        let upload = OutputChange::Upload { record };
+        let store = run.store.admin();
+        store
+            .change_output(&run.claim.name, &upload, TIMEOUT)
+            .unwrap();
+        run.end(SUCCEEDED);
+
+        assert_eq!(logs_json(at)["failed"]["output"], "broken");
     }
 }

@@ -205,3 +205,18 @@ fn a_lock_that_this_user_may_not_read_is_not_taken_for_free() {
     expect_held(&locks, "job", "is held by");
     job.succeed();
 }
+
+#[test]
+fn a_dry_run_fails_if_its_user_may_not_stop_the_holder() {
+    needs!(LinuxHost, Root);
+    let locks = Scratch::new();
+    fs::set_permissions(locks.path(), Permissions::from_mode(0o1777)).unwrap();
+    let job = Job::start(Tasklock::named("job", &url(&locks)));
+
+    let options = ["--dry-run", "--wait", "1m", "--replace", "running", "true"];
+    let dry_run = Tasklock::named("job", &url(&locks)).args(options);
+
+    let dry_run = dry_run.under(as_user(65534)).run();
+    dry_run.expect_code(77).expect_in_stderr("cannot stop");
+    job.succeed();
+}
