@@ -290,7 +290,7 @@ fn users() {
         (
             "no rights",
             || user(""),
-            [DENIED, DENIED, DENIED, (77, "A Redis user for tasklock")],
+            [DENIED, DENIED, DENIED, (77, "ACL SETUSER tasklock on")],
         ),
     ]);
 }
