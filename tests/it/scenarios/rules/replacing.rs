@@ -137,5 +137,10 @@ fn may_hold_back(history: &History, status: &Status, run: &Run) -> bool {
         other.has(Flag::MinHold) || (is_present && (is_newer || is_foreign))
     };
 
-    status.is_paused || run.has(Flag::Inside) || history.others(run).any(is_obstacle)
+    // A run that belongs to a holder displaces no waiter.
+    let is_earlier_step =
+        |other: &Run| run.shares_pipeline_with(other) && other.start_round().is_some();
+    let belongs_to_holder = run.has(Flag::Inside) || history.others(run).any(is_earlier_step);
+
+    status.is_paused || belongs_to_holder || history.others(run).any(is_obstacle)
 }
