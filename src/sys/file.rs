@@ -192,3 +192,19 @@ pub fn owner_of_flock(file: &File) -> Option<Pid> {
 pub fn create_named_pipe(path: &Path) -> io::Result<()> {
     Ok(mkfifo(path, Mode::S_IRUSR | Mode::S_IWUSR)?)
 }
+
+/// Fails if opening `path` for writing would, or creating it if it is missing. This opens nothing.
+pub fn check_writable(path: &Path) -> io::Result<()> {
+    if path.is_dir() {
+        return Err(Errno::EISDIR.into());
+    }
+
+    let checked = match access(path, AccessFlags::W_OK) {
+        Err(Errno::ENOENT) => {
+            let directory = path.parent().filter(|parent| *parent != Path::new(""));
+            access(directory.unwrap_or(Path::new(".")), AccessFlags::W_OK)
+        }
+        checked => checked,
+    };
+    Ok(checked?)
+}

@@ -1,11 +1,5 @@
 //! Facts about file systems that POSIX doesn't provide.
 
-use std::io;
-use std::path::Path;
-
-use nix::errno::Errno;
-use nix::unistd::{AccessFlags, access};
-
 pub use super::os::file_system::{current_length, kind};
 
 /// The directory that holds a user's lock directory if the system has no better place, such as
@@ -26,20 +20,4 @@ pub enum Kind {
     Network,
     /// The file system is on a local disk, or its type is unknown.
     Other,
-}
-
-/// Fails if opening `path` for writing would, or creating it if it is missing. This opens nothing.
-pub fn check_writable(path: &Path) -> io::Result<()> {
-    if path.is_dir() {
-        return Err(Errno::EISDIR.into());
-    }
-
-    let checked = match access(path, AccessFlags::W_OK) {
-        Err(Errno::ENOENT) => {
-            let directory = path.parent().filter(|parent| *parent != Path::new(""));
-            access(directory.unwrap_or(Path::new(".")), AccessFlags::W_OK)
-        }
-        checked => checked,
-    };
-    Ok(checked?)
 }
