@@ -1,7 +1,7 @@
 //! Finds out who else can change a configuration file.
 //!
 //! Some keys give power over the user who runs tasklock: `notify` runs any command, and `report`
-//! overwrites any file. Whoever can write to the file has that power, and so does whoever can replace
+//! overwrites any file. Any user who can write to the file has that power, and so does one who can replace
 //! it. So, as ssh(1) does, we also check every directory and symlink on the way to the file.
 
 use std::collections::BTreeMap;

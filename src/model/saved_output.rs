@@ -2,7 +2,8 @@
 //!
 //! A lock has two records. The holder of slot 0 uploads the *live* record while it runs, and deletes
 //! it when it finishes. A run that fails saves the *failed* record. A live record that outlasts its
-//! run therefore belongs to a crash, and the next upload moves it to the failed record.
+//! run therefore normally belongs to a crash, and the next upload moves it to the failed record. In
+//! Redis, a run that succeeded may have been unable to delete it, so `output.lua` checks the history.
 //!
 //! Times are milliseconds since 1970 on the store's clock.
 

@@ -82,7 +82,7 @@ fn replace_link(path: &Path, target: &str) -> io::Result<()> {
     create_readable_symlink(target, path)
 }
 
-/// Returns the name of whoever has asked the run `run_id` to stop. Requests from untrusted users
+/// Returns the name of the user who has asked the run `run_id` to stop. Requests from untrusted users
 /// are ignored.
 pub fn find_requester(files: &LockFiles, slot: u32, run_id: &str) -> Result<Option<String>> {
     for uid in files.trusted_users() {

@@ -5,9 +5,9 @@
 //!
 //! | File | Says | Written by |
 //! |---|---|---|
-//! | the [list] | in which order the waiters may start | whoever has locked the state file |
+//! | the [list] | in which order the waiters may start | the process that has locked the state file |
 //! | a [ticket] per waiter | whether the waiter is alive, and who it is | the waiter |
-//! | a [bell] per waiter | that the waiter should make an attempt now | whoever has changed the lock |
+//! | a [bell] per waiter | that the waiter should make an attempt now | the process that has changed the lock |
 //!
 //! An entry in the list counts only while its ticket is live. A request examines just the tickets
 //! that it needs, usually one, and removes the entries that no longer count. A waiter that was only

@@ -134,7 +134,7 @@ impl Rules {
         }
     }
 
-    /// Rule 6: the run `newer` may displace the run `older`.
+    /// Rule 9: the run `newer` may displace the run `older`.
     fn check_displacement(&self, newer: &str, older: &str) {
         let (newer, newer_started_at) = &self.runs[newer];
         let (older, older_started_at) = &self.runs[older];
@@ -163,7 +163,7 @@ impl Rules {
         );
     }
 
-    /// Rule 6, for the holders that a request has asked to stop.
+    /// Rules 8 and 9, for the holders that a request has asked to stop.
     fn check_stops(&self, claim: &Claim, reply: &Acquire, change: &Change<'_>) {
         for (before, after) in change.before.held().zip(change.after.held()) {
             if before.fence != after.fence || before.successor == after.successor {
