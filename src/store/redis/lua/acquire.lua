@@ -54,6 +54,7 @@
 --- @include "lib/limits"
 --- @include "lib/records"
 --- @include "lib/request"
+--- @include "lib/channel"
 --- @include "lib/cluster"
 --- @include "lib/slot"
 --- @include "lib/lock"

@@ -16,6 +16,7 @@
 
 --- @include "lib/records"
 --- @include "lib/request"
+--- @include "lib/channel"
 --- @include "lib/slot"
 --- @include "lib/lock"
 --- @include "lib/history"

@@ -149,3 +149,21 @@ fn joining_the_queue_takes_no_more_than_five_replies() {
 
     assert!(matches!(reply, Ok(Acquire::Queued(_))), "{reply:?}");
 }
+
+#[test]
+fn a_holder_is_woken_when_a_later_grant_from_another_master_displaces_it() {
+    let (old, new) = (Server::start(), Server::start());
+    let mut earlier = Run::new(&at(&new.url()), "earlier");
+    earlier.acquire();
+    earlier.keep();
+
+    let path = Proxy::start(old.address());
+    let mut later = Run::new(&at(&path.url()), "later");
+    later.acquire();
+    path.lead_to(new.address());
+    path.cut();
+    assert_eq!(later.refresh(), Refresh::Retaken);
+
+    wait_for_wake(&*earlier.store);
+    assert!(matches!(earlier.refresh(), Refresh::Lost(_)));
+}

@@ -8,6 +8,7 @@
 -- dropped although it is alive gets its position back with its next request.
 
 --- @include "records"
+--- @include "channel"
 
 --- A woken waiter loses its turn unless it repeats its request within this many milliseconds.
 local TURN = 1000
@@ -29,21 +30,6 @@ local CHANNELS_PER_COMMAND = 500
 --- A waiter's score is its arrival time in microseconds. Subtracting this number moves the waiter to the
 --- front, because it is larger than any arrival time. Waiters that were moved stay in order.
 local HEAD_START = 2 ^ 52
-
-local function channel_of(keys, id)
-  return keys.lock .. ':' .. id
-end
-
---- Tells the run with this id to repeat its request now. Returns false if the run has no subscription. If the
---- Redis user isn't allowed to publish, this assumes that it has one.
-local function wake(keys, id)
-  return redis.pcall('PUBLISH', channel_of(keys, id), 'ask') ~= 0
-end
-
---- Answers the same question as `wake`, but lets the run sleep.
-local function is_subscribed(keys, id)
-  return redis.pcall('PUBSUB', 'NUMSUB', channel_of(keys, id))[2] ~= 0
-end
 
 local function read_waiter(keys, id)
   return decode(redis.call('HGET', keys.waiters, id))
