@@ -69,8 +69,9 @@ impl<'a> HeldLock<'a> {
 
     /// Reads the lock's status.
     ///
-    /// If Redis has just restarted without its data, the lock looks free until its holder's next
-    /// refresh recreates it. If that may be the case, this polls for up to the store timeout.
+    /// If Redis has just restarted without its data, or the state file was deleted, the holder's
+    /// record is missing until the holder restores it. If that may be the case, this polls for up to
+    /// the store timeout.
     pub fn read_status(&self, client: &mut Client) -> store::Result<Status> {
         let give_up_at = Tick::now() + client.timeout();
         loop {
@@ -82,18 +83,24 @@ impl<'a> HeldLock<'a> {
         }
     }
 
-    /// Whether the lock might look free only because Redis has lost its data. If so, the process
-    /// that holds the lock for the caller will soon recreate it.
+    /// Whether the caller's record may be missing only because the store has lost its data. If so,
+    /// the process that holds the lock for the caller will soon restore that record.
     fn may_be_restored(&self, status: &Status) -> bool {
         let is_held_by_token = self
             .token
             .is_some_and(|token| status.slot_of(token).is_some());
-        if is_held_by_token || slot_of_script(status).is_some() || !status.is_free() {
+        if is_held_by_token || slot_of_script(status).is_some() {
             return false;
         }
 
-        // If the caller's run is in the history, Redis hasn't lost any data: the lock was freed by
-        // force.
+        // A lock file without a record is still locked, but nobody knows by whom.
+        let known_holders = status.held().filter(|slot| slot.is_known()).count();
+        if known_holders >= status.capacity().max(1) as usize {
+            return false;
+        }
+
+        // If the caller's run is in the history, the store hasn't lost any data: the lock was freed
+        // by force.
         if let Some(last) = status.last_run()
             && (is_enclosing_run(&last.holder) || is_holder_for_script(&last.holder))
         {

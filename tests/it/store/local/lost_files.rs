@@ -224,3 +224,12 @@ fn the_higher_sequence_number_counts_whichever_file_has_lost_its_last_lines() {
         job(&locks, "--sequence 7 true").run().expect_code(79);
     }
 }
+
+#[test]
+fn check_waits_for_the_holder_to_restore_a_deleted_state_file() {
+    let locks = Scratch::new();
+    let state = locks.file("job.tasklock");
+    let script = format!("rm {} && {TASKLOCK} check", state.display());
+
+    job(&locks, "").sh(&script).run().expect_code(0);
+}
