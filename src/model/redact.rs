@@ -73,7 +73,7 @@ fn hide_in_urls(text: &str, in_doubt: InDoubt) -> String {
     let mut hidden = String::new();
     let mut rest = text;
 
-    while let Some((before, after_scheme)) = rest.split_once("://") {
+    while let Some((before, separator, after_scheme)) = split_at_scheme(rest) {
         let is_whole_text = hidden.is_empty() && !before.contains(char::is_whitespace);
         let secret = match Scheme::at_end_of(before) {
             // A store URL that was put in the wrong place may have any character in its password.
@@ -84,7 +84,7 @@ fn hide_in_urls(text: &str, in_doubt: InDoubt) -> String {
         };
 
         hidden += before;
-        hidden += "://";
+        hidden += separator;
         rest = after_scheme;
 
         if let Some(secret) = secret {
@@ -97,6 +97,15 @@ fn hide_in_urls(text: &str, in_doubt: InDoubt) -> String {
 
     let words = hidden.split_inclusive(char::is_whitespace);
     words.map(hide_secret_options).collect()
+}
+
+/// Splits `text` around its first `://`, whose slashes may be escaped as in PHP's JSON.
+fn split_at_scheme(text: &str) -> Option<(&str, &str, &str)> {
+    text.match_indices(':').find_map(|(colon, _)| {
+        let (before, rest) = text.split_at(colon);
+        let mut separators = ["://", r":\/\/"].into_iter();
+        separators.find_map(|separator| Some((before, separator, rest.strip_prefix(separator)?)))
+    })
 }
 
 /// How strictly the URLs of a scheme follow the standard syntax.
@@ -171,12 +180,13 @@ fn is_address(authority: &str) -> bool {
 /// Hides the values of options such as `password=` if `word` is a URL.
 fn hide_secret_options(word: &str) -> String {
     let url = word.trim_end();
-    if !url.contains(":/") {
+    if !url.contains(":/") && !url.contains(r":\/") {
         return word.to_owned();
     }
 
     // Each part but the first starts with its delimiter.
-    let starts = Vec::from_iter(url.match_indices(['?', '&', '#']).map(|(start, _)| start));
+    let delimiters = url.match_indices(['?', '&', '#', ';']);
+    let starts = Vec::from_iter(delimiters.map(|(start, _)| start));
     let ends = starts.iter().copied().skip(1).chain([url.len()]);
 
     let mut hidden = url[..starts.first().copied().unwrap_or(url.len())].to_owned();
@@ -236,6 +246,15 @@ mod tests {
             ("redis://app:12 pw@h", "redis://app:…@h"),
             ("unix:///s&pass=pw", "unix:///s&pass=…"),
             ("https://h/#access_token=t", "https://h/#access_token=…"),
+            (
+                "sqlserver://h;user=u;password=pw",
+                "sqlserver://h;user=u;password=…",
+            ),
+            (
+                r#"{"db":"mysql:\/\/u:pw@h\/x"}"#,
+                r#"{"db":"mysql:\/\/u:…@h\/x"}"#,
+            ),
+            (r"https:\/\/h\/?token=t", r"https:\/\/h\/?token=…"),
             ("https://t0ken@h/x", "https://…@h/x"),
             ("unix:///s?pass=a?b&c&db=1 x", "unix:///s?pass=…&db=1 x"),
             ("https://h/?id=7&api_token=t", "https://h/?id=7&api_token=…"),
