@@ -123,7 +123,8 @@ impl Scheme {
         let mut words = text.rsplit(|c: char| !c.is_ascii_alphanumeric() && c != '+');
         let name = words.next().unwrap_or_default().to_ascii_lowercase();
 
-        if name == "http" || name == "https" {
+        // The last part of a scheme such as `git+https` is the protocol.
+        if matches!(name.rsplit('+').next(), Some("http" | "https")) {
             Scheme::Web
         } else if name.contains("redis") || name.contains("valkey") || name == "unix" {
             Scheme::Store
@@ -139,7 +140,15 @@ fn secret_in_login(scheme: Scheme, text: &str, in_doubt: InDoubt) -> Option<Rang
     let url = word.split(QUOTES).next()?;
     let authority = url.split(['/', '?', '#']).next()?;
 
-    let login = authority.rsplit_once('@').map(|(login, _)| login);
+    // If no address follows the `@`, the user name is an email address, and the password comes later.
+    let login_and_host = authority.rsplit_once('@');
+    if login_and_host.is_some_and(|(_, host)| !is_address(host))
+        && url[authority.len()..].contains('@')
+    {
+        return password_before(text, word.rfind('@'));
+    }
+
+    let login = login_and_host.map(|(login, _)| login);
     let has_path = url[authority.len()..].starts_with('/');
     let is_link = scheme == Scheme::Web && has_path && in_doubt == InDoubt::KeepLink;
 
@@ -212,8 +221,20 @@ fn hide_secret_options(word: &str) -> String {
 
 fn is_secret_option(name: &str) -> bool {
     // These only count as whole words, so that `bypass` and `issueKey` stay readable.
-    const WORDS: [&str; 6] = ["pass", "pwd", "auth", "sig", "key", "apikey"];
-    const ENDINGS: [&str; 5] = ["password", "passwd", "token", "secret", "signature"];
+    const WORDS: &[&str] = &["pass", "dbpass", "pwd", "auth", "sig", "key"];
+    const ENDINGS: &[&str] = &[
+        "password",
+        "passwd",
+        "passphrase",
+        "token",
+        "secret",
+        "signature",
+        "apikey",
+        "accesskey",
+        "accountkey",
+        "privatekey",
+        "secretkey",
+    ];
 
     let name = name.to_ascii_lowercase();
     let last_word = name.rsplit(['_', '-']).next().unwrap_or_default();
@@ -255,6 +276,16 @@ mod tests {
                 r#"{"db":"mysql:\/\/u:…@h\/x"}"#,
             ),
             (r"https:\/\/h\/?token=t", r"https:\/\/h\/?token=…"),
+            (
+                "at smtp://me@h.test:pw#1@h:587",
+                "at smtp://me@h.test:…@h:587",
+            ),
+            ("https://me@h.test:pw?1@h/x", "https://me@h.test:…@h/x"),
+            ("git+https://t0ken@h/x", "git+https://…@h/x"),
+            (
+                "https://h/?secretKey=a&passphrase=b",
+                "https://h/?secretKey=…&passphrase=…",
+            ),
             ("https://t0ken@h/x", "https://…@h/x"),
             ("unix:///s?pass=a?b&c&db=1 x", "unix:///s?pass=…&db=1 x"),
             ("https://h/?id=7&api_token=t", "https://h/?id=7&api_token=…"),

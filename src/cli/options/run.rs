@@ -312,7 +312,7 @@ options! {
         /// implies --record-last-line. Standard output is saved only if it goes to the same place as
         /// standard error, and nothing is saved at a terminal.
         ///
-        /// Everyone with access to Redis can read the saved output. tasklock masks its own tokens and
+        /// Everyone with access to Redis can read the saved output. tasklock masks the run's token and
         /// the passwords in URLs, but it can't recognize any other secrets that the command prints.
         #[option(RECORD_OUTPUT = "record-output", parser = values::boolean,
             files = Anywhere, environment)]
