@@ -132,19 +132,17 @@ impl Settings {
             Some(location) => StoreKind::of(&location),
             None => StoreKind::Redis,
         };
-        let is_decided_by_section = self
-            .layers
-            .section_sets(lock, &[&options::REPLACE, &options::WAIT]);
+
+        // A job may have `--wait` on its command line, so a check of the whole configuration must
+        // accept `replace` without `wait`. Only someone who asks about this very lock is told.
+        let is_named = lock == self.layers.lock_name();
+        let needs_wait = is_named
+            && self
+                .layers
+                .section_sets(lock, &[&options::REPLACE, &options::WAIT]);
         Ok(LockSettings {
             ttl: options.locking.ttl,
-            timing: validate(
-                &options,
-                &merged,
-                store,
-                Purpose::Inspect {
-                    is_decided_by_section,
-                },
-            )?,
+            timing: validate(&options, &merged, store, Purpose::Inspect { needs_wait })?,
             replicas: options.wait.replicas,
         })
     }

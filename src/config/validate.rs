@@ -40,9 +40,8 @@ pub(super) enum Purpose {
     Acquire,
     /// To check the configuration, with a command line that can't have options such as `--wait`.
     Inspect {
-        /// Whether the lock's own section sets `replace` or `wait`. Otherwise, `replace` is a default
-        /// for the jobs that wait, and those may have `--wait` on their command lines.
-        is_decided_by_section: bool,
+        /// Whether `replace` is a mistake unless the configuration also sets `wait`.
+        needs_wait: bool,
     },
 }
 
@@ -155,9 +154,7 @@ pub(super) fn check_replace(
         Purpose::Acquire => Err(Failure::usage(format!(
             "{origin} needs --wait, as in --wait 10m"
         ))),
-        Purpose::Inspect {
-            is_decided_by_section: true,
-        } => Err(Failure::config(format!(
+        Purpose::Inspect { needs_wait: true } => Err(Failure::config(format!(
             "{origin} needs wait, as in wait = \"10m\""
         ))),
         Purpose::Inspect { .. } => Ok(()),

@@ -61,8 +61,6 @@ fn config_and_doctor_refuse_the_sections_that_runs_refuse() {
     on_both_stores(|host| {
         for (section, fragment) in [
             ("slots = 2\non-unavailable = 'run'", ":3: on-unavailable: "),
-            ("replace = 'waiting'", ":2: replace needs "),
-            ("replace = 'waiting'\nwait = 0", ":2: replace needs "),
             ("once-since = '01:00'", "no time zone data"),
             ("key-prefix = 'a{b'", ":2: key-prefix "),
         ] {
@@ -81,6 +79,23 @@ fn config_and_doctor_refuse_the_sections_that_runs_refuse() {
             run("config other").expect_code(0);
         }
     });
+}
+
+#[test]
+fn replace_without_wait_is_only_refused_for_the_lock_that_is_asked_about() {
+    let host = Host::with_lock_files();
+    for section in ["replace = 'waiting'", "replace = 'waiting'\nwait = 0"] {
+        write(&host.work.file("c.toml"), format!("[lock.job]\n{section}"));
+        let run = |args| host.tasklock(args).env("TASKLOCK_CONFIG", "c.toml").run();
+
+        refused(&run("--name job echo ran"), 64, &[":2: replace needs "]);
+        for args in ["config job", "doctor job"] {
+            refused(&run(args), 78, &[":2: replace needs "]);
+        }
+        for args in ["--name job --wait 1m true", "config", "doctor"] {
+            run(args).expect_code(0);
+        }
+    }
 }
 
 #[test]
