@@ -6,6 +6,8 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
+use rustix::fs::{AtFlags, CWD, FileType, StatxFlags, makedev, statx};
+
 use crate::sys::process_table::{PipeId, State};
 use crate::sys::{Pid, SignalSet};
 
@@ -176,7 +178,24 @@ pub fn descriptor_path(pid: Pid, fd: u8) -> Option<PathBuf> {
 
 /// Identifies the pipe that process `pid` has open as `fd`. Returns `None` if `fd` isn't a pipe.
 pub fn pipe(pid: Pid, fd: u8) -> Option<PipeId> {
-    let file = fs::metadata(descriptor_path(pid, fd)?).ok()?;
+    let path = descriptor_path(pid, fd)?;
+
+    // The descriptor may be a log on a file server that hangs. stat(2) would wait for that server,
+    // and the job would outlive its lease meanwhile, so use only what the kernel has cached.
+    let wanted = StatxFlags::TYPE | StatxFlags::INO;
+    if let Ok(file) = statx(CWD, &path, AtFlags::STATX_DONT_SYNC, wanted) {
+        let id = PipeId(
+            makedev(file.stx_dev_major, file.stx_dev_minor),
+            file.stx_ino,
+        );
+        return FileType::from_raw_mode(file.stx_mode.into())
+            .is_fifo()
+            .then_some(id);
+    }
+
+    // Old kernels and some sandboxes lack statx(2). There, a named pipe can only be recognized with
+    // stat(2), so we have to take the risk.
+    let file = fs::metadata(path).ok()?;
     let id = PipeId(file.dev(), file.ino());
     file.file_type().is_fifo().then_some(id)
 }

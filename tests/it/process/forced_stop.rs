@@ -208,3 +208,28 @@ fn a_forwarded_signal_does_not_change_a_forced_stop() {
     assert_eq!(bench.got(), ["TERM", "USR1"]);
     assert!(finished.elapsed >= Duration::from_secs(2), "{finished}");
 }
+
+#[test]
+fn a_job_is_stopped_although_its_input_is_on_a_file_server_that_hangs() {
+    needs!(LinuxHost, Root, Namespaces, Fuse);
+    // Nobody answers the requests for this file system.
+    let script = "
+import ctypes, os, time
+options = b'fd=%d,rootmode=40000,user_id=0,group_id=0' % os.open('/dev/fuse', os.O_RDWR)
+os.mkdir('server')
+assert ctypes.CDLL(None).mount(b'hung', b'server', b'fuse', 0, options) == 0
+os.dup2(os.open('server', os.O_PATH), 0)
+with open('pid', 'w') as file:
+    print(os.getpid(), file=file)
+time.sleep(30)
+open('survived', 'w')";
+    let bench = Bench::new();
+    let command = ["--", "unshare", "--mount", "python3", "-c", script];
+    let run = bench.tasklock().args(command).start();
+    bench.child();
+
+    run.signal(Signal::SIGTERM);
+
+    run.wait().expect_signal(Signal::SIGTERM);
+    assert!(!bench.scratch.file("survived").exists());
+}
