@@ -205,8 +205,8 @@ impl Job {
             Main::Command(command) => command.update(),
             Main::Script(script) => {
                 let change = script.update(self.shutdown.stop());
-                if script.was_killed() {
-                    self.shutdown.script_killed();
+                if let Some(status) = script.status() {
+                    self.shutdown.script_exited(status);
                 }
                 Vec::from_iter(change)
             }

@@ -14,6 +14,7 @@ use std::ffi::OsString;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
+use std::process::ExitStatus;
 use std::time::Duration;
 
 use super::command::Change;
@@ -49,9 +50,8 @@ pub struct Script {
     /// an old kernel, we notice the exit at the next poll instead.
     exit_fd: Option<OwnedFd>,
     stage: Stage,
-    /// Whether the script is known to have died from a signal. Older kernels and portable mode may
-    /// not tell us.
-    was_killed: bool,
+    /// How the script has exited. Older kernels and portable mode may not tell us.
+    status: Option<ExitStatus>,
     /// Whether the script has called `tasklock release`.
     has_released: bool,
     next_update: Tick,
@@ -84,7 +84,7 @@ impl Script {
             parent: process_table::parent(pid),
             exit_fd: process_control::exit_descriptor(pid),
             stage: Stage::Running,
-            was_killed: false,
+            status: None,
             has_released: false,
             next_update: Tick::now(),
             known: HashMap::new(),
@@ -113,8 +113,8 @@ impl Script {
         self.stage == Stage::Running
     }
 
-    pub(super) fn was_killed(&self) -> bool {
-        self.was_killed
+    pub(super) fn status(&self) -> Option<ExitStatus> {
+        self.status
     }
 
     pub(super) fn release(&mut self) {
@@ -194,14 +194,13 @@ impl Script {
 
     /// Looks for a step that started after the last poll. Call this as soon as the script has exited.
     fn find_suspects(&mut self) {
-        let status = self.exit_fd.as_ref();
-        let status = status.and_then(|fd| process_control::exit_status(self.pid(), fd));
-        self.was_killed = status.is_some_and(|status| status.signal().is_some());
+        let exit_fd = self.exit_fd.as_ref();
+        self.status = exit_fd.and_then(|fd| process_control::exit_status(self.pid(), fd));
         let adopter = Pid::parent();
 
-        let may_have_left_step = match status {
+        let may_have_left_step = match self.status {
             // A shell doesn't exit by itself while it is waiting for a step.
-            Some(_) => self.was_killed,
+            Some(status) => status.signal().is_some(),
             // If the adopter has run the script, as a container's entry point does, the next program
             // that it runs looks just like an orphan.
             None => self.parent != adopter || adopter.and_then(Pid::group) != self.process.group,

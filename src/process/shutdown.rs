@@ -24,6 +24,7 @@ mod tests;
 
 use std::collections::{HashMap, HashSet};
 use std::mem;
+use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
@@ -152,10 +153,13 @@ impl Shutdown {
         self.ending = self.ending.or(Some(Ending::of(status, was_told_to_stop)));
     }
 
-    /// Records that the main process is a script that has died from a signal. Its snapshots list only
-    /// the steps that it was waiting for, so no orphan is a daemon, whatever its session.
-    pub fn script_killed(&mut self) {
-        self.was_script_killed = true;
+    /// Records that the main process is a script that has exited with a known `status`. Unless the
+    /// script has finished by itself, [`Shutdown::main_exited`] later treats it as cancelled.
+    pub fn script_exited(&mut self, status: ExitStatus) {
+        self.was_script_killed = status.signal().is_some();
+        if !self.was_script_killed && Ending::of(Some(status), false) == Ending::Finished {
+            self.main_exited(Some(status));
+        }
     }
 
     /// Whether there is anything to decide. A job that runs and exits undisturbed is never scanned.
@@ -428,9 +432,7 @@ impl Shutdown {
             .iter()
             .filter(|process| process.parent.is_none())
             .filter(|root| root.pid != self.main || self.ending.is_some())
-            .filter(|orphan| {
-                self.stop == Stop::Forced || self.was_script_killed || !self.is_daemon(orphan)
-            })
+            .filter(|orphan| self.stop == Stop::Forced || !self.is_daemon(orphan))
             .map(|orphan| orphan.pid)
             .collect()
     }

@@ -118,30 +118,33 @@ fn a_service_from_the_last_moment_of_a_script_keeps_the_lock_only_for_a_while() 
     assert!(alive(bench.child()));
 }
 
+/// Such a service no longer shows that it was started with `&`.
 #[test]
-fn a_step_in_another_session_is_stopped_if_the_script_is_killed() {
+fn a_service_that_handles_sigint_outlives_its_script() {
     needs!(Subreaper);
-    let bench = Bench::new();
-    let text = "tasklock acquire job --while $$ || exit
-        setsid --wait sh -c 'echo $$ > pid; exec sleep 1000'; :";
-    let run = script(&bench, text).start();
-    let step = bench.child();
+    for (prefix, ending) in [("setsid", "kill -KILL $$"), ("", "exit 0")] {
+        let mut bench = Bench::new();
+        let text = format!(
+            "tasklock acquire job --while $$ || exit
+            {prefix} perl -e '$SIG{{INT}} = sub {{}}; `echo $$ > pid`; sleep 1000' &
+            read _ < gate; {ending}"
+        );
+        let run = script(&bench, &text).start();
+        let service = bench.child();
 
-    // Any signal makes the holder look at the script's children, before it takes the next signal.
-    let holder = holder_of(&run);
-    for _ in 0..3 {
-        send(holder, Signal::SIGWINCH);
-        wait_until_heard(holder);
+        // Any signal makes the holder look at the script's children, before it takes the next signal.
+        let holder = holder_of(&run);
+        for _ in 0..3 {
+            send(holder, Signal::SIGWINCH);
+            wait_until_heard(holder);
+        }
+        // The script stays a zombie until the end of the test, so any kernel has its exit status.
+        bench.gate.open();
+
+        let next = bench.tasklock().args(["--wait", "30s", "true"]);
+        next.run().expect_code(0);
+        assert!(alive(service), "{ending}");
     }
-    // The script stays a zombie until the end of the test, so any kernel has its exit status.
-    run.signal(Signal::SIGKILL);
-
-    bench
-        .tasklock()
-        .args(["--wait", "30s", "true"])
-        .run()
-        .expect_code(0);
-    assert!(!alive(step));
 }
 
 #[test]
