@@ -257,6 +257,9 @@ impl Shutdown {
             targets.retain(|pid| !reached.contains(pid));
         }
 
+        // A reader that has outlived its writers since the last signal is no longer spared. It may be a
+        // loop that the script's trap is waiting for.
+        self.log_readers.retain(|&pid| processes.has_writer(pid));
         self.log_readers.extend(log_readers(processes, |_| true));
         targets.retain(|&pid| pid == self.main || !self.is_spared_reader(pid));
         self.signal_downwards(&targets, signal, processes, now)

@@ -88,6 +88,15 @@ impl Snapshot {
         found
     }
 
+    /// Whether any process can still write to the pipe that `reader` has as its standard input.
+    pub fn has_writer(&self, reader: Pid) -> bool {
+        let pipe = self.get(reader).and_then(|reader| reader.stdin);
+        pipe.is_some()
+            && self
+                .iter()
+                .any(|other| other.stdout == pipe || other.stderr == pipe)
+    }
+
     /// Whether `process` is `ancestor` itself or one of its descendants.
     pub fn is_at_or_below(&self, process: &Process, ancestor: Pid) -> bool {
         let mut lineage = std::iter::successors(Some(process), |child| self.get(child.parent?));

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::Signal::{SIGHUP, SIGINT, SIGTERM};
 
 use super::cancelled::{SCRIPT, cancel, on_both};
-use super::{Bench, NAME};
+use super::{Bench, NAME, NOTE_SIGNALS};
 use crate::support::process::{alive, wait_for_end};
 use crate::support::rights::Right;
 use crate::support::running::{Finished, Running};
@@ -210,4 +210,40 @@ fn a_reader_in_the_background_survives_a_normal_exit_after_a_signal() {
     let run = run.wait();
     run.expect_code(0);
     assert!(alive(reader), "{run}");
+}
+
+#[test]
+fn a_second_signal_reaches_a_loop_that_a_trap_is_waiting_for() {
+    let bench = Bench::new();
+    let script = "trap 'exit 9' TERM
+        sh -c 'echo web1; exec sleep 1000' 2>&1 | while read -r host; do echo > ready; sleep 1000; done";
+    let mut run = bench.tasklock().args(["--", "bash", "-c", script]).start();
+    bench.scratch.wait_for_line("ready");
+
+    wait_until(|| {
+        run.signal(SIGTERM);
+        !run.is_running()
+    });
+
+    bench.expect_free();
+}
+
+#[test]
+fn a_logger_that_is_still_in_use_survives_repeated_signals() {
+    let bench = Bench::new();
+    bench
+        .scratch
+        .write("step", format!("{NOTE_SIGNALS}; echo rolled back"));
+    let script = "exec > >(tee log); sh step; :";
+    let run = bench.tasklock().args(["--", "bash", "-c", script]).start();
+    bench.child();
+
+    wait_until(|| {
+        run.signal(SIGTERM);
+        bench.got().len() >= 2
+    });
+    bench.let_end();
+
+    run.wait();
+    assert_eq!(bench.scratch.read("log"), "rolled back\n");
 }
