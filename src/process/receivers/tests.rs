@@ -16,11 +16,12 @@ use crate::sys::{Pid, Signal, SignalSet};
 ///
 /// In the last column, `celery(worker)` means that `worker` is signalled too if `celery` dies.
 #[rustfmt::skip]
-const JOBS: [(&str, &str, Signal, &str); 29] = [
+const JOBS: [(&str, &str, Signal, &str); 30] = [
     ("a program", "sleep", Signal::TERM, "sleep"),
     ("one with workers", "celery .worker ..helper", Signal::TERM, "celery(worker helper)"),
     ("one that ignores the signal", "watch! .work", Signal::HUP, "watch work"),
     ("^C", "make .cc .ld", Signal::INT, "make ld cc"),
+    ("^C for a nested run", "inner .lock-guard:1 ..work", Signal::INT, "inner(lock-guard:1 work)"),
     ("a script", "sh .sleep", Signal::TERM, "sh sleep"),
     ("scripts in scripts", "sh .bash ..celery ...worker", Signal::TERM, "sh bash celery(worker)"),
     ("$(work)", "sh>p .dash>q ..sleep>q", Signal::TERM, "sh dash sleep"),
