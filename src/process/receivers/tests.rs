@@ -67,7 +67,7 @@ fn pid(number: i32) -> Pid {
 
 /// Parses one process written in the notation of [`JOBS`], with the leading dots already removed.
 fn process(pid: Pid, notation: &str, parent: Option<&Process>) -> Process {
-    let marks = notation.trim_start_matches(|c: char| c.is_alphanumeric() || c == '_');
+    let marks = notation.trim_start_matches(|c: char| c.is_alphanumeric() || "_-:".contains(c));
     let program = notation.strip_suffix(marks).unwrap();
 
     let mut ignored_signals = SignalSet::default();
