@@ -331,7 +331,9 @@ end
 local function pause_for_recovery(keys, seen, now)
   -- The stored fencing token has to stay below the holder's, or the holder would conclude that another run
   -- had taken its slot.
-  save_slot(keys, {slot = seen.slot, fence = format_fence(tonumber(seen.fence) - 1), ends = 0}, now)
+  local fence = format_fence(tonumber(seen.fence) - 1)
+  save_slot(keys, {slot = seen.slot, fence = fence, ends = 0}, now)
+  restore_step(keys, seen.holder, fence)
 
   local pause = {
     since = now,

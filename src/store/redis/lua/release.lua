@@ -244,7 +244,7 @@ local function main()
   local now = read_clock()
 
   local lock = read_lock(keys, now)
-  local slot = find_own_slot(keys, request, now)
+  local slot, was_forgotten = find_own_slot(keys, request, now)
   if lock.is_newer and not slot then return reply(keys, now, 'newer') end
   start_writing(keys)
 
@@ -274,6 +274,7 @@ local function main()
   record_giving_up(keys, request, slot, {pause = lock.pause, occupied = occupied}, now)
   if keys.released then bar_token(keys, request, mark, slot, is_late) end
 
+  if was_forgotten then restore_step(keys, slot.holder, slot.fence) end
   if slot then
     record_result(keys, request, lock, slot.successor ~= nil, now)
     slot = free_slot(keys, request, lock, slot, now)

@@ -400,3 +400,36 @@ fn readers_survive_a_snapshot_that_shows_an_earlier_writer() {
     assert_eq!(second.refresh(), Refresh::Retaken);
     assert_eq!(first.refresh(), Refresh::Retaken);
 }
+
+#[test]
+fn a_pipeline_survives_a_snapshot_from_before_its_current_step() {
+    for (is_between_steps, renews) in [(false, false), (false, true), (true, false), (true, true)] {
+        let (server, at) = start();
+        let [mut first, mut second, mut third] = ["a", "b", "c"].map(|who| {
+            let mut step = Run::new(&at, who);
+            step.claim.holder.step_of = Some("1".to_owned());
+            step.claim.keep = Duration::from_hours(1);
+            step
+        });
+        first.acquire();
+        if !is_between_steps {
+            save(&server);
+        }
+        first.end(SUCCEEDED);
+        if is_between_steps {
+            save(&server);
+        }
+        second.acquire();
+        third.queue();
+
+        restore(&server);
+
+        if renews {
+            third.queue();
+            third.queue();
+            assert_eq!(second.refresh(), Refresh::Retaken);
+        }
+        second.end(SUCCEEDED);
+        third.wait_for_grant();
+    }
+}

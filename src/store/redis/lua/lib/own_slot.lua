@@ -33,9 +33,10 @@ local function has_forgotten_grant(stored, granted, token, now)
   if has_own_lease_expired and not stored.was_killed then return true end
 
   -- Check whether the server is empty or has old data, for example after a restart or a failover. Old data
-  -- has a lower fencing token. It shows either no holder, or a holder whose last refresh predates our
-  -- grant.
-  local predates_grant = stored.token and stored.ends - (stored.ttl or 0) <= granted.since
+  -- has a lower fencing token. It shows either no holder, or a holder or a reservation that was last renewed
+  -- before our grant.
+  local is_known = stored.token or stored.reserved_for
+  local predates_grant = is_known and stored.ends - (stored.ttl or 0) <= granted.since
   local is_stale = not is_occupied(stored, now) or predates_grant
   return is_stale and tonumber(stored.fence) < tonumber(granted.fence)
 end

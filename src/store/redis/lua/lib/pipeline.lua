@@ -76,6 +76,12 @@ local function begin_step(keys, pipeline, fence, now)
   end
 end
 
+--- Records a step again after the server has lost its grant. With the fencing token of an earlier step on
+--- record, the pipeline would seem overtaken.
+local function restore_step(keys, holder, fence)
+  if holder.step_of then record_pipeline(keys, 'steps', holder.step_of, fence) end
+end
+
 local function finish_pipeline(keys, pipeline, fence)
   local steps = read_pipelines(keys, 'steps')
   steps[pipeline] = nil
