@@ -143,9 +143,9 @@ impl Decider<'_, '_> {
         }
         reconcile_higher_slots(self.state, self.files, self.candidate.claim, now)?;
 
-        // If the whole directory was deleted, the holder's mark is gone too. Give the holder time to
-        // notice, and to restore its files.
-        if self.state.slots.is_empty() && self.place.has_just_lost_ticket() {
+        // If the whole directory was deleted, the holders' marks are gone too. Give every holder
+        // time to notice, and to restore its files.
+        if self.place.has_just_lost_ticket() {
             return Ok(None);
         }
 

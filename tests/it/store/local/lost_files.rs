@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use serde_json::Value;
 use tasklock::model::Refresh;
 
-use super::queue::at;
+use super::queue::{at, with_slots};
 use super::{expect_free, expect_held, subcommand, url};
 use crate::support::job::Job;
 use crate::support::process::{freeze, thaw};
@@ -232,4 +232,20 @@ fn check_waits_for_the_holder_to_restore_a_deleted_state_file() {
     let script = format!("rm {} && {TASKLOCK} check", state.display());
 
     job(&locks, "").sh(&script).run().expect_code(0);
+}
+
+#[test]
+fn a_waiter_lets_every_holder_of_a_semaphore_restore_its_files() {
+    let locks = Scratch::new();
+    let [mut quick, mut slow, mut waiter] =
+        ["a", "b", "c"].map(|who| with_slots(&at(&locks), who, 2));
+    quick.acquire();
+    slow.acquire();
+    waiter.queue();
+
+    recreate_directory(&locks);
+
+    assert_eq!(quick.refresh(), Refresh::Retaken);
+    waiter.queue();
+    assert_eq!(slow.refresh(), Refresh::Retaken);
 }

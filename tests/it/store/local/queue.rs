@@ -42,7 +42,7 @@ fn job(locks: &Scratch, options: &str) -> Tasklock {
     Tasklock::named("job", &url(locks)).args(options.split_whitespace())
 }
 
-fn with_slots(at: &Location, who: &str, slots: u32) -> Run {
+pub(super) fn with_slots(at: &Location, who: &str, slots: u32) -> Run {
     let mut run = Run::new(at, who);
     run.claim.slots = slots;
     run
