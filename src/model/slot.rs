@@ -63,7 +63,7 @@ record! {
         #[serde(rename = "hears", skip_serializing_if = "is_default")]
         pub wakes_on_signal: bool,
         /// Whether a lock file's holder wakes the first waiter when it releases the slot. Versions up
-        /// to 0.8 don't.
+        /// to 0.8 don't, and neither does a holder that was killed.
         #[serde(rename = "wakes", skip_serializing_if = "is_default")]
         pub wakes_waiters: bool,
         /// The holder crashed, and the crash has already been counted as a failed attempt.

@@ -11,7 +11,7 @@ use super::queue::{Line, Queue};
 use super::reconcile::{mark_if_killed, reconcile_higher_slots, reconcile_slot};
 use super::state::{Candidate, State, Vacancy};
 use super::waiting::{Holdup, Place};
-use super::{LocalStore, now};
+use super::{LocalStore, mark, now};
 use crate::model::{Queued, Refusal, Skip};
 use crate::sys::user;
 
@@ -135,6 +135,11 @@ impl Decider<'_, '_> {
     fn lock_slot(&mut self) -> Result<Option<LockedSlot>> {
         let now = now();
         let mut slot_zero = self.place.take_locked_file(self.files);
+
+        // The kernel may have handed us a new file, while the holder still has the deleted one.
+        if slot_zero.is_some() && mark::is_on_slot(self.files, 0, self.state.slots.get(&0)) {
+            slot_zero = None;
+        }
 
         // Slot 0 is examined whatever its record says, because flock(1) leaves no record.
         match slot_zero {

@@ -264,6 +264,21 @@ impl LockAdmin for LocalStore {
         Ok(reply)
     }
 
+    /// The kernel has already unlocked the file. But flock(1) may have taken it at once, so the
+    /// waiters must no longer count on the recorded holder to wake them.
+    fn expire(&mut self, claim: &Claim, slot: u32, timeout: Duration) -> store::Result<()> {
+        if !self.files(&claim.name)?.has_state_file()? {
+            return Ok(());
+        }
+        Ok(self.edit(&claim.name, timeout, |state| {
+            if let Some(record) = state.slots.get_mut(&slot)
+                && record.token == claim.token.as_str()
+            {
+                record.wakes_waiters = false;
+            }
+        })?)
+    }
+
     fn retire(
         &mut self,
         name: &LockName,

@@ -45,7 +45,12 @@ impl FileWait {
         if !file::SUSPENSION_INTERRUPTS_FLOCK || !files.has_lock_file(0).ok()? {
             return None;
         }
-        let (file, _is_locked) = files.open_and_try_lock(0).ok()?;
+
+        // If the file is free, something else is in the run's way, and ringing would make the run spin.
+        let (file, was_free) = files.open_and_try_lock(0).ok()?;
+        if was_free {
+            return None;
+        }
         let ring = bell.ringer().ok()?;
 
         let (interest, loss_of_interest) = mpsc::channel();

@@ -207,7 +207,7 @@ impl Place {
             }
             if position_in_line == Some(1)
                 && self.file_wait.is_none()
-                && state.has_silent_holder(now)
+                && holdup.may_be_silent_holder(state, claim)
             {
                 self.file_wait = FileWait::start(files, ticket.bell());
             }
@@ -251,6 +251,16 @@ pub struct Holdup {
     /// A live waiter that is ahead of the run, if any.
     pub ahead: Option<LiveTicket>,
     pub now: u64,
+}
+
+impl Holdup {
+    /// Whether NAME.lock may be locked by a process that won't wake the run. If flock(1) takes the
+    /// file between two steps of the run's pipeline, the records still show the reservation.
+    fn may_be_silent_holder(&self, state: &State, claim: &Claim) -> bool {
+        let is_own_reservation_blocked = matches!(self.obstacle, Some(Skip::Held(_)))
+            && matches!(Line::of(claim, state, self.now), Line::Steps(_));
+        state.has_silent_holder(self.now) || is_own_reservation_blocked
+    }
 }
 
 /// `in_the_way` is the waiter ahead, if nothing else keeps the run from starting.

@@ -249,3 +249,21 @@ fn a_waiter_lets_every_holder_of_a_semaphore_restore_its_files() {
     waiter.queue();
     assert_eq!(slow.refresh(), Refresh::Retaken);
 }
+
+#[test]
+fn a_waiter_stays_out_if_flock_has_recreated_the_file_of_an_unrecorded_holder() {
+    let locks = Scratch::new();
+    let holder = Job::start(job(&locks, ""));
+    freeze(holder.running.pid());
+    for file in ["job.lock", "job.tasklock"] {
+        fs::remove_file(locks.file(file)).unwrap();
+    }
+    let flock = Job::start(Tasklock::instead("flock").arg(locks.file("job.lock")));
+    let mut waiter = job(&locks, "--wait 2s echo ran").start();
+    waiter.wait_for_stderr("waiting for");
+
+    flock.succeed();
+
+    waiter.wait().expect_code(75).expect_exact_stdout("");
+    thaw(holder.running.pid());
+}

@@ -12,7 +12,7 @@ use tasklock::store::Location;
 
 use super::{FullDisk, expect_free, start_waiting, subcommand, url};
 use crate::support::job::Job;
-use crate::support::process::{freeze, send, stopped, thaw};
+use crate::support::process::{freeze, guard_of, send, stopped, thaw, wait_for_end};
 use crate::support::rights::{IS_PORTABLE, needs};
 use crate::support::scratch::Scratch;
 use crate::support::store::{
@@ -523,4 +523,30 @@ fn a_suspended_process_with_the_state_file_is_named_and_outwaited() {
     thaw(pid);
     culprit.succeed();
     waiter.wait().expect_code(0);
+}
+
+/// A waiter that only polled would never get its turn among several users of flock(1).
+#[test]
+fn the_kernel_wakes_a_waiter_even_if_the_records_do_not_show_flock() {
+    needs!(Subreaper);
+    for is_after_crash in [false, true] {
+        let locks = Scratch::new();
+        let mut waiter = Run::new(&at(&locks), "a");
+        if is_after_crash {
+            let crashed = Job::start(job(&locks, ""));
+            let guard = guard_of(crashed.child).unwrap();
+            crashed.running.signal(Signal::SIGKILL);
+            wait_for_end(guard);
+        } else {
+            job(&locks, "--step-of 1 true").run().expect_code(0);
+            waiter.claim.holder.step_of = Some("1".to_owned());
+        }
+        let flock = Job::start(Tasklock::instead("flock").arg(locks.file("job.lock")));
+        waiter.queue();
+
+        flock.succeed();
+
+        wait_for_wake(&*waiter.store);
+        waiter.wait_for_grant();
+    }
 }
