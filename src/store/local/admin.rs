@@ -260,7 +260,7 @@ impl LockAdmin for LocalStore {
             None => Forget::Forgotten,
         };
         output::delete(state_file.path());
-        state_file.forget()?;
+        state_file.forget(&files)?;
         Ok(reply)
     }
 

@@ -25,11 +25,12 @@ use serde_json::Value;
 use self::lines::CurrentState;
 pub use self::watch::StateWatch;
 use super::error::{Action, Error, IoContext, Result};
-use super::now;
+use super::files::LockFiles;
 use super::open::{AtPath, find_at_path, got_lock, open, open_or_create, protect_from_tmpfiles};
 use super::state::State;
+use super::{mark, now};
 use crate::model::duration::millis;
-use crate::model::limits::HISTORY_MAX;
+use crate::model::limits::{HISTORY_MAX, SLOTS_MAX};
 use crate::model::record::READER;
 use crate::model::{Assessment, Detail, Participant, PastRun, RunOutcome, failures_in_a_row};
 use crate::sys::Tick;
@@ -255,14 +256,18 @@ impl StateFile {
 
     /// Deletes the file. If a pause or a fencing token has to be kept, the file is instead
     /// rewritten with only those records.
-    pub fn forget(mut self) -> Result<()> {
+    pub fn forget(mut self, files: &LockFiles) -> Result<()> {
         // Delete the backup first. Once the state file is gone, our lock on it no longer keeps
         // another run from restoring the numbers.
         sequence_backup::delete(&self.path)?;
 
         let now = now();
         self.state.forget(now);
-        if !self.state.has_essentials(now) {
+
+        // A suspended holder keeps its mark after `stop --force`. Without the slot's fencing token,
+        // that mark would pass for the rightful holder's.
+        let has_marks = !mark::find_marked_slots(files, 0..SLOTS_MAX).is_empty();
+        if !has_marks && !self.state.has_essentials(now) {
             return fs::remove_file(&self.path).context(Action::Delete, &self.path);
         }
 

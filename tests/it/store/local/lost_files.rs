@@ -163,6 +163,21 @@ fn a_holder_that_was_freed_by_force_stays_out_if_lock_files_are_deleted() {
 }
 
 #[test]
+fn forget_does_not_give_the_lock_back_to_a_holder_that_was_freed_by_force() {
+    let locks = Scratch::new();
+    let holder = Job::start(job(&locks, ""));
+    freeze(holder.running.pid());
+
+    for args in ["stop --force job", "forget job"] {
+        subcommand(&locks, args).run().expect_code(0);
+    }
+
+    expect_free(&locks, "job");
+    thaw(holder.running.pid());
+    holder.end().expect_code(79);
+}
+
+#[test]
 fn a_reader_whose_record_was_lost_stops_if_a_writer_has_started() {
     let locks = Scratch::new();
     let reader = suspended_reader(&locks, job(&locks, ""));
