@@ -303,6 +303,14 @@ impl LockFiles {
     }
 }
 
+/// Appends `suffix` to a file's name. `with_extension` would turn the state file of the lock "." into
+/// "..".
+pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut path = path.as_os_str().to_owned();
+    path.push(suffix);
+    path.into()
+}
+
 /// Turns a lock name into the stem of its file names. As few characters as possible are escaped, so
 /// that users of flock(1) can guess the name of the lock file.
 fn encode(name: &LockName) -> String {

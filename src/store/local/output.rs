@@ -9,6 +9,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use super::error::{Action, Error, IoContext, Result};
+use super::files::with_suffix;
 use super::now;
 use super::open::{open, protect_from_tmpfiles, temporary_path};
 use crate::model::{OutputChange, SAVED_OUTPUT_BYTES, SavedOutput, SavedOutputs, StoreErrorKind};
@@ -18,7 +19,7 @@ const READ_WRITE_FOR_OWNER: u32 = 0o600;
 
 /// The paths of the live record and the failed record.
 fn paths(state_path: &Path) -> [PathBuf; 2] {
-    ["tasklock-live", "tasklock-failed"].map(|suffix| state_path.with_extension(suffix))
+    ["-live", "-failed"].map(|suffix| with_suffix(state_path, suffix))
 }
 
 /// Reads both records. A record that belongs to another user is an error only if it is all there is.

@@ -823,3 +823,15 @@ fn a_file_size_limit_costs_no_other_lock_its_history() {
         .run();
     assert!(locks.file("other.tasklock").exists());
 }
+
+#[test]
+fn the_output_of_a_lock_that_is_named_like_a_directory_is_saved() {
+    let locks = Scratch::new();
+    for name in [".", ".."] {
+        let run = Tasklock::named(name, &url(&locks)).arg("--record-output");
+        run.sh("echo broken >&2; exit 3").run().expect_code(3);
+
+        let logs = subcommand(&locks, &format!("logs {name}")).run();
+        logs.expect_code(0).expect_in_stdout("broken");
+    }
+}

@@ -14,14 +14,12 @@ use std::path::{Path, PathBuf};
 
 use super::StateFile;
 use crate::store::local::error::{Action, Error, IoContext, Result};
+use crate::store::local::files::with_suffix;
 use crate::store::local::open::{open, open_or_create};
 use crate::store::local::state::State;
 
 fn backup_path(state_path: &Path) -> PathBuf {
-    // Don't use `with_extension`, which turns the state file of the lock "." into "..".
-    let mut path = state_path.as_os_str().to_owned();
-    path.push("-sequences");
-    path.into()
+    with_suffix(state_path, "-sequences")
 }
 
 /// Copies the numbers from the backup that `state` lacks, or that are higher than its own. Neither
