@@ -76,9 +76,9 @@ impl<'a> EarlyReports<'a> {
         }
     }
 
-    /// Reports the `crash` that came with the `grant`, if there was one.
-    pub(super) fn end_wait(&mut self, crash: Option<Incident>, grant: Option<&Grant>) {
-        if let Some(crash) = crash {
+    /// Reports the crash that came with the `grant`, if there was one.
+    pub(super) fn end_wait(&mut self, grant: Option<&Grant>) {
+        if let Some(crash) = grant.and_then(Grant::unreported_crash) {
             self.report(crash, grant.map(|grant| grant.fence));
         }
 

@@ -15,7 +15,6 @@ mod early;
 mod nested;
 mod notification;
 
-use std::ffi::OsStr;
 use std::fmt::Display;
 use std::time::Duration;
 
@@ -75,18 +74,7 @@ impl<'a> Notifier<'a> {
 
     /// Call this just before the command starts. Returns a variable for the command's environment.
     pub(super) fn before_command(&mut self, grant: Option<&Grant>) -> Option<Variable> {
-        let mut crash = grant.and_then(Grant::unreported_crash);
-        if let Some(Incident::PreviousRunCrashed(slot)) = &crash {
-            let age = slot.age().unwrap_or_default();
-            if let Some(nested) = &self.nested {
-                nested.announce_crash(self.hook.command);
-            }
-            if nested::is_crash_announced(self.hook.command, age) {
-                crash = None;
-            }
-        }
-
-        self.early.end_wait(crash, grant);
+        self.early.end_wait(grant);
         self.nested.as_ref().map(NestedRuns::variable)
     }
 }
@@ -113,12 +101,7 @@ pub(super) fn after_run(
         // run not to treat our exit status as a failure.
         let is_problem = |incident: &Incident| Subscription::Problems.includes(incident.event());
         if !incidents.iter().any(is_problem) {
-            nested::tell_enclosing_run(
-                exit,
-                nested::terminated_by(&incidents),
-                &[],
-                OsStr::new(""),
-            );
+            nested::tell_enclosing_run(exit, nested::terminated_by(&incidents), &[]);
         }
         return;
     };
@@ -134,7 +117,7 @@ pub(super) fn after_run(
 
     let mut unreported = incidents.clone();
     if let Some(nested) = nested {
-        nested.remove_handled(&mut unreported, run, hook.command);
+        nested.remove_handled(&mut unreported, run);
     }
     let terminated_by = nested::terminated_by(&unreported);
 
@@ -168,7 +151,7 @@ pub(super) fn after_run(
             return;
         }
     }
-    nested::tell_enclosing_run(exit, terminated_by, &incidents, hook.command);
+    nested::tell_enclosing_run(exit, terminated_by, &incidents);
 }
 
 /// Runs the hook after `error` has aborted a run, for example because the `--url-file` is missing.
@@ -210,7 +193,7 @@ pub fn after_error(error: &anyhow::Error, layers: &Layers) {
 
     log::finish();
     if log_result(notification.send(&hook.value, &[])) {
-        nested::tell_enclosing_run(code.into(), None, &[], &hook.value);
+        nested::tell_enclosing_run(code.into(), None, &[]);
     }
 }
 

@@ -4,23 +4,21 @@
 //! run also fails if the inner run is merely skipped or stopped. The outer run can't tell these
 //! cases apart by the exit code, so the inner run leaves a note saying what it has already handled.
 //!
+//! A crash and a recovery are never left out. Each belongs to the history of one lock, and a hook may
+//! route or count its messages by the lock's name.
+//!
 //! A run with a hook collects those notes in a temporary file, and passes the file's
 //! path to its command in [`VARIABLE`]. If a note can't be delivered, for example because the
 //! nested run belongs to another user, the worst that can happen is a duplicate notification.
 
 use std::env;
-use std::ffi::OsStr;
 use std::fs::File;
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{BufRead, BufReader, Write};
 use std::path::PathBuf;
-use std::time::Duration;
 
-use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::exit::{Code, Exit};
-use crate::model::duration::millis;
 use crate::model::{Incident, RunOutcome, Summary};
 use crate::run::FinishedRun;
 use crate::sys::scratch_file::{self, SharedFile};
@@ -49,11 +47,6 @@ enum Note {
     Loss,
     /// A nested run has reported that it couldn't use the store.
     Outage,
-    /// A nested run has reported a recovery to the hook with this fingerprint.
-    Recovery(u64),
-    /// The enclosing run is reporting a crash to the hook with this fingerprint. It found the crash
-    /// at this time, in milliseconds since 1970.
-    CrashAnnounced { hook: u64, at: i64 },
 }
 
 /// An exit status as a shell reports it: the exit code, or 128 plus the number of a fatal signal.
@@ -88,24 +81,9 @@ impl NestedRuns {
         (VARIABLE.to_owned(), Some(self.notes.path().into()))
     }
 
-    /// Tells nested runs that `hook` hears of a crash. A host crash leaves all nested locks without
-    /// a result, but is only one incident.
-    pub fn announce_crash(&self, hook: &OsStr) {
-        let note = Note::CrashAnnounced {
-            hook: fingerprint(hook),
-            at: Timestamp::now().as_millisecond(),
-        };
-        write_notes(self.notes.file(), &[note]);
-    }
-
     /// Removes the incidents that a nested run has dealt with, and takes over a termination that a
     /// nested run has left to us.
-    pub fn remove_handled(
-        self,
-        incidents: &mut Vec<Incident>,
-        run: &FinishedRun<'_>,
-        hook: &OsStr,
-    ) {
+    pub fn remove_handled(self, incidents: &mut Vec<Incident>, run: &FinishedRun<'_>) {
         let notes = read_notes(self.notes.file());
         let command = run.command_pid.map(Pid::get);
         let is_command_nested_run = notes
@@ -142,7 +120,7 @@ impl NestedRuns {
                 None => !is_status_passed_on,
             },
             Incident::LockLost(_) => !(is_status_passed_on && notes.contains(&Note::Loss)),
-            _ => note_about(incident, hook).is_none_or(|note| !notes.contains(&note)),
+            _ => note_about(incident).is_none_or(|note| !notes.contains(&note)),
         });
     }
 }
@@ -161,25 +139,6 @@ pub fn is_left_to_enclosing_run(incident: &Incident, summary: &Summary) -> bool 
     may_be_its_doing && enclosing_path().is_some()
 }
 
-/// Whether the enclosing run is already telling `hook` about the crash of a run that started `age`
-/// ago. A run that started after the enclosing run found its crash is another incident.
-pub fn is_crash_announced(hook: &OsStr, age: Duration) -> bool {
-    let Some(Ok(file)) = enclosing_path().map(File::open) else {
-        return false;
-    };
-
-    let started = Timestamp::now()
-        .as_millisecond()
-        .saturating_sub_unsigned(millis(age));
-    read_notes(&file).iter().any(|note| match *note {
-        Note::CrashAnnounced {
-            hook: announced,
-            at,
-        } => announced == fingerprint(hook) && started < at,
-        _ => false,
-    })
-}
-
 /// The signal that has terminated the job, according to `incidents`.
 pub fn terminated_by(incidents: &[Incident]) -> Option<Signal> {
     incidents.iter().find_map(|incident| match incident {
@@ -189,17 +148,9 @@ pub fn terminated_by(incidents: &[Incident]) -> Option<Signal> {
 }
 
 /// Tells the nearest enclosing run that has a hook not to report this run's `exit` status or the
-/// incidents that were `reported` to `hook`. Does nothing if there is no such run.
-pub fn tell_enclosing_run(
-    exit: Exit,
-    terminated_by: Option<Signal>,
-    reported: &[Incident],
-    hook: &OsStr,
-) {
-    let mut notes: Vec<Note> = reported
-        .iter()
-        .filter_map(|incident| note_about(incident, hook))
-        .collect();
+/// incidents that were `reported`. Does nothing if there is no such run.
+pub fn tell_enclosing_run(exit: Exit, terminated_by: Option<Signal>, reported: &[Incident]) {
+    let mut notes: Vec<Note> = reported.iter().filter_map(note_about).collect();
     if exit != Exit::Code(0) {
         notes.push(Note::Exit(exit.into()));
         notes.push(Note::ExitOf {
@@ -216,13 +167,12 @@ pub fn tell_enclosing_run(
     }
 }
 
-fn note_about(incident: &Incident, hook: &OsStr) -> Option<Note> {
+fn note_about(incident: &Incident) -> Option<Note> {
     match incident {
         Incident::LockLost(_) => Some(Note::Loss),
         Incident::StoreFailed(_) | Incident::RanUnlocked | Incident::SuccessNotRecorded => {
             Some(Note::Outage)
         }
-        Incident::Recovered(_) => Some(Note::Recovery(fingerprint(hook))),
         _ => None,
     }
 }
@@ -238,13 +188,6 @@ fn write_notes(mut file: &File, notes: &[Note]) {
         // A lost note only causes a duplicate notification.
         let _ = file.write_all((line + "\n").as_bytes());
     }
-}
-
-/// Tells hooks apart without writing them down, because a hook is a secret.
-fn fingerprint(hook: &OsStr) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    hook.hash(&mut hasher);
-    hasher.finish()
 }
 
 /// The note file of the nearest enclosing run that has a hook, if there is such a run.

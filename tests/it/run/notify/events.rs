@@ -131,16 +131,6 @@ fn a_job_that_a_signal_terminates_is_reported_once_on_request() {
 }
 
 #[test]
-fn nested_runs_report_one_failure_and_one_recovery() {
-    let host = Host::with_lock_files();
-    for (command, event) in [("false", "failed"), ("true", "recovered")] {
-        let outer = host.notifying_all("--name outer");
-        outer.args([TASKLOCK, "--name", "inner", command]).run();
-        assert_eq!(host.expect_sent("\"inner\"")["event"], event);
-    }
-}
-
-#[test]
 fn a_success_that_the_store_has_missed_is_reported_on_request() {
     let host = Host::with_redis();
     let runs = [host.notifying("--name a"), host.notifying_all("--name b")];

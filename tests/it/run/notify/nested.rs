@@ -52,21 +52,20 @@ fn a_nested_run_that_is_skipped_or_stopped_is_not_reported() {
 }
 
 #[test]
-fn a_crash_of_nested_runs_is_reported_once() {
+fn each_nested_lock_reports_its_own_crash_and_recovery() {
     on_both_stores(|host| {
         host.crash("a", "");
         host.crash("b", "");
-        let run = host.notifying("--name a").sh("$T --name b true").run();
-        run.expect_code(0);
-        host.expect_sent("had crashed");
 
-        // Another hook may reach other people.
-        host.crash("a", "");
-        host.crash("b", "");
-        let script = "$T --name b --notify 'echo >other' true";
-        host.notifying("--name a").sh(script).run().expect_code(0);
-        host.expect_sent("had crashed");
-        assert!(host.work.file("other").exists());
+        let run = host.notifying_all("--name a").sh("exec $T --name b true");
+        run.run().expect_code(0);
+
+        let sent = host.take_sent();
+        for name in ["a", "b"] {
+            let own = sent.iter().filter(|sent| sent["name"] == name);
+            let events = Vec::from_iter(own.map(|sent| &sent["event"]));
+            assert_eq!(events, ["crashed", "recovered"], "{name}");
+        }
     });
 }
 
@@ -107,22 +106,6 @@ fn a_stale_path_for_notes_is_not_written_to() {
 }
 
 #[test]
-fn an_inner_run_that_crashes_after_the_outer_run_started_is_another_incident() {
-    on_both_stores(|host| {
-        host.crash("a", "");
-        let script = "until [ -e go ]; do sleep 0.02; done; $T --name b true";
-        let outer = host.notifying("--name a").sh(script).start();
-        host.work.wait_for_line("sent");
-        host.expect_sent("had crashed");
-
-        host.crash("b", "");
-        host.work.write("go", "");
-        outer.wait().expect_code(0);
-        assert_eq!(host.expect_sent("had crashed")["name"], "b");
-    });
-}
-
-#[test]
 fn a_termination_that_a_script_passes_on_is_no_failure() {
     let host = Host::with_lock_files();
     let inner = "$T --name b sh -c 'echo >started; exec sleep 600' &";
@@ -137,14 +120,4 @@ fn a_termination_that_a_script_passes_on_is_no_failure() {
     host.expect_nothing_sent();
     host.notifying_all("--name a").sh(&script).run();
     assert_eq!(host.expect_sent("was terminated")["name"], "a");
-}
-
-#[test]
-fn a_recovery_that_went_to_another_hook_is_reported_again() {
-    let host = Host::with_lock_files();
-    for command in ["false", "true"] {
-        let script = format!("$T --name b --notify-all true {command}; exit $?");
-        host.notifying_all("--name a").sh(&script).run();
-        host.expect_sent("\"a\"");
-    }
 }
