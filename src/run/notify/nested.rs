@@ -19,7 +19,7 @@ use std::path::PathBuf;
 use serde::{Deserialize, Serialize};
 
 use crate::exit::{Code, Exit};
-use crate::model::{Incident, RunOutcome, Summary};
+use crate::model::{Incident, Retry, RunOutcome, Summary};
 use crate::run::FinishedRun;
 use crate::sys::scratch_file::{self, SharedFile};
 use crate::sys::spawn::Variable;
@@ -110,6 +110,9 @@ impl NestedRuns {
             _ => None,
         });
 
+        // The nested run can't have told anybody that our job won't be tried again.
+        let has_given_up = matches!(run.summary.retry(run.plan), Some(Retry::OutOfAttempts(_)));
+
         incidents.retain_mut(|incident| match incident {
             Incident::CommandFailed(RunOutcome::Timeout) => true,
             Incident::CommandFailed(_) => match terminated_by {
@@ -117,7 +120,7 @@ impl NestedRuns {
                     *incident = Incident::Terminated(signal);
                     true
                 }
-                None => !is_status_passed_on,
+                None => !is_status_passed_on || has_given_up,
             },
             Incident::LockLost(_) => !(is_status_passed_on && notes.contains(&Note::Loss)),
             _ => note_about(incident).is_none_or(|note| !notes.contains(&note)),

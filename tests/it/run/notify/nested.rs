@@ -121,3 +121,20 @@ fn a_termination_that_a_script_passes_on_is_no_failure() {
     host.notifying_all("--name a").sh(&script).run();
     assert_eq!(host.expect_sent("was terminated")["name"], "a");
 }
+
+#[test]
+fn the_outer_run_reports_that_its_job_has_no_attempts_left() {
+    on_both_stores(|host| {
+        host.tasklock("pause b 1h").run().expect_code(0);
+        let run = || {
+            host.notifying("--name a --once-per 1d")
+                .sh("exec $T --name b true")
+                .run()
+        };
+
+        run().expect_code(75);
+        host.expect_nothing_sent();
+        run().expect_code(75);
+        assert_eq!(host.expect_sent("gave up after 2 attempts")["name"], "a");
+    });
+}
