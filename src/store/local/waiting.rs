@@ -202,6 +202,7 @@ impl Place {
                     started_at: candidate.first_started_at,
                     since: self.since.unwrap_or(now),
                     sequence: claim.sequence.clone(),
+                    once_key: claim.once_key.clone(),
                     ..TicketRecord::default()
                 });
             }

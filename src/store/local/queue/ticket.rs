@@ -42,6 +42,8 @@ record! {
         pub since: u64,
         #[serde(skip_serializing_if = "is_default")]
         pub sequence: Option<Sequence>,
+        #[serde(skip_serializing_if = "is_default")]
+        pub once_key: Option<String>,
     }
 }
 

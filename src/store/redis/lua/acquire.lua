@@ -533,6 +533,7 @@ local function enqueue(keys, request, survey, obstacle, now, micros)
     expires = now + ask_in + WAITER_GRACE,
     polls = polls or nil,
     sequence = request.sequence,
+    once_key = request.once_key,
   }
   redis.call('HSET', keys.waiters, id, cjson.encode(waiter))
   redis.call('PEXPIRE', keys.queue, QUEUE_EXPIRY)

@@ -220,7 +220,8 @@ local function find_retriers(keys, request, lock, slot, now)
     local holder = table_or_empty(waiter.holder)
     local started_at = natural(waiter.came) or natural(waiter.since) or now
 
-    local is_same_job = is_waiting(waiter, now) and holder.command == command
+    local has_other_key = waiter.once_key and waiter.once_key ~= request.once_key
+    local is_same_job = is_waiting(waiter, now) and holder.command == command and not has_other_key
     if is_same_job and not exhausted_attempts_now(keys, request, lock, started_at, now) then
       table.insert(retriers, holder)
     end

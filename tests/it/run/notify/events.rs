@@ -218,3 +218,20 @@ fn stats_counts_every_skip_in_the_period_and_times_only_the_successes() {
         assert!(statistics["median_success_ms"].as_u64().unwrap() >= 200);
     });
 }
+
+#[test]
+fn a_waiter_with_another_key_is_no_retry() {
+    on_both_stores(|host| {
+        for (key, retry) in [("b", "no"), ("a", "yes")] {
+            let job = Job::start(host.notifying("--name job --once-key a"));
+            let args = format!("--name job --once-key {key} --wait 1h /bin/sh -c true");
+            let mut waiter = host.tasklock(&args).start();
+            waiter.wait_for_stderr("waiting for");
+
+            job.finish();
+
+            assert_eq!(host.expect_sent("failed")["retry"], retry, "{key}");
+            waiter.wait().expect_code(0);
+        }
+    });
+}
