@@ -5,10 +5,11 @@
 //!
 //! - A run displaces others only after the store has queued it or granted it the lock, and only
 //!   while it sees nothing that will keep it from starting.
-//! - It displaces only runs that certainly began before it.
+//! - It displaces only runs that certainly began before it, or whose pipeline did.
 //! - It never displaces itself, a run that it is nested in, or a step of its own pipeline.
 //! - If it belongs to a holder, it displaces no waiter, because the waiters are newer than that holder.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::model::duration::millis;
@@ -28,6 +29,8 @@ pub struct Replacer {
     started_at: u64,
     /// The slots that were held or reserved when the run began.
     held_at_start: Vec<Slot>,
+    /// The pipelines that we have seen holding the lock with a step that began before this run.
+    older_pipelines: BTreeSet<String>,
     has_replaced_waiters: bool,
     /// When the store first replied that the run is in the queue.
     queued_at: Option<u64>,
@@ -40,6 +43,7 @@ impl Replacer {
         Replacer {
             started_at: status.now.saturating_sub(millis(age)),
             held_at_start: status.held().cloned().collect(),
+            older_pipelines: BTreeSet::new(),
             has_replaced_waiters: false,
             queued_at: None,
         }
@@ -77,6 +81,7 @@ impl Replacer {
         }
 
         let status = store.status(&claim.name, Detail::Summary, timeout)?;
+        self.remember_older_pipelines(&status);
         if let Some(slots) = self.choose(claim, &status, age()) {
             return self.displace(store, claim, &slots, timeout);
         }
@@ -111,8 +116,26 @@ impl Replacer {
         (slots.is_empty() || !is_in_vain).then_some(slots)
     }
 
-    /// Whether this run began after the holder of `slot`.
+    /// The store only dates the current step of a pipeline, so each later step would look newer than
+    /// this run.
+    fn remember_older_pipelines(&mut self, status: &Status) {
+        for slot in self.held_at_start.iter().chain(status.held()) {
+            if self.is_newer_than(slot, status.now) {
+                self.older_pipelines
+                    .extend(slot.pipeline().map(str::to_owned));
+            }
+        }
+    }
+
+    /// Whether this run began after the holder of `slot`, or after that holder's pipeline.
     fn is_newer_than(&self, slot: &Slot, now: u64) -> bool {
+        if slot
+            .pipeline()
+            .is_some_and(|pipeline| self.older_pipelines.contains(pipeline))
+        {
+            return true;
+        }
+
         // Versions up to 0.7 don't record when a run started. If such a run has got the lock since
         // this run joined the queue, it was waiting ahead of this run.
         let was_ahead =

@@ -42,7 +42,10 @@ fn reason_to_spare(history: &History, run: &Run, victim: &Run) -> Option<&'stati
     if run.shares_pipeline_with(victim) {
         return Some("a run displaces its own pipeline");
     }
-    if victim.launched.round > run.launched.round {
+    let is_older_step =
+        |step: &Run| step.shares_pipeline_with(victim) && step.launched.round <= run.launched.round;
+    let is_in_older_pipeline = victim.job.is_some() && history.runs.iter().any(is_older_step);
+    if victim.launched.round > run.launched.round && !is_in_older_pipeline {
         return Some("a run displaces a newer run");
     }
     if run.sequence().is_some() && victim.sequence() > run.sequence() {

@@ -11,7 +11,7 @@ use super::pausing::{tasklock, waiting};
 use crate::support::job::Job;
 use crate::support::scratch::Scratch;
 use crate::support::site::TASKLOCK;
-use crate::support::store::{Run, SUCCEEDED, TIMEOUT, claim};
+use crate::support::store::{FAILED, Run, SUCCEEDED, TIMEOUT, claim};
 use crate::support::wait_until;
 
 promises_of_every_store! {
@@ -33,6 +33,7 @@ promises_of_every_store! {
     no_holder_is_stopped_while_another_keeps_the_run_out
     only_replace_running_cuts_into_the_pipeline_that_has_the_lock
     a_replaced_run_leaves_its_attempt_to_the_newer_run
+    a_later_step_is_as_old_as_its_pipeline
 }
 
 fn the_newest_run_replaces_those_that_wait(at: &Location) {
@@ -358,4 +359,17 @@ fn no_holder_is_stopped_while_another_keeps_the_run_out(at: &Location) {
     other.keep();
     let status = other.status();
     assert!(status.held().all(|slot| slot.stop_requested_by.is_none()));
+}
+
+fn a_later_step_is_as_old_as_its_pipeline(at: &Location) {
+    let mut first_step = Run::new(at, "first");
+    first_step.claim.holder.step_of = Some("older".to_owned());
+    first_step.acquire();
+    let newer = waiting(at, "--name job --wait 30s --replace running -- true");
+    let later_step = waiting(at, "--name job --step-of older --wait 1h -- sleep 1000");
+
+    first_step.end(FAILED);
+
+    newer.wait().expect_code(0);
+    later_step.wait().expect_code(79);
 }

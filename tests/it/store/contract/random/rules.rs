@@ -144,8 +144,13 @@ impl Rules {
             "a run has displaced its ancestor"
         );
 
+        let is_in_older_pipeline = older.holder.step_of.is_some()
+            && self.runs.values().any(|(step, started_at)| {
+                step.holder.step_of == older.holder.step_of && started_at < newer_started_at
+            });
+
         // The store orders runs by its clock, which may have been set back in between.
-        let is_in_order = older_started_at < newer_started_at;
+        let is_in_order = older_started_at < newer_started_at || is_in_older_pipeline;
         assert!(
             is_in_order || self.was_set_back,
             "a run has displaced a newer run"
