@@ -71,5 +71,8 @@ record! {
         /// The run's `--sequence`. Versions up to 0.8 don't record this.
         #[serde(skip_serializing_if = "is_default")]
         pub sequence: Option<Sequence>,
+        /// The run's `--wait` in milliseconds, if it is known and has a limit.
+        #[serde(skip_serializing_if = "is_default")]
+        pub wait_limit: Option<u64>,
     }
 }

@@ -111,7 +111,7 @@ impl Applicant {
         let mut displaced = Displaced::default();
         if self.claim.replace.is_some() {
             let status = store.status(&self.claim.name, Detail::Summary, timeout)?;
-            displaced = Replacer::new(&status, Duration::ZERO).preview(&self.claim, &status);
+            displaced = Replacer::new(&status, Duration::ZERO).preview(store, &self.claim, &status);
             store.check_permission_to_stop(&self.claim.name, &displaced.slots)?;
         }
         Ok(Prospect::Verdict(Verdict::Wait { reason, displaced }))

@@ -82,7 +82,7 @@ impl Replacer {
 
         let status = store.status(&claim.name, Detail::Summary, timeout)?;
         self.remember_older_pipelines(&status);
-        if let Some(slots) = self.choose(claim, &status, age()) {
+        if let Some(slots) = self.choose(store, claim, &status, age()) {
             return self.displace(store, claim, &slots, timeout);
         }
 
@@ -98,7 +98,13 @@ impl Replacer {
 
     /// Returns the slots whose holders a queued run stops, or `None` if it may not displace anybody
     /// yet. The run asks again after each attempt.
-    fn choose(&self, claim: &Claim, status: &Status, age: Duration) -> Option<Vec<Slot>> {
+    fn choose(
+        &self,
+        store: &mut dyn LockAdmin,
+        claim: &Claim,
+        status: &Status,
+        age: Duration,
+    ) -> Option<Vec<Slot>> {
         if !can_expect_to_start(claim, status, age) {
             return None;
         }
@@ -109,11 +115,17 @@ impl Replacer {
         let Clearance { slots, is_complete } =
             find_clearance(claim, status, &|slot| self.is_newer_than(slot, status.now));
 
-        // Stopping holders gains nothing while a pause or another holder keeps the run out. The
-        // waiters are left alone too, because only the request to stop shows whether this user may
-        // stop those holders.
-        let is_in_vain = status.paused().is_some() || !is_complete;
-        (slots.is_empty() || !is_in_vain).then_some(slots)
+        // Stopping holders gains nothing while another holder keeps the run out.
+        if !slots.is_empty() && !is_complete {
+            return None;
+        }
+
+        // During a pause, only the waiters make way, provided that the run may stop the holders later.
+        if status.paused().is_some() {
+            store.check_permission_to_stop(&claim.name, &slots).ok()?;
+            return Some(Vec::new());
+        }
+        Some(slots)
     }
 
     /// The store only dates the current step of a pipeline, so each later step would look newer than
@@ -146,8 +158,8 @@ impl Replacer {
     }
 
     /// Says whom a queued run would displace right now.
-    pub fn preview(&self, claim: &Claim, status: &Status) -> Displaced {
-        match self.choose(claim, status, Duration::ZERO) {
+    pub fn preview(&self, store: &mut dyn LockAdmin, claim: &Claim, status: &Status) -> Displaced {
+        match self.choose(store, claim, status, Duration::ZERO) {
             Some(slots) => Displaced {
                 slots,
                 has_waiters: !status.waiters.is_empty() && !self.belongs_to_holder(claim),
@@ -191,21 +203,27 @@ impl Replacer {
 
 /// Whether a queued run will start once the older runs are out of its way, as far as `status` shows.
 fn can_expect_to_start(claim: &Claim, status: &Status, age: Duration) -> bool {
+    let waiters = status.waiters.iter();
+    let ahead = Vec::from_iter(waiters.take_while(|waiter| waiter.holder.id != claim.holder.id));
+
     // A build with a higher `--sequence` number makes this run outdated if it has acquired the lock
     // since our request, or if it is ahead in the queue.
     if let Some(sequence) = &claim.sequence {
-        let waiters = status.waiters.iter();
-        let ahead = waiters.take_while(|waiter| waiter.holder.id != claim.holder.id);
-        let mut builds_ahead = ahead.filter_map(|waiter| waiter.sequence.as_ref());
+        let mut builds_ahead = ahead.iter().filter_map(|waiter| waiter.sequence.as_ref());
         if status.has_granted_after(sequence) || builds_ahead.any(|build| build.is_after(sequence))
         {
             return false;
         }
     }
 
+    // People often end a long pause early, so it only counts if an older waiter can wait for longer than
+    // this run. Any other waiter would time out first, and loses nothing by making way.
     if let Some(pause) = status.paused()
         && let Some(limit) = claim.wait_limit
         && pause.left(status.now) > limit.saturating_sub(age)
+        && ahead
+            .iter()
+            .any(|waiter| waiter.wait_limit.is_none_or(|other| other > millis(limit)))
     {
         return false;
     }

@@ -12,6 +12,7 @@ use super::queue::{Line, LiveTicket, Queue, Ticket, TicketRecord};
 use super::reconcile::{mark_if_killed, reconcile_holders};
 use super::state::{Candidate, State, Vacancy};
 use super::state_file::StateFile;
+use crate::model::duration::millis;
 use crate::model::{Claim, Holder, Queued, Skip};
 use crate::sys::Tick;
 
@@ -203,6 +204,7 @@ impl Place {
                     since: self.since.unwrap_or(now),
                     sequence: claim.sequence.clone(),
                     once_key: claim.once_key.clone(),
+                    wait_limit: claim.wait_limit.map(millis),
                     ..TicketRecord::default()
                 });
             }

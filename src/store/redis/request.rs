@@ -49,6 +49,7 @@ pub struct Run<'a> {
     once_key: Option<&'a str>,
     sequence: Option<&'a Sequence>,
     replace: Option<Replace>,
+    wait_limit: Option<u64>,
     #[serde(skip_serializing_if = "<[String]>::is_empty")]
     ancestors: &'a [String],
     /// The run's copy of its slot. A server that has lost its data rebuilds the slot from this
@@ -76,6 +77,7 @@ impl<'a> Run<'a> {
             once_key: claim.once_key.as_deref(),
             sequence: claim.sequence.as_ref(),
             replace: claim.replace,
+            wait_limit: claim.wait_limit.map(millis),
             ancestors: &claim.ancestors,
             own_slot,
             started_at,

@@ -315,6 +315,7 @@ impl From<TicketRecord> for Waiter {
             holder: record.holder,
             since: record.since,
             sequence: record.sequence,
+            wait_limit: record.wait_limit,
             ..Waiter::default()
         }
     }

@@ -44,6 +44,9 @@ record! {
         pub sequence: Option<Sequence>,
         #[serde(skip_serializing_if = "is_default")]
         pub once_key: Option<String>,
+        /// The run's `--wait` in milliseconds, if it has a limit.
+        #[serde(skip_serializing_if = "is_default")]
+        pub wait_limit: Option<u64>,
     }
 }
 

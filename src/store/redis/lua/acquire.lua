@@ -15,6 +15,7 @@
 --   token, holder  The run's secret and its public description.
 --   ttl            The length of the lease.
 --   waited         How long ago the run started.
+--   wait_limit     The run's --wait, if that has a limit.
 --   came           When the run started, as computed from its first reply. The first request omits it.
 --   queued         How long ago the run joined the queue, or 0 if it hasn't.
 --   expires        When the run stops waiting for this reply. Optional.
@@ -534,6 +535,7 @@ local function enqueue(keys, request, survey, obstacle, now, micros)
     polls = polls or nil,
     sequence = request.sequence,
     once_key = request.once_key,
+    wait_limit = request.wait_limit,
   }
   redis.call('HSET', keys.waiters, id, cjson.encode(waiter))
   redis.call('PEXPIRE', keys.queue, QUEUE_EXPIRY)

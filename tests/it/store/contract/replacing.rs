@@ -34,6 +34,7 @@ promises_of_every_store! {
     only_replace_running_cuts_into_the_pipeline_that_has_the_lock
     a_replaced_run_leaves_its_attempt_to_the_newer_run
     a_later_step_is_as_old_as_its_pipeline
+    an_early_resume_starts_the_newest_run_that_is_still_waiting
 }
 
 fn the_newest_run_replaces_those_that_wait(at: &Location) {
@@ -372,4 +373,25 @@ fn a_later_step_is_as_old_as_its_pipeline(at: &Location) {
 
     newer.wait().expect_code(0);
     later_step.wait().expect_code(79);
+}
+
+fn an_early_resume_starts_the_newest_run_that_is_still_waiting(at: &Location) {
+    for what in ["waiting", "running"] {
+        let args = |wait| format!("--name job --wait {wait} --replace {what} -- true");
+
+        let holder = Job::start(tasklock(at, "--name job --"));
+        tasklock(at, "pause job 2h").run().expect_code(0);
+        let builds = [75, 75, 0].map(|code| (waiting(at, &args("1h")), code));
+        holder.succeed();
+        tasklock(at, "resume job").run().expect_code(0);
+        for (build, code) in builds {
+            build.wait().expect_code(code);
+        }
+
+        tasklock(at, "pause job 2h").run().expect_code(0);
+        let older = waiting(at, &args("1h"));
+        tasklock(at, &args("1s")).run().expect_code(75);
+        tasklock(at, "resume job").run().expect_code(0);
+        older.wait().expect_code(0);
+    }
 }
