@@ -501,6 +501,13 @@ impl Router {
         let is_redirection = matches!(visit.reason, Reason::Redirection { .. });
 
         for failure in &mut self.round.failures {
+            // The master's certificate may be valid for only one of the Sentinels' spellings.
+            let is_other_spelling =
+                self.layout == Layout::Sentinel && !failure.server.is_same_as(&visit.server);
+            if is_other_spelling && is_about_settings(&failure.error) {
+                continue;
+            }
+
             let count = addresses.len();
             addresses.retain(|address| failure.address.as_ref() != Some(address));
             if is_redirection && addresses.len() < count {

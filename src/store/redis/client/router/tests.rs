@@ -288,6 +288,7 @@ fn a_reply_only_counts_under_a_valid_vote() {
         ("no majority", "sentinel s", &[("vote=a", "vote 1 ok"), ("later vote=", "1+ vote again")]),
         ("a failure", "sentinel s", &[("vote=a 1=down", "vote 1 again"), ("vote=b", "vote 2 ok")]),
         ("two spellings", "sentinel s", &[("vote=a", "vote 1 ok"), ("later b=1 vote=ba", "1+ vote ok")]),
+        ("each spelling gets a handshake", "sentinel s", &[("b=1 vote=ab 1=denies", "vote 1 1 reload Denied")]),
         ("no redirection", "sentinel s", &[("vote=a 1=>b", "vote 1 again")]),
     ]);
 }
