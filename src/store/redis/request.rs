@@ -101,6 +101,8 @@ pub struct Acquire<'a> {
     /// The slot that blocked the run's previous attempt to acquire the lock.
     #[serde(rename = "seen")]
     pub blocking_slot: Option<&'a Slot>,
+    /// Whether the holder of that slot may still be on its way from another server.
+    pub awaits_holder: bool,
     /// The number of servers in the URL, or `None` if we aren't using a Cluster.
     #[serde(rename = "in_cluster")]
     pub cluster_size: Option<usize>,
@@ -149,6 +151,7 @@ impl<'a> Preview<'a> {
             queued: 0,
             expires: None,
             blocking_slot: None,
+            awaits_holder: false,
             cluster_size,
         };
         Preview {

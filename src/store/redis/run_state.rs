@@ -11,6 +11,7 @@ use super::error::Result;
 use super::reply::ScriptReply;
 use super::request::{self, Mode};
 use crate::model::duration::millis;
+use crate::model::lease::refresh_every;
 use crate::model::{Acquire, Claim, Release, ReleaseReason, Slot};
 use crate::sys::Tick;
 
@@ -42,6 +43,9 @@ pub struct RunState {
     own_slot: Option<Slot>,
     /// The slot that blocked the last acquire request, if another run was holding it.
     blocking_slot: Option<Slot>,
+    /// After the run has followed a moved name, when the holder of `blocking_slot` should have
+    /// followed too.
+    holder_due_at: Option<Instant>,
     /// The server's time according to the last reply. This is cleared before each acquire request
     /// and set again by the reply. If the request fails, the old reading is unreliable, because a
     /// jump in the server's clock may have caused the failure.
@@ -95,6 +99,18 @@ impl RunState {
         self.waiting_since.get_or_insert_with(Instant::now);
     }
 
+    /// Notes that the run has left a working server, because the server's name has moved. The holder
+    /// needs one renewal to look up the name, and another to use the answer.
+    pub fn note_move(&mut self) {
+        let ttl = self.blocking_slot.as_ref().and_then(|slot| slot.ttl);
+        let interval = ttl.map(|ttl| refresh_every(Duration::from_millis(ttl)));
+        self.holder_due_at = interval.map(|interval| Instant::now() + interval * 2);
+    }
+
+    fn awaits_holder(&self) -> bool {
+        self.holder_due_at.is_some_and(|time| Instant::now() < time)
+    }
+
     /// Removes the run's copy of its slot, so that later requests don't include it.
     pub fn take_own_slot(&mut self) -> Option<Slot> {
         self.own_slot.take()
@@ -133,6 +149,7 @@ impl RunState {
             queued,
             expires,
             blocking_slot: self.blocking_slot.as_ref(),
+            awaits_holder: self.awaits_holder(),
             cluster_size,
         }
     }
@@ -160,7 +177,11 @@ impl RunState {
                 self.started_at = Some(self.started_at.unwrap_or(measured).min(measured));
                 self.is_start_exact = round_trip < PROMPT_REPLY;
             }
-            self.blocking_slot = reply.held().filter(|slot| slot.run().is_some()).cloned();
+
+            let holder = reply.held().filter(|slot| slot.run().is_some());
+            if holder.is_some() || !self.awaits_holder() {
+                self.blocking_slot = holder.cloned();
+            }
         }
     }
 

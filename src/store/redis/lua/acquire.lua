@@ -20,6 +20,7 @@
 --   queued         How long ago the run joined the queue, or 0 if it hasn't.
 --   expires        When the run stops waiting for this reply. Optional.
 --   seen           The occupied slot that the previous reply reported. Optional.
+--   awaits_holder  Whether the holder of `seen` may still be on its way from another server.
 --   ancestors      The ids of the runs that this run is nested in. Optional.
 --   is_preview     Reply as usual, but change nothing and never queue the run. A grant has no details.
 --   in_cluster     For a Cluster URL, how many servers the URL names.
@@ -178,9 +179,11 @@ local function has_lost_holder(keys, request, now)
   local seen = request.seen
   if not seen then return false end
 
+  local stored = read_slot(keys, seen.slot, request.token, now)
+  if request.awaits_holder then return tonumber(stored.fence) < tonumber(seen.fence) end
+
   -- Subtract 1 to ignore a loss that was already handled: `pause_for_recovery` stores a fencing token one
   -- below the holder's.
-  local stored = read_slot(keys, seen.slot, request.token, now)
   return tonumber(stored.fence) < tonumber(seen.fence) - 1
 end
 

@@ -338,3 +338,22 @@ fn a_refused_trial_does_not_replace_a_password_that_works() {
     wait_for_refresh(&servers.old);
     job.finish().expect_code(DONE);
 }
+
+#[test]
+fn a_waiter_that_reaches_an_empty_server_first_waits_for_the_holder() {
+    needs!(LinuxHost, Root);
+    let servers = Servers::start();
+    servers.promote_replica();
+    let client = servers.client();
+    let job = Job::start(client.run("--ttl 1m"));
+    let mut standby = client.run("--ttl 6s --wait 5m echo started").start();
+    standby.wait_for_stderr("waiting for");
+    wait_for_refresh(&servers.old);
+
+    client.name_server.point_to_proxies([&servers.new_address]);
+
+    wait_until(|| job.running.stderr().contains("vanished") || !standby.is_running());
+    assert_eq!(standby.stdout(), "");
+    job.finish().expect_code(DONE);
+    standby.wait().expect_code(0);
+}
