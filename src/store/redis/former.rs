@@ -3,10 +3,10 @@
 //! When a name moves, hosts learn of it at different times, because their name servers cache
 //! answers or are down. If the lease expired on the old server, a run that still uses that server
 //! would start beside the holder. So the holder repeats each renewal there. The replies don't
-//! matter, and the holder never waits for them.
+//! matter, and no renewal waits for them.
 //!
-//! The two addresses may well belong to the same server. That is harmless, because a renewal can be
-//! repeated, even after the release.
+//! The two addresses may well belong to the same server. That is harmless, because every request
+//! can be repeated.
 
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::{Duration, Instant};
@@ -14,12 +14,13 @@ use std::time::{Duration, Instant};
 use redis::{Cmd, Value};
 use socket2::SockAddr;
 
+use super::client::deadline::time_left;
 use super::client::{Connection, Endpoint, Receipt};
 use super::error::Result;
 use crate::model::StoreErrorKind;
 use crate::sys;
 
-/// How long an old server may take to answer. Nothing waits for it, so we can be generous.
+/// How long an old server may take to answer. No renewal waits for it, so we can be generous.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The addresses that a holder has left and that still accept its renewals.
@@ -31,15 +32,17 @@ pub struct FormerServers {
     servers: Vec<FormerServer>,
 }
 
-/// A thread that sends renewals to one address.
+/// A thread that sends requests to one address.
 struct FormerServer {
     address: SockAddr,
-    renewals: Sender<Cmd>,
+    requests: Sender<Cmd>,
+    /// Nothing is ever received. The thread drops the sender when it exits.
+    exit: Receiver<()>,
 }
 
 impl FormerServers {
-    /// Repeats the renewal that `receipt` stands for.
-    pub fn repeat(&mut self, receipt: &Receipt, renewal: impl Fn() -> Cmd) {
+    /// Repeats the request that `receipt` stands for.
+    pub fn repeat(&mut self, receipt: &Receipt, request: impl Fn() -> Cmd) {
         self.servers
             .retain(|former| Some(&former.address) != receipt.address());
         if let Some(address) = receipt.abandoned() {
@@ -52,29 +55,46 @@ impl FormerServers {
 
         // Sending fails once the thread has exited.
         self.servers
-            .retain(|former| former.renewals.send(renewal()).is_ok());
+            .retain(|former| former.requests.send(request()).is_ok());
+    }
+
+    /// Waits until the repeated requests have been answered, so that the process can exit.
+    pub fn finish(self, deadline: Instant) {
+        for FormerServer { requests, exit, .. } in self.servers {
+            drop(requests);
+            let _ = exit.recv_timeout(time_left(deadline));
+        }
     }
 }
 
 impl FormerServer {
     /// Returns `None` if no thread can be started.
     fn start(endpoint: Endpoint) -> Option<FormerServer> {
-        let (renewals, inbox) = mpsc::channel();
+        let (requests, inbox) = mpsc::channel();
+        let (alive, exit) = mpsc::channel();
         let address = endpoint.address.clone();
 
-        sys::thread::spawn("former-server", move || drop(forward(&inbox, endpoint))).ok()?;
-        Some(FormerServer { address, renewals })
+        let work = move || {
+            let _ = forward(&inbox, endpoint);
+            drop(alive);
+        };
+        sys::thread::spawn("former-server", work).ok()?;
+        Some(FormerServer {
+            address,
+            requests,
+            exit,
+        })
     }
 }
 
-/// Sends renewals until the server becomes a replica or the connection breaks. We never reconnect,
+/// Sends requests until the server becomes a replica or the connection breaks. We never reconnect,
 /// because the address may by then belong to an unrelated server, which would get our password.
 fn forward(inbox: &Receiver<Cmd>, endpoint: Endpoint) -> Result<()> {
     let mut connection = Connection::open(endpoint, Instant::now() + TIMEOUT)?;
 
-    for renewal in inbox {
+    for request in inbox {
         // Any other error reply may pass, for example if the server is short of replicas.
-        if let Err(error) = connection.query::<Value>(&renewal, Instant::now() + TIMEOUT)
+        if let Err(error) = connection.query::<Value>(&request, Instant::now() + TIMEOUT)
             && (!error.is_reply() || error.kind() == StoreErrorKind::ReadOnly)
         {
             return Err(error);

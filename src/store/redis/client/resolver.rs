@@ -150,6 +150,15 @@ pub fn renew_in_background(server: &Server, interval: Duration) {
     }
 }
 
+/// Whether the server's name was last looked up more than `interval` ago.
+pub fn is_outdated(server: &Server, interval: Duration) -> bool {
+    let Address::Tcp { host: name, .. } = server.address() else {
+        return false;
+    };
+    let started_at = remembered(name).last_started_at;
+    started_at.is_some_and(|time| time.elapsed() > interval)
+}
+
 /// How many servers have these addresses. IPv4 and IPv6 addresses are counted separately and the
 /// larger count is returned, because adding them up would count a dual-stack server twice.
 pub fn count_servers<'a>(addresses: impl IntoIterator<Item = &'a SockAddr>) -> usize {

@@ -363,6 +363,15 @@ impl Route {
         resolver::renew_in_background(self.router.server(), interval);
     }
 
+    /// Like [`Route::watch_name`], but also waits as long as a healthy name server needs.
+    pub fn check_name(&self, interval: Duration, deadline: Instant) {
+        let server = self.router.server();
+        if resolver::is_outdated(server, interval) {
+            // The next command reports any error.
+            let _ = resolver::resolve(server, Freshness::Renewed, deadline);
+        }
+    }
+
     /// Fetches the list of Cluster nodes, if it is due. Call this after a successful command, when
     /// nobody is waiting for the result.
     pub fn discover_nodes(&mut self, deadline: Instant) {

@@ -357,3 +357,22 @@ fn a_waiter_that_reaches_an_empty_server_first_waits_for_the_holder() {
     job.finish().expect_code(DONE);
     standby.wait().expect_code(0);
 }
+
+#[test]
+fn a_job_that_succeeds_just_after_a_move_is_done_on_both_servers() {
+    needs!(LinuxHost, Root);
+    let servers = Servers::start();
+    let (current, stale) = (servers.client(), servers.client());
+    let job = Job::start(current.run("--once-key v1"));
+    servers.promote_replica();
+
+    // This skipped run takes long enough for the holder's lookup to be outdated.
+    stale.run("--wait 2s true").run().expect_code(75);
+    current.name_server.point_to_proxies([&servers.new_address]);
+    job.succeed();
+
+    for client in [current, stale] {
+        let next = client.run("--once-key v1 --ok-if-done echo ran").run();
+        next.expect_code(0).expect_exact_stdout("");
+    }
+}
