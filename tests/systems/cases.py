@@ -47,7 +47,9 @@ class Work:
         self.pid, self.name = lines[0][2:4]
         self.notes = list(dict.fromkeys(line[4] for line in lines))
         # Such as "7 deploy"
-        self.step = f"{lines[0][5].rpartition('-')[2]} {self.name.removesuffix('.sh')}"
+        # GitHub's pipeline ID has the form REPOSITORY-RUN-ATTEMPT.
+        pipeline = lines[0][5].removeprefix("nektos/act-").partition("-")[0]
+        self.step = f"{pipeline} {self.name.removesuffix('.sh')}"
 
     def __str__(self) -> str:
         return f"{self.begin} to {self.end}: {self.name} {self.pid}: {', '.join(self.notes)}"
