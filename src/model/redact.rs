@@ -70,11 +70,37 @@ enum InDoubt {
 }
 
 fn hide_in_urls(text: &str, in_doubt: InDoubt) -> String {
-    let mut hidden = String::new();
-    let mut rest = text;
+    // Both searches need the original text, because either kind of secret can contain what looks like
+    // the start of the other kind.
+    let mut secrets = secrets_in_logins(text, in_doubt);
+    let mut offset = 0;
+    for word in text.split_inclusive(char::is_whitespace) {
+        for secret in secrets_in_options(word.trim_end()) {
+            secrets.push(offset + secret.start..offset + secret.end);
+        }
+        offset += word.len();
+    }
+    secrets.sort_by_key(|secret| secret.start);
 
-    while let Some((before, separator, after_scheme)) = split_at_scheme(rest) {
-        let is_whole_text = hidden.is_empty() && !before.contains(char::is_whitespace);
+    let mut hidden = String::new();
+    let mut position = 0;
+    for secret in secrets {
+        if secret.start > position {
+            hidden += &text[position..secret.start];
+            hidden.push('…');
+        }
+        position = position.max(secret.end);
+    }
+    hidden + &text[position..]
+}
+
+/// Finds the password or token in front of the `@` of each URL in `text`.
+fn secrets_in_logins(text: &str, in_doubt: InDoubt) -> Vec<Range<usize>> {
+    let mut secrets = Vec::new();
+    let mut position = 0;
+
+    while let Some((before, after_scheme)) = split_at_scheme(&text[position..]) {
+        let is_whole_text = position == 0 && !before.contains(char::is_whitespace);
         let secret = match Scheme::at_end_of(before) {
             // A store URL that was put in the wrong place may have any character in its password.
             Scheme::Store if is_whole_text && before.starts_with(char::is_alphabetic) => {
@@ -83,28 +109,21 @@ fn hide_in_urls(text: &str, in_doubt: InDoubt) -> String {
             scheme => secret_in_login(scheme, after_scheme, in_doubt),
         };
 
-        hidden += before;
-        hidden += separator;
-        rest = after_scheme;
-
+        position = text.len() - after_scheme.len();
         if let Some(secret) = secret {
-            hidden += &rest[..secret.start];
-            hidden.push('…');
-            rest = &rest[secret.end..];
+            secrets.push(position + secret.start..position + secret.end);
+            position += secret.end;
         }
     }
-    hidden += rest;
-
-    let words = hidden.split_inclusive(char::is_whitespace);
-    words.map(hide_secret_options).collect()
+    secrets
 }
 
 /// Splits `text` around its first `://`, whose slashes may be escaped as in PHP's JSON.
-fn split_at_scheme(text: &str) -> Option<(&str, &str, &str)> {
+fn split_at_scheme(text: &str) -> Option<(&str, &str)> {
     text.match_indices(':').find_map(|(colon, _)| {
         let (before, rest) = text.split_at(colon);
         let mut separators = ["://", r":\/\/"].into_iter();
-        separators.find_map(|separator| Some((before, separator, rest.strip_prefix(separator)?)))
+        separators.find_map(|separator| Some((before, rest.strip_prefix(separator)?)))
     })
 }
 
@@ -140,21 +159,23 @@ fn secret_in_login(scheme: Scheme, text: &str, in_doubt: InDoubt) -> Option<Rang
     let url = word.split(QUOTES).next()?;
     let authority = url.split(['/', '?', '#']).next()?;
 
-    // If no address follows the `@`, the user name is an email address, and the password comes later.
-    let login_and_host = authority.rsplit_once('@');
-    if login_and_host.is_some_and(|(_, host)| !is_address(host))
-        && url[authority.len()..].contains('@')
-    {
-        return password_before(text, word.rfind('@'));
-    }
-
-    let login = login_and_host.map(|(login, _)| login);
+    let login = authority.rsplit_once('@').map(|(login, _)| login);
     let has_path = url[authority.len()..].starts_with('/');
     let is_link = scheme == Scheme::Web && has_path && in_doubt == InDoubt::KeepLink;
 
     let at_sign = match login {
-        Some(token) if !token.contains(':') => {
-            return (scheme == Scheme::Web).then_some(0..token.len());
+        Some(user) if !user.contains(':') => {
+            // In `me@mail.test:12#pw@host`, the user name is an email address, and a password follows.
+            let is_port = is_link && is_address(&authority[user.len() + 1..]);
+            let end = if authority.contains(':') && !is_port {
+                word.rfind('@')?
+            } else {
+                user.len()
+            };
+            if scheme == Scheme::Web {
+                return Some(0..end);
+            }
+            Some(end)
         }
         Some(_) if scheme == Scheme::Web => url.split('/').next()?.rfind('@'),
         None if is_address(authority) && is_link => None,
@@ -179,44 +200,40 @@ fn is_address(authority: &str) -> bool {
     match first_host.split_once(':') {
         Some((host, _)) if host.starts_with('[') => true,
         Some((host, port)) => {
-            let port = port.trim_end_matches(['.', ':', ';', ')']);
+            let port = port.trim_end_matches(['.', ':', ';', ')', '\\']);
             !host.is_empty() && port.parse::<u16>().is_ok()
         }
         None => true,
     }
 }
 
-/// Hides the values of options such as `password=` if `word` is a URL.
-fn hide_secret_options(word: &str) -> String {
-    let url = word.trim_end();
-    if !url.contains(":/") && !url.contains(r":\/") {
-        return word.to_owned();
+/// Finds the values of options such as `password=` if `word` is a URL.
+fn secrets_in_options(word: &str) -> Vec<Range<usize>> {
+    let mut secrets = Vec::new();
+    if !word.contains(":/") && !word.contains(r":\/") {
+        return secrets;
     }
 
-    // Each part but the first starts with its delimiter.
-    let delimiters = url.match_indices(['?', '&', '#', ';']);
+    // Each part starts with its delimiter.
+    let delimiters = word.match_indices(['?', '&', '#', ';']);
     let starts = Vec::from_iter(delimiters.map(|(start, _)| start));
-    let ends = starts.iter().copied().skip(1).chain([url.len()]);
+    let ends = starts.iter().copied().skip(1).chain([word.len()]);
 
-    let mut hidden = url[..starts.first().copied().unwrap_or(url.len())].to_owned();
     let mut is_in_secret = false;
     for (&start, end) in starts.iter().zip(ends) {
-        let part = &url[start..end];
+        let part = &word[start..end];
         match part.split_once('=') {
             Some((name, _)) if is_secret_option(&name[1..]) => {
                 is_in_secret = true;
-                hidden += &format!("{name}=…");
+                secrets.push(start + name.len() + 1..end);
             }
-            Some(_) if part.starts_with('&') => {
-                is_in_secret = false;
-                hidden += part;
-            }
+            Some(_) if part.starts_with('&') => is_in_secret = false,
             // This is the rest of a password that contains an unescaped delimiter.
-            _ if is_in_secret => {}
-            _ => hidden += part,
+            _ if is_in_secret => secrets.push(start..end),
+            _ => {}
         }
     }
-    hidden + &word[url.len()..]
+    secrets
 }
 
 fn is_secret_option(name: &str) -> bool {
@@ -280,7 +297,14 @@ mod tests {
                 "at smtp://me@h.test:pw#1@h:587",
                 "at smtp://me@h.test:…@h:587",
             ),
-            ("https://me@h.test:pw?1@h/x", "https://me@h.test:…@h/x"),
+            ("https://me@h.test:pw?1@h/x", "https://…@h/x"),
+            ("smtp://me@h.test:12#pw@h:587", "smtp://me@h.test:…@h:587"),
+            ("https://t0ken@h:org/repo@v1", "https://…@v1"),
+            (
+                "sqlserver://h:1;user=u;password=p@ss x",
+                "sqlserver://h:… x",
+            ),
+            ("postgres://h:1/db?password=p@ss&a=b", "postgres://h:…&a=b"),
             ("git+https://t0ken@h/x", "git+https://…@h/x"),
             (
                 "https://h/?secretKey=a&passphrase=b",
@@ -304,6 +328,7 @@ mod tests {
             "https://h/view?projectKey=OPS&issueKey=OPS-12",
             "flush redis://cache:$PORT today, then ask ops@example.com",
             "replace -----BEGIN CERTIFICATE----- blocks",
+            r#"{"url":"https:\/\/h:80\/a","who":"root@web1"}"#,
             "at redis://[::1]:6379, says root@web1",
             r#"{"url":"redis://h:1","who":"root@web1"}"#,
         ] {
