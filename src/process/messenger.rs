@@ -7,8 +7,8 @@
 use std::os::fd::AsFd;
 use std::time::Duration;
 
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
 use super::helper::Helper;
 use super::hook::{self, HookError};
@@ -17,8 +17,25 @@ use crate::sys::{Signal, SignalInbox, Tick, fork, process_control};
 /// How long the messenger may take for one message, in addition to the hook's time limit.
 const OVERHEAD: Duration = Duration::from_secs(5);
 
-/// Whether a hook succeeded, or else the text of its [`HookError`].
-type HookResult = Result<(), String>;
+type HookResult = Result<(), HookFailure>;
+
+/// What tasklock learns of a [`HookError`] in the messenger.
+#[derive(Debug, Serialize, Deserialize, thiserror::Error)]
+#[error("{message}")]
+pub struct HookFailure {
+    message: String,
+    /// Whether the user has ended the hook on purpose, as with Ctrl-C.
+    pub is_deliberate: bool,
+}
+
+impl From<HookError> for HookFailure {
+    fn from(error: HookError) -> HookFailure {
+        HookFailure {
+            message: error.to_string(),
+            is_deliberate: matches!(error, HookError::Interrupted(signal) if !hook::allows_grace(signal)),
+        }
+    }
+}
 
 pub struct Messenger<Message> {
     helper: Helper<Message, HookResult>,
@@ -36,7 +53,7 @@ impl<Message: Serialize + DeserializeOwned> Messenger<Message> {
             process_control::adopt_orphans();
 
             while let Ok(message) = channel.receive() {
-                let result = deliver(message).map_err(|error| error.to_string());
+                let result = deliver(message).map_err(HookFailure::from);
                 // If tasklock is gone, nobody needs the result.
                 let _ = channel.send(&result);
             }

@@ -121,8 +121,10 @@ impl<'a> EarlyReports<'a> {
         let mut results = results.into_iter();
         let mut unreported_crash = None;
         for incident in self.incidents {
-            let is_delivered = results.next().is_some_and(log_result);
-            if !is_delivered && incident.event() == HookEvent::Crashed {
+            let result = results.next();
+            let is_unwanted = matches!(&result, Some(Err(failure)) if failure.is_deliberate);
+            let is_delivered = result.is_some_and(log_result);
+            if !is_delivered && !is_unwanted && incident.event() == HookEvent::Crashed {
                 unreported_crash = Some(incident);
             }
         }

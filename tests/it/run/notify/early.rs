@@ -155,3 +155,19 @@ fn a_waiter_reports_each_long_outage_once_and_only_on_request() {
     assert_eq!(sent["event"], "outage");
     assert_eq!(sent["failures"], "");
 }
+
+#[test]
+fn a_hook_that_ctrl_c_has_killed_is_not_started_again() {
+    let host = Host::with_lock_files();
+    host.crash("job", "");
+    let hook = format!("mkdir first || exec touch second; {PAUSE}");
+    let run = host.tasklock("--name job --report report");
+    let run = run.args(["--notify", &hook, "true"]).start();
+    host.work.wait_for_pid("sending");
+    host.work.wait_for_line("report");
+
+    run.signal(Signal::SIGINT);
+
+    run.wait();
+    assert!(!host.work.file("second").exists());
+}
