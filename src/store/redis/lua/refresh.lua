@@ -18,7 +18,6 @@
 
 --- @include "lib/records"
 --- @include "lib/request"
---- @include "lib/channel"
 --- @include "lib/cluster"
 --- @include "lib/slot"
 --- @include "lib/lock"
@@ -38,19 +37,6 @@ local function stop_requester(slot)
   local successor = table_or_empty(slot.successor)
   if successor.who == slot.stop then return successor end
   return {who = slot.stop}
-end
-
---- Wakes the holders that lose the lock because `slot` is taken back. They have usually finished long ago.
---- However, if two masters have each granted the lock, such a holder is still running, and has to stop now
---- rather than at its next renewal. It is the right one to stop, because it has the older fencing token.
-local function wake_displaced_holders(keys, slot, now)
-  local displaced = incompatible_slots(keys, slot, now)
-  table.insert(displaced, read_slot(keys, slot.slot, slot.token, now))
-
-  for _, other in ipairs(displaced) do
-    local id = table_or_empty(other.holder).id
-    if type(id) == 'string' and other.token ~= slot.token and is_occupied(other, now) then wake(keys, id) end
-  end
 end
 
 --- Marks the holders of incompatible slots that a restored snapshot still shows. They had lost the lock before
@@ -102,8 +88,6 @@ local function main()
   -- command to stop, so it must not extend the lease.
   local requester = stop_requester(slot)
   if requester and not request.slot then return finish(keys, now, {stop_requested = requester}) end
-
-  if was_forgotten then wake_displaced_holders(keys, slot, now) end
 
   local was_key_missing = slot.slot == 0 and redis.call('EXISTS', keys.lock) ~= 1
   slot.ttl = request.ttl or slot.ttl or DEFAULT_TTL

@@ -151,19 +151,24 @@ fn joining_the_queue_takes_no_more_than_five_replies() {
 }
 
 #[test]
-fn a_holder_is_woken_when_a_later_grant_from_another_master_displaces_it() {
-    let (old, new) = (Server::start(), Server::start());
-    let mut earlier = Run::new(&at(&new.url()), "earlier");
-    earlier.acquire();
-    earlier.keep();
+fn a_later_grant_from_another_master_does_not_evict_a_subscribed_holder() {
+    for has_finished in [false, true] {
+        let (old, new) = (Server::start(), Server::start());
+        let mut holder = Run::new(&at(&new.url()), "holder");
+        holder.acquire();
+        holder.keep();
+        let path = Proxy::start(old.address());
+        let mut later = Run::new(&at(&path.url()), "later");
+        later.acquire();
 
-    let path = Proxy::start(old.address());
-    let mut later = Run::new(&at(&path.url()), "later");
-    later.acquire();
-    path.lead_to(new.address());
-    path.cut();
-    assert_eq!(later.refresh(), Refresh::Retaken);
+        path.lead_to(new.address());
+        path.cut();
 
-    wait_for_wake(&*earlier.store);
-    assert!(matches!(earlier.refresh(), Refresh::Lost(_)));
+        if has_finished {
+            later.release(FAILED);
+        } else {
+            assert!(matches!(later.refresh(), Refresh::Lost(_)));
+        }
+        holder.keep();
+    }
 }

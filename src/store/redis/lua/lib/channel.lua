@@ -14,3 +14,8 @@ end
 local function is_subscribed(keys, id)
   return redis.pcall('PUBSUB', 'NUMSUB', channel_of(keys, id))[2] ~= 0
 end
+
+--- Like `is_subscribed`, but returns false if the Redis user isn't allowed to find out.
+local function is_surely_subscribed(keys, id)
+  return (redis.pcall('PUBSUB', 'NUMSUB', channel_of(keys, id))[2] or 0) > 0
+end

@@ -4,6 +4,8 @@
 -- `tasklock release` know only the token.
 
 --- @include "limits"
+--- @include "records"
+--- @include "channel"
 --- @include "slot"
 --- @include "lock"
 
@@ -21,8 +23,15 @@ local function find_slot_by_token(keys, token, now)
   return nil
 end
 
+--- Whether the holder of `slot` is connected to this server. A holder that only a restored snapshot shows is
+--- not, whereas a holder is if two masters have each granted the lock.
+local function has_live_holder(keys, slot, now)
+  local id = slot_state(slot, now) == 'held' and not slot.is_lost and text_or_nil(slot.holder.id)
+  return id and is_surely_subscribed(keys, id)
+end
+
 --- Whether the `stored` slot differs from the run's copy, `granted`, only because the server lost data.
-local function has_forgotten_grant(stored, granted, token, now)
+local function has_forgotten_grant(keys, stored, granted, token, now)
   -- A damaged record doesn't show that the run lost the slot, so trust the run's copy.
   if stored.is_broken or stored.was_broken then return true end
 
@@ -38,7 +47,7 @@ local function has_forgotten_grant(stored, granted, token, now)
   local is_known = stored.token or stored.reserved_for
   local predates_grant = is_known and stored.ends - (stored.ttl or 0) <= granted.since
   local is_stale = not is_occupied(stored, now) or predates_grant
-  return is_stale and tonumber(stored.fence) < tonumber(granted.fence)
+  return is_stale and tonumber(stored.fence) < tonumber(granted.fence) and not has_live_holder(keys, stored, now)
 end
 
 --- Whether the user of `slot` keeps the holder of `other` out. The only run that may hold a slot beside an
@@ -67,7 +76,7 @@ local function find_conflict(keys, granted, now)
     -- the slot's last grant or renewal.
     local last_used = other.since or 0
     if other.token and other.ttl then last_used = math.max(last_used, other.ends - other.ttl) end
-    if last_used > granted.since then return other end
+    if last_used > granted.since or has_live_holder(keys, other, now) then return other end
   end
   return nil
 end
@@ -81,7 +90,7 @@ local function find_own_slot(keys, request, now)
   clamp_lease(granted, now)
 
   local stored = read_slot(keys, granted.slot, request.token, now)
-  if granted.ends > now and has_forgotten_grant(stored, granted, request.token, now) then
+  if granted.ends > now and has_forgotten_grant(keys, stored, granted, request.token, now) then
     if find_conflict(keys, granted, now) then return nil, false end
     return granted, true
   end
