@@ -104,7 +104,10 @@ impl RunState {
     pub fn note_move(&mut self) {
         let ttl = self.blocking_slot.as_ref().and_then(|slot| slot.ttl);
         let interval = ttl.map(|ttl| refresh_every(Duration::from_millis(ttl)));
-        self.holder_due_at = interval.map(|interval| Instant::now() + interval * 2);
+        let due_at = interval.map(|interval| Instant::now() + interval * 2);
+
+        // A name that keeps rotating must not keep the run waiting for a holder that is dead.
+        self.holder_due_at = self.holder_due_at.or(due_at);
     }
 
     fn awaits_holder(&self) -> bool {
@@ -178,9 +181,13 @@ impl RunState {
                 self.is_start_exact = round_trip < PROMPT_REPLY;
             }
 
+            // The new server may know no holder at all, or only an earlier holder.
             let holder = reply.held().filter(|slot| slot.run().is_some());
-            if holder.is_some() || !self.awaits_holder() {
+            let fence = |slot: &Slot| slot.fence.0;
+            let is_behind = holder.map(fence) < self.blocking_slot.as_ref().map(fence);
+            if !is_behind || !self.awaits_holder() {
                 self.blocking_slot = holder.cloned();
+                self.holder_due_at = None;
             }
         }
     }

@@ -376,3 +376,28 @@ fn a_job_that_succeeds_just_after_a_move_is_done_on_both_servers() {
         next.expect_code(0).expect_exact_stdout("");
     }
 }
+
+#[test]
+fn a_rotating_name_does_not_keep_a_waiter_waiting_for_a_dead_holder() {
+    needs!(LinuxHost, Root);
+    let servers = Servers::start();
+    servers.promote_replica();
+    let mut dead = Run::new(&at(&servers.old.url()), "dead");
+    dead.claim.ttl = Some(Duration::from_secs(30));
+    dead.acquire();
+    let client = servers.client();
+    let mut standby = client.run("--ttl 6s --wait 5m true").start();
+    standby.wait_for_stderr("waiting for");
+
+    // New connections to either address now lead to the empty server.
+    servers.old_address.lead_to(servers.new.address());
+    let addresses = [&servers.new_address, &servers.old_address];
+    for address in addresses.into_iter().cycle().take(12) {
+        let connections = address.connections();
+        client.name_server.point_to_proxies([address]);
+        wait_until(|| address.connections() > connections || !standby.is_running());
+    }
+
+    assert!(!standby.is_running());
+    standby.wait().expect_code(0);
+}
