@@ -211,6 +211,8 @@ pub struct Release<'a> {
     /// Whether all of the run's acquire requests were answered, so that none can still be in
     /// flight.
     pub is_answered: bool,
+    /// Whether to record the result only for the `--once-*` options, and let the lease run out.
+    pub keeps_slot: bool,
 }
 
 /// The part of a [`Release`] that says how the command finished.

@@ -213,6 +213,7 @@ impl RunState {
         let mut request = request::Release {
             run: self.describe_run(claim),
             result: None,
+            keeps_slot: false,
             waited: 0,
             is_skipped: *reason == ReleaseReason::Skipped,
             is_answered: self.acquire_requests == AcquireRequests::AllAnswered,

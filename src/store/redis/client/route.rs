@@ -363,12 +363,12 @@ impl Route {
         resolver::renew_in_background(self.router.server(), interval);
     }
 
-    /// Like [`Route::watch_name`], but also waits as long as a healthy name server needs.
-    pub fn check_name(&self, interval: Duration, deadline: Instant) {
+    /// Like [`Route::watch_name`], but also waits for the answer as long as `freshness` allows.
+    pub fn check_name(&self, interval: Duration, freshness: Freshness, deadline: Instant) {
         let server = self.router.server();
         if resolver::is_outdated(server, interval) {
             // The next command reports any error.
-            let _ = resolver::resolve(server, Freshness::Renewed, deadline);
+            let _ = resolver::resolve(server, freshness, deadline);
         }
     }
 

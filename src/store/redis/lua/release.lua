@@ -15,6 +15,7 @@
 --                  Details of the outcome. `ended_at` uses this server's clock.
 --   is_skipped     Whether the run gave up because its --wait ran out.
 --   is_answered    Whether all of the run's acquire requests were answered, so that none can still arrive.
+--   keeps_slot     Only update the records for the --once-* options, and let the lease run out.
 --   waited, came, ttl, slots, keep, ancestors, once_per, once_attempts, once_since, once_key
 --                  As for acquire.lua.
 --
@@ -248,6 +249,11 @@ local function main()
   local slot, was_forgotten = find_own_slot(keys, request, now)
   if lock.is_newer and not slot then return reply(keys, now, 'newer') end
   start_writing(keys)
+
+  if request.keeps_slot then
+    if slot then record_result(keys, request, lock, false, now) end
+    return finish(keys, now, 'released')
+  end
 
   -- Ignore a delayed request from a run that gave up, if another run now holds the slot with the same token.
   if slot and not request.outcome and slot.holder.id ~= request.holder.id then

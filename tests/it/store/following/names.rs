@@ -369,8 +369,12 @@ fn a_job_that_succeeds_just_after_a_move_is_done_on_both_servers() {
     // This skipped run takes long enough for the holder's lookup to be outdated.
     stale.run("--wait 2s true").run().expect_code(75);
     current.name_server.point_to_proxies([&servers.new_address]);
+    current
+        .name_server
+        .delay_answers(Duration::from_millis(200));
     job.succeed();
 
+    stale.run("--once-key v2 true").run().expect_code(75);
     for client in [current, stale] {
         let next = client.run("--once-key v1 --ok-if-done echo ran").run();
         next.expect_code(0).expect_exact_stdout("");
