@@ -154,10 +154,11 @@ impl Shutdown {
     }
 
     /// Records that the main process is a script that has exited with a known `status`. Unless the
-    /// script has finished by itself, [`Shutdown::main_exited`] later treats it as cancelled.
+    /// script has succeeded, [`Shutdown::main_exited`] later treats it as cancelled, because a trap can
+    /// exit with any code in the middle of a step.
     pub fn script_exited(&mut self, status: ExitStatus) {
         self.was_script_killed = status.signal().is_some();
-        if !self.was_script_killed && Ending::of(Some(status), false) == Ending::Finished {
+        if status.success() {
             self.main_exited(Some(status));
         }
     }

@@ -27,6 +27,32 @@ fn holder_of(script: &Running) -> i32 {
     wait_for_some(|| script.processes().into_iter().find(is_holder))
 }
 
+/// Any signal makes the holder look at the script's children, before it takes the next signal.
+fn show_children_to_holder(script: &Running) {
+    let holder = holder_of(script);
+    for _ in 0..3 {
+        send(holder, Signal::SIGWINCH);
+        wait_until_heard(holder);
+    }
+}
+
+#[test]
+fn a_step_is_stopped_if_a_trap_exits_in_the_middle_of_it() {
+    needs!(LinuxHost);
+    let bench = Bench::new();
+    let text = "tasklock acquire job --while $$ || exit; trap 'exit 1' TERM
+        read _ < <(sh -c 'echo $$ > pid; exec sleep 1000')";
+    let run = script(&bench, text).start();
+    let step = bench.child();
+    show_children_to_holder(&run);
+
+    run.signal(Signal::SIGTERM);
+
+    let next = bench.tasklock().args(["--wait", "30s", "true"]);
+    next.run().expect_code(0);
+    assert!(!alive(step));
+}
+
 #[test]
 fn a_step_that_the_holder_has_never_seen_keeps_the_lock_but_gets_no_signal() {
     on_both(|bench| {
@@ -132,12 +158,7 @@ fn a_service_that_handles_sigint_outlives_its_script() {
         let run = script(&bench, &text).start();
         let service = bench.child();
 
-        // Any signal makes the holder look at the script's children, before it takes the next signal.
-        let holder = holder_of(&run);
-        for _ in 0..3 {
-            send(holder, Signal::SIGWINCH);
-            wait_until_heard(holder);
-        }
+        show_children_to_holder(&run);
         // The script stays a zombie until the end of the test, so any kernel has its exit status.
         bench.gate.open();
 
