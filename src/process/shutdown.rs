@@ -80,6 +80,7 @@ pub(super) struct Shutdown {
     /// The sessions that belong to the job. An orphan in one of them isn't a daemon.
     sessions: HashSet<Pid>,
     has_seen_ending: bool,
+    has_had_hangup: bool,
     /// Whether the main process is a script that we know was killed.
     was_script_killed: bool,
     /// The processes that have had a termination signal. They get no other signal unless the user
@@ -110,6 +111,7 @@ impl Shutdown {
             requests: Vec::new(),
             sessions: session.into_iter().chain([main]).collect(),
             has_seen_ending: false,
+            has_had_hangup: false,
             was_script_killed: false,
             signalled: HashSet::new(),
             log_readers: HashSet::new(),
@@ -130,6 +132,7 @@ impl Shutdown {
     /// that need it and aren't among the `recipients`.
     pub fn terminate(&mut self, signal: Signal, recipients: Recipients) {
         self.requests.push((signal, recipients));
+        self.has_had_hangup |= signal == Signal::HUP;
 
         if signal == Signal::TERM {
             self.stop = self.stop.max(Stop::Requested);
@@ -150,7 +153,16 @@ impl Shutdown {
     /// Records that the main process has exited. `status` is `None` if it is unknown.
     pub fn main_exited(&mut self, status: Option<ExitStatus>) {
         let was_told_to_stop = self.stop != Stop::NotRequested;
-        self.ending = self.ending.or(Some(Ending::of(status, was_told_to_stop)));
+        let ending = match Ending::of(status, was_told_to_stop) {
+            // zsh doesn't die from SIGHUP, but exits with 1 and leaves its current step behind.
+            Ending::Finished
+                if self.has_had_hangup && status.and_then(|status| status.code()) == Some(1) =>
+            {
+                Ending::PossiblyCancelled
+            }
+            ending => ending,
+        };
+        self.ending.get_or_insert(ending);
     }
 
     /// Records that the main process is a script that has exited with a known `status`. Unless the
