@@ -133,8 +133,8 @@ impl Settings {
             None => StoreKind::Redis,
         };
 
-        // A job may have `--wait` on its command line, so a check of the whole configuration must
-        // accept `replace` without `wait`. Only someone who asks about this very lock is told.
+        // A job may have `--wait` on its command line, so `replace` without `wait` is an error only
+        // for `config NAME` and `doctor NAME`, and only if that lock's section sets one of the two.
         let is_named = lock == self.layers.lock_name();
         let needs_wait = is_named
             && self

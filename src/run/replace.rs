@@ -216,8 +216,9 @@ fn can_expect_to_start(claim: &Claim, status: &Status, age: Duration) -> bool {
         }
     }
 
-    // People often end a long pause early, so it only counts if an older waiter can wait for longer than
-    // this run. Any other waiter would time out first, and loses nothing by making way.
+    // People often lift a pause early, so this run may start even if the pause outlasts its
+    // `--wait`. It holds back only for a waiter with a longer `--wait`. Any other waiter would time
+    // out first.
     if let Some(pause) = status.paused()
         && let Some(limit) = claim.wait_limit
         && pause.left(status.now) > limit.saturating_sub(age)

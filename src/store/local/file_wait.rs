@@ -46,7 +46,8 @@ impl FileWait {
             return None;
         }
 
-        // If the file is free, something else is in the run's way, and ringing would make the run spin.
+        // If the file is unlocked, something else blocks the run. flock(2) would succeed at once
+        // and wake the run after every attempt, causing a busy loop.
         let (file, was_free) = files.open_and_try_lock(0).ok()?;
         if was_free {
             return None;

@@ -264,8 +264,9 @@ impl StateFile {
         let now = now();
         self.state.forget(now);
 
-        // A suspended holder keeps its mark after `stop --force`. Without the slot's fencing token,
-        // that mark would pass for the rightful holder's.
+        // Keep the file while any holder has a mark (see `mark.rs`). A suspended holder keeps its
+        // mark after `stop --force`, and only the stored fencing token shows that the mark is
+        // stale.
         let has_marks = !mark::find_marked_slots(files, 0..SLOTS_MAX).is_empty();
         if !has_marks && !self.state.has_essentials(now) {
             return fs::remove_file(&self.path).context(Action::Delete, &self.path);

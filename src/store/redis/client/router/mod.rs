@@ -501,7 +501,8 @@ impl Router {
         let is_redirection = matches!(visit.reason, Reason::Redirection { .. });
 
         for failure in &mut self.round.failures {
-            // The master's certificate may be valid for only one of the Sentinels' spellings.
+            // Sentinels may report one master under several names, and its certificate may match
+            // only one of them. So try the address again under each name.
             let is_other_spelling =
                 self.layout == Layout::Sentinel && !failure.server.is_same_as(&visit.server);
             if is_other_spelling && is_about_settings(&failure.error) {
