@@ -166,9 +166,11 @@ fn secret_in_login(scheme: Scheme, text: &str, in_doubt: InDoubt) -> Option<Rang
     let at_sign = match login {
         Some(user) if !user.contains(':') => {
             // In `me@mail.test:12#pw@host`, the user name is an email address, and a password follows.
-            let is_port = is_link && is_address(&authority[user.len() + 1..]);
-            let end = if authority.contains(':') && !is_port {
+            let host = &authority[user.len() + 1..];
+            let end = if !is_address(host) {
                 word.rfind('@')?
+            } else if host.contains(':') && !has_path {
+                url.rfind('@')?
             } else {
                 user.len()
             };
@@ -213,6 +215,9 @@ fn secrets_in_options(word: &str) -> Vec<Range<usize>> {
     if !word.contains(":/") && !word.contains(r":\/") {
         return secrets;
     }
+
+    // Go's JSON encoder escapes `&`. The padding keeps the offsets valid for the original text.
+    let word = word.replace(r"\u0026", "&_____");
 
     // Each part starts with its delimiter.
     let delimiters = word.match_indices(['?', '&', '#', ';']);
@@ -310,6 +315,10 @@ mod tests {
                 "https://h/?secretKey=a&passphrase=b",
                 "https://h/?secretKey=…&passphrase=…",
             ),
+            (
+                r"https://h/?a=1\u0026key=k\u0026b=2",
+                r"https://h/?a=1\u0026key=…\u0026b=2",
+            ),
             ("https://t0ken@h/x", "https://…@h/x"),
             ("unix:///s?pass=a?b&c&db=1 x", "unix:///s?pass=…&db=1 x"),
             ("https://h/?id=7&api_token=t", "https://h/?id=7&api_token=…"),
@@ -329,6 +338,8 @@ mod tests {
             "flush redis://cache:$PORT today, then ask ops@example.com",
             "replace -----BEGIN CERTIFICATE----- blocks",
             r#"{"url":"https:\/\/h:80\/a","who":"root@web1"}"#,
+            "git+ssh://git@h:2222/org/repo.git@v1",
+            r#"{"db":"postgres://app@db:5432","who":"a@b"}"#,
             "at redis://[::1]:6379, says root@web1",
             r#"{"url":"redis://h:1","who":"root@web1"}"#,
         ] {
