@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use crate::model::duration::millis;
 use crate::model::{
-    Acquire, Claim, Detail, Displaced, Replace, Replacement, Slot, SlotState, Status,
+    Acquire, Claim, Detail, Displaced, Replace, Replacement, Slot, SlotState, Status, Waiter,
 };
 use crate::store::{LockAdmin, Result};
 
@@ -112,8 +112,10 @@ impl Replacer {
             return Some(Vec::new());
         }
 
-        let Clearance { slots, is_complete } =
-            find_clearance(claim, status, &|slot| self.is_newer_than(slot, status.now));
+        let Clearance {
+            mut slots,
+            is_complete,
+        } = find_clearance(claim, status, &|slot| self.is_newer_than(slot, status.now));
 
         // Stopping holders gains nothing while another holder keeps the run out.
         if !slots.is_empty() && !is_complete {
@@ -121,9 +123,10 @@ impl Replacer {
         }
 
         // During a pause, only the waiters make way, provided that the run may stop the holders later.
+        // A waiting step loses its reservation too, or it would start after the pause only to be stopped.
         if status.paused().is_some() {
             store.check_permission_to_stop(&claim.name, &slots).ok()?;
-            return Some(Vec::new());
+            slots.retain(|slot| is_reserved_for_waiter(slot, status));
         }
         Some(slots)
     }
@@ -216,17 +219,15 @@ fn can_expect_to_start(claim: &Claim, status: &Status, age: Duration) -> bool {
         }
     }
 
-    // People often lift a pause early, so this run may start even if the pause outlasts its
-    // `--wait`. It holds back only for a waiter with a longer `--wait`. Any other waiter would time
-    // out first.
+    // People often lift a pause early, so this run may start even if the pause outlasts its `--wait`.
+    // It holds back only for the sake of a waiter that wouldn't time out first.
     if let Some(pause) = status.paused()
         && let Some(limit) = claim.wait_limit
-        && pause.left(status.now) > limit.saturating_sub(age)
-        && ahead
-            .iter()
-            .any(|waiter| waiter.wait_limit.is_none_or(|other| other > millis(limit)))
     {
-        return false;
+        let deadline = status.now + millis(limit.saturating_sub(age));
+        if pause.until > deadline && ahead.iter().any(|waiter| outlasts(waiter, limit, deadline)) {
+            return false;
+        }
     }
 
     // No run waits for a minimum hold, so the run gives up if the holders finish during theirs.
@@ -240,6 +241,19 @@ fn can_expect_to_start(claim: &Claim, status: &Status, age: Duration) -> bool {
     } else {
         in_min_hold.len() < claim.slots as usize
     }
+}
+
+/// Whether `waiter` would still be waiting when a newer run with this `--wait` `limit` times out at
+/// `deadline`. Both times are estimates, so equal limits are compared directly.
+fn outlasts(waiter: &Waiter, limit: Duration, deadline: u64) -> bool {
+    waiter
+        .wait_limit
+        .is_none_or(|own| own > millis(limit) && waiter.since.saturating_add(own) > deadline)
+}
+
+fn is_reserved_for_waiter(slot: &Slot, status: &Status) -> bool {
+    let mut waiters = status.waiters.iter();
+    slot.reserved_for.is_some() && waiters.any(|waiter| waiter.holder.step_of == slot.reserved_for)
 }
 
 /// The holders that a run with `--replace running` can clear out of its way.

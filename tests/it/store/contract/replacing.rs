@@ -35,6 +35,7 @@ promises_of_every_store! {
     a_replaced_run_leaves_its_attempt_to_the_newer_run
     a_later_step_is_as_old_as_its_pipeline
     an_early_resume_starts_the_newest_run_that_is_still_waiting
+    a_pause_protects_neither_a_waiting_step_nor_a_waiter_that_times_out_first
 }
 
 fn the_newest_run_replaces_those_that_wait(at: &Location) {
@@ -394,4 +395,21 @@ fn an_early_resume_starts_the_newest_run_that_is_still_waiting(at: &Location) {
         tasklock(at, "resume job").run().expect_code(0);
         older.wait().expect_code(0);
     }
+}
+
+fn a_pause_protects_neither_a_waiting_step_nor_a_waiter_that_times_out_first(at: &Location) {
+    tasklock(at, "--name job --step-of 1 -- true")
+        .run()
+        .expect_code(0);
+    tasklock(at, "pause job 2h").run().expect_code(0);
+    let step = waiting(at, "--name job --step-of 1 --wait 3601s -- true");
+    tasklock(at, "--name job --wait 2s -- true")
+        .run()
+        .expect_code(75);
+
+    let newer = waiting(at, "--name job --wait 3600s --replace running -- true");
+    tasklock(at, "resume job").run().expect_code(0);
+
+    step.wait().expect_code(75);
+    newer.wait().expect_code(0);
 }
