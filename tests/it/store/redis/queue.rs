@@ -224,6 +224,9 @@ fn a_waiter_whose_reply_is_late_keeps_its_turn() {
     });
     proxy.set(Mode::SwallowReplies);
     first.store.acquire(&first.claim, QUEUE, BRIEF).unwrap_err();
+
+    // Without its subscription, the waiter would be dropped after a second, like a killed waiter.
+    assert!(first.store.wake_fd().is_some());
     holder.end(FAILED);
     assert_eq!(second.queue().position, Some(2));
     proxy.set(Mode::Pass);
