@@ -93,7 +93,8 @@ fn a_redirection_may_name_only_a_port() {
 fn independent_servers_are_refused_whatever_the_user_may_do() {
     // The second one is what the documented rules allow in Redis 6.2.
     for rules in ["+@all", "+@all -cluster +cluster|slots", "+@all -cluster"] {
-        let rules = format!("job on nopass ~task_lock:* ~{{task_lock:* &task_lock:* {rules}");
+        let rules =
+            format!("job on nopass resetchannels ~task_lock:* ~{{task_lock:* &task_lock:* {rules}");
         let servers = [(); 2].map(|()| Server::with().user(&rules).start());
         let [one, all] =
             [&servers[..1], &servers].map(|it| at(&url_of(it).replace("//", "//job@")));

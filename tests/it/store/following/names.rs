@@ -241,13 +241,9 @@ fn a_holder_that_is_led_back_keeps_its_lease_on_the_new_master() {
     // The new master refuses a renewal. The holder must neither give up on it nor log in again.
     let connections = servers.new_address.connections();
     let refusals = servers.new.info("errorstats");
-    servers
-        .new
-        .command(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
+    servers.new.command(&["ACL", "SETUSER", "default", "-eval"]);
     wait_until(|| servers.new.info("errorstats") != refusals);
-    servers
-        .new
-        .command(&["CONFIG", "SET", "min-replicas-to-write", "0"]);
+    servers.new.command(&["ACL", "SETUSER", "default", "+eval"]);
     wait_for_refresh(&servers.new);
     assert_eq!(servers.new_address.connections(), connections);
 
