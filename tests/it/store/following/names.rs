@@ -3,11 +3,14 @@
 use std::thread;
 use std::time::Duration;
 
+use nix::sys::signal::Signal;
+
 use crate::run::wait_for_refresh;
 use crate::store::redis::at;
 use crate::store::sentinel::{pair, promote};
 use crate::support::job::{DONE, Job};
 use crate::support::name_server::{Host, NameServer};
+use crate::support::process::{guard_of, parent, send, wait_for_end};
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::rights::needs;
@@ -400,4 +403,27 @@ fn a_rotating_name_does_not_keep_a_waiter_waiting_for_a_dead_holder() {
 
     assert!(!standby.is_running());
     standby.wait().expect_code(0);
+}
+
+#[test]
+fn a_silent_name_server_leaves_time_for_the_release_after_a_signal() {
+    needs!(LinuxHost, Root);
+    let servers = Servers::start();
+    let client = servers.client();
+    let job = Job::start(client.run("--once-key v1 --ttl 5m --store-timeout 30s"));
+    client.run("--wait 2s true").run().expect_code(75);
+    client.name_server.delay_answers(Duration::from_secs(4));
+
+    // The guard is gone as soon as the release begins.
+    let guard = guard_of(job.child).unwrap();
+    let run = parent(guard).unwrap();
+    send(job.child, Signal::SIGKILL);
+    wait_for_end(guard);
+    send(run, Signal::SIGTERM);
+    job.end().expect_silent();
+
+    assert_eq!(
+        Run::new(&at(&servers.old.url()), "reader").history().len(),
+        1
+    );
 }
