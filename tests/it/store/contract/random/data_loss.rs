@@ -54,6 +54,8 @@ struct Store<'a> {
     directory: Scratch,
     location: Location,
     holders: Vec<Holder>,
+    /// Whether a run has started beside an unconfirmed holder since the lock was last free.
+    has_overlap: bool,
 }
 
 impl Store<'_> {
@@ -104,8 +106,10 @@ impl Store<'_> {
             return false;
         }
 
+        self.has_overlap &= !self.holders.is_empty();
         for holder in &mut self.holders {
             holder.may_be_lost |= !holder.is_confirmed;
+            self.has_overlap |= holder.may_be_lost;
         }
         self.holders.push(Holder {
             run,
@@ -122,8 +126,10 @@ impl Store<'_> {
 
         if let Refresh::Lost(loss) = holder.run.refresh() {
             // If two runs overlap after a loss, either of them may be the one that has to stop.
-            let has_overlap = self.holders.iter().any(|holder| holder.may_be_lost);
-            assert!(has_overlap, "a healthy run has lost its lock: {loss:?}");
+            assert!(
+                self.has_overlap,
+                "a healthy run has lost its lock: {loss:?}"
+            );
             self.holders.remove(index);
             return true;
         }
@@ -177,6 +183,7 @@ fn play(kind: Kind, clock: &Clock, server: &Server, steps: &[Step]) -> bool {
         directory,
         location: location(&url, &TlsFiles::default(), PREFIX),
         holders: Vec::new(),
+        has_overlap: false,
     };
 
     let mut now = BEGIN;
