@@ -165,3 +165,16 @@ fn the_run_after_a_crash_learns_that_the_crashed_run_was_asked_to_stop() {
         assert_eq!(crashed.stop_requested_by.as_deref(), Some("ann@adm"));
     });
 }
+
+#[test]
+fn a_waiting_step_moves_to_the_front_when_a_pause_expires() {
+    let steps = [
+        Pause("ann@adm", Duration::from_secs(1)),
+        start_step(1),
+        Run(0, vec![Wait], None),
+        start_step(2),
+        Pass(LONG_TIME),
+        End(1, SUCCESS),
+    ];
+    after(steps, |world| assert_eq!(holders(world), [WHO[2]]));
+}

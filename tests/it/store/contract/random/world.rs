@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
 use tasklock::config::url::TlsFiles;
@@ -268,7 +268,7 @@ impl World<'_> {
         }
     }
 
-    /// Keeps the live waiters' records in Redis from expiring. Real waiters do that by repeating their
+    /// Keeps the live waiters' records and tickets valid. Real waiters do that by repeating their
     /// requests every two seconds, which would make long steps too slow.
     fn renew_waiters(&self) {
         const WAITERS: &str = "{task_lock:job}:waiters";
@@ -284,6 +284,13 @@ impl World<'_> {
         }
         for key in [WAITERS, "{task_lock:job}:queue"] {
             self.server.command(&["PEXPIRE", key, "60000"]);
+        }
+
+        for entry in fs::read_dir(self.locks.path()).unwrap().flatten() {
+            if entry.file_name().to_string_lossy().starts_with("job.wait.") {
+                let ticket = fs::File::open(entry.path()).unwrap();
+                ticket.set_modified(SystemTime::now()).unwrap();
+            }
         }
     }
 
