@@ -158,8 +158,10 @@ local function reason_to_give_up(keys, request, lock, survey, vacancy, now)
   if is_done_in_period(request, lock, started_at, now) then return 'done_in_period' end
   if is_done_for_key(request, lock.once) then return 'done_for_key' end
 
+  local unfinished = survey.running
+  if survey.unused then unfinished = unfinished + 1 end
   local once = with_crashes(lock.once, survey.crashed)
-  local attempts = exhausted_attempts(request, once, survey.running, started_at, now)
+  local attempts = exhausted_attempts(request, once, unfinished, started_at, now)
   if attempts then return 'failed_in_period', attempts end
 
   local pipeline = request.holder.step_of
@@ -399,6 +401,13 @@ end
 local function grant(keys, request, lock, survey, vacancy, now, micros)
   if request.queued > 0 then leave_queue(keys, request.holder.id) end
   local after_crash = clear_crashes(keys, survey.crashed, now)
+
+  -- This grant takes the place of the run's unused grant, so it inherits that grant's attempt and crash.
+  if survey.unused then
+    save_slot(keys, survey.unused, now)
+    if request.once_per then uncount_attempt(lock.once) end
+    after_crash = after_crash or survey.unused.after_crash
+  end
 
   -- Basing the fencing token on the time keeps it increasing even if the lock's records were lost.
   local fence = math.max(tonumber(vacancy.slot.fence) + 1, micros)

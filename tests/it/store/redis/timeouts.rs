@@ -1,14 +1,18 @@
-//! Requests that run out of time: when they end, and what the message says.
+//! Requests that run out of time: when they end, what the message says, and what they leave behind.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use super::at;
+use tasklock::model::{Acquire, Skip};
+
 use super::names::swallow_connections;
+use super::{KEY, at};
 use crate::support::port::free_port;
-use crate::support::store::{Run, TRY, answer, fake};
+use crate::support::redis::Server;
+use crate::support::store::{FAILED, Run, TRY, answer, fake};
 use crate::support::tasklock::Tasklock;
+use crate::support::wait_until;
 
 /// A server that answers its first connection with `first_reply` and closes it, if there is such a
 /// reply. It keeps all other connections open and never answers on them.
@@ -62,4 +66,31 @@ fn looking_for_the_cause_of_a_failure_does_not_extend_the_timeout() {
         });
         assert!(ends_in_time, "{scheme} {first_reply:?}");
     }
+}
+
+/// The reply was lost at the start of an outage, or the run discarded it because the name had moved.
+#[test]
+fn a_grant_that_expires_while_its_run_keeps_trying_counts_for_nothing() {
+    let server = Server::start();
+    let at = at(&server.url());
+    let [mut crashing, mut run, mut late] = ["crashing", "run", "late"].map(|who| {
+        let mut run = Run::new(&at, who);
+        run.claim.ttl = Some(Duration::from_millis(40));
+        run.claim.once_per = Some(Duration::from_hours(1));
+        run.claim.once_attempts = 2;
+        run
+    });
+    let wait_for_expiry = || wait_until(|| server.number(&["EXISTS", KEY]) == 0);
+    crashing.acquire();
+    run.claim.min_hold = Duration::from_hours(1);
+
+    for ttl in [40, 40, 60_000] {
+        wait_for_expiry();
+        run.claim.ttl = Some(Duration::from_millis(ttl));
+        assert_eq!(run.acquire().after_crash.unwrap().holder.who, "crashing");
+    }
+
+    run.end(FAILED);
+    assert_eq!(late.status().failures_in_a_row, 2);
+    assert_eq!(late.ask(TRY), Acquire::Skipped(Skip::FailedInPeriod(2)));
 }

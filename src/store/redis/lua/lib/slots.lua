@@ -44,10 +44,17 @@ local function decides_min_hold(slot, other, needs_all)
   return slot.closed_until < other.closed_until
 end
 
+--- Whether `slot` only looks crashed. A run that is still requesting the lock hasn't started its command: it
+--- either never received the grant, or discarded the grant because the server's name had moved.
+local function is_unused_grant(request, slot, now)
+  return slot_state(slot, now) == 'crashed' and slot.holder.id == request.holder.id
+end
+
 --- Reads and reconciles the slots, without writing anything. Returns a table with these fields:
 ---
 ---   by_number  Slot 0 and every other slot that has a record, by slot number.
 ---   own        The slot that the request's token holds.
+---   unused     The slot of an earlier grant to this run, if that grant has expired; see `is_unused_grant`.
 ---   occupied   An occupied slot that is in the run's way.
 ---   min_hold   The slot whose minimum hold is in the run's way.
 ---   crashed    An array of the slots whose holders crashed.
@@ -63,6 +70,12 @@ local function survey_slots(keys, request, now)
 
   for _, stored in ipairs(read_slots(keys, request.token, now)) do
     local slot = reconcile(request, stored, survey.repairs, now)
+    if is_unused_grant(request, slot, now) then
+      slot.ends = 0
+      slot.closed_until = 0
+      survey.unused = slot
+    end
+
     local state = slot_state(slot, now)
     local available_at = taken_until(slot, now)
     local is_relevant = needs_all or slot.slot < request.slots
