@@ -179,7 +179,7 @@ fn secret_in_login(scheme: Scheme, text: &str, in_doubt: InDoubt) -> Option<Rang
             }
             Some(end)
         }
-        Some(_) if scheme == Scheme::Web => url.split('/').next()?.rfind('@'),
+        Some(_) if scheme == Scheme::Web => url.rfind('@'),
         None if is_address(authority) && is_link => None,
         None if is_address(authority) => url.rfind('@'),
 
@@ -286,6 +286,7 @@ mod tests {
             ("at https://app:12#pw@db", "at https://app:…@db"),
             ("at smb://CORP/bob:pw@h", "at smb://CORP/bob:…@h"),
             ("at https://app:p@ss#pw@h/x", "at https://app:…@h/x"),
+            ("https://app:p@ss/pw@h/x", "https://app:…@h/x"),
             ("redis://app:12 pw@h", "redis://app:…@h"),
             ("unix:///s&pass=pw", "unix:///s&pass=…"),
             ("https://h/#access_token=t", "https://h/#access_token=…"),
