@@ -47,6 +47,8 @@ struct Holder {
     run: Run,
     is_confirmed: bool,
     may_be_lost: bool,
+    /// Whether this run has been a holder while it or another holder may have lost the lock.
+    has_overlapped: bool,
 }
 
 struct Store<'a> {
@@ -54,8 +56,6 @@ struct Store<'a> {
     directory: Scratch,
     location: Location,
     holders: Vec<Holder>,
-    /// Whether a run has started beside an unconfirmed holder since the lock was last free.
-    has_overlap: bool,
 }
 
 impl Store<'_> {
@@ -106,16 +106,20 @@ impl Store<'_> {
             return false;
         }
 
-        self.has_overlap &= !self.holders.is_empty();
         for holder in &mut self.holders {
             holder.may_be_lost |= !holder.is_confirmed;
-            self.has_overlap |= holder.may_be_lost;
         }
         self.holders.push(Holder {
             run,
             is_confirmed: true,
             may_be_lost: false,
+            has_overlapped: false,
         });
+
+        let has_overlap = self.holders.iter().any(|holder| holder.may_be_lost);
+        for holder in &mut self.holders {
+            holder.has_overlapped |= has_overlap;
+        }
         true
     }
 
@@ -127,7 +131,7 @@ impl Store<'_> {
         if let Refresh::Lost(loss) = holder.run.refresh() {
             // If two runs overlap after a loss, either of them may be the one that has to stop.
             assert!(
-                self.has_overlap,
+                holder.has_overlapped,
                 "a healthy run has lost its lock: {loss:?}"
             );
             self.holders.remove(index);
@@ -183,7 +187,6 @@ fn play(kind: Kind, clock: &Clock, server: &Server, steps: &[Step]) -> bool {
         directory,
         location: location(&url, &TlsFiles::default(), PREFIX),
         holders: Vec::new(),
-        has_overlap: false,
     };
 
     let mut now = BEGIN;

@@ -14,6 +14,8 @@ pub(super) struct Rules {
     waiters: Vec<Waiter>,
     /// The IDs of the runs whose first request was refused.
     refused: BTreeSet<String>,
+    /// The IDs of the runs that have been granted the lock.
+    granted: BTreeSet<String>,
     /// The claim and the start time of each run, by ID.
     runs: BTreeMap<String, (Claim, u64)>,
     /// The highest number that was recorded for each source.
@@ -67,7 +69,10 @@ impl Rules {
         self.check_stops(claim, reply, change);
 
         match reply {
-            Acquire::Granted(_) => self.check_grant(claim, change.before),
+            Acquire::Granted(_) => {
+                self.granted.insert(id.clone());
+                self.check_grant(claim, change.before);
+            }
             Acquire::Queued(_) if is_first_request => self.waiters.push(Waiter {
                 id: id.clone(),
                 step_of: claim.holder.step_of.clone(),
@@ -145,7 +150,8 @@ impl Rules {
         );
 
         let is_in_older_pipeline = older.holder.step_of.is_some()
-            && self.runs.values().any(|(step, started_at)| {
+            && self.granted.iter().any(|id| {
+                let (step, started_at) = &self.runs[id];
                 step.holder.step_of == older.holder.step_of && started_at < newer_started_at
             });
 
