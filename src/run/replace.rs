@@ -5,6 +5,8 @@
 //!
 //! - A run displaces others only after the store has queued it or granted it the lock, and only
 //!   while it sees nothing that will keep it from starting.
+//! - During a pause, it stops no holder. It still displaces the waiters, unless it would time out
+//!   before the pause is over and one of them can wait for longer.
 //! - It displaces only runs that certainly began before it, or whose pipeline did.
 //! - It never displaces itself, a run that it is nested in, or a step of its own pipeline.
 //! - If it belongs to a holder, it displaces no waiter, because the waiters are newer than that holder.
@@ -97,7 +99,8 @@ impl Replacer {
     }
 
     /// Returns the slots whose holders a queued run stops, or `None` if it may not displace anybody
-    /// yet. The run asks again after each attempt.
+    /// yet. An empty list means that only the waiters make way. The run chooses again after each
+    /// attempt.
     fn choose(
         &self,
         store: &mut dyn LockAdmin,
