@@ -18,7 +18,8 @@ pub const EXIT_CODES: [(Code, &str); 13] = [
     ),
     (
         Code::Warning,
-        "`tasklock doctor` or a monitoring check with `tasklock status` found a problem.",
+        "`tasklock doctor` or a monitoring check with `tasklock status` found a problem, or \
+         `tasklock logs` found no saved output.",
     ),
     (Code::Usage, "The command line is invalid."),
     (

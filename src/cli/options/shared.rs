@@ -67,7 +67,8 @@ options! {
         /// run with a higher N has already been granted the lock, this run is outdated, even if the
         /// other run failed. An outdated run doesn't wait, runs nothing, and exits with 79. A run
         /// with the same N may start, so retries and later steps work. With --replace, a run never
-        /// replaces a run with a higher N.
+        /// replaces a run with a higher N. The N of a run that --once-key skips counts too, if the
+        /// lock is free.
         ///
         /// Numbers are only compared within one SOURCE, such as a project's name, so projects that
         /// share a lock can count separately. A run without --sequence is never outdated, so leave
