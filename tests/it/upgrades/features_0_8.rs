@@ -1,5 +1,5 @@
 //! The features of version 0.8 beside earlier releases, most of which don't have them. Neither version may lose
-//! the other's records, apart from the exceptions in `docs/formats.md`.
+//! the other's records, apart from the exceptions in `docs/upgrading.md`.
 
 use nix::sys::signal::Signal;
 use serde_json::Value;
