@@ -397,15 +397,21 @@ local function clear_crashes(keys, crashed_slots, now)
   }
 end
 
+--- Frees the slot of the run's `unused` grant, and gives `lock` back the attempt and the skipped runs that
+--- went into that grant. The caller has to save `lock`.
+local function undo_grant(keys, request, lock, unused, now)
+  save_slot(keys, unused, now)
+  if request.once_per then uncount_attempt(lock.once) end
+  lock.skips = lock.skips + (unused.skips or 0)
+  add_to_tally(keys, checked_tally(unused.skip_tally))
+end
+
 --- Makes the run the holder of the vacant slot. Returns the result and the new slot.
 local function grant(keys, request, lock, survey, vacancy, now, micros)
   if request.queued > 0 then leave_queue(keys, request.holder.id) end
   local after_crash = clear_crashes(keys, survey.crashed, now)
-
-  -- This grant takes the place of the run's unused grant, so it inherits that grant's attempt and crash.
   if survey.unused then
-    save_slot(keys, survey.unused, now)
-    if request.once_per then uncount_attempt(lock.once) end
+    undo_grant(keys, request, lock, survey.unused, now)
     after_crash = after_crash or survey.unused.after_crash
   end
 

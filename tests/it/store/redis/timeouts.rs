@@ -75,12 +75,14 @@ fn a_grant_that_expires_while_its_run_keeps_trying_counts_for_nothing() {
     let at = at(&server.url());
     let [mut crashing, mut run, mut late] = ["crashing", "run", "late"].map(|who| {
         let mut run = Run::new(&at, who);
-        run.claim.ttl = Some(Duration::from_millis(40));
         run.claim.once_per = Some(Duration::from_hours(1));
         run.claim.once_attempts = 2;
         run
     });
     let wait_for_expiry = || wait_until(|| server.number(&["EXISTS", KEY]) == 0);
+    crashing.acquire();
+    Run::new(&at, "skipped").is_refused();
+    crashing.claim.ttl = Some(Duration::from_millis(40));
     crashing.acquire();
     run.claim.min_hold = Duration::from_hours(1);
 
@@ -89,6 +91,8 @@ fn a_grant_that_expires_while_its_run_keeps_trying_counts_for_nothing() {
         run.claim.ttl = Some(Duration::from_millis(ttl));
         assert_eq!(run.acquire().after_crash.unwrap().holder.who, "crashing");
     }
+
+    assert_eq!(late.status().slots[0].skips, 1);
 
     run.end(FAILED);
     assert_eq!(late.status().failures_in_a_row, 2);
