@@ -161,7 +161,7 @@ fn secret_in_login(scheme: Scheme, text: &str, in_doubt: InDoubt) -> Option<Rang
 
     let login = authority.rsplit_once('@').map(|(login, _)| login);
     let has_path = url[authority.len()..].starts_with('/');
-    let is_link = scheme == Scheme::Web && has_path && in_doubt == InDoubt::KeepLink;
+    let is_link = has_path && in_doubt == InDoubt::KeepLink;
 
     let at_sign = match login {
         Some(user) if !user.contains(':') => {
@@ -169,7 +169,7 @@ fn secret_in_login(scheme: Scheme, text: &str, in_doubt: InDoubt) -> Option<Rang
             let host = &authority[user.len() + 1..];
             let end = if !is_address(host) {
                 word.rfind('@')?
-            } else if host.contains(':') && !has_path {
+            } else if host.contains(':') && !is_link {
                 url.rfind('@')?
             } else {
                 user.len()
@@ -180,7 +180,7 @@ fn secret_in_login(scheme: Scheme, text: &str, in_doubt: InDoubt) -> Option<Rang
             Some(end)
         }
         Some(_) if scheme == Scheme::Web => url.rfind('@'),
-        None if is_address(authority) && is_link => None,
+        None if is_address(authority) && is_link && scheme == Scheme::Web => None,
         None if is_address(authority) => url.rfind('@'),
 
         // The password may contain any unescaped character, so it reaches as far as it can. Without
@@ -349,5 +349,6 @@ mod tests {
 
         // Nobody has vouched for a program's output, so a doubtful link is hidden there.
         assert_eq!(hide_passwords("https://a:1/pw@h"), "https://a:…@h");
+        assert_eq!(hide_passwords("smtp://me@a:1/pw@h"), "smtp://me@a:…@h");
     }
 }
