@@ -206,7 +206,7 @@ impl Job {
             Main::Script(script) => {
                 let change = script.update(self.shutdown.stop());
                 if let Some(status) = script.status() {
-                    self.shutdown.script_exited(status, Tick::now());
+                    self.shutdown.script_exited(status);
                 }
                 Vec::from_iter(change)
             }
@@ -509,7 +509,7 @@ impl Job {
         }
 
         if let Some(exit) = self.exit {
-            self.shutdown.main_exited(exit.status, Tick::now());
+            self.shutdown.main_exited(exit.status);
         }
         let Ok(leftover) = self.decide() else {
             return Vec::new();

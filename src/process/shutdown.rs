@@ -42,9 +42,6 @@ const WATCH_INTERVAL: Duration = Duration::from_millis(10);
 /// How long a program such as `tee` gets to write the last lines of the job's log.
 pub(super) const TIME_TO_FLUSH: Duration = Duration::from_secs(1);
 
-/// If a job exits any later than this after SIGHUP, we assume that it has handled the signal.
-const TIME_TO_HANG_UP: Duration = Duration::from_secs(1);
-
 /// Whether the job has been told to stop, and by whom.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stop {
@@ -83,8 +80,7 @@ pub(super) struct Shutdown {
     /// The sessions that belong to the job. An orphan in one of them isn't a daemon.
     sessions: HashSet<Pid>,
     has_seen_ending: bool,
-    /// When the job last received SIGHUP.
-    hangup_at: Option<Tick>,
+    has_had_hangup: bool,
     /// Whether the main process is a script that we know was killed.
     was_script_killed: bool,
     /// The processes that have had a termination signal. They get no other signal unless the user
@@ -115,7 +111,7 @@ impl Shutdown {
             requests: Vec::new(),
             sessions: session.into_iter().chain([main]).collect(),
             has_seen_ending: false,
-            hangup_at: None,
+            has_had_hangup: false,
             was_script_killed: false,
             signalled: HashSet::new(),
             log_readers: HashSet::new(),
@@ -136,6 +132,7 @@ impl Shutdown {
     /// that need it and aren't among the `recipients`.
     pub fn terminate(&mut self, signal: Signal, recipients: Recipients) {
         self.requests.push((signal, recipients));
+        self.has_had_hangup |= signal == Signal::HUP;
 
         if signal == Signal::TERM {
             self.stop = self.stop.max(Stop::Requested);
@@ -154,15 +151,13 @@ impl Shutdown {
     }
 
     /// Records that the main process has exited. `status` is `None` if it is unknown.
-    pub fn main_exited(&mut self, status: Option<ExitStatus>, now: Tick) {
+    pub fn main_exited(&mut self, status: Option<ExitStatus>) {
         let was_told_to_stop = self.stop != Stop::NotRequested;
-        let follows_hangup = self
-            .hangup_at
-            .is_some_and(|time| now < time + TIME_TO_HANG_UP);
         let ending = match Ending::of(status, was_told_to_stop) {
-            // zsh doesn't die from SIGHUP, but exits with 1 and leaves its current step behind.
+            // zsh doesn't die from SIGHUP, but exits with 1 and leaves its current step behind. Its
+            // exit trap runs first, so any amount of time may have passed since the signal.
             Ending::Finished
-                if follows_hangup && status.and_then(|status| status.code()) == Some(1) =>
+                if self.has_had_hangup && status.and_then(|status| status.code()) == Some(1) =>
             {
                 Ending::PossiblyCancelled
             }
@@ -174,10 +169,10 @@ impl Shutdown {
     /// Records that the main process is a script that has exited with a known `status`. Unless the
     /// script has succeeded, [`Shutdown::main_exited`] later treats it as cancelled, because a trap can
     /// exit with any code in the middle of a step.
-    pub fn script_exited(&mut self, status: ExitStatus, now: Tick) {
+    pub fn script_exited(&mut self, status: ExitStatus) {
         self.was_script_killed = status.signal().is_some();
         if status.success() {
-            self.main_exited(Some(status), now);
+            self.main_exited(Some(status));
         }
     }
 
@@ -203,9 +198,6 @@ impl Shutdown {
     pub fn decide(&mut self, processes: &Snapshot, now: Tick) -> Decision {
         let mut signals = self.follow_watches(processes, now);
         for (signal, recipients) in mem::take(&mut self.requests) {
-            if signal == Signal::HUP {
-                self.hangup_at = Some(now);
-            }
             signals.extend(self.pass_on(signal, recipients, processes, now));
         }
 

@@ -256,7 +256,7 @@ impl World {
     fn poll(&mut self) {
         let has_main_exited = self.main_status.is_some();
         if has_main_exited {
-            self.shutdown.main_exited(self.main_status, self.now);
+            self.shutdown.main_exited(self.main_status);
         }
 
         let mut decision = Decision::default();
@@ -374,23 +374,5 @@ proptest! {
 
         prop_assert!(world.is_released);
         prop_assert!(world.living.iter().all(|other| other.signals_from_tasklock == 0));
-    }
-}
-
-#[test]
-fn exit_code_1_suggests_a_cancellation_only_just_after_a_hangup() {
-    for (delay, ending) in [
-        (Duration::ZERO, Ending::PossiblyCancelled),
-        (TIME_TO_HANG_UP, Ending::Finished),
-    ] {
-        let World {
-            mut shutdown, now, ..
-        } = World::new(Vec::new());
-        shutdown.terminate(Signal::HUP, Recipients::Everybody);
-        shutdown.decide(&Snapshot::default(), now);
-
-        shutdown.main_exited(Some(ExitStatus::from_raw(1 << 8)), now + delay);
-
-        assert_eq!(shutdown.ending(), Some(ending));
     }
 }

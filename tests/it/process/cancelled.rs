@@ -534,11 +534,11 @@ fn a_signal_that_the_command_survives_changes_nothing() {
 fn the_step_of_a_zsh_script_keeps_the_lock_after_a_hangup() {
     let bench = Bench::new();
     let step =
-        "trap 'sleep 1; echo x > done; exit' HUP; echo $$ > pid; while :; do sleep 0.02; done";
+        "trap 'sleep 3; echo x > done; exit' HUP; echo $$ > pid; while :; do sleep 0.02; done";
     bench.scratch.write("step", step);
     let run = bench
         .tasklock()
-        .args(["--", "zsh", "-fc", "sh step; :"])
+        .args(["--", "zsh", "-fc", "trap 'sleep 1.5' EXIT; sh step; :"])
         .start();
     bench.child();
     let next = waiter(&bench);
