@@ -113,10 +113,14 @@ record! {
         /// The run's `--sequence`. Waiters with a higher number don't give up.
         #[serde(skip_serializing_if = "is_default")]
         pub sequence: Option<Sequence>,
-        /// The pipeline that had the lock at the time, unless the run has stopped that pipeline. Its
+        /// The pipeline that had the lock at the time, unless the run stops that pipeline. Its
         /// waiting steps don't give up. The store fills this in.
         #[serde(skip_serializing_if = "is_default")]
         pub spares: Option<String>,
+        /// The pipeline that the run stops, now or after a pause. The store only uses this to fill
+        /// in `spares`, and doesn't keep it.
+        #[serde(skip_serializing_if = "is_default")]
+        pub stops: Option<String>,
     }
 }
 

@@ -38,6 +38,16 @@ pub struct Replacer {
     queued_at: Option<u64>,
 }
 
+/// Whom a run displaces besides the older waiters.
+#[derive(Default)]
+struct Targets {
+    /// The slots whose holders the run stops now.
+    slots: Vec<Slot>,
+    /// The pipeline that the run stops, now or after a pause. Its waiting steps give up right away,
+    /// because they would otherwise start only to be stopped.
+    pipeline: Option<String>,
+}
+
 impl Replacer {
     /// `status` is the store's reply to a request that precedes the run's first attempt, and `age` is
     /// how long ago the run had started when that reply arrived.
@@ -66,7 +76,7 @@ impl Replacer {
             Acquire::Granted(_) => {
                 // The request of an older run may still be on its way. Ignore errors, because the
                 // run has the lock and should use it.
-                let _ = self.displace(store, claim, &[], timeout);
+                let _ = self.displace(store, claim, Targets::default(), timeout);
                 return Ok(());
             }
             Acquire::Skipped(_) | Acquire::Refused => return Ok(()),
@@ -84,8 +94,8 @@ impl Replacer {
 
         let status = store.status(&claim.name, Detail::Summary, timeout)?;
         self.remember_older_pipelines(&status);
-        if let Some(slots) = self.choose(store, claim, &status, age()) {
-            return self.displace(store, claim, &slots, timeout);
+        if let Some(targets) = self.choose(store, claim, &status, age()) {
+            return self.displace(store, claim, targets, timeout);
         }
 
         // Nothing wakes the run when a minimum hold expires, and an older waiter could then start.
@@ -98,21 +108,20 @@ impl Replacer {
         Ok(())
     }
 
-    /// Returns the slots whose holders a queued run stops, or `None` if it may not displace anybody
-    /// yet. An empty list means that only the waiters make way. The run chooses again after each
-    /// attempt.
+    /// Returns the targets of a queued run, or `None` if it may not displace anybody yet. The run
+    /// chooses again after each attempt.
     fn choose(
         &self,
         store: &mut dyn LockAdmin,
         claim: &Claim,
         status: &Status,
         age: Duration,
-    ) -> Option<Vec<Slot>> {
+    ) -> Option<Targets> {
         if !can_expect_to_start(claim, status, age) {
             return None;
         }
         if claim.replace != Some(Replace::Running) {
-            return Some(Vec::new());
+            return Some(Targets::default());
         }
 
         let Clearance {
@@ -125,13 +134,14 @@ impl Replacer {
             return None;
         }
 
+        let pipeline = slots.iter().find_map(Slot::pipeline).map(str::to_owned);
+
         // During a pause, only the waiters make way, provided that the run may stop the holders later.
-        // A waiting step loses its reservation too, or it would start after the pause only to be stopped.
         if status.paused().is_some() {
             store.check_permission_to_stop(&claim.name, &slots).ok()?;
-            slots.retain(|slot| is_reserved_for_waiter(slot, status));
+            slots.clear();
         }
-        Some(slots)
+        Some(Targets { slots, pipeline })
     }
 
     /// The store only dates the current step of a pipeline, so each later step would look newer than
@@ -166,7 +176,7 @@ impl Replacer {
     /// Says whom a queued run would displace right now.
     pub fn preview(&self, store: &mut dyn LockAdmin, claim: &Claim, status: &Status) -> Displaced {
         match self.choose(store, claim, status, Duration::ZERO) {
-            Some(slots) => Displaced {
+            Some(Targets { slots, .. }) => Displaced {
                 slots,
                 has_waiters: !status.waiters.is_empty() && !self.belongs_to_holder(claim),
             },
@@ -179,14 +189,15 @@ impl Replacer {
         self.held_at_start.iter().any(|slot| is_own(claim, slot))
     }
 
-    /// Makes the older waiters give up, and asks the holders of `slots` to stop.
+    /// Makes the older waiters give up, and asks the targeted holders to stop.
     fn displace(
         &mut self,
         store: &mut dyn LockAdmin,
         claim: &Claim,
-        slots: &[Slot],
+        targets: Targets,
         timeout: Duration,
     ) -> Result<()> {
+        let slots = &targets.slots;
         let belongs_to_holder = self.belongs_to_holder(claim);
         if slots.is_empty() && (self.has_replaced_waiters || belongs_to_holder) {
             return Ok(());
@@ -199,6 +210,7 @@ impl Replacer {
             started_at: self.started_at,
             holder: claim.holder.clone(),
             sequence: claim.sequence.clone(),
+            stops: targets.pipeline,
             ..Replacement::default()
         };
         store.replace(&claim.name, &replacement, slots, timeout)?;
@@ -252,11 +264,6 @@ fn outlasts(waiter: &Waiter, limit: Duration, deadline: u64) -> bool {
     waiter
         .wait_limit
         .is_none_or(|own| own > millis(limit) && waiter.since.saturating_add(own) > deadline)
-}
-
-fn is_reserved_for_waiter(slot: &Slot, status: &Status) -> bool {
-    let mut waiters = status.waiters.iter();
-    slot.reserved_for.is_some() && waiters.any(|waiter| waiter.holder.step_of == slot.reserved_for)
 }
 
 /// The holders that a run with `--replace running` can clear out of its way.

@@ -51,7 +51,9 @@ impl State {
         self.replaced_by = Some(Replacement {
             spares: continuing
                 .and_then(|slot| slot.pipeline())
+                .filter(|&pipeline| replacement.stops.as_deref() != Some(pipeline))
                 .map(str::to_owned),
+            stops: None,
             ..replacement.clone()
         });
     }

@@ -408,8 +408,11 @@ fn a_pause_protects_neither_a_waiting_step_nor_a_waiter_that_times_out_first(at:
         .expect_code(75);
 
     let newer = waiting(at, "--name job --wait 3600s --replace running -- true");
-    tasklock(at, "resume job").run().expect_code(0);
-
     step.wait().expect_code(75);
+
+    // The deployment is still half finished, so maintenance must not begin.
+    tasklock(at, "pause --wait 1s job 2h").run().expect_code(75);
+
+    tasklock(at, "resume job").run().expect_code(0);
     newer.wait().expect_code(0);
 }

@@ -3,7 +3,7 @@
 --   came      The earliest time at which that run can have started.
 --   holder    The run.
 --   sequence  Its --sequence, if any.
---   spares    The pipeline that had the lock at the time, unless the run has stopped that pipeline.
+--   spares    The pipeline that had the lock at the time, unless the run stops that pipeline.
 --
 -- Whether a run may replace anybody is decided in src/run/replace.rs, for both stores.
 
@@ -31,12 +31,15 @@ local function find_replacement(lock, request, started_at, now)
   return newer_run
 end
 
---- Stores `replacement` in `replaced_by`, unless a newer run is already recorded there.
+--- Stores `replacement` in `replaced_by`, unless a newer run is already recorded there. `replacement.stops` is
+--- the pipeline that the run stops, now or after a pause, and isn't stored.
 local function record_replacement(keys, lock, replacement, slot_zero, now)
   if is_newer(lock.replaced_by, replacement.came, now) then return end
 
   if is_occupied(slot_zero, now) and not slot_zero.successor then
-    replacement.spares = slot_zero.reserved_for or table_or_empty(slot_zero.holder).step_of
+    local pipeline = slot_zero.reserved_for or table_or_empty(slot_zero.holder).step_of
+    if pipeline ~= replacement.stops then replacement.spares = pipeline end
   end
+  replacement.stops = nil
   redis.call('HSET', keys.state, 'replaced_by', cjson.encode(replacement))
 end
