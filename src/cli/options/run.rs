@@ -45,8 +45,8 @@ options! {
         /// --keep. After a step fails, the lock is released immediately.
         ///
         /// If another run has held the lock since the pipeline's previous step, the next step runs
-        /// nothing and exits with 79, unless a pipeline with that ID has finished before. You can't
-        /// combine --step-of with --slots.
+        /// nothing and exits with 79. That check doesn't apply if you reuse the ID of a finished
+        /// pipeline. You can't combine --step-of with --slots.
         #[option(STEP_OF = "step-of", parser = values::pipeline_id,
             value_name = "ID", kind = Identifier, conflicts_with = &SLOTS)]
         pub step_of: Option<String>,
@@ -140,9 +140,9 @@ options! {
         ///
         /// Use this option for work that is identified by a value, such as a date or a release
         /// number. The run is skipped if the last successful run with --once-key used the same KEY.
-        /// Only that latest key is remembered, and it is kept until you run `tasklock forget`, or
-        /// until a run with another key and with --replace or --sequence gets the lock. A key is
-        /// 1 to 200 characters long.
+        /// Only that latest key is remembered, and it never expires. A run with --replace or
+        /// --sequence erases a different key as soon as it gets the lock, even if that run then
+        /// fails. A key is 1 to 200 characters long.
         #[option(ONCE_KEY = "once-key", parser = values::once_key,
             value_name = "KEY", kind = Identifier, files = OneLock)]
         pub once_key: Option<String>,
