@@ -105,7 +105,7 @@ impl State {
 
         let once = self.with_crashes(candidate.crashed_by(now), now);
         if let Some(attempts) = once.exhausted_attempts(claim, self.running(now), started_at, now) {
-            let has_new_crash = self.crashed(now).any(|slot| !slot.has_failed);
+            let has_new_crash = self.new_crashes(now).next().is_some();
             return Some(if has_new_crash {
                 Skip::CrashedInPeriod(attempts)
             } else {

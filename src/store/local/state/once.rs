@@ -141,14 +141,19 @@ impl Once {
 }
 
 impl State {
+    /// The crashes that don't count as failures yet, including a crash whose slot another program has
+    /// taken since.
+    pub(super) fn new_crashes(&self, now: u64) -> impl Iterator<Item = &Slot> {
+        let slots = self.unreported_crash.iter().chain(self.slots.values());
+        slots.filter(move |slot| is_new_crash(slot, now))
+    }
+
     /// Returns a copy of `self.once` in which new crashes count as failures. Unlike
     /// [`State::count_crashes`], this doesn't change the state.
     pub(super) fn with_crashes(&self, crashed_by: u64, now: u64) -> Once {
         let mut once = self.once.clone();
-        for slot in self.crashed(now) {
-            if !slot.has_failed {
-                once.count_failure(slot.ends.min(crashed_by));
-            }
+        for slot in self.new_crashes(now) {
+            once.count_failure(slot.ends.min(crashed_by));
         }
         once
     }
@@ -157,8 +162,12 @@ impl State {
     /// affected slots so that they aren't counted again, and returns them.
     pub(super) fn count_crashes(&mut self, crashed_by: u64, now: u64) -> Vec<&mut Slot> {
         let mut new_crashes = Vec::new();
-        for slot in self.slots.values_mut() {
-            if slot.state(now) == SlotState::Crashed && !slot.has_failed {
+        for slot in self
+            .unreported_crash
+            .iter_mut()
+            .chain(self.slots.values_mut())
+        {
+            if is_new_crash(slot, now) {
                 slot.has_failed = true;
                 self.once.count_failure(slot.ends.min(crashed_by));
                 new_crashes.push(slot);
@@ -166,4 +175,8 @@ impl State {
         }
         new_crashes
     }
+}
+
+fn is_new_crash(slot: &Slot, now: u64) -> bool {
+    slot.state(now) == SlotState::Crashed && !slot.has_failed
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use tasklock::config::url::TlsFiles;
-use tasklock::model::{Acquire, ReleaseReason, Sequence, Skip};
+use tasklock::model::{Acquire, Attempt, ReleaseReason, Sequence, Skip};
 use tasklock::store::Location;
 
 use super::{FullDisk, expect_free, start_waiting, subcommand, url};
@@ -16,7 +16,7 @@ use crate::support::process::{freeze, guard_of, send, stopped, thaw, wait_for_en
 use crate::support::rights::{IS_PORTABLE, needs};
 use crate::support::scratch::Scratch;
 use crate::support::store::{
-    FORCED, PREFIX, QUEUE, Run, SUCCEEDED, TRY, location, wait_for_wake, wakes_within,
+    FAILED, FORCED, PREFIX, QUEUE, Run, SUCCEEDED, TRY, location, wait_for_wake, wakes_within,
 };
 use crate::support::tasklock::Tasklock;
 use crate::support::wait_until;
@@ -548,5 +548,40 @@ fn the_kernel_wakes_a_waiter_even_if_the_records_do_not_show_flock() {
 
         wait_for_wake(&*waiter.store);
         waiter.wait_for_grant();
+    }
+}
+
+/// A shared lock lets the run see the crash, but not take the file. The same happens if any other process locks
+/// the file between those two steps.
+#[test]
+fn a_crash_uses_up_an_attempt_even_if_another_program_locks_the_file_next() {
+    let hour = Some(Duration::from_hours(1));
+    for (once_per, once_since) in [(hour, None), (None, hour)] {
+        let locks = Scratch::new();
+        let run = |who| {
+            let mut run = Run::new(&at(&locks), who);
+            run.claim.once_per = once_per;
+            run.claim.once_since = once_since;
+            run
+        };
+        let mut failing = run("failing");
+        failing.acquire();
+        failing.end(FAILED);
+
+        let mut crashing = run("crashing");
+        crashing.wait_for_grant();
+        drop(crashing);
+        let file = File::open(locks.file("job.lock")).unwrap();
+        file.lock_shared().unwrap();
+        wait_until(|| failing.status().held().count() == 0);
+        Run::new(&at(&locks), "bystander").is_refused();
+
+        let after_a_wait = Attempt {
+            waits: true,
+            waited: Duration::from_mins(1),
+        };
+        for skip in [Skip::CrashedInPeriod(2), Skip::FailedInPeriod(2)] {
+            assert_eq!(run("waiter").ask(after_a_wait), Acquire::Skipped(skip));
+        }
     }
 }
