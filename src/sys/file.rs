@@ -136,8 +136,8 @@ pub enum LockOwner {
     Unknown,
 }
 
-/// Takes a shared POSIX record lock (an fcntl(2) lock) on the byte at `offset` in `file`, which may
-/// be a directory. The byte doesn't have to exist.
+/// Takes a shared POSIX record lock (an fcntl(2) lock) on the byte at `offset` in `file`. The byte
+/// doesn't have to exist.
 ///
 /// Unlike an flock(2) lock, a record lock belongs to the process and isn't inherited by children.
 /// The kernel releases it when the process exits or closes *any* descriptor for the file.
@@ -145,6 +145,25 @@ pub fn lock_byte(file: &File, offset: i64) -> io::Result<()> {
     let lock = record_lock(libc::F_RDLCK as _, offset..offset + 1);
     fcntl(file, FcntlArg::F_SETLK(&lock))?;
     Ok(())
+}
+
+/// Like [`lock_byte`], but takes an open file description lock, which lasts until `file` itself is
+/// closed. `file` may be a directory. [`owner_of_bytes`] reports this lock even to our own process.
+#[cfg(any(target_os = "linux", target_os = "macos"))]
+pub fn lock_byte_until_closed(file: &File, offset: i64) -> io::Result<()> {
+    use std::os::fd::AsRawFd;
+
+    let lock = record_lock(libc::F_RDLCK as _, offset..offset + 1);
+    // SAFETY: `F_OFD_SETLK` only reads the `flock` that it is given. nix offers it for Linux alone.
+    let result = unsafe { libc::fcntl(file.as_raw_fd(), libc::F_OFD_SETLK, &raw const lock) };
+    Errno::result(result)?;
+    Ok(())
+}
+
+/// The BSDs have no open file description locks.
+#[cfg(not(any(target_os = "linux", target_os = "macos")))]
+pub fn lock_byte_until_closed(_file: &File, _offset: i64) -> io::Result<()> {
+    Err(io::ErrorKind::Unsupported.into())
 }
 
 /// Returns another process that has locked one of these bytes with [`lock_byte`], if there is one.

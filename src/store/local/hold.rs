@@ -46,16 +46,15 @@ enum LockFile {
 impl Hold {
     /// Creates a hold on `slot`. `file` is the slot's lock file, and must already be locked.
     pub fn new(files: &LockFiles, slot: Slot, file: Arc<File>, after_crash: Option<Slot>) -> Hold {
-        let hold = Hold {
+        LockFiles::show_holder_alive(&file);
+        Hold {
             mark: Mark::new(files, &slot),
             slot,
             file,
             after_crash,
             has_warned: false,
             watch: StateWatch::default(),
-        };
-        hold.show_alive();
-        hold
+        }
     }
 
     pub fn grant(&self) -> Grant {
@@ -103,7 +102,7 @@ impl Hold {
                 let rival = self
                     .keep_record(store, files, claim, timeout)
                     .unwrap_or(None);
-                self.show_alive();
+                LockFiles::show_holder_alive(&self.file);
                 if let Some(rival) = rival {
                     return Ok(Refresh::Lost(Loss::TakenOver(rival)));
                 }
@@ -176,7 +175,7 @@ impl Hold {
             self.watch = StateWatch::default();
             // The whole directory may be new as well.
             self.mark = Mark::new(files, &self.slot);
-            self.show_alive();
+            LockFiles::show_holder_alive(&self.file);
         }
         Ok(is_locked)
     }
@@ -210,7 +209,7 @@ impl Hold {
         // If the state file has lost its last lines, it may list a run that has long finished.
         let rival = state.find_rival(&self.slot, now);
         let rival = rival.filter(|rival| !mark::contradicts(&files, rival));
-        self.show_alive();
+        LockFiles::show_holder_alive(&self.file);
 
         if let Some(rival) = rival {
             if is_trusted(&files, &rival) {
@@ -222,14 +221,6 @@ impl Hold {
 
         store.commit(&files, state_file)?;
         Ok(None)
-    }
-
-    /// Takes the record locks that show other processes that this run is alive.
-    fn show_alive(&self) {
-        LockFiles::show_holder_alive(&self.file);
-        if let Some(mark) = &self.mark {
-            mark.renew();
-        }
     }
 
     fn warn_once(&mut self, store: &LocalStore, warning: StoreWarning) {

@@ -4,8 +4,8 @@
 //! the lock, the slot and the fencing token. A suspended holder keeps its mark after `stop --force`,
 //! and the token tells that mark apart from the mark of the slot's rightful holder.
 //!
-//! A process can't see its own mark, and it loses that mark whenever it closes any descriptor for the
-//! directory. A holder therefore has to [renew](Mark::renew) its mark after it has looked for others.
+//! The record lock belongs to the mark's own descriptor. An ordinary record lock wouldn't do, because a
+//! process loses that whenever it closes any descriptor for the directory, for example after a listing.
 
 use std::fs::File;
 use std::ops::Range;
@@ -23,25 +23,19 @@ const HASH_BITS: u32 = 37;
 /// A holder's own mark. Dropping it removes the mark.
 #[derive(Debug)]
 pub struct Mark {
-    directory: File,
-    offset: i64,
+    _directory: File,
 }
 
 impl Mark {
-    /// Marks this process as the holder of `slot`. Returns `None` if this user may create files in the
-    /// directory, but not read it.
+    /// Marks this process as the holder of `slot`. Returns `None` if this user may not read the
+    /// directory, or if the system doesn't support marks. The lock works without a mark until a file
+    /// is lost.
     pub fn new(files: &LockFiles, slot: &Slot) -> Option<Mark> {
-        let mark = Mark {
-            directory: File::open(files.directory()).ok()?,
-            offset: byte_of_holder(files, slot).start,
-        };
-        mark.renew();
-        Some(mark)
-    }
-
-    pub fn renew(&self) {
-        // Not every file system supports this. The lock works without a mark until a file is lost.
-        let _ = file::lock_byte(&self.directory, self.offset);
+        let directory = File::open(files.directory()).ok()?;
+        file::lock_byte_until_closed(&directory, byte_of_holder(files, slot).start).ok()?;
+        Some(Mark {
+            _directory: directory,
+        })
     }
 }
 

@@ -3,6 +3,7 @@
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt;
 
+use nix::sys::signal::Signal::SIGKILL;
 use serde_json::Value;
 use tasklock::model::Refresh;
 
@@ -74,6 +75,26 @@ fn a_reader_keeps_a_writer_out_whichever_files_are_deleted() {
         reader.end().expect_code(79);
         expect_free(&locks, "job");
     }
+}
+
+/// The first run after a crash sweeps the directory. It is suspended before it can repair anything.
+#[test]
+fn a_holder_that_has_listed_the_directory_keeps_others_out_when_its_files_are_deleted() {
+    let locks = Scratch::new();
+    let crashed = Job::start(job(&locks, ""));
+    crashed.running.signal(SIGKILL);
+    crashed.end();
+    let holder = Job::start(job(&locks, "--wait 1m"));
+    freeze(holder.running.pid());
+    assert!(locks.file(".tasklock-cleaned").exists());
+
+    for file in ["job.lock", "job.tasklock"] {
+        fs::remove_file(locks.file(file)).unwrap();
+    }
+
+    expect_held(&locks, "job", "is held by");
+    thaw(holder.running.pid());
+    holder.succeed();
 }
 
 #[test]
