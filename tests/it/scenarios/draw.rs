@@ -95,9 +95,12 @@ impl Draw {
         // Frequent renewals would hide some faults, so leases are short only if one may have to expire.
         let leaves_no_lease =
             |verb| matches!(verb, Verb::Terminate | Verb::Suspend | Verb::LoseData);
+        let may_kill_nested_run = [Flag::Stubborn, Flag::Inside]
+            .into_iter()
+            .all(|flag| features.contains(&Feature::Option(flag)));
         let store = if !is_redis {
             Store::LockFiles
-        } else if mishaps.iter().copied().all(leaves_no_lease) {
+        } else if mishaps.iter().copied().all(leaves_no_lease) && !may_kill_nested_run {
             Store::Redis
         } else {
             Store::RedisWithShortLeases

@@ -303,9 +303,12 @@ impl History {
         self.was_told(run, &[Verb::Terminate, Verb::Kill, Verb::Crash])
     }
 
-    /// Whether the run, or a job that it is nested in, was signalled or stopped.
+    /// Whether the run, or a job that it is nested in, was signalled or stopped. A signal for a script
+    /// doesn't reach the script's background jobs, and every nested run is one.
     pub(super) fn was_cancelled(&self, run: &Run) -> bool {
-        let is_cancelled = |outer: &Run| self.was_signalled(outer) || outer.lost.is_some();
+        let is_cancelled = |outer: &Run| {
+            (self.was_signalled(outer) && !outer.has(Flag::Script)) || outer.lost.is_some()
+        };
         self.was_signalled(run) || self.ancestors(run).any(is_cancelled)
     }
 
@@ -347,6 +350,8 @@ impl History {
             // The lease has to expire, or a dead waiter has to miss its turn.
             Verb::Crash if self.store.is_redis() => lease,
             Verb::Kill if self.store.is_redis() && !target.is_some_and(had_started) => lease,
+            // SIGKILL for a stubborn job also kills the guards that would free its nested runs' slots.
+            _ if self.store.is_redis() && self.may_kill_nested_run(played) => lease,
             // A suspended waiter is passed over after five seconds, and the next one polls every two.
             Verb::Suspend => seconds(7),
             // A holder checks once a second, and waiters give it two seconds to take its lock back.
@@ -356,6 +361,21 @@ impl History {
             verb if OUTAGES.contains(&verb) => lease,
             _ => Duration::ZERO,
         }
+    }
+
+    /// Whether a step may stop a stubborn job that had a nested run at that time.
+    fn may_kill_nested_run(&self, played: &PlayedStep) -> bool {
+        let step = &played.step;
+        let stops_holders = matches!(step.verb, Verb::Stop | Verb::StopByForce | Verb::LoseData)
+            || step.options.value(Flag::Replace) == Some("running");
+
+        let is_at_risk = |run: &Run| {
+            let round = played.began.round;
+            let was_alive =
+                run.launched.round <= round && run.exit_round().is_none_or(|exit| exit >= round);
+            was_alive && self.ancestors(run).any(|outer| outer.has(Flag::Stubborn))
+        };
+        stops_holders && self.runs.iter().any(is_at_risk)
     }
 
     /// Whether the effects of a step with one of `verbs` may have lasted into the time `from..=to`.

@@ -52,3 +52,37 @@ fn a_refused_run_does_not_stop_a_holder_whose_lock_file_was_deleted() {
         run b --sequence=1",
     );
 }
+
+#[test]
+fn the_first_holder_after_a_crash_keeps_its_lock_when_all_files_are_deleted() {
+    assert_holds(
+        "on lock-files
+        run a
+        crash a
+        run b
+        delete-all-files &
+        run d",
+    );
+}
+
+#[test]
+fn a_background_run_outlives_its_script_under_its_own_slot() {
+    assert_holds(
+        "on lock-files
+        run b script
+        run g --slots=2 inside=b
+        terminate b",
+    );
+}
+
+#[test]
+fn stop_returns_when_the_lease_of_a_killed_nested_run_has_expired() {
+    assert_holds(
+        "on redis-with-short-leases
+        run b
+        run d --wait stubborn
+        succeed b
+        run f --slots=2 inside=d
+        stop",
+    );
+}

@@ -1,7 +1,7 @@
 //! Rule 5: a run that displaces others then starts, and never displaces a newer run or its own pipeline.
 
 use super::Verdict;
-use crate::scenarios::history::{History, Run};
+use crate::scenarios::history::{History, LOSSES, Run};
 use crate::scenarios::status::Status;
 use crate::scenarios::step::Flag;
 
@@ -22,7 +22,10 @@ pub(super) fn check(history: &History) -> Verdict {
         if let Some(symptom) = reason_to_spare(history, run, victim) {
             broken!(5, symptom, "{name} displaced {}", victim.name);
         }
-        if gave_up_predictably(history, run) {
+        // Until a holder has restored its record, the store can't show what will keep the run out.
+        let displaced_at = victim.exit.map_or(history.now, |exit| exit.seen);
+        let was_misled = history.was_affected_by(&LOSSES, displaced_at, displaced_at);
+        if !was_misled && gave_up_predictably(history, run) {
             broken!(
                 5,
                 "a run displaces another and then gives up",
