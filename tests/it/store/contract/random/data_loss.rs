@@ -1,10 +1,10 @@
 //! Mutual exclusion on each store by itself, while the store loses data.
 //!
-//! A run that starts right after a loss may overlap with a holder that hasn't noticed the loss yet. So
-//! the rules are about the runs that the store has *confirmed* since the last loss, by a grant or a
+//! In Redis, a run that starts right after a loss may overlap with a holder that hasn't noticed the loss
+//! yet. So the rules are about the runs that the store has *confirmed* since the last loss, by a grant or a
 //! renewal:
 //!
-//! - The confirmed runs never exceed what the lock allows.
+//! - The confirmed runs never exceed what the lock allows. With lock files, this holds for all runs.
 //! - A holder loses its lock only if another run was granted the lock while the holder was unconfirmed.
 
 use std::fs;
@@ -18,7 +18,7 @@ use tasklock::store::Location;
 use super::rules::check_exclusion;
 use super::world::BEGIN;
 use super::{in_own_process, try_all, try_random};
-use crate::support::clock::Clock;
+use crate::support::clock::{Clock, hurry_time_limits};
 use crate::support::redis::Server;
 use crate::support::scratch::Scratch;
 use crate::support::store::{PREFIX, Run, SUCCEEDED, TRY, location};
@@ -158,12 +158,9 @@ impl Store<'_> {
     }
 
     fn check(&self) {
-        let confirmed = self.holders.iter().filter(|holder| holder.is_confirmed);
-        check_exclusion(
-            &confirmed
-                .map(|holder| &holder.run.claim)
-                .collect::<Vec<_>>(),
-        );
+        let counts = |holder: &&Holder| holder.is_confirmed || self.location.is_local();
+        let counted = self.holders.iter().filter(counts);
+        check_exclusion(&counted.map(|holder| &holder.run.claim).collect::<Vec<_>>());
     }
 }
 
@@ -212,6 +209,11 @@ fn check_store(kind: Kind, losses: &[Step]) {
     use Step::{Finish, LoseAll, NestedReader, Reader, Renew, Writer};
 
     in_own_process(|clock, server| {
+        // Otherwise each run would retry for half a second behind a holder whose record is lost.
+        if matches!(kind, Kind::LockFiles) {
+            hurry_time_limits();
+        }
+
         let few = [Writer, Reader, Renew(0), Renew(1), Finish(0), LoseAll];
         try_all(5, &few, |steps| play(kind, clock, server, steps));
 
