@@ -39,8 +39,8 @@ pub const SET_FOR_COMMAND: [(&str, &str); 7] = [
     ),
     (
         "TASKLOCK_CHAIN",
-        "The IDs of the tasklock runs that the command is nested in. If a nested run requests a \
-         lock that one of those runs holds, it exits with 64 instead of deadlocking.",
+        "The IDs of the tasklock runs that the command is nested in. If a nested run would have \
+         to wait for one of those runs, it exits with 64 instead of deadlocking.",
     ),
     (
         "TASKLOCK_NOTIFIED",

@@ -47,8 +47,8 @@ pub struct AcquireArgs {
     ///
     /// Choosing the token yourself saves you from passing the output of `acquire` to later steps. A
     /// token is 8 to 128 letters, digits, dots, underscores or hyphens. Keep it secret, because
-    /// anyone who has it can release the lock. A token can't be reused after its lock has been
-    /// released.
+    /// anyone who has it can release the lock. Don't reuse a token, because the store refuses it
+    /// for up to an hour after the release.
     #[arg(long, value_name = "T")]
     pub token: Option<Token>,
 

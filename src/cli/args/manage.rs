@@ -43,7 +43,7 @@ pub struct StopArgs {
     ///
     /// The holder's command may keep running until the holder notices, so it can overlap with the
     /// next run. Use this option only to end a minimum hold early, or to free a lock whose holder
-    /// can't respond, such as an abandoned lock from `tasklock acquire --ttl`.
+    /// can't respond or can't stop its job, such as an abandoned lock from `tasklock acquire --ttl`.
     #[arg(long)]
     pub force: bool,
 

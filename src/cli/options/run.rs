@@ -263,7 +263,7 @@ options! {
         /// COMMAND hears about everything that --notify reports, and about three more events:
         /// `recovered` if a success ends a series of failures, `terminated` if SIGTERM or SIGHUP
         /// ends the job, and `outage` if a waiter can't reach the store for a long time or a success
-        /// can't be recorded.
+        /// can't be recorded. A waiter reports an outage while it is still waiting.
         ///
         /// The two options are one setting, so either overrides the other in a source with lower
         /// priority, and they can't be used in the same place.
