@@ -231,12 +231,13 @@ fn a_second_signal_reaches_a_loop_that_a_trap_is_waiting_for() {
 #[test]
 fn a_logger_that_is_still_in_use_survives_repeated_signals() {
     let bench = Bench::new();
-    bench
-        .scratch
-        .write("step", format!("{NOTE_SIGNALS}; echo rolled back"));
+    // The step's traps redirect its output for a moment, so the sleep keeps the logger in use meanwhile.
+    let step = format!("sleep 1000 & {NOTE_SIGNALS}; kill $!; echo rolled back");
+    bench.scratch.write("step", step);
     let script = "exec > >(tee log); sh step; :";
     let run = bench.tasklock().args(["--", "bash", "-c", script]).start();
     bench.child();
+    wait_until(|| bench.scratch.file("log").exists());
 
     wait_until(|| {
         run.signal(SIGTERM);
