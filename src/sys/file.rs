@@ -166,7 +166,8 @@ pub fn lock_byte_until_closed(_file: &File, _offset: i64) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
-/// Returns another process that has locked one of these bytes with [`lock_byte`], if there is one.
+/// Returns the owner of a record lock on one of these bytes, if there is one. The locks that this
+/// process has taken with [`lock_byte`] don't count.
 pub fn owner_of_bytes(file: &File, offsets: Range<i64>) -> io::Result<Option<LockOwner>> {
     let mut lock = record_lock(libc::F_WRLCK as _, offsets);
     fcntl(file, FcntlArg::F_GETLK(&mut lock))?;

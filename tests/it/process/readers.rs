@@ -231,7 +231,8 @@ fn a_second_signal_reaches_a_loop_that_a_trap_is_waiting_for() {
 #[test]
 fn a_logger_that_is_still_in_use_survives_repeated_signals() {
     let bench = Bench::new();
-    // The step's traps redirect its output for a moment, so the sleep keeps the logger in use meanwhile.
+    // While a trap redirects the step's output, nothing would be connected to tee, and a repeated SIGTERM
+    // would stop it. The sleep in the background stays connected.
     let step = format!("sleep 1000 & {NOTE_SIGNALS}; kill $!; echo rolled back");
     bench.scratch.write("step", step);
     let script = "exec > >(tee log); sh step; :";

@@ -304,7 +304,8 @@ impl History {
     }
 
     /// Whether the run, or a job that it is nested in, was signalled or stopped. A signal for a script
-    /// doesn't reach the script's background jobs, and every nested run is one.
+    /// doesn't reach the script's background jobs, and the scenarios start every nested run in the
+    /// background.
     pub(super) fn was_cancelled(&self, run: &Run) -> bool {
         let is_cancelled = |outer: &Run| {
             (self.was_signalled(outer) && !outer.has(Flag::Script)) || outer.lost.is_some()

@@ -22,7 +22,8 @@ pub(super) fn check(history: &History) -> Verdict {
         if let Some(symptom) = reason_to_spare(history, run, victim) {
             broken!(5, symptom, "{name} displaced {}", victim.name);
         }
-        // Until a holder has restored its record, the store can't show what will keep the run out.
+        // After a data loss, a run can't see the minimum hold of a holder that hasn't restored its record
+        // yet, so the run may displace another run and still be refused.
         let displaced_at = victim.exit.map_or(history.now, |exit| exit.seen);
         let was_misled = history.was_affected_by(&LOSSES, displaced_at, displaced_at);
         if !was_misled && gave_up_predictably(history, run) {

@@ -77,7 +77,8 @@ fn a_reader_keeps_a_writer_out_whichever_files_are_deleted() {
     }
 }
 
-/// The first run after a crash sweeps the directory. It is suspended before it can repair anything.
+/// The first run after a crash lists the directory, which must not remove that run's mark. The test suspends
+/// the run, so that it can't restore the deleted files.
 #[test]
 fn a_holder_that_has_listed_the_directory_keeps_others_out_when_its_files_are_deleted() {
     let locks = Scratch::new();

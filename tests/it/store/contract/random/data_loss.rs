@@ -209,7 +209,7 @@ fn check_store(kind: Kind, losses: &[Step]) {
     use Step::{Finish, LoseAll, NestedReader, Reader, Renew, Writer};
 
     in_own_process(|clock, server| {
-        // Otherwise each run would retry for half a second behind a holder whose record is lost.
+        // Each run would retry for half a second behind a holder whose record is lost, so skip that time.
         if matches!(kind, Kind::LockFiles) {
             hurry_time_limits();
         }
