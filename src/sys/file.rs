@@ -147,13 +147,36 @@ pub fn lock_byte(file: &File, offset: i64) -> io::Result<()> {
     Ok(())
 }
 
-/// Like [`lock_byte`], but takes an open file description lock, which lasts until `file` itself is
-/// closed. `file` may be a directory. [`owner_of_bytes`] reports this lock even to our own process.
+/// A shared lock on one byte of a file or a directory, which lasts until this value is dropped or the
+/// process exits.
+///
+/// This is an open file description lock, so unlike [`lock_byte`] it survives the closing of other
+/// descriptors for the file, and [`owner_of_bytes`] reports it even to our own process.
+#[derive(Debug)]
+pub struct ByteLock {
+    file: File,
+    offset: i64,
+}
+
+impl ByteLock {
+    pub fn new(file: File, offset: i64) -> io::Result<ByteLock> {
+        set_description_lock(&file, record_lock(libc::F_RDLCK as _, offset..offset + 1))?;
+        Ok(ByteLock { file, offset })
+    }
+}
+
+impl Drop for ByteLock {
+    fn drop(&mut self) {
+        // Closing the file isn't enough, because a child shares the lock until it calls exec.
+        let unlock = record_lock(libc::F_UNLCK as _, self.offset..self.offset + 1);
+        let _ = set_description_lock(&self.file, unlock);
+    }
+}
+
 #[cfg(any(target_os = "linux", target_os = "macos"))]
-pub fn lock_byte_until_closed(file: &File, offset: i64) -> io::Result<()> {
+fn set_description_lock(file: &File, lock: libc::flock) -> io::Result<()> {
     use std::os::fd::AsRawFd;
 
-    let lock = record_lock(libc::F_RDLCK as _, offset..offset + 1);
     // SAFETY: `F_OFD_SETLK` only reads the `flock` that it is given. nix offers it for Linux alone.
     let result = unsafe { libc::fcntl(file.as_raw_fd(), libc::F_OFD_SETLK, &raw const lock) };
     Errno::result(result)?;
@@ -162,7 +185,7 @@ pub fn lock_byte_until_closed(file: &File, offset: i64) -> io::Result<()> {
 
 /// The BSDs have no open file description locks.
 #[cfg(not(any(target_os = "linux", target_os = "macos")))]
-pub fn lock_byte_until_closed(_file: &File, _offset: i64) -> io::Result<()> {
+fn set_description_lock(_file: &File, _lock: libc::flock) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 

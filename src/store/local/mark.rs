@@ -13,7 +13,7 @@ use std::ops::Range;
 use super::files::LockFiles;
 use crate::model::limits::SLOTS_MAX;
 use crate::model::{Fence, Slot};
-use crate::sys::file;
+use crate::sys::file::{self, ByteLock};
 
 /// A prime number, because fencing tokens are usually multiples of 1,000.
 const BYTES_PER_SLOT: u64 = 65_521;
@@ -23,7 +23,7 @@ const HASH_BITS: u32 = 37;
 /// A holder's own mark. Dropping it removes the mark.
 #[derive(Debug)]
 pub struct Mark {
-    _directory: File,
+    _lock: ByteLock,
 }
 
 impl Mark {
@@ -32,10 +32,8 @@ impl Mark {
     /// is lost.
     pub fn new(files: &LockFiles, slot: &Slot) -> Option<Mark> {
         let directory = File::open(files.directory()).ok()?;
-        file::lock_byte_until_closed(&directory, byte_of_holder(files, slot).start).ok()?;
-        Some(Mark {
-            _directory: directory,
-        })
+        let lock = ByteLock::new(directory, byte_of_holder(files, slot).start).ok()?;
+        Some(Mark { _lock: lock })
     }
 }
 
