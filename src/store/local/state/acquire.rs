@@ -11,6 +11,10 @@ use crate::model::duration::millis;
 use crate::model::limits::NEVER_MS;
 use crate::model::{Claim, Fence, Holder, Participant, RunOutcome, Skip, Slot, SlotState};
 
+/// How much a run's start time can differ between its requests, which each calculate it anew. A crash that
+/// preceded a run is dated this much earlier, so that no request finds it to be after the run's start.
+const START_TOLERANCE_MS: u64 = 100;
+
 /// Whether a run has found an available slot, and has locked the slot's file.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Vacancy {
@@ -45,7 +49,11 @@ impl Candidate<'_> {
     /// The exact time of a crash is never recorded. If this is the run's first attempt, the crash
     /// must have happened before the run started. Otherwise, it happened while the run was waiting.
     fn crashed_by(&self, now: u64) -> u64 {
-        if self.is_first { self.started_at } else { now }
+        if self.is_first {
+            self.started_at.saturating_sub(START_TOLERANCE_MS)
+        } else {
+            now
+        }
     }
 }
 

@@ -153,7 +153,7 @@ impl State {
     pub(super) fn with_crashes(&self, crashed_by: u64, now: u64) -> Once {
         let mut once = self.once.clone();
         for slot in self.new_crashes(now) {
-            once.count_failure(slot.ends.min(crashed_by));
+            once.count_failure(crash_time(slot, crashed_by));
         }
         once
     }
@@ -169,7 +169,7 @@ impl State {
         {
             if is_new_crash(slot, now) {
                 slot.has_failed = true;
-                self.once.count_failure(slot.ends.min(crashed_by));
+                self.once.count_failure(crash_time(slot, crashed_by));
                 new_crashes.push(slot);
             }
         }
@@ -179,4 +179,9 @@ impl State {
 
 fn is_new_crash(slot: &Slot, now: u64) -> bool {
     slot.state(now) == SlotState::Crashed && !slot.has_failed
+}
+
+/// Estimates when the run in `slot` crashed, which can't have been before it got the lock.
+fn crash_time(slot: &Slot, crashed_by: u64) -> u64 {
+    slot.ends.min(crashed_by.max(slot.since))
 }

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 use nix::sys::signal::Signal;
 use serde_json::Value;
 use tasklock::config::url::TlsFiles;
-use tasklock::model::{Acquire, Attempt, ReleaseReason, Sequence, Skip};
+use tasklock::model::{Acquire, Attempt, Release, ReleaseReason, Sequence, Skip};
 use tasklock::store::Location;
 
 use super::{FullDisk, expect_free, start_waiting, subcommand, url};
@@ -584,4 +584,33 @@ fn a_crash_uses_up_an_attempt_even_if_another_program_locks_the_file_next() {
             assert_eq!(run("waiter").ask(after_a_wait), Acquire::Skipped(skip));
         }
     }
+}
+
+/// A run works out its start from the time that has passed, so each request gets a slightly different result.
+#[test]
+fn a_crash_from_before_a_run_started_does_not_use_up_that_runs_retry() {
+    let locks = Scratch::new();
+    let run = |who| {
+        let mut run = Run::new(&at(&locks), who);
+        run.claim.once_since = Some(Duration::from_hours(1));
+        run
+    };
+    let mut crashing = run("crashing");
+    crashing.acquire();
+    let crashed_at = Instant::now();
+    drop(crashing);
+    wait_until(|| crashed_at.elapsed() > Duration::from_millis(500));
+
+    let started_at = Instant::now() - Duration::from_millis(20);
+    let mut failing = run("failing");
+    failing.wait_for_grant();
+    let ReleaseReason::Ran(mut result) = FAILED else {
+        unreachable!("a failure has a result");
+    };
+    result.waited = started_at.elapsed();
+
+    assert_eq!(
+        failing.release(ReleaseReason::Ran(result)),
+        Release::Released
+    );
 }
