@@ -17,6 +17,8 @@ use crate::model::{Claim, Detail, Grant, Holder, Loss, Refresh, Slot, StoreWarni
 use crate::sys::file::HAS_INDEPENDENT_RECORD_LOCKS;
 use crate::sys::process_table;
 
+const TIME_TO_RECORD_LOSS: Duration = Duration::from_millis(100);
+
 #[derive(Debug)]
 pub struct Hold {
     /// The slot's record as it was when the lock was granted.
@@ -89,7 +91,7 @@ impl Hold {
         let lock_file = self.keep_lock_file(files)?;
         match lock_file {
             LockFile::Lost => {
-                self.mark = None;
+                self.give_up(store, claim, timeout);
                 let state = read_state(files, Detail::Summary, timeout).unwrap_or_default();
                 return Ok(Refresh::Lost(self.explain_loss(&state)));
             }
@@ -104,6 +106,7 @@ impl Hold {
                     .unwrap_or(None);
                 LockFiles::show_holder_alive(&self.file);
                 if let Some(rival) = rival {
+                    self.give_up(store, claim, timeout);
                     return Ok(Refresh::Lost(Loss::TakenOver(rival)));
                 }
             }
@@ -116,6 +119,17 @@ impl Hold {
             Some(requester) => Ok(Refresh::StopRequested(requester)),
             None => Ok(Refresh::Held),
         }
+    }
+
+    /// Removes the mark and the record of a run that has lost its slot. The run reports the loss itself,
+    /// so the next run must not find the record and report a crash as well.
+    fn give_up(&mut self, store: &LocalStore, claim: &Claim, timeout: Duration) {
+        self.mark = None;
+
+        // The job has to be stopped now, so don't wait long for the state file.
+        let timeout = timeout.min(TIME_TO_RECORD_LOSS);
+        let record_loss = |state: &mut State| state.record_loss(&self.slot, now());
+        let _ = store.edit(&claim.name, timeout, record_loss);
     }
 
     /// Makes sure that the run has locked the file that is now at the slot's path, if it may.

@@ -304,3 +304,31 @@ fn a_waiter_stays_out_if_flock_has_recreated_the_file_of_an_unrecorded_holder() 
     waiter.wait().expect_code(75).expect_exact_stdout("");
     thaw(holder.running.pid());
 }
+
+#[test]
+fn a_run_that_has_lost_its_lock_to_a_new_file_is_not_reported_as_crashed() {
+    let locks = Scratch::new();
+    let holder = Job::start(job(&locks, ""));
+    fs::rename(locks.write("new", ""), locks.file("job.lock")).unwrap();
+    holder.end().expect_code(79);
+
+    job(&locks, "true").run().expect_code(0).expect_silent();
+    subcommand(&locks, "history job")
+        .run()
+        .expect_in_stdout("lost the lock");
+}
+
+#[test]
+fn a_reader_that_has_lost_its_lock_keeps_no_writer_out() {
+    let locks = Scratch::new();
+    let reader = suspended_reader(&locks, job(&locks, "--on-lost continue"));
+    recreate_directory(&locks);
+    let writer = Job::start(job(&locks, ""));
+    thaw(reader.running.pid());
+    wait_until(|| reader.running.stderr().contains("lost \"job\""));
+
+    writer.succeed();
+
+    expect_free(&locks, "job");
+    reader.finish();
+}
