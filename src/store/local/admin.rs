@@ -69,12 +69,13 @@ impl LocalStore {
     }
 
     /// Saves and unlocks the state file, and then wakes the waiters that may be able to start now.
-    pub(super) fn commit(&self, files: &LockFiles, mut state_file: StateFile) -> Result<()> {
+    /// Returns the saved state.
+    pub(super) fn commit(&self, files: &LockFiles, mut state_file: StateFile) -> Result<State> {
         let saved = self.save(&mut state_file);
 
         // Even if the state couldn't be saved, a lock file may have become free.
-        Queue::read(files).save_and_wake(state_file);
-        saved
+        let state = Queue::read(files).save_and_wake(state_file);
+        saved.map(|()| state)
     }
 
     pub(super) fn warn(&self, warning: StoreWarning) {
@@ -90,7 +91,8 @@ impl LocalStore {
     ) -> Result<()> {
         let (files, mut state_file) = self.open(name, timeout)?;
         change(state_file.state_mut());
-        self.commit(&files, state_file)
+        self.commit(&files, state_file)?;
+        Ok(())
     }
 }
 

@@ -13,7 +13,7 @@ use super::reconcile::{read_state, reconcile_holders};
 use super::state::State;
 use super::state_file::{StateFile, StateWatch};
 use super::{LocalStore, now, stop_request};
-use crate::model::{Claim, Detail, Grant, Holder, Loss, Refresh, Slot, StoreWarning};
+use crate::model::{Claim, Detail, Grant, Holder, Loss, PastRun, Refresh, Slot, StoreWarning};
 use crate::sys::file::HAS_INDEPENDENT_RECORD_LOCKS;
 use crate::sys::process_table;
 
@@ -30,6 +30,8 @@ pub struct Hold {
     /// Whether the user has been told that a second job may be running.
     has_warned: bool,
     watch: StateWatch,
+    /// The number of consecutive failed runs, once this run has recorded the loss of its slot.
+    series_length: Option<u32>,
 }
 
 /// What a holder finds at the path of its lock file.
@@ -56,6 +58,7 @@ impl Hold {
             after_crash,
             has_warned: false,
             watch: StateWatch::default(),
+            series_length: None,
         }
     }
 
@@ -73,6 +76,10 @@ impl Hold {
 
     pub fn file(&self) -> &Arc<File> {
         &self.file
+    }
+
+    pub fn series_length(&self) -> Option<u32> {
+        self.series_length
     }
 
     /// Checks whether the run still holds its slot, and whether it has been asked to stop. If the
@@ -128,8 +135,14 @@ impl Hold {
 
         // The job has to be stopped now, so don't wait long for the state file.
         let timeout = timeout.min(TIME_TO_RECORD_LOSS);
-        let record_loss = |state: &mut State| state.record_loss(&self.slot, now());
-        let _ = store.edit(&claim.name, timeout, record_loss);
+        let Ok((files, mut state_file)) = store.open(&claim.name, timeout) else {
+            return;
+        };
+
+        state_file.state_mut().record_loss(&self.slot, now());
+        if let Ok(state) = store.commit(&files, state_file) {
+            self.series_length = state.ended.last().map(PastRun::series_length);
+        }
     }
 
     /// Makes sure that the run has locked the file that is now at the slot's path, if it may.
@@ -142,7 +155,7 @@ impl Hold {
             AtPath::Nothing if self.lock_new_file(files)? => return Ok(LockFile::Retaken),
             AtPath::Nothing | AtPath::OtherFile => {}
         }
-        if self.is_freed(files)? {
+        if files.is_freed(self.slot.slot, &self.file)? {
             return Ok(LockFile::Lost);
         }
 
@@ -244,9 +257,13 @@ impl Hold {
         }
     }
 
-    /// Whether someone has freed the slot by force.
-    pub fn is_freed(&self, files: &LockFiles) -> Result<bool> {
-        files.is_freed(self.slot.slot, &self.file)
+    /// Whether the slot was freed by force, or given to another run.
+    pub fn is_lost(&self, files: &LockFiles) -> Result<bool> {
+        match find_at_path(&files.slot_path(self.slot.slot), &self.file)? {
+            AtPath::SameFile => Ok(false),
+            AtPath::Nothing => Ok(self.was_superseded(files)),
+            AtPath::OtherFile => files.is_freed(self.slot.slot, &self.file),
+        }
     }
 
     /// Determines whether the lost slot was merely freed, or has been taken over by a new holder.

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use nix::sys::signal::Signal::SIGKILL;
 use serde_json::Value;
-use tasklock::model::Refresh;
+use tasklock::model::{Refresh, Release, ReleaseReason};
 
 use super::queue::{at, with_slots};
 use super::{expect_free, expect_held, subcommand, url};
@@ -306,16 +306,40 @@ fn a_waiter_stays_out_if_flock_has_recreated_the_file_of_an_unrecorded_holder() 
 }
 
 #[test]
-fn a_run_that_has_lost_its_lock_to_a_new_file_is_not_reported_as_crashed() {
-    let locks = Scratch::new();
-    let holder = Job::start(job(&locks, ""));
-    fs::rename(locks.write("new", ""), locks.file("job.lock")).unwrap();
-    holder.end().expect_code(79);
+fn a_run_that_has_lost_its_lock_to_a_new_file_is_reported_once() {
+    // The run notices the loss either at its next check, or when it releases the lock.
+    for end in [Job::end, Job::finish] {
+        let locks = Scratch::new();
+        let hook = format!("echo $TASKLOCK_EVENT >>{}", locks.file("sent").display());
+        let notifying = |options| job(&locks, options).env("TASKLOCK_NOTIFY", &hook);
 
-    job(&locks, "true").run().expect_code(0).expect_silent();
-    subcommand(&locks, "history job")
-        .run()
-        .expect_in_stdout("lost the lock");
+        let holder = Job::start(notifying(""));
+        fs::rename(locks.write("new", ""), locks.file("job.lock")).unwrap();
+        end(holder).expect_code(79);
+
+        notifying("true").run().expect_code(0).expect_silent();
+        assert_eq!(locks.read("sent"), "failed\n");
+        subcommand(&locks, "history job")
+            .run()
+            .expect_in_stdout("lost the lock");
+    }
+}
+
+#[test]
+fn a_release_after_a_forced_stop_spares_the_new_holder_whose_lock_file_is_missing() {
+    let locks = Scratch::new();
+    let [mut freed, mut holder] = ["freed", "holder"].map(|who| Run::new(&at(&locks), who));
+    freed.acquire();
+    let name = freed.claim.name.to_string();
+    let force = subcommand(&locks, &format!("stop --force --yes {name}")).run();
+    force.expect_code(0);
+    holder.acquire();
+    fs::remove_file(locks.file(&format!("{name}.lock"))).unwrap();
+
+    let reply = freed.release(ReleaseReason::Cancelled);
+
+    assert!(matches!(reply, Release::Lost(_)), "{reply:?}");
+    expect_held(&locks, &name, "is held by holder");
 }
 
 #[test]
