@@ -111,8 +111,6 @@ pub(super) fn after_run(
 
     let claim = &run.plan.claim;
     let status = read_status_if_needed(run, &incidents, hook, settings);
-
-    // A run that has recorded its own loss has no `status`, so that loss isn't mistaken for a forced stop.
     if let Some(status) = &status {
         incidents.retain(|incident| !incident.is_forced_stop(&claim.holder.id, status));
     }

@@ -69,13 +69,12 @@ impl LocalStore {
     }
 
     /// Saves and unlocks the state file, and then wakes the waiters that may be able to start now.
-    /// Returns the saved state.
-    pub(super) fn commit(&self, files: &LockFiles, mut state_file: StateFile) -> Result<State> {
+    pub(super) fn commit(&self, files: &LockFiles, mut state_file: StateFile) -> Result<()> {
         let saved = self.save(&mut state_file);
 
         // Even if the state couldn't be saved, a lock file may have become free.
-        let state = Queue::read(files).save_and_wake(state_file);
-        saved.map(|()| state)
+        Queue::read(files).save_and_wake(state_file);
+        saved
     }
 
     pub(super) fn warn(&self, warning: StoreWarning) {
@@ -91,8 +90,7 @@ impl LocalStore {
     ) -> Result<()> {
         let (files, mut state_file) = self.open(name, timeout)?;
         change(state_file.state_mut());
-        self.commit(&files, state_file)?;
-        Ok(())
+        self.commit(&files, state_file)
     }
 }
 

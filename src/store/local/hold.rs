@@ -13,11 +13,13 @@ use super::reconcile::{read_state, reconcile_holders};
 use super::state::State;
 use super::state_file::{StateFile, StateWatch};
 use super::{LocalStore, now, stop_request};
-use crate::model::{Claim, Detail, Grant, Holder, Loss, PastRun, Refresh, Slot, StoreWarning};
+use crate::model::{Claim, Detail, Grant, Holder, Loss, Refresh, Slot, StoreWarning};
 use crate::sys::file::HAS_INDEPENDENT_RECORD_LOCKS;
 use crate::sys::process_table;
 
-const TIME_TO_RECORD_LOSS: Duration = Duration::from_millis(100);
+/// How long a run that has lost its slot waits for the state file, only to name the new holder. The job
+/// isn't stopped until then.
+const TIME_TO_EXPLAIN_LOSS: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub struct Hold {
@@ -30,8 +32,6 @@ pub struct Hold {
     /// Whether the user has been told that a second job may be running.
     has_warned: bool,
     watch: StateWatch,
-    /// The number of consecutive failed runs, once this run has recorded the loss of its slot.
-    series_length: Option<u32>,
 }
 
 /// What a holder finds at the path of its lock file.
@@ -58,7 +58,6 @@ impl Hold {
             after_crash,
             has_warned: false,
             watch: StateWatch::default(),
-            series_length: None,
         }
     }
 
@@ -78,10 +77,6 @@ impl Hold {
         &self.file
     }
 
-    pub fn series_length(&self) -> Option<u32> {
-        self.series_length
-    }
-
     /// Checks whether the run still holds its slot, and whether it has been asked to stop. If the
     /// slot's lock file or its record has vanished, this restores it.
     ///
@@ -98,7 +93,11 @@ impl Hold {
         let lock_file = self.keep_lock_file(files)?;
         match lock_file {
             LockFile::Lost => {
-                self.give_up(store, claim, timeout);
+                // The record stays, so that the next run reports a crash. Otherwise nobody would be told
+                // if tasklock were killed before it could call its hook.
+                self.mark = None;
+
+                let timeout = timeout.min(TIME_TO_EXPLAIN_LOSS);
                 let state = read_state(files, Detail::Summary, timeout).unwrap_or_default();
                 return Ok(Refresh::Lost(self.explain_loss(&state)));
             }
@@ -113,7 +112,7 @@ impl Hold {
                     .unwrap_or(None);
                 LockFiles::show_holder_alive(&self.file);
                 if let Some(rival) = rival {
-                    self.give_up(store, claim, timeout);
+                    self.mark = None;
                     return Ok(Refresh::Lost(Loss::TakenOver(rival)));
                 }
             }
@@ -125,23 +124,6 @@ impl Hold {
         match self.stop_requester(files, timeout)? {
             Some(requester) => Ok(Refresh::StopRequested(requester)),
             None => Ok(Refresh::Held),
-        }
-    }
-
-    /// Removes the mark and the record of a run that has lost its slot. The run reports the loss itself,
-    /// so the next run must not find the record and report a crash as well.
-    fn give_up(&mut self, store: &LocalStore, claim: &Claim, timeout: Duration) {
-        self.mark = None;
-
-        // The job has to be stopped now, so don't wait long for the state file.
-        let timeout = timeout.min(TIME_TO_RECORD_LOSS);
-        let Ok((files, mut state_file)) = store.open(&claim.name, timeout) else {
-            return;
-        };
-
-        state_file.state_mut().record_loss(&self.slot, now());
-        if let Ok(state) = store.commit(&files, state_file) {
-            self.series_length = state.ended.last().map(PastRun::series_length);
         }
     }
 

@@ -1,7 +1,7 @@
-//! Brings a holder's record up to date after a file was deleted or replaced.
+//! Puts back the record of a holder after the state file has lost it.
 
 use super::State;
-use crate::model::{RunOutcome, Slot, SlotState};
+use crate::model::{Slot, SlotState};
 
 impl State {
     /// Whether the state still says that the run holds the slot that it was `granted`.
@@ -28,14 +28,6 @@ impl State {
             .take_if(|crashed| crashed.token == granted.token);
         if self.limit == 0 {
             self.limit = granted.slots;
-        }
-    }
-
-    /// Moves the run to the history as having lost the slot that it was `granted`, unless `stop --force` or
-    /// another run has already removed its record.
-    pub fn record_loss(&mut self, granted: &Slot, now: u64) {
-        if self.has_record_of(granted, now) {
-            self.append_to_history(granted.slot, RunOutcome::Lost, now);
         }
     }
 

@@ -305,24 +305,56 @@ fn a_waiter_stays_out_if_flock_has_recreated_the_file_of_an_unrecorded_holder() 
     thaw(holder.running.pid());
 }
 
+fn replace_lock_file(locks: &Scratch) {
+    fs::rename(locks.write("new", ""), locks.file("job.lock")).unwrap();
+}
+
+/// A run with a hook that appends each event to the file `sent`.
+fn notifying(locks: &Scratch, options: &str) -> Tasklock {
+    let hook = format!("echo $TASKLOCK_EVENT >>{}", locks.file("sent").display());
+    job(locks, options).env("TASKLOCK_NOTIFY", hook)
+}
+
 #[test]
-fn a_run_that_has_lost_its_lock_to_a_new_file_is_reported_once() {
+fn a_run_whose_lock_file_is_replaced_calls_its_hook_and_uses_up_an_attempt() {
     // The run notices the loss either at its next check, or when it releases the lock.
     for end in [Job::end, Job::finish] {
         let locks = Scratch::new();
-        let hook = format!("echo $TASKLOCK_EVENT >>{}", locks.file("sent").display());
-        let notifying = |options| job(&locks, options).env("TASKLOCK_NOTIFY", &hook);
-
-        let holder = Job::start(notifying(""));
-        fs::rename(locks.write("new", ""), locks.file("job.lock")).unwrap();
+        let once = "--once-per 1000d --once-attempts 1";
+        let holder = Job::start(notifying(&locks, once));
+        replace_lock_file(&locks);
         end(holder).expect_code(79);
-
-        notifying("true").run().expect_code(0).expect_silent();
         assert_eq!(locks.read("sent"), "failed\n");
-        subcommand(&locks, "history job")
-            .run()
-            .expect_in_stdout("lost the lock");
+
+        let next = notifying(&locks, once).args(["echo", "ran"]).run();
+        next.expect_exact_stdout("");
+        assert_eq!(locks.read("sent"), "failed\ncrashed\n");
     }
+}
+
+#[test]
+fn a_run_that_is_killed_after_losing_its_lock_file_is_reported_by_the_next_run() {
+    let locks = Scratch::new();
+    let holder = Job::start(notifying(&locks, "--on-lost continue"));
+    replace_lock_file(&locks);
+    wait_until(|| holder.running.stderr().contains("lost \"job\""));
+    holder.running.signal(SIGKILL);
+    holder.finish();
+
+    notifying(&locks, "true").run().expect_code(0);
+    assert_eq!(locks.read("sent"), "crashed\n");
+}
+
+#[test]
+fn a_locked_state_file_does_not_keep_a_job_running_after_its_lock_is_lost() {
+    let locks = Scratch::new();
+    let holder = Job::start(job(&locks, "--store-timeout 10m --ttl 1h"));
+    let state_file = File::open(locks.file("job.tasklock")).unwrap();
+    state_file.lock().unwrap();
+
+    replace_lock_file(&locks);
+
+    holder.end().expect_code(79);
 }
 
 #[test]
