@@ -17,8 +17,8 @@ use crate::model::{Claim, Detail, Grant, Holder, Loss, Refresh, Slot, StoreWarni
 use crate::sys::file::HAS_INDEPENDENT_RECORD_LOCKS;
 use crate::sys::process_table;
 
-/// How long a run that has lost its slot waits for the state file, only to name the new holder. The job
-/// isn't stopped until then.
+/// How long a run that has lost its slot waits for the state file, which it reads to name the new holder.
+/// The limit is short because the job keeps running in the meantime.
 const TIME_TO_EXPLAIN_LOSS: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
@@ -93,8 +93,9 @@ impl Hold {
         let lock_file = self.keep_lock_file(files)?;
         match lock_file {
             LockFile::Lost => {
-                // The record stays, so that the next run reports a crash. Otherwise nobody would be told
-                // if tasklock were killed before it could call its hook.
+                // Remove the mark, which would keep other runs out. Leave the slot's record, so that the
+                // next run reports a crash. Otherwise nobody would be told if tasklock were killed before
+                // it could call its hook.
                 self.mark = None;
 
                 let timeout = timeout.min(TIME_TO_EXPLAIN_LOSS);
