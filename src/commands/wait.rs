@@ -50,7 +50,7 @@ pub fn until_stopped(
             })?;
         }
 
-        if watch.is_over(client, &lock, |slot| has_same_holder(slot, before))? {
+        if watch.is_over(client, &lock, |slot| may_have_same_holder(slot, before))? {
             return Ok(lock);
         }
         thread::sleep(POLL_INTERVAL);
@@ -69,7 +69,8 @@ pub fn until_released_and_unreserved(
 ) -> Result<Status> {
     let pipelines: Vec<&str> = before.held().filter_map(pipeline_of).collect();
     let is_awaited = |slot: &Slot| {
-        has_same_holder(slot, before) || pipeline_of(slot).is_some_and(|id| pipelines.contains(&id))
+        may_have_same_holder(slot, before)
+            || pipeline_of(slot).is_some_and(|id| pipelines.contains(&id))
     };
 
     let mut watch = Watch::new(name, before, deadline, reminder);
@@ -87,6 +88,18 @@ fn has_same_holder(slot: &Slot, before: &Status) -> bool {
     before
         .running()
         .any(|earlier| earlier.holder.id == slot.holder.id)
+}
+
+/// Like [`has_same_holder`], but also true if the state file has lost the holder's record.
+///
+/// Fencing tokens only increase, so a lower token means that the record was lost. The lock file is
+/// still locked, and the holder writes its record again at its next check. A run with a lease is
+/// followed by [`Watch`] instead, because a store that forgets a lease shows the slot as free.
+fn may_have_same_holder(slot: &Slot, before: &Status) -> bool {
+    let is_record_lost = before.running().any(|earlier| {
+        earlier.ttl.is_none() && earlier.slot == slot.slot && earlier.fence > slot.fence
+    });
+    is_record_lost || has_same_holder(slot, before)
 }
 
 /// The ID of the pipeline that has reserved `slot`, or that is running a step in it.

@@ -272,6 +272,25 @@ fn check_waits_for_the_holder_to_restore_a_deleted_state_file() {
 }
 
 #[test]
+fn stop_and_pause_keep_waiting_for_a_holder_whose_record_is_deleted() {
+    for (args, first_message) in [
+        ("stop --wait 3s job", "waiting until"),
+        ("pause --wait 3s job 1h", "ignore pauses"),
+    ] {
+        let locks = Scratch::new();
+        let holder = Job::start(job(&locks, ""));
+        freeze(holder.running.pid());
+        let mut waiting = subcommand(&locks, args).start();
+        waiting.wait_for_stderr(first_message);
+
+        fs::remove_file(locks.file("job.tasklock")).unwrap();
+
+        waiting.wait().expect_code(75).expect_in_stderr("is still");
+        thaw(holder.running.pid());
+    }
+}
+
+#[test]
 fn a_waiter_lets_every_holder_of_a_semaphore_restore_its_files() {
     let locks = Scratch::new();
     let [mut quick, mut slow, mut waiter] =
