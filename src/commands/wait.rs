@@ -90,16 +90,26 @@ fn has_same_holder(slot: &Slot, before: &Status) -> bool {
         .any(|earlier| earlier.holder.id == slot.holder.id)
 }
 
-/// Like [`has_same_holder`], but also true if the state file has lost the holder's record.
-///
-/// Fencing tokens only increase, so a lower token means that the record was lost. The lock file is
-/// still locked, and the holder writes its record again at its next check. A run with a lease is
-/// followed by [`Watch`] instead, because a store that forgets a lease shows the slot as free.
+/// Like [`has_same_holder`], but allows for a state file that has lost the holder's record, either
+/// before the snapshot or since. Until the holder restores that record, the slot seems to be held by
+/// another program or by an earlier run.
 fn may_have_same_holder(slot: &Slot, before: &Status) -> bool {
-    let is_record_lost = before.running().any(|earlier| {
-        earlier.ttl.is_none() && earlier.slot == slot.slot && earlier.fence > slot.fence
-    });
-    is_record_lost || has_same_holder(slot, before)
+    if has_same_holder(slot, before) {
+        return true;
+    }
+
+    // Only leases have a TTL, and `Watch` deals with a lease that Redis has forgotten.
+    let earlier = before.running().find(|earlier| earlier.slot == slot.slot);
+    let Some(earlier) = earlier.filter(|earlier| earlier.ttl.is_none()) else {
+        return false;
+    };
+
+    match earlier.run() {
+        // A slot's fencing token only increases, so a lower one means that the record was lost.
+        Some(_) => slot.fence < earlier.fence,
+        // The snapshot didn't name the holder, so it may be any run that had the slot by then.
+        None => slot.run().is_some() && slot.since <= before.now,
+    }
 }
 
 /// The ID of the pipeline that has reserved `slot`, or that is running a step in it.

@@ -291,6 +291,21 @@ fn stop_and_pause_keep_waiting_for_a_holder_whose_record_is_deleted() {
 }
 
 #[test]
+fn pause_keeps_waiting_for_a_holder_that_restores_its_record() {
+    let locks = Scratch::new();
+    let holder = Job::start(job(&locks, ""));
+    freeze(holder.running.pid());
+    fs::remove_file(locks.file("job.tasklock")).unwrap();
+    let mut pause = subcommand(&locks, "pause --wait 3s job 1h").start();
+    pause.wait_for_stderr("ignore pauses");
+
+    thaw(holder.running.pid());
+
+    pause.wait().expect_code(75).expect_in_stderr("is still");
+    holder.succeed();
+}
+
+#[test]
 fn a_waiter_lets_every_holder_of_a_semaphore_restore_its_files() {
     let locks = Scratch::new();
     let [mut quick, mut slow, mut waiter] =
