@@ -98,7 +98,7 @@ fn may_have_same_holder(slot: &Slot, before: &Status) -> bool {
         return true;
     }
 
-    // Only leases have a TTL, and `Watch` deals with a lease that Redis has forgotten.
+    // Leave out runs in Redis, which have a TTL, because `Watch` notices if Redis forgets them.
     let earlier = before.running().find(|earlier| earlier.slot == slot.slot);
     let Some(earlier) = earlier.filter(|earlier| earlier.ttl.is_none()) else {
         return false;
