@@ -559,12 +559,15 @@ fn a_step_that_stops_itself_only_after_fg_is_resumed() {
 fn a_daemon_is_resumed_even_if_the_run_is_over_by_then() {
     let bench = Bench::new();
     let script = "setsid -f sh -c 'echo $$ > pid; exec sleep 1000'
-        echo $$ > main; sleep 1000 & exit 124";
+        sleep 1000 & exit 124";
     bench.scratch.write("script", script);
     let mut terminal = bash(&bench);
-    terminal.type_line(&format!("{}kill-after 5s sh script", bench.words()));
+    terminal.type_line(&format!("{}kill-after 5s -v sh script", bench.words()));
     let daemon = bench.child();
-    process::wait_for_end(bench.scratch.wait_for_pid("main"));
+
+    // Wait until tasklock knows that the command has exited. Before that, tasklock would assume that
+    // the command has ignored Ctrl-Z, and keep running.
+    terminal.wait_for("stays locked for up to");
 
     terminal.type_keys("\x1a");
     assert!(terminal.wait_for_prompt().contains("Stopped"));
