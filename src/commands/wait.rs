@@ -11,6 +11,7 @@ use anyhow::{Result, bail};
 use tracing::warn;
 
 use crate::commands::Client;
+use crate::model::duration::millis;
 use crate::model::limits::HISTORY_MAX;
 use crate::model::{Detail, Failure, FailureKind, Holder, LockName, Slot, SlotState, Status};
 use crate::output::describe;
@@ -87,7 +88,15 @@ pub fn until_released_and_unreserved(
 fn has_same_holder(slot: &Slot, before: &Status) -> bool {
     before
         .running()
-        .any(|earlier| earlier.holder.id == slot.holder.id)
+        .any(|earlier| is_same_holder(earlier, slot))
+}
+
+/// Whether two records describe the same holder. A script that repeats `acquire --token` gets a new
+/// ID, but keeps its slot and its fencing token.
+fn is_same_holder(earlier: &Slot, later: &Slot) -> bool {
+    let are_runs = earlier.holder.is_run() && later.holder.is_run();
+    let is_same_grant = are_runs && earlier.slot == later.slot && earlier.fence == later.fence;
+    is_same_grant || earlier.holder.id == later.holder.id
 }
 
 /// Like [`has_same_holder`], but allows for a state file that has lost the holder's record, either
@@ -164,18 +173,18 @@ impl<'a> Watch<'a> {
             .filter_map(AwaitedRun::new)
             .collect();
         for mut run in self.runs.drain(..) {
-            // Only a store that has gone back to a snapshot shortens the lease of a running job.
+            // Only a store that has gone back to a snapshot forgets a renewal.
             let listed = runs
                 .iter()
-                .position(|other| other.slot.holder.id == run.slot.holder.id);
+                .find(|other| is_same_holder(&run.slot, &other.slot));
             let is_forgotten = match listed {
-                Some(index) => runs[index].slot.ends < run.slot.ends,
+                Some(listed) => listed.renewed_at() < run.renewed_at(),
                 None => !run.has_ended(lock, name, client)?,
             };
 
             if is_forgotten && Tick::now() < *run.forgotten_at.get_or_insert(Tick::now()) + run.ttl
             {
-                runs.retain(|other| other.slot.holder.id != run.slot.holder.id);
+                runs.retain(|other| !is_same_holder(&run.slot, &other.slot));
                 runs.push(run);
             }
         }
@@ -220,6 +229,11 @@ impl AwaitedRun {
         })
     }
 
+    /// When the lease was granted or last renewed, by the store's clock.
+    fn renewed_at(&self) -> u64 {
+        self.slot.ends.saturating_sub(millis(self.ttl))
+    }
+
     /// Whether the store knows that the run has released its slot or has crashed.
     fn has_ended(&self, lock: &Status, name: &LockName, client: &mut Client) -> Result<bool> {
         let fence = self.slot.fence;
@@ -240,7 +254,15 @@ impl AwaitedRun {
         let full =
             client.retry(|store, timeout| store.admin().status(name, Detail::Full, timeout))?;
         let is_recorded = full.runs.iter().any(|run| run.fence == fence);
-        Ok(is_recorded || full.runs.len() >= HISTORY_MAX)
+
+        // Newer runs may have pushed this run out of a full history, but they would have pushed out
+        // the older runs first. A crashed run has no duration, so we can't tell whether it is older.
+        let has_older_run = full
+            .runs
+            .iter()
+            .any(|run| run.duration_ms.is_some() && run.ended() < self.slot.since);
+        let is_pushed_out = full.runs.len() >= HISTORY_MAX && !has_older_run;
+        Ok(is_recorded || is_pushed_out)
     }
 }
 

@@ -5,3 +5,4 @@ mod doctor;
 mod hold;
 mod looking;
 mod stats;
+mod wait;

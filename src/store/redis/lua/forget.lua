@@ -1,4 +1,4 @@
--- Deletes an unused lock's records. An active pause and recently issued fencing tokens are kept.
+-- Deletes an unused lock's records. An active pause is kept, and so are the fencing tokens for a short time.
 --
 -- Keys: lock, state, queue, waiters (see lib/request.lua), and then the two keys of output.lua
 --
@@ -18,17 +18,17 @@
 --- @include "lib/lock"
 --- @include "lib/queue"
 
---- Writes the pause and the recent fencing tokens back to the deleted state hash, and sets the hash to
+--- Writes the pause and the fencing tokens back to the deleted state hash, and sets the hash to
 --- expire once they no longer matter.
 local function restore_essentials(keys, slots, pause, now)
   local fields_and_values = {}
-  local needed_until = 0
+  local needed_until = now
 
-  -- Fencing tokens must keep increasing. New tokens are based on the current time in microseconds, so they
-  -- normally exceed the old ones anyway. Keep only recent tokens, in case the clock is set back.
+  -- New fencing tokens are based on the current time in microseconds, and must exceed the old tokens even if
+  -- the clock is set back. Besides, `stop` and `pause --wait` take a missing token to mean a data loss.
   for _, slot in ipairs(slots) do
     local granted_at = tonumber(slot.fence) / 1000
-    if granted_at > now - CLOCKS_DIFFER_MAX then
+    if granted_at > 0 then
       table.insert(fields_and_values, slot.slot)
       table.insert(fields_and_values, '{"slot":' .. slot.slot .. ',"fence":"' .. slot.fence .. '","ends":0}')
       needed_until = math.max(needed_until, granted_at)
