@@ -21,7 +21,10 @@ pub const EXIT_CODES: [(Code, &str); 13] = [
         "`tasklock doctor` or a monitoring check with `tasklock status` found a problem, or \
          `tasklock logs` found no saved output.",
     ),
-    (Code::Usage, "The command line is invalid."),
+    (
+        Code::Usage,
+        "The command line is invalid, or a nested run requested a lock that its own job holds.",
+    ),
     (
         Code::Unavailable,
         "The store is unreachable or can't serve requests. The command wasn't started.",
@@ -49,9 +52,9 @@ pub const EXIT_CODES: [(Code, &str); 13] = [
     (
         Code::Lost,
         "The lock was lost while the command was running, or someone stopped the job with \
-         `tasklock stop`. This code can also mean that the command wasn't started, because a run \
-         with a higher --sequence number has had the lock, or because another run has held it \
-         since the previous step of a pipeline (--step-of).",
+         `tasklock stop` or `--replace running`. This code can also mean that the command wasn't \
+         started, because a run with a higher --sequence number has had the lock, or because \
+         another run has held it since the previous step of a pipeline (--step-of).",
     ),
     (
         Code::Timeout,

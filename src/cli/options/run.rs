@@ -125,10 +125,10 @@ options! {
         /// Skip if the job has succeeded in this period
         ///
         /// Set DUR to the interval at which the job is scheduled, such as 1h for an hourly job. The
-        /// run is skipped if an earlier run with --once-per succeeded, and that run started less
-        /// than half of DUR ago. tasklock uses half the interval so that a run that starts late
-        /// doesn't cause the next scheduled run to be skipped. After two failures in the same
-        /// period, further runs are skipped too.
+        /// run is skipped if an earlier run with --once-per or --once-since succeeded, and that run
+        /// started less than half of DUR ago. tasklock uses half the interval so that a run that
+        /// starts late doesn't cause the next scheduled run to be skipped. After two failures in
+        /// the same period, further runs are skipped too.
         ///
         /// Pass `--once-per 0` to force a manual run when a configuration file sets `once-per` or
         /// `once-since`.
@@ -140,9 +140,9 @@ options! {
         ///
         /// Use this option for work that is identified by a value, such as a date or a release
         /// number. The run is skipped if the last successful run with --once-key used the same KEY.
-        /// Only that latest key is remembered, and it never expires. A run with --replace or
-        /// --sequence erases a different key as soon as it gets the lock, even if that run then
-        /// fails. A key is 1 to 200 characters long.
+        /// Only that latest key is remembered, and it never expires. A run that combines another
+        /// KEY with --replace or --sequence erases the remembered key as soon as it gets the lock,
+        /// even if that run then fails. A key is 1 to 200 characters long.
         #[option(ONCE_KEY = "once-key", parser = values::once_key,
             value_name = "KEY", kind = Identifier, files = OneLock)]
         pub once_key: Option<String>,
