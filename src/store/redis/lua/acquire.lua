@@ -97,7 +97,7 @@ local function is_repeated(request, lock, own)
   if not own then return false end
   if own.holder.id == request.holder.id then return true end
 
-  -- Another run can't use the token to get around a stop request, or to turn one slot into the whole lock.
+  -- Another run can't use the token to renew a slot after a stop request, or to turn it into the whole lock.
   return not own.stop and (request.slots > 1 or is_exclusive(own, lock.limit))
 end
 
@@ -365,9 +365,12 @@ end
 
 --- Grants `slot` again to the token that already holds it, and returns the result.
 local function repeat_grant(keys, request, lock, slot, now)
-  -- Don't report a crash twice. If another run acquired the slot with this token, that run was already
-  -- told.
-  if slot.holder.id ~= request.holder.id then slot.after_crash = nil end
+  if slot.holder.id ~= request.holder.id then
+    -- Another run acquired the slot with this token, so release.lua must not free it if this run gives up.
+    slot.is_inherited = true
+    -- That other run was already told of any crash.
+    slot.after_crash = nil
+  end
 
   slot.holder = request.holder
   slot.ttl = request.ttl

@@ -255,8 +255,8 @@ local function main()
     return finish(keys, now, 'released')
   end
 
-  -- Ignore a delayed request from a run that gave up, if another run now holds the slot with the same token.
-  if slot and not request.outcome and slot.holder.id ~= request.holder.id then
+  -- A run that gives up must not free a slot that a later or an earlier run has acquired with the same token.
+  if slot and not request.outcome and (slot.holder.id ~= request.holder.id or slot.is_inherited) then
     return finish(keys, now, 'released')
   end
 

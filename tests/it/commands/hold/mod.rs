@@ -178,6 +178,23 @@ fn a_token_can_be_tried_again_until_it_gets_the_lock() {
 }
 
 #[test]
+fn a_failed_acquire_frees_the_lock_only_if_the_token_did_not_hold_it_before() {
+    let server = Server::start();
+    let acquire = "acquire job --ttl 5m --token some-token";
+    let failing_acquire = format!("{acquire} --replicas 1");
+
+    run(&failing_acquire, &server).expect_code(69);
+    wait_until(|| run("status job", &server).code == Some(0));
+
+    run(acquire, &server).expect_code(0);
+    run(&failing_acquire, &server).expect_code(69);
+    run("check job --token some-token", &server).expect_code(0);
+
+    run("release job --token some-token", &server).expect_code(0);
+    run("status job", &server).expect_code(0);
+}
+
+#[test]
 fn only_a_token_that_has_held_the_lock_is_used_up() {
     let server = Server::start();
     // The second time, the lock is held by another token.
