@@ -23,7 +23,7 @@ pub const EXIT_CODES: [(Code, &str); 13] = [
     ),
     (
         Code::Usage,
-        "The command line is invalid, or a nested run requested a lock that its own job holds.",
+        "The command line is invalid, or a nested run requested a lock that an outer run holds.",
     ),
     (
         Code::Unavailable,

@@ -194,7 +194,9 @@ impl<'a> Watch<'a> {
             format!("is still {}; {}", describe::held(slot), self.reminder)
         } else if let Some(run) = self.runs.first() {
             let holder = describe::slot_holder(&run.slot);
-            format!("may still be in use by {holder}, because Redis has lost its data; try again")
+            format!(
+                "may still be in use by {holder}, because Redis may have lost its data; try again"
+            )
         } else {
             return Ok(true);
         };
