@@ -255,8 +255,11 @@ local function main()
     return finish(keys, now, 'released')
   end
 
+  local mark = keys.released and redis.call('GET', keys.released)
+
   -- A run that gives up must not free a slot that a later or an earlier run has acquired with the same token.
   if slot and not request.outcome and (slot.holder.id ~= request.holder.id or slot.is_inherited) then
+    if keys.released then bar_token(keys, request, mark, slot, false) end
     return finish(keys, now, 'released')
   end
 
@@ -270,7 +273,6 @@ local function main()
     request.is_neutral = false
   end
 
-  local mark = keys.released and redis.call('GET', keys.released)
   local is_repeated = not slot and mark == 'released'
 
   local occupied

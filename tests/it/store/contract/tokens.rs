@@ -10,6 +10,7 @@ use crate::support::store::{ASKED, FAILED, FORCED, Run, TRY, TTL};
 
 promises_of_redis! {
     a_late_cancellation_does_not_free_the_lock_of_the_next_run
+    a_late_request_is_refused_after_a_repeated_acquire_has_given_up
     a_token_finds_its_slot
     a_token_that_holds_nothing_learns_why
     a_longer_ttl_lasts_longer
@@ -44,6 +45,21 @@ fn a_late_cancellation_does_not_free_the_lock_of_the_next_run(at: &Location) {
     first.release(ReleaseReason::Cancelled);
     second.keep();
     second.end(RELEASED);
+}
+
+fn a_late_request_is_refused_after_a_repeated_acquire_has_given_up(at: &Location) {
+    let token = acquire(at, "a", TTL);
+
+    for was_granted in [true, false] {
+        let mut repeat = with_token(at, &token);
+        if was_granted {
+            repeat.acquire();
+        }
+        repeat.release(ReleaseReason::Cancelled);
+
+        assert_eq!(repeat.ask(TRY), Acquire::Refused);
+        with_token(at, &token).keep();
+    }
 }
 
 fn a_token_finds_its_slot(at: &Location) {
