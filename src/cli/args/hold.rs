@@ -49,6 +49,10 @@ pub struct AcquireArgs {
     /// token is 8 to 128 letters, digits, dots, underscores or hyphens. Keep it secret, because
     /// anyone who has it can release the lock. Don't reuse a token, because the store refuses it
     /// for up to an hour after the release.
+    ///
+    /// If T already holds the lock, `acquire` renews the lease with the new --ttl. Even a call that
+    /// fails may have done so, and it frees the lock only if it can't print the token. So if you
+    /// repeat `acquire`, call `tasklock release` at the end even after a failure.
     #[arg(long, value_name = "T")]
     pub token: Option<Token>,
 
