@@ -86,3 +86,16 @@ fn stop_returns_when_the_lease_of_a_killed_nested_run_has_expired() {
         stop",
     );
 }
+
+#[test]
+fn crashes_that_are_found_together_share_a_notification() {
+    assert_holds(
+        "on lock-files
+        run a --slots=3 --notify
+        run b --slots=2
+        kill b
+        crash a
+        run last --notify
+        succeed last",
+    );
+}

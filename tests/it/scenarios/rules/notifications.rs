@@ -234,6 +234,28 @@ fn names(report: &str, run: &Run) -> bool {
 fn may_have_been_reported(history: &History, run: &Run) -> bool {
     // A run that is skipped because the last attempt crashed doesn't say whose attempt that was.
     crash_reports(history).any(|report| names(report, run) || report.contains("no attempts left"))
+        || was_found_with_another_crash(history, run)
+}
+
+/// A run that finds crashes in several slots sends one notification, which names only one of them.
+fn was_found_with_another_crash(history: &History, run: &Run) -> bool {
+    let Some(crashed_in) = run.exit_round() else {
+        return false;
+    };
+
+    history
+        .others(run)
+        .filter(|finder| run.started_before(finder) && finder.start_round() >= Some(crashed_in))
+        .flat_map(|finder| &finder.notifications)
+        .filter_map(|sent| {
+            history
+                .others(run)
+                .find(|other| names(&sent.message, other))
+        })
+        .any(|named| {
+            let could_share_lock = !run.is_exclusive() || !named.is_exclusive();
+            could_share_lock && named.start_round().is_some_and(|start| start <= crashed_in)
+        })
 }
 
 /// Whether a run with a hook was cancelled before the rules could wait for that hook.
