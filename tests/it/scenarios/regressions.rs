@@ -99,3 +99,13 @@ fn crashes_that_are_found_together_share_a_notification() {
         succeed last",
     );
 }
+
+#[test]
+fn sequence_numbers_start_afresh_when_all_files_are_deleted() {
+    assert_holds(
+        "on lock-files
+        run b --sequence=3
+        delete-all-files
+        run d --wait --replace=running --sequence=2",
+    );
+}

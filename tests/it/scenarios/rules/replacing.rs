@@ -3,7 +3,7 @@
 use super::Verdict;
 use crate::scenarios::history::{History, LOSSES, Run};
 use crate::scenarios::status::Status;
-use crate::scenarios::step::Flag;
+use crate::scenarios::step::{Flag, Verb};
 
 pub(super) fn check(history: &History) -> Verdict {
     for victim in &history.runs {
@@ -52,7 +52,10 @@ fn reason_to_spare(history: &History, run: &Run, victim: &Run) -> Option<&'stati
     if victim.launched.round > run.launched.round && !is_in_older_pipeline {
         return Some("a run displaces a newer run");
     }
-    if run.sequence().is_some() && victim.sequence() > run.sequence() {
+    if run.sequence().is_some()
+        && victim.sequence() > run.sequence()
+        && !has_lost_sequence(history, victim)
+    {
         return Some("a run displaces a higher --sequence");
     }
     if run.replaces_holders() {
@@ -66,6 +69,15 @@ fn reason_to_spare(history: &History, run: &Run, victim: &Run) -> Option<&'stati
         |step: &Run| step.shares_pipeline_with(victim) && held_throughout(history, step, run);
     let is_current = history.runs.iter().any(has_lock);
     is_current.then_some("--replace waiting cuts into the current pipeline")
+}
+
+/// Whether the store may have lost the `--sequence` number of `holder` while its job was running. The
+/// numbers then start afresh (guarantee 8).
+fn has_lost_sequence(history: &History, holder: &Run) -> bool {
+    let until = holder.exit_round().unwrap_or(history.now.round);
+    holder.start_round().is_some_and(|since| {
+        history.happened(&[Verb::LoseData, Verb::DeleteAllFiles], since..=until)
+    })
 }
 
 /// Whether `holder` had the lock for the whole round in which `run` arrived.
