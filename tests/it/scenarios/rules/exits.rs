@@ -20,7 +20,12 @@ pub(super) fn check(history: &History) -> Verdict {
         let can_miss_holder = played.step.verb == Verb::Stop
             && history.was_affected_by(&deletions, played.began, played.began);
 
-        if *code != 0 && !(*code == 75 && (can_find_it_busy || can_miss_holder)) {
+        // A killed run's processes keep its lock file for a moment, and `stop` can't ask them to stop.
+        let has_met_killed_holder = messages.contains("that run was killed")
+            && history.happened(&[Verb::Kill, Verb::Crash], history.now.round..);
+
+        let may_be_busy = can_find_it_busy || can_miss_holder || has_met_killed_holder;
+        if *code != 0 && !(*code == 75 && may_be_busy) {
             broken!(
                 8,
                 "a subcommand fails",

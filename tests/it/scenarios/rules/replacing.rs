@@ -48,7 +48,9 @@ fn reason_to_spare(history: &History, run: &Run, victim: &Run) -> Option<&'stati
     }
     let is_older_step =
         |step: &Run| step.shares_pipeline_with(victim) && step.launched.round <= run.launched.round;
-    let is_in_older_pipeline = victim.job.is_some() && history.runs.iter().any(is_older_step);
+    // A holder can be stopped before its job has reported that it has started.
+    let had_lock = victim.job.is_some() || victim.lost.is_some();
+    let is_in_older_pipeline = had_lock && history.runs.iter().any(is_older_step);
     if victim.launched.round > run.launched.round && !is_in_older_pipeline {
         return Some("a run displaces a newer run");
     }
