@@ -18,7 +18,7 @@ use crate::output::tokens::Tokens;
 const RUN: &str = "run";
 
 /// clap's id for the trailing `PROGRAM [ARG]...`, which is the command to run under the lock.
-const COMMAND: &str = "command";
+const COMMAND: &str = super::RunArgs::ARGV;
 
 /// A command line, which may be invalid.
 ///

@@ -81,7 +81,7 @@ pub const SET_FOR_HOOK: [(&str, &str); 5] = [
 ];
 
 /// Standard environment variables that tasklock also reads, each with its description.
-pub const ALSO_READ: [(&str, &str); 8] = [
+pub const ALSO_READ: [(&str, &str); 9] = [
     (
         "HOME",
         "The directory that contains `.config/tasklock/config.toml`. If HOME isn't set, tasklock \
@@ -91,6 +91,7 @@ pub const ALSO_READ: [(&str, &str); 8] = [
         "PATH",
         "The directories in which tasklock searches for the command.",
     ),
+    ("SHELL", "The shell that runs the text of `-c`."),
     (
         "TZ, TZDIR",
         "The time zone for --once-since and for the times in messages, and the directory that \

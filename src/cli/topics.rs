@@ -62,8 +62,8 @@ pub const RUN: Topic = Topic {
          If another run already holds the lock, tasklock says who holds it, runs nothing, and \
          exits with 75. Locks are kept either in Redis or Valkey, where they apply to every host \
          that uses the same server, or in lock files on the local host.",
-        "COMMAND is executed directly, without a shell. To keep command lines short, you can put \
-         most options in a configuration file, either for all locks or for a single lock; see \
+        "COMMAND is executed directly, without a shell. For a job with pipes, redirections or `&&`, \
+         use `-c` instead. Most options can also be set in a configuration file; see \
          tasklock.toml(5).",
         "You can also write `tasklock run --name NAME COMMAND`, which means the same.",
     ],
@@ -71,6 +71,10 @@ pub const RUN: Topic = Topic {
         Example {
             purpose: "Run a backup, unless one is already running",
             command: "tasklock --name backup -- ./backup.sh",
+        },
+        Example {
+            purpose: "Run a whole pipeline under the lock",
+            command: "tasklock --name export -c './export.sh | gzip >export.gz'",
         },
         Example {
             purpose: "Wait up to ten minutes for the lock, and tell others why it is held",

@@ -38,6 +38,8 @@ pub enum UsageError {
     /// An extra operand that isn't shown, because it is probably a token.
     #[error("unknown argument: pass a token with --token")]
     StrayToken,
+    #[error("-c cannot be used with another command: put the whole job in one pair of quotes")]
+    TwoCommands,
     #[error("{operand}: an option must start with - or -- (this one has {character})")]
     TypographicDash { operand: String, character: String },
 }
@@ -96,6 +98,9 @@ impl UsageError {
         match error.kind() {
             ErrorKind::MissingRequiredArgument => missing(error, definition, args),
             ErrorKind::UnknownArgument => unknown(argument, definition),
+            ErrorKind::ArgumentConflict if bare_name(&argument) == "--command" => {
+                UsageError::TwoCommands
+            }
             _ => {
                 let name = bare_name(&argument);
                 let mut problem = problem(error);

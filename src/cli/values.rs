@@ -1,5 +1,6 @@
 //! Parsers for option values.
 
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -47,6 +48,8 @@ pub enum InvalidValue {
     PipelineId,
     #[error("a prefix must not be empty or contain control characters, \"{{\" or \"}}\"")]
     KeyPrefix,
+    #[error("there is nothing to run (is an environment variable unset?)")]
+    EmptyCommand,
 }
 
 /// The value of a `--wait` option.
@@ -165,6 +168,16 @@ pub(super) fn key_prefix(prefix: &str) -> Result<String, InvalidValue> {
 /// keep the job from running.
 pub(super) fn public_text() -> impl TypedValueParser<Value = String> {
     OsStringValueParser::new().map(|text| redact::hide_credentials(&text.to_string_lossy()))
+}
+
+/// Parses `-c`. A shell would accept blank text, and the job would count as a success.
+pub(super) fn shell_text() -> impl TypedValueParser<Value = OsString> {
+    OsStringValueParser::new().try_map(|text| {
+        if text.as_encoded_bytes().trim_ascii().is_empty() {
+            return Err(InvalidValue::EmptyCommand);
+        }
+        Ok(text)
+    })
 }
 
 pub(super) fn report_path() -> impl TypedValueParser<Value = PathBuf> {

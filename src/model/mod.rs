@@ -31,6 +31,7 @@ pub mod redact;
 mod replies;
 mod saved_output;
 mod sequence;
+pub mod shell;
 mod skips;
 mod slot;
 pub mod statistics;

@@ -5,14 +5,9 @@ use std::io;
 use std::path::PathBuf;
 
 use crate::model::duration::parse_duration;
-use crate::model::{Failure, FailureKind, printable, redact};
+use crate::model::{Failure, FailureKind, printable, redact, shell};
 use crate::pasted::describe;
 use crate::sys::spawn::{self, ExecError, search_path};
-
-/// Keywords and built-in commands, which only a shell can run.
-const SHELL_WORDS: [&str; 12] = [
-    ".", "cd", "eval", "exec", "export", "for", "if", "set", "source", "ulimit", "umask", "while",
-];
 
 /// Returns the file that a run would execute for `program`, without executing it.
 pub fn find_program(program: &OsStr) -> Result<PathBuf, Failure> {
@@ -45,8 +40,8 @@ pub(super) fn explain(program: &OsStr, error: ExecError) -> Failure {
         ExecError::Refused(_) => (FailureKind::CommandNotExecutable, None),
     };
     let system_reason = printable::io_error(&io::Error::from(error));
-    let reason = if SHELL_WORDS.contains(&&*typed) {
-        format!("it needs a shell: sh -c '{typed} …'")
+    let reason = if shell::is_shell_word(&typed) {
+        format!("it needs a shell: use -c '{typed} …'")
     } else {
         reason.unwrap_or(system_reason)
     };
@@ -75,10 +70,10 @@ fn why_not_found(program: &OsStr, shown: &str) -> Option<String> {
     // "./backup.sh --all".
     if let [first, _, ..] = shown.split_whitespace().collect::<Vec<_>>()[..] {
         // We normally suggest removing the quotes. If the command contains shell syntax, suggest
-        // `sh -c` instead, because anything after an unquoted `|` or `;` would run outside the
+        // `-c` instead, because anything after an unquoted `|` or `;` would run outside the
         // lock.
         return Some(if typed.contains(['|', '&', ';', '<', '>']) {
-            "no such file (it needs a shell: sh -c '…')".to_owned()
+            "no such file (it needs a shell: use -c '…')".to_owned()
         } else {
             format!("no such file (without the quotes, {first:?} is the command)")
         });

@@ -45,7 +45,7 @@ pub fn run(args: &RunArgs, settings: &Settings) -> Result<Exit> {
     log_verdict(&verdict, &plan.claim, done_by.as_ref());
 
     // Look for the command even if it wouldn't start now, because a later run will need it.
-    let program = process::find_program(&args.command[0])?;
+    let program = process::find_program(&args.argv()[0])?;
     let has_hook = args.options.output.hook().is_some();
     log_setup(&settings.location, &program, has_hook);
 

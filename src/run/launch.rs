@@ -21,7 +21,7 @@ const LAST_LINE_TIMEOUT: Duration = Duration::from_secs(1);
 pub fn prepare(session: &Session, args: &RunArgs) -> Launcher {
     let plan = session.plan();
     let program = Program {
-        args: args.command.clone(),
+        args: args.argv(),
         dies_with_parent: plan.command.on_lost == OnLost::Stop,
     };
 

@@ -97,11 +97,9 @@ pub fn command_policy(args: &ChildArgs) -> CommandPolicy {
 
 /// Builds the request for the lock, except for the fields that [`for_lock`] fills in.
 fn claim(args: &RunArgs) -> Result<Claim> {
-    // The argument parser requires a command, so `args.command` is never empty.
-    let program = &args.command[0];
     let holder = Holder {
         step_of: args.options.locking.step_of.clone(),
-        ..identity::holder(&args.options.wait, program)?
+        ..identity::holder(&args.options.wait, &args.shown_program())?
     };
 
     // `--keep` has a default value, but it only applies to the steps of a pipeline.

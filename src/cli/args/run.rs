@@ -1,11 +1,13 @@
 //! The arguments of a *run*, which executes a command under a lock: `tasklock --name NAME COMMAND`.
 
-use std::ffi::OsString;
+use std::env;
+use std::ffi::{OsStr, OsString};
+use std::path::Path;
 
 use clap::Args;
 
-use crate::cli::options::{NAME, RunOptions};
-use crate::model::LockName;
+use crate::cli::options::{COMMAND, NAME, RunOptions};
+use crate::model::{LockName, shell};
 
 /// The arguments for running a command under a lock.
 #[derive(Clone, Debug, Args)]
@@ -28,6 +30,43 @@ pub struct RunArgs {
     pub options: RunOptions,
 
     /// The command and its arguments, executed without a shell
-    #[arg(required = true, trailing_var_arg = true, hide = true)]
-    pub command: Vec<OsString>,
+    #[arg(id = RunArgs::ARGV, value_name = "COMMAND", trailing_var_arg = true, hide = true)]
+    #[arg(required_unless_present = COMMAND.key, conflicts_with = COMMAND.key)]
+    argv: Vec<OsString>,
+}
+
+impl RunArgs {
+    /// The clap id of the trailing `COMMAND [ARG]...`.
+    pub(in crate::cli) const ARGV: &str = "argv";
+
+    /// The program to execute, followed by its arguments. The list is never empty.
+    pub fn argv(&self) -> Vec<OsString> {
+        match self.shell_text() {
+            Some(text) => vec![user_shell(), "-c".into(), text.to_owned()],
+            None => self.argv.clone(),
+        }
+    }
+
+    /// The text of `-c`, which may contain secrets.
+    pub fn shell_text(&self) -> Option<&OsStr> {
+        self.options.launch.shell_text.as_deref()
+    }
+
+    /// The program that `status` and the history show for this run.
+    pub fn shown_program(&self) -> OsString {
+        let Some(text) = self.shell_text() else {
+            return self.argv[0].clone();
+        };
+        shell::first_program(&text.to_string_lossy()).map_or_else(user_shell, OsString::from)
+    }
+}
+
+/// The shell for `-c`. sudo and systemd set SHELL to the user's login shell, which for a service
+/// account is a program that refuses to run anything.
+fn user_shell() -> OsString {
+    let shell = env::var_os("SHELL").unwrap_or_default();
+    match Path::new(&shell).file_name() {
+        Some(name) if name != "nologin" && name != "false" => shell,
+        _ => "/bin/sh".into(),
+    }
 }

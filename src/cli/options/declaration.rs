@@ -112,6 +112,7 @@ pub struct RunOption {
     /// The lines of the option's doc comment.
     help: &'static [&'static str],
     short: Option<char>,
+    short_alias: Option<char>,
     value_name: Option<&'static str>,
     alternative_to: Option<&'static RunOption>,
     conflicts_with: Option<&'static RunOption>,
@@ -174,6 +175,7 @@ impl RunOption {
             names_settings_file: false,
             help: &[],
             short: None,
+            short_alias: None,
             value_name: None,
             alternative_to: None,
             conflicts_with: None,
@@ -188,6 +190,11 @@ impl RunOption {
 
     pub(in crate::cli) const fn short(mut self, letter: char) -> Self {
         self.short = Some(letter);
+        self
+    }
+
+    pub(in crate::cli) const fn short_alias(mut self, letter: char) -> Self {
+        self.short_alias = Some(letter);
         self
     }
 
@@ -299,6 +306,7 @@ impl RunOption {
         let mut arg = Arg::new(self.key)
             .long(self.key)
             .short(self.short)
+            .short_aliases(self.short_alias)
             .hide(self.is_hidden)
             .conflicts_with_all(self.conflicts_with.map(|other| other.key));
         if self.alternative_to != self.conflicts_with {

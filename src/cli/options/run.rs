@@ -34,7 +34,7 @@ options! {
         /// hosts wait longer after a crash. With the default ttl, a job survives any outage shorter
         /// than 30 seconds.
         #[option(TTL = "ttl", parser = values::at_least_a_second,
-            value_name = "DUR", default = "60s", files = Anywhere, environment, common)]
+            value_name = "DUR", default = "60s", files = Anywhere, environment)]
         pub ttl: Duration,
 
         /// Keep the lock between the steps of a pipeline
@@ -82,8 +82,14 @@ options! {
         /// The exit code is 0 if the command would start now, and 75 if the run would wait or be
         /// skipped. Errors have their usual exit codes. The option can only be given on the command
         /// line, so that a forgotten setting can't disable a job.
-        #[option(DRY_RUN = "dry-run", parser = values::boolean)]
+        #[option(DRY_RUN = "dry-run", parser = values::boolean, common)]
         pub dry_run: bool,
+
+        /// Accepted for compatibility with flock(1)
+        ///
+        /// This option, also spelled `-e`, changes nothing.
+        #[option(EXCLUSIVE = "exclusive", parser = values::boolean, short = 'x', short_alias = 'e')]
+        _exclusive: bool,
     }
 }
 
@@ -188,6 +194,15 @@ options! {
     /// The options that decide how the command is started.
     #[heading = "Command"]
     pub struct LaunchArgs {
+        /// Run TEXT in a shell, instead of COMMAND
+        ///
+        /// Put the whole job in quotes, as in `-c './dump | gzip >db.gz'`, so that its pipes,
+        /// redirections and `&&` happen under the lock. TEXT runs in `$SHELL`, or in `/bin/sh` if
+        /// SHELL is unset, empty, `nologin` or `false`.
+        #[option(COMMAND = "command", parser = values::shell_text(),
+            value_name = "TEXT", short = 'c', kind = ShellCommand, common)]
+        pub(in crate::cli) shell_text: Option<OsString>,
+
         /// Run the command in tasklock's own process group
         ///
         /// When there is no terminal, tasklock normally starts the command in a new process group.
@@ -255,7 +270,7 @@ options! {
         /// test message, run `tasklock --name notify-test -- false`.
         #[option(NOTIFY = "notify", parser = OsStringValueParser::new(),
             value_name = "COMMAND", kind = ShellCommand, files = Anywhere, environment,
-            writers = OnlyUserAndRoot)]
+            writers = OnlyUserAndRoot, common)]
         notify: Option<OsString>,
 
         /// Like --notify, but also report recoveries

@@ -97,7 +97,7 @@ options! {
         /// are skipped or have to wait. Text beyond 200 characters is cut off, and the credentials
         /// in a URL are hidden.
         #[option(REASON = "reason", parser = values::public_text(),
-            value_name = "TEXT", kind = Text, files = OneLock, common)]
+            value_name = "TEXT", kind = Text, files = OneLock)]
         pub reason: Option<String>,
 
         /// Name to show as the holder instead of user@host

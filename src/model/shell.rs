@@ -1,0 +1,56 @@
+//! The little that tasklock knows about shell syntax.
+
+/// Keywords and built-in commands, which only a shell can run.
+const SHELL_WORDS: [&str; 15] = [
+    ".", "case", "cd", "eval", "exec", "export", "for", "if", "set", "source", "trap", "ulimit",
+    "umask", "until", "while",
+];
+
+/// Whether `word` belongs to the shell's language, instead of naming a program.
+pub fn is_shell_word(word: &str) -> bool {
+    SHELL_WORDS.contains(&word)
+}
+
+/// Returns the first program in the shell command `text`, skipping assignments and `cd DIR &&`.
+///
+/// The result is shown to other users, so it must never be part of an argument or an assignment,
+/// which may be a password. Quotes, backslashes and substitutions make it hard to tell where a word
+/// ends, so this function returns `None` as soon as it meets one.
+pub fn first_program(text: &str) -> Option<&str> {
+    let words = text.split([' ', '\t', '\n']);
+    let words = Vec::from_iter(words.filter(|word| !word.is_empty()));
+
+    let mut remaining = words.as_slice();
+    loop {
+        remaining = match remaining {
+            ["cd", directory, "&&", rest @ ..] if is_plain_value(directory) => rest,
+            [word, rest @ ..] if is_plain_assignment(word) => rest,
+            _ => break,
+        };
+    }
+
+    let program = remaining.first()?.split([';', '|', '&']).next()?;
+    let is_plain = !program.is_empty() && program.chars().all(is_path_character);
+    (is_plain && !is_shell_word(program)).then_some(program)
+}
+
+fn is_plain_assignment(word: &str) -> bool {
+    let Some((name, value)) = word.split_once('=') else {
+        return false;
+    };
+
+    let is_name = name.starts_with(|c: char| !c.is_ascii_digit())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    is_name && is_plain_value(value)
+}
+
+/// Whether `value` certainly ends at the next space, as `$PATH:/opt/bin` does.
+fn is_plain_value(value: &str) -> bool {
+    value
+        .chars()
+        .all(|c| is_path_character(c) || "$:,=@".contains(c))
+}
+
+fn is_path_character(c: char) -> bool {
+    c.is_alphanumeric() || "/._-+~".contains(c)
+}
