@@ -14,9 +14,8 @@ use tasklock::model::Detail;
 use tasklock::store::LockAdmin;
 use tasklock::store::local::LocalStore;
 
-use crate::support::scratch::Scratch;
 use crate::support::store::{PREFIX, fake};
-use crate::support::tasklock::Tasklock;
+use crate::support::{Cmd, Scratch};
 
 /// A part of every password. It must not be printed.
 const SECRET: &str = "S3cr3t";
@@ -76,7 +75,7 @@ fn almost(words: &'static [&'static str]) -> impl Strategy<Value = String> {
 }
 
 /// A known exit code, and messages of one line each, without a password.
-fn expect_clean(run: Tasklock) -> Result<(), TestCaseError> {
+fn expect_clean(run: Cmd) -> Result<(), TestCaseError> {
     let finished = run.run();
     let known = [0, 1, 64, 69, 70, 75, 77, 78, 79, 124, 126, 127];
     prop_assert!(
@@ -173,7 +172,7 @@ proptest! {
     fn any_arguments_give_a_result_or_a_clear_message(words in arguments()) {
         let scratch = Scratch::new();
         // PATH is useless, so that a random word cannot start a dangerous program.
-        let run = Tasklock::new().args(words).directory(scratch.path()).env("PATH", "/nonexistent");
+        let run = Cmd::tasklock().args(words).directory(scratch.path()).env("PATH", "/nonexistent");
         let run = run.env("TASKLOCK_URL", format!("local:{}", scratch.path().display()));
         expect_clean(run.env("TASKLOCK_STORE_TIMEOUT", "50ms"))?;
     }
@@ -182,7 +181,7 @@ proptest! {
     fn any_configuration_file_gives_settings_or_a_clear_message(lines in vec(almost(CONFIG_LINES), 0..8)) {
         let scratch = Scratch::new();
         let file = scratch.write("config.toml", lines.join("\n"));
-        expect_clean(Tasklock::new().args(["config", "job", "--config"]).arg(file))?;
+        expect_clean(Cmd::tasklock().args(["config", "job", "--config"]).arg(file))?;
     }
 
     #[test]
@@ -243,7 +242,7 @@ proptest! {
                 let _ = stream.write_all(reply.as_bytes());
             }
         });
-        let run = Tasklock::named("a", &url).args(["--ttl", "1s", "--store-timeout", "20ms"]);
+        let run = Cmd::lock("a", &url).args(["--ttl", "1s", "--store-timeout", "20ms"]);
         expect_clean(run.args(["--", "true"]))?;
     }
 }

@@ -6,9 +6,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use crate::docs::file;
-use crate::support::running::Finished;
-use crate::support::scratch::Scratch;
-use crate::support::tasklock::Tasklock;
+use crate::support::{Cmd, Finished, Scratch};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 const TAG: &str = concat!("v", env!("CARGO_PKG_VERSION"));
@@ -112,9 +110,9 @@ impl Repository {
         self.scratch.program(name, format!("#!/bin/sh\n{script}\n"));
     }
 
-    fn script(&self, script: &str) -> Tasklock {
+    fn script(&self, script: &str) -> Cmd {
         let path = std::env::var("PATH").unwrap();
-        Tasklock::instead("bash")
+        Cmd::new("bash")
             .args(["-c", script])
             .env("PATH", format!("{}:{path}", self.scratch.path().display()))
             .directory(self.scratch.path())

@@ -1,10 +1,8 @@
 //! The commands that people guess, and the hints that they get along the way.
 
-use crate::support::job::Job;
 use crate::support::pty::Terminal;
-use crate::support::site::{TASKLOCK, refused};
-use crate::support::stores::{Host, on_both_stores};
-use crate::support::tasklock::Tasklock;
+use crate::support::site::refused;
+use crate::support::{Cmd, Host, Job, LockFiles, Redis, TASKLOCK, on_both_stores};
 
 #[test]
 fn run_ls_and_stop_work() {
@@ -18,13 +16,13 @@ fn run_ls_and_stop_work() {
         let listed = host.tasklock("ls --held").run();
         listed.expect_code(0).expect_in_stdout("job   held");
         host.tasklock("stop job").run().expect_code(0);
-        job.end().expect_code(79);
+        job.wait().expect_code(79);
     });
 }
 
 #[test]
 fn after_a_name_the_same_words_are_programs() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     for program in ["stop", "run", "ls", "stats"] {
         host.work.program(program, "#!/bin/sh\necho program");
         for start in ["", "run"] {
@@ -37,7 +35,7 @@ fn after_a_name_the_same_words_are_programs() {
 
 #[test]
 fn the_other_names_have_help_too() {
-    let help = |args: &str| Tasklock::new().args(args.split(' ')).run().stdout.clone();
+    let help = |args: &str| Cmd::tasklock().args(args.split(' ')).run().stdout.clone();
     assert_eq!(help("stop --help"), help("unlock --help"));
     assert_eq!(help("help ls"), help("list --help"));
     assert_eq!(help("run -h"), help("-h"));
@@ -45,7 +43,7 @@ fn the_other_names_have_help_too() {
 
 #[test]
 fn run_writes_its_report_after_a_usage_error() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     let run = host.tasklock("run --name job --report report --ttl soon true");
     run.run().expect_code(64);
     assert!(host.work.read("report").contains("\"success\":false"));
@@ -53,7 +51,7 @@ fn run_writes_its_report_after_a_usage_error() {
 
 #[test]
 fn a_wrong_guess_leads_to_the_right_command() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     for (args, fragment) in [
         ("kill import", "\"kill\" (did you mean tasklock stop?)"),
         ("cancel import", "(did you mean tasklock stop?)"),
@@ -109,7 +107,7 @@ fn releasing_the_lock_of_another_job_points_to_stop() {
 
 #[test]
 fn a_waiter_in_redis_shows_its_position() {
-    let host = Host::with_redis();
+    let host = Host::new(Redis);
     let _holder = Job::start(host.tasklock("--name job"));
     let waiter = || host.tasklock("--name job --wait 10m true");
 

@@ -1,9 +1,8 @@
 //! Options of builds before the first release, which scripts may still contain.
 
-use crate::support::job::Job;
 use crate::support::redis::Server;
-use crate::support::site::{Site, TASKLOCK};
-use crate::support::tasklock::Tasklock;
+use crate::support::site::Site;
+use crate::support::{Cmd, Job, TASKLOCK};
 
 #[test]
 fn old_options_and_keys_are_still_accepted() {
@@ -24,7 +23,7 @@ fn old_options_and_keys_are_still_accepted() {
         "{TASKLOCK} --name job --url {} --report fd:3 true 3>&1",
         site.url()
     );
-    let run = Tasklock::instead("sh").args(["-c", &script]).run();
+    let run = Cmd::new("sh").args(["-c", &script]).run();
     assert!(
         run.stdout
             .starts_with("{\"name\":\"job\",\"outcome\":\"ran\""),
@@ -38,7 +37,7 @@ fn old_options_and_keys_are_still_accepted() {
     let run = site.job().arg("--config").arg(file).arg("true").run();
     run.expect_code(0).expect_silent();
     assert!(run.stdout.contains("\"outcome\":\"ran\""), "{run}");
-    let shown = Tasklock::new().arg("config").url(&site.url()).run();
+    let shown = Cmd::tasklock().arg("config").url(&site.url()).run();
     assert!(!shown.stdout.contains("lost-exit-code"), "{shown}");
 }
 
@@ -47,13 +46,13 @@ fn old_options_keep_their_effect() {
     let site = Site::new();
     let lost = Job::start(site.job().args(["--lost-exit-code", "9"]));
     let ask = |words: &str| {
-        Tasklock::new()
+        Cmd::tasklock()
             .args(words.split(' '))
             .url(&site.url())
             .run()
     };
     ask("unlock --no-wait job").expect_code(0).expect_silent();
-    lost.end()
+    lost.wait()
         .expect_code(9)
         .expect_in_stderr("asked this run to stop");
     site.job().arg("true").run().expect_code(0);
@@ -65,7 +64,7 @@ fn old_options_keep_their_effect() {
 fn a_job_is_tried_as_often_as_once_attempts_says() {
     let (site, server) = (Site::new(), Server::start());
     for url in [site.url(), server.url()] {
-        let run = Tasklock::named("job", &url).args(["--once-per", "1h", "--once-attempts", "3"]);
+        let run = Cmd::lock("job", &url).args(["--once-per", "1h", "--once-attempts", "3"]);
         let codes = [(); 4].map(|()| run.clone().arg("false").run().code);
         assert_eq!(codes, [1, 1, 1, 75].map(Some), "{url}");
     }
@@ -74,7 +73,7 @@ fn a_job_is_tried_as_often_as_once_attempts_says() {
 #[test]
 fn only_the_last_of_several_urls_has_the_lock_and_this_is_reported() {
     let (site, server) = (Site::new(), Server::start());
-    let run = Tasklock::named("job", &server.url()).args(["-u", &site.url()]);
+    let run = Cmd::lock("job", &server.url()).args(["-u", &site.url()]);
     run.clone()
         .args(["-q", "true"])
         .run()

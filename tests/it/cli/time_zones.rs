@@ -6,11 +6,11 @@ use jiff::{SignedDuration, Timestamp, tz};
 use serde_json::Value;
 
 use crate::support::site::refused;
-use crate::support::stores::Host;
+use crate::support::{Host, LockFiles};
 
 #[test]
 fn a_zone_is_found_behind_a_symlinked_directory() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     std::fs::copy("/usr/share/zoneinfo/UTC", host.work.file("UTC")).unwrap();
     symlink("/usr/share/zoneinfo/Europe", host.work.file("Europe")).unwrap();
     let run = |name: &str, since: &str| {
@@ -39,7 +39,7 @@ fn a_pause_ends_within_the_hour_that_daylight_saving_time_repeats() {
     let (hour, minute) = (change.hour() + 1, change.minute());
     let zone = format!("STD0DST,{}/0,{day}/{hour}:{minute:02}", (day + 200) % 365);
 
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     let pause = host.tasklock(&format!("pause job {}", utc(30).strftime("%H:%M")));
     pause.env("TZ", zone).run().expect_code(0);
 

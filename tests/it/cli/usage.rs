@@ -3,9 +3,9 @@
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 
+use crate::support::Cmd;
 use crate::support::redis::Server;
 use crate::support::site::{Site, refused};
-use crate::support::tasklock::Tasklock;
 
 /// Words after `tasklock`, and what is said about them.
 const WRONG: &[(&str, &str)] = &[
@@ -210,7 +210,7 @@ const WRONG: &[(&str, &str)] = &[
 fn every_mistake_is_answered_with_what_would_be_right() {
     for (words, fragment) in WRONG {
         let words = words.split(' ').filter(|word| !word.is_empty());
-        refused(&Tasklock::new().args(words).run(), 64, fragment);
+        refused(&Cmd::tasklock().args(words).run(), 64, fragment);
     }
 }
 
@@ -219,13 +219,13 @@ fn a_name_and_a_command_may_begin_with_a_long_dash() {
     let site = Site::new();
     site.work
         .write("–run", "#!/bin/sh\necho \"$TASKLOCK_NAME\"");
-    let run = Tasklock::named("–x", &site.url()).directory(site.work.path());
+    let run = Cmd::lock("–x", &site.url()).directory(site.work.path());
     let run = run.args(["--", "sh", "–run"]).run();
     run.expect_code(0)
         .expect_exact_stdout("–x\n")
         .expect_silent();
     let status = |words: &[&str]| {
-        Tasklock::new()
+        Cmd::tasklock()
             .arg("status")
             .args(words.to_vec())
             .url(&site.url())
@@ -236,7 +236,7 @@ fn a_name_and_a_command_may_begin_with_a_long_dash() {
         64,
         "–x: an option must start with - or --",
     );
-    let status = Tasklock::new()
+    let status = Cmd::tasklock()
         .args(["status", "--url", &site.url(), "--", "–x"])
         .run();
     assert!(
@@ -255,7 +255,7 @@ fn a_long_value_is_cut() {
         ["--config", &long],
         ["--quiet", &option],
     ] {
-        let finished = Tasklock::new().arg("--name=x").args(words).arg("cmd").run();
+        let finished = Cmd::tasklock().arg("--name=x").args(words).arg("cmd").run();
         assert!(
             finished.stderr.contains(&long[..50]) && finished.stderr.len() < 300,
             "{finished}"
@@ -268,7 +268,7 @@ fn names_and_keys_have_up_to_200_characters() {
     let site = Site::new();
     let (longest, too_long) = ("ü".repeat(200), "ü".repeat(201));
     let run = |name: &str, key: &str| {
-        Tasklock::named(name, &site.url())
+        Cmd::lock(name, &site.url())
             .args(["--once-key", key, "echo", "ran"])
             .run()
     };
@@ -291,7 +291,7 @@ fn names_and_keys_have_up_to_200_characters() {
     run(&longest, &longest).expect_code(0).expect_silent();
     // Variables of a CI service that are not set.
     for id in ["", "-", &too_long] {
-        let step = Tasklock::named("x", &site.url()).args(["--step-of", id, "echo", "ran"]);
+        let step = Cmd::lock("x", &site.url()).args(["--step-of", id, "echo", "ran"]);
         refused(&step.run(), 64, "an ID must be 1 to 200 characters");
     }
 }
@@ -300,9 +300,8 @@ fn names_and_keys_have_up_to_200_characters() {
 fn a_ttl_without_room_to_stop_the_command_names_one_that_fits() {
     let server = Server::start();
     for (ttl, kill_after) in [("5s", "4s"), ("60s", "10m")] {
-        let run = |url: &str, ttl: &str| {
-            Tasklock::named("job", url).args(["--ttl", ttl, "-k", kill_after])
-        };
+        let run =
+            |url: &str, ttl: &str| Cmd::lock("job", url).args(["--ttl", ttl, "-k", kill_after]);
         let finished = run(&server.url(), ttl).arg("true").run();
         refused(&finished, 64, "is too short for a kill-after");
         let (_, rest) = finished
@@ -318,7 +317,7 @@ fn a_ttl_without_room_to_stop_the_command_names_one_that_fits() {
         // Lock files have no lease, however they are named.
         let site = Site::new();
         let file = site.work.write("url", site.url());
-        let by_file = Tasklock::new().args(["--name", "job", "--url-file", file.to_str().unwrap()]);
+        let by_file = Cmd::tasklock().args(["--name", "job", "--url-file", file.to_str().unwrap()]);
         for local in [
             run(&site.url(), ttl),
             run(&site.url().replace("local", "LOCAL"), ttl),
@@ -352,11 +351,11 @@ fn wrong_variables_are_refused_by_name() {
             fragment,
         );
     }
-    let url = Tasklock::new()
+    let url = Cmd::tasklock()
         .args(["--name", "x"])
         .env("TASKLOCK_URL", "http://:secret@h");
     site.refuses(url, 78, "TASKLOCK_URL: the store URL has no known scheme");
-    let both = Tasklock::new()
+    let both = Cmd::tasklock()
         .args(["--name", "x"])
         .env("TASKLOCK_URL", site.url());
     let both = both.env("TASKLOCK_URL_FILE", "/x");
@@ -371,13 +370,13 @@ fn wrong_variables_are_refused_by_name() {
 fn text_that_is_not_utf_8_is_refused_where_text_is_needed() {
     let site = Site::new();
     let not_utf8 = |before: &str| OsString::from_vec([before.as_bytes(), b"\xff"].concat());
-    let url = Tasklock::new()
+    let url = Cmd::tasklock()
         .args(["--name", "x"])
         .arg(not_utf8("--url=redis://:secret@h"));
     site.refuses(url, 64, "--url is not valid UTF-8");
     let variable = site.job().env("TASKLOCK_TTL", not_utf8("secret"));
     site.refuses(variable, 78, "TASKLOCK_TTL is not valid UTF-8");
-    let name = Tasklock::new()
+    let name = Cmd::tasklock()
         .arg("--name")
         .arg(not_utf8("secret"))
         .arg("true");
@@ -393,7 +392,7 @@ fn text_that_is_not_utf_8_is_refused_where_text_is_needed() {
         .arg("--reason")
         .arg(not_utf8("fix"));
     run.arg("true").run().expect_code(0).expect_silent();
-    let history = Tasklock::new()
+    let history = Cmd::tasklock()
         .args(["history", "--json", "job"])
         .url(&site.url())
         .run();
@@ -415,7 +414,7 @@ fn text_that_is_not_utf_8_is_refused_where_text_is_needed() {
 #[test]
 fn a_url_file_that_contains_no_url_is_refused() {
     let site = Site::new();
-    let job = |file: &str| Tasklock::new().args(["--name", "x", "--url-file", file]);
+    let job = |file: &str| Cmd::tasklock().args(["--name", "x", "--url-file", file]);
     let empty = site.work.write("empty", " \n");
     site.refuses(job(empty.to_str().unwrap()), 78, "--url-file: ");
     site.refuses(

@@ -1,7 +1,7 @@
 //! What is different for a person at a terminal.
 
+use crate::support::Cmd;
 use crate::support::site::Site;
-use crate::support::tasklock::Tasklock;
 
 #[test]
 fn quiet_in_a_file_does_not_hide_a_skip_from_a_person() {
@@ -29,7 +29,7 @@ fn quiet_in_a_file_does_not_hide_a_skip_from_a_person() {
 #[test]
 fn man_opens_the_manual_at_a_terminal_and_prints_roff_elsewhere() {
     let site = Site::new();
-    let man = || Tasklock::new().env("PATH", site.work.path()).arg("man");
+    let man = || Cmd::tasklock().env("PATH", site.work.path()).arg("man");
 
     let mut without_viewer = man().on_terminal();
     without_viewer.wait_for("use tasklock --help");

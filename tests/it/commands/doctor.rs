@@ -12,16 +12,13 @@ use crate::support::cluster::{self, Cluster};
 use crate::support::proxy::Proxy;
 use crate::support::redis::{Builder, Server};
 use crate::support::rights::needs;
-use crate::support::running::Finished;
-use crate::support::scratch::Scratch;
 use crate::support::script::REFRESH;
 use crate::support::sentinel::{Fake, Watched, url_of};
-use crate::support::tasklock::Tasklock;
 use crate::support::tls::Certificates;
-use crate::support::wait_until;
+use crate::support::{Cmd, Finished, Scratch, wait_until};
 
 fn doctor(url: &str, options: &str) -> Finished {
-    Tasklock::new()
+    Cmd::tasklock()
         .arg("doctor")
         .args(options.split_whitespace())
         .url(url)
@@ -49,7 +46,7 @@ fn replica_of(master: &Server, builder: Builder) -> Server {
     let replica = builder
         .config("replicaof", &format!("127.0.0.1 {port}"))
         .start();
-    wait_until(|| {
+    wait_until!({
         master
             .info("replication")
             .get("slave0")
@@ -116,7 +113,7 @@ fn a_server_that_a_run_cannot_use_is_an_error_with_the_exit_code_of_the_run() {
         )
         .config("masterauth", "right")
         .start();
-    wait_until(|| replica.info("replication")["master_link_status"] == "up");
+    wait_until!(replica.info("replication")["master_link_status"] == "up");
     let wrong = master.url().replace("//", "//:wrong@");
     for (url, code, text) in [
         ("redis://127.0.0.1:1", 69, "connection refused"),
@@ -130,7 +127,7 @@ fn a_server_that_a_run_cannot_use_is_an_error_with_the_exit_code_of_the_run() {
             "{run}"
         );
         assert_eq!(run.stdout.lines().count(), 1, "{run}");
-        let run = Tasklock::named("job", url).args(["--store-timeout", "2s", "true"]);
+        let run = Cmd::lock("job", url).args(["--store-timeout", "2s", "true"]);
         assert_eq!(run.run().code, Some(code));
     }
 }
@@ -167,14 +164,14 @@ fn the_user_of_the_documents_may_do_everything() {
         "{run}"
     );
 
-    let ask = |words: &str| Tasklock::new().args(words.split(' ')).url(&url).run();
-    let holder = Tasklock::named("job", &url)
+    let ask = |words: &str| Cmd::tasklock().args(words.split(' ')).url(&url).run();
+    let holder = Cmd::lock("job", &url)
         .args(["--ttl", "6s"])
         .sh("echo; exec sleep 60")
         .start();
-    wait_until(|| holder.stdout() == "\n");
+    wait_until!(holder.stdout() == "\n");
     let options = "--wait forever --once-per 1h --once-key a --min-hold 1ms";
-    let mut waiter = Tasklock::named("job", &url)
+    let mut waiter = Cmd::lock("job", &url)
         .args(options.split(' '))
         .arg("true")
         .start();
@@ -196,7 +193,7 @@ fn the_settings_of_runs_are_judged_as_a_run_judges_them() {
         ("kill-after = 45", 78),
     ] {
         site.write("config.toml", settings);
-        let run = Tasklock::named("job", &server.url())
+        let run = Cmd::lock("job", &server.url())
             .args(options.split(' '))
             .arg("true")
             .run();
@@ -276,7 +273,7 @@ fn a_replica_that_does_not_know_the_user_is_named() {
     let master = Server::with().persistent().user(rule).start();
     let follow = format!("127.0.0.1 {}", master.address().port());
     let replica = Server::with().config("replicaof", &follow).start();
-    wait_until(|| master.info("replication")["connected_slaves"] == "1");
+    wait_until!(master.info("replication")["connected_slaves"] == "1");
     let url = master.url().replace("//", "//job@");
     let (level, text, _) = finding(&url, "", "replicas");
     let refusal = format!("{} rejected the credentials", replica.url());
@@ -295,7 +292,7 @@ fn a_replica_that_still_loads_is_not_connected() {
         .start();
     let follow = format!("127.0.0.1 {}", master.address().port());
     let _replica = Server::with().config("replicaof", &follow).start();
-    wait_until(|| {
+    wait_until!({
         let info = master.info("replication");
         info.get("slave0")
             .is_some_and(|it| it.contains("state=wait_bgsave"))
@@ -367,7 +364,7 @@ fn what_a_run_would_meet_is_an_error() {
     let (locks, tools) = (Scratch::new(), Scratch::new());
     let share = tools.compile("share");
     let url = format!("local:{}", locks.path().display());
-    let run = Tasklock::new()
+    let run = Cmd::tasklock()
         .args(["doctor", "--store-timeout", "1s"])
         .url(&url);
     let run = run.under([&share]).env("NO_LOCKS", "1").run();
@@ -385,11 +382,11 @@ fn a_rehearsal_that_is_killed_appears_in_no_list_and_expires() {
         let server = Server::with().persistent().start();
         let proxy = Proxy::start(server.address());
         proxy.hold_requests(&REFRESH);
-        let run = Tasklock::new().arg("doctor").url(&proxy.url()).start();
+        let run = Cmd::tasklock().arg("doctor").url(&proxy.url()).start();
         proxy.wait_for_hold();
         run.signal(signal);
         run.wait().expect_signal(signal);
-        let list = Tasklock::new().arg("list").url(&server.url()).run();
+        let list = Cmd::tasklock().arg("list").url(&server.url()).run();
         list.expect_code(0).expect_exact_stdout("no lock found\n");
         let redis::Value::Array(keys) = server.command(&["KEYS", "*"]) else {
             panic!()

@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::support::job::Job;
-use crate::support::store::{Run, SUCCEEDED, claim, location};
-use crate::support::stores::{Host, on_both_stores};
+use crate::support::store::{Client, SUCCEEDED, claim, location};
+use crate::support::{Host, Job, on_both_stores};
 
 /// Long enough for `history` to show the wait.
 const WAIT: Duration = Duration::from_millis(700);
@@ -108,7 +107,7 @@ fn the_period_is_shorter_than_requested_if_the_history_is_full() {
 
         let store = location(&host.url, &Default::default(), "task_lock:");
         for _ in 0..110 {
-            let mut run = Run::with(&store, claim("job", "root@web1"));
+            let mut run = Client::with(&store, claim("job", "root@web1"));
             run.acquire();
             run.end(SUCCEEDED);
         }

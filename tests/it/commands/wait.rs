@@ -4,16 +4,14 @@ use serde_json::Value;
 
 use crate::support::process::{freeze, thaw};
 use crate::support::redis::Server;
-use crate::support::running::Finished;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Finished, wait_until};
 
 const STATE: &str = "{task_lock:job}:state";
 const ACQUIRE: &str = "acquire job --ttl 1h --token build-4711";
 const RELEASE: &str = "release job --token build-4711";
 
-fn tasklock(server: &Server, args: &str) -> Tasklock {
-    Tasklock::new().url(&server.url()).args(args.split(' '))
+fn tasklock(server: &Server, args: &str) -> Cmd {
+    Cmd::tasklock().url(&server.url()).args(args.split(' '))
 }
 
 #[track_caller]
@@ -25,7 +23,7 @@ fn succeed(server: &Server, args: &str) {
 fn wait_during(server: &Server, limit: &str, change: impl FnOnce()) -> Finished {
     let args = format!("pause --wait {limit} --store-timeout 1m job 1h");
     let pause = tasklock(server, &args).start();
-    wait_until(|| pause.stdout().contains("paused"));
+    wait_until!(pause.stdout().contains("paused"));
 
     freeze(pause.pid());
     change();

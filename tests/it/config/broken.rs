@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::{refused, set_mode, write};
-use crate::support::stores::{Host, on_both_stores};
+use crate::support::{Host, LockFiles, on_both_stores};
 
 const HOOK: &str = "notify = 'echo \"$TASKLOCK_MESSAGE\" >sent'";
 
@@ -19,7 +19,7 @@ fn sent_with(host: &Host, text: impl AsRef<[u8]>, mode: u32) -> String {
 
 #[test]
 fn a_broken_file_still_supplies_its_hook() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     for mistake in [
         &b"max-runtme = '1h'"[..],
         b"[lock.other]\nwiat = '1h'",
@@ -44,7 +44,7 @@ fn a_broken_file_still_supplies_its_hook() {
 
 #[test]
 fn a_hook_that_a_syntax_error_casts_doubt_on_is_not_run() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     for text in [
         format!("ttl = 5m\n{HOOK}").as_bytes(),
         format!("[lock.job]\n[lock.other\n{HOOK}").as_bytes(),
@@ -83,7 +83,7 @@ fn config_and_doctor_refuse_the_sections_that_runs_refuse() {
 
 #[test]
 fn replace_without_wait_is_only_refused_for_the_lock_that_is_asked_about() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     for section in ["replace = 'waiting'", "replace = 'waiting'\nwait = 0"] {
         write(&host.work.file("c.toml"), format!("[lock.job]\n{section}"));
         let run = |args| host.tasklock(args).env("TASKLOCK_CONFIG", "c.toml").run();
@@ -121,7 +121,7 @@ fn config_checks_the_store_of_every_section() {
 
 #[test]
 fn a_file_that_everyone_can_change_cannot_set_a_report() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     set_mode(host.work.path(), 0o755);
     fs::create_dir(host.work.file("a b")).unwrap();
     let config = host.work.file("a b/config.toml");

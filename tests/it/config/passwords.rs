@@ -8,8 +8,7 @@ use proptest::test_runner::{RngSeed, contextualize_config};
 use tasklock::cli::options::{self, RunOption};
 
 use super::{refused, set_mode, write};
-use crate::support::stores::{Host, on_both_stores};
-use crate::support::tasklock::Tasklock;
+use crate::support::{Cmd, Host, LockFiles, Redis, on_both_stores};
 
 /// Every password starts and ends with these, so that a leak of either end is noticed.
 const ENDS: [&str; 2] = ["Zq7x", "Wk9v"];
@@ -60,7 +59,7 @@ fn outputs(host: &Host, commands: &[&str], option: &RunOption, place: Place, url
 
     let mut seen = String::new();
     for command in commands {
-        let mut run = Tasklock::new().directory(host.work.path());
+        let mut run = Cmd::tasklock().directory(host.work.path());
         run = run.args(command.split(' ')).env("TASKLOCK_CONFIG", &config);
         run = match place {
             Place::Argument => run.arg(format!("--{}={url}", option.key)),
@@ -115,7 +114,7 @@ proptest! {
     #[test]
     fn no_option_variable_or_key_reveals_a_password(urls in proptest::collection::vec(url(), 199)) {
         let mut urls = urls.iter().cycle();
-        let (files, redis) = (Host::with_lock_files(), Host::with_redis());
+        let (files, redis) = (Host::new(LockFiles), Host::new(Redis));
         let address = redis.server.as_ref().unwrap().address().to_string();
 
         for option in options::all().chain([&options::NAME, &options::TOKEN]) {
@@ -147,7 +146,7 @@ proptest! {
 
 #[test]
 fn a_url_that_only_resembles_one_with_a_password_may_be_public() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     set_mode(host.work.path(), 0o755);
     let run = |line: &str| {
         set_mode(&host.work.write("config.toml", line), 0o644);
@@ -201,7 +200,7 @@ fn a_reason_keeps_its_links_without_their_credentials() {
 
 #[test]
 fn the_hook_gets_no_variable_with_a_password_even_if_the_url_is_invalid() {
-    let server = Host::with_redis().server.unwrap();
+    let server = Host::new(Redis).server.unwrap();
     let address = server.address().to_string();
 
     for (name, value) in [
@@ -212,7 +211,7 @@ fn the_hook_gets_no_variable_with_a_password_even_if_the_url_is_invalid() {
         ("TASKLOCK_URL_FILE", "unix:/missing.sock?pass=hunter2"),
         ("TASKLOCK_ULR", "redis://:hunter2@HOST"),
     ] {
-        let host = Host::with_lock_files();
+        let host = Host::new(LockFiles);
         let value = value.replace("HOST", &address);
         let run = host.tasklock("--name job false").env(name, &value);
         run.env("TASKLOCK_NOTIFY", HOOK).run();
@@ -225,14 +224,14 @@ fn the_hook_gets_no_variable_with_a_password_even_if_the_url_is_invalid() {
 
 #[test]
 fn a_name_that_only_resembles_a_store_url_works() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     let args = "--name redis:/bypass=1 --once-key redis:/data:v2@eu true";
     host.tasklock(args).run().expect_code(0);
 }
 
 #[test]
 fn a_token_in_the_place_of_another_value_is_not_printed() {
-    let host = Host::with_redis();
+    let host = Host::new(Redis);
     let acquired = host.tasklock("acquire job --ttl 1m").run();
     let token = acquired.stdout.split_whitespace().next().unwrap();
 

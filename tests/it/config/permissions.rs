@@ -8,9 +8,8 @@ use super::{Host, refused, set_mode, write};
 use crate::support::process::pid_one;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::scratch::Scratch;
-use crate::support::tasklock::Tasklock;
 use crate::support::tls::Certificates;
+use crate::support::{Cmd, Scratch};
 
 #[test]
 fn a_password_that_others_can_read_is_refused() {
@@ -57,12 +56,12 @@ fn a_secret_on_a_read_only_mount_may_be_public() {
     let mounted = pid_one()
         .into_iter()
         .chain(["sh", "-c", &mount, "sh"].map(str::to_owned));
-    let run = Tasklock::new().under(mounted);
+    let run = Cmd::tasklock().under(mounted);
     run.args(["config", "--url-file"])
         .arg(&file)
         .run()
         .expect_code(0);
-    let public = Tasklock::new()
+    let public = Cmd::tasklock()
         .args(["config", "--url-file"])
         .arg(&file)
         .run();
@@ -81,7 +80,7 @@ fn a_public_secret_that_a_sidecar_wrote_is_accepted() {
     set_mode(&file, 0o644);
     chown(&file, Some(100), Some(1000)).unwrap();
 
-    let tasklock = || Tasklock::new().env("TASKLOCK_URL_FILE", &file);
+    let tasklock = || Cmd::tasklock().env("TASKLOCK_URL_FILE", &file);
     let run = tasklock().args(["--name", "job", "true"]).run();
     run.expect_code(0).expect_silent();
 
@@ -114,7 +113,7 @@ fn a_file_in_a_private_directory_is_not_public() {
         (public.file("link"), 0),
         (private.file("link"), 78),
     ] {
-        let run = Tasklock::new().args(["config", "--url-file"]).arg(path);
+        let run = Cmd::tasklock().args(["config", "--url-file"]).arg(path);
         run.run().expect_code(code);
     }
 }
@@ -137,7 +136,7 @@ fn doctor_reports_the_public_secrets_that_do_not_stop_a_run() {
     ] {
         let file = write(&directory.file("secret"), content);
         let tasklock = |subcommand: &str| {
-            let mut run = Tasklock::new().args([subcommand, "--store-timeout=100ms"]);
+            let mut run = Cmd::tasklock().args([subcommand, "--store-timeout=100ms"]);
             if option == "--tls-key" {
                 run = run.url("rediss://127.0.0.1:1");
                 run = run.arg("--tls-cert").arg(&certificates.client().cert);

@@ -1,17 +1,13 @@
 //! Settings that come through a pipe, as in `--config <(…)`, which can be read only once.
 
 use super::write;
-use crate::support::job::Job;
 use crate::support::redis::Server;
-use crate::support::running::Finished;
-use crate::support::scratch::Scratch;
-use crate::support::site::TASKLOCK;
-use crate::support::tasklock::Tasklock;
 use crate::support::tls::Certificates;
+use crate::support::{Cmd, Finished, Job, Scratch, TASKLOCK};
 
-fn bash(script: &str) -> Tasklock {
+fn bash(script: &str) -> Cmd {
     let script = script.replace("tasklock", TASKLOCK);
-    Tasklock::instead("bash").args(["-c", &script])
+    Cmd::new("bash").args(["-c", &script])
 }
 
 fn run(script: &str) -> Finished {

@@ -3,10 +3,8 @@
 use std::fs;
 
 use super::write;
-use crate::support::running::Finished;
-use crate::support::scratch::Scratch;
-use crate::support::tasklock::Tasklock;
 use crate::support::tls::Certificates;
+use crate::support::{Cmd, Finished, Scratch};
 
 const FILE_OPTIONS: [&str; 5] = [
     "--url-file",
@@ -62,7 +60,7 @@ fn no_file_is_quoted_whatever_is_wrong_with_it() {
         for (damage, copy) in DAMAGES {
             let file = write(&scratch.file("copy"), copy(&original));
             for option in FILE_OPTIONS {
-                let mut run = Tasklock::new().args(["--name", "job", "--store-timeout", "50ms"]);
+                let mut run = Cmd::tasklock().args(["--name", "job", "--store-timeout", "50ms"]);
                 if option.starts_with("--tls") {
                     run = run
                         .url("rediss://127.0.0.1:1")
@@ -95,7 +93,7 @@ fn a_key_in_the_place_of_its_file_is_hidden() {
             key.replace('\n', " "),
             key.replace('\n', "\\n"),
         ] {
-            let run = Tasklock::new().args(["--name", "job", "--url", "rediss://127.0.0.1:1"]);
+            let run = Cmd::tasklock().args(["--name", "job", "--url", "rediss://127.0.0.1:1"]);
             let run = run
                 .args(["--store-timeout", "50ms", option, &value, "true"])
                 .run();
@@ -118,17 +116,17 @@ fn a_token_in_the_wrong_place_is_hidden() {
             &["job", "--token", &long],
             &["job", &assigned],
         ] {
-            let run = Tasklock::new().arg(word).args(words.to_vec()).run();
+            let run = Cmd::tasklock().arg(word).args(words.to_vec()).run();
             run.expect_code(64);
             expect_hidden(&run, SECRET, word);
         }
-        let run = Tasklock::new()
+        let run = Cmd::tasklock()
             .env("TASKLOCK_NAME", &variables)
             .arg(word)
             .run();
         expect_hidden(&run, SECRET, word);
     }
-    let run = Tasklock::new()
+    let run = Cmd::tasklock()
         .args(["--name", "job", &option, "true"])
         .run();
     expect_hidden(&run, SECRET, "a run");

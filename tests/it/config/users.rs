@@ -7,8 +7,7 @@ use nix::unistd::geteuid;
 
 use super::{Host, Settings};
 use crate::support::rights::needs;
-use crate::support::site::TASKLOCK;
-use crate::support::tasklock::Tasklock;
+use crate::support::{Cmd, TASKLOCK};
 
 /// A host that looks its users up in these sources, and whose /etc/passwd doesn't list ours.
 fn host_with_sources(sources: &str) -> Host {
@@ -20,7 +19,7 @@ fn host_with_sources(sources: &str) -> Host {
 }
 
 #[track_caller]
-fn expect_holder(run: Tasklock, host: &Host, user: &str) {
+fn expect_holder(run: Cmd, host: &Host, user: &str) {
     let run = run.url(&host.url()).args(["--name", "job"]);
     let run = run.args([TASKLOCK, "status", "job"]).run();
     run.expect_in_stdout(&format!("held by {user}@"));

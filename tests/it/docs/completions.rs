@@ -7,10 +7,7 @@ use tasklock::cli::topics::{ALIASES, SUBCOMMANDS};
 
 use super::{Words, file, options, text};
 use crate::support::rights::needs;
-use crate::support::scratch::Scratch;
-use crate::support::site::TASKLOCK;
-use crate::support::tasklock::Tasklock;
-use crate::support::{PATIENCE, some_within};
+use crate::support::{Cmd, PATIENCE, Scratch, TASKLOCK, some_within};
 
 /// What is typed, and what a TAB makes of it. `fruit` completes to words of its own.
 const TYPED: [(&str, &str); 17] = [
@@ -94,10 +91,10 @@ fn site(setup: &str) -> Scratch {
     scratch
 }
 
-fn shell(site: &Scratch, words: &[&str]) -> Tasklock {
+fn shell(site: &Scratch, words: &[&str]) -> Cmd {
     let here = site.path().display();
     let path = std::env::var("PATH").unwrap();
-    Tasklock::instead(words[0])
+    Cmd::new(words[0])
         .args(&words[1..])
         .directory(site.path())
         .env("PATH", format!("{here}:{path}"))
@@ -114,7 +111,7 @@ fn the_binary_contains_the_files_of_the_packages() {
         ("completions fish", "completions/tasklock.fish"),
         ("man", "man/tasklock.1"),
     ] {
-        let run = Tasklock::new()
+        let run = Cmd::tasklock()
             .args(words.split(' '))
             .env("TASKLOCK_URL", "wrong://");
         let run = run.env("TASKLOCK_CONFIG", "/no/such/file").run();

@@ -52,13 +52,13 @@ fn a_job_that_uses_up_its_processes_keeps_the_lock() {
         let script = "tasklock=$(awk '/^PPid/ { print $2 }' /proc/$PPID/status)
             prlimit --nproc=1 --pid $tasklock && echo limited; exec sleep 1000";
         let mut run = run.args(["--", "sh", "-c", script]).start();
-        wait_until(|| run.stdout() == "limited\n");
+        wait_until!(run.stdout() == "limited\n");
 
         // Failed refreshes reach the server too, so the job has to outlive a whole lease.
         let limited_at = Instant::now();
         let before = requests(&monitor);
         let has_renewed = || limited_at.elapsed() > TTL && requests(&monitor) > before + 2;
-        wait_until(|| has_renewed() || !run.is_running());
+        wait_until!(has_renewed() || !run.is_running());
         assert!(run.is_running(), "{}", run.stderr());
 
         run.signal(Signal::SIGTERM);
@@ -166,7 +166,7 @@ fn a_command_that_proc_hides_can_be_suspended_and_resumed() {
     freeze(run);
     terminal.wait_for_prompt();
     send(child, Signal::SIGTSTP);
-    wait_until(|| stopped(child));
+    wait_until!(stopped(child));
     wait_until_heard(guard_of(child).unwrap());
     terminal.type_line("fg");
     terminal.wait_for("sh script");

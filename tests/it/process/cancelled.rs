@@ -14,9 +14,7 @@ use crate::support::process::{
     self, alive, descendants, freeze, group, parent, send, wait_for_end,
 };
 use crate::support::redis::Server;
-use crate::support::running::{Finished, Running};
-use crate::support::tasklock::Tasklock;
-use crate::support::{some_within, wait_until};
+use crate::support::{Cmd, Finished, Running, some_within, wait_until};
 
 /// A script that dies from a signal, and work of it that goes on until [`Bench::let_end`].
 pub(super) const SCRIPT: &str = "(
@@ -45,7 +43,7 @@ pub(super) fn waiter(bench: &Bench) -> Running {
 
 /// Cancels a run, and expects that its lock is held until the work has ended.
 #[track_caller]
-pub(super) fn cancel(bench: &Bench, run: Tasklock, cancel: impl FnOnce(&Running, i32)) -> Finished {
+pub(super) fn cancel(bench: &Bench, run: Cmd, cancel: impl FnOnce(&Running, i32)) -> Finished {
     let mut run = run.start();
     let work = bench.child();
     let waiter = waiter(bench);
@@ -256,7 +254,7 @@ fn a_cleanup_is_not_disturbed() {
             let leaves_work_behind = script.ends_with("true");
             let run = cancel(bench, run, |run, _| {
                 run.signal(SIGTERM);
-                wait_until(|| !leaves_work_behind || !run.stderr().is_empty());
+                wait_until!(!leaves_work_behind || !run.stderr().is_empty());
             });
             if leaves_work_behind {
                 run.expect_signal(SIGTERM)
@@ -377,7 +375,7 @@ fn a_calling_script_in_our_group_is_left_alone() {
                 .replace(" --name", &format!(" {options} --name"));
             bench.scratch.write("script", SCRIPT);
             let caller = format!("sleep 1000 & echo $! > other; {words} sh script; echo $? > code");
-            let mut caller = Tasklock::instead("sh").arg("-c").arg(caller);
+            let mut caller = Cmd::new("sh").arg("-c").arg(caller);
             caller = caller.directory(bench.scratch.path());
             let mut caller = caller.start();
             let script = parent(bench.child()).unwrap();
@@ -475,8 +473,8 @@ fn a_forced_stop_ends_what_is_waited_for() {
             wait_for_end(script);
             assert!(alive(work));
             if let Some(command) = command {
-                wait_until(|| run.stderr().contains("is still running"));
-                Tasklock::new()
+                wait_until!(run.stderr().contains("is still running"));
+                Cmd::tasklock()
                     .args(command.iter().copied())
                     .url(&bench.url)
                     .run();

@@ -8,8 +8,7 @@ use nix::sys::signal::Signal::SIGTERM;
 use super::cancelled::on_both;
 use super::{Bench, NAME};
 use crate::support::process::{self, alive};
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, wait_until};
 
 /// Celery lets its workers finish a task, and terraform needs its providers.
 #[test]
@@ -28,7 +27,7 @@ fn a_program_that_handles_a_signal_keeps_what_it_has_started() {
                 let mut run = run.sh(script).start();
                 bench.child();
                 if is_forced {
-                    let unlock = Tasklock::new().args(["unlock", "--no-wait", NAME]);
+                    let unlock = Cmd::tasklock().args(["unlock", "--no-wait", NAME]);
                     unlock.url(&bench.url).run();
                 } else {
                     run.signal(SIGTERM);
@@ -87,7 +86,7 @@ fn a_cleanup_keeps_what_runs_in_the_background() {
         let run = bench.tasklock().sh(script).start();
         let tunnel = bench.child();
         // On a busy machine, a process that was just forked does not ignore ^C yet, like one in the foreground.
-        wait_until(|| process::name(tunnel).unwrap() == "sleep");
+        wait_until!(process::name(tunnel).unwrap() == "sleep");
         run.signal(SIGTERM);
         run.wait().expect_code(7);
         assert!(

@@ -8,9 +8,7 @@ use super::{Bench, NAME};
 use crate::support::process::{freeze, start_time};
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::running::{Finished, Running};
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Finished, Running, wait_until};
 
 /// Eight processes: children in the same group and in other sessions, and orphans.
 const TREE: &str = "
@@ -40,14 +38,14 @@ fn expect_nothing_left(finished: &Finished) {
 
 /// Frees the lock by force, which the next refresh discovers.
 fn lose(bench: &Bench) {
-    let unlock = Tasklock::new().args(["unlock", "--force", NAME]);
+    let unlock = Cmd::tasklock().args(["unlock", "--force", NAME]);
     unlock.url(&bench.url).run().expect_code(0);
 }
 
 /// Asks a run to stop when its command has set its traps. A time limit might come before that.
 fn stop(bench: &Bench) {
     bench.child();
-    let unlock = Tasklock::new().args(["unlock", "--no-wait", NAME]);
+    let unlock = Cmd::tasklock().args(["unlock", "--no-wait", NAME]);
     unlock.url(&bench.url).run().expect_code(0);
 }
 
@@ -73,7 +71,7 @@ fn a_lost_lock_ends_the_whole_tree() {
     for bench in [Bench::new(), Bench::on(server.url())] {
         let run = bench.tasklock().args(["--ttl", "6s", "-k", "300ms"]);
         let run = run.sh(&stubborn(TREE)).start();
-        wait_until(|| command_of(&run).len() == TREE_SIZE);
+        wait_until!(command_of(&run).len() == TREE_SIZE);
         lose(&bench);
         let finished = run.wait();
         finished.expect_code(79).expect_in_stderr("lost \"job\"");

@@ -16,9 +16,7 @@ use crate::support::process::{
 };
 use crate::support::redis::Server;
 use crate::support::rights::{IS_PORTABLE, needs};
-use crate::support::running::Running;
-use crate::support::tasklock::Tasklock;
-use crate::support::{some_within, wait_until};
+use crate::support::{Cmd, Running, some_within, wait_until};
 
 /// The same signal that comes earlier is the same request.
 const SAME_REQUEST: Duration = Duration::from_millis(250);
@@ -98,7 +96,7 @@ while True: open('got', 'a').write(''.join(f'{number}\\n' for number in os.read(
 fn signal_each(bench: &Bench, pids: &[i32], signal: Signal) -> Running {
     let systemd = bench.scratch.file("systemd");
     symlink("/bin/bash", &systemd).unwrap();
-    let sender = Tasklock::instead(systemd.to_str().unwrap()).directory(bench.scratch.path());
+    let sender = Cmd::new(systemd.to_str().unwrap()).directory(bench.scratch.path());
     let words = [
         "-c",
         "kill -s \"$@\"; read _ < gate",
@@ -221,7 +219,7 @@ fn signals_from_a_hidden_systemd() -> Vec<String> {
         AS_NOBODY.join(" "),
         bench.words()
     );
-    let first = Tasklock::instead("sh")
+    let first = Cmd::new("sh")
         .args(["-c", &script])
         .directory(bench.scratch.path());
     let _first = first.under(process::pid_one()).start();
@@ -318,7 +316,7 @@ fn a_run_that_continues_refreshes_its_lease_and_wakes_the_command() {
     let before = requests(&monitor);
     freeze(run.pid());
     thaw(run.pid());
-    wait_until(|| requests(&monitor) == before + 1);
+    wait_until!(requests(&monitor) == before + 1);
     bench.wait_for_signals(1);
     bench.let_end();
     run.wait().expect_code(0);
@@ -335,7 +333,7 @@ fn the_lease_of_a_stopped_command_is_refreshed() {
     let child = bench.child();
     freeze(child);
     let before = requests(&monitor);
-    wait_until(|| requests(&monitor) >= before + 3);
+    wait_until!(requests(&monitor) >= before + 3);
     assert!(stopped(child) && !stopped(run.pid()));
     thaw(child);
     bench.wait_for_signals(1);
@@ -353,9 +351,9 @@ fn a_job_can_be_suspended_and_resumed() {
             .start();
         let job = [bench.child(), bench.scratch.wait_for_pid("below")];
         run.signal(signal);
-        wait_until(|| job.into_iter().all(stopped));
+        wait_until!(job.into_iter().all(stopped));
         run.signal(Signal::SIGCONT);
-        wait_until(|| !job.into_iter().any(stopped));
+        wait_until!(!job.into_iter().any(stopped));
         run.signal(Signal::SIGTERM);
         run.wait().expect_signal(Signal::SIGTERM);
         for file in ["pid", "below"] {
@@ -456,7 +454,7 @@ fn a_signal_that_is_repeated_without_pause_gets_through_again() {
     let run = bench.tasklock().sh(NOTE_SIGNALS).start();
     bench.child();
 
-    wait_until(|| {
+    wait_until!({
         run.signal(Signal::SIGTERM);
         bench.got().len() >= 3
     });
@@ -476,13 +474,13 @@ fn a_stream_of_signals_does_not_keep_the_lease_from_being_renewed() {
     bench.child();
 
     let flood = "select undef, undef, undef, 0.0005 while kill 'CONT', $ARGV[0]";
-    let _flood = Tasklock::instead("perl")
+    let _flood = Cmd::new("perl")
         .args(["-e", flood, &run.pid().to_string()])
         .start();
 
     // A renewal is only sent once the reply to the previous one has been read.
     let before = requests(&monitor);
-    wait_until(|| !run.is_running() || requests(&monitor) > before + 30);
+    wait_until!(!run.is_running() || requests(&monitor) > before + 30);
 
     assert!(run.is_running(), "{}", run.stderr());
     assert_eq!(run.stderr(), "");

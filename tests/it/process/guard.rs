@@ -12,9 +12,7 @@ use crate::support::process::{
     self, alive, descendants, freeze, guard_of, helpers_of, parent, send, thaw, wait_for_end,
 };
 use crate::support::redis::Server;
-use crate::support::running::Running;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Running, wait_until};
 
 /// `killall -9 tasklock` matches the name of a process, and `pkill -9 -f tasklock` matches its command line.
 #[test]
@@ -23,8 +21,8 @@ fn it_does_not_look_like_tasklock() {
     let run = bench.tasklock().sh("echo $$ > pid; read _ < gate").start();
     let guard = guard_of(bench.child()).unwrap();
     // It starts as a copy, which still has our arguments.
-    wait_until(|| process::command_line(guard).starts_with("lock-guard"));
-    wait_until(|| process::name(guard).unwrap().starts_with("lock-guard"));
+    wait_until!(process::command_line(guard).starts_with("lock-guard"));
+    wait_until!(process::name(guard).unwrap().starts_with("lock-guard"));
     assert!(!process::command_line(guard).contains("tasklock"));
     bench.gate.open();
     run.wait().expect_code(0);
@@ -78,7 +76,7 @@ fn the_command_dies_even_if_tasklock_and_the_guard_are_killed_at_once() {
 }
 
 /// Starts a run that waits for the lock, and returns it with its guard.
-fn start_waiter(run: Tasklock) -> (Running, i32) {
+fn start_waiter(run: Cmd) -> (Running, i32) {
     let mut waiter = run.args(["--wait", "1m"]).sh("echo ran; exit 7").start();
     waiter.wait_for_stderr("waiting");
 
@@ -96,7 +94,7 @@ fn a_signal_for_the_guard_during_the_wait_does_not_affect_the_job() {
 
         send(guard, signal);
         if signal == Signal::SIGKILL {
-            wait_until(|| process::has_ended(guard));
+            wait_until!(process::has_ended(guard));
         }
         bench.gate.open();
 
@@ -119,7 +117,7 @@ fn the_helpers_exit_silently_if_tasklock_is_killed_during_the_wait() {
     waiter.signal(Signal::SIGKILL);
 
     let killed = waiter.wait();
-    wait_until(|| helpers.iter().all(|&pid| process::has_ended(pid)));
+    wait_until!(helpers.iter().all(|&pid| process::has_ended(pid)));
     let stderr = killed.stderr_now();
     assert_eq!(stderr.lines().count(), 1, "{stderr}");
     assert_eq!(killed.stdout, "");
@@ -134,7 +132,7 @@ fn it_is_silent_when_it_ends_the_command() {
     let guard = guard_of(bench.child()).unwrap();
     run.signal(Signal::SIGKILL);
     let run = run.wait();
-    wait_until(|| process::has_ended(guard));
+    wait_until!(process::has_ended(guard));
     run.expect_signal(Signal::SIGKILL);
     assert_eq!(run.stderr_now(), "");
 }
@@ -149,7 +147,7 @@ fn an_exit_code_is_known_although_the_command_was_reaped_long_before() {
     let command = bench.child();
     freeze(run.pid());
     bench.gate.open();
-    wait_until(|| parent(command).is_none());
+    wait_until!(parent(command).is_none());
     thaw(run.pid());
     run.wait().expect_code(7);
 }

@@ -6,18 +6,15 @@ use nix::sys::signal::Signal::{SIGKILL, SIGSTOP, SIGTERM, SIGWINCH};
 use super::cancelled::{SCRIPT, on_both};
 use super::{Bench, NOTE_SIGNALS};
 use crate::run::wait_for_refresh;
-use crate::support::job::Job;
 use crate::support::process::{self, alive, has_ended, helpers_of, send};
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::running::Running;
-use crate::support::tasklock::Tasklock;
-use crate::support::{wait_for_some, wait_until};
+use crate::support::{Cmd, Job, Running, wait_for_some, wait_until};
 
 /// Waits until the process `run` has a helper whose name is `name`.
 fn helper(run: i32, name: &str) -> i32 {
     let has_name = |&pid: &i32| process::name(pid).as_deref() == Some(name);
-    wait_for_some(|| helpers_of(run).into_iter().find(has_name))
+    wait_for_some!(helpers_of(run).into_iter().find(has_name))
 }
 
 #[test]
@@ -30,7 +27,7 @@ fn a_guard_that_dies_during_the_wait_is_replaced() {
 
         let guard = helpers_of(run.pid())[0];
         send(guard, SIGKILL);
-        wait_until(|| has_ended(guard));
+        wait_until!(has_ended(guard));
         holder.succeed();
         let step = bench.child();
         run.wait_for_stderr("lock-guard has died; a new one has taken its place");
@@ -74,7 +71,7 @@ fn an_output_reader_that_dies_during_the_wait_is_done_without() {
 
     let reader = helper(run.pid(), "lock-output");
     send(reader, SIGKILL);
-    wait_until(|| has_ended(reader));
+    wait_until!(has_ended(reader));
     holder.succeed();
 
     run.wait().expect_code(0).expect_in_stderr("unhidden");
@@ -119,7 +116,7 @@ fn with_few_descriptors_the_command_runs_or_the_error_is_explained() {
         let options = [&[][..], &["--record-last-line"]];
         for (limit, options) in (6..26).flat_map(|limit| options.map(|option| (limit, option))) {
             let name = format!("job{limit}-{}", options.len());
-            let run = Tasklock::named(&name, &bench.url).args(options);
+            let run = Cmd::lock(&name, &bench.url).args(options);
             let run = run
                 .sh("exit 7")
                 .under(["prlimit".to_owned(), format!("--nofile={limit}")]);
@@ -144,10 +141,7 @@ fn an_error_in_the_event_loop_kills_the_job_unless_it_may_run_without_the_lock()
             let daemon = bench.child();
 
             let limit = ["--nofile=1".to_owned(), format!("--pid={}", run.pid())];
-            Tasklock::instead("prlimit")
-                .args(limit)
-                .run()
-                .expect_code(0);
+            Cmd::new("prlimit").args(limit).run().expect_code(0);
             run.signal(SIGWINCH);
 
             let run = run.wait();
@@ -196,7 +190,7 @@ fn a_signal_cancels_a_run_whose_guard_hangs() {
         let (run, tasklock) = start_with_hanging_guard(bench);
 
         send(tasklock, SIGTERM);
-        wait_until(|| has_ended(tasklock));
+        wait_until!(has_ended(tasklock));
         bench.scratch.write("go", "");
 
         run.wait().expect_exact_stdout("");

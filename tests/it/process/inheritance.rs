@@ -6,19 +6,17 @@ use super::{Bench, mask, mask_in, set_of};
 use crate::support::process::send;
 use crate::support::redis::Server;
 use crate::support::rights::{IS_PORTABLE, needs};
-use crate::support::running::Finished;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Finished, wait_until};
 
 /// A run whose command shows its signal masks.
-fn shows_masks(bench: &Bench) -> Tasklock {
+fn shows_masks(bench: &Bench) -> Cmd {
     bench.tasklock().args(["--", "cat", "/proc/self/status"])
 }
 
 /// The signals that the command ignores, except those that every program of the tests ignores.
 fn ignored(shown: &Finished) -> u64 {
     shown.expect_code(0);
-    let direct = Tasklock::instead("cat").arg("/proc/self/status").run();
+    let direct = Cmd::new("cat").arg("/proc/self/status").run();
     mask_in(&shown.stdout, "SigIgn") & !mask_in(&direct.stdout, "SigIgn")
 }
 
@@ -47,7 +45,7 @@ fn signals_that_the_caller_ignores_stay_ignored() {
         vec![Signal::SIGTERM, Signal::SIGUSR1, Signal::SIGTSTP],
     ] {
         let bench = Bench::new();
-        let start = |run: Tasklock, &signal| run.ignoring(signal);
+        let start = |run: Cmd, &signal| run.ignoring(signal);
         let run = signals.iter().fold(shows_masks(&bench), start).run();
         assert_eq!(ignored(&run), set_of(&signals), "{run}");
     }
@@ -109,7 +107,7 @@ fn signals_that_the_caller_blocks_are_blocked_in_the_command_only() {
     let run = run.start();
     let child = bench.child();
     run.signal(Signal::SIGTERM);
-    wait_until(|| mask(child, "ShdPnd") == set_of(&[Signal::SIGTERM]));
+    wait_until!(mask(child, "ShdPnd") == set_of(&[Signal::SIGTERM]));
     send(child, Signal::SIGKILL);
     run.wait().expect_signal(Signal::SIGKILL);
 }
@@ -131,7 +129,7 @@ fn the_command_inherits_the_caller_s_descriptors_and_its_lock_file() {
     for (bench, lock_files) in [(Bench::new(), 1), (Bench::on(server.url()), 0)] {
         for redirection in ["", "7< /dev/null 9> /dev/null"] {
             let script = format!("exec {redirection}; exec \"$@\"");
-            let direct = Tasklock::instead("ls")
+            let direct = Cmd::new("ls")
                 .arg("/proc/self/fd")
                 .under(through(&script))
                 .run();

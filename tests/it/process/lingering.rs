@@ -5,8 +5,8 @@ use std::time::Duration;
 use nix::sys::signal::Signal::{SIGINT, SIGTERM};
 
 use super::cancelled::{SCRIPT, cancel, on_both, waiter};
+use crate::support::Cmd;
 use crate::support::process::alive;
-use crate::support::tasklock::Tasklock;
 
 /// Leaves a service, and ends as from a trap.
 const SERVICE: &str = "sh -c 'echo $$ > pid; exec sleep 1000' > /dev/null 2>&1 &
@@ -70,7 +70,7 @@ fn who_does_not_want_to_wait_gets_the_lock_at_once() {
             match signal {
                 Some(signal) => run.signal(signal),
                 None => {
-                    let unlock = Tasklock::new()
+                    let unlock = Cmd::tasklock()
                         .args(["unlock", super::NAME])
                         .url(&bench.url);
                     unlock.run().expect_code(0);

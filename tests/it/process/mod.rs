@@ -5,10 +5,7 @@ use std::fs;
 use nix::sys::signal::Signal;
 
 use crate::support::monitor::Monitor;
-use crate::support::scratch::{Gate, Scratch};
-use crate::support::site::TASKLOCK;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Gate, Scratch, TASKLOCK, wait_until};
 
 mod another_user;
 mod cancelled;
@@ -72,8 +69,8 @@ impl Bench {
     }
 
     /// A run in the directory.
-    fn tasklock(&self) -> Tasklock {
-        Tasklock::named(NAME, &self.url).directory(self.scratch.path())
+    fn tasklock(&self) -> Cmd {
+        Cmd::lock(NAME, &self.url).directory(self.scratch.path())
     }
 
     /// The same for a shell, up to the `--`.
@@ -101,12 +98,12 @@ impl Bench {
 
     #[track_caller]
     fn wait_for_signals(&self, count: usize) {
-        wait_until(|| self.got().len() >= count);
+        wait_until!(self.got().len() >= count);
     }
 
     #[track_caller]
     fn expect_free(&self) {
-        let status = Tasklock::new().args(["status", NAME]).url(&self.url);
+        let status = Cmd::tasklock().args(["status", NAME]).url(&self.url);
         status.run().expect_code(0);
     }
 }
@@ -114,7 +111,7 @@ impl Bench {
 /// Waits until a process has received every signal that was sent to it. Needs a Linux host.
 #[track_caller]
 fn wait_until_heard(pid: i32) {
-    wait_until(|| mask(pid, "SigPnd") | mask(pid, "ShdPnd") == 0);
+    wait_until!(mask(pid, "SigPnd") | mask(pid, "ShdPnd") == 0);
 }
 
 /// How many scripts a server has run.

@@ -3,14 +3,10 @@
 use nix::sys::signal::Signal;
 
 use super::{Bench, NAME};
-use crate::support::job::Job;
 use crate::support::process::{alive, alive_in_shell, freeze, guard_of, has_ended, parent};
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::running::Running;
-use crate::support::site::TASKLOCK;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Job, Running, TASKLOCK, wait_until};
 
 const DEADLOCK: &str = "deadlock: a parent tasklock or script already holds";
 
@@ -22,7 +18,7 @@ fn start(bench: &Bench, script: &str) -> Running {
 }
 
 /// Waits for the outer lock, and then runs `script` under it.
-fn next_run(bench: &Bench, script: &str) -> Tasklock {
+fn next_run(bench: &Bench, script: &str) -> Cmd {
     let run = bench.tasklock().env("T", TASKLOCK);
     run.args(["--wait", "1m"]).sh(script)
 }
@@ -59,7 +55,7 @@ fn an_inner_lock_is_not_free_before_its_command_is_dead() {
         let script = "$T --name inner -- sh -c 'setsid sleep 1000 & echo $! > pid; wait'";
         let outer = start(&bench, script);
         let work = bench.child();
-        let waiter = Tasklock::named("inner", &bench.url).args(["--wait", "1m"]);
+        let waiter = Cmd::lock("inner", &bench.url).args(["--wait", "1m"]);
         let mut waiter = waiter.sh(&format!("! {}", alive_in_shell(work))).start();
         waiter.wait_for_stderr("waiting for");
 
@@ -119,7 +115,7 @@ fn a_run_fails_if_its_ancestors_hold_all_slots() {
             format!("{run} -- {shared} env -i {shared} echo ran"),
             format!("{acquire} --slots 2; {shared} {shared} echo ran; exit $?"),
         ] {
-            let finished = Tasklock::instead("/bin/sh").args(["-c", &script]).run();
+            let finished = Cmd::new("/bin/sh").args(["-c", &script]).run();
 
             finished.expect_code(64).expect_exact_stdout("");
             finished.expect_in_stderr(DEADLOCK);
@@ -167,7 +163,7 @@ fn after_the_command_has_exited_only_its_leftovers_count_as_nested() {
     let run = bench.tasklock().args(["--kill-after", "5m"]);
     let run = run.sh(&script).start();
     let command = bench.child();
-    wait_until(|| parent(command).is_none());
+    wait_until!(parent(command).is_none());
 
     daemon_gate.open();
     let log = bench.scratch.wait_for_line("log");
@@ -176,5 +172,5 @@ fn after_the_command_has_exited_only_its_leftovers_count_as_nested() {
     bench.gate.open();
     let finished = run.wait(); // Dropping the run would kill the daemon.
     finished.expect_code(143).expect_in_stderr(DEADLOCK);
-    wait_until(|| bench.scratch.read("log").contains("ran\n"));
+    wait_until!(bench.scratch.read("log").contains("ran\n"));
 }

@@ -8,12 +8,10 @@ use super::cancelled::{SCRIPT, cancel};
 use super::{Bench, NAME};
 use crate::support::process::wait_for_end;
 use crate::support::rights::needs;
-use crate::support::site::TASKLOCK;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, TASKLOCK, wait_until};
 
 /// A build that looks for lists with another name, and finds none.
-fn without_lists(bench: &Bench) -> Tasklock {
+fn without_lists(bench: &Bench) -> Cmd {
     let path = bench.scratch.file("tasklock");
     // Not by this process: others that it starts would keep the file open, and it could not run.
     let copy = "sed s/children/no-lists/g \"$1\" > \"$2\" && chmod 755 \"$2\"";
@@ -23,7 +21,7 @@ fn without_lists(bench: &Bench) -> Tasklock {
         .arg(&path)
         .env("LC_ALL", "C");
     assert!(shell.status().unwrap().success());
-    bench.tasklock().by(path.to_str().unwrap())
+    bench.tasklock().with_binary(path.to_str().unwrap())
 }
 
 #[test]
@@ -35,7 +33,7 @@ fn nothing_outlives_tasklock() {
     bench.child();
     run.signal(Signal::SIGKILL);
     let run = run.wait();
-    wait_until(|| run.survivors().is_empty());
+    wait_until!(run.survivors().is_empty());
 }
 
 #[test]
@@ -59,7 +57,7 @@ fn a_forced_stop_finds_all_descendants() {
         .sh(script)
         .start();
     bench.child();
-    Tasklock::new().args(["unlock", NAME]).url(&bench.url).run();
+    Cmd::tasklock().args(["unlock", NAME]).url(&bench.url).run();
     let run = run.wait();
     run.expect_code(79);
     assert_eq!(run.survivors(), [0; 0]);

@@ -8,14 +8,12 @@ use nix::sys::signal::Signal;
 use super::{Bench, NAME};
 use crate::support::process::{self, alive};
 use crate::support::rights::needs;
-use crate::support::running::Finished;
-use crate::support::tasklock::Tasklock;
-use crate::support::{wait_for_some, wait_until};
+use crate::support::{Cmd, Finished, wait_for_some, wait_until};
 
 const OPTION: &str = "--output-on-failure";
 
 /// Standard output and standard error go to the same place, as with cron.
-fn under_cron(run: Tasklock) -> Tasklock {
+fn under_cron(run: Cmd) -> Cmd {
     run.under(["sh", "-c", "exec \"$@\" 2>&1", "sh"])
 }
 
@@ -93,7 +91,7 @@ fn a_cancelled_or_lost_run_shows_its_output() {
         let run = under_cron(run).start();
         bench.child();
         match is_lost {
-            true => drop(Tasklock::new().args(["unlock", NAME]).url(&bench.url).run()),
+            true => drop(Cmd::tasklock().args(["unlock", NAME]).url(&bench.url).run()),
             false => run.signal(Signal::SIGTERM),
         }
         let run = run.wait();
@@ -184,8 +182,8 @@ fn neither_side_waits_for_the_other() {
     bench.scratch.wait_for_line("printed");
     process::thaw(run.pid());
     // Nobody reads what tasklock shows.
-    wait_until(|| {
-        Tasklock::new()
+    wait_until!({
+        Cmd::tasklock()
             .args(["status", NAME])
             .url(&bench.url)
             .run()
@@ -193,7 +191,7 @@ fn neither_side_waits_for_the_other() {
             == Some(0)
     });
     // Until tasklock has read the reply to its release, SIGTERM only hurries that release.
-    wait_until(|| !process::catches(run.pid(), Signal::SIGTERM));
+    wait_until!(!process::catches(run.pid(), Signal::SIGTERM));
     run.signal(Signal::SIGTERM);
     run.wait().expect_signal(Signal::SIGTERM);
 }
@@ -234,7 +232,7 @@ fn the_output_is_shown_even_if_tasklock_is_killed() {
             "stop" => process::wait_for_end(child),
             _ => (0..2).for_each(|_| bench.gate.open()),
         }
-        let shown = wait_for_some(|| Some(run.stdout_now()).filter(|text| text.ends_with(printed)));
+        let shown = wait_for_some!(Some(run.stdout_now()).filter(|text| text.ends_with(printed)));
         assert_eq!(
             shown,
             format!("tasklock: \"job\" failed: tasklock was killed\n{printed}")
@@ -256,7 +254,7 @@ fn what_a_service_prints_after_a_failure_is_not_shown() {
             process::send(pid, Signal::SIGKILL);
         }
     }
-    let history = Tasklock::new()
+    let history = Cmd::tasklock()
         .args(["history", "--json", NAME])
         .url(&bench.url)
         .run();
@@ -295,7 +293,7 @@ fn the_last_line_is_recorded_for_all() {
         .sh("echo data; echo progress >&2")
         .run();
     assert_eq!((&*run.stdout, &*run.stderr), ("data\n", "progress\n"));
-    let history = Tasklock::new()
+    let history = Cmd::tasklock()
         .args(["history", "--json", NAME])
         .url(&bench.url)
         .run()

@@ -1,15 +1,13 @@
 //! tasklock as PID 1 of a container.
 
 use super::Bench;
-use crate::support::job::Job;
 use crate::support::process::{self, descendants};
 use crate::support::rights::needs;
-use crate::support::running::Running;
-use crate::support::{wait_for_some, wait_until};
+use crate::support::{Job, Running, wait_for_some, wait_until};
 
 /// PID 1, by its number outside of the container.
 pub(crate) fn first_process(run: &Running) -> i32 {
-    wait_for_some(|| descendants(run.pid()).first().copied())
+    wait_for_some!(descendants(run.pid()).first().copied())
 }
 
 #[test]
@@ -50,7 +48,7 @@ fn orphans_are_reaped_while_the_run_waits_for_its_lock() {
     let waiter = waiter.under(["sh", "-c", orphan, "sh"]).start();
     let orphan = bench.scratch.wait_for_pid("orphan");
     bench.let_end();
-    wait_until(|| process::parent(orphan).is_none());
+    wait_until!(process::parent(orphan).is_none());
     holder.succeed();
     waiter.wait().expect_code(7);
 }
@@ -65,7 +63,7 @@ fn a_forced_stop_ends_orphans_as_well() {
         .args(["--max-runtime", "300ms", "-k", "300ms"]);
     let run = run.sh(script).under(process::pid_one()).run();
     run.expect_code(124);
-    wait_until(|| run.survivors().is_empty());
+    wait_until!(run.survivors().is_empty());
 }
 
 #[test]

@@ -8,9 +8,7 @@ use super::cancelled::{SCRIPT, cancel, on_both};
 use super::{Bench, NAME, NOTE_SIGNALS};
 use crate::support::process::{alive, wait_for_end};
 use crate::support::rights::Right;
-use crate::support::running::{Finished, Running};
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Finished, Running, wait_until};
 
 /// A deployment. What is printed before a rollback must not end it.
 const DEPLOY: &str = "deploy() {
@@ -51,7 +49,7 @@ fn a_deployment_rolls_back_however_it_is_stopped() {
         expect_rollback(TEE, &[], |_, run| run.signal(signal));
     }
     expect_rollback(TEE, &["--ttl", "6s"], |bench, _| {
-        Tasklock::new()
+        Cmd::tasklock()
             .args(["unlock", NAME])
             .url(&bench.url)
             .run()
@@ -161,7 +159,7 @@ fn expect_daemon_to_keep(reader: &str) {
         assert!(alive(daemon), "{run}");
         bench.let_end();
         wait_for_end(daemon);
-        wait_until(|| bench.scratch.read("log").ends_with("served\n"));
+        wait_until!(bench.scratch.read("log").ends_with("served\n"));
     });
 }
 
@@ -220,7 +218,7 @@ fn a_second_signal_reaches_a_loop_that_a_trap_is_waiting_for() {
     let mut run = bench.tasklock().args(["--", "bash", "-c", script]).start();
     bench.scratch.wait_for_line("ready");
 
-    wait_until(|| {
+    wait_until!({
         run.signal(SIGTERM);
         !run.is_running()
     });
@@ -238,9 +236,9 @@ fn a_logger_that_is_still_in_use_survives_repeated_signals() {
     let script = "exec > >(tee log); sh step; :";
     let run = bench.tasklock().args(["--", "bash", "-c", script]).start();
     bench.child();
-    wait_until(|| bench.scratch.file("log").exists());
+    wait_until!(bench.scratch.file("log").exists());
 
-    wait_until(|| {
+    wait_until!({
         run.signal(SIGTERM);
         bench.got().len() >= 2
     });

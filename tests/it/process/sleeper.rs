@@ -6,11 +6,10 @@ use std::{env, fs};
 use tasklock::sys::Tick;
 
 use super::Bench;
-use crate::support::job::Job;
 use crate::support::process::{freeze, pid_one, thaw};
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::{wait_for_some, wait_until};
+use crate::support::{Job, wait_for_some, wait_until};
 
 #[test]
 fn the_deadline_is_on_a_clock_that_counts_suspend() {
@@ -18,7 +17,7 @@ fn the_deadline_is_on_a_clock_that_counts_suspend() {
     let server = Server::start();
     let bench = Bench::on(server.url());
     let job = Job::start(bench.tasklock());
-    let timer = wait_for_some(|| {
+    let timer = wait_for_some!({
         let mut fds = fs::read_dir(format!("/proc/{}/fd", job.running.pid()))
             .unwrap()
             .flatten();
@@ -71,7 +70,7 @@ fn a_run_that_slept_through_its_lease_kills_the_command_when_it_wakes() {
             .start();
         bench.child();
         freeze(run.pid());
-        wait_until(|| server.text(&["GET", "task_lock:job"]).is_none());
+        wait_until!(server.text(&["GET", "task_lock:job"]).is_none());
         let next = is_taken.then(|| Job::start(bench.tasklock()));
         thaw(run.pid());
         let finished = run.wait();

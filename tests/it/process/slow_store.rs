@@ -6,15 +6,12 @@ use nix::sys::signal::Signal;
 use redis::Value;
 
 use super::{Bench, requests, wait_until_heard};
-use crate::support::job::Job;
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::running::{Finished, Running};
 use crate::support::script::{ACQUIRE, RELEASE, STATUS};
 use crate::support::store::{open, status};
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Finished, Job, Running, wait_until};
 
 fn behind_a_proxy() -> (Server, Proxy, Bench) {
     let server = Server::start();
@@ -24,7 +21,7 @@ fn behind_a_proxy() -> (Server, Proxy, Bench) {
 }
 
 /// A run that waits 20 s for a reply.
-fn patient(bench: &Bench) -> Tasklock {
+fn patient(bench: &Bench) -> Cmd {
     let options = ["--ttl", "600s", "--store-timeout", "20s"];
     bench.tasklock().args(options).sh("echo ran > ran")
 }
@@ -94,7 +91,7 @@ fn a_signal_counts_if_the_grant_comes_right_after_it() {
         proxy.let_go();
         run.wait().expect_signal(Signal::SIGTERM).expect_silent();
         assert_eq!(bench.scratch.read("ran"), "");
-        wait_until(|| key(&server).is_none());
+        wait_until!(key(&server).is_none());
     }
 }
 
@@ -109,7 +106,7 @@ fn an_interrupted_run_does_not_become_a_holder_later() {
     interrupt(&bench, run, Signal::SIGTERM);
     let sent = proxy.requests().len();
     server.thaw();
-    wait_until(|| requests(&monitor) == sent);
+    wait_until!(requests(&monitor) == sent);
     assert_eq!(key(&server), None);
 
     // The request that takes back the lock arrives first.
@@ -119,19 +116,19 @@ fn an_interrupted_run_does_not_become_a_holder_later() {
     let run = patient(&bench).start();
     proxy.wait_for_hold();
     interrupt(&bench, run, Signal::SIGINT);
-    wait_until(|| server.command(&["KEYS", "*:released:*"]) != Value::Array(Vec::new()));
+    wait_until!(server.command(&["KEYS", "*:released:*"]) != Value::Array(Vec::new()));
     let before = requests(&monitor);
     proxy.let_go();
-    wait_until(|| requests(&monitor) > before);
+    wait_until!(requests(&monitor) > before);
     assert_eq!(key(&server), None);
 
     // The lock is granted, but the reply does not arrive.
     let (server, proxy, bench) = behind_a_proxy();
     proxy.set(Mode::SwallowReplies);
     let run = patient(&bench).start();
-    wait_until(|| key(&server).is_some());
+    wait_until!(key(&server).is_some());
     interrupt(&bench, run, Signal::SIGTERM);
-    wait_until(|| key(&server).is_none());
+    wait_until!(key(&server).is_none());
 }
 
 /// A run whose request for the lock is held up, so that the run repeats it on a new connection.
@@ -156,24 +153,24 @@ fn a_request_that_arrives_after_its_run_has_ended_does_not_take_the_lock() {
     assert_eq!(bench.scratch.read("ran"), "ran\n");
     let before = requests(&monitor);
     proxy.let_go();
-    wait_until(|| requests(&monitor) > before);
+    wait_until!(requests(&monitor) > before);
     assert_eq!(key(&server), None);
 
     // The same for a run that was skipped, because only its second request arrived in time.
     let (server, proxy, bench) = behind_a_proxy();
-    let holder = Job::start(Tasklock::named("job", &server.url()));
+    let holder = Job::start(Cmd::lock("job", &server.url()));
     run_with_second_request(&server, &proxy, &bench, 75);
     holder.succeed();
     let monitor = server.monitor();
     proxy.let_go();
-    wait_until(|| requests(&monitor) > 0);
+    wait_until!(requests(&monitor) > 0);
     assert_eq!(key(&server), None);
 }
 
 #[test]
 fn a_skipped_run_is_counted_once_however_slow_the_network_is() {
     let (server, proxy, bench) = behind_a_proxy();
-    let _holder = Job::start(Tasklock::named("job", &server.url()));
+    let _holder = Job::start(Cmd::lock("job", &server.url()));
     proxy.set(Mode::Delay(Duration::from_millis(100)));
     for wait in ["0", "1s"] {
         bench

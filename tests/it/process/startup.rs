@@ -7,12 +7,10 @@ use nix::sys::signal::Signal;
 
 use super::{Bench, NAME};
 use crate::run::wait_for_refresh;
-use crate::support::job::Job;
 use crate::support::redis::Server;
 use crate::support::rights::{IS_PORTABLE, needs};
 use crate::support::store::{holder, open};
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Job, wait_until};
 
 const MOMENTS: u32 = 40;
 
@@ -38,7 +36,7 @@ fn a_signal_at_any_moment_of_the_start_leaves_nothing_behind() {
             finished.expect_signal(Signal::SIGTERM).expect_silent();
             let at_the_end = written();
             assert_eq!(finished.survivors(), [0; 0], "at {moment}: {finished}");
-            wait_until(|| holder(store.admin(), NAME).is_none());
+            wait_until!(holder(store.admin(), NAME).is_none());
             assert_eq!(written(), at_the_end, "at {moment} a command ran on");
         }
     }
@@ -102,7 +100,7 @@ fn a_blocked_exec_delays_neither_renewals_nor_signals() {
     let take_lease = "$SIG{IO} = sub { open B, '>blocked'; print B qq(\\n); close B };
         open F, 'job'; fcntl(F, 1024, 1) or die $!;
         open P, '>leased'; print P qq(\\n); close P; sleep 1 while 1";
-    let lease = Tasklock::instead("perl").args(["-e", take_lease]);
+    let lease = Cmd::new("perl").args(["-e", take_lease]);
     let _lease = lease.directory(bench.scratch.path()).start();
     bench.scratch.wait_for_line("leased");
 
@@ -125,7 +123,7 @@ fn a_renice_during_the_wait_reaches_the_command() {
     let mut run = run.sh("ps -o nice= -p $$").start();
     run.wait_for_stderr("waiting");
 
-    let renice = Tasklock::instead("renice").args(["19", "-p", &run.pid().to_string()]);
+    let renice = Cmd::new("renice").args(["19", "-p", &run.pid().to_string()]);
     renice.run().expect_code(0);
     holder.succeed();
 

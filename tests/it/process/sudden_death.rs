@@ -7,14 +7,11 @@ use nix::sys::signal::Signal;
 
 use super::another_user::{AS_NOBODY, become_root};
 use super::{Bench, NAME};
-use crate::support::job::Job;
 use crate::support::process::{alive, command_line, freeze, guard_of, has_ended, send};
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::rights::{IS_LINUX, Right, needs};
-use crate::support::site::TASKLOCK;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Job, TASKLOCK, wait_until};
 
 /// How a command starts other programs. `JOB` writes its pid to a file, and goes on for ever.
 const CHILDREN: [&str; 11] = [
@@ -104,7 +101,7 @@ fn a_killed_run_frees_its_lock_in_redis_and_counts_as_crashed() {
     let [.., last] = runs;
     let crashed = "failed 2 times, and the last run left no result";
     last.wait().expect_code(75).expect_in_stderr(crashed);
-    let history = Tasklock::new()
+    let history = Cmd::tasklock()
         .args(["history", NAME])
         .url(&bench.url)
         .run();
@@ -122,7 +119,7 @@ fn the_lock_is_freed_if_the_whole_process_group_is_killed() {
 
     run.signal_group(Signal::SIGKILL);
 
-    wait_until(|| has_ended(guard));
+    wait_until!(has_ended(guard));
     bench.tasklock().args(["--", "true"]).run().expect_code(0);
 }
 
@@ -139,10 +136,10 @@ fn the_lock_is_freed_if_the_command_dies_faster_than_tasklock() {
 
     freeze(run.pid());
     send(command, Signal::SIGKILL);
-    wait_until(|| command_line(guard).contains("(done)"));
+    wait_until!(command_line(guard).contains("(done)"));
     run.signal_group(Signal::SIGKILL);
 
-    wait_until(|| has_ended(guard));
+    wait_until!(has_ended(guard));
     bench.tasklock().args(["--", "true"]).run().expect_code(0);
 }
 
@@ -203,7 +200,7 @@ fn a_run_whose_binary_was_replaced_while_it_waited_still_has_its_guard() {
             .scratch
             .program("tasklock", fs::read(TASKLOCK).unwrap());
         let holder = Job::start(bench.tasklock().arg("--"));
-        let run = bench.tasklock().by(installed.to_str().unwrap());
+        let run = bench.tasklock().with_binary(installed.to_str().unwrap());
         let run = run.args(["--ttl", "10m", "--wait", "1m"]);
         let mut run = run.sh("sleep 1000 & echo $! > pid; wait").start();
         run.wait_for_stderr("waiting");
@@ -234,16 +231,16 @@ fn a_killed_run_does_not_free_the_lock_of_another_one() {
     // When dropped, this would kill the guard.
     let killed = run.wait();
     killed.expect_signal(Signal::SIGKILL);
-    wait_until(|| proxy.connections() > connections);
+    wait_until!(proxy.connections() > connections);
     let other = Bench::on(server.url());
-    Tasklock::new()
+    Cmd::tasklock()
         .args(["unlock", "--force", NAME])
         .url(&server.url())
         .run()
         .expect_code(0);
     let job = Job::start(other.tasklock().arg("--"));
     proxy.set(Mode::Pass);
-    wait_until(|| has_ended(guard));
+    wait_until!(has_ended(guard));
     other.tasklock().args(["--", "true"]).run().expect_code(75);
     job.succeed();
 }
@@ -259,14 +256,14 @@ fn nothing_is_left_whenever_tasklock_is_killed() {
         let span = start.elapsed().max(Duration::from_millis(6)) * 3 / 2;
         for moment in 0..kills / 2 {
             let name = format!("job{moment}");
-            let run = Tasklock::named(&name, &bench.url);
+            let run = Cmd::lock(&name, &bench.url);
             let run = run
                 .sh("setsid sleep 1000 & (sleep 1000 &) ; sleep 1000")
                 .start();
             thread::sleep(span * moment / (kills / 2));
             run.signal(Signal::SIGKILL);
             let finished = run.wait();
-            wait_until(|| finished.survivors().is_empty());
+            wait_until!(finished.survivors().is_empty());
         }
     }
 }

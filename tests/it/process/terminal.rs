@@ -8,11 +8,10 @@ use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 
 use super::{Bench, NOTE_SIGNALS, mask, set_of, wait_until_heard};
-use crate::support::job::Job;
 use crate::support::process::{self, alive, group, parent, send, stopped};
 use crate::support::pty::Terminal;
 use crate::support::rights::needs;
-use crate::support::wait_until;
+use crate::support::{Job, wait_until};
 
 pub(super) fn bash(bench: &Bench) -> Terminal {
     let mut terminal = Terminal::bash();
@@ -26,10 +25,10 @@ pub(super) fn suspend_and_resume(terminal: &mut Terminal, processes: [i32; 2]) {
     for _ in 0..3 {
         terminal.type_keys("\x1a");
         assert!(terminal.wait_for_prompt().contains("Stopped"));
-        wait_until(|| processes.into_iter().all(stopped));
+        wait_until!(processes.into_iter().all(stopped));
         terminal.type_line("fg");
         terminal.wait_for("sh script"); // bash repeats the command
-        wait_until(|| !processes.into_iter().any(stopped));
+        wait_until!(!processes.into_iter().any(stopped));
     }
 }
 
@@ -131,9 +130,9 @@ fn a_command_is_resumed_if_only_tasklock_gets_cont() {
     let run = parent(child).unwrap();
     terminal.type_keys("\x1a");
     assert!(terminal.wait_for_prompt().contains("Stopped"));
-    wait_until(|| stopped(run) && stopped(child));
+    wait_until!(stopped(run) && stopped(child));
     send(run, Signal::SIGCONT);
-    wait_until(|| !stopped(run) && !stopped(child));
+    wait_until!(!stopped(run) && !stopped(child));
 }
 
 #[test]
@@ -173,11 +172,11 @@ fn a_run_goes_on_while_someone_pauses_only_its_command() {
     for _ in 0..3 {
         // As cpulimit(1) does.
         send(child, Signal::SIGSTOP);
-        wait_until(|| stopped(child));
+        wait_until!(stopped(child));
         wait_until_heard(run);
         assert!(!stopped(run));
         send(child, Signal::SIGCONT);
-        wait_until(|| !stopped(child));
+        wait_until!(!stopped(child));
     }
     bench.let_end();
     terminal.wait_for_prompt();
@@ -233,9 +232,9 @@ fn what_got_tstp_from_tasklock_is_resumed_in_every_group() {
     let run = parent(parent(child).unwrap()).unwrap();
     send(run, Signal::SIGTSTP);
     assert!(terminal.wait_for_prompt().contains("Stopped"));
-    wait_until(|| stopped(child));
+    wait_until!(stopped(child));
     terminal.type_line("fg");
-    wait_until(|| !stopped(child));
+    wait_until!(!stopped(child));
 }
 
 /// As under `ssh -t` and `docker run -it`.
@@ -263,7 +262,7 @@ fn a_run_goes_on_without_a_shell_after_ctrl_z_in_its_first_moment() {
 
     terminal.type_keys("\x1a");
     let is_pending = |pid| mask(pid, "ShdPnd") & set_of(&[Signal::SIGTSTP]) != 0;
-    wait_until(|| below(terminal.pid()).into_iter().any(is_pending));
+    wait_until!(below(terminal.pid()).into_iter().any(is_pending));
     bench.scratch.write("go", "");
 
     terminal.type_line("more");
@@ -282,11 +281,11 @@ fn what_was_suspended_with_a_command_is_resumed_if_the_command_dies() {
     let job = bench.child();
     terminal.type_keys("\x1a");
     assert!(terminal.wait_for_prompt().contains("Stopped"));
-    wait_until(|| stopped(job));
+    wait_until!(stopped(job));
     send(parent(job).unwrap(), Signal::SIGKILL);
     terminal.type_line("fg");
     terminal.wait_for_prompt();
-    wait_until(|| !stopped(job));
+    wait_until!(!stopped(job));
     send(job, Signal::SIGKILL);
 }
 
@@ -433,7 +432,7 @@ fn a_job_in_the_background_is_brought_to_the_foreground() {
     let child = bench.child();
     let run = parent(child).unwrap();
     // Reading from the background stops the whole job.
-    wait_until(|| stopped(child) && stopped(run));
+    wait_until!(stopped(child) && stopped(run));
     terminal.type_line("fg");
     terminal.wait_for("read word");
     terminal.type_line("hello");
@@ -488,10 +487,10 @@ fn a_process_that_handles_ctrl_z_is_stopped_before_tasklock_is() {
     for _ in 0..3 {
         terminal.type_keys("\x1a");
         assert!(terminal.wait_for_prompt().contains("Stopped"));
-        wait_until(|| stopped(worker));
+        wait_until!(stopped(worker));
 
         terminal.type_line("fg");
-        wait_until(|| !stopped(worker) && process::catches(run, Signal::SIGTSTP));
+        wait_until!(!stopped(worker) && process::catches(run, Signal::SIGTSTP));
     }
 
     send(worker, Signal::SIGKILL);
@@ -571,10 +570,10 @@ fn a_daemon_is_resumed_even_if_the_run_is_over_by_then() {
 
     terminal.type_keys("\x1a");
     assert!(terminal.wait_for_prompt().contains("Stopped"));
-    wait_until(|| stopped(daemon));
+    wait_until!(stopped(daemon));
     terminal.type_line("sleep 5; fg");
 
     terminal.wait_for_prompt();
-    wait_until(|| !stopped(daemon));
+    wait_until!(!stopped(daemon));
     assert!(alive(daemon));
 }

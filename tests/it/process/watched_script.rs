@@ -6,17 +6,13 @@ use nix::sys::signal::Signal;
 
 use super::cancelled::{on_both, waiter};
 use super::{Bench, NAME, wait_until_heard};
-use crate::support::job::Job;
 use crate::support::process::{self, alive, freeze, send, thaw};
 use crate::support::rights::needs;
-use crate::support::running::Running;
-use crate::support::site::TASKLOCK;
-use crate::support::tasklock::Tasklock;
-use crate::support::{some_within, wait_for_some};
+use crate::support::{Cmd, Job, Running, TASKLOCK, some_within, wait_for_some};
 
-fn script(bench: &Bench, text: &str) -> Tasklock {
+fn script(bench: &Bench, text: &str) -> Cmd {
     let text = format!("tasklock() {{ {TASKLOCK} \"$@\"; }}\n{text}");
-    let shell = Tasklock::instead("bash").args(["-c", &text]);
+    let shell = Cmd::new("bash").args(["-c", &text]);
     shell
         .env("TASKLOCK_URL", &bench.url)
         .directory(bench.scratch.path())
@@ -24,7 +20,7 @@ fn script(bench: &Bench, text: &str) -> Tasklock {
 
 fn holder_of(script: &Running) -> i32 {
     let is_holder = |&pid: &i32| process::title(pid).starts_with("lock-holder");
-    wait_for_some(|| script.processes().into_iter().find(is_holder))
+    wait_for_some!(script.processes().into_iter().find(is_holder))
 }
 
 /// Any signal makes the holder look at the script's children, before it takes the next signal.
@@ -89,7 +85,7 @@ fn a_held_lock_is_reported_although_sigchld_is_ignored() {
     let _holder = Job::start(bench.tasklock().arg("--"));
 
     let acquire =
-        Tasklock::new().args(["acquire", NAME, "--while", &std::process::id().to_string()]);
+        Cmd::tasklock().args(["acquire", NAME, "--while", &std::process::id().to_string()]);
     let acquire = acquire.url(&bench.url).ignoring(Signal::SIGCHLD);
 
     acquire.run().expect_code(75);

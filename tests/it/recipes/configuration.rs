@@ -4,7 +4,7 @@ use serde_json::Value;
 
 use super::cron::commands;
 use super::{Site, block, blocks};
-use crate::support::running::Finished;
+use crate::support::Finished;
 
 const EXAMPLE_URL: &str = "redis://redis.example.com";
 

@@ -3,8 +3,7 @@
 use std::process::Command;
 
 use crate::docs::file;
-use crate::support::scratch::Scratch;
-use crate::support::tasklock::Tasklock;
+use crate::support::{Cmd, Scratch};
 
 #[test]
 #[ignore = "builds all dependencies again: tests/run --all"]
@@ -32,8 +31,8 @@ fn cargo_installs_a_program_that_runs_from_a_git_url() {
 
     let program = scratch.file("bin/tasklock").display().to_string();
     let locks = format!("local:{}", scratch.path().display());
-    let run = Tasklock::named("first", &locks)
-        .by(&program)
+    let run = Cmd::lock("first", &locks)
+        .with_binary(&program)
         .args(["echo", "ran"])
         .run();
     run.expect_code(0)
@@ -43,7 +42,7 @@ fn cargo_installs_a_program_that_runs_from_a_git_url() {
         ("man", ".TH TASKLOCK 1"),
         ("completions bash", "complete -F _tasklock"),
     ] {
-        let run = Tasklock::instead(&program).args(words.split(' ')).run();
+        let run = Cmd::new(&program).args(words.split(' ')).run();
         run.expect_code(0).expect_silent();
         assert!(run.stdout.contains(text), "{run}");
     }

@@ -9,8 +9,7 @@ use std::thread;
 use serde_json::Value;
 
 use super::{Site, block, blocks, cron};
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, wait_until};
 
 /// A name that would ping a channel, start a shell command, or make curl read a file.
 const HOSTILE_NAME: &str = "@/etc/passwd <!channel> & *$(touch injected)* \"\\";
@@ -100,7 +99,7 @@ fn site(mock: &Mock, config: &str) -> Site {
     site
 }
 
-fn configured(site: &Site, script: &str) -> Tasklock {
+fn configured(site: &Site, script: &str) -> Cmd {
     let config = site.scratch.file("config.toml");
     let script = site.script(script).env("HOME", site.scratch.path());
     script.env("TASKLOCK_CONFIG", config)
@@ -217,7 +216,7 @@ fn three_hosts_report_a_failure_a_final_failure_and_a_recovery() {
             let run = cron::cron(&site, &entry).directory(site.scratch.path());
             let run = run.env("TASKLOCK_HOLDER", format!("root@{host}"));
             let run = run.env("TASKLOCK_NOTIFY_ALL", hook).start();
-            wait_until(|| {
+            wait_until!({
                 let status = site.run("tasklock status backup").stdout;
                 let mut lines = status.lines();
                 lines.any(|line| line.contains(&format!("root@{host} pid")))

@@ -14,11 +14,8 @@ use super::NAME;
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::rights::IS_LINUX;
-use crate::support::running::Running;
-use crate::support::scratch::Scratch;
 use crate::support::script::REFRESH;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Running, Scratch, wait_until};
 
 /// A command that ignores TERM, with descendants in other sessions, one of which forks all the
 /// time. Each has descriptor 9 open. So a reader of `alive` sees its end when all of them are dead.
@@ -41,7 +38,7 @@ fn outlived(ttl: Duration, number: u32) -> (Duration, String) {
     let scratch = Scratch::new();
     drop(scratch.gate("alive"));
     let alive = scratch.file("alive");
-    let mut running = Tasklock::named(NAME, &proxy.url())
+    let mut running = Cmd::lock(NAME, &proxy.url())
         .args(["--ttl", &format!("{}ms", ttl.as_millis())])
         .args(["--", "/bin/sh", "-c", TREE])
         .arg(&alive)
@@ -53,7 +50,7 @@ fn outlived(ttl: Duration, number: u32) -> (Duration, String) {
         .clone();
     let mut alive = options.open(&alive).unwrap();
     // On a busy machine, a short lease may be lost before everything has started.
-    wait_until(|| running.processes().len() >= PROCESSES || !running.is_running());
+    wait_until!(running.processes().len() >= PROCESSES || !running.is_running());
     let is_refresh = |words: &Vec<String>| words.contains(&REFRESH);
     let refreshes = || {
         proxy
@@ -62,7 +59,7 @@ fn outlived(ttl: Duration, number: u32) -> (Duration, String) {
             .filter(|words| is_refresh(words))
             .count()
     };
-    wait_until(|| refreshes() > number as usize % 3 || !running.is_running());
+    wait_until!(refreshes() > number as usize % 3 || !running.is_running());
     thread::sleep(ttl / 36 * number); // at another moment between two refreshes
     match number % 3 {
         0 => server.freeze(),
@@ -71,7 +68,7 @@ fn outlived(ttl: Duration, number: u32) -> (Duration, String) {
         _ => proxy.set(Mode::SwallowReplies),
     }
     let mut seen_alive = Tick::now();
-    wait_until(|| {
+    wait_until!({
         let now = Tick::now();
         let is_dead = matches!(alive.read(&mut [0]), Ok(0));
         seen_alive = if is_dead { seen_alive } else { now };
@@ -110,7 +107,7 @@ fn the_whole_tree_is_dead_before_the_lease_can_end() {
         let ttl = Duration::from_secs(ttl);
         // The guarantee holds as long as tasklock gets CPU time. Each witness has its own session,
         // as each job has: the kernel may share the CPU between sessions (sched_autogroup).
-        let witness = |_| Tasklock::instead("/bin/sh").args(["-c", WITNESS]).start();
+        let witness = |_| Cmd::new("/bin/sh").args(["-c", WITNESS]).start();
         let witnesses: Vec<Running> = (0..count).map(witness).collect();
         let (longest, run) = thread::scope(|scope| {
             let start = |number| scope.spawn(move || outlived(ttl, number));

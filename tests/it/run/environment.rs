@@ -1,14 +1,14 @@
 //! What the command finds in its environment, and what a job inside a job does.
 
+use crate::support::Cmd;
 use crate::support::redis::Server;
 use crate::support::site::Site;
-use crate::support::tasklock::Tasklock;
 
 const SHOW: &str = "echo \"$TASKLOCK_NAME $TASKLOCK_HELD ${TASKLOCK_SLOT-none}\"; \
                     echo \"$TASKLOCK_FENCE\"; echo \"$TASKLOCK_TOKEN\"; echo \"$TASKLOCK_CHAIN\"";
 
 /// A run in an environment that an outer run might have left.
-fn inherited(run: Tasklock) -> Tasklock {
+fn inherited(run: Cmd) -> Cmd {
     let names = ["NAME", "FENCE", "TOKEN", "SLOT", "HELD"];
     names.iter().fold(run, |run, name| {
         run.env(&format!("TASKLOCK_{name}"), "bogus")
@@ -20,7 +20,7 @@ fn a_command_learns_its_lock_fence_token_and_slot() {
     let site = Site::new();
     let server = Server::start();
     for url in [site.url(), server.url()] {
-        let run = || inherited(Tasklock::named("job", &url)).sh(SHOW).run();
+        let run = || inherited(Cmd::lock("job", &url)).sh(SHOW).run();
         let (first, second) = (run().stdout.clone(), run().stdout.clone());
         let (first, second): (Vec<_>, Vec<_>) = (first.lines().collect(), second.lines().collect());
         assert_eq!(first[0], "job 1 none");
@@ -28,7 +28,7 @@ fn a_command_learns_its_lock_fence_token_and_slot() {
         assert!(fence(first[1]) < fence(second[1]), "{first:?} {second:?}");
         assert_eq!(first[2].len(), 32, "{first:?}");
         assert_ne!((first[2], first[3]), (second[2], second[3]));
-        let slot = inherited(Tasklock::named("job", &url))
+        let slot = inherited(Cmd::lock("job", &url))
             .args(["--slots", "2"])
             .sh(SHOW)
             .run();
@@ -56,7 +56,7 @@ fn store_options_are_passed_on_to_the_command() {
     let show = "cd /; env | grep -E 'TASKLOCK_(URL|URL_FILE|KEY_PREFIX|STORE_TIMEOUT|CONFIG|QUIET|TTL)=' | sort";
     let here = format!("local:{}", site.work.path().display());
     let environment = |words: &[&str]| {
-        let run = Tasklock::new()
+        let run = Cmd::tasklock()
             .directory(site.work.path())
             .env("TASKLOCK_URL", &here);
         let run = run

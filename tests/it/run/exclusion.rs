@@ -9,11 +9,10 @@ use super::{DONE, Job, KEY, NAME, expect_free, expect_skipped, tasklock};
 use crate::support::process::{freeze, guard_of, send, wait_for_end};
 use crate::support::redis::Server;
 use crate::support::rights::Right;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, wait_until};
 
-fn short(server: &Server) -> Tasklock {
-    Tasklock::named(NAME, &server.url()).args(["--ttl", "4s"])
+fn short(server: &Server) -> Cmd {
+    Cmd::lock(NAME, &server.url()).args(["--ttl", "4s"])
 }
 
 #[test]
@@ -64,14 +63,14 @@ fn a_job_that_uses_the_common_recipe_excludes_tasklock_and_is_excluded() {
     step().arg("true").run().expect_code(0);
     let was_free = recipe() == Value::Okay;
     let pause = |words: &str| {
-        Tasklock::new()
+        Cmd::tasklock()
             .args(words.split(' '))
             .url(&server.url())
             .run()
     };
     pause("pause job 1h").expect_code(0);
     pause("resume job").expect_code(0);
-    wait_until(|| was_free || recipe() == Value::Okay);
+    wait_until!(was_free || recipe() == Value::Okay);
     assert!(start.elapsed() >= Duration::from_secs(2));
     step().arg("true").run().expect_code(75);
 }
@@ -84,7 +83,7 @@ fn names_key_prefixes_and_databases_separate_locks() {
     let others = [
         tasklock(&url),
         tasklock(&third),
-        Tasklock::named("another", &url),
+        Cmd::lock("another", &url),
         prefixed(),
     ];
     for (number, holder) in others.iter().enumerate() {

@@ -11,13 +11,12 @@ use super::{DONE, Job, NAME, Trouble, expect_free, tasklock, wait_for_refresh};
 use crate::store::redis::at;
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
-use crate::support::store::{PREFIX, Run, claim, fake, location};
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::store::{Client, PREFIX, claim, fake, location};
+use crate::support::{Cmd, wait_until};
 
 /// A job that refreshes its lease only every ten seconds.
 fn start(url: &str, flags: &[&str]) -> Job {
-    Job::start(Tasklock::named(NAME, url).args(flags))
+    Job::start(Cmd::lock(NAME, url).args(flags))
 }
 
 /// How many runs listen on this server.
@@ -49,15 +48,15 @@ fn a_run_that_is_asked_to_stop_does_not_wait_for_its_next_refresh() {
     for flags in [&[][..], &["--slots", "2"]] {
         for how in [&[][..], &["--force"]] {
             let job = start(&url, flags);
-            wait_until(|| listeners(&server) == 1);
+            wait_until!(listeners(&server) == 1);
             expect_soon(&format!("{flags:?} {how:?}"), || {
-                Tasklock::new()
+                Cmd::tasklock()
                     .args(["unlock", NAME])
                     .args(how)
                     .url(&url)
                     .run()
                     .expect_code(0);
-                job.end().expect_code(79);
+                job.wait().expect_code(79);
             });
         }
     }
@@ -82,19 +81,19 @@ fn a_run_that_has_lost_its_connection_listens_again_at_once() {
         let before = proxy.connections();
         expect_soon(what, || {
             trouble(&server, &proxy);
-            wait_until(|| proxy.connections() > before && listeners(&server) == 1);
+            wait_until!(proxy.connections() > before && listeners(&server) == 1);
             // It also refreshes behind SUBSCRIBE.
-            wait_until(|| proxy.requests().last().is_some_and(|it| it[0] == "EVALSHA"));
+            wait_until!(proxy.requests().last().is_some_and(|it| it[0] == "EVALSHA"));
         });
     }
     expect_soon("the job is stopped", || {
-        Tasklock::new()
+        Cmd::tasklock()
             .args(["unlock", NAME])
             .url(&server.url())
             .run()
             .expect_code(0);
     });
-    job.end()
+    job.wait()
         .expect_code(79)
         .expect_in_stderr("the key of \"job\" had vanished");
 }
@@ -104,14 +103,14 @@ fn a_run_listens_again_after_a_server_did_not_reply() {
     let server = Server::start();
     let proxy = Proxy::start(server.address());
     let job = Job::start(tasklock(&proxy.url()));
-    wait_until(|| listeners(&server) == 1);
+    wait_until!(listeners(&server) == 1);
     wait_for_refresh(&server);
     let before = proxy.connections();
     server.freeze();
-    wait_until(|| proxy.connections() > before);
+    wait_until!(proxy.connections() > before);
     server.thaw();
     wait_for_refresh(&server);
-    wait_until(|| listeners(&server) == 1);
+    wait_until!(listeners(&server) == 1);
     job.finish().expect_code(DONE).expect_silent();
 }
 
@@ -133,7 +132,7 @@ fn a_run_that_cannot_listen_is_refreshed_as_before_and_tries_once() {
                 .filter(|words| words[0] == refused && words.len() > 1)
                 .count()
         };
-        wait_until(|| tries() > 0);
+        wait_until!(tries() > 0);
         for _ in 0..2 {
             wait_for_refresh(&server);
         }
@@ -159,7 +158,7 @@ fn a_run_that_cannot_listen_is_refreshed_as_before_and_tries_once() {
 fn many_messages_cause_few_refreshes() {
     let server = Server::start();
     let job = start(&server.url(), &[]);
-    wait_until(|| listeners(&server) == 1);
+    wait_until!(listeners(&server) == 1);
     let channel = channels(&server).remove(0);
     let scripts = || server.info("commandstats")["cmdstat_evalsha"].clone();
     let before = scripts();
@@ -175,7 +174,7 @@ fn many_messages_cause_few_refreshes() {
     for _ in 0..1000 {
         server.command(&["PUBLISH", &channel, "ask"]);
     }
-    wait_until(|| count(&scripts()) > count(&before));
+    wait_until!(count(&scripts()) > count(&before));
     // Each of them is followed by up to two others, if messages come with the replies.
     let most = 3 * (began.elapsed().as_secs() + 2);
     assert!(
@@ -206,9 +205,9 @@ fn a_message_that_comes_with_a_reply_is_not_missed() {
             stream.write_all(reply.as_bytes()).unwrap();
         }
     });
-    let mut run = Run::new(&location(&server, &TlsFiles::default(), PREFIX), "a");
+    let mut run = Client::new(&location(&server, &TlsFiles::default(), PREFIX), "a");
     run.acquire();
-    run.keep();
+    run.renew();
     assert_eq!(run.refresh(), Refresh::StopRequested(Holder::default()));
 }
 
@@ -223,9 +222,9 @@ fn five_hundred_holders_survive_a_restart_of_their_server() {
             ttl: Some(ttl),
             ..claim(&format!("job-{number}"), "a")
         };
-        let mut run = Run::with(&at(&server.url()), claim);
+        let mut run = Client::with(&at(&server.url()), claim);
         run.acquire();
-        run.keep();
+        run.renew();
         run
     };
     let mut runs: Vec<_> = (0..HOLDERS).map(start).collect();

@@ -31,7 +31,7 @@ fn a_lost_lock_stops_the_command() {
         let job = Job::start(tasklock(&server.url()));
         let child = job.child;
         take(&server);
-        let finished = job.end();
+        let finished = job.wait();
         assert!(!alive(child));
         let line = format!(
             ": taken over by a program other than tasklock; stopping pid {child} (TERM, KILL in 2s)\n"

@@ -1,11 +1,9 @@
 //! What tasklock says on standard error, and when it is silent.
 
-use crate::support::job::Job;
 use crate::support::process::pid_one;
 use crate::support::rights::Right;
-use crate::support::scratch::OwnLock;
-use crate::support::site::{NO_SERVER, Site, events};
-use crate::support::tasklock::Tasklock;
+use crate::support::site::{Site, events};
+use crate::support::{Cmd, Job, NO_SERVER, OwnLock};
 
 #[test]
 fn a_missing_url_is_reported_even_with_quiet() {
@@ -15,7 +13,7 @@ fn a_missing_url_is_reported_even_with_quiet() {
         &["--name", name, "true"][..],
         &["--name", name, "-q", "true"],
     ] {
-        let finished = Tasklock::new().args(words.to_vec()).run();
+        let finished = Cmd::tasklock().args(words.to_vec()).run();
         finished
             .expect_code(0)
             .expect_in_stderr("tasklock: no Redis is configured: ");
@@ -25,13 +23,13 @@ fn a_missing_url_is_reported_even_with_quiet() {
         assert_eq!(finished.stderr.lines().count(), 1, "{finished}");
     }
     if Right::Namespaces.is_given() && Right::HiddenProcesses.is_given() {
-        let contained = Tasklock::new()
+        let contained = Cmd::tasklock()
             .args(["--name", name, "true"])
             .under(pid_one())
             .run();
         contained.expect_in_stderr("only your own jobs in this container (set url in ");
     }
-    let chosen = Tasklock::named(name, "local:").arg("true").run();
+    let chosen = Cmd::lock(name, "local:").arg("true").run();
     chosen.expect_code(0).expect_silent();
 }
 
@@ -124,7 +122,7 @@ fn json_messages_carry_their_data() {
 #[test]
 fn errors_before_the_run_are_json_too() {
     let site = Site::new();
-    let variable = |run: Tasklock| run.env("TASKLOCK_LOG_FORMAT", "json");
+    let variable = |run: Cmd| run.env("TASKLOCK_LOG_FORMAT", "json");
     for (run, code) in [
         (
             site.job()
@@ -135,10 +133,10 @@ fn errors_before_the_run_are_json_too() {
             site.job().args(["--log-format=json", "--nonsense", "true"]),
             64,
         ),
-        (variable(Tasklock::new().arg("true")), 64),
+        (variable(Cmd::tasklock().arg("true")), 64),
         (
             variable(
-                Tasklock::new()
+                Cmd::tasklock()
                     .args(["--name", "x", "true"])
                     .env("TASKLOCK_URL", ""),
             ),
@@ -149,7 +147,7 @@ fn errors_before_the_run_are_json_too() {
             78,
         ),
         (
-            variable(Tasklock::named("job", NO_SERVER).args(["--store-timeout", "0.2", "true"])),
+            variable(Cmd::lock("job", NO_SERVER).args(["--store-timeout", "0.2", "true"])),
             69,
         ),
     ] {

@@ -3,12 +3,9 @@
 use serde_json::from_str;
 use tasklock::model::Slot;
 
-use crate::support::job::{DONE, Job};
 use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
-use crate::support::running::Finished;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, DONE, Finished, Job, wait_until};
 
 mod deadline;
 mod environment;
@@ -38,8 +35,8 @@ const QUEUE: &str = "{task_lock:job}:queue";
 type Trouble = fn(&Server, &Proxy);
 
 /// A run with a lease that is refreshed every two seconds, and that survives a busy machine.
-pub(crate) fn tasklock(url: &str) -> Tasklock {
-    Tasklock::named(NAME, url).args(["--ttl", "12s"])
+pub(crate) fn tasklock(url: &str) -> Cmd {
+    Cmd::lock(NAME, url).args(["--ttl", "12s"])
 }
 
 /// The messages, except that an outage is over, and how the job ended.
@@ -71,7 +68,7 @@ fn slot(server: &Server) -> Slot {
 #[track_caller]
 pub(crate) fn wait_for_refresh(server: &Server) {
     let ends = slot(server).ends;
-    wait_until(|| slot(server).ends > ends);
+    wait_until!(slot(server).ends > ends);
 }
 
 /// Waits until the server has replied with this error.
@@ -79,7 +76,7 @@ pub(crate) fn wait_for_refresh(server: &Server) {
 fn wait_for_error(server: &Server, code: &str) {
     // Redis 6.2 counts every error of a script as ERR.
     let fields = [format!("errorstat_{code}"), "errorstat_ERR".to_owned()];
-    wait_until(|| {
+    wait_until!({
         let seen = server.info("errorstats");
         fields.iter().any(|field| seen.contains_key(field))
     });
@@ -92,7 +89,7 @@ fn expect_free(server: &Server) {
 
 /// A run that is skipped, because another one holds the lock.
 #[track_caller]
-fn expect_skipped(tasklock: Tasklock) -> Finished {
+fn expect_skipped(tasklock: Cmd) -> Finished {
     let finished = tasklock.sh("echo ran").run();
     finished.expect_code(75).expect_exact_stdout("");
     finished
@@ -100,7 +97,7 @@ fn expect_skipped(tasklock: Tasklock) -> Finished {
 
 /// A run that ends with this code and this message before the command is started.
 #[track_caller]
-fn expect_refused(tasklock: Tasklock, code: i32, words: &str) -> Finished {
+fn expect_refused(tasklock: Cmd, code: i32, words: &str) -> Finished {
     let finished = tasklock.sh("echo ran").run();
     finished
         .expect_code(code)

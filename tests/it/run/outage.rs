@@ -14,10 +14,8 @@ use crate::support::process::freeze;
 use crate::support::proxy::{Loss, Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::running::Finished;
 use crate::support::script::REFRESH;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Finished, wait_until};
 
 /// A job gets into trouble. Afterwards its lease is extended, and it ends as it would have.
 #[track_caller]
@@ -62,7 +60,7 @@ fn a_failover_behind_the_name_of_the_server_is_followed() {
     follow(&new, &old);
     let proxy = Proxy::start(old.address());
     let job = Job::start(tasklock(&proxy.url()));
-    wait_until(|| slot(&new).fence.0 == job.fence);
+    wait_until!(slot(&new).fence.0 == job.fence);
     new.command(&["REPLICAOF", "NO", "ONE"]);
     proxy.lead_to(new.address());
     follow(&old, &new);
@@ -93,7 +91,7 @@ fn a_short_outage_goes_unnoticed() {
         }),
         ("the server does not answer", |server, proxy| {
             server.freeze();
-            wait_until(|| proxy.connections() >= 2);
+            wait_until!(proxy.connections() >= 2);
             server.thaw();
         }),
         ("the server is a replica", |server, _| {
@@ -154,7 +152,7 @@ fn a_new_connection_leaves_nothing_of_the_old_one() {
     let before = open();
     proxy.cut();
     wait_for_refresh(&server);
-    wait_until(|| open() == before);
+    wait_until!(open() == before);
     expect_done(&job.finish());
 }
 
@@ -195,22 +193,22 @@ fn a_run_takes_back_a_lock_that_the_server_has_lost() {
 fn a_waiting_run_leaves_the_holder_time_to_take_back_a_lock_that_the_server_has_lost() {
     for slots in ["1", "2"] {
         let server = Server::start();
-        let run = || Tasklock::named(NAME, &server.url()).args(["--slots", slots]);
+        let run = || Cmd::lock(NAME, &server.url()).args(["--slots", slots]);
         let count: u32 = slots.parse().unwrap();
         let mut jobs: Vec<_> = (0..count).map(|_| Job::start(run())).collect();
         let waiters = [(); 3].map(|()| run().args(["--wait", "1m"]).sh("echo ran").start());
-        wait_until(|| server.number(&["ZCARD", QUEUE]) == 3);
+        wait_until!(server.number(&["ZCARD", QUEUE]) == 3);
         // The waiters are the first to ask.
         jobs.iter().for_each(|job| freeze(job.running.pid()));
         server.restart();
-        wait_until(|| server.text(&["GET", KEY]).as_deref() == Some("tasklock:paused"));
+        wait_until!(server.text(&["GET", KEY]).as_deref() == Some("tasklock:paused"));
         jobs.iter()
             .for_each(|job| job.running.signal(Signal::SIGCONT));
         for job in &mut jobs {
             job.running
                 .wait_for_stderr("the key of \"job\" had vanished");
         }
-        wait_until(|| server.number(&["ZCARD", QUEUE]) == 3);
+        wait_until!(server.number(&["ZCARD", QUEUE]) == 3);
         for job in jobs {
             job.finish().expect_code(DONE);
         }
@@ -224,11 +222,11 @@ fn a_waiting_run_leaves_the_holder_time_to_take_back_a_lock_that_the_server_has_
 fn a_waiting_run_wakes_a_holder_whose_lock_was_deleted() {
     let server = Server::start();
     // It refreshes its lease only every ten seconds.
-    let run = || Tasklock::named(NAME, &server.url());
+    let run = || Cmd::lock(NAME, &server.url());
     let mut job = Job::start(run());
     let script = format!("! kill -0 {}", job.child);
     let waiter = run().args(["--wait", "1m"]).sh(&script).start();
-    wait_until(|| server.number(&["ZCARD", QUEUE]) == 1 && listeners(&server) == 2);
+    wait_until!(server.number(&["ZCARD", QUEUE]) == 1 && listeners(&server) == 2);
     wait_for_refresh(&server);
     server.command(&["FLUSHALL"]);
     job.running
@@ -247,7 +245,7 @@ fn a_waiting_run_gets_a_lock_that_the_server_has_lost_if_the_holder_is_gone() {
             .sh("echo ran")
             .start()
     });
-    wait_until(|| server.number(&["ZCARD", QUEUE]) == 3);
+    wait_until!(server.number(&["ZCARD", QUEUE]) == 3);
     job.running.signal(Signal::SIGKILL);
     server.restart();
     for waiter in waiters {

@@ -15,12 +15,11 @@ use crate::support::redis::Server;
 use crate::support::rights::needs;
 use crate::support::script::ACQUIRE;
 use crate::support::store::{answer, fake};
-use crate::support::tasklock::Tasklock;
-use crate::support::{some_within, wait_for_some, wait_until};
+use crate::support::{Cmd, some_within, wait_for_some, wait_until};
 
 /// A run that soon gives up.
-fn hasty(url: &str) -> Tasklock {
-    Tasklock::named(NAME, url).args(["--ttl", "60s", "--store-timeout", "1s"])
+fn hasty(url: &str) -> Cmd {
+    Cmd::lock(NAME, url).args(["--ttl", "60s", "--store-timeout", "1s"])
 }
 
 /// Where no server listens.
@@ -173,11 +172,11 @@ fn a_url_file_keeps_the_password_out_of_argument_lists_and_messages() {
     needs!(LinuxHost);
     let password = secret();
     let server = Server::with().password(&password).start();
-    let scratch = crate::support::scratch::Scratch::new();
+    let scratch = crate::support::Scratch::new();
     let file = scratch.write("url", format!("redis://:{password}@{}\n", server.address()));
     std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o600)).unwrap();
     let run = || {
-        Tasklock::new()
+        Cmd::tasklock()
             .args(["--name", NAME, "-vv", "--url-file"])
             .arg(&file)
     };
@@ -202,9 +201,9 @@ fn a_url_file_keeps_the_password_out_of_argument_lists_and_messages() {
 fn starts_after(reply: &str) {
     let server = Server::start();
     server.stop();
-    let listener = wait_for_some(|| TcpListener::bind(server.address()).ok());
+    let listener = wait_for_some!(TcpListener::bind(server.address()).ok());
     let patient = ["--ttl", "10m", "--store-timeout", "30s"];
-    let run = Tasklock::named(NAME, &server.url())
+    let run = Cmd::lock(NAME, &server.url())
         .args(patient)
         .sh("echo ran")
         .start();
@@ -241,7 +240,7 @@ fn a_server_that_can_serve_within_the_timeout_is_waited_for() {
     let server = Server::start();
     server.command(&["REPLICAOF", "127.0.0.1", "1"]);
     let patient = ["--ttl", "10m", "--store-timeout", "30s"];
-    let run = Tasklock::named(NAME, &server.url())
+    let run = Cmd::lock(NAME, &server.url())
         .args(patient)
         .sh("exit 0")
         .start();
@@ -314,7 +313,7 @@ fn on_unavailable_run_runs_without_the_lock() {
     proxy.set(Mode::SwallowReplies);
     let unlocked = Job::start(run(&proxy.url()));
     assert_eq!(unlocked.fence, 0);
-    wait_until(|| server.text(&["GET", KEY]).is_none());
+    wait_until!(server.text(&["GET", KEY]).is_none());
     let job = Job::start(tasklock(&server.url()));
     unlocked.finish().expect_code(DONE);
     job.finish().expect_code(DONE).expect_silent();

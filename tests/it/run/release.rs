@@ -6,12 +6,10 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 
 use super::{DONE, Job, KEY, NAME, expect_free, secret, tasklock, wait_for_error, warnings};
-use crate::support::process;
 use crate::support::proxy::{Loss, Proxy};
 use crate::support::redis::Server;
 use crate::support::script::{ACQUIRE, REFRESH, RELEASE};
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, process, wait_until};
 
 #[test]
 fn a_release_whose_reply_is_lost_is_repeated() {
@@ -61,10 +59,10 @@ fn a_lock_stays_reserved_if_a_reply_to_one_of_the_steps_is_lost() {
         let server = Server::start();
         let proxy = Proxy::start(server.address());
         for _ in 0..3 {
-            let step = Tasklock::named(NAME, &proxy.url()).args(["--step-of", "4711", "true"]);
+            let step = Cmd::lock(NAME, &proxy.url()).args(["--step-of", "4711", "true"]);
             proxy.lose_reply_to(script, Loss::Cut);
             step.run().expect_code(0).expect_silent();
-            let other = Tasklock::named(NAME, &server.url()).arg("true").run();
+            let other = Cmd::lock(NAME, &server.url()).arg("true").run();
             other
                 .expect_code(75)
                 .expect_in_stderr("reserved for the next step of 4711");
@@ -90,7 +88,7 @@ fn a_refresh_without_a_reply_does_not_hold_up_the_release() {
 fn a_run_that_gives_up_leaves_no_lock_on_a_server_that_was_frozen() {
     let server = Server::start();
     server.command(&["SCRIPT", "FLUSH"]);
-    let other = Job::start(Tasklock::named("other", &server.url()));
+    let other = Job::start(Cmd::lock("other", &server.url()));
     server.freeze();
     let run = tasklock(&server.url())
         .args(["--store-timeout", "300ms", "true"])
@@ -127,7 +125,7 @@ fn the_time_of_a_run_does_not_count_the_attempts_to_release() {
         took.ends_with("ms\n") || took.starts_with("1."),
         "{finished}"
     );
-    let history = Tasklock::new()
+    let history = Cmd::tasklock()
         .args(["history", "--json", NAME])
         .url(&server.url())
         .run();
@@ -186,7 +184,7 @@ fn a_success_is_recorded_once_redis_accepts_the_run_again() {
         let child = job.child;
         thread::scope(|scope| {
             let run = scope.spawn(|| job.succeed());
-            wait_until(|| !process::alive(child));
+            wait_until!(!process::alive(child));
             server.command(&["CONFIG", "RESETSTAT"]);
             // Of another attempt to release the lock.
             wait_for_error(&server, error);
@@ -222,7 +220,7 @@ fn two_signals_end_the_attempts_to_release() {
     let server = Server::start();
     let proxy = Proxy::start(server.address());
     // Without signals, --once-key makes tasklock retry for almost a minute.
-    let run = Tasklock::named(NAME, &proxy.url()).args(["--ttl", "60s", "--once-key", "today"]);
+    let run = Cmd::lock(NAME, &proxy.url()).args(["--ttl", "60s", "--once-key", "today"]);
     let job = Job::start(run);
     proxy.hold_requests(&RELEASE);
     let pid = job.running.pid();

@@ -4,13 +4,9 @@ use std::fs;
 
 use nix::sys::signal::Signal;
 
-use crate::support::job::Job;
 use crate::support::process::{freeze, thaw};
 use crate::support::redis::Server;
-use crate::support::scratch::Scratch;
-use crate::support::site::TASKLOCK;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Job, Scratch, TASKLOCK, wait_until};
 
 struct Site {
     server: Server,
@@ -46,13 +42,13 @@ impl Site {
     }
 
     /// The path is relative, so it leads nowhere after a change of directory.
-    fn with_file(&self, run: Tasklock) -> Tasklock {
+    fn with_file(&self, run: Cmd) -> Cmd {
         run.directory(self.directory.path())
             .env("TASKLOCK_URL_FILE", "url")
     }
 
-    fn job(&self) -> Tasklock {
-        self.with_file(Tasklock::new().args(["--name", "job", "--ttl", "10m"]))
+    fn job(&self) -> Cmd {
+        self.with_file(Cmd::tasklock().args(["--name", "job", "--ttl", "10m"]))
     }
 
     fn is_free(&self) -> bool {
@@ -82,7 +78,7 @@ fn the_guard_frees_the_lock_with_the_new_token() {
     freeze(job.running.pid());
     site.renew("second");
     job.running.signal(Signal::SIGKILL);
-    wait_until(|| site.is_free());
+    wait_until!(site.is_free());
 }
 
 #[test]
@@ -93,9 +89,9 @@ fn a_script_keeps_its_lock_and_finds_the_file_from_another_directory() {
         "{TASKLOCK} acquire job --while $$ && echo ready && read _ < gate &&
          {TASKLOCK} release job; exit"
     );
-    let run = site.with_file(Tasklock::instead("sh").args(["-c", &script]));
+    let run = site.with_file(Cmd::new("sh").args(["-c", &script]));
     let run = run.start();
-    wait_until(|| run.stdout() == "ready\n");
+    wait_until!(run.stdout() == "ready\n");
 
     site.renew("second");
     gate.open();
@@ -114,9 +110,9 @@ fn the_command_finds_the_file_from_another_directory() {
 fn a_subcommand_that_waits_tries_the_new_token() {
     let site = Site::new();
     let job = Job::start(site.job());
-    let pause = Tasklock::new().args(["pause", "--wait", "1m", "job", "1h"]);
+    let pause = Cmd::tasklock().args(["pause", "--wait", "1m", "job", "1h"]);
     let pause = site.with_file(pause).start();
-    wait_until(|| pause.stdout().contains("paused"));
+    wait_until!(pause.stdout().contains("paused"));
 
     site.renew("second");
     job.succeed();

@@ -7,13 +7,10 @@ use nix::sys::stat::Mode;
 use nix::unistd::mkfifo;
 use serde_json::{Value, json};
 
-use crate::support::job::Job;
-use crate::support::process;
 use crate::support::redis::Server;
 use crate::support::rights::{IS_LINUX, needs};
-use crate::support::site::{NO_SERVER, Site};
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::site::Site;
+use crate::support::{Cmd, Job, NO_SERVER, process, wait_until};
 
 const FIELDS: [&str; 13] = [
     "cause",
@@ -32,7 +29,7 @@ const FIELDS: [&str; 13] = [
 ];
 
 impl Site {
-    fn reporting(&self, run: Tasklock) -> Tasklock {
+    fn reporting(&self, run: Cmd) -> Cmd {
         run.arg("--report").arg(self.work.file("report"))
     }
 
@@ -90,7 +87,7 @@ fn a_report_says_how_the_command_ended() {
 #[test]
 fn a_report_says_why_nothing_was_run_or_the_command_was_stopped() {
     let site = Site::new();
-    let run = |run: Tasklock, code: i32, outcome: &str| {
+    let run = |run: Cmd, code: i32, outcome: &str| {
         site.reporting(run)
             .args(["sleep", "1000"])
             .run()
@@ -102,7 +99,7 @@ fn a_report_says_why_nothing_was_run_or_the_command_was_stopped() {
     let timeout = run(site.job().args(["--max-runtime", "0.2"]), 124, "timeout");
     assert_eq!(timeout["child_signal"], 15);
     assert!(timeout["held_ms"].as_u64().unwrap() >= 200);
-    let away = Tasklock::named("job", NO_SERVER).args(["--store-timeout", "200ms"]);
+    let away = Cmd::lock("job", NO_SERVER).args(["--store-timeout", "200ms"]);
     assert_eq!(
         run(away.clone(), 69, "unavailable")["store"],
         "redis://127.0.0.1:1"
@@ -133,7 +130,7 @@ fn a_report_says_which_run_has_done_the_work() {
     let (site, server) = (Site::new(), Server::start());
     for url in [site.url(), server.url()] {
         for (name, option) in [("since", "--once-since=00:00"), ("key", "--once-key=a")] {
-            let run = || Tasklock::named(name, &url);
+            let run = || Cmd::lock(name, &url);
             run()
                 .args([option, "--holder", "root@web3", "true"])
                 .run()
@@ -163,11 +160,11 @@ fn a_report_says_that_a_signal_ended_the_wait() {
     let server = Server::start();
     server.freeze();
     let running = site
-        .reporting(Tasklock::named("job", &server.url()))
+        .reporting(Cmd::lock("job", &server.url()))
         .arg("true")
         .start();
     // From then on a signal is an event.
-    wait_until(|| process::catches(running.pid(), Signal::SIGTERM));
+    wait_until!(process::catches(running.pid(), Signal::SIGTERM));
     running.signal(Signal::SIGTERM);
     running.wait().expect_signal(Signal::SIGTERM);
     assert_eq!(site.report()["outcome"], "interrupted");
@@ -240,7 +237,7 @@ fn a_report_from_a_configuration_file_is_replaced_after_any_mistake() {
         let config = site
             .work
             .write("config.toml", [section, other_settings].concat());
-        let run = Tasklock::new().args(options).arg("--config").arg(config);
+        let run = Cmd::tasklock().args(options).arg("--config").arg(config);
         let run = run.args(["--name", "job"]).url(&site.url()).arg("true");
         run.run().expect_code(code);
 
@@ -274,7 +271,7 @@ fn a_report_may_go_to_a_pipe_or_follow_the_command_s_own_output() {
     let site = Site::new();
     let fifo = site.work.file("fifo");
     mkfifo(&fifo, Mode::S_IRWXU).unwrap();
-    let reader = Tasklock::instead("cat").arg(&fifo).start();
+    let reader = Cmd::new("cat").arg(&fifo).start();
     site.job()
         .arg("--report")
         .arg(&fifo)

@@ -6,9 +6,8 @@ use std::time::Duration;
 use super::{DONE, Job, NAME, expect_refused, expect_skipped, secret, tasklock, wait_for_refresh};
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
-use crate::support::tasklock::Tasklock;
 use crate::support::tls::Certificates;
-use crate::support::wait_until;
+use crate::support::{Cmd, wait_until};
 
 /// The commands of a run that uses this server.
 fn commands(server: &Server, login: &str, run: impl Fn(&str)) -> Vec<String> {
@@ -34,13 +33,13 @@ fn a_run_is_one_request_to_acquire_and_one_to_release() {
             .expect_code(0)
             .expect_silent();
     };
-    wait_until(|| commands(run) == ["AUTH", "EVALSHA", "EVALSHA"]);
+    wait_until!(commands(run) == ["AUTH", "EVALSHA", "EVALSHA"]);
     let job = Job::start(tasklock(&format!(
         "redis://:{password}@{}",
         server.address()
     )));
     let skipped = |url: &str| drop(expect_skipped(tasklock(url)));
-    wait_until(|| commands(skipped) == ["AUTH", "EVALSHA"]);
+    wait_until!(commands(skipped) == ["AUTH", "EVALSHA"]);
     job.finish().expect_code(DONE);
 }
 
@@ -61,7 +60,7 @@ fn a_run_on_a_distant_server_takes_one_connection_and_four_round_trips() {
             let proxy = Proxy::start(address);
             proxy.set(Mode::Delay(Duration::from_millis(100)));
             let url = format!("{scheme}://:{password}@{}/3", proxy.address());
-            let mut run = Tasklock::named(NAME, &url);
+            let mut run = Cmd::lock(NAME, &url);
             if scheme == "rediss" {
                 run = run.arg("--tls-ca").arg(certificates.ca());
             }
@@ -99,7 +98,7 @@ fn no_script_is_sent_after_a_failed_login_or_select() {
 fn a_refresh_by_token_is_one_request() {
     let server = Server::start();
     let ask = |words: &str, url: &str| {
-        let run = Tasklock::new()
+        let run = Cmd::tasklock()
             .args(words.split(' '))
             .args(["--token", "12345678"])
             .url(url);
@@ -107,7 +106,7 @@ fn a_refresh_by_token_is_one_request() {
     };
     ask("acquire job --ttl 1h", &server.url());
     let refresh = |url: &str| ask("refresh job", url);
-    wait_until(|| commands(&server, "", refresh) == ["EVALSHA"]);
+    wait_until!(commands(&server, "", refresh) == ["EVALSHA"]);
 }
 
 #[test]
@@ -116,7 +115,7 @@ fn a_server_that_does_not_know_the_scripts_gets_them_once() {
     let sends_scripts = || {
         let run = |url: &str| {
             let patient = ["--ttl", "10m", "--store-timeout", "30s"];
-            let run = Tasklock::named(NAME, url).args(patient).sh("exit 0").run();
+            let run = Cmd::lock(NAME, url).args(patient).sh("exit 0").run();
             run.expect_code(0).expect_silent();
         };
         commands(&server, "", run).contains(&"EVAL".to_owned())
@@ -124,13 +123,13 @@ fn a_server_that_does_not_know_the_scripts_gets_them_once() {
     server.command(&["SCRIPT", "FLUSH"]);
     assert!(sends_scripts());
     // If its connection is closed on a busy machine, a run sends the script of its last request.
-    wait_until(|| !sends_scripts());
+    wait_until!(!sends_scripts());
 }
 
 #[test]
 fn refreshes_use_the_connection_of_the_first_request() {
     let server = Server::start();
-    wait_until(|| {
+    wait_until!({
         let proxy = Proxy::start(server.address());
         let job = Job::start(tasklock(&proxy.url()));
         wait_for_refresh(&server);

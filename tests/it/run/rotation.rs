@@ -5,11 +5,9 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use super::{NAME, expect_done, secret, warnings};
-use crate::support::job::Job;
 use crate::support::redis::Server;
-use crate::support::scratch::Scratch;
-use crate::support::tasklock::Tasklock;
 use crate::support::tls::Certificates;
+use crate::support::{Cmd, Job, Scratch};
 
 /// A server whose clients find the password or the certificates in files.
 struct Site {
@@ -24,8 +22,8 @@ struct Site {
 }
 
 impl Site {
-    fn tasklock(&self) -> Tasklock {
-        let run = Tasklock::new().args(["--name", NAME, "--ttl", "12s"]);
+    fn tasklock(&self) -> Cmd {
+        let run = Cmd::tasklock().args(["--name", NAME, "--ttl", "12s"]);
         run.args(self.options.clone())
     }
 
@@ -195,6 +193,6 @@ fn an_error_in_a_new_file_is_reported_and_the_old_password_stays_in_use() {
         .command(&["CONFIG", "SET", "requirepass", &secret()]);
     job.running.wait_for_stderr("the outage is over");
     let finished = job.finish();
-    finished.expect_code(crate::support::job::DONE);
+    finished.expect_code(crate::support::DONE);
     assert!(!finished.stderr.contains(&secret()), "{finished}");
 }

@@ -13,10 +13,9 @@ use tasklock::store::Location;
 use crate::support::clock::Clock;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::scratch::Scratch;
 use crate::support::store::{self, PREFIX, location};
-use crate::support::tasklock::Tasklock;
 use crate::support::year::{self, Lock, Run, ZONES};
+use crate::support::{Cmd, Scratch};
 
 const DAY_SECONDS: i64 = 86_400;
 
@@ -25,7 +24,7 @@ struct Nightly<'a> {
     clock: &'a Clock,
     at: Location,
     /// The run that holds the lock.
-    holder: Option<store::Run>,
+    holder: Option<store::Client>,
 }
 
 impl Nightly<'_> {
@@ -49,8 +48,8 @@ impl Lock for Nightly<'_> {
             ttl: Some(ttl),
             ..store::claim("job", "a")
         };
-        let mut holder = store::Run::with(&self.at, claim);
-        let reply = holder.ask(Attempt {
+        let mut holder = store::Client::with(&self.at, claim);
+        let reply = holder.request(Attempt {
             waits: false,
             waited,
         });
@@ -104,7 +103,7 @@ fn run_a_night(url: &str) {
         .strftime("%H:%M UTC")
         .to_string();
     let run = || {
-        let run = Tasklock::named("backup", url).args(["--holder", "root@web3"]);
+        let run = Cmd::lock("backup", url).args(["--holder", "root@web3"]);
         run.args(["--once-since", &since, "--", "echo", "ran"])
     };
     run().run().expect_code(0).expect_exact_stdout("ran\n");
@@ -113,7 +112,7 @@ fn run_a_night(url: &str) {
     skipped
         .expect_in_stderr("is done: root@web3 did it at ")
         .expect_in_stderr(" ago)\n");
-    Tasklock::named("backup", url)
+    Cmd::lock("backup", url)
         .args(["-q", "--once-since", &since, "--", "false"])
         .run()
         .expect_code(75)
@@ -142,7 +141,7 @@ fn a_time_of_day_can_name_its_zone() {
     needs!(LinuxHost);
     let clock = Clock::new();
     let server = Server::with().preload(clock.library()).start();
-    Tasklock::named("a", &server.url())
+    Cmd::lock("a", &server.url())
         .arg("true")
         .run()
         .expect_code(0);
@@ -151,7 +150,7 @@ fn a_time_of_day_can_name_its_zone() {
     let no_data = Scratch::new();
     let run = |zone: &str, name: &str| {
         let time = hour.strftime(&format!("%H:%M {zone}")).to_string();
-        let run = Tasklock::named(name, &server.url()).env("TZ", "Asia/Tokyo");
+        let run = Cmd::lock(name, &server.url()).env("TZ", "Asia/Tokyo");
         run.args(["--once-since", &time, "--report", "/dev/null", "true"])
     };
     run("UTC", "b")
@@ -170,7 +169,7 @@ fn a_time_of_day_can_name_its_zone() {
         "config.toml",
         "[lock.a]\nonce-since = \"01:00 Europe/Brlin\"\n",
     );
-    let run = Tasklock::named("a", &server.url())
+    let run = Cmd::lock("a", &server.url())
         .arg("--config")
         .arg(config)
         .arg("true")
@@ -184,7 +183,7 @@ fn a_time_zone_without_data_is_refused_only_if_it_matters() {
     let locks = Scratch::new();
     let url = format!("local:{}", locks.path().display());
     let run = |words: &str| {
-        let run = Tasklock::named("a", &url).env("TZ", "Mars/Olympus");
+        let run = Cmd::lock("a", &url).env("TZ", "Mars/Olympus");
         run.args(words.split_whitespace())
             .args(["echo", "ran"])
             .run()
@@ -197,7 +196,7 @@ fn a_time_zone_without_data_is_refused_only_if_it_matters() {
     let zones = Scratch::new();
     fs::create_dir(zones.file("Mars")).unwrap();
     fs::copy("/usr/share/zoneinfo/Asia/Tokyo", zones.file("Mars/Olympus")).unwrap();
-    let run = Tasklock::named("a", &url)
+    let run = Cmd::lock("a", &url)
         .env("TZ", "Mars/Olympus")
         .env("TZDIR", zones.path());
     run.args(["--once-since", "01:00 ", "echo", "ran"])

@@ -8,16 +8,15 @@ use rcgen::{CustomExtension, GeneralSubtree, KeyPair, NameConstraints, PublicKey
 use super::{DONE, Job, expect_free, expect_refused, secret, tasklock, wait_for_refresh};
 use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
-use crate::support::scratch::Scratch;
 use crate::support::store::{answer, fake};
-use crate::support::tasklock::Tasklock;
 use crate::support::tls::{Certificates, Pair};
+use crate::support::{Cmd, Scratch};
 
-fn trusting(url: &str, certificates: &Certificates) -> Tasklock {
+fn trusting(url: &str, certificates: &Certificates) -> Cmd {
     tasklock(url).arg("--tls-ca").arg(certificates.ca())
 }
 
-fn with_certificate(tasklock: Tasklock, pair: &Pair) -> Tasklock {
+fn with_certificate(tasklock: Cmd, pair: &Pair) -> Cmd {
     tasklock
         .arg("--tls-cert")
         .arg(&pair.cert)
@@ -190,7 +189,7 @@ fn a_server_without_a_common_tls_version_does_not_ask_for_a_client_certificate()
     const PROTOCOL_VERSION_ALERT: &[u8] = &[21, 3, 3, 0, 2, 2, 70];
     let url = fake(|stream| answer(stream, PROTOCOL_VERSION_ALERT)).replace("redis:", "rediss:");
 
-    let run = Tasklock::new()
+    let run = Cmd::tasklock()
         .url(&url)
         .args(["--name", "job", "true"])
         .run();

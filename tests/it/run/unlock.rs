@@ -3,17 +3,13 @@
 use std::thread;
 
 use super::{DONE, Job, NAME, QUEUE, expect_free, expect_skipped, tasklock, wait_for_refresh};
-use crate::support::process;
 use crate::support::proxy::{Loss, Proxy};
 use crate::support::redis::Server;
-use crate::support::running::Finished;
-use crate::support::script;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Finished, process, script, wait_until};
 
 fn unlock(server: &Server, flags: &[&str]) -> Finished {
     let words = ["unlock", NAME].iter().chain(flags);
-    Tasklock::new().args(words).url(&server.url()).run()
+    Cmd::tasklock().args(words).url(&server.url()).run()
 }
 
 #[test]
@@ -26,7 +22,7 @@ fn a_forced_unlock_frees_at_once_and_the_old_holder_leaves_the_new_one_alone() {
     let new = Job::start(tasklock(&server.url()));
     assert!(new.fence > old.fence);
     process::thaw(old.running.pid());
-    let finished = old.end();
+    let finished = old.wait();
     finished.expect_code(79).expect_in_stderr("taken over by ");
     finished.expect_in_stderr(&format!(" pid {} (/bin/sh);", new.running.pid()));
     wait_for_refresh(&server);
@@ -36,7 +32,9 @@ fn a_forced_unlock_frees_at_once_and_the_old_holder_leaves_the_new_one_alone() {
     // Also if no other run takes the lock.
     let job = Job::start(tasklock(&server.url()));
     unlock(&server, &["--force"]).expect_code(0);
-    job.end().expect_code(79).expect_in_stderr("freed by force");
+    job.wait()
+        .expect_code(79)
+        .expect_in_stderr("freed by force");
     expect_free(&server);
 }
 
@@ -51,10 +49,10 @@ fn a_request_whose_reply_is_lost_does_not_reach_the_next_holder() {
         let old = Job::start(tasklock(&server.url()));
         let next = thread::scope(|scope| {
             let next = scope.spawn(|| Job::start(tasklock(&server.url()).args(["--wait", "1m"])));
-            wait_until(|| server.number(&["ZCARD", QUEUE]) == 1);
+            wait_until!(server.number(&["ZCARD", QUEUE]) == 1);
             proxy.lose_reply_to(&digest, Loss::Silent);
             let words = ["unlock", NAME].iter().chain(flags);
-            Tasklock::new()
+            Cmd::tasklock()
                 .args(words)
                 .url(&proxy.url())
                 .run()
@@ -62,7 +60,7 @@ fn a_request_whose_reply_is_lost_does_not_reach_the_next_holder() {
             next.join().unwrap()
         });
         proxy.wait_for_loss();
-        old.end().expect_code(79);
+        old.wait().expect_code(79);
         wait_for_refresh(&server);
         next.finish().expect_code(DONE);
     }

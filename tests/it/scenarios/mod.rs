@@ -19,8 +19,7 @@ use self::search::{Search, describe};
 use self::shrink::confirm;
 use self::step::{Flag, Scenario};
 use crate::support::rights::needs;
-use crate::support::scratch::Scratch;
-use crate::support::site::TASKLOCK;
+use crate::support::{Scratch, TASKLOCK};
 
 mod command_line;
 mod draw;

@@ -8,8 +8,8 @@ use super::kind::Kind;
 use super::play::replay;
 use super::shrink::shrink;
 use super::step::Scenario;
+use crate::support::TASKLOCK;
 use crate::support::rights::needs;
-use crate::support::site::TASKLOCK;
 
 /// A tasklock that gets `replacement` for each argument that matches the shell pattern.
 fn misreading(pattern: &str, replacement: &str) -> Program {

@@ -5,9 +5,9 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 
 use super::step::{Store, Verb};
+use crate::support::Scratch;
 use crate::support::proxy::{Loss, Proxy};
 use crate::support::redis::Server;
-use crate::support::scratch::Scratch;
 
 /// The name of the only lock in a scenario.
 pub(super) const LOCK: &str = "job";

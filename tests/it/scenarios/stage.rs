@@ -18,9 +18,7 @@ use super::history::{DryRun, Exit, History, Job, Moment, Notification, Pace, Pla
 use super::site::{LOCK, Site};
 use super::status::Status;
 use super::step::{Flag, Step, Store, Verb};
-use crate::support::scratch::{Gate, Scratch};
-use crate::support::tasklock::Tasklock;
-use crate::support::{process, some_within, wait_until};
+use crate::support::{Cmd, Gate, Scratch, process, some_within, wait_until};
 
 /// The clock advances by at most this much between two observations. Time in which the driver gets no
 /// CPU then hardly counts, and tasklock probably gets none either.
@@ -112,7 +110,7 @@ impl Stage {
             Verb::Suspend => {
                 let pid = pid();
                 process::send(pid, Signal::SIGSTOP);
-                wait_until(|| process::stopped(pid) || process::has_ended(pid));
+                wait_until!(process::stopped(pid) || process::has_ended(pid));
             }
             Verb::Continue => process::thaw(pid()),
 
@@ -194,7 +192,7 @@ impl Stage {
         if let Some(parent) = run.options.value(Flag::Inside) {
             self.order(parent, &format!("({command}) &"));
         } else {
-            let shell = Tasklock::instead("/bin/sh").args(["-c", command]);
+            let shell = Cmd::new("/bin/sh").args(["-c", command]);
             let shell = self.spawn(shell, "shell.log");
             self.shells.push(shell);
         }
@@ -205,12 +203,12 @@ impl Stage {
     }
 
     fn start_subcommand(&mut self, args: &[&str]) {
-        let command = Tasklock::instead(&self.program).args(args);
+        let command = Cmd::new(&self.program).args(args);
         let command = command.url(&self.site.url_for_subcommands());
         self.subcommand = Some(self.spawn(command, "subcommand.log"));
     }
 
-    fn spawn(&self, command: Tasklock, log: &str) -> Child {
+    fn spawn(&self, command: Cmd, log: &str) -> Child {
         let log = File::create(self.directory.file(log)).unwrap();
         let home = self.directory.path();
         command.directory(home).start_bare(home, log)

@@ -4,11 +4,8 @@ use std::env;
 use std::net::{Ipv4Addr, TcpStream};
 use std::process::{Child, Command, Stdio};
 
-use crate::support::job::{DONE, Job};
 use crate::support::port::free_port;
-use crate::support::scratch::Scratch;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, DONE, Job, Scratch, wait_until};
 
 /// A Kvrocks server, which is killed when dropped.
 struct Kvrocks {
@@ -34,12 +31,12 @@ impl Kvrocks {
             url: format!("redis://127.0.0.1:{port}"),
             _data: data,
         };
-        wait_until(|| TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok());
+        wait_until!(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok());
         server
     }
 
-    fn tasklock(&self, args: &str) -> Tasklock {
-        let tasklock = Tasklock::new().args(args.split(' '));
+    fn tasklock(&self, args: &str) -> Cmd {
+        let tasklock = Cmd::tasklock().args(args.split(' '));
         tasklock.env("TASKLOCK_URL", &self.url)
     }
 }
@@ -80,5 +77,5 @@ fn runs_and_subcommands_work_on_kvrocks() {
 
     let job = Job::start(server.tasklock("--name backup"));
     server.tasklock("unlock backup").run().expect_code(0);
-    job.end().expect_code(79);
+    job.wait().expect_code(79);
 }

@@ -10,14 +10,10 @@ use nix::sys::signal::Signal;
 use tasklock::config::url::TlsFiles;
 
 use crate::docs::text;
-use crate::support::job::Job;
 use crate::support::process::{alive, freeze, pid_one, send, thaw, wait_for_end};
 use crate::support::rights::needs;
-use crate::support::running::Running;
-use crate::support::scratch::Scratch;
-use crate::support::store::{PREFIX, Run, SUCCEEDED, location};
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::store::{Client, PREFIX, SUCCEEDED, location};
+use crate::support::{Cmd, Job, Running, Scratch, wait_until};
 
 mod lost_files;
 #[cfg(target_os = "linux")] // inotify
@@ -31,12 +27,12 @@ fn url(locks: &Scratch) -> String {
     format!("local:{}", locks.path().display())
 }
 
-fn subcommand(locks: &Scratch, args: &str) -> Tasklock {
-    Tasklock::new().args(args.split(' ')).url(&url(locks))
+fn subcommand(locks: &Scratch, args: &str) -> Cmd {
+    Cmd::tasklock().args(args.split(' ')).url(&url(locks))
 }
 
 #[track_caller]
-fn start_waiting(run: Tasklock) -> Running {
+fn start_waiting(run: Cmd) -> Running {
     let mut waiter = run.start();
     waiter.wait_for_stderr("waiting for");
     waiter
@@ -44,7 +40,7 @@ fn start_waiting(run: Tasklock) -> Running {
 
 #[track_caller]
 fn expect_free(locks: &Scratch, name: &str) {
-    Tasklock::named(name, &url(locks))
+    Cmd::lock(name, &url(locks))
         .sh("true")
         .run()
         .expect_code(0)
@@ -53,7 +49,7 @@ fn expect_free(locks: &Scratch, name: &str) {
 
 #[track_caller]
 fn expect_held(locks: &Scratch, name: &str, by: &str) {
-    Tasklock::named(name, &url(locks))
+    Cmd::lock(name, &url(locks))
         .sh("true")
         .run()
         .expect_code(75)
@@ -69,15 +65,15 @@ fn a_run_that_is_asked_to_stop_looks_at_once() {
         (&[], "--force"),
     ] {
         // Otherwise, it looks after a second. On a busy machine, one attempt may take as long.
-        wait_until(|| {
-            let job = Job::start(Tasklock::named("job", &url(&locks)).args(flags));
+        wait_until!({
+            let job = Job::start(Cmd::lock("job", &url(&locks)).args(flags));
             let start = Instant::now();
-            Tasklock::new()
+            Cmd::tasklock()
                 .args(["unlock", how, "job"])
                 .url(&url(&locks))
                 .run()
                 .expect_code(0);
-            job.end().expect_code(79);
+            job.wait().expect_code(79);
             start.elapsed() < Duration::from_millis(500)
         });
     }
@@ -86,10 +82,10 @@ fn a_run_that_is_asked_to_stop_looks_at_once() {
 #[test]
 fn a_suspended_job_is_not_resumed_to_stop_it() {
     let locks = Scratch::new();
-    let job = Job::start(Tasklock::named("job", &url(&locks)));
+    let job = Job::start(Cmd::lock("job", &url(&locks)));
     let pid = job.running.pid();
     freeze(pid);
-    let mut unlock = Tasklock::new()
+    let mut unlock = Cmd::tasklock()
         .args(["unlock", "job"])
         .url(&url(&locks))
         .start();
@@ -97,7 +93,7 @@ fn a_suspended_job_is_not_resumed_to_stop_it() {
     assert!(unlock.is_running());
     thaw(pid);
     unlock.wait().expect_code(0);
-    job.end().expect_code(79);
+    job.wait().expect_code(79);
 }
 
 #[test]
@@ -108,16 +104,16 @@ fn a_job_that_cleans_up_after_a_request_to_stop_still_holds_its_lock() {
         "trap 'echo stopped; read code <{}; exit 3' TERM; echo ready; while :; do sleep 0.02; done",
         end.path().display()
     );
-    let mut job = Tasklock::named("job", &url(&locks)).sh(&script).start();
-    wait_until(|| job.stdout().contains("ready"));
+    let mut job = Cmd::lock("job", &url(&locks)).sh(&script).start();
+    wait_until!(job.stdout().contains("ready"));
     let ask = |words: &str| {
-        Tasklock::new()
+        Cmd::tasklock()
             .args(words.split(' '))
             .url(&url(&locks))
             .run()
     };
     ask("unlock --no-wait job").expect_code(0);
-    wait_until(|| job.stdout().contains("stopped"));
+    wait_until!(job.stdout().contains("stopped"));
     for words in ["status job", "list", "unlock --wait 0 job"] {
         let shown = ask(words);
         assert!(
@@ -137,9 +133,9 @@ fn a_run_and_flock_exclude_each_other() {
         ("nightly backup.v2", "nightly backup.v2.lock"),
         ("a/b%", "a%2Fb%25.lock"),
     ] {
-        let tasklock = Tasklock::named(name, &url(&locks));
+        let tasklock = Cmd::lock(name, &url(&locks));
         let flock = |option| {
-            Tasklock::instead("flock")
+            Cmd::new("flock")
                 .arg(option)
                 .arg(locks.file(file))
                 .arg("-c")
@@ -151,7 +147,7 @@ fn a_run_and_flock_exclude_each_other() {
         holder.succeed().expect_silent();
         waiting.wait().expect_code(0);
 
-        let holder = Job::start(Tasklock::instead("flock").arg(locks.file(file)));
+        let holder = Job::start(Cmd::new("flock").arg(locks.file(file)));
         expect_held(&locks, name, "is held by a program other than tasklock");
         let mut waiting = tasklock.args(["--wait", "1m"]).sh("true").start();
         waiting.wait_for_stderr("waiting for");
@@ -163,7 +159,7 @@ fn a_run_and_flock_exclude_each_other() {
 #[test]
 fn a_killed_run_whose_command_goes_on_keeps_its_lock_until_the_last_process_is_gone() {
     let (locks, scratch) = (Scratch::new(), Scratch::new());
-    let run = Tasklock::named("job", &url(&locks)).directory(scratch.path());
+    let run = Cmd::lock("job", &url(&locks)).directory(scratch.path());
     let run = run.args(["--on-lost", "continue"]);
     let run = run
         .sh("sh -c 'echo $$ > pid; exec sleep 1000'; true")
@@ -179,7 +175,7 @@ fn a_killed_run_whose_command_goes_on_keeps_its_lock_until_the_last_process_is_g
         "; that run was killed, but its leftover processes",
     );
     let subcommand = |words: &str| {
-        Tasklock::new()
+        Cmd::tasklock()
             .args(words.split(' '))
             .url(&url(&locks))
             .run()
@@ -203,7 +199,7 @@ fn a_killed_run_whose_command_goes_on_keeps_its_lock_until_the_last_process_is_g
 #[test]
 fn a_run_takes_its_lock_back_when_someone_deletes_the_files() {
     let locks = Scratch::new();
-    let mut holder = Job::start(Tasklock::named("job", &url(&locks)));
+    let mut holder = Job::start(Cmd::lock("job", &url(&locks)));
     for file in ["job.lock", "job.tasklock"] {
         fs::remove_file(locks.file(file)).unwrap();
     }
@@ -224,7 +220,7 @@ fn a_broken_state_is_reported_and_nothing_is_run() {
         "{\"name\":\"job\"}\nx\n",
     ] {
         let path = locks.write("job.tasklock", broken);
-        let run = Tasklock::named("job", &url(&locks)).sh("echo ran").run();
+        let run = Cmd::lock("job", &url(&locks)).sh("echo ran").run();
         run.expect_code(78).expect_exact_stdout("");
         run.expect_in_stderr(&format!(
             "{} is corrupt: fix its last line, or",
@@ -233,7 +229,7 @@ fn a_broken_state_is_reported_and_nothing_is_run() {
         assert_eq!(locks.read("job.tasklock"), broken);
     }
     expect_free(&locks, "other");
-    let list = Tasklock::new().arg("list").url(&url(&locks)).run();
+    let list = Cmd::tasklock().arg("list").url(&url(&locks)).run();
     list.expect_code(0)
         .expect_in_stderr("job.tasklock is corrupt");
     assert!(list.stdout.contains("other"), "{list}");
@@ -247,7 +243,7 @@ fn a_symbolic_link_is_refused_and_named() {
         let locks = Scratch::new();
         locks.write("elsewhere", "");
         symlink(target, locks.file(file)).unwrap();
-        let run = Tasklock::named("job", &url(&locks)).sh("echo ran").run();
+        let run = Cmd::lock("job", &url(&locks)).sh("echo ran").run();
         run.expect_code(78).expect_exact_stdout("");
         run.expect_in_stderr(&format!(
             "{} is a symbolic link: delete it",
@@ -265,7 +261,7 @@ fn files_of_applications_are_neither_changed_nor_listed() {
     }
     expect_free(&locks, "package");
     assert_eq!(locks.read("package.json"), file);
-    let list = Tasklock::new().arg("list").url(&url(&locks)).run();
+    let list = Cmd::tasklock().arg("list").url(&url(&locks)).run();
     list.expect_code(0).expect_silent();
     assert!(
         list.stdout.contains("package") && !list.stdout.contains("data"),
@@ -275,7 +271,7 @@ fn files_of_applications_are_neither_changed_nor_listed() {
 
 #[test]
 fn a_directory_that_does_not_exist_is_an_error() {
-    let run = Tasklock::named("job", "local:/nonexistent/locks")
+    let run = Cmd::lock("job", "local:/nonexistent/locks")
         .sh("echo ran")
         .run();
     run.expect_code(78).expect_exact_stdout("");
@@ -299,7 +295,7 @@ fn users_of_a_sticky_directory_exclude_each_other() {
     needs!(LinuxHost, Root);
     let locks = Scratch::new();
     fs::set_permissions(locks.path(), Permissions::from_mode(0o1777)).unwrap();
-    let run_as = |name, uid| Tasklock::named(name, &url(&locks)).under(as_user(uid));
+    let run_as = |name, uid| Cmd::lock(name, &url(&locks)).under(as_user(uid));
     for (name, owner, other) in [("a", 65534, 65533), ("b", 0, 65534), ("c", 65534, 0)] {
         let holder = Job::start(run_as(name, owner));
         run_as(name, other)
@@ -362,15 +358,15 @@ fn only_root_the_user_of_a_run_and_the_owner_of_the_directory_can_stop_it() {
         chown(locks.path(), Some(directory), None).unwrap();
         // In a container, where its pid is that of another process here.
         let in_container = pid_one().into_iter().chain(as_user(user));
-        let holder = Job::start(Tasklock::named("job", &url(&locks)).under(in_container));
-        let status = Tasklock::new()
+        let holder = Job::start(Cmd::lock("job", &url(&locks)).under(in_container));
+        let status = Cmd::tasklock()
             .args(["status", "job"])
             .url(&url(&locks))
             .run();
         assert!(!status.stdout.contains("killed"), "{status}");
         let state = locks.read("job.tasklock");
         let unlock = |how| {
-            let unlock = Tasklock::new()
+            let unlock = Cmd::tasklock()
                 .args(["unlock", how, "job"])
                 .url(&url(&locks));
             unlock.under(as_user(asker)).run()
@@ -413,11 +409,11 @@ fn the_user_of_a_rootless_container_can_stop_its_runs() {
         "--kill-child",
     ];
     let container = user.chain(container.map(str::to_owned));
-    let holder = Job::start(Tasklock::named("job", &url(&locks)).under(container));
-    let unlock = || Tasklock::new().args(["unlock", "job"]).url(&url(&locks));
+    let holder = Job::start(Cmd::lock("job", &url(&locks)).under(container));
+    let unlock = || Cmd::tasklock().args(["unlock", "job"]).url(&url(&locks));
     unlock().under(as_user(65533)).run().expect_code(77);
     unlock().under(as_user(65534)).run().expect_code(0);
-    holder.end().expect_code(79);
+    holder.wait().expect_code(79);
 }
 
 #[test]
@@ -426,35 +422,33 @@ fn another_user_cannot_end_a_run_of_root_through_its_files() {
     let locks = Scratch::new();
     fs::set_permissions(locks.path(), Permissions::from_mode(0o1777)).unwrap();
     let sh = |script: &str| {
-        let sh = Tasklock::instead("sh")
-            .directory(locks.path())
-            .args(["-c", script]);
+        let sh = Cmd::new("sh").directory(locks.path()).args(["-c", script]);
         sh.under(as_user(65534)).run()
     };
     sh("touch job.lock").expect_code(0);
-    let mut run = Run::new(&location(&url(&locks), &TlsFiles::default(), PREFIX), "a");
+    let mut run = Client::new(&location(&url(&locks), &TlsFiles::default(), PREFIX), "a");
     run.acquire();
     sh("touch new; mv -f new job.lock").expect_code(0);
     let forge = |uid| format!("ln -s '{} x' job.stop.0.{uid}", run.claim.holder.id);
     for uid in [0, 65534] {
         sh(&forge(uid)).expect_code(0);
     }
-    run.keep();
+    run.renew();
     // The state file belongs to root.
     sh("rm job.lock; ln job.tasklock job.lock").expect_code(0);
-    run.keep();
+    run.renew();
 }
 
 #[test]
 fn what_others_write_into_the_state_file_does_not_stop_a_run() {
     let locks = Scratch::new();
-    let mut run = Run::new(&location(&url(&locks), &TlsFiles::default(), PREFIX), "a");
+    let mut run = Client::new(&location(&url(&locks), &TlsFiles::default(), PREFIX), "a");
     run.acquire();
     let forged =
         "{\"name\":\"job\",\"slots\":{\"0\":{\"fence\":\"9999999999999999999\",\"stop\":\"x\"}}}\n";
     for content in [forged, "broken"] {
         locks.write("job.tasklock", content);
-        run.keep();
+        run.renew();
     }
     locks.write("job.tasklock", forged);
     run.end(SUCCEEDED);
@@ -468,7 +462,7 @@ fn a_state_file_that_claims_to_be_large_does_not_fill_the_memory() {
     for size in [0, 1 << 40] {
         let file = File::create(locks.file("job.tasklock")).unwrap();
         file.write_all_at(state.as_bytes(), size).unwrap();
-        let list = Tasklock::new()
+        let list = Cmd::tasklock()
             .arg("list")
             .url(&url(&locks))
             .under(["prlimit", "--as=1000000000"]);
@@ -484,7 +478,7 @@ fn a_run_that_waits_for_the_state_file_rarely_wakes() {
     expect_free(&locks, "job");
     let state = File::open(locks.file("job.tasklock")).unwrap();
     state.lock().unwrap();
-    let run = Tasklock::named("job", &url(&locks)).args(["--store-timeout", "1s", "true"]);
+    let run = Cmd::lock("job", &url(&locks)).args(["--store-timeout", "1s", "true"]);
     let mut run = run.start();
     let wakes_of = |thread: fs::DirEntry| -> Option<u32> {
         let status = fs::read_to_string(thread.path().join("status")).ok()?;
@@ -496,7 +490,7 @@ fn a_run_that_waits_for_the_state_file_rarely_wakes() {
             .ok()
     };
     let (threads, mut wakes) = (format!("/proc/{}/task", run.pid()), 0);
-    wait_until(|| {
+    wait_until!({
         let now = fs::read_dir(&threads)
             .into_iter()
             .flatten()
@@ -516,7 +510,7 @@ fn a_run_that_waits_for_the_state_file_rarely_wakes() {
 fn zeros_that_a_crash_has_left_behind_a_state_do_not_hide_it() {
     let locks = Scratch::new();
     let run = || {
-        Tasklock::named("job", &url(&locks))
+        Cmd::lock("job", &url(&locks))
             .args(["--once-key", "v1"])
             .sh("echo ran")
             .run()
@@ -548,8 +542,8 @@ fn locks_work_on_network_shares_and_without_links() {
     needs!(FileSystemTypes, LinuxHost);
     let (locks, tools) = (Scratch::new(), Scratch::new());
     let share = tools.compile("share");
-    let run = || Tasklock::named("job", &url(&locks)).under([&share]);
-    let subcommand = |word: &str| Tasklock::new().arg(word).url(&url(&locks)).under([&share]);
+    let run = || Cmd::lock("job", &url(&locks)).under([&share]);
+    let subcommand = |word: &str| Cmd::tasklock().arg(word).url(&url(&locks)).under([&share]);
 
     let holder = Job::start(run());
     run()
@@ -590,7 +584,7 @@ fn a_user_has_a_directory_that_nobody_else_can_write_to() {
     let may_write = fs::metadata("/run/lock").is_ok_and(|it| it.mode() & 0o003 == 0o003);
     let own = OwnDirectories(own);
     let run = || {
-        Tasklock::named("job", "local:")
+        Cmd::lock("job", "local:")
             .under(as_user(uid))
             .sh("true")
             .run()
@@ -634,7 +628,7 @@ impl FullDisk {
                 .success()
         );
         for name in locks {
-            let run = Tasklock::named(name, &url(&disk.0)).args(["--once-key", "v1"]);
+            let run = Cmd::lock(name, &url(&disk.0)).args(["--once-key", "v1"]);
             run.sh("true").run().expect_code(0);
         }
         fs::write(disk.0.file("rest"), [0; 64 * 1024]).unwrap_err();
@@ -655,12 +649,12 @@ impl Drop for FullDisk {
 fn on_a_full_disk_known_locks_still_work_and_new_ones_are_refused() {
     needs!(Root, Namespaces);
     let disk = FullDisk::new(&["known"]);
-    let new = Tasklock::named("new", &url(&disk.0)).args(["--store-timeout", "1s"]);
+    let new = Cmd::lock("new", &url(&disk.0)).args(["--store-timeout", "1s"]);
     let run = new.sh("echo ran").run();
     run.expect_code(69)
         .expect_exact_stdout("")
         .expect_in_stderr("new.tasklock: no space left on device");
-    let doctor = Tasklock::new().arg("doctor").url(&url(&disk.0)).run();
+    let doctor = Cmd::tasklock().arg("doctor").url(&url(&disk.0)).run();
     assert!(
         doctor
             .expect_code(1)
@@ -679,11 +673,11 @@ fn a_full_disk_costs_only_the_oldest_locks_their_records() {
     needs!(Root, Namespaces);
     let disk = FullDisk::new(&["once"]);
     fs::remove_file(disk.0.file("rest")).unwrap();
-    let job = Job::start(Tasklock::named("held", &url(&disk.0)));
+    let job = Job::start(Cmd::lock("held", &url(&disk.0)));
     // Each state takes a page, and there are 16.
     let mut deleted = Vec::new();
     for number in 0..20 {
-        let run = Tasklock::named(&format!("job-{number}"), &url(&disk.0)).arg("-q");
+        let run = Cmd::lock(&format!("job-{number}"), &url(&disk.0)).arg("-q");
         let finished = run.arg("true").run();
         finished.expect_code(0);
         // After such a message, another one says how the job ended.
@@ -701,7 +695,7 @@ fn a_full_disk_costs_only_the_oldest_locks_their_records() {
     // A rehearsal makes no room.
     let files = || fs::read_dir(disk.0.path()).unwrap().count();
     let before = files();
-    let doctor = Tasklock::new().arg("doctor").url(&url(&disk.0)).run();
+    let doctor = Cmd::tasklock().arg("doctor").url(&url(&disk.0)).run();
     assert!(
         doctor
             .expect_code(1)
@@ -710,7 +704,7 @@ fn a_full_disk_costs_only_the_oldest_locks_their_records() {
         "{doctor}"
     );
     assert_eq!(files(), before);
-    let done = Tasklock::named("once", &url(&disk.0)).args(["--once-key", "v1"]);
+    let done = Cmd::lock("once", &url(&disk.0)).args(["--once-key", "v1"]);
     done.sh("echo ran")
         .run()
         .expect_code(75)
@@ -736,14 +730,14 @@ fn on_a_full_disk_long_histories_are_shortened_first() {
     let run = disk.0.read("long.tasklock");
     disk.0.write("long.tasklock", run.repeat(40));
     fs::write(&rest, [0; 64 * 1024]).unwrap_err();
-    let new = Tasklock::named("new", &url(&disk.0)).arg("true").run();
+    let new = Cmd::lock("new", &url(&disk.0)).arg("true").run();
     new.expect_code(0).expect_in_stderr("no space is left in ");
     assert!(
         new.stderr.ends_with(": shortened older histories\n"),
         "{new}"
     );
     let history = |name: &str| {
-        let run = Tasklock::new()
+        let run = Cmd::tasklock()
             .args(["history", "--json", name])
             .url(&url(&disk.0))
             .run();
@@ -757,7 +751,7 @@ fn on_a_full_disk_long_histories_are_shortened_first() {
 fn old_states_are_removed_unless_they_are_needed() {
     let locks = Scratch::new();
     let run = |name: &str, options: &[&str]| {
-        Tasklock::named(name, &url(&locks))
+        Cmd::lock(name, &url(&locks))
             .args(options)
             .sh("true")
             .run()
@@ -768,7 +762,7 @@ fn old_states_are_removed_unless_they_are_needed() {
     run("once-since", &["--once-since", "00:00"]);
     run("once-key", &["--once-key", "v1"]);
     run("recent", &[]);
-    let job = Job::start(Tasklock::named("held", &url(&locks)));
+    let job = Job::start(Cmd::lock("held", &url(&locks)));
     for (days, new, left) in [
         (
             99,
@@ -816,7 +810,7 @@ fn old_states_are_removed_unless_they_are_needed() {
 #[test]
 fn a_file_size_limit_costs_no_other_lock_its_history() {
     let locks = Scratch::new();
-    let run = |name: &str| Tasklock::named(name, &url(&locks)).arg("true");
+    let run = |name: &str| Cmd::lock(name, &url(&locks)).arg("true");
     run("other").run().expect_code(0);
     run("job")
         .under(["sh", "-c", "ulimit -f 0; exec \"$@\"", "sh"])
@@ -828,7 +822,7 @@ fn a_file_size_limit_costs_no_other_lock_its_history() {
 fn the_output_of_a_lock_that_is_named_like_a_directory_is_saved() {
     let locks = Scratch::new();
     for name in [".", ".."] {
-        let run = Tasklock::named(name, &url(&locks)).arg("--record-output");
+        let run = Cmd::lock(name, &url(&locks)).arg("--record-output");
         run.sh("echo broken >&2; exit 3").run().expect_code(3);
 
         let logs = subcommand(&locks, &format!("logs {name}")).run();

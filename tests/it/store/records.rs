@@ -8,12 +8,10 @@ use tasklock::model::{Acquire, Refresh, RunOutcome, Skip};
 use tasklock::store::Location;
 
 use crate::support::redis::Server;
-use crate::support::running::Finished;
-use crate::support::scratch::Scratch;
 use crate::support::store::{
-    ASKED, FAILED, PREFIX, Run, SUCCEEDED, TRY, TTL, answer, fake, location,
+    ASKED, Client, FAILED, PREFIX, SUCCEEDED, TRY, TTL, answer, fake, location,
 };
-use crate::support::tasklock::Tasklock;
+use crate::support::{Cmd, Finished, Scratch};
 
 const STATE: &str = "{task_lock:job}:state";
 
@@ -52,7 +50,7 @@ fn write(server: &Server, field: &str, record: &str) {
 
 #[track_caller]
 fn tasklock(url: &str, words: &str) -> Finished {
-    Tasklock::new()
+    Cmd::tasklock()
         .args(words.split_whitespace())
         .env("TASKLOCK_URL", url)
         .run()
@@ -62,7 +60,7 @@ fn tasklock(url: &str, words: &str) -> Finished {
 fn a_broken_record_neither_ends_a_run_nor_hides_it_for_long() {
     let (server, at) = redis();
     let check = |slot: usize, break_it: &dyn Fn(Value) -> String| {
-        let mut runs = ["a", "b"].map(|who| Run::new(&at, who));
+        let mut runs = ["a", "b"].map(|who| Client::new(&at, who));
         for run in &mut runs {
             run.claim.slots = 2;
             run.acquire();
@@ -70,9 +68,9 @@ fn a_broken_record_neither_ends_a_run_nor_hides_it_for_long() {
         let field = slot.to_string();
         let broken = break_it(read(&server, &field));
         write(&server, &field, &broken);
-        let mut late = Run::new(&at, "c");
+        let mut late = Client::new(&at, "c");
         late.claim.slots = 2;
-        late.is_refused();
+        late.expect_skipped();
         late.status();
         let kept = runs[slot].refresh();
         assert!(
@@ -121,12 +119,15 @@ fn a_broken_record_neither_ends_a_run_nor_hides_it_for_long() {
 #[test]
 fn a_record_in_another_character_set_is_shown() {
     let (server, at) = redis();
-    let mut run = Run::new(&at, "a");
+    let mut run = Client::new(&at, "a");
     run.acquire();
     let script = "local text = redis.call('HGET', KEYS[1], ARGV[1]):gsub('job.sh', '\\255')
         redis.call('HSET', KEYS[1], ARGV[1], text)";
     server.command(&["EVAL", script, "1", STATE, "0"]);
-    assert_eq!(Run::new(&at, "b").is_refused().holder.command, "./\u{fffd}");
+    assert_eq!(
+        Client::new(&at, "b").expect_skipped().holder.command,
+        "./\u{fffd}"
+    );
     run.end(FAILED);
     server.command(&["EVAL", script, "1", STATE, "run:1"]);
     assert_eq!(run.history().len(), 1);
@@ -138,7 +139,7 @@ fn a_record_in_another_character_set_is_shown() {
 #[test]
 fn a_long_text_from_elsewhere_is_cut() {
     let (server, at) = redis();
-    let mut run = Run::new(&at, "a");
+    let mut run = Client::new(&at, "a");
     run.claim.holder.reason = Some("x".repeat(3_000_000));
     run.acquire();
     let broken = format!("-ERR {}\r\n", "x".repeat(1_000_000));
@@ -184,7 +185,7 @@ fn a_record_with_far_too_many_fields_hides_no_lock() {
 fn one_broken_record_hides_only_itself() {
     let (server, at) = redis();
     for _ in 0..3 {
-        let mut run = Run::new(&at, "a");
+        let mut run = Client::new(&at, "a");
         run.acquire();
         run.end(FAILED);
     }
@@ -206,7 +207,7 @@ fn one_broken_record_hides_only_itself() {
         let status: Value = serde_json::from_str(&status.stdout).unwrap();
         assert_eq!(status["last_run"]["outcome"].as_str(), outcome, "{record}");
         let runs = if outcome.is_none() { 3 } else { 2 };
-        assert_eq!(Run::new(&at, "a").history().len(), runs, "{record}");
+        assert_eq!(Client::new(&at, "a").history().len(), runs, "{record}");
         tasklock(&url, "list --format prometheus")
             .expect_code(0)
             .expect_silent();
@@ -233,7 +234,7 @@ fn fields_of_later_versions_survive() {
     let add = |record: &mut Value| record["later"] = later.clone();
 
     let (server, at) = redis();
-    let mut run = Run::new(&at, "a");
+    let mut run = Client::new(&at, "a");
     run.claim.once_per = Some(TTL);
     run.acquire();
     for field in ["0", "once"] {
@@ -257,7 +258,7 @@ fn fields_of_later_versions_survive() {
     );
 
     let (locks, at) = local();
-    let mut run = Run::new(&at, "a");
+    let mut run = Client::new(&at, "a");
     run.acquire();
     let mut record: Value = serde_json::from_str(&locks.read("job.tasklock")).unwrap();
     add(&mut record);
@@ -282,7 +283,7 @@ fn records_that_need_a_later_version_stop_only_new_runs_of_their_lock() {
     let (locks, local) = local();
     let local_url = format!("local:{}", locks.path().display());
     for (at, url) in [(redis, server.url()), (local, local_url)] {
-        let mut run = Run::new(&at, "a");
+        let mut run = Client::new(&at, "a");
         run.acquire();
         if url.starts_with("redis") {
             write(&server, "minimum_reader", "2");
@@ -315,7 +316,7 @@ fn records_that_need_a_later_version_stop_only_new_runs_of_their_lock() {
             list.stdout.contains("other") && !list.stdout.contains("job"),
             "{list}"
         );
-        run.keep();
+        run.renew();
         let _ = run.store.release(&run.claim, &FAILED, TTL);
     }
     assert_eq!(server.text(&["GET", "task_lock:job"]), None);
@@ -354,9 +355,13 @@ fn a_state_file_of_a_later_version_stops_no_run() {
     }
     for file in files {
         locks.write("job.tasklock", &file);
-        let mut run = Run::new(&at, "a");
+        let mut run = Client::new(&at, "a");
         run.claim.once_key = Some("k".to_owned());
-        assert_eq!(run.ask(TRY), Acquire::Skipped(Skip::DoneForKey), "{file}");
+        assert_eq!(
+            run.request(TRY),
+            Acquire::Skipped(Skip::DoneForKey),
+            "{file}"
+        );
         run.claim.once_key = None;
         run.acquire();
         run.end(SUCCEEDED);
@@ -368,7 +373,7 @@ fn a_state_file_of_a_later_version_stops_no_run() {
 #[test]
 fn a_record_that_is_too_large_affects_no_other_lock() {
     let (server, at) = redis();
-    let mut run = Run::new(&at, "a");
+    let mut run = Client::new(&at, "a");
     run.acquire();
     let fill = "redis.call('HSET', KEYS[1], ARGV[1], string.rep('x', 5000000))";
     for field in ["0", "once", "run:0", "later"] {

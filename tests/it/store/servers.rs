@@ -5,16 +5,12 @@ use std::any::Any;
 use std::process::Command;
 
 use crate::support::cluster::{self, Cluster};
-use crate::support::job::{DONE, Job};
 use crate::support::port::free_port;
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::{Builder, Server, installed};
-use crate::support::running::Finished;
-use crate::support::scratch::Scratch;
 use crate::support::sentinel::MASTER;
-use crate::support::tasklock::Tasklock;
 use crate::support::tls::{Certificates, Pair};
-use crate::support::wait_until;
+use crate::support::{Cmd, DONE, Finished, Job, Scratch, wait_until};
 
 /// The exit code, and words in the output.
 type Outcome = (i32, &'static str);
@@ -50,8 +46,8 @@ fn at(url: &str, servers: impl Any) -> Place {
 }
 
 impl Place {
-    fn tasklock(&self, words: &[&str]) -> Tasklock {
-        Tasklock::new()
+    fn tasklock(&self, words: &[&str]) -> Cmd {
+        Cmd::tasklock()
             .args(words.to_vec())
             .url(&self.url)
             .args(self.options.clone())
@@ -141,7 +137,7 @@ fn a_node_behind_a_tunnel() -> Place {
         .config("cluster-announce-port", &free_port().to_string())
         .start();
     cluster::change_slots(&server, "ADDSLOTS", 0..cluster::SLOTS);
-    wait_until(|| cluster::is_ok(&server));
+    wait_until!(cluster::is_ok(&server));
     at(&server.url(), server)
 }
 

@@ -78,7 +78,7 @@ impl Cluster {
         {
             let id = id_of(master);
             // Once it knows of the master.
-            wait_until(|| replica.try_command(&["CLUSTER", "REPLICATE", &id]).is_ok());
+            wait_until!(replica.try_command(&["CLUSTER", "REPLICATE", &id]).is_ok());
         }
         self.wait_until_whole();
         self.set_timeout(DEFAULT_NODE_TIMEOUT);
@@ -103,7 +103,7 @@ impl Cluster {
                 node.command(&["CLUSTER", "MEET", "127.0.0.1", &port]);
             }
         }
-        wait_until(|| self.nodes.iter().all(|it| members(it) == self.nodes.len()));
+        wait_until!(self.nodes.iter().all(|it| members(it) == self.nodes.len()));
         // News spreads faster with a short one.
         self.set_timeout(NODE_TIMEOUT);
     }
@@ -112,8 +112,8 @@ impl Cluster {
     #[track_caller]
     pub(crate) fn wait_until_whole(&self) {
         for node in &self.nodes {
-            wait_until(|| is_ok(node) && replicas(node) == usize::from(MASTERS));
-            wait_until(|| {
+            wait_until!(is_ok(node) && replicas(node) == usize::from(MASTERS));
+            wait_until!({
                 let replication = node.info("replication");
                 let link = replication.get("master_link_status");
                 link.is_none_or(|link| link == "up")

@@ -3,9 +3,9 @@
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 
+use super::cmd::Cmd;
 use super::running::{Finished, Running};
 use super::scratch::{Gate, Scratch};
-use super::tasklock::Tasklock;
 use super::wait_for_some;
 
 /// The exit code of a [`Job`] that ended by itself.
@@ -26,7 +26,7 @@ pub(crate) struct Job {
 impl Job {
     /// Returns when the command runs.
     #[track_caller]
-    pub(crate) fn start(tasklock: Tasklock) -> Job {
+    pub(crate) fn start(tasklock: Cmd) -> Job {
         let scratch = Scratch::new();
         let gate = scratch.gate("gate");
         // The command may belong to another user.
@@ -39,7 +39,7 @@ impl Job {
             scratch.path().display()
         );
         let mut running = tasklock.args(["/bin/sh", "-c", &script]).start();
-        let ready = wait_for_some(|| {
+        let ready = wait_for_some!({
             // In this order, because it may write and end between the two.
             let has_ended = !running.is_running();
             let ready = Some(scratch.read("ready")).filter(|text| text.ends_with('\n'));
@@ -63,23 +63,28 @@ impl Job {
 
     /// Lets the command end with [`DONE`].
     #[track_caller]
-    pub(crate) fn finish(mut self) -> Finished {
-        self.gate.send(&DONE.to_string());
-        self.end()
+    pub(crate) fn finish(self) -> Finished {
+        self.exit_with(DONE)
+    }
+
+    /// Lets the command exit with `code`.
+    #[track_caller]
+    pub(crate) fn exit_with(mut self, code: i32) -> Finished {
+        self.gate.send(&code.to_string());
+        self.wait()
     }
 
     /// Lets the command succeed, and with it the run.
     #[track_caller]
-    pub(crate) fn succeed(mut self) -> Finished {
-        self.gate.send("0");
-        let finished = self.end();
+    pub(crate) fn succeed(self) -> Finished {
+        let finished = self.exit_with(0);
         finished.expect_code(0);
         finished
     }
 
     /// Waits until something else has ended the command.
     #[track_caller]
-    pub(crate) fn end(self) -> Finished {
+    pub(crate) fn wait(self) -> Finished {
         let Job { running, gate, .. } = self;
         let finished = running.wait();
         drop(gate);

@@ -80,7 +80,7 @@ impl<'a> Monitor<'a> {
     fn commands(&self) -> Vec<(String, String)> {
         let marker = format!("marker-{}\"", self.markers.fetch_add(1, Ordering::Relaxed));
         self.server.command(&["ECHO", marker.trim_end_matches('"')]);
-        wait_until(|| {
+        wait_until!({
             self.lines
                 .lock()
                 .unwrap()

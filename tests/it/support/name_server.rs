@@ -6,10 +6,10 @@ use std::sync::{Arc, Mutex, Weak};
 use std::thread;
 use std::time::Duration;
 
+use super::cmd::Cmd;
 use super::process::with_file;
 use super::proxy::Proxy;
 use super::scratch::Scratch;
-use super::tasklock::Tasklock;
 use super::{wait_for_some, wait_until};
 
 const HEADER_LENGTH: usize = 12;
@@ -32,7 +32,7 @@ impl NameServer {
     pub(crate) fn start() -> NameServer {
         // Other tests run their own name servers concurrently.
         let bind = |number| UdpSocket::bind((Ipv4Addr::new(127, 83, 0, number), 53)).ok();
-        let socket = Arc::new(wait_for_some(|| (1..u8::MAX).find_map(bind)));
+        let socket = Arc::new(wait_for_some!((1..u8::MAX).find_map(bind)));
         let state = Arc::new(Mutex::new(State {
             addresses: vec![Ipv4Addr::LOCALHOST],
             delay: Duration::ZERO,
@@ -73,7 +73,7 @@ impl NameServer {
 
     #[track_caller]
     pub(crate) fn wait_for_query(&self) {
-        wait_until(|| self.state.lock().unwrap().queries > 0);
+        wait_until!(self.state.lock().unwrap().queries > 0);
     }
 }
 
@@ -89,9 +89,9 @@ impl Host {
         Host { scratch }
     }
 
-    pub(crate) fn tasklock(&self, url: &str, args: &str) -> Tasklock {
+    pub(crate) fn tasklock(&self, url: &str, args: &str) -> Cmd {
         let resolv_conf = with_file("/etc/resolv.conf", &self.scratch.file("resolv.conf"));
-        let tasklock = Tasklock::new().args(args.split(' '));
+        let tasklock = Cmd::tasklock().args(args.split(' '));
         tasklock.env("TASKLOCK_URL", url).under(resolv_conf)
     }
 }

@@ -149,7 +149,7 @@ impl Proxy {
     pub(crate) fn accept(&self) {
         let mut acceptor = self.acceptor();
         if acceptor.is_none() {
-            let listener = wait_for_some(|| TcpListener::bind(self.address).ok());
+            let listener = wait_for_some!(TcpListener::bind(self.address).ok());
             let copy = listener.try_clone().unwrap();
             let shared = Arc::clone(&self.shared);
             *acceptor = Some((copy, thread::spawn(move || shared.serve(&listener))));
@@ -164,7 +164,7 @@ impl Proxy {
     /// Waits until the server has replied to the request of [`Proxy::lose_reply_to`].
     #[track_caller]
     pub(crate) fn wait_for_loss(&self) {
-        wait_until(|| self.shared.state().lost > 0);
+        wait_until!(self.shared.state().lost > 0);
     }
 
     /// Keeps the next request that contains `fragment` (in any case), and everything behind it on its
@@ -180,7 +180,7 @@ impl Proxy {
 
     #[track_caller]
     pub(crate) fn wait_for_hold(&self) {
-        wait_until(|| self.shared.state().holding > 0);
+        wait_until!(self.shared.state().holding > 0);
     }
 
     pub(crate) fn let_go(&self) {

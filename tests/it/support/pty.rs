@@ -18,8 +18,8 @@ use nix::pty::{PtyMaster, grantpt, posix_openpt, ptsname, unlockpt};
 use nix::sys::termios::{LocalFlags, SetArg, tcgetattr, tcsetattr};
 use nix::unistd::setsid;
 
+use super::cmd::Cmd;
 use super::running::{Guard, Home, WATCHDOG};
-use super::tasklock::Tasklock;
 use super::{some_within, wait_until};
 
 const PROMPT: &str = "<prompt>";
@@ -43,7 +43,7 @@ impl Terminal {
     /// An interactive bash with job control, at its prompt.
     #[track_caller]
     pub(crate) fn bash() -> Terminal {
-        let shell = Tasklock::instead("bash").args(["--norc", "--noprofile", "--noediting", "-i"]);
+        let shell = Cmd::new("bash").args(["--norc", "--noprofile", "--noediting", "-i"]);
         let mut terminal = shell.env("PS1", PROMPT).env("TERM", "dumb").on_terminal();
         terminal.wait_for(PROMPT);
         terminal
@@ -180,7 +180,7 @@ impl Terminal {
     pub(crate) fn wait(&mut self) -> ExitStatus {
         let status = some_within(WATCHDOG, || self.leader.0.try_wait().unwrap());
         let status = status.unwrap_or_else(|| panic!("it hangs; the screen:\n{}", self.screen()));
-        wait_until(|| !self.has_unread());
+        wait_until!(!self.has_unread());
         status
     }
 

@@ -4,9 +4,11 @@ use std::fmt;
 use std::os::unix::process::ExitStatusExt;
 use std::path::Path;
 use std::process::Child;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
+use serde_json::Value;
 
 use super::rights::IS_PORTABLE;
 use super::scratch::Scratch;
@@ -36,14 +38,16 @@ pub(super) fn markers(home: &Path) -> Vec<(&'static str, String)> {
 #[derive(Debug)]
 pub(super) struct Home {
     pub(super) files: Scratch,
-    /// The last process before it.
+    command_line: String,
+    /// The newest process that existed before the run, which shortens the search for its processes.
     last_pid: i32,
 }
 
 impl Home {
-    pub(super) fn new() -> Home {
+    pub(super) fn new(command_line: String) -> Home {
         Home {
             files: Scratch::new(),
+            command_line,
             last_pid: process::last_pid(),
         }
     }
@@ -59,6 +63,14 @@ impl Home {
 
 impl Drop for Home {
     fn drop(&mut self) {
+        if thread::panicking() {
+            println!("--- {}", self.command_line);
+            for stream in ["stdout", "stderr"] {
+                // Some tests produce megabytes of output.
+                println!("{stream}: {:.4000}", self.files.read(stream));
+            }
+        }
+
         for pid in self.processes() {
             process::send(pid, Signal::SIGKILL);
         }
@@ -74,7 +86,7 @@ pub(crate) struct Running {
 }
 
 impl Running {
-    /// The program, or the one that [`Tasklock::under`](super::tasklock::Tasklock::under) named.
+    /// The program, or the one that [`Cmd::under`](super::cmd::Cmd::under) named.
     pub(crate) fn pid(&self) -> i32 {
         self.child.0.id() as i32
     }
@@ -105,26 +117,36 @@ impl Running {
     }
 
     #[track_caller]
+    pub(crate) fn wait_for_stdout(&mut self, fragment: &str) {
+        self.wait_for_output("stdout", fragment);
+    }
+
+    #[track_caller]
     pub(crate) fn wait_for_stderr(&mut self, fragment: &str) {
+        self.wait_for_output("stderr", fragment);
+    }
+
+    #[track_caller]
+    fn wait_for_output(&mut self, stream: &str, fragment: &str) {
         let found = some_within(WATCHDOG, || {
-            // In this order, because it may write and end between the two.
-            let running = self.is_running();
-            let found = self.stderr().contains(fragment);
-            (found || !running).then_some(found)
+            // Read the output last, because the process may write and exit between the two checks.
+            let is_running = self.is_running();
+            let found = self.home.files.read(stream).contains(fragment);
+            (found || !is_running).then_some(found)
         });
-        let text = self.stderr();
+
+        let command = &self.home.command_line;
         match found {
             Some(true) => {}
-            Some(false) => panic!("it ended without {fragment:?}:\n{text}"),
-            None => panic!("it does not write {fragment:?}:\n{text}"),
+            Some(false) => panic!("{command} exited without {fragment:?} on {stream}"),
+            None => panic!("timed out waiting for {fragment:?} on the {stream} of {command}"),
         }
     }
 
     #[track_caller]
     pub(crate) fn wait(mut self) -> Finished {
         let Some(status) = some_within(WATCHDOG, || self.child.0.try_wait().unwrap()) else {
-            let (out, err) = (self.stdout(), self.stderr());
-            panic!("it hangs\nstdout:\n{out}\nstderr:\n{err}");
+            panic!("timed out waiting for {} to exit", self.home.command_line);
         };
         let elapsed = self.started.elapsed();
         let (stdout, stderr) = (self.stdout(), self.stderr());
@@ -202,7 +224,46 @@ impl Finished {
         self
     }
 
-    /// With what the processes that it left behind have written since then.
+    /// Expects how tasklock rejects bad input: with `code`, no standard output, and a single message
+    /// that contains `fragment`.
+    #[track_caller]
+    pub(crate) fn expect_error(&self, code: i32, fragment: &str) -> &Finished {
+        self.expect_code(code).expect_exact_stdout("");
+        assert_eq!(self.stderr.lines().count(), 1, "{self}");
+        assert!(self.stderr.starts_with("tasklock: "), "{self}");
+        self.expect_in_stderr(fragment)
+    }
+
+    /// Expects that neither standard output nor standard error contains `fragment`.
+    #[track_caller]
+    pub(crate) fn expect_not_printed(&self, fragment: &str) -> &Finished {
+        let is_printed = self.stdout.contains(fragment) || self.stderr.contains(fragment);
+        assert!(!is_printed, "unexpected {fragment:?}: {self}");
+        self
+    }
+
+    /// Standard output, parsed as one JSON value.
+    #[track_caller]
+    pub(crate) fn json(&self) -> Value {
+        serde_json::from_str(&self.stdout).unwrap_or_else(|error| panic!("{error}: {self}"))
+    }
+
+    /// The messages of `--log-format json`.
+    #[track_caller]
+    pub(crate) fn log_events(&self) -> Vec<Value> {
+        let mut events = Vec::new();
+        for line in self.stderr.lines() {
+            let event: Value =
+                serde_json::from_str(line).unwrap_or_else(|error| panic!("{error}: {self}"));
+            for key in ["time", "event", "message"] {
+                assert!(event[key].is_string(), "no {key}: {self}");
+            }
+            events.push(event);
+        }
+        events
+    }
+
+    /// Standard error, including what surviving processes have written since the exit.
     pub(crate) fn stderr_now(&self) -> String {
         self.home.files.read("stderr")
     }

@@ -57,7 +57,7 @@ impl Watched {
         };
         let servers = vec![first, replica(), replica()];
         // Otherwise a Sentinel would discover a replica ten seconds later.
-        wait_until(|| has_replicas(&servers[0], 2));
+        wait_until!(has_replicas(&servers[0], 2));
         let start = || {
             let lines = [
                 format!("monitor {MASTER} 127.0.0.1 {port} 2"),
@@ -91,7 +91,7 @@ impl Watched {
     /// The server that the Sentinels name.
     #[track_caller]
     pub(crate) fn master(&self) -> &Server {
-        wait_for_some(|| {
+        wait_for_some!({
             let port = self.sentinels.iter().find_map(named_port)?;
             self.servers.iter().find(|one| one.address().port() == port)
         })
@@ -109,15 +109,15 @@ impl Watched {
     pub(crate) fn fail_over(&self) -> &Server {
         let old = self.master();
         let sentinel = &self.sentinels[0];
-        wait_until(|| {
+        wait_until!({
             // Refused during another failover, and given up if no replica is ready.
             let begun = sentinel.try_command(&["SENTINEL", "FAILOVER", MASTER]);
-            wait_until(|| !seen_by(sentinel)["flags"].contains("failover_in_progress"));
+            wait_until!(!seen_by(sentinel)["flags"].contains("failover_in_progress"));
             begun.is_ok() && named_port(sentinel) != Some(old.address().port())
         });
         let new = self.wait_for_successor_of(old);
         // The old master learns of it last.
-        wait_until(|| role(old) == "slave");
+        wait_until!(role(old) == "slave");
         new
     }
 
@@ -125,7 +125,7 @@ impl Watched {
     #[track_caller]
     pub(crate) fn wait_for_successor_of(&self, old: &Server) -> &Server {
         let old = old.address().port();
-        wait_for_some(|| {
+        wait_for_some!({
             let mut named = self.sentinels.iter().filter_map(named_port);
             let port = named.next().filter(|port| *port != old)?;
             let new = self
@@ -157,9 +157,9 @@ impl Watched {
     /// Waits until every Sentinel sees a master with two working replicas.
     #[track_caller]
     pub(crate) fn wait_until_whole(&self) {
-        wait_until(|| has_replicas(self.master(), 2));
+        wait_until!(has_replicas(self.master(), 2));
         for sentinel in &self.sentinels {
-            wait_until(|| sees_all(sentinel));
+            wait_until!(sees_all(sentinel));
         }
     }
 }
@@ -183,7 +183,7 @@ pub(crate) fn wait_for_copy(master: &Server, replica: &Server) {
         offset.parse().unwrap()
     };
     let wanted = offset(master);
-    wait_until(|| offset(replica) >= wanted);
+    wait_until!(offset(replica) >= wanted);
 }
 
 /// Makes a Sentinel ask more often. Not too often: it promotes no replica that has not answered

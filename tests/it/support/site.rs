@@ -4,18 +4,9 @@ use std::fs;
 
 use serde_json::Value;
 
+use super::Cmd;
 use super::running::Finished;
 use super::scratch::Scratch;
-use super::tasklock::Tasklock;
-
-/// The path of the program. `tests/run --all packages` points it to the binary of a release.
-pub(crate) const TASKLOCK: &str = match option_env!("PROGRAM_UNDER_TEST") {
-    Some(path) => path,
-    None => env!("CARGO_BIN_EXE_tasklock"),
-};
-
-/// A URL with a password, where no server listens.
-pub(crate) const NO_SERVER: &str = "redis://:secret@127.0.0.1:1";
 
 /// A directory of locks, and one to work in.
 pub(crate) struct Site {
@@ -37,14 +28,14 @@ impl Site {
     }
 
     /// `tasklock --name job --url …`
-    pub(crate) fn job(&self) -> Tasklock {
-        Tasklock::named("job", &self.url())
+    pub(crate) fn job(&self) -> Cmd {
+        Cmd::lock("job", &self.url())
     }
 
     /// `run` fails with `code` and one line, which contains `fragment`. It neither starts a command
     /// nor creates a lock.
     #[track_caller]
-    pub(crate) fn refuses(&self, run: Tasklock, code: i32, fragment: &str) {
+    pub(crate) fn refuses(&self, run: Cmd, code: i32, fragment: &str) {
         let finished = run.args(["echo", "ran"]).run();
         refused(&finished, code, fragment);
         assert_eq!(

@@ -14,10 +14,8 @@ use tasklock::sys::Tick;
 use self::runs::Run;
 use self::store::Store;
 use crate::support::rng::Rng;
-use crate::support::scratch::Scratch;
 use crate::support::store::{open, status};
-use crate::support::tasklock::Tasklock;
-use crate::support::{process, some_within, wait_until};
+use crate::support::{Cmd, Scratch, process, some_within, wait_until};
 
 mod runs;
 mod store;
@@ -149,7 +147,7 @@ impl Round {
     fn check_leftovers(&self) {
         let url = self.store.url();
         for name in NAMES {
-            let last = Tasklock::named(name, &url).args(["--wait", "20s", "--slots", "3"]);
+            let last = Cmd::lock(name, &url).args(["--wait", "20s", "--slots", "3"]);
             let last = last.sh("true").run();
             if last.code != Some(0) {
                 self.breach(format!("{name} does not become free: {last}"));
@@ -164,7 +162,7 @@ impl Round {
             }
         }
         let home = format!("HOME={}", self.scratch.path().display());
-        wait_until(|| process::with_environment(&home).is_empty());
+        wait_until!(process::with_environment(&home).is_empty());
     }
 }
 

@@ -12,9 +12,8 @@ use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 
 use super::store::Store;
 use super::{NAMES, Round, SLOTTED, TTL_MAX};
-use crate::support::process;
 use crate::support::rng::Rng;
-use crate::support::tasklock::Tasklock;
+use crate::support::{Cmd, process};
 use crate::upgrades::version_1;
 
 /// How the command starts other programs: see `job.sh`.
@@ -96,16 +95,16 @@ impl Round {
         }
     }
 
-    fn tasklock(&self, rng: &mut Rng, earlier: Option<String>) -> Tasklock {
+    fn tasklock(&self, rng: &mut Rng, earlier: Option<String>) -> Cmd {
         let name = *rng.pick(&NAMES);
         let ttl = rng.millis(1000, TTL_MAX.as_millis() as usize);
         let run = if rng.one_in(2) {
-            Tasklock::named(name, &self.store.url())
+            Cmd::lock(name, &self.store.url())
         } else {
             self.store.through_network(name)
         };
         let run = match earlier {
-            Some(program) => run.by(&program),
+            Some(program) => run.with_binary(&program),
             None => run,
         };
         let mut run = run

@@ -11,11 +11,9 @@ use crate::support::cluster::{Cluster, is_master, is_replica};
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::rng::Rng;
-use crate::support::scratch::Scratch;
 use crate::support::sentinel::{Watched, role};
-use crate::support::tasklock::Tasklock;
 use crate::support::tls::Certificates;
-use crate::support::{some_within, wait_until};
+use crate::support::{Cmd, Scratch, some_within, wait_until};
 
 pub(super) enum Store {
     Local(Scratch),
@@ -70,13 +68,13 @@ impl Store {
     }
 
     /// While the network fails, runs with [`Store::url`] can take over a lock.
-    pub(super) fn through_network(&self, name: &str) -> Tasklock {
+    pub(super) fn through_network(&self, name: &str) -> Cmd {
         let Store::Redis(redis) = self else {
-            return Tasklock::named(name, &self.url());
+            return Cmd::lock(name, &self.url());
         };
         match &redis.2 {
-            None => Tasklock::named(name, &redis.1.url()),
-            Some(tls) => Tasklock::named(name, &redis.1.tls_url())
+            None => Cmd::lock(name, &redis.1.url()),
+            Some(tls) => Cmd::lock(name, &redis.1.tls_url())
                 .arg("--tls-ca")
                 .arg(tls.ca()),
         }
@@ -201,7 +199,7 @@ fn harm_sentinel(servers: &Watched, name: &str, rng: &mut Rng) -> &'static str {
             master.freeze();
             servers.wait_for_successor_of(master);
             master.thaw();
-            wait_until(|| role(master) == "slave");
+            wait_until!(role(master) == "slave");
             "frozen master"
         }
         _ => return annoy(master, name, rng),
@@ -221,7 +219,7 @@ fn harm_cluster(cluster: &Cluster, name: &str, rng: &mut Rng) -> &'static str {
     let how = match rng.below(6) {
         0 => {
             // Refused while its master does not answer, and given up after five seconds.
-            wait_until(|| {
+            wait_until!({
                 let _ = replica.try_command(&["CLUSTER", "FAILOVER"]);
                 some_within(Duration::from_secs(6), || is_master(replica).then_some(())).is_some()
             });
@@ -229,19 +227,19 @@ fn harm_cluster(cluster: &Cluster, name: &str, rng: &mut Rng) -> &'static str {
         }
         1 => {
             master.kill();
-            wait_until(|| is_master(replica));
+            wait_until!(is_master(replica));
             master.restart();
             "killed master"
         }
         2 => {
             master.freeze();
-            wait_until(|| is_master(replica));
+            wait_until!(is_master(replica));
             master.thaw();
             "frozen master"
         }
         _ => return annoy(master, name, rng),
     };
-    wait_until(|| is_master(replica) && is_replica(master));
+    wait_until!(is_master(replica) && is_replica(master));
     cluster.wait_until_whole();
     how
 }

@@ -6,13 +6,9 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use super::version_1;
-use crate::support::job::Job;
 use crate::support::process::freeze;
 use crate::support::redis::Server;
-use crate::support::running::Finished;
-use crate::support::scratch::Scratch;
-use crate::support::site::TASKLOCK;
-use crate::support::tasklock::Tasklock;
+use crate::support::{Cmd, Finished, Job, Scratch, TASKLOCK};
 
 /// Two versions on one store.
 pub(super) struct Site {
@@ -22,13 +18,15 @@ pub(super) struct Site {
 }
 
 impl Site {
-    pub(super) fn run(&self, host: usize, words: &str) -> Tasklock {
-        let run = Tasklock::named("job", &self.url).by(&self.hosts[host]);
+    pub(super) fn run(&self, host: usize, words: &str) -> Cmd {
+        let run = Cmd::lock("job", &self.url).with_binary(&self.hosts[host]);
         run.args(words.split_whitespace())
     }
 
     pub(super) fn subcommand(&self, host: usize, words: &str) -> Finished {
-        let run = Tasklock::new().by(&self.hosts[host]).args(words.split(' '));
+        let run = Cmd::tasklock()
+            .with_binary(&self.hosts[host])
+            .args(words.split(' '));
         run.env("TASKLOCK_URL", &self.url).run()
     }
 
@@ -146,7 +144,7 @@ fn each_version_can_unlock_the_other() {
         for words in ["unlock job", "unlock --force job"] {
             let job = Job::start(site.run(0, "--ttl 6s"));
             site.subcommand(1, words).expect_code(0);
-            job.end().expect_code(79);
+            job.wait().expect_code(79);
         }
     });
 }
@@ -182,11 +180,11 @@ fn each_version_reads_every_record_of_the_other() {
         site.run(0, "").sh("kill -9 $$").run();
         let killed = Job::start(site.run(0, "--ttl 4s"));
         killed.running.signal(Signal::SIGKILL);
-        killed.end();
+        killed.wait();
         site.run(0, "--wait 1m true").run().expect_code(0);
         let job = Job::start(site.run(0, "--ttl 6s"));
         site.subcommand(0, "unlock job").expect_code(0);
-        job.end().expect_code(79);
+        job.wait().expect_code(79);
         site.run(1, "true").run().expect_code(0);
         let _holder = Job::start(site.run(0, "--reason nightly"));
         site.subcommand(1, "list").expect_code(0).expect_silent();
@@ -216,7 +214,7 @@ fn a_host_with_the_earlier_version_counts_if_it_has_run() {
         }
         for (hosts, code) in [("2", 0), ("3", 1)] {
             let probe = ["status", "--max-age", "1h", "--min-hosts", hosts, "job"];
-            Tasklock::new()
+            Cmd::tasklock()
                 .args(probe)
                 .env("TASKLOCK_URL", &site.url)
                 .run()

@@ -6,12 +6,9 @@ use serde_json::Value;
 
 use super::hosts::on_both_stores;
 use super::{contains, earlier_version};
-use crate::support::job::Job;
-use crate::support::running::Running;
-use crate::support::scratch::Scratch;
-use crate::support::tasklock::Tasklock;
+use crate::support::{Cmd, Job, Running, Scratch};
 
-fn start_waiting(run: Tasklock) -> Running {
+fn start_waiting(run: Cmd) -> Running {
     let mut waiter = run.start();
     waiter.wait_for_stderr("waiting for");
     waiter
@@ -138,7 +135,7 @@ fn the_hook_reports_the_crashes_and_failures_of_an_earlier_version() {
 
         let crashed = Job::start(hosts.earlier("--name job --ttl 4s"));
         crashed.running.signal(Signal::SIGKILL);
-        crashed.end();
+        crashed.wait();
         run_with_hook("true").expect_code(0);
         assert_eq!(work.read("failures"), "1\n");
 

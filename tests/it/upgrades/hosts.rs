@@ -5,8 +5,7 @@ use serde_json::Value;
 
 use super::{earlier_program, earlier_version};
 use crate::support::redis::Server;
-use crate::support::scratch::Scratch;
-use crate::support::tasklock::Tasklock;
+use crate::support::{Cmd, Scratch};
 
 /// Two hosts that share a store.
 pub(super) struct Hosts {
@@ -20,14 +19,14 @@ impl Hosts {
         }
     }
 
-    pub(super) fn current(&self, args: &str) -> Tasklock {
-        Tasklock::new()
+    pub(super) fn current(&self, args: &str) -> Cmd {
+        Cmd::tasklock()
             .args(args.split(' '))
             .env("TASKLOCK_URL", &self.url)
     }
 
-    pub(super) fn earlier(&self, args: &str) -> Tasklock {
-        self.current(args).by(&earlier_program())
+    pub(super) fn earlier(&self, args: &str) -> Cmd {
+        self.current(args).with_binary(&earlier_program())
     }
 
     /// Returns the JSON that a subcommand of this version prints.

@@ -17,13 +17,9 @@ use tasklock::cli::topics::{ALIASES, SUBCOMMANDS};
 use tasklock::model::{Detail, Holder, RunOutcome, Skip};
 
 use crate::docs::man;
-use crate::support::job::Job;
-use crate::support::process;
 use crate::support::redis::Server;
-use crate::support::running::Finished;
-use crate::support::scratch::Scratch;
 use crate::support::store::{TIMEOUT, open};
-use crate::support::tasklock::Tasklock;
+use crate::support::{Cmd, Finished, Job, Scratch, process};
 
 mod lines;
 
@@ -194,8 +190,8 @@ impl Site {
     }
 
     /// A run that reports everything.
-    fn run(&self, name: &str, words: &str) -> Tasklock {
-        let run = Tasklock::named(name, &self.server.url());
+    fn run(&self, name: &str, words: &str) -> Cmd {
+        let run = Cmd::lock(name, &self.server.url());
         let run = run.args([
             "--log-format",
             "json",
@@ -228,7 +224,7 @@ impl Site {
         }
     }
 
-    fn end(&mut self, run: Tasklock) {
+    fn end(&mut self, run: Cmd) {
         let finished = run.run();
         self.note(&finished);
     }
@@ -277,14 +273,14 @@ impl Site {
 
         let lost = Job::start(self.run("lost", "--ttl 12s"));
         self.subcommand("unlock --json lost");
-        self.note(&lost.end());
+        self.note(&lost.wait());
         let replaced = Job::start(self.run("newest", "--ttl 12s"));
         let newest = Job::start(self.run("newest", "--wait 10m --replace running"));
-        self.note(&replaced.end());
+        self.note(&replaced.wait());
         self.note(&newest.succeed());
         let crashed = Job::start(self.run("job", "--ttl 6s"));
         crashed.running.signal(Signal::SIGKILL);
-        crashed.end();
+        crashed.wait();
         self.end(self.run("job", "--wait 10m true"));
     }
 
@@ -337,7 +333,7 @@ impl Site {
 
     /// Adds the exit code of a subcommand, and what it prints if that is JSON.
     fn subcommand(&mut self, words: &str) -> String {
-        let run = Tasklock::new()
+        let run = Cmd::tasklock()
             .args(words.split(' '))
             .env("TASKLOCK_URL", self.server.url());
         let finished = run.run();

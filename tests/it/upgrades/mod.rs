@@ -10,10 +10,8 @@ use serde_json::Value;
 
 use crate::docs::file;
 use crate::support::redis::Server;
-use crate::support::running::Finished;
-use crate::support::scratch::Scratch;
 use crate::support::store::{open, status};
-use crate::support::tasklock::Tasklock;
+use crate::support::{Cmd, Finished, Scratch};
 
 mod beside;
 mod features_0_8;
@@ -38,7 +36,7 @@ fn earlier_program() -> String {
 
 /// The major and minor version of [`earlier_program`].
 fn earlier_version() -> (u32, u32) {
-    let printed = Tasklock::instead(&earlier_program()).arg("--version").run();
+    let printed = Cmd::new(&earlier_program()).arg("--version").run();
     let version = printed.stdout.trim_start_matches("tasklock ");
     let mut numbers = version.split('.').map(|number| number.parse().unwrap());
     (numbers.next().unwrap(), numbers.next().unwrap())
@@ -95,12 +93,12 @@ fn local(directory: &str) -> Old {
 
 impl Old {
     fn run(&self, name: &str, words: &str) -> Finished {
-        let run = Tasklock::named(name, &self.url).args(words.split_whitespace());
+        let run = Cmd::lock(name, &self.url).args(words.split_whitespace());
         run.sh("echo ran $TASKLOCK_FENCE").run()
     }
 
     fn subcommand(&self, words: &str) -> Finished {
-        Tasklock::new()
+        Cmd::tasklock()
             .args(words.split(' '))
             .env("TASKLOCK_URL", &self.url)
             .run()
@@ -126,7 +124,7 @@ fn expect_same_json(old: &Old, subcommand: &str, printed: &str) {
         let expected: Value = serde_json::from_str(line).unwrap();
         let name = expected["name"].as_str().unwrap();
 
-        let run = Tasklock::new().args([subcommand, "--json", name]);
+        let run = Cmd::tasklock().args([subcommand, "--json", name]);
         let run = run.url(&old.url).run();
 
         // `status` exits with 75 for a lock that is not free.
@@ -157,7 +155,7 @@ fn the_failures_that_earlier_releases_have_recorded_count_as_failures_in_a_row()
         let failures = || status(open(&old.url).admin(), "failing").failures_in_a_row;
         assert_eq!(failures(), 2);
 
-        Tasklock::named("failing", &old.url)
+        Cmd::lock("failing", &old.url)
             .arg("false")
             .run()
             .expect_code(1);

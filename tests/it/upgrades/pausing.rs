@@ -3,31 +3,29 @@
 use serde_json::Value;
 
 use super::version_1;
-use crate::support::job::Job;
 use crate::support::redis::Server;
-use crate::support::running::{Finished, Running};
-use crate::support::tasklock::Tasklock;
+use crate::support::{Cmd, Finished, Job, Running};
 
 struct Site(Server);
 
 impl Site {
     /// A command of this version.
     fn run(&self, words: &str) -> Finished {
-        Tasklock::new()
+        Cmd::tasklock()
             .args(words.split(' '))
             .env("TASKLOCK_URL", self.0.url())
             .run()
     }
 
     /// A run of the earlier one.
-    fn old(&self, words: &str) -> Tasklock {
+    fn old(&self, words: &str) -> Cmd {
         let old = version_1().expect("TASKLOCK_VERSION_1 does not name an earlier program");
-        Tasklock::named("job", &self.0.url())
-            .by(&old)
+        Cmd::lock("job", &self.0.url())
+            .with_binary(&old)
             .args(words.split(' '))
     }
 
-    fn waiting(run: Tasklock) -> Running {
+    fn waiting(run: Cmd) -> Running {
         let mut waiter = run.start();
         waiter.wait_for_stderr("waiting for");
         waiter
@@ -62,7 +60,7 @@ fn a_pause_outlives_runs_of_earlier_versions() {
     let job = Job::start(site.old("--ttl 6s --"));
     site.run("pause job 1h").expect_code(0);
     site.run("unlock job").expect_code(0);
-    job.end().expect_code(79);
+    job.wait().expect_code(79);
     let status: Value = serde_json::from_str(&site.run("status --json job").stdout).unwrap();
     assert!(status["pause"]["until"].is_string(), "{status}");
     site.run("pause job 1500ms").expect_code(0);
@@ -77,7 +75,7 @@ fn the_newest_run_stops_an_earlier_version_that_was_ahead_of_it() {
     let ahead = Site::waiting(site.old("--ttl 6s --wait 1h -- sleep 1000"));
     let newest = site.run("--name job --wait 1h --replace running -- echo ran");
     newest.expect_code(0).expect_exact_stdout("ran\n");
-    job.end().expect_code(79);
+    job.wait().expect_code(79);
     // 0.3.0 gives up its place in the queue. Earlier ones get the lock, and are then stopped.
     let ahead = ahead.wait();
     assert!(matches!(ahead.code, Some(75 | 79)), "{ahead}");

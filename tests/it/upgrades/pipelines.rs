@@ -3,12 +3,9 @@
 
 use super::beside::{Site, mix};
 use super::{earlier_program, earlier_version};
-use crate::support::job::Job;
 use crate::support::redis::Server;
-use crate::support::running::Running;
-use crate::support::scratch::Scratch;
-use crate::support::store::{Run, SUCCEEDED, claim, open, status};
-use crate::support::tasklock::Tasklock;
+use crate::support::store::{Client, SUCCEEDED, claim, open, status};
+use crate::support::{Cmd, Job, Running, Scratch};
 
 fn earlier_release_has_steps() -> bool {
     earlier_version() >= (0, 7)
@@ -27,17 +24,17 @@ fn mix_steps(test: impl Fn(&Site)) {
     step.expect_code(64).expect_exact_stdout("");
 }
 
-fn current(url: &str, args: &str) -> Tasklock {
-    Tasklock::new()
+fn current(url: &str, args: &str) -> Cmd {
+    Cmd::tasklock()
         .args(args.split(' '))
         .env("TASKLOCK_URL", url)
 }
 
-fn earlier(url: &str, args: &str) -> Tasklock {
-    current(url, args).by(&earlier_program())
+fn earlier(url: &str, args: &str) -> Cmd {
+    current(url, args).with_binary(&earlier_program())
 }
 
-fn start_waiting(run: Tasklock) -> Running {
+fn start_waiting(run: Cmd) -> Running {
     let mut waiter = run.start();
     waiter.wait_for_stderr("waiting for");
     waiter
@@ -175,7 +172,7 @@ fn earlier_versions_leave_a_reserved_lock_file_alone() {
 fn failures_in_a_row_include_the_runs_of_either_version() {
     let server = Server::start();
     let locks = Scratch::new();
-    let versions: [fn(&str, &str) -> Tasklock; 4] = [current, earlier, earlier, current];
+    let versions: [fn(&str, &str) -> Cmd; 4] = [current, earlier, earlier, current];
 
     for url in [server.url(), format!("local:{}", locks.path().display())] {
         let failures = || status(open(&url).admin(), "job").failures_in_a_row;
@@ -196,7 +193,7 @@ fn earlier_versions_keep_the_sequence_numbers() {
     let locks = Scratch::new();
 
     for url in [server.url(), format!("local:{}", locks.path().display())] {
-        let mut build = Run {
+        let mut build = Client {
             store: open(&url),
             claim: claim("job", "ci"),
         };

@@ -7,7 +7,7 @@ use serde_json::Value;
 
 use super::earlier_version;
 use super::hosts::{Hosts, on_both_stores};
-use crate::support::scratch::Scratch;
+use crate::support::Scratch;
 
 /// The only fields that version 0.1 writes to a state file.
 const FIELDS_OF_0_1: [&str; 7] = [

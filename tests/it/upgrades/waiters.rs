@@ -6,17 +6,13 @@ use serde_json::Value;
 
 use super::earlier_version;
 use super::hosts::Hosts;
-use crate::support::job::Job;
-use crate::support::running::Running;
-use crate::support::scratch::Scratch;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Job, Running, Scratch, wait_until};
 
-type Version = fn(&Hosts, &str) -> Tasklock;
+type Version = fn(&Hosts, &str) -> Cmd;
 
 const VERSIONS: [Version; 2] = [Hosts::earlier, Hosts::current];
 
-fn start_waiting(run: Tasklock) -> Running {
+fn start_waiting(run: Cmd) -> Running {
     let mut waiter = run.start();
     waiter.wait_for_stderr("waiting for");
     waiter
@@ -97,10 +93,10 @@ fn status_shows_the_waiters_of_version_0_8_until_they_are_gone() {
     let earlier = start_waiting(hosts.earlier("--name job --holder old@web1 --wait 1h -- true"));
     let _current = start_waiting(hosts.current("--name job --wait 1h -- true"));
 
-    wait_until(|| waiting() == 2);
+    wait_until!(waiting() == 2);
     let status = hosts.current("status job").run();
     status.expect_in_stdout("old@web1");
 
     earlier.signal(Signal::SIGKILL);
-    wait_until(|| waiting() == 1);
+    wait_until!(waiting() == 1);
 }

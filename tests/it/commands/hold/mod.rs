@@ -8,18 +8,14 @@ use serde_json::Value;
 use crate::support::proxy::{Loss, Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::running::Finished;
-use crate::support::scratch::Scratch;
-use crate::support::site::TASKLOCK;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Finished, Scratch, TASKLOCK, wait_until};
 
 mod script;
 mod watching;
 
 /// `tasklock WORDS --url URL`
-fn ask(words: &str, url: &str) -> Tasklock {
-    Tasklock::new().args(words.split_whitespace()).url(url)
+fn ask(words: &str, url: &str) -> Cmd {
+    Cmd::tasklock().args(words.split_whitespace()).url(url)
 }
 
 fn run(words: &str, server: &Server) -> Finished {
@@ -29,7 +25,7 @@ fn run(words: &str, server: &Server) -> Finished {
 /// Runs a script in which `tasklock` is the program.
 fn script(text: &str, url: &str) -> Finished {
     let text = format!("tasklock() {{ {TASKLOCK} \"$@\"; }}\n{text}");
-    Tasklock::instead("sh")
+    Cmd::new("sh")
         .args(["-c", &text])
         .env("TASKLOCK_URL", url)
         .run()
@@ -57,7 +53,7 @@ fn a_token_carries_the_lock_from_step_to_step() {
 fn a_lease_that_has_ended_is_no_success() {
     let server = Server::start();
     run("acquire job --ttl 2s --token 12345678", &server).expect_code(0);
-    wait_until(|| run("status job", &server).code == Some(0));
+    wait_until!(run("status job", &server).code == Some(0));
     // CI may retry the step.
     for _ in 0..2 {
         let late = run("release job --token 12345678", &server);
@@ -90,7 +86,7 @@ fn others_see_the_script_that_holds_the_lock() {
         format!("set -e\nlock=$({TASKLOCK} acquire job --ttl 5m | cat)\n{TASKLOCK} status job\n");
     let script = work.write("deploy.sh", steps);
     for shell in ["sh", "bash"] {
-        let run = Tasklock::instead(shell)
+        let run = Cmd::new(shell)
             .arg("-e")
             .arg(&script)
             .env("TASKLOCK_URL", server.url());
@@ -119,7 +115,7 @@ fn lines_of_variables_work_in_a_shell_and_in_github_env() {
         .expect_silent()
         .expect_exact_stdout("a/b:c@d 0\n");
     for name in ["a b", "a'b", "a$b", "~", "ü"] {
-        let acquire = Tasklock::new().args(["acquire", "--ttl", "5m", "--format", "env", name]);
+        let acquire = Cmd::tasklock().args(["acquire", "--ttl", "5m", "--format", "env", name]);
         acquire
             .url(&server.url())
             .run()
@@ -184,7 +180,7 @@ fn a_failed_acquire_frees_the_lock_only_if_the_token_did_not_hold_it_before() {
     let failing_acquire = format!("{acquire} --replicas 1");
 
     run(&failing_acquire, &server).expect_code(69);
-    wait_until(|| run("status job", &server).code == Some(0));
+    wait_until!(run("status job", &server).code == Some(0));
 
     run(acquire, &server).expect_code(0);
     run(&failing_acquire, &server).expect_code(69);
@@ -246,7 +242,7 @@ fn only_acquire_prints_a_token() {
         answer["token"].as_str().unwrap().to_owned()
     };
     let [random, chosen] = ["job", "other --token 1234567890"].map(acquire).map(token);
-    let expect_hidden = |run: Tasklock, token: &str| {
+    let expect_hidden = |run: Cmd, token: &str| {
         let run = run.env("COLUMNS", "80").run();
         let output = run.stdout.clone() + &run.stderr;
         assert!(!output.is_empty() && !output.contains(&token[..8]), "{run}");
@@ -288,7 +284,7 @@ fn only_acquire_prints_a_token() {
         expect_hidden(run, &chosen);
     }
     for token in [random, chosen] {
-        Tasklock::named(&token, &server.url())
+        Cmd::lock(&token, &server.url())
             .arg("true")
             .run()
             .expect_code(0);
@@ -317,7 +313,7 @@ fn only_acquire_prints_a_token() {
 fn an_ended_lease_and_an_unlocked_one_are_lost() {
     let server = Server::start();
     run("acquire short --ttl 1s --token some-token", &server).expect_code(0);
-    wait_until(|| run("check short --token some-token", &server).code == Some(79));
+    wait_until!(run("check short --token some-token", &server).code == Some(79));
     run("acquire job --ttl 5m --token some-token", &server).expect_code(0);
     run("unlock job --wait 0", &server).expect_code(75);
     for words in ["refresh job", "check job"] {
@@ -396,7 +392,7 @@ fn check_needs_no_arguments_in_the_command_of_a_run() {
     let server = Server::start();
     let locks = Scratch::new();
     for url in [server.url(), format!("local:{}", locks.path().display())] {
-        let outer = |script: &str| Tasklock::named("job", &url).sh(script).run();
+        let outer = |script: &str| Cmd::lock("job", &url).sh(script).run();
         let nested = format!("{TASKLOCK} check && {TASKLOCK} --name inner {TASKLOCK} check");
         outer(&nested)
             .expect_code(0)
@@ -412,7 +408,7 @@ fn check_needs_no_arguments_in_the_command_of_a_run() {
 #[test]
 fn a_command_cannot_release_the_lock_of_its_own_run() {
     let server = Server::start();
-    let run = Tasklock::named("job", &server.url());
+    let run = Cmd::lock("job", &server.url());
     let refused = run
         .sh(&format!("{TASKLOCK} release; echo $?; {TASKLOCK} check"))
         .run();
@@ -428,7 +424,7 @@ fn a_command_cannot_shorten_the_lease_of_its_own_run() {
     let refresh = format!(
         "{TASKLOCK} refresh --ttl 5s && {TASKLOCK} refresh && {TASKLOCK} status --json job"
     );
-    let run = Tasklock::named("job", &server.url())
+    let run = Cmd::lock("job", &server.url())
         .args(["--ttl", "1h"])
         .sh(&refresh)
         .run();
@@ -466,7 +462,7 @@ fn steps_are_no_success_of_the_job() {
         run(&format!("acquire job --ttl 5m --token {token}"), &server).expect_code(0);
         run(release, &server).expect_code(0);
         run("status job --max-age 1h", &server).expect_code(0);
-        let job = Tasklock::named("job", &server.url()).args(["--once-since", "00:00", "false"]);
+        let job = Cmd::lock("job", &server.url()).args(["--once-since", "00:00", "false"]);
         job.run().expect_code(1);
     }
 }
@@ -491,7 +487,7 @@ fn steps_that_were_asked_to_stop_are_no_success() {
 
 #[test]
 fn check_fails_in_a_run_without_the_lock() {
-    let run = Tasklock::named("job", "redis://127.0.0.1:1").args(["--store-timeout", "100ms"]);
+    let run = Cmd::lock("job", "redis://127.0.0.1:1").args(["--store-timeout", "100ms"]);
     let run = run
         .args(["--on-unavailable", "run"])
         .sh(&format!("{TASKLOCK} check"))
@@ -530,7 +526,7 @@ fn what_cannot_work_is_refused_in_one_line() {
             "cannot reach",
         ),
     ] {
-        let refused = Tasklock::new()
+        let refused = Cmd::tasklock()
             .args(words.split_whitespace())
             .env("TASKLOCK_URL", &url)
             .run();

@@ -11,10 +11,7 @@ use crate::process::pid_one::first_process;
 use crate::support::process::{self, has_ended, with_environment};
 use crate::support::redis::Server;
 use crate::support::rights::{Right, needs};
-use crate::support::running::{Finished, Running};
-use crate::support::scratch::Scratch;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Finished, Running, Scratch, wait_until};
 
 /// With Redis and with lock files.
 fn on_both(promise: impl Fn(&str)) {
@@ -27,11 +24,11 @@ fn on_both(promise: impl Fn(&str)) {
 #[track_caller]
 fn start(text: &str, url: &str) -> Running {
     let text = format!("tasklock() {{ {TASKLOCK} \"$@\"; }}\n{text}");
-    let run = Tasklock::instead("bash")
+    let run = Cmd::new("bash")
         .args(["-c", &text])
         .env("TASKLOCK_URL", url)
         .start();
-    wait_until(|| run.stdout().contains("ready"));
+    wait_until!(run.stdout().contains("ready"));
     run
 }
 
@@ -68,7 +65,7 @@ fn the_lock_covers_the_rest_of_the_script() {
             .expect_exact_stdout("");
         // bash turns into the last command.
         let text = format!("{TASKLOCK} acquire job --while $$; {TASKLOCK} release job");
-        let script = Tasklock::instead("bash")
+        let script = Cmd::new("bash")
             .args(["-c", &text])
             .env("TASKLOCK_URL", url);
         script.run().expect_code(0).expect_silent();
@@ -102,7 +99,7 @@ fn release_records_how_the_script_has_ended() {
             last_run(url).expect_code(0).expect_in_stdout(outcome);
         }
         let run = script("tasklock acquire job --while $$", url);
-        wait_until(|| is_free(url));
+        wait_until!(is_free(url));
         run.expect_code(0);
         last_run(url).expect_in_stdout("last run: no result");
     });
@@ -118,14 +115,14 @@ fn a_killed_script_frees_its_lock_within_a_second() {
             format!("exec sh -c '{TASKLOCK} {acquire} bash -c \"sleep 1000; :\"; :'"),
         ] {
             // On a busy machine, one attempt may take longer.
-            wait_until(|| {
+            wait_until!({
                 let run = start(&text, url);
                 let helper = helper(&run);
                 // It looks ten times a second for what the script has started.
                 sleep(Duration::from_millis(500));
                 let killed = Instant::now();
                 run.signal(Signal::SIGKILL);
-                wait_until(|| is_free(url));
+                wait_until!(is_free(url));
                 let took = killed.elapsed();
                 process::wait_for_end(helper);
                 // What it was doing did not go on without the lock.
@@ -148,8 +145,8 @@ fn services_that_a_script_starts_live_on() {
                 echo ready; sleep 0.5";
             let ended = start(&format!("{first}\n{steps}"), url).wait();
             ended.expect_code(0).expect_silent();
-            wait_until(|| is_free(url));
-            wait_until(|| ended.survivors().len() <= 3);
+            wait_until!(is_free(url));
+            wait_until!(ended.survivors().len() <= 3);
             assert_eq!(ended.survivors().len(), 3, "{ended}");
         }
     });
@@ -165,7 +162,7 @@ fn what_another_script_starts_is_left_alone() {
             for _ in $(seq 15); do sleep 0.1 || exit; done
             {TASKLOCK} status job"
         );
-        let first = Tasklock::instead("bash")
+        let first = Cmd::new("bash")
             .args(["-c", &text])
             .env("TASKLOCK_URL", url);
         first
@@ -201,25 +198,25 @@ fn a_script_is_stopped_before_another_run_can_start() {
     let server = Server::start();
     let steps = "tasklock acquire job --while $$ || exit; trap '' TERM; echo ready
         while :; do sleep 1000; done";
-    let run = Tasklock::instead("bash").env("TASKLOCK_TTL", "6s");
+    let run = Cmd::new("bash").env("TASKLOCK_TTL", "6s");
     let text = format!("tasklock() {{ {TASKLOCK} \"$@\"; }}\n{steps}");
     let run = run
         .args(["-c", &text])
         .env("TASKLOCK_URL", server.url())
         .start();
-    wait_until(|| run.stdout().contains("ready"));
+    wait_until!(run.stdout().contains("ready"));
     server.freeze();
-    let next = Tasklock::named("job", &server.url())
+    let next = Cmd::lock("job", &server.url())
         .args(["--wait", "1m", "true"])
         .start();
-    wait_until(|| has_ended(run.pid()));
+    wait_until!(has_ended(run.pid()));
     server.thaw();
     next.wait().expect_code(0);
     let ended = run.wait();
     ended
         .expect_signal(Signal::SIGKILL)
         .expect_in_stderr("lost \"job\" after ");
-    wait_until(|| ended.survivors().is_empty());
+    wait_until!(ended.survivors().is_empty());
 }
 
 #[test]
@@ -236,7 +233,7 @@ fn others_stop_the_script_as_they_stop_a_command() {
                 "tasklock acquire job --while $$ || exit; echo ready; sleep 1000; :",
                 url,
             );
-            let other = Tasklock::new().args(words.split_whitespace());
+            let other = Cmd::tasklock().args(words.split_whitespace());
             other.env("TASKLOCK_URL", url).run().expect_code(0);
             let ended = run.wait();
             ended.expect_signal(Signal::SIGTERM).expect_in_stderr(text);
@@ -249,7 +246,7 @@ fn others_stop_the_script_as_they_stop_a_command() {
             let run = start(&format!("{first}\n{steps}"), url);
             sleep(Duration::from_millis(300));
             ask("unlock job", url).run().expect_code(0);
-            wait_until(|| is_free(url));
+            wait_until!(is_free(url));
             assert_eq!(run.stdout(), "ready\nclean\n", "{first}");
             assert_eq!(run.wait().survivors(), [0; 0], "{first}");
         }
@@ -259,7 +256,7 @@ fn others_stop_the_script_as_they_stop_a_command() {
         ended
             .expect_signal(Signal::SIGTERM)
             .expect_in_stderr("ran longer than --max-runtime 1s");
-        wait_until(|| is_free(url));
+        wait_until!(is_free(url));
         last_run(url).expect_in_stdout("last run: timed out");
     });
 }
@@ -283,16 +280,16 @@ fn messages_and_the_output_of_the_script_share_a_log() {
                 scratch.path().display()
             );
             let text = format!("tasklock() {{ {TASKLOCK} \"$@\"; }}\n{steps}");
-            let run = Tasklock::instead("bash")
+            let run = Cmd::new("bash")
                 .args(["-c", &text])
                 .env("TASKLOCK_URL", url);
             let run = run.start();
-            wait_until(|| scratch.read("log").contains("ready"));
+            wait_until!(scratch.read("log").contains("ready"));
             ask("unlock --force job", url).run().expect_code(0);
             let ended = run.wait();
             ended.expect_code(0);
             // tee may write later.
-            wait_until(|| scratch.read("log").ends_with("after\n"));
+            wait_until!(scratch.read("log").ends_with("after\n"));
             let log = scratch.read("log");
             let lines: Vec<_> = log.lines().collect();
             assert!(
@@ -397,17 +394,17 @@ fn a_signal_ends_the_wait_for_the_lock() {
             waiter.signal(signal);
             let ended = waiter.wait();
             ended.expect_signal(signal);
-            wait_until(|| ended.survivors().is_empty());
+            wait_until!(ended.survivors().is_empty());
         }
         let script = format!("{TASKLOCK} acquire job --while $$ --wait forever; :");
-        let script = Tasklock::instead("sh")
+        let script = Cmd::new("sh")
             .args(["-c", &script])
             .env("TASKLOCK_URL", url);
         let mut script = script.start();
         script.wait_for_stderr("waiting for \"job\"");
         script.signal(Signal::SIGKILL);
         let ended = script.wait();
-        wait_until(|| ended.survivors().is_empty());
+        wait_until!(ended.survivors().is_empty());
         drop(holder);
     });
 }
@@ -435,7 +432,7 @@ print(step.poll())
 step.terminate()
 step.wait()"
         );
-        let runner = Tasklock::instead("python3")
+        let runner = Cmd::new("python3")
             .args(["-c", &script])
             .env("TASKLOCK_URL", url);
         runner.run().expect_code(0).expect_exact_stdout("None\n");
@@ -483,7 +480,7 @@ fn the_helper_belongs_to_nobody_else() {
 fn a_lock_lasts_as_long_as_a_container() {
     needs!(HiddenProcesses, Root, Namespaces);
     let server = Server::start();
-    let container = Tasklock::instead("sleep")
+    let container = Cmd::new("sleep")
         .arg("1000")
         .under(process::pid_one())
         .start();
@@ -498,7 +495,7 @@ fn a_lock_lasts_as_long_as_a_container() {
             "sh",
             "-c",
         ];
-        let step = Tasklock::instead("nsenter").args(enter);
+        let step = Cmd::new("nsenter").args(enter);
         step.arg(script.replace("tasklock", TASKLOCK))
             .env("TASKLOCK_URL", server.url())
     };
@@ -509,7 +506,7 @@ fn a_lock_lasts_as_long_as_a_container() {
         .expect_code(0)
         .expect_silent();
     let deployment = step("echo ready; sleep 1000").start();
-    wait_until(|| deployment.stdout() == "ready\n");
+    wait_until!(deployment.stdout() == "ready\n");
     run("unlock job", &server).expect_code(0);
     assert_ne!(deployment.wait().code, Some(0));
     assert!(!has_ended(first));
@@ -524,14 +521,12 @@ fn a_lock_lasts_as_long_as_the_work_of_pid_1() {
         let steps = format!(
             "{TASKLOCK} acquire job --while $$ --kill-after 100ms || exit; echo ready; exec sleep 1000"
         );
-        let container = Tasklock::instead("sh")
-            .args(["-c", &steps])
-            .env("TASKLOCK_URL", url);
+        let container = Cmd::new("sh").args(["-c", &steps]).env("TASKLOCK_URL", url);
         let mut container = container.under(process::pid_one()).start();
-        wait_until(|| container.stdout() == "ready\n");
+        wait_until!(container.stdout() == "ready\n");
         let unlock = ask("unlock job", url).start();
         container.wait_for_stderr("survived SIGKILL");
-        let next = Tasklock::named("job", url).arg("true").run();
+        let next = Cmd::lock("job", url).arg("true").run();
         next.expect_code(75);
         drop(unlock);
     });
@@ -586,7 +581,7 @@ fn what_cannot_be_held_is_refused_in_one_line() {
         assert_eq!(refused.stderr.lines().count(), 1, "{refused}");
     }
     let line = format!("exec {TASKLOCK} acquire job --while $$");
-    let replaced = Tasklock::instead("sh")
+    let replaced = Cmd::new("sh")
         .args(["-c", &line])
         .env("TASKLOCK_URL", server.url());
     replaced

@@ -11,10 +11,8 @@ use nix::sys::signal::Signal;
 use super::{TASKLOCK, ask};
 use crate::support::process::{has_ended, pid_one};
 use crate::support::rights::needs;
-use crate::support::scratch::Scratch;
 use crate::support::site::Site;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Scratch, wait_until};
 
 /// The kernel truncates this name after 15 bytes, in the middle of a character.
 const CYRILLIC: &str = "резервная-копия.sh";
@@ -22,10 +20,10 @@ const CYRILLIC: &str = "резервная-копия.sh";
 /// Several times as long as tasklock takes to notice that a process has exited.
 const SEVERAL_CHECKS: Duration = Duration::from_millis(500);
 
-fn script(site: &Site, name: &str, text: &str) -> Tasklock {
+fn script(site: &Site, name: &str, text: &str) -> Cmd {
     let text = format!("#!/bin/bash\n{}\n", text.replace("tasklock", TASKLOCK));
     let path = site.work.program(name, text);
-    let run = Tasklock::instead(path.to_str().unwrap());
+    let run = Cmd::new(path.to_str().unwrap());
     run.env("TASKLOCK_URL", site.url())
 }
 
@@ -51,13 +49,13 @@ ctypes.CDLL(None).pthread_exit(None)'";
         let site = Site::new();
         let text = format!("tasklock acquire job --while $$ || exit\n{rest}");
         let run = script(&site, name, &text).start();
-        wait_until(|| run.stdout() == "ready\n");
+        wait_until!(run.stdout() == "ready\n");
 
         sleep(SEVERAL_CHECKS);
         site.job().arg("true").run().expect_code(75);
 
         run.signal(Signal::SIGKILL);
-        wait_until(|| is_free(&site.url()));
+        wait_until!(is_free(&site.url()));
     }
 }
 
@@ -88,7 +86,7 @@ fn a_process_that_proc_hides_keeps_its_lock() {
         setpriv --reuid=65534 --regid=65534 --clear-groups \"$0\"; exit";
     let under = [pid_one(), ["sh", "-c", hidden].map(str::to_owned).into()];
     let run = script(&site, "job.sh", text).under(under.concat()).start();
-    wait_until(|| run.stdout() == "ready\n");
+    wait_until!(run.stdout() == "ready\n");
 
     sleep(SEVERAL_CHECKS);
     site.job().arg("true").run().expect_code(75);
@@ -102,22 +100,22 @@ fn the_lock_is_released_even_if_no_thread_can_be_started() {
     // No other test has processes of this user.
     let uid = 1_100_000_000 + std::process::id();
     let user = format!("setpriv --reuid={uid} --clear-groups");
-    let watched = Tasklock::instead("sh").args(["-c", "echo ready; exec sleep 600"]);
+    let watched = Cmd::new("sh").args(["-c", "echo ready; exec sleep 600"]);
     let watched = watched.under(user.split(' ')).start();
-    wait_until(|| watched.stdout() == "ready\n");
+    wait_until!(watched.stdout() == "ready\n");
 
     // The watched process, `acquire` and its background process fill the limit. `acquire` keeps
     // counting after its exit, because this test doesn't reap it.
     let limited = format!("{user} prlimit --nproc=3");
-    let acquire = Tasklock::new()
+    let acquire = Cmd::tasklock()
         .args(["acquire", "job", "--while", &watched.pid().to_string()])
         .url(&site.url())
         .under(limited.split(' '))
         .start();
-    wait_until(|| has_ended(acquire.pid()));
+    wait_until!(has_ended(acquire.pid()));
     sleep(SEVERAL_CHECKS);
     assert!(!is_free(&site.url()), "{}", acquire.stderr());
 
     watched.signal(Signal::SIGKILL);
-    wait_until(|| is_free(&site.url()));
+    wait_until!(is_free(&site.url()));
 }

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tasklock::output::width::width;
 
 use super::Site;
-use crate::support::tasklock::Tasklock;
+use crate::support::Cmd;
 
 const MINUTE: u64 = 60_000;
 const HOUR: u64 = 60 * MINUTE;
@@ -137,7 +137,7 @@ fn a_terminal_gets_colours_that_it_can_show() {
         ),
     ] {
         let history = site.subcommand(&format!("history {options}"));
-        let set = |history: Tasklock, (name, value): &(&str, &str)| history.env(name, *value);
+        let set = |history: Cmd, (name, value): &(&str, &str)| history.env(name, *value);
         let mut terminal = variables.iter().fold(history, set).on_terminal();
         let screen = terminal.wait_for("exit 3 after 12m on web4");
         assert_eq!(

@@ -16,8 +16,7 @@ use tasklock::output::style::Screen;
 use tasklock::output::width::width;
 use tasklock::output::{describe, lock_table};
 
-use crate::support::job::Job;
-use crate::support::stores::on_both_stores;
+use crate::support::{Job, on_both_stores};
 
 #[test]
 fn a_reason_with_emoji_is_shortened_to_fit() {

@@ -2,15 +2,15 @@
 
 use std::io::{Read, Write};
 
+use crate::support::Cmd;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
 use crate::support::store::fake;
-use crate::support::tasklock::Tasklock;
 
 /// Creates copies of a lock with this many runs.
 fn fill(server: &Server, locks: u32, runs: u32) {
     for _ in 0..runs {
-        Tasklock::named("job", &server.url())
+        Cmd::lock("job", &server.url())
             .arg("true")
             .run()
             .expect_code(0);
@@ -24,7 +24,7 @@ fn fill(server: &Server, locks: u32, runs: u32) {
 /// How many commands a subcommand sends.
 fn commands(server: &Server, words: &str) -> usize {
     let monitor = server.monitor();
-    let run = Tasklock::new()
+    let run = Cmd::tasklock()
         .args(words.split(' '))
         .url(&server.url())
         .run();
@@ -59,7 +59,7 @@ fn all_unknown_names_share_one_search_for_similar_names() {
         "resume jbo-1 jbo-2 jbo-3",
     ] {
         let monitor = server.monitor();
-        let run = Tasklock::new()
+        let run = Cmd::tasklock()
             .args(args.split(' '))
             .url(&server.url())
             .run();
@@ -79,7 +79,7 @@ fn the_history_of_many_locks_takes_little_memory() {
     fill(&server, 10, 100);
     let history = |format: &str| {
         let limited = ["sh", "-c", "ulimit -d 14000; exec \"$@\"", "sh"];
-        let history = Tasklock::new()
+        let history = Cmd::tasklock()
             .args(["history", "--format", format])
             .url(&server.url());
         let history = history.under(limited).run();
@@ -105,7 +105,7 @@ fn a_scan_continues_at_the_largest_cursor() {
         };
         stream.write_all(reply.as_bytes()).unwrap();
     });
-    Tasklock::new()
+    Cmd::tasklock()
         .arg("list")
         .url(&server)
         .run()

@@ -13,16 +13,11 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 use tasklock::model::{Detail, RunOutcome};
 
-use crate::support::job::Job;
 use crate::support::process::{freeze, thaw};
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::running::Finished;
-use crate::support::scratch::Scratch;
-use crate::support::site::TASKLOCK;
 use crate::support::store::{TIMEOUT, open};
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Finished, Job, Scratch, TASKLOCK, wait_until};
 
 /// A store, and a directory to work in.
 struct Site {
@@ -56,8 +51,8 @@ impl Site {
         test(&Site::local());
     }
 
-    fn run(&self, name: &str, options: &str) -> Tasklock {
-        Tasklock::named(name, &self.url).args(options.split_whitespace())
+    fn run(&self, name: &str, options: &str) -> Cmd {
+        Cmd::lock(name, &self.url).args(options.split_whitespace())
     }
 
     /// A run that ends at once.
@@ -73,8 +68,8 @@ impl Site {
         Job::start(self.run(name, options))
     }
 
-    fn subcommand(&self, words: &str) -> Tasklock {
-        Tasklock::new()
+    fn subcommand(&self, words: &str) -> Cmd {
+        Cmd::tasklock()
             .args(words.split_whitespace())
             .env("TASKLOCK_URL", &self.url)
     }
@@ -170,9 +165,7 @@ fn times_are_in_the_time_zone_of_the_user() {
         ("CET-1CEST", "CET-1CEST,M3.2.0,M11.1.0"),
     ] {
         // If midnight has just passed in that zone, the date is shown, too.
-        let date = Tasklock::instead("date")
-            .env("TZ", same)
-            .args(["-d", since]);
+        let date = Cmd::new("date").env("TZ", same).args(["-d", since]);
         let hours = date.arg("+since %H:%nsince %F %H:").run().stdout;
         let shown = site.subcommand("status job").env("TZ", zone).run();
         assert!(
@@ -286,7 +279,7 @@ fn a_daemon_needs_one_run_and_another_that_waits() {
 fn a_probe_says_on_standard_output_that_redis_is_down() {
     let server = Server::start();
     server.kill();
-    let probe = Tasklock::new()
+    let probe = Cmd::tasklock()
         .args(["status", "--max-age", "26h", "job"])
         .url(&server.url());
     let probe = probe.args(["--store-timeout", "1s"]).run();
@@ -417,8 +410,8 @@ fn a_run_that_was_told_to_stop_is_never_a_success() {
         let script =
             format!("trap 'exit {trap}' HUP INT QUIT TERM; echo up; while :; do sleep 0.01; done");
         let run = site.run(&name, &options).sh(&script).start();
-        wait_until(|| run.stdout() == "up\n");
-        let stop = Tasklock::instead("sh").args(["-c", &stop.replace("tasklock", TASKLOCK)]);
+        wait_until!(run.stdout() == "up\n");
+        let stop = Cmd::new("sh").args(["-c", &stop.replace("tasklock", TASKLOCK)]);
         let stop = stop.env("PID", run.pid().to_string()).env("NAME", &name);
         stop.env("TASKLOCK_URL", &site.url).run();
         run.wait().expect_code(code);
@@ -615,7 +608,7 @@ fn history_shows_skipped_runs_at_the_run_that_was_in_their_way() {
             .run()
             .expect_code(75);
         // The last run does not wait until its message has arrived.
-        wait_until(|| site.json("status --json job")["skips"] == 2);
+        wait_until!(site.json("status --json job")["skips"] == 2);
         job.succeed();
         site.ran("job", 3);
 
@@ -665,7 +658,7 @@ fn unlock_asks_the_holder_and_waits_until_it_has_released_the_lock() {
         unlock
             .expect_in_stderr("asked ")
             .expect_in_stderr("waiting until \"job\" is released");
-        job.end()
+        job.wait()
             .expect_code(79)
             .expect_in_stderr("asked this run to stop");
         site.ask("unlock job").expect_code(0).expect_silent();
@@ -706,7 +699,7 @@ fn unlock_asks_the_holder_and_waits_until_it_has_released_the_lock() {
                 .starts_with("other: released, and now held by "),
             "{unlock}"
         );
-        job.end()
+        job.wait()
             .expect_code(79)
             .expect_in_stderr("asked this run to stop");
     });

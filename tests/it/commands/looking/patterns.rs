@@ -97,7 +97,7 @@ fn unlock_asks_before_it_stops_all_that_match() {
             .expect_code(0)
             .expect_exact_stdout("job-1: free\njob-2: free\n");
         for job in jobs {
-            job.end()
+            job.wait()
                 .expect_code(79)
                 .expect_in_stderr("asked this run to stop");
         }
@@ -119,7 +119,7 @@ fn a_lock_that_cannot_be_unlocked_does_not_keep_the_others_locked() {
     let unlock = site.ask("unlock -y job-*");
     unlock.expect_code(75).expect_exact_stdout("job-2: free\n");
     unlock.expect_in_stderr("\"job-1\" is held by a program other than tasklock");
-    job.end().expect_code(79);
+    job.wait().expect_code(79);
 }
 
 /// Otherwise, each of a thousand locks would wait for the whole timeout.

@@ -4,7 +4,7 @@
 use serde_json::Value;
 
 use super::Site;
-use crate::support::running::Finished;
+use crate::support::Finished;
 
 /// The level and the name at the start of each line, such as `OK: backup`.
 fn verdicts(probe: &Finished) -> Vec<String> {

@@ -6,10 +6,8 @@ use std::path::PathBuf;
 
 use super::RECORD;
 use crate::support::rights::needs;
-use crate::support::site::TASKLOCK;
 use crate::support::site::refused;
-use crate::support::stores::{Host, on_both_stores};
-use crate::support::tasklock::Tasklock;
+use crate::support::{Cmd, Host, LockFiles, TASKLOCK, on_both_stores};
 
 const NOBODY: Option<u32> = Some(65534);
 
@@ -68,7 +66,7 @@ fn a_lock_can_have_its_own_hook_or_none() {
 
 #[test]
 fn the_quotes_in_the_variable_are_left_to_the_shell() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     let run = host.tasklock("--name job false");
     let run = run.env("TASKLOCK_NOTIFY", "\"touch\" \"two words\"").run();
     run.expect_silent();
@@ -77,7 +75,7 @@ fn the_quotes_in_the_variable_are_left_to_the_shell() {
 
 #[test]
 fn a_mistake_in_the_other_settings_is_reported() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     host.configure("require-redis = true");
     let run = host.tasklock("--name job --config etc/config.toml true");
     run.run().expect_code(78);
@@ -89,7 +87,7 @@ fn a_mistake_in_the_other_settings_is_reported() {
 
 #[test]
 fn a_file_that_other_users_can_change_cannot_set_a_hook() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     for (path, mode) in [
         ("etc/config.toml", 0o646),
         ("etc/config.toml", 0o664),
@@ -119,7 +117,7 @@ fn a_file_that_other_users_can_change_cannot_set_a_hook() {
 #[test]
 fn no_spelling_of_a_path_hides_a_directory_that_others_can_write() {
     needs!(LinuxHost);
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     host.configure("");
     fs::create_dir(host.work.file("shared")).unwrap();
     fs::rename(host.work.file("etc"), host.work.file("shared/etc")).unwrap();
@@ -138,14 +136,14 @@ fn no_spelling_of_a_path_hides_a_directory_that_others_can_write() {
 fn a_file_directory_or_symlink_of_another_user_cannot_set_a_hook() {
     needs!(Root);
     for path in ["etc/config.toml", "etc", "link"] {
-        let host = Host::with_lock_files();
+        let host = Host::new(LockFiles);
         symlink(host.configure(""), host.work.file("link")).unwrap();
         lchown(host.work.file(path), NOBODY, None).unwrap();
         host.expect_ignored("link", &format!("{path} belongs to another user"));
     }
 
     // The owner of a directory further up could replace everything below it.
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     host.configure("");
     chown(host.work.path(), NOBODY, None).unwrap();
     host.expect_ignored("etc/config.toml", "belongs to another user");
@@ -153,10 +151,14 @@ fn a_file_directory_or_symlink_of_another_user_cannot_set_a_hook() {
 
 #[test]
 fn a_hook_can_come_through_a_pipe() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     host.configure("");
     let script = "$T --name job --config <(cat etc/config.toml) false";
-    let run = host.tasklock("").by("bash").args(["-c", script]).run();
+    let run = host
+        .tasklock("")
+        .with_binary("bash")
+        .args(["-c", script])
+        .run();
     run.expect_code(1).expect_silent();
     host.expect_sent("failed");
 }
@@ -184,7 +186,7 @@ fn config_and_doctor_mention_a_hook_without_showing_or_running_it() {
 
 #[test]
 fn no_error_quotes_a_hook() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     for (text, fragment) in [
         ("notify = curl secret", "config.toml:1: "),
         ("notify = \"curl \"secret\"\"", "config.toml:1: "),
@@ -209,19 +211,19 @@ fn no_error_quotes_a_hook() {
         (&["--notify", "curl secret", "true"], "missing --name"),
         (&["--name=x", "--notify"], "--notify needs a value"),
     ] {
-        refused(&Tasklock::new().args(args).run(), 64, fragment);
+        refused(&Cmd::tasklock().args(args).run(), 64, fragment);
     }
 }
 
 #[test]
 fn a_cron_job_takes_the_hook_from_the_daemon_along_with_the_url() {
     needs!(LinuxHost);
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     let daemon = host.work.program("cron", fs::read("/bin/sh").unwrap());
 
     for (options, is_sent) in [("", true), ("--notify ''", false)] {
         let entry = format!("env -i PATH=/usr/bin:/bin {TASKLOCK} --name job {options} false; :");
-        let cron = Tasklock::instead(daemon.to_str().unwrap()).args(["-c", &entry]);
+        let cron = Cmd::new(daemon.to_str().unwrap()).args(["-c", &entry]);
         let cron = cron
             .env("TASKLOCK_URL", &host.url)
             .env("TASKLOCK_NOTIFY", RECORD);

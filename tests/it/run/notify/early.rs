@@ -5,11 +5,8 @@ use std::fs;
 use nix::sys::signal::Signal;
 
 use super::RECORD;
-use crate::support::job::Job;
-use crate::support::process;
 use crate::support::rights::needs;
-use crate::support::stores::{Host, on_both_stores};
-use crate::support::wait_until;
+use crate::support::{Host, Job, LockFiles, Redis, on_both_stores, process, wait_until};
 
 /// Keeps a hook running until the file `go` exists.
 const PAUSE: &str = "echo $$ >sending; until [ -e go ]; do sleep 0.02; done";
@@ -38,8 +35,8 @@ fn a_job_that_crashes_every_time_is_reported_every_time() {
             assert_eq!(text.contains(", started "), is_unsure, "{text}");
 
             job.running.signal(Signal::SIGKILL);
-            let _killed = job.end();
-            wait_until(|| host.tasklock("status job").run().code == Some(0));
+            let _killed = job.wait();
+            wait_until!(host.tasklock("status job").run().code == Some(0));
         }
     });
 }
@@ -54,7 +51,7 @@ fn the_hook_for_a_crash_delays_neither_the_start_nor_the_release() {
 
         host.work.wait_for_pid("sending");
         let token = host.work.wait_for_line("token");
-        wait_until(|| host.tasklock("status job").run().code == Some(0));
+        wait_until!(host.tasklock("status job").run().code == Some(0));
         assert!(run.is_running());
 
         host.work.write("go", "");
@@ -72,7 +69,7 @@ fn the_hook_for_a_crash_is_no_part_of_the_job() {
     needs!(LinuxHost);
     // With `continue` there is no guard, and tasklock itself adopts the job's orphans.
     for on_lost in ["stop", "continue"] {
-        let host = Host::with_lock_files();
+        let host = Host::new(LockFiles);
         host.crash("job", "");
         let hook = format!("(sleep 600 & echo $! >orphan); ls -l /proc/$$/fd >open; {PAUSE}");
         let options = format!("--name job --output-on-failure --on-lost {on_lost}");
@@ -80,7 +77,7 @@ fn the_hook_for_a_crash_is_no_part_of_the_job() {
         let pids = ["sending", "orphan"].map(|name| host.work.wait_for_pid(name));
 
         job.running.signal(Signal::SIGINT);
-        wait_until(|| host.tasklock("status job").run().code == Some(0));
+        wait_until!(host.tasklock("status job").run().code == Some(0));
         assert!(pids.into_iter().all(process::alive));
 
         let open = host.work.read("open");
@@ -96,7 +93,7 @@ fn the_hook_for_a_crash_is_no_part_of_the_job() {
             assert!(own.contains(&pipe.into()), "{open}");
         }
         host.work.write("go", "");
-        job.end().expect_signal(Signal::SIGINT);
+        job.wait().expect_signal(Signal::SIGINT);
     }
 }
 
@@ -118,14 +115,14 @@ fn a_crash_is_repeated_at_the_end_if_its_hook_failed() {
 
 #[test]
 fn a_crash_is_reported_even_if_tasklock_is_killed_meanwhile() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     host.crash("job", "");
     let hook = format!("{PAUSE}; {RECORD}");
     let job = Job::start(host.tasklock("--name job").args(["--notify", &hook]));
     host.work.wait_for_pid("sending");
 
     job.running.signal(Signal::SIGKILL);
-    wait_until(|| host.tasklock("status job").run().code == Some(0));
+    wait_until!(host.tasklock("status job").run().code == Some(0));
     host.work.write("go", "");
     host.wait_for_message();
     host.expect_sent("had crashed");
@@ -133,7 +130,7 @@ fn a_crash_is_reported_even_if_tasklock_is_killed_meanwhile() {
 
 #[test]
 fn a_waiter_reports_each_long_outage_once_and_only_on_request() {
-    let host = Host::with_redis();
+    let host = Host::new(Redis);
     let server = host.server.as_ref().unwrap();
     let options = "--name job --wait 10m --store-timeout 0.3 true";
 
@@ -146,7 +143,7 @@ fn a_waiter_reports_each_long_outage_once_and_only_on_request() {
     server.freeze();
     host.wait_for_message();
     server.thaw();
-    wait_until(|| host.tasklock("resume job").run().code == Some(0));
+    wait_until!(host.tasklock("resume job").run().code == Some(0));
     for waiter in waiters {
         waiter.wait().expect_code(0);
     }
@@ -158,7 +155,7 @@ fn a_waiter_reports_each_long_outage_once_and_only_on_request() {
 
 #[test]
 fn a_hook_that_ctrl_c_has_killed_is_not_started_again() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     host.crash("job", "");
     let hook = format!("mkdir first || exec touch second; {PAUSE}");
     let run = host.tasklock("--name job --report report");

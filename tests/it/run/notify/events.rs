@@ -4,10 +4,7 @@ use nix::sys::signal::Signal;
 use serde_json::{Value, json};
 
 use super::RECORD;
-use crate::support::job::Job;
-use crate::support::site::TASKLOCK;
-use crate::support::stores::{Host, on_both_stores};
-use crate::support::wait_until;
+use crate::support::{Host, Job, LockFiles, Redis, TASKLOCK, on_both_stores, wait_until};
 
 impl Host {
     fn statistics(&self, options: &str) -> Value {
@@ -62,7 +59,7 @@ fn only_the_success_that_ends_a_series_of_failures_is_a_recovery() {
 fn the_count_passes_over_runs_that_say_nothing_about_the_job() {
     on_both_stores(|host| {
         let expect_count = |what: &str| {
-            wait_until(|| host.tasklock("status job").run().code == Some(0));
+            wait_until!(host.tasklock("status job").run().code == Some(0));
             let statistics = host.statistics("");
             assert_eq!(statistics["failures_in_a_row"], 1, "{what}");
             assert_eq!(statistics["failures"], 1, "{what}");
@@ -77,13 +74,13 @@ fn the_count_passes_over_runs_that_say_nothing_about_the_job() {
         ] {
             let job = Job::start(host.notifying_all("--name job --ttl 12s"));
             host.notifying_all(request).run().expect_code(0);
-            job.end().expect_code(79);
+            job.wait().expect_code(79);
             expect_count(request);
         }
 
         let job = Job::start(host.notifying_all("--name job"));
         job.running.signal(Signal::SIGINT);
-        job.end().expect_signal(Signal::SIGINT);
+        job.wait().expect_signal(Signal::SIGINT);
         expect_count("Ctrl-C");
 
         // Dropping the result would kill the background holder before it has released the lock.
@@ -108,7 +105,7 @@ fn a_job_that_a_signal_terminates_is_reported_once_on_request() {
         for (signal, failures) in [(Signal::SIGTERM, "1"), (Signal::SIGHUP, "2")] {
             let job = Job::start(host.notifying_all("--name job"));
             job.running.signal(signal);
-            job.end().expect_signal(signal);
+            job.wait().expect_signal(signal);
 
             let sent = host.expect_sent(&format!("was terminated by {signal} after "));
             assert_eq!(sent["event"], "terminated");
@@ -119,20 +116,20 @@ fn a_job_that_a_signal_terminates_is_reported_once_on_request() {
         let nested = nested.args([TASKLOCK, "--name", "inner"]);
         let job = Job::start(nested.clone());
         job.running.signal(Signal::SIGTERM);
-        job.end();
+        job.wait();
         assert_eq!(host.expect_sent("was terminated")["name"], "outer");
 
         // The outer run stops the inner run with SIGTERM.
         let job = Job::start(nested);
         host.tasklock("stop outer").run().expect_code(0);
-        job.end().expect_code(79);
+        job.wait().expect_code(79);
         host.expect_nothing_sent();
     });
 }
 
 #[test]
 fn a_success_that_the_store_has_missed_is_reported_on_request() {
-    let host = Host::with_redis();
+    let host = Host::new(Redis);
     let runs = [host.notifying("--name a"), host.notifying_all("--name b")];
     let jobs = runs.map(Job::start);
     host.server.as_ref().unwrap().kill();
@@ -149,7 +146,7 @@ fn a_success_that_the_store_has_missed_is_reported_on_request() {
 
 #[test]
 fn the_two_options_are_one_setting() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     let run = |config: &str, options: &str| {
         host.tasklock("--name job false").run();
         let config = host
@@ -176,7 +173,7 @@ fn the_two_options_are_one_setting() {
 
 #[test]
 fn the_test_that_doctor_suggests_runs_the_hook_of_one_lock_and_leaves_no_record() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     let section = format!("[lock.'-a b']\nonce-per = '1h'\nreport = 'r'\nnotify = '''{RECORD}'''");
     host.work.write("config.toml", section);
 
@@ -207,7 +204,7 @@ fn stats_counts_every_skip_in_the_period_and_times_only_the_successes() {
         let status = host.tasklock("status --json job").run();
         status.expect_in_stdout("\"skips\":1");
 
-        wait_until(|| host.statistics("--since 1s")["skips"] == 0);
+        wait_until!(host.statistics("--since 1s")["skips"] == 0);
         for _ in 0..2 {
             host.tasklock("--name job false").run();
         }

@@ -4,23 +4,20 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use crate::support::process;
 use crate::support::rights::needs;
-use crate::support::stores::Host;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Host, LockFiles, process, wait_until};
 
 /// A hook that never finishes, ignores SIGTERM, and has a child in another process group.
 const HANGING: &str = "trap '' TERM; setsid sleep 600 & echo $! >started; sleep 600";
 
-fn failing_job(host: &Host, options: &str, hook: &str) -> Tasklock {
+fn failing_job(host: &Host, options: &str, hook: &str) -> Cmd {
     let run = host.tasklock(&format!("--name job {options}"));
     run.args(["--notify", hook]).sh("echo data; exit 3")
 }
 
 #[test]
 fn a_failed_hook_is_reported_in_one_line_that_does_not_quote_it() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     for (hook, problem) in [
         ("echo reply; echo error >&2; exit 22", "exited with 22"),
         ("./secret", "exited with 127"),
@@ -46,7 +43,7 @@ fn a_failed_hook_is_reported_in_one_line_that_does_not_quote_it() {
 
 #[test]
 fn the_output_of_a_hook_is_shown_only_on_request_and_never_with_the_data() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     let quiet = failing_job(&host, "", "echo reply").run();
     quiet.expect_exact_stdout("data\n").expect_silent();
 
@@ -57,32 +54,32 @@ fn the_output_of_a_hook_is_shown_only_on_request_and_never_with_the_data() {
 
 #[test]
 fn a_hook_that_hangs_is_killed_after_30_seconds() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     let run = failing_job(&host, "", HANGING).run();
     run.expect_code(3);
     run.expect_in_stderr("hook did not finish within 30s");
     assert_eq!(run.stderr.lines().count(), 1, "{run}");
     assert!(run.elapsed >= Duration::from_secs(30), "{run}");
-    wait_until(|| run.survivors().is_empty());
+    wait_until!(run.survivors().is_empty());
 }
 
 #[test]
 fn a_signal_ends_the_hook() {
     for signal in [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP] {
-        let host = Host::with_lock_files();
+        let host = Host::new(LockFiles);
         let run = failing_job(&host, "--report report", HANGING).start();
         host.work.wait_for_pid("started");
         run.signal(signal);
 
         let run = run.wait();
         run.expect_code(3).expect_in_stderr("hook was stopped");
-        wait_until(|| run.survivors().is_empty());
+        wait_until!(run.survivors().is_empty());
     }
 }
 
 #[test]
 fn a_hook_that_is_sending_may_finish_after_sigterm() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     let hook = "kill $PPID; sleep 0.2; echo done >finished";
     failing_job(&host, "", hook)
         .run()
@@ -93,7 +90,7 @@ fn a_hook_that_is_sending_may_finish_after_sigterm() {
 
 #[test]
 fn a_hook_may_leave_its_work_to_the_background() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     let run = failing_job(&host, "", "sleep 600 & echo $! >started").run();
     run.expect_code(3).expect_silent();
     assert!(process::alive(host.work.wait_for_pid("started")));
@@ -103,7 +100,7 @@ fn a_hook_may_leave_its_work_to_the_background() {
 #[test]
 fn as_pid_one_tasklock_waits_for_the_hook_and_still_obeys_signals() {
     needs!(Namespaces);
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     let orphaning = "(true &); sleep 0.2; echo done >finished";
     let run = failing_job(&host, "", orphaning).under(process::pid_one());
     run.run().expect_code(3).expect_silent();

@@ -5,13 +5,9 @@ use std::fs;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::support::job::Job;
 use crate::support::process::{freeze, thaw};
 use crate::support::redis::Server;
-use crate::support::site::NO_SERVER;
-use crate::support::stores::{Host, on_both_stores};
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Host, Job, LockFiles, NO_SERVER, Redis, on_both_stores, wait_until};
 
 mod configured;
 mod early;
@@ -24,11 +20,11 @@ const RECORD: &str = r#"sed "s/^{/{\"failures\":\"$TASKLOCK_FAILURES\",/" >>sent
 
 impl Host {
     /// Like [`Host::tasklock`], but with a hook that records each notification.
-    fn notifying(&self, args: &str) -> Tasklock {
+    fn notifying(&self, args: &str) -> Cmd {
         self.tasklock(args).env("TASKLOCK_NOTIFY", RECORD)
     }
 
-    fn notifying_all(&self, args: &str) -> Tasklock {
+    fn notifying_all(&self, args: &str) -> Cmd {
         self.tasklock(args).env("TASKLOCK_NOTIFY_ALL", RECORD)
     }
 
@@ -59,8 +55,8 @@ impl Host {
     fn crash(&self, name: &str, options: &str) {
         let job = Job::start(self.tasklock(&format!("--name {name} {options}")));
         job.running.signal(Signal::SIGKILL);
-        let _killed = job.end();
-        wait_until(|| self.tasklock(&format!("status {name}")).run().code == Some(0));
+        let _killed = job.wait();
+        wait_until!(self.tasklock(&format!("status {name}")).run().code == Some(0));
     }
 }
 
@@ -167,14 +163,14 @@ fn a_stop_that_someone_asked_for_is_not_reported() {
         ] {
             let job = Job::start(host.notifying("--name job --ttl 12s"));
             host.notifying(request).run().expect_code(0);
-            job.end().expect_code(79);
+            job.wait().expect_code(79);
             host.expect_nothing_sent();
         }
 
         for signal in [Signal::SIGINT, Signal::SIGTERM] {
             let job = Job::start(host.notifying("--name job"));
             job.running.signal(signal);
-            job.end().expect_signal(signal);
+            job.wait().expect_signal(signal);
             host.expect_nothing_sent();
         }
     });
@@ -182,7 +178,7 @@ fn a_stop_that_someone_asked_for_is_not_reported() {
 
 #[test]
 fn ctrl_c_is_not_reported_even_if_the_command_handles_it() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     let script = "trap 'exit 1' INT; echo ready; while :; do sleep 0.02; done";
     let mut terminal = host.notifying("--name job").sh(script).on_terminal();
     terminal.wait_for("ready");
@@ -193,12 +189,12 @@ fn ctrl_c_is_not_reported_even_if_the_command_handles_it() {
 
 #[test]
 fn a_lost_lock_is_reported() {
-    let host = Host::with_redis();
+    let host = Host::new(Redis);
     let job = Job::start(host.notifying("--name job --ttl 6s"));
     freeze(job.running.pid());
-    wait_until(|| host.tasklock("status job").run().code == Some(0));
+    wait_until!(host.tasklock("status job").run().code == Some(0));
     thaw(job.running.pid());
-    job.end().expect_code(79);
+    job.wait().expect_code(79);
     assert_eq!(host.expect_sent("lost its lock after ")["failures"], "1");
 
     // The run has left no result, but that is the same incident.
@@ -208,18 +204,18 @@ fn a_lost_lock_is_reported() {
     let job = Job::start(host.notifying("--name other --ttl 6s"));
     let server = host.server.as_ref().unwrap();
     server.command(&["SET", "task_lock:other", "another program"]);
-    job.end().expect_code(79);
+    job.wait().expect_code(79);
     host.expect_sent("lost its lock after ");
 
     let job = Job::start(host.notifying("--name third --ttl 6s"));
     server.kill();
-    job.end().expect_code(79);
+    job.wait().expect_code(79);
     assert_eq!(host.expect_sent("lost its lock after ")["failures"], "");
 }
 
 #[test]
 fn a_store_that_cannot_be_used_is_reported_without_a_count() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     let locked = Server::with().password("right").start();
     let wrong_password = format!("redis://:secret@{}", locked.address());
 
@@ -297,7 +293,7 @@ fn a_crash_that_uses_up_the_attempts_is_reported_once() {
 
 #[test]
 fn the_hook_receives_no_secret() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     let server = Server::with().password("s3cret-password").start();
     let url = format!("redis://:s3cret-password@{}", server.address());
 

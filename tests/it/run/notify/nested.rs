@@ -1,8 +1,6 @@
 //! One event gives one notification, even if it affects several nested runs.
 
-use crate::support::job::Job;
-use crate::support::site::{NO_SERVER, TASKLOCK};
-use crate::support::stores::{Host, on_both_stores};
+use crate::support::{Host, Job, LockFiles, NO_SERVER, Redis, TASKLOCK, on_both_stores};
 
 #[test]
 fn a_failure_is_reported_by_the_innermost_run_that_has_a_hook() {
@@ -46,7 +44,7 @@ fn a_nested_run_that_is_skipped_or_stopped_is_not_reported() {
         both("other").arg("true").run().expect_code(75);
 
         host.tasklock("stop b").run().expect_code(0);
-        holder.end().expect_code(79);
+        holder.wait().expect_code(79);
         host.expect_nothing_sent();
     });
 }
@@ -71,7 +69,7 @@ fn each_nested_lock_reports_its_own_crash_and_recovery() {
 
 #[test]
 fn an_outage_is_reported_once() {
-    let host = Host::with_redis();
+    let host = Host::new(Redis);
     let options = format!("--url {NO_SERVER} --store-timeout 0.1 --on-unavailable run");
     let unlocked = host.notifying(&format!("--name a {options}"));
     let unlocked = unlocked.sh(&format!("$T --name b {options} true"));
@@ -81,13 +79,13 @@ fn an_outage_is_reported_once() {
     let outer = host.notifying("--name a").env("TASKLOCK_TTL", "6s");
     let job = Job::start(outer.args([TASKLOCK, "--name", "b"]));
     host.server.as_ref().unwrap().kill();
-    job.end().expect_code(79);
+    job.wait().expect_code(79);
     host.expect_sent("lost its lock");
 }
 
 #[test]
 fn a_run_inside_a_hook_does_not_start_the_hook_again() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     let config = "notify = 'echo >>calls; [ $(wc -l <calls) -gt 3 ] || $T --name inner false'";
     let run = host.tasklock("--name job false");
     let run = run.env("TASKLOCK_CONFIG", host.work.write("config.toml", config));
@@ -97,7 +95,7 @@ fn a_run_inside_a_hook_does_not_start_the_hook_again() {
 
 #[test]
 fn a_stale_path_for_notes_is_not_written_to() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     let unrelated = host.work.write("unrelated", "");
     let run = host.notifying("--name job false");
     run.env("TASKLOCK_NOTIFIED", unrelated).run().expect_code(1);
@@ -107,7 +105,7 @@ fn a_stale_path_for_notes_is_not_written_to() {
 
 #[test]
 fn a_termination_that_a_script_passes_on_is_no_failure() {
-    let host = Host::with_lock_files();
+    let host = Host::new(LockFiles);
     let inner = "$T --name b sh -c 'echo >started; exec sleep 600' &";
     let script = format!(
         "rm -f started; {inner} until [ -e started ]; do sleep 0.02; done; kill $!; wait $!"

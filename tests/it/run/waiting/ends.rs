@@ -5,13 +5,9 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 
 use super::{Store, on_every_store, start_waiting, tasklock};
-use crate::support::job::Job;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::scratch::Scratch;
-use crate::support::site::TASKLOCK;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Job, Scratch, TASKLOCK, wait_until};
 
 on_every_store! {
     a_signal_ends_the_wait_and_nothing_is_run
@@ -83,7 +79,7 @@ fn only_a_job_that_is_not_done_because_of_a_pause_is_reported_with_quiet(store: 
         run.stderr
     };
     let subcommand = |words: [&str; 3]| {
-        let run = Tasklock::new().args(words).env("TASKLOCK_URL", &store.url);
+        let run = Cmd::tasklock().args(words).env("TASKLOCK_URL", &store.url);
         run.run().expect_code(0);
     };
     let holder = store.hold();
@@ -155,15 +151,15 @@ fn a_daemon_that_a_job_has_started_waits_like_everyone_else(store: &Store) {
         .env("RUN", run)
         .sh(job)
         .start();
-    wait_until(|| job.stdout() == "64\n" || !job.is_running());
+    wait_until!(job.stdout() == "64\n" || !job.is_running());
     push.open();
-    wait_until(|| files.read("log").contains("waiting for \"job\""));
+    wait_until!(files.read("log").contains("waiting for \"job\""));
     let log = files.read("log");
     assert!(log.contains("\n75\n") && !log.contains("beside\n"), "{log}");
     end.open();
     let job = job.wait(); // a drop would kill the daemon
     job.expect_code(0).expect_exact_stdout("64\n");
-    wait_until(|| files.read("log").contains("pushed\n"));
+    wait_until!(files.read("log").contains("pushed\n"));
 }
 
 #[test]

@@ -3,11 +3,10 @@
 use nix::sys::signal::Signal;
 
 use super::{Store, on_every_store, start_waiting, tasklock};
-use crate::support::job::Job;
 use crate::support::proxy::{Loss, Proxy};
 use crate::support::redis::Server;
-use crate::support::scratch::Scratch;
 use crate::support::script::ACQUIRE;
+use crate::support::{Job, Scratch};
 
 on_every_store! {
     the_waiter_runs_when_the_holder_has_ended_or_was_killed

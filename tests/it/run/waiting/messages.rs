@@ -5,12 +5,8 @@ use std::os::unix::process::ExitStatusExt;
 use nix::sys::signal::Signal;
 
 use super::{Store, on_every_store, start_waiting};
-use crate::support::job::Job;
 use crate::support::pty::Terminal;
-use crate::support::scratch::Scratch;
-use crate::support::site::TASKLOCK;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Job, Scratch, TASKLOCK, wait_until};
 
 on_every_store! {
     a_log_gets_a_line_when_the_wait_begins_and_when_it_ends
@@ -154,7 +150,7 @@ fn a_failed_run_says_whether_another_one_tries_again() {
         let failed = first.finish();
         assert!(failed.stderr.ends_with(end), "{options} {next:?}: {failed}");
         second.wait();
-        let forget = Tasklock::new()
+        let forget = Cmd::tasklock()
             .args(["forget", "job"])
             .env("TASKLOCK_URL", &store.url);
         forget.run().expect_code(0);
@@ -175,7 +171,7 @@ fn a_failed_run_says_whether_another_one_tries_again() {
     gate.open();
     other.wait().expect_code(0);
     second.wait();
-    let forget = Tasklock::new()
+    let forget = Cmd::tasklock()
         .args(["forget", "job"])
         .env("TASKLOCK_URL", &store.url);
     forget.run().expect_code(0);
@@ -185,7 +181,7 @@ fn a_failed_run_says_whether_another_one_tries_again() {
     let script = format!("echo up; read _ <{}; exit 3", files.file("gate").display());
     let second = start_waiting(run("a@web2", ""), &script);
     first.finish();
-    wait_until(|| second.stdout() == "up\n");
+    wait_until!(second.stdout() == "up\n");
     let third = start_waiting(run("a@web3", ""), "exit 0");
     gate.open();
     let failed = second.wait();

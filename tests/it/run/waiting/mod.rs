@@ -2,11 +2,8 @@
 
 use std::any::Any;
 
-use crate::support::job::Job;
 use crate::support::redis::Server;
-use crate::support::running::Running;
-use crate::support::scratch::Scratch;
-use crate::support::tasklock::Tasklock;
+use crate::support::{Cmd, Job, Running, Scratch};
 
 mod ends;
 mod grants;
@@ -53,12 +50,12 @@ fn redis() -> Store {
 }
 
 impl Store {
-    fn tasklock(&self) -> Tasklock {
+    fn tasklock(&self) -> Cmd {
         tasklock(&self.url)
     }
 
     /// A run that waits for longer than any test takes.
-    fn patient(&self) -> Tasklock {
+    fn patient(&self) -> Cmd {
         self.tasklock().args(["--wait", "10m"])
     }
 
@@ -75,13 +72,13 @@ impl Store {
     }
 }
 
-fn tasklock(url: &str) -> Tasklock {
-    Tasklock::named("job", url).args(["--holder", "root@web3"])
+fn tasklock(url: &str) -> Cmd {
+    Cmd::lock("job", url).args(["--holder", "root@web3"])
 }
 
 /// Starts a run that has to wait, and returns when it does.
 #[track_caller]
-fn start_waiting(tasklock: Tasklock, script: &str) -> Running {
+fn start_waiting(tasklock: Cmd, script: &str) -> Running {
     let mut waiter = tasklock.sh(script).start();
     waiter.wait_for_stderr("waiting for");
     waiter

@@ -3,12 +3,8 @@
 use serde_json::{Value, json};
 
 use super::{Store, local, on_every_store, start_waiting};
-use crate::support::job::Job;
-use crate::support::running::Finished;
-use crate::support::scratch::Scratch;
-use crate::support::site::{Site, TASKLOCK};
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::site::Site;
+use crate::support::{Cmd, Finished, Job, Scratch, TASKLOCK, wait_until};
 
 on_every_store! {
     an_outdated_run_says_who_ran_the_higher_number
@@ -24,7 +20,7 @@ on_every_store! {
     a_run_that_a_reservation_has_skipped_is_shown_as_such
 }
 
-fn run_with(store: &Store, options: &str) -> Tasklock {
+fn run_with(store: &Store, options: &str) -> Cmd {
     store.tasklock().args(options.split_whitespace())
 }
 
@@ -33,8 +29,8 @@ fn deploy(store: &Store, options: &str) -> Finished {
     run_with(store, options).sh("echo ran").run()
 }
 
-fn subcommand(store: &Store, line: &str) -> Tasklock {
-    Tasklock::new().args(line.split(' ')).url(&store.url)
+fn subcommand(store: &Store, line: &str) -> Cmd {
+    Cmd::tasklock().args(line.split(' ')).url(&store.url)
 }
 
 #[track_caller]
@@ -95,7 +91,7 @@ fn a_waiter_gives_up_when_it_becomes_outdated(store: &Store) {
 fn acquire_records_and_checks_the_number(store: &Store) {
     let acquire = |number: u32| {
         let script = format!("{TASKLOCK} acquire job --while $$ --wait 1m --sequence {number}");
-        let shell = Tasklock::instead("/bin/sh").env("TASKLOCK_URL", &store.url);
+        let shell = Cmd::new("/bin/sh").env("TASKLOCK_URL", &store.url);
         shell.args(["-c", &format!("{script}; exit $?")]).run()
     };
 
@@ -223,7 +219,7 @@ fn a_finished_pipeline_can_be_rolled_back_to_repeatedly(store: &Store) {
 fn a_pause_waits_for_a_reservation(store: &Store) {
     let step = Job::start(run_with(store, "--step-of 1"));
     let mut pause = subcommand(store, "pause job 1h --wait 10m").start();
-    wait_until(|| pause.stdout().contains("paused by"));
+    wait_until!(pause.stdout().contains("paused by"));
 
     step.succeed();
     let impatient = subcommand(store, "pause job 1h --wait 600ms").run();

@@ -10,7 +10,7 @@ use crate::store::redis::at;
 use crate::support::cluster::{Cluster, is_master};
 use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
-use crate::support::store::{FAILED, Run, TIMEOUT};
+use crate::support::store::{Client, FAILED, TIMEOUT};
 use crate::support::wait_until;
 
 /// How a replica takes the place of its master.
@@ -35,7 +35,7 @@ impl ReleaseReason {
 #[track_caller]
 fn wait_for_replica(master: &Server) {
     master.command(&["SET", &format!("{{{KEY}}}:marker"), "1"]);
-    wait_until(|| master.number(&["WAIT", "1", "0"]) == 1);
+    wait_until!(master.number(&["WAIT", "1", "0"]) == 1);
 }
 
 /// At a time, because each of them waits for other nodes.
@@ -54,13 +54,13 @@ fn survive(end: ReleaseReason) {
     let cluster = Cluster::start();
     let (master, replica) = (cluster.master_of(KEY), cluster.replica_of(KEY));
     let at = at(&cluster.url());
-    let (mut run, mut waiter) = (Run::new(&at, "a"), Run::new(&at, "b"));
+    let (mut run, mut waiter) = (Client::new(&at, "a"), Client::new(&at, "b"));
     let fence = run.acquire().fence;
     waiter.queue();
     wait_for_replica(master);
     end.begin(master, replica);
-    run.keep();
-    wait_until(|| is_master(replica));
+    run.renew();
+    wait_until!(is_master(replica));
     if matches!(end, ReleaseReason::Killed) {
         // The new master has none. The run waits half of this time for one.
         run.claim.replicas = 1;
@@ -98,17 +98,17 @@ fn the_only_node_of_the_url_may_fail_once_a_run_knows_the_others() {
 fn lose_the_only_node_of(url_of: fn(&Server) -> Location) {
     let cluster = Cluster::start();
     let (master, replica) = (cluster.master_of(KEY), cluster.replica_of(KEY));
-    let mut run = Run::new(&url_of(master), "a");
+    let mut run = Client::new(&url_of(master), "a");
     run.acquire();
     // A short run does not ask for them.
     master.command(&["CONFIG", "RESETSTAT"]);
-    wait_until(|| {
-        run.keep();
+    wait_until!({
+        run.renew();
         calls(master, "cluster") > 0
     });
     wait_for_replica(master);
     ReleaseReason::Killed.begin(master, replica);
-    run.keep();
+    run.renew();
     run.end(FAILED);
 }
 
@@ -129,7 +129,7 @@ fn nodes_that_refuse_us_do_not_end_a_job_or_a_wait_during_a_failover() {
     bystanders[1].command(&["ACL", "SETUSER", "job", "-@scripting"]);
 
     let at = at(&cluster.url().replace("://", "://job:secret@"));
-    let (mut run, mut waiter) = (Run::new(&at, "a"), Run::new(&at, "b"));
+    let (mut run, mut waiter) = (Client::new(&at, "a"), Client::new(&at, "b"));
     run.acquire();
     waiter.queue();
     wait_for_replica(master);
@@ -137,7 +137,7 @@ fn nodes_that_refuse_us_do_not_end_a_job_or_a_wait_during_a_failover() {
     master.kill();
 
     thread::scope(|scope| {
-        scope.spawn(|| run.keep());
+        scope.spawn(|| run.renew());
         scope.spawn(|| waiter.queue());
     });
     run.end(FAILED);
@@ -162,7 +162,7 @@ fn a_node_that_has_left_the_cluster_is_not_asked_again() {
             .filter(|words| words[0] == "CLUSTER")
             .count()
     };
-    let mut run = Run::new(&at(&proxy.url()), "a");
+    let mut run = Client::new(&at(&proxy.url()), "a");
     run.acquire();
 
     // A run fetches the list of nodes again after a reconnect.
@@ -170,14 +170,14 @@ fn a_node_that_has_left_the_cluster_is_not_asked_again() {
         proxy.answer("CLUSTER", &slots_with(node));
         proxy.cut();
         let before = discoveries();
-        wait_until(|| {
-            run.keep();
+        wait_until!({
+            run.renew();
             discoveries() > before
         });
     }
 
     wait_for_replica(master);
     master.kill();
-    run.keep();
+    run.renew();
     assert_eq!(calls(&stranger, "evalsha"), 0);
 }

@@ -11,17 +11,16 @@ use crate::support::cluster::{self, Cluster, url_of};
 use crate::support::port::free_port;
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
-use crate::support::store::{FAILED, PREFIX, Run, TRY, answer, claim, fake, location};
-use crate::support::tasklock::Tasklock;
+use crate::support::store::{Client, FAILED, PREFIX, TRY, answer, claim, fake, location};
 use crate::support::tls::Certificates;
-use crate::support::wait_until;
+use crate::support::{Cmd, wait_until};
 
 #[test]
 fn every_node_leads_to_the_lock() {
     let cluster = cluster::shared();
     let key = "task_lock:found";
     for node in &cluster.nodes {
-        let mut run = Run::with(&through(node), claim("found", "a"));
+        let mut run = Client::with(&through(node), claim("found", "a"));
         run.acquire();
         let token = cluster.master_of(key).text(&["GET", key]);
         assert_eq!(token.unwrap(), run.claim.token.as_str());
@@ -31,7 +30,7 @@ fn every_node_leads_to_the_lock() {
 
 #[test]
 fn several_locks_are_forgotten_without_waiting_for_the_timeout() {
-    let forget = Tasklock::new().args(["forget", "some", "other", "--store-timeout", "1h"]);
+    let forget = Cmd::tasklock().args(["forget", "some", "other", "--store-timeout", "1h"]);
     forget.url(&cluster::shared().url()).run().expect_code(0);
 }
 
@@ -51,7 +50,7 @@ fn dead_and_silent_nodes_leave_time_for_the_others() {
         [&silent, &silent, &live],
     ] {
         let url = format!("redis+cluster://{},{},{}", hosts[0], hosts[1], hosts[2]);
-        let mut run = Run::with(&at(&url), claim("finding", "a"));
+        let mut run = Client::with(&at(&url), claim("finding", "a"));
         let reply = run.store.acquire(&run.claim, TRY, Duration::from_secs(4));
         assert!(reply.is_ok(), "{url}: {reply:?}");
         run.end(FAILED);
@@ -71,7 +70,7 @@ fn a_node_that_cannot_be_reached_is_shown_with_the_one_that_named_it() {
     let place = node.split("//").nth(1).unwrap();
     let text = format!("cannot reach redis://{nowhere}: connection refused (named by {place})");
     // On a very busy machine, there may be no reply in time.
-    wait_until(|| failure(&at(&node)) == StoreError::unavailable(&text));
+    wait_until!(failure(&at(&node)) == StoreError::unavailable(&text));
 }
 
 #[test]
@@ -113,9 +112,9 @@ fn independent_servers_are_refused_whatever_the_user_may_do() {
         if rules.ends_with("+@all") && admits_it {
             refused(&one);
         } else {
-            let mut run = Run::with(&one, claim("job", "a"));
+            let mut run = Client::with(&one, claim("job", "a"));
             run.acquire();
-            run.keep();
+            run.renew();
             run.end(FAILED);
         }
         // A real one is accepted, for each slot of a lock.
@@ -127,7 +126,7 @@ fn independent_servers_are_refused_whatever_the_user_may_do() {
         for nodes in [&cluster.nodes[..1], &cluster.nodes] {
             let at = at(&url_of(nodes).replace("//", "//job@"));
             let mut runs = [(); 2].map(|()| {
-                Run::with(
+                Client::with(
                     &at,
                     Claim {
                         slots: 2,
@@ -137,7 +136,7 @@ fn independent_servers_are_refused_whatever_the_user_may_do() {
             });
             for run in &mut runs {
                 run.acquire();
-                run.keep();
+                run.renew();
             }
             runs.iter_mut().for_each(|run| run.end(FAILED));
         }
@@ -156,7 +155,7 @@ fn independent_servers_are_refused_even_if_they_know_the_slots_of_keys() {
     let error = failure(&at(&url_of(&servers)));
     assert!(error.message.contains("is not a Redis Cluster"), "{error}");
     // One alone excludes.
-    Run::new(&at(&url_of(&servers[..1])), "a").acquire();
+    Client::new(&at(&url_of(&servers[..1])), "a").acquire();
 }
 
 fn set_user(rules: &str) -> Vec<&str> {
@@ -182,9 +181,9 @@ fn every_node_gets_the_credentials_and_certificates_of_the_url() {
         let url = node
             .tls_url()
             .replace("rediss://", "rediss+cluster://:secret@");
-        let mut run = Run::new(&location(&url, &files, PREFIX), "a");
+        let mut run = Client::new(&location(&url, &files, PREFIX), "a");
         run.acquire();
-        run.keep();
+        run.renew();
         run.end(FAILED);
         let wrong = url_of([node]).replace("//", "//:wrong@");
         assert_eq!(failure(&at(&wrong)).kind, StoreErrorKind::Denied);

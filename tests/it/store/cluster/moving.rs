@@ -10,7 +10,7 @@ use super::{KEY, STATE};
 use crate::store::redis::{at, failure};
 use crate::support::cluster::{Cluster, id_of, slot_of};
 use crate::support::redis::Server;
-use crate::support::store::{FAILED, Run, claim, wait_for_wake};
+use crate::support::store::{Client, FAILED, claim, wait_for_wake};
 use crate::support::{wait_for_some, wait_until};
 
 /// Moves keys between two nodes.
@@ -29,33 +29,33 @@ fn a_lock_is_refreshed_while_it_moves_and_taken_afterwards() {
     let (source, target) = (cluster.master_of(KEY), cluster.other_than(KEY));
     let slot = slot_of(source, KEY).to_string();
 
-    let mut run = Run::new(&at, "a");
+    let mut run = Client::new(&at, "a");
     let fence = run.acquire().fence;
     begin_to_move(source, target);
-    run.keep();
+    run.renew();
     // With one key on either side, a request has to wait for the other one.
     carry(source, target, &[KEY]);
     thread::scope(|scope| {
-        let refresh = scope.spawn(|| run.keep());
+        let refresh = scope.spawn(|| run.renew());
         carry(source, target, &[STATE]);
         refresh.join().unwrap();
     });
-    run.keep();
+    run.renew();
     // On a busy machine, the last attempt may end without a reply.
-    wait_until(|| {
+    wait_until!({
         let error = failure(&at);
         assert!(error.is_transient(), "{error}");
         error.kind == StoreErrorKind::Moving
     });
     thread::scope(|scope| {
-        let refused = scope.spawn(|| Run::new(&at, "b").is_refused());
+        let refused = scope.spawn(|| Client::new(&at, "b").expect_skipped());
         for node in [target, source].into_iter().chain(cluster.masters()) {
             node.command(&["CLUSTER", "SETSLOT", &slot, "NODE", &id_of(target)]);
         }
         assert!(run.is(&refused.join().unwrap()));
     });
     assert_eq!(run.status().slots[0].fence, fence);
-    let mut waiter = Run::new(&at, "b");
+    let mut waiter = Client::new(&at, "b");
     waiter.queue();
     run.end(FAILED);
     wait_for_wake(&*waiter.store);
@@ -76,7 +76,7 @@ fn a_lock_is_released_while_it_moves() {
     let (source, target) = (cluster.master_of(KEY), cluster.other_than(KEY));
     let ways = [at(&cluster.url()), at(&source.url())];
     let runs = ways.each_ref().map(|at| {
-        let mut run = Run::with(
+        let mut run = Client::with(
             at,
             Claim {
                 slots: 2,
@@ -89,12 +89,12 @@ fn a_lock_is_released_while_it_moves() {
     begin_to_move(source, target);
     for mut run in runs {
         // A run tries again, too, if its last attempt ends without a reply.
-        let release = || {
+        let mut release = || {
             run.store
                 .release(&run.claim, &FAILED, Duration::from_secs(4))
                 .ok()
         };
-        assert!(!matches!(wait_for_some(release), Release::Lost(_)));
+        assert!(!matches!(wait_for_some!(release()), Release::Lost(_)));
     }
     assert_eq!(source.text(&["HGET", STATE, "runs"]).as_deref(), Some("2"));
     target.command(&[
@@ -109,7 +109,7 @@ fn a_lock_is_released_while_it_moves() {
         &slot_of(source, KEY).to_string(),
         "STABLE",
     ]);
-    Run::new(&ways[0], "b").acquire();
+    Client::new(&ways[0], "b").acquire();
 }
 
 #[test]
@@ -118,7 +118,7 @@ fn a_run_in_another_slot_than_the_first_is_refreshed_while_its_lock_moves() {
     let at = at(&cluster.url());
     let (source, target) = (cluster.master_of(KEY), cluster.other_than(KEY));
     let two = |who| {
-        Run::with(
+        Client::with(
             &at,
             Claim {
                 slots: 2,
@@ -131,7 +131,7 @@ fn a_run_in_another_slot_than_the_first_is_refreshed_while_its_lock_moves() {
     assert_eq!(second.acquire().slot, 1);
     first.end(FAILED);
     begin_to_move(source, target);
-    second.keep();
+    second.renew();
     carry(source, target, &[STATE]);
-    second.keep();
+    second.renew();
 }

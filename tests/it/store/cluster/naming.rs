@@ -8,7 +8,7 @@ use super::KEY;
 use crate::store::redis::at;
 use crate::support::cluster::{self, slot_of};
 use crate::support::rights::needs;
-use crate::support::store::Run;
+use crate::support::store::Client;
 
 #[test]
 fn a_node_without_a_name_is_found_by_its_address() {
@@ -34,8 +34,8 @@ fn a_node_without_a_name_is_found_by_its_address() {
             }
         }
     });
-    let mut run = Run::new(&at(&url), "a");
+    let mut run = Client::new(&at(&url), "a");
     run.acquire();
-    run.keep();
+    run.renew();
     run.end(crate::support::store::FAILED);
 }

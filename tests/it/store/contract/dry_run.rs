@@ -5,9 +5,8 @@ use std::fs;
 use tasklock::store::Location;
 
 use super::pausing::{tasklock, waiting};
-use crate::support::job::Job;
-use crate::support::site::{NO_SERVER, Site, TASKLOCK, events};
-use crate::support::tasklock::Tasklock;
+use crate::support::site::{Site, events};
+use crate::support::{Cmd, Job, NO_SERVER, TASKLOCK};
 
 promises! { [local redis redis_cluster]
     a_dry_run_gives_the_verdict_of_the_real_run
@@ -136,6 +135,6 @@ fn only_the_command_line_of_a_run_can_make_it_a_dry_run() {
 
     let in_file = site.job().env("TASKLOCK_CONFIG", config).arg("true");
     in_file.run().expect_code(78);
-    let acquire = Tasklock::new().args(["acquire", "job", "--ttl", "1m", "--dry-run"]);
+    let acquire = Cmd::tasklock().args(["acquire", "job", "--ttl", "1m", "--dry-run"]);
     acquire.url(&site.url()).run().expect_code(64);
 }

@@ -6,7 +6,7 @@ use tasklock::model::{Acquire, Holder, Participant, Refresh};
 use tasklock::store::Location;
 
 use crate::support::redis::Server;
-use crate::support::store::{ASKED, FAILED, PREFIX, QUEUE, Run, TIMEOUT, TRY, location};
+use crate::support::store::{ASKED, Client, FAILED, PREFIX, QUEUE, TIMEOUT, TRY, location};
 use crate::support::wait_until;
 
 fn start() -> (Server, Location) {
@@ -22,11 +22,11 @@ fn records_expire(server: &Server) -> bool {
 #[test]
 fn requests_that_get_nothing_leave_the_expiry_in_place() {
     let (server, at) = start();
-    let mut run = Run::new(&at, "a");
+    let mut run = Client::new(&at, "a");
     run.acquire();
     run.end(FAILED);
 
-    assert_eq!(run.ask(TRY), Acquire::Refused);
+    assert_eq!(run.request(TRY), Acquire::Refused);
     assert!(records_expire(&server), "after a released token");
 
     assert!(matches!(run.refresh(), Refresh::Lost(_)));
@@ -39,7 +39,7 @@ fn requests_that_get_nothing_leave_the_expiry_in_place() {
 #[test]
 fn a_request_that_arrives_too_late_leaves_the_expiry_in_place() {
     let (server, at) = start();
-    let [mut holder, mut waiter] = ["a", "b"].map(|who| Run::new(&at, who));
+    let [mut holder, mut waiter] = ["a", "b"].map(|who| Client::new(&at, who));
     holder.acquire();
     waiter.queue();
     holder.end(FAILED);
@@ -48,7 +48,7 @@ fn a_request_that_arrives_too_late_leaves_the_expiry_in_place() {
     server.freeze();
     let late = waiter.store.acquire(&waiter.claim, QUEUE, TIMEOUT / 300);
     server.thaw();
-    wait_until(|| monitor.names().contains(&"EVALSHA".to_owned()));
+    wait_until!(monitor.names().contains(&"EVALSHA".to_owned()));
 
     assert!(late.is_err());
     assert!(records_expire(&server));
@@ -59,7 +59,7 @@ fn the_records_expire_while_runs_wait_for_another_program() {
     let (server, at) = start();
     server.command(&["SET", "task_lock:job", "1"]);
 
-    let mut waiter = Run::new(&at, "a");
+    let mut waiter = Client::new(&at, "a");
     for _ in 0..2 {
         waiter.queue();
         assert!(records_expire(&server));
@@ -69,7 +69,7 @@ fn the_records_expire_while_runs_wait_for_another_program() {
 #[test]
 fn retiring_a_participant_of_an_unknown_lock_leaves_no_key_for_good() {
     let (server, at) = start();
-    let mut run = Run::new(&at, "a");
+    let mut run = Client::new(&at, "a");
     let participant = Participant::new(&Holder::user("a".to_owned()), 1);
 
     let admin = run.store.admin();
@@ -83,7 +83,7 @@ fn retiring_a_participant_of_an_unknown_lock_leaves_no_key_for_good() {
 #[test]
 fn the_records_expire_only_once_the_last_slot_is_freed_by_force() {
     let (server, at) = start();
-    let mut runs = ["a", "b"].map(|who| Run::new(&at, who));
+    let mut runs = ["a", "b"].map(|who| Client::new(&at, who));
     for run in &mut runs {
         run.claim.slots = 2;
         run.acquire();
@@ -102,7 +102,7 @@ fn the_records_expire_only_once_the_last_slot_is_freed_by_force() {
 fn the_records_of_a_lock_with_a_sequence_never_expire() {
     let (server, at) = start();
     for sequence in [Some("5".parse().unwrap()), None] {
-        let mut run = Run::new(&at, "a");
+        let mut run = Client::new(&at, "a");
         run.claim.sequence = sequence;
         run.acquire();
         run.end(FAILED);

@@ -6,7 +6,7 @@ use tasklock::model::limits::HISTORY_MAX;
 use tasklock::model::{Acquire, Attempt, ReleaseReason, RunOutcome, Skip};
 use tasklock::store::Location;
 
-use crate::support::store::{FAILED, Run, SUCCEEDED, TIMEOUT, TRY};
+use crate::support::store::{Client, FAILED, SUCCEEDED, TIMEOUT, TRY};
 
 promises_of_every_store! {
     failures_are_counted_beyond_the_history_until_a_run_succeeds
@@ -17,14 +17,14 @@ promises_of_every_store! {
 
 /// Runs the job, and returns how many failures in a row the store tells the run about.
 fn run_job(at: &Location, how: ReleaseReason) -> Option<u32> {
-    let mut run = Run::new(at, "a");
+    let mut run = Client::new(at, "a");
     run.wait_for_grant();
     run.end(how);
     run.store.series_length()
 }
 
 /// Frees the slot of `run` in the way that the kernel or the guard does after SIGKILL.
-fn crash(mut run: Run) {
+fn crash(mut run: Client) {
     run.store.admin().expire(&run.claim, 0, TIMEOUT).unwrap();
     if let Some(file) = run.store.lock_file() {
         file.unlock().unwrap();
@@ -32,7 +32,7 @@ fn crash(mut run: Run) {
 }
 
 fn failures_are_counted_beyond_the_history_until_a_run_succeeds(at: &Location) {
-    let mut observer = Run::new(at, "observer");
+    let mut observer = Client::new(at, "observer");
     let failures = HISTORY_MAX as u32 + 20;
 
     for count in 1..=failures {
@@ -48,7 +48,7 @@ fn failures_are_counted_beyond_the_history_until_a_run_succeeds(at: &Location) {
 
 fn a_crash_counts_as_a_failure_and_one_run_learns_of_it(at: &Location) {
     run_job(at, FAILED);
-    let mut runs = ["crashing", "first", "second"].map(|who| Run::new(at, who));
+    let mut runs = ["crashing", "first", "second"].map(|who| Client::new(at, who));
     for run in &mut runs {
         run.claim.slots = 2;
     }
@@ -69,23 +69,32 @@ fn a_crash_counts_as_a_failure_and_one_run_learns_of_it(at: &Location) {
 
 fn a_crash_that_a_skipped_run_has_reported_is_marked(at: &Location) {
     let [mut crashing, mut skipped] = ["a", "b"].map(|who| {
-        let mut run = Run::new(at, who);
+        let mut run = Client::new(at, who);
         run.claim.once_per = Some(Duration::from_hours(1));
         run.claim.once_attempts = 1;
         run
     });
     crashing.acquire();
     crash(crashing);
-    assert_eq!(skipped.ask(TRY), Acquire::Skipped(Skip::CrashedInPeriod(1)));
+    assert_eq!(
+        skipped.request(TRY),
+        Acquire::Skipped(Skip::CrashedInPeriod(1))
+    );
 
-    assert!(Run::new(at, "c").acquire().after_crash.unwrap().is_reported);
+    assert!(
+        Client::new(at, "c")
+            .acquire()
+            .after_crash
+            .unwrap()
+            .is_reported
+    );
 }
 
 fn the_history_says_how_long_each_run_waited(at: &Location) {
     let start_after = |minutes| {
-        let mut run = Run::new(at, "a");
+        let mut run = Client::new(at, "a");
         let waited = Duration::from_mins(minutes);
-        let reply = run.ask(Attempt { waited, ..TRY });
+        let reply = run.request(Attempt { waited, ..TRY });
         assert!(matches!(reply, Acquire::Granted(_)), "{reply:?}");
         run
     };

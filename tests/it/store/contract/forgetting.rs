@@ -3,7 +3,7 @@
 use tasklock::model::{Acquire, Forget, Skip};
 use tasklock::store::Location;
 
-use crate::support::store::{FAILED, Run, SUCCEEDED, TIMEOUT, TRY, TTL};
+use crate::support::store::{Client, FAILED, SUCCEEDED, TIMEOUT, TRY, TTL};
 
 promises! {
     [local redis redis_cluster]
@@ -14,13 +14,13 @@ promises! {
 
 #[track_caller]
 fn forget(at: &Location) -> Forget {
-    let mut run = Run::new(at, "admin");
+    let mut run = Client::new(at, "admin");
     run.store.admin().forget(&run.claim.name, TIMEOUT).unwrap()
 }
 
 fn only_the_fence_of_a_forgotten_lock_remains(at: &Location) {
     let daily = || {
-        let mut run = Run::new(at, "a");
+        let mut run = Client::new(at, "a");
         run.claim.once_key = Some("v1".to_owned());
         run.claim.once_per = Some(TTL);
         run.claim.min_hold = TTL;
@@ -30,7 +30,7 @@ fn only_the_fence_of_a_forgotten_lock_remains(at: &Location) {
     let first = run.acquire();
     run.end(SUCCEEDED);
     assert!(matches!(
-        daily().ask(TRY),
+        daily().request(TRY),
         Acquire::Skipped(Skip::DoneInPeriod)
     ));
     assert_eq!(forget(at), Forget::KeyForgotten);
@@ -42,7 +42,7 @@ fn only_the_fence_of_a_forgotten_lock_remains(at: &Location) {
     );
     assert_eq!(run.history(), []);
     assert!(daily().acquire().fence > first.fence);
-    let mut never_used = Run::new(at, "b");
+    let mut never_used = Client::new(at, "b");
     never_used.claim.name = "other".parse().unwrap();
     assert_eq!(
         never_used
@@ -55,7 +55,7 @@ fn only_the_fence_of_a_forgotten_lock_remains(at: &Location) {
 }
 
 fn a_lock_that_is_held_is_not_forgotten(at: &Location) {
-    let mut runs = ["a", "b"].map(|who| Run::new(at, who));
+    let mut runs = ["a", "b"].map(|who| Client::new(at, who));
     for run in &mut runs {
         run.claim.slots = 2;
         run.acquire();
@@ -67,13 +67,13 @@ fn a_lock_that_is_held_is_not_forgotten(at: &Location) {
     };
     assert!(high.is(&held));
     assert_eq!(high.history().len(), 1);
-    high.keep();
+    high.renew();
     high.end(FAILED);
     assert_eq!(forget(at), Forget::Forgotten);
 }
 
 fn a_lock_for_which_others_wait_is_not_forgotten(at: &Location) {
-    let (mut run, mut waiter) = (Run::new(at, "a"), Run::new(at, "b"));
+    let (mut run, mut waiter) = (Client::new(at, "a"), Client::new(at, "b"));
     run.acquire();
     waiter.queue();
     run.end(FAILED);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tasklock::model::{Acquire, ReleaseReason, RunOutcome, Skip};
 use tasklock::store::Location;
 
-use crate::support::store::{FAILED, FORCED, NOT_STARTED, Run, SUCCEEDED, TRY, exit};
+use crate::support::store::{Client, FAILED, FORCED, NOT_STARTED, SUCCEEDED, TRY, exit};
 use crate::support::wait_until;
 
 promises_of_every_store! {
@@ -21,7 +21,7 @@ promises_of_every_store! {
 }
 
 fn outcomes(at: &Location) -> Vec<RunOutcome> {
-    Run::new(at, "")
+    Client::new(at, "")
         .history()
         .iter()
         .map(|run| run.outcome)
@@ -30,13 +30,13 @@ fn outcomes(at: &Location) -> Vec<RunOutcome> {
 
 #[track_caller]
 fn finish(at: &Location, end: ReleaseReason) {
-    let mut run = Run::new(at, "a");
+    let mut run = Client::new(at, "a");
     run.acquire();
     run.end(end);
 }
 
 fn a_run_is_remembered_with_its_holder_its_times_and_its_outcome(at: &Location) {
-    let mut run = Run::new(at, "a");
+    let mut run = Client::new(at, "a");
     assert_eq!((run.history(), run.status().runs), (Vec::new(), Vec::new()));
     let grant = run.acquire();
     assert_eq!(run.history(), [], "it has not ended");
@@ -80,16 +80,16 @@ fn every_outcome_is_remembered_in_order(at: &Location) {
 }
 
 fn a_run_that_ended_without_a_release_has_vanished(at: &Location) {
-    let mut crashed = Run::new(at, "a");
+    let mut crashed = Client::new(at, "a");
     crashed.claim.ttl = Some(Duration::from_millis(40));
     crashed.acquire();
     let holder = crashed.claim.holder.clone();
     drop(crashed);
-    wait_until(|| Run::new(at, "b").status().is_free());
+    wait_until!(Client::new(at, "b").status().is_free());
     assert_eq!(outcomes(at), [RunOutcome::Vanished]);
-    let last_run = Run::new(at, "b").status().runs.pop();
+    let last_run = Client::new(at, "b").status().runs.pop();
     assert_eq!(last_run.map(|run| run.outcome), Some(RunOutcome::Vanished));
-    let mut next = Run::new(at, "b");
+    let mut next = Client::new(at, "b");
     next.wait_for_grant();
     next.end(SUCCEEDED);
     assert_eq!(outcomes(at), [RunOutcome::Vanished, RunOutcome::Exit(0)]);
@@ -101,20 +101,20 @@ fn a_run_that_ended_without_a_release_has_vanished(at: &Location) {
 }
 
 fn a_crash_is_shown_even_if_a_later_run_has_ended(at: &Location) {
-    let [mut crashing, mut other] = ["a", "b"].map(|who| Run::new(at, who));
+    let [mut crashing, mut other] = ["a", "b"].map(|who| Client::new(at, who));
     crashing.claim.ttl = Some(Duration::from_millis(40));
     (crashing.claim.slots, other.claim.slots) = (2, 2);
     other.acquire();
     crashing.acquire();
     drop(crashing);
     other.end(SUCCEEDED);
-    wait_until(|| outcomes(at) == [RunOutcome::Exit(0), RunOutcome::Vanished]);
+    wait_until!(outcomes(at) == [RunOutcome::Exit(0), RunOutcome::Vanished]);
 }
 
 fn a_run_whose_lock_was_freed_by_force_has_lost_it(at: &Location) {
-    let mut run = Run::new(at, "a");
+    let mut run = Client::new(at, "a");
     run.acquire();
-    Run::new(at, "b").unlock(FORCED);
+    Client::new(at, "b").unlock(FORCED);
     run.release(FAILED);
     assert_eq!(run.unlock(FORCED), []);
     assert_eq!(outcomes(at), [RunOutcome::Lost]);
@@ -132,25 +132,25 @@ fn the_last_100_runs_are_kept(at: &Location) {
 
 fn the_last_success_stays_known(at: &Location) {
     finish(at, FAILED);
-    assert_eq!(Run::new(at, "").status().last_success, None);
+    assert_eq!(Client::new(at, "").status().last_success, None);
     finish(at, SUCCEEDED);
-    let success = Run::new(at, "").status().last_success;
+    let success = Client::new(at, "").status().last_success;
     finish(at, FAILED);
-    let status = Run::new(at, "").status();
+    let status = Client::new(at, "").status();
     assert_eq!(status.last_success, success);
     assert!(success.is_some_and(|at| at <= status.now && at + 60_000 > status.now));
 }
 
 fn skips_are_counted_until_the_next_run(at: &Location) {
-    let mut run = Run::new(at, "a");
+    let mut run = Client::new(at, "a");
     run.acquire();
-    Run::new(at, "b").is_refused();
-    let mut waiter = Run::new(at, "c");
+    Client::new(at, "b").expect_skipped();
+    let mut waiter = Client::new(at, "c");
     waiter.queue();
     assert_eq!(run.status().skips, 1);
     waiter.release(ReleaseReason::Skipped);
     // One that was interrupted was not skipped.
-    let mut interrupted = Run::new(at, "d");
+    let mut interrupted = Client::new(at, "d");
     interrupted.queue();
     interrupted.release(ReleaseReason::Cancelled);
     assert_eq!(run.status().skips, 2);
@@ -159,7 +159,7 @@ fn skips_are_counted_until_the_next_run(at: &Location) {
     // A run that gives the lock back at once does not forget them.
     finish(at, ReleaseReason::Cancelled);
     assert_eq!(run.status().skips, 2);
-    let mut next = Run::new(at, "e");
+    let mut next = Client::new(at, "e");
     next.claim.min_hold = Duration::from_secs(60);
     next.acquire();
     next.end(FAILED);
@@ -172,14 +172,14 @@ fn skips_are_counted_until_the_next_run(at: &Location) {
     );
     assert_eq!(next.status().skips, 0);
     assert!(matches!(
-        Run::new(at, "f").ask(TRY),
+        Client::new(at, "f").request(TRY),
         Acquire::Skipped(Skip::MinHold(_))
     ));
     assert_eq!(next.status().skips, 1);
 }
 
 fn runs_that_are_freed_together_are_remembered_by_slot(at: &Location) {
-    let mut runs = ["a", "b", "c", "d", "e"].map(|who| Run::new(at, who));
+    let mut runs = ["a", "b", "c", "d", "e"].map(|who| Client::new(at, who));
     for run in &mut runs {
         run.claim.slots = 5;
         run.acquire();

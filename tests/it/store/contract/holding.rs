@@ -7,7 +7,7 @@ use tasklock::model::{Acquire, Fence, Holder, Refresh, Release, Skip};
 use tasklock::store::Location;
 
 use crate::support::rights::needs;
-use crate::support::store::{FAILED, Run, TIMEOUT, TRY, claim};
+use crate::support::store::{Client, FAILED, TIMEOUT, TRY, claim};
 
 promises! {
     [local redis redis_cluster]
@@ -28,11 +28,11 @@ promises! {
 }
 
 fn a_free_lock_is_granted(at: &Location) {
-    let mut run = Run::new(at, "a");
+    let mut run = Client::new(at, "a");
     let grant = run.acquire();
     assert!(grant.fence > Fence(0) && grant.slot == 0);
     for _ in 0..3 {
-        run.keep();
+        run.renew();
     }
     let status = run.status();
     let held = status.held().next().unwrap();
@@ -41,10 +41,10 @@ fn a_free_lock_is_granted(at: &Location) {
 }
 
 fn a_held_lock_is_refused_and_its_holder_named(at: &Location) {
-    let mut run = Run::new(at, "a");
+    let mut run = Client::new(at, "a");
     run.acquire();
     for who in ["b", "c"] {
-        let held = Run::new(at, who).is_refused();
+        let held = Client::new(at, who).expect_skipped();
         assert!(run.is(&held));
         assert!(held.age().unwrap() < TIMEOUT);
         assert!(
@@ -53,34 +53,34 @@ fn a_held_lock_is_refused_and_its_holder_named(at: &Location) {
         );
         assert_eq!(held.stop_requested_by, None);
     }
-    run.keep();
+    run.renew();
 }
 
 fn a_repeated_request_is_granted_again_with_the_same_fence(at: &Location) {
-    let mut run = Run::new(at, "a");
+    let mut run = Client::new(at, "a");
     let grant = run.acquire();
     assert_eq!(run.acquire(), grant);
     assert_eq!(run.wait_for_grant(), grant);
-    run.keep();
+    run.renew();
 }
 
 fn a_released_lock_goes_to_the_next_with_a_larger_fence(at: &Location) {
-    let (mut run, mut next) = (Run::new(at, "a"), Run::new(at, "b"));
+    let (mut run, mut next) = (Client::new(at, "a"), Client::new(at, "b"));
     let first = run.acquire();
-    next.is_refused();
+    next.expect_skipped();
     run.end(FAILED);
     assert!(next.status().is_free());
     assert!(next.acquire().fence > first.fence);
 }
 
 fn a_release_can_be_repeated_and_leaves_the_next_holder_alone(at: &Location) {
-    let (mut run, mut next) = (Run::new(at, "a"), Run::new(at, "b"));
+    let (mut run, mut next) = (Client::new(at, "a"), Client::new(at, "b"));
     run.acquire();
     run.end(FAILED);
     run.end(FAILED);
     next.acquire();
     run.end(FAILED);
-    next.keep();
+    next.renew();
     assert_eq!(next.history().len(), 1);
 }
 
@@ -88,13 +88,13 @@ fn of_fifty_runs_that_race_one_is_granted(at: &Location) {
     for slots in [1, 5] {
         let start = Arc::new(Barrier::new(50));
         let race = |_| {
-            let mut run = Run::new(at, "a");
+            let mut run = Client::new(at, "a");
             run.claim.name = format!("race for {slots}").parse().unwrap();
             run.claim.slots = slots;
             let start = Arc::clone(&start);
             thread::spawn(move || {
                 start.wait();
-                (run.ask(TRY), run)
+                (run.request(TRY), run)
             })
         };
         let racing: Vec<_> = (0..50).map(race).collect();
@@ -154,17 +154,17 @@ fn locks_with_hostile_names_are_independent(at: &Location) {
         &long,
         &wide,
     ];
-    let mut runs = names.map(|name| Run::with(at, claim(name, name)));
+    let mut runs = names.map(|name| Client::with(at, claim(name, name)));
     for run in &mut runs {
         run.acquire();
     }
     for run in &mut runs {
-        let held = Run::with(at, claim(run.claim.name.as_str(), "other")).is_refused();
+        let held = Client::with(at, claim(run.claim.name.as_str(), "other")).expect_skipped();
         assert!(run.is(&held));
     }
     for number in 0..runs.len() {
         runs[number].end(FAILED);
-        runs[number + 1..].iter_mut().for_each(Run::keep);
+        runs[number + 1..].iter_mut().for_each(Client::renew);
     }
 }
 
@@ -178,32 +178,32 @@ fn the_details_of_a_holder_come_back_exactly(at: &Location) {
         reason: Some(format!("{hostile} {}", "r".repeat(300))),
         ..Holder::default()
     };
-    let mut run = Run::new(at, "a");
+    let mut run = Client::new(at, "a");
     run.claim.holder = details.clone();
     run.acquire();
-    let mut other = Run::new(at, "b");
-    assert_eq!(other.is_refused().holder, details);
+    let mut other = Client::new(at, "b");
+    assert_eq!(other.expect_skipped().holder, details);
     assert_eq!(other.status().held().next().unwrap().holder, details);
     run.end(FAILED);
     assert_eq!(other.history()[0].holder, details);
 }
 
 fn a_released_token_is_never_granted_again(at: &Location) {
-    let (mut run, mut late) = (Run::new(at, "a"), Run::new(at, "b"));
+    let (mut run, mut late) = (Client::new(at, "a"), Client::new(at, "b"));
     run.acquire();
     // The request to acquire may arrive after the one that takes it back.
     late.release(FAILED);
-    assert_eq!(late.ask(TRY), Acquire::Refused);
-    run.keep();
+    assert_eq!(late.request(TRY), Acquire::Refused);
+    run.renew();
     run.end(FAILED);
     for run in [&mut run, &mut late] {
-        assert_eq!(run.ask(TRY), Acquire::Refused);
+        assert_eq!(run.request(TRY), Acquire::Refused);
     }
     assert!(run.status().is_free());
 }
 
 fn a_stranger_can_neither_refresh_nor_release(at: &Location) {
-    let (mut run, mut stranger) = (Run::new(at, "a"), Run::new(at, "b"));
+    let (mut run, mut stranger) = (Client::new(at, "a"), Client::new(at, "b"));
     run.acquire();
     match stranger.refresh() {
         Refresh::Lost(tasklock::model::Loss::TakenOver(held)) => assert!(run.is(&held)),
@@ -213,6 +213,6 @@ fn a_stranger_can_neither_refresh_nor_release(at: &Location) {
         Release::Lost(tasklock::model::Loss::TakenOver(held)) => assert!(run.is(&held)),
         other => panic!("{other:?}"),
     }
-    run.keep();
+    run.renew();
     assert_eq!(run.history(), []);
 }

@@ -4,7 +4,7 @@ use serde_json::json;
 use tasklock::model::{Locks, Status};
 use tasklock::store::Location;
 
-use crate::support::store::{FAILED, Run, claim};
+use crate::support::store::{Client, FAILED, claim};
 
 promises! {
     [local redis redis_cluster]
@@ -31,14 +31,14 @@ fn every_lock_is_listed_with_its_status(at: &Location) {
         &long,
         &wide,
     ];
-    let mut runs = names.map(|name| Run::with(at, claim(name, "a")));
+    let mut runs = names.map(|name| Client::with(at, claim(name, "a")));
     for (number, run) in runs.iter_mut().enumerate() {
         run.claim.slots = 2;
         run.acquire();
-        let mut second = Run::with(at, claim(run.claim.name.as_str(), "b"));
+        let mut second = Client::with(at, claim(run.claim.name.as_str(), "b"));
         match number % 3 {
             0 => run.end(FAILED),
-            1 => drop(second.is_refused()),
+            1 => drop(second.expect_skipped()),
             _ => drop(second.queue()),
         }
     }

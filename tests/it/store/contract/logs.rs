@@ -8,11 +8,8 @@ use tasklock::model::{Fence, OutputChange, SavedOutput};
 use tasklock::store::Location;
 
 use super::pausing::{at_store, tasklock};
-use crate::support::running::Finished;
-use crate::support::site::TASKLOCK;
-use crate::support::store::{Run, SUCCEEDED, TIMEOUT};
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::store::{Client, SUCCEEDED, TIMEOUT};
+use crate::support::{Cmd, Finished, TASKLOCK, wait_until};
 
 promises! { [local redis redis_cluster]
     the_latest_failure_is_shown_after_a_success_until_it_is_forgotten
@@ -33,7 +30,7 @@ promises_of_every_store! {
 
 const RECORDING: &str = "--name job --record-output --holder me@web1";
 
-fn recording(at: &Location, options: &str, script: &str) -> Tasklock {
+fn recording(at: &Location, options: &str, script: &str) -> Cmd {
     tasklock(at, &format!("{RECORDING} {options}")).sh(script)
 }
 
@@ -72,7 +69,7 @@ fn the_latest_failure_is_shown_after_a_success_until_it_is_forgotten(at: &Locati
 fn a_running_job_is_shown_and_a_crash_becomes_the_failure(at: &Location) {
     let start = |text: &str| {
         let job = recording(at, "--wait 1m", &format!("echo {text} >&2; sleep 600")).start();
-        wait_until(|| logs_json(at)["running"]["output"] == text);
+        wait_until!(logs_json(at)["running"]["output"] == text);
         job
     };
     let crashing = start("first");
@@ -82,7 +79,7 @@ fn a_running_job_is_shown_and_a_crash_becomes_the_failure(at: &Location) {
 
     crashing.signal(Signal::SIGKILL);
     crashing.wait();
-    wait_until(|| logs_json(at)["failed"]["output"] == "first");
+    wait_until!(logs_json(at)["failed"]["output"] == "first");
     let _next = start("second");
 
     let failed = &logs_json(at)["failed"];
@@ -97,7 +94,7 @@ fn a_success_deletes_its_live_record(at: &Location) {
 
     recording(at, "", &script).run().expect_code(0);
 
-    let mut run = Run::new(at, "reader");
+    let mut run = Client::new(at, "reader");
     let saved = run.store.admin().saved_output(&run.claim.name, TIMEOUT);
     assert_eq!(saved.unwrap(), Default::default());
 }
@@ -107,7 +104,7 @@ fn the_end_is_saved_without_secrets_and_printed_as_text(at: &Location) {
         echo "$TASKLOCK_TOKEN at ftp://user:hunter2@host"; exit 1"#;
     let line =
         format!("exec {TASKLOCK} {RECORDING} --output-on-failure -- sh -c \"$0\" >/dev/null 2>&1");
-    let job = Tasklock::instead("/bin/sh").args(["-c", &line, script]);
+    let job = Cmd::new("/bin/sh").args(["-c", &line, script]);
 
     at_store(job, at).run().expect_code(1);
 
@@ -119,7 +116,7 @@ fn the_end_is_saved_without_secrets_and_printed_as_text(at: &Location) {
     let history = tasklock(at, "history job --json").run();
     history.expect_in_stdout(r#""last_line":"… at ftp://user:…@host""#);
 
-    let mut run = Run::new(at, "reader");
+    let mut run = Client::new(at, "reader");
     let saved = run.store.admin().saved_output(&run.claim.name, TIMEOUT);
     let size = serde_json::to_vec(&saved.unwrap().failed).unwrap().len();
     assert!((3950..=4000).contains(&size), "{size}");
@@ -143,7 +140,7 @@ fn without_saved_output_logs_says_where_to_look(at: &Location) {
 }
 
 fn a_failure_in_any_slot_is_saved(at: &Location) {
-    let mut other = Run::new(at, "other");
+    let mut other = Client::new(at, "other");
     other.claim.slots = 2;
     other.acquire();
 
@@ -166,7 +163,7 @@ fn an_older_record_never_replaces_a_newer_one(at: &Location) {
     };
     let future = 1_000_000_000;
 
-    let mut run = Run::new(at, "writer");
+    let mut run = Client::new(at, "writer");
     let (store, name) = (run.store.admin(), &run.claim.name);
     for (change, live, failed) in [
         (Upload { record: of(2) }, Some(2), None),
@@ -194,7 +191,7 @@ fn a_live_record_that_a_success_has_left_behind_is_no_failure(at: &Location) {
     recording(at, "", "echo broken >&2; exit 1").run();
 
     for who in ["first", "second"] {
-        let mut run = Run::new(at, who);
+        let mut run = Client::new(at, who);
         let fence = run.acquire().fence;
         let record = SavedOutput {
             fence,

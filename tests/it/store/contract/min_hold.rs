@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tasklock::model::{Acquire, ReleaseReason, Skip};
 use tasklock::store::Location;
 
-use crate::support::store::{ASKED, FAILED, FORCED, NOT_STARTED, Run, SUCCEEDED, TRY};
+use crate::support::store::{ASKED, Client, FAILED, FORCED, NOT_STARTED, SUCCEEDED, TRY};
 use crate::support::{wait_for_some, wait_until};
 
 promises_of_every_store! {
@@ -22,8 +22,8 @@ promises_of_every_store! {
 
 const MIN_HOLD: Duration = Duration::from_secs(600);
 
-fn closing(at: &Location, who: &str) -> Run {
-    let mut run = Run::new(at, who);
+fn closing(at: &Location, who: &str) -> Client {
+    let mut run = Client::new(at, who);
     run.claim.min_hold = MIN_HOLD;
     run
 }
@@ -31,7 +31,7 @@ fn closing(at: &Location, who: &str) -> Run {
 /// Tries to take a lock that is closed. Returns for how long.
 #[track_caller]
 fn is_closed(at: &Location) -> Duration {
-    match Run::new(at, "late").ask(TRY) {
+    match Client::new(at, "late").request(TRY) {
         Acquire::Skipped(Skip::MinHold(left)) => left,
         other => panic!("it is not closed: {other:?}"),
     }
@@ -41,7 +41,7 @@ fn a_minimum_hold_outlives_the_run(at: &Location) {
     for end in [FAILED, SUCCEEDED] {
         let mut run = closing(at, "a");
         run.acquire();
-        assert!(run.is(&Run::new(at, "b").is_refused()));
+        assert!(run.is(&Client::new(at, "b").expect_skipped()));
         run.end(end);
         let left = is_closed(at);
         assert!(left <= MIN_HOLD && left > MIN_HOLD / 2, "{left:?}");
@@ -52,20 +52,20 @@ fn a_minimum_hold_outlives_the_run(at: &Location) {
 }
 
 fn a_minimum_hold_counts_from_the_grant_and_ends_by_itself(at: &Location) {
-    let mut long = Run::new(at, "longer than its minimum hold");
+    let mut long = Client::new(at, "longer than its minimum hold");
     long.claim.min_hold = Duration::from_millis(50);
     long.acquire();
     let granted = Instant::now();
-    wait_until(|| granted.elapsed() > long.claim.min_hold + Duration::from_millis(10));
+    wait_until!(granted.elapsed() > long.claim.min_hold + Duration::from_millis(10));
     long.end(FAILED);
 
-    let mut short = Run::new(at, "shorter");
+    let mut short = Client::new(at, "shorter");
     short.claim.min_hold = Duration::from_secs(2);
     short.acquire();
     short.end(FAILED);
     is_closed(at);
-    wait_until(|| short.status().is_free());
-    Run::new(at, "next").acquire();
+    wait_until!(short.status().is_free());
+    Client::new(at, "next").acquire();
 }
 
 fn a_run_that_was_not_started_keeps_nothing_closed(at: &Location) {
@@ -82,7 +82,7 @@ fn only_force_ends_a_minimum_hold(at: &Location) {
     run.acquire();
     run.end(FAILED);
     run.release(NOT_STARTED);
-    Run::new(at, "stranger").release(NOT_STARTED);
+    Client::new(at, "stranger").release(NOT_STARTED);
     assert_eq!(run.unlock(ASKED), []);
     is_closed(at);
     run.unlock(FORCED);
@@ -90,13 +90,13 @@ fn only_force_ends_a_minimum_hold(at: &Location) {
     // A run that is ended by force leaves nothing closed either.
     closing(at, "b").acquire();
     run.unlock(FORCED);
-    Run::new(at, "c").acquire();
+    Client::new(at, "c").acquire();
 }
 
 fn waiters_are_skipped_by_a_minimum_hold(at: &Location) {
     let mut holder = closing(at, "a");
     holder.acquire();
-    let mut waiters = ["b", "c"].map(|who| Run::new(at, who));
+    let mut waiters = ["b", "c"].map(|who| Client::new(at, who));
     for waiter in &mut waiters {
         waiter.queue();
     }
@@ -121,16 +121,16 @@ fn a_closed_slot_is_passed_over(at: &Location) {
     closed.end(FAILED);
     assert_eq!(holder.acquire().slot, 1);
     // As long as a slot is held, waiting makes sense.
-    assert!(holder.is(&waiter.is_refused()));
+    assert!(holder.is(&waiter.expect_skipped()));
     waiter.queue();
     holder.end(NOT_STARTED);
     waiter.claim.min_hold = MIN_HOLD / 4;
     assert_eq!(waiter.wait_for_grant().slot, 1);
     waiter.end(FAILED);
     // Both are closed: the shorter time counts.
-    let mut late = Run::new(at, "late");
+    let mut late = Client::new(at, "late");
     late.claim.slots = 2;
-    match late.ask(TRY) {
+    match late.request(TRY) {
         Acquire::Skipped(Skip::MinHold(left)) => assert!(left <= MIN_HOLD / 4, "{left:?}"),
         other => panic!("{other:?}"),
     }
@@ -141,7 +141,7 @@ fn a_minimum_hold_outlives_a_crash(at: &Location) {
     run.claim.ttl = Some(Duration::from_millis(40));
     run.acquire();
     drop(run);
-    wait_for_some(|| match Run::new(at, "b").ask(TRY) {
+    wait_for_some!(match Client::new(at, "b").request(TRY) {
         Acquire::Skipped(Skip::MinHold(left)) => Some(left),
         Acquire::Skipped(Skip::Held(_)) => None,
         other => panic!("{other:?}"),
@@ -163,7 +163,7 @@ fn the_last_run_shows_who_was_skipped_by_its_minimum_hold(at: &Location) {
             (first.blocked, first.blocked_who.as_deref()),
             (2, Some("late"))
         );
-        let mut next = Run::new(at, "b");
+        let mut next = Client::new(at, "b");
         next.acquire();
         next.end(SUCCEEDED);
     }

@@ -10,10 +10,9 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use tasklock::config::url::TlsFiles;
 use tasklock::store::Location;
 
-use crate::support::cluster;
 use crate::support::redis::Server;
-use crate::support::scratch::Scratch;
 use crate::support::store::{PREFIX, location};
+use crate::support::{Scratch, cluster};
 
 macro_rules! promises_of_every_store {
     ($($promise:ident)+) => {

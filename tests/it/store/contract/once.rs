@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tasklock::model::{Acquire, Attempt, Release, ReleaseReason, RunOutcome, Skip};
 use tasklock::store::Location;
 
-use crate::support::store::{FAILED, NOT_STARTED, Run, SUCCEEDED, TRY, claim};
+use crate::support::store::{Client, FAILED, NOT_STARTED, SUCCEEDED, TRY, claim};
 use crate::support::{wait_for_some, wait_until};
 
 promises_of_every_store! {
@@ -36,21 +36,21 @@ promises_of_redis! {
 const HOUR: Duration = Duration::from_secs(3600);
 const MINUTE: Duration = Duration::from_secs(60);
 
-fn hourly(at: &Location, who: &str) -> Run {
-    let mut run = Run::new(at, who);
+fn hourly(at: &Location, who: &str) -> Client {
+    let mut run = Client::new(at, who);
     run.claim.once_per = Some(HOUR);
     run
 }
 
 /// With `--once-since`, an hour after that time.
-fn nightly(at: &Location, who: &str) -> Run {
-    let mut run = Run::new(at, who);
+fn nightly(at: &Location, who: &str) -> Client {
+    let mut run = Client::new(at, who);
     run.claim.once_since = Some(HOUR);
     run
 }
 
-fn keyed(at: &Location, key: &str) -> Run {
-    let mut run = Run::new(at, "a");
+fn keyed(at: &Location, key: &str) -> Client {
+    let mut run = Client::new(at, "a");
     run.claim.once_key = Some(key.to_owned());
     run
 }
@@ -62,15 +62,15 @@ fn succeeded_after(waited: Duration) -> ReleaseReason {
 
 /// A whole run.
 #[track_caller]
-fn finish(mut run: Run, end: ReleaseReason) {
+fn finish(mut run: Client, end: ReleaseReason) {
     run.acquire();
     run.end(end);
 }
 
 /// Asks for a run that was started this long ago, and does not start the command.
 #[track_caller]
-fn ask(mut run: Run, waited: Duration) -> Option<Skip> {
-    match run.ask(Attempt {
+fn ask(mut run: Client, waited: Duration) -> Option<Skip> {
+    match run.request(Attempt {
         waits: false,
         waited,
     }) {
@@ -96,9 +96,9 @@ fn runs_per_period(at: &Location, name: &str, skews: [u64; 3], end: ReleaseReaso
     let run_at = |start: Duration| {
         let mut claim = claim(name, "root@web1");
         claim.once_per = Some(PERIOD);
-        let mut run = Run::with(at, claim);
+        let mut run = Client::with(at, claim);
         let waited = HOUR + begin.elapsed() - start;
-        match run.ask(Attempt {
+        match run.request(Attempt {
             waits: false,
             waited,
         }) {
@@ -145,7 +145,7 @@ fn a_job_that_fails_is_tried_twice_in_a_period(at: &Location) {
         ask(hourly(at, "c"), Duration::ZERO),
         Some(Skip::FailedInPeriod(2))
     );
-    assert_eq!(ask(Run::new(at, "d"), Duration::ZERO), None);
+    assert_eq!(ask(Client::new(at, "d"), Duration::ZERO), None);
 }
 
 fn a_period_counts_from_the_start_of_a_run_not_from_its_grant(at: &Location) {
@@ -154,7 +154,7 @@ fn a_period_counts_from_the_start_of_a_run_not_from_its_grant(at: &Location) {
     is_same_period(ask(hourly(at, "c"), 20 * MINUTE));
     // Neither does it count from the last release.
     finish(hourly(at, "d"), SUCCEEDED);
-    let mut slow = Run::new(at, "e");
+    let mut slow = Client::new(at, "e");
     slow.acquire();
     slow.claim.once_per = Some(HOUR);
     slow.end(succeeded_after(50 * MINUTE));
@@ -222,7 +222,7 @@ fn a_key_that_is_done_has_not_failed(at: &Location) {
 
 fn runs_without_once_change_nothing(at: &Location) {
     for end in [FAILED, FAILED, FAILED, SUCCEEDED] {
-        finish(Run::new(at, "a"), end);
+        finish(Client::new(at, "a"), end);
     }
     assert_eq!(ask(hourly(at, "b"), Duration::ZERO), None);
     assert_eq!(ask(keyed(at, "monday"), Duration::ZERO), None);
@@ -231,14 +231,14 @@ fn runs_without_once_change_nothing(at: &Location) {
 fn a_waiter_that_is_not_needed_any_more_lets_the_next_in(at: &Location) {
     let mut holder = hourly(at, "a");
     holder.acquire();
-    let (mut same, mut other) = (hourly(at, "b"), Run::new(at, "c"));
+    let (mut same, mut other) = (hourly(at, "b"), Client::new(at, "c"));
     same.queue();
     other.queue();
     holder.end(SUCCEEDED);
     assert!(matches!(same.wait(), Acquire::Skipped(Skip::DoneInPeriod)));
     other.wait_for_grant();
     // It is known while the lock is held, too.
-    let answer = hourly(at, "d").ask(TRY);
+    let answer = hourly(at, "d").request(TRY);
     assert!(
         matches!(answer, Acquire::Skipped(Skip::DoneInPeriod)),
         "{answer:?}"
@@ -262,7 +262,7 @@ fn the_last_attempt_may_succeed_while_others_wait(at: &Location) {
     for (end, next) in [(NOT_STARTED, None), (FAILED, Some(Skip::FailedInPeriod(2)))] {
         let (mut last, mut waiter) = (hourly(at, "b"), hourly(at, "c"));
         last.acquire();
-        assert!(last.is(&hourly(at, "d").is_refused()));
+        assert!(last.is(&hourly(at, "d").expect_skipped()));
         waiter.queue();
         last.end(end);
         match next {
@@ -277,10 +277,10 @@ fn the_last_attempt_may_succeed_while_others_wait(at: &Location) {
 
 fn a_success_since_the_time_of_day_is_enough(at: &Location) {
     // It was started before the time, and ended after it.
-    finish(Run::new(at, "by hand"), succeeded_after(2 * HOUR));
+    finish(Client::new(at, "by hand"), succeeded_after(2 * HOUR));
     assert_eq!(ask(nightly(at, "a"), Duration::ZERO), None);
     // Also a run without the option counts.
-    finish(Run::new(at, "by hand"), succeeded_after(30 * MINUTE));
+    finish(Client::new(at, "by hand"), succeeded_after(30 * MINUTE));
     is_same_period(ask(nightly(at, "b"), Duration::ZERO));
     is_same_period(ask(nightly(at, "late"), 20 * MINUTE));
     assert_eq!(
@@ -299,7 +299,7 @@ fn the_second_failure_ends_the_wait_of_the_runs_that_waited(at: &Location) {
     }
     // A run that was started in the millisecond of the failure would count as a later one.
     let last = first.status().now;
-    wait_until(|| first.status().now > last);
+    wait_until!(first.status().now > last);
     first.end(FAILED);
     let waited = MINUTE;
     let asks = Attempt {
@@ -307,14 +307,14 @@ fn the_second_failure_ends_the_wait_of_the_runs_that_waited(at: &Location) {
         waited,
     };
     // For lock files, the kernel decides who is next.
-    let mut is_next = |run: &mut Run| matches!(run.ask(asks), Acquire::Granted(_));
-    let second = wait_for_some(|| waiters.iter_mut().position(&mut is_next));
+    let mut is_next = |run: &mut Client| matches!(run.request(asks), Acquire::Granted(_));
+    let second = wait_for_some!(waiters.iter_mut().position(&mut is_next));
     let end = ReleaseReason::ran(RunOutcome::Exit(1), waited);
     assert_eq!(waiters[second].release(end), Release::OutOfAttempts(2));
     let mut rest: Vec<_> = waiters.iter_mut().collect();
     rest.remove(second);
-    wait_until(|| {
-        rest.retain_mut(|run| run.ask(asks) != Acquire::Skipped(Skip::FailedInPeriod(2)));
+    wait_until!({
+        rest.retain_mut(|run| run.request(asks) != Acquire::Skipped(Skip::FailedInPeriod(2)));
         rest.is_empty()
     });
     // A run that is started later tries again, and may succeed.
@@ -344,22 +344,22 @@ fn a_second_crash_is_reported_by_one_of_the_runs_that_waited(at: &Location) {
         waits: true,
         waited: MINUTE,
     };
-    let mut is_next = |run: &mut Run| matches!(run.ask(asks), Acquire::Granted(_));
-    let next = wait_for_some(|| runs.iter_mut().position(&mut is_next));
+    let mut is_next = |run: &mut Client| matches!(run.request(asks), Acquire::Granted(_));
+    let next = wait_for_some!(runs.iter_mut().position(&mut is_next));
     drop(runs.remove(next));
-    let skipped = |run: &mut Run| match run.ask(asks) {
+    let skipped = |run: &mut Client| match run.request(asks) {
         Acquire::Skipped(skip) => Some(skip),
         _ => None,
     };
     // The lock file belongs to one of them, and only that one sees the crash.
     let mut skips = Vec::new();
     while !runs.is_empty() {
-        let all = || {
+        let mut all = || {
             runs.iter_mut()
                 .enumerate()
                 .find_map(|(at, run)| Some((at, skipped(run)?)))
         };
-        let (at, skip) = wait_for_some(all);
+        let (at, skip) = wait_for_some!(all());
         drop(runs.remove(at));
         skips.push(skip);
     }
@@ -372,7 +372,7 @@ fn a_crash_is_reported_to_the_run_that_comes_next(at: &Location) {
     crashing.acquire();
     next.queue();
     // This one sees it first.
-    wait_until(|| last.queue().held.is_none());
+    wait_until!(last.queue().held.is_none());
     assert_eq!(next.wait_for_grant().after_crash.unwrap().holder.who, "a");
 }
 
@@ -401,6 +401,6 @@ fn a_run_that_has_crashed_has_ended(at: &Location) {
     crashing.acquire();
     last.acquire();
     drop(crashing);
-    wait_until(|| last.status().held().count() == 1);
+    wait_until!(last.status().held().count() == 1);
     assert_eq!(last.release(FAILED), Release::OutOfAttempts(2));
 }

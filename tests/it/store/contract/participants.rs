@@ -8,11 +8,10 @@ use tasklock::model::{Acquire, Attempt, Detail, ReleaseReason, Skip};
 use tasklock::store::Location;
 
 use super::pausing::{tasklock, waiting};
-use crate::support::job::Job;
 use crate::support::process::catches;
 use crate::support::rights::needs;
-use crate::support::store::{Run, TIMEOUT};
-use crate::support::wait_until;
+use crate::support::store::{Client, TIMEOUT};
+use crate::support::{Job, wait_until};
 
 promises_of_every_store! {
     each_participant_is_remembered_with_how_its_last_request_ended
@@ -37,7 +36,7 @@ fn ask(at: &Location, who: &str, options: &str, code: i32) {
 
 /// The same as if it had been long ago, while another run holds the lock.
 fn asked(at: &Location, who: &str, ago: Duration) {
-    let reply = Run::new(at, who).ask(Attempt {
+    let reply = Client::new(at, who).request(Attempt {
         waits: false,
         waited: ago,
     });
@@ -236,7 +235,7 @@ fn a_run_that_was_ended_while_it_waited_is_remembered(at: &Location) {
     let _job = Job::start(tasklock(at, "--name job --holder web1 --"));
     let waiter = waiting(at, "--name job --holder web2 --wait 1h -- true");
     let delayed = tasklock(at, "-q --name job --holder web3 --jitter 30d -- true").start();
-    wait_until(|| catches(delayed.pid(), Signal::SIGTERM));
+    wait_until!(catches(delayed.pid(), Signal::SIGTERM));
     for run in [waiter, delayed] {
         run.signal(Signal::SIGTERM);
         run.wait().expect_signal(Signal::SIGTERM);
@@ -246,7 +245,7 @@ fn a_run_that_was_ended_while_it_waited_is_remembered(at: &Location) {
     killed.signal(Signal::SIGKILL);
     killed.wait();
     let is_ended = |it: &Value| it["cause"] == "interrupted";
-    wait_until(|| {
+    wait_until!({
         participants(at, "status")
             .iter()
             .filter(|it| is_ended(it))
@@ -275,9 +274,9 @@ fn long_names_and_those_with_commas_stay_readable(at: &Location) {
 
 fn a_run_that_gives_its_lock_back_has_asked_when_it_was_started(at: &Location) {
     const HOUR: Duration = Duration::from_hours(1);
-    let mut run = Run::new(at, "a");
+    let mut run = Client::new(at, "a");
     assert!(matches!(
-        run.ask(Attempt {
+        run.request(Attempt {
             waits: false,
             waited: HOUR
         }),

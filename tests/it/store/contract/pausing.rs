@@ -9,11 +9,8 @@ use serde_json::Value;
 use tasklock::model::PauseRequest;
 use tasklock::store::Location;
 
-use crate::support::job::Job;
-use crate::support::running::{Finished, Running};
-use crate::support::store::{Run, SUCCEEDED, TIMEOUT, name, status};
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::store::{Client, SUCCEEDED, TIMEOUT, name, status};
+use crate::support::{Cmd, Finished, Job, Running, wait_until};
 
 promises! {
     [local redis redis_cluster]
@@ -37,13 +34,13 @@ promises! {
 }
 
 /// `tasklock WORDS` on this store.
-pub(super) fn tasklock(at: &Location, words: &str) -> Tasklock {
-    let run = Tasklock::new().args(words.split(' ').filter(|it| !it.is_empty()));
+pub(super) fn tasklock(at: &Location, words: &str) -> Cmd {
+    let run = Cmd::tasklock().args(words.split(' ').filter(|it| !it.is_empty()));
     at_store(run, at)
 }
 
 /// Sets the environment variables that make `run` use the store `at`.
-pub(super) fn at_store(run: Tasklock, at: &Location) -> Tasklock {
+pub(super) fn at_store(run: Cmd, at: &Location) -> Cmd {
     let run = run.env("TASKLOCK_URL", at.to_string());
     match at {
         Location::Local(_) => run,
@@ -97,7 +94,7 @@ fn a_running_job_goes_on_but_is_not_started_again(at: &Location) {
     let pause = succeed(at, "pause job 1h");
     assert!(pause.stdout.contains("; held by "), "{pause}");
     succeed(at, "unlock job");
-    job.end().expect_code(79);
+    job.wait().expect_code(79);
     tasklock(at, "--name job -- true")
         .run()
         .expect_code(75)
@@ -293,7 +290,7 @@ fn a_pause_with_wait_returns_when_no_run_holds_the_locks(at: &Location) {
         .expect_in_stderr("\"a\" is still held by ");
     late.expect_in_stderr("\"b\" is still held by ");
     let mut pause = tasklock(at, "pause --wait 1m * 1h").start();
-    wait_until(|| pause.stdout().lines().count() == 2);
+    wait_until!(pause.stdout().lines().count() == 2);
     let [a, b] = jobs;
     a.succeed();
     assert!(pause.is_running());
@@ -311,7 +308,7 @@ fn only_resume_ends_a_pause(at: &Location) {
     let job = Job::start(tasklock(at, "--name job --ttl 6s --"));
     succeed(at, "pause job 1h");
     succeed(at, "unlock --force --yes job");
-    job.end().expect_code(79);
+    job.wait().expect_code(79);
     succeed(at, "unlock --force --yes job");
     succeed(at, "forget job");
     tasklock(at, "--name job -- true")
@@ -356,7 +353,7 @@ fn a_pause_is_shown_everywhere(at: &Location) {
 }
 
 fn a_minimum_hold_and_a_pause_do_not_end_each_other(at: &Location) {
-    let mut run = Run::new(at, "a");
+    let mut run = Client::new(at, "a");
     run.claim.min_hold = std::time::Duration::from_secs(3600);
     run.acquire();
     run.end(SUCCEEDED);

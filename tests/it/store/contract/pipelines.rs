@@ -9,11 +9,8 @@ use tasklock::model::{Release, ReleaseReason};
 use tasklock::store::Location;
 
 use super::pausing::{pause_as_ann, tasklock, waiting};
-use crate::support::job::{DONE, Job};
-use crate::support::running::Finished;
-use crate::support::scratch::Scratch;
-use crate::support::store::{Run, SUCCEEDED, TIMEOUT, first_slot};
-use crate::support::wait_until;
+use crate::support::store::{Client, SUCCEEDED, TIMEOUT, first_slot};
+use crate::support::{DONE, Finished, Job, Scratch, wait_until};
 
 promises_of_every_store! {
     the_next_step_comes_before_all_that_wait
@@ -79,7 +76,7 @@ fn a_failed_step_frees_the_lock_and_can_be_repeated(at: &Location) {
     expect_free();
     let cancelled = begin();
     cancelled.running.signal(Signal::SIGTERM);
-    cancelled.end().expect_signal(Signal::SIGTERM);
+    cancelled.wait().expect_signal(Signal::SIGTERM);
     expect_free();
     step(at, "4711", "--keep 1h --max-runtime 0.1 -- sleep 1000").expect_code(124);
     expect_free();
@@ -87,8 +84,8 @@ fn a_failed_step_frees_the_lock_and_can_be_repeated(at: &Location) {
     expect_free();
     let killed = begin();
     killed.running.signal(Signal::SIGKILL);
-    killed.end();
-    wait_until(|| tasklock(at, "status job").run().code == Some(0));
+    killed.wait();
+    wait_until!(tasklock(at, "status job").run().code == Some(0));
     expect_free();
     succeed(at, "4711", "1h");
     begin().finish().expect_code(DONE);
@@ -103,7 +100,7 @@ fn a_reservation_ends_and_is_no_crash(at: &Location) {
         .run()
         .expect_code(0);
     succeed(at, "4712", "1s");
-    wait_until(|| tasklock(at, "status job").run().code == Some(0));
+    wait_until!(tasklock(at, "status job").run().code == Some(0));
     // No other run has come.
     succeed(at, "4712", "0");
     let history = tasklock(at, "history --json job").run();
@@ -175,14 +172,14 @@ fn a_step_that_waits_comes_before_all_others(at: &Location) {
 }
 
 /// A step of pipeline 4711 that reserves the lock only if another step is waiting.
-fn parallel_step(at: &Location, who: &str) -> Run {
-    let mut run = Run::new(at, who);
+fn parallel_step(at: &Location, who: &str) -> Client {
+    let mut run = Client::new(at, who);
     run.claim.holder.step_of = Some("4711".to_owned());
     run
 }
 
 #[track_caller]
-fn expect_reservation_after(mut step: Run) {
+fn expect_reservation_after(mut step: Client) {
     step.end(SUCCEEDED);
     let slot = first_slot(step.store.admin(), "job");
     assert_eq!(slot.reserved_for.as_deref(), Some("4711"));
@@ -203,7 +200,7 @@ fn a_step_keeps_its_turn_when_another_step_stops_waiting(at: &Location) {
 }
 
 fn a_step_that_waited_behind_another_run_keeps_its_turn(at: &Location) {
-    let mut other = Run::new(at, "other");
+    let mut other = Client::new(at, "other");
     let [mut first, mut second] = ["a", "b"].map(|who| parallel_step(at, who));
     other.acquire();
     pause_as_ann(at, "job");
@@ -233,10 +230,10 @@ fn only_another_run_is_in_the_way_of_an_old_pipeline(at: &Location) {
     succeed(at, "4711", "1h");
     let hung = Job::start(tasklock(at, "--name job --step-of 4711 --"));
     tasklock(at, "unlock --force job").run().expect_code(0);
-    hung.end().expect_code(79);
+    hung.wait().expect_code(79);
     succeed(at, "4711", "1s");
     for number in 0..=HISTORY_MAX {
-        let mut run = Run::new(at, &number.to_string());
+        let mut run = Client::new(at, &number.to_string());
         run.wait_for_grant();
         run.end(SUCCEEDED);
     }
@@ -330,13 +327,13 @@ fn a_pause_stops_the_next_step_and_a_reservation_outlives_it(at: &Location) {
 }
 
 fn a_release_can_be_repeated(at: &Location) {
-    let mut run = Run::new(at, "a");
+    let mut run = Client::new(at, "a");
     run.claim.holder.step_of = Some("4711".to_owned());
     run.claim.keep = Duration::from_secs(600);
     run.acquire();
     for _ in 0..2 {
         assert_eq!(run.release(SUCCEEDED), Release::Released);
-        let reserved = Run::new(at, "b").is_refused();
+        let reserved = Client::new(at, "b").expect_skipped();
         assert_eq!(reserved.reserved_for.as_deref(), Some("4711"));
     }
 }

@@ -10,7 +10,7 @@ use tasklock::store::Location;
 
 use super::pausing::pause_as_ann;
 use crate::support::store::{
-    FAILED, FORCED, QUEUE, Run, TIMEOUT, TRY, name, wait_for_wake, wakes_within,
+    Client, FAILED, FORCED, QUEUE, TIMEOUT, TRY, name, wait_for_wake, wakes_within,
 };
 
 promises! {
@@ -36,15 +36,15 @@ promises! {
 }
 
 #[track_caller]
-fn hold(at: &Location) -> Run {
-    let mut holder = Run::new(at, "holder");
+fn hold(at: &Location) -> Client {
+    let mut holder = Client::new(at, "holder");
     holder.acquire();
     holder
 }
 
 #[track_caller]
-fn waiter(at: &Location, who: &str) -> Run {
-    let mut waiter = Run::new(at, who);
+fn waiter(at: &Location, who: &str) -> Client {
+    let mut waiter = Client::new(at, who);
     waiter.queue();
     waiter
 }
@@ -53,7 +53,7 @@ fn a_waiter_learns_who_holds_the_lock(at: &Location) {
     let holder = hold(at);
     let mut waiters = Vec::new();
     for position in 1..=3 {
-        let mut waiter = Run::new(at, "a");
+        let mut waiter = Client::new(at, "a");
         let queued = waiter.queue();
         assert!(
             queued.position.is_none_or(|it| it == position),
@@ -73,7 +73,7 @@ fn a_release_wakes_the_waiter(at: &Location) {
         holder.end(FAILED);
         wait_for_wake(&*waiter.store);
         waiter.wait_for_grant();
-        waiter.keep();
+        waiter.renew();
         holder = waiter;
     }
 }
@@ -89,7 +89,7 @@ fn a_waiter_that_left_or_crashed_is_passed_over(at: &Location) {
 }
 
 fn a_crash_of_the_holder_lets_the_waiter_in(at: &Location) {
-    let mut holder = Run::new(at, "holder");
+    let mut holder = Client::new(at, "holder");
     holder.claim.ttl = Some(Duration::from_secs(2));
     let fence = holder.acquire().fence;
     let mut waiter = waiter(at, "a");
@@ -100,18 +100,18 @@ fn a_crash_of_the_holder_lets_the_waiter_in(at: &Location) {
 fn a_waiter_gets_the_lock_of_a_killed_run_at_once(at: &Location) {
     let mut killed = hold(at);
     let mut waiter = waiter(at, "a");
-    let expire = |run: &Run| {
+    let expire = |run: &Client| {
         at.open(drop)
             .admin()
             .expire(&run.claim, 0, TIMEOUT)
             .unwrap()
     };
     expire(&waiter);
-    killed.keep();
+    killed.renew();
     expire(&killed);
     waiter.wait_for_grant();
     expire(&killed);
-    waiter.keep();
+    waiter.renew();
     assert_eq!(
         waiter.status().last_run().unwrap().outcome,
         RunOutcome::Vanished
@@ -123,8 +123,8 @@ fn a_lock_freed_by_force_goes_to_the_waiter(at: &Location) {
     let mut waiter = waiter(at, "a");
     assert_eq!(holder.unlock(FORCED).len(), 1);
     waiter.wait_for_grant();
-    waiter.keep();
-    assert!(waiter.is(&Run::new(at, "b").is_refused()));
+    waiter.renew();
+    assert!(waiter.is(&Client::new(at, "b").expect_skipped()));
 }
 
 fn twenty_waiters_get_the_lock_one_at_a_time(at: &Location) {
@@ -171,7 +171,7 @@ fn waiters_are_served_in_the_order_of_their_arrival(at: &Location) {
 
 fn waiters_keep_their_order_with_slots_and_during_a_pause(at: &Location) {
     pause_as_ann(at, "job");
-    let mut waiters = ["a", "b", "c"].map(|who| Run::new(at, who));
+    let mut waiters = ["a", "b", "c"].map(|who| Client::new(at, who));
     for waiter in &mut waiters {
         waiter.claim.slots = 3;
         waiter.queue();
@@ -194,7 +194,7 @@ fn a_suspended_waiter_delays_the_others_only_briefly(at: &Location) {
     next.store.admin().resume(&name("job"), TIMEOUT).unwrap();
 
     let skip = Skip::WaiterAhead(suspended.claim.holder.clone());
-    assert_eq!(Run::new(at, "late").ask(TRY), Acquire::Skipped(skip));
+    assert_eq!(Client::new(at, "late").request(TRY), Acquire::Skipped(skip));
     next.wait_for_grant();
 }
 
@@ -212,9 +212,9 @@ fn only_the_first_waiter_is_woken(at: &Location) {
 fn a_single_try_does_not_overtake_a_waiter(at: &Location) {
     let mut holder = hold(at);
     let mut waiter = waiter(at, "a");
-    assert!(holder.is(&Run::new(at, "b").is_refused()));
+    assert!(holder.is(&Client::new(at, "b").expect_skipped()));
     holder.end(FAILED);
-    let answer = Run::new(at, "c").ask(TRY);
+    let answer = Client::new(at, "c").request(TRY);
     assert_eq!(
         answer,
         Acquire::Skipped(Skip::WaiterAhead(waiter.claim.holder.clone()))
@@ -239,8 +239,8 @@ fn a_waiter_that_was_released_does_not_come_back(at: &Location) {
     let mut holder = hold(at);
     let mut waiter = waiter(at, "a");
     waiter.release(ReleaseReason::Skipped);
-    assert_eq!(waiter.ask(QUEUE), Acquire::Refused);
+    assert_eq!(waiter.request(QUEUE), Acquire::Refused);
     assert_eq!(holder.status().waiting, Some(0));
     holder.end(FAILED);
-    assert_eq!(waiter.ask(QUEUE), Acquire::Refused);
+    assert_eq!(waiter.request(QUEUE), Acquire::Refused);
 }

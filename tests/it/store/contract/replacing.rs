@@ -8,11 +8,8 @@ use tasklock::model::{Acquire, Refresh, ReleaseReason, Replace};
 use tasklock::store::Location;
 
 use super::pausing::{tasklock, waiting};
-use crate::support::job::Job;
-use crate::support::scratch::Scratch;
-use crate::support::site::TASKLOCK;
-use crate::support::store::{FAILED, Run, SUCCEEDED, TIMEOUT, claim};
-use crate::support::wait_until;
+use crate::support::store::{Client, FAILED, SUCCEEDED, TIMEOUT, claim};
+use crate::support::{Job, Scratch, TASKLOCK, wait_until};
 
 promises_of_every_store! {
     the_newest_run_replaces_those_that_wait
@@ -74,7 +71,7 @@ fn a_running_job_is_stopped_for_the_newest_run(at: &Location) {
     let newest = "--name job --wait 1h --replace running --reason v4 -- echo ran";
     let newest = tasklock(at, newest).start();
     let pid = newest.pid();
-    let stopped = job.end();
+    let stopped = job.wait();
     stopped
         .expect_code(79)
         .expect_in_stderr("replaced by a newer run: ");
@@ -103,7 +100,7 @@ fn no_more_runs_are_stopped_than_slots_are_needed(at: &Location) {
     newest().expect_code(0);
     let mut second = job();
     newest().expect_code(0);
-    first.end().expect_code(79);
+    first.wait().expect_code(79);
     assert!(second.running.is_running());
     second.succeed();
 }
@@ -114,7 +111,7 @@ fn ten_deployments_end_with_the_newest_one(at: &Location) {
         let run = tasklock(at, "--name job --ttl 6s --wait 1h --replace running");
         let script = format!("echo started; [ {number} = 10 ] || sleep 1000");
         let run = run.sh(&script).start();
-        wait_until(|| !run.stdout().is_empty() || !run.stderr().is_empty());
+        wait_until!(!run.stdout().is_empty() || !run.stderr().is_empty());
         runs.push(run);
     }
     let newest = runs.pop().unwrap().wait();
@@ -142,7 +139,7 @@ fn a_paused_job_is_not_stopped_for_a_run_that_cannot_start(at: &Location) {
             .contains("\"stop_requested_by\":null")
     );
     tasklock(at, "resume job").run().expect_code(0);
-    job.end().expect_code(79);
+    job.wait().expect_code(79);
     newest.wait().expect_code(0);
 }
 
@@ -162,7 +159,7 @@ fn a_nested_run_without_the_chain_replaces_no_waiter(at: &Location) {
         \"$0\" --name job --wait 1h --replace waiting -- true; echo $?";
     let outer = tasklock(at, "--name job").sh(script).arg(TASKLOCK);
     let outer = outer.arg(gate.path()).start();
-    wait_until(|| outer.stdout() == "started\n");
+    wait_until!(outer.stdout() == "started\n");
 
     let waiter = waiting(at, "--name job --wait 1h -- echo ran");
     gate.open();
@@ -179,7 +176,7 @@ fn only_a_run_that_waits_can_replace_others(at: &Location) {
 }
 
 fn a_run_hears_which_one_replaces_it_even_if_another_one_follows(at: &Location) {
-    let mut run = Run::new(at, "a");
+    let mut run = Client::new(at, "a");
     run.acquire();
     let (name, slots) = (run.claim.name.clone(), run.status().slots);
     let replace = &|who| {
@@ -206,7 +203,7 @@ fn a_run_hears_which_one_replaces_it_even_if_another_one_follows(at: &Location) 
 fn a_run_that_would_give_up_displaces_nobody(at: &Location) {
     for (holder, pause) in [("--min-hold 1h", None), ("", Some("pause job 2h"))] {
         let job = Job::start(tasklock(at, &format!("--name job {holder} --")));
-        let mut older = Run::new(at, "older");
+        let mut older = Client::new(at, "older");
         older.queue();
         if let Some(pause) = pause {
             tasklock(at, pause).run().expect_code(0);
@@ -229,25 +226,25 @@ fn a_holder_is_stopped_once_its_minimum_hold_is_over(at: &Location) {
     let newer = tasklock(at, "--name job --wait 1h --replace running -- true");
 
     newer.run().expect_code(0);
-    job.end().expect_code(79);
+    job.wait().expect_code(79);
 }
 
 fn a_run_whose_request_is_late_displaces_no_newer_run(at: &Location) {
     let late_run = || {
-        let mut run = Run::new(at, "late");
+        let mut run = Client::new(at, "late");
         run.claim.replace = Some(Replace::Running);
         let reply = run.apply(Duration::from_mins(1));
         assert!(matches!(reply, Acquire::Queued(_)), "{reply:?}");
     };
-    let mut holder = Run::new(at, "holder");
+    let mut holder = Client::new(at, "holder");
     holder.claim.holder.step_of = Some("newer".to_owned());
     holder.claim.keep = Duration::from_hours(1);
     holder.acquire();
-    let mut waiter = Run::new(at, "waiter");
+    let mut waiter = Client::new(at, "waiter");
     waiter.queue();
 
     late_run();
-    holder.keep();
+    holder.renew();
     holder.end(SUCCEEDED);
     late_run();
 
@@ -283,7 +280,7 @@ fn only_replace_running_cuts_into_the_pipeline_that_has_the_lock(at: &Location) 
         if what == "waiting" {
             job.succeed();
         } else {
-            job.end().expect_code(79);
+            job.wait().expect_code(79);
         }
         parallel.wait().expect_code(code);
         newer.wait().expect_code(0);
@@ -296,7 +293,7 @@ fn a_replaced_run_leaves_its_attempt_to_the_newer_run(at: &Location) {
 
     for _ in 0..3 {
         let newer = Job::start(tasklock(at, hourly));
-        job.end().expect_code(79);
+        job.wait().expect_code(79);
         job = newer;
     }
 
@@ -304,13 +301,13 @@ fn a_replaced_run_leaves_its_attempt_to_the_newer_run(at: &Location) {
 }
 
 fn a_run_that_belongs_to_a_holder_displaces_no_waiter(at: &Location) {
-    let mut first_step = Run::new(at, "step");
+    let mut first_step = Client::new(at, "step");
     first_step.claim.holder.step_of = Some("older".to_owned());
     first_step.claim.keep = Duration::from_hours(1);
     first_step.acquire();
     let newer = waiting(at, "--name job --wait 1h -- true");
 
-    let mut nested = Run::new(at, "nested");
+    let mut nested = Client::new(at, "nested");
     nested.claim.slots = 2;
     nested.claim.replace = Some(Replace::Running);
     nested.claim.ancestors = vec![first_step.claim.holder.id.clone()];
@@ -327,11 +324,11 @@ fn a_run_looks_again_as_soon_as_a_minimum_hold_expires(at: &Location) {
     const MIN_HOLD: Duration = Duration::from_millis(900);
 
     // On a busy machine, the minimum hold may be over before the newer run has looked.
-    wait_until(|| {
-        let mut holder = Run::new(at, "holder");
+    wait_until!({
+        let mut holder = Client::new(at, "holder");
         holder.claim.min_hold = MIN_HOLD;
         holder.wait_for_grant();
-        let mut newer = Run::new(at, "newer");
+        let mut newer = Client::new(at, "newer");
         newer.claim.replace = Some(Replace::Waiting);
 
         let reply = newer.apply(Duration::ZERO);
@@ -345,26 +342,26 @@ fn a_run_looks_again_as_soon_as_a_minimum_hold_expires(at: &Location) {
 
 fn no_holder_is_stopped_while_another_keeps_the_run_out(at: &Location) {
     let reader = |who| {
-        let mut run = Run::new(at, who);
+        let mut run = Client::new(at, who);
         run.claim.slots = 2;
         run.acquire();
         run
     };
     let [mut other, own] = ["other", "own"].map(reader);
-    let mut writer = Run::new(at, "writer");
+    let mut writer = Client::new(at, "writer");
     writer.claim.token = own.claim.token.clone();
     writer.claim.replace = Some(Replace::Running);
     thread::sleep(Duration::from_millis(50));
 
     assert!(matches!(writer.apply(Duration::ZERO), Acquire::Queued(_)));
 
-    other.keep();
+    other.renew();
     let status = other.status();
     assert!(status.held().all(|slot| slot.stop_requested_by.is_none()));
 }
 
 fn a_later_step_is_as_old_as_its_pipeline(at: &Location) {
-    let mut first_step = Run::new(at, "first");
+    let mut first_step = Client::new(at, "first");
     first_step.claim.holder.step_of = Some("older".to_owned());
     first_step.acquire();
     let newer = waiting(at, "--name job --wait 30s --replace running -- true");

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tasklock::model::{Acquire, Detail, EndReservation, ReleaseReason, Replace, Skip};
 use tasklock::store::Location;
 
-use crate::support::store::{FAILED, FORCED, Run, SUCCEEDED, TIMEOUT, TRY, first_slot, name};
+use crate::support::store::{Client, FAILED, FORCED, SUCCEEDED, TIMEOUT, TRY, first_slot, name};
 use crate::support::wait_until;
 
 promises_of_every_store! {
@@ -28,15 +28,15 @@ const HOUR: Duration = Duration::from_hours(1);
 /// The `--keep` of a pipeline's last step.
 const LAST: Duration = Duration::ZERO;
 
-fn step(at: &Location, pipeline: &str, keep: Duration) -> Run {
-    let mut run = Run::new(at, pipeline);
+fn step(at: &Location, pipeline: &str, keep: Duration) -> Client {
+    let mut run = Client::new(at, pipeline);
     run.claim.holder.step_of = Some(pipeline.to_owned());
     run.claim.keep = keep;
     run
 }
 
 #[track_caller]
-fn finish(mut run: Run, how: ReleaseReason) {
+fn finish(mut run: Client, how: ReleaseReason) {
     run.acquire();
     run.end(how);
 }
@@ -50,7 +50,7 @@ fn end_reservation(at: &Location, pipeline: &str) -> EndReservation {
 }
 
 fn last_success(at: &Location) -> Option<u64> {
-    Run::new(at, "observer").status().last_success
+    Client::new(at, "observer").status().last_success
 }
 
 fn a_refused_step_replaces_no_waiter(at: &Location) {
@@ -60,7 +60,7 @@ fn a_refused_step_replaces_no_waiter(at: &Location) {
     holder.acquire();
     newest.queue();
     let last_start = holder.status().now;
-    wait_until(|| holder.status().now > last_start);
+    wait_until!(holder.status().now > last_start);
 
     let mut retried = step(at, "old", HOUR);
     retried.claim.replace = Some(Replace::Waiting);
@@ -105,7 +105,7 @@ fn only_the_last_step_is_a_success(at: &Location) {
     finish(nightly("1", LAST), SUCCEEDED);
     assert!(last_success(at).is_some());
     assert_eq!(
-        nightly("2", HOUR).ask(TRY),
+        nightly("2", HOUR).request(TRY),
         Acquire::Skipped(Skip::DoneInPeriod)
     );
 }
@@ -123,7 +123,10 @@ fn a_period_is_done_once_the_pipeline_of_its_step_has_finished(at: &Location) {
     }
     finish(step(at, "1", LAST), SUCCEEDED);
 
-    assert_eq!(hourly("2").ask(TRY), Acquire::Skipped(Skip::DoneInPeriod));
+    assert_eq!(
+        hourly("2").request(TRY),
+        Acquire::Skipped(Skip::DoneInPeriod)
+    );
 }
 
 fn a_step_that_is_done_extends_or_ends_the_reservation(at: &Location) {
@@ -132,8 +135,8 @@ fn a_step_that_is_done_extends_or_ends_the_reservation(at: &Location) {
         run.claim.once_key = Some("v1".to_owned());
         run
     };
-    let skip = |mut run: Run| {
-        assert_eq!(run.ask(TRY), Acquire::Skipped(Skip::DoneForKey));
+    let skip = |mut run: Client| {
+        assert_eq!(run.request(TRY), Acquire::Skipped(Skip::DoneForKey));
         first_slot(run.store.admin(), "job")
     };
     finish(migration("1", HOUR), SUCCEEDED);
@@ -153,7 +156,7 @@ fn a_step_that_is_done_extends_or_ends_the_reservation(at: &Location) {
 }
 
 fn a_waiting_step_goes_first_however_the_step_before_it_ends(at: &Location) {
-    let endings: [fn(Run); 3] = [
+    let endings: [fn(Client); 3] = [
         |mut run| {
             run.store.admin().expire(&run.claim, 0, TIMEOUT).unwrap();
             // Closing the lock file would be enough, if other tests didn't fork in the meantime.
@@ -167,9 +170,9 @@ fn a_waiting_step_goes_first_however_the_step_before_it_ends(at: &Location) {
 
     for (number, end) in endings.into_iter().enumerate() {
         let pipeline = number.to_string();
-        let mut blocker = Run::new(at, "blocker");
+        let mut blocker = Client::new(at, "blocker");
         let mut first = step(at, &pipeline, LAST);
-        let mut other = Run::new(at, "other");
+        let mut other = Client::new(at, "other");
         let mut early = step(at, &pipeline, LAST);
         let mut late = step(at, &pipeline, LAST);
 
@@ -204,7 +207,7 @@ fn only_its_own_pipeline_can_end_a_reservation(at: &Location) {
     assert_eq!(end_reservation(at, "2"), EndReservation::NotReserved);
     running.end(SUCCEEDED);
 
-    let mut waiter = Run::new(at, "waiter");
+    let mut waiter = Client::new(at, "waiter");
     assert_eq!(end_reservation(at, "2"), EndReservation::NotReserved);
     waiter.queue();
 
@@ -222,7 +225,7 @@ fn a_cancelled_pipeline_cannot_continue_after_another_run(at: &Location) {
     }
     finish(step(at, "2", LAST), SUCCEEDED);
 
-    let reply = step(at, "1", HOUR).ask(TRY);
+    let reply = step(at, "1", HOUR).request(TRY);
     assert!(
         matches!(reply, Acquire::Skipped(Skip::Overtaken(_))),
         "{reply:?}"
@@ -241,8 +244,8 @@ fn a_finished_pipeline_can_be_rolled_back_to_again_and_again(at: &Location) {
 
 fn a_skip_names_the_pipeline_that_the_lock_is_reserved_for(at: &Location) {
     finish(step(at, "4711", HOUR), SUCCEEDED);
-    let mut skipped = Run::new(at, "cron");
-    skipped.is_refused();
+    let mut skipped = Client::new(at, "cron");
+    skipped.expect_skipped();
 
     let admin = skipped.store.admin();
     let status = admin
@@ -288,7 +291,7 @@ fn an_unused_grant_gives_the_reservation_back(at: &Location) {
     second.acquire();
     second.release(tasklock::model::ReleaseReason::Cancelled);
 
-    let reservation = step(at, "2", LAST).is_refused();
+    let reservation = step(at, "2", LAST).expect_skipped();
     assert_eq!(reservation.reserved_for.as_deref(), Some("1"));
     assert_eq!(reservation.ends, reserved_until);
     step(at, "1", LAST).acquire();
@@ -297,7 +300,7 @@ fn an_unused_grant_gives_the_reservation_back(at: &Location) {
 fn the_next_step_waits_for_a_run_that_was_nested_in_the_previous_step(at: &Location) {
     let mut first = step(at, "1", HOUR);
     first.acquire();
-    let mut nested = Run::new(at, "nested");
+    let mut nested = Client::new(at, "nested");
     nested.claim.slots = 2;
     nested.claim.min_hold = HOUR;
     nested.claim.ancestors = vec![first.claim.holder.id.clone()];

@@ -6,7 +6,7 @@ use tasklock::model::limits::SOURCES_MAX;
 use tasklock::model::{Acquire, Detail, Refusal, Replace, Skip};
 use tasklock::store::Location;
 
-use crate::support::store::{FAILED, QUEUE, Run, SUCCEEDED, TIMEOUT, TRY, name};
+use crate::support::store::{Client, FAILED, QUEUE, SUCCEEDED, TIMEOUT, TRY, name};
 use crate::support::wait_until;
 
 promises_of_every_store! {
@@ -25,19 +25,19 @@ promises_of_redis! {
 }
 
 /// A run with this `--sequence`, which is also its name.
-fn build(at: &Location, sequence: &str) -> Run {
-    let mut run = Run::new(at, sequence);
+fn build(at: &Location, sequence: &str) -> Client {
+    let mut run = Client::new(at, sequence);
     run.claim.sequence = Some(sequence.parse().unwrap());
     run
 }
 
-fn replacing_build(at: &Location, sequence: &str) -> Run {
+fn replacing_build(at: &Location, sequence: &str) -> Client {
     let mut run = build(at, sequence);
     run.claim.replace = Some(Replace::Running);
     run
 }
 
-fn deploy(mut run: Run) {
+fn deploy(mut run: Client) {
     run.wait_for_grant();
     run.end(SUCCEEDED);
 }
@@ -57,13 +57,13 @@ fn only_a_lower_number_of_the_same_source_is_outdated(at: &Location) {
     failing.acquire();
     failing.end(FAILED);
 
-    deploy(Run::new(at, "no sequence"));
+    deploy(Client::new(at, "no sequence"));
     for sequence in [highest, "blog:1", "0"] {
         deploy(build(at, sequence));
     }
 
     let mut late = build(at, "shop:99999999999998");
-    expect_outdated(late.ask(TRY), highest);
+    expect_outdated(late.request(TRY), highest);
 
     let admin = late.store.admin();
     let status = admin.status(&name("job"), Detail::Full, TIMEOUT).unwrap();
@@ -92,24 +92,24 @@ fn a_waiter_gives_up_once_it_is_outdated(at: &Location) {
     holder.end(SUCCEEDED);
     newer.wait_for_grant();
 
-    expect_outdated(older.ask(QUEUE), "101");
+    expect_outdated(older.request(QUEUE), "101");
 }
 
 fn an_outdated_run_replaces_nobody(at: &Location) {
     let mut holder = build(at, "101");
-    let mut waiter = Run::new(at, "waiter");
+    let mut waiter = Client::new(at, "waiter");
     holder.acquire();
     waiter.queue();
 
     let mut late = replacing_build(at, "100");
     expect_outdated(late.apply(Duration::ZERO), "101");
 
-    holder.keep();
+    holder.renew();
     waiter.queue();
 }
 
 fn a_run_does_not_replace_a_waiter_with_a_higher_number(at: &Location) {
-    let mut holder = Run::new(at, "holder");
+    let mut holder = Client::new(at, "holder");
     let [mut higher, mut equal, mut other_source] =
         ["a:101", "a:100", "b:500"].map(|sequence| build(at, sequence));
     holder.acquire();
@@ -121,22 +121,22 @@ fn a_run_does_not_replace_a_waiter_with_a_higher_number(at: &Location) {
     late.claim.replace = Some(Replace::Waiting);
 
     // A run replaces only waiters that are certainly older, which takes a prompt reply.
-    wait_until(|| {
+    wait_until!({
         late.apply(Duration::ZERO);
-        !matches!(other_source.ask(QUEUE), Acquire::Queued(_))
+        !matches!(other_source.request(QUEUE), Acquire::Queued(_))
     });
 
     higher.queue();
     let skip = Skip::Replaced(late.claim.holder.clone());
-    assert_eq!(equal.ask(QUEUE), Acquire::Skipped(skip));
+    assert_eq!(equal.request(QUEUE), Acquire::Skipped(skip));
 }
 
 fn the_most_recent_sources_are_kept_until_the_lock_is_forgotten(at: &Location) {
-    let mut observer = Run::new(at, "observer");
+    let mut observer = Client::new(at, "observer");
     for source in ["reused", "oldest", "reused"] {
         deploy(build(at, &format!("{source}:5")));
         let deployed_at = observer.status().now;
-        wait_until(|| observer.status().now > deployed_at);
+        wait_until!(observer.status().now > deployed_at);
     }
     for source in 1..SOURCES_MAX {
         deploy(build(at, &format!("{source}:5")));
@@ -145,7 +145,7 @@ fn the_most_recent_sources_are_kept_until_the_lock_is_forgotten(at: &Location) {
     let sources = observer.status().sequences;
     assert_eq!(sources.len(), SOURCES_MAX);
     assert!(sources.iter().all(|granted| granted.source != "oldest"));
-    expect_outdated(build(at, "reused:4").ask(TRY), "reused:5");
+    expect_outdated(build(at, "reused:4").request(TRY), "reused:5");
 
     observer
         .store
@@ -155,7 +155,7 @@ fn the_most_recent_sources_are_kept_until_the_lock_is_forgotten(at: &Location) {
     deploy(build(at, "reused:4"));
 }
 
-fn with_key(mut run: Run, key: &str) -> Run {
+fn with_key(mut run: Client, key: &str) -> Client {
     run.claim.once_key = Some(key.to_owned());
     run
 }
@@ -165,9 +165,9 @@ const DONE: Acquire = Acquire::Skipped(Skip::DoneForKey);
 fn a_build_that_is_already_deployed_outdates_older_builds(at: &Location) {
     deploy(with_key(build(at, "99"), "good"));
 
-    assert_eq!(with_key(build(at, "101"), "good").ask(TRY), DONE);
+    assert_eq!(with_key(build(at, "101"), "good").request(TRY), DONE);
 
-    expect_outdated(with_key(build(at, "100"), "broken").ask(TRY), "101");
+    expect_outdated(with_key(build(at, "100"), "broken").request(TRY), "101");
 }
 
 fn a_skipped_build_does_not_strand_a_deployment_that_is_under_way(at: &Location) {
@@ -177,7 +177,7 @@ fn a_skipped_build_does_not_strand_a_deployment_that_is_under_way(at: &Location)
         run.claim.keep = keep;
         run
     };
-    let skip_newer_build = || assert_eq!(with_key(build(at, "101"), "good").ask(TRY), DONE);
+    let skip_newer_build = || assert_eq!(with_key(build(at, "101"), "good").request(TRY), DONE);
     deploy(with_key(build(at, "99"), "good"));
 
     let mut first = step(Duration::from_hours(1));
@@ -190,25 +190,25 @@ fn a_skipped_build_does_not_strand_a_deployment_that_is_under_way(at: &Location)
 }
 
 fn a_deployment_with_another_key_makes_the_remembered_key_due_again(at: &Location) {
-    let mut replacing = Run::new(at, "replacing");
+    let mut replacing = Client::new(at, "replacing");
     replacing.claim.replace = Some(Replace::Waiting);
 
     for (run, is_deployment) in [
         (build(at, "1"), true),
         (replacing, true),
-        (Run::new(at, "ordinary"), false),
+        (Client::new(at, "ordinary"), false),
     ] {
-        let revert = || with_key(Run::new(at, "revert"), "good");
-        deploy(with_key(Run::new(at, "earlier"), "earlier"));
+        let revert = || with_key(Client::new(at, "revert"), "good");
+        deploy(with_key(Client::new(at, "earlier"), "earlier"));
         deploy(revert());
 
         let mut broken = with_key(run, "broken");
         broken.acquire();
-        assert_eq!(revert().ask(TRY) != DONE, is_deployment);
+        assert_eq!(revert().request(TRY) != DONE, is_deployment);
 
         broken.end(FAILED);
         let mut revert = revert();
-        assert_eq!(revert.ask(TRY) != DONE, is_deployment);
+        assert_eq!(revert.request(TRY) != DONE, is_deployment);
         revert.release(FAILED);
     }
 }
@@ -222,8 +222,8 @@ fn a_token_that_acquires_again_is_checked_and_recorded(at: &Location) {
         run
     };
 
-    expect_outdated(again("3").ask(TRY), "5");
+    expect_outdated(again("3").request(TRY), "5");
     assert_eq!(again("9").acquire().fence, fence);
 
-    expect_outdated(build(at, "7").ask(TRY), "9");
+    expect_outdated(build(at, "7").request(TRY), "9");
 }

@@ -6,12 +6,8 @@ use tasklock::model::{Acquire, Fence, Skip};
 use tasklock::store::Location;
 
 use super::pausing::{at_store, tasklock, waiting};
-use crate::support::job::Job;
-use crate::support::scratch::Scratch;
-use crate::support::site::TASKLOCK;
-use crate::support::store::{FAILED, Run, SUCCEEDED, TRY};
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::store::{Client, FAILED, SUCCEEDED, TRY};
+use crate::support::{Cmd, Job, Scratch, TASKLOCK, wait_until};
 
 promises_of_every_store! {
     the_lowest_free_slot_is_taken
@@ -31,8 +27,8 @@ promises_of_every_store! {
     a_repeated_request_just_after_runs_in_several_slots_is_granted_again
 }
 
-fn one_of(slots: u32, at: &Location, who: &str) -> Run {
-    let mut run = Run::new(at, who);
+fn one_of(slots: u32, at: &Location, who: &str) -> Client {
+    let mut run = Client::new(at, who);
     run.claim.slots = slots;
     run
 }
@@ -40,20 +36,20 @@ fn one_of(slots: u32, at: &Location, who: &str) -> Run {
 fn the_lowest_free_slot_is_taken(at: &Location) {
     let mut runs = ["a", "b", "c"].map(|who| one_of(3, at, who));
     assert_eq!(runs.each_mut().map(|run| run.acquire().slot), [0, 1, 2]);
-    let held = one_of(3, at, "late").is_refused();
+    let held = one_of(3, at, "late").expect_skipped();
     assert!(runs.iter().any(|run| run.is(&held)));
     for slot in [2, 0] {
         runs[slot].end(FAILED);
     }
     let mut next = ["d", "e"].map(|who| one_of(3, at, who));
     assert_eq!(next.each_mut().map(|run| run.acquire().slot), [0, 2]);
-    one_of(3, at, "late").is_refused();
+    one_of(3, at, "late").expect_skipped();
 }
 
 fn each_slot_is_refreshed_and_released_by_itself(at: &Location) {
     let mut runs = ["a", "b"].map(|who| one_of(2, at, who));
-    let grants = runs.each_mut().map(Run::acquire);
-    runs.iter_mut().for_each(Run::keep);
+    let grants = runs.each_mut().map(Client::acquire);
+    runs.iter_mut().for_each(Client::renew);
     let status = runs[0].status();
     assert_eq!((status.limit, status.is_free()), (2, false));
     for (held, (run, grant)) in status.held().zip(runs.iter().zip(&grants)) {
@@ -64,7 +60,7 @@ fn each_slot_is_refreshed_and_released_by_itself(at: &Location) {
     low.end(FAILED);
     // The lower slot is free now, and still this run has the higher one.
     assert_eq!(high.acquire(), grants[1]);
-    high.keep();
+    high.renew();
     let status = low.status();
     assert!(status.is_free());
     assert_eq!(status.held().map(|held| held.slot).collect::<Vec<_>>(), [1]);
@@ -76,7 +72,7 @@ fn a_skip_is_recorded_at_the_run_that_caused_it(at: &Location) {
     low.acquire();
     high.acquire();
     low.end(FAILED);
-    Run::new(at, "alone").is_refused();
+    Client::new(at, "alone").expect_skipped();
     high.end(FAILED);
     let blocked: Vec<_> = high
         .history()
@@ -101,7 +97,7 @@ fn a_run_uses_only_the_slots_below_its_own_number(at: &Location) {
     let mut runs = [2, 3, 4].map(|slots| one_of(slots, at, "a"));
     assert_eq!(runs.each_mut().map(|run| run.acquire().slot), [0, 1, 2]);
     runs[2].end(FAILED);
-    one_of(2, at, "c").is_refused();
+    one_of(2, at, "c").expect_skipped();
     one_of(3, at, "d").acquire();
 }
 
@@ -109,18 +105,18 @@ fn a_run_without_slots_holds_the_lock_alone(at: &Location) {
     let alone = |who| one_of(1, at, who);
     let mut writer = alone("writer");
     writer.acquire();
-    assert!(writer.is(&one_of(3, at, "reader").is_refused()));
+    assert!(writer.is(&one_of(3, at, "reader").expect_skipped()));
     let mut nested = one_of(3, at, "nested");
     nested.claim.ancestors = vec![writer.claim.holder.id.clone()];
     assert_eq!(nested.acquire().slot, 1);
-    one_of(3, at, "reader").is_refused();
+    one_of(3, at, "reader").expect_skipped();
     nested.end(SUCCEEDED);
     writer.end(SUCCEEDED);
 
     let mut readers = ["a", "b", "c"].map(|who| one_of(3, at, who));
     readers.iter_mut().for_each(|run| _ = run.acquire());
     for reader in &mut readers {
-        alone("writer").is_refused();
+        alone("writer").expect_skipped();
         reader.end(SUCCEEDED);
     }
     alone("writer").acquire();
@@ -132,9 +128,9 @@ fn a_writer_does_not_starve(at: &Location) {
     let mut writer = one_of(1, at, "writer");
     writer.queue();
     readers[0].end(SUCCEEDED);
-    wait_until(|| {
+    wait_until!({
         writer.queue();
-        let reply = one_of(3, at, "late").ask(TRY);
+        let reply = one_of(3, at, "late").request(TRY);
         matches!(reply, Acquire::Skipped(Skip::WaiterAhead(next)) if next == writer.claim.holder)
     });
     readers[1].end(SUCCEEDED);
@@ -146,7 +142,7 @@ fn a_run_that_is_nested_in_a_reader_sees_that_it_would_wait_forever(at: &Locatio
     readers.iter_mut().for_each(|run| _ = run.acquire());
     let mut nested = one_of(1, at, "nested");
     nested.claim.ancestors = vec![readers[1].claim.holder.id.clone()];
-    assert!(readers[1].is(&nested.is_refused()));
+    assert!(readers[1].is(&nested.expect_skipped()));
 }
 
 fn waiters_share_the_slots_that_become_free(at: &Location) {
@@ -167,7 +163,7 @@ fn waiters_share_the_slots_that_become_free(at: &Location) {
 fn the_slot_of_a_crashed_holder_is_taken_again(at: &Location) {
     let mut runs = ["a", "b"].map(|who| one_of(2, at, who));
     runs[1].claim.ttl = Some(Duration::from_millis(40));
-    let [_low, crashed] = runs.each_mut().map(Run::acquire);
+    let [_low, crashed] = runs.each_mut().map(Client::acquire);
     let [_low_holder, holder] = runs;
     drop(holder);
     match one_of(2, at, "c").wait() {
@@ -182,7 +178,7 @@ fn a_repeated_request_just_after_runs_in_several_slots_is_granted_again(at: &Loc
     let mut runs = ["a", "b"].map(|who| one_of(2, at, who));
     runs.iter_mut().for_each(|run| drop(run.acquire()));
     runs.iter_mut().for_each(|run| run.end(SUCCEEDED));
-    let mut next = Run::new(at, "c");
+    let mut next = Client::new(at, "c");
     assert_eq!(next.acquire(), next.acquire());
 }
 
@@ -194,7 +190,7 @@ fn a_run_without_slots_waits_for_slots_that_the_last_run_could_not_use(at: &Loca
     assert_eq!(last.acquire().slot, 0);
     last.end(FAILED);
     runs[1].end(FAILED);
-    let held = Run::new(at, "c").is_refused();
+    let held = Client::new(at, "c").expect_skipped();
     assert!(runs[2].is(&held));
 }
 
@@ -212,9 +208,9 @@ fn a_nested_reader_goes_before_a_waiting_writer_however_it_is_nested(at: &Locati
         ] {
             let files = Scratch::new();
             let mut gate = files.gate("gate");
-            let outer = Tasklock::instead("/bin/sh").args(["-c", &script, TASKLOCK]);
+            let outer = Cmd::new("/bin/sh").args(["-c", &script, TASKLOCK]);
             let outer = at_store(outer.arg(gate.path()), at).start();
-            wait_until(|| outer.stdout() == "started\n");
+            wait_until!(outer.stdout() == "started\n");
             let writer = waiting(at, "--name job --wait 1h -- true");
 
             gate.open();
@@ -241,7 +237,7 @@ fn stop_stops_one_slot_or_says_that_it_stops_all(at: &Location) {
     status.expect_in_stdout("\n  slot 1: held by ");
 
     let one = tasklock(at, "stop job --slot 1").run();
-    second.end().expect_code(79);
+    second.wait().expect_code(79);
     one.expect_exact_stdout("job: slot 1 was released; 2 of 3 slots are held\n");
     let again = tasklock(at, "stop job --slot 1").run();
     again.expect_exact_stdout("job: slot 1 is not held; 2 of 3 slots are held\n");
@@ -250,6 +246,6 @@ fn stop_stops_one_slot_or_says_that_it_stops_all(at: &Location) {
     let all = tasklock(at, "stop job").run();
     all.expect_in_stderr("stopping all 2 holders of \"job\" (--slot N stops only one)");
     for job in [first, third] {
-        job.end().expect_code(79);
+        job.wait().expect_code(79);
     }
 }

@@ -3,7 +3,7 @@
 use tasklock::model::{Holder, Loss, Refresh, Release};
 use tasklock::store::Location;
 
-use crate::support::store::{ASKED, FAILED, FORCED, Run, TTL, wait_for_wake};
+use crate::support::store::{ASKED, Client, FAILED, FORCED, TTL, wait_for_wake};
 
 promises! {
     [local redis redis_cluster]
@@ -19,7 +19,7 @@ promises_of_redis! {
 }
 
 fn a_holder_that_is_asked_to_stop_keeps_the_lock_until_it_releases_it(at: &Location) {
-    let (mut run, mut next) = (Run::new(at, "a"), Run::new(at, "b"));
+    let (mut run, mut next) = (Client::new(at, "a"), Client::new(at, "b"));
     run.acquire();
     let asked = next.unlock(ASKED);
     assert!(asked.len() == 1 && run.is(&asked[0]));
@@ -31,22 +31,25 @@ fn a_holder_that_is_asked_to_stop_keeps_the_lock_until_it_releases_it(at: &Locat
             Refresh::StopRequested(Holder::user("root@adm".to_owned()))
         );
         // Until the command has ended.
-        let left = next.is_refused().lease_left();
+        let left = next.expect_skipped().lease_left();
         assert!(left.is_none_or(|left| left > ttl * 2 / 3), "{left:?}");
         assert_eq!(
-            next.is_refused().stop_requested_by.as_deref(),
+            next.expect_skipped().stop_requested_by.as_deref(),
             Some("root@adm")
         );
     }
     run.end(FAILED);
     // The request was not meant for the next holder.
     next.acquire();
-    next.keep();
-    assert_eq!(Run::new(at, "c").is_refused().stop_requested_by, None);
+    next.renew();
+    assert_eq!(
+        Client::new(at, "c").expect_skipped().stop_requested_by,
+        None
+    );
 }
 
 fn a_holder_is_woken_when_it_has_to_stop(at: &Location) {
-    let [mut first, mut run, mut admin] = ["a", "b", "c"].map(|who| Run::new(at, who));
+    let [mut first, mut run, mut admin] = ["a", "b", "c"].map(|who| Client::new(at, who));
     for has_waited in [true, false] {
         if has_waited {
             // It hears before its first refresh, as it did in the queue.
@@ -55,9 +58,9 @@ fn a_holder_is_woken_when_it_has_to_stop(at: &Location) {
             first.end(FAILED);
             run.wait_for_grant();
         } else {
-            run = Run::new(at, "b");
+            run = Client::new(at, "b");
             run.acquire();
-            run.keep();
+            run.renew();
         }
         admin.unlock(ASKED);
         wait_for_wake(&*run.store);
@@ -65,17 +68,17 @@ fn a_holder_is_woken_when_it_has_to_stop(at: &Location) {
         admin.unlock(FORCED);
         wait_for_wake(&*run.store);
         assert_eq!(run.refresh(), Refresh::Lost(Loss::Freed));
-        first = Run::new(at, "a");
+        first = Client::new(at, "a");
     }
 }
 
 fn every_holder_is_asked_to_stop(at: &Location) {
-    let mut runs = ["a", "b"].map(|who| Run::new(at, who));
+    let mut runs = ["a", "b"].map(|who| Client::new(at, who));
     for run in &mut runs {
         run.claim.slots = 2;
         run.acquire();
     }
-    let asked = Run::new(at, "c").unlock(ASKED);
+    let asked = Client::new(at, "c").unlock(ASKED);
     assert_eq!(asked.len(), 2);
     for (run, asked) in runs.iter_mut().zip(&asked) {
         assert!(run.is(asked));
@@ -85,7 +88,7 @@ fn every_holder_is_asked_to_stop(at: &Location) {
 }
 
 fn a_lock_freed_by_force_is_lost_to_its_holder(at: &Location) {
-    let (mut run, mut next) = (Run::new(at, "a"), Run::new(at, "b"));
+    let (mut run, mut next) = (Client::new(at, "a"), Client::new(at, "b"));
     let first = run.acquire();
     let freed = next.unlock(FORCED);
     assert!(freed.len() == 1 && run.is(&freed[0]));
@@ -102,20 +105,20 @@ fn a_lock_freed_by_force_is_lost_to_its_holder(at: &Location) {
         Release::Lost(Loss::TakenOver(held)) => assert!(next.is(&held)),
         other => panic!("{other:?}"),
     }
-    next.keep();
+    next.renew();
 }
 
 fn every_slot_is_freed_by_force(at: &Location) {
-    let mut runs = ["a", "b"].map(|who| Run::new(at, who));
+    let mut runs = ["a", "b"].map(|who| Client::new(at, who));
     let fences = runs.each_mut().map(|run| {
         run.claim.slots = 3;
         run.acquire().fence
     });
-    assert_eq!(Run::new(at, "c").unlock(FORCED).len(), 2);
+    assert_eq!(Client::new(at, "c").unlock(FORCED).len(), 2);
     for run in &mut runs {
         assert_eq!(run.refresh(), Refresh::Lost(Loss::Freed));
     }
-    let mut next = ["d", "e"].map(|who| Run::new(at, who));
+    let mut next = ["d", "e"].map(|who| Client::new(at, who));
     for (slot, (next, fence)) in next.iter_mut().zip(fences).enumerate() {
         next.claim.slots = 3;
         let grant = next.acquire();
@@ -124,12 +127,12 @@ fn every_slot_is_freed_by_force(at: &Location) {
 }
 
 fn there_is_nothing_to_unlock_on_a_free_lock(at: &Location) {
-    let mut run = Run::new(at, "a");
+    let mut run = Client::new(at, "a");
     for how in [ASKED, FORCED] {
         assert_eq!(run.unlock(how), []);
     }
     run.acquire();
-    run.keep();
+    run.renew();
     run.end(FAILED);
     assert_eq!(run.unlock(FORCED), []);
 }

@@ -8,17 +8,14 @@ use nix::sys::signal::Signal;
 use crate::run::wait_for_refresh;
 use crate::store::redis::at;
 use crate::store::sentinel::{pair, promote};
-use crate::support::job::{DONE, Job};
 use crate::support::name_server::{Host, NameServer};
 use crate::support::process::{guard_of, parent, send, wait_for_end};
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::scratch::Scratch;
 use crate::support::sentinel::wait_for_copy;
-use crate::support::store::Run;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::store::Client;
+use crate::support::{Cmd, DONE, Job, Scratch, wait_until};
 
 /// A master and its replica, at two addresses with the same port.
 struct Servers {
@@ -29,7 +26,7 @@ struct Servers {
 }
 
 /// A host with a name server of its own, which at first points to the old server.
-struct Client {
+struct ResolvingHost {
     name_server: NameServer,
     host: Host,
     url: String,
@@ -47,10 +44,10 @@ impl Servers {
         }
     }
 
-    fn client(&self) -> Client {
+    fn client(&self) -> ResolvingHost {
         let name_server = NameServer::start();
         name_server.point_to_proxies([&self.old_address]);
-        Client {
+        ResolvingHost {
             host: Host::with_resolv_conf(&name_server.line()),
             name_server,
             url: format!("redis://redis.test:{}", self.old_address.address().port()),
@@ -63,12 +60,12 @@ impl Servers {
     }
 
     fn runs_on_new_server(&self) -> usize {
-        Run::new(&at(&self.new.url()), "reader").history().len()
+        Client::new(&at(&self.new.url()), "reader").history().len()
     }
 }
 
-impl Client {
-    fn run(&self, args: &str) -> Tasklock {
+impl ResolvingHost {
+    fn run(&self, args: &str) -> Cmd {
         self.host.tasklock(&self.url, &format!("--name job {args}"))
     }
 }
@@ -142,7 +139,7 @@ fn a_holder_stays_unless_the_new_address_is_a_writable_master() {
         spoil(&servers);
         client.name_server.point_to_proxies([&servers.new_address]);
 
-        wait_until(|| servers.new_address.connections() >= 2);
+        wait_until!(servers.new_address.connections() >= 2);
         wait_for_refresh(&servers.old);
         job.finish().expect_code(DONE).expect_silent();
         assert_eq!(servers.old_address.connections(), 1);
@@ -245,7 +242,7 @@ fn a_holder_that_is_led_back_keeps_its_lease_on_the_new_master() {
     let connections = servers.new_address.connections();
     let refusals = servers.new.info("errorstats");
     servers.new.command(&["ACL", "SETUSER", "default", "-eval"]);
-    wait_until(|| servers.new.info("errorstats") != refusals);
+    wait_until!(servers.new.info("errorstats") != refusals);
     servers.new.command(&["ACL", "SETUSER", "default", "+eval"]);
     wait_for_refresh(&servers.new);
     assert_eq!(servers.new_address.connections(), connections);
@@ -282,7 +279,7 @@ fn looking_for_a_cluster_leaves_no_denial_in_the_log_of_a_standalone_server() {
         .user("job on nopass ~* &* +@all -cluster")
         .start();
     let url = server.url().replace("://", "://job@");
-    let job = Job::start(Tasklock::named("job", &url).args(["--ttl", "12s"]));
+    let job = Job::start(Cmd::lock("job", &url).args(["--ttl", "12s"]));
 
     for _ in 0..3 {
         wait_for_refresh(&server);
@@ -308,7 +305,7 @@ fn a_waiter_checks_the_name_even_if_it_sees_no_crash() {
     late.name_server.point_to_proxies([&servers.new_address]);
     job.finish().expect_code(DONE);
 
-    wait_until(|| servers.new.text(&["GET", "task_lock:job"]).is_some());
+    wait_until!(servers.new.text(&["GET", "task_lock:job"]).is_some());
 }
 
 #[test]
@@ -329,7 +326,7 @@ fn a_refused_trial_does_not_replace_a_password_that_works() {
 
     write_url("://job:unknown@");
     client.name_server.point_to_proxies([&servers.new_address]);
-    wait_until(|| servers.new_address.connections() >= 3);
+    wait_until!(servers.new_address.connections() >= 3);
     client.name_server.point_to_proxies([&servers.old_address]);
     servers.old_address.cut();
 
@@ -351,7 +348,7 @@ fn a_waiter_that_reaches_an_empty_server_first_waits_for_the_holder() {
 
     client.name_server.point_to_proxies([&servers.new_address]);
 
-    wait_until(|| job.running.stderr().contains("vanished") || !standby.is_running());
+    wait_until!(job.running.stderr().contains("vanished") || !standby.is_running());
     assert_eq!(standby.stdout(), "");
     job.finish().expect_code(DONE);
     standby.wait().expect_code(0);
@@ -385,7 +382,7 @@ fn a_rotating_name_does_not_keep_a_waiter_waiting_for_a_dead_holder() {
     needs!(LinuxHost, Root);
     let servers = Servers::start();
     servers.promote_replica();
-    let mut dead = Run::new(&at(&servers.old.url()), "dead");
+    let mut dead = Client::new(&at(&servers.old.url()), "dead");
     dead.claim.ttl = Some(Duration::from_secs(30));
     dead.acquire();
     let client = servers.client();
@@ -398,7 +395,7 @@ fn a_rotating_name_does_not_keep_a_waiter_waiting_for_a_dead_holder() {
     for address in addresses.into_iter().cycle().take(12) {
         let connections = address.connections();
         client.name_server.point_to_proxies([address]);
-        wait_until(|| address.connections() > connections || !standby.is_running());
+        wait_until!(address.connections() > connections || !standby.is_running());
     }
 
     assert!(!standby.is_running());
@@ -420,10 +417,12 @@ fn a_silent_name_server_leaves_time_for_the_release_after_a_signal() {
     send(job.child, Signal::SIGKILL);
     wait_for_end(guard);
     send(run, Signal::SIGTERM);
-    job.end().expect_silent();
+    job.wait().expect_silent();
 
     assert_eq!(
-        Run::new(&at(&servers.old.url()), "reader").history().len(),
+        Client::new(&at(&servers.old.url()), "reader")
+            .history()
+            .len(),
         1
     );
 }

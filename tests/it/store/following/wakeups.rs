@@ -7,12 +7,10 @@ use tasklock::model::{Acquire, Refresh};
 
 use crate::run::{tasklock, wait_for_refresh};
 use crate::store::redis::at;
-use crate::support::job::Job;
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
-use crate::support::store::{ASKED, FAILED, QUEUE, Run, wait_for_wake, wakes_within};
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::store::{ASKED, Client, FAILED, QUEUE, wait_for_wake, wakes_within};
+use crate::support::{Cmd, Job, wait_until};
 
 fn subscriptions(proxy: &Proxy) -> usize {
     let requests = proxy.requests();
@@ -27,7 +25,10 @@ fn a_waiter_replaces_a_dead_subscription_and_keeps_its_turn() {
     for loses_both_connections in [false, true] {
         let server = Server::start();
         let direct = at(&server.url());
-        let (mut holder, mut later) = (Run::new(&direct, "holder"), Run::new(&direct, "later"));
+        let (mut holder, mut later) = (
+            Client::new(&direct, "holder"),
+            Client::new(&direct, "later"),
+        );
         holder.acquire();
 
         // A waiter subscribes on its first connection, and sends its requests on the second.
@@ -35,7 +36,7 @@ fn a_waiter_replaces_a_dead_subscription_and_keeps_its_turn() {
         let [for_messages, for_requests, healthy] = &paths;
         let balancer = Proxy::start(server.address());
         balancer.lead_to_each(&[for_requests.address(), for_messages.address()]);
-        let mut first = Run::new(&at(&balancer.url()), "first");
+        let mut first = Client::new(&at(&balancer.url()), "first");
         first.queue();
         later.queue();
         assert!(subscriptions(for_messages) > 0);
@@ -45,7 +46,7 @@ fn a_waiter_replaces_a_dead_subscription_and_keeps_its_turn() {
         if loses_both_connections {
             for_requests.forget();
         }
-        wait_until(|| {
+        wait_until!({
             assert_eq!(first.queue().position, Some(1));
             subscriptions(for_requests) + subscriptions(healthy) > 0
         });
@@ -60,23 +61,23 @@ fn a_waiter_replaces_a_dead_subscription_and_keeps_its_turn() {
 fn a_holder_subscribes_again_after_a_slow_reconnect() {
     let server = Server::start();
     let proxy = Proxy::start(server.address());
-    let mut holder = Run::new(&at(&proxy.url()), "holder");
+    let mut holder = Client::new(&at(&proxy.url()), "holder");
     holder.acquire();
-    holder.keep();
+    holder.renew();
 
     // Giving up on the old connection takes more than a quarter of this renewal's time.
     proxy.forget();
-    wait_until(|| {
+    wait_until!({
         holder
             .store
             .refresh(&holder.claim, Duration::from_secs(3))
             .is_ok()
     });
     while wakes_within(&*holder.store, Duration::ZERO) {
-        holder.keep();
+        holder.renew();
     }
 
-    Run::new(&at(&server.url()), "admin").unlock(ASKED);
+    Client::new(&at(&server.url()), "admin").unlock(ASKED);
     wait_for_wake(&*holder.store);
     assert!(matches!(holder.refresh(), Refresh::StopRequested(_)));
 }
@@ -93,9 +94,9 @@ fn stop_does_not_report_success_for_a_job_that_the_server_has_forgotten() {
 
     // The job can't hear of the request before the server forgets it.
     job_path.set(Mode::BlackHole);
-    let stop = Tasklock::new().args(["stop", "job", "--wait", "5m"]);
+    let stop = Cmd::tasklock().args(["stop", "job", "--wait", "5m"]);
     let mut stop = stop.url(&stop_path.url()).start();
-    wait_until(|| {
+    wait_until!({
         server
             .text(&["HGET", "{task_lock:job}:state", "0"])
             .unwrap()
@@ -109,14 +110,17 @@ fn stop_does_not_report_success_for_a_job_that_the_server_has_forgotten() {
     job_path.set(Mode::Pass);
     job_path.cut();
     stop.wait().expect_code(0);
-    job.end().expect_code(79);
+    job.wait().expect_code(79);
 }
 
 #[test]
 fn a_waiter_stays_subscribed_although_its_request_connection_is_closed_again_and_again() {
     let server = Server::start();
     let direct = at(&server.url());
-    let (mut holder, mut waiter) = (Run::new(&direct, "holder"), Run::new(&direct, "waiter"));
+    let (mut holder, mut waiter) = (
+        Client::new(&direct, "holder"),
+        Client::new(&direct, "waiter"),
+    );
     holder.acquire();
 
     for _ in 0..6 {
@@ -134,7 +138,7 @@ fn joining_the_queue_takes_no_more_than_five_replies() {
     let server = Server::with().password("secret").start();
     let with_password = |url: String| at(&url.replace("://", "://:secret@"));
     let proxy = Proxy::start(server.address());
-    let mut holder = Run::new(
+    let mut holder = Client::new(
         &with_password(format!("redis://{}", server.address())),
         "holder",
     );
@@ -142,7 +146,7 @@ fn joining_the_queue_takes_no_more_than_five_replies() {
 
     // There is time for two logins, two scripts and the subscription, but not for a sixth reply.
     proxy.set(Mode::Delay(Duration::from_secs(2)));
-    let mut waiter = Run::new(&with_password(proxy.url()), "waiter");
+    let mut waiter = Client::new(&with_password(proxy.url()), "waiter");
     let reply = waiter
         .store
         .acquire(&waiter.claim, QUEUE, Duration::from_millis(11_900));
@@ -154,11 +158,11 @@ fn joining_the_queue_takes_no_more_than_five_replies() {
 fn a_later_grant_from_another_master_does_not_evict_a_subscribed_holder() {
     for has_finished in [false, true] {
         let (old, new) = (Server::start(), Server::start());
-        let mut holder = Run::new(&at(&new.url()), "holder");
+        let mut holder = Client::new(&at(&new.url()), "holder");
         holder.acquire();
-        holder.keep();
+        holder.renew();
         let path = Proxy::start(old.address());
-        let mut later = Run::new(&at(&path.url()), "later");
+        let mut later = Client::new(&at(&path.url()), "later");
         later.acquire();
 
         path.lead_to(new.address());
@@ -169,6 +173,6 @@ fn a_later_grant_from_another_master_does_not_evict_a_subscribed_holder() {
         } else {
             assert!(matches!(later.refresh(), Refresh::Lost(_)));
         }
-        holder.keep();
+        holder.renew();
     }
 }

@@ -9,21 +9,17 @@ use tasklock::model::{Refresh, Release, ReleaseReason};
 
 use super::queue::{at, with_slots};
 use super::{expect_free, expect_held, subcommand, url};
-use crate::support::job::Job;
 use crate::support::process::{freeze, thaw};
-use crate::support::scratch::Scratch;
-use crate::support::site::TASKLOCK;
-use crate::support::store::Run;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::store::Client;
+use crate::support::{Cmd, Job, Scratch, TASKLOCK, wait_until};
 
-fn job(locks: &Scratch, options: &str) -> Tasklock {
-    Tasklock::named("job", &url(locks)).args(options.split_whitespace())
+fn job(locks: &Scratch, options: &str) -> Cmd {
+    Cmd::lock("job", &url(locks)).args(options.split_whitespace())
 }
 
 /// Starts a job that holds slot 2 of 3, while the lower slots are free. The job is suspended at a
 /// moment when it isn't using the state file, so that it can't repair anything.
-pub(super) fn suspended_reader(locks: &Scratch, run: Tasklock) -> Job {
+pub(super) fn suspended_reader(locks: &Scratch, run: Cmd) -> Job {
     let lower = [0, 1].map(|_| Job::start(job(locks, "--slots 3")));
     let reader = Job::start(run.args(["--slots", "3", "--holder", "reader"]));
     for job in lower {
@@ -58,7 +54,7 @@ fn a_reader_keeps_a_writer_out_whichever_files_are_deleted() {
         expect_held(&locks, "job", "is held by");
 
         thaw(reader.running.pid());
-        wait_until(|| {
+        wait_until!({
             let status = subcommand(&locks, "status job").run();
             status.stdout.contains("held by reader") && locks.file("job.lock.2").exists()
         });
@@ -72,7 +68,7 @@ fn a_reader_keeps_a_writer_out_whichever_files_are_deleted() {
         );
 
         subcommand(&locks, "stop job").run().expect_code(0);
-        reader.end().expect_code(79);
+        reader.wait().expect_code(79);
         expect_free(&locks, "job");
     }
 }
@@ -84,7 +80,7 @@ fn a_holder_that_has_listed_the_directory_keeps_others_out_when_its_files_are_de
     let locks = Scratch::new();
     let crashed = Job::start(job(&locks, ""));
     crashed.running.signal(SIGKILL);
-    crashed.end();
+    crashed.wait();
     let holder = Job::start(job(&locks, "--wait 1m"));
     freeze(holder.running.pid());
     assert!(locks.file(".tasklock-cleaned").exists());
@@ -123,7 +119,7 @@ fn a_reader_does_not_yield_to_the_record_of_a_writer_that_has_finished() {
     freeze(zero.running.pid());
     locks.write("job.tasklock", while_writing);
 
-    wait_until(|| {
+    wait_until!({
         subcommand(&locks, "status job")
             .run()
             .stdout
@@ -150,7 +146,7 @@ fn a_lock_file_that_someone_has_created_again_lets_nobody_in() {
 #[test]
 fn a_waiter_lets_the_holder_go_first_if_the_directory_was_recreated() {
     let locks = Scratch::new();
-    let [mut holder, mut waiter] = ["a", "b"].map(|who| Run::new(&at(&locks), who));
+    let [mut holder, mut waiter] = ["a", "b"].map(|who| Client::new(&at(&locks), who));
     holder.acquire();
     waiter.queue();
 
@@ -180,7 +176,7 @@ fn a_holder_that_was_freed_by_force_stays_out_if_lock_files_are_deleted() {
 
         // The holder must not mistake this for an accident, and take the lock back.
         thaw(holder.running.pid());
-        holder.end().expect_code(79).expect_in_stderr("lost");
+        holder.wait().expect_code(79).expect_in_stderr("lost");
     }
 }
 
@@ -196,7 +192,7 @@ fn forget_does_not_give_the_lock_back_to_a_holder_that_was_freed_by_force() {
 
     expect_free(&locks, "job");
     thaw(holder.running.pid());
-    holder.end().expect_code(79);
+    holder.wait().expect_code(79);
 }
 
 #[test]
@@ -208,7 +204,7 @@ fn a_reader_whose_record_was_lost_stops_if_a_writer_has_started() {
 
     thaw(reader.running.pid());
 
-    reader.end().expect_code(79).expect_in_stderr("writer");
+    reader.wait().expect_code(79).expect_in_stderr("writer");
     writer.succeed();
 }
 
@@ -222,7 +218,7 @@ fn a_nested_reader_and_its_writer_both_restore_their_records() {
 
     fs::remove_file(locks.file("job.tasklock")).unwrap();
 
-    wait_until(|| {
+    wait_until!({
         let status = subcommand(&locks, "status job").run().stdout;
         status.contains("outer") && status.contains("inner")
     });
@@ -238,7 +234,7 @@ fn a_step_that_has_restored_its_record_does_not_overtake_its_own_pipeline() {
 
     locks.write("job.tasklock", before_second_step);
 
-    wait_until(|| {
+    wait_until!({
         let status = subcommand(&locks, "status job").run();
         status.stdout.contains("held by second")
     });
@@ -329,7 +325,7 @@ fn a_waiter_stays_out_if_flock_has_recreated_the_file_of_an_unrecorded_holder() 
     for file in ["job.lock", "job.tasklock"] {
         fs::remove_file(locks.file(file)).unwrap();
     }
-    let flock = Job::start(Tasklock::instead("flock").arg(locks.file("job.lock")));
+    let flock = Job::start(Cmd::new("flock").arg(locks.file("job.lock")));
     let mut waiter = job(&locks, "--wait 2s echo ran").start();
     waiter.wait_for_stderr("waiting for");
 
@@ -344,7 +340,7 @@ fn replace_lock_file(locks: &Scratch) {
 }
 
 /// A run with a hook that appends each event to the file `sent`.
-fn notifying(locks: &Scratch, options: &str) -> Tasklock {
+fn notifying(locks: &Scratch, options: &str) -> Cmd {
     let hook = format!("echo $TASKLOCK_EVENT >>{}", locks.file("sent").display());
     job(locks, options).env("TASKLOCK_NOTIFY", hook)
 }
@@ -352,7 +348,7 @@ fn notifying(locks: &Scratch, options: &str) -> Tasklock {
 #[test]
 fn a_run_whose_lock_file_is_replaced_calls_its_hook_and_uses_up_an_attempt() {
     // The run notices the loss either at its next check, or when it releases the lock.
-    for end in [Job::end, Job::finish] {
+    for end in [Job::wait, Job::finish] {
         let locks = Scratch::new();
         let once = "--once-per 1000d --once-attempts 1";
         let holder = Job::start(notifying(&locks, once));
@@ -371,7 +367,7 @@ fn a_run_that_is_killed_after_losing_its_lock_file_is_reported_by_the_next_run()
     let locks = Scratch::new();
     let holder = Job::start(notifying(&locks, "--on-lost continue"));
     replace_lock_file(&locks);
-    wait_until(|| holder.running.stderr().contains("lost \"job\""));
+    wait_until!(holder.running.stderr().contains("lost \"job\""));
     holder.running.signal(SIGKILL);
     holder.finish();
 
@@ -388,13 +384,13 @@ fn a_locked_state_file_does_not_keep_a_job_running_after_its_lock_is_lost() {
 
     replace_lock_file(&locks);
 
-    holder.end().expect_code(79);
+    holder.wait().expect_code(79);
 }
 
 #[test]
 fn a_release_after_a_forced_stop_spares_the_new_holder_whose_lock_file_is_missing() {
     let locks = Scratch::new();
-    let [mut freed, mut holder] = ["freed", "holder"].map(|who| Run::new(&at(&locks), who));
+    let [mut freed, mut holder] = ["freed", "holder"].map(|who| Client::new(&at(&locks), who));
     freed.acquire();
     let name = freed.claim.name.to_string();
     let force = subcommand(&locks, &format!("stop --force --yes {name}")).run();
@@ -415,7 +411,7 @@ fn a_reader_that_has_lost_its_lock_keeps_no_writer_out() {
     recreate_directory(&locks);
     let writer = Job::start(job(&locks, ""));
     thaw(reader.running.pid());
-    wait_until(|| reader.running.stderr().contains("lost \"job\""));
+    wait_until!(reader.running.stderr().contains("lost \"job\""));
 
     writer.succeed();
 

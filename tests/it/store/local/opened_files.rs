@@ -5,12 +5,11 @@ use std::ffi::OsString;
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 
 use super::{expect_free, url};
-use crate::support::scratch::Scratch;
-use crate::support::tasklock::Tasklock;
+use crate::support::{Cmd, Scratch};
 
 /// The files in this directory that a command opens, once for each time. If the command lists the
 /// directory, the result also has an empty name.
-fn opened_by(run: Tasklock, locks: &Scratch) -> Vec<OsString> {
+fn opened_by(run: Cmd, locks: &Scratch) -> Vec<OsString> {
     let watch = Inotify::init(InitFlags::IN_NONBLOCK).unwrap();
     // The kernel reports a file once that is opened twice in a row, unless it is closed in between.
     let events = AddWatchFlags::IN_OPEN | AddWatchFlags::IN_CLOSE | AddWatchFlags::IN_ACCESS;
@@ -39,7 +38,7 @@ fn a_list_of_more_locks_opens_as_many_files_for_each() {
             let state = state.replace("\"job\"", &format!("\"job-{number}\""));
             locks.write(&format!("job-{number}.tasklock"), state);
         }
-        let opened = opened_by(Tasklock::new().arg("list").url(&url(&locks)), &locks);
+        let opened = opened_by(Cmd::tasklock().arg("list").url(&url(&locks)), &locks);
         assert!(opened.iter().any(|name| name.is_empty()));
         opened.iter().filter(|name| !name.is_empty()).count()
     };
@@ -52,7 +51,7 @@ fn a_run_with_a_new_name_looks_at_no_other_lock() {
     let locks = Scratch::new();
     // Once a day, a run looks for old files.
     expect_free(&locks, "other");
-    let opened = opened_by(Tasklock::named("new", &url(&locks)).arg("true"), &locks);
+    let opened = opened_by(Cmd::lock("new", &url(&locks)).arg("true"), &locks);
     let is_own = |name: &OsString| {
         ["new.", ".tasklock-"]
             .iter()
@@ -72,7 +71,7 @@ fn a_run_opens_no_lock_files_of_slots_that_are_free() {
     expect_free(&locks, "job");
 
     for slots in ["1", "300"] {
-        let run = Tasklock::named("job", &url(&locks)).args(["--slots", slots, "true"]);
+        let run = Cmd::lock("job", &url(&locks)).args(["--slots", slots, "true"]);
         let opened = opened_by(run, &locks);
         assert!(opened.len() < 10, "{opened:?}");
     }

@@ -11,15 +11,12 @@ use tasklock::model::{Acquire, Attempt, Release, ReleaseReason, Sequence, Skip};
 use tasklock::store::Location;
 
 use super::{FullDisk, expect_free, start_waiting, subcommand, url};
-use crate::support::job::Job;
 use crate::support::process::{freeze, guard_of, send, stopped, thaw, wait_for_end};
 use crate::support::rights::{IS_PORTABLE, needs};
-use crate::support::scratch::Scratch;
 use crate::support::store::{
-    FAILED, FORCED, PREFIX, QUEUE, Run, SUCCEEDED, TRY, location, wait_for_wake, wakes_within,
+    Client, FAILED, FORCED, PREFIX, QUEUE, SUCCEEDED, TRY, location, wait_for_wake, wakes_within,
 };
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Job, Scratch, wait_until};
 
 pub(super) fn at(locks: &Scratch) -> Location {
     location(&url(locks), &TlsFiles::default(), PREFIX)
@@ -38,12 +35,12 @@ pub(super) fn queue_files(locks: &Scratch) -> Vec<PathBuf> {
     paths.filter(is_queue_file).collect()
 }
 
-fn job(locks: &Scratch, options: &str) -> Tasklock {
-    Tasklock::named("job", &url(locks)).args(options.split_whitespace())
+fn job(locks: &Scratch, options: &str) -> Cmd {
+    Cmd::lock("job", &url(locks)).args(options.split_whitespace())
 }
 
-pub(super) fn with_slots(at: &Location, who: &str, slots: u32) -> Run {
-    let mut run = Run::new(at, who);
+pub(super) fn with_slots(at: &Location, who: &str, slots: u32) -> Client {
+    let mut run = Client::new(at, who);
     run.claim.slots = slots;
     run
 }
@@ -73,7 +70,7 @@ fn every_freed_slot_wakes_the_next_waiter() {
 
     for (waiter, slot) in [(&mut first, 1), (&mut second, 2)] {
         wait_for_wake(&*waiter.store);
-        let reply = waiter.ask(QUEUE);
+        let reply = waiter.request(QUEUE);
         assert!(matches!(reply, Acquire::Granted(grant) if grant.slot == slot));
     }
 }
@@ -85,7 +82,7 @@ fn a_nested_waiter_is_woken_even_behind_a_writer() {
     let [mut other, mut outer, mut nested] = ["a", "b", "c"].map(|who| with_slots(at, who, 2));
     other.acquire();
     outer.acquire();
-    let mut writer = Run::new(at, "writer");
+    let mut writer = Client::new(at, "writer");
     writer.queue();
     nested.claim.ancestors = vec![outer.claim.holder.id.clone()];
     nested.queue();
@@ -121,9 +118,9 @@ fn a_waiter_that_cannot_start_is_not_woken_again_and_again() {
 fn waiters_keep_waiting_without_locking_the_state_file() {
     let locks = Scratch::new();
     let at = &at(&locks);
-    let mut holder = Run::new(at, "holder");
+    let mut holder = Client::new(at, "holder");
     holder.acquire();
-    let mut waiters = ["a", "b", "c"].map(|who| Run::new(at, who));
+    let mut waiters = ["a", "b", "c"].map(|who| Client::new(at, who));
     for waiter in &mut waiters {
         waiter.queue();
     }
@@ -146,9 +143,9 @@ fn waiters_keep_waiting_without_locking_the_state_file() {
 fn a_late_waiter_keeps_its_entry_while_it_is_in_nobodys_way() {
     let locks = Scratch::new();
     let at = &at(&locks);
-    let mut holder = Run::new(at, "holder");
+    let mut holder = Client::new(at, "holder");
     holder.acquire();
-    let [mut first, mut late, mut last] = ["a", "b", "c"].map(|who| Run::new(at, who));
+    let [mut first, mut late, mut last] = ["a", "b", "c"].map(|who| Client::new(at, who));
     for waiter in [&mut first, &mut late, &mut last] {
         waiter.queue();
     }
@@ -170,7 +167,7 @@ fn a_late_waiter_keeps_its_entry_while_it_is_in_nobodys_way() {
 fn a_long_queue_leaves_the_state_file_and_most_tickets_small() {
     let locks = Scratch::new();
     let at = &at(&locks);
-    let mut holder = Run::new(at, "holder");
+    let mut holder = Client::new(at, "holder");
     holder.acquire();
     let last_line = || locks.read("job.tasklock").lines().last().unwrap().len();
 
@@ -179,7 +176,7 @@ fn a_long_queue_leaves_the_state_file_and_most_tickets_small() {
     // This is 120, unless the machine stalls for so long that the earlier waiters are passed over.
     let mut near_front = 0;
     for number in 0..150 {
-        let mut waiter = Run::new(at, "waiter");
+        let mut waiter = Client::new(at, "waiter");
         waiter.claim.holder.step_of = Some(format!("pipeline {number}"));
         near_front += usize::from(waiter.queue().position.unwrap() <= 120);
         waiters.push(waiter);
@@ -195,7 +192,7 @@ fn a_long_queue_leaves_the_state_file_and_most_tickets_small() {
     assert_eq!(with_content.count(), near_front + 1);
 
     // On a busy machine, some of the tickets have gone stale by now.
-    wait_until(|| {
+    wait_until!({
         for waiter in &mut waiters {
             waiter.queue();
         }
@@ -211,10 +208,10 @@ fn waiters_do_not_use_up_a_small_disk() {
     let locks = &disk.0;
     fs::remove_file(locks.file("rest")).unwrap();
     let at = &at(locks);
-    let mut holder = Run::new(at, "holder");
+    let mut holder = Client::new(at, "holder");
     holder.acquire();
 
-    let mut waiters: Vec<Run> = (0..20).map(|_| Run::new(at, "waiter")).collect();
+    let mut waiters: Vec<Client> = (0..20).map(|_| Client::new(at, "waiter")).collect();
     for waiter in &mut waiters {
         waiter.queue();
     }
@@ -242,7 +239,7 @@ fn a_suspended_writer_is_passed_over_and_gets_its_place_back() {
 
     let later = waiter("--wait 1h", "later");
     thaw(writer.pid());
-    wait_until(|| waiting(&locks) == 2);
+    wait_until!(waiting(&locks) == 2);
     slot_one.succeed();
     for run in [writer, later] {
         run.wait().expect_code(0);
@@ -259,8 +256,8 @@ fn waiting(locks: &Scratch) -> u64 {
 #[test]
 fn a_waiter_that_gets_the_file_from_flock_unlocks_it_if_it_cannot_start() {
     let locks = Scratch::new();
-    let flock = Job::start(Tasklock::instead("flock").arg(locks.file("job.lock")));
-    let mut waiter = Run::new(&at(&locks), "a");
+    let flock = Job::start(Cmd::new("flock").arg(locks.file("job.lock")));
+    let mut waiter = Client::new(&at(&locks), "a");
     waiter.queue();
     subcommand(&locks, "pause job 1h").run().expect_code(0);
     waiter.queue();
@@ -271,14 +268,14 @@ fn a_waiter_that_gets_the_file_from_flock_unlocks_it_if_it_cannot_start() {
     }
     waiter.queue();
 
-    wait_until(|| !is_locked(&locks, "job.lock"));
+    wait_until!(!is_locked(&locks, "job.lock"));
 }
 
 #[test]
 fn a_waiter_does_not_get_the_lock_through_a_file_that_was_replaced() {
     let locks = Scratch::new();
-    let [mut waiter, mut admin] = ["a", "b"].map(|who| Run::new(&at(&locks), who));
-    let flock = || Job::start(Tasklock::instead("flock").arg(locks.file("job.lock")));
+    let [mut waiter, mut admin] = ["a", "b"].map(|who| Client::new(&at(&locks), who));
+    let flock = || Job::start(Cmd::new("flock").arg(locks.file("job.lock")));
     let old_holder = flock();
     waiter.queue();
     admin.unlock(FORCED);
@@ -312,9 +309,9 @@ fn a_killed_waiter_delays_nobody_and_its_files_are_removed() {
 fn waiters_keep_their_order_if_the_files_of_the_queue_are_deleted_or_damaged() {
     let locks = Scratch::new();
     let at = &at(&locks);
-    let mut holder = Run::new(at, "holder");
+    let mut holder = Client::new(at, "holder");
     holder.acquire();
-    let mut waiters = ["a", "b", "c"].map(|who| Run::new(at, who));
+    let mut waiters = ["a", "b", "c"].map(|who| Client::new(at, who));
     for waiter in &mut waiters {
         waiter.queue();
     }
@@ -340,7 +337,7 @@ fn waiters_keep_their_order_if_the_files_of_the_queue_are_deleted_or_damaged() {
 fn a_step_returns_to_the_front_after_its_entry_was_lost() {
     let locks = Scratch::new();
     let at = &at(&locks);
-    let [mut running, mut other, mut next] = ["a", "b", "c"].map(|who| Run::new(at, who));
+    let [mut running, mut other, mut next] = ["a", "b", "c"].map(|who| Client::new(at, who));
     for step in [&mut running, &mut next] {
         step.claim.holder.step_of = Some("1".to_owned());
     }
@@ -352,7 +349,7 @@ fn a_step_returns_to_the_front_after_its_entry_was_lost() {
     drop(running);
     fs::remove_file(locks.file("job.tasklock-queue")).unwrap();
     subcommand(&locks, "pause job 1h").run().expect_code(0);
-    wait_until(|| other.queue().held.is_none());
+    wait_until!(other.queue().held.is_none());
 
     assert_eq!(next.queue().position, Some(1));
 }
@@ -378,9 +375,9 @@ fn a_hard_link_in_place_of_the_list_or_the_marker_is_not_overwritten() {
 fn a_waiter_that_leaves_moves_the_others_up() {
     let locks = Scratch::new();
     let at = &at(&locks);
-    let mut holder = Run::new(at, "holder");
+    let mut holder = Client::new(at, "holder");
     holder.acquire();
-    let [mut first, mut second, mut third] = ["a", "b", "c"].map(|who| Run::new(at, who));
+    let [mut first, mut second, mut third] = ["a", "b", "c"].map(|who| Client::new(at, who));
     for waiter in [&mut first, &mut second, &mut third] {
         waiter.queue();
     }
@@ -390,7 +387,7 @@ fn a_waiter_that_leaves_moves_the_others_up() {
 
     assert_eq!(third.queue().position, Some(2));
     let skip = Skip::WaiterAhead(first.claim.holder.clone());
-    assert_eq!(holder.ask(TRY), Acquire::Skipped(skip));
+    assert_eq!(holder.request(TRY), Acquire::Skipped(skip));
 }
 
 #[test]
@@ -422,7 +419,7 @@ fn waiters_show_up_in_every_subcommand() {
 #[test]
 fn a_waiter_shows_its_build_number_so_that_an_older_build_displaces_nobody() {
     let locks = Scratch::new();
-    let [mut holder, mut waiter] = ["a", "b"].map(|who| Run::new(&at(&locks), who));
+    let [mut holder, mut waiter] = ["a", "b"].map(|who| Client::new(&at(&locks), who));
     waiter.claim.sequence = Some(Sequence {
         source: "ci".to_owned(),
         number: 7,
@@ -445,7 +442,7 @@ fn the_waiters_of_version_0_8_are_shown_while_they_live() {
         ticket
     });
 
-    wait_until(|| {
+    wait_until!({
         for ticket in &tickets {
             ticket.set_modified(SystemTime::now()).unwrap();
         }
@@ -487,7 +484,7 @@ fn ctrl_z_never_suspends_a_run_that_has_the_state_file_locked() {
     // A process group without a parent in its session couldn't be suspended.
     let shell = ["bash", "-c", "set -m; \"$@\" & echo $!; wait -f $!", "bash"];
     let waiter = start_waiting(job(&locks, "--slots 400 --wait 1h true").under(shell));
-    wait_until(|| waiter.stdout().ends_with('\n'));
+    wait_until!(waiter.stdout().ends_with('\n'));
     let pid: i32 = waiter.stdout().trim().parse().unwrap();
 
     for _ in 0..5 {
@@ -497,7 +494,7 @@ fn ctrl_z_never_suspends_a_run_that_has_the_state_file_locked() {
             assert!(start.elapsed() < Duration::from_secs(60));
         }
         send(pid, Signal::SIGTSTP);
-        wait_until(|| stopped(pid));
+        wait_until!(stopped(pid));
 
         assert!(!is_locked(&locks, "job.tasklock"));
         thaw(pid);
@@ -509,7 +506,7 @@ fn ctrl_z_never_suspends_a_run_that_has_the_state_file_locked() {
 fn a_suspended_process_with_the_state_file_is_named_and_outwaited() {
     needs!(LinuxHost);
     let locks = Scratch::new();
-    let culprit = Job::start(Tasklock::instead("flock").arg(locks.file("job.tasklock")));
+    let culprit = Job::start(Cmd::new("flock").arg(locks.file("job.tasklock")));
     let pid = culprit.running.pid();
     freeze(pid);
 
@@ -531,7 +528,7 @@ fn the_kernel_wakes_a_waiter_even_if_the_records_do_not_show_flock() {
     needs!(Subreaper);
     for is_after_crash in [false, true] {
         let locks = Scratch::new();
-        let mut waiter = Run::new(&at(&locks), "a");
+        let mut waiter = Client::new(&at(&locks), "a");
         if is_after_crash {
             let crashed = Job::start(job(&locks, ""));
             let guard = guard_of(crashed.child).unwrap();
@@ -541,7 +538,7 @@ fn the_kernel_wakes_a_waiter_even_if_the_records_do_not_show_flock() {
             job(&locks, "--step-of 1 true").run().expect_code(0);
             waiter.claim.holder.step_of = Some("1".to_owned());
         }
-        let flock = Job::start(Tasklock::instead("flock").arg(locks.file("job.lock")));
+        let flock = Job::start(Cmd::new("flock").arg(locks.file("job.lock")));
         waiter.queue();
 
         flock.succeed();
@@ -559,7 +556,7 @@ fn a_crash_uses_up_an_attempt_even_if_another_program_locks_the_file_next() {
     for (once_per, once_since) in [(hour, None), (None, hour)] {
         let locks = Scratch::new();
         let run = |who| {
-            let mut run = Run::new(&at(&locks), who);
+            let mut run = Client::new(&at(&locks), who);
             run.claim.once_per = once_per;
             run.claim.once_since = once_since;
             run
@@ -573,15 +570,15 @@ fn a_crash_uses_up_an_attempt_even_if_another_program_locks_the_file_next() {
         drop(crashing);
         let file = File::open(locks.file("job.lock")).unwrap();
         file.lock_shared().unwrap();
-        wait_until(|| failing.status().held().count() == 0);
-        Run::new(&at(&locks), "bystander").is_refused();
+        wait_until!(failing.status().held().count() == 0);
+        Client::new(&at(&locks), "bystander").expect_skipped();
 
         let after_a_wait = Attempt {
             waits: true,
             waited: Duration::from_mins(1),
         };
         for skip in [Skip::CrashedInPeriod(2), Skip::FailedInPeriod(2)] {
-            assert_eq!(run("waiter").ask(after_a_wait), Acquire::Skipped(skip));
+            assert_eq!(run("waiter").request(after_a_wait), Acquire::Skipped(skip));
         }
     }
 }
@@ -591,7 +588,7 @@ fn a_crash_uses_up_an_attempt_even_if_another_program_locks_the_file_next() {
 fn a_crash_from_before_a_run_started_does_not_use_up_that_runs_retry() {
     let locks = Scratch::new();
     let run = |who| {
-        let mut run = Run::new(&at(&locks), who);
+        let mut run = Client::new(&at(&locks), who);
         run.claim.once_since = Some(Duration::from_hours(1));
         run
     };
@@ -599,7 +596,7 @@ fn a_crash_from_before_a_run_started_does_not_use_up_that_runs_retry() {
     crashing.acquire();
     let crashed_at = Instant::now();
     drop(crashing);
-    wait_until(|| crashed_at.elapsed() > Duration::from_millis(500));
+    wait_until!(crashed_at.elapsed() > Duration::from_millis(500));
 
     let started_at = Instant::now() - Duration::from_millis(20);
     let mut failing = run("failing");

@@ -9,13 +9,11 @@ use nix::sys::signal::Signal;
 use super::{as_user, expect_free, url};
 use crate::support::process::{alive, send};
 use crate::support::rights::needs;
-use crate::support::running::Finished;
-use crate::support::scratch::Scratch;
-use crate::support::tasklock::Tasklock;
+use crate::support::{Cmd, Finished, Scratch};
 
 /// Runs a command that starts a service, and calls `obstruct` just before the command exits. Checks that
 /// the lock file is free afterwards, and returns the run.
-fn start_service<T>(run: Tasklock, locks: &Scratch, obstruct: impl FnOnce() -> T) -> Finished {
+fn start_service<T>(run: Cmd, locks: &Scratch, obstruct: impl FnOnce() -> T) -> Finished {
     let work = Scratch::new();
     let mut gate = work.gate("gate");
     for path in [work.path(), gate.path()] {
@@ -30,7 +28,7 @@ fn start_service<T>(run: Tasklock, locks: &Scratch, obstruct: impl FnOnce() -> T
     let run = run.wait();
 
     assert!(alive(service), "{run}");
-    let flock = Tasklock::instead("flock").args(["--wait", "10"]);
+    let flock = Cmd::new("flock").args(["--wait", "10"]);
     let flock = flock.arg(locks.file("job.lock")).arg("true").run();
     assert_eq!(flock.code, Some(0), "the service holds the lock: {run}");
     send(service, Signal::SIGKILL);
@@ -41,7 +39,7 @@ fn start_service<T>(run: Tasklock, locks: &Scratch, obstruct: impl FnOnce() -> T
 fn the_lock_is_freed_if_another_process_keeps_the_state_file_locked() {
     let locks = Scratch::new();
 
-    let run = start_service(Tasklock::named("job", &url(&locks)), &locks, || {
+    let run = start_service(Cmd::lock("job", &url(&locks)), &locks, || {
         let state = File::open(locks.file("job.tasklock")).unwrap();
         state.lock().unwrap();
         state
@@ -56,7 +54,7 @@ fn the_lock_is_freed_if_the_state_file_is_no_longer_writable() {
     needs!(LinuxHost, Root);
     let locks = Scratch::new();
     fs::set_permissions(locks.path(), Permissions::from_mode(0o1777)).unwrap();
-    let run = Tasklock::named("job", &url(&locks)).under(as_user(65534));
+    let run = Cmd::lock("job", &url(&locks)).under(as_user(65534));
 
     let run = start_service(run, &locks, || {
         fs::set_permissions(locks.file("job.tasklock"), Permissions::from_mode(0o400)).unwrap();

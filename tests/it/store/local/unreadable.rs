@@ -10,10 +10,8 @@ use nix::unistd::geteuid;
 use serde_json::Value;
 
 use super::{OwnDirectories, as_user, expect_free, expect_held, subcommand, url};
-use crate::support::job::Job;
 use crate::support::rights::needs;
-use crate::support::scratch::Scratch;
-use crate::support::tasklock::Tasklock;
+use crate::support::{Cmd, Job, Scratch};
 
 const IO_ERROR: &str = "input/output error";
 
@@ -70,7 +68,7 @@ fn a_job_keeps_running_while_its_lock_file_cannot_be_examined() {
     for call in ["stat", "fstat"] {
         let locks = Scratch::new();
         let fault = Fault::new(call, &locks.file("job.lock"));
-        let run = Tasklock::named("job", &url(&locks)).arg("-v");
+        let run = Cmd::lock("job", &url(&locks)).arg("-v");
         let mut job = Job::start(run.under(&fault.wrapper));
 
         fault.start();
@@ -90,7 +88,7 @@ fn a_state_file_that_cannot_be_examined_is_an_outage() {
     let fault = Fault::new("stat", &locks.file("job.tasklock"));
     fault.start();
 
-    let run = Tasklock::named("job", &url(&locks)).args(["--store-timeout", "1s"]);
+    let run = Cmd::lock("job", &url(&locks)).args(["--store-timeout", "1s"]);
     let run = run.sh("echo ran").under(&fault.wrapper).run();
 
     run.expect_code(69).expect_exact_stdout("");
@@ -119,7 +117,7 @@ fn a_history_that_cannot_be_read_is_not_overwritten() {
     let fault = Fault::new("read", &locks.file("job.tasklock"));
     fault.start();
 
-    let run = Tasklock::named("job", &url(&locks)).arg("true");
+    let run = Cmd::lock("job", &url(&locks)).arg("true");
     run.under(&fault.wrapper).run().expect_code(0);
 
     assert_eq!(recorded_runs(&locks), 100);
@@ -131,7 +129,7 @@ fn a_stop_request_that_cannot_be_read_is_reported_and_read_again() {
     for call in ["stat", "readlink"] {
         let locks = Scratch::new();
         let fault = Fault::new(call, &stop_link(&locks));
-        let run = Tasklock::named("job", &url(&locks)).arg("-v");
+        let run = Cmd::lock("job", &url(&locks)).arg("-v");
         let mut job = Job::start(run.under(&fault.wrapper));
 
         fault.start();
@@ -140,14 +138,14 @@ fn a_stop_request_that_cannot_be_read_is_reported_and_read_again() {
         job.running.wait_for_stderr(IO_ERROR);
 
         fault.stop();
-        job.end().expect_code(79);
+        job.wait().expect_code(79);
     }
 }
 
 #[test]
 fn a_stop_request_need_not_be_utf8() {
     let locks = Scratch::new();
-    let job = Job::start(Tasklock::named("job", &url(&locks)));
+    let job = Job::start(Cmd::lock("job", &url(&locks)));
     let status = subcommand(&locks, "status --json job").run();
     let status: Value = serde_json::from_str(&status.stdout).unwrap();
     let holder_id = status["holders"][0]["holder"]["id"].as_str().unwrap();
@@ -155,7 +153,7 @@ fn a_stop_request_need_not_be_utf8() {
     let request = [holder_id.as_bytes(), b" ren\xe9@adm"].concat();
     symlink(OsStr::from_bytes(&request), stop_link(&locks)).unwrap();
 
-    job.end().expect_code(79).expect_in_stderr("@adm");
+    job.wait().expect_code(79).expect_in_stderr("@adm");
 }
 
 /// Otherwise this run would use another directory than the user's other runs, and not exclude them.
@@ -175,7 +173,7 @@ fn a_default_directory_that_cannot_be_examined_is_not_replaced_by_another() {
         fs::set_permissions(fault.scratch.path(), Permissions::from_mode(0o755)).unwrap();
         let wrapper = as_user(uid).into_iter().chain(fault.wrapper.clone());
 
-        let run = Tasklock::named("job", "local:").args(["--store-timeout", "1s"]);
+        let run = Cmd::lock("job", "local:").args(["--store-timeout", "1s"]);
         let run = run.sh("echo ran").under(wrapper).run();
 
         run.expect_code(69).expect_exact_stdout("");
@@ -187,7 +185,7 @@ fn a_default_directory_that_cannot_be_examined_is_not_replaced_by_another() {
 fn a_lock_that_this_user_may_not_read_is_not_taken_for_free() {
     needs!(LinuxHost, Root);
     let locks = Scratch::new();
-    let job = Job::start(Tasklock::named("job", &url(&locks)));
+    let job = Job::start(Cmd::lock("job", &url(&locks)));
     // The lock's files stay private, because they have the mode of the directory at their creation.
     fs::set_permissions(locks.path(), Permissions::from_mode(0o755)).unwrap();
     let foreign = locks.write("apache.lock", "");
@@ -211,10 +209,10 @@ fn a_dry_run_fails_if_its_user_may_not_stop_the_holder() {
     needs!(LinuxHost, Root);
     let locks = Scratch::new();
     fs::set_permissions(locks.path(), Permissions::from_mode(0o1777)).unwrap();
-    let job = Job::start(Tasklock::named("job", &url(&locks)));
+    let job = Job::start(Cmd::lock("job", &url(&locks)));
 
     let options = ["--dry-run", "--wait", "1m", "--replace", "running", "true"];
-    let dry_run = Tasklock::named("job", &url(&locks)).args(options);
+    let dry_run = Cmd::lock("job", &url(&locks)).args(options);
 
     let dry_run = dry_run.under(as_user(65534)).run();
     dry_run.expect_code(77).expect_in_stderr("cannot stop");

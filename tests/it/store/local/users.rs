@@ -11,12 +11,9 @@ use nix::sys::signal::Signal;
 use super::lost_files::{recreate_directory, suspended_reader};
 use super::queue::queue_files;
 use super::{as_user, expect_held, start_waiting, subcommand, url};
-use crate::support::job::Job;
 use crate::support::process::{freeze, thaw};
 use crate::support::rights::needs;
-use crate::support::scratch::Scratch;
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, Job, Scratch, wait_until};
 
 const ANN: u32 = 65533;
 const BOB: u32 = 65534;
@@ -28,8 +25,8 @@ fn directory(owner: u32, mode: u32) -> Scratch {
     locks
 }
 
-fn run_as(uid: u32, name: &str, locks: &Scratch) -> Tasklock {
-    Tasklock::named(name, &url(locks)).under(as_user(uid))
+fn run_as(uid: u32, name: &str, locks: &Scratch) -> Cmd {
+    Cmd::lock(name, &url(locks)).under(as_user(uid))
 }
 
 fn backdate(path: &Path, days: u64) {
@@ -163,7 +160,7 @@ fn a_user_whose_quota_is_full_leaves_the_files_of_other_users_alone() {
         state_file,
         switch,
     ];
-    let run = Tasklock::named("job", &url(&locks)).args(["--store-timeout", "1s", "true"]);
+    let run = Cmd::lock("job", &url(&locks)).args(["--store-timeout", "1s", "true"]);
     run.under(full_quota).run().expect_code(69);
 
     assert!(locks.read("own.tasklock").len() < histories[0].len());
@@ -192,7 +189,7 @@ fn a_holder_warns_if_another_user_locks_a_new_file_and_locks_that_file_afterward
     let mut holder = Job::start(run_as(ANN, "job", &locks).arg("-q"));
     freeze(holder.running.pid());
     fs::remove_file(locks.file("job.lock")).unwrap();
-    let flock = Tasklock::instead("flock").arg(locks.file("job.lock"));
+    let flock = Cmd::new("flock").arg(locks.file("job.lock"));
     let intruder = Job::start(flock.under(as_user(BOB)));
 
     thaw(holder.running.pid());
@@ -207,7 +204,7 @@ fn a_holder_warns_if_another_user_locks_a_new_file_and_locks_that_file_afterward
             .try_lock_shared()
             .is_err()
     };
-    wait_until(is_locked);
+    wait_until!(is_locked());
     expect_held(&locks, "job", "is held by");
     holder.succeed();
 }
@@ -224,7 +221,7 @@ fn a_reader_whose_record_was_lost_yields_only_to_a_trusted_user() {
         thaw(reader.running.pid());
 
         if writer_uid == ANN {
-            reader.end().expect_code(79);
+            reader.wait().expect_code(79);
         } else {
             reader.running.wait_for_stderr("keeps running beside it");
             reader.succeed();

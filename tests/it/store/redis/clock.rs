@@ -8,7 +8,7 @@ use super::{KEY, at};
 use crate::support::clock::Clock;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::store::{FAILED, QUEUE, Run, TTL, claim};
+use crate::support::store::{Client, FAILED, QUEUE, TTL, claim};
 
 const HOUR: i64 = 3600;
 
@@ -18,16 +18,19 @@ fn a_clock_that_is_set_back_closes_no_lock_and_changes_no_order() {
     let clock = Clock::new();
     let server = Server::with().preload(clock.library()).start();
     let at = at(&server.url());
-    let (mut holder, mut first, mut second) =
-        (Run::new(&at, "a"), Run::new(&at, "b"), Run::new(&at, "c"));
+    let (mut holder, mut first, mut second) = (
+        Client::new(&at, "a"),
+        Client::new(&at, "b"),
+        Client::new(&at, "c"),
+    );
     clock.shift(HOUR);
     holder.acquire();
     first.queue();
     clock.shift(0);
     assert_eq!(second.queue().position, Some(2));
-    holder.keep();
+    holder.renew();
     holder.end(FAILED);
-    assert!(!matches!(second.ask(QUEUE), Acquire::Granted(_)));
+    assert!(!matches!(second.request(QUEUE), Acquire::Granted(_)));
     first.wait_for_grant();
     first.end(FAILED);
     second.wait_for_grant();
@@ -40,10 +43,10 @@ fn a_lease_and_a_minimum_hold_from_the_future_block_no_run_for_long() {
     let server = Server::with().preload(clock.library()).start();
     let at = at(&server.url());
     clock.shift(HOUR);
-    let mut crashed = Run::new(&at, "a");
+    let mut crashed = Client::new(&at, "a");
     crashed.acquire();
     let min_hold = Duration::from_secs(5);
-    let mut short = Run::with(
+    let mut short = Client::with(
         &at,
         Claim {
             min_hold,
@@ -53,8 +56,8 @@ fn a_lease_and_a_minimum_hold_from_the_future_block_no_run_for_long() {
     short.acquire();
     short.end(FAILED);
     clock.shift(0);
-    let left = Run::new(&at, "b").is_refused().lease_left().unwrap();
+    let left = Client::new(&at, "b").expect_skipped().lease_left().unwrap();
     assert!(left <= TTL, "{left:?}");
     assert!(server.number(&["PTTL", KEY]) <= TTL.as_millis() as i64);
-    Run::with(&at, claim("short", "b")).acquire();
+    Client::with(&at, claim("short", "b")).acquire();
 }

@@ -11,17 +11,17 @@ use tasklock::model::StoreErrorKind::{Denied, NoPermission};
 use super::{BRIEF, KEY, at, failure, start};
 use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
-use crate::support::store::{FAILED, PREFIX, Run, TRY, answer, fake};
+use crate::support::store::{Client, FAILED, PREFIX, TRY, answer, fake};
 use crate::support::tls::Certificates;
 
 #[test]
 fn a_connection_that_was_closed_while_idle_is_replaced() {
     let (server, at) = start();
-    let mut run = Run::new(&at, "a");
+    let mut run = Client::new(&at, "a");
     run.acquire();
     let close = ["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"];
     server.command(&close);
-    run.keep();
+    run.renew();
     server.command(&close);
     run.end(FAILED);
 }
@@ -31,11 +31,11 @@ fn connections_that_a_firewall_has_dropped_are_replaced() {
     let server = Server::start();
     let proxy = Proxy::start(server.address());
     let at = at(&proxy.url());
-    let (mut holder, mut waiter) = (Run::new(&at, "a"), Run::new(&at, "b"));
+    let (mut holder, mut waiter) = (Client::new(&at, "a"), Client::new(&at, "b"));
     holder.acquire();
     waiter.queue();
     proxy.forget();
-    holder.keep();
+    holder.renew();
     holder.end(FAILED);
     waiter.wait_for_grant();
 }
@@ -44,13 +44,13 @@ fn connections_that_a_firewall_has_dropped_are_replaced() {
 fn a_late_reply_is_not_taken_for_the_next_one() {
     let server = Server::start();
     let proxy = Proxy::start(server.address());
-    let mut run = Run::new(&at(&proxy.url()), "a");
+    let mut run = Client::new(&at(&proxy.url()), "a");
     proxy.hold_request("eval");
     let error = run.store.acquire(&run.claim, TRY, BRIEF).unwrap_err();
     assert!(error.message.ends_with("no reply in time"), "{error}");
     proxy.let_go();
     run.acquire();
-    run.keep();
+    run.renew();
     assert_eq!(proxy.connections(), 2);
 }
 
@@ -65,7 +65,7 @@ fn a_url_selects_the_user_and_the_database() {
     let with = |login: &str| server.url().replace("//", &format!("//{login}@")) + "/3";
     let socket = server.unix_url() + "?db=3&user=job&pass=p%40ss";
     for url in [with("job:p%40ss"), with("open"), with(":secret"), socket] {
-        let mut run = Run::new(&at(&url), "a");
+        let mut run = Client::new(&at(&url), "a");
         run.acquire();
         let keys = server.info("keyspace");
         assert!(

@@ -2,8 +2,8 @@
 //! that is out of memory.
 
 use super::{STATE, start};
+use crate::support::Cmd;
 use crate::support::redis::Server;
-use crate::support::tasklock::Tasklock;
 
 const DAY: i64 = 86_400;
 const TOKEN: &str = "--token 12345678";
@@ -39,8 +39,8 @@ enum Situation {
     Paused,
 }
 
-fn tasklock(server: &Server, words: &str) -> Tasklock {
-    let run = Tasklock::new().args(words.split(' '));
+fn tasklock(server: &Server, words: &str) -> Cmd {
+    let run = Cmd::tasklock().args(words.split(' '));
     run.env("TASKLOCK_URL", server.url())
 }
 

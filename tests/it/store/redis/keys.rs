@@ -12,20 +12,20 @@ use tasklock::store::Location;
 
 use super::{BRIEF, KEY, STATE, start};
 use crate::support::redis::Server;
-use crate::support::store::{FAILED, Run, SUCCEEDED, TIMEOUT, TRY, TTL};
+use crate::support::store::{Client, FAILED, SUCCEEDED, TIMEOUT, TRY, TTL};
 use crate::support::wait_until;
 
 #[test]
 fn a_success_is_recorded_even_if_the_server_has_lost_the_lock() {
     let (server, at) = start();
-    let mut run = Run::new(&at, "a");
+    let mut run = Client::new(&at, "a");
     run.claim.once_key = Some("v1".to_owned());
     run.acquire();
     server.command(&["FLUSHALL"]);
     run.end(SUCCEEDED);
-    let mut next = Run::new(&at, "b");
+    let mut next = Client::new(&at, "b");
     next.claim.once_key = Some("v1".to_owned());
-    assert_eq!(next.ask(TRY), Acquire::Skipped(Skip::DoneForKey));
+    assert_eq!(next.request(TRY), Acquire::Skipped(Skip::DoneForKey));
 }
 
 #[test]
@@ -35,7 +35,7 @@ fn a_run_at_a_time_that_is_still_to_come_does_not_count() {
     for once in [r#"{"succeeded":9e13}"#, r#"{"first":9e13,"attempts":2}"#] {
         server.command(&["HSET", STATE, "once", once]);
         let hourly = || {
-            let mut run = Run::new(&at, "a");
+            let mut run = Client::new(&at, "a");
             run.claim.once_per = Some(Duration::from_secs(3600));
             run
         };
@@ -43,7 +43,7 @@ fn a_run_at_a_time_that_is_still_to_come_does_not_count() {
         run.acquire();
         run.end(SUCCEEDED);
         assert!(
-            matches!(hourly().ask(TRY), Acquire::Skipped(Skip::DoneInPeriod)),
+            matches!(hourly().request(TRY), Acquire::Skipped(Skip::DoneInPeriod)),
             "the period is done"
         );
     }
@@ -53,7 +53,7 @@ fn a_run_at_a_time_that_is_still_to_come_does_not_count() {
 fn a_repeated_release_still_reports_that_all_attempts_have_failed() {
     let (_server, at) = start();
     for expected in [Release::Released, Release::OutOfAttempts(2)] {
-        let mut run = Run::new(&at, "a");
+        let mut run = Client::new(&at, "a");
         run.claim.once_per = Some(Duration::from_secs(3600));
         run.acquire();
         for _ in 0..2 {
@@ -65,7 +65,7 @@ fn a_repeated_release_still_reports_that_all_attempts_have_failed() {
 #[test]
 fn a_clock_that_is_set_back_during_a_run_breaks_no_record() {
     let (server, at) = start();
-    let mut run = Run::new(&at, "a");
+    let mut run = Client::new(&at, "a");
     run.claim.once_per = Some(Duration::from_secs(3600));
     run.acquire();
     let state = server.text(&["HGET", STATE, "0"]).unwrap();
@@ -82,15 +82,15 @@ fn a_clock_that_is_set_back_during_a_run_breaks_no_record() {
         "once",
         &format!(r#"{{"succeeded":{since}}}"#),
     ]);
-    let mut next = Run::new(&at, "b");
+    let mut next = Client::new(&at, "b");
     next.claim.once_per = Some(Duration::from_secs(3600));
-    assert_eq!(next.ask(TRY), Acquire::Skipped(Skip::DoneInPeriod));
+    assert_eq!(next.request(TRY), Acquire::Skipped(Skip::DoneInPeriod));
 }
 
 #[test]
 fn a_forgotten_lock_that_was_granted_to_another_run_since_is_lost() {
     let (server, at) = start();
-    let (mut run, mut other) = (Run::new(&at, "a"), Run::new(&at, "b"));
+    let (mut run, mut other) = (Client::new(&at, "a"), Client::new(&at, "b"));
     run.acquire();
     server.command(&["FLUSHALL"]);
     other.acquire();
@@ -125,7 +125,7 @@ fn restore(server: &Server) {
 #[test]
 fn an_earlier_holder_in_a_restored_snapshot_does_not_end_a_run() {
     let (server, at) = start();
-    let (mut earlier, mut run) = (Run::new(&at, "a"), Run::new(&at, "b"));
+    let (mut earlier, mut run) = (Client::new(&at, "a"), Client::new(&at, "b"));
     earlier.acquire();
     save(&server);
     earlier.end(FAILED);
@@ -139,7 +139,7 @@ fn an_earlier_holder_in_a_restored_snapshot_does_not_end_a_run() {
 #[test]
 fn a_snapshot_that_is_older_than_the_last_refresh_does_not_end_a_run() {
     let (server, at) = start();
-    let mut run = Run::new(&at, "a");
+    let mut run = Client::new(&at, "a");
     run.acquire();
     // The lease in the snapshot has ended.
     let state = server.text(&["HGET", STATE, "0"]).unwrap();
@@ -155,17 +155,17 @@ fn a_snapshot_that_is_older_than_the_last_refresh_does_not_end_a_run() {
 #[test]
 fn a_refresh_that_arrives_after_its_run_was_killed_does_not_take_the_lock_back() {
     let (_server, at) = start();
-    let mut run = Run::new(&at, "a");
+    let mut run = Client::new(&at, "a");
     run.acquire();
     run.store.admin().expire(&run.claim, 0, TIMEOUT).unwrap();
     assert_eq!(run.refresh(), Refresh::Lost(Loss::Expired));
-    Run::new(&at, "b").acquire();
+    Client::new(&at, "b").acquire();
 }
 
 #[test]
 fn a_grant_that_no_replica_received_does_not_free_the_lock_after_a_failover() {
     let (server, at) = start();
-    let (mut holder, mut run) = (Run::new(&at, "a"), Run::new(&at, "b"));
+    let (mut holder, mut run) = (Client::new(&at, "a"), Client::new(&at, "b"));
     holder.acquire();
     save(&server);
     holder.end(FAILED);
@@ -174,25 +174,25 @@ fn a_grant_that_no_replica_received_does_not_free_the_lock_after_a_failover() {
     assert_eq!(error.kind, StoreErrorKind::NotReplicated);
     restore(&server);
     run.release(ReleaseReason::Cancelled);
-    holder.keep();
+    holder.renew();
 }
 
 #[test]
 fn a_lock_that_a_job_on_the_common_recipe_took_stays_closed_until_our_command_has_ended() {
     let (server, at) = start();
-    let (mut run, mut next) = (Run::new(&at, "a"), Run::new(&at, "b"));
+    let (mut run, mut next) = (Client::new(&at, "a"), Client::new(&at, "b"));
     run.acquire();
     server.command(&["SET", KEY, "1"]);
     assert!(matches!(run.refresh(), Refresh::Lost(Loss::TakenOver(_))));
     server.command(&["DEL", KEY]);
-    let held = next.is_refused();
+    let held = next.expect_skipped();
     assert!(run.is(&held) && held.lease_left().unwrap() <= Duration::from_secs(3));
 }
 
 #[test]
 fn a_job_on_the_common_recipe_that_took_the_key_is_left_alone() {
     let (server, at) = start();
-    let [mut run, mut other, mut next] = ["a", "b", "c"].map(|who| Run::new(&at, who));
+    let [mut run, mut other, mut next] = ["a", "b", "c"].map(|who| Client::new(&at, who));
     for run in [&mut run, &mut other, &mut next] {
         run.claim.slots = 2;
     }
@@ -219,36 +219,36 @@ fn a_job_on_the_common_recipe_that_took_the_key_is_left_alone() {
 fn a_minimum_hold_keeps_jobs_on_the_common_recipe_out() {
     let (server, at) = start();
     let recipe = || server.command(&["SET", KEY, "1", "NX", "EX", "60"]) != redis::Value::Nil;
-    let mut run = Run::new(&at, "a");
+    let mut run = Client::new(&at, "a");
     run.claim.min_hold = Duration::from_secs(1);
     run.acquire();
     run.end(FAILED);
     assert!(!recipe());
-    wait_until(recipe);
+    wait_until!(recipe());
 }
 
 #[test]
 fn the_records_of_a_free_lock_last_100_days_with_once_per_400_and_with_once_key_for_good() {
     let (server, at) = start();
     let seconds = || server.number(&["TTL", STATE]);
-    let mut run = Run::new(&at, "a");
+    let mut run = Client::new(&at, "a");
     // While a run holds the lock, an eviction policy that deletes what expires must not free it.
     run.acquire();
     assert_eq!(seconds(), -1);
-    run.keep();
-    Run::new(&at, "b").is_refused();
-    let mut waiter = Run::new(&at, "c");
+    run.renew();
+    Client::new(&at, "b").expect_skipped();
+    let mut waiter = Client::new(&at, "c");
     waiter.queue();
     waiter.release(ReleaseReason::Skipped);
     assert_eq!(seconds(), -1);
     run.end(FAILED);
     assert!(seconds() > 99 * 86_400 && seconds() <= 100 * 86_400);
-    run = Run::new(&at, "a");
+    run = Client::new(&at, "a");
     run.claim.once_per = Some(TTL);
     run.acquire();
     run.end(SUCCEEDED);
     assert!(seconds() > 399 * 86_400);
-    let mut run = Run::new(&at, "a");
+    let mut run = Client::new(&at, "a");
     run.claim.once_key = Some("v1".to_owned());
     run.acquire();
     run.end(SUCCEEDED);
@@ -258,19 +258,19 @@ fn the_records_of_a_free_lock_last_100_days_with_once_per_400_and_with_once_key_
 #[test]
 fn a_released_token_is_remembered_for_longer_if_a_request_may_still_arrive() {
     let (server, at) = start();
-    let seconds = |run: &Run| {
+    let seconds = |run: &Client| {
         let key = format!("{{{KEY}}}:released:{}", run.claim.token.as_str());
         server.number(&["TTL", &key])
     };
     // A busy machine may take longer than a prompt reply does.
-    wait_until(|| {
-        let mut run = Run::new(&at, "a");
+    wait_until!({
+        let mut run = Client::new(&at, "a");
         run.acquire();
         run.end(FAILED);
         seconds(&run) <= 120
     });
 
-    let mut run = Run::new(&at, "b");
+    let mut run = Client::new(&at, "b");
     server.freeze();
     run.store.acquire(&run.claim, TRY, BRIEF).unwrap_err();
     server.thaw();
@@ -278,7 +278,7 @@ fn a_released_token_is_remembered_for_longer_if_a_request_may_still_arrive() {
     run.end(FAILED);
     assert!(seconds(&run) > 3500);
 
-    let mut run = Run::new(&at, "c");
+    let mut run = Client::new(&at, "c");
     run.acquire();
     run.store = at.open(drop); // as `tasklock release` does
     run.end(FAILED);
@@ -288,7 +288,7 @@ fn a_released_token_is_remembered_for_longer_if_a_request_may_still_arrive() {
 #[test]
 fn every_lock_is_listed_once_and_keys_of_other_programs_are_not() {
     let (server, at) = start();
-    let mut run = Run::new(&at, "a");
+    let mut run = Client::new(&at, "a");
     run.acquire();
     server.command(&["SET", "task_lock:recipe", "1", "NX", "EX", "60"]);
     server.command(&["RPUSH", "task_lock:list", "1"]);
@@ -323,10 +323,10 @@ fn a_list_says_the_same_as_the_status_about_strange_records() {
     for (number, edit) in edits.iter().enumerate() {
         for command in keys {
             server.command(&["FLUSHALL"]);
-            let mut run = Run::new(&at, "a");
+            let mut run = Client::new(&at, "a");
             run.acquire();
             run.end(FAILED);
-            run = Run::new(&at, "b");
+            run = Client::new(&at, "b");
             run.acquire();
             let mut slot =
                 serde_json::from_str(&server.text(&["HGET", STATE, "0"]).unwrap()).unwrap();
@@ -354,8 +354,8 @@ fn a_list_says_the_same_as_the_status_about_strange_records() {
     }
 }
 
-fn reader(at: &Location) -> Run {
-    let mut run = Run::new(at, "reader");
+fn reader(at: &Location) -> Client {
+    let mut run = Client::new(at, "reader");
     run.claim.slots = 2;
     run
 }
@@ -376,14 +376,14 @@ fn a_slot_that_was_taken_back_is_visible_to_earlier_versions_and_does_not_depend
         // Version 0.8 takes a slot back without these fields.
         server.command(&["HDEL", STATE, field]);
     }
-    assert!(second.is(&Run::new(&at, "writer").is_refused()));
+    assert!(second.is(&Client::new(&at, "writer").expect_skipped()));
     assert!(second.status().is_held());
 }
 
 #[test]
 fn readers_survive_a_snapshot_that_shows_an_earlier_writer() {
     let (server, at) = start();
-    let mut writer = Run::new(&at, "writer");
+    let mut writer = Client::new(&at, "writer");
     writer.acquire();
     for key in [KEY, STATE] {
         server.command(&["COPY", key, &format!("saved:{key}")]);
@@ -406,7 +406,7 @@ fn a_pipeline_survives_a_snapshot_from_before_its_current_step() {
     for (is_between_steps, renews) in [(false, false), (false, true), (true, false), (true, true)] {
         let (server, at) = start();
         let [mut first, mut second, mut third] = ["a", "b", "c"].map(|who| {
-            let mut step = Run::new(&at, who);
+            let mut step = Client::new(&at, who);
             step.claim.holder.step_of = Some("1".to_owned());
             step.claim.keep = Duration::from_hours(1);
             step

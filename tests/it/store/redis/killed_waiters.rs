@@ -7,7 +7,7 @@ use super::queue::busy;
 use super::start;
 use crate::run::listening::listeners;
 use crate::support::redis::Server;
-use crate::support::store::{FAILED, QUEUE, Run, TRY, wait_for_wake};
+use crate::support::store::{Client, FAILED, QUEUE, TRY, wait_for_wake};
 use crate::support::wait_until;
 
 const QUEUE_KEY: &str = "{task_lock:job}:queue";
@@ -37,9 +37,9 @@ fn add_killed_waiters(server: &Server, count: usize) {
 
 /// Lets `waiter` repeat its request for as long as the store wants it to come back soon, and returns how many
 /// milliseconds it was told to sleep in all.
-fn follow_short_retries(waiter: &mut Run) -> u128 {
+fn follow_short_retries(waiter: &mut Client) -> u128 {
     let mut slept = 0;
-    while let Acquire::Queued(queued) = waiter.ask(QUEUE)
+    while let Acquire::Queued(queued) = waiter.request(QUEUE)
         && queued.retry_in.as_millis() < 2000
     {
         slept += queued.retry_in.as_millis();
@@ -53,7 +53,7 @@ fn killed_waiters_share_one_grace_period() {
     let (server, at) = start();
     let (mut holder, []) = busy(&at, []);
     add_killed_waiters(&server, 1000);
-    let mut waiter = Run::new(&at, "live");
+    let mut waiter = Client::new(&at, "live");
     waiter.queue();
 
     holder.end(FAILED);
@@ -69,13 +69,13 @@ fn killed_waiters_leave_the_queue_while_the_lock_stays_held() {
     let (_holder, []) = busy(&at, []);
     let mut waiters = ["a", "b"].map(|who| {
         add_killed_waiters(&server, 300);
-        let mut waiter = Run::new(&at, who);
+        let mut waiter = Client::new(&at, who);
         waiter.queue();
         waiter
     });
     add_killed_waiters(&server, 300);
 
-    wait_until(|| {
+    wait_until!({
         for waiter in &mut waiters {
             follow_short_retries(waiter);
         }
@@ -93,11 +93,11 @@ fn one_request_drops_a_limited_number_of_killed_waiters() {
     let (server, at) = start();
     let (_holder, []) = busy(&at, []);
     add_killed_waiters(&server, 5000);
-    let mut waiter = Run::new(&at, "live");
+    let mut waiter = Client::new(&at, "live");
     waiter.queue();
 
     let mut left = 5001;
-    wait_until(|| {
+    wait_until!({
         waiter.queue();
         let before = std::mem::replace(&mut left, server.number(&["ZCARD", QUEUE_KEY]));
         assert!(before - left <= 500, "{before} to {left}");
@@ -108,16 +108,16 @@ fn one_request_drops_a_limited_number_of_killed_waiters() {
 #[test]
 fn a_waiter_that_is_reconnecting_keeps_its_turn() {
     // On a busy machine, the grace period may be over before the second request.
-    wait_until(|| {
+    wait_until!({
         let (server, at) = start();
         let (mut holder, [mut waiter]) = busy(&at, ["a"]);
         server.command(&["CLIENT", "KILL", "TYPE", "pubsub"]);
-        wait_until(|| listeners(&server) == 0);
+        wait_until!(listeners(&server) == 0);
 
         holder.end(FAILED);
 
-        let mut late = Run::new(&at, "late");
-        let is_kept = matches!(late.ask(QUEUE), Acquire::Queued(_));
+        let mut late = Client::new(&at, "late");
+        let is_kept = matches!(late.request(QUEUE), Acquire::Queued(_));
         is_kept && matches!(waiter.wait(), Acquire::Granted(_))
     });
 }
@@ -126,14 +126,14 @@ fn a_waiter_that_is_reconnecting_keeps_its_turn() {
 fn a_run_that_does_not_wait_is_skipped_only_for_a_live_waiter() {
     let (server, at) = start();
     add_killed_waiters(&server, 3);
-    let mut holder = Run::new(&at, "first");
-    assert!(matches!(holder.ask(TRY), Acquire::Granted(_)));
+    let mut holder = Client::new(&at, "first");
+    assert!(matches!(holder.request(TRY), Acquire::Granted(_)));
 
-    let mut waiter = Run::new(&at, "live");
+    let mut waiter = Client::new(&at, "live");
     waiter.queue();
     holder.end(FAILED);
 
-    let reply = Run::new(&at, "second").ask(TRY);
+    let reply = Client::new(&at, "second").request(TRY);
     assert_eq!(
         reply,
         Acquire::Skipped(Skip::WaiterAhead(waiter.claim.holder.clone()))

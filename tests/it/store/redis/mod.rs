@@ -7,7 +7,7 @@ use tasklock::model::StoreError;
 use tasklock::store::Location;
 
 use crate::support::redis::Server;
-use crate::support::store::{PREFIX, Run, TRY, location};
+use crate::support::store::{Client, PREFIX, TRY, location};
 
 mod clock;
 mod connecting;
@@ -42,7 +42,7 @@ pub(crate) fn at(url: &str) -> Location {
 /// Why the lock cannot be taken.
 #[track_caller]
 pub(crate) fn failure(at: &Location) -> StoreError {
-    let mut run = Run::new(at, "a");
+    let mut run = Client::new(at, "a");
     let start = Instant::now();
     let error = run.store.acquire(&run.claim, TRY, BRIEF).unwrap_err();
     let took = start.elapsed();

@@ -10,14 +10,12 @@ use nix::sys::signal::Signal;
 use super::KEY;
 use crate::run::wait_for_refresh;
 use crate::support::cluster::Cluster;
-use crate::support::job::{DONE, Job};
 use crate::support::name_server::{Host, NameServer};
 use crate::support::process::send;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::running::Running;
 use crate::support::sentinel::{Fake, MASTER};
-use crate::support::wait_until;
+use crate::support::{DONE, Job, Running, wait_until};
 
 /// The exit code of the program that replaces /etc/resolv.conf if a signal has killed tasklock.
 const KILLED_BY_SIGNAL: i32 = 126;
@@ -203,7 +201,7 @@ fn the_lock_of_a_killed_run_is_freed_without_a_name_server() {
     name_server.fall_silent();
     signal_tasklock(&job.running, Signal::SIGKILL);
 
-    wait_until(|| server.text(&["GET", KEY]).is_none());
+    wait_until!(server.text(&["GET", KEY]).is_none());
 }
 
 #[test]

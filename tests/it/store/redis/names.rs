@@ -8,12 +8,10 @@ use std::time::Duration;
 use socket2::{Domain, Socket, Type};
 
 use crate::run::{tasklock, wait_for_refresh};
-use crate::support::job::{DONE, Job};
 use crate::support::process::with_file;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::scratch::Scratch;
-use crate::support::wait_for_some;
+use crate::support::{DONE, Job, Scratch, wait_for_some};
 
 /// An address whose host is gone: it does not even accept a connection.
 pub(super) fn swallow_connections(address: SocketAddr) -> (Socket, Vec<TcpStream>) {
@@ -52,7 +50,7 @@ fn a_job_runs_on_if_one_address_of_its_server_answers() {
     run.wait().expect_code(0).expect_silent();
     drop(gone);
     // A process that another test is just starting may have a copy of the last listener.
-    let _frozen = wait_for_some(|| TcpListener::bind(silent).ok());
+    let _frozen = wait_for_some!(TcpListener::bind(silent).ok());
     check();
 }
 

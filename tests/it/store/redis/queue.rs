@@ -14,7 +14,7 @@ use crate::run::listening::listeners;
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::store::{
-    FAILED, PREFIX, QUEUE, Run, SUCCEEDED, TIMEOUT, TRY, location, wait_for_wake, wakes_within,
+    Client, FAILED, PREFIX, QUEUE, SUCCEEDED, TIMEOUT, TRY, location, wait_for_wake, wakes_within,
 };
 use crate::support::tls::Certificates;
 use crate::support::wait_until;
@@ -22,11 +22,11 @@ use crate::support::wait_until;
 const WAITERS: [&str; 3] = ["a", "b", "c"];
 
 /// A holder, and runs that wait for it.
-pub(super) fn busy<const N: usize>(at: &Location, waiters: [&str; N]) -> (Run, [Run; N]) {
-    let mut holder = Run::new(at, "holder");
+pub(super) fn busy<const N: usize>(at: &Location, waiters: [&str; N]) -> (Client, [Client; N]) {
+    let mut holder = Client::new(at, "holder");
     holder.acquire();
     let waiters = waiters.map(|who| {
-        let mut waiter = Run::new(at, who);
+        let mut waiter = Client::new(at, who);
         waiter.queue();
         waiter
     });
@@ -37,7 +37,7 @@ pub(super) fn busy<const N: usize>(at: &Location, waiters: [&str; N]) -> (Run, [
 fn a_repeated_request_still_reports_the_crash() {
     let (_server, at) = start();
     let [mut crashing, mut next] = ["a", "b"].map(|who| {
-        let mut run = Run::new(&at, who);
+        let mut run = Client::new(&at, who);
         run.claim.once_since = Some(Duration::from_hours(12));
         run
     });
@@ -45,7 +45,7 @@ fn a_repeated_request_still_reports_the_crash() {
     crashing.acquire();
     let granted = next.wait_for_grant();
     assert_eq!(granted.after_crash.as_ref().unwrap().holder.who, "a");
-    let repeated = next.ask(TRY);
+    let repeated = next.request(TRY);
     let Acquire::Granted(repeated) = repeated else {
         panic!("{repeated:?}")
     };
@@ -61,14 +61,14 @@ fn a_repeated_request_still_reports_the_crash() {
 fn a_repeated_request_still_reports_the_crash_that_ends_the_attempts() {
     let (_server, at) = start();
     let [mut first, mut second, mut third, mut fourth] = ["a", "b", "c", "d"].map(|who| {
-        let mut run = Run::new(&at, who);
+        let mut run = Client::new(&at, who);
         (run.claim.once_per, run.claim.once_attempts) = (Some(Duration::from_hours(1)), 2);
         run.claim.ttl = Some(Duration::from_millis(40));
         run
     });
     first.wait_for_grant();
     second.wait_for_grant();
-    let replies = [third.wait(), fourth.ask(TRY), third.ask(TRY)];
+    let replies = [third.wait(), fourth.request(TRY), third.request(TRY)];
     let skips = [
         Skip::CrashedInPeriod(2),
         Skip::FailedInPeriod(2),
@@ -86,7 +86,7 @@ fn the_order_outlives_lost_data_and_a_restart() {
             // A server that lost its data learns how long each run has waited. On a busy machine, this
             // comes late, so the difference has to be larger.
             thread::sleep(Duration::from_millis(300));
-            let mut waiter = Run::new(&at, who);
+            let mut waiter = Client::new(&at, who);
             waiter.queue();
             waiter
         });
@@ -113,10 +113,10 @@ fn the_order_outlives_lost_data_and_a_restart() {
 #[test]
 fn a_waiter_asks_when_the_lease_of_a_crashed_holder_ends() {
     let (server, at) = start();
-    let mut crashed = Run::new(&at, "holder");
+    let mut crashed = Client::new(&at, "holder");
     crashed.claim.ttl = Some(Duration::from_millis(1500));
     crashed.acquire();
-    let mut waiter = Run::new(&at, "a");
+    let mut waiter = Client::new(&at, "a");
     let retry_in = waiter.queue().retry_in;
     assert!(retry_in <= Duration::from_millis(1501), "{retry_in:?}");
     let monitor = server.monitor();
@@ -139,7 +139,7 @@ fn a_request_that_a_frozen_server_reads_too_late_is_refused() {
     let brief = Duration::from_millis(100);
     assert!(waiter.store.acquire(&waiter.claim, QUEUE, brief).is_err());
     server.thaw();
-    wait_until(|| monitor.names().contains(&"EVALSHA".to_owned()));
+    wait_until!(monitor.names().contains(&"EVALSHA".to_owned()));
     assert_eq!(server.text(&["GET", KEY]), None);
     waiter.wait_for_grant();
 }
@@ -148,7 +148,7 @@ fn a_request_that_a_frozen_server_reads_too_late_is_refused() {
 fn a_waiter_gets_the_lock_after_a_job_on_the_common_recipe() {
     let (server, at) = start();
     server.command(&["SET", KEY, "1", "NX", "PX", "1500"]);
-    let mut waiter = Run::new(&at, "a");
+    let mut waiter = Client::new(&at, "a");
     let queued = waiter.queue();
     assert!(queued.held.unwrap().run().is_none() && queued.retry_in < Duration::from_millis(1502));
     waiter.wait_for_grant();
@@ -161,7 +161,7 @@ fn a_free_lock_is_kept_for_the_first_waiter_for_a_second() {
     holder.end(FAILED);
     let freed_at = Instant::now();
     let reserved = Acquire::Skipped(Skip::WaiterAhead(frozen.claim.holder.clone()));
-    assert_eq!(Run::new(&at, "late").ask(TRY), reserved);
+    assert_eq!(Client::new(&at, "late").request(TRY), reserved);
     next.wait_for_grant();
     assert!(
         (1..5).contains(&freed_at.elapsed().as_secs()),
@@ -169,7 +169,7 @@ fn a_free_lock_is_kept_for_the_first_waiter_for_a_second() {
         freed_at.elapsed()
     );
     // It did not lose its position for good.
-    let mut late = Run::new(&at, "late");
+    let mut late = Client::new(&at, "late");
     late.queue();
     assert_eq!(
         (frozen.queue().position, late.queue().position),
@@ -181,7 +181,7 @@ fn a_free_lock_is_kept_for_the_first_waiter_for_a_second() {
 fn a_waiter_that_is_not_needed_wakes_the_next_for_a_free_slot() {
     let (_server, at) = start();
     let mut runs = ["a", "b", "done", "next"].map(|who| {
-        let mut run = Run::new(&at, who);
+        let mut run = Client::new(&at, who);
         run.claim.slots = 2;
         run
     });
@@ -194,7 +194,7 @@ fn a_waiter_that_is_not_needed_wakes_the_next_for_a_free_slot() {
     done.queue();
     next.queue();
     b.end(SUCCEEDED);
-    assert_eq!(done.ask(QUEUE), Acquire::Skipped(Skip::DoneForKey));
+    assert_eq!(done.request(QUEUE), Acquire::Skipped(Skip::DoneForKey));
     wait_for_wake(&*next.store);
 }
 
@@ -218,7 +218,7 @@ fn a_waiter_whose_reply_is_late_keeps_its_turn() {
     let proxy = Proxy::start(server.address());
     let (mut holder, []) = busy(&at(&server.url()), []);
     let [mut first, mut second] = [&proxy.url(), &server.url()].map(|url| {
-        let mut waiter = Run::new(&at(url), "a");
+        let mut waiter = Client::new(&at(url), "a");
         waiter.queue();
         waiter
     });
@@ -272,10 +272,10 @@ fn a_holder_listens_on_the_connection_of_its_refreshes() {
     assert_eq!(listeners(&server), 1);
     holder.end(FAILED);
     waiter.wait_for_grant();
-    waiter.keep();
+    waiter.renew();
     drop(holder);
     // The one of the waiter, and the one that asks.
-    wait_until(|| server.info("clients")["connected_clients"] == "2");
+    wait_until!(server.info("clients")["connected_clients"] == "2");
     assert_eq!(listeners(&server), 1);
     waiter.end(FAILED);
 }
@@ -304,16 +304,16 @@ fn a_run_that_cannot_subscribe_waits_for_its_turn_by_asking() {
         .config("rename-command", "SUBSCRIBE \"\"");
     for server in [Server::with().user(user).start(), without_subscribe.start()] {
         let at = at(&server.url().replace("//", "//job@"));
-        let mut holder = Run::new(&at, "a");
+        let mut holder = Client::new(&at, "a");
         holder.acquire();
-        let mut waiter = Run::new(&at, "b");
+        let mut waiter = Client::new(&at, "b");
         waiter.queue();
         // Another waiter does not overtake it.
-        let mut late = Run::new(&super::at(&server.url()), "c");
+        let mut late = Client::new(&super::at(&server.url()), "c");
         assert_eq!(late.queue().position, Some(2));
         holder.end(FAILED);
         assert!(matches!(
-            late.ask(TRY),
+            late.request(TRY),
             Acquire::Skipped(Skip::WaiterAhead(_))
         ));
         waiter.wait_for_grant();
@@ -323,12 +323,12 @@ fn a_run_that_cannot_subscribe_waits_for_its_turn_by_asking() {
 }
 
 /// Queues this many runs. They don't poll, so their records are extended to outlast a slow test.
-fn lasting_queue(server: &Server, at: &Location, waiters: usize) -> Vec<Run> {
+fn lasting_queue(server: &Server, at: &Location, waiters: usize) -> Vec<Client> {
     const EXTEND: &str = "local waiter = cjson.decode(redis.call('HGET', KEYS[1], ARGV[1]))
         waiter.expires = waiter.expires + 3600000
         redis.call('HSET', KEYS[1], ARGV[1], cjson.encode(waiter))";
 
-    let mut queue: Vec<Run> = (0..waiters).map(|_| Run::new(at, "a")).collect();
+    let mut queue: Vec<Client> = (0..waiters).map(|_| Client::new(at, "a")).collect();
     for waiter in &mut queue {
         waiter.queue();
         let id = &waiter.claim.holder.id;
@@ -340,13 +340,13 @@ fn lasting_queue(server: &Server, at: &Location, waiters: usize) -> Vec<Run> {
 /// What the clients send in a hand-over, and how many commands the scripts call.
 fn cost_of_a_hand_over(waiters: usize) -> (Vec<String>, usize) {
     let (server, at) = start();
-    let mut holder = Run::new(&at, "holder");
+    let mut holder = Client::new(&at, "holder");
     holder.acquire();
     let mut queue = lasting_queue(&server, &at, waiters);
     let monitor = server.monitor();
     holder.end(FAILED);
     wait_for_wake(&*queue[0].store);
-    assert!(matches!(queue[0].ask(QUEUE), Acquire::Granted(_)));
+    assert!(matches!(queue[0].request(QUEUE), Acquire::Granted(_)));
     // The end of a subscription may be reported, too.
     let names = monitor
         .names()
@@ -366,7 +366,7 @@ fn a_hand_over_costs_the_same_however_many_wait() {
 /// What the scripts do for the last waiter when it asks again.
 fn cost_of_waiting(waiters: usize) -> usize {
     let (server, at) = start();
-    Run::new(&at, "holder").acquire();
+    Client::new(&at, "holder").acquire();
     let mut queue = lasting_queue(&server, &at, waiters);
     let monitor = server.monitor();
     queue[waiters - 1].queue();
@@ -394,10 +394,10 @@ fn a_run_far_back_asks_seldom_and_needs_one_script_and_one_connection() {
     let (server, at) = start();
     let (mut holder, []) = busy(&at, []);
     fill_queue(&server, 39, true);
-    let mut near = Run::new(&at, "a");
+    let mut near = Client::new(&at, "a");
     assert_eq!(near.queue().retry_in, Duration::from_secs(2));
     drop(near);
-    wait_until(|| listeners(&server) == 0);
+    wait_until!(listeners(&server) == 0);
     fill_queue(&server, 200, true);
     let monitor = server.monitor();
     let clients = || -> Vec<u64> {
@@ -407,7 +407,7 @@ fn a_run_far_back_asks_seldom_and_needs_one_script_and_one_connection() {
     };
     // Some of the others may just be closing.
     let last = clients().into_iter().max().unwrap();
-    let mut far = [(); 5].map(|()| Run::new(&at, "a"));
+    let mut far = [(); 5].map(|()| Client::new(&at, "a"));
     let mut ask = || {
         far.iter_mut()
             .map(|waiter| waiter.queue().retry_in)
@@ -418,7 +418,7 @@ fn a_run_far_back_asks_seldom_and_needs_one_script_and_one_connection() {
     assert_eq!(monitor.names(), ["EVALSHA", "SUBSCRIBE"].repeat(5));
     drop(monitor);
     ask();
-    wait_until(|| clients().into_iter().filter(|id| *id > last).count() == 5);
+    wait_until!(clients().into_iter().filter(|id| *id > last).count() == 5);
     // After all others have been killed at once, one of the five notices that the first of them is frozen.
     fill_queue(&server, 200, false);
     holder.end(FAILED);
@@ -434,7 +434,7 @@ fn runs_at_the_back_of_a_long_queue_spread_their_requests_over_a_fixed_cycle() {
     let (_holder, []) = busy(&at, []);
     fill_queue(&server, 300, true);
 
-    let point_in_cycle = |waiter: &mut Run| {
+    let point_in_cycle = |waiter: &mut Client| {
         let queued = waiter.queue();
         let retry_in = queued.retry_in.as_millis() as u64;
         assert!((10_000..55_000).contains(&retry_in), "{queued:?}");
@@ -443,7 +443,7 @@ fn runs_at_the_back_of_a_long_queue_spread_their_requests_over_a_fixed_cycle() {
 
     let mut points = HashSet::new();
     for _ in 0..30 {
-        let mut waiter = Run::new(&at, "a");
+        let mut waiter = Client::new(&at, "a");
         let point = point_in_cycle(&mut waiter);
         assert_eq!(point_in_cycle(&mut waiter), point);
         points.insert(point);
@@ -456,13 +456,16 @@ fn a_free_lock_costs_a_run_that_would_wait_one_command() {
     let (server, at) = start();
     server.command(&["CONFIG", "RESETSTAT"]);
     let monitor = server.monitor();
-    assert!(matches!(Run::new(&at, "a").ask(QUEUE), Acquire::Granted(_)));
+    assert!(matches!(
+        Client::new(&at, "a").request(QUEUE),
+        Acquire::Granted(_)
+    ));
     assert_eq!(monitor.names(), ["EVALSHA"]);
     assert_eq!(server.info("stats")["total_connections_received"], "2");
 }
 
-fn with_slots(slots: u32, at: &Location, who: &str) -> Run {
-    let mut run = Run::new(at, who);
+fn with_slots(slots: u32, at: &Location, who: &str) -> Client {
+    let mut run = Client::new(at, who);
     run.claim.slots = slots;
     run
 }
@@ -471,10 +474,10 @@ fn with_slots(slots: u32, at: &Location, who: &str) -> Run {
 fn a_full_lock_with_many_slots_is_free_at_once_when_a_run_ends() {
     let (server, at) = start();
     let one_of = |who| with_slots(25, &at, who);
-    let mut runs: Vec<Run> = (0..25).map(|_| one_of("a")).collect();
+    let mut runs: Vec<Client> = (0..25).map(|_| one_of("a")).collect();
     runs.iter_mut().for_each(|run| _ = run.acquire());
     for (number, end) in [(7, FAILED), (12, ReleaseReason::Cancelled), (20, SUCCEEDED)] {
-        one_of("late").is_refused();
+        one_of("late").expect_skipped();
         // A lost reply is repeated.
         assert_eq!(runs[number].acquire().slot, number as u32);
         runs[number].end(end);
@@ -493,7 +496,7 @@ fn a_full_lock_with_many_slots_is_free_at_once_when_a_run_ends() {
         assert_eq!(waiter.acquire().slot, number as u32);
     }
     // An earlier version releases a slot, and changes nothing else but the number of runs.
-    one_of("late").is_refused();
+    one_of("late").expect_skipped();
     let record = server.text(&["HGET", STATE, "17"]).unwrap();
     let mut slot: Value = serde_json::from_str(&record).unwrap();
     slot["ends"] = 0.into();

@@ -1,11 +1,9 @@
 //! Servers that refuse an optional command in their own words.
 
-use crate::support::job::{DONE, Job};
 use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
-use crate::support::running::Finished;
 use crate::support::sentinel::{Fake, url_of};
-use crate::support::tasklock::Tasklock;
+use crate::support::{Cmd, DONE, Finished, Job};
 
 const REFUSALS: [&str; 3] = [
     "-ERR Cluster mode is not enabled",
@@ -21,7 +19,7 @@ const OUTAGES: [&str; 4] = [
 ];
 
 fn tasklock(url: &str, args: &str) -> Finished {
-    let tasklock = Tasklock::new().args(args.split(' '));
+    let tasklock = Cmd::tasklock().args(args.split(' '));
     tasklock.env("TASKLOCK_URL", url).run()
 }
 
@@ -67,11 +65,11 @@ fn a_waiter_polls_after_any_refusal_of_subscribe() {
         "SUBSCRIBE",
         "-ERR SUBSCRIBE is not supported in cluster mode yet",
     );
-    let job = Job::start(Tasklock::named("job", &proxy.url()));
+    let job = Job::start(Cmd::lock("job", &proxy.url()));
 
     tasklock(&proxy.url(), "--name job --wait 2s true").expect_code(75);
 
-    let waiter = Tasklock::named("job", &proxy.url()).args(["--wait", "1m", "true"]);
+    let waiter = Cmd::lock("job", &proxy.url()).args(["--wait", "1m", "true"]);
     let mut waiter = waiter.start();
     waiter.wait_for_stderr("waiting for");
     job.finish().expect_code(DONE).expect_silent();

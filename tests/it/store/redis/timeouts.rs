@@ -10,9 +10,8 @@ use super::names::swallow_connections;
 use super::{KEY, at};
 use crate::support::port::free_port;
 use crate::support::redis::Server;
-use crate::support::store::{FAILED, Run, TRY, answer, fake};
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::store::{Client, FAILED, TRY, answer, fake};
+use crate::support::{Cmd, wait_until};
 
 /// A server that answers its first connection with `first_reply` and closes it, if there is such a
 /// reply. It keeps all other connections open and never answers on them.
@@ -40,7 +39,7 @@ fn a_timeout_names_its_stage() {
         ),
         (silent, "no reply in time"),
     ] {
-        let run = Tasklock::named("job", &url).args(["--store-timeout", "1s", "true"]);
+        let run = Cmd::lock("job", &url).args(["--store-timeout", "1s", "true"]);
         let message = format!("tasklock: cannot reach {url}: {reason} (nothing was run)");
         run.run().expect_code(69).expect_in_stderr(&message);
     }
@@ -59,7 +58,7 @@ fn looking_for_the_cause_of_a_failure_does_not_extend_the_timeout() {
         // On a busy machine, any single attempt can be late.
         let ends_in_time = (0..5).any(|_| {
             let url = stalling_server(first_reply).replace("redis:", scheme);
-            let mut run = Run::new(&at(&url), "a");
+            let mut run = Client::new(&at(&url), "a");
             let started_at = Instant::now();
             run.store.acquire(&run.claim, TRY, TIMEOUT).unwrap_err();
             started_at.elapsed() < LATE
@@ -74,14 +73,14 @@ fn a_grant_that_expires_while_its_run_keeps_trying_counts_for_nothing() {
     let server = Server::start();
     let at = at(&server.url());
     let [mut crashing, mut run, mut late] = ["crashing", "run", "late"].map(|who| {
-        let mut run = Run::new(&at, who);
+        let mut run = Client::new(&at, who);
         run.claim.once_per = Some(Duration::from_hours(1));
         run.claim.once_attempts = 2;
         run
     });
-    let wait_for_expiry = || wait_until(|| server.number(&["EXISTS", KEY]) == 0);
+    let wait_for_expiry = || wait_until!(server.number(&["EXISTS", KEY]) == 0);
     crashing.acquire();
-    Run::new(&at, "skipped").is_refused();
+    Client::new(&at, "skipped").expect_skipped();
     crashing.claim.ttl = Some(Duration::from_millis(40));
     crashing.acquire();
     run.claim.min_hold = Duration::from_hours(1);
@@ -96,5 +95,5 @@ fn a_grant_that_expires_while_its_run_keeps_trying_counts_for_nothing() {
 
     run.end(FAILED);
     assert_eq!(late.status().failures_in_a_row, 2);
-    assert_eq!(late.ask(TRY), Acquire::Skipped(Skip::FailedInPeriod(2)));
+    assert_eq!(late.request(TRY), Acquire::Skipped(Skip::FailedInPeriod(2)));
 }

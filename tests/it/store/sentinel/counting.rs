@@ -2,12 +2,12 @@
 
 use super::KEY;
 use crate::run::{tasklock, wait_for_refresh};
-use crate::support::job::{DONE, Job};
 use crate::support::name_server::{Host, NameServer};
 use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
 use crate::support::sentinel::{Fake, MASTER, url_of};
+use crate::support::{DONE, Job};
 
 /// Three Sentinels that name these masters, behind a name that resolves to all three.
 fn behind_one_name(masters: [&Server; 3], name_server: &NameServer) -> ([Proxy; 3], String) {
@@ -52,7 +52,7 @@ fn a_job_that_is_cut_off_with_one_sentinel_is_stopped_even_if_the_name_drops_the
         sentinel.refuse();
     }
 
-    job.end()
+    job.wait()
         .expect_code(79)
         .expect_in_stderr("(counted as 3, by address)");
 }

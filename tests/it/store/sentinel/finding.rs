@@ -7,12 +7,12 @@ use tasklock::model::StoreErrorKind;
 use super::{BRIEF, KEY, SLACK, named_by};
 use crate::run::{tasklock, wait_for_refresh};
 use crate::store::redis::{at, failure};
-use crate::support::job::{DONE, Job};
 use crate::support::port::free_port;
 use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
 use crate::support::sentinel::{Fake, MASTER, url_of};
-use crate::support::store::{FAILED, Run};
+use crate::support::store::{Client, FAILED};
+use crate::support::{DONE, Job};
 
 #[test]
 fn a_frozen_or_dead_sentinel_costs_no_time() {
@@ -24,7 +24,7 @@ fn a_frozen_or_dead_sentinel_costs_no_time() {
     for other in [frozen.address(), dead] {
         let at = at(&url_of(&[other, fakes[0].address(), fakes[1].address()]));
         let start = Instant::now();
-        let mut run = Run::new(&at, "a");
+        let mut run = Client::new(&at, "a");
         run.acquire();
         run.end(FAILED);
         assert!(start.elapsed() < SLACK, "{:?}", start.elapsed());
@@ -36,11 +36,11 @@ fn a_minority_that_names_an_old_master_does_no_harm() {
     let (old, new) = (Server::start(), Server::start());
     let fakes = [Fake::naming(&old), Fake::naming(&new), Fake::naming(&new)];
     for order in [[0, 1, 2], [1, 0, 2], [1, 2, 0]] {
-        let mut run = Run::new(&named_by(&order.map(|index| &fakes[index])), "a");
+        let mut run = Client::new(&named_by(&order.map(|index| &fakes[index])), "a");
         run.acquire();
         // The master of a kept connection is checked again.
         fakes.iter().for_each(Fake::wait_until_outdated);
-        run.keep();
+        run.renew();
         run.end(FAILED);
     }
     assert_eq!(old.number(&["DBSIZE"]), 0);
@@ -64,7 +64,7 @@ fn sentinels_that_refuse_connections_do_not_vote() {
     let (old, new) = (Server::start(), Server::start());
     let fakes = [(); 3].map(|()| Fake::naming(&old));
     let proxies = fakes.each_ref().map(|fake| Proxy::start(fake.address()));
-    let mut run = Run::new(&at(&url_of(&proxies.each_ref().map(Proxy::address))), "a");
+    let mut run = Client::new(&at(&url_of(&proxies.each_ref().map(Proxy::address))), "a");
     run.acquire();
     fakes[0].name(&new);
     for (refusing, is_confirmed) in [(&[0][..], true), (&[1, 2], false), (&[0, 1, 2], false)] {
@@ -107,7 +107,7 @@ fn sentinels_that_elect_a_master_are_not_asked_all_the_time() {
 #[test]
 fn a_master_may_be_named_by_a_host_name() {
     let server = Server::start();
-    let mut run = Run::new(&named_by(&[&Fake::naming_host("localhost", &server)]), "a");
+    let mut run = Client::new(&named_by(&[&Fake::naming_host("localhost", &server)]), "a");
     run.acquire();
     assert_eq!(server.number(&["EXISTS", KEY]), 1);
 }
@@ -119,7 +119,7 @@ fn a_sentinel_may_have_the_password_of_the_master_or_none() {
     let sentinel = || Server::with().sentinel().config("sentinel", &watch);
     for sentinel in [sentinel().password("secret").start(), sentinel().start()] {
         let url = url_of(&[sentinel.address()]).replace("//", "//:secret@");
-        let mut run = Run::new(&at(&url), "a");
+        let mut run = Client::new(&at(&url), "a");
         run.acquire();
         run.end(FAILED);
     }
@@ -130,7 +130,7 @@ fn a_short_run_sends_no_more_to_the_master_than_to_a_single_server() {
     let server = Server::start();
     let at = named_by(&[&Fake::naming(&server)]);
     let monitor = server.monitor();
-    let mut run = Run::new(&at, "a");
+    let mut run = Client::new(&at, "a");
     run.acquire();
     run.end(FAILED);
     assert_eq!(monitor.names(), ["EVALSHA", "EVALSHA"]);

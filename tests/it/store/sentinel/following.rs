@@ -10,7 +10,7 @@ use crate::run::listening::listeners;
 use crate::store::redis::at;
 use crate::support::redis::Server;
 use crate::support::sentinel::{Fake, Watched, wait_for_copy};
-use crate::support::store::{FAILED, Run, first_slot};
+use crate::support::store::{Client, FAILED, first_slot};
 use crate::support::wait_until;
 
 /// When the lease of the lock ends on this server.
@@ -22,16 +22,16 @@ fn lease_end(server: &Server) -> u64 {
 fn a_lock_keeps_its_fence_through_failovers() {
     let watched = Watched::start();
     let at = at(&watched.url());
-    let (mut run, mut other) = (Run::new(&at, "a"), Run::new(&at, "b"));
+    let (mut run, mut other) = (Client::new(&at, "a"), Client::new(&at, "b"));
     let fence = run.acquire().fence;
-    run.keep();
+    run.renew();
     for _ in 0..2 {
         watched.wait_for_copies();
         watched.fail_over();
-        assert!(run.is(&other.is_refused()));
+        assert!(run.is(&other.expect_skipped()));
         // It also hears there that it has to stop.
-        wait_until(|| {
-            run.keep();
+        wait_until!({
+            run.renew();
             listeners(watched.master()) == 1
         });
         watched.wait_until_whole();
@@ -57,7 +57,7 @@ fn a_replaced_master_is_left_within_one_request() {
     for end in [End::Killed, End::Frozen, End::Demoted, End::CutOff] {
         let (old, new) = pair();
         let fake = Fake::naming(&old);
-        let mut run = Run::new(&named_by(&[&fake]), "a");
+        let mut run = Client::new(&named_by(&[&fake]), "a");
         run.acquire();
         wait_for_copy(&old, &new);
         promote(&new);
@@ -81,7 +81,7 @@ fn a_replaced_master_is_left_within_one_request() {
 fn a_reply_of_a_master_that_was_frozen_and_replaced_does_not_count() {
     let (old, new) = pair();
     let fake = Fake::naming(&old);
-    let mut run = Run::new(&named_by(&[&fake]), "a");
+    let mut run = Client::new(&named_by(&[&fake]), "a");
     old.freeze();
     let grant = thread::scope(|scope| {
         let granting = scope.spawn(|| run.acquire());
@@ -91,7 +91,7 @@ fn a_reply_of_a_master_that_was_frozen_and_replaced_does_not_count() {
         old.thaw();
         granting.join().unwrap()
     });
-    let other = Run::new(&at(&new.url()), "b").is_refused();
+    let other = Client::new(&at(&new.url()), "b").expect_skipped();
     assert!(run.is(&other));
     assert_eq!(run.status().slots[0].fence, grant.fence);
 }
@@ -101,16 +101,16 @@ fn a_grant_that_the_new_master_never_received_is_taken_back_or_lost() {
     for is_taken in [false, true] {
         let (old, new) = (Server::start(), Server::start());
         let fake = Fake::naming(&old);
-        let mut run = Run::new(&named_by(&[&fake]), "a");
+        let mut run = Client::new(&named_by(&[&fake]), "a");
         run.acquire();
-        let mut other = Run::new(&at(&new.url()), "b");
+        let mut other = Client::new(&at(&new.url()), "b");
         if is_taken {
             other.acquire();
         }
         old.kill();
         fake.name(&new);
         match run.refresh() {
-            Refresh::Retaken => assert!(!is_taken && run.is(&other.is_refused())),
+            Refresh::Retaken => assert!(!is_taken && run.is(&other.expect_skipped())),
             Refresh::Lost(Loss::TakenOver(held)) => assert!(is_taken && other.is(&held)),
             reply => panic!("{reply:?}"),
         }

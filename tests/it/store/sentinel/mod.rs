@@ -39,7 +39,7 @@ pub(super) fn pair() -> (Server, Server) {
     let replica = Server::with()
         .config("replicaof", &format!("127.0.0.1 {port}"))
         .start();
-    wait_until(|| replica.info("replication")["master_link_status"] == "up");
+    wait_until!(replica.info("replication")["master_link_status"] == "up");
     (master, replica)
 }
 

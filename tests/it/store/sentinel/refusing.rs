@@ -6,10 +6,9 @@ use crate::store::redis::{at, failure};
 use crate::support::port::free_port;
 use crate::support::redis::{Builder, Server};
 use crate::support::sentinel::{MASTER, url_of};
-use crate::support::store::{FAILED, PREFIX, Run, location};
-use crate::support::tasklock::Tasklock;
+use crate::support::store::{Client, FAILED, PREFIX, location};
 use crate::support::tls::Certificates;
-use crate::support::{wait_for_some, wait_until};
+use crate::support::{Cmd, wait_for_some, wait_until};
 
 /// A Sentinel that watches `server`.
 fn watching(server: &Server, more: impl Fn(Builder) -> Builder) -> Server {
@@ -20,8 +19,8 @@ fn watching(server: &Server, more: impl Fn(Builder) -> Builder) -> Server {
 #[track_caller]
 fn refused(url: &str, code: i32, words: &[&str]) {
     // On a busy machine, the last attempt may end without a reply.
-    let finished = wait_for_some(|| {
-        let run = Tasklock::named("job", url).args(["--store-timeout", "1s"]);
+    let finished = wait_for_some!({
+        let run = Cmd::lock("job", url).args(["--store-timeout", "1s"]);
         Some(run.sh("echo ran").run()).filter(|it| !it.stderr.contains("no reply in time"))
     });
     finished.expect_code(code).expect_exact_stdout("");
@@ -88,7 +87,7 @@ fn sentinel_and_master_are_reached_through_tls() {
         ..TlsFiles::default()
     };
     let url = format!("rediss+sentinel://{}/{MASTER}", sentinel.tls_address());
-    let mut run = Run::new(&location(&url, &files, PREFIX), "a");
+    let mut run = Client::new(&location(&url, &files, PREFIX), "a");
     run.acquire();
     run.end(FAILED);
     // Sentinels without TLS name a master with it.
@@ -97,7 +96,7 @@ fn sentinel_and_master_are_reached_through_tls() {
     let port = server.tls_address().port().to_string();
     mixed.command(&["SENTINEL", "MONITOR", MASTER, "127.0.0.1", &port, "1"]);
     let hint = "use rediss+sentinel:// in the URL; the Sentinels must use TLS too";
-    wait_until(|| {
+    wait_until!({
         failure(&at(&url_of(&[mixed.address()])))
             .message
             .contains(hint)
@@ -112,7 +111,7 @@ fn sentinel_and_master_are_reached_through_tls() {
     // Without TLS, neither can be reached.
     let plain = url.replace("rediss", "redis");
     // On a very busy machine, there may be no reply in time.
-    wait_until(|| {
+    wait_until!({
         failure(&at(&plain))
             .message
             .contains("use rediss+sentinel:// in the URL")

@@ -9,16 +9,14 @@ use tasklock::store::Location;
 use super::{BRIEF, KEY, SLACK, demote, named_by, pair, promote};
 use crate::run::{tasklock, wait_for_refresh};
 use crate::store::redis::at;
-use crate::support::job::{DONE, Job};
 use crate::support::proxy::{Loss, Proxy};
 use crate::support::redis::Server;
 use crate::support::sentinel::{Fake, Watched, wait_for_copy};
-use crate::support::store::{FAILED, Run, SUCCEEDED, TIMEOUT, TRY, claim};
-use crate::support::tasklock::Tasklock;
-use crate::support::{cluster, wait_until};
+use crate::support::store::{Client, FAILED, SUCCEEDED, TIMEOUT, TRY, claim};
+use crate::support::{Cmd, DONE, Job, cluster, wait_until};
 
-fn replicated(at: &Location, replicas: u32) -> Run {
-    Run::with(
+fn replicated(at: &Location, replicas: u32) -> Client {
+    Client::with(
         at,
         Claim {
             replicas,
@@ -46,7 +44,7 @@ fn a_lock_that_too_few_replicas_have_is_given_back() {
     ] {
         let mut run = replicated(&at, replicas);
         run.acquire();
-        run.keep();
+        run.renew();
         run.end(FAILED);
         let mut run = replicated(&at, replicas + 1);
         let start = Instant::now();
@@ -55,7 +53,7 @@ fn a_lock_that_too_few_replicas_have_is_given_back() {
         assert_eq!(error.kind, StoreErrorKind::NotReplicated, "{error}");
         let text = format!("{replicas} of {} replicas of redis://", replicas + 1);
         assert!(error.message.starts_with(&text), "{error}");
-        assert_eq!(run.ask(TRY), Acquire::Refused);
+        assert_eq!(run.request(TRY), Acquire::Refused);
         let mut other = replicated(&at, 0);
         other.acquire();
         other.end(FAILED);
@@ -72,7 +70,7 @@ fn a_refresh_that_too_few_replicas_have_is_repeated() {
     let error = run.store.refresh(&run.claim, BRIEF).unwrap_err();
     assert_eq!(error.kind, StoreErrorKind::Unavailable, "{error}");
     replica.thaw();
-    run.keep();
+    run.renew();
 }
 
 #[test]
@@ -83,7 +81,7 @@ fn a_refresh_counts_without_replicas_while_the_sentinels_name_this_master() {
     run.acquire();
     // It may have been cut off before, and has to be confirmed after each refresh.
     replica.freeze();
-    run.keep();
+    run.renew();
     replica.thaw();
     promote(&replica);
     fake.name(&replica);
@@ -97,7 +95,7 @@ fn a_refresh_counts_without_replicas_while_the_sentinels_name_this_master() {
         Ok(_) => assert!(new_master.names().iter().any(|name| name == "EVALSHA")),
     }
     demote(&master, &replica);
-    wait_until(|| run.store.refresh(&run.claim, BRIEF).is_ok());
+    wait_until!(run.store.refresh(&run.claim, BRIEF).is_ok());
 }
 
 #[test]
@@ -120,7 +118,7 @@ fn a_job_that_has_lost_its_replica_goes_on_and_says_so_once() {
 #[test]
 fn a_quiet_job_does_not_report_that_wait_was_briefly_refused() {
     let (master, _replica) = pair();
-    let run = Tasklock::named("job", &master.url());
+    let run = Cmd::lock("job", &master.url());
     let job = Job::start(run.args(["--quiet", "--ttl", "10m", "--replicas", "1"]));
 
     // SIGCONT makes the run refresh its lease at once. The run sends one request at a time, so the
@@ -128,7 +126,7 @@ fn a_quiet_job_does_not_report_that_wait_was_briefly_refused() {
     master.command(&["ACL", "SETUSER", "default", "-wait"]);
     for _ in 0..2 {
         let before = count_refusals(&master);
-        wait_until(|| {
+        wait_until!({
             job.running.signal(Signal::SIGCONT);
             count_refusals(&master) > before
         });
@@ -144,7 +142,7 @@ fn a_command_is_stopped_when_no_replica_has_its_lease() {
     let run = tasklock(&master.url()).args(["--ttl", "6s", "--replicas", "1"]);
     let job = Job::start(run.clone());
     replica.freeze();
-    let finished = job.end();
+    let finished = job.wait();
     finished
         .expect_code(79)
         .expect_in_stderr("lost \"job\" after");
@@ -185,7 +183,7 @@ fn replicas_are_counted_for_a_user_who_may_not_list_the_nodes() {
     holder.end(FAILED);
 
     waiter.wait_for_grant();
-    waiter.keep();
+    waiter.renew();
 }
 
 #[test]
@@ -202,7 +200,7 @@ fn a_result_that_later_runs_depend_on_follows_a_failover() {
     promote(&replica);
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            wait_until(|| master.text(&["GET", KEY]).is_none());
+            wait_until!(master.text(&["GET", KEY]).is_none());
             fake.name(&replica);
         });
         job.succeed();

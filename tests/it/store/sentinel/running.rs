@@ -3,17 +3,15 @@
 use tasklock::model::Slot;
 
 use crate::store::redis::at;
-use crate::support::job::{DONE, Job};
 use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
 use crate::support::sentinel::{Watched, url_of};
 use crate::support::store::{first_slot, status};
-use crate::support::tasklock::Tasklock;
-use crate::support::wait_until;
+use crate::support::{Cmd, DONE, Job, wait_until};
 
 /// Its lease survives a failover.
-fn tasklock(watched: &Watched) -> Tasklock {
-    Tasklock::named("job", &watched.url()).args(["--ttl", "30s"])
+fn tasklock(watched: &Watched) -> Cmd {
+    Cmd::lock("job", &watched.url()).args(["--ttl", "30s"])
 }
 
 fn slot(server: &Server) -> Slot {
@@ -22,7 +20,7 @@ fn slot(server: &Server) -> Slot {
 
 fn wait_for_refresh(server: &Server) {
     let before = slot(server).ends;
-    wait_until(|| slot(server).ends > before);
+    wait_until!(slot(server).ends > before);
 }
 
 #[test]
@@ -35,7 +33,7 @@ fn a_job_and_a_waiter_survive_the_loss_of_their_master() {
             .args(["--wait", "60s"])
             .sh("echo $TASKLOCK_FENCE")
             .start();
-        wait_until(|| status(at(&old.url()).open(drop).admin(), "job").waiting == Some(1));
+        wait_until!(status(at(&old.url()).open(drop).admin(), "job").waiting == Some(1));
         wait_for_refresh(old);
         watched.wait_for_copies();
         let new = if is_killed {
@@ -86,7 +84,7 @@ fn no_run_starts_beside_one_whose_sentinels_refuse_connections() {
         .map(|it| Proxy::start(it.address()))
         .collect();
     let addresses: Vec<_> = proxies.iter().map(Proxy::address).collect();
-    let run = |url: &str| Tasklock::named("job", url).args(["--ttl", "6s"]);
+    let run = |url: &str| Cmd::lock("job", url).args(["--ttl", "6s"]);
     let job = Job::start(run(&url_of(&addresses)));
     let script = format!("! kill -0 {}", job.child);
     let next = run(&watched.url())
@@ -98,5 +96,5 @@ fn no_run_starts_beside_one_whose_sentinels_refuse_connections() {
     proxies.iter().for_each(Proxy::refuse);
     watched.fail_over();
     next.wait().expect_code(0);
-    job.end().expect_code(79);
+    job.wait().expect_code(79);
 }

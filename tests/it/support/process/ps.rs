@@ -50,7 +50,7 @@ pub(super) fn with_environment(entries: &[String], _last: i32) -> Vec<i32> {
 
     // On macOS, sysinfo finds nothing at all if many processes start while it is listing them.
     let mut system = System::new();
-    crate::support::wait_until(|| {
+    crate::support::wait_until!({
         system.refresh_processes_specifics(ProcessesToUpdate::All, false, details) > 0
     });
 

@@ -123,7 +123,7 @@ impl Shared {
         for client in listener.incoming().map_while(Result::ok) {
             // A run soon repeats a request on a new connection. On a busy machine, the first copy could otherwise
             // arrive much later, for example after the test has deleted the lock.
-            wait_until(|| {
+            wait_until!({
                 let state = self.state();
                 state.holding > 0
                     || !state

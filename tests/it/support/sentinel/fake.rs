@@ -55,7 +55,7 @@ impl Fake {
     #[track_caller]
     pub(crate) fn wait_until_outdated(&self) {
         const CONFIRMED_FOR: Duration = Duration::from_secs(1);
-        wait_until(|| self.asked_at.lock().unwrap().elapsed() > CONFIRMED_FOR);
+        wait_until!(self.asked_at.lock().unwrap().elapsed() > CONFIRMED_FOR);
     }
 
     pub(crate) fn address(&self) -> SocketAddr {

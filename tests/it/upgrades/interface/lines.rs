@@ -16,10 +16,7 @@ use tasklock::cli::Syntax;
 use super::Names;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::running::Finished;
-use crate::support::scratch::{OwnLock, Scratch};
-use crate::support::site::TASKLOCK;
-use crate::support::tasklock::Tasklock;
+use crate::support::{Cmd, Finished, OwnLock, Scratch, TASKLOCK};
 use crate::upgrades::version_1;
 
 const LINES: &str = include_str!("lines.txt");
@@ -64,7 +61,7 @@ impl Host {
 
     fn run(&self, line: &str) -> Finished {
         let path = env::var("PATH").unwrap();
-        let shell = Tasklock::instead("sh").args(["-c", &format!("{SHELL}{line}")]);
+        let shell = Cmd::new("sh").args(["-c", &format!("{SHELL}{line}")]);
         let shell = shell.env("PATH", format!("{}:{path}", self.work.path().display()));
         shell
             .env("TASKLOCK_URL", &self.url)
@@ -129,7 +126,7 @@ fn names(finished: &Finished) -> Names {
 fn compare(earlier: Option<&str>) {
     let programs = [Some(TASKLOCK), earlier];
     let programs: Vec<_> = programs.into_iter().flatten().collect();
-    let version = Tasklock::instead(programs.last().unwrap())
+    let version = Cmd::new(programs.last().unwrap())
         .arg("--version")
         .run()
         .stdout;

@@ -18,10 +18,10 @@ use tasklock::store::Location;
 use super::rules::check_exclusion;
 use super::world::BEGIN;
 use super::{in_own_process, try_all, try_random};
+use crate::support::Scratch;
 use crate::support::clock::{Clock, hurry_time_limits};
 use crate::support::redis::Server;
-use crate::support::scratch::Scratch;
-use crate::support::store::{PREFIX, Run, SUCCEEDED, TRY, location};
+use crate::support::store::{Client, PREFIX, SUCCEEDED, TRY, location};
 
 const KEYS: [&str; 2] = ["task_lock:job", "{task_lock:job}:state"];
 
@@ -44,7 +44,7 @@ enum Step {
 }
 
 struct Holder {
-    run: Run,
+    run: Client,
     is_confirmed: bool,
     may_be_lost: bool,
     /// Whether this run has been a holder while it or another holder may have lost the lock.
@@ -99,10 +99,10 @@ impl Store<'_> {
 
     fn start(&mut self, slots: u32, ancestors: Vec<String>) -> bool {
         let who = if slots == 1 { "a writer" } else { "a reader" };
-        let mut run = Run::new(&self.location, who);
+        let mut run = Client::new(&self.location, who);
         run.claim.slots = slots;
         run.claim.ancestors = ancestors;
-        if !matches!(run.ask(TRY), Acquire::Granted(_)) {
+        if !matches!(run.request(TRY), Acquire::Granted(_)) {
             return false;
         }
 

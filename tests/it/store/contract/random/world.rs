@@ -19,9 +19,9 @@ use tasklock::store::{Location, LockAdmin, LockClient, Result};
 use super::rules::{Change, Rules, check_exclusion};
 use super::steps::{Choice, Step, WHO};
 use super::{Both, compare};
+use crate::support::Scratch;
 use crate::support::clock::Clock;
 use crate::support::redis::Server;
-use crate::support::scratch::Scratch;
 use crate::support::store::{PREFIX, TTL, claim, location, name};
 
 /// No request is late.

@@ -1,4 +1,4 @@
-//! The program under test, and how it is started.
+//! Starts tasklock, or another program, in a clean environment.
 
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
@@ -13,17 +13,22 @@ use nix::unistd::setsid;
 use super::process::long_running;
 use super::pty::Terminal;
 use super::running::{Finished, Guard, Home, Running, markers};
-use super::site::TASKLOCK;
 
-/// A run that has not started yet. A clone is another run with the same arguments.
+/// The path of the program under test. The check of the packages points it to their static binary.
+pub(crate) const TASKLOCK: &str = match option_env!("PROGRAM_UNDER_TEST") {
+    Some(path) => path,
+    None => env!("CARGO_BIN_EXE_tasklock"),
+};
+
+/// A command that has not started yet.
 ///
 /// Its environment is `PATH` and a new `HOME`, its input is empty, no signal is ignored or blocked,
 /// and it has no controlling terminal. Its output goes to files, because a test would wait for the
 /// end of a pipe that a surviving process keeps open.
 #[derive(Clone, Debug)]
-pub(crate) struct Tasklock {
+pub(crate) struct Cmd {
     under: Vec<String>,
-    words: Vec<OsString>,
+    argv: Vec<OsString>,
     environment: Vec<(String, OsString)>,
     input: Option<String>,
     directory: Option<OsString>,
@@ -31,21 +36,21 @@ pub(crate) struct Tasklock {
     blocked: Vec<Signal>,
 }
 
-impl Tasklock {
-    pub(crate) fn new() -> Tasklock {
-        Tasklock::instead(TASKLOCK)
+impl Cmd {
+    /// tasklock without a store or arguments. Most tests use [`Host::tasklock`](super::Host::tasklock).
+    pub(crate) fn tasklock() -> Cmd {
+        Cmd::new(TASKLOCK)
     }
 
     /// `tasklock --name NAME --url URL`
-    pub(crate) fn named(name: &str, url: &str) -> Tasklock {
-        Tasklock::new().args(["--name", name]).url(url)
+    pub(crate) fn lock(name: &str, url: &str) -> Cmd {
+        Cmd::tasklock().args(["--name", name]).url(url)
     }
 
-    /// Another program under the same conditions.
-    pub(crate) fn instead(program: &str) -> Tasklock {
-        Tasklock {
+    pub(crate) fn new(program: &str) -> Cmd {
+        Cmd {
             under: Vec::new(),
-            words: vec![program.into()],
+            argv: vec![program.into()],
             environment: Vec::new(),
             input: None,
             directory: None,
@@ -55,62 +60,59 @@ impl Tasklock {
     }
 
     /// Starts another build of tasklock.
-    pub(crate) fn by(mut self, program: &str) -> Tasklock {
-        self.words[0] = program.into();
+    pub(crate) fn with_binary(mut self, program: &str) -> Cmd {
+        self.argv[0] = program.into();
         self
     }
 
-    pub(crate) fn url(self, url: &str) -> Tasklock {
+    pub(crate) fn url(self, url: &str) -> Cmd {
         self.args(["--url", url])
     }
 
-    pub(crate) fn arg(mut self, word: impl Into<OsString>) -> Tasklock {
-        self.words.push(word.into());
+    pub(crate) fn arg(mut self, arg: impl Into<OsString>) -> Cmd {
+        self.argv.push(arg.into());
         self
     }
 
-    pub(crate) fn args<W: Into<OsString>>(
-        mut self,
-        words: impl IntoIterator<Item = W>,
-    ) -> Tasklock {
-        self.words.extend(words.into_iter().map(Into::into));
+    pub(crate) fn args<W: Into<OsString>>(mut self, argv: impl IntoIterator<Item = W>) -> Cmd {
+        self.argv.extend(argv.into_iter().map(Into::into));
         self
     }
 
     /// Adds `-- /bin/sh -c SCRIPT`.
-    pub(crate) fn sh(self, script: &str) -> Tasklock {
+    pub(crate) fn sh(self, script: &str) -> Cmd {
         self.args(["--", "/bin/sh", "-c", script])
     }
 
-    pub(crate) fn env(mut self, name: &str, value: impl Into<OsString>) -> Tasklock {
+    pub(crate) fn env(mut self, name: &str, value: impl Into<OsString>) -> Cmd {
         self.environment.push((name.to_owned(), value.into()));
         self
     }
 
-    pub(crate) fn input(mut self, text: &str) -> Tasklock {
+    pub(crate) fn input(mut self, text: &str) -> Cmd {
         self.input = Some(text.to_owned());
         self
     }
 
-    pub(crate) fn directory(mut self, directory: &Path) -> Tasklock {
+    pub(crate) fn directory(mut self, directory: &Path) -> Cmd {
         self.directory = Some(directory.into());
         self
     }
 
     /// Ignores a signal, as nohup does.
-    pub(crate) fn ignoring(mut self, signal: Signal) -> Tasklock {
+    pub(crate) fn ignoring(mut self, signal: Signal) -> Cmd {
         self.ignored.push(signal);
         self
     }
 
-    pub(crate) fn blocking(mut self, signal: Signal) -> Tasklock {
+    pub(crate) fn blocking(mut self, signal: Signal) -> Cmd {
         self.blocked.push(signal);
         self
     }
 
     /// Starts the run through another program: `.under(process::pid_one())`, `.under(["nice", "-n", "5"])`.
-    pub(crate) fn under<W: Into<String>>(mut self, words: impl IntoIterator<Item = W>) -> Tasklock {
-        self.under = words.into_iter().map(Into::into).collect();
+    pub(crate) fn under<W: Into<String>>(mut self, argv: impl IntoIterator<Item = W>) -> Cmd {
+        self.under = argv.into_iter().map(Into::into).collect();
         self
     }
 
@@ -121,7 +123,7 @@ impl Tasklock {
 
     #[track_caller]
     pub(crate) fn start(self) -> Running {
-        let home = Home::new();
+        let home = Home::new(format!("{:?}", self.argv));
         let input = match &self.input {
             Some(text) => File::open(home.files.write("input", text)).unwrap().into(),
             None => Stdio::null(),
@@ -137,6 +139,14 @@ impl Tasklock {
             home,
             started,
         }
+    }
+
+    /// Starts a run with `--wait`, and returns once it says that it is waiting for the lock.
+    #[track_caller]
+    pub(crate) fn start_waiting(self) -> Running {
+        let mut waiter = self.start();
+        waiter.wait_for_stderr("waiting for");
+        waiter
     }
 
     /// Starts a run that the caller has to end, and keeps only its standard error.
@@ -163,48 +173,48 @@ impl Tasklock {
     /// Starts the run as the leader of the session of a new terminal.
     #[track_caller]
     pub(crate) fn on_terminal(self) -> Terminal {
-        let home = Home::new();
+        let home = Home::new(format!("{:?}", self.argv));
         let command = self.command(home.files.path());
         Terminal::start(command, home)
     }
 
     pub(super) fn command(&self, home: &Path) -> Command {
         let under = self.under.iter().map(OsString::from);
-        let mut words = under.chain(self.words.iter().cloned());
-        let mut command = long_running(words.next().unwrap());
-        command.args(words).env_clear().envs(markers(home));
+        let mut argv = under.chain(self.argv.iter().cloned());
+        let mut command = long_running(argv.next().unwrap());
+        command.args(argv).env_clear().envs(markers(home));
         command.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
         command.envs(self.environment.iter().cloned());
         if let Some(directory) = &self.directory {
             command.current_dir(directory);
         }
         // The tests may have been started with ignored signals, as by nohup or in the background.
-        let fresh = || {
-            let resettable = |it: &Signal| !matches!(it, Signal::SIGKILL | Signal::SIGSTOP);
-            for it in Signal::iterator().filter(resettable) {
+        let reset_signals = || {
+            let resettable = |kind: &Signal| !matches!(kind, Signal::SIGKILL | Signal::SIGSTOP);
+            for kind in Signal::iterator().filter(resettable) {
                 // SAFETY: sigaction is async-signal-safe, and no handler is installed.
-                #[allow(unsafe_code, reason = "the only way to start it so")]
+                #[allow(unsafe_code, reason = "std has no way to set up signals")]
                 unsafe {
-                    signal(it, SigHandler::SigDfl)?;
+                    signal(kind, SigHandler::SigDfl)?;
                 }
             }
             Ok(SigSet::empty().thread_set_mask()?)
         };
         // SAFETY: as above; nothing is allocated.
-        #[allow(unsafe_code, reason = "the only way to start it so")]
+        #[allow(unsafe_code, reason = "std has no way to set up signals")]
         unsafe {
-            command.pre_exec(fresh);
+            command.pre_exec(reset_signals);
         }
         for &ignored in &self.ignored {
             // SAFETY: sigaction is async-signal-safe, and no handler is installed.
-            #[allow(unsafe_code, reason = "the only way to start it so")]
+            #[allow(unsafe_code, reason = "std has no way to set up signals")]
             unsafe {
                 command.pre_exec(move || Ok(signal(ignored, SigHandler::SigIgn).map(drop)?));
             }
         }
         let blocked: SigSet = self.blocked.iter().copied().collect();
         // SAFETY: pthread_sigmask is async-signal-safe.
-        #[allow(unsafe_code, reason = "the only way to start it so")]
+        #[allow(unsafe_code, reason = "std has no way to set up signals")]
         unsafe {
             command.pre_exec(move || Ok(blocked.thread_block()?));
         }

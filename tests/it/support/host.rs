@@ -1,0 +1,153 @@
+//! The starting point of a test: an empty store and a working directory.
+
+use std::env;
+use std::path::Path;
+
+use tasklock::config::url::TlsFiles;
+use tasklock::model::random_id;
+use tasklock::store::Location;
+
+use super::redis::Server;
+use super::store::{Client, PREFIX, location};
+use super::{Cmd, Scratch, TASKLOCK, cluster, wait_for};
+
+/// A URL at which no server listens. Its password is "secret".
+pub(crate) const NO_SERVER: &str = "redis://:secret@127.0.0.1:1";
+
+/// Where a host keeps its locks. To run a test on several stores, list them in `#[values(…)]`.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Store {
+    LockFiles,
+    Redis,
+    /// Starting a Cluster is slow, so all tests share one, each with its own key prefix.
+    RedisCluster,
+}
+
+pub(crate) struct Host {
+    /// The URL of the store.
+    pub(crate) url: String,
+    /// The working directory of the host's commands.
+    pub(crate) work: Scratch,
+    /// The lock directory, which stays empty if the locks are in Redis.
+    pub(crate) locks: Scratch,
+    pub(crate) server: Option<Server>,
+    key_prefix: Option<String>,
+}
+
+impl Host {
+    #[track_caller]
+    pub(crate) fn new(store: Store) -> Host {
+        match store {
+            Store::LockFiles => {
+                let locks = Scratch::new();
+                Host {
+                    url: format!("local:{}", locks.path().display()),
+                    work: Scratch::new(),
+                    locks,
+                    server: None,
+                    key_prefix: None,
+                }
+            }
+            Store::Redis => Host::with_server(Server::start()),
+            Store::RedisCluster => Host {
+                key_prefix: Some(format!("{PREFIX}{}:", random_id().unwrap())),
+                ..Host::with_url(&cluster::shared().url())
+            },
+        }
+    }
+
+    /// A host that uses a server with special settings.
+    pub(crate) fn with_server(server: Server) -> Host {
+        let url = server.url();
+        Host {
+            server: Some(server),
+            ..Host::with_url(&url)
+        }
+    }
+
+    /// A host that uses a store that the test has set up, for example behind a proxy.
+    pub(crate) fn with_url(url: &str) -> Host {
+        Host {
+            url: url.to_owned(),
+            ..Host::new(Store::LockFiles)
+        }
+    }
+
+    #[track_caller]
+    pub(crate) fn redis(&self) -> &Server {
+        self.server.as_ref().expect("the host has no Redis server")
+    }
+
+    /// `tasklock` with these arguments, which are split at whitespace.
+    pub(crate) fn tasklock(&self, args: &str) -> Cmd {
+        self.command(TASKLOCK).args(args.split_whitespace())
+    }
+
+    /// A script for `/bin/sh`.
+    pub(crate) fn shell(&self, script: &str) -> Cmd {
+        self.command("/bin/sh").args(["-c", script])
+    }
+
+    /// Any program. It runs in the working directory, with `tasklock` on its `PATH`, and with the store
+    /// in `TASKLOCK_URL`.
+    pub(crate) fn command(&self, program: &str) -> Cmd {
+        let binaries = Path::new(TASKLOCK).parent().unwrap().display();
+        let path = format!("{binaries}:{}", env::var("PATH").unwrap());
+
+        let command = Cmd::new(program)
+            .directory(self.work.path())
+            .env("PATH", path)
+            .env("T", TASKLOCK)
+            .env("TASKLOCK_URL", &self.url);
+        match &self.key_prefix {
+            Some(prefix) => command.env("TASKLOCK_KEY_PREFIX", prefix),
+            None => command,
+        }
+    }
+
+    /// A client that sends single requests for the lock `job`, under the holder name `who`.
+    #[track_caller]
+    pub(crate) fn client(&self, who: &str) -> Client {
+        Client::new(&self.location(), who)
+    }
+
+    /// The store, for tests that call the library instead of the program.
+    pub(crate) fn location(&self) -> Location {
+        let prefix = self.key_prefix.as_deref().unwrap_or(PREFIX);
+        location(&self.url, &TlsFiles::default(), prefix)
+    }
+
+    #[track_caller]
+    pub(crate) fn expect_free(&self, lock: &str) {
+        self.tasklock("status").arg(lock).run().expect_code(0);
+    }
+
+    #[track_caller]
+    pub(crate) fn expect_held(&self, lock: &str) {
+        self.tasklock("status").arg(lock).run().expect_code(75);
+    }
+
+    #[track_caller]
+    pub(crate) fn wait_until_free(&self, lock: &str) {
+        wait_for(&format!("the lock {lock:?} to be free"), || {
+            let status = self.tasklock("status").arg(lock).run();
+            (status.code == Some(0)).then_some(())
+        });
+    }
+
+    /// Waits until exactly `count` runs are in the lock's queue.
+    #[track_caller]
+    pub(crate) fn wait_for_waiters(&self, lock: &str, count: usize) {
+        wait_for(&format!("{count} waiters for the lock {lock:?}"), || {
+            let status = self.tasklock("status --json").arg(lock).run();
+            (status.json()["waiting"] == count).then_some(())
+        });
+    }
+}
+
+pub(crate) fn on_both_stores(test: impl Fn(&Host)) {
+    for host in [Host::new(Store::LockFiles), Host::new(Store::Redis)] {
+        println!("store: {}", host.url);
+        test(&host);
+    }
+}
