@@ -5,8 +5,8 @@ use jiff::Timestamp;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use super::cron::commands;
-use super::{Site, block};
+use crate::recipes::cron::commands;
+use crate::recipes::{Site, block};
 use crate::support::clock::Clock;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
