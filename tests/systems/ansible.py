@@ -23,7 +23,7 @@ ansible_python_interpreter=/usr/bin/python3
 
 
 class Ansible(Recipe):
-    lock = "migrate-1.4"
+    lock = "migrate"
     tries = 2
 
     def __init__(self) -> None:

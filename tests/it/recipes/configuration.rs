@@ -2,73 +2,62 @@
 
 use serde_json::Value;
 
-use super::cron::commands;
-use super::{Site, block, blocks};
-use crate::support::Finished;
-
-const EXAMPLE_URL: &str = "redis://redis.example.com";
-
-/// Runs a script whose only settings are those in this configuration file.
-fn run_with(site: &Site, config: &str, script: &str) -> Finished {
-    let config = site.adapt(config).replace(EXAMPLE_URL, &site.server.url());
-    let path = site.scratch.write("config.toml", config);
-    site.script(&format!("unset TASKLOCK_URL\n{script}"))
-        .env("TASKLOCK_CONFIG", path)
-        .run()
-}
+use crate::recipes::manual::{block, blocks, exact_blocks};
+use crate::recipes::shell::{adapt, crontab_command, log_lines, stub, with_config};
+use crate::support::{Host, Redis};
 
 #[test]
 fn keys_at_the_top_of_a_file_apply_to_every_lock() {
-    let site = Site::new();
+    let host = Host::new(Redis);
     let config = block("docs/configuration.md", "Configuration files");
 
     for name in ["backup", "import"] {
-        let lease_left = format!("redis-cli -u {} TTL task_lock:{name}", site.server.url());
+        let lease_left = format!("redis-cli -u {} TTL task_lock:{name}", host.url);
         let job = format!("sh -c '{lease_left} >lease; echo hidden'");
         let run = format!("tasklock --name {name} -- {job} 2>&1");
-        run_with(&site, &config, &run)
+        with_config(&host, &config, &run)
+            .run()
             .expect_code(0)
             .expect_exact_stdout("");
 
-        let seconds: u32 = site.scratch.read("lease").trim().parse().unwrap();
+        let seconds: u32 = host.work.read("lease").trim().parse().unwrap();
         assert!((61..=120).contains(&seconds), "{seconds}");
     }
 }
 
 #[test]
 fn a_section_shortens_the_crontab_entry_and_can_be_overridden_for_a_manual_run() {
-    let site = Site::new();
-    let examples = blocks("docs/configuration.md", "Settings for one lock");
-    let [config, crontab, manual_run] = &examples[..] else {
-        panic!("{examples:?}")
-    };
-    let nightly = format!("{} 2>&1", commands(&site, crontab)[0]);
-    site.job("backup.sh", "echo ran | tee -a log");
+    let host = Host::new(Redis);
+    let [config, crontab] = &exact_blocks("docs/configuration.md", "Settings for one lock");
+    let manual_run = &block("docs/scheduled-jobs.md", "How do I force a rerun?");
+    let nightly = format!("{} 2>&1", crontab_command(crontab));
+    stub(&host, "backup.sh", "echo ran | tee -a log");
 
     for code in [0, 75] {
-        run_with(&site, config, &nightly)
+        with_config(&host, config, &nightly)
+            .run()
             .expect_code(code)
             .expect_exact_stdout("");
-        assert_eq!(site.count(), 1);
+        assert_eq!(log_lines(&host), 1);
     }
 
-    run_with(&site, config, manual_run).expect_code(0);
-    assert_eq!(site.count(), 2);
+    with_config(&host, config, manual_run).run().expect_code(0);
+    assert_eq!(log_lines(&host), 2);
 }
 
 #[test]
 fn config_shows_where_each_setting_comes_from() {
-    let site = Site::new();
+    let host = Host::new(Redis);
     let config = &blocks("docs/configuration.md", "Settings for one lock")[0];
     let example = block("docs/configuration.md", "Checking the configuration");
     let (command, expected) = example.split_once('\n').unwrap();
 
-    let printed = run_with(&site, config, command.strip_prefix("$ ").unwrap()).stdout;
+    let printed = with_config(&host, config, command.strip_prefix("$ ").unwrap())
+        .run()
+        .stdout;
 
-    let directory = site.scratch.path().display().to_string();
-    let expected = expected
-        .replace("/etc/tasklock", &directory)
-        .replace(EXAMPLE_URL, &site.server.url());
+    let directory = host.work.path().display().to_string();
+    let expected = adapt(&host, expected).replace("/etc/tasklock", &directory);
     assert_eq!(
         Vec::from_iter(printed.split_whitespace()),
         Vec::from_iter(expected.split_whitespace())
@@ -77,25 +66,27 @@ fn config_shows_where_each_setting_comes_from() {
 
 #[test]
 fn the_url_can_be_in_a_file_of_its_own() {
-    let site = Site::new();
-    let url_file = site.scratch.write("url", site.server.url());
+    let host = Host::new(Redis);
+    let url_file = host.work.write("url", &host.url);
     let config = block("docs/configuration.md", "Passwords")
         .replace("/etc/tasklock/url", url_file.to_str().unwrap());
 
-    run_with(&site, &config, "tasklock --name a --report report true").expect_code(0);
+    with_config(&host, &config, "tasklock --name a --report report true")
+        .run()
+        .expect_code(0);
 
-    let report: Value = serde_json::from_str(&site.scratch.read("report")).unwrap();
-    assert_eq!(report["store"], site.server.url());
+    let report: Value = serde_json::from_str(&host.work.read("report")).unwrap();
+    assert_eq!(report["store"], host.url);
 }
 
 #[test]
 fn flock_sees_the_locks_in_a_shared_directory() {
-    let site = Site::new();
+    let host = Host::new(Redis);
     let config = block("docs/configuration.md", "Lock files");
     let flock = "flock -n -E 42 /run/lock/backup.lock true";
 
     for (name, code) in [("backup", 42), ("import", 0)] {
         let run = format!("tasklock --name {name} -- {flock}");
-        run_with(&site, &config, &run).expect_code(code);
+        with_config(&host, &config, &run).run().expect_code(code);
     }
 }

@@ -5,13 +5,14 @@ use std::time::Duration;
 use tasklock::model::lease::{Lease, Timing};
 use tasklock::sys::Tick;
 
-use super::Site;
 use crate::docs::text;
+use crate::recipes::shell::run_bash;
+use crate::support::{Host, Redis};
 
 #[test]
 fn a_longer_cleanup_needs_both_options_that_the_guides_name() {
-    let site = Site::new();
-    let run = |options: &str| site.run(&format!("tasklock --name worker {options} -- true"));
+    let host = Host::new(Redis);
+    let run = |options: &str| run_bash(&host, &format!("tasklock --name worker {options} -- true"));
 
     for page in ["docs/how-it-works.md", "docs/scripts.md"] {
         let page = text(page);

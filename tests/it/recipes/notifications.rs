@@ -8,8 +8,9 @@ use std::thread;
 
 use serde_json::Value;
 
-use super::{Site, block, blocks, cron};
-use crate::support::{Cmd, wait_until};
+use crate::recipes::manual::{block, blocks};
+use crate::recipes::shell::{adapt, bash, cron, crontab_commands, run_bash, stub};
+use crate::support::{Cmd, Host, Redis, wait_until};
 
 /// A name that would ping a channel, start a shell command, or make curl read a file.
 const HOSTILE_NAME: &str = "@/etc/passwd <!channel> & *$(touch injected)* \"\\";
@@ -89,34 +90,34 @@ fn read_request(stream: &TcpStream) -> Request {
     Request { head, body }
 }
 
-/// A site whose configuration file is `config`, and that has the script `notify-slack`.
-fn site(mock: &Mock, config: &str) -> Site {
-    let site = Site::new();
+/// A host whose configuration file is `config`, and that has the script `notify-slack`.
+fn host(mock: &Mock, config: &str) -> Host {
+    let host = Host::new(Redis);
     let script = mock.adapt(&blocks("docs/monitoring.md", "Slack")[0]);
-    site.scratch.program("notify-slack", script);
-    site.scratch
-        .write("config.toml", site.adapt(&mock.adapt(config)));
-    site
+    host.work.program("notify-slack", script);
+    host.work
+        .write("config.toml", adapt(&host, &mock.adapt(config)));
+    host
 }
 
-fn configured(site: &Site, script: &str) -> Cmd {
-    let config = site.scratch.file("config.toml");
-    let script = site.script(script).env("HOME", site.scratch.path());
+fn configured(host: &Host, script: &str) -> Cmd {
+    let config = host.work.file("config.toml");
+    let script = bash(host, script).env("HOME", host.work.path());
     script.env("TASKLOCK_CONFIG", config)
 }
 
-fn fail_with_hostile_name(site: &Site) {
-    let run = configured(site, r#"tasklock --name "$NAME" --reason "$NAME" false"#);
+fn fail_with_hostile_name(host: &Host) {
+    let run = configured(host, r#"tasklock --name "$NAME" --reason "$NAME" false"#);
     let run = run.env("NAME", HOSTILE_NAME).run();
     run.expect_code(1).expect_exact_stdout("").expect_silent();
-    assert!(!site.scratch.file("injected").exists());
+    assert!(!host.work.file("injected").exists());
 }
 
 #[test]
 fn slack_gets_names_and_reasons_as_plain_text() {
     let mock = Mock::refusing(&BUSY);
-    let site = site(&mock, &blocks("docs/monitoring.md", "Slack")[1]);
-    fail_with_hostile_name(&site);
+    let host = host(&mock, &blocks("docs/monitoring.md", "Slack")[1]);
+    fail_with_hostile_name(&host);
 
     let Request { head, body } = mock.only_request();
     assert!(head.starts_with("POST /services/"), "{head}");
@@ -138,8 +139,8 @@ fn slack_gets_names_and_reasons_as_plain_text() {
 #[test]
 fn ntfy_gets_the_message_as_the_body() {
     let mock = Mock::refusing(&BUSY);
-    let site = site(&mock, &block("docs/monitoring.md", "ntfy"));
-    fail_with_hostile_name(&site);
+    let host = host(&mock, &block("docs/monitoring.md", "ntfy"));
+    fail_with_hostile_name(&host);
 
     let Request { head, body } = mock.only_request();
     assert!(head.starts_with("POST /YOUR-TOPIC "), "{head}");
@@ -152,78 +153,79 @@ fn ntfy_gets_the_message_as_the_body() {
 #[test]
 fn the_test_message_arrives_and_leaves_no_record() {
     let mock = Mock::start();
-    let site = site(&mock, &block("docs/monitoring.md", "ntfy"));
+    let host = host(&mock, &block("docs/monitoring.md", "ntfy"));
     let test = block("docs/monitoring.md", "Send a test message");
-    configured(&site, &test).run().expect_code(0);
+    configured(&host, &test).run().expect_code(0);
 
     assert!(mock.only_request().body.contains("failed: exit 1"));
-    site.run("tasklock list").expect_in_stdout("no lock found");
+    run_bash(&host, "tasklock list").expect_in_stdout("no lock found");
 }
 
 #[test]
 fn a_hook_can_wait_for_the_third_failure() {
     let mock = Mock::start();
-    let site = site(&mock, &blocks("docs/monitoring.md", "Fewer messages")[0]);
+    let host = host(&mock, &blocks("docs/monitoring.md", "Fewer messages")[0]);
     for _ in 0..3 {
         assert!(mock.requests.try_recv().is_err());
-        configured(&site, "tasklock --name poll false")
+        configured(&host, "tasklock --name poll false")
             .run()
             .expect_silent();
     }
     mock.only_request();
 
-    site.server.kill();
-    configured(&site, "tasklock --name poll --store-timeout 0.1 true").run();
+    host.redis().kill();
+    configured(&host, "tasklock --name poll --store-timeout 0.1 true").run();
     mock.only_request();
 }
 
 #[test]
 fn an_outage_causes_one_message_for_all_jobs() {
     let mock = Mock::refusing(&[ACCEPTED, ACCEPTED, "403 Forbidden"]);
-    let site = site(&mock, &blocks("docs/monitoring.md", "Fewer messages")[1]);
+    let host = host(&mock, &blocks("docs/monitoring.md", "Fewer messages")[1]);
     for _ in 0..2 {
-        configured(&site, "tasklock --name job false")
+        configured(&host, "tasklock --name job false")
             .run()
             .expect_silent();
         mock.only_request();
     }
 
     // The first message is refused, so it must not hold back the second.
-    site.server.kill();
+    host.redis().kill();
     let jobs = "for job in a b c; do tasklock --name $job --store-timeout 0.1 true; done";
-    let outage = configured(&site, jobs).run();
+    let outage = configured(&host, jobs).run();
     assert_eq!(outage.stderr.matches("hook").count(), 1, "{outage}");
     assert!(mock.only_request().body.contains(r#"\"b\" on "#));
 
-    configured(&site, "tasklock --name job --url-file missing true").run();
+    configured(&host, "tasklock --name job --url-file missing true").run();
     mock.only_request();
 }
 
 #[test]
 fn three_hosts_report_a_failure_a_final_failure_and_a_recovery() {
-    let site = Site::new();
-    let entry = cron::commands(&site, &blocks("README.md", "Cron")[0]).remove(0);
+    let host = Host::new(Redis);
+    let entry = crontab_commands(&blocks("README.md", "Cron")[1]).remove(0);
     let hook = r#"echo "$TASKLOCK_EVENT/$TASKLOCK_RETRY $TASKLOCK_MESSAGE" >>sent"#;
 
     // The job starts its work once all hosts are there.
     let night = |job: &str| {
-        site.job(
+        stub(
+            &host,
             "backup.sh",
             &format!("until [ -e go ]; do sleep 0.02; done\n{job}"),
         );
-        let _ = fs::remove_file(site.scratch.file("go"));
-        let runs = ["web1", "web2", "web3"].map(|host| {
-            let run = cron::cron(&site, &entry).directory(site.scratch.path());
-            let run = run.env("TASKLOCK_HOLDER", format!("root@{host}"));
+        let _ = fs::remove_file(host.work.file("go"));
+        let runs = ["web1", "web2", "web3"].map(|hostname| {
+            let run = cron(&host, &entry).directory(host.work.path());
+            let run = run.env("TASKLOCK_HOLDER", format!("root@{hostname}"));
             let run = run.env("TASKLOCK_NOTIFY_ALL", hook).start();
             wait_until!({
-                let status = site.run("tasklock status backup").stdout;
+                let status = run_bash(&host, "tasklock status backup").stdout;
                 let mut lines = status.lines();
-                lines.any(|line| line.contains(&format!("root@{host} pid")))
+                lines.any(|line| line.contains(&format!("root@{hostname} pid")))
             });
             run
         });
-        site.scratch.write("go", "");
+        host.work.write("go", "");
         for run in runs {
             run.wait();
         }
@@ -244,11 +246,7 @@ fn three_hosts_report_a_failure_a_final_failure_and_a_recovery() {
         text
     };
     let prefix = format!("{} (root@", tasklock::sys::host::name());
-    let sent = site
-        .scratch
-        .read("sent")
-        .replace(&prefix, "")
-        .replace(')', "");
+    let sent = host.work.read("sent").replace(&prefix, "").replace(')', "");
 
     let shown = block("docs/monitoring.md", "Does anyone have to get up?");
     let expected = ["failed/yes", "failed/no", "recovered/"]
@@ -263,13 +261,13 @@ fn three_hosts_report_a_failure_a_final_failure_and_a_recovery() {
 
 #[test]
 fn the_statistics_have_the_columns_that_are_shown() {
-    let site = Site::new();
-    site.run("tasklock --name import true");
+    let host = Host::new(Redis);
+    run_bash(&host, "tasklock --name import true");
 
     let shown = block("docs/monitoring.md", "Statistics");
     let mut lines = shown.lines();
     let command = lines.next().unwrap().strip_prefix("$ ").unwrap();
-    let mut terminal = site.script(command).on_terminal();
+    let mut terminal = bash(&host, command).on_terminal();
     terminal.wait();
 
     let screen = terminal.screen();

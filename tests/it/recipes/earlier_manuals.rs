@@ -1,0 +1,329 @@
+//! Recipes that people may have copied from the manuals of earlier releases, and that have to keep
+//! working. Their text is in the folder `earlier_manuals`.
+
+use std::fs;
+
+use nix::sys::signal::Signal;
+use rstest::rstest;
+
+use super::install::serve_release;
+use crate::recipes::shell::{bash, cron, crontab_command, hold, log_lines, run_bash, stub};
+use crate::recipes::transcript::{expect_terminal_output, shape};
+use crate::support::redis::Server;
+use crate::support::{Host, Job, LockFiles, Redis, wait_until};
+
+#[test]
+fn a_dump_that_fails_is_skipped_or_is_terminated_leaves_the_last_good_dump() {
+    let host = Host::new(Redis);
+    let entry = crontab_command(include_str!("earlier_manuals/dump.crontab"));
+    let entry = entry.replace("--once-since 01:00 --wait 6h ", "");
+    let saved_dump = || run_bash(&host, "gzip -dc shop.gz").stdout;
+
+    stub(&host, "pg_dump", "echo good");
+    cron(&host, &entry).run().expect_code(0).expect_silent();
+    assert_eq!(saved_dump(), "good\n");
+
+    stub(&host, "pg_dump", "echo half; exit 3");
+    cron(&host, &entry).run().expect_code(3);
+    assert_eq!(saved_dump(), "good\n");
+
+    stub(&host, "pg_dump", "echo half; echo up >up; exec sleep 600");
+    let running = cron(&host, &format!("exec {entry}")).start();
+    host.work.wait_for_line("up");
+    cron(&host, &entry).run().expect_code(75).expect_silent();
+    assert_eq!(saved_dump(), "good\n");
+
+    running.signal(Signal::SIGTERM);
+    running.wait();
+    assert_eq!(saved_dump(), "good\n");
+}
+
+#[test]
+fn with_ok_if_done_every_host_pings_after_the_backup_and_none_before() {
+    let host = Host::new(Redis);
+    let entry = crontab_command(include_str!("earlier_manuals/ping.crontab"));
+    let entry = entry.replace("--wait 6h", "--wait 100ms");
+    stub(&host, "curl", "for url; do :; done; echo $url >>log");
+
+    stub(&host, "backup.sh", "exit 3");
+    cron(&host, &entry).run().expect_code(3);
+    let hung_backup = hold(&host, "backup");
+    cron(&host, &entry).run().expect_code(75);
+    hung_backup.signal(Signal::SIGTERM);
+    hung_backup.wait();
+    assert_eq!(host.work.read("log"), "");
+
+    stub(&host, "backup.sh", "exit 0");
+    for pings in 1..=3 {
+        cron(&host, &entry).run().expect_code(0).expect_silent();
+        assert_eq!(
+            host.work.read("log"),
+            "https://hc-ping.com/UUID\n".repeat(pings)
+        );
+    }
+}
+
+/// A host whose `date` prints the Monday of week `$WEEK`, and the entry for every other Monday.
+fn host_with_fortnightly_job() -> (Host, String) {
+    let host = Host::new(Redis);
+    stub(&host, "date", "echo $((1797822000 + WEEK * 604800))");
+    stub(&host, "invoices.sh", "echo $WEEK >>log");
+    (
+        host,
+        crontab_command(include_str!("earlier_manuals/every-two-weeks.crontab")),
+    )
+}
+
+#[rstest]
+#[case::even_weeks("= 0", "0\n2\n4\n")]
+#[case::odd_weeks("= 1", "1\n3\n5\n")]
+fn a_job_runs_once_every_two_weeks_even_if_redis_loses_its_data(
+    #[case] parity: &str,
+    #[case] weeks: &str,
+) {
+    let (host, entry) = host_with_fortnightly_job();
+    let entry = entry.replace("= 0", parity);
+
+    for week in 0..6 {
+        let runs = [(); 2].map(|()| cron(&host, &entry).env("WEEK", week.to_string()).start());
+        for run in runs {
+            run.wait().expect_silent();
+        }
+        host.redis().command(&["FLUSHALL"]);
+    }
+
+    assert_eq!(host.work.read("log"), weeks);
+}
+
+#[test]
+fn a_job_for_every_two_weeks_waits_out_a_pause() {
+    let (host, entry) = host_with_fortnightly_job();
+    host.tasklock("pause invoices 1h").run().expect_code(0);
+    let run = cron(&host, &entry).env("WEEK", "0").start();
+    host.wait_for_waiters("invoices", 1);
+
+    host.tasklock("resume invoices").run().expect_code(0);
+
+    run.wait().expect_code(0);
+    assert_eq!(log_lines(&host), 1);
+}
+
+#[test]
+fn only_the_primary_database_runs_the_backup() {
+    let host = Host::new(Redis);
+    let entry = crontab_command(include_str!("earlier_manuals/primary-only.crontab"));
+    stub(&host, "psql", "echo $IS_STANDBY");
+    stub(&host, "backup.sh", "echo standby=$IS_STANDBY >>log");
+
+    for is_standby in ["t", "f", "t", "f"] {
+        cron(&host, &entry)
+            .env("IS_STANDBY", is_standby)
+            .run()
+            .expect_silent();
+    }
+
+    assert_eq!(host.work.read("log"), "standby=f\n");
+}
+
+/// The recipe reads the report with jq.
+#[test]
+fn a_report_tells_a_skipped_run_from_a_command_that_exits_with_75() {
+    let host = Host::new(Redis);
+    let script = include_str!("earlier_manuals/report.txt");
+
+    run_bash(&host, script).expect_exact_stdout("the import could not start, or was stopped\n");
+
+    stub(&host, "import.sh", "exit 75");
+    run_bash(&host, script).expect_exact_stdout("the import exited with 75\n");
+
+    let _other = hold(&host, "import");
+    run_bash(&host, script).expect_exact_stdout("the import was skipped: held\n");
+}
+
+#[test]
+fn a_command_with_two_locks_knows_its_outer_slot() {
+    let host = Host::new(Redis);
+    let script = include_str!("earlier_manuals/outer-slot.txt");
+    let train = "echo $CUDA_VISIBLE_DEVICES ${TASKLOCK_SLOT-unset} $TASKLOCK_NAME; read _ <gate";
+    stub(&host, "train.sh", train);
+    let mut gate = host.work.gate("gate");
+
+    let first = bash(&host, script).start();
+    wait_until!(first.stdout() == "0 unset model\n");
+    let mut second = bash(&host, script).start();
+    second.wait_for_stderr("waiting for \"model\"");
+
+    gate.open();
+    first.wait().expect_code(0);
+    wait_until!(second.stdout() == "1 unset model\n");
+    gate.open();
+    second.wait().expect_code(0);
+}
+
+#[test]
+fn a_gpu_slot_stays_taken_until_the_leftovers_of_a_crashed_job_have_exited() {
+    let host = Host::new(Redis);
+    let recipe = include_str!("earlier_manuals/gpu-cleanup.txt").replace("--slots 2", "--slots 1");
+    let mut crash = host.work.gate("crash");
+    let mut loader_exit = host.work.gate("exit");
+    stub(
+        &host,
+        "train.sh",
+        "loader.sh & read _ <crash; kill -SEGV $$",
+    );
+    stub(
+        &host,
+        "loader.sh",
+        "trap 'echo terminated; read _ <exit; exit' TERM
+        echo GPU $CUDA_VISIBLE_DEVICES
+        while sleep 0.01; do :; done",
+    );
+
+    let mut first = bash(&host, &recipe).start();
+    first.wait_for_stdout("GPU 0\n");
+    let next = bash(&host, &recipe.replace("./train.sh", "echo trained")).start_waiting();
+
+    crash.open();
+    first.wait_for_stdout("terminated\n");
+    assert_eq!(next.stdout(), "");
+
+    loader_exit.open();
+    first.wait().expect_code(128 + Signal::SIGSEGV as i32);
+    next.wait().expect_code(0).expect_exact_stdout("trained\n");
+}
+
+#[test]
+fn a_command_that_names_the_users_shell_can_use_bash_syntax() {
+    let host = Host::new(Redis);
+    let mut gate = host.work.gate("gate");
+    stub(&host, "job.sh", "echo up; read _ <gate");
+    // sh would take `&>` for `&` and `>`, and leave the job in the background without its lock.
+    let recipe = r#"tasklock --name job -- "${SHELL:-sh}" -c './job.sh &>log'"#;
+
+    let run = bash(&host, recipe).env("SHELL", "/bin/bash").start();
+    wait_until!(host.work.read("log") == "up\n");
+    host.expect_held("job");
+
+    gate.open();
+    run.wait().expect_code(0);
+}
+
+#[rstest]
+fn a_trap_passes_sigterm_on_to_a_background_job(#[values("bash", "dash")] shell: &str) {
+    let host = Host::new(Redis);
+    stub(&host, "worker.sh", "exec sleep 600");
+    let script = r#"./worker.sh & trap "kill $!; wait" TERM; echo up; wait; echo stopped"#;
+    host.work.write("import.sh", script);
+    let mut run = host
+        .tasklock("--name import --")
+        .args([shell, "./import.sh"])
+        .start();
+    run.wait_for_stdout("up\n");
+
+    run.signal(Signal::SIGTERM);
+
+    let finished = run.wait();
+    finished.expect_exact_stdout("up\nstopped\n");
+    assert!(finished.survivors().is_empty(), "{finished}");
+}
+
+#[test]
+fn the_download_commands_install_a_release_only_if_its_checksum_matches() {
+    let host = Host::new(LockFiles);
+    let (_server, url) = serve_release(&host);
+    let recipe =
+        include_str!("earlier_manuals/download.txt").replace("0.9.0", env!("CARGO_PKG_VERSION"));
+    stub(&host, "sudo", "exec \"$@\"");
+    let install = || bash(&host, &recipe).env("RELEASE_URL", &url).run();
+    let installed = host.work.file("tasklock");
+
+    for architecture in ["x86_64", "aarch64"] {
+        stub(&host, "uname", &format!("echo {architecture}"));
+        install().expect_code(0);
+        run_bash(&host, "tasklock").expect_exact_stdout(&format!("{architecture}\n"));
+        fs::remove_file(&installed).unwrap();
+    }
+
+    run_bash(
+        &host,
+        "for tarball in release/*.tar.gz; do echo >>$tarball; done",
+    )
+    .expect_code(0);
+    install().expect_code(1).expect_in_stdout("FAILED");
+    assert!(!installed.exists());
+
+    run_bash(&host, &recipe).expect_in_stderr("RELEASE_URL");
+    assert!(!installed.exists());
+}
+
+#[test]
+fn a_second_run_names_the_holder_when_it_is_skipped_or_waits() {
+    let host = Host::new(LockFiles);
+    let holder = hold(&host, "demo");
+    let held_by = "held by user@host pid # (sh) since #";
+
+    let skipped = host.tasklock("--name demo -- echo hello").run();
+    assert_eq!(
+        shape(&skipped.stderr),
+        format!("tasklock: skipped: \"demo\" is {held_by}")
+    );
+
+    let waiter = host
+        .tasklock("--name demo --wait 1m -- echo hello")
+        .start_waiting();
+    holder.signal(Signal::SIGTERM);
+    let waiter = waiter.wait();
+    waiter.expect_code(0).expect_exact_stdout("hello\n");
+    assert_eq!(
+        Vec::from_iter(waiter.stderr.lines().map(shape)),
+        [
+            &format!(
+                "tasklock: waiting for \"demo\" for up to # {held_by} position # in the queue"
+            ),
+            "tasklock: got \"demo\" after #",
+        ]
+    );
+}
+
+#[test]
+fn history_shows_a_stuck_backup_and_stop_makes_way_for_a_new_one() {
+    let host = Host::new(Redis);
+    let backup_on = |hostname: &str| {
+        let options = format!("--name backup --wait 10ms --holder root@{hostname}");
+        host.tasklock(&options).arg(host.work.file("backup.sh"))
+    };
+    stub(&host, "backup.sh", "exit 0");
+    backup_on("web4").run().expect_code(0);
+    backup_on("web3").run().expect_code(0);
+
+    stub(&host, "backup.sh", "echo up; exec sleep 600");
+    let mut stuck = backup_on("web3").start();
+    stuck.wait_for_stdout("up\n");
+    backup_on("web4").run().expect_code(75);
+    expect_terminal_output(&host, include_str!("earlier_manuals/history.txt"));
+
+    let repair = run_bash(
+        &host,
+        "tasklock stop backup; tasklock --name backup -- echo repaired",
+    );
+    repair.expect_code(0).expect_in_stdout("\nrepaired\n");
+    stuck.wait().expect_code(79);
+}
+
+#[test]
+fn a_redis_user_with_an_earlier_acl_rule_can_pause_and_replace() {
+    let rule = "tasklock on >secret resetchannels ~task_lock:* ~{task_lock:* &task_lock:* +@all \
+                -@dangerous +info +config|get +cluster|slots";
+    let server = Server::with().user(rule).start();
+    let host = Host::with_url(&server.url().replace("//", "//tasklock:secret@"));
+    let holder = Job::start(host.tasklock("--name job --ttl 3s"));
+
+    host.tasklock("pause job 1h").run().expect_code(0);
+    host.tasklock("resume *").run().expect_code(0);
+    let newer = host
+        .tasklock("--name job --wait 1h --replace running -- echo ran")
+        .run();
+
+    newer.expect_code(0).expect_exact_stdout("ran\n");
+    holder.wait().expect_code(79);
+}

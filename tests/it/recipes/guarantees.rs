@@ -1,0 +1,60 @@
+//! docs/guarantees.md
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use crate::recipes::manual::exact_blocks;
+use crate::recipes::shell::{run_bash, stub};
+use crate::support::{Cmd, Host, Redis};
+
+#[test]
+fn the_database_accepts_a_repeated_fencing_token_but_not_an_older_one() {
+    let [update, _] = exact_blocks("docs/guarantees.md", "The fencing token");
+    let mut sql =
+        "CREATE TABLE report (id, total, fence BIGINT); INSERT INTO report VALUES (1, 0, 0);\n"
+            .to_owned();
+    for fence in ["7", "9", "9", "8"] {
+        sql += &update.replace(":fence", fence);
+    }
+
+    let accepted = Cmd::new("sqlite3").arg(":memory:").input(&sql).run();
+
+    accepted.expect_exact_stdout("1\n1\n1\n0\n");
+}
+
+fn host_with_check_script() -> Host {
+    let host = Host::new(Redis);
+    let [_, check] = exact_blocks("docs/guarantees.md", "The fencing token");
+    stub(&host, "check.sh", &check);
+    host
+}
+
+#[test]
+fn the_check_passes_only_for_the_holder() {
+    let host = host_with_check_script();
+
+    run_bash(&host, "tasklock --name job ./check.sh").expect_code(0);
+    run_bash(
+        &host,
+        "TASKLOCK_NAME=job TASKLOCK_TOKEN=something ./check.sh",
+    )
+    .expect_code(79);
+}
+
+#[test]
+fn the_check_waits_out_an_outage_that_exceeds_the_default_timeout() {
+    let host = host_with_check_script();
+    let mut gate = host.work.gate("gate");
+    let mut run = host
+        .tasklock("--name job")
+        .sh("echo up; read _ <gate; ./check.sh")
+        .start();
+    run.wait_for_stdout("up\n");
+
+    host.redis().freeze();
+    gate.open();
+    sleep(Duration::from_secs(7));
+    host.redis().thaw();
+
+    run.wait().expect_code(0);
+}

@@ -1,0 +1,201 @@
+//! The rules for converting a crontab entry.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+
+use super::host_with_clock;
+use crate::recipes::manual::{block, table_rows};
+use crate::recipes::shell::{bash, cron, cron_email, crontab_commands, hold, log_lines, stub};
+use crate::support::rights::needs;
+use crate::support::{Host, Redis, TASKLOCK};
+
+/// The commands of the guide's first example, before and after the conversion.
+fn poll_entries() -> [String; 2] {
+    let crontab = block("docs/scheduled-jobs.md", "Move your crontab");
+    crontab_commands(&crontab).try_into().unwrap()
+}
+
+fn stub_poll(host: &Host, script: &str) {
+    fs::create_dir(host.work.file("app")).unwrap();
+    stub(host, "app/poll", script);
+}
+
+/// The commands in each row of the guide's table, before and after the conversion.
+fn conversions() -> Vec<[String; 2]> {
+    let command = |cell: &str| {
+        cell.trim_matches('`')
+            .replace('…', "-q --name job --min-hold 4m")
+    };
+    let rows = table_rows("docs/scheduled-jobs.md", "| Rule | Before | After |");
+    rows.iter()
+        .map(|row| [command(&row[1]), command(&row[2])])
+        .collect()
+}
+
+/// The converted command of the table row that contains `fragment`.
+fn converted(fragment: &str) -> String {
+    let mut commands = conversions().into_iter().map(|[_, after]| after);
+    commands.find(|command| command.contains(fragment)).unwrap()
+}
+
+/// A host with the programs that the table calls. Each program prints to both streams, and logs its
+/// name, `$MODE`, its input and its arguments.
+fn host_with_programs() -> Host {
+    let host = Host::new(Redis);
+    let script =
+        r#"printf '%s\n' "${0##*/}" "$MODE" "$(cat)" "$@" >>log; echo output; echo error >&2"#;
+    for program in ["import", "cleanup", "report"] {
+        stub(&host, program, script);
+    }
+    host
+}
+
+#[test]
+fn each_converted_entry_does_on_two_hosts_exactly_what_the_original_did_on_one() {
+    let emails_and_files = |command: &str, runs: usize| {
+        let host = host_with_programs();
+        host.work.write("primary", "");
+
+        let mut emails = String::new();
+        for _ in 0..runs {
+            emails += &cron_email(&host, command);
+        }
+
+        assert_ne!(log_lines(&host), 0, "no program ran: {command}");
+        let files = ["log", "import.log", "report.txt"].map(|name| host.work.read(name));
+        (emails, files)
+    };
+
+    for [before, after] in conversions() {
+        assert_eq!(
+            emails_and_files(&after, 2),
+            emails_and_files(&before, 1),
+            "{after}"
+        );
+    }
+}
+
+#[test]
+fn a_host_that_fails_the_condition_leaves_the_job_to_the_host_that_meets_it() {
+    let host = host_with_programs();
+    let entry = converted("/srv/primary");
+    assert_eq!(cron_email(&host, &entry), "");
+
+    host.work.write("primary", "");
+    assert_eq!(cron_email(&host, &entry), "output\nerror\n");
+}
+
+#[test]
+fn the_first_example_logs_the_job_once_and_sends_no_email() {
+    let host = Host::new(Redis);
+    stub_poll(&host, "echo output; echo error >&2");
+    let [before, after] = poll_entries();
+
+    assert_eq!(cron_email(&host, &before), "");
+    assert_eq!(host.work.read("poll.log"), "output\nerror\n");
+
+    for _ in 0..2 {
+        assert_eq!(cron_email(&host, &after), "");
+        assert_eq!(host.work.read("poll.log"), "output\nerror\n".repeat(2));
+    }
+}
+
+#[test]
+fn output_that_is_redirected_outside_the_quotes_is_both_logged_and_recorded() {
+    let host = Host::new(Redis);
+    stub_poll(&host, "echo disk full; exit 3");
+    let [_, entry] = poll_entries();
+
+    cron(&host, &entry.replace("-q", "-q --record-output"))
+        .run()
+        .expect_code(3);
+
+    assert_eq!(host.work.read("poll.log"), "disk full\n");
+    host.tasklock("logs poll")
+        .run()
+        .expect_in_stdout("disk full");
+}
+
+#[test]
+fn a_host_that_is_90_seconds_late_does_not_repeat_the_job() {
+    needs!(LinuxHost);
+    let (host, clock) = host_with_clock();
+    stub_poll(&host, "echo polled");
+    let [_, entry] = poll_entries();
+
+    for (seconds, code) in [(0, 0), (90, 75), (300, 0), (390, 75), (600, 0)] {
+        clock.shift(seconds);
+        cron(&host, &entry).run().expect_code(code);
+    }
+
+    assert_eq!(host.work.read("poll.log"), "polled\n".repeat(3));
+}
+
+#[test]
+fn a_skipped_run_leaves_the_output_of_a_pipe_intact() {
+    let host = Host::new(Redis);
+    stub(&host, "pg_dump", "echo dump of $1");
+    let entries = crontab_commands(&block("docs/scheduled-jobs.md", "Pipes"));
+
+    for code in [0, 75] {
+        cron(&host, &entries[1])
+            .run()
+            .expect_code(code)
+            .expect_silent();
+        host.shell("gzip -dc shop.gz")
+            .run()
+            .expect_exact_stdout("dump of shop\n");
+    }
+}
+
+#[test]
+fn a_failure_at_the_start_of_a_pipe_counts_only_with_pipefail() {
+    let host = Host::new(Redis);
+    stub(&host, "pg_dump", "exit 3");
+    let crontab = block("docs/scheduled-jobs.md", "Pipes");
+    let [plain, with_pipefail] = crontab_commands(&crontab).try_into().unwrap();
+
+    cron(&host, &plain).run().expect_code(0);
+    cron(&host, &with_pipefail).run().expect_code(3);
+}
+
+#[test]
+fn an_entry_with_a_local_url_runs_while_another_host_holds_the_lock_in_redis() {
+    let host = Host::new(Redis);
+    stub_poll(&host, "echo polled");
+    let [_, entry] = poll_entries();
+    let _other_host = hold(&host, "poll");
+
+    cron(&host, &entry.replace("-q", "-q --url local:/run/lock"))
+        .run()
+        .expect_code(0);
+
+    assert_eq!(host.work.read("poll.log"), "polled\n");
+}
+
+#[test]
+fn a_dry_run_names_the_server_and_leaves_the_job_to_the_real_run() {
+    let host = Host::new(Redis);
+    stub_poll(&host, "echo polled");
+
+    // The recipe clears the environment, so tasklock has to be installed and have a configuration file.
+    symlink(TASKLOCK, host.work.file("tasklock")).unwrap();
+    fs::create_dir_all(host.work.file(".config/tasklock")).unwrap();
+    host.work.write(
+        ".config/tasklock/config.toml",
+        format!("url = {:?}", host.url),
+    );
+    let run = |recipe: &str| bash(&host, recipe).env("HOME", host.work.path()).run();
+    let dry_run = block("docs/scheduled-jobs.md", "Test a new job");
+
+    let before = run(&dry_run);
+    let real_run = run(&dry_run.replace("--dry-run", ""));
+    let after = run(&dry_run);
+
+    before
+        .expect_code(0)
+        .expect_exact_stdout("")
+        .expect_in_stderr(&host.url);
+    real_run.expect_code(0).expect_exact_stdout("polled\n");
+    after.expect_code(75).expect_in_stderr("would skip");
+}

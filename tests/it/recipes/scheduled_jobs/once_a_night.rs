@@ -1,0 +1,236 @@
+//! The nightly backup with standby hosts, its variants, and forced reruns.
+
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use nix::sys::signal::Signal;
+use rstest::rstest;
+use tasklock::cli::time_of_day::once_since;
+
+use crate::docs::text;
+use crate::recipes::manual::block;
+use crate::recipes::shell::{
+    cron, cron_email, crontab_command, crontab_commands, hold, log_lines, run_bash, stub,
+};
+use crate::support::{Host, Redis, wait_until};
+
+const PAGE: &str = "docs/scheduled-jobs.md";
+
+/// The commands of the backup at 02:00, and of the check at 09:00.
+pub(super) fn nightly_entries() -> [String; 2] {
+    let crontab = block("docs/scheduled-jobs.md", "Once a night");
+    crontab_commands(&crontab).try_into().unwrap()
+}
+
+#[test]
+fn a_standby_retries_a_failed_backup_and_the_other_hosts_skip_it() {
+    let host = Host::new(Redis);
+    let [backup, _] = nightly_entries();
+    let mut exit_code = host.work.gate("gate");
+    stub(
+        &host,
+        "backup.sh",
+        "echo ran >>log; read code <gate; exit $code",
+    );
+
+    let first = cron(&host, &backup).start();
+    wait_until!(log_lines(&host) == 1);
+    let standbys = [(); 2].map(|()| cron(&host, &backup).start());
+    host.wait_for_waiters("backup", 2);
+
+    exit_code.send("1");
+    first
+        .wait()
+        .expect_code(1)
+        .expect_in_stderr("\"backup\" failed: exit 1 after ");
+
+    exit_code.send("0");
+    let mut codes = standbys.map(|run| run.wait().expect_silent().code);
+    codes.sort();
+    assert_eq!(codes, [Some(0), Some(75)]);
+
+    cron(&host, &backup).run().expect_code(75).expect_silent();
+    assert_eq!(log_lines(&host), 2);
+}
+
+#[rstest]
+#[case::slow_logger("exec > >(sleep 0.1; tee -a log) 2>&1; echo 1; echo 2 >&2", "1\n2\n")]
+#[case::reopened_stderr("echo 1; echo 2 > /dev/stderr; echo 3", "1\n2\n3\n")]
+#[case::file_size_limit("ulimit -f 0; printf '%2000s\\n' 1", &format!("{:>2000}\n", 1))]
+#[case::background_service("echo 1; sleep 1000 &", "1\n")]
+fn cron_emails_the_output_only_if_the_backup_fails(#[case] script: &str, #[case] output: &str) {
+    let host = Host::new(Redis);
+    let [backup, _] = nightly_entries();
+    let email_after_exit = |code: i32| {
+        host.work
+            .program("backup.sh", format!("#!/bin/bash\n{script}\nexit {code}"));
+        cron_email(&host, &backup)
+    };
+
+    let email = email_after_exit(3);
+    let (message, rest) = email.split_once('\n').unwrap();
+    assert!(
+        message.starts_with("tasklock: \"backup\" failed: exit 3 after "),
+        "{email}"
+    );
+    assert_eq!(rest, output);
+
+    assert_eq!(email_after_exit(0), "");
+}
+
+#[test]
+fn the_morning_check_prints_a_warning_only_if_no_backup_has_succeeded() {
+    let host = Host::new(Redis);
+    let [_, check] = nightly_entries();
+
+    cron(&host, &check)
+        .run()
+        .expect_exact_stdout("WARNING: backup: no success is recorded\n")
+        .expect_silent();
+
+    host.tasklock("--name backup true").run().expect_code(0);
+    assert_eq!(cron_email(&host, &check), "");
+}
+
+#[test]
+fn a_backup_that_is_scheduled_every_half_hour_is_retried_until_it_succeeds() {
+    let host = Host::new(Redis);
+    assert!(text(PAGE).contains("(`*/30 1-8 * * *`) and leave out `--wait`"));
+    let backup = nightly_entries()[0].replace("--wait 6h ", "");
+
+    stub(&host, "backup.sh", "exit 3");
+    for _ in 0..3 {
+        cron(&host, &backup)
+            .run()
+            .expect_code(3)
+            .expect_in_stderr("failed: exit 3 after ");
+    }
+
+    stub(&host, "backup.sh", "exit 0");
+    cron(&host, &backup).run().expect_code(0).expect_silent();
+    cron(&host, &backup).run().expect_code(75).expect_silent();
+}
+
+#[test]
+fn max_runtime_lets_a_standby_take_over_from_a_hung_backup() {
+    let host = Host::new(Redis);
+    assert!(text(PAGE).contains("add `--max-runtime 2h`, which stops the job"));
+    let backup = nightly_entries()[0].replace(" -- ", " --max-runtime 1s -- ");
+    let hangs_the_first_time = "mkdir hung 2>/dev/null && exec sleep 600; exit 0";
+    stub(&host, "backup.sh", hangs_the_first_time);
+
+    // The pause keeps the time limit from starting before both hosts are in the queue.
+    host.tasklock("pause backup 1h").run().expect_code(0);
+    let first = cron(&host, &backup).start();
+    host.wait_for_waiters("backup", 1);
+    let standby = cron(&host, &backup).start();
+    host.wait_for_waiters("backup", 2);
+    host.tasklock("resume backup").run().expect_code(0);
+
+    first
+        .wait()
+        .expect_code(124)
+        .expect_in_stderr("is waiting and will retry");
+    standby.wait().expect_code(0);
+}
+
+#[rstest]
+#[case::once_since("--once-since 01:00")]
+#[case::once_per("--once-per 1h")]
+#[case::once_key("--once-key v1")]
+fn a_forced_rerun_repeats_a_job_that_is_done(#[case] option: &str) {
+    let host = Host::new(Redis);
+    stub(&host, "backup.sh", "echo backed up");
+    let scheduled = host.tasklock(&format!("--name backup {option} ./backup.sh"));
+    scheduled.clone().run().expect_code(0);
+    scheduled.run().expect_code(75);
+
+    let rerun = run_bash(
+        &host,
+        &block("docs/scheduled-jobs.md", "How do I force a rerun?"),
+    );
+
+    rerun.expect_code(0).expect_exact_stdout("backed up\n");
+}
+
+#[rstest]
+#[case::once_key("--once-key v1", "is done", "tasklock forget backup")]
+#[case::min_hold("--min-hold 1h", "stays locked", "tasklock stop --force backup")]
+fn the_suggested_command_lets_a_skipped_job_run_again(
+    #[case] option: &str,
+    #[case] message: &str,
+    #[case] remedy: &str,
+) {
+    let host = Host::new(Redis);
+    assert!(text(PAGE).contains(remedy));
+    let backup = || host.tasklock(&format!("--name backup {option} true")).run();
+    backup().expect_code(0);
+    backup().expect_code(75).expect_in_stderr(message);
+
+    run_bash(&host, remedy).expect_code(0);
+
+    backup().expect_code(0);
+}
+
+/// A host whose `curl` logs its URL and exits with `curl_code`, and the entry that sends a ping.
+fn host_with_ping(curl_code: i32) -> (Host, String) {
+    let host = Host::new(Redis);
+    stub(
+        &host,
+        "curl",
+        &format!("for url; do :; done; echo $url >>log; exit {curl_code}"),
+    );
+    let crontab = block("docs/scheduled-jobs.md", "Find out about failures");
+    (
+        host,
+        crontab_command(&crontab).replace("--wait 6h", "--wait 100ms"),
+    )
+}
+
+#[test]
+fn no_ping_is_sent_by_a_dry_run_a_failed_backup_or_a_skipped_run() {
+    let (host, backup) = host_with_ping(0);
+    stub(&host, "backup.sh", "exit 3");
+
+    cron(&host, &backup.replace("-q", "--dry-run"))
+        .run()
+        .expect_code(0);
+    cron(&host, &backup).run().expect_code(3);
+    let other_host = hold(&host, "backup");
+    cron(&host, &backup).run().expect_code(75);
+    other_host.signal(Signal::SIGTERM);
+    other_host.wait();
+
+    assert_eq!(host.work.read("log"), "");
+}
+
+#[rstest]
+fn the_backup_and_its_ping_happen_once_even_if_the_ping_fails(#[values(0, 22)] curl_code: i32) {
+    let (host, backup) = host_with_ping(curl_code);
+    stub(&host, "backup.sh", "echo backup >>log");
+
+    cron(&host, &backup).run().expect_code(0).expect_silent();
+    cron(&host, &backup).run().expect_code(75).expect_silent();
+
+    assert_eq!(host.work.read("log"), "backup\nhttps://hc-ping.com/UUID\n");
+}
+
+const BERLIN: &str = "CET-1CEST,M3.5.0,M10.5.0/3";
+const NEW_YORK: &str = "EST5EDT,M3.2.0,M11.1.0";
+
+/// Successes count from 00:58, because `--once-since 01:00` allows two minutes for clock differences.
+#[rstest]
+#[case::first_0200(BERLIN, "2026-10-25T02:00+02", "2026-10-25T00:58+02")]
+#[case::second_0200(BERLIN, "2026-10-25T02:00+01", "2026-10-25T00:58+02")]
+#[case::repeated_0100(NEW_YORK, "2026-11-01T02:00-05", "2026-11-01T00:58-04")]
+#[case::skipped_0200(BERLIN, "2026-03-29T03:00+02", "2026-03-29T00:58+01")]
+fn when_the_clocks_change_successes_count_from_the_first_0100_of_that_night(
+    #[case] zone: &str,
+    #[case] start: Timestamp,
+    #[case] counts_from: Timestamp,
+) {
+    let zone = TimeZone::posix(zone).unwrap();
+
+    let looks_back = once_since(&"01:00".parse().unwrap(), start, &zone);
+
+    assert_eq!(start - looks_back, counts_from);
+}

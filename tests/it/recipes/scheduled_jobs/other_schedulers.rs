@@ -1,0 +1,226 @@
+//! The commands of the recipes for other schedulers. `tests/systems` runs the real schedulers.
+
+use std::fs;
+
+use nix::sys::signal::Signal;
+
+use super::host_with_clock;
+use crate::recipes::manual::{block, exact_blocks, yaml};
+use crate::recipes::shell::{
+    adapt, bash, cron, cron_email, crontab_command, exec_start, hold, kill_all, log_lines,
+    run_bash, stub, verify_units,
+};
+use crate::support::rights::needs;
+use crate::support::{Host, Redis, wait_until};
+
+#[test]
+fn each_minute_of_a_framework_scheduler_runs_once_despite_a_slow_task() {
+    needs!(LinuxHost);
+    let (host, clock) = host_with_clock();
+    let entry = crontab_command(&block("docs/scheduled-jobs.md", "Framework schedulers"));
+    stub(&host, "date", "echo $MINUTE");
+    stub(
+        &host,
+        "php",
+        "echo $2 >>log; test $MINUTE != 00 || exec sleep 600",
+    );
+    let in_minute = |minute: &str| cron(&host, &entry).env("MINUTE", minute);
+
+    let _slow_task = in_minute("00").start();
+    wait_until!(log_lines(&host) == 1);
+
+    for (seconds, minute, code) in [
+        (60, "01", 0),
+        (90, "00", 75),  // a host whose clock is behind
+        (150, "01", 75), // the same host, a minute later
+        (160, "02", 0),
+        (3659, "01", 0), // the next hour
+    ] {
+        clock.shift(seconds);
+        in_minute(minute).run().expect_code(code).expect_silent();
+    }
+    assert_eq!(host.work.read("log"), "schedule:run\n".repeat(4));
+}
+
+/// How Debian's crontab runs the daily scripts.
+const RUN_PARTS: &str = "run-parts --report cron.daily";
+
+fn host_with_daily_script(wait: &str) -> Host {
+    let host = Host::new(Redis);
+    let script = block("docs/scheduled-jobs.md", "`/etc/cron.daily`").replace("6h", wait);
+    fs::create_dir(host.work.file("cron.daily")).unwrap();
+    host.work
+        .program("cron.daily/zz-backup", adapt(&host, &script));
+    host
+}
+
+#[test]
+fn cron_daily_emails_the_output_of_a_failed_backup() {
+    needs!(LinuxHost);
+    let host = host_with_daily_script("6h");
+    stub(&host, "backup.sh", "echo 1; echo 2 >&2; echo 3; exit 3");
+
+    let email = cron_email(&host, RUN_PARTS);
+
+    assert!(
+        email.contains("/zz-backup:\ntasklock: \"backup\" failed: exit 3 after "),
+        "{email}"
+    );
+    assert!(email.contains("\n1\n2\n3\nrun-parts: "), "{email}");
+}
+
+#[test]
+fn cron_daily_retries_on_a_second_host_and_is_silent_on_a_third() {
+    needs!(LinuxHost);
+    let host = host_with_daily_script("6h");
+    let mut exit_code = host.work.gate("gate");
+    stub(
+        &host,
+        "backup.sh",
+        "echo ran >>log; read code <gate; exit $code",
+    );
+
+    let first = cron(&host, RUN_PARTS).start();
+    wait_until!(log_lines(&host) == 1);
+    let second = cron(&host, RUN_PARTS).start();
+    host.wait_for_waiters("backup", 1);
+    exit_code.send("1");
+    first.wait().expect_code(1);
+    exit_code.send("0");
+    second.wait().expect_code(0);
+
+    assert_eq!(cron_email(&host, RUN_PARTS), "");
+    assert_eq!(log_lines(&host), 2);
+}
+
+#[test]
+fn cron_daily_sends_an_email_if_a_host_gives_up_waiting() {
+    needs!(LinuxHost);
+    let host = host_with_daily_script("100ms");
+    stub(&host, "backup.sh", "exit 0");
+    let _hung_backup = hold(&host, "backup");
+
+    let email = cron_email(&host, RUN_PARTS);
+
+    assert!(
+        email.ends_with("/zz-backup exited with return code 75\n"),
+        "{email}"
+    );
+}
+
+#[test]
+fn the_systemd_service_succeeds_only_once_the_backup_is_done() {
+    let host = Host::new(Redis);
+    let [service, _, _] = exact_blocks("docs/scheduled-jobs.md", "systemd timers");
+    assert!(!service.contains("SuccessExitStatus"));
+    let command = exec_start(&service).replace("6h", "100ms");
+    stub(&host, "backup.sh", "echo backing up");
+
+    let hung_backup = hold(&host, "backup");
+    run_bash(&host, &command)
+        .expect_code(75)
+        .expect_exact_stdout("");
+    hung_backup.signal(Signal::SIGTERM);
+    hung_backup.wait();
+
+    run_bash(&host, &command)
+        .expect_code(0)
+        .expect_exact_stdout("backing up\n");
+    run_bash(&host, &command)
+        .expect_code(0)
+        .expect_exact_stdout("");
+}
+
+#[test]
+fn the_systemd_units_are_valid_and_email_the_journal_after_a_failure() {
+    let host = Host::new(Redis);
+    let [service, timer, alert] = exact_blocks("docs/scheduled-jobs.md", "systemd timers");
+    stub(&host, "journalctl", "echo \"log of $2\"");
+    stub(&host, "mail", "echo \"$3: $2\"; cat");
+
+    verify_units(
+        &host,
+        &[
+            ("backup.service", &service),
+            ("backup.timer", &timer),
+            ("alert@.service", &alert),
+        ],
+    );
+    assert!(service.contains("OnFailure=alert@%N.service") && alert.contains("/alert@.service"));
+
+    // systemd would fill in the failed unit and the host name.
+    let command = exec_start(&alert)
+        .replace("%i", "backup")
+        .replace("%H", "web3");
+    run_bash(&host, &command).expect_exact_stdout("root: backup failed on web3\nlog of backup\n");
+}
+
+#[test]
+fn a_kubernetes_pod_succeeds_only_once_the_backup_is_done() {
+    let host = Host::new(Redis);
+    let cron_job = yaml(&block("docs/scheduled-jobs.md", "Kubernetes"));
+    let container = &cron_job["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"][0];
+    let pod_with_wait = |wait: &str| {
+        let argv = container["command"].as_vec().unwrap().iter();
+        let argv = argv.map(|arg| arg.as_str().unwrap().replace("6h", wait));
+        bash(&host, r#"exec "$0" "$@""#)
+            .args(argv)
+            .env("TASKLOCK_TTL", "3s")
+    };
+
+    stub(&host, "backup.sh", "echo up; exec sleep 600");
+    let mut hung_pod = pod_with_wait("6h").start();
+    hung_pod.wait_for_stdout("up\n");
+    pod_with_wait("100ms").run().expect_code(75);
+    kill_all(hung_pod);
+
+    stub(&host, "backup.sh", "echo backing up");
+    pod_with_wait("6h")
+        .run()
+        .expect_code(0)
+        .expect_exact_stdout("backing up\n");
+    pod_with_wait("6h")
+        .run()
+        .expect_code(0)
+        .expect_exact_stdout("");
+}
+
+#[test]
+fn a_second_nomad_task_succeeds_without_repeating_the_backup() {
+    let host = Host::new(Redis);
+    stub(&host, "backup.sh", "echo backing up");
+    let [task, group] = exact_blocks("docs/scheduled-jobs.md", "Nomad");
+    let args = task
+        .lines()
+        .find_map(|line| line.trim().strip_prefix("args    = "));
+    let args: Vec<String> = serde_json::from_str(args.unwrap()).unwrap();
+    let run_task = || bash(&host, r#"exec tasklock "$0" "$@""#).args(&args).run();
+
+    run_task()
+        .expect_code(0)
+        .expect_exact_stdout("backing up\n");
+    run_task().expect_code(0).expect_exact_stdout("");
+
+    // Nomad counts restarts and reschedules separately, so the group has to limit both.
+    assert_eq!(group.matches("attempts").count(), 2);
+}
+
+#[test]
+fn a_cancelled_slurm_script_exits_only_after_the_job_has_cleaned_up() {
+    let host = Host::new(Redis);
+    stub(
+        &host,
+        "train.sh",
+        "trap 'sleep 0.3; echo clean; exit 3' TERM; echo up; while sleep 0.1; do :; done",
+    );
+    let mut batch_script = bash(&host, &block("docs/scheduled-jobs.md", "Slurm")).start();
+    batch_script.wait_for_stdout("up\n");
+
+    // `scancel -b` signals only the batch script.
+    batch_script.signal(Signal::SIGTERM);
+
+    batch_script
+        .wait()
+        .expect_code(3)
+        .expect_exact_stdout("up\nclean\n");
+}
