@@ -1,57 +1,199 @@
-//! Defines what it means that a job was *cancelled*, and the weaker notion that it was
-//! *interrupted*.
+//! Judges how a job has ended. [`Ending::of`] is called once, when the job's main process exits, and
+//! answers three questions: does the lock wait for leftover processes, is the job done, and who is
+//! told?
 //!
-//! The two answer different questions. A cancelled job is meant to be gone, so tasklock terminates
-//! the processes that it leaves behind. An interrupted job merely doesn't count as a success. Ctrl-C
-//! only interrupts a job that survives it, because programs such as psql(1) get SIGINT in normal use.
+//! SIGTERM always means "stop", but a job may carry on after the other termination signals: psql(1)
+//! gets SIGINT in normal use, a server reloads on SIGHUP, and Java prints its threads on SIGQUIT. A
+//! trap can exit with any code, so we also go by how soon after the signal the process exits.
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
+use std::time::Duration;
 
-use crate::sys::Signal;
+use crate::sys::{Signal, Tick};
+
+/// A process that exits within this time of a signal is assumed to exit because of that signal.
+const TIME_TO_REACT: Duration = Duration::from_secs(1);
 
 /// The exit code that timeout(1) returns when its command times out.
 const TIMED_OUT: i32 = 124;
 
-/// A shell reports a signal by exiting with the signal's number plus this offset.
-const SIGNAL_OFFSET: i32 = 128;
-
-/// Why a job's main process has exited. This decides whether the lock waits for the job's orphans.
+/// What the exit of a job's main process means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Ending {
-    /// The process succeeded, failed or crashed by itself.
-    Finished,
-    /// The only sign of a cancellation is an exit code that wrappers use to report one.
-    PossiblyCancelled,
-    Cancelled(Signal),
+pub struct Ending {
+    pub cleanup: Cleanup,
+    /// The signal to tasklock that has cut the job short. Such a job isn't done, even if it has
+    /// exited with 0, and the hook doesn't report it as `failed`.
+    pub interrupted_by: Option<Signal>,
+    /// Whether `--success-codes` applies. An interruption rules that out, unless the only evidence
+    /// is its timing, on which tasklock's exit code must not depend.
+    pub allows_success_codes: bool,
+}
+
+/// What happens to the processes that the main process has left behind, other than daemons.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cleanup {
+    /// The job has finished, so it has left them running on purpose.
+    LeaveRunning,
+    /// They may be unfinished work or services, so the lock waits for a limited time, and they get
+    /// no signal.
+    WaitBriefly,
+    /// The job was *cancelled*, so they get SIGTERM, and the lock waits until they have exited.
+    Terminate { spares_nohup: bool },
+}
+
+impl Cleanup {
+    pub const TERMINATE_ALL: Cleanup = Cleanup::Terminate {
+        spares_nohup: false,
+    };
 }
 
 impl Ending {
-    /// `was_told_to_stop` says whether the job has received SIGTERM, or tasklock is stopping it.
-    /// A process whose `status` is unknown counts as cancelled, which keeps the lock the longest.
-    pub fn of(status: Option<ExitStatus>, was_told_to_stop: bool) -> Ending {
-        let Some(status) = status.filter(|_| !was_told_to_stop) else {
-            return Ending::Cancelled(Signal::TERM);
+    /// Judges a main process that has exited just `now`. `received` lists the termination signals
+    /// that tasklock has received, oldest first.
+    pub fn of(status: Option<ExitStatus>, received: &[(Signal, Tick)], now: Tick) -> Ending {
+        // If the status is unknown, assume what keeps the lock the longest.
+        let Some(status) = status else {
+            return Ending {
+                cleanup: Cleanup::TERMINATE_ALL,
+                interrupted_by: None,
+                allows_success_codes: false,
+            };
+        };
+        let killed_by = status.signal().map(Signal::from_number);
+        let reported = killed_by.or_else(|| signal_in_exit_code(status));
+
+        let signals = || received.iter().map(|&(signal, _)| signal);
+        let evident = signals().find(|&signal| {
+            matches!(signal, Signal::TERM | Signal::INT) || Some(signal) == reported
+        });
+        // If the status names a signal, we need not guess. A crash during a reload is still a crash.
+        let recent = received
+            .last()
+            .filter(|&&(_, received_at)| reported.is_none() && now < received_at + TIME_TO_REACT)
+            .map(|&(signal, _)| signal);
+        let interrupted_by = evident.or(recent);
+
+        let has_carried_on = status.success() && recent.is_none();
+        let may_be_cut_short =
+            !received.is_empty() || reported.is_some() || status.code() == Some(TIMED_OUT);
+        let cleanup = match killed_by.or(interrupted_by) {
+            _ if signals().any(|signal| signal == Signal::TERM) => Cleanup::TERMINATE_ALL,
+            _ if has_carried_on => Cleanup::LeaveRunning,
+            // nohup(1) promises that a process survives a hangup. It also marks the services of a
+            // job that merely happened to succeed just after a signal.
+            Some(signal) => Cleanup::Terminate {
+                spares_nohup: signal == Signal::HUP || status.success(),
+            },
+            // For example, zsh answers SIGHUP by running its exit trap, however long that takes, and
+            // then exits with 1 in the middle of its step.
+            None if may_be_cut_short => Cleanup::WaitBriefly,
+            None => Cleanup::LeaveRunning,
         };
 
-        match (status.signal().map(Signal::from_number), status.code()) {
-            (Some(signal), _) if signal.is_cancellation() => Ending::Cancelled(signal),
-            (_, Some(TIMED_OUT)) => Ending::PossiblyCancelled,
-            (_, Some(code)) if Signal::from_number(code - SIGNAL_OFFSET).is_cancellation() => {
-                Ending::PossiblyCancelled
-            }
-            _ => Ending::Finished,
+        Ending {
+            cleanup,
+            interrupted_by,
+            allows_success_codes: evident.is_none(),
         }
+    }
+
+    /// Whether a person has stopped the job, so that nobody needs to be told. SIGINT and SIGQUIT come
+    /// from a keyboard, whereas SIGTERM may just as well come from a deadline.
+    pub fn is_deliberate(self) -> bool {
+        matches!(self.interrupted_by, Some(Signal::INT | Signal::QUIT))
     }
 }
 
-/// Returns the signal among `received` that has presumably made a command exit with `code`.
-///
-/// SIGTERM and SIGINT count regardless of the exit code. Many programs keep running after SIGHUP or
-/// SIGQUIT, so those two count only if the exit code reports them.
-pub fn interrupting_signal(received: &[Signal], code: u8) -> Option<Signal> {
-    received.iter().copied().find(|signal| {
-        matches!(*signal, Signal::TERM | Signal::INT)
-            || signal.number() + SIGNAL_OFFSET == i32::from(code)
-    })
+/// A shell reports that a signal has killed its child by exiting with 128 plus the signal's number.
+fn signal_in_exit_code(status: ExitStatus) -> Option<Signal> {
+    let number = status.code()? - 128;
+    let is_standard_signal = (1..32).contains(&number);
+    is_standard_signal.then(|| Signal::from_number(number))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Cleanup::{LeaveRunning, WaitBriefly};
+    use super::*;
+
+    const ALL: Cleanup = Cleanup::TERMINATE_ALL;
+    const ALL_BUT_NOHUP: Cleanup = Cleanup::Terminate { spares_nohup: true };
+    const SOON: Duration = Duration::from_millis(999);
+    const LATER: Duration = Duration::from_secs(1);
+
+    fn exited(code: i32) -> ExitStatus {
+        ExitStatus::from_raw(code << 8)
+    }
+
+    fn killed(signal: Signal) -> ExitStatus {
+        ExitStatus::from_raw(signal.number())
+    }
+
+    fn after(signals: &[Signal], delay: Duration, status: ExitStatus) -> Ending {
+        let received_at = Tick(Duration::from_secs(1000));
+        let received = Vec::from_iter(signals.iter().map(|&signal| (signal, received_at)));
+        Ending::of(Some(status), &received, received_at + delay)
+    }
+
+    #[test]
+    fn without_a_signal_to_tasklock_the_status_decides_about_leftovers() {
+        for (status, cleanup) in [
+            (exited(0), LeaveRunning),
+            (exited(1), LeaveRunning),
+            (exited(128), LeaveRunning),
+            (exited(255), LeaveRunning),
+            (exited(124), WaitBriefly),
+            (exited(139), WaitBriefly),
+            (exited(143), WaitBriefly),
+            (killed(Signal::KILL), ALL),
+            (killed(Signal::SEGV), ALL),
+            (killed(Signal::HUP), ALL_BUT_NOHUP),
+        ] {
+            let ending = after(&[], SOON, status);
+            assert_eq!(ending.cleanup, cleanup, "{status}");
+            assert_eq!(ending.interrupted_by, None, "{status}");
+        }
+    }
+
+    #[test]
+    fn after_a_signal_the_status_and_the_delay_decide() {
+        for (signal, delay, status, cleanup, is_interrupted) in [
+            (Signal::TERM, LATER, exited(0), ALL, true),
+            (Signal::INT, SOON, exited(0), ALL_BUT_NOHUP, true),
+            (Signal::INT, LATER, exited(0), LeaveRunning, true),
+            (Signal::INT, LATER, exited(1), ALL, true),
+            (Signal::HUP, SOON, exited(0), ALL_BUT_NOHUP, true),
+            (Signal::HUP, SOON, exited(2), ALL_BUT_NOHUP, true),
+            (Signal::HUP, SOON, killed(Signal::SEGV), ALL, false),
+            (Signal::HUP, LATER, exited(0), LeaveRunning, false),
+            (Signal::HUP, LATER, exited(2), WaitBriefly, false),
+            (Signal::HUP, LATER, exited(129), ALL_BUT_NOHUP, true),
+            (Signal::QUIT, SOON, exited(1), ALL, true),
+            (Signal::QUIT, LATER, exited(0), LeaveRunning, false),
+        ] {
+            let ending = after(&[signal], delay, status);
+            assert_eq!(
+                (ending.cleanup, ending.interrupted_by),
+                (cleanup, is_interrupted.then_some(signal)),
+                "{status}, {delay:?} after {signal}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_ci_runner_that_follows_sigint_with_sigterm_has_stopped_the_job_on_purpose() {
+        let ending = after(&[Signal::INT, Signal::TERM], LATER, exited(0));
+
+        assert!(ending.is_deliberate());
+        assert_eq!(ending.cleanup, ALL);
+    }
+
+    #[test]
+    fn success_codes_do_not_depend_on_timing() {
+        for delay in [SOON, LATER] {
+            assert!(after(&[Signal::HUP], delay, exited(24)).allows_success_codes);
+            assert!(!after(&[Signal::INT], delay, exited(24)).allows_success_codes);
+        }
+    }
 }

@@ -3,7 +3,7 @@
 
 use std::process::ExitStatus;
 
-use super::{Acquire, Failure, Refresh, Release, StoreError};
+use super::{Acquire, Ending, Failure, Refresh, Release, StoreError};
 use crate::sys::{Pid, Signal, Tick};
 
 /// The result of a request to the store. The `Tick` is the time just before the request was sent.
@@ -50,6 +50,7 @@ pub enum JobEvent {
         /// The main process's exit status. It is usually `None` if the lock protects the script
         /// that called tasklock, because only a process's parent can get its exit status.
         status: Option<ExitStatus>,
+        ending: Ending,
         /// A process that is still running, if any.
         leftover: Option<Leftover>,
     },

@@ -43,7 +43,7 @@ mod warning;
 
 pub use self::assessment::{Assessment, Circumstances, failures_in_a_row};
 pub use self::claim::{Attempt, Claim, ReleaseReason, Replace, Replacement, RunResult};
-pub use self::ending::{Ending, interrupting_signal};
+pub use self::ending::{Cleanup, Ending};
 pub use self::error::{Failure, FailureKind, StoreError, StoreErrorKind};
 pub use self::event::{AttemptOutcome, JobEvent, Leftover, Reach, Reply};
 pub use self::excerpt::{Excerpt, mask_secrets, without_colour_codes};

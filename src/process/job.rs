@@ -29,7 +29,7 @@ use super::snapshot::Snapshot;
 use super::terminal::{Terminal, shares_our_group};
 use super::witness::Witness;
 use super::{holder, managers};
-use crate::model::{Ending, JobEvent, Leftover, Reach, printable};
+use crate::model::{JobEvent, Leftover, Reach, printable};
 use crate::sys::{Delivery, Pid, SendError, Sender, Signal, SignalInbox, Tick, process_table};
 
 /// How often to check whether the job's processes have stopped after Ctrl-Z.
@@ -206,7 +206,7 @@ impl Job {
             Main::Script(script) => {
                 let change = script.update(self.shutdown.stop());
                 if let Some(status) = script.status() {
-                    self.shutdown.script_exited(status);
+                    self.shutdown.script_exited(status, Tick::now());
                 }
                 Vec::from_iter(change)
             }
@@ -341,9 +341,12 @@ impl Job {
             terminal.cancel_suspension();
         }
 
-        if signal.is_termination() && recipients != Recipients::Nobody {
-            self.shutdown.terminate(signal, recipients);
-            let _ = self.decide();
+        if signal.is_termination() {
+            self.shutdown.signal_received(signal, Tick::now());
+            if recipients != Recipients::Nobody {
+                self.shutdown.terminate(signal, recipients);
+                let _ = self.decide();
+            }
         }
 
         let reason = match recipients {
@@ -483,7 +486,7 @@ impl Job {
         // If we can't see a single process although the guard has children left, either its report
         // is on the way or we are out of file descriptors. When in doubt, keep the lock.
         if let Main::Command(command) = &mut self.main
-            && matches!(self.shutdown.ending(), Some(Ending::Cancelled(_)))
+            && self.shutdown.is_cancelled()
             && processes.is_empty()
             && command.guard_has_children()
             && process_table::is_available()
@@ -508,18 +511,21 @@ impl Job {
             self.exit.get_or_insert(Exit { status });
         }
 
-        if let Some(exit) = self.exit {
-            self.shutdown.main_exited(exit.status);
-        }
+        let Some(Exit { status }) = self.exit else {
+            let _ = self.decide();
+            return Vec::new();
+        };
+        let ending = self.shutdown.main_exited(status, Tick::now());
         let Ok(leftover) = self.decide() else {
             return Vec::new();
         };
 
-        let mut events = Vec::new();
-        if let Some(Exit { status }) = self.exit {
-            self.log_leftover(leftover);
-            events.push(JobEvent::Exited { status, leftover });
-        }
+        self.log_leftover(leftover);
+        let mut events = vec![JobEvent::Exited {
+            status,
+            ending,
+            leftover,
+        }];
         if self.shutdown.stop() != Stop::NotRequested && self.is_gone(leftover) {
             if let Some(terminal) = &self.terminal {
                 terminal.restore_settings(self.pid());
@@ -530,11 +536,10 @@ impl Job {
     }
 
     fn is_gone(&mut self, leftover: Option<Leftover>) -> bool {
-        self.exit.is_some()
-            && match &mut self.main {
-                Main::Command(command) => command.is_gone(),
-                Main::Script(_) => leftover.is_none(),
-            }
+        match &mut self.main {
+            Main::Command(command) => command.is_gone(),
+            Main::Script(_) => leftover.is_none(),
+        }
     }
 
     fn log_leftover(&mut self, leftover: Option<Leftover>) {

@@ -3,13 +3,13 @@
 //! out the result.
 //!
 //! While the main process is running, the lock covers that process and its descendants. After that,
-//! it depends on the job's [`Ending`]:
+//! it depends on the [`Cleanup`] that the job's [`Ending`] calls for:
 //!
-//! | Ending | The lock waits for | Signals |
+//! | Cleanup | The lock waits for | Signals |
 //! |---|---|---|
-//! | finished | nothing, except briefly for the log of a job that was signalled | none |
-//! | possibly cancelled | the orphans, for a limited time | none, because they may be services |
-//! | cancelled | the orphans | SIGTERM for each that hasn't been signalled yet |
+//! | leave running | nothing, except briefly for the log of a job that was signalled | none |
+//! | wait briefly | the orphans, for a limited time | none, because they may be services |
+//! | terminate | the orphans | SIGTERM for each that hasn't been signalled yet |
 //!
 //! A *daemon* is an orphan in a session of its own. The lock covers daemons only when tasklock stops
 //! the job by force.
@@ -30,7 +30,7 @@ use std::time::Duration;
 
 use super::receivers::{is_known_logger, is_started_with_ampersand, log_readers, receivers};
 use super::snapshot::{Process, Snapshot};
-use crate::model::{Ending, Leftover};
+use crate::model::{Cleanup, Ending, Leftover};
 use crate::sys::process_table::State;
 use crate::sys::{Pid, Signal, Tick};
 
@@ -75,12 +75,13 @@ pub(super) struct Shutdown {
     stop: Stop,
     /// How the main process has exited, if it has.
     ending: Option<Ending>,
+    /// The termination signals that tasklock has received, and when.
+    received: Vec<(Signal, Tick)>,
     /// The termination signals that have arrived since the last decision.
     requests: Vec<(Signal, Recipients)>,
     /// The sessions that belong to the job. An orphan in one of them isn't a daemon.
     sessions: HashSet<Pid>,
     has_seen_ending: bool,
-    has_had_hangup: bool,
     /// Whether the main process is a script that we know was killed.
     was_script_killed: bool,
     /// The processes that have had a termination signal. They get no other signal unless the user
@@ -108,10 +109,10 @@ impl Shutdown {
             main,
             stop: Stop::NotRequested,
             ending: None,
+            received: Vec::new(),
             requests: Vec::new(),
             sessions: session.into_iter().chain([main]).collect(),
             has_seen_ending: false,
-            has_had_hangup: false,
             was_script_killed: false,
             signalled: HashSet::new(),
             log_readers: HashSet::new(),
@@ -124,64 +125,66 @@ impl Shutdown {
         self.stop
     }
 
-    pub fn ending(&self) -> Option<Ending> {
-        self.ending
+    /// Whether the main process has exited, and its leftovers have to exit too.
+    pub fn is_cancelled(&self) -> bool {
+        matches!(self.cleanup(), Some(Cleanup::Terminate { .. }))
+    }
+
+    /// What to do about the leftovers, once the main process has exited. A forced stop overrules
+    /// the job's ending, and a later SIGTERM extends a cancellation to every process.
+    fn cleanup(&self) -> Option<Cleanup> {
+        Some(match (self.stop, self.ending?.cleanup) {
+            (Stop::Forced, _) | (Stop::Requested, Cleanup::Terminate { .. }) => {
+                Cleanup::TERMINATE_ALL
+            }
+            (_, cleanup) => cleanup,
+        })
+    }
+
+    /// Records that tasklock has received a termination signal, which may explain the job's exit.
+    pub fn signal_received(&mut self, signal: Signal, now: Tick) {
+        self.received.push((signal, now));
     }
 
     /// Records a signal that tells the job to exit. The next decision passes it on to the processes
     /// that need it and aren't among the `recipients`.
     pub fn terminate(&mut self, signal: Signal, recipients: Recipients) {
         self.requests.push((signal, recipients));
-        self.has_had_hangup |= signal == Signal::HUP;
 
         if signal == Signal::TERM {
             self.stop = self.stop.max(Stop::Requested);
-            if let Some(Ending::Cancelled(earlier)) = &mut self.ending {
-                *earlier = Signal::TERM;
-            }
         }
     }
 
     /// Records that tasklock is stopping the job itself, which spares no process.
     pub fn force(&mut self) {
         self.stop = Stop::Forced;
-        if self.ending.is_some() {
-            self.ending = Some(Ending::Cancelled(Signal::TERM));
-        }
     }
 
-    /// Records that the main process has exited. `status` is `None` if it is unknown.
-    pub fn main_exited(&mut self, status: Option<ExitStatus>) {
-        let was_told_to_stop = self.stop != Stop::NotRequested;
-        let ending = match Ending::of(status, was_told_to_stop) {
-            // zsh doesn't die from SIGHUP, but exits with 1 and leaves its current step behind. Its
-            // exit trap runs first, so any amount of time may have passed since the signal.
-            Ending::Finished
-                if self.has_had_hangup && status.and_then(|status| status.code()) == Some(1) =>
-            {
-                Ending::PossiblyCancelled
-            }
-            ending => ending,
-        };
-        self.ending.get_or_insert(ending);
+    /// Records that the main process has exited, and returns what that means. `status` is `None` if
+    /// it is unknown. The first verdict stands, so a later signal can't hide a failure.
+    pub fn main_exited(&mut self, status: Option<ExitStatus>, now: Tick) -> Ending {
+        *self
+            .ending
+            .get_or_insert_with(|| Ending::of(status, &self.received, now))
     }
 
     /// Records that the main process is a script that has exited with a known `status`. Unless the
     /// script has succeeded, [`Shutdown::main_exited`] later treats it as cancelled, because a trap can
     /// exit with any code in the middle of a step.
-    pub fn script_exited(&mut self, status: ExitStatus) {
+    pub fn script_exited(&mut self, status: ExitStatus, now: Tick) {
         self.was_script_killed = status.signal().is_some();
         if status.success() {
-            self.main_exited(Some(status));
+            self.main_exited(Some(status), now);
         }
     }
 
     /// Whether there is anything to decide. A job that runs and exits undisturbed is never scanned.
     pub fn needs_snapshot(&self) -> bool {
-        let may_have_leftovers = match self.ending {
+        let may_have_leftovers = match self.cleanup() {
             None => false,
-            Some(Ending::Finished) => !self.log_readers.is_empty(),
-            Some(Ending::PossiblyCancelled | Ending::Cancelled(_)) => true,
+            Some(Cleanup::LeaveRunning) => !self.log_readers.is_empty(),
+            Some(Cleanup::WaitBriefly | Cleanup::Terminate { .. }) => true,
         };
         may_have_leftovers || !self.requests.is_empty() || !self.dependents.is_empty()
     }
@@ -202,12 +205,12 @@ impl Shutdown {
         }
 
         let mut leftover = None;
-        if let Some(ending) = self.ending {
-            if let Ending::Cancelled(_) = ending {
+        if self.ending.is_some() {
+            if self.is_cancelled() {
                 signals.extend(self.terminate_leftovers(processes, now));
             }
             signals.extend(self.finish_log(processes, now));
-            leftover = self.leftover(ending, processes);
+            leftover = self.leftover(processes);
         }
 
         signals.retain(|&(_, pid)| processes.get(pid).is_some_and(|target| !target.is_suspect));
@@ -304,7 +307,7 @@ impl Shutdown {
         self.flush_until = None;
 
         // If the job wasn't cancelled, its log readers get no signal, and are left to exit by themselves.
-        if !matches!(self.ending, Some(Ending::Cancelled(_))) {
+        if !self.is_cancelled() {
             self.log_readers.clear();
             return Vec::new();
         }
@@ -378,7 +381,7 @@ impl Shutdown {
         }
     }
 
-    fn leftover(&self, ending: Ending, processes: &Snapshot) -> Option<Leftover> {
+    fn leftover(&self, processes: &Snapshot) -> Option<Leftover> {
         let awaited = self.awaited(processes);
         let worker = awaited.iter().find(|&&pid| !self.is_spared_reader(pid));
 
@@ -389,11 +392,10 @@ impl Shutdown {
             is_suspect && !self.was_script_killed && self.stop == Stop::NotRequested
         };
 
-        Some(match (worker, ending) {
-            (None, _) => Leftover::LogReader(*awaited.first()?),
-            (Some(&pid), _) if is_doubtful(pid) => Leftover::Doubtful(pid),
-            (Some(&pid), Ending::Cancelled(_)) => Leftover::Cancelled(pid),
-            (Some(&pid), Ending::PossiblyCancelled | Ending::Finished) => Leftover::Doubtful(pid),
+        Some(match worker {
+            None => Leftover::LogReader(*awaited.first()?),
+            Some(&pid) if self.is_cancelled() && !is_doubtful(pid) => Leftover::Cancelled(pid),
+            Some(&pid) => Leftover::Doubtful(pid),
         })
     }
 
@@ -415,7 +417,7 @@ impl Shutdown {
 
         // After a cancellation, a mistake would leave the job working without its lock. So don't go
         // by the pipes alone.
-        if matches!(self.ending, Some(Ending::Cancelled(_))) {
+        if self.is_cancelled() {
             readers.retain(|&pid| is_known_logger(processes, pid));
         }
         readers
@@ -431,10 +433,9 @@ impl Shutdown {
         }
 
         let mut roots = self.orphans(processes);
-        match self.ending {
-            Some(Ending::Finished) => roots.retain(|&pid| self.is_spared_reader(pid)),
-            // A command that was run under nohup(1) is supposed to survive a hangup.
-            Some(Ending::Cancelled(Signal::HUP)) => roots.retain(|&pid| {
+        match self.cleanup() {
+            Some(Cleanup::LeaveRunning) => roots.retain(|&pid| self.is_spared_reader(pid)),
+            Some(Cleanup::Terminate { spares_nohup: true }) => roots.retain(|&pid| {
                 let orphan = processes.get(pid);
                 orphan.is_some_and(|orphan| !orphan.ignores(Signal::HUP))
             }),

@@ -134,7 +134,7 @@ pub fn leftover(name: &LockName, pid: Option<Pid>) {
         target: ALWAYS,
         event = "remains",
         pid = pid.map(Pid::get),
-        "the command was cancelled, but {} is still running: \"{name}\" stays locked until it exits",
+        "the command was cut short, but {} is still running: \"{name}\" stays locked until it exits",
         describe_process(pid)
     );
 }

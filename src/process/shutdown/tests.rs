@@ -210,6 +210,7 @@ impl World {
     fn request(&mut self, signal: Signal, recipients: Recipients) {
         self.requests += 1;
         self.was_told_to_stop |= signal == Signal::TERM && self.main_status.is_none();
+        self.shutdown.signal_received(signal, self.now);
         self.shutdown.terminate(signal, recipients);
     }
 
@@ -256,7 +257,7 @@ impl World {
     fn poll(&mut self) {
         let has_main_exited = self.main_status.is_some();
         if has_main_exited {
-            self.shutdown.main_exited(self.main_status);
+            self.shutdown.main_exited(self.main_status, self.now);
         }
 
         let mut decision = Decision::default();

@@ -1,5 +1,5 @@
-//! What the supervisor knows about the command: whether it is still running, which signals it has
-//! received, and how to judge its exit status.
+//! What the supervisor knows about the command: whether it is still running, and which outcome
+//! follows from its [`Ending`] and from what has happened to the lock.
 
 use std::mem;
 use std::process::ExitStatus;
@@ -9,8 +9,8 @@ use super::lock::Lock;
 use super::{Action, Context};
 use crate::model::lease::Lease;
 use crate::model::{
-    Assessment, Circumstances, Failure, Leftover, LossCause, Notice, Outcome, Reach, RunOutcome,
-    RunResult, Summary, interrupting_signal,
+    Assessment, Circumstances, Ending, Failure, Leftover, LossCause, Notice, Outcome, Reach,
+    RunOutcome, RunResult, Summary,
 };
 use crate::sys::{Pid, Signal, Tick};
 
@@ -23,8 +23,6 @@ pub struct Command {
     wait_ended_at: Tick,
     /// When the supervisor stopped waiting for the command and any processes it left behind.
     finished_at: Option<Tick>,
-    /// The termination signals, such as SIGTERM, that have arrived since the command started.
-    received_signals: Vec<Signal>,
     has_timed_out: bool,
     /// Whether tasklock has suspended the command, and therefore has to resume it.
     is_suspended: bool,
@@ -33,7 +31,7 @@ pub struct Command {
 #[derive(Debug)]
 enum Status {
     Running,
-    Exited(RunOutcome),
+    Exited(RunOutcome, Ending),
     NotStarted(Failure),
     Withheld,
 }
@@ -58,7 +56,6 @@ impl Command {
             pid,
             wait_ended_at,
             finished_at: None,
-            received_signals: Vec::new(),
             has_timed_out: false,
             is_suspended: false,
         }
@@ -78,9 +75,15 @@ impl Command {
 
     /// Records that the main process has exited. `status` is `None` if its exit status is unknown,
     /// and `leftover` is a process that it left behind.
-    pub fn record_exit(&mut self, status: Option<ExitStatus>, leftover: Option<Leftover>) {
+    pub fn record_exit(
+        &mut self,
+        status: Option<ExitStatus>,
+        ending: Ending,
+        leftover: Option<Leftover>,
+    ) {
         if self.was_started() {
-            self.status = Status::Exited(status.map_or(RunOutcome::Vanished, RunOutcome::from));
+            let outcome = status.map_or(RunOutcome::Vanished, RunOutcome::from);
+            self.status = Status::Exited(outcome, ending);
         }
         self.pid = leftover.and_then(Leftover::pid);
     }
@@ -98,13 +101,6 @@ impl Command {
         self.finished_at = Some(now);
     }
 
-    /// Remembers `signal` if it asks the command to exit, because that affects the outcome.
-    pub fn record_signal(&mut self, signal: Signal) {
-        if signal.is_termination() {
-            self.received_signals.push(signal);
-        }
-    }
-
     /// Passes a signal on to the command, unless `reach` says that the command has received it too.
     /// `kill_at` is when the command has to be killed so that it doesn't outlive the lease.
     pub fn forward(
@@ -114,8 +110,6 @@ impl Command {
         kill_at: Option<Tick>,
         cx: &mut Context,
     ) {
-        self.record_signal(signal);
-
         if signal == Signal::CONT && self.pid.is_some() {
             self.resume(kill_at, cx);
         } else if reach == Reach::TasklockOnly {
@@ -158,20 +152,19 @@ impl Command {
             _ if self.has_timed_out => RunOutcome::Timeout,
             // A command that is still running has survived SIGKILL, and has no exit status.
             Status::Running | Status::Withheld => RunOutcome::Lost,
-            // `--success-codes` doesn't apply to a command that was interrupted.
-            Status::Exited(RunOutcome::Exit(code))
-                if success_codes.contains(&code) && self.interrupted_by(code).is_none() =>
+            Status::Exited(RunOutcome::Exit(code), ending)
+                if success_codes.contains(&code) && ending.allows_success_codes =>
             {
                 RunOutcome::Exit(0)
             }
-            Status::Exited(outcome) => outcome,
+            Status::Exited(outcome, _) => outcome,
         };
         Outcome::Ran(outcome)
     }
 
     /// The outcome for the lock's history.
     fn recorded_outcome(&self, lock: &Lock, cx: &Context) -> RunOutcome {
-        match (self.outcome(lock, cx), self.interrupted_by(0)) {
+        match (self.outcome(lock, cx), self.interrupted_by()) {
             // A command that exits with 0 because it was told to stop hasn't necessarily done its
             // work, so that must not be recorded as a success.
             (Outcome::Ran(RunOutcome::Exit(0)), Some(signal)) => {
@@ -183,10 +176,9 @@ impl Command {
     }
 
     fn assessment(&self, lock: &Lock, cx: &Context) -> Assessment {
-        // SIGINT and SIGQUIT come from a keyboard. SIGTERM may just as well come from a deadline.
         let was_stopped = match lock.loss() {
             Some(cause) => matches!(cause, LossCause::StopRequested(_)),
-            None => matches!(self.interruption(), Some(Signal::INT | Signal::QUIT)),
+            None => self.ending().is_some_and(Ending::is_deliberate),
         };
         let circumstances = Circumstances {
             has_next_step: !cx.plan().claim.completes_job(),
@@ -228,7 +220,7 @@ impl Command {
             ran_for: self.ran_for(cx.now()),
             command_status: self.exit_status(),
             assessment: Some(self.assessment(lock, cx)),
-            interrupted_by: self.interruption(),
+            interrupted_by: self.interrupted_by(),
             loss: lock.loss().cloned(),
             release: None,
             has_open_problem: cx.has_open_problem() && !is_outcome_known,
@@ -237,22 +229,19 @@ impl Command {
 
     fn exit_status(&self) -> Option<RunOutcome> {
         match self.status {
-            Status::Exited(status) => Some(status),
+            Status::Exited(status, _) => Some(status),
             Status::Running | Status::NotStarted(_) | Status::Withheld => None,
         }
     }
 
-    /// The termination signal that appears to have made the command exit, if any.
-    fn interruption(&self) -> Option<Signal> {
-        let code = match self.exit_status() {
-            Some(RunOutcome::Exit(code)) => Some(code),
-            Some(RunOutcome::Signal(number)) => u8::try_from(number + 128).ok(),
-            _ => None,
-        };
-        self.interrupted_by(code?)
+    fn ending(&self) -> Option<Ending> {
+        match self.status {
+            Status::Exited(_, ending) => Some(ending),
+            Status::Running | Status::NotStarted(_) | Status::Withheld => None,
+        }
     }
 
-    fn interrupted_by(&self, code: u8) -> Option<Signal> {
-        interrupting_signal(&self.received_signals, code)
+    fn interrupted_by(&self) -> Option<Signal> {
+        self.ending()?.interrupted_by
     }
 }

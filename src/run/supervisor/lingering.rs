@@ -60,8 +60,12 @@ impl Lingering {
                 }
             }
             Event::Job(JobEvent::Suspended) => self.command.suspend(&self.lock, cx),
-            Event::Job(JobEvent::Exited { status, leftover }) => {
-                self.command.record_exit(status, leftover);
+            Event::Job(JobEvent::Exited {
+                status,
+                ending,
+                leftover,
+            }) => {
+                self.command.record_exit(status, ending, leftover);
                 if leftover.is_none() {
                     return self.release(cx);
                 }
@@ -73,7 +77,6 @@ impl Lingering {
 
     fn signalled(mut self, signal: Signal, cx: &mut Context) -> Phase {
         self.lock.handle_signal(signal, cx.now());
-        self.command.record_signal(signal);
 
         if asks_to_hurry(signal) {
             return self.release(cx);

@@ -72,8 +72,12 @@ impl Running {
             }
             Event::Job(JobEvent::NotStarted(failure)) => self.command.record_failure(failure),
             Event::Job(JobEvent::Suspended) => self.command.suspend(&self.lock, cx),
-            Event::Job(JobEvent::Exited { status, leftover }) => {
-                self.command.record_exit(status, leftover);
+            Event::Job(JobEvent::Exited {
+                status,
+                ending,
+                leftover,
+            }) => {
+                self.command.record_exit(status, ending, leftover);
                 return self.exited(leftover, cx);
             }
             _ => {}

@@ -96,8 +96,12 @@ impl Stopping {
 
             Event::Job(JobEvent::NotStarted(failure)) => self.command.record_failure(failure),
             // Don't release the lock yet. The command's descendants have to exit too.
-            Event::Job(JobEvent::Exited { status, leftover }) => {
-                self.command.record_exit(status, leftover);
+            Event::Job(JobEvent::Exited {
+                status,
+                ending,
+                leftover,
+            }) => {
+                self.command.record_exit(status, ending, leftover);
             }
             Event::Job(JobEvent::TreeGone) => return Releasing::begin(self.lock, self.command, cx),
             _ => {}

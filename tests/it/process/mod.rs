@@ -10,6 +10,7 @@ use crate::support::{Cmd, Gate, Scratch, TASKLOCK, wait_until};
 mod another_user;
 mod cancelled;
 mod downwards;
+mod endings;
 mod exit_status;
 mod forced_stop;
 mod forwarding;

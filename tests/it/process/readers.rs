@@ -197,7 +197,7 @@ fn a_reader_in_the_background_survives_a_normal_exit_after_a_signal() {
     let script = "trap 'echo HUP >> got' HUP
         { until [ -e end ]; do sleep 0.02; done; } 2>&1 |
             sh -c 'echo $$ > pid; cat; exec sleep 1000' &
-        until [ -e end ]; do sleep 0.02; done; sleep 0.2; exit 0";
+        until [ -e end ]; do sleep 0.02; done; sleep 1.1; exit 0";
     let run = bench.tasklock().args(["--", "bash", "-c", script]).start();
     let reader = bench.child();
 
