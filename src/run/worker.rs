@@ -192,7 +192,8 @@ impl Worker {
     }
 
     /// Frees the slot of a run that was killed. The guard calls this once the job is gone. If the
-    /// store is unreachable, it retries until the lease would have expired anyway.
+    /// store is unreachable, it retries until the lease would have expired anyway, or until a signal
+    /// terminates the guard.
     pub fn end_lease(&self, held: HeldSlot) {
         held.known_hosts.adopt();
 
@@ -203,6 +204,9 @@ impl Worker {
             && error.is_transient()
             && Tick::now() < until
         {
+            // Signals stay blocked during the first attempt, because systemd sends SIGTERM to the
+            // rest of a service as soon as its main process has died.
+            sys::restore_signals();
             thread::sleep(RETRY_MAX);
         }
     }

@@ -14,10 +14,16 @@
 //!    in a lock with `--slots N` (a plain lock has just one). For a local lock, the guard closes
 //!    the lock file. In Redis, the slot is a *lease*, an entry that expires after a time to live
 //!    (TTL) unless tasklock renews it. The guard opens a new connection and expires the lease if it
-//!    still belongs to this run, retrying for up to one TTL. If that fails, the lease runs out.
+//!    still belongs to this run, retrying for up to one TTL or until it gets SIGTERM. If that fails,
+//!    the lease runs out.
 //!
 //! Nobody renews the lease during step 2. So if a process survives SIGKILL, a Redis lease can
 //! expire while that process is still running, whereas a lock file stays locked.
+//!
+//! Step 1 can be late if tasklock's output goes to a file server that hangs, because the kernel may
+//! keep a killed process until its files are closed. And the guard only learns of the slot along
+//! with the request to start the command, so if tasklock is killed just as the lock is granted, the
+//! lease has to run out.
 //!
 //! In a normal run, the guard just starts the command and reports its status, and tasklock kills
 //! the guard when it releases the lock. If the guard dies first, tasklock kills the job, which

@@ -12,7 +12,7 @@ use crate::support::process::{
     self, alive, descendants, freeze, guard_of, helpers_of, parent, send, thaw, wait_for_end,
 };
 use crate::support::redis::Server;
-use crate::support::{Cmd, Running, wait_until};
+use crate::support::{Cmd, Host, Job, Redis, Running, wait_until};
 
 /// `killall -9 tasklock` matches the name of a process, and `pkill -9 -f tasklock` matches its command line.
 #[test]
@@ -292,4 +292,34 @@ fn it_keeps_the_lock_but_no_pipe_after_tasklock_until_nothing_is_left() {
             .expect_code(0);
         assert_eq!(descendants(tasklock), [0; 0]);
     }
+}
+
+#[test]
+fn sigterm_ends_a_guard_that_has_neither_a_job_nor_a_server() {
+    let host = Host::new(Redis);
+    let job = Job::start(host.tasklock("--name job --ttl 1h"));
+    let guard = guard_of(job.child).unwrap();
+    host.redis().kill();
+    job.running.signal(Signal::SIGKILL);
+    wait_for_end(job.child);
+
+    send(guard, Signal::SIGTERM);
+
+    wait_until!(process::has_ended(guard));
+}
+
+/// systemd sends SIGTERM to the rest of a service as soon as its main process has died.
+#[test]
+fn sigterm_does_not_keep_the_guard_from_freeing_the_lock() {
+    let host = Host::new(Redis);
+    let job = Job::start(host.tasklock("--name job --ttl 1h --store-timeout 1m"));
+    let guard = guard_of(job.child).unwrap();
+    host.redis().freeze();
+    job.running.signal(Signal::SIGKILL);
+    wait_for_end(job.child);
+
+    send(guard, Signal::SIGTERM);
+    host.redis().thaw();
+
+    host.wait_until_free("job");
 }
