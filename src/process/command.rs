@@ -31,6 +31,7 @@ pub(super) enum Change {
     /// The status is `None` if it is unknown.
     Exited(Option<ExitStatus>),
     SignalForGuard(Signal),
+    ManagerSignalledGuard(Signal),
 }
 
 pub(super) struct Command {
@@ -141,11 +142,15 @@ impl Command {
         }
     }
 
-    pub fn guard_mut(&mut self) -> Option<&mut Guard> {
+    fn guard_mut(&mut self) -> Option<&mut Guard> {
         match &mut self.parent {
             Parent::Guard(guard) => Some(guard),
             Parent::Tasklock | Parent::TasklockAfterGuardDied => None,
         }
+    }
+
+    pub fn has_guard(&self) -> bool {
+        self.guard().is_some()
     }
 
     pub fn has_lost_guard(&self) -> bool {
@@ -153,7 +158,7 @@ impl Command {
     }
 
     pub fn guard_has_children(&self) -> bool {
-        self.guard().is_some() && !self.is_childless
+        self.has_guard() && !self.is_childless
     }
 
     pub fn leave_to_guard(self) {
@@ -198,6 +203,9 @@ impl Command {
             match report {
                 Report::Command(status) => self.changed(ExitStatus::from_raw(status), changes),
                 Report::Signal(signal) => changes.push(Change::SignalForGuard(signal)),
+                Report::SignalFromManager(signal) => {
+                    changes.push(Change::ManagerSignalledGuard(signal));
+                }
                 // This report only wakes the event loop, so that it checks for leftovers again.
                 Report::OrphanExited => {}
                 Report::NoneLeft => self.is_childless = true,

@@ -1,7 +1,7 @@
 //! The processes that a lock protects, as the event loop sees them. This file has the whole path of
 //! a signal, from its arrival to the moment when the lock can be released:
 //!
-//! 1. [`Job::signal_arrived`] queues the signal, and [`Job::find_recipients`] works out whether the
+//! 1. [`Job::signal_arrived`] queues the signal, and [`Arrivals::take`] works out whether the
 //!    job has received it too. That may take a word from the guard or the witness.
 //! 2. [`Job::poll`] reports the signal to the supervisor. Unless the job has it already, or it merely
 //!    repeats the last signal, the supervisor calls [`Job::forward`].
@@ -13,7 +13,8 @@
 //! Nothing here blocks, because the event loop has to renew the lease. To wait for something, we
 //! set a time for the next poll.
 
-use std::collections::VecDeque;
+mod arrivals;
+
 use std::os::fd::BorrowedFd;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
@@ -21,14 +22,15 @@ use std::time::Duration;
 
 use tracing::{debug, error};
 
+use self::arrivals::Arrivals;
 use super::command::{Change, Command};
+use super::holder;
 use super::scan::OutOfTime;
 use super::script::Script;
 use super::shutdown::{Recipients, Shutdown, Stop};
 use super::snapshot::Snapshot;
 use super::terminal::{Terminal, shares_our_group};
-use super::witness::Witness;
-use super::{holder, managers};
+use super::witness::{NotKnownUntil, Witness};
 use crate::model::{JobEvent, Leftover, Reach, printable};
 use crate::sys::{Delivery, Pid, SendError, Sender, Signal, SignalInbox, Tick, process_table};
 
@@ -43,9 +45,7 @@ pub struct Job {
     main: Main,
     shutdown: Shutdown,
     terminal: Option<Terminal>,
-    witness: Option<Witness>,
-    /// The signals that haven't been reported to the supervisor yet, oldest first.
-    arrivals: VecDeque<Arrival>,
+    arrivals: Arrivals,
     /// The main process's exit, from when we learn of it until nothing is left to wait for.
     exit: Option<Exit>,
     /// The process that the lock was last known to be waiting for.
@@ -65,18 +65,19 @@ enum Main {
     Script(Script),
 }
 
+impl Main {
+    fn scan(&mut self, stop: Stop, deadline: Option<Tick>) -> Result<Snapshot, OutOfTime> {
+        match self {
+            Main::Command(command) => command.scan(deadline),
+            Main::Script(script) => script.scan(stop, deadline),
+        }
+    }
+}
+
 #[derive(Clone, Copy)]
 struct Exit {
     /// Only a process's parent gets its exit status, so a script usually has none.
     status: Option<ExitStatus>,
-}
-
-#[derive(Clone, Copy)]
-struct Arrival {
-    delivery: Delivery,
-    arrived_at: Tick,
-    /// Whether the job can't have received the signal, so that there is no need to find out.
-    has_missed_job: bool,
 }
 
 impl Job {
@@ -88,8 +89,8 @@ impl Job {
     ) -> Job {
         let shutdown = Shutdown::new(command.pid(), Pid::current().session());
         Job {
+            arrivals: Arrivals::new(terminal.is_some(), witness),
             terminal,
-            witness,
             ..Job::new(Main::Command(command), shutdown)
         }
     }
@@ -104,8 +105,7 @@ impl Job {
             main,
             shutdown,
             terminal: None,
-            witness: None,
-            arrivals: VecDeque::new(),
+            arrivals: Arrivals::default(),
             exit: None,
             leftover: None,
             kill_at: None,
@@ -129,8 +129,7 @@ impl Job {
             Main::Command(command) => command.wake_fd(),
             Main::Script(script) => script.wake_fd(),
         };
-        let witness = self.witness.as_ref().and_then(Witness::wake_fd);
-        main.into_iter().chain(witness).collect()
+        main.into_iter().chain(self.arrivals.wake_fd()).collect()
     }
 
     /// When the job next needs polling, unless a descriptor or a signal comes first.
@@ -163,11 +162,7 @@ impl Job {
         // A signal for our process group may have been sent before the command joined it. If the
         // command did get it, the two copies merge while it waits at the gate.
         let has_missed_job = matches!(&self.main, Main::Command(command) if command.is_at_gate());
-        self.arrivals.push_back(Arrival {
-            delivery,
-            arrived_at: Tick::now(),
-            has_missed_job,
-        });
+        self.arrivals.push(delivery, has_missed_job);
     }
 
     /// Finds out what has happened to the job, and does whatever is due.
@@ -232,11 +227,11 @@ impl Job {
                         sender: Sender::Unknown,
                         value: None,
                     };
-                    self.arrivals.push_back(Arrival {
-                        delivery,
-                        arrived_at: Tick::now(),
-                        has_missed_job: true,
-                    });
+                    let has_missed_job = true;
+                    self.arrivals.push(delivery, has_missed_job);
+                }
+                Change::ManagerSignalledGuard(signal) => {
+                    self.arrivals.manager_signalled_guard(signal)
                 }
             }
         }
@@ -245,81 +240,26 @@ impl Job {
 
     /// Turns the queued signals into events, as far as we know who else has received them.
     fn report_signals(&mut self, signals: &mut SignalInbox) -> Vec<JobEvent> {
-        if let Some(witness) = &mut self.witness {
-            witness.read_reports();
-        }
+        let has_guard = matches!(&self.main, Main::Command(command) if command.has_guard());
 
         let mut events = Vec::new();
-        while let Some(&arrival) = self.arrivals.front() {
-            let recipients = match self.find_recipients(arrival) {
-                Ok(recipients) => recipients,
+        loop {
+            let list_job = || {
+                let processes = self.main.scan(self.shutdown.stop(), self.kill_at).ok()?;
+                let covered = self.shutdown.covered(&processes);
+                Some(covered.iter().map(|process| process.pid).collect())
+            };
+            match self.arrivals.take(signals, has_guard, list_job) {
+                Ok(Some((delivery, recipients))) => {
+                    events.extend(self.report_signal(delivery, recipients));
+                }
+                Ok(None) => return events,
                 Err(NotKnownUntil(time)) => {
                     self.poll_by(time);
                     return events;
                 }
-            };
-            self.arrivals.pop_front();
-            events.extend(self.report_signal(arrival.delivery, recipients));
+            }
         }
-
-        // A signal for the whole group is in our inbox by the time the witness reports it. Any other
-        // signal was for the witness alone, and must not be mistaken for a later one.
-        if let Some(witness) = &mut self.witness {
-            witness.keep_only(|signal| signals.has(|queued| queued == signal));
-        }
-        events
-    }
-
-    /// Works out which of the job's processes have received the same signal as tasklock.
-    fn find_recipients(&mut self, arrival: Arrival) -> Result<Recipients, NotKnownUntil> {
-        let Delivery { signal, sender, .. } = arrival.delivery;
-        // It doesn't matter who else got SIGCONT, because only stopped processes react to it.
-        if arrival.has_missed_job || signal == Signal::CONT {
-            return Ok(Recipients::Nobody);
-        }
-
-        if managers::is_manager(sender) && self.is_whole_job_signalled(arrival)? {
-            return Ok(Recipients::Everybody);
-        }
-        if self.terminal.is_none() {
-            return Ok(Recipients::Nobody);
-        }
-
-        let is_witnessed = match &mut self.witness {
-            Some(witness) => witness.has_received(signal)?,
-            None => false,
-        };
-        // The kernel sends the terminal's signals to the whole group. The exceptions are SIGHUP,
-        // which only the session leader gets, and SIGALRM from a timer that tasklock has inherited.
-        let is_from_terminal =
-            sender == Sender::Kernel && !matches!(signal, Signal::HUP | Signal::ALRM);
-
-        Ok(if is_witnessed || is_from_terminal {
-            Recipients::Group(Pid::current().group())
-        } else {
-            Recipients::Nobody
-        })
-    }
-
-    /// Whether the service manager that has signalled tasklock is signalling every process of the job.
-    fn is_whole_job_signalled(&mut self, arrival: Arrival) -> Result<bool, NotKnownUntil> {
-        let Main::Command(command) = &mut self.main else {
-            return Ok(false);
-        };
-        let Some(guard) = command.guard_mut() else {
-            return Ok(false);
-        };
-        if !guard.is_signalled_too(arrival.delivery.signal, arrival.arrived_at)? {
-            return Ok(false);
-        }
-
-        let Ok(processes) = self.scan() else {
-            return Ok(false);
-        };
-        let covered = self.shutdown.covered(&processes);
-        Ok(!covered
-            .iter()
-            .any(|process| managers::is_out_of_reach(process.pid)))
     }
 
     fn report_signal(&mut self, delivery: Delivery, recipients: Recipients) -> Option<JobEvent> {
@@ -606,10 +546,7 @@ impl Job {
     /// Lists all of the job's processes, including those that the lock doesn't cover. If that takes
     /// too long, the next poll is due at once.
     fn scan(&mut self) -> Result<Snapshot, OutOfTime> {
-        let processes = match &mut self.main {
-            Main::Command(command) => command.scan(self.kill_at),
-            Main::Script(script) => script.scan(self.shutdown.stop(), self.kill_at),
-        };
+        let processes = self.main.scan(self.shutdown.stop(), self.kill_at);
         if processes.is_err() {
             self.poll_by(Tick::now());
         }
@@ -629,10 +566,6 @@ impl Job {
         self.poll_at = Some(self.poll_at.map_or(time, |earlier| earlier.min(time)));
     }
 }
-
-/// A helper process hasn't answered yet. Ask again when it sends a message, or at this time.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct NotKnownUntil(pub Tick);
 
 fn send_or_complain(signal: Signal, pid: Pid) {
     if signal.try_send(pid) == Err(SendError::NotPermitted) && signal != Signal::CONT {

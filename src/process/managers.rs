@@ -1,12 +1,4 @@
 //! Recognizes service managers, such as systemd, that signal every process in a job themselves.
-//!
-//! The command receives such a signal directly, so tasklock must not forward it as well. A second
-//! SIGTERM makes Celery drop its tasks and makes Terraform leave its state locked.
-//!
-//! There is no direct way to tell whether the command received a signal. So tasklock skips
-//! forwarding only if a known manager sent the signal to both tasklock and its guard. Any other
-//! sender may have signalled just those two processes,
-//! as `pkill -P` does, and a request to stop must never be lost.
 
 use crate::sys::{Pid, Sender, process_table};
 

@@ -14,12 +14,15 @@ use serde::{Deserialize, Serialize};
 
 use super::channel::Channel;
 use super::helper::Helper;
-use super::job::NotKnownUntil;
 use super::nesting;
 use crate::sys::{Pid, Signal, SignalInbox, Tick, descriptor};
 
 /// How long tasklock waits for the witness to reply.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A helper process hasn't answered yet. Ask again when it sends a message, or at this time.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct NotKnownUntil(pub Tick);
 
 /// Asks the witness to confirm that it has reported every signal so far.
 #[derive(Debug, Serialize, Deserialize)]
@@ -78,8 +81,7 @@ impl Witness {
     }
 
     /// Whether the witness has also received `signal`, which has just reached tasklock. If the
-    /// witness doesn't reply, the answer is no, because delivering a signal to the command twice does
-    /// less harm than losing it.
+    /// witness doesn't reply, the answer is no.
     pub fn has_received(&mut self, signal: Signal) -> Result<bool, NotKnownUntil> {
         let is_reported = self.received.contains(&signal);
 

@@ -49,17 +49,11 @@ use serde_json::Value;
 pub(super) use self::cleanup::is_lock_keeper;
 use super::channel::Disconnected;
 use super::helper::Helper;
-use super::job::NotKnownUntil;
 use super::launcher::Grouping;
 use super::nesting;
 use crate::sys::orphans::Marker;
 use crate::sys::spawn::{Inheritance, Program};
 use crate::sys::{Pid, Signal, Tick, descriptor};
-
-/// A service manager such as systemd may signal both tasklock and the guard. This is the longest
-/// delay that we expect between the two signals. If only tasklock is signalled, we wait this long
-/// before forwarding the signal to the command.
-const MANAGER_DELAY: Duration = Duration::from_millis(30);
 
 /// How long tasklock waits for the guard to clean up before it exits itself.
 const TIME_TO_TAKE_OVER: Duration = Duration::from_secs(2);
@@ -73,8 +67,6 @@ enum GuardMessage {
     /// The reply to [`StartCommand`], which is always the first message. The error is an errno.
     Started(Result<Pid, i32>),
     Report(Report),
-    /// A service manager such as systemd sent this signal to the guard.
-    SignalFromManager(Signal),
 }
 
 /// Something that the guard has noticed.
@@ -87,6 +79,8 @@ pub(super) enum Report {
     NoneLeft,
     /// A process that isn't a service manager sent this signal to the guard.
     Signal(Signal),
+    /// A service manager such as systemd sent this signal to the guard.
+    SignalFromManager(Signal),
 }
 
 /// Why the guard didn't create the command's process.
@@ -101,9 +95,6 @@ pub(super) enum StartError {
 pub(super) struct Guard {
     helper: Helper<StartCommand, GuardMessage>,
     is_connected: bool,
-    /// Signals that a service manager recently sent to the guard, and when the guard reported each
-    /// one.
-    manager_signals: Vec<(Signal, Tick)>,
 }
 
 impl Guard {
@@ -132,7 +123,6 @@ impl Guard {
         Ok(Guard {
             helper,
             is_connected: true,
-            manager_signals: Vec::new(),
         })
     }
 
@@ -177,13 +167,10 @@ impl Guard {
 
     /// Returns the oldest unread report from the guard, if there is one.
     pub fn next_report(&mut self) -> Option<Report> {
-        while self.is_connected {
+        if self.is_connected {
             match self.helper.channel().try_receive() {
                 Ok(Some(GuardMessage::Report(report))) => return Some(report),
-                Ok(Some(GuardMessage::SignalFromManager(signal))) => {
-                    self.manager_signals.push((signal, Tick::now()));
-                }
-                Ok(Some(GuardMessage::Started(_)) | None) => return None,
+                Ok(Some(GuardMessage::Started(_)) | None) => {}
                 Err(Disconnected) => self.is_connected = false,
             }
         }
@@ -193,24 +180,6 @@ impl Guard {
     /// A descriptor that becomes readable when the guard sends a message.
     pub fn wake_fd(&self) -> Option<BorrowedFd<'_>> {
         self.is_connected.then(|| self.helper.channel().as_fd())
-    }
-
-    /// Whether the guard also received `signal`, which a service manager sent to tasklock at
-    /// `arrived_at`.
-    pub fn is_signalled_too(
-        &mut self,
-        signal: Signal,
-        arrived_at: Tick,
-    ) -> Result<bool, NotKnownUntil> {
-        self.manager_signals
-            .retain(|&(_, heard_at)| arrived_at < heard_at + MANAGER_DELAY);
-        let is_heard = self.manager_signals.iter().any(|&(sent, _)| sent == signal);
-
-        let deadline = arrived_at + MANAGER_DELAY;
-        if !is_heard && Tick::now() < deadline {
-            return Err(NotKnownUntil(deadline));
-        }
-        Ok(is_heard)
     }
 
     /// Makes the guard act as if tasklock had been killed, and gives it a moment to do so.

@@ -176,7 +176,7 @@ impl Watcher<'_> {
         } else if sender == Sender::Kernel || sender == Sender::Process(self.tasklock) {
             // The signal concerns only the guard itself.
         } else if managers::is_manager(sender) {
-            self.tell(GuardMessage::SignalFromManager(signal));
+            self.tell(GuardMessage::Report(Report::SignalFromManager(signal)));
         } else if signal == Signal::CONT {
             // tasklock may be stopped, and then it wouldn't read a message.
             signal.send(self.tasklock);
