@@ -8,6 +8,14 @@
 //! A step that starts after the last poll is orphaned before we have seen it. So we also poll the
 //! adopter's children. One that appears just as the script dies, and looks like the script's
 //! foreground step, is a *suspect*: the lock waits for it, but it is never signalled.
+//!
+//! Which orphan was the script's current step is a guess, which can be wrong both ways:
+//!
+//! - A step keeps running if it looks like a background job, because it ignores SIGINT or has its own
+//!   process group. That is so after `setsid`, `set -m` or `trap '' INT`, and if the script itself was
+//!   started with `&`. It also keeps running if a trap exits with 0, or if the script isn't a shell.
+//! - A background service that handles SIGINT looks like a step. So does a `tee` that background jobs
+//!   write to. Both are stopped if the script fails without calling `tasklock release`.
 
 use std::collections::{HashMap, HashSet};
 use std::ffi::OsString;

@@ -416,7 +416,7 @@ impl Shutdown {
         readers.retain(|&pid| self.is_spared_reader(pid));
 
         // After a cancellation, a mistake would leave the job working without its lock. So don't go
-        // by the pipes alone.
+        // by the pipes alone, even though a daemon gets SIGPIPE if we terminate its reader.
         if self.is_cancelled() {
             readers.retain(|&pid| is_known_logger(processes, pid));
         }

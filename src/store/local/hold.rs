@@ -1,4 +1,15 @@
 //! Tracks the slot that a run holds, and detects when the run has to give it up.
+//!
+//! The holder also restores its lock file and state file if someone deletes them, and stops its job if a
+//! second job has started meanwhile. This repair has limits:
+//!
+//! - Until the next check, flock(1) overlooks a holder whose lock file is missing. So does a new run, if the
+//!   directory was replaced or the state file was truncated too.
+//! - The holder misses an overlap that ends between two checks, and needs a readable state file to find a
+//!   job in another slot. If the second job's user may not stop the holder, the holder only warns.
+//! - If another program creates the lock file first, jobs can start while ours is still being stopped.
+//! - The job doesn't inherit a restored lock file, so killing tasklock then frees the lock at once.
+//! - Without the state file, a suspended run whose lock was freed by force counts as a holder again.
 
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;

@@ -1,7 +1,9 @@
 //! Marks a command so that we can recognize its descendants, wherever they end up.
 //!
 //! A process passes two things on to its children: its environment and its open files. Either one
-//! can get lost, as with `env -i` or Python's `subprocess`, so we use both.
+//! can get lost, as with `env -i` or Python's `subprocess`, so we use both. macOS also hides the
+//! environment of system programs such as `/bin/sh`, and a job that runs without its lock
+//! (`--on-unavailable run`) has no run ID in its environment.
 
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};

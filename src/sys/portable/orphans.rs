@@ -10,7 +10,8 @@
 //!
 //! So we miss a process only if it isn't in the command's process group, has lost the marker, and
 //! loses its parent before we first see it. The marker can also identify a process that isn't a
-//! descendant, such as an application that the job has started with open(1).
+//! descendant, such as an application that the job has started with open(1). A process that keeps
+//! forking and exiting can stay ahead of the search.
 
 use std::time::Duration;
 
