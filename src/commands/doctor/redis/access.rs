@@ -5,7 +5,7 @@ use std::time::Duration;
 use rustls::pki_types::CertificateDer;
 
 use super::servers::Servers;
-use super::{ACL_ADVICE, ACL_HEADING, StopRequests};
+use super::{ACL_HEADING, ACL_RULE, StopRequests, how_to_save};
 use crate::commands::doctor::{Finding, Level, see};
 use crate::exit::Code;
 use crate::model::duration::show_duration;
@@ -73,7 +73,13 @@ pub fn permissions(
     timeout: Duration,
 ) -> Finding {
     let forbidden = probe.forbidden_commands(lock, timeout);
-    let advice = see(ACL_ADVICE, ACL_HEADING);
+    let advice = format!(
+        "give tasklock its own Redis user, and put that user in the URL. With your own PASSWORD, \
+         and any --key-prefix in place of task_lock:, do this on each server: run \"{ACL_RULE}\"; \
+         then {} (with an ACL file, use \"ACL SAVE\" instead)",
+        how_to_save("the user", servers)
+    );
+    let advice = see(&advice, ACL_HEADING);
 
     let Ok(stop_requests) = rehearsal else {
         return Finding::new(

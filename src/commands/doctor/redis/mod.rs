@@ -24,8 +24,7 @@ use crate::store::{self, Location};
 /// The heading of the section on ACL rules in the Redis guide.
 const ACL_HEADING: &str = "A Redis user for tasklock";
 /// The rule in that section.
-const ACL_ADVICE: &str = "give tasklock its own Redis user, with your --key-prefix in place of \
-    task_lock: if you have one: ACL SETUSER tasklock on >PASSWORD resetchannels ~task_lock:* \
+const ACL_RULE: &str = "ACL SETUSER tasklock on >PASSWORD resetchannels ~task_lock:* \
     ~{task_lock:* &task_lock:* +@all -@dangerous -@scripting +eval +evalsha +script|load +info \
     +cluster|slots +cluster|keyslot";
 
@@ -129,6 +128,16 @@ fn failed_check(error: StoreError) -> Finding {
         }
         StoreErrorKind::NoPermission => Finding::unknown("needs the permission +info"),
         _ => Finding::unknown(error.message),
+    }
+}
+
+/// The step that makes a `change` to the running server outlast a restart. `CONFIG REWRITE` needs a
+/// configuration file, which a server in a container often lacks.
+fn how_to_save(change: &str, servers: &Servers) -> String {
+    let config_file = servers.info().ok().and_then(|info| info.get("config_file"));
+    match config_file {
+        None | Some("") => format!("add {change} to the settings that the server starts with"),
+        Some(_) => "run \"CONFIG REWRITE\"".to_owned(),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::servers::Servers;
-use super::unknown_value;
+use super::{how_to_save, unknown_value};
 use crate::commands::doctor::{Finding, Level, see};
 use crate::model::StoreErrorKind;
 use crate::model::duration::show_duration;
@@ -84,11 +84,19 @@ pub fn persistence(
         Err(error) => return Err(error),
     };
 
-    let advice = see(
-        "to keep them, run CONFIG SET appendonly yes and CONFIG REWRITE on each server",
-        "Turn on appendonly",
+    // The order matters. A server that starts with `appendonly yes` ignores its snapshot, so it comes
+    // back empty if the append-only file hasn't been written yet.
+    let advice = format!(
+        "to keep them, do this on each server: run \"CONFIG SET appendonly yes\"; wait until \
+         \"INFO persistence\" shows aof_rewrite_scheduled:0, aof_rewrite_in_progress:0 and \
+         aof_last_bgrewrite_status:ok; only then {} (any sooner, and a restart can empty the database)",
+        how_to_save("\"appendonly yes\"", servers)
     );
-    Ok(Finding::new(level, text, advice))
+    Ok(Finding::new(
+        level,
+        text,
+        see(&advice, "Turn on appendonly"),
+    ))
 }
 
 /// Checks whether the server may delete locks when it runs out of memory.
@@ -115,10 +123,12 @@ pub fn eviction(servers: &Servers) -> store::Result<Finding> {
         let text = text + ": if the memory is full, finished jobs may run again";
         Finding::new(Level::Note, text, "")
     } else {
-        let advice = see(
-            "use another server for locks, or set maxmemory-policy noeviction",
-            "Turn off eviction",
+        let advice = format!(
+            "if this is a cache, use another server for locks. Otherwise, do this on each server: \
+             run \"CONFIG SET maxmemory-policy noeviction\"; then {}",
+            how_to_save("\"maxmemory-policy noeviction\"", servers)
         );
+        let advice = see(&advice, "Turn off eviction");
         Finding::warning(text + ": Redis may delete locks that are held", advice)
     };
     Ok(finding)
