@@ -182,6 +182,10 @@ impl Probe {
             ("asking", cmd("asking")),
             ("cluster|slots", cmd("cluster").arg("slots").take()),
             ("publish", cmd("publish").arg(&channel).arg("x").take()),
+            (
+                "pubsub|numsub",
+                cmd("pubsub").arg("numsub").arg(&channel).take(),
+            ),
             ("subscribe", cmd("subscribe").arg(&channel).take()),
         ];
 
