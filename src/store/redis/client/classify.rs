@@ -34,7 +34,11 @@ const REJECTIONS: &[(Rejection, &[&str])] = &[
     (Rejection::NoScripting, &["find scripting engine"]),
     (
         Rejection::UnknownCommand,
-        &["unknown command", "command called from"],
+        &[
+            "unknown command",
+            "command called from",
+            "not allowed from script",
+        ],
     ),
     (Rejection::Replica, &["READONLY"]),
     (Rejection::WrongType, &["WRONGTYPE"]),
