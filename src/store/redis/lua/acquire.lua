@@ -184,7 +184,7 @@ local function has_lost_holder(keys, request, now)
   local stored = read_slot(keys, seen.slot, request.token, now)
   if request.awaits_holder then return tonumber(stored.fence) < tonumber(seen.fence) end
 
-  -- Subtract 1 to ignore a loss that was already handled: `pause_for_recovery` stores a fencing token one
+  -- Subtract 1 to ignore a loss that was already handled: `mark_lost_holder` stores a fencing token one
   -- below the holder's.
   return tonumber(stored.fence) < tonumber(seen.fence) - 1
 end
@@ -201,7 +201,8 @@ end
 ---
 ---   pause               The pause that is in effect.
 ---   occupied            An occupied slot. It only blocks the run if no other slot is available.
----   has_lost_holder     The server has lost a holder's record. That holder needs time to restore it.
+---   has_lost_data       The slot may only look available, so the holders need time to restore their records.
+---   has_lost_holder     The lost data includes the grant of the holder that the run has seen.
 ---   is_outside_cluster  The URL is a Cluster URL, but this is a standalone server.
 ---   queue_front         The result of `find_first`, if the run had to look at the queue.
 ---   first_waiter        The record of the waiter whose turn it is.
@@ -211,7 +212,8 @@ local function find_obstacle(keys, request, lock, survey, vacancy, now)
   if obstacle.pause or not vacancy then return obstacle end
 
   obstacle.has_lost_holder = has_lost_holder(keys, request, now)
-  if obstacle.has_lost_holder then return obstacle end
+  obstacle.has_lost_data = obstacle.has_lost_holder or survey.restored ~= nil
+  if obstacle.has_lost_data then return obstacle end
 
   obstacle.is_outside_cluster = is_outside_cluster(keys, request.in_cluster)
   if obstacle.is_outside_cluster then return obstacle end
@@ -332,15 +334,19 @@ local function give_up(keys, request, lock, survey, vacancy, reason, detail, now
   return skipped_for(reason, detail)
 end
 
---- Pauses the lock briefly after the server has lost its data. Also wakes the run that held the slot
---- `seen`, so that it can take the slot back. Returns the pause.
-local function pause_for_recovery(keys, seen, now)
+--- Records that the server's loss of the slot `seen` has been noticed, so that no other waiter pauses the lock
+--- for the same loss.
+local function mark_lost_holder(keys, seen, now)
   -- The stored fencing token has to stay below the holder's, or the holder would conclude that another run
   -- had taken its slot.
   local fence = format_fence(tonumber(seen.fence) - 1)
   save_slot(keys, {slot = seen.slot, fence = fence, ends = 0}, now)
   restore_step(keys, seen.holder, fence)
+end
 
+--- Pauses the lock briefly after the server has lost data. Also wakes the run that held the slot `seen`, so
+--- that it can take the slot back. Returns the pause.
+local function pause_for_recovery(keys, seen, now)
   local pause = {
     since = now,
     ['until'] = now + RECOVERY_PAUSE,
@@ -630,7 +636,8 @@ local function main()
     return reply(keys, now, grant(keys, request, lock, survey, vacancy, now, micros))
   end
 
-  if obstacle.has_lost_holder then obstacle.pause = pause_for_recovery(keys, request.seen, now) end
+  if obstacle.has_lost_holder then mark_lost_holder(keys, request.seen, now) end
+  if obstacle.has_lost_data then obstacle.pause = pause_for_recovery(keys, request.seen, now) end
   if obstacle.pause then sync_lock_key(keys, obstacle.pause, survey.by_number[0], now) end
 
   local must_subscribe_first = request.mode == 'look' and redis.call('ZCARD', keys.queue) < LONG_QUEUE

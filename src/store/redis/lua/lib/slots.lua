@@ -13,6 +13,20 @@ local function is_nested_in(request, holder)
   return false
 end
 
+--- Whether the server has gone back to a time before the renewal of `slot` that a waiter has `seen`, as it does
+--- when it restarts from a snapshot.
+local function has_lost_renewal(slot, seen, now)
+  if not seen or seen.slot ~= slot.slot or seen.fence ~= slot.fence then return false end
+
+  local was_ended_on_purpose = not slot.token or slot.ends == 0 or slot.was_killed or slot.is_lost
+  if was_ended_on_purpose or not slot.ttl or not seen.ttl then return false end
+
+  -- Compare when the leases began, because a renewal may choose a shorter ttl. A renewal in the future means
+  -- that only the clock has gone back.
+  local renewed_at = seen.ends - seen.ttl
+  return slot.ends - slot.ttl < renewed_at and renewed_at <= now
+end
+
 --- Returns the slot, corrected if its record is damaged or was written while the clock was wrong. A
 --- corrected slot is also appended to `repairs`, so that `save_repairs` can store it later.
 local function reconcile(request, slot, repairs, now)
@@ -59,6 +73,7 @@ end
 ---   min_hold   The slot whose minimum hold is in the run's way.
 ---   crashed    An array of the slots whose holders crashed.
 ---   repairs    An array of the slots whose records have to be saved again.
+---   restored   The slot whose lease the server had lost, and the run has put back; see `has_lost_renewal`.
 ---   running    How many slots are held by runs.
 ---   is_nested  Whether the run is nested in one of those runs.
 ---   top        All slots from this number on are available.
@@ -70,6 +85,12 @@ local function survey_slots(keys, request, now)
 
   for _, stored in ipairs(read_slots(keys, request.token, now)) do
     local slot = reconcile(request, stored, survey.repairs, now)
+    if has_lost_renewal(slot, request.seen, now) then
+      slot.ends = request.seen.ends
+      slot.ttl = request.seen.ttl
+      table.insert(survey.repairs, slot)
+      survey.restored = slot
+    end
     if is_unused_grant(request, slot, now) then
       slot.ends = 0
       slot.closed_until = 0
