@@ -72,6 +72,9 @@
 
 --- How long to pause the lock after the server loses its data, so that the holder can take the lock back.
 local RECOVERY_PAUSE = 2000
+--- The `who` and `reason` that tell that pause from a user's.
+local RECOVERY_WHO = 'tasklock'
+local RECOVERY_REASON = 'Redis has lost its data'
 --- Once the queue is this long, a run may join it before subscribing to its wake-up channel, because its
 --- turn is still far off.
 local LONG_QUEUE = 200
@@ -197,6 +200,14 @@ local function must_yield_to(waiter, request, vacancy)
   return table_or_empty(waiter.holder).step_of == request.holder.step_of
 end
 
+--- Returns the pause that applies to the run, or nil. A recovery pause keeps the lock for its holder, so it
+--- doesn't apply to a pipeline that already has its reservation back.
+local function applicable_pause(pause, vacancy)
+  local is_recovery = pause and pause.who == RECOVERY_WHO and pause.reason == RECOVERY_REASON and not pause.other
+  if is_recovery and vacancy and vacancy.is_reserved then return nil end
+  return pause
+end
+
 --- Returns whatever keeps the run from starting right now, as a table with these optional fields:
 ---
 ---   pause               The pause that is in effect.
@@ -208,7 +219,7 @@ end
 ---   first_waiter        The record of the waiter whose turn it is.
 ---   is_clear            Nothing is in the way.
 local function find_obstacle(keys, request, lock, survey, vacancy, now)
-  local obstacle = {pause = lock.pause, occupied = survey.occupied}
+  local obstacle = {pause = applicable_pause(lock.pause, vacancy), occupied = survey.occupied}
   if obstacle.pause or not vacancy then return obstacle end
 
   obstacle.has_lost_holder = has_lost_holder(keys, request, now)
@@ -350,8 +361,8 @@ local function pause_for_recovery(keys, seen, now)
   local pause = {
     since = now,
     ['until'] = now + RECOVERY_PAUSE,
-    who = 'tasklock',
-    reason = 'Redis has lost its data',
+    who = RECOVERY_WHO,
+    reason = RECOVERY_REASON,
   }
   redis.call('HSET', keys.state, 'pause', cjson.encode(pause))
   wake(keys, seen.holder.id)
