@@ -24,7 +24,7 @@ use socket2::SockAddr;
 use self::roster::{Roster, Vote};
 use super::classify::classify;
 use super::connection::Connection;
-use super::deadline::first_share;
+use super::deadline::{first_share, time_left};
 use super::resolver::{self, Freshness};
 use super::router::progress;
 use super::server::{Endpoint, Login, Server};
@@ -39,12 +39,15 @@ pub struct Sentinels {
     roster: Roster,
 }
 
+/// The fields of one Sentinel's reply to `SENTINEL MASTER`.
+type View = HashMap<String, String>;
+
 /// What `tasklock doctor` needs to know about the Sentinels.
 pub struct Census {
     /// How many Sentinels the URL stands for.
     pub count: usize,
     /// The master's state and settings, according to each address that replied.
-    pub views: Vec<HashMap<String, String>>,
+    pub views: Vec<View>,
 }
 
 /// The errors from the addresses that didn't answer, and from the names that couldn't be resolved.
@@ -67,9 +70,18 @@ impl Sentinels {
         let mut absences = Absences::default();
         let endpoints = self.find(target, &mut absences, deadline);
 
+        // Leave time for a recount, in case a Sentinel stays silent.
+        let may_overcount = self.roster.may_overcount();
+        let vote_deadline = if may_overcount {
+            deadline - time_left(deadline) / 4
+        } else {
+            deadline
+        };
+
         let mut votes = Vec::new();
+        let mut voters = Vec::new();
         let mut pending_master = None;
-        for (sentinel, reply) in ask_all(endpoints, &command, deadline) {
+        for (sentinel, reply) in ask_all(endpoints, &command, vote_deadline) {
             let master = match reply {
                 Ok(Some((host, port))) => sentinel.server.referral(host, port),
                 Ok(None) => {
@@ -85,6 +97,7 @@ impl Sentinels {
                     continue;
                 }
             };
+            voters.push(sentinel.clone());
             votes.push(Vote {
                 voter: sentinel.address,
                 master,
@@ -92,6 +105,16 @@ impl Sentinels {
             });
 
             pending_master = resolve_spellings(&mut votes, deadline);
+            if let Some(spellings) = self.roster.winner(&votes) {
+                return Ok(spellings);
+            }
+        }
+
+        if may_overcount {
+            let command = view_command(target);
+            let replies = ask_all(voters, &command, deadline);
+            let views: Vec<View> = replies.filter_map(|(_, reply)| reply.ok()).collect();
+            self.recount(&views);
             if let Some(spellings) = self.roster.winner(&votes) {
                 return Ok(spellings);
             }
@@ -112,6 +135,13 @@ impl Sentinels {
             url,
             cause: Box::new(cause),
         })
+    }
+
+    /// Tells the roster how many Sentinels there are according to `views`.
+    fn recount(&mut self, views: &[View]) {
+        if let Some(size) = views.iter().filter_map(reported_size).max() {
+            self.roster.set_reported_size(size);
+        }
     }
 
     /// Returns the address of every Sentinel whose name can be resolved.
@@ -199,10 +229,7 @@ pub fn take_census(target: &Target, deadline: Instant) -> Result<Census> {
         return Err(error);
     }
 
-    let command = cmd("SENTINEL")
-        .arg("MASTER")
-        .arg(master_name(target))
-        .take();
+    let command = view_command(target);
     let mut views = Vec::new();
     let mut present = Vec::new();
     for (sentinel, reply) in ask_all(endpoints, &command, deadline) {
@@ -214,6 +241,8 @@ pub fn take_census(target: &Target, deadline: Instant) -> Result<Census> {
             Err(error) => absences.addresses.push((sentinel.address, error)),
         }
     }
+
+    sentinels.recount(&views);
 
     let present: Vec<&SockAddr> = present.iter().collect();
     let missing = absences
@@ -227,6 +256,24 @@ pub fn take_census(target: &Target, deadline: Instant) -> Result<Census> {
             views,
         }),
     }
+}
+
+fn view_command(target: &Target) -> Cmd {
+    cmd("SENTINEL")
+        .arg("MASTER")
+        .arg(master_name(target))
+        .take()
+}
+
+/// How many Sentinels there are according to one of them.
+///
+/// A Sentinel remembers the peers that it can't reach, so a partition doesn't lower the number. A
+/// new Sentinel may not have met its peers yet, but its quorum is normally a majority of them.
+fn reported_size(view: &View) -> Option<usize> {
+    let number = |field: &str| view.get(field)?.parse::<u16>().ok().map(usize::from);
+    let known = number("num-other-sentinels")? + 1;
+    let implied_by_quorum = (number("quorum")? * 2).saturating_sub(1);
+    Some(known.max(implied_by_quorum))
 }
 
 fn master_name(target: &Target) -> &str {

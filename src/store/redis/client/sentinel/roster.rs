@@ -9,6 +9,10 @@
 //!   the addresses within the group that vote for a master. A dual-stack Sentinel thus counts once.
 //! - The total never falls. Name servers drop the Sentinels that they can't reach, which would let
 //!   the minority side of a partition become a majority.
+//!
+//! Addresses overcount a host that has a second address, such as the `127.0.1.1` in Debian's
+//! `/etc/hosts`. So if the Sentinels report that there are no more of them than there are groups,
+//! each group counts as one.
 
 use socket2::SockAddr;
 
@@ -21,6 +25,8 @@ pub struct Roster {
     hosts: Vec<Vec<SockAddr>>,
     /// The largest number of Sentinels that the resolved hosts have ever stood for.
     most_resolved: usize,
+    /// Whether the Sentinels have confirmed that each group is a single Sentinel.
+    is_one_per_group: bool,
 }
 
 /// The master according to the Sentinel at one address.
@@ -50,7 +56,23 @@ impl Roster {
             }
             *known = addresses;
         }
-        self.most_resolved = self.most_resolved.max(self.resolved());
+
+        // A further address may be a new Sentinel.
+        if self.resolved() > self.most_resolved {
+            self.most_resolved = self.resolved();
+            self.is_one_per_group = false;
+        }
+    }
+
+    /// Whether a group counts as several Sentinels, which may in fact be one.
+    pub fn may_overcount(&self) -> bool {
+        let mut groups = self.groups().into_iter();
+        groups.any(|group| self.count_among(&group, &group) > 1)
+    }
+
+    /// Takes the number of Sentinels that exist, according to the Sentinels themselves.
+    pub fn set_reported_size(&mut self, size: usize) {
+        self.is_one_per_group = size <= self.groups().len();
     }
 
     /// The addresses to ask, for each host in the URL.
@@ -61,7 +83,11 @@ impl Roster {
     /// How many Sentinels there are. A host counts as one until it has been resolved.
     pub fn size(&self) -> usize {
         let unresolved = self.hosts.iter().filter(|host| host.is_empty()).count();
-        self.most_resolved.max(self.resolved() + unresolved)
+        let by_address = self.most_resolved.max(self.resolved() + unresolved);
+
+        let addresses: Vec<&SockAddr> = self.hosts.iter().flatten().collect();
+        let overcounted = self.resolved() - self.count(&addresses);
+        by_address - overcounted
     }
 
     pub fn is_majority(&self, count: usize) -> bool {
@@ -71,14 +97,15 @@ impl Roster {
     /// How many different Sentinels are certain to be among `voters`.
     pub fn count(&self, voters: &[&SockAddr]) -> usize {
         let groups = self.groups().into_iter();
-        groups.map(|group| count_among(&group, voters)).sum()
+        groups.map(|group| self.count_among(&group, voters)).sum()
     }
 
     /// Whether the silence of `address` may mean that a Sentinel is missing. It doesn't if all
     /// Sentinels of its group are `present` at their other addresses.
     pub fn is_missing(&self, address: &SockAddr, present: &[&SockAddr]) -> bool {
         self.groups().into_iter().any(|group| {
-            group.contains(&address) && count_among(&group, present) < count_servers(group)
+            group.contains(&address)
+                && self.count_among(&group, present) < self.count_among(&group, &group)
         })
     }
 
@@ -104,6 +131,16 @@ impl Roster {
         Some(majority.iter().map(|vote| vote.master.clone()).collect())
     }
 
+    fn count_among(&self, group: &[&SockAddr], voters: &[&SockAddr]) -> usize {
+        let addresses = group.iter().copied();
+        let count = count_servers(addresses.filter(|address| voters.contains(address)));
+        if self.is_one_per_group {
+            count.min(1)
+        } else {
+            count
+        }
+    }
+
     fn resolved(&self) -> usize {
         self.groups().into_iter().map(count_servers).sum()
     }
@@ -125,15 +162,6 @@ impl Roster {
         }
         groups
     }
-}
-
-fn count_among(group: &[&SockAddr], voters: &[&SockAddr]) -> usize {
-    count_servers(
-        group
-            .iter()
-            .copied()
-            .filter(|address| voters.contains(address)),
-    )
 }
 
 #[cfg(test)]
@@ -184,6 +212,29 @@ mod tests {
             let count = roster.count(&voters.iter().collect::<Vec<_>>());
             assert_eq!((roster.size(), count), (size, votes), "{case}");
         }
+    }
+
+    #[test]
+    fn each_host_is_one_sentinel_if_there_are_no_more_sentinels_than_hosts() {
+        for (case, answers, reported, size, votes) in [
+            ("a second address", "1 2,3,4", 3, 3, 1),
+            ("a single Sentinel", "1 2", 1, 1, 1),
+            ("one name for three", "1 2 3", 3, 3, 2),
+            ("two names for three", "1 2,3", 3, 3, 2),
+        ] {
+            let mut roster = roster(&[answers]);
+            roster.set_reported_size(reported);
+            let count = roster.count(&addresses("1 2").iter().collect::<Vec<_>>());
+            assert_eq!((roster.size(), count), (size, votes), "{case}");
+        }
+    }
+
+    #[test]
+    fn a_further_address_outdates_the_reported_size() {
+        let mut roster = roster(&["1 2"]);
+        roster.set_reported_size(1);
+        roster.update(vec![addresses("1 2 3")]);
+        assert_eq!(roster.size(), 3);
     }
 
     #[test]
