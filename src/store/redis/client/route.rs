@@ -484,7 +484,7 @@ impl Receipt<'_> {
     }
 
     /// Makes the route give up the address that replied. It only returns if the name lists that
-    /// address again.
+    /// address again, or lists nothing but replicas.
     pub fn leave_address(self) {
         self.route.router.leave_address();
         self.route.connection = None;

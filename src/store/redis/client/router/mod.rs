@@ -151,6 +151,8 @@ pub struct Router {
     home: Option<Server>,
     /// The address at which `home` accepted that request, unless the address has failed since.
     in_use: Option<SockAddr>,
+    /// The address that [`Router::leave_address`] gave up, until another address is in use.
+    left: Option<SockAddr>,
     /// Whether anything has failed since the last success. If so, a name may have just moved.
     is_shaken: bool,
     /// The addresses that have timed out and haven't replied since, with the most recent last.
@@ -253,6 +255,7 @@ impl Router {
             voted_at: None,
             home: None,
             in_use: None,
+            left: None,
             is_shaken: true,
             silent: Vec::new(),
             tried_lookup: None,
@@ -292,9 +295,10 @@ impl Router {
         self.start_round();
     }
 
-    /// Gives up the address in use, so that only the addresses that the name lists are tried.
+    /// Gives up the address in use, so that only the addresses that the name lists are tried. If
+    /// they all turn out to be replicas, the master hasn't moved, and the router returns to it.
     pub fn leave_address(&mut self) {
-        self.in_use = None;
+        self.left = self.in_use.take();
     }
 
     fn start_round(&mut self) {
@@ -400,6 +404,15 @@ impl Router {
     }
 
     fn after_failed_round(&mut self, error: Error, now: Instant) -> Step {
+        let is_replica = |failure: &Failure| failure.error.kind() == StoreErrorKind::ReadOnly;
+        let has_only_replicas =
+            !self.round.failures.is_empty() && self.round.failures.iter().all(is_replica);
+        if has_only_replicas && self.left.is_some() {
+            self.in_use = self.left.take();
+            self.start_round();
+            return self.next(now, false);
+        }
+
         let request = &mut self.request;
         if self.round.was_refused && now < request.deadline && !request.has_reloaded {
             request.has_reloaded = true;
@@ -619,6 +632,7 @@ impl Router {
 
     /// Makes `address` the address in use.
     fn settle_at(&mut self, visit: &Visit, address: &SockAddr, now: Instant) {
+        self.left = None;
         let previous = self.in_use.replace(address.clone());
         if matches!(visit.reason, Reason::Trial { .. }) {
             self.request.abandoned = previous;
