@@ -100,6 +100,11 @@ impl Route {
         self.router.is_cluster()
     }
 
+    /// See [`Router::is_migrating`].
+    pub fn is_migrating(&self) -> bool {
+        self.router.is_migrating()
+    }
+
     pub fn connection(&self) -> Option<&Connection> {
         self.connection.as_ref()
     }

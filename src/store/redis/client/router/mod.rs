@@ -174,6 +174,8 @@ struct Request {
     server: Server,
     /// The address that a successful trial has replaced.
     abandoned: Option<SockAddr>,
+    /// Whether the reply came from a node that is still importing the hash slot.
+    is_migrating: bool,
 }
 
 #[derive(Default)]
@@ -284,6 +286,12 @@ impl Router {
         self.request.abandoned.as_ref()
     }
 
+    /// Whether the last request found its hash slot on the way to another node. Until the migration
+    /// is over, each request is redirected, and so ends up on a new connection.
+    pub fn is_migrating(&self) -> bool {
+        self.request.is_migrating
+    }
+
     pub fn begin(&mut self, purpose: Purpose, deadline: Instant) {
         self.request = Request::new(purpose, deadline, self.request.server.clone());
         self.start_round();
@@ -386,7 +394,7 @@ impl Router {
             reuses_connection: is_connected
                 && addresses.first() == self.address_in_use_of(&visit.server),
             may_turn_stale: !self.round.was_stale && matches!(visit.reason, Reason::Known),
-            is_asking: matches!(visit.reason, Reason::Redirection { is_asking, .. } if is_asking),
+            is_asking: visit.is_asking(),
             deadline: self.attempt_deadline(visit.reason, now),
         })
     }
@@ -646,6 +654,7 @@ impl Router {
 
         self.home = Some(visit.server.clone());
         self.request.server = visit.server.clone();
+        self.request.is_migrating = visit.is_asking();
     }
 
     fn record_failure(&mut self, visit: &Visit, address: Option<&SockAddr>, error: Error) {
@@ -723,6 +732,7 @@ impl Request {
             has_reloaded: false,
             server,
             abandoned: None,
+            is_migrating: false,
         }
     }
 }
@@ -734,6 +744,10 @@ impl Visit {
             reason,
             addresses: None,
         }
+    }
+
+    fn is_asking(&self) -> bool {
+        matches!(self.reason, Reason::Redirection { is_asking, .. } if is_asking)
     }
 }
 
