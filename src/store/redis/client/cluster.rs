@@ -5,6 +5,7 @@
 
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Instant;
 
 use redis::{
@@ -17,6 +18,24 @@ use crate::store::redis::error::Result;
 
 /// The placeholder that a node announces if the Cluster prefers host names but the node has none.
 const UNKNOWN_HOST: &str = "?";
+
+/// The nodes that the Cluster last listed. Clones share the list, so that a connection that is opened
+/// late in a run, such as the one for recorded output, works even if the nodes in the URL are gone.
+#[derive(Clone, Debug, Default)]
+pub struct KnownNodes(Arc<Mutex<Vec<Server>>>);
+
+impl KnownNodes {
+    pub fn get(&self) -> Vec<Server> {
+        self.0
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .clone()
+    }
+
+    pub fn set(&self, nodes: &[Server]) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = nodes.to_vec();
+    }
+}
 
 /// If `error` is a redirection, returns the node that it points to, and whether it is an `ASK`.
 ///

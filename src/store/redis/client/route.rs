@@ -8,7 +8,7 @@ use redis::{Cmd, RedisResult, Value, cmd};
 use socket2::SockAddr;
 
 use super::classify::classify;
-use super::cluster;
+use super::cluster::{self, KnownNodes};
 use super::connection::Connection;
 use super::deadline::{first_share, halfway, time_left};
 use super::diagnosis::Diagnostician;
@@ -47,6 +47,8 @@ pub struct Route {
     target: Target,
     router: Router,
     sentinels: Sentinels,
+    /// The list of the original target, which other routes keep using after we reload `target`.
+    known_nodes: KnownNodes,
     /// The connection to the address in use, if one is open.
     connection: Option<Connection>,
     diagnostician: Diagnostician,
@@ -60,7 +62,11 @@ pub struct Route {
 
 impl Route {
     pub fn new(target: Target, on_warning: WarningHandler) -> Route {
-        let router = Router::new(&target, Instant::now());
+        let mut router = Router::new(&target, Instant::now());
+        let nodes = target.known_nodes().get();
+        if !nodes.is_empty() {
+            router.discovered(Ok(nodes), Instant::now());
+        }
         Route::with_router(target, router, on_warning)
     }
 
@@ -75,6 +81,7 @@ impl Route {
 
     fn with_router(target: Target, router: Router, on_warning: WarningHandler) -> Route {
         Route {
+            known_nodes: target.known_nodes().clone(),
             target,
             router,
             sentinels: Sentinels::default(),
@@ -395,6 +402,9 @@ impl Route {
             let reply = connection.query(&cluster::slots_command(), deadline)?;
             Ok(cluster::nodes(reply, &connection.endpoint().server))
         });
+        if let Some(Ok(nodes)) = &result {
+            self.known_nodes.set(nodes);
+        }
         if let Some(result) = result {
             self.router.discovered(result, Instant::now());
         }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::{fmt, iter};
 
+use super::cluster::KnownNodes;
 use super::server::{Login, Server, Topology};
 
 /// A parsed Redis URL. `Display` shows the URL without credentials.
@@ -14,6 +15,7 @@ pub struct Target {
     master: Option<Master>,
     /// Where to reload the settings from, or `None` if they can't be reloaded.
     source: Option<Arc<dyn Reload>>,
+    known_nodes: KnownNodes,
 }
 
 /// The name under which the Sentinels monitor a master, and how to log in to that master.
@@ -39,6 +41,7 @@ impl Target {
             other_servers,
             master,
             source: None,
+            known_nodes: KnownNodes::default(),
         }
     }
 
@@ -56,6 +59,10 @@ impl Target {
 
     pub fn source(&self) -> Option<&dyn Reload> {
         self.source.as_deref()
+    }
+
+    pub(super) fn known_nodes(&self) -> &KnownNodes {
+        &self.known_nodes
     }
 
     pub fn first_server(&self) -> &Server {
