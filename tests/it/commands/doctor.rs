@@ -17,6 +17,8 @@ use crate::support::sentinel::{Fake, Watched, url_of};
 use crate::support::tls::Certificates;
 use crate::support::{Cmd, Finished, Scratch, wait_until};
 
+mod advice;
+
 fn doctor(url: &str, options: &str) -> Finished {
     Cmd::tasklock()
         .arg("doctor")

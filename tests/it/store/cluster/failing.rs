@@ -11,7 +11,7 @@ use crate::support::cluster::{Cluster, is_master};
 use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
 use crate::support::store::{Client, FAILED, TIMEOUT};
-use crate::support::wait_until;
+use crate::support::{Host, wait_until};
 
 /// How a replica takes the place of its master.
 #[derive(Clone, Copy, Debug)]
@@ -110,6 +110,29 @@ fn lose_the_only_node_of(url_of: fn(&Server) -> Location) {
     ReleaseReason::Killed.begin(master, replica);
     run.renew();
     run.end(FAILED);
+}
+
+#[test]
+fn output_is_recorded_after_the_only_node_of_the_url_has_failed() {
+    let cluster = Cluster::start();
+    let (master, replica) = (cluster.master_of(KEY), cluster.replica_of(KEY));
+    let host = Host::with_url(&master.url());
+    let mut gate = host.work.gate("gate");
+    master.command(&["CONFIG", "RESETSTAT"]);
+    let job = host
+        .tasklock("--name job --record-output")
+        .sh("read reason <gate; echo $reason >&2; exit 3")
+        .start();
+    wait_until!(calls(master, "cluster") > 0);
+    wait_for_replica(master);
+
+    master.kill();
+    wait_until!(is_master(replica));
+    gate.send("disk full");
+    job.wait().expect_code(3);
+
+    let logs = host.tasklock("logs job").url(&replica.url()).run();
+    logs.expect_in_stdout("disk full");
 }
 
 #[test]

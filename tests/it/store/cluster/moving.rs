@@ -10,7 +10,7 @@ use super::{KEY, STATE};
 use crate::store::redis::{at, failure};
 use crate::support::cluster::{Cluster, id_of, slot_of};
 use crate::support::redis::Server;
-use crate::support::store::{Client, FAILED, claim, wait_for_wake};
+use crate::support::store::{ASKED, Client, FAILED, claim, wait_for_wake};
 use crate::support::{wait_for_some, wait_until};
 
 /// Moves keys between two nodes.
@@ -134,4 +134,29 @@ fn a_run_in_another_slot_than_the_first_is_refreshed_while_its_lock_moves() {
     second.renew();
     carry(source, target, &[STATE]);
     second.renew();
+}
+
+#[test]
+fn a_stop_request_wakes_a_holder_that_renewed_while_its_lock_moved() {
+    let cluster = Cluster::start();
+    let at = at(&cluster.url());
+    let (source, target) = (cluster.master_of(KEY), cluster.other_than(KEY));
+    let slot = slot_of(source, KEY).to_string();
+    let mut holder = Client::new(&at, "a");
+    holder.acquire();
+    holder.renew();
+
+    begin_to_move(source, target);
+    carry(source, target, &[KEY, STATE]);
+    holder.renew();
+    for node in [target, source].into_iter().chain(cluster.masters()) {
+        node.command(&["CLUSTER", "SETSLOT", &slot, "NODE", &id_of(target)]);
+    }
+    assert_ne!(
+        target.command(&["PUBSUB", "CHANNELS"]),
+        Value::Array(Vec::new())
+    );
+
+    Client::new(&at, "b").unlock(ASKED);
+    wait_for_wake(&*holder.store);
 }

@@ -274,6 +274,23 @@ fn a_standby_does_not_fall_back_on_the_old_server_while_the_new_one_is_silent() 
 }
 
 #[test]
+fn a_standby_takes_over_on_the_master_while_the_name_lists_only_a_replica() {
+    needs!(LinuxHost, Root);
+    let servers = Servers::start();
+    let client = servers.client();
+    let job = Job::start(client.run("--ttl 12s"));
+    let standby = client.run("--wait 5m true").start_waiting();
+
+    client.name_server.point_to_proxies([&servers.new_address]);
+    let run = parent(guard_of(job.child).unwrap()).unwrap();
+    send(run, Signal::SIGKILL);
+
+    standby.wait().expect_code(0);
+    let history = Client::new(&at(&servers.old.url()), "reader").history();
+    assert_eq!(history.len(), 2, "{history:?}");
+}
+
+#[test]
 fn looking_for_a_cluster_leaves_no_denial_in_the_log_of_a_standalone_server() {
     let server = Server::with()
         .user("job on nopass ~* &* +@all -cluster")

@@ -17,6 +17,7 @@ mod killed_waiters;
 mod name_servers;
 mod names;
 mod queue;
+mod recovery;
 mod refusals;
 mod timeouts;
 

@@ -1,4 +1,4 @@
-//! Servers that refuse an optional command in their own words.
+//! Servers that refuse a command in their own words.
 
 use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
@@ -74,4 +74,20 @@ fn a_waiter_polls_after_any_refusal_of_subscribe() {
     waiter.wait_for_stderr("waiting for");
     job.finish().expect_code(DONE).expect_silent();
     waiter.wait().expect_code(0);
+}
+
+#[test]
+fn a_command_that_scripts_may_not_call_is_not_an_outage() {
+    let server = Server::start();
+    let proxy = Proxy::start(server.address());
+    proxy.answer(
+        "EVALSHA",
+        "-ERR This Redis command is not allowed from script script: 53aa, on @user_script:13.",
+    );
+
+    let run = tasklock(&proxy.url(), "--name job --on-unavailable run echo ran");
+
+    run.expect_code(78)
+        .expect_in_stderr("cannot store locks")
+        .expect_exact_stdout("");
 }

@@ -1,12 +1,14 @@
 //! Sentinels and masters are counted as servers, however they are spelled.
 
+use rstest::rstest;
+
 use super::KEY;
 use crate::run::{tasklock, wait_for_refresh};
 use crate::support::name_server::{Host, NameServer};
-use crate::support::proxy::Proxy;
+use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::sentinel::{Fake, MASTER, url_of};
+use crate::support::sentinel::{Fake, MASTER, Watched, url_of};
 use crate::support::{DONE, Job};
 
 /// Three Sentinels that name these masters, behind a name that resolves to all three.
@@ -82,4 +84,53 @@ fn sentinels_agree_on_a_master_that_they_spell_differently() {
     wait_for_refresh(&master);
 
     job.finish().expect_code(DONE).expect_silent();
+}
+
+#[rstest]
+fn a_sentinel_with_a_second_address_counts_once(#[values(false, true)] listens_on_both: bool) {
+    needs!(LinuxHost, Root);
+    let name_server = NameServer::start();
+    let host = Host::with_resolv_conf(&name_server.line());
+    let watched = Watched::start();
+    let [first, alias, second, third] =
+        Proxy::on_one_port([0, 0, 1, 2].map(|index| watched.sentinels[index].address()));
+    name_server.point_to_proxies([&first, &alias]);
+    let url = url_of(&[first.address(), second.address(), third.address()])
+        .replace(&first.address().ip().to_string(), "first.test");
+    if !listens_on_both {
+        alias.refuse();
+    }
+
+    host.tasklock(&url, "doctor")
+        .run()
+        .expect_in_stdout("a failed master is detected after");
+
+    third.set(Mode::BlackHole);
+    host.tasklock(&url, "--name job true").run().expect_code(0);
+
+    second.refuse();
+    host.tasklock(&url, "--name job true").run().expect_code(69);
+}
+
+#[test]
+fn a_new_sentinel_that_knows_no_others_is_no_majority_of_its_name() {
+    needs!(LinuxHost, Root);
+    let name_server = NameServer::start();
+    let host = Host::with_resolv_conf(&name_server.line());
+    let master = Server::start();
+    let monitor = format!("monitor {MASTER} 127.0.0.1 {} 2", master.address().port());
+    let sentinel = Server::with()
+        .sentinel()
+        .config("sentinel", &monitor)
+        .start();
+    let (addresses, url) = behind_one_name([&master; 3], &name_server);
+
+    addresses[0].lead_to(sentinel.address());
+    for address in &addresses[1..] {
+        address.refuse();
+    }
+
+    let run = host.tasklock(&url, "--name job true").run();
+    run.expect_code(69)
+        .expect_in_stderr("(counted as 3, by address)");
 }

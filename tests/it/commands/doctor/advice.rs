@@ -1,0 +1,79 @@
+//! Follows `doctor`'s advice exactly as it is printed, and crashes the server right afterwards.
+
+use std::fs;
+
+use rstest::rstest;
+
+use super::finding;
+use crate::support::redis::{Builder, Server};
+use crate::support::wait_until;
+
+/// Carries out the steps of `advice`, which are separated by semicolons and quote what to type.
+#[track_caller]
+fn follow(advice: &str, server: &Server) {
+    let (_, steps) = advice.split_once("on each server: ").expect(advice);
+
+    for step in steps.split("; ") {
+        let (verb, rest) = step.split_once(" \"").expect(step);
+        let (quoted, rest) = rest.split_once('"').expect(step);
+        let command: Vec<&str> = quoted.split(' ').collect();
+
+        if verb.ends_with("run") {
+            server.command(&command);
+        } else if verb.ends_with("wait until") {
+            let fields = rest.split([' ', ',']).filter(|word| word.contains(':'));
+            wait_until!({
+                let reply = server.text(&command).unwrap();
+                fields.clone().all(|field| reply.contains(field))
+            });
+        } else if verb.ends_with("add") {
+            // A server without a configuration file gets these settings on its standard input.
+            let path = server.directory().join("redis.conf");
+            let settings = fs::read_to_string(&path).unwrap();
+            fs::write(path, format!("{settings}{quoted}\n")).unwrap();
+        } else {
+            panic!("cannot follow this step: {step}");
+        }
+    }
+}
+
+#[rstest]
+fn the_advice_on_a_setting_outlasts_a_crash_and_loses_no_data(
+    #[values("persistence", "eviction")] check: &str,
+    #[values(Server::with(), Server::with().in_container())] builder: Builder,
+) {
+    let server = builder
+        .config("maxmemory", "100mb")
+        .config("maxmemory-policy", "allkeys-lru")
+        .start();
+    server.command(&["MSET", "a", "data", "b", "data"]);
+    server.command(&["SAVE"]);
+    // Writing a file now takes a second for each key, as if the database were large.
+    server.command(&["CONFIG", "SET", "rdb-key-save-delay", "1000000"]);
+
+    let (_, _, advice) = finding(&server.url(), "", check);
+    follow(&advice, &server);
+    server.kill();
+    server.start_as_left();
+
+    assert_eq!(server.number(&["EXISTS", "a", "b"]), 2);
+    let (level, _, advice) = finding(&server.url(), "", check);
+    assert_eq!((level.as_str(), advice.as_str()), ("ok", ""));
+}
+
+#[test]
+fn a_user_who_may_not_count_subscribers_is_advised_to_use_one_who_may() {
+    let server = Server::with()
+        .user("old on nopass ~* &* +@all -pubsub")
+        .start();
+    let url = |login: &str| server.url().replace("//", &format!("//{login}@"));
+
+    let (_, text, advice) = finding(&url("old"), "", "permissions");
+    assert_eq!(text, "refused: pubsub|numsub");
+    follow(&advice, &server);
+    server.kill();
+    server.start_as_left();
+
+    let (_, text, _) = finding(&url("tasklock:PASSWORD"), "", "permissions");
+    assert_eq!(text, "all commands that tasklock uses are allowed");
+}

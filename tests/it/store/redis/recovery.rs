@@ -1,0 +1,121 @@
+//! Redis loses data, and a waiter reconnects before the holder does.
+
+use std::time::Duration;
+
+use rstest::rstest;
+use serde_json::Value;
+use tasklock::model::{Acquire, Refresh, Skip};
+
+use super::STATE;
+use crate::support::store::{Client, SUCCEEDED, TRY, TTL};
+use crate::support::{Host, Redis, wait_until};
+
+/// Lets `holder` acquire the lock, and returns its slot's record with a lease that has expired since.
+fn acquire_and_take_snapshot(host: &Host, holder: &mut Client) -> String {
+    let slot = holder.acquire().slot.to_string();
+    let record = host.redis().text(&["HGET", STATE, &slot]).unwrap();
+
+    let mut record: Value = serde_json::from_str(&record).unwrap();
+    record["ends"] = record["since"].clone();
+    record.to_string()
+}
+
+/// Replaces all data with these records of slots 0, 1 and so on.
+fn restore(host: &Host, records: &[String]) {
+    host.redis().command(&["FLUSHALL"]);
+    for (slot, record) in records.iter().enumerate() {
+        host.redis()
+            .command(&["HSET", STATE, &slot.to_string(), record]);
+    }
+}
+
+/// Makes the recovery pause outlast any delay of the test.
+fn prolong_pause(host: &Host) {
+    let pause = host.redis().text(&["HGET", STATE, "pause"]).unwrap();
+    let mut pause: Value = serde_json::from_str(&pause).unwrap();
+    pause["until"] = (pause["until"].as_u64().unwrap() + 600_000).into();
+    host.redis()
+        .command(&["HSET", STATE, "pause", &pause.to_string()]);
+}
+
+#[rstest]
+fn a_waiter_puts_back_the_lease_that_a_snapshot_lacks(
+    #[values(None, Some(TTL))] once_since: Option<Duration>,
+) {
+    let host = Host::new(Redis);
+    let [mut holder, mut waiter] = ["a", "b"].map(|who| host.client(who));
+    waiter.claim.once_since = once_since;
+    let snapshot = acquire_and_take_snapshot(&host, &mut holder);
+    waiter.queue();
+
+    restore(&host, &[snapshot]);
+
+    assert!(holder.is(&waiter.queue().held.unwrap()));
+    host.tasklock("--name job true").run().expect_code(75);
+    assert_eq!(
+        host.redis().text(&["HGET", STATE, "once"]),
+        None,
+        "a failure was counted"
+    );
+    assert_eq!(holder.refresh(), Refresh::Retaken);
+}
+
+#[test]
+fn a_waiter_that_notices_a_snapshot_leaves_the_other_slots_to_their_holders() {
+    let host = Host::new(Redis);
+    let [mut first, mut second, mut waiter] = ["a", "b", "c"].map(|who| {
+        let mut client = host.client(who);
+        client.claim.slots = 2;
+        client
+    });
+    let snapshot = [&mut first, &mut second].map(|holder| acquire_and_take_snapshot(&host, holder));
+    waiter.queue();
+
+    restore(&host, &snapshot);
+
+    assert!(matches!(
+        waiter.request(TRY),
+        Acquire::Skipped(Skip::Paused { .. })
+    ));
+    assert_eq!(second.refresh(), Refresh::Retaken);
+}
+
+#[test]
+fn a_lease_that_was_renewed_with_a_shorter_ttl_is_not_put_back() {
+    let host = Host::new(Redis);
+    let [mut holder, mut waiter] = ["a", "b"].map(|who| host.client(who));
+    holder.acquire();
+    waiter.queue();
+
+    holder.claim.ttl = Some(Duration::from_millis(40));
+    holder.refresh();
+    wait_until!(holder.status().held().next().is_none());
+
+    assert!(waiter.acquire().after_crash.is_some());
+}
+
+#[test]
+fn the_recovery_pause_lets_the_next_step_of_the_holder_start() {
+    let host = Host::new(Redis);
+    let [mut step, mut waiter] = ["a", "b"].map(|who| host.client(who));
+    step.claim.holder.step_of = Some("A".to_owned());
+    step.claim.keep = TTL;
+    step.acquire();
+    waiter.queue();
+
+    restore(&host, &[]);
+    waiter.request(TRY);
+    prolong_pause(&host);
+    step.end(SUCCEEDED);
+
+    let step_of = |pipeline| {
+        host.tasklock("--name job --step-of")
+            .args([pipeline, "true"])
+            .run()
+    };
+    step_of("B").expect_code(75);
+    step_of("A").expect_code(0);
+
+    host.tasklock("pause job 5m").run().expect_code(0);
+    step_of("A").expect_code(75);
+}
