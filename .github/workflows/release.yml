@@ -19,7 +19,7 @@ jobs:
     runs-on: ubuntu-24.04
     steps:
       - uses: actions/checkout@v7
-      - run: .ci/release check-tag "$GITHUB_REF_NAME"
+      - run: packaging/release check-tag "$GITHUB_REF_NAME"
 
   package-linux:
     needs: check-tag
@@ -37,9 +37,9 @@ jobs:
           sudo apt-get -q update
           sudo env DEBIAN_FRONTEND=noninteractive NEEDRESTART_SUSPEND=1 apt-get -q install -y libc6-dev
       - uses: ./.github/actions/install-rust
-      - run: .ci/package
-      - run: .ci/add-glibc-source
-      - run: sudo .ci/test-packages
+      - run: packaging/package
+      - run: packaging/add-glibc-source
+      - run: sudo packaging/test-packages
       - uses: actions/upload-artifact@v7
         with:
           name: linux-${{ runner.arch }}
@@ -78,7 +78,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/install-rust
       - run: rustup target add ${{ matrix.target }}
-      - run: .ci/package ${{ matrix.target }}
+      - run: packaging/package ${{ matrix.target }}
       - uses: actions/upload-artifact@v7
         with:
           name: macos-${{ matrix.target }}
@@ -99,6 +99,6 @@ jobs:
         with:
           path: dist
           merge-multiple: true
-      - run: .ci/release publish "$GITHUB_REF_NAME"
+      - run: packaging/release publish "$GITHUB_REF_NAME"
         env:
           GH_TOKEN: ${{ github.token }}

@@ -1,6 +1,6 @@
 //! The scripts that build and publish a release, with stand-ins for cargo and GitHub.
 //!
-//! `.ci/test-packages` checks the real packages, which take minutes to build.
+//! `packaging/test-packages` checks the real packages, which take minutes to build.
 
 use std::fs;
 use std::path::PathBuf;
@@ -66,7 +66,7 @@ impl Repository {
         };
 
         let copy = r#"set -e
-            for path in .ci packaging Cargo.toml README.md CHANGELOG.md CONTRIBUTING.md LICENSE docs man completions; do
+            for path in packaging Cargo.toml README.md CHANGELOG.md CONTRIBUTING.md LICENSE docs man completions; do
                 cp -R "$SOURCE/$path" .
             done"#;
         let copied = repository.script(copy).env("SOURCE", file("")).run();
@@ -81,9 +81,10 @@ impl Repository {
         repository
     }
 
-    /// Runs `.ci/package` for a Rust target, and returns the files that it has made in name order.
+    /// Runs `packaging/package` for a Rust target, and returns the files that it has made in name order.
     pub(crate) fn package(&self, target: &str) -> Vec<PathBuf> {
-        self.run(&format!(".ci/package {target}")).expect_code(0);
+        self.run(&format!("packaging/package {target}"))
+            .expect_code(0);
 
         let entries = fs::read_dir(self.scratch.file("dist")).unwrap();
         let mut files: Vec<_> = entries.map(|entry| entry.unwrap().path()).collect();
@@ -91,10 +92,10 @@ impl Repository {
         files
     }
 
-    /// Runs `.ci/release publish` with a single file in `dist/`.
+    /// Runs `packaging/release publish` with a single file in `dist/`.
     fn publish(&self, name: &str, content: &str, failing_subcommand: Option<&str>) -> Finished {
         let script = format!(
-            "rm -rf dist; mkdir dist; printf {content} >dist/{name}; .ci/release publish {TAG}"
+            "rm -rf dist; mkdir dist; printf {content} >dist/{name}; packaging/release publish {TAG}"
         );
         self.script(&script)
             .env("FAILING", failing_subcommand.unwrap_or_default())
@@ -166,13 +167,13 @@ fn the_tag_has_to_match_the_version() {
     repository.package("x86_64-unknown-linux-gnu");
 
     repository
-        .run(&format!(".ci/release check-tag {TAG}"))
+        .run(&format!("packaging/release check-tag {TAG}"))
         .expect_code(0);
 
     for tag in [VERSION, "v0.0.1", &format!("{TAG}-rc1")] {
         for step in ["check-tag", "publish"] {
             repository
-                .run(&format!(".ci/release {step} {tag}"))
+                .run(&format!("packaging/release {step} {tag}"))
                 .expect_code(1)
                 .expect_in_stderr(&format!("Cargo.toml needs {TAG}\n"));
         }
@@ -207,7 +208,7 @@ fn a_release_without_files_is_not_published() {
     let repository = Repository::new();
 
     repository
-        .run(&format!(".ci/release publish {TAG}"))
+        .run(&format!("packaging/release publish {TAG}"))
         .expect_code(1)
         .expect_in_stderr("no files");
     assert_eq!(repository.releases(), "");
