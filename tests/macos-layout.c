@@ -1,5 +1,5 @@
 /* Checks the numbers in src/sys/portable/native/macos.rs against Apple's headers.
- * `tests/run --all cross` compiles this file for both macOS targets, with those numbers as macros. */
+ * `tests/release-checks cross` compiles this file for both macOS targets, with those numbers as macros. */
 
 #include <stddef.h>
 #include <sys/proc_info.h>

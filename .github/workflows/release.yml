@@ -60,7 +60,7 @@ jobs:
         with:
           fetch-depth: 0 # the earlier releases are built from the history
       - uses: ./.github/actions/install-rust
-      - run: tests/run --all ${{ matrix.release }}
+      - run: tests/release-checks ${{ matrix.release }}
 
   test-macos:
     needs: check-tag

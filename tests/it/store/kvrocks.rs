@@ -49,7 +49,7 @@ impl Drop for Kvrocks {
 }
 
 #[test]
-#[ignore = "needs Kvrocks: tests/run --all servers"]
+#[ignore = "needs Kvrocks: tests/release-checks servers"]
 fn runs_and_subcommands_work_on_kvrocks() {
     let server = Kvrocks::start();
 

@@ -1,7 +1,7 @@
 //! Starts many runs at a time, and injects faults into them and their store. Two commands are never
 //! in one slot, fences grow, exit codes are right, and no process or lock is left behind.
 //!
-//! The tests do this for a few seconds. `tests/run --all torture` does it for longer.
+//! The tests do this for a few seconds. `tests/release-checks torture` does it for longer.
 
 use std::collections::BTreeMap;
 use std::sync::Mutex;
@@ -166,7 +166,7 @@ impl Round {
     }
 }
 
-/// `tests/run` describes these.
+/// `tests/release-checks` describes these.
 fn from_environment(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }

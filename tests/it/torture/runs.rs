@@ -59,8 +59,8 @@ impl Round {
                 let mut runs = self.runs.lock().unwrap();
                 let number = runs.len();
                 let is = |release| earlier.as_ref().is_some_and(|it| it.contains(release));
-                let has_no_guard = is("64401bd");
-                let has_old_tls = has_no_guard || is("79c2206");
+                let has_no_guard = is("/release-0.1.0/");
+                let has_old_tls = has_no_guard || is("/release-0.2.0/");
                 runs.push(Run {
                     number,
                     kind,

@@ -52,7 +52,7 @@ pub(super) fn mix(test: impl Fn(&Site)) {
 }
 
 #[test]
-#[ignore = "needs version 1: tests/run --all"]
+#[ignore = "needs version 1: tests/release-checks"]
 fn both_versions_exclude_each_other_and_wait_for_each_other() {
     mix(|site| {
         let holder = Job::start(site.run(0, ""));
@@ -77,7 +77,7 @@ fn both_versions_exclude_each_other_and_wait_for_each_other() {
 }
 
 #[test]
-#[ignore = "needs version 1: tests/run --all"]
+#[ignore = "needs version 1: tests/release-checks"]
 fn a_frozen_run_of_either_version_delays_the_next_only_for_a_moment() {
     mix(|site| {
         if !site.is_redis() {
@@ -104,7 +104,7 @@ fn a_frozen_run_of_either_version_delays_the_next_only_for_a_moment() {
 }
 
 #[test]
-#[ignore = "needs version 1: tests/run --all"]
+#[ignore = "needs version 1: tests/release-checks"]
 fn both_versions_share_slots() {
     mix(|site| {
         let jobs = [0, 1].map(|host| Job::start(site.run(host, "--slots 2")));
@@ -119,7 +119,7 @@ fn both_versions_share_slots() {
 }
 
 #[test]
-#[ignore = "needs version 1: tests/run --all"]
+#[ignore = "needs version 1: tests/release-checks"]
 fn a_schedule_applies_to_both_versions() {
     mix(|site| {
         for (options, command, times) in [
@@ -138,7 +138,7 @@ fn a_schedule_applies_to_both_versions() {
 }
 
 #[test]
-#[ignore = "needs version 1: tests/run --all"]
+#[ignore = "needs version 1: tests/release-checks"]
 fn each_version_can_unlock_the_other() {
     mix(|site| {
         for words in ["unlock job", "unlock --force job"] {
@@ -150,7 +150,7 @@ fn each_version_can_unlock_the_other() {
 }
 
 #[test]
-#[ignore = "needs version 1: tests/run --all"]
+#[ignore = "needs version 1: tests/release-checks"]
 fn a_token_is_valid_in_both_versions() {
     mix(|site| {
         if !site.is_redis() {
@@ -170,7 +170,7 @@ fn a_token_is_valid_in_both_versions() {
 }
 
 #[test]
-#[ignore = "needs version 1: tests/run --all"]
+#[ignore = "needs version 1: tests/release-checks"]
 fn each_version_reads_every_record_of_the_other() {
     mix(|site| {
         site.run(0, "/no/such/program").run().expect_code(127);
@@ -205,7 +205,7 @@ fn each_version_reads_every_record_of_the_other() {
 }
 
 #[test]
-#[ignore = "needs version 1: tests/run --all"]
+#[ignore = "needs version 1: tests/release-checks"]
 fn a_host_with_the_earlier_version_counts_if_it_has_run() {
     mix(|site| {
         for host in [0, 1] {

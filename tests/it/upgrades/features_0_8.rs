@@ -15,7 +15,7 @@ fn start_waiting(run: Cmd) -> Running {
 }
 
 #[test]
-#[ignore = "needs an earlier release: tests/run --all"]
+#[ignore = "needs an earlier release: tests/release-checks"]
 fn the_new_features_leave_the_records_of_an_earlier_version_intact() {
     on_both_stores(|hosts| {
         let migrate = || hosts.earlier("--name job --once-key v1 -- true").run();
@@ -50,7 +50,7 @@ fn the_new_features_leave_the_records_of_an_earlier_version_intact() {
 }
 
 #[test]
-#[ignore = "needs an earlier release: tests/run --all"]
+#[ignore = "needs an earlier release: tests/release-checks"]
 fn releasing_a_reservation_lets_an_earlier_version_run() {
     on_both_stores(|hosts| {
         let step = "--name job --step-of 4711 --keep 1h -- true";
@@ -75,7 +75,7 @@ fn releasing_a_reservation_lets_an_earlier_version_run() {
 }
 
 #[test]
-#[ignore = "needs an earlier release: tests/run --all"]
+#[ignore = "needs an earlier release: tests/release-checks"]
 fn a_finished_pipeline_can_roll_back_after_a_run_of_an_earlier_version() {
     on_both_stores(|hosts| {
         let step = |keep| {
@@ -96,7 +96,7 @@ fn a_finished_pipeline_can_roll_back_after_a_run_of_an_earlier_version() {
 }
 
 #[test]
-#[ignore = "needs an earlier release: tests/run --all"]
+#[ignore = "needs an earlier release: tests/release-checks"]
 fn waiters_keep_their_order_when_an_earlier_version_updates_the_lock() {
     on_both_stores(|hosts| {
         let log = Scratch::new();
@@ -123,7 +123,7 @@ fn waiters_keep_their_order_when_an_earlier_version_updates_the_lock() {
 }
 
 #[test]
-#[ignore = "needs an earlier release: tests/run --all"]
+#[ignore = "needs an earlier release: tests/release-checks"]
 fn the_hook_reports_the_crashes_and_failures_of_an_earlier_version() {
     on_both_stores(|hosts| {
         let work = Scratch::new();
@@ -146,7 +146,7 @@ fn the_hook_reports_the_crashes_and_failures_of_an_earlier_version() {
 }
 
 #[test]
-#[ignore = "needs an earlier release: tests/run --all"]
+#[ignore = "needs an earlier release: tests/release-checks"]
 fn the_statistics_and_the_history_cover_the_runs_of_both_versions() {
     on_both_stores(|hosts| {
         let holder = Job::start(hosts.earlier("--name job"));
@@ -179,7 +179,7 @@ fn the_statistics_and_the_history_cover_the_runs_of_both_versions() {
 }
 
 #[test]
-#[ignore = "needs an earlier release: tests/run --all"]
+#[ignore = "needs an earlier release: tests/release-checks"]
 fn a_run_of_an_earlier_version_keeps_the_reason_why_another_host_was_skipped() {
     on_both_stores(|hosts| {
         for (args, code) in [

@@ -24,12 +24,12 @@ mod records_0_8;
 mod sequences;
 mod waiters;
 
-/// The program of version 1, which `tests/run --all` builds.
+/// The program of version 1, which `tests/release-checks` builds.
 pub(crate) fn version_1() -> Option<String> {
     std::env::var("TASKLOCK_VERSION_1").ok()
 }
 
-/// The earlier release that `tests/run --all` has built.
+/// The earlier release that `tests/release-checks` has built.
 fn earlier_program() -> String {
     version_1().expect("TASKLOCK_VERSION_1 does not name an earlier program")
 }

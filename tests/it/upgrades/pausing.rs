@@ -33,7 +33,7 @@ impl Site {
 }
 
 #[test]
-#[ignore = "needs version 1: tests/run --all"]
+#[ignore = "needs version 1: tests/release-checks"]
 fn a_pause_keeps_out_earlier_versions_and_the_common_recipe() {
     let site = Site(Server::start());
     let job = Job::start(site.old("--"));
@@ -54,7 +54,7 @@ fn a_pause_keeps_out_earlier_versions_and_the_common_recipe() {
 }
 
 #[test]
-#[ignore = "needs version 1: tests/run --all"]
+#[ignore = "needs version 1: tests/release-checks"]
 fn a_pause_outlives_runs_of_earlier_versions() {
     let site = Site(Server::start());
     let job = Job::start(site.old("--ttl 6s --"));
@@ -68,7 +68,7 @@ fn a_pause_outlives_runs_of_earlier_versions() {
 }
 
 #[test]
-#[ignore = "needs version 1: tests/run --all"]
+#[ignore = "needs version 1: tests/release-checks"]
 fn the_newest_run_stops_an_earlier_version_that_was_ahead_of_it() {
     let site = Site(Server::start());
     let job = Job::start(site.old("--ttl 6s --"));

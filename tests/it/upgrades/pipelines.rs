@@ -48,7 +48,7 @@ fn run_step(url: &str, keep: &str) {
 }
 
 #[test]
-#[ignore = "needs version 1: tests/run --all"]
+#[ignore = "needs version 1: tests/release-checks"]
 fn either_version_continues_the_pipeline_of_the_other() {
     mix_steps(|site| {
         let step = |host, keep| site.run(host, "--step-of 4711 --keep").args([keep, "true"]);
@@ -69,7 +69,7 @@ fn either_version_continues_the_pipeline_of_the_other() {
 }
 
 #[test]
-#[ignore = "needs version 1: tests/run --all"]
+#[ignore = "needs version 1: tests/release-checks"]
 fn either_version_notices_that_the_other_has_overtaken_a_pipeline() {
     mix_steps(|site| {
         site.run(0, "--step-of 4711 --keep 1h true")
@@ -88,7 +88,7 @@ fn either_version_notices_that_the_other_has_overtaken_a_pipeline() {
 }
 
 #[test]
-#[ignore = "needs version 1: tests/run --all"]
+#[ignore = "needs version 1: tests/release-checks"]
 fn either_version_lets_a_waiting_step_of_the_other_go_first() {
     mix_steps(|site| {
         let log = Scratch::new();
@@ -112,7 +112,7 @@ fn either_version_lets_a_waiting_step_of_the_other_go_first() {
 }
 
 #[test]
-#[ignore = "needs version 1: tests/run --all"]
+#[ignore = "needs version 1: tests/release-checks"]
 fn earlier_versions_wait_for_the_next_step_in_redis() {
     let server = Server::start();
     let url = &server.url();
@@ -142,7 +142,7 @@ fn earlier_versions_wait_for_the_next_step_in_redis() {
 }
 
 #[test]
-#[ignore = "needs version 1: tests/run --all"]
+#[ignore = "needs version 1: tests/release-checks"]
 fn earlier_versions_leave_a_reserved_lock_file_alone() {
     let locks = Scratch::new();
     let url = &format!("local:{}", locks.path().display());
@@ -168,7 +168,7 @@ fn earlier_versions_leave_a_reserved_lock_file_alone() {
 }
 
 #[test]
-#[ignore = "needs version 1: tests/run --all"]
+#[ignore = "needs version 1: tests/release-checks"]
 fn failures_in_a_row_include_the_runs_of_either_version() {
     let server = Server::start();
     let locks = Scratch::new();
@@ -187,7 +187,7 @@ fn failures_in_a_row_include_the_runs_of_either_version() {
 }
 
 #[test]
-#[ignore = "needs version 1: tests/run --all"]
+#[ignore = "needs version 1: tests/release-checks"]
 fn earlier_versions_keep_the_sequence_numbers() {
     let server = Server::start();
     let locks = Scratch::new();

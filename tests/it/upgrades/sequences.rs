@@ -80,7 +80,7 @@ fn a_lock_without_numbers_has_no_backup() {
 }
 
 #[test]
-#[ignore = "needs an earlier release: tests/run --all"]
+#[ignore = "needs an earlier release: tests/release-checks"]
 fn an_outdated_build_is_refused_after_many_runs_of_an_earlier_version() {
     on_both_stores(|hosts| {
         deploy(hosts, 5, 0);
@@ -96,7 +96,7 @@ fn an_outdated_build_is_refused_after_many_runs_of_an_earlier_version() {
 }
 
 #[test]
-#[ignore = "needs an earlier release: tests/run --all"]
+#[ignore = "needs an earlier release: tests/release-checks"]
 fn forget_in_a_version_before_0_8_deletes_the_numbers_only_in_redis() {
     on_both_stores(|hosts| {
         deploy(hosts, 5, 0);
@@ -112,7 +112,7 @@ fn forget_in_a_version_before_0_8_deletes_the_numbers_only_in_redis() {
 }
 
 #[test]
-#[ignore = "needs an earlier release: tests/run --all"]
+#[ignore = "needs an earlier release: tests/release-checks"]
 fn either_version_refuses_a_build_that_the_other_has_outdated() {
     on_both_stores(|hosts| {
         let deploy_with_earlier = |build: u32| {

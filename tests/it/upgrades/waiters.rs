@@ -23,7 +23,7 @@ fn earlier_release_has_queue() -> bool {
 }
 
 #[test]
-#[ignore = "needs an earlier release: tests/run --all"]
+#[ignore = "needs an earlier release: tests/release-checks"]
 fn the_waiters_of_both_versions_run_one_by_one_and_each_queue_keeps_its_order() {
     for holder_version in VERSIONS {
         let (locks, work) = (Scratch::new(), Scratch::new());
@@ -57,7 +57,7 @@ fn the_waiters_of_both_versions_run_one_by_one_and_each_queue_keeps_its_order() 
 }
 
 #[test]
-#[ignore = "needs an earlier release: tests/run --all"]
+#[ignore = "needs an earlier release: tests/release-checks"]
 fn a_killed_waiter_of_either_version_blocks_nobody() {
     for killed_version in VERSIONS {
         for next_version in VERSIONS {
@@ -80,7 +80,7 @@ fn a_killed_waiter_of_either_version_blocks_nobody() {
 }
 
 #[test]
-#[ignore = "needs an earlier release: tests/run --all"]
+#[ignore = "needs an earlier release: tests/release-checks"]
 fn status_shows_the_waiters_of_version_0_8_until_they_are_gone() {
     if !earlier_release_has_queue() {
         return;

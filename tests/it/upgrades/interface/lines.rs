@@ -208,7 +208,7 @@ fn command_lines_for_earlier_releases_do_the_same() {
 }
 
 #[test]
-#[ignore = "needs an earlier release: tests/run --all"]
+#[ignore = "needs an earlier release: tests/release-checks"]
 fn an_earlier_release_does_the_same_beside_this_one() {
     compare(Some(
         &version_1().expect("TASKLOCK_VERSION_1 does not name an earlier program"),

@@ -1,5 +1,5 @@
 //! Random requests get the same replies from Redis and from lock files, and leave the same records. `tests/run` tries
-//! the same ones each time, and `tests/run --all random` thousands of others. The replies also have to follow the
+//! the same ones each time, and `tests/release-checks random` thousands of others. The replies also have to follow the
 //! rules in `docs/design.md`, which `rules.rs` checks. `exhaustive.rs` tries all short sequences instead of random ones,
 //! and `data_loss.rs` covers what can't be compared because each store loses data in its own way.
 //!
@@ -100,7 +100,7 @@ fn try_random<S: Strategy>(cases: u32, strategy: &S, test: impl Fn(S::Value)) {
 }
 
 /// Calls `test` with every sequence of up to `length` of these steps, shortest first, or with one step
-/// more in `tests/run --all random`. `test` returns whether longer sequences that start with the given
+/// more in `tests/release-checks random`. `test` returns whether longer sequences that start with the given
 /// steps are worth trying.
 fn try_all<T: Clone + Debug>(length: usize, steps: &[T], test: impl Fn(&[T]) -> bool) {
     let length = length + usize::from(env::var_os("PROPTEST_CASES").is_some());
