@@ -30,6 +30,8 @@ cp "$1"/target/debug/tasklock usr/bin
 mkdir -p etc/tasklock
 echo 'url = "redis://redis.example.com"' >etc/tasklock/config.toml
 cp srv/hosts etc/hosts
+# Nomad runs jobs as nobody. With the same IDs, this machine's nobody could take them over and reach root.
+sed -i s/65534/65533/g etc/passwd etc/group
 hostname "$0"
 echo "$0" >etc/hostname
 pivot_root . mnt

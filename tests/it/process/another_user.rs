@@ -21,7 +21,7 @@ use crate::support::wait_until;
 pub(super) const AS_NOBODY: [&str; 4] = [
     "setpriv",
     "--reuid=65534",
-    "--regid=65534",
+    "--regid=65530",
     "--clear-groups",
 ];
 

@@ -8,10 +8,9 @@ use std::iter;
 use std::ops::RangeBounds;
 use std::time::Duration;
 
-use nix::unistd::geteuid;
-
 use super::status::Status;
 use super::step::{Flag, Options, Scenario, Step, Store, Verb};
+use crate::support::rights::Right;
 
 /// The steps after which the store may not know who holds the lock.
 pub(super) const LOSSES: [Verb; 4] = [
@@ -432,7 +431,7 @@ impl History {
             Some(name) => self.run(name).is_some_and(|run| self.takes_orders(run)),
             None => true,
         };
-        let can_be_user = !options.has(Flag::User) || geteuid().is_root();
+        let can_be_user = !options.has(Flag::User) || Right::Root.is_given();
         options.are_compatible() && has_parent && can_be_user
     }
 

@@ -78,7 +78,7 @@ fn only_the_user_of_the_script_can_release_its_lock() {
     let server = Server::start();
     let steps = format!(
         "tasklock acquire job --while $$ || exit 1
-        setpriv --reuid=65534 --regid=65534 --clear-groups {TASKLOCK} release job"
+        setpriv --reuid=65534 --regid=65530 --clear-groups {TASKLOCK} release job"
     );
     let ended = script(&steps, &server.url());
     ended

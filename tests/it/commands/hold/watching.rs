@@ -83,7 +83,7 @@ fn a_process_that_proc_hides_keeps_its_lock() {
         exec /usr/bin/perl -e 'require \"syscall.ph\"; syscall(&SYS_prctl, 4, 0) == 0 or die;
             $| = 1; print \"ready\\n\"; sleep 600'";
     let hidden = "mount -t proc -o hidepid=2 proc /proc &&
-        setpriv --reuid=65534 --regid=65534 --clear-groups \"$0\"; exit";
+        setpriv --reuid=65534 --regid=65530 --clear-groups \"$0\"; exit";
     let under = [pid_one(), ["sh", "-c", hidden].map(str::to_owned).into()];
     let run = script(&site, "job.sh", text).under(under.concat()).start();
     wait_until!(run.stdout() == "ready\n");
