@@ -14,5 +14,18 @@ jobs:
       - uses: ./.github/actions/install-rust
       - run: .ci/run
 
+  # The job above leaves out the tests that need root. Here, a test that lacks a right fails.
+  root:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/install-rust
+      - name: Let other users run the binary and create rootless containers
+        run: |
+          chmod o+x "$HOME"
+          sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - run: sudo env PATH="$PATH" RUSTUP_HOME="$(rustup show home)" TESTS_REQUIRE_RIGHTS=1 tests/run --test it
+
   macos:
     uses: ./.github/workflows/test-macos.yml
