@@ -21,6 +21,14 @@ fn without_lists(bench: &Bench) -> Cmd {
         .arg(&path)
         .env("LC_ALL", "C");
     assert!(shell.status().unwrap().success());
+
+    let mut grep = Command::new("grep");
+    grep.args(["-qF", "/proc/thread-self/no-lists"]).arg(&path);
+    assert!(
+        grep.status().unwrap().success(),
+        "the binary doesn't contain the path that this test replaces"
+    );
+
     bench.tasklock().with_binary(path.to_str().unwrap())
 }
 

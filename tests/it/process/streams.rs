@@ -2,7 +2,7 @@
 
 use nix::sys::signal::Signal;
 
-use super::Bench;
+use super::{Bench, NAME};
 use crate::support::process::wait_for_end;
 use crate::support::redis::Server;
 
@@ -37,9 +37,17 @@ fn closed_streams_do_not_change_the_exit_code() {
 fn a_closed_stream_does_not_become_the_lock_file() {
     // The next file that is opened would become descriptor 0, 1 or 2.
     let bench = Bench::new();
-    let run = bench.tasklock().sh("echo text; echo text >&2; cat");
+    let lock_file = format!("locks/{NAME}.lock");
+    bench.scratch.write(&lock_file, "original\n");
+
+    let run = bench
+        .tasklock()
+        .sh("echo text && echo text >&2 && cat > input");
     let run = run.under(through("exec \"$@\" <&- >&- 2>&-")).run();
+
     run.expect_code(0);
+    assert_eq!(bench.scratch.read("input"), "");
+    assert_eq!(bench.scratch.read(&lock_file), "original\n");
     bench.expect_free();
     bench.tasklock().args(["--", "true"]).run().expect_code(0);
 }
