@@ -4,5 +4,6 @@ mod guessed;
 mod help;
 mod old;
 mod options;
+mod shell_text;
 mod time_zones;
 mod usage;
