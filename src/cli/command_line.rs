@@ -3,50 +3,27 @@
 //! A *run* is an invocation without a subcommand: `tasklock --name NAME PROGRAM [ARG]...`.
 
 use std::ffi::{OsStr, OsString};
-use std::slice;
 
-use clap::error::ErrorKind;
-use clap::parser::ValueSource;
-use clap::{ArgAction, ArgMatches};
-
-use super::options::{self, NAME, RawValues, RunOption, TOKEN};
+use super::options::{self, COMMAND, DRY_RUN, NAME, RawValues, RunOption, TOKEN, URL, ValueKind};
+use super::scan::Scan;
+use super::syntax::Parsed;
 use super::time_of_day::Span;
-use super::{Command, Syntax, UsageError, guess, help, legacy, usage};
+use super::{Command, Syntax, UsageError, guess, help, name_option, usage};
 use crate::output::tokens::Tokens;
 
 /// The optional `run` keyword: `tasklock run --name …` is equivalent to `tasklock --name …`.
 const RUN: &str = "run";
 
-/// clap's id for the trailing `PROGRAM [ARG]...`, which is the command to run under the lock.
-const COMMAND: &str = super::RunArgs::ARGV;
-
 /// A command line, which may be invalid.
-///
-/// We parse as much of an invalid command line as we can, because it may still contain `--help`, or
-/// a `--log-format` that applies to the error message.
 #[derive(Debug)]
 pub struct CommandLine {
     syntax: Syntax,
     /// The arguments, without the name of the subcommand.
     args: Vec<OsString>,
-    /// The raw argument values, as far as they could be parsed.
-    matches: ArgMatches,
-    /// The typed arguments, or the reason why clap rejected them.
-    command: Result<Command, UsageError>,
+    scan: Scan,
+    parsed: Result<Parsed, UsageError>,
     /// The output of `--help`, `-h` or `--version`, if one of them was given.
     help: Option<String>,
-    /// The error to report if the first operand looks like a mistyped subcommand rather than a
-    /// program.
-    unknown_subcommand: Option<UsageError>,
-}
-
-/// An option or operand on the command line.
-#[derive(Debug)]
-pub struct GivenArg<'a> {
-    pub id: &'a str,
-    /// The values as they were typed. An option that takes no value has the value `true`.
-    pub values: Vec<&'a OsStr>,
-    is_operand: bool,
 }
 
 /// Two different names from a repeated `--name`: the last one, which is used, and an earlier one,
@@ -61,88 +38,43 @@ impl CommandLine {
     /// Works out which subcommand `args` invoke, and parses them. `args` must not include the
     /// program name. Errors are reported later, by [`CommandLine::parse`].
     pub fn new(args: &[OsString]) -> CommandLine {
-        let Some((first, rest)) = args.split_first() else {
-            return CommandLine::with_syntax(Syntax::run(), Vec::new());
-        };
-        if first == "help" {
+        if let [first, rest @ ..] = args
+            && first == "help"
+        {
             return CommandLine::new(&[rest, &["--help".into()]].concat());
         }
-        if first == RUN {
-            return CommandLine::with_syntax(Syntax::run(), rest.to_vec());
+
+        let scan = Syntax::run().scan(args);
+        let Some(position) = possible_subcommand(&scan) else {
+            return CommandLine::with_syntax(Syntax::run(), args.to_vec());
+        };
+
+        // The options on both sides of a subcommand belong to it, as in `--url URL list --held`.
+        let mut others = args.to_vec();
+        let word = others.remove(position);
+        if word == RUN {
+            return CommandLine::with_syntax(Syntax::run(), others);
         }
-        if let Some(syntax) = Syntax::subcommand(first) {
-            let args = rest.iter().filter_map(name_as_operand).collect();
-            return CommandLine::with_syntax(syntax, args);
+        if let Some(syntax) = Syntax::subcommand(&word) {
+            return CommandLine::with_syntax(syntax, others);
         }
 
-        let run = CommandLine::with_syntax(Syntax::run(), args.to_vec());
-        match run.with_subcommand_first() {
-            Some(reordered) => CommandLine::new(&reordered),
-            None => CommandLine {
-                unknown_subcommand: run.find_unknown_subcommand(),
-                ..run
-            },
+        let mut run = CommandLine::with_syntax(Syntax::run(), args.to_vec());
+        if let Some(error) = mistyped_subcommand(args, position) {
+            run.parsed = Err(error);
         }
+        run
     }
 
     fn with_syntax(syntax: Syntax, args: Vec<OsString>) -> CommandLine {
-        let (command, raw) = match syntax.parse(&args) {
-            Ok(parsed) => (Ok(parsed.typed), Ok(parsed.raw)),
-            Err(error) => (Err(error), syntax.parse_leniently(&args)),
-        };
-        let (matches, help) = match raw {
-            Ok(matches) => (matches, None),
-            Err(request) => (
-                ArgMatches::default(),
-                Some(render_help_or_version(&request, &syntax, &args)),
-            ),
-        };
+        let scan = syntax.scan(&args);
         CommandLine {
+            parsed: refuse_common_mistakes(&syntax, &scan).and_then(|()| syntax.parse(&args)),
+            help: render_help_or_version(&syntax, &scan, &args),
             syntax,
             args,
-            matches,
-            command,
-            help,
-            unknown_subcommand: None,
+            scan,
         }
-    }
-
-    /// Moves the subcommand in front of the options, so `--url URL list` becomes `list --url URL`.
-    /// Returns `None` if the first operand is a program to run: either it doesn't name a
-    /// subcommand, or it comes after `--name` or `--`.
-    fn with_subcommand_first(&self) -> Option<Vec<OsString>> {
-        let (options, subcommand, rest) = self.split_at_possible_subcommand()?;
-        if subcommand != RUN && Syntax::subcommand(subcommand).is_none() {
-            return None;
-        }
-        Some([slice::from_ref(subcommand), options, rest].concat())
-    }
-
-    /// Returns an error if `--name` is missing and the first operand looks like a mistyped
-    /// subcommand.
-    fn find_unknown_subcommand(&self) -> Option<UsageError> {
-        let (options, word, rest) = self.split_at_possible_subcommand()?;
-        let word = word.to_str().filter(|word| guess::is_word(word))?;
-        let suggestion = guess::subcommand(word);
-
-        // If the word resembles no subcommand, assume it's a program when it follows options or is
-        // followed by `--name`.
-        let has_late_name = rest.iter().any(|arg| usage::is_option(arg, "--name"));
-        if suggestion.is_none() && (!options.is_empty() || has_late_name) {
-            return None;
-        }
-        Some(usage::unknown_subcommand(word, suggestion))
-    }
-
-    /// Returns the options before the first operand, that operand, and the arguments after it.
-    /// Returns `None` if there is no operand, or if `--name` or `--` shows that the operand is a
-    /// program.
-    fn split_at_possible_subcommand(&self) -> Option<(&[OsString], &OsString, &[OsString])> {
-        let (options, command) = self.split_at_command();
-        let (first, rest) = command.split_first()?;
-
-        let is_run = !self.lock_names().is_empty() || options.ends_with(&["--".into()]);
-        (!is_run).then_some((options, first, rest))
     }
 
     pub fn syntax(&self) -> &Syntax {
@@ -157,83 +89,56 @@ impl CommandLine {
 
     /// Parses the command line on its own, without any settings from elsewhere.
     pub fn parse(&self) -> Result<Command, UsageError> {
-        self.refuse_common_mistakes()?;
-        self.command.clone()
+        match &self.parsed {
+            Ok(parsed) => Ok(parsed.typed.clone()),
+            Err(error) => Err(error.clone()),
+        }
     }
 
-    /// Reports the mistakes that we can explain better than clap.
-    fn refuse_common_mistakes(&self) -> Result<(), UsageError> {
-        for arg in self.own_args().iter().filter(|arg| arg.is_operand) {
-            for operand in &arg.values {
-                usage::refuse_typographic_dash(operand, &self.args)?;
-            }
-        }
-        if let Some(error) = &self.unknown_subcommand {
-            return Err(error.clone());
-        }
-        if self.is_pause_without_time() {
-            return Err(usage::missing_pause_time());
-        }
-        Ok(())
-    }
-
-    /// Whether this is `pause NAME` without a time. clap would mistake the lone operand for the time,
-    /// and report a misleading error.
-    fn is_pause_without_time(&self) -> bool {
-        if self.syntax.subcommand_name() != Some("pause") {
-            return false;
-        }
-
-        let operands = [self.values(NAME.key), self.values("until")].concat();
-        let [operand] = operands[..] else {
-            return false;
-        };
-        operand.to_string_lossy().parse::<Span>().is_err()
-    }
-
-    /// The raw value of each option that was given. Of several lock names, this includes the first.
-    ///
-    /// An invalid run also yields the options that follow an unknown option, because it has to
-    /// overwrite its `--report` whatever the mistake is.
+    /// The raw value of each option that was given, even if the command line is invalid. Of several
+    /// lock names, this includes the first.
     pub fn option_values(&self) -> Vec<(&'static RunOption, OsString)> {
-        let mut recovered = None;
-        if self.syntax.is_run() && self.command.is_err() {
-            let known = self.syntax.without_unknown_options(&self.args);
-            recovered = self.syntax.parse_leniently(&known).ok();
-        }
-        let matches = recovered.as_ref().unwrap_or(&self.matches);
+        let value = |option: &'static RunOption| match &self.parsed {
+            Ok(_) if *option == NAME => self.lock_names().first().map(OsString::from),
+            Ok(parsed) => parsed.raw.raw(option),
+            Err(_) => self.scan.values(option.key).last().map(OsString::from),
+        };
 
         let options = options::all().chain([&NAME, &TOKEN]);
-        let given = options.filter_map(|option| Some((option, matches.raw(option)?)));
+        let given = options.filter_map(|option| Some((option, value(option)?)));
         given.collect()
     }
 
-    /// The options and operands that were given to tasklock itself. They include the name of the
-    /// program to run, but not that program's arguments.
-    pub fn own_args(&self) -> Vec<GivenArg<'_>> {
-        let mut given = Vec::new();
-        for arg in self.syntax.definition().get_arguments() {
-            let id = arg.get_id().as_str();
-            let mut values = self.values(id);
-            if values.is_empty() {
-                continue;
-            }
-            if id == COMMAND {
-                values.truncate(1);
-            }
+    /// The operands and option values that tasklock may store or quote in a message. They include the
+    /// name of the program to run, but not that program's arguments.
+    pub fn public_values(&self) -> impl Iterator<Item = &OsStr> {
+        let public = self.scan.options().iter().filter(|found| {
+            let kind = options::find(found.id.as_str()).map(|option| option.kind);
+            !matches!(kind, Some(ValueKind::StoreUrl | ValueKind::ShellCommand))
+        });
 
-            given.push(GivenArg {
-                id,
-                values,
-                is_operand: arg.is_positional(),
-            });
-        }
-        given
+        let operands = self.scan.operands().iter().map(|operand| &*operand.value);
+        public.map(|option| &*option.value).chain(operands)
     }
 
-    /// The lock names or patterns that were given.
+    /// The lock names or patterns of a valid command line, except for the filter of `list`.
     pub fn lock_names(&self) -> Vec<&OsStr> {
-        self.values(NAME.key)
+        match &self.parsed {
+            Ok(parsed) if !matches!(parsed.typed, Command::List(_)) => {
+                name_option::values(&parsed.raw, NAME.key)
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Whether the user may have asked for a dry run, even if the command line is invalid.
+    pub fn is_dry_run(&self) -> bool {
+        // An unknown option may take a value, so it is unclear where the command begins.
+        if self.scan.has_unknown_option() {
+            let mut before_command = self.args.iter().take_while(|arg| *arg != "--");
+            return before_command.any(|arg| arg == "--dry-run");
+        }
+        self.scan.has(DRY_RUN.key)
     }
 
     /// The lock tokens that messages must not reveal: the value of `--token`, and any argument that
@@ -245,76 +150,94 @@ impl CommandLine {
             Ok(Command::Run(_) | Command::Acquire(_)) => Tokens::default(),
             _ => Tokens::probably_in(self.args.iter().map(|arg| arg.to_string_lossy())),
         };
-        for token in self.values(TOKEN.key) {
+        for token in self.scan.values(TOKEN.key) {
             tokens.add(&token.to_string_lossy());
         }
         tokens
     }
 
-    /// Whether `--url` was given more than once.
+    /// Whether `--url` was given more than once. Old scripts list several servers this way to request
+    /// a quorum lock, which tasklock doesn't support.
     pub fn has_several_urls(&self) -> bool {
-        let (options, _) = self.split_at_command();
-        legacy::has_several_urls(options)
+        self.scan.values(URL.key).len() > 1
     }
 
     /// If `--name` was repeated with different values, returns the name that is used and one of the
     /// ignored names. Always returns `None` for a subcommand.
     pub fn ignored_name(&self) -> Option<IgnoredName> {
-        if !self.syntax.is_run() {
-            return None;
-        }
-
-        // clap normally keeps only the last `--name`, so parse again and collect all of them.
-        let definition = self.syntax.with_any_values();
-        let keep_all_names = definition.mut_arg(NAME.key, |name| name.action(ArgAction::Append));
-        let matches = keep_all_names.try_get_matches_from(&self.args).ok()?;
-
-        let mut names = matches.get_raw(NAME.key)?;
-        let locked = names.next_back()?;
-        let ignored = names.find(|name| *name != locked)?;
+        let names = self.scan.values(NAME.key);
+        let locked = names.last()?;
+        let ignored = names.iter().find(|name| *name != locked)?;
         Some(IgnoredName {
             locked: locked.to_string_lossy().into_owned(),
             ignored: ignored.to_string_lossy().into_owned(),
         })
     }
+}
 
-    /// Splits the arguments into tasklock's own arguments and the trailing `PROGRAM [ARG]...`. The
-    /// second part is empty if there is no program to run.
-    fn split_at_command(&self) -> (&[OsString], &[OsString]) {
-        // clap takes everything from the program name onward as the command, so it is a suffix of
-        // `args`.
-        let command = self.values(COMMAND);
-        self.args.split_at(self.args.len() - command.len())
+/// The position of the first operand, unless `--name` or `--` shows that the operand is a program,
+/// or an unknown option leaves that unclear.
+fn possible_subcommand(scan: &Scan) -> Option<usize> {
+    let first = scan.operands().first()?;
+    let is_run = scan.has(NAME.key) || first.follows_double_dash || scan.has_unknown_option();
+    (!is_run).then_some(first.position)
+}
+
+/// Returns an error if the operand at `position` looks like a mistyped subcommand.
+fn mistyped_subcommand(args: &[OsString], position: usize) -> Option<UsageError> {
+    let word = args[position]
+        .to_str()
+        .filter(|word| guess::is_word(word))?;
+    let suggestion = guess::subcommand(word);
+
+    // If the word resembles no subcommand, assume it's a program when it follows options or is
+    // followed by `--name`.
+    let has_late_name = args.iter().any(|arg| usage::is_option(arg, "--name"));
+    if suggestion.is_none() && (position > 0 || has_late_name) {
+        return None;
+    }
+    Some(usage::unknown_subcommand(word, suggestion))
+}
+
+/// Reports the mistakes that clap would overlook, or would explain in a misleading way.
+fn refuse_common_mistakes(syntax: &Syntax, scan: &Scan) -> Result<(), UsageError> {
+    // These checks need to know the operands, and clap is going to report the option anyway.
+    if scan.has_unknown_option() {
+        return Ok(());
     }
 
-    /// The values that were typed for the argument `id`. Default values don't count.
-    fn values(&self, id: &str) -> Vec<&OsStr> {
-        match self.matches.try_get_raw(id) {
-            Ok(Some(values)) if self.matches.value_source(id) == Some(ValueSource::CommandLine) => {
-                values.collect()
-            }
-            _ => Vec::new(),
-        }
+    for operand in scan.operands() {
+        usage::refuse_typographic_dash(operand)?;
+    }
+
+    // clap would let the last `-c` win, and silently drop the other job.
+    if scan.has(COMMAND.key) && scan.values(COMMAND.key).len() + scan.operands().len() > 1 {
+        return Err(UsageError::TwoCommands);
+    }
+    if syntax.subcommand_name() == Some("pause") && lacks_pause_time(scan) {
+        return Err(usage::missing_pause_time());
+    }
+    Ok(())
+}
+
+/// Whether this is `pause NAME` without a time. clap would mistake the lone operand for the time.
+fn lacks_pause_time(scan: &Scan) -> bool {
+    match (scan.has(name_option::ID), scan.operands()) {
+        (true, []) => true,
+        (false, [operand]) => operand.value.to_string_lossy().parse::<Span>().is_err(),
+        _ => false,
     }
 }
 
-/// Converts `--name` to a positional argument, so that `status --name backup` works like
-/// `status backup`. Returns `NAME` for `--name=NAME`, `None` for a bare `--name`, and any other
-/// argument unchanged.
-fn name_as_operand(arg: &OsString) -> Option<OsString> {
-    match arg.to_str() {
-        Some("--name") => None,
-        Some(text) => Some(text.strip_prefix("--name=").unwrap_or(text).into()),
-        None => Some(arg.clone()),
-    }
-}
-
-/// Renders the help or the version. clap signals the request for either as an error.
-fn render_help_or_version(request: &clap::Error, syntax: &Syntax, args: &[OsString]) -> String {
-    let text = match request.kind() {
-        ErrorKind::DisplayHelp if args.iter().any(|arg| arg == "--help") => help::long_help(syntax),
-        ErrorKind::DisplayHelp => help::short_help(syntax),
-        _ => request.to_string(),
-    };
-    text.trim_end().to_owned()
+/// Renders the help or the version if the user asked for it. That also works after an invalid value,
+/// at which clap stops, as in `pause backup --help`.
+fn render_help_or_version(syntax: &Syntax, scan: &Scan, args: &[OsString]) -> Option<String> {
+    let mut options = scan.options_before_unknown().iter();
+    let text = options.find_map(|option| match option.id.as_str() {
+        "help" if args.iter().any(|arg| arg == "--help") => Some(help::long_help(syntax)),
+        "help" => Some(help::short_help(syntax)),
+        "version" => Some(syntax.definition().render_version()),
+        _ => None,
+    })?;
+    Some(text.trim_end().to_owned())
 }

@@ -74,7 +74,9 @@ pub(super) fn long_help(syntax: &Syntax) -> String {
 /// Returns the clap definition with `--help` and `--version` hidden, because the usage line already
 /// mentions them.
 fn definition_for_help(syntax: &Syntax) -> Command {
-    syntax.built().mut_args(|arg| match arg.get_id().as_str() {
+    let mut definition = syntax.definition().clone();
+    definition.build();
+    definition.mut_args(|arg| match arg.get_id().as_str() {
         "help" | "version" => arg.hide(true),
         _ => arg,
     })

@@ -2,7 +2,6 @@
 //!
 //! None of them appears in the help or the documentation. `tests/it/cli/old.rs` tests them.
 
-use std::ffi::OsString;
 use std::path::PathBuf;
 
 use clap::{Args, value_parser};
@@ -91,14 +90,4 @@ pub fn expand_descriptor(path: PathBuf) -> PathBuf {
         Some(Ok(number)) => format!("/dev/fd/{number}").into(),
         _ => path,
     }
-}
-
-/// Whether `--url` (or `-u`) is repeated. Old scripts list several servers this way to request a
-/// quorum lock, which tasklock doesn't support.
-pub(super) fn has_several_urls(options: &[OsString]) -> bool {
-    let urls = options.iter().filter(|option| {
-        let option = option.to_string_lossy();
-        option == "--url" || option.starts_with("--url=") || option.starts_with("-u")
-    });
-    urls.count() > 1
 }

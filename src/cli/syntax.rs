@@ -4,12 +4,12 @@
 use std::ffi::{OsStr, OsString};
 use std::sync::{Arc, LazyLock};
 
-use clap::error::{ContextKind, ErrorKind};
-use clap::{Arg, ArgMatches, Args, FromArgMatches, Subcommand};
+use clap::{ArgAction, ArgMatches, Args, FromArgMatches, Subcommand};
 
 use super::args::OWN_LOCK;
 use super::options::{self, RunOption};
-use super::{Command, RunArgs, StoreArgs, UsageError, topics, usage};
+use super::scan::Scan;
+use super::{Command, RunArgs, StoreArgs, UsageError, name_option, topics, usage};
 
 /// The subcommands that don't accept the store options. They don't read any settings, so they work
 /// even if the configuration is broken.
@@ -110,70 +110,48 @@ impl Syntax {
 
     /// Parses `args`, which don't include the name of the subcommand.
     pub(super) fn parse(&self, args: &[OsString]) -> Result<Parsed, UsageError> {
-        let explain = |error| UsageError::new(&error, &self.built(), args);
+        let explain = |error| UsageError::new(&error, &self.parser(), args);
         let Some(name) = self.subcommand_name() else {
-            let definition = self.definition().clone();
-            let raw = definition.try_get_matches_from(args).map_err(explain)?;
+            let raw = self.parser().try_get_matches_from(args).map_err(explain)?;
             let typed = Command::Run(RunArgs::from_arg_matches(&raw).map_err(explain)?);
             return Ok(Parsed { typed, raw });
         };
 
-        // Parse with the top-level definition rather than `self.definition`, because
         // `Command::from_arg_matches` needs the subcommand's name to pick the enum variant.
         let name_and_args = [&[name.into()], args].concat();
-        let mut matches = subcommands()
+        let mut matches = program()
+            .subcommand(self.parser())
             .try_get_matches_from(name_and_args)
             .map_err(explain)?;
-
-        let typed = Command::from_arg_matches(&matches).map_err(explain)?;
+        let mut typed = Command::from_arg_matches(&matches).map_err(explain)?;
         let (_name, raw) = matches.remove_subcommand().unwrap_or_default();
+
+        if let Some(operand) = name_option::operand(&self.definition) {
+            let names = name_option::values(&raw, operand.get_id().as_str());
+            if let (ArgAction::Set, [_, extra, ..]) = (operand.get_action(), &names[..]) {
+                return Err(usage::extra_name(extra, &self.definition));
+            }
+            name_option::apply(&mut typed, &names);
+        }
         Ok(Parsed { typed, raw })
     }
 
-    /// Parses as much of `args` as possible: any value is accepted, and everything after an unknown
-    /// option is ignored. The only errors are clap's requests to print the help or the version.
-    pub(super) fn parse_leniently(&self, args: &[OsString]) -> clap::error::Result<ArgMatches> {
-        self.with_any_values()
-            .ignore_errors(true)
-            .try_get_matches_from(args)
+    pub(super) fn scan(&self, args: &[OsString]) -> Scan {
+        Scan::new(&self.parser(), args)
     }
 
-    /// Removes the unknown options from `args`, so that a lenient parse doesn't stop at them.
-    pub(super) fn without_unknown_options(&self, args: &[OsString]) -> Vec<OsString> {
-        let mut args = args.to_vec();
-        while let Some(position) = self.position_of_unknown_option(&args) {
-            args.remove(position);
-        }
-        args
-    }
-
-    fn position_of_unknown_option(&self, args: &[OsString]) -> Option<usize> {
-        let error = self.with_any_values().try_get_matches_from(args).err()?;
-        if error.kind() != ErrorKind::UnknownArgument {
-            return None;
-        }
-
-        let option = error.get(ContextKind::InvalidArg)?.to_string();
-        args.iter().position(|arg| usage::is_option(arg, &option))
-    }
-
-    /// A copy of the definition, including the arguments that clap adds automatically, such as
-    /// `--help`.
-    pub(super) fn built(&self) -> clap::Command {
-        let mut definition = self.definition().clone();
-        definition.build();
-        definition
-    }
-
-    /// A copy of the definition in which every argument accepts any value.
-    pub(super) fn with_any_values(&self) -> clap::Command {
-        self.definition().clone().mut_args(accept_any_value)
+    /// The definition plus the options that the help leaves out: clap's own, such as `--help`, and
+    /// the `--name` of a subcommand.
+    fn parser(&self) -> clap::Command {
+        let mut parser = name_option::declare(self.definition().clone());
+        parser.build();
+        parser
     }
 }
 
 /// The top-level clap definition with all the subcommands. It leaves out the options for running a
 /// command, which are in [`Syntax::run`].
-pub(super) fn subcommands() -> clap::Command {
+fn subcommands() -> clap::Command {
     let program = Command::augment_subcommands(program()).disable_help_subcommand(true);
 
     program.mut_subcommands(|mut subcommand| {
@@ -198,14 +176,6 @@ fn with_conventions(definition: clap::Command) -> clap::Command {
         // If an option is repeated, the last value counts, as with flock(1).
         .args_override_self(true)
         .max_term_width(100)
-}
-
-fn accept_any_value(arg: Arg) -> Arg {
-    if arg.get_action().takes_values() {
-        arg.value_parser(clap::value_parser!(OsString))
-    } else {
-        arg
-    }
 }
 
 #[cfg(test)]

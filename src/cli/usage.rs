@@ -12,6 +12,7 @@ use clap::Arg;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::options::{MAX_RUNTIME, TOKEN};
+use super::scan::Operand;
 use crate::model::Failure;
 use crate::model::printable::user_value;
 use crate::output::spelling::closest;
@@ -97,10 +98,11 @@ impl UsageError {
         let argument = context(error, ContextKind::InvalidArg);
         match error.kind() {
             ErrorKind::MissingRequiredArgument => missing(error, definition, args),
-            ErrorKind::UnknownArgument => unknown(argument, definition),
-            ErrorKind::ArgumentConflict if bare_name(&argument) == "--command" => {
-                UsageError::TwoCommands
-            }
+            ErrorKind::UnknownArgument if argument.starts_with('-') => UsageError::UnknownOption {
+                hint: unknown_option_hint(&argument, definition),
+                option: argument,
+            },
+            ErrorKind::UnknownArgument => extra_operand(argument, definition),
             _ => {
                 let name = bare_name(&argument);
                 let mut problem = problem(error);
@@ -117,21 +119,19 @@ impl UsageError {
 
 /// Rejects a mangled option such as `–max-age`, where a chat program or word processor has turned
 /// `--` into a typographic dash. Operands after `--` are always taken literally.
-pub(super) fn refuse_typographic_dash(
-    operand: &OsStr,
-    args: &[OsString],
-) -> Result<(), UsageError> {
-    let mut preceding = args.iter().take_while(|arg| *arg != operand);
-    if preceding.any(|arg| arg == "--") {
+pub(super) fn refuse_typographic_dash(operand: &Operand) -> Result<(), UsageError> {
+    if operand.follows_double_dash {
         return Ok(());
     }
 
-    let text = operand.to_string_lossy();
-    let with_ascii_dashes = replace_typography(&text);
+    let text = operand.value.to_string_lossy();
+    // What follows the `=` may be a token.
+    let text = text.split('=').next().unwrap_or_default();
+    let with_ascii_dashes = replace_typography(text);
     let looks_like_option = !text.starts_with('-') && with_ascii_dashes.starts_with('-');
-    match describe_typographic_character(&text) {
+    match describe_typographic_character(text) {
         Some(character) if looks_like_option => Err(UsageError::TypographicDash {
-            operand: user_value(&text),
+            operand: user_value(text),
             character,
         }),
         _ => Ok(()),
@@ -278,32 +278,30 @@ fn missing_name_hint(args: &[OsString]) -> String {
     }
 }
 
-/// Builds the error for an unknown option or an extra operand. If the subcommand takes `--token`,
-/// an extra operand isn't quoted, because it may be the secret token.
-fn unknown(argument: String, definition: &clap::Command) -> UsageError {
-    let hint = unknown_argument_hint(&argument, definition);
-    let takes_token = definition
-        .get_arguments()
-        .any(|arg| arg.get_id() == TOKEN.key);
+/// The error for a second lock name, if the subcommand takes only one.
+pub(super) fn extra_name(name: &OsStr, definition: &clap::Command) -> UsageError {
+    extra_operand(user_value(&name.to_string_lossy()), definition)
+}
 
-    if argument.starts_with('-') {
-        UsageError::UnknownOption {
-            option: argument,
-            hint,
-        }
-    } else if takes_token {
-        UsageError::StrayToken
-    } else {
-        UsageError::ExtraOperand {
-            operand: argument,
-            hint,
-        }
+/// If the subcommand takes `--token`, an extra operand isn't quoted, because it may be the token.
+fn extra_operand(operand: String, definition: &clap::Command) -> UsageError {
+    if definition
+        .get_arguments()
+        .any(|arg| arg.get_id() == TOKEN.key)
+    {
+        return UsageError::StrayToken;
     }
+
+    let hint = match describe_typographic_character(&operand) {
+        Some(character) => format!("it has {character}"),
+        None => see_help(definition),
+    };
+    UsageError::ExtraOperand { operand, hint }
 }
 
 /// Points out a typographic character in `argument`, or suggests a similar option. Falls back to
 /// recommending `--help`.
-fn unknown_argument_hint(argument: &str, definition: &clap::Command) -> String {
+fn unknown_option_hint(argument: &str, definition: &clap::Command) -> String {
     if let Some(character) = describe_typographic_character(argument) {
         return format!("it has {character}");
     }

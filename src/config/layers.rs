@@ -12,7 +12,7 @@ use super::input::{DEFAULT_TIMEOUT, Reader};
 use super::merged::Merged;
 use super::setting::{RawSetting, Source};
 use super::url;
-use crate::cli::options::{self, RunOption, StoreArgs, ValueKind};
+use crate::cli::options::{self, RunOption, StoreArgs};
 use crate::cli::{CommandLine, legacy};
 use crate::model::Failure;
 use crate::model::duration::parse_duration;
@@ -280,17 +280,10 @@ impl Layers {
 ///
 /// A shell command and the arguments of the wrapped program may legitimately contain a store URL.
 fn check_command_line(command_line: &CommandLine) -> Result<(), Failure> {
-    for arg in command_line.own_args() {
-        let kind = options::find(arg.id).map(|option| option.kind);
-        if matches!(kind, Some(ValueKind::StoreUrl | ValueKind::ShellCommand)) {
-            continue;
-        }
-
-        for value in &arg.values {
-            let value = value.to_string_lossy();
-            if value.contains("://") && url::is_store_url(&value) {
-                return Err(Failure::usage("pass the URL of the store with --url"));
-            }
+    for value in command_line.public_values() {
+        let value = value.to_string_lossy();
+        if value.contains("://") && url::is_store_url(&value) {
+            return Err(Failure::usage("pass the URL of the store with --url"));
         }
     }
 

@@ -30,15 +30,12 @@ pub struct RunArgs {
     pub options: RunOptions,
 
     /// The command and its arguments, executed without a shell
-    #[arg(id = RunArgs::ARGV, value_name = "COMMAND", trailing_var_arg = true, hide = true)]
+    #[arg(value_name = "COMMAND", trailing_var_arg = true, hide = true)]
     #[arg(required_unless_present = COMMAND.key, conflicts_with = COMMAND.key)]
     argv: Vec<OsString>,
 }
 
 impl RunArgs {
-    /// The clap id of the trailing `COMMAND [ARG]...`.
-    pub(in crate::cli) const ARGV: &str = "argv";
-
     /// The program to execute, followed by its arguments. The list is never empty.
     pub fn argv(&self) -> Vec<OsString> {
         match self.shell_text() {

@@ -79,6 +79,7 @@ const WRONG: &[(&str, &str)] = &[
         "--name x --wait “5m” ./x",
         "(the value has “ (U+201C) instead of \")",
     ),
+    ("release x –token=secret", "–token: an option must start"),
     ("--json list", "unknown option --json (see tasklock --help)"),
     ("stauts x", "(did you mean tasklock status?)"),
     ("help stauts", "(did you mean tasklock status?)"),
@@ -108,7 +109,11 @@ const WRONG: &[(&str, &str)] = &[
         "--name x --key-prefix redis://:secret@h cmd",
         "pass the URL of the store with --url",
     ),
-    ("unlock x redis://:secret@h", "unknown argument redis://…"),
+    (
+        "unlock x redis://:secret@h",
+        "pass the URL of the store with --url",
+    ),
+    ("unlock x https://:secret@h", "unknown argument https://…"),
     (
         "--name x --urls=redis://:secret@h cmd",
         "did you mean --url?",

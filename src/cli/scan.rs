@@ -1,0 +1,205 @@
+//! The one pass over the arguments that clap doesn't make.
+//!
+//! clap decides whether a command line is valid and what it means. However, it stops at the first
+//! mistake and forgets repeated options, so it can't answer these questions:
+//!
+//! - Which options does an invalid command line have? A run has to overwrite its `--report` and
+//!   call its hook whatever the mistake is. `--name` and `--config` help to find them, `--dry-run`
+//!   turns them off, and `--log-format`, `--token` and `--help` affect the message.
+//! - Where is the first operand? It may be a subcommand, which decides the syntax for clap.
+//! - Was `--name` or `--url` repeated?
+//!
+//! The scan only tells options, values and operands apart. It checks nothing, and never fails.
+
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
+
+use clap::Arg;
+
+use super::options::COMMAND;
+
+/// The arguments that were given to tasklock itself, in their original order.
+#[derive(Debug, Default)]
+pub(super) struct Scan {
+    options: Vec<FoundOption>,
+    /// For a run, this is only the program, because the program's arguments aren't scanned.
+    operands: Vec<Operand>,
+    /// How many options precede the first unknown option, if there is one.
+    first_unknown: Option<usize>,
+    has_double_dash: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct FoundOption {
+    pub id: clap::Id,
+    /// An option that takes no value has the value `true`.
+    pub value: OsString,
+}
+
+#[derive(Debug)]
+pub(super) struct Operand {
+    /// The index in the arguments.
+    pub position: usize,
+    pub value: OsString,
+    pub follows_double_dash: bool,
+}
+
+/// What to assume about an unknown option.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Unknown {
+    TakesValue,
+    IsFlag,
+}
+
+impl Scan {
+    /// Scans `args` for the options in `definition`, which has to be built.
+    pub fn new(definition: &clap::Command, args: &[OsString]) -> Scan {
+        // In `--unknown WORD --report FILE`, WORD may be the program and FILE one of its files, which
+        // we must not overwrite. So WORD counts as a value only if the command then turns out to
+        // begin at `--` or `-c`.
+        let scan = Scanner::run(definition, args, Unknown::TakesValue);
+        let has_shell_text = scan.has(COMMAND.key) && scan.operands.is_empty();
+        if !scan.has_unknown_option() || scan.has_double_dash || has_shell_text {
+            return scan;
+        }
+        Scanner::run(definition, args, Unknown::IsFlag)
+    }
+
+    pub fn options(&self) -> &[FoundOption] {
+        &self.options
+    }
+
+    pub fn options_before_unknown(&self) -> &[FoundOption] {
+        &self.options[..self.first_unknown.unwrap_or(self.options.len())]
+    }
+
+    pub fn operands(&self) -> &[Operand] {
+        &self.operands
+    }
+
+    /// The value of each occurrence of the option `id`.
+    pub fn values(&self, id: &str) -> Vec<&OsStr> {
+        let found = self.options.iter().filter(|option| option.id == id);
+        found.map(|option| option.value.as_os_str()).collect()
+    }
+
+    pub fn has(&self, id: &str) -> bool {
+        self.options.iter().any(|option| option.id == id)
+    }
+
+    pub fn has_unknown_option(&self) -> bool {
+        self.first_unknown.is_some()
+    }
+}
+
+struct Scanner<'a> {
+    definition: &'a clap::Command,
+    remaining: &'a [OsString],
+    unknown: Unknown,
+    scan: Scan,
+}
+
+impl<'a> Scanner<'a> {
+    fn run(definition: &'a clap::Command, args: &'a [OsString], unknown: Unknown) -> Scan {
+        let stops_at_operand = definition
+            .get_positionals()
+            .any(Arg::is_trailing_var_arg_set);
+        let mut scanner = Scanner {
+            definition,
+            remaining: args,
+            unknown,
+            scan: Scan::default(),
+        };
+
+        while let Some(arg) = scanner.remaining.split_off_first() {
+            if is_option(arg) && !scanner.scan.has_double_dash {
+                match &arg.as_bytes()[1..] {
+                    b"-" => scanner.scan.has_double_dash = true,
+                    [b'-', long @ ..] => scanner.read_long(long),
+                    letters => scanner.read_short(letters),
+                }
+                continue;
+            }
+
+            scanner.scan.operands.push(Operand {
+                position: args.len() - scanner.remaining.len() - 1,
+                value: arg.clone(),
+                follows_double_dash: scanner.scan.has_double_dash,
+            });
+            if stops_at_operand {
+                break;
+            }
+        }
+        scanner.scan
+    }
+
+    /// Reads `wait` or `wait=5m`.
+    fn read_long(&mut self, text: &'a [u8]) {
+        let mut parts = text.splitn(2, |byte| *byte == b'=');
+        let name = parts.next();
+
+        let mut options = self.definition.get_arguments();
+        let option = options.find(|option| option.get_long().map(str::as_bytes) == name);
+        self.record(option, parts.next());
+    }
+
+    /// Reads a group of short options, such as `qw`, `qw5m` or `qw=5m`.
+    fn read_short(&mut self, mut letters: &'a [u8]) {
+        while let Some(&letter) = letters.split_off_first() {
+            let mut options = self.definition.get_arguments();
+            let option = options.find(|option| has_letter(option, letter.into()));
+
+            if option.is_none_or(takes_value) && !letters.is_empty() {
+                self.record(option, Some(letters.strip_prefix(b"=").unwrap_or(letters)));
+                return;
+            }
+            self.record(option, None);
+        }
+    }
+
+    /// Records an `option`, which is `None` if it is unknown. The value is either `attached` to the
+    /// option's name, or is the next argument.
+    fn record(&mut self, option: Option<&Arg>, attached: Option<&'a [u8]>) {
+        let needs_value = option.map_or(self.unknown == Unknown::TakesValue, takes_value);
+        let value = if needs_value {
+            attached
+                .map(OsStr::from_bytes)
+                .or_else(|| self.next_value())
+        } else {
+            attached.is_none().then_some(OsStr::new("true"))
+        };
+
+        let Some(option) = option else {
+            self.scan
+                .first_unknown
+                .get_or_insert(self.scan.options.len());
+            return;
+        };
+        if let Some(value) = value {
+            self.scan.options.push(FoundOption {
+                id: option.get_id().clone(),
+                value: value.to_owned(),
+            });
+        }
+    }
+
+    fn next_value(&mut self) -> Option<&'a OsStr> {
+        if is_option(self.remaining.first()?) {
+            return None;
+        }
+        self.remaining.split_off_first().map(OsString::as_os_str)
+    }
+}
+
+fn is_option(arg: &OsStr) -> bool {
+    matches!(arg.as_bytes(), [b'-', _, ..])
+}
+
+fn takes_value(option: &Arg) -> bool {
+    option.get_action().takes_values()
+}
+
+fn has_letter(option: &Arg, letter: char) -> bool {
+    let aliases = option.get_all_short_aliases().unwrap_or_default();
+    option.get_short() == Some(letter) || aliases.contains(&letter)
+}

@@ -1,0 +1,48 @@
+//! The options that still count on an invalid command line.
+
+use rstest::rstest;
+
+use crate::support::{Host, LockFiles};
+
+/// What the file `report` contains after a run with these invalid `args`.
+fn report_after(args: &str) -> String {
+    let host = Host::new(LockFiles);
+    host.work.write("report", "yesterday");
+    host.tasklock(args).run().expect_code(64);
+    host.work.read("report")
+}
+
+#[rstest]
+#[case("--timeout 5m --name job --report report -- true")]
+#[case("--timeout 5m --name job --report report -c true")]
+#[case("--name job -c true --timeout 5m --report=report")]
+#[case("--name job -qt 5m --retries 3 --report report -- true")]
+#[case("--name job --timeout=5m -t5m --report report true")]
+#[case("--name job --wait --report report true")]
+#[case("--name job --quiet=yes --report report true")]
+#[case("--name job -c true -c true --report report")]
+fn a_report_after_the_mistake_is_overwritten(#[case] args: &str) {
+    let report = report_after(args);
+
+    assert!(
+        report.contains(r#""name":"job","outcome":"failed""#),
+        "{report}"
+    );
+}
+
+#[rstest]
+#[case("--name job --quite ./tool --report report")]
+#[case("--name job --quite -- ./tool --report report")]
+#[case("--name job --quite ./tool --report report -c settings input")]
+#[case("--name job --timeout 5m ./tool --report report -- input")]
+#[case("--name job --timeout=5m ./tool --report report -- input")]
+fn a_report_among_the_commands_arguments_is_left_alone(#[case] args: &str) {
+    assert_eq!(report_after(args), "yesterday");
+}
+
+#[test]
+fn an_invalid_dry_run_writes_no_report() {
+    let report = report_after("--name job --report report --timeout 5m --dry-run true");
+
+    assert_eq!(report, "yesterday");
+}
