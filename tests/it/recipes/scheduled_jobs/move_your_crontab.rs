@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
+use super::containers::CronContainer;
 use super::host_with_clock;
 use crate::recipes::manual::{block, table_rows};
 use crate::recipes::shell::{bash, cron, cron_email, crontab_commands, hold, log_lines, stub};
@@ -70,6 +71,28 @@ fn each_converted_entry_does_on_two_hosts_exactly_what_the_original_did_on_one()
         assert_eq!(
             emails_and_files(&after, 2),
             emails_and_files(&before, 1),
+            "{after}"
+        );
+    }
+}
+
+#[test]
+fn two_real_cron_daemons_run_each_converted_entry_once_with_the_original_arguments() {
+    needs!(Root, Namespaces);
+    for [before, after] in conversions() {
+        let [original, converted] = [(); 2].map(|()| host_with_programs());
+        original.work.write("primary", "");
+        converted.work.write("primary", "");
+
+        cron_email(&original, &before);
+        let entry = format!("root cd /srv; exec >/dev/null 2>&1; {after}");
+        for container in [(); 2].map(|()| CronContainer::start(&converted, &entry)) {
+            container.wait_for_entry();
+        }
+
+        assert_eq!(
+            converted.work.read("log"),
+            original.work.read("log"),
             "{after}"
         );
     }
