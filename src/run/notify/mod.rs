@@ -3,27 +3,35 @@
 //! Every incident gives one message, and a healthy system gives none. Where we can't have both, a
 //! duplicate is better than silence.
 //!
+//! Most messages are sent after the lock has been released, but two can't wait that long. A job that
+//! crashes every time never reaches its end, and neither does a standby that has taken over, so the
+//! crash of the previous run is reported as soon as the lock is granted. Likewise, a waiter reports
+//! an outage while it lasts. A [`Messenger`] delivers these *early* messages beside the run.
+//!
 //! | File | What it does |
 //! |---|---|
 //! | `model/incident.rs` | decides what a run has to report |
-//! | this file | reports how the run ended, after the lock has been released |
-//! | `early.rs` | reports a crash or an outage while the run goes on |
+//! | this file | decides when to send a message |
 //! | `nested.rs` | keeps nested runs from reporting the same incident |
-//! | `notification.rs` | passes one message to the hook |
+//! | `history.rs` | counts the failures in a row |
+//! | `notification.rs` | builds a message |
+//! | `delivery.rs` | passes a message to the hook |
 
-mod early;
+mod delivery;
+mod history;
 mod nested;
 mod notification;
 
+use std::ffi::OsStr;
 use std::fmt::Display;
-use std::time::Duration;
+use std::slice;
 
 use jiff::Timestamp;
 use tracing::{error, info};
 
-use self::early::EarlyReports;
+use self::delivery::{deliver, is_in_hook};
 use self::nested::NestedRuns;
-use self::notification::{Notification, is_in_hook};
+use self::notification::Notification;
 use super::FinishedRun;
 use super::report::Report;
 use crate::cli::RunArgs;
@@ -31,22 +39,28 @@ use crate::cli::options::HookSetting;
 use crate::config::{Layers, Settings};
 use crate::exit::{Code, Exit, NothingRun};
 use crate::model::{
-    Assessment, Claim, Detail, Failure, Grant, HookEvent, Incident, Notice, Plan, Status,
-    Subscription, redact,
+    Failure, Grant, HookEvent, Incident, Notice, Plan, RunOutcome, Subscription, redact,
 };
 use crate::output::log;
 use crate::output::run::alert::{self, Facts};
-use crate::output::tokens::Tokens;
+use crate::process::messenger::Messenger;
 use crate::sys::spawn::Variable;
-
-/// The longest that a request to the store may delay a notification.
-const STORE_TIMEOUT_MAX: Duration = Duration::from_secs(2);
+use crate::sys::{Signal, Tick};
 
 /// Sends the notifications of a run that has a hook.
 pub(super) struct Notifier<'a> {
     hook: HookSetting<'a>,
+    plan: &'a Plan,
+    settings: &'a Settings,
+    started_at: Timestamp,
+    waiting_since: Tick,
+    /// `None` if the messenger couldn't be started, or is no longer needed.
+    messenger: Option<Messenger<Notification>>,
+    /// The incidents that were passed to the messenger, oldest first.
+    early_incidents: Vec<Incident>,
+    /// When the last reported outage began.
+    outage_since: Option<Tick>,
     nested: Option<NestedRuns>,
-    early: EarlyReports<'a>,
 }
 
 impl<'a> Notifier<'a> {
@@ -57,25 +71,101 @@ impl<'a> Notifier<'a> {
         plan: &'a Plan,
         started_at: Timestamp,
         args: &'a RunArgs,
-        settings: &Settings,
+        settings: &'a Settings,
     ) -> Option<Notifier<'a>> {
         let hook = args.options.output.hook().filter(|_| !is_in_hook())?;
+
+        // The messenger counts the failures itself, so that the request can't delay the job.
+        let messenger = Messenger::spawn(|mut notification: Notification| {
+            if notification.event == HookEvent::Crashed {
+                let status = history::read_status(&plan.claim, settings);
+                notification.failures = status.as_ref().map(history::failures_up_to_last_crash);
+            }
+            deliver(&notification, hook.command, &settings.exports)
+        });
+
         Some(Notifier {
             hook,
-            early: EarlyReports::new(hook, plan, started_at, settings),
+            plan,
+            settings,
+            started_at,
+            waiting_since: Tick::now(),
+            messenger,
+            early_incidents: Vec::new(),
+            outage_since: None,
             nested: NestedRuns::listen(),
         })
     }
 
-    /// Call this for each notice while the run waits for the lock.
+    /// Reports each long outage once. Call this for each notice while the run waits for the lock.
     pub(super) fn observe(&mut self, notice: &Notice) {
-        self.early.observe(notice);
+        if let Notice::WaitingForStore { error, outage } = notice
+            && outage.is_long
+            && self.outage_since != Some(outage.since)
+            && self.hook.subscription.includes(HookEvent::Outage)
+        {
+            self.outage_since = Some(outage.since);
+            self.report_early(Incident::WaitingForStore(error.clone()), None);
+        }
     }
 
-    /// Call this just before the command starts. Returns a variable for the command's environment.
+    /// Reports the crash that came with the `grant`, if there was one. Returns a variable for the
+    /// command's environment.
     pub(super) fn before_command(&mut self, grant: Option<&Grant>) -> Option<Variable> {
-        self.early.end_wait(grant);
+        if let Some(crash) = grant.and_then(Grant::unreported_crash) {
+            self.report_early(crash, grant);
+        }
+
+        // An idle messenger would only use up a process that the job may need.
+        if self.early_incidents.is_empty() {
+            self.messenger = None;
+        }
         self.nested.as_ref().map(NestedRuns::variable)
+    }
+
+    fn report_early(&mut self, incident: Incident, grant: Option<&Grant>) {
+        let name = self.plan.claim.name.as_str();
+        let waited = Tick::now().since(self.waiting_since);
+        let fence = grant.map(|grant| grant.fence.0);
+        let mut report = Report::under_way(name, self.started_at, waited, fence, self.settings);
+        if incident.event() == HookEvent::Crashed {
+            report = report.with_outcome(RunOutcome::Vanished.json_name());
+        }
+
+        let facts = Facts {
+            plan: self.plan,
+            summary: None,
+            crash_age: None,
+        };
+        let notification = Notification::of_run(slice::from_ref(&incident), &facts, &report);
+        if let (Some(messenger), Some(notification)) = (&mut self.messenger, notification) {
+            messenger.send(&notification);
+        }
+        self.early_incidents.push(incident);
+    }
+
+    /// Waits for the hooks that are still running, and logs how each has fared. Returns the crash if
+    /// it has to be reported again. An outage isn't repeated, because it is either over or has ended
+    /// the run.
+    ///
+    /// `interrupted_by` is the signal that has ended the job, if any.
+    fn finish_early(&mut self, interrupted_by: Option<Signal>) -> Option<Incident> {
+        let results = match self.messenger.take() {
+            Some(messenger) => messenger.finish(interrupted_by),
+            None => Vec::new(),
+        };
+
+        let mut results = results.into_iter();
+        let mut unreported_crash = None;
+        for incident in self.early_incidents.drain(..) {
+            let result = results.next();
+            let is_unwanted = matches!(&result, Some(Err(failure)) if failure.is_deliberate);
+            let is_delivered = result.is_some_and(log_result);
+            if !is_delivered && !is_unwanted && incident.event() == HookEvent::Crashed {
+                unreported_crash = Some(incident);
+            }
+        }
+        unreported_crash
     }
 }
 
@@ -91,12 +181,7 @@ pub(super) fn after_run(
     settings: &Settings,
 ) {
     let mut incidents = run.summary.incidents(run.series_length);
-    let Some(Notifier {
-        hook,
-        nested,
-        early,
-    }) = notifier
-    else {
+    let Some(mut notifier) = notifier else {
         // Leave any problem for an enclosing run to report. If there was none, tell the enclosing
         // run not to treat our exit status as a failure.
         let is_problem = |incident: &Incident| Subscription::Problems.includes(incident.event());
@@ -107,16 +192,17 @@ pub(super) fn after_run(
     };
 
     // Wait for the earlier messages, so that a recovery can't arrive before its crash.
-    incidents.extend(early.finish(run.summary.interrupted_by));
+    incidents.extend(notifier.finish_early(run.summary.interrupted_by));
 
+    let hook = notifier.hook;
     let claim = &run.plan.claim;
-    let status = read_status_if_needed(run, &incidents, hook, settings);
+    let status = history::read_status_if_needed(run, &incidents, hook, settings);
     if let Some(status) = &status {
         incidents.retain(|incident| !incident.is_forced_stop(&claim.holder.id, status));
     }
 
     let mut unreported = incidents.clone();
-    if let Some(nested) = nested {
+    if let Some(nested) = notifier.nested {
         nested.remove_handled(&mut unreported, run);
     }
     let terminated_by = nested::terminated_by(&unreported);
@@ -128,25 +214,15 @@ pub(super) fn after_run(
         });
     }
 
-    if let Some(event) = unreported.iter().map(Incident::event).min() {
-        let facts = Facts {
-            plan: run.plan,
-            summary: Some(&run.summary),
-            crash_age: status.as_ref().and_then(last_crash_age),
-        };
-        let notification = Notification {
-            name: claim.name.as_str(),
-            event,
-            text: alert::for_run(&unreported, &facts),
-            retry: run.summary.retry(run.plan),
-            failures: count_failures(run, status.as_ref()),
-            report: Report::new(run, args, settings),
-            tokens: Tokens::of(&claim.token),
-        };
-
-        // The run's own messages should appear before anything that the hook prints.
-        log::finish();
-        if !log_result(notification.send(hook.command, &settings.exports)) {
+    let facts = Facts {
+        plan: run.plan,
+        summary: Some(&run.summary),
+        crash_age: status.as_ref().and_then(history::last_crash_age),
+    };
+    let report = Report::new(run, args, settings);
+    if let Some(mut notification) = Notification::of_run(&unreported, &facts, &report) {
+        notification.failures = history::count_failures(run, status.as_ref());
+        if !send(&notification, hook.command, &settings.exports) {
             // Nobody has been notified, so give an enclosing run's hook the chance to do it.
             return;
         }
@@ -181,79 +257,18 @@ pub fn after_error(error: &anyhow::Error, layers: &Layers) {
     };
 
     let name = redact::hide_secrets(name);
-    let notification = Notification {
-        name: &name,
-        event,
-        text: alert::for_error(&name, &failure),
-        retry: None,
-        failures: None,
-        report: Report::without_run(&name),
-        tokens: Tokens::default(),
-    };
-
-    log::finish();
-    if log_result(notification.send(&hook.value, &[])) {
+    let text = alert::for_error(&name, &failure);
+    let notification = Notification::without_run(event, &text, &Report::without_run(&name));
+    if send(&notification, &hook.value, &[]) {
         nested::tell_enclosing_run(code.into(), None, &[]);
     }
 }
 
-/// Fetches the lock's status if a notification needs the number of consecutive failures and we
-/// don't have it yet. That number normally comes in the reply to the release, so it may be missing
-/// if the run was skipped or lost its lock.
-///
-/// Returns `None` if the status isn't needed, or if the store can't be reached.
-fn read_status_if_needed(
-    run: &FinishedRun<'_>,
-    incidents: &[Incident],
-    hook: HookSetting<'_>,
-    settings: &Settings,
-) -> Option<Status> {
-    let mut events = incidents.iter().map(Incident::event);
-    let is_wanted = events.any(|event| hook.subscription.includes(event));
-    let has_store_failed = incidents.iter().any(|incident| {
-        matches!(
-            incident,
-            Incident::StoreFailed(_) | Incident::RanUnlocked | Incident::SuccessNotRecorded
-        )
-    });
-
-    if !is_wanted || has_store_failed || run.series_length.is_some() {
-        return None;
-    }
-    read_status(&run.plan.claim, settings)
-}
-
-fn read_status(claim: &Claim, settings: &Settings) -> Option<Status> {
-    // The run itself has already shown the store's warnings.
-    let mut store = settings.location.open(|_| {});
-    let timeout = settings.store_timeout.min(STORE_TIMEOUT_MAX);
-    store
-        .admin()
-        .status(&claim.name, Detail::Full, timeout)
-        .ok()
-}
-
-/// How long ago the last crashed run started.
-fn last_crash_age(status: &Status) -> Option<Duration> {
-    let mut runs = status.runs.iter();
-    let crashed = runs.rfind(|run| run.assessment() == Assessment::Crash)?;
-    Some(status.ago(crashed.started))
-}
-
-/// The value of `TASKLOCK_FAILURES`, or `None` if the store wasn't reached.
-fn count_failures(run: &FinishedRun<'_>, status: Option<&Status>) -> Option<u32> {
-    let Some(status) = status else {
-        return run.series_length;
-    };
-
-    // A run that has lost its lock may be missing from the history, so add it to the count.
-    let id = &run.plan.claim.holder.id;
-    let is_recorded = status.runs.iter().any(|past| past.holder.id == *id);
-    let is_missing = !is_recorded && run.summary.assessment.is_some_and(Assessment::is_failure);
-    let failures = status.failures_in_a_row.saturating_add(is_missing.into());
-
-    // Report at least one failure, even if a later run has already succeeded and reset the count.
-    Some(failures.max(1))
+/// Delivers `notification` from this process, and returns whether that has worked.
+fn send(notification: &Notification, hook: &OsStr, exports: &[Variable]) -> bool {
+    // tasklock's own messages should appear before anything that the hook prints.
+    log::finish();
+    log_result(deliver(notification, hook, exports))
 }
 
 /// Logs how a hook has fared, and returns whether it succeeded.

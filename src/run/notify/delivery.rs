@@ -1,0 +1,84 @@
+//! Passes a notification to the hook.
+
+use std::env;
+use std::ffi::{OsStr, OsString};
+use std::io::{self, IsTerminal};
+
+use tracing::{Level, enabled};
+
+use super::nested;
+use super::notification::Notification;
+use crate::config::secret_variables;
+use crate::process::hook::{Hook, HookError, HookOutput};
+use crate::sys::spawn::Variable;
+
+const MESSAGE: &str = "TASKLOCK_MESSAGE";
+const FAILURES: &str = "TASKLOCK_FAILURES";
+
+/// The environment variables that describe an enclosing run rather than the run that is being
+/// reported. The hook doesn't inherit them.
+const WITHHELD: [&str; 4] = [
+    "TASKLOCK_FENCE",
+    "TASKLOCK_HELD",
+    "TASKLOCK_SLOT",
+    nested::VARIABLE,
+];
+
+/// Whether this process was started by a hook, judging by the variables that a hook gets.
+///
+/// A run started by a hook must not send notifications. Otherwise, a hook that ran a failing
+/// tasklock command would trigger itself over and over.
+pub(super) fn is_in_hook() -> bool {
+    env::var_os(MESSAGE).is_some() && env::var_os(FAILURES).is_some()
+}
+
+/// Runs `hook` and waits for it. `exports` holds the store's settings as environment variables.
+pub(super) fn deliver(
+    notification: &Notification,
+    hook: &OsStr,
+    exports: &[Variable],
+) -> Result<(), HookError> {
+    let command = Hook {
+        command: hook,
+        input: &notification.json,
+        variables: &variables(notification, exports),
+        output: hook_output(),
+    };
+    command.run()
+}
+
+/// The changes to make to the hook's environment, in order. A value of `None` unsets a variable.
+///
+/// Like the command, the hook gets the store's settings, so that it can call `tasklock history`.
+/// However, it gets no variable that holds a secret, such as a store URL with a password.
+fn variables(notification: &Notification, exports: &[Variable]) -> Vec<Variable> {
+    let mut variables = exports.to_vec();
+    variables.extend(WITHHELD.map(|name| (name.to_owned(), None)));
+    for name in secret_variables(exports) {
+        variables.push((name, None));
+    }
+
+    let event = serde_json::to_value(notification.event).unwrap_or_default();
+    let failures = notification.failures.map(|count| count.to_string());
+    for (name, value) in [
+        ("TASKLOCK_NAME", Some(notification.name.as_str())),
+        ("TASKLOCK_EVENT", event.as_str()),
+        ("TASKLOCK_RETRY", notification.retry.as_deref()),
+        (MESSAGE, Some(notification.text.as_str())),
+        (FAILURES, failures.as_deref()),
+    ] {
+        let value = OsString::from(value.unwrap_or_default());
+        variables.push((name.to_owned(), Some(value)));
+    }
+    variables
+}
+
+/// Shows the hook's output only at a terminal or with `--verbose`. Otherwise cron would email the
+/// webhook's reply, and an error from the shell could put the webhook's URL into a log.
+fn hook_output() -> HookOutput {
+    if io::stderr().is_terminal() || enabled!(Level::INFO) {
+        HookOutput::ToStderr
+    } else {
+        HookOutput::Discarded
+    }
+}
