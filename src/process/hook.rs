@@ -13,17 +13,14 @@ use std::time::Duration;
 use super::scan;
 use crate::model::duration::show_duration;
 use crate::model::printable;
+use crate::sys::final_wait::{FinalWait, WaitError};
 use crate::sys::spawn::{self, Gate, Inheritance, ProcessGroup, Program, Purpose, Variable};
 use crate::sys::wait::{self, Wait};
-use crate::sys::{Pid, Signal, SignalInbox, Tick, descriptor, scratch_file};
+use crate::sys::{Pid, Signal, Tick, descriptor, scratch_file};
 
 const SHELL: &str = "/bin/sh";
 
 pub(super) const TIME_LIMIT: Duration = Duration::from_secs(30);
-
-/// How much longer a hook may run after SIGTERM. A service manager often stops the whole service
-/// just after its job has failed, which is when the hook is sending the news.
-const GRACE: Duration = Duration::from_secs(5);
 
 /// How long to wait for a hook to exit after SIGKILL. The wait is limited because we may not be
 /// permitted to kill all of its processes, for example if it uses sudo(8).
@@ -67,9 +64,18 @@ pub enum HookError {
     Interrupted(Signal),
 }
 
+impl From<WaitError> for HookError {
+    fn from(error: WaitError) -> HookError {
+        match error {
+            WaitError::TimedOut => HookError::TimedOut,
+            WaitError::Interrupted(signal) => HookError::Interrupted(signal),
+            WaitError::Failed(error) => HookError::NotRun(error),
+        }
+    }
+}
+
 impl Hook<'_> {
-    /// Runs the hook and waits for it. A process can have only one [`SignalInbox`], so the caller
-    /// must not have one open.
+    /// Runs the hook and waits for it. The caller must not have a signal inbox open.
     ///
     /// If the hook finishes in time, anything that it has left in the background keeps running.
     pub fn run(&self) -> Result<(), HookError> {
@@ -77,10 +83,12 @@ impl Hook<'_> {
             return Err(HookError::IsUrl);
         }
 
-        let mut signals = SignalInbox::open().map_err(HookError::NotRun)?;
+        let mut wait = FinalWait::begin(Some(TIME_LIMIT)).map_err(HookError::NotRun)?;
         let (shell, gate) = self.spawn().map_err(HookError::NotRun)?;
 
-        let status = wait_for(shell, &mut signals).inspect_err(|_| kill(shell))?;
+        let status = wait
+            .until(&[], || try_reap(shell))
+            .inspect_err(|_| kill(shell))?;
         if let Some(error) = gate.failure() {
             return Err(HookError::NotRun(error.into()));
         }
@@ -126,50 +134,6 @@ pub fn is_url(command: &OsStr) -> bool {
     let command = command.to_string_lossy().trim().to_ascii_lowercase();
     let has_scheme = command.starts_with("https://") || command.starts_with("http://");
     has_scheme && !command.contains(char::is_whitespace)
-}
-
-/// Whether `signal`, sent to tasklock, ends a hook.
-pub(super) fn is_interruption(signal: Signal) -> bool {
-    signal != Signal::CHLD && signal.ends_wait()
-}
-
-/// Whether a hook gets a moment to finish after `signal`. Someone who presses Ctrl-C shouldn't have
-/// to wait.
-pub(super) fn allows_grace(signal: Signal) -> bool {
-    matches!(signal, Signal::TERM | Signal::HUP)
-}
-
-/// Waits until `shell` exits. If this returns an error, the caller has to kill the shell.
-fn wait_for(shell: Pid, signals: &mut SignalInbox) -> Result<ExitStatus, HookError> {
-    let mut deadline = Tick::now() + TIME_LIMIT;
-    let mut error_at_deadline = HookError::TimedOut;
-    loop {
-        // Empty the inbox before reaping. In the opposite order, we could discard the SIGCHLD of an
-        // exit that we haven't seen yet.
-        while let Some(delivery) = signals.take() {
-            let signal = delivery.signal;
-            if is_interruption(signal) {
-                let grace = if allows_grace(signal) {
-                    GRACE
-                } else {
-                    Duration::ZERO
-                };
-                deadline = deadline.min(Tick::now() + grace);
-                error_at_deadline = HookError::Interrupted(signal);
-            }
-        }
-        if let Some(status) = try_reap(shell) {
-            return Ok(status);
-        }
-
-        let time_left = deadline.since(Tick::now());
-        if time_left.is_zero() {
-            return Err(error_at_deadline);
-        }
-        signals
-            .wait(&[], Some(time_left))
-            .map_err(HookError::NotRun)?;
-    }
 }
 
 /// Returns the status of `shell` if it has exited, without blocking. This also reaps any other

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::helper::Helper;
 use super::hook::{self, HookError};
+use crate::sys::final_wait::{allows_grace, is_interruption};
 use crate::sys::{Signal, SignalInbox, Tick, fork, process_control};
 
 /// How long the messenger may take for one message, in addition to the hook's time limit.
@@ -32,7 +33,7 @@ impl From<HookError> for HookFailure {
     fn from(error: HookError) -> HookFailure {
         HookFailure {
             message: error.to_string(),
-            is_deliberate: matches!(error, HookError::Interrupted(signal) if !hook::allows_grace(signal)),
+            is_deliberate: matches!(error, HookError::Interrupted(signal) if !allows_grace(signal)),
         }
     }
 }
@@ -87,7 +88,7 @@ impl<Message: Serialize + DeserializeOwned> Messenger<Message> {
 
         let channel = self.helper.channel();
         let deadline = Tick::now() + (hook::TIME_LIMIT + OVERHEAD) * self.sent;
-        let mut signal = earlier_signal.filter(|&signal| hook::allows_grace(signal));
+        let mut signal = earlier_signal.filter(|&signal| allows_grace(signal));
 
         while results.len() < self.sent as usize {
             match channel.try_receive() {
@@ -100,7 +101,7 @@ impl<Message: Serialize + DeserializeOwned> Messenger<Message> {
             }
 
             while let Some(delivery) = signals.take() {
-                if hook::is_interruption(delivery.signal) {
+                if is_interruption(delivery.signal) {
                     signal = Some(delivery.signal);
                 }
             }

@@ -14,6 +14,7 @@ pub mod descriptor;
 mod disposition;
 pub mod file;
 pub mod file_system;
+pub mod final_wait;
 pub mod fork;
 pub mod host;
 mod inbox;
