@@ -20,7 +20,7 @@ use crate::sys::{Pid, Signal, Tick, descriptor, scratch_file};
 
 const SHELL: &str = "/bin/sh";
 
-pub(super) const TIME_LIMIT: Duration = Duration::from_secs(30);
+pub const TIME_LIMIT: Duration = Duration::from_secs(30);
 
 /// How long to wait for a hook to exit after SIGKILL. The wait is limited because we may not be
 /// permitted to kill all of its processes, for example if it uses sudo(8).
@@ -49,11 +49,10 @@ pub enum HookOutput {
 pub enum HookError {
     #[error("could not be run: {}", printable::io_error(.0))]
     NotRun(io::Error),
-    #[error(
-        "is a URL, but has to be a shell command, such as: \
-         curl -fsS --data-raw \"$TASKLOCK_MESSAGE\" URL"
-    )]
-    IsUrl,
+    #[error("is a malformed URL: {0}")]
+    MalformedUrl(String),
+    #[error("could not post to {host}: {reason}")]
+    NotPosted { host: String, reason: String },
     #[error("exited with {0}")]
     Failed(i32),
     #[error("was killed by {0}")]
@@ -79,10 +78,6 @@ impl Hook<'_> {
     ///
     /// If the hook finishes in time, anything that it has left in the background keeps running.
     pub fn run(&self) -> Result<(), HookError> {
-        if is_url(self.command) {
-            return Err(HookError::IsUrl);
-        }
-
         let mut wait = FinalWait::begin(Some(TIME_LIMIT)).map_err(HookError::NotRun)?;
         let (shell, gate) = self.spawn().map_err(HookError::NotRun)?;
 
@@ -127,13 +122,6 @@ impl Hook<'_> {
         gate.open();
         Ok((shell, gate))
     }
-}
-
-/// Whether `command` is just the URL of a webhook, which the shell would take for a program's path.
-pub fn is_url(command: &OsStr) -> bool {
-    let command = command.to_string_lossy().trim().to_ascii_lowercase();
-    let has_scheme = command.starts_with("https://") || command.starts_with("http://");
-    has_scheme && !command.contains(char::is_whitespace)
 }
 
 /// Returns the status of `shell` if it has exited, without blocking. This also reaps any other

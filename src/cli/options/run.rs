@@ -248,34 +248,37 @@ options! {
             value_name = "FILE", kind = Path, files = OneLock, writers = NotEveryone)]
         pub report: Option<PathBuf>,
 
-        /// Run a shell command if the job needs attention
+        /// Report problems to a webhook URL or a command
         ///
-        /// Use this option to send a chat message or to page someone. COMMAND runs through `/bin/sh
-        /// -c` if the job failed, couldn't start or timed out, if the lock was lost, if the store
-        /// was unreachable, if the settings are wrong, or if the previous run turns out to have
-        /// crashed. It doesn't run for a success, an ordinary skip, or a stop that someone asked
-        /// for. Pass an empty string to turn off a hook that is set elsewhere.
+        /// tasklock posts a chat message to HOOK if it is an http:// or https:// URL, and otherwise
+        /// runs HOOK through `/bin/sh -c`. It reports a failed or crashed job, a lost lock, an
+        /// unreachable store and wrong settings. Add --record-output to include the job's last lines.
         ///
-        /// A crash is reported as soon as the lock is granted, while the job runs. Everything else
-        /// is reported after the lock has been released.
+        /// Nothing is sent for a success, an ordinary skip, or a stop that someone asked for. The next
+        /// run reports a crash as soon as it gets the lock, and everything else is reported after the
+        /// release. Pass an empty string to turn off a hook that is set elsewhere.
         ///
-        /// The hook's standard input is the JSON of --report, plus the fields `event`, `retry` and
-        /// `text`, which is a one-line message. Its environment has TASKLOCK_NAME, TASKLOCK_EVENT,
-        /// TASKLOCK_MESSAGE, TASKLOCK_RETRY and TASKLOCK_FAILURES. Nothing is substituted into
-        /// COMMAND. The hook's output is discarded, except at a terminal or with --verbose, where it
-        /// goes to standard error.
+        /// A URL gets a JSON object whose only field is `text`, with less than 1,900 bytes. tasklock
+        /// tries up to four times after a connection error or status 429 or 5xx, and follows no
+        /// redirects. It uses the system's certificate authorities, never the store's TLS options,
+        /// and the HTTP proxy in `https_proxy`, `http_proxy` or `all_proxy` unless `no_proxy` lists
+        /// the host or its domain.
         ///
-        /// A hook is killed after 30 seconds, and never changes tasklock's exit code. A
-        /// configuration file can set a hook only if no other user can change that file. To send a
-        /// test message, run `tasklock --name notify-test -- false`.
+        /// A command's standard input is the JSON of --report, plus the fields `event`, `retry` and
+        /// `text`, and its environment has variables such as TASKLOCK_MESSAGE. Its output is
+        /// discarded, except at a terminal or with --verbose, where it goes to standard error.
+        ///
+        /// A hook is stopped after 30 seconds, or 5 seconds after SIGTERM, and never changes
+        /// tasklock's exit code. A configuration file can set a hook only if no other user can change
+        /// that file. To send a test message, run `tasklock --name notify-test -- false`.
         #[option(NOTIFY = "notify", parser = OsStringValueParser::new(),
-            value_name = "COMMAND", kind = ShellCommand, files = Anywhere, environment,
+            value_name = "HOOK", kind = ShellCommand, files = Anywhere, environment,
             writers = OnlyUserAndRoot, common)]
         notify: Option<OsString>,
 
         /// Like --notify, but also report recoveries
         ///
-        /// COMMAND hears about everything that --notify reports, and about three more events:
+        /// HOOK hears about everything that --notify reports, and about three more events:
         /// `recovered` if a success ends a series of failures, `terminated` if SIGTERM or SIGHUP
         /// ends the job, and `outage` if a waiter can't reach the store for a long time or a success
         /// can't be recorded. A waiter reports an outage while it is still waiting.
@@ -283,7 +286,7 @@ options! {
         /// The two options are one setting, so either overrides the other in a source with lower
         /// priority, and they can't be used in the same place.
         #[option(NOTIFY_ALL = "notify-all", parser = OsStringValueParser::new(),
-            value_name = "COMMAND", kind = ShellCommand, files = Anywhere, environment,
+            value_name = "HOOK", kind = ShellCommand, files = Anywhere, environment,
             writers = OnlyUserAndRoot, alternative_to = &NOTIFY, conflicts_with = &NOTIFY)]
         notify_all: Option<OsString>,
 
@@ -340,6 +343,7 @@ options! {
 /// The value of `--notify` or `--notify-all`.
 #[derive(Clone, Copy)]
 pub struct HookSetting<'a> {
+    /// A URL or a shell command.
     pub command: &'a OsStr,
     pub subscription: Subscription,
 }

@@ -4,13 +4,15 @@
 //! alert someone.
 
 use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::os::unix::fs::PermissionsExt;
 
 use super::{Finding, Level, Report};
 use crate::cli::options;
-use crate::config::Settings;
-use crate::model::LockName;
+use crate::config::{Setting, Settings, Source};
+use crate::model::{LockName, printable};
 use crate::output::shell;
-use crate::process::hook::{HookError, is_url};
+use crate::run::notify::Webhook;
 
 /// Checks the hook for `lock`. If no lock was named, checks every hook.
 pub(super) fn check(lock: Option<&LockName>, settings: &Settings, report: &mut Report) {
@@ -27,23 +29,52 @@ pub(super) fn check(lock: Option<&LockName>, settings: &Settings, report: &mut R
         };
         let origin = hook.origin.to_string();
 
-        let finding = if is_url(&hook.value) {
-            let advice = format!("the hook {}", HookError::IsUrl);
-            Finding::warning(format!("a hook cannot work ({origin})"), advice)
-        } else {
-            let owner = lock.filter(|_| common.as_ref() != Some(&origin));
-            let advice = format!(
-                "to send a test message, run: {}",
-                test_command(owner, settings)
-            );
-            Finding::new(Level::Ok, format!("a hook is set ({origin})"), advice)
-        };
-        findings.insert(origin, finding);
+        let owner = lock.filter(|_| common.as_ref() != Some(&origin));
+        findings.insert(origin, examine(hook, &test_command(owner, settings)));
     }
 
-    for finding in findings.into_values() {
+    for finding in findings.into_values().flatten() {
         report.add("notify", finding);
     }
+}
+
+fn examine(hook: &Setting<OsString>, test_command: &str) -> Vec<Finding> {
+    let origin = &hook.origin;
+    let advice = format!("to send a test message, run: {test_command}");
+
+    match Webhook::parse(&hook.value) {
+        Ok(None) => vec![Finding::new(
+            Level::Ok,
+            format!("a hook is set ({origin})"),
+            advice,
+        )],
+        Ok(Some(webhook)) => {
+            let text = format!("a hook is set ({origin}), and posts to {}", webhook.host());
+            let mut findings = vec![Finding::new(Level::Ok, text, advice)];
+            findings.extend(public_url(&origin.source));
+            findings
+        }
+        Err(error) => {
+            let text = format!("a hook is a malformed URL ({origin})");
+            vec![Finding::warning(text, error.to_string())]
+        }
+    }
+}
+
+/// This is only a note, because a system-wide file has to be readable for every user who runs a job.
+fn public_url(source: &Source) -> Option<Finding> {
+    let Source::File { path, .. } = source else {
+        return None;
+    };
+    let metadata = path.metadata().ok()?;
+    let is_public = metadata.is_file() && metadata.permissions().mode() & 0o004 != 0;
+
+    let text = format!(
+        "other users can read the hook's URL in {}",
+        printable::path(path)
+    );
+    let advice = "on a shared host, make the file readable only for the users who run jobs";
+    is_public.then(|| Finding::new(Level::Note, text, advice))
 }
 
 /// A command that runs the hook in the section of `lock`, or else the hook for all locks.

@@ -8,6 +8,7 @@ use tracing::{Level, enabled};
 
 use super::nested;
 use super::notification::Notification;
+use super::webhook::Webhook;
 use crate::config::secret_variables;
 use crate::process::hook::{Hook, HookError, HookOutput};
 use crate::sys::spawn::Variable;
@@ -32,12 +33,19 @@ pub(super) fn is_in_hook() -> bool {
     env::var_os(MESSAGE).is_some() && env::var_os(FAILURES).is_some()
 }
 
-/// Runs `hook` and waits for it. `exports` holds the store's settings as environment variables.
+/// Posts to `hook` if it is a URL, and otherwise runs it as a shell command.
+/// `exports` holds the store's settings as environment variables.
 pub(super) fn deliver(
     notification: &Notification,
     hook: &OsStr,
     exports: &[Variable],
 ) -> Result<(), HookError> {
+    let webhook =
+        Webhook::parse(hook).map_err(|error| HookError::MalformedUrl(error.to_string()))?;
+    if let Some(webhook) = webhook {
+        return webhook.post(notification);
+    }
+
     let command = Hook {
         command: hook,
         input: &notification.json,

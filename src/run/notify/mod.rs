@@ -16,11 +16,13 @@
 //! | `history.rs` | counts the failures in a row |
 //! | `notification.rs` | builds a message |
 //! | `delivery.rs` | passes a message to the hook |
+//! | `webhook/` | posts a message if the hook is a URL |
 
 mod delivery;
 mod history;
 mod nested;
 mod notification;
+mod webhook;
 
 use std::ffi::OsStr;
 use std::fmt::Display;
@@ -32,6 +34,7 @@ use tracing::{error, info};
 use self::delivery::{deliver, is_in_hook};
 use self::nested::NestedRuns;
 use self::notification::Notification;
+pub use self::webhook::Webhook;
 use super::FinishedRun;
 use super::report::Report;
 use crate::cli::RunArgs;

@@ -22,9 +22,8 @@ fn a_failed_hook_is_reported_in_one_line_that_does_not_quote_it() {
         ("echo reply; echo error >&2; exit 22", "exited with 22"),
         ("./secret", "exited with 127"),
         (
-            "https://hooks.example.com/secret?a=1&b=2",
-            "is a URL, but has to be a shell command, such as: \
-             curl -fsS --data-raw \"$TASKLOCK_MESSAGE\" URL",
+            "htps://localhost/secret?a=1&b=2",
+            "is a malformed URL: it has to start with https:// or http://",
         ),
         ("echo 'secret", "exited with 2"),
         ("kill $$", "was killed by TERM"),
