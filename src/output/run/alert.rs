@@ -21,8 +21,8 @@ pub struct Facts<'a> {
     pub crash_age: Option<Duration>,
 }
 
-/// Describes a run's incidents, as in `"backup" on web3 failed: exit 3 after 12m, reason: nightly`.
-/// `incidents` must not be empty.
+/// Describes a run's incidents, as in `"backup" on web3 failed: exit 3 after 12m, command: backup.sh`.
+/// The program is named because several jobs can share a lock. `incidents` must not be empty.
 pub fn for_run(incidents: &[Incident], facts: &Facts<'_>) -> String {
     // A run can succeed and still have an incident, such as running without the lock.
     let mut clauses = Vec::new();
@@ -41,10 +41,11 @@ pub fn for_run(incidents: &[Incident], facts: &Facts<'_>) -> String {
     let claim = &facts.plan.claim;
     let retry = facts.summary.and_then(|summary| summary.retry(facts.plan));
     format!(
-        "\"{}\" on {} {}{}{}",
+        "\"{}\" on {} {}, command: {}{}{}",
         escape(claim.name.as_str()),
         host_and_holder(&claim.holder.who),
         clauses.join("; it "),
+        escape(&claim.holder.command),
         describe::because(claim.holder.reason.as_deref()),
         retry.map(next_attempt).unwrap_or_default()
     )

@@ -30,7 +30,8 @@ fn a_job_that_crashes_every_time_is_reported_every_time() {
             assert_eq!(sent["failures"], failures);
 
             let text = sent["text"].as_str().unwrap();
-            let is_unsure = text.ends_with("had crashed or lost contact with the store");
+            let is_unsure =
+                text.ends_with("had crashed or lost contact with the store, command: /bin/sh");
             assert_eq!(is_unsure, host.server.is_some(), "{text}");
             assert_eq!(text.contains(", started "), is_unsure, "{text}");
 
