@@ -65,7 +65,7 @@ pub const SET_FOR_HOOK: [(&str, &str); 5] = [
     (
         "TASKLOCK_EVENT",
         "What happened: `misconfigured`, `failed`, `unavailable` or `crashed`. With --notify-all, \
-         it can also be `terminated`, `outage` or `recovered`.",
+         it can also be `terminated`, `outage` or `recovered`. `status --alert` sends `overdue`.",
     ),
     (
         "TASKLOCK_RETRY",
@@ -76,7 +76,7 @@ pub const SET_FOR_HOOK: [(&str, &str); 5] = [
         "TASKLOCK_FAILURES",
         "The number of failed runs in a row, including the one that is being reported. After a \
          success, it is the length of the series that has ended. It is empty if the store couldn't \
-         be reached.",
+         be reached, and for `status --alert`.",
     ),
 ];
 

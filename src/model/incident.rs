@@ -46,6 +46,8 @@ pub enum HookEvent {
     Terminated,
     Outage,
     Recovered,
+    /// A check has failed. Only `status --alert` sends this, whatever the hook's [`Subscription`].
+    Overdue,
 }
 
 /// Which events a hook has asked for.

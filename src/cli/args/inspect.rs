@@ -45,6 +45,17 @@ pub struct StatusArgs {
     #[arg(value_parser = clap::value_parser!(u32).range(1..=100))]
     pub min_hosts: Option<u32>,
 
+    /// Send a notification if the check fails
+    ///
+    /// A job that hangs or never starts can't report that itself. With this option, a failed
+    /// --max-age or --min-hosts check sends one message that names the late locks. The event is
+    /// `overdue`, or `unavailable` or `misconfigured` if the locks couldn't be read.
+    ///
+    /// The message goes to the hook in the environment (TASKLOCK_NOTIFY) or at the top of a
+    /// configuration file (`notify`). Without such a hook, `status` prints the check and exits with 78.
+    #[arg(long)]
+    pub alert: bool,
+
     /// Show only the locks that have a problem
     ///
     /// With --max-age or --min-hosts, only the warnings are printed, so a check run by cron sends

@@ -9,6 +9,7 @@ use crate::model::lease::Expiry;
 use crate::model::printable::escape;
 use crate::model::{Assessment, Failure, Incident, Plan, Retry, RunOutcome, Summary};
 use crate::output::describe;
+use crate::output::nagios::{Check, Level};
 use crate::output::time::clock_time;
 use crate::sys::host;
 
@@ -55,6 +56,42 @@ pub fn for_run(incidents: &[Incident], facts: &Facts<'_>) -> String {
 pub fn for_error(name: &str, failure: &Failure) -> String {
     let host = escape(&host::name());
     format!("\"{}\" on {host} {}", escape(name), not_started(failure))
+}
+
+/// Describes the `failed` checks of `status --alert`, as in `check on web3 failed: "backup" is overdue
+/// (last success: …)`.
+pub fn for_checks(failed: &[Check<'_>]) -> String {
+    // The message has to fit into a chat, so it first drops the details, and then the names.
+    const BYTES_WITH_DETAILS: usize = 1_000;
+    const BYTES_WITH_NAMES: usize = 1_600;
+
+    let mut text = check_heading();
+    for (index, check) in failed.iter().enumerate() {
+        if text.len() > BYTES_WITH_NAMES {
+            text += &format!("; and {} more", failed.len() - index);
+            break;
+        }
+
+        let separator = if index == 0 { "" } else { "; " };
+        text += &format!("{separator}\"{}\"", check.name);
+        if text.len() <= BYTES_WITH_DETAILS {
+            let verdict = match check.level {
+                Level::Unknown => "could not be read",
+                _ => "is overdue",
+            };
+            text += &format!(" {verdict} ({})", check.description);
+        }
+    }
+    text
+}
+
+/// Describes why `status --alert` couldn't check anything.
+pub fn for_check_error(failure: &Failure) -> String {
+    check_heading() + &escape(&failure.message)
+}
+
+fn check_heading() -> String {
+    format!("check on {} failed: ", escape(&host::name()))
 }
 
 /// The host's name, followed by `who` in parentheses unless `who` has the default form,

@@ -11,20 +11,22 @@
 //! | File | What it does |
 //! |---|---|
 //! | `model/incident.rs` | decides what a run has to report |
-//! | this file | decides when to send a message |
+//! | this file | decides when a run sends a message |
+//! | `check.rs` | sends the message of `status --alert` |
 //! | `nested.rs` | keeps nested runs from reporting the same incident |
 //! | `history.rs` | counts the failures in a row |
 //! | `notification.rs` | builds a message |
 //! | `delivery.rs` | passes a message to the hook |
 //! | `webhook/` | posts a message if the hook is a URL |
 
+pub mod check;
 mod delivery;
 mod history;
 mod nested;
 mod notification;
 mod webhook;
 
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::fmt::Display;
 use std::slice;
 
@@ -39,7 +41,7 @@ use super::FinishedRun;
 use super::report::Report;
 use crate::cli::RunArgs;
 use crate::cli::options::HookSetting;
-use crate::config::{Layers, Settings};
+use crate::config::{Layers, Setting, Settings};
 use crate::exit::{Code, Exit, NothingRun};
 use crate::model::{
     Failure, Grant, HookEvent, Incident, Notice, Plan, RunOutcome, Subscription, redact,
@@ -264,6 +266,18 @@ pub fn after_error(error: &anyhow::Error, layers: &Layers) {
     let notification = Notification::without_run(event, &text, &Report::without_run(&name));
     if send(&notification, &hook.value, &[]) {
         nested::tell_enclosing_run(code.into(), None, &[]);
+    }
+}
+
+/// Fails if `hook` is a malformed URL. A real run doesn't check this beforehand, because a broken
+/// hook mustn't keep the job from running.
+pub fn validate(hook: &Setting<OsString>) -> Result<(), Failure> {
+    match Webhook::parse(&hook.value) {
+        Ok(_) => Ok(()),
+        Err(error) => Err(Failure::config(format!(
+            "{}: malformed URL: {error}",
+            hook.origin
+        ))),
     }
 }
 

@@ -14,6 +14,7 @@ mod early;
 mod events;
 mod misbehaving;
 mod nested;
+mod overdue;
 
 /// A hook that appends its input to the file `sent`, with TASKLOCK_FAILURES as another field.
 const RECORD: &str = r#"sed "s/^{/{\"failures\":\"$TASKLOCK_FAILURES\",/" >>sent"#;

@@ -1,0 +1,126 @@
+//! `status --alert`: a message about jobs that haven't run.
+
+use rstest::rstest;
+
+use super::RECORD;
+use crate::support::{Host, Job, LockFiles, Redis, Store};
+
+#[rstest]
+fn one_message_names_the_late_locks_worst_first(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    for args in ["--name old true", "pause * 1h", "--name hung true"] {
+        host.tasklock(args).run().expect_code(0);
+    }
+    let _hung = Job::start(host.tasklock("--name hung"));
+
+    let check = host
+        .notifying("status --alert --max-age 1ms hung old never")
+        .run();
+
+    check
+        .expect_code(1)
+        .expect_in_stdout("WARNING: hung")
+        .expect_silent();
+    let sent = host.expect_sent("\"never\" is overdue (no success is recorded)");
+    let parts = Vec::from_iter(sent["text"].as_str().unwrap().split("; "));
+    assert!(
+        parts[1].starts_with("\"old\"") && parts[1].contains("paused by"),
+        "{sent}"
+    );
+    assert!(
+        parts[2].starts_with("\"hung\"") && parts[2].contains("held by"),
+        "{sent}"
+    );
+    assert_eq!(sent["event"], "overdue");
+    assert_eq!(sent["name"], "never");
+    assert_eq!(sent["failures"], "");
+    host.tasklock("list").run().expect_not_printed("never");
+}
+
+#[rstest]
+#[case::healthy("--alert --max-age 1h job", 0, 0)]
+#[case::without_alert("--max-age 1h never", 1, 0)]
+#[case::without_check("--alert never", 64, 0)]
+#[case::url_as_argument("--max-age 1h --alert https://localhost/s3cret job", 64, 0)]
+#[case::too_few_hosts("--alert --min-hosts 2 job", 1, 1)]
+#[case::no_match("--alert --json -q --max-age 1h job other-*", 1, 1)]
+fn only_a_failed_check_with_alert_sends_a_message(
+    #[case] args: &str,
+    #[case] code: i32,
+    #[case] messages: usize,
+) {
+    let host = Host::new(LockFiles);
+    host.tasklock("--name job true").run().expect_code(0);
+
+    host.notifying_all(&format!("status {args}"))
+        .run()
+        .expect_code(code);
+
+    assert_eq!(host.take_sent().len(), messages);
+}
+
+#[test]
+fn a_check_that_cannot_read_the_locks_says_why() {
+    let host = Host::new(Redis);
+    let check = |options: &str| {
+        host.notifying(&format!("status --alert --max-age 1h job {options}"))
+            .run()
+    };
+
+    check("--url-file missing").expect_code(78);
+    assert_eq!(host.expect_sent("missing")["event"], "misconfigured");
+
+    check(&format!(
+        "--url {}",
+        host.url.replace("//", "//nobody:wrong@")
+    ))
+    .expect_code(77);
+    assert_eq!(
+        host.expect_sent("could not be read")["event"],
+        "misconfigured"
+    );
+
+    host.redis().kill();
+    check("--store-timeout 0.1").expect_code(69);
+    assert_eq!(host.expect_sent("cannot reach")["event"], "unavailable");
+}
+
+#[test]
+fn the_hook_has_to_be_set_for_all_locks() {
+    let host = Host::new(LockFiles);
+    let check = "status --config config.toml --alert --max-age 1h job";
+
+    host.work
+        .write("config.toml", format!("[lock.job]\nnotify = '{RECORD}'"));
+    let run = host.tasklock(check).run();
+    run.expect_code(78)
+        .expect_in_stdout("WARNING: job")
+        .expect_in_stderr("--alert needs a hook");
+    host.expect_nothing_sent();
+
+    host.work.write(
+        "config.toml",
+        format!("notify = '{RECORD}'\n[lock.job]\nnotify = false"),
+    );
+    host.tasklock(check).run().expect_code(1);
+    host.expect_sent("\"job\" is overdue");
+}
+
+#[test]
+fn a_message_about_many_locks_counts_those_that_it_leaves_out() {
+    let host = Host::new(LockFiles);
+    let names = (0..300).map(|number| format!("job-{number}"));
+
+    host.notifying("status --alert --max-age 1h")
+        .args(names)
+        .run()
+        .expect_code(1);
+
+    let sent = host.expect_sent("is overdue");
+    let text = sent["text"].as_str().unwrap();
+    let left_out = 300 - text.matches("job-").count();
+    assert!(
+        text.len() < 1900 && text.ends_with(&format!("; and {left_out} more")),
+        "{text}"
+    );
+}
