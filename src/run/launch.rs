@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use super::notify::Webhook;
 use super::session::Session;
 use super::worker::Worker;
 use crate::cli::RunArgs;
@@ -71,13 +72,35 @@ fn capture(args: &RunArgs, plan: &Plan) -> Option<Capture> {
     // With a short ttl, wait less, so that the wait uses up only a small part of the lease.
     let last_line_timeout = LAST_LINE_TIMEOUT.min(args.options.locking.ttl / 10);
     let killed_message = format!("tasklock: \"{}\" failed: tasklock was killed\n", args.name);
-    let own_token = plan.claim.token.as_str().to_owned();
-    let inherited_token = env::var("TASKLOCK_TOKEN").ok();
     Some(Capture {
         visibility,
         last_line_timeout: records_last_line.then_some(last_line_timeout),
         keeps_tail: options.record_output,
-        tokens: Vec::from_iter(inherited_token.into_iter().chain([own_token])),
+        tokens: secrets(args, plan),
         killed_message: tokens::without_tokens(&killed_message),
     })
+}
+
+/// The secrets that the command can find in its environment, and may therefore print.
+fn secrets(args: &RunArgs, plan: &Plan) -> Vec<String> {
+    let mut secrets = Vec::from_iter(env::var("TASKLOCK_TOKEN"));
+    secrets.push(plan.claim.token.as_str().to_owned());
+
+    // The environment still has a hook that the command line has overridden.
+    let own_hook = args
+        .options
+        .output
+        .hook()
+        .map(|hook| hook.command.to_owned());
+    let hooks = [
+        own_hook,
+        env::var_os("TASKLOCK_NOTIFY"),
+        env::var_os("TASKLOCK_NOTIFY_ALL"),
+    ];
+    for hook in hooks.iter().flatten() {
+        if let Ok(Some(webhook)) = Webhook::parse(hook) {
+            secrets.extend(webhook.secrets());
+        }
+    }
+    secrets
 }

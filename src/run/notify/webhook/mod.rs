@@ -59,6 +59,18 @@ impl Webhook {
         self.url.host().unwrap_or_default()
     }
 
+    /// The strings to mask in a job's recorded output. The path and the query also count by
+    /// themselves, because an HTTP client's log shows them apart from the host.
+    pub fn secrets(&self) -> Vec<String> {
+        let path = self.url.path();
+        let mut secrets = vec![self.url.to_string(), path.to_owned()];
+        secrets.extend(self.url.query().map(str::to_owned));
+
+        // PHP's JSON escapes slashes.
+        secrets.push(path.replace('/', r"\/"));
+        secrets
+    }
+
     /// Posts `notification`, and waits for the result as for a hook that is a command.
     pub(super) fn post(&self, notification: &Notification) -> Result<(), HookError> {
         // Google Chat rejects a message with any field that it doesn't know.
