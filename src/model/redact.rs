@@ -70,9 +70,10 @@ enum InDoubt {
 }
 
 fn hide_in_urls(text: &str, in_doubt: InDoubt) -> String {
-    // Both searches need the original text, because either kind of secret can contain what looks like
-    // the start of the other kind.
+    // Every search needs the original text, because one kind of secret can contain what looks like
+    // the start of another kind.
     let mut secrets = secrets_in_logins(text, in_doubt);
+    secrets.extend(secrets_in_oracle_logins(text));
     let mut offset = 0;
     for word in text.split_inclusive(char::is_whitespace) {
         for secret in secrets_in_options(word.trim_end()) {
@@ -116,6 +117,25 @@ fn secrets_in_logins(text: &str, in_doubt: InDoubt) -> Vec<Range<usize>> {
         }
     }
     secrets
+}
+
+/// Finds the password in each `jdbc:oracle:DRIVER:USER/PASSWORD@HOST`, a URL that has no `://`.
+fn secrets_in_oracle_logins(text: &str) -> impl Iterator<Item = Range<usize>> {
+    text.match_indices("jdbc:oracle:").filter_map(|(start, _)| {
+        let (driver_and_user, rest) = text[start..].split_once('/')?;
+        if driver_and_user.contains(|c: char| c == '@' || c.is_whitespace()) {
+            return None;
+        }
+
+        // A quoted password may contain spaces.
+        let length = if rest.starts_with(['"', '\\']) {
+            rest.rfind('@')?
+        } else {
+            rest.split(char::is_whitespace).next()?.rfind('@')?
+        };
+        let password_start = text.len() - rest.len();
+        Some(password_start..password_start + length)
+    })
 }
 
 /// Splits `text` around its first `://`, whose slashes may be escaped as in PHP's JSON.
@@ -170,7 +190,7 @@ fn secret_in_login(scheme: Scheme, text: &str, in_doubt: InDoubt) -> Option<Rang
             let end = if !is_address(host) {
                 word.rfind('@')?
             } else if host.contains(':') && !is_link {
-                url.rfind('@')?
+                end_of_login(scheme, url, authority)?
             } else {
                 user.len()
             };
@@ -181,7 +201,7 @@ fn secret_in_login(scheme: Scheme, text: &str, in_doubt: InDoubt) -> Option<Rang
         }
         Some(_) if scheme == Scheme::Web => url.rfind('@'),
         None if is_address(authority) && is_link && scheme == Scheme::Web => None,
-        None if is_address(authority) => url.rfind('@'),
+        None if is_address(authority) => end_of_login(scheme, url, authority),
 
         // The password may contain any unescaped character, so it reaches as far as it can. Without
         // a user name, this can't be a host and a port, so even a space doesn't end the password.
@@ -189,6 +209,36 @@ fn secret_in_login(scheme: Scheme, text: &str, in_doubt: InDoubt) -> Option<Rang
         _ => word.rfind('@'),
     };
     password_before(text, at_sign)
+}
+
+/// Finds the last `@` in `url` that could end a password, although the URL's `authority` reads as a
+/// host and a port.
+fn end_of_login(scheme: Scheme, url: &str, authority: &str) -> Option<usize> {
+    let mut at_signs = url.rmatch_indices('@').map(|(index, _)| index);
+    at_signs.find(|&index| {
+        index < authority.len()
+            || !is_harmless_at_sign(scheme, authority, &url[authority.len()..index])
+    })
+}
+
+/// Whether an `@` clearly belongs to the path of a web URL or to a value in a query. `before` is the
+/// text between the URL's `authority` and the `@`.
+fn is_harmless_at_sign(scheme: Scheme, authority: &str, before: &str) -> bool {
+    // `app:123` may just as well be a user name and the start of a password, and so may
+    // `me@mail.test:123`.
+    let is_host = !authority.contains('@')
+        && (authority.contains(['.', '[']) || authority.starts_with("localhost:"));
+
+    // After a colon or `#`, the text before the `@` may be a password in its own right.
+    let is_plain = |part: &str| !part.contains([':', '#']);
+
+    match before.split_once('?') {
+        Some((path, query)) => {
+            let option = query.rsplit('&').next().unwrap_or_default();
+            option.contains('=') && is_plain(option) && (is_host || path.starts_with('/'))
+        }
+        None => scheme == Scheme::Web && is_plain(before) && (is_host || before.ends_with('/')),
+    }
 }
 
 fn password_before(text: &str, at_sign: Option<usize>) -> Option<Range<usize>> {
@@ -212,7 +262,7 @@ fn is_address(authority: &str) -> bool {
 /// Finds the values of options such as `password=` if `word` is a URL.
 fn secrets_in_options(word: &str) -> Vec<Range<usize>> {
     let mut secrets = Vec::new();
-    if !word.contains(":/") && !word.contains(r":\/") {
+    if !word.contains(":/") && !word.contains(r":\/") && !word.contains("jdbc:") {
         return secrets;
     }
 
@@ -310,7 +360,22 @@ mod tests {
                 "sqlserver://h:1;user=u;password=p@ss x",
                 "sqlserver://h:… x",
             ),
-            ("postgres://h:1/db?password=p@ss&a=b", "postgres://h:…&a=b"),
+            (
+                "postgres://h:1/db?password=p@ss&a=b",
+                "postgres://h:1/db?password=…&a=b",
+            ),
+            (
+                "jdbc:oracle:thin:app/p@ss@h:1/x a@b",
+                "jdbc:oracle:thin:app/…@h:1/x a@b",
+            ),
+            (
+                r#"jdbc:oracle:oci:app/"a b"@//h/x"#,
+                "jdbc:oracle:oci:app/…@//h/x",
+            ),
+            (
+                "jdbc:oracle:thin:@h/x?password=pw",
+                "jdbc:oracle:thin:@h/x?password=…",
+            ),
             ("git+https://t0ken@h/x", "git+https://…@h/x"),
             (
                 "https://h/?secretKey=a&passphrase=b",
@@ -346,9 +411,42 @@ mod tests {
         ] {
             assert_eq!(hide_credentials(text), text);
         }
+    }
 
-        // Nobody has vouched for a program's output, so a doubtful link is hidden there.
-        assert_eq!(hide_passwords("https://a:1/pw@h"), "https://a:…@h");
-        assert_eq!(hide_passwords("smtp://me@a:1/pw@h"), "smtp://me@a:…@h");
+    #[test]
+    fn an_at_sign_is_spared_in_a_web_path_and_in_the_value_of_a_query() {
+        for text in [
+            "404 http://registry:4873/@team/pkg",
+            "http://localhost:4873/@team/pkg@1.2",
+            "https://registry.test:5000/v2/app@sha256:abc",
+            "http://[::1]:80/users/me@mail.test",
+            "https://h.test:8443?since=12:00&to=me@mail.test",
+            "jdbc:mysql://db:3306/shop?user=app@corp.test",
+            "postgres://app@db:5432/shop?application_name=cron@web1",
+            "jdbc:oracle:thin:@//db:1521/shop?user=app@corp.test",
+        ] {
+            assert_eq!(hide_passwords(text), text);
+        }
+    }
+
+    #[test]
+    fn a_doubtful_at_sign_in_output_ends_a_password() {
+        for (text, shown) in [
+            ("https://a:1/pw@h", "https://a:…@h"),
+            ("https://a:1/pw@h/@team", "https://a:…@h/@team"),
+            ("https://a.b:1/x#pw@h", "https://a.b:…@h"),
+            ("https://me@a.test:1/pw@h", "https://…@h"),
+            ("https://corp.test/bob:pw@h", "https://corp.test/bob:…@h"),
+            (
+                "https://h.test/?proxy=u:pw@p",
+                "https://h.test/?proxy=u:…@p",
+            ),
+            ("smtp://me@a:1/pw@h", "smtp://me@a:…@h"),
+            ("postgres://a.b:1/pw@h", "postgres://a.b:…@h"),
+            ("postgres://a:1?p=w@h", "postgres://a:…@h"),
+            ("postgres://a:1/p?w@h", "postgres://a:…@h"),
+        ] {
+            assert_eq!(hide_passwords(text), shown);
+        }
     }
 }
