@@ -10,10 +10,11 @@
 mod buffer;
 mod reader;
 
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::io::{self, IsTerminal};
 use std::mem;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -149,6 +150,12 @@ impl Output {
         }
 
         let writer = Arc::new(File::from(OwnedFd::from(writer)));
+
+        // On Linux, opening /dev/stderr opens the pipe anew, and a job that has dropped root needs
+        // permission for that. Other users gain nothing, because the only path to the pipe is in
+        // the /proc entries of the processes that have it. macOS neither needs nor allows this.
+        let _ = writer.set_permissions(Permissions::from_mode(0o666));
+
         if captures_stdout() {
             inheritance.insert(Purpose::Stdout, Arc::clone(&writer));
         }
