@@ -24,11 +24,14 @@ use super::channel::{self, Channel};
 use super::helper::Helper;
 use crate::model::Excerpt;
 use crate::sys::spawn::{Inheritance, Purpose};
-use crate::sys::{Pid, Tick, descriptor, process_control, process_table};
+use crate::sys::{Pid, Tick, descriptor, poll, process_control, process_table};
 
 /// The size of the output pipe. On a busy host, the output reader may not be scheduled for several
 /// milliseconds, and a large pipe keeps a chatty command from blocking in the meantime.
 const PIPE_CAPACITY: i32 = 1 << 20;
+
+/// How often to check that the output reader is still running while we wait for its final reply.
+const RESUME_INTERVAL: Duration = Duration::from_millis(100);
 
 /// What to do with the output of a command.
 #[derive(Clone, Debug)]
@@ -97,6 +100,7 @@ impl TailSource {
 pub struct Output {
     helper: Helper<Request, Reply>,
     last_line_timeout: Option<Duration>,
+    keeps_tail: bool,
     tail_source: Option<TailSource>,
 }
 
@@ -112,7 +116,8 @@ impl Output {
         }
 
         let last_line_timeout = capture.last_line_timeout;
-        let tail_channel = capture.keeps_tail.then(channel::pair).and_then(Result::ok);
+        let keeps_tail = capture.keeps_tail;
+        let tail_channel = keeps_tail.then(channel::pair).and_then(Result::ok);
         let (own_end, helper_end) = tail_channel.unzip();
 
         let helper = Helper::spawn("lock-output", |channel| {
@@ -122,6 +127,7 @@ impl Output {
         Some(Output {
             helper: helper.ok()?,
             last_line_timeout,
+            keeps_tail,
             tail_source: own_end.map(TailSource),
         })
     }
@@ -204,12 +210,30 @@ impl Output {
             Request::FinishAfterSuccess
         };
         let _ = self.helper.channel().send(&request);
-        self.helper.wait();
 
-        // Pass over a last line that has arrived too late for the release.
+        // Read the tail first. It may be larger than the socket's buffer, and the helper can't exit
+        // until it has sent all of it.
+        let tail = if self.keeps_tail {
+            self.receive_tail()
+        } else {
+            None
+        };
+        self.helper.wait();
+        tail
+    }
+
+    /// Blocks until the final tail arrives. Returns `None` if the helper has exited without it.
+    fn receive_tail(&self) -> Option<Tail> {
+        let channel = self.helper.channel();
         loop {
-            if let Reply::Tail(tail) = self.helper.channel().try_receive().ok()?? {
-                return Some(tail);
+            let is_alive = self.helper.resume();
+            if poll::is_readable(channel, RESUME_INTERVAL) {
+                // Pass over a last line that has arrived too late for the release.
+                if let Reply::Tail(tail) = channel.receive().ok()? {
+                    return Some(tail);
+                }
+            } else if !is_alive {
+                return None;
             }
         }
     }

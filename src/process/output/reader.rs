@@ -85,12 +85,7 @@ impl Reader {
             self.read_for(last_line_timeout)?;
             let line = self.relevant_output(&own_output).last_line();
             let line = line.map(|line| mask_secrets(&line, &self.capture.tokens));
-
-            // If the next request is already here, tasklock has given up on the line, and an unread
-            // reply could leave no room for the tail.
-            if !poll::is_readable(&self.channel, Duration::ZERO) {
-                let _ = self.channel.send(&Reply::LastLine(line));
-            }
+            let _ = self.channel.send(&Reply::LastLine(line));
             request = self.read_until_request()?;
         }
 
