@@ -1,21 +1,39 @@
-//! Turns the end of a command's output into text that can be saved in the store.
+//! Turns the end of a command's output into text that can be saved in the store or sent to a chat.
+//!
+//! Each line is first reduced to what a terminal would show, then masked, and only then shortened,
+//! because a secret can't be recognized once a colour code or a cut has split it.
 
 use serde::{Deserialize, Serialize};
 
+use super::printable::is_printable;
 use super::{Token, redact};
 
-/// The most that is kept of a single line before its secrets are masked. This is several times what
-/// can be saved, so a secret that is cut in half here doesn't make it into the store.
-const LINE_BYTES: usize = 16 << 10;
+/// The most that is saved of a single line, so that one line can't push out all the others.
+const LINE_BYTES: usize = 2000;
 
-/// If no more than this is left of a line that was cut, the rest of it is dropped too.
-const FRAGMENT_BYTES: usize = 100;
+/// The most of a single line that is searched for secrets. This is several times what is saved, so
+/// a secret that is cut in half here doesn't make it into the store.
+const SEARCHED_BYTES: usize = 8 * LINE_BYTES;
+
+/// How far back to look for an error. These lines cover an output buffer of 128 KiB.
+const SEARCHED_LINES: usize = 10_000;
+
+/// How many of the final lines go into a chat message.
+const MESSAGE_LINES: usize = 5;
+
+/// The line that stands for the lines between an error and the end of the output.
+const GAP: &str = "…";
 
 const ESCAPE: char = '\u{1b}';
 const BELL: char = '\u{7}';
+const BACKSPACE: char = '\u{8}';
 const TOKEN_ASSIGNMENT: &str = "TASKLOCK_TOKEN=";
 
-/// The last lines of a command's output, without colours and known secrets.
+/// The last lines of a command's output, without control codes and known secrets.
+///
+/// A program that buffers its standard output writes that buffer when it exits, which is after its
+/// error message. So if none of the last lines looks like an error, the excerpt starts with the
+/// latest line that does.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Excerpt {
     pub text: String,
@@ -24,78 +42,151 @@ pub struct Excerpt {
 }
 
 impl Excerpt {
-    /// Takes as much from the end of `output` as fits into `max_bytes` of JSON. The values in `tokens`
-    /// and the passwords in URLs are masked.
-    pub fn of(output: &[u8], tokens: &[String], max_bytes: usize) -> Excerpt {
-        let mut lines = Vec::new();
-        let mut length = 0;
-
-        let mut newest_first = output.trim_ascii_end().rsplit(|&byte| byte == b'\n');
-        while length <= max_bytes
-            && let Some(line) = newest_first.next()
-        {
-            let line = mask_secrets(&last_state(line), tokens);
-            length += line.len() + 1;
-            lines.push(line);
-        }
-        lines.reverse();
-
-        let excerpt = Excerpt {
-            text: lines.join("\n"),
-            is_cut: newest_first.next().is_some(),
-        };
-        excerpt.cut_to(max_bytes)
+    /// Takes as much from the end of `output` as fits into `max_bytes` of JSON. The values in
+    /// `secrets` and the passwords in URLs are masked.
+    pub fn of(output: &[u8], secrets: &[String], max_bytes: usize) -> Excerpt {
+        let output = String::from_utf8_lossy(output.trim_ascii_end());
+        let newest_first = output.rsplit('\n').map(last_state);
+        let prepare = |line: &str| shorten(&mask_secrets(line, secrets), LINE_BYTES);
+        Excerpt::select(newest_first, prepare, usize::MAX, max_bytes)
     }
 
-    /// Drops text from the start until the rest takes at most `max_bytes` as a JSON string.
+    /// Drops lines until the rest takes at most `max_bytes` as a JSON string.
     pub fn cut_to(self, max_bytes: usize) -> Excerpt {
-        let mut size = "\"\"".len();
-        let mut newest_first = self.text.char_indices().rev();
-        let Some((index, character)) = newest_first.find(|&(_, character)| {
-            size += json_size(character);
-            size > max_bytes
-        }) else {
-            return self;
-        };
+        let newest_first = self.text.rsplit('\n');
+        let mut excerpt = Excerpt::select(newest_first, str::to_owned, usize::MAX, max_bytes);
+        excerpt.is_cut |= self.is_cut;
+        excerpt
+    }
 
-        let text = match self.text[index..].split_once('\n') {
-            Some((fragment, whole_lines)) if fragment.len() <= FRAGMENT_BYTES => whole_lines,
-            _ => &self.text[index + character.len_utf8()..],
+    /// Returns a few lines for a chat message, which take at most `max_bytes` together.
+    pub fn last_lines(&self, max_bytes: usize) -> String {
+        let newest_first = self.text.rsplit('\n').filter(|line| !line.is_empty());
+        let prepare = |line: &str| shorten(line, max_bytes / 4);
+        Excerpt::select(newest_first, prepare, MESSAGE_LINES, max_bytes).text
+    }
+
+    /// Keeps the last lines and the latest error, each in the form that `prepare` gives it.
+    fn select(
+        newest_first: impl Iterator<Item = impl AsRef<str>> + Clone,
+        prepare: impl Fn(&str) -> String,
+        max_lines: usize,
+        max_bytes: usize,
+    ) -> Excerpt {
+        let lines_that_fit = |room: usize| {
+            let mut size = 0;
+            let lines = newest_first.clone().map(|line| prepare(line.as_ref()));
+            Vec::from_iter(lines.take(max_lines).take_while(|line| {
+                size += line_size(line);
+                size <= room
+            }))
         };
+        let mut kept = lines_that_fit(max_bytes);
+        let is_cut = newest_first.clone().nth(kept.len()).is_some();
+
+        let mut searched = newest_first.clone().take(SEARCHED_LINES).enumerate();
+        if let Some((index, error)) = searched.find(|(_, line)| looks_like_error(line.as_ref()))
+            && index >= kept.len()
+        {
+            let error = prepare(error.as_ref());
+            if let Some(room) = max_bytes.checked_sub(line_size(&error) + line_size(GAP)) {
+                kept = lines_that_fit(room);
+                if index > kept.len() {
+                    kept.push(GAP.to_owned());
+                }
+                kept.push(error);
+            }
+        }
+
+        kept.reverse();
         Excerpt {
-            text: text.to_owned(),
-            is_cut: true,
+            text: kept.join("\n"),
+            is_cut,
         }
     }
+}
+
+/// Returns the last line of `output` that contains a letter or digit, masked as in an [`Excerpt`].
+pub fn last_line(output: &[u8], secrets: &[String]) -> Option<String> {
+    // Split on `\r` too, because progress bars end each update with a bare `\r`.
+    let line = String::from_utf8_lossy(output)
+        .rsplit(['\n', '\r'])
+        .map(without_control_codes)
+        .find(|line| line.contains(char::is_alphanumeric) && before_shell_text(line).is_none())?;
+    Some(shorten(&mask_secrets(line.trim(), secrets), LINE_BYTES))
+}
+
+/// Whether `line` has a word such as `ERROR`, `OSError` or `level=fatal`. Words such as `errors`,
+/// `failed=0` and `failed_jobs` don't count, because they are common in reports of progress.
+fn looks_like_error(line: &str) -> bool {
+    const ENDINGS: &[&str] = &[
+        "error",
+        "exception",
+        "fatal",
+        "critical",
+        "panic",
+        "panicked",
+        "failed",
+        "cannot",
+        "unable",
+        "denied",
+        "refused",
+    ];
+
+    let line = line.to_ascii_lowercase();
+    let mut words = line.split(|c: char| !c.is_alphanumeric() && c != '_' && c != '=');
+    words.any(|word| ENDINGS.iter().any(|ending| word.ends_with(ending)))
+}
+
+/// Replaces the middle of a long line with an ellipsis. The reason for an error is usually at the
+/// start of its line or at the end.
+fn shorten(line: &str, max_bytes: usize) -> String {
+    if line.len() <= max_bytes {
+        return line.to_owned();
+    }
+
+    let half = max_bytes.saturating_sub('…'.len_utf8()) / 2;
+    let start = &line[..line.floor_char_boundary(half)];
+    let end = &line[line.ceil_char_boundary(line.len() - half)..];
+    format!("{start}…{end}")
+}
+
+/// How many bytes `line` and its newline take in a JSON string. The final line has no newline, which
+/// leaves just enough room for the string's quotes.
+fn line_size(line: &str) -> usize {
+    line.chars().chain(['\n']).map(json_size).sum()
 }
 
 fn json_size(character: char) -> usize {
     match character {
         '"' | '\\' | '\n' | '\t' => 2,
-        '\0'..' ' => "\\u0000".len(),
         _ => character.len_utf8(),
     }
 }
 
 /// Returns what a terminal would finally show for `line`. A progress bar redraws itself after a
 /// carriage return, so only its last state is kept.
-fn last_state(line: &[u8]) -> String {
-    let states = line.rsplit(|&byte| byte == b'\r').map(|state| {
-        let end = &state[state.len().saturating_sub(LINE_BYTES)..];
-        without_colour_codes(&String::from_utf8_lossy(end))
-    });
-    let mut visible = states.filter(|state| !state.trim().is_empty());
-    visible.next().unwrap_or_default()
+fn last_state(line: &str) -> String {
+    let mut states = line.rsplit('\r').map(without_control_codes);
+    states
+        .find(|state| !state.trim().is_empty())
+        .unwrap_or_default()
 }
 
-/// Hides the passwords in URLs, and the values in `tokens`.
-pub fn mask_secrets(line: &str, tokens: &[String]) -> String {
-    let mut line = redact::hide_passwords(line);
-    for token in tokens {
-        if token.len() >= Token::MIN_LENGTH {
-            line = line.replace(token, "…");
+/// Hides the passwords in URLs, the values in `secrets`, and the text of `-c`.
+fn mask_secrets(line: &str, secrets: &[String]) -> String {
+    let mut line = match before_shell_text(line) {
+        Some(location) => format!("{location}`…'"),
+        None => shorten(line, SEARCHED_BYTES),
+    };
+
+    // The known values come first, because one of them may be a URL that the next step would alter.
+    for secret in secrets {
+        if secret.len() >= Token::MIN_LENGTH {
+            line = line.replace(secret, "…");
         }
     }
+    let line = redact::hide_passwords(&line);
 
     // A nested run has a token of its own, which `env` or `set -x` shows in this form.
     match line.split_once(TOKEN_ASSIGNMENT) {
@@ -104,12 +195,36 @@ pub fn mask_secrets(line: &str, tokens: &[String]) -> String {
     }
 }
 
-/// Strips ANSI escape sequences.
-pub fn without_colour_codes(line: &str) -> String {
+/// After a syntax error, bash repeats the command, with any password in it, as in
+/// ``bash: -c: line 1: `TEXT'``. If `line` has that form, this returns the part before the command.
+fn before_shell_text(line: &str) -> Option<&str> {
+    const SOURCES: [&str; 3] = [": -c: ", ": eval: ", ": command substitution: "];
+
+    // bash translates "line", so don't rely on that word.
+    let (location, _) = line.split_once('`')?;
+    let has_source = SOURCES.iter().any(|source| location.contains(source));
+    (has_source && location.ends_with(": ")).then_some(location)
+}
+
+/// Strips escape sequences and all unprintable characters except tabs.
+fn without_control_codes(line: &str) -> String {
+    // U+009B is the short form of `ESC[`.
+    let line = line.replace('\u{9b}', "\u{1b}[");
     let mut parts = line.split(ESCAPE);
-    let mut plain = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        plain += after_escape_code(part).unwrap_or_default();
+    let first_part = parts.next();
+    let texts = first_part
+        .into_iter()
+        .chain(parts.filter_map(after_escape_code));
+
+    let mut plain = String::new();
+    for character in texts.flat_map(str::chars) {
+        if character == '\t' || is_printable(character) {
+            plain.push(character);
+        } else if character == BACKSPACE {
+            plain.pop();
+        } else if character == '\0' || character.is_whitespace() {
+            plain.push(' ');
+        }
     }
     plain
 }
@@ -122,8 +237,8 @@ fn after_escape_code(part: &str) -> Option<&str> {
         '[' => characters
             .as_str()
             .split_once(|c| ('@'..='~').contains(&c))?,
-        // A link or a window title. It ends with a bell, or with the sequence `ESC\`.
-        ']' => characters.as_str().split_once(BELL)?,
+        // A link, a window title or an image. It ends with a bell, or with the sequence `ESC\`.
+        ']' | 'P' | 'X' | '^' | '_' => characters.as_str().split_once(BELL)?,
         // A character set, such as `ESC(B`.
         ' '..='/' => characters
             .as_str()
@@ -152,6 +267,10 @@ mod tests {
                 "\u{1b}712345 files\u{1b}8\u{1b}= failed",
                 "12345 files failed",
             ),
+            ("\u{7}wait |\u{8}/\u{8}ok\u{f}\0\tb\u{7f}", "wait ok \tb"),
+            ("\u{9b}31mred\u{1b}Pq#0\u{1b}\\ \u{202e}x", "red x"),
+            ("sh: -c: Zeile 1: `db -ppw `x` ('", "sh: -c: Zeile 1: `…'"),
+            ("sh: -c: line 1: near `('", "sh: -c: line 1: near `('"),
             ("--token 0123456789 x", "--token … x"),
             ("TASKLOCK_TOKEN=abc\nX=1", "TASKLOCK_TOKEN=…\nX=1"),
         ] {
@@ -162,8 +281,11 @@ mod tests {
 
     #[test]
     fn a_password_is_masked_before_its_line_is_cut() {
-        let line = format!("ftp://user:{}@host", "secret".repeat(20));
-        assert_eq!(Excerpt::of(line.as_bytes(), &[], 12).text, "er:…@host"[1..]);
+        let line = format!("ftp://user:{}@host", "secret".repeat(5000));
+        assert_eq!(
+            Excerpt::of(line.as_bytes(), &[], 100).text,
+            "ftp://user:…@host"
+        );
     }
 
     #[test]
@@ -174,17 +296,45 @@ mod tests {
     }
 
     #[test]
-    fn the_end_of_a_long_line_is_kept_before_a_short_line() {
-        let output = format!("{}: no space left\ncleaning up", "x".repeat(5000));
+    fn a_long_line_loses_its_middle() {
+        let output = format!("first\nupload {}: no space\nlast", "é".repeat(50_000));
         let excerpt = Excerpt::of(output.as_bytes(), &[], 4000);
-        assert!(excerpt.text.ends_with("xx: no space left\ncleaning up"));
+
+        for text in [excerpt.last_lines(400), excerpt.text] {
+            assert_eq!(text.replace('é', ""), "first\nupload …: no space\nlast");
+        }
+    }
+
+    #[test]
+    fn the_latest_error_is_kept_in_front_of_later_output() {
+        let progress = "ok, failed=0\n".repeat(5000);
+        let output = format!("error: old\nERROR:root:no ftp://u:pw@h\n{progress}1\n2\n\n3\n4\n5");
+
+        let excerpt = Excerpt::of(output.as_bytes(), &[], 4000).cut_to(3000);
+
+        let start = "ERROR:root:no ftp://u:…@h\n…\n";
+        assert!(excerpt.text.starts_with(&format!("{start}ok")));
+        assert_eq!(excerpt.last_lines(1000), format!("{start}1\n2\n3\n4\n5"));
+    }
+
+    #[test]
+    fn an_error_among_the_last_lines_makes_earlier_errors_unnecessary() {
+        let excerpt = Excerpt::of(b"error: old\n1\n2\nOSError: full\n3\n4", &[], 100);
+        assert_eq!(excerpt.last_lines(1000), "1\n2\nOSError: full\n3\n4");
     }
 
     proptest! {
         #[test]
-        fn any_output_fits(output: Vec<u8>, max_bytes in 2..100_usize) {
-            let excerpt = Excerpt::of(&output, &[], max_bytes);
+        fn any_output_fits_and_has_no_control_codes(
+            start: Vec<u8>,
+            end in "(error |\n|\n|\"|(?s:.)){0,60}",
+            max_bytes in 2..200_usize,
+        ) {
+            let excerpt = Excerpt::of(&[start, end.into_bytes()].concat(), &[], max_bytes);
+
             prop_assert!(serde_json::to_string(&excerpt.text).unwrap().len() <= max_bytes);
+            prop_assert!(excerpt.last_lines(max_bytes / 2).len() <= max_bytes / 2);
+            prop_assert!(!excerpt.text.replace(['\n', '\t'], "").contains(char::is_control));
         }
     }
 }

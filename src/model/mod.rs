@@ -46,7 +46,7 @@ pub use self::claim::{Attempt, Claim, ReleaseReason, Replace, Replacement, RunRe
 pub use self::ending::{Cleanup, Ending};
 pub use self::error::{Failure, FailureKind, StoreError, StoreErrorKind};
 pub use self::event::{AttemptOutcome, JobEvent, Leftover, Reach, Reply};
-pub use self::excerpt::{Excerpt, mask_secrets, without_colour_codes};
+pub use self::excerpt::{Excerpt, last_line};
 pub use self::history::{PastRun, RunOutcome};
 pub use self::holder::{Holder, Waiter};
 pub use self::incident::{HookEvent, Incident, Retry, Subscription};

@@ -2,15 +2,11 @@
 
 use std::collections::VecDeque;
 
-use crate::model::{Excerpt, SAVED_OUTPUT_BYTES, without_colour_codes};
+use crate::model::{Excerpt, SAVED_OUTPUT_BYTES, last_line};
 use crate::sys::Tick;
 
 const HEAD_BYTES: usize = 64 << 10;
 const TAIL_BYTES: usize = 1 << 20;
-
-/// The maximum length of the line that `last_line` returns. The line is shortened much further
-/// before it is recorded in the store.
-const LINE_BYTES: usize = 4096;
 
 #[derive(Clone, Default)]
 pub(super) struct OutputBuffer {
@@ -60,28 +56,25 @@ impl OutputBuffer {
 
     /// Returns the end of the output, back to where bytes were dropped.
     fn end(&self) -> Vec<u8> {
-        let head: &[u8] = if self.omitted == 0 { &self.head } else { &[] };
         let (older, newer) = self.tail.as_slices();
-        [head, older, newer].concat()
+        if self.omitted == 0 {
+            return [&self.head, older, newer].concat();
+        }
+
+        // Leave out the word that was cut in half, because it may be the rest of a secret.
+        let mut end = [older, newer].concat();
+        let word_end = end.iter().position(|byte| b" \t\r\n\"".contains(byte));
+        end.split_off(word_end.unwrap_or(0))
     }
 
-    /// Returns as much of the end of the output as can be saved, with `tokens` masked.
-    pub fn excerpt(&self, tokens: &[String]) -> Excerpt {
-        let mut excerpt = Excerpt::of(&self.end(), tokens, SAVED_OUTPUT_BYTES);
+    /// Returns as much of the end of the output as can be saved, with `secrets` masked.
+    pub fn excerpt(&self, secrets: &[String]) -> Excerpt {
+        let mut excerpt = Excerpt::of(&self.end(), secrets, SAVED_OUTPUT_BYTES);
         excerpt.is_cut |= self.omitted > 0;
         excerpt
     }
 
-    /// Returns the last line that contains a letter or digit, with colour codes stripped.
-    pub fn last_line(&self) -> Option<String> {
-        // Split on `\r` too, because progress bars end each update with a bare `\r`.
-        let line = self
-            .end()
-            .rsplit(|&byte| byte == b'\n' || byte == b'\r')
-            .map(|line| without_colour_codes(&String::from_utf8_lossy(line)))
-            .find(|line| line.contains(char::is_alphanumeric))?;
-
-        let line = line.trim();
-        Some(line[..line.floor_char_boundary(LINE_BYTES)].to_owned())
+    pub fn last_line(&self, secrets: &[String]) -> Option<String> {
+        last_line(&self.end(), secrets)
     }
 }

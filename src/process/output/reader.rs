@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use super::buffer::OutputBuffer;
 use super::{Capture, PIPE_CAPACITY, Reply, Request, Tail, Visibility, captures_stdout};
-use crate::model::mask_secrets;
 use crate::process::channel::{Channel, Disconnected};
 use crate::sys::fork::{self, Forked};
 use crate::sys::{Pid, Tick, descriptor, poll};
@@ -83,8 +82,9 @@ impl Reader {
         let last_line_timeout = self.capture.last_line_timeout.unwrap_or_default();
         if let Ok(Request::SendLastLine) = request {
             self.read_for(last_line_timeout)?;
-            let line = self.relevant_output(&own_output).last_line();
-            let line = line.map(|line| mask_secrets(&line, &self.capture.tokens));
+            let line = self
+                .relevant_output(&own_output)
+                .last_line(&self.capture.tokens);
             let _ = self.channel.send(&Reply::LastLine(line));
             request = self.read_until_request()?;
         }

@@ -110,7 +110,7 @@ fn the_end_is_saved_without_secrets_and_printed_as_text(at: &Location) {
 
     let shown = logs(at);
     assert!(!shown.stdout.contains("standard error only"), "{shown}");
-    let end = "\n100000\nred\n99%\n\\u{7}\u{fffd}\n… at ftp://user:…@host\n";
+    let end = "\n100000\nred\n99%\n\u{fffd}\n… at ftp://user:…@host\n";
     assert!(shown.stdout.ends_with(end), "{shown}");
     assert_eq!(shown.stdout.lines().nth(1), Some("…"));
     let history = tasklock(at, "history job --json").run();
