@@ -9,7 +9,7 @@ use anyhow::Result;
 
 use crate::cli::{CompletionsArgs, Shell};
 use crate::exit::Code;
-use crate::output::stdout::print;
+use crate::output::stdout::print_verbatim;
 
 pub fn run(args: &CompletionsArgs) -> Result<Code> {
     let script = match args.shell {
@@ -18,6 +18,6 @@ pub fn run(args: &CompletionsArgs) -> Result<Code> {
         Shell::Fish => include_str!("../../completions/tasklock.fish"),
     };
 
-    print(script.trim_end())?;
+    print_verbatim(script.trim_end())?;
     Ok(Code::Ok)
 }

@@ -10,7 +10,7 @@ use anyhow::{Result, bail};
 
 use crate::exit::Code;
 use crate::model::{Failure, FailureKind};
-use crate::output::stdout::print;
+use crate::output::stdout::print_verbatim;
 
 const PAGE: &str = include_str!("../../man/tasklock.1");
 
@@ -19,7 +19,7 @@ const VIEWERS: [(&str, &[&str]); 2] = [("man", &["-l", "-"]), ("mandoc", &["-a"]
 
 pub fn run() -> Result<Code> {
     if !io::stdout().is_terminal() {
-        print(PAGE.trim_end())?;
+        print_verbatim(PAGE.trim_end())?;
         return Ok(Code::Ok);
     }
 

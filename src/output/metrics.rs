@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::tokens::without_tokens;
 use crate::model::{LockName, Locks, Status};
 
 /// A gauge that has at most one sample for each lock.
@@ -94,7 +95,9 @@ pub fn render(locks: &Locks) -> Vec<String> {
 /// Escapes a lock name for use in a label. Newlines would need escaping too, but a lock name can't
 /// contain any.
 fn label_value(name: &LockName) -> String {
-    name.as_str().replace('\\', r"\\").replace('"', r#"\""#)
+    without_tokens(name.as_str())
+        .replace('\\', r"\\")
+        .replace('"', r#"\""#)
 }
 
 fn seconds(millis: u64) -> f64 {

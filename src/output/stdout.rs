@@ -1,8 +1,8 @@
 //! Writes results to standard output.
 //!
 //! A reader may close the pipe as soon as it has seen enough, as `head -1` does. Only [`try_print`]
-//! and [`print_secret`] report that as an error. The other functions ignore it, so that the
-//! subcommand still finishes its work and keeps its exit code.
+//! reports that as an error. The other functions ignore it, so that the subcommand still
+//! finishes its work and keeps its exit code.
 
 use std::io::{self, Write};
 
@@ -23,8 +23,13 @@ pub enum PrintError {
     Failed(io::Error),
 }
 
-/// Prints `text` and a newline, with lock tokens hidden.
+/// Prints `text` for people and a newline, with lock tokens hidden.
 pub fn print(text: &str) -> Result<()> {
+    print_verbatim(&tokens::without_tokens(text))
+}
+
+/// Prints `text` for programs and a newline. The caller must have hidden the tokens in its values.
+pub fn print_verbatim(text: &str) -> Result<()> {
     match try_print(text) {
         Ok(()) | Err(PrintError::Closed) => Ok(()),
         Err(error) => Err(error.into()),
@@ -33,10 +38,10 @@ pub fn print(text: &str) -> Result<()> {
 
 /// Prints `value` as one line of JSON.
 pub fn print_json(value: &impl Serialize) -> Result<()> {
-    print(&json::to_line(value)?)
+    print_verbatim(&json::to_line(value)?)
 }
 
-/// Prints lines until there are no more, or until the reader closes the pipe.
+/// Prints lines for people until there are no more, or until the reader closes the pipe.
 pub fn print_lines(lines: impl IntoIterator<Item = String>) -> Result<()> {
     let mut lines = lines.into_iter();
     loop {
@@ -45,7 +50,7 @@ pub fn print_lines(lines: impl IntoIterator<Item = String>) -> Result<()> {
             return Ok(());
         }
 
-        match try_print(&batch.join("\n")) {
+        match try_print(&tokens::without_tokens(&batch.join("\n"))) {
             Ok(()) => {}
             Err(PrintError::Closed) => return Ok(()),
             Err(error) => return Err(error.into()),
@@ -53,17 +58,8 @@ pub fn print_lines(lines: impl IntoIterator<Item = String>) -> Result<()> {
     }
 }
 
-/// Like [`print`], but reports a closed pipe, so that the caller can stop producing output.
+/// Like [`print_verbatim`], but reports a closed pipe.
 pub fn try_print(text: &str) -> Result<(), PrintError> {
-    write_line(&tokens::without_tokens(text))
-}
-
-/// Like [`try_print`], but doesn't hide tokens. This is how `tasklock acquire` hands out its token.
-pub fn print_secret(text: &str) -> Result<(), PrintError> {
-    write_line(text)
-}
-
-fn write_line(text: &str) -> Result<(), PrintError> {
     let line = format!("{text}\n");
     match io::stdout().write_all(line.as_bytes()) {
         Ok(()) => Ok(()),

@@ -19,7 +19,7 @@ use crate::model::lease::Timing;
 use crate::model::{Claim, Failure, FailureKind, Grant, Holder, Plan, Token};
 use crate::output::json::json_line;
 use crate::output::shell;
-use crate::output::stdout::{PrintError, print_secret};
+use crate::output::stdout::{PrintError, try_print};
 use crate::process::script;
 use crate::run::session::Session;
 use crate::run::{identity, plan};
@@ -40,7 +40,7 @@ pub fn acquire(args: &AcquireArgs, settings: &Settings) -> Result<Exit> {
         Break(summary) => return Ok(conclude(&summary, &session.plan().claim, args)),
     };
 
-    let problem = match print_secret(&format_grant(&session.plan().claim, &grant, args)) {
+    let problem = match try_print(&format_grant(&session.plan().claim, &grant, args)) {
         Ok(()) => return Ok(Code::Ok.into()),
         Err(PrintError::Closed) => "cannot print the token: standard output is closed".to_owned(),
         Err(error) => error.to_string(),

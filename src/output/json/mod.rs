@@ -6,25 +6,39 @@
 
 mod lock;
 mod logs;
+mod masking;
 mod run;
 mod statistics;
 
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Serializer, Value};
 
 pub use self::lock::{HistoryView, LockView};
 pub use self::logs::LogsView;
+use self::masking::MaskingFormatter;
 pub use self::run::PastRunView;
 pub use self::statistics::StatisticsView;
+use super::tokens::without_tokens;
 use crate::model::printable::escape_with;
 
-/// Serializes `value` on one line that is safe to show in a terminal.
+/// Serializes `value` on one line that is safe to show in a terminal, with the value of
+/// `TASKLOCK_TOKEN` hidden in its strings.
 pub fn to_line(value: &impl Serialize) -> serde_json::Result<String> {
-    let json = serde_json::to_string(value)?;
-    Ok(escape_json(&json))
+    to_line_with(value, without_tokens)
 }
 
-/// Like [`to_line`], but for a [`Value`], whose serialization can't fail.
+/// Like [`to_line`], but it is up to `mask` to hide the secrets in each string value.
+pub fn to_line_with(
+    value: &impl Serialize,
+    mask: impl Fn(&str) -> String,
+) -> serde_json::Result<String> {
+    let mut json = Vec::new();
+    let formatter = MaskingFormatter::new(mask);
+    value.serialize(&mut Serializer::with_formatter(&mut json, formatter))?;
+    Ok(escape_json(&String::from_utf8_lossy(&json)))
+}
+
+/// Like [`to_line`], but hides nothing, and takes a [`Value`], whose serialization can't fail.
 pub fn json_line(value: &Value) -> String {
     escape_json(&value.to_string())
 }
@@ -39,6 +53,17 @@ fn escape_json(json: &str) -> String {
 mod tests {
     use super::*;
     use crate::model::printable::is_printable;
+
+    #[test]
+    fn only_string_values_are_masked() {
+        let ascii = String::from_iter('\0'..='~');
+        let value = serde_json::json!({"11": [11, "a11", {"b11": ascii}], "c": "11"});
+
+        let line = to_line_with(&value, |text| text.replace("11", "…")).unwrap();
+
+        let expected = serde_json::json!({"11": [11, "a…", {"b11": ascii}], "c": "…"});
+        assert_eq!(line, expected.to_string());
+    }
 
     #[test]
     fn json_cannot_change_the_terminal() {

@@ -10,7 +10,7 @@ use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
 use super::{LogFormat, stderr};
-use crate::output::json::json_line;
+use crate::output::json;
 use crate::output::tokens::Tokens;
 
 /// A `tracing` layer that writes each event to standard error as one line.
@@ -35,7 +35,9 @@ impl MessageLayer {
         if let Some(name) = &self.lock_name {
             fields.insert("name".to_owned(), name.as_str().into());
         }
-        json_line(&Value::Object(fields))
+
+        // Serialization can't fail, because the fields are JSON values already.
+        json::to_line_with(&fields, |text| self.tokens.hide(text)).unwrap_or_default()
     }
 }
 
@@ -45,10 +47,10 @@ impl<S: Subscriber> Layer<S> for MessageLayer {
         event.record(&mut fields);
 
         let line = match self.format {
-            LogFormat::Text => format!("tasklock: {}", fields.message()),
+            LogFormat::Text => format!("tasklock: {}", self.tokens.hide(fields.message())),
             LogFormat::Json => self.to_json(fields),
         };
-        stderr::write_line(&self.tokens.hide(&line));
+        stderr::write_line(&line);
     }
 }
 
