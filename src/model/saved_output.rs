@@ -10,8 +10,8 @@
 use super::record::{is_default, record};
 use super::{Excerpt, Fence, Holder, PastRun, RunOutcome, Slot, Status};
 
-/// The size limit of a record. With 10,000 locks, all records together take less than 100 MB.
-pub const SAVED_OUTPUT_BYTES: usize = 4000;
+/// The size limit of a record. A lock with both records takes up to 32 KB.
+pub const SAVED_OUTPUT_BYTES: usize = 16_000;
 
 record! {
     /// The end of one run's output.

@@ -98,6 +98,16 @@ pub fn available_bytes(file: &File) -> Option<u64> {
     Some(u64::from(usage.blocks_available()).saturating_mul(u64::from(usage.fragment_size())))
 }
 
+/// The size of the file system of `file`, or `None` if there is no known limit.
+#[allow(
+    clippy::useless_conversion,
+    reason = "the number of blocks has 32 bits on macOS"
+)]
+pub fn total_bytes(file: &File) -> Option<u64> {
+    let usage = fstatvfs(file).ok().filter(|usage| usage.blocks() > 0)?;
+    Some(u64::from(usage.blocks()).saturating_mul(u64::from(usage.fragment_size())))
+}
+
 /// Safely opens a file in a directory that other users can write to. Another user may have planted
 /// a symlink or a FIFO at `path`, so we don't follow symlinks and don't block on FIFOs.
 pub fn open_untrusted(path: &Path, options: &mut OpenOptions) -> io::Result<File> {

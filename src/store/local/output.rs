@@ -3,8 +3,8 @@
 //! Each file is replaced as a whole, and nothing is locked, so that saving output can't hold up a
 //! request for the lock.
 
-use std::fs::{self, OpenOptions};
-use std::io::{ErrorKind, Read, Write};
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, ErrorKind, Read, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
@@ -13,9 +13,15 @@ use super::files::with_suffix;
 use super::now;
 use super::open::{open, protect_from_tmpfiles, temporary_path};
 use crate::model::{OutputChange, SAVED_OUTPUT_BYTES, SavedOutput, SavedOutputs, StoreErrorKind};
+use crate::sys::file::{available_bytes, total_bytes};
 
 /// A job's output may contain secrets, so the files aren't shared like the lock's other files.
 const READ_WRITE_FOR_OWNER: u32 = 0o600;
+
+/// Saved output leaves this much space for the locks, or half of a file system as small as
+/// `/run/lock`. Deleting output when the disk is full isn't enough, because users can't delete each
+/// other's files there.
+const RESERVED_BYTES: u64 = 16 << 20;
 
 /// The paths of the live record and the failed record.
 fn paths(state_path: &Path) -> [PathBuf; 2] {
@@ -92,11 +98,30 @@ fn write_record(path: &Path, record: Option<&SavedOutput>) -> Result<()> {
 
     let written = options.open(&temporary).and_then(|mut file| {
         protect_from_tmpfiles(&file);
-        file.write_all(&serde_json::to_vec(record)?)?;
+        let json = serde_json::to_vec(record)?;
+        let replaced_bytes = path.symlink_metadata().map_or(0, |old| old.len());
+        check_room(&file, json.len() as u64, replaced_bytes)?;
+
+        file.write_all(&json)?;
         fs::rename(&temporary, path)
     });
     if written.is_err() {
         let _ = fs::remove_file(&temporary);
     }
     written.context(Action::Write, path)
+}
+
+/// Fails if a record of `new_bytes` in `file` would take space that is reserved for the locks.
+fn check_room(file: &File, new_bytes: u64, replaced_bytes: u64) -> io::Result<()> {
+    let (Some(available), Some(total)) = (available_bytes(file), total_bytes(file)) else {
+        return Ok(());
+    };
+
+    let reserved = RESERVED_BYTES.min(total / 2);
+    if available.saturating_add(replaced_bytes) < reserved + new_bytes {
+        return Err(io::Error::other(
+            "the remaining space is reserved for locks",
+        ));
+    }
+    Ok(())
 }

@@ -119,7 +119,7 @@ fn the_end_is_saved_without_secrets_and_printed_as_text(at: &Location) {
     let mut run = Client::new(at, "reader");
     let saved = run.store.admin().saved_output(&run.claim.name, TIMEOUT);
     let size = serde_json::to_vec(&saved.unwrap().failed).unwrap().len();
-    assert!((3950..=4000).contains(&size), "{size}");
+    assert!((15_950..=16_000).contains(&size), "{size}");
 }
 
 fn without_saved_output_logs_says_where_to_look(at: &Location) {
