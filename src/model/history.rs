@@ -59,7 +59,8 @@ record! {
         /// `Signal`.
         #[serde(skip_serializing_if = "is_default")]
         pub exit_code: Option<u8>,
-        /// The last line that a failed command printed (`--record-last-line`).
+        /// The last line that a failed command printed (`--record-last-line`), or why the command
+        /// couldn't be started.
         #[serde(skip_serializing_if = "is_default")]
         pub last_line: Option<String>,
         /// The `--once-key` of a successful run.

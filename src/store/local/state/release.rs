@@ -55,13 +55,14 @@ impl State {
             return;
         };
 
-        self.append_to_history(granted.slot, result.outcome, now);
+        if let Some(run) = self.append_to_history(granted.slot, result.outcome, now) {
+            run.last_line = result.last_line.clone();
+        }
         if finished_command(reason).is_some()
             && let Some(run) = self.ended.last_mut()
         {
             run.is_neutral = result.is_neutral;
             run.exit_code = result.exit_code;
-            run.last_line = result.last_line.clone();
             run.once_key = if result.outcome.is_success() {
                 claim.once_key.clone()
             } else {
