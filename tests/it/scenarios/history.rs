@@ -220,6 +220,8 @@ pub(super) struct History {
     pub(super) runs: Vec<Run>,
     /// What `status` said at the end of the previous round, when it agreed with the rules.
     pub(super) previous_status: Status,
+    /// What the first run, dry run or subcommand that panicked has printed.
+    pub(super) panic: Option<String>,
 }
 
 impl History {
@@ -231,6 +233,14 @@ impl History {
             steps: Vec::new(),
             runs: Vec::new(),
             previous_status: Status::default(),
+            panic: None,
+        }
+    }
+
+    /// Every message from tasklock has to pass through here, so that no panic goes unnoticed.
+    pub(super) fn look_for_panic(&mut self, output: &str) {
+        if output.contains("panicked") {
+            self.panic.get_or_insert_with(|| output.to_owned());
         }
     }
 

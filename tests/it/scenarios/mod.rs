@@ -4,7 +4,7 @@
 //! each step until what it has seen (`history`) agrees with the `rules`. If it never does, the scenario
 //! is replayed and shortened (`shrink`), and printed as text (`step`) that [`assert_holds`] accepts.
 //!
-//! CONTRIBUTING.md explains how to run the scenarios.
+//! The README.md in this folder explains how to run the scenarios.
 
 use std::env;
 use std::fs::{self, Permissions};
@@ -97,10 +97,13 @@ fn assert_holds(text: &str) {
 
     let failures = replay(&program.path, &scenario, Pace::Slow);
 
-    let confirmed = failures
-        .iter()
-        .filter_map(|failure| confirm(&program.path, failure));
-    let descriptions: Vec<String> = confirmed.map(|failure| describe(&failure)).collect();
+    let mut descriptions = Vec::new();
+    for failure in failures {
+        match confirm(&program.path, &failure) {
+            Some(confirmed) => descriptions.push(describe(&confirmed)),
+            None => println!("These steps once broke {}", describe(&failure)),
+        }
+    }
     assert!(descriptions.is_empty(), "{}", descriptions.join("\n"));
 }
 

@@ -2,14 +2,19 @@
 
 use std::thread;
 
+use rstest::rstest;
+
 use super::Program;
 use super::history::Pace;
 use super::kind::Kind;
 use super::play::replay;
-use super::shrink::shrink;
+use super::shrink::{confirm, shrink};
 use super::step::Scenario;
 use crate::support::TASKLOCK;
 use crate::support::rights::needs;
+
+/// A replacement that keeps the argument, and prints what a panic would print.
+const PANIC: &str = "$arg; echo panicked >&2";
 
 /// A tasklock that gets `replacement` for each argument that matches the shell pattern.
 fn misreading(pattern: &str, replacement: &str) -> Program {
@@ -54,6 +59,30 @@ fn each_rule_notices_a_fault() {
             });
         }
     });
+}
+
+#[rstest]
+#[case::an_overlap("--slots=1", "--url=local:$HOME", "jobs overlap")]
+#[case::a_panic_in_a_run("--slots=1", PANIC, "tasklock panics")]
+#[case::a_panic_in_a_dry_run("--dry-run", PANIC, "tasklock panics")]
+#[case::a_panic_in_status("status", PANIC, "tasklock panics")]
+#[case::a_panic_in_a_subcommand("pause", PANIC, "tasklock panics")]
+fn a_conclusive_failure_counts_even_if_no_replay_repeats_it(
+    #[case] pattern: &str,
+    #[case] replacement: &str,
+    #[case] symptom: &str,
+) {
+    needs!(Subreaper);
+    let faulty = misreading(pattern, replacement);
+    let scenario = Scenario::parse("on lock-files; run a after-dry-run; run b --slots=1; pause");
+    let failure = replay(&faulty.path, &scenario, Pace::Slow).pop();
+
+    let confirmed = confirm(TASKLOCK, &failure.expect("no rule was broken"));
+
+    assert_eq!(
+        confirmed.map(|failure| failure.violation.symptom),
+        Some(symptom)
+    );
 }
 
 #[test]

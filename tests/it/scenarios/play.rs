@@ -124,7 +124,7 @@ impl Driver {
     }
 
     /// Repeats `check` until it passes, or until every excuse has run out. Only failures are therefore
-    /// slow. An overlap of jobs is caught at any moment in between.
+    /// slow. An overlap of jobs or a panic is caught at any moment in between.
     fn wait_until_holds(&mut self, mut check: impl FnMut(&mut Stage) -> Verdict) -> Verdict {
         let began = self.stage.now().time;
         let mut checked_changes = None;
@@ -139,8 +139,8 @@ impl Driver {
             // A check may start a process, so repeat it less and less often while nothing happens.
             if checked_changes != Some(changes) || now >= next_check {
                 let verdict = check(&mut self.stage);
+                rules::check_at_any_moment(&self.stage.history)?;
                 if verdict.is_ok() || now > deadline(&self.stage.history, began) {
-                    rules::check_at_any_moment(&self.stage.history)?;
                     return verdict;
                 }
                 checked_changes = Some(changes);
@@ -161,13 +161,16 @@ impl Driver {
 
 /// Checks the rules for the end of a round, and returns the status that they were checked with.
 fn check_round(stage: &mut Stage) -> Result<Status, Violation> {
+    let mut changes = stage.observe();
     loop {
-        let changes = stage.observe();
+        rules::check_at_any_moment(&stage.history)?;
         rules::check_processes(&stage.history)?;
 
         // The status only counts if nothing happened while it was being taken.
+        let changes_before = changes;
         let status = stage.status();
-        if stage.observe() == changes {
+        changes = stage.observe();
+        if changes == changes_before {
             return rules::check_with_status(&stage.history, status);
         }
     }

@@ -7,8 +7,13 @@ use super::step::{Scenario, Step, Verb};
 /// A failure that depends on a race may not occur in every replay.
 const CONFIRMATION_ATTEMPTS: usize = 5;
 
-/// Replays a failure with generous time limits, so that a busy machine raises no false alarm.
+/// Replays a failure with generous time limits, so that a busy machine raises no false alarm. A
+/// conclusive failure needs no replay, and must count even if it is too rare to recur.
 pub(super) fn confirm(program: &str, failure: &Failure) -> Option<Failure> {
+    if failure.violation.is_conclusive {
+        return Some(failure.clone());
+    }
+
     (0..CONFIRMATION_ATTEMPTS)
         .find_map(|_| reproduce(program, failure, &failure.scenario, Pace::Slow))
 }
@@ -46,14 +51,26 @@ fn first_that_fails(
     let store = failure.scenario.store;
     candidates.into_iter().find_map(|steps| {
         let found = reproduce(program, failure, &Scenario { store, steps }, Pace::Quick)?;
+        if outweighs(&found, failure) {
+            return Some(found);
+        }
+
         // The driver adds closing steps, so a shorter scenario may lead to the same steps being played.
         (size(&found.scenario) < size(&failure.scenario)).then_some(found)
     })
 }
 
 fn reproduce(program: &str, failure: &Failure, scenario: &Scenario, pace: Pace) -> Option<Failure> {
+    // A conclusive failure ends its scenario, so start with the last failure.
     let mut failures = replay(program, scenario, pace).into_iter();
-    failures.find(|found| found.violation.symptom == failure.violation.symptom)
+    failures.rfind(|found| {
+        outweighs(found, failure) || found.violation.symptom == failure.violation.symptom
+    })
+}
+
+/// An overlap or a panic that turns up in the replay of a lesser failure takes that failure's place.
+fn outweighs(found: &Failure, replayed: &Failure) -> bool {
+    found.violation.is_conclusive && !replayed.violation.is_conclusive
 }
 
 fn size(scenario: &Scenario) -> (usize, usize) {

@@ -171,6 +171,7 @@ impl Stage {
         let mut dry_run = DryRun::default();
         dry_run.code = some_within(self.history.pace.seconds(10), || {
             for line in log.new_lines() {
+                self.history.look_for_panic(&line);
                 let json: Value = serde_json::from_str(&line).unwrap_or_default();
                 if let Some(code) = json.as_i64() {
                     return Some(code as i32);
@@ -215,7 +216,7 @@ impl Stage {
     }
 
     /// Runs `tasklock status --json`. The error is whatever it printed instead of a status.
-    pub(super) fn status(&self) -> Result<Status, String> {
+    pub(super) fn status(&mut self) -> Result<Status, String> {
         let url = self.site.url_for_subcommands();
         let output = Command::new(&self.program)
             .args(["status", LOCK, "--json", "--url", &url])
@@ -224,6 +225,8 @@ impl Stage {
             .stdin(Stdio::null())
             .output()
             .unwrap();
+        self.history
+            .look_for_panic(&String::from_utf8_lossy(&output.stderr));
 
         let stdout = String::from_utf8_lossy(&output.stdout);
         let agrees_with_code =
@@ -338,9 +341,11 @@ impl Stage {
     }
 
     fn read_logs(&mut self) {
-        for run in &mut self.history.runs {
-            for line in self.actors.get_mut(&run.name).unwrap().log.new_lines() {
-                read_message(run, line);
+        for index in 0..self.history.runs.len() {
+            let actor = self.actors.get_mut(&self.history.runs[index].name).unwrap();
+            for line in actor.log.new_lines() {
+                self.history.look_for_panic(&line);
+                read_message(&mut self.history.runs[index], line);
                 self.changes += 1;
             }
         }
@@ -355,7 +360,8 @@ impl Stage {
 
         if let Some(status) = child.try_wait().unwrap() {
             let messages = self.directory.read("subcommand.log");
-            played.result = Some((status.code().unwrap_or(-1), messages));
+            played.result = Some((status.code().unwrap_or(-1), messages.clone()));
+            self.history.look_for_panic(&messages);
             self.subcommand = None;
             self.changes += 1;
         }
@@ -444,6 +450,9 @@ fn kill_tree(root: i32) {
     for &pid in tree.iter().rev() {
         process::send(pid, Signal::SIGKILL);
     }
+
+    // A killed job closes the lock file before it has ended, and that must not look like an overlap.
+    wait_until!(tree.iter().all(|&pid| process::has_ended(pid)));
 }
 
 fn set_mode(path: &Path, mode: u32) {

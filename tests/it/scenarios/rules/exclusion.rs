@@ -5,7 +5,7 @@ use crate::scenarios::history::{History, LOSSES, Run};
 use crate::scenarios::step::{Flag, Verb};
 
 /// Two jobs never overlap without an excuse, however briefly.
-pub(in crate::scenarios) fn check_at_any_moment(history: &History) -> Verdict {
+pub(super) fn check_at_any_moment(history: &History) -> Verdict {
     check_overlaps(history, "jobs overlap", |run| {
         // The manual allows an overlap until the old holder notices that its lock is gone. Deleting
         // lock files is no excuse, because the holder also locks the directory.

@@ -8,6 +8,13 @@ use crate::scenarios::step::{Flag, Verb};
 const KILLED: i32 = 137;
 const TERMINATED: i32 = 143;
 
+pub(super) fn check_panics(history: &History) -> Verdict {
+    if let Some(output) = &history.panic {
+        broken!(8, "tasklock panics", "{output}");
+    }
+    Ok(())
+}
+
 pub(super) fn check(history: &History) -> Verdict {
     for played in history.steps_of_round(history.now.round) {
         let Some((code, messages)) = &played.result else {
@@ -36,14 +43,6 @@ pub(super) fn check(history: &History) -> Verdict {
     }
 
     for run in &history.runs {
-        if run
-            .messages
-            .iter()
-            .any(|message| message.contains("panicked") || message.contains("internal error"))
-        {
-            broken!(8, "a run panics", "{}", run.name);
-        }
-
         let Some(exit) = run.exit.filter(|exit| exit.seen.round == history.now.round) else {
             continue;
         };

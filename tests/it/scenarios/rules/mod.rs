@@ -12,12 +12,10 @@
 //! | 8 | Nothing panics, and every exit code has a documented reason. | `exits.rs` |
 //! | 9 | A dry run changes nothing, and predicts the real run. | `dry_run.rs` |
 //!
-//! A rule passes whenever it is unsure, so each violation is certain. Every excuse for a mishap ends
-//! after [`History::aftermath`].
+//! A rule passes whenever it is unsure. Every excuse for a mishap ends after [`History::aftermath`].
 
 use std::fmt;
 
-pub(super) use self::exclusion::check_at_any_moment;
 pub(super) use self::notifications::check as check_notifications;
 pub(super) use self::progress::{no_process_is_left, step_is_over};
 use super::history::History;
@@ -30,6 +28,7 @@ macro_rules! broken {
             rule: $rule,
             symptom: $symptom,
             details: format!($($details)+),
+            is_conclusive: false,
         })
     };
 }
@@ -49,6 +48,8 @@ pub(super) struct Violation {
     /// The same words for every violation of this sort.
     pub(super) symptom: &'static str,
     pub(super) details: String,
+    /// Whether seeing it once is proof. Otherwise, a slow machine may just have missed a time limit.
+    pub(super) is_conclusive: bool,
 }
 
 impl fmt::Display for Violation {
@@ -58,6 +59,15 @@ impl fmt::Display for Violation {
 }
 
 pub(super) type Verdict = Result<(), Violation>;
+
+/// The rules that hold at all times, however slow the machine is: no unexcused overlap, and no panic.
+pub(super) fn check_at_any_moment(history: &History) -> Verdict {
+    let verdict = exclusion::check_at_any_moment(history).and(exits::check_panics(history));
+    verdict.map_err(|violation| Violation {
+        is_conclusive: true,
+        ..violation
+    })
+}
 
 /// The rules for the end of a round that need only the processes. The gravest come first.
 pub(super) fn check_processes(history: &History) -> Verdict {
