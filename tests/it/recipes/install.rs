@@ -29,7 +29,7 @@ fn cron_finds_tasklock_after_an_installation_from_source() {
 }
 
 #[test]
-#[ignore = "builds all dependencies again: tests/run --all"]
+#[ignore = "builds all dependencies again: tests/release-checks"]
 fn cargo_installs_a_program_that_runs_from_a_git_url() {
     let scratch = Scratch::new();
     let url = format!("file://{}", file("").display());
