@@ -1,8 +1,11 @@
 //! docs/redis.md, except for the commands for Redis itself, which [`super::advice`] runs.
 
+use rstest::rstest;
+
 use crate::recipes::manual::block;
-use crate::recipes::shell::{hold, run_bash, with_config};
-use crate::support::{Host, Redis};
+use crate::recipes::shell::{bash, hold, run_bash, with_config};
+use crate::support::redis::Server;
+use crate::support::{Host, Job, Redis, wait_until};
 
 #[test]
 fn an_environment_with_another_key_prefix_has_its_own_locks() {
@@ -39,4 +42,45 @@ fn forget_deletes_only_the_records_of_the_matching_locks() {
     );
     run_once("deploy-a").expect_code(0);
     run_once("backup").expect_code(75);
+}
+
+#[rstest]
+fn a_move_waits_for_running_jobs_and_closes_the_old_server(
+    #[values(false, true)] keeps_records: bool,
+) {
+    let old = Host::with_server(
+        Server::with()
+            .config("repl-diskless-sync-delay", "0")
+            .start(),
+    );
+    let new = Host::with_server(Server::with().persistent().start());
+    let job = Job::start(old.tasklock("--name deploy --once-key v1"));
+
+    let recipe = block("docs/redis.md", "How do I move to another Redis server?");
+    let mut pause = bash(&old, &recipe)
+        .env("OLD_URL", &old.url)
+        .env("NEW_URL", &new.url)
+        .start();
+    pause.wait_for_stdout("held by");
+    assert!(pause.is_running());
+    job.succeed();
+    pause.wait().expect_code(0);
+
+    if keeps_records {
+        let port = old.redis().address().port().to_string();
+        new.redis().command(&["REPLICAOF", "127.0.0.1", &port]);
+        wait_until!(new.redis().info("replication")["master_link_status"] == "up");
+        new.redis().command(&["REPLICAOF", "NO", "ONE"]);
+        new.tasklock("resume *").run().expect_code(0);
+    }
+
+    let missed_host = old.tasklock("--name deploy true").run();
+    missed_host
+        .expect_code(75)
+        .expect_in_stderr("Redis has moved");
+    let repeated = new.tasklock("--name deploy --once-key v1 true").run();
+    repeated.expect_code(if keeps_records { 75 } else { 0 });
+    new.tasklock("--name deploy --once-key v2 true")
+        .run()
+        .expect_code(0);
 }
