@@ -6,10 +6,12 @@ use std::time::Duration;
 use super::State;
 use super::once::Once;
 use crate::model::Slot;
-use crate::model::limits::KEPT_DAYS_ONCE;
+use crate::model::limits::{KEPT_DAYS, KEPT_DAYS_ONCE};
+
+const DAY: Duration = Duration::from_hours(24);
 
 impl State {
-    /// Whether this state must be kept, given that the lock has been unused for `age`.
+    /// Whether a later run depends on this state, given that the lock has been unused for `age`.
     pub fn is_needed(&self, age: Duration, now: u64) -> bool {
         let is_taken = self.slots.values().any(|slot| slot.is_taken(now));
         // `--once-key` and `--sequence` have no time limit, so their records never expire.
@@ -20,7 +22,16 @@ impl State {
 
         // Deleting the results of `--once-per` or `--once-since` too early would run the job again.
         let has_schedule = self.once != Once::default();
-        has_schedule && age < KEPT_DAYS_ONCE * Duration::from_hours(24)
+        if has_schedule {
+            return age < KEPT_DAYS_ONCE * DAY;
+        }
+
+        // A pipeline's next step has to find out whether it was overtaken, and the run after a crash
+        // has to report that crash.
+        let mut pipelines = self.steps.keys();
+        let has_unfinished_pipeline = pipelines.any(|id| !self.finished.contains_key(id));
+        let has_crash = self.unreported_crash.is_some() || self.crashed(now).next().is_some();
+        (has_unfinished_pipeline || has_crash) && age < KEPT_DAYS * DAY
     }
 
     /// Clears everything except the lock's name, an active pause, and each slot's fencing token.
