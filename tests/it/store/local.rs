@@ -16,6 +16,7 @@ use crate::support::store::{Client, PREFIX, SUCCEEDED, location};
 use crate::support::{Cmd, Job, Running, Scratch, wait_until};
 
 mod lost_files;
+mod making_room;
 #[cfg(target_os = "linux")] // inotify
 mod opened_files;
 mod queue;

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 
-use crate::model::limits::{HISTORY_MAX, PARTICIPANTS_MAX};
+use crate::model::limits::HISTORY_MAX;
 use crate::model::{Participant, PastRun, RunOutcome};
 use crate::store::local::state::State;
 
@@ -115,11 +115,12 @@ pub fn collect_history(newest_first: impl Iterator<Item = State>, since: u64) ->
 
 /// Reduces a log of requests to one record per participant, keyed by `user@host`.
 ///
-/// Only the [`PARTICIPANTS_MAX`] highest-ranked participants are kept, plus any that tie for last
+/// Only the `limit` highest-ranked participants are kept, plus any that tie for last
 /// place. The limit only serves to keep the file small, so exceeding it is harmless. Ties are also
 /// rare, because a rank includes the time of the request in milliseconds.
 pub fn collect_participants(
     oldest_first: impl Iterator<Item = (String, Participant)>,
+    limit: usize,
 ) -> BTreeMap<String, Participant> {
     let mut participants = BTreeMap::<String, Participant>::new();
     for (who, request) in oldest_first {
@@ -130,7 +131,7 @@ pub fn collect_participants(
 
     let mut ranks: Vec<_> = participants.values().map(Participant::rank).collect();
     ranks.sort_unstable_by(|a, b| b.cmp(a));
-    if let Some(lowest_kept) = ranks.get(PARTICIPANTS_MAX - 1) {
+    if let Some(lowest_kept) = ranks.get(limit - 1) {
         participants.retain(|_, participant| participant.rank() >= *lowest_kept);
     }
     participants

@@ -30,7 +30,7 @@ use super::open::{AtPath, find_at_path, got_lock, open, open_or_create, protect_
 use super::state::State;
 use super::{mark, now};
 use crate::model::duration::millis;
-use crate::model::limits::{HISTORY_MAX, SLOTS_MAX};
+use crate::model::limits::{HISTORY_MAX, PARTICIPANTS_MAX, SLOTS_MAX};
 use crate::model::record::READER;
 use crate::model::{Assessment, Detail, Participant, PastRun, RunOutcome, failures_in_a_row};
 use crate::sys::Tick;
@@ -47,6 +47,9 @@ const TAIL_BYTES: u64 = 4 * 1024;
 /// the file arbitrarily large. This is far more than a lock with 1,000 slots needs.
 const READ_MAX_BYTES: u64 = 16 * 1024 * 1024;
 
+/// How many participants a shortened history keeps. That many fit in one page beside the state.
+const PARTICIPANTS_WHEN_SHORTENED: usize = 10;
+
 /// The minimum and maximum delay between attempts to lock the state file. Without exponential
 /// backoff, hundreds of runs starting at once would starve the file's current holder of CPU time.
 const LOCK_RETRY: Range<Duration> = Duration::from_millis(1)..Duration::from_millis(100);
@@ -54,8 +57,8 @@ const LOCK_RETRY: Range<Duration> = Duration::from_millis(1)..Duration::from_mil
 /// An open state file, which stays locked until this value is dropped.
 ///
 /// Each value is good for one update: after a successful [`write`](Self::write) or
-/// [`compact`](Self::compact), its offsets are stale, and the file must be reopened to change it
-/// again.
+/// [`write_shortened`](Self::write_shortened), its offsets are stale, and the file must be reopened
+/// to change it again.
 #[derive(Debug)]
 pub struct StateFile {
     path: PathBuf,
@@ -71,13 +74,6 @@ pub struct StateFile {
     /// A process that was suspended with the file locked would block every other request. This field
     /// comes after `file`, so that it is dropped once the file is closed.
     no_suspension: Option<NoSuspension>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Compaction {
-    Done,
-    /// The compacted line would have overwritten the current state, so nothing was written.
-    NoRoom,
 }
 
 impl StateFile {
@@ -125,7 +121,9 @@ impl StateFile {
         let since = now().saturating_sub(detail.history().map_or(0, millis));
         let ended = state_file.history(since).context(Action::Read, path)?;
         let participants = if detail.includes_participants() {
-            state_file.participants().context(Action::Read, path)?
+            state_file
+                .participants(PARTICIPANTS_MAX)
+                .context(Action::Read, path)?
         } else {
             BTreeMap::new()
         };
@@ -197,11 +195,37 @@ impl StateFile {
     /// called again once it has succeeded.
     pub fn write(&mut self) -> io::Result<()> {
         self.write_state()?;
+        self.back_up_sequences();
+        Ok(())
+    }
 
+    /// Rewrites the file with the state and only the last `run_count` runs, within the space that the
+    /// file already occupies. This is for a full disk: unlike [`Self::write`], it overwrites the
+    /// previous state if there is no room beside it.
+    pub fn write_shortened(&mut self, run_count: usize) -> io::Result<()> {
+        let line = self.compacted_line(run_count, PARTICIPANTS_WHEN_SHORTENED)?;
+        let line_end = line.len() as u64;
+
+        // An append that ran out of space has extended the file to the end of its last block.
+        self.length = current_length(&self.file)?;
+        if self.span.is_empty() || line_end > self.length {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+
+        // Remove the previous state's newline before overwriting its start. If we crash before the
+        // file is truncated, readers then ignore the rest of that state as an unfinished line.
+        if line_end > self.span.start {
+            self.file.set_len(self.span.end.max(line_end))?;
+        }
+        self.write_last_line(0, &line)?;
+        self.back_up_sequences();
+        Ok(())
+    }
+
+    fn back_up_sequences(&self) {
         // The change has taken effect, so a backup that can't be written must not fail the request.
         // The next write tries again.
         let _ = sequence_backup::save(&self.path, &self.state);
-        Ok(())
     }
 
     fn write_state(&mut self) -> io::Result<()> {
@@ -218,20 +242,17 @@ impl StateFile {
         if self.span.end > COMPACT_ABOVE_BYTES && self.try_compact(HISTORY_MAX) {
             return Ok(());
         }
-        let Err(error) = self.append() else {
-            return Ok(());
-        };
-
-        // The disk is probably full. With a shorter history, the state may fit without growing the
-        // file.
-        if self.try_compact(10) || self.try_compact(1) {
-            return Ok(());
+        match self.append() {
+            // The file has reached `ulimit -f`, so freeing space elsewhere wouldn't help.
+            Err(error) if error.kind() == io::ErrorKind::FileTooLarge && self.try_compact(1) => {
+                Ok(())
+            }
+            appended => appended,
         }
-        Err(error)
     }
 
-    /// Rewrites the file as a single line with the current state and the last `run_count` runs.
-    pub fn compact(&mut self, run_count: usize) -> io::Result<Compaction> {
+    /// Builds a single line with the state, its last runs and its highest-ranked participants.
+    fn compacted_line(&self, run_count: usize, participant_count: usize) -> io::Result<String> {
         let mut ended = self.history(0)?;
         ended.drain(..ended.len().saturating_sub(run_count));
         // Drop runs whose outcome only a newer tasklock understands. Parsing discarded the original
@@ -240,18 +261,10 @@ impl StateFile {
 
         let state = State {
             ended,
-            participants: self.participants()?,
+            participants: self.participants(participant_count)?,
             ..self.state.clone()
         };
-        let line = serde_json::to_string(&state)? + "\n";
-
-        // Don't overwrite the current state's line. If we crash before truncating the file, that
-        // line must still be intact.
-        if line.len() as u64 > self.span.start {
-            return Ok(Compaction::NoRoom);
-        }
-        self.write_last_line(0, &line)?;
-        Ok(Compaction::Done)
+        Ok(serde_json::to_string(&state)? + "\n")
     }
 
     /// Deletes the file. If a pause or a fencing token has to be kept, the file is instead
@@ -277,8 +290,14 @@ impl StateFile {
         self.append().context(Action::Write, &self.path)
     }
 
+    /// Tries to rewrite the file as a single line with the last `run_count` runs.
     fn try_compact(&mut self, run_count: usize) -> bool {
-        matches!(self.compact(run_count), Ok(Compaction::Done))
+        let Ok(line) = self.compacted_line(run_count, PARTICIPANTS_MAX) else {
+            return false;
+        };
+
+        // Don't overwrite the current state's line, which must stay intact if the write is cut short.
+        line.len() as u64 <= self.span.start && self.write_last_line(0, &line).is_ok()
     }
 
     fn append(&mut self) -> io::Result<()> {
@@ -335,12 +354,12 @@ impl StateFile {
         Ok(failures_in_a_row(runs.rev().skip(left_out)))
     }
 
-    /// Returns the latest request of each participant, including requests that aren't written yet.
-    fn participants(&self) -> io::Result<BTreeMap<String, Participant>> {
+    /// Returns the latest request of up to `limit` participants, including unwritten requests.
+    fn participants(&self, limit: usize) -> io::Result<BTreeMap<String, Participant>> {
         let content = read_range(&self.file, last_bytes(READ_MAX_BYTES, self.span.end))?;
         let written = lines::states(&content).flat_map(|state| state.participants);
         let unwritten = self.state.participants.clone();
-        Ok(lines::collect_participants(written.chain(unwritten)))
+        Ok(lines::collect_participants(written.chain(unwritten), limit))
     }
 }
 

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use super::StateFile;
-use crate::store::local::error::Result;
+use crate::store::local::error::{Error, Result};
 use crate::store::local::open::examine;
 use crate::store::local::state::State;
 
@@ -51,7 +51,11 @@ impl StateWatch {
         }
 
         *self = StateWatch::default();
-        let has_passed = condition(&StateFile::peek(path)?);
+        let has_passed = match StateFile::peek(path) {
+            // The file may be in the middle of being rewritten. Only a reader that locks it can tell.
+            Err(Error::CorruptState(_)) => false,
+            state => condition(&state?),
+        };
         self.passed = revision.filter(|_| has_passed);
         Ok(has_passed)
     }
