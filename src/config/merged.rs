@@ -110,6 +110,10 @@ impl Merged {
 
 impl RawValues for Merged {
     fn raw(&self, option: &'static RunOption) -> Option<OsString> {
-        self.get(option).map(|setting| setting.value.clone())
+        let value = &self.get(option)?.value;
+
+        // An empty list overrides the lists in other files, and leaves no item to parse.
+        let is_empty_list = option.kind == ValueKind::List && value.is_empty();
+        (!is_empty_list).then(|| value.clone())
     }
 }

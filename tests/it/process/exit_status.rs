@@ -270,6 +270,7 @@ fn other_exit_codes_can_count_as_a_success() {
     }
     assert_eq!(run(&["--success-codes=24", "--success-codes=1"], ""), 0);
     assert_eq!(run(&["--success-codes=1"], "success-codes = 24"), 24);
+    assert_eq!(run(&[], "success-codes = []"), 24);
     for wrong in ["", "1,", "256", "-1", "one"] {
         assert_eq!(
             run(&[&format!("--success-codes={wrong}")], ""),
