@@ -157,10 +157,17 @@ fn request_stop(
             // Install the Ctrl-C handler first, because the user may press Ctrl-C on seeing the
             // message.
             wait::remind_on_interrupt(reminder(&args.name));
+
+            // A supervised job is killed after its grace period, and --force would cut its cleanup
+            // short. Nothing stops a script that holds the lock with a token.
+            let outlook = if slot.holder.by_token {
+                "if the script that acquired it has exited, use --force"
+            } else {
+                "the job may take as long as its --kill-after allows"
+            };
             warn!(
                 event = "waiting",
-                "asked {} to stop; waiting until \"{name}\" is released (if this takes longer than \
-                 a minute, use --force)",
+                "asked {} to stop; waiting until \"{name}\" is released ({outlook})",
                 describe::slot_holder(slot)
             );
         }
