@@ -203,6 +203,10 @@ fn print_result(
         _ => {}
     }
 
+    if !args.force && !before.is_held() && before.min_hold_left().is_some() {
+        state += "; add --force to end the minimum hold";
+    }
+
     // With `--slot`, `before` lacks the other slots, so it can't tell whether the lock is known.
     let known = if args.slot.is_some() { after } else { before };
     let unknown_name_hint = describe::unknown_name(known, client.similar_name(name, known));

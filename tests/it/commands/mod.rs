@@ -5,4 +5,5 @@ mod doctor;
 mod hold;
 mod looking;
 mod stats;
+mod stop;
 mod wait;
