@@ -11,7 +11,7 @@ use super::queue::{Line, Queue};
 use super::reconcile::{mark_if_killed, reconcile_higher_slots, reconcile_slot};
 use super::state::{Candidate, State, Vacancy};
 use super::waiting::{Holdup, Place};
-use super::{LocalStore, mark, now};
+use super::{LocalStore, mark, now, slot_lock};
 use crate::model::{Queued, Refusal, Skip};
 use crate::sys::user;
 
@@ -159,7 +159,7 @@ impl Decider<'_, '_> {
         for number in self.state.vacant_slots(self.candidate.claim, now) {
             let file = match slot_zero.take_if(|_| number == 0) {
                 Some(file) => Some(file),
-                None => self.files.try_lock(number, self.state.slots.get(&number))?,
+                None => slot_lock::try_lock(self.files, number, self.state.slots.get(&number))?,
             };
             match file {
                 Some(file) => return Ok(Some(LockedSlot { number, file })),

@@ -1,7 +1,6 @@
-//! The lock file store, and the operations behind subcommands such as `status` and `pause`.
+//! The operations behind subcommands such as `status` and `pause`.
 
 use std::fs;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use wildmatch::WildMatch;
@@ -9,90 +8,15 @@ use wildmatch::WildMatch;
 use super::error::{Error, Result};
 use super::files::LockFiles;
 use super::queue::{Line, Queue};
-use super::reconcile::{find_unrecorded_holders, read_state, reconcile};
+use super::reconcile::{read_state, reconcile};
 use super::state::State;
-use super::state_file::StateFile;
 use super::stop::{StopKind, stop};
-use super::{cleanup, directory, now, output, preview, stop_request};
+use super::{LocalStore, directory, now, output, preview, stop_request};
 use crate::model::{
     Attempt, Claim, Detail, EndReservation, Forget, Holder, LockName, OutputChange, Participant,
-    PauseRequest, Replacement, SavedOutputs, Skip, Slot, Status, StoreErrorKind, StoreWarning,
-    Waiter,
+    PauseRequest, Replacement, SavedOutputs, Skip, Slot, Status, StoreErrorKind, Waiter,
 };
-use crate::store::{self, Listed, Listing, LockAdmin, WarningHandler};
-
-/// A store that keeps its locks as files in one directory.
-#[derive(Debug)]
-pub struct LocalStore {
-    /// The lock directory, or `None` to use the current user's default directory.
-    directory: Option<PathBuf>,
-    on_warning: WarningHandler,
-}
-
-impl LocalStore {
-    /// Creates a store that keeps its locks in `directory`, or else in the user's default
-    /// directory.
-    pub fn new(directory: Option<PathBuf>, on_warning: WarningHandler) -> LocalStore {
-        LocalStore {
-            directory,
-            on_warning,
-        }
-    }
-
-    fn lock_directory(&self) -> Result<PathBuf> {
-        match &self.directory {
-            Some(directory) => Ok(directory.clone()),
-            None => directory::create_default(),
-        }
-    }
-
-    pub(super) fn files(&self, name: &LockName) -> Result<LockFiles> {
-        Ok(LockFiles::new(self.lock_directory()?, name))
-    }
-
-    /// Opens and locks a lock's state file for writing. Other requests block until the returned
-    /// `StateFile` is dropped.
-    pub(super) fn open(
-        &self,
-        name: &LockName,
-        timeout: Duration,
-    ) -> Result<(LockFiles, StateFile)> {
-        let files = self.files(name)?;
-        let mut state_file = StateFile::open(files.state_path(), timeout)?;
-        state_file.state_mut().name = name.as_str().to_owned();
-        find_unrecorded_holders(state_file.state_mut(), &files)?;
-        Ok((files, state_file))
-    }
-
-    pub(super) fn save(&self, state_file: &mut StateFile) -> Result<()> {
-        cleanup::save(state_file, self.on_warning)
-    }
-
-    /// Saves and unlocks the state file, and then wakes the waiters that may be able to start now.
-    pub(super) fn commit(&self, files: &LockFiles, mut state_file: StateFile) -> Result<()> {
-        let saved = self.save(&mut state_file);
-
-        // Even if the state couldn't be saved, a lock file may have become free.
-        Queue::read(files).save_and_wake(state_file);
-        saved
-    }
-
-    pub(super) fn warn(&self, warning: StoreWarning) {
-        (self.on_warning)(warning);
-    }
-
-    /// Applies `change` to a lock's state, and saves the result.
-    pub(super) fn edit(
-        &self,
-        name: &LockName,
-        timeout: Duration,
-        change: impl FnOnce(&mut State),
-    ) -> Result<()> {
-        let (files, mut state_file) = self.open(name, timeout)?;
-        change(state_file.state_mut());
-        self.commit(&files, state_file)
-    }
-}
+use crate::store::{self, Listed, Listing, LockAdmin};
 
 impl LockAdmin for LocalStore {
     fn status(
@@ -130,7 +54,7 @@ impl LockAdmin for LocalStore {
         attempt: Attempt,
         timeout: Duration,
     ) -> store::Result<Option<Skip>> {
-        if self.directory.is_none() && !directory::default_exists()? {
+        if self.uses_default_directory() && !directory::default_exists()? {
             return Ok(None);
         }
         Ok(preview::preview(self, claim, attempt, timeout)?)

@@ -11,17 +11,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::error::{Action, IoContext, Result};
-use super::mark;
 use super::open::{
-    self, AtPath, examine, find_at_path, got_lock, open, open_or_create, protect_from_tmpfiles,
+    self, AtPath, ROOT, examine, find_at_path, got_lock, open, open_or_create,
+    protect_from_tmpfiles,
 };
 use crate::model::{LockName, Slot};
 use crate::sys::file::{self, LockOwner, Problem};
-use crate::sys::suspension::NoSuspension;
 use crate::sys::{Pid, process_table, user};
-
-/// The user ID of root.
-pub const ROOT: u32 = 0;
 
 /// The maximum length of the lock name part of a file name. File names are limited to 255 bytes,
 /// and this leaves room for the longest suffix, `.wait.` and 16 digits.
@@ -173,27 +169,6 @@ impl LockFiles {
         paths.into_iter().find(|path| file::is_read_denied(path))
     }
 
-    /// Tries to lock a slot's file, and creates the file if necessary. Returns `None` if the slot is
-    /// taken. Otherwise, the slot stays locked until the file is closed or unlocked.
-    pub fn try_lock(&self, slot: u32, record: Option<&Slot>) -> Result<Option<Arc<File>>> {
-        // Only the holder may lock the slot again. Anyone else would run beside the holder.
-        if mark::is_on_slot(self, slot, record) && self.is_held(slot, record)? {
-            return Ok(None);
-        }
-
-        let (file, is_locked) = self.open_and_try_lock(slot)?;
-        Ok(is_locked.then_some(file))
-    }
-
-    /// Whether [`Self::try_lock`] would succeed. This creates nothing, but briefly locks the file.
-    pub fn can_lock(&self, slot: u32, record: Option<&Slot>) -> Result<bool> {
-        if !self.has_lock_file(slot)? {
-            return Ok(!mark::is_on_slot(self, slot, record));
-        }
-        let _no_suspension = NoSuspension::begin();
-        Ok(self.try_lock(slot, record)?.is_some())
-    }
-
     /// Opens a slot's file, creating it if necessary. Returns the file, and whether we could lock it.
     pub fn open_and_try_lock(&self, slot: u32) -> Result<(Arc<File>, bool)> {
         // Open the file read-only. That is enough for flock(2) on local file systems, and also
@@ -215,37 +190,6 @@ impl LockFiles {
 
     pub fn has_lock_file(&self, slot: u32) -> Result<bool> {
         Ok(examine(&self.slot_path(slot))?.is_some())
-    }
-
-    /// Whether a process has locked the slot exclusively, even if its file has been deleted since.
-    /// `record` is what the state says about the slot. If the slot is free, this check briefly takes a
-    /// shared lock on it.
-    pub fn is_held(&self, slot: u32, record: Option<&Slot>) -> Result<bool> {
-        let path = self.slot_path(slot);
-        let _no_suspension = NoSuspension::begin();
-        let file = open(&path, OpenOptions::new().read(true))?;
-
-        // Check this first, because our shared lock would keep that holder from locking a new file.
-        if self.has_holder_without_file(slot, record, file.as_ref()) {
-            return Ok(true);
-        }
-        match file {
-            Some(file) => Ok(!got_lock(file.try_lock_shared(), &path)?),
-            None => Ok(false),
-        }
-    }
-
-    /// Whether the slot has a live holder whose lock file was deleted. `file` is what is now at the
-    /// slot's path, and may have been created by anyone since.
-    fn has_holder_without_file(
-        &self,
-        slot: u32,
-        record: Option<&Slot>,
-        file: Option<&File>,
-    ) -> bool {
-        let is_holders_file =
-            file.is_some_and(|file| matches!(file::owner_of_bytes(file, 0..1), Ok(Some(_))));
-        !is_holders_file && mark::is_on_slot(self, slot, record)
     }
 
     /// Lets other processes see that this tasklock process is the one that has locked `file`.

@@ -9,7 +9,7 @@ use super::queue::{Line, Queue};
 use super::reconcile::{mark_if_killed, read_state, reconcile_higher_slots, reconcile_slot};
 use super::state::{Candidate, State, Vacancy};
 use super::waiting::Place;
-use super::{LocalStore, now};
+use super::{LocalStore, now, slot_lock};
 use crate::model::duration::millis;
 use crate::model::{Attempt, Claim, Detail, Skip};
 use crate::sys::file::is_write_denied;
@@ -73,7 +73,7 @@ fn find_vacancy(files: &LockFiles, state: &mut State, claim: &Claim) -> Result<V
     reconcile_higher_slots(state, files, claim, now)?;
 
     for number in state.vacant_slots(claim, now) {
-        if files.can_lock(number, state.slots.get(&number))? {
+        if slot_lock::can_lock(files, number, state.slots.get(&number))? {
             return Ok(Vacancy::Found);
         }
         state.reconcile(number, true, now);

@@ -8,7 +8,7 @@ use super::error::Result;
 use super::files::LockFiles;
 use super::state::State;
 use super::state_file::StateFile;
-use super::{mark, now};
+use super::{mark, now, slot_lock};
 use crate::model::limits::SLOTS_MAX;
 use crate::model::{Claim, Detail, Slot};
 
@@ -47,7 +47,7 @@ fn reconcile_marked_slots(state: &mut State, files: &LockFiles, now: u64) -> Res
 
 /// Updates a slot's record to match its lock file.
 pub fn reconcile_slot(state: &mut State, files: &LockFiles, number: u32, now: u64) -> Result<()> {
-    let is_held = files.is_held(number, state.slots.get(&number))?;
+    let is_held = slot_lock::is_held(files, number, state.slots.get(&number))?;
     state.reconcile(number, is_held, now);
     Ok(())
 }

@@ -10,8 +10,8 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use super::error::{Action, Error, Result};
-use super::files::{LockFiles, ROOT};
-use super::open::examine;
+use super::files::LockFiles;
+use super::open::{ROOT, examine};
 use crate::model::Slot;
 use crate::sys::file::{LockOwner, Problem, create_readable_symlink};
 use crate::sys::{Pid, SendError, user};
