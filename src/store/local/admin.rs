@@ -11,7 +11,7 @@ use super::queue::{Line, Queue};
 use super::reconcile::{read_state, reconcile};
 use super::state::State;
 use super::stop::{StopKind, stop};
-use super::{LocalStore, directory, now, output, preview, stop_request};
+use super::{LocalStore, now, output, preview, stop_request};
 use crate::model::{
     Attempt, Claim, Detail, EndReservation, Forget, Holder, LockName, OutputChange, Participant,
     PauseRequest, Replacement, SavedOutputs, Skip, Slot, Status, StoreErrorKind, Waiter,
@@ -54,9 +54,6 @@ impl LockAdmin for LocalStore {
         attempt: Attempt,
         timeout: Duration,
     ) -> store::Result<Option<Skip>> {
-        if self.uses_default_directory() && !directory::default_exists()? {
-            return Ok(None);
-        }
         Ok(preview::preview(self, claim, attempt, timeout)?)
     }
 

@@ -39,9 +39,10 @@ pub fn create_default() -> Result<PathBuf> {
     Ok(path)
 }
 
-/// Whether the current user's default lock directory has been created.
-pub fn default_exists() -> Result<bool> {
-    Ok(choose(user::id())?.symlink_metadata().is_ok())
+/// Returns the path of the current user's default lock directory, unless that directory exists.
+pub fn missing_default() -> Result<Option<PathBuf>> {
+    let path = choose(user::id())?;
+    Ok(path.symlink_metadata().is_err().then_some(path))
 }
 
 /// Chooses the path of a user's lock directory.

@@ -1,18 +1,17 @@
 //! Answers `--dry-run` with the checks that `acquire.rs` makes, and then discards the state.
 
-use std::io::ErrorKind;
 use std::time::Duration;
 
-use super::error::{Action, Error, Result};
+use super::error::Result;
 use super::files::LockFiles;
+use super::open::check_creatable;
 use super::queue::{Line, Queue};
 use super::reconcile::{mark_if_killed, read_state, reconcile_higher_slots, reconcile_slot};
 use super::state::{Candidate, State, Vacancy};
 use super::waiting::Place;
-use super::{LocalStore, now, slot_lock};
+use super::{LocalStore, directory, now, slot_lock};
 use crate::model::duration::millis;
 use crate::model::{Attempt, Claim, Detail, Skip};
-use crate::sys::file::is_write_denied;
 
 /// Returns what would keep a new run from starting, or `None` if it would be granted the lock.
 pub fn preview(
@@ -21,6 +20,13 @@ pub fn preview(
     attempt: Attempt,
     timeout: Duration,
 ) -> Result<Option<Skip>> {
+    if store.uses_default_directory()
+        && let Some(path) = directory::missing_default()?
+    {
+        check_creatable(&path)?;
+        return Ok(None);
+    }
+
     let started_at = now().saturating_sub(millis(attempt.waited));
     let candidate = Candidate {
         claim,
@@ -37,11 +43,7 @@ pub fn preview(
         return check(&files, state_file.state_mut(), &candidate);
     }
 
-    // A real run would have to create the state file.
-    if is_write_denied(files.directory()) {
-        let error = ErrorKind::PermissionDenied.into();
-        return Err(Error::io(Action::Create, &files.state_path(), error));
-    }
+    check_creatable(&files.state_path())?;
     let mut state = read_state(&files, Detail::Summary, timeout)?;
     check(&files, &mut state, &candidate)
 }

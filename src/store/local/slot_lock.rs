@@ -7,7 +7,7 @@ use std::sync::Arc;
 use super::error::Result;
 use super::files::LockFiles;
 use super::mark;
-use super::open::{got_lock, open};
+use super::open::{check_creatable, got_lock, open};
 use crate::model::Slot;
 use crate::sys::file;
 use crate::sys::suspension::NoSuspension;
@@ -27,6 +27,7 @@ pub fn try_lock(files: &LockFiles, slot: u32, record: Option<&Slot>) -> Result<O
 /// Whether [`try_lock`] would succeed. This creates nothing, but briefly locks the file.
 pub fn can_lock(files: &LockFiles, slot: u32, record: Option<&Slot>) -> Result<bool> {
     if !files.has_lock_file(slot)? {
+        check_creatable(&files.slot_path(slot))?;
         return Ok(!mark::is_on_slot(files, slot, record));
     }
     let _no_suspension = NoSuspension::begin();
