@@ -9,7 +9,7 @@ use super::files::LockFiles;
 use super::hold::Hold;
 use super::queue::{Line, Queue};
 use super::reconcile::{mark_if_killed, reconcile_higher_slots, reconcile_slot};
-use super::state::{Candidate, State, Vacancy};
+use super::state::{Candidate, Ruling, State, Vacancy};
 use super::waiting::{Holdup, Place};
 use super::{LocalStore, mark, now, slot_lock};
 use crate::model::{Queued, Refusal, Skip};
@@ -109,11 +109,6 @@ impl Decider<'_, '_> {
         // sets that slot's expiry to the current time. With an earlier `now`, the slot would still
         // appear to be held.
         let now = now();
-        let reason = self.state.reason_to_give_up(candidate, vacancy, now);
-        self.state.record_crashes(candidate, reason.as_ref(), now);
-        if let Some(reason) = reason {
-            return Ok(self.give_up(reason, now));
-        }
 
         // A waiter that was passed over has to return to its place before it can tell who is ahead.
         self.place.join(self.state, self.queue, claim, now);
@@ -121,12 +116,14 @@ impl Decider<'_, '_> {
             .place
             .waiter_ahead(self.queue, Line::of(claim, self.state, now));
         let waiter_ahead = ahead.map(|ticket| ticket.holder());
-        let obstacle = self.state.find_obstacle(claim, vacancy, waiter_ahead, now);
 
-        Ok(match (obstacle, slot) {
-            (None, Some(slot)) => self.grant(slot, now),
-            (Some(obstacle), _) if !candidate.waits => self.give_up(obstacle, now),
-            (obstacle, _) => self.wait(obstacle, now),
+        let ruling = self.state.judge(candidate, vacancy, waiter_ahead, now);
+        self.state.record_crashes(candidate, &ruling, now);
+        Ok(match (ruling, slot) {
+            (Ruling::Start, Some(slot)) => self.grant(slot, now),
+            (Ruling::Start, None) => self.wait(None, now),
+            (Ruling::Blocked(obstacle), _) if candidate.waits => self.wait(Some(obstacle), now),
+            (Ruling::Blocked(reason) | Ruling::GiveUp(reason), _) => self.give_up(reason, now),
         })
     }
 

@@ -7,7 +7,7 @@ use super::files::LockFiles;
 use super::open::check_creatable;
 use super::queue::{Line, Queue};
 use super::reconcile::{mark_if_killed, read_state, reconcile_higher_slots, reconcile_slot};
-use super::state::{Candidate, State, Vacancy};
+use super::state::{Candidate, Ruling, State, Vacancy};
 use super::waiting::Place;
 use super::{LocalStore, directory, now, slot_lock};
 use crate::model::duration::millis;
@@ -56,17 +56,17 @@ fn check(files: &LockFiles, state: &mut State, candidate: &Candidate<'_>) -> Res
 
     let vacancy = find_vacancy(files, state, claim)?;
     let now = now();
-    if let Some(reason) = state.reason_to_give_up(candidate, vacancy, now) {
-        return Ok(Some(reason));
-    }
-
     let ahead = Place::default().waiter_ahead(&mut queue, Line::of(claim, state, now));
-    let mut obstacle =
-        state.find_obstacle(claim, vacancy, ahead.map(|ticket| ticket.holder()), now);
-    if let Some(Skip::Held(held)) = &mut obstacle {
+    let waiter_ahead = ahead.map(|ticket| ticket.holder());
+
+    let mut reason = match state.judge(candidate, vacancy, waiter_ahead, now) {
+        Ruling::Start => return Ok(None),
+        Ruling::Blocked(reason) | Ruling::GiveUp(reason) => reason,
+    };
+    if let Skip::Held(held) = &mut reason {
         mark_if_killed(held, files, now);
     }
-    Ok(obstacle)
+    Ok(Some(reason))
 }
 
 fn find_vacancy(files: &LockFiles, state: &mut State, claim: &Claim) -> Result<Vacancy> {

@@ -10,7 +10,7 @@ use super::files::LockFiles;
 use super::now;
 use super::queue::{Line, LiveTicket, Queue, Ticket, TicketRecord};
 use super::reconcile::{mark_if_killed, reconcile_holders};
-use super::state::{Candidate, State, Vacancy};
+use super::state::{Candidate, Ruling, State, Vacancy};
 use super::state_file::StateFile;
 use crate::model::duration::millis;
 use crate::model::{Claim, Holder, Queued, Skip};
@@ -88,7 +88,7 @@ impl Place {
         state.restart_future_reservation(now);
 
         let claim = candidate.claim;
-        self.join(&mut state, &mut queue, claim, now);
+        self.join(&state, &mut queue, claim, now);
         let ahead = self.waiter_ahead(&mut queue, Line::of(claim, &state, now));
         if ahead.is_none() {
             // The waiters further back rely on the first to keep the records up to date.
@@ -100,18 +100,17 @@ impl Place {
         } else {
             Vacancy::Found
         };
-        if state.reason_to_give_up(candidate, vacancy, now).is_some() {
-            return None;
-        }
-
         let waiter_ahead = ahead.as_ref().map(|_| Holder::default());
-        let obstacle = state.find_obstacle(claim, vacancy, waiter_ahead, now)?;
+        let Ruling::Blocked(obstacle) = state.judge(candidate, vacancy, waiter_ahead, now) else {
+            return None;
+        };
+
         let holdup = Holdup {
             obstacle: Some(obstacle),
             ahead,
             now,
         };
-        let mut reply = self.settle_down(files, &state, &queue, candidate, holdup);
+        let mut reply = self.settle_down(files, &mut state, &queue, candidate, holdup);
         let mut is_update_due = state != stored || queue.has_changed();
 
         // A holder that has finished since we read the state looks as if it had been killed. Only an
@@ -155,7 +154,7 @@ impl Place {
     }
 
     /// Puts the run into `queue`, if it has a ticket and isn't there already.
-    pub fn join(&mut self, state: &mut State, queue: &mut Queue<'_>, claim: &Claim, now: u64) {
+    pub fn join(&mut self, state: &State, queue: &mut Queue<'_>, claim: &Claim, now: u64) {
         let Some(ticket) = self.ticket() else {
             return;
         };
@@ -167,8 +166,6 @@ impl Place {
         );
         queue.move_steps_to_front(state, now);
         self.goes_first = queue.goes_first(ticket);
-
-        state.announce_next_step(&claim.holder, now);
     }
 
     /// Finds a live waiter that has to start before this run. If the run isn't in the queue, that is
@@ -185,7 +182,7 @@ impl Place {
     pub fn settle_down(
         &mut self,
         files: &LockFiles,
-        state: &State,
+        state: &mut State,
         queue: &Queue<'_>,
         candidate: &Candidate<'_>,
         holdup: Holdup,
@@ -197,6 +194,7 @@ impl Place {
         let position_in_line = position_in(Line::of(claim, state, now));
 
         if let Some(ticket) = &self.ticket {
+            state.announce_next_step(&claim.holder, now);
             if position.is_some_and(|position| ticket.should_describe(position)) {
                 ticket.describe(&TicketRecord {
                     holder: claim.holder.clone(),

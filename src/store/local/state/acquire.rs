@@ -1,6 +1,5 @@
-//! Decides whether a run gets a slot. `Decider::decide` first runs the checks
-//! ([`State::reason_to_give_up`] and [`State::find_obstacle`]), and then calls the functions that
-//! update the state.
+//! Decides whether a run gets a slot. [`State::judge`] makes the checks and changes nothing. The
+//! functions after those checks update the state.
 
 use std::mem;
 use std::time::Duration;
@@ -15,7 +14,16 @@ use crate::model::{Claim, Fence, Holder, Participant, RunOutcome, Skip, Slot, Sl
 /// preceded a run is dated this much earlier, so that no request finds it to be after the run's start.
 const START_TOLERANCE_MS: u64 = 100;
 
-/// Whether a run has found an available slot, and has locked the slot's file.
+/// What the lock's rules say about one attempt.
+pub enum Ruling {
+    Start,
+    /// The run can't start now, but may wait until this obstacle is gone.
+    Blocked(Skip),
+    /// The run is skipped, even if it is willing to wait.
+    GiveUp(Skip),
+}
+
+/// Whether a run has found an available slot.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Vacancy {
     Found,
@@ -58,6 +66,25 @@ impl Candidate<'_> {
 }
 
 impl State {
+    /// Decides whether a run may start. A real attempt, a waiter's poll and a dry run all ask here,
+    /// and differ only in how they find the `vacancy` and in what they do with the answer.
+    /// `waiter_ahead` is a live waiter that has to start before the run.
+    pub fn judge(
+        &self,
+        candidate: &Candidate<'_>,
+        vacancy: Vacancy,
+        waiter_ahead: Option<Holder>,
+        now: u64,
+    ) -> Ruling {
+        if let Some(reason) = self.reason_to_give_up(candidate, vacancy, now) {
+            return Ruling::GiveUp(reason);
+        }
+        match self.find_obstacle(candidate.claim, vacancy, waiter_ahead, now) {
+            Some(obstacle) => Ruling::Blocked(obstacle),
+            None => Ruling::Start,
+        }
+    }
+
     /// Whether slot 0 is held exclusively, which blocks this run from every slot. Other programs,
     /// such as flock(1), count as exclusive holders. So does a run without `--slots`, unless this
     /// run is nested inside it.
@@ -83,7 +110,7 @@ impl State {
 
     /// Checks whether the run must be skipped even if it is willing to wait. Returns the reason, or
     /// `None` if the run can proceed.
-    pub fn reason_to_give_up(
+    pub(super) fn reason_to_give_up(
         &self,
         candidate: &Candidate<'_>,
         vacancy: Vacancy,
@@ -135,7 +162,7 @@ impl State {
 
     /// Returns what keeps the run from starting now, or `None` if it can start. `first_waiter` is
     /// the first live waiter that is ahead of the run in the queue.
-    pub fn find_obstacle(
+    pub(super) fn find_obstacle(
         &self,
         claim: &Claim,
         vacancy: Vacancy,
@@ -173,13 +200,13 @@ impl State {
         }
     }
 
-    /// Records newly found crashes as failed attempts. [`State::reason_to_give_up`] counts them
-    /// without changing the state, so call this afterwards with its result as `reason`.
-    pub fn record_crashes(&mut self, candidate: &Candidate<'_>, reason: Option<&Skip>, now: u64) {
-        let is_out_of_attempts = matches!(reason, Some(Skip::CrashedInPeriod(_)));
-        let counts_crashes = match reason {
-            Some(Skip::Outdated(_) | Skip::Replaced(_)) => false,
-            Some(Skip::DoneInPeriod | Skip::DoneForKey) => false,
+    /// Records newly found crashes as failed attempts. [`State::judge`] counts them without changing
+    /// the state, so call this afterwards with its `ruling`.
+    pub fn record_crashes(&mut self, candidate: &Candidate<'_>, ruling: &Ruling, now: u64) {
+        let is_out_of_attempts = matches!(ruling, Ruling::GiveUp(Skip::CrashedInPeriod(_)));
+        let counts_crashes = match ruling {
+            Ruling::GiveUp(Skip::Outdated(_) | Skip::Replaced(_)) => false,
+            Ruling::GiveUp(Skip::DoneInPeriod | Skip::DoneForKey) => false,
             _ => is_out_of_attempts || candidate.claim.once_since.is_some(),
         };
         if !counts_crashes {
