@@ -1,6 +1,11 @@
 //! Waits for a lock's holders to finish, after `stop` has asked them to stop or `pause --wait`
 //! has paused the lock.
 //!
+//! We wait while a holder is listed or its file is locked. A Redis server that has lost data may not
+//! list a job that is still running. So if Redis has forgotten a run or one of its renewals, we wait
+//! until the run's end is recorded, or for a full ttl from noticing the loss. By then, the job has
+//! either taken its lock back or been stopped.
+//!
 //! The stop request or pause stays in effect even if we give up waiting. So the functions here take
 //! a `reminder`, which is the message that tells the user so.
 
@@ -11,7 +16,6 @@ use anyhow::{Result, bail};
 use tracing::warn;
 
 use crate::commands::Client;
-use crate::model::duration::millis;
 use crate::model::limits::HISTORY_MAX;
 use crate::model::{Detail, Failure, FailureKind, Holder, LockName, Slot, SlotState, Status};
 use crate::output::describe;
@@ -68,10 +72,10 @@ pub fn until_released_and_unreserved(
     deadline: Option<Tick>,
     reminder: &str,
 ) -> Result<Status> {
-    let pipelines: Vec<&str> = before.held().filter_map(pipeline_of).collect();
+    let pipelines: Vec<&str> = before.held().filter_map(Slot::pipeline).collect();
     let is_awaited = |slot: &Slot| {
         may_have_same_holder(slot, before)
-            || pipeline_of(slot).is_some_and(|id| pipelines.contains(&id))
+            || slot.pipeline().is_some_and(|id| pipelines.contains(&id))
     };
 
     let mut watch = Watch::new(name, before, deadline, reminder);
@@ -121,18 +125,7 @@ fn may_have_same_holder(slot: &Slot, before: &Status) -> bool {
     }
 }
 
-/// The ID of the pipeline that has reserved `slot`, or that is running a step in it.
-fn pipeline_of(slot: &Slot) -> Option<&str> {
-    slot.reserved_for
-        .as_deref()
-        .or(slot.holder.step_of.as_deref())
-}
-
 /// Follows the awaited holders of a lock from one poll to the next.
-///
-/// A holder that is missing from the status hasn't necessarily finished. If Redis has lost its data,
-/// the job runs on, and takes its lock back when it reconnects. So we wait until the store has a
-/// record of the job's end, or until the job's lease must have expired.
 struct Watch<'a> {
     name: &'a LockName,
     /// The runs that may still be running.
@@ -173,17 +166,7 @@ impl<'a> Watch<'a> {
             .filter_map(AwaitedRun::new)
             .collect();
         for mut run in self.runs.drain(..) {
-            // Only a store that has gone back to a snapshot forgets a renewal.
-            let listed = runs
-                .iter()
-                .find(|other| is_same_holder(&run.slot, &other.slot));
-            let is_forgotten = match listed {
-                Some(listed) => listed.renewed_at() < run.renewed_at(),
-                None => !run.has_ended(lock, name, client)?,
-            };
-
-            if is_forgotten && Tick::now() < *run.forgotten_at.get_or_insert(Tick::now()) + run.ttl
-            {
+            if run.is_forgotten(lock, name, client)? && run.may_still_be_running() {
                 runs.retain(|other| !is_same_holder(&run.slot, &other.slot));
                 runs.push(run);
             }
@@ -231,9 +214,19 @@ impl AwaitedRun {
         })
     }
 
-    /// When the lease was granted or last renewed, by the store's clock.
-    fn renewed_at(&self) -> u64 {
-        self.slot.ends.saturating_sub(millis(self.ttl))
+    /// Whether Redis knows less about the run than it did: either it lists an older lease, or it
+    /// neither lists the run nor has a record of its end.
+    fn is_forgotten(&self, lock: &Status, name: &LockName, client: &mut Client) -> Result<bool> {
+        match lock.running().find(|slot| is_same_holder(&self.slot, slot)) {
+            Some(listed) => Ok(renewed_at(listed) < renewed_at(&self.slot)),
+            None => Ok(!self.has_ended(lock, name, client)?),
+        }
+    }
+
+    /// Whether the lease that Redis has forgotten may still be valid. The first call starts the clock.
+    fn may_still_be_running(&mut self) -> bool {
+        let now = Tick::now();
+        now < *self.forgotten_at.get_or_insert(now) + self.ttl
     }
 
     /// Whether the store knows that the run has released its slot or has crashed.
@@ -266,6 +259,11 @@ impl AwaitedRun {
         let is_pushed_out = full.runs.len() >= HISTORY_MAX && !has_older_run;
         Ok(is_recorded || is_pushed_out)
     }
+}
+
+/// When the lease on `slot` was granted or last renewed, by the store's clock.
+fn renewed_at(slot: &Slot) -> u64 {
+    slot.ends.saturating_sub(slot.ttl.unwrap_or(0))
 }
 
 /// Arranges for Ctrl-C to log `reminder` before it terminates tasklock.
