@@ -6,7 +6,8 @@ use anyhow::{Result, bail};
 use tracing::warn;
 
 use crate::cli::StopArgs;
-use crate::commands::{Client, batch, wait};
+use crate::commands::batch;
+use crate::commands::client::{Client, wait};
 use crate::config::Settings;
 use crate::exit::Code;
 use crate::model::{Failure, FailureKind, Holder, LockName, Locks, Status};

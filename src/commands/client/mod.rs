@@ -1,5 +1,7 @@
 //! The store client that subcommands use to look up and change locks.
 
+pub mod wait;
+
 use std::thread;
 use std::time::Duration;
 

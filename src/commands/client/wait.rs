@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use tracing::warn;
 
-use crate::commands::Client;
+use super::Client;
 use crate::model::limits::HISTORY_MAX;
 use crate::model::{Detail, Failure, FailureKind, Holder, LockName, Slot, SlotState, Status};
 use crate::output::describe;
