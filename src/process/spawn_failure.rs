@@ -2,17 +2,11 @@
 
 use std::ffi::OsStr;
 use std::io;
-use std::path::PathBuf;
 
 use crate::model::duration::parse_duration;
 use crate::model::{Failure, FailureKind, printable, redact, shell};
 use crate::pasted::describe;
-use crate::sys::spawn::{self, ExecError, search_path};
-
-/// Returns the file that a run would execute for `program`, without executing it.
-pub fn find_program(program: &OsStr) -> Result<PathBuf, Failure> {
-    spawn::find_program(program).map_err(|error| explain(program, error))
-}
+use crate::sys::spawn::{ExecError, search_path};
 
 /// Builds the error message for a failed spawn. The exit code matches what env(1) and timeout(1)
 /// would return.

@@ -42,10 +42,11 @@ pub fn run(args: &RunArgs, settings: &Settings) -> Result<Exit> {
         Verdict::Skip(skip) => find_done_by(skip, &plan.claim, store.admin(), timeout),
         _ => None,
     };
-    log_verdict(&verdict, &plan.claim, done_by.as_ref());
 
     // Look for the command even if it wouldn't start now, because a later run will need it.
     let program = process::find_program(&args.argv()[0])?;
+
+    log_verdict(&verdict, &plan.claim, done_by.as_ref());
     let has_hook = args.options.output.hook().is_some();
     log_setup(&settings.location, &program, has_hook);
 

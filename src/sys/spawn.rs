@@ -20,7 +20,7 @@ use nix::unistd::{self, ForkResult};
 use serde::{Deserialize, Serialize};
 
 use self::child::Child;
-pub use self::child::{ExecError, find_program};
+pub use self::child::{ExecError, Executable, find_program};
 use super::{Pid, Signal, wait};
 
 /// The name and value of an environment variable for the command. A value of `None` unsets it.

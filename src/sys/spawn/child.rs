@@ -259,8 +259,16 @@ impl Location {
     }
 }
 
-/// Finds the program that a child would execute, and makes the checks that don't need an exec.
-pub fn find_program(name: &OsStr) -> Result<PathBuf, ExecError> {
+/// A regular file that this user may execute.
+#[derive(Debug)]
+pub struct Executable {
+    pub path: PathBuf,
+    /// As much of the first line as the kernel reads, or nothing if the file is unreadable.
+    pub first_line: Vec<u8>,
+}
+
+/// Finds the program that a child would execute, without executing it.
+pub fn find_program(name: &OsStr) -> Result<Executable, ExecError> {
     let refusal = |errno| match errno {
         Errno::ENOENT => ExecError::NotFound,
         errno => ExecError::Refused(errno.into()),
@@ -273,19 +281,10 @@ pub fn find_program(name: &OsStr) -> Result<PathBuf, ExecError> {
     }
     access(path, AccessFlags::X_OK).map_err(refusal)?;
 
-    // A carriage return counts as part of the interpreter's name, as it does for the kernel.
-    let mut header = [0; HEADER_BYTES];
-    let first_line = read_first_line(path, &mut header);
-    let after_mark = first_line.strip_prefix(b"#!").unwrap_or_default();
-    let mut words = after_mark.split(|byte| b" \t\n".contains(byte));
-    if let Some(interpreter) = words.find(|word| !word.is_empty())
-        && stat(OsStr::from_bytes(interpreter)).err() == Some(Errno::ENOENT)
-    {
-        let first_line = first_line.to_vec();
-        return Err(ExecError::NoInterpreter { first_line });
-    }
-
-    Ok(OsStr::from_bytes(path.to_bytes()).into())
+    Ok(Executable {
+        path: OsStr::from_bytes(path.to_bytes()).into(),
+        first_line: read_first_line(path, &mut [0; HEADER_BYTES]).to_vec(),
+    })
 }
 
 fn environment(inheritance: &Inheritance) -> io::Result<CStringArray> {

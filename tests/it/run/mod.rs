@@ -8,6 +8,7 @@ use crate::support::redis::Server;
 use crate::support::{Cmd, DONE, Finished, Job, wait_until};
 
 mod deadline;
+mod dry_run;
 mod environment;
 mod exclusion;
 pub(crate) mod listening;

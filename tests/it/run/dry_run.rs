@@ -1,0 +1,52 @@
+//! `--dry-run` finds the mistakes in a job's setup. `store::contract::dry_run` covers the lock's verdict.
+
+use rstest::rstest;
+
+use crate::support::rights::needs;
+use crate::support::{Host, LockFiles};
+
+#[rstest]
+#[case::found("#!/usr/bin/env sh", 0, "would run")]
+#[case::split("#!/usr/bin/env -S sh -e", 0, "would run")]
+#[case::assignment("#!/usr/bin/env -S A=1 sh", 0, "would run")]
+#[case::no_shebang("true", 0, "would run")]
+#[case::missing("#!/usr/bin/env no-node", 127, "\"no-node\" is not in PATH (/")]
+#[case::split_and_missing("#! /usr/bin/env -S no-node -x", 127, "\"no-node\" is not")]
+#[case::windows("#!/usr/bin/env sh\r", 127, "Windows line endings")]
+#[case::denied_to_env("#!/usr/bin/env ./data", 126, "permission denied")]
+#[case::denied("#!./data", 126, "permission denied")]
+#[case::relative("#!sh", 127, "does not exist")]
+fn a_script_gets_the_exit_code_of_the_real_run(
+    #[case] first_line: &str,
+    #[case] code: i32,
+    #[case] message: &str,
+) {
+    let host = Host::new(LockFiles);
+    host.work.program("job", format!("{first_line}\n"));
+    host.work.write("data", "");
+
+    let dry_run = host.tasklock("--dry-run --name job ./job").run();
+
+    dry_run.expect_code(code).expect_in_stderr(message);
+    assert_eq!(dry_run.stderr.contains("would run"), code == 0);
+    host.tasklock("--name job ./job").run().expect_code(code);
+}
+
+#[rstest]
+#[case::no_permission("chmod 555 locks")]
+#[case::no_lock_file("tasklock --name job true; rm locks/job.lock; chmod 555 locks")]
+#[case::read_only("mount -t tmpfs -o ro tmpfs locks")]
+fn an_unwritable_lock_directory_gives_the_error_of_the_real_run(#[case] setup: &str) {
+    needs!(Root, Namespaces);
+    for option in ["--dry-run", ""] {
+        let script = format!(
+            "mkdir locks; export TASKLOCK_URL=local:$PWD/locks; {setup}
+             setpriv --bounding-set -dac_override tasklock {option} --name job true"
+        );
+        let host = Host::new(LockFiles);
+
+        let run = host.shell(&script).under(["unshare", "--mount"]).run();
+
+        run.expect_error(77, "cannot create ");
+    }
+}
