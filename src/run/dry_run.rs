@@ -3,6 +3,8 @@
 //! The verdict comes from the store's real checks, and from the same code that finds a real run's
 //! ancestors and chooses whom `--replace` displaces.
 
+use std::io;
+
 use anyhow::Result;
 
 use super::applicant::{Applicant, Prospect};
@@ -15,10 +17,16 @@ use crate::model::{
     Displaced, Failure, OnUnavailable, Outcome, Plan, Skip, StoreError, Verdict, Wait,
 };
 use crate::output::notice::log_store_warning;
-use crate::output::run::dry_run::{log_setup, log_verdict};
+use crate::output::run::dry_run::{Setup, log_setup, log_verdict, warn_about_truncation};
+use crate::sys::descriptor::is_truncated_file;
 use crate::{process, store};
 
 pub fn run(args: &RunArgs, settings: &Settings) -> Result<Exit> {
+    // This comes first, because with `2>&1` the file is empty only until our first message.
+    if is_truncated_file(io::stdout()).unwrap_or(false) {
+        warn_about_truncation();
+    }
+
     let plan = plan::for_command(args, settings)?;
     if let Some(path) = &args.options.output.report {
         ReportFile::check(path)?;
@@ -47,8 +55,14 @@ pub fn run(args: &RunArgs, settings: &Settings) -> Result<Exit> {
     let program = process::find_program(&args.argv()[0])?;
 
     log_verdict(&verdict, &plan.claim, done_by.as_ref());
-    let has_hook = args.options.output.hook().is_some();
-    log_setup(&settings.location, &program, has_hook);
+    log_setup(
+        &settings.location,
+        &Setup {
+            program,
+            has_shell_text: args.shell_text().is_some(),
+            has_hook: args.options.output.hook().is_some(),
+        },
+    );
 
     Ok(match verdict {
         Verdict::Run | Verdict::RunWithoutLock(_) => Code::Ok.into(),

@@ -7,7 +7,7 @@ use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::UnixStream;
 
 use nix::errno::Errno;
-use nix::fcntl::{FcntlArg, FdFlag, fcntl};
+use nix::fcntl::{FcntlArg, FdFlag, OFlag, fcntl};
 use nix::sys::socket::{ControlMessage, ControlMessageOwned, MsgFlags, recvmsg, sendmsg};
 use nix::{cmsg_space, libc, unistd};
 
@@ -73,6 +73,14 @@ pub fn is_same_file(a: impl AsFd, b: impl AsFd) -> bool {
         Some((metadata.dev(), metadata.ino()))
     };
     identity(a.as_fd()).is_some_and(|a| Some(a) == identity(b.as_fd()))
+}
+
+/// Whether `fd` looks like the result of a shell's `>FILE`: an empty regular file that isn't open for
+/// appending.
+pub fn is_truncated_file(fd: impl AsFd) -> io::Result<bool> {
+    let flags = OFlag::from_bits_retain(fcntl(&fd, FcntlArg::F_GETFL)?);
+    let metadata = duplicate(fd.as_fd().as_raw_fd())?.metadata()?;
+    Ok(metadata.is_file() && metadata.len() == 0 && !flags.contains(OFlag::O_APPEND))
 }
 
 pub fn redirect_stdin(file: &File) -> io::Result<()> {

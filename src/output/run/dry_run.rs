@@ -1,9 +1,9 @@
 //! The messages of `--dry-run`, which `--quiet` doesn't hide.
 
 use std::fmt::Display;
-use std::path::Path;
+use std::path::PathBuf;
 
-use tracing::info;
+use tracing::{info, warn};
 
 use super::closing::EarlierSuccess;
 use super::skip::explain;
@@ -60,12 +60,31 @@ fn describe_displaced(displaced: &Displaced) -> String {
     format!("; --replace would {}", actions.join(" and "))
 }
 
-pub fn log_setup(store: &impl Display, program: &Path, has_hook: bool) {
-    let program = printable::path(program);
-    let hook = if has_hook {
-        "; the notification hook was not tested"
-    } else {
-        ""
-    };
-    info!(target: ALWAYS, event = "dry_run_setup", "dry run: store {store}, command {program}{hook}");
+/// What a real run would execute.
+#[derive(Debug)]
+pub struct Setup {
+    pub program: PathBuf,
+    pub has_shell_text: bool,
+    pub has_hook: bool,
+}
+
+/// Names the store and the program, and says what the dry run couldn't check.
+pub fn log_setup(store: &impl Display, setup: &Setup) {
+    let mut text = format!("store {store}, command {}", printable::path(&setup.program));
+    if setup.has_shell_text {
+        text += "; the text of -c was not checked";
+    }
+    if setup.has_hook {
+        text += "; the notification hook was not tested";
+    }
+    info!(target: ALWAYS, event = "dry_run_setup", "dry run: {text}");
+}
+
+pub fn warn_about_truncation() {
+    warn!(
+        target: ALWAYS,
+        event = "dry_run_setup",
+        "dry run: standard output is redirected with >, so this run and every skipped run leave that \
+         file empty; redirect under the lock with -c 'COMMAND >FILE', or append with >>"
+    );
 }

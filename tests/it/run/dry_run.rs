@@ -50,3 +50,36 @@ fn an_unwritable_lock_directory_gives_the_error_of_the_real_run(#[case] setup: &
         run.expect_error(77, "cannot create ");
     }
 }
+
+#[rstest]
+#[case::truncated("dry_run >out", true)]
+#[case::with_stderr("dry_run >out 2>&1; cat out >&2", true)]
+#[case::appended("dry_run >>out", false)]
+#[case::shared("{ echo header; dry_run; } >out", false)]
+#[case::discarded("dry_run >/dev/null", false)]
+#[case::piped("dry_run | cat", false)]
+fn only_a_redirection_that_truncates_gets_a_warning(#[case] script: &str, #[case] warns: bool) {
+    let host = Host::new(LockFiles);
+    let function = "dry_run() { tasklock --dry-run -q --name job true; }";
+
+    let run = host.shell(&format!("{function}; {script}")).run();
+
+    run.expect_code(0).expect_in_stderr("would run");
+    assert_eq!(run.stderr.contains("-c 'COMMAND >FILE'"), warns);
+}
+
+#[test]
+fn with_c_the_shell_is_checked_and_the_text_is_not() {
+    let host = Host::new(LockFiles);
+    let dry_run = |shell| {
+        host.tasklock("--dry-run --name job -c ./secret")
+            .env("SHELL", shell)
+            .run()
+    };
+
+    dry_run("/bin/sh")
+        .expect_code(0)
+        .expect_in_stderr("command /bin/sh; the text of -c was not checked")
+        .expect_not_printed("secret");
+    dry_run("/no/shell").expect_error(127, "cannot run /no/shell");
+}
