@@ -338,7 +338,7 @@ fn a_hang(fleet: &mut Fleet, day: i64) {
     expect_email(
         stop,
         "tasklock: asked root@web1 pid * (*/backup.sh) to stop; waiting until \"backup\" is released \
-         (if this takes longer than a minute, use --force)\nbackup: free\n",
+         (the job may take as long as its --kill-after allows)\nbackup: free\n",
     );
     expect_email(
         first,
