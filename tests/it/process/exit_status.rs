@@ -83,9 +83,9 @@ fn a_command_that_cannot_be_executed_is_126_and_one_that_is_not_found_127() {
             "without the quotes, \"./plain\" is the command",
         ),
         ("run”", 127, "the word has ” (U+201D) instead of \""),
-        ("echo a | tr a b", 127, "it needs a shell: sh -c '…'"),
-        ("cd", 127, "cannot run cd: it needs a shell: sh -c 'cd …'"),
-        (".", 126, "cannot run .: it needs a shell: sh -c '. …'"),
+        ("echo a | tr a b", 127, "it needs a shell: use -c '…'"),
+        ("cd", 127, "cannot run cd: it needs a shell: use -c 'cd …'"),
+        (".", 126, "cannot run .: it needs a shell: use -c '. …'"),
         (
             "PASSWORD=a/b",
             127,
@@ -124,7 +124,7 @@ fn a_shell_builtin_is_refused_even_if_a_program_has_its_name() {
 
         run(name)
             .expect_code(127)
-            .expect_in_stderr(&format!("it needs a shell: sh -c '{name} …'"));
+            .expect_in_stderr(&format!("it needs a shell: use -c '{name} …'"));
         run(&format!("./{name}")).expect_code(0);
     }
 }
