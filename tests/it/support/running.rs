@@ -53,11 +53,14 @@ impl Home {
     }
 
     pub(super) fn processes(&self) -> Vec<i32> {
-        let entries: Vec<String> = markers(self.files.path())
+        process::with_environment_since(&self.marker_entries(), self.last_pid)
+    }
+
+    fn marker_entries(&self) -> Vec<String> {
+        markers(self.files.path())
             .iter()
             .map(|(name, value)| format!("{name}={value}"))
-            .collect();
-        process::with_environment_since(&entries, self.last_pid)
+            .collect()
     }
 }
 
@@ -71,9 +74,7 @@ impl Drop for Home {
             }
         }
 
-        for pid in self.processes() {
-            process::send(pid, Signal::SIGKILL);
-        }
+        process::kill_with_environment(&self.marker_entries(), self.last_pid);
     }
 }
 
