@@ -3,15 +3,13 @@
 //! clap's own messages span several lines and quote values verbatim. Ours have to fit on one log
 //! line, and must not reveal a password or a token.
 
-use std::error::Error as _;
 use std::ffi::{OsStr, OsString};
-use std::fmt;
-use std::num::ParseIntError;
 
 use clap::Arg;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::options::{MAX_RUNTIME, TOKEN};
+use super::problem::{Problem, context, invalid_byte, join_list, problem};
 use super::scan::Operand;
 use crate::model::Failure;
 use crate::model::printable::user_value;
@@ -43,37 +41,6 @@ pub enum UsageError {
     TwoCommands,
     #[error("{operand}: an option must start with - or -- (this one has {character})")]
     TypographicDash { operand: String, character: String },
-}
-
-/// What is wrong with an argument. It is displayed directly after the argument's name.
-#[derive(Clone, Debug)]
-pub enum Problem {
-    /// Completes a sentence that starts with the name, as in `--ttl needs a value`.
-    Phrase(String),
-    /// Quotes the rejected value, as in `--slots "x": not a whole number`.
-    InvalidValue { value: String, reason: String },
-    /// Gives a reason without showing any value, as in `--token: REASON`.
-    Reason(String),
-}
-
-impl Problem {
-    /// The same problem without the rejected value.
-    pub(super) fn without_value(self) -> Problem {
-        match self {
-            Problem::InvalidValue { reason, .. } => Problem::Reason(reason),
-            other => other,
-        }
-    }
-}
-
-impl fmt::Display for Problem {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Problem::Phrase(phrase) => write!(f, " {phrase}"),
-            Problem::InvalidValue { value, reason } => write!(f, " \"{value}\": {reason}"),
-            Problem::Reason(reason) => write!(f, ": {reason}"),
-        }
-    }
 }
 
 impl From<UsageError> for Failure {
@@ -143,55 +110,6 @@ pub(super) fn is_option(arg: &OsStr, option: &str) -> bool {
     arg.to_string_lossy().split('=').next() == Some(option)
 }
 
-/// Explains the `error` with which an option's parser rejected `value`.
-pub(super) fn value_problem(error: &clap::Error, value: &OsStr) -> Problem {
-    match invalid_byte(value) {
-        Some(problem) => problem,
-        None => problem(error),
-    }
-}
-
-pub(super) fn needs_value() -> Problem {
-    Problem::Phrase("needs a value".to_owned())
-}
-
-/// Says what is wrong with the argument that `error` is about.
-fn problem(error: &clap::Error) -> Problem {
-    let value = context(error, ContextKind::InvalidValue);
-
-    match error.kind() {
-        ErrorKind::InvalidValue if value.is_empty() => needs_value(),
-        ErrorKind::InvalidValue => {
-            let choices = context(error, ContextKind::ValidValue);
-            let reason = format!("must be {choices}");
-            Problem::InvalidValue { value, reason }
-        }
-        ErrorKind::ValueValidation => {
-            let mut reason = reason(error);
-            if let Some(character) = describe_typographic_character(&value) {
-                reason += &format!(" (the value has {character})");
-            }
-            Problem::InvalidValue { value, reason }
-        }
-        ErrorKind::TooManyValues => Problem::Phrase("takes no value".to_owned()),
-        ErrorKind::ArgumentConflict => {
-            let other = context(error, ContextKind::PriorArg);
-            Problem::Phrase(format!("cannot be used with {other}"))
-        }
-        kind => Problem::Reason(kind.to_string()),
-    }
-}
-
-/// Why a value parser rejected a value.
-fn reason(error: &clap::Error) -> String {
-    match error.source() {
-        Some(source) if source.is::<ParseIntError>() => "not a whole number".to_owned(),
-        // clap writes ranges in Rust's syntax, as in "0 is not in 1..=1000".
-        Some(source) => source.to_string().replace("..=", " to "),
-        None => String::new(),
-    }
-}
-
 /// Finds the first argument that isn't UTF-8, because clap's error doesn't say which one it is.
 fn invalid_utf8(args: &[OsString]) -> Option<UsageError> {
     let position = args.iter().position(|arg| arg.to_str().is_none())?;
@@ -206,14 +124,6 @@ fn invalid_utf8(args: &[OsString]) -> Option<UsageError> {
         name: bare_name(&shown),
         problem: invalid_byte(arg)?,
     })
-}
-
-/// Names the first byte of `value` that isn't valid UTF-8, if there is one.
-fn invalid_byte(value: &OsStr) -> Option<Problem> {
-    let mut chunks = value.as_encoded_bytes().utf8_chunks();
-    let byte = chunks.find_map(|chunk| chunk.invalid().first())?;
-    let phrase = format!("is not valid UTF-8: it contains the byte 0x{byte:02X}");
-    Some(Problem::Phrase(phrase))
 }
 
 /// Lists the required arguments that `error` reports as missing.
@@ -329,23 +239,4 @@ fn see_help(definition: &clap::Command) -> String {
 fn bare_name(argument: &str) -> String {
     let name = argument.split([' ', '=']).next().unwrap_or_default();
     name.trim_matches(['<', '>', '[', ']', '.']).to_owned()
-}
-
-/// Formats one piece of context from a clap error so that it is safe to display. A list becomes "a,
-/// b or c". Returns an empty string if the error has no context of this `kind`.
-fn context(error: &clap::Error, kind: ContextKind) -> String {
-    match error.get(kind) {
-        Some(ContextValue::String(text)) => user_value(text),
-        Some(ContextValue::Strings(texts)) => join_list(texts, "or"),
-        _ => String::new(),
-    }
-}
-
-/// Joins `items` as in "a, b and c", with `conjunction` before the last item.
-fn join_list(items: &[String], conjunction: &str) -> String {
-    match items {
-        [] => String::new(),
-        [only] => only.clone(),
-        [others @ .., last] => format!("{} {conjunction} {last}", others.join(", ")),
-    }
 }

@@ -6,12 +6,15 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum, value_parser};
 
-use super::OWN_LOCK;
 use crate::cli::options::{
     CONFLICT_EXIT_CODE, ChildArgs, InvalidOption, LogArgs, NAME, RawValues, TOKEN, WaitArgs,
 };
 use crate::cli::values;
 use crate::model::{LockName, Token};
+
+/// The clap group for the name and token of a lock that the caller holds, as in `tasklock check`.
+/// These arguments default to `TASKLOCK_NAME` and `TASKLOCK_TOKEN`.
+pub(in crate::cli) const OWN_LOCK: &str = "own_lock";
 
 /// The clap id of `--while`.
 const PROCESS: &str = "process";

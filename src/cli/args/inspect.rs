@@ -7,7 +7,6 @@ use clap::{Args, ValueEnum};
 use jiff::Timestamp;
 
 use super::LockArgs;
-use crate::cli::legacy::LegacyHistoryArgs;
 use crate::cli::time_of_day::Span;
 use crate::cli::values;
 use crate::model::LockName;
@@ -124,8 +123,9 @@ pub struct HistoryArgs {
     #[arg(long, value_name = "DUR", value_parser = values::age)]
     since: Option<Span>,
 
-    #[command(flatten)]
-    pub(in crate::cli) legacy: LegacyHistoryArgs,
+    // For old scripts: show only this many runs of each lock.
+    #[arg(long, hide = true)]
+    limit: Option<usize>,
 
     /// Output format
     ///
@@ -140,6 +140,11 @@ pub struct HistoryArgs {
 }
 
 impl HistoryArgs {
+    /// How many of each lock's most recent runs to show, or `None` to show them all.
+    pub fn max_runs(&self) -> Option<usize> {
+        self.limit
+    }
+
     /// How far back from `now` the history should go, if `--since` was given.
     pub fn max_age(&self, now: Timestamp) -> Option<Duration> {
         self.since.as_ref().map(|since| since.before(now))

@@ -6,7 +6,6 @@ use std::time::Duration;
 use clap::{Args, value_parser};
 use jiff::Timestamp;
 
-use crate::cli::legacy::{LegacyForgetArgs, LegacyStopArgs};
 use crate::cli::time_of_day::Span;
 use crate::cli::values::{self, WaitLimit};
 use crate::model::LockName;
@@ -62,8 +61,9 @@ pub struct StopArgs {
     #[arg(value_parser = values::wait_limit)]
     wait: Option<WaitLimit>,
 
-    #[command(flatten)]
-    pub(in crate::cli) legacy: LegacyStopArgs,
+    // For old scripts: ask the holder to stop, and exit with 0 immediately.
+    #[arg(long, hide = true, conflicts_with = "force")]
+    no_wait: bool,
 
     /// Print JSON instead of text
     ///
@@ -74,6 +74,11 @@ pub struct StopArgs {
 }
 
 impl StopArgs {
+    /// Whether `stop` should wait for the holder after asking it to stop.
+    pub fn waits_for_holder(&self) -> bool {
+        !self.no_wait
+    }
+
     /// How long to wait for the holder to stop.
     pub fn wait_limit(&self) -> WaitLimit {
         self.wait.unwrap_or(WaitLimit::Forever)
@@ -140,6 +145,7 @@ pub struct ForgetArgs {
     #[arg(long, value_name = "HOST")]
     pub host: Option<String>,
 
-    #[command(flatten)]
-    legacy: LegacyForgetArgs,
+    // For old scripts, and ignored because `forget` doesn't ask for confirmation.
+    #[arg(short, long, hide = true)]
+    yes: bool,
 }

@@ -16,6 +16,7 @@ mod manage;
 mod run;
 mod setup;
 
+pub(super) use self::hold::OWN_LOCK;
 pub use self::hold::{AcquireArgs, HoldFormat, RefreshArgs, ReleaseArgs, TokenArgs};
 pub use self::inspect::{
     DisplayArgs, HistoryArgs, HistoryFormat, ListArgs, ListFormat, LogsArgs, StatsArgs, StatsOrder,
@@ -24,7 +25,3 @@ pub use self::inspect::{
 pub use self::manage::{ForgetArgs, LockArgs, PauseArgs, StopArgs};
 pub use self::run::RunArgs;
 pub use self::setup::{CompletionsArgs, ConfigArgs, DoctorArgs, Shell};
-
-/// The clap group for the name and token of a lock that the caller holds, as in `tasklock check`.
-/// These arguments default to `TASKLOCK_NAME` and `TASKLOCK_TOKEN`.
-pub(super) const OWN_LOCK: &str = "own_lock";

@@ -7,7 +7,7 @@ use clap::builder::{TypedValueParser, ValueParser};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, ArgMatches, ValueHint};
 
-use crate::cli::usage::{self, Problem};
+use crate::cli::problem::{self, Problem};
 
 /// Declares a struct with one field for each option.
 ///
@@ -357,7 +357,7 @@ impl RunOption {
                 parsed.push(value.map_err(|error| invalid(self.explain(&error, item)))?);
             }
         }
-        F::from_values(parsed).ok_or_else(|| invalid(usage::needs_value()))
+        F::from_values(parsed).ok_or_else(|| invalid(problem::needs_value()))
     }
 
     fn value_if_unset(&self) -> Option<OsString> {
@@ -375,7 +375,7 @@ impl RunOption {
     }
 
     fn explain(&self, error: &clap::Error, value: &OsStr) -> Problem {
-        let problem = usage::value_problem(error, value);
+        let problem = problem::value_problem(error, value);
         let is_flag = self.kind == ValueKind::Plain && self.value_name.is_none();
         if is_flag || self.kind == ValueKind::Token {
             problem.without_value()

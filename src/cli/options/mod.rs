@@ -9,18 +9,19 @@
 //! values and paths in backticks.
 
 mod declaration;
+mod legacy;
 mod run;
 mod shared;
 mod store;
 
 use clap::Args;
 
-pub(super) use self::declaration::options;
 pub use self::declaration::{FileScope, InvalidOption, RawValues, RunOption, ValueKind, Writers};
+use self::legacy::LegacyRunArgs;
 pub use self::run::*;
 pub use self::shared::*;
 pub use self::store::*;
-use super::legacy::LegacyRunArgs;
+use crate::model::limits::ATTEMPTS_MAX;
 
 /// The name of the lock: `--name` in a run, and an operand of most subcommands.
 ///
@@ -53,7 +54,7 @@ pub struct RunOptions {
     #[command(flatten)]
     pub log: LogArgs,
     #[command(flatten)]
-    pub(super) legacy: LegacyRunArgs,
+    legacy: LegacyRunArgs,
 }
 
 impl RunOptions {
@@ -69,6 +70,16 @@ impl RunOptions {
             log: LogArgs::read(values)?,
             legacy: LegacyRunArgs::read(values)?,
         })
+    }
+
+    /// The exit code that replaces 79 if the lock is lost.
+    pub fn lost_exit_code(&self) -> Option<u8> {
+        self.legacy.lost_exit_code
+    }
+
+    /// How many times a failing job may be attempted in one `--once-per` period.
+    pub fn once_attempts(&self) -> u32 {
+        self.legacy.once_attempts.unwrap_or(ATTEMPTS_MAX)
     }
 }
 
