@@ -1,4 +1,4 @@
-//! The environment variables that tasklock reads and sets, for `--help`, the man page and the
+//! The environment variables that tasklock reads and sets, for the man page and the
 //! reference. The variables that set options are not listed here, because they are derived
 //! from the options themselves (see [`super::options`]).
 
@@ -99,9 +99,8 @@ pub const ALSO_READ: [(&str, &str); 9] = [
     ),
     (
         "SUDO_USER, LOGNAME, USER",
-        "The user name shown as the lock's holder. Under sudo(8), tasklock shows SUDO_USER. \
-         Without SUDO_USER, it asks the system's user database. If the user isn't found there, it \
-         falls back to LOGNAME and then to USER.",
+        "The holder's user name is SUDO_USER, or else comes from the user database, LOGNAME or \
+         USER.",
     ),
     (
         "SSL_CERT_FILE, SSL_CERT_DIR",

@@ -9,21 +9,19 @@ pub const INTRODUCTION: &str = "If the command runs and the lock is held through
     the codes below. The command may exit with these codes too, so use --report to find out \
     whether a code came from tasklock or from the command.";
 
-/// All of tasklock's own exit codes, in ascending order.
+/// All of tasklock's own exit codes, in ascending order. `--help` shows only the first sentences.
 pub const EXIT_CODES: [(Code, &str); 13] = [
     (
         Code::Ok,
-        "The subcommand succeeded. With --ok-if-done, this code can also mean that a run was \
-         skipped because the work had already been done.",
+        "The subcommand succeeded, or --ok-if-done found the work done.",
     ),
     (
         Code::Warning,
-        "`tasklock doctor` or a monitoring check with `tasklock status` found a problem, or \
-         `tasklock logs` found no saved output.",
+        "`doctor` or `status` found a problem, or `logs` found no output.",
     ),
     (
         Code::Usage,
-        "The command line is invalid, or a nested run requested a lock that an outer run holds.",
+        "The command line is invalid, or a nested run would deadlock.",
     ),
     (
         Code::Unavailable,
@@ -32,13 +30,12 @@ pub const EXIT_CODES: [(Code, &str); 13] = [
     (Code::Bug, "tasklock hit an internal error, which is a bug."),
     (
         Code::System,
-        "The operating system refused something that tasklock needs, such as a new process.",
+        "The operating system refused something, such as a new process.",
     ),
     (
         Code::Skipped,
-        "The run was skipped: the lock is held or paused, the wait timed out, a newer run replaced \
-         this one, or the job has already succeeded or failed too often. Use --conflict-exit-code \
-         to choose a different code.",
+        "The run was skipped. The lock is held or paused, the wait timed out, a newer run \
+         replaced this run, or the job has already succeeded or failed too often.",
     ),
     (
         Code::Denied,
@@ -46,15 +43,12 @@ pub const EXIT_CODES: [(Code, &str); 13] = [
     ),
     (
         Code::Config,
-        "The configuration is invalid. With --require-redis, this code can also mean that no Redis \
-         is configured.",
+        "The configuration is invalid, or --require-redis found no Redis URL.",
     ),
     (
         Code::Lost,
-        "The lock was lost while the command was running, or someone stopped the job with \
-         `tasklock stop` or `--replace running`. This code can also mean that the command wasn't \
-         started, because a run with a higher --sequence number has had the lock, or because \
-         another run has held it since the previous step of a pipeline (--step-of).",
+        "The lock was lost, or the job was stopped or overtaken. An overtaken run (see --sequence \
+         and --step-of) doesn't start its command.",
     ),
     (
         Code::Timeout,

@@ -1,4 +1,5 @@
-//! Renders `-h`, which fits on one screen, and `--help`, which explains everything.
+//! Renders `-h`, which fits on one screen, and `--help`, which says what it takes to use each
+//! option. The fine print is left to the man page.
 //!
 //! Be careful when changing the layout of `--help`: the scripts in `completions/` parse everything
 //! up to the end of the option list.
@@ -6,8 +7,7 @@
 use clap::{Arg, Command};
 
 use super::AcquireArgs;
-use super::environment::SET_FOR_COMMAND;
-use super::exit_codes::{self, EXIT_CODES};
+use super::exit_codes::EXIT_CODES;
 use super::options::{self, NAME, URL, VERBOSE};
 use super::syntax::Syntax;
 use super::topics::{self, ALIASES, SUBCOMMANDS, Topic};
@@ -15,6 +15,13 @@ use super::topics::{self, ALIASES, SUBCOMMANDS, Topic};
 /// The paragraph that explains the placeholder `DUR`.
 pub const DURATIONS: &str = "DUR is a duration such as `500ms`, `30s`, `5m`, `1h30m` or `7d`. A \
     number without a unit means seconds.";
+
+/// The paragraph that explains patterns of lock names.
+pub const PATTERNS: &str = "In a pattern, `*` matches any text and `?` matches one character. \
+    Quote the pattern, so that the shell doesn't expand it. Only locks that have a record in the \
+    store can match.";
+
+const SEE_MAN_PAGE: &str = "For the details and the environment variables, run `tasklock man`.";
 
 const SHORT_NOTES_FOR_RUN: &str = "\
 DUR is a duration such as 30s, 5m or 1h30m.
@@ -45,11 +52,14 @@ pub(super) fn long_help(syntax: &Syntax) -> String {
     let description = format!("{}\n\n{}", topic.summary, topic.description.join("\n\n"));
     let mut shown = definition_for_help(syntax)
         .long_about(description)
-        .mut_args(mention_variable);
+        .mut_args(explain_briefly);
 
     let mut notes = Vec::new();
     if shown.get_arguments().any(takes_duration) {
         notes.push(format!("Durations:\n{DURATIONS}"));
+    }
+    if shown.get_positionals().any(takes_pattern) {
+        notes.push(format!("Patterns:\n{PATTERNS}"));
     }
     if syntax.is_run() {
         let subcommands = SUBCOMMANDS.map(|(name, topic)| Command::new(name).about(topic.summary));
@@ -59,8 +69,9 @@ pub(super) fn long_help(syntax: &Syntax) -> String {
             .subcommands(aliases)
             .subcommand_help_heading("Subcommands")
             .disable_help_subcommand(true);
-        notes.extend([exit_codes_section(), environment_section()]);
+        notes.push(exit_codes_section());
     }
+    notes.push(SEE_MAN_PAGE.to_owned());
 
     let text = shown
         .after_long_help(notes.join("\n\n"))
@@ -102,39 +113,34 @@ fn takes_duration(arg: &Arg) -> bool {
     is_duration && !arg.is_hide_set()
 }
 
-/// Appends `[env: TASKLOCK_…]` to the long help of an option that has an environment variable.
-fn mention_variable(arg: Arg) -> Arg {
-    let Some(option) = options::with_variable().find(|option| *arg.get_id() == option.key) else {
-        return arg;
-    };
-    let Some(explanation) = arg.get_long_help() else {
+fn takes_pattern(operand: &Arg) -> bool {
+    operand
+        .get_help()
+        .is_some_and(|summary| summary.to_string().contains('*'))
+}
+
+/// Reduces the long help of an option to its summary, the paragraph after that, and its environment
+/// variable.
+fn explain_briefly(arg: Arg) -> Arg {
+    let Some(explanation) = arg.get_long_help().map(ToString::to_string) else {
         return arg;
     };
 
-    let text = format!("{explanation}\n\n[env: {}]", option.variable());
+    let mut text = Vec::from_iter(explanation.split("\n\n").take(2)).join("\n\n");
+    if let Some(option) = options::with_variable().find(|option| *arg.get_id() == option.key) {
+        text += &format!("\n[env: {}]", option.variable());
+    }
     arg.long_help(text)
 }
 
+/// Lists the exit codes, each with the first sentence of its meaning.
 fn exit_codes_section() -> String {
-    let mut section = format!("Exit codes:\n{}", exit_codes::INTRODUCTION);
+    let mut section = "Exit codes:\nThe command's own exit code, or:".to_owned();
     for (code, meaning) in EXIT_CODES {
-        section += &entry(&(code as u8).to_string(), meaning);
+        let summary = meaning.split_inclusive(". ").next().unwrap_or(meaning);
+        section += &format!("\n  {:<4} {}", code as u8, summary.trim_end());
     }
     section
-}
-
-fn environment_section() -> String {
-    let mut section = "Environment variables set for the command:".to_owned();
-    for (name, meaning) in SET_FOR_COMMAND {
-        section += &entry(name, meaning);
-    }
-    section
-}
-
-/// Formats a term and its meaning with the same indentation as an option. clap preserves this
-/// indentation when it wraps long lines.
-fn entry(term: &str, meaning: &str) -> String {
-    format!("\n  {term}\n          {meaning}")
 }
 
 fn examples_section(topic: &Topic) -> String {

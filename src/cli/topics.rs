@@ -59,13 +59,10 @@ pub const RUN: Topic = Topic {
     summary: "Run a command while holding a lock, on one host or across many",
     description: &[
         "tasklock acquires the lock NAME, runs COMMAND, and releases the lock when COMMAND exits. \
-         If another run already holds the lock, tasklock says who holds it, runs nothing, and \
-         exits with 75. Locks are kept either in Redis or Valkey, where they apply to every host \
-         that uses the same server, or in lock files on the local host.",
-        "COMMAND is executed directly, without a shell. For a job with pipes, redirections or `&&`, \
-         use `-c` instead. Most options can also be set in a configuration file; see \
-         tasklock.toml(5).",
-        "You can also write `tasklock run --name NAME COMMAND`, which means the same.",
+         If another run holds the lock, tasklock runs nothing and exits with 75. Locks are kept \
+         in Redis or Valkey, where they apply to many hosts, or in local lock files.",
+        "COMMAND is executed without a shell, so use `-c` for a job with pipes, redirections or \
+         `&&`. Most options can also be set in a configuration file; see tasklock.toml(5).",
     ],
     examples: &[
         Example {
@@ -94,11 +91,9 @@ pub const RUN: Topic = Topic {
 pub const STATUS: Topic = Topic {
     summary: "Show who holds a lock and how its last run went",
     description: &[
-        "For each lock, `status` shows the current holder, the waiting runs, the last run, the \
-         highest --sequence numbers, and the hosts whose runs were skipped. It exits with 0 if all \
-         the locks are free, and with 75 if any of them is held, reserved, paused or in its \
-         minimum hold. With --max-age or --min-hosts, `status` acts as a monitoring check instead, \
-         and exits with 1 if the check fails.",
+        "`status` exits with 0 if all the locks are free, and with 75 if any is held, reserved, \
+         paused or in its minimum hold. With --max-age or --min-hosts, it is a monitoring check \
+         instead, and exits with 1 if the check fails.",
     ],
     examples: &[
         Example {
@@ -119,9 +114,8 @@ pub const STATUS: Topic = Topic {
 pub const LIST: Topic = Topic {
     summary: "List all locks in the store",
     description: &[
-        "By default, `list` prints a table with one row per lock, with the held locks first. The \
-         table shows each lock's state, its holder, how many runs are waiting or were skipped, and \
-         how the last run went. `tasklock ls` is another name for this subcommand.",
+        "The table shows each lock's state, holder, waiters and last run, with the held locks \
+         first. `ls` is another name for `list`.",
     ],
     examples: &[
         Example {
@@ -138,9 +132,8 @@ pub const LIST: Topic = Topic {
 pub const HISTORY: Topic = Topic {
     summary: "Show past runs as a chart or a table",
     description: &[
-        "The history shows when each run started, how long it waited and took, how it finished and \
-         who ran it. The store keeps the last 100 runs of each lock. To see a failed job's output, \
-         use `tasklock logs`.",
+        "The store keeps the last 100 runs of each lock. To see a failed job's output, use \
+         `tasklock logs`.",
     ],
     examples: &[
         Example {
@@ -157,10 +150,9 @@ pub const HISTORY: Topic = Topic {
 pub const LOGS: Topic = Topic {
     summary: "Show a failed or running job's last output",
     description: &[
-        "`logs` shows the end of the latest failure's output, even if the job has succeeded since, \
-         and then the end of the running job's output. It works from any host, but only for jobs \
-         that run with --record-output. If no output is saved, `logs` says where the job last ran, \
-         and exits with 1.",
+        "For a job that uses --record-output, `logs` shows the latest failure's output, even \
+         after a later success, and then the running job's output. It exits with 1 if no output \
+         is saved.",
     ],
     examples: &[Example {
         purpose: "Find out why the backup failed, or what it is doing",
@@ -171,13 +163,9 @@ pub const LOGS: Topic = Topic {
 pub const STATS: Topic = Topic {
     summary: "Show which jobs fail most, take longest or wait longest",
     description: &[
-        "For each lock, `stats` shows how many runs finished, failed and were skipped, the median \
-         duration of the successful runs, the latest duration, and the longest time that a run \
-         waited before it got the lock. A crash counts as a failure, but a run that someone \
-         stopped doesn't.",
-        "The store keeps only the last 100 runs of each lock, so the PERIOD column says how far \
-         back the figures go. At a terminal, the TREND column draws the durations of the latest \
-         runs, oldest first, and marks the runs that failed or left no result.",
+        "The figures cover each lock's last 100 runs, and PERIOD says how far back those go. A \
+         crash counts as a failure, but a stopped run doesn't. At a terminal, TREND draws the \
+         latest durations, oldest first, and marks the failures.",
     ],
     examples: &[
         Example {
@@ -194,13 +182,10 @@ pub const STATS: Topic = Topic {
 pub const STOP: Topic = Topic {
     summary: "Stop the job that holds a lock",
     description: &[
-        "`stop` asks the holder to stop its command, on whichever host it runs, and waits until \
-         the lock has been released. The holder sends its stop signal (SIGTERM by default), kills \
-         the command if it doesn't exit within the grace period, and exits with 79.",
-        "If the lock has several holders (--slots), `stop` stops all of them, unless you add --slot.",
-        "`stop` also cancels a reservation made by --step-of. It leaves a minimum hold \
-         (--min-hold) in place unless you add --force.",
-        "`tasklock unlock` is another name for this subcommand.",
+        "`stop` asks the holder, on whichever host it runs, to stop its command, and waits until \
+         the lock has been released. The holder exits with 79. `stop` also cancels a pipeline's \
+         reservation, but ends a minimum hold only with --force. `unlock` is another name for \
+         `stop`.",
     ],
     examples: &[
         Example {
@@ -217,11 +202,9 @@ pub const STOP: Topic = Topic {
 pub const PAUSE: Topic = Topic {
     summary: "Block new runs temporarily, for example during maintenance",
     description: &[
-        "While a lock is paused, new runs are skipped, and runs with --wait keep waiting. Jobs \
-         that are already running aren't interrupted. The pause ends by itself after TIME, or \
-         earlier if you run `tasklock resume`.",
-        "If you use lock files, note that flock(1) ignores pauses, and that a reboot ends a pause \
-         if the lock directory is in memory, as `/run/lock` is.",
+        "Until TIME or `tasklock resume`, new runs are skipped, and runs with --wait keep \
+         waiting. Running jobs aren't interrupted. flock(1) ignores pauses, and a reboot ends \
+         them if the lock directory is in memory.",
     ],
     examples: &[
         Example {
@@ -238,8 +221,8 @@ pub const PAUSE: Topic = Topic {
 pub const RESUME: Topic = Topic {
     summary: "End a pause early",
     description: &[
-        "`resume` ends every pause on the given locks, no matter who started it. Waiting runs can \
-         then start, but runs that were skipped during the pause aren't repeated.",
+        "`resume` ends every pause on the locks, no matter who started it. Skipped runs aren't \
+         repeated.",
     ],
     examples: &[
         Example {
@@ -256,10 +239,9 @@ pub const RESUME: Topic = Topic {
 pub const FORGET: Topic = Topic {
     summary: "Delete the records of locks that are no longer in use",
     description: &[
-        "`forget` deletes a lock's history and its record of past successes, so a job that uses \
-         --once-since, --once-per or --once-key can run again. It also deletes the lock's \
-         --sequence numbers. If a run is holding or waiting for the lock, the records are kept and \
-         `forget` exits with 75. Forgetting a lock doesn't end its pause.",
+        "`forget` deletes a lock's history, --sequence numbers and past successes, so a job that \
+         is done can run again. A pause remains. If the lock has a holder or a waiter, `forget` \
+         deletes nothing and exits with 75.",
     ],
     examples: &[
         Example {
@@ -276,13 +258,9 @@ pub const FORGET: Topic = Topic {
 pub const ACQUIRE: Topic = Topic {
     summary: "Acquire a lock for the rest of a script",
     description: &[
-        "Use `acquire` when the work can't be wrapped in a single command. With --while, the lock \
-         is held for as long as a given process lives, usually the calling script. With --ttl, \
-         `acquire` prints a secret token instead, which later steps pass to `refresh`, `check` and \
-         `release`. You must give either --while or --ttl.",
-        "`acquire` exits with 0 once it has the lock, and with 75 if it can't get it. The options \
-         that stop a command, such as --max-runtime, require --while and apply to the process that \
-         --while names.",
+        "Give either --while, to hold the lock while a script runs, or --ttl, to get a secret \
+         token for `refresh`, `check` and `release`. `acquire` exits with 75 if it can't get the \
+         lock. Options that stop a command, such as --max-runtime, require --while.",
     ],
     examples: &[
         Example {
@@ -299,10 +277,8 @@ pub const ACQUIRE: Topic = Topic {
 pub const REFRESH: Topic = Topic {
     summary: "Renew a lock that was acquired with a token",
     description: &[
-        "A lock from `tasklock acquire --ttl` expires unless you renew it in time. `refresh` \
-         renews the lock. It exits with 79 if the lock has already been lost, or if someone has \
-         asked its holder to stop. Locks held by a run or by `acquire --while` are renewed \
-         automatically and don't need this subcommand.",
+        "Only a lock from `acquire --ttl` needs `refresh`. The exit code is 79 if the lock has \
+         been lost, or if someone has asked its holder to stop.",
     ],
     examples: &[Example {
         purpose: "Keep the lock for another 30 minutes",
@@ -313,11 +289,9 @@ pub const REFRESH: Topic = Topic {
 pub const RELEASE: Topic = Topic {
     summary: "Release a lock from acquire, or a pipeline's reservation",
     description: &[
-        "`release` frees the lock and adds the result to the lock's history. It exits with 79 if \
-         the caller no longer holds the lock. A lock from `acquire --while` is also freed when \
-         the script exits, but the history then can't show whether the script succeeded.",
-        "With --step-of, `release` instead frees a lock that is reserved for the next step of a \
-         pipeline.",
+        "`release` exits with 79 if the caller no longer holds the lock. A lock from `acquire \
+         --while` is also freed when the script exits, but the history then can't show whether \
+         the script succeeded.",
     ],
     examples: &[
         Example {
@@ -338,9 +312,8 @@ pub const RELEASE: Topic = Topic {
 pub const CHECK: Topic = Topic {
     summary: "Check that the caller still holds its lock",
     description: &[
-        "Call `check` before a step that must not run without the lock. It exits with 0 if the \
-         lock is still held, and with 79 if the lock has been lost or someone has asked its holder \
-         to stop. Inside a command started by tasklock, it needs no arguments.",
+        "`check` exits with 79 if the lock has been lost, or if someone has asked its holder to \
+         stop. Inside a command started by tasklock, it needs no arguments.",
     ],
     examples: &[Example {
         purpose: "Exit from a script if its lock has been lost",
@@ -351,9 +324,7 @@ pub const CHECK: Topic = Topic {
 pub const CONFIG: Topic = Topic {
     summary: "Show the settings in effect and where they come from",
     description: &[
-        "`config` combines the configuration files, the environment variables and the command \
-         line, and prints each setting with its source. It also reports invalid settings and \
-         warns about likely mistakes. Passwords are never shown.",
+        "`config` also reports invalid settings and likely mistakes. Passwords are never shown.",
     ],
     examples: &[Example {
         purpose: "Show the settings that the backup job would use",
@@ -364,12 +335,9 @@ pub const CONFIG: Topic = Topic {
 pub const DOCTOR: Topic = Topic {
     summary: "Check the store and suggest fixes",
     description: &[
-        "`doctor` rehearses a run with a temporary lock, and then looks for problems that would \
-         only show up later, such as a Redis server that evicts keys or doesn't save its data. \
-         Run it after you set up tasklock, as the user who runs the jobs.",
-        "`doctor` exits with 0 if all is well and with 1 if it has warnings. If runs can't work at \
-         all, `doctor` exits with the code that a run would exit with, such as 69 for an \
-         unreachable store.",
+        "`doctor` rehearses a run, and looks for risks such as a Redis server that evicts keys. \
+         Run it as the user who runs the jobs. It exits with 1 if it has warnings, and with a \
+         run's exit code if runs can't work at all.",
     ],
     examples: &[Example {
         purpose: "Check the configured store",
@@ -379,11 +347,7 @@ pub const DOCTOR: Topic = Topic {
 
 pub const COMPLETIONS: Topic = Topic {
     summary: "Print a completion script for bash, zsh or fish",
-    description: &[
-        "The script completes subcommands, options, lock names and the command that tasklock runs. \
-         The deb and rpm packages already install the script, so you need this subcommand only if \
-         you installed the binary by itself.",
-    ],
+    description: &["The deb and rpm packages already install these scripts."],
     examples: &[Example {
         purpose: "Enable completion in the current bash session",
         command: "source <(tasklock completions bash)",
@@ -393,9 +357,7 @@ pub const COMPLETIONS: Topic = Topic {
 pub const MAN: Topic = Topic {
     summary: "Show the man page",
     description: &[
-        "The man page is built into the binary, so you can read it even if no man pages are \
-         installed. At a terminal, tasklock opens the page with man(1). Into a pipe or a file, it \
-         prints the page's roff source.",
+        "The page is built into the binary. Into a pipe or a file, `man` prints its roff source.",
     ],
     examples: &[Example {
         purpose: "Save the man page",

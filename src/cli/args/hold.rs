@@ -30,32 +30,26 @@ pub struct AcquireArgs {
 
     /// Hold the lock until process PID exits
     ///
-    /// In a shell script, pass `$$` to lock the rest of the script. A background process named
-    /// `lock-holder` keeps the lock until the script exits or calls `tasklock release`. If the lock
-    /// is lost, `lock-holder` stops the script.
+    /// In a shell script, pass `$$`. A background process named `lock-holder` keeps the lock, and
+    /// stops the script if the lock is lost.
     #[arg(id = PROCESS, long = "while", value_name = "PID")]
     #[arg(conflicts_with_all = [LEASE, TOKEN.key, "format", "json"])]
     pub process: Option<i32>,
 
     /// Hold the lock for DUR and print a token
     ///
-    /// Use this option instead of --while when no single process lives for the whole job. Nothing
-    /// renews the lock automatically, so it expires after DUR unless you renew it with `tasklock
-    /// refresh`. This option requires Redis.
+    /// The lock expires unless you renew it with `tasklock refresh`. This option requires Redis.
     #[arg(id = LEASE, long = "ttl", value_name = "DUR", value_parser = values::at_least_a_second)]
     #[arg(required_unless_present = PROCESS)]
     pub ttl: Option<Duration>,
 
     /// Use T as the token instead of a random one
     ///
-    /// Choosing the token yourself saves you from passing the output of `acquire` to later steps. A
-    /// token is 8 to 128 letters, digits, dots, underscores or hyphens. Keep it secret, because
-    /// anyone who has it can release the lock. Don't reuse a token, because the store refuses it
-    /// for up to an hour after the release.
+    /// T has 8 to 128 letters, digits, dots, underscores or hyphens. Keep it secret, and don't
+    /// reuse it, because the store refuses it for up to an hour after the release.
     ///
-    /// If T already holds the lock, `acquire` renews the lease with the new --ttl. Even a call that
-    /// fails may have done so, and it frees the lock only if it can't print the token. So if you
-    /// repeat `acquire`, call `tasklock release` at the end even after a failure.
+    /// If T already holds the lock, even a failing `acquire` may renew the lease, so always call
+    /// `release` at the end.
     #[arg(long, value_name = "T")]
     pub token: Option<Token>,
 
@@ -64,7 +58,7 @@ pub struct AcquireArgs {
 
     /// Exit with N if the lock is held or paused
     ///
-    /// The exit codes for errors, such as an unreachable store, don't change.
+    /// The exit codes for errors don't change.
     #[arg(id = CONFLICT_EXIT_CODE.key, short = 'E', long = CONFLICT_EXIT_CODE.key)]
     #[arg(value_name = "N", default_value = CONFLICT_EXIT_CODE.default)]
     pub conflict_exit_code: u8,
@@ -77,10 +71,8 @@ pub struct AcquireArgs {
 
     /// How to print the token
     ///
-    /// The `plain` format prints the secret token, a space, and the fencing token (a number that
-    /// increases with each holder). The `json` format prints one object. The `env` format prints
-    /// assignments to TASKLOCK_NAME, TASKLOCK_TOKEN and TASKLOCK_FENCE, which you can pass to
-    /// `export` or append to `$GITHUB_ENV`.
+    /// `plain` prints the token, a space and the fencing token. `env` prints assignments to
+    /// TASKLOCK_NAME, TASKLOCK_TOKEN and TASKLOCK_FENCE.
     #[arg(long, value_name = "FORMAT", default_value = "plain")]
     pub format: HoldFormat,
 
@@ -121,13 +113,12 @@ pub enum HoldFormat {
 pub struct TokenArgs {
     /// Name of the lock
     ///
-    /// If you omit the name, it is taken from the TASKLOCK_NAME environment variable.
+    /// The default is TASKLOCK_NAME.
     pub name: Option<LockName>,
 
     /// Token printed by tasklock acquire
     ///
-    /// If you omit this option, the token is taken from the TASKLOCK_TOKEN environment variable. A
-    /// script that used `acquire --while` doesn't need a token.
+    /// The default is TASKLOCK_TOKEN. A script that used `acquire --while` needs no token.
     #[arg(long, value_name = "T")]
     pub token: Option<Token>,
 }
@@ -146,7 +137,7 @@ impl TokenArgs {
 pub struct RefreshArgs {
     /// Make the lock expire DUR from now
     ///
-    /// By default, the lock is renewed for the ttl that was last given to `acquire` or `refresh`.
+    /// The default is the lock's previous ttl.
     #[arg(id = LEASE, long = "ttl", value_name = "DUR", value_parser = values::at_least_a_second)]
     pub ttl: Option<Duration>,
 
@@ -159,18 +150,14 @@ pub struct RefreshArgs {
 pub struct ReleaseArgs {
     /// Record N as the exit code of the work
     ///
-    /// The code appears in the lock's history, where 0 counts as a success and anything else as a
-    /// failure. Without this option, tasklock normally records a success. However, work that
-    /// someone had asked to stop doesn't count as a success.
+    /// Without this option, the history shows a success, unless someone had asked the work to stop.
     #[arg(long, value_name = "N")]
     pub exit_code: Option<u8>,
 
     /// Free the reservation of this pipeline
     ///
-    /// Use this option when a pipeline was cancelled or rejected between two steps. Pass the ID
-    /// that its steps passed to --step-of. No token is needed. `release` exits with 0 even if
-    /// nothing is reserved for ID, and with 75 while a step of that pipeline is running. It never
-    /// frees a lock that someone else holds or has reserved, and it doesn't record a success.
+    /// No token is needed, and no success is recorded. `release` exits with 0 even if nothing is
+    /// reserved for ID, and with 75 while a step of that pipeline is running.
     #[arg(long, value_name = "ID", value_parser = values::pipeline_id, conflicts_with = "exit_code")]
     pub step_of: Option<String>,
 

@@ -20,53 +20,41 @@ pub struct StatusArgs {
 
     /// Warn if the last success is older than DUR
     ///
-    /// This option turns `status` into a monitoring check. For each lock, it prints a line that
-    /// starts with `OK:` or `WARNING:`. It exits with 0 if every lock has had a successful run
-    /// within DUR, and with 1 otherwise. Whether a lock is currently held doesn't affect the exit
-    /// code.
+    /// `status` prints a line with `OK:` or `WARNING:` for each lock, and exits with 1 if there is
+    /// a warning.
     ///
-    /// The output is designed for Nagios and similar systems. The worst result comes first, and `|`
-    /// is printed as `¦` so that it isn't mistaken for performance data. If a lock can't be read,
-    /// the first line starts with `UNKNOWN:` and `status` exits with the code for that error.
+    /// As Nagios expects, the worst result comes first, and `|` is printed as `¦`. A lock that
+    /// can't be read gives `UNKNOWN:` and the error's exit code.
     #[arg(long, value_name = "DUR", value_parser = values::nonzero_duration)]
     pub max_age: Option<Duration>,
 
     /// Warn if fewer than N hosts use the lock
     ///
-    /// Use this option to find out when a job has lost its redundancy. If you also pass --max-age,
-    /// `status` exits with 1 if fewer than N hosts tried to acquire the lock within the --max-age
-    /// period.
-    ///
-    /// Without --max-age, `status` counts the hosts that are holding or waiting for the lock right
-    /// now. It exits with 1 if there are fewer than N, or if nobody holds the lock. For example,
-    /// `--min-hosts 2` checks that a worker is running and has a standby.
+    /// `status` exits with 1 if fewer than N hosts tried the lock within --max-age. Without
+    /// --max-age, it counts the current holders and waiters, and requires a holder.
     #[arg(long, value_name = "N")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=100))]
     pub min_hosts: Option<u32>,
 
     /// Send a notification if the check fails
     ///
-    /// A job that hangs or never starts can't report that itself. With this option, a failed
-    /// --max-age or --min-hosts check sends one message that names the late locks. The event is
-    /// `overdue`, or `unavailable` or `misconfigured` if the locks couldn't be read.
+    /// A failed --max-age or --min-hosts check sends one message to the hook in TASKLOCK_NOTIFY, or
+    /// in the top-level `notify` of a configuration file. Without a hook, `status` exits with 78.
     ///
-    /// The message goes to the hook in the environment (TASKLOCK_NOTIFY) or at the top of a
-    /// configuration file (`notify`). Without such a hook, `status` prints the check and exits with 78.
+    /// The event is `overdue`, or `unavailable` or `misconfigured` if the locks couldn't be read.
     #[arg(long)]
     pub alert: bool,
 
     /// Show only the locks that have a problem
     ///
-    /// With --max-age or --min-hosts, only the warnings are printed, so a check run by cron sends
-    /// an email only when it fails. If you pass neither --max-age nor --min-hosts, only the locks
-    /// whose last run failed are shown.
+    /// A problem is a warning from --max-age or --min-hosts or, without those options, a failed
+    /// last run.
     #[arg(id = "only_problems", short = 'q', long = "quiet")]
     pub quiet: bool,
 
     /// Print JSON instead of text
     ///
-    /// Each lock is printed as one JSON object on its own line, including its holders, waiters and
-    /// last run.
+    /// Each lock is one object on its own line.
     #[arg(long)]
     pub json: bool,
 }
@@ -75,23 +63,18 @@ pub struct StatusArgs {
 #[derive(Clone, Debug, Args)]
 pub struct ListArgs {
     /// List only the locks that match, such as 'backup-*'
-    ///
-    /// In a pattern, `*` matches any text and `?` matches one character. Quote the pattern so that
-    /// the shell doesn't expand it.
     pub pattern: Option<String>,
 
     /// List only the locks that are currently held
     ///
-    /// Without this option, the list also includes every free lock that still has a record in the
-    /// store.
+    /// Otherwise, every lock with a record is listed.
     #[arg(long)]
     pub held: bool,
 
     /// Output format
     ///
-    /// The `table` format is meant for people. The `json` format prints one object per lock, each
-    /// on its own line. The `prometheus` format prints metrics for node_exporter's textfile
-    /// collector.
+    /// `json` prints one line per lock, and `prometheus` prints metrics for node_exporter's
+    /// textfile collector.
     #[arg(long, value_name = "FORMAT", default_value = "table")]
     pub format: ListFormat,
 
@@ -111,15 +94,14 @@ pub enum ListFormat {
 pub struct HistoryArgs {
     /// Lock names, or patterns such as 'backup-*'
     ///
-    /// If you give no name, the runs of all locks are shown.
+    /// The default is all locks.
     #[arg(id = "name", value_name = "NAME")]
     pub names: Vec<LockName>,
 
     /// Show only recent runs
     ///
-    /// Give a duration such as `7d`, or a time of day such as `18:00`. By default, a chart covers
-    /// the last 24 hours. A table or JSON output covers the whole history of the locks that you
-    /// name. If you don't name any locks, it covers the last 24 hours.
+    /// Give a duration, or a time of day such as `18:00`. The default is 24 hours for a chart or if
+    /// you name no lock, and otherwise the whole history.
     #[arg(long, value_name = "DUR", value_parser = values::age)]
     since: Option<Span>,
 
@@ -129,9 +111,7 @@ pub struct HistoryArgs {
 
     /// Output format
     ///
-    /// The `chart` format draws a timeline for each lock, `table` prints one line per run, and
-    /// `json` prints one object per lock. The default is `table`. However, if you run `history` at
-    /// a terminal without any lock names, the default is `chart`.
+    /// The default is `chart` at a terminal if you name no lock, and otherwise `table`.
     #[arg(long, value_name = "FORMAT")]
     pub format: Option<HistoryFormat>,
 
@@ -163,21 +143,20 @@ pub enum HistoryFormat {
 pub struct StatsArgs {
     /// Lock names, or patterns such as 'backup-*'
     ///
-    /// If you give no pattern, all locks are shown.
+    /// The default is all locks.
     #[arg(id = "name", value_name = "PATTERN")]
     pub patterns: Vec<LockName>,
 
     /// Count only recent runs
     ///
-    /// Give a duration such as `7d`, or a time of day such as `18:00`. By default, all runs in a
-    /// lock's history are counted.
+    /// Give a duration, or a time of day such as `18:00`.
     #[arg(long, value_name = "DUR", value_parser = values::age)]
     since: Option<Span>,
 
     /// How to order the locks
     ///
-    /// Except with `name`, the worst lock comes first: the one with the most `failures`, the longest
-    /// median `duration` of its successful runs, or the longest `wait`.
+    /// Except with `name`, the worst lock comes first. `duration` is the median of the successful
+    /// runs.
     #[arg(long, value_name = "KEY", default_value = "name")]
     pub sort: StatsOrder,
 
@@ -192,8 +171,7 @@ pub struct StatsArgs {
 
     /// When to use color
     ///
-    /// With `auto`, tasklock uses color if the output goes to a terminal that supports color.
-    /// Setting the NO_COLOR environment variable turns this automatic color off.
+    /// `auto` uses color at a terminal, unless NO_COLOR is set.
     #[arg(long, value_name = "WHEN", default_value = "auto")]
     pub color: ColorMode,
 }
@@ -238,8 +216,7 @@ pub struct DisplayArgs {
 
     /// When to use color
     ///
-    /// With `auto`, tasklock uses color if the output goes to a terminal that supports color.
-    /// Setting the NO_COLOR environment variable turns this automatic color off.
+    /// `auto` uses color at a terminal, unless NO_COLOR is set.
     #[arg(long, value_name = "WHEN", default_value = "auto")]
     pub color: ColorMode,
 }

@@ -6,8 +6,8 @@
 //! An argument whose clap id is the key of such an option counts as that option, as `doctor --ttl`
 //! does. An argument that merely has the same name, such as `stop --wait`, needs an id of its own.
 //!
-//! A field's doc comment is the option's documentation. `-h` shows the first paragraph, while
-//! `--help`, the man page and `docs/reference.md` show all of it. Write names of options and
+//! A field's doc comment is the option's documentation. `-h` shows the first paragraph, `--help` the
+//! first two, and the man page and `docs/reference.md` all of them. Write names of options and
 //! environment variables as they are, and put commands, values and paths in backticks.
 
 mod hold;

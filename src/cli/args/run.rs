@@ -16,13 +16,11 @@ use crate::model::{LockName, shell};
 pub struct RunArgs {
     /// Name of the lock
     ///
-    /// Runs that use the same name and the same store exclude each other. A name is 1 to 200
-    /// characters long and can't contain braces or control characters.
+    /// Runs with the same name and the same store exclude each other. A name has 1 to 200
+    /// characters, and no braces or control characters.
     ///
-    /// A run holds only one lock, so if you repeat --name, only the last name is used. tasklock
-    /// warns about the ignored names if it runs at a terminal or if you pass --verbose. To hold two
-    /// locks, nest one tasklock command inside another, and always nest them in the same order to
-    /// avoid deadlocks.
+    /// If you repeat --name, only the last name is used. To hold two locks, nest two runs, always
+    /// in the same order.
     #[arg(id = NAME.key, long = NAME.key, value_name = "NAME")]
     pub name: LockName,
 

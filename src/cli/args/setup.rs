@@ -13,15 +13,11 @@ use crate::model::LockName;
 #[derive(Clone, Debug, Args)]
 pub struct ConfigArgs {
     /// Show the settings that apply to this lock
-    ///
-    /// The output then includes the settings from the lock's own section in the configuration
-    /// files.
     pub name: Option<LockName>,
 
     /// Print JSON instead of text
     ///
-    /// The output is a single object that contains the store, the configuration files and the
-    /// settings.
+    /// The object contains the store, the files and the settings.
     #[arg(long)]
     pub json: bool,
 }
@@ -31,22 +27,19 @@ pub struct ConfigArgs {
 pub struct DoctorArgs {
     /// Run the checks with this lock's settings
     ///
-    /// Give a lock name if that lock has its own section in a configuration file, or if your Redis
-    /// user may access only that lock.
+    /// Give a name if the lock has its own configuration section or Redis user.
     pub name: Option<LockName>,
 
     /// Check for runs that use this ttl
     ///
-    /// Some checks depend on the ttl, such as whether a running job would survive a failover. Pass
-    /// the same value that your jobs use.
+    /// Pass the value that your jobs use.
     #[arg(id = TTL.key, long = TTL.key, value_name = "DUR", default_value = TTL.default)]
     #[arg(value_parser = values::at_least_a_second)]
     pub ttl: Duration,
 
     /// Print JSON instead of text
     ///
-    /// The output is a single object that lists each check with its level, its finding and any
-    /// advice.
+    /// The object lists each check's level, finding and advice.
     #[arg(long)]
     pub json: bool,
 }

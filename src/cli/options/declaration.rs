@@ -14,7 +14,9 @@ use crate::cli::problem::{self, Problem};
 /// ```text
 /// /// The summary for -h
 /// ///
-/// /// The explanation for --help, the man page and the reference.
+/// /// What it takes to use the option, for --help.
+/// ///
+/// /// The fine print, which only the man page and the reference add.
 /// #[option(KILL_AFTER = "kill-after", parser = values::nonzero_duration,
 ///     short = 'k', value_name = "DUR", files = Anywhere)]
 /// pub kill_after: Option<Duration>,

@@ -21,89 +21,68 @@ options! {
         /// Wait up to DUR (or "forever") for the lock
         ///
         /// By default, tasklock tries once and exits with 75 if the lock is held. With this option,
-        /// it joins a queue and gives up only when DUR has passed. Waiters normally get the lock in
-        /// the order in which they arrived. If Redis is unreachable, tasklock keeps retrying until
-        /// DUR has passed.
+        /// it joins a queue, and also keeps retrying while Redis is unreachable.
         #[option(WAIT = "wait", parser = values::wait_limit,
             value_name = "DUR", short = 'w', files = Anywhere, common)]
         wait: Option<WaitLimit>,
 
         /// Don't wait for the lock
         ///
-        /// Not waiting is already the default. This option exists for compatibility with flock(1),
-        /// and to override a `wait` setting in a configuration file.
+        /// This is the default, unless a configuration file sets `wait`.
         #[option(NONBLOCK = "nonblock", parser = values::boolean,
             short = 'n', alternative_to = &WAIT)]
         pub nonblock: bool,
 
         /// Let up to N runs hold the lock concurrently
         ///
-        /// This option turns the lock into a semaphore with N slots (at most 1000). Each command
-        /// finds the number of its slot, from 0 to N-1, in TASKLOCK_SLOT.
-        ///
-        /// A run without --slots needs the whole lock, so it can't start while any slot is held. To
-        /// get a reader-writer lock, run the readers with --slots and the writer without it.
+        /// The lock becomes a semaphore with N slots (at most 1000). A run without --slots needs
+        /// the whole lock, like the writer of a reader-writer lock.
         #[option(SLOTS = "slots", parser = value_parser!(u32).range(1..=SLOTS_MAX.into()),
             value_name = "N", files = OneLock, common)]
         pub slots: Option<u32>,
 
         /// Replace older runs of the same lock
         ///
-        /// Use this option when only the newest run matters, as with deployments. With `waiting`,
-        /// older runs that are still waiting for the lock give up and exit with 75. With `running`,
-        /// tasklock also stops the current holder, which exits with 79. Either value requires
-        /// --wait.
+        /// With `waiting`, older waiters give up and exit with 75. With `running`, tasklock also
+        /// stops the holder, which exits with 79. Either value requires --wait.
         ///
-        /// If the lock has several slots, `running` stops only as many holders as it takes to free
-        /// a slot.
+        /// With --slots, only as many holders are stopped as it takes to free a slot.
         #[option(REPLACE = "replace", parser = value_parser!(Replace),
             value_name = "WHAT", files = Anywhere)]
         pub replace: Option<Replace>,
 
         /// Refuse to run after a higher build number
         ///
-        /// Use this option to keep an older deployment from overwriting a newer one. N is a number
-        /// from 0 to 99999999999999 that grows with each build, such as the pipeline number. If a
-        /// run with a higher N has already been granted the lock, this run is outdated, even if the
-        /// other run failed. An outdated run doesn't wait, runs nothing, and exits with 79. A run
-        /// with the same N may start, so retries and later steps work. With --replace, a run never
-        /// replaces a run with a higher N. The N of a run that --once-key skips counts too, if the
-        /// lock is free.
+        /// If a run with a higher N has had the lock, this run starts nothing and exits with 79.
+        /// Numbers are only compared within one SOURCE, such as a project's name.
         ///
-        /// Numbers are only compared within one SOURCE, such as a project's name, so projects that
-        /// share a lock can count separately. A run without --sequence is never outdated, so leave
-        /// the option out to roll back. The option can only be given on the command line, and
-        /// nested runs don't inherit it.
+        /// N is at most 99999999999999, and may be repeated. A higher N counts even if its run
+        /// failed, or was skipped by --once-key while the lock was free. --replace never replaces a
+        /// higher N. To roll back, leave the option out.
         #[option(SEQUENCE = "sequence", parser = Sequence::from_str,
             value_name = "[SOURCE:]N", kind = Identifier)]
         pub sequence: Option<Sequence>,
 
         /// Require N Redis replicas to confirm the lock
         ///
-        /// Redis replicates asynchronously, so a failover can lose a lock that was just granted and
-        /// let a second job start. With this option, the lock counts as acquired only after N
-        /// replicas have confirmed it. If fewer replicas confirm, tasklock runs nothing and exits
-        /// with 69.
+        /// A failover can lose a lock that hasn't been replicated. If fewer than N replicas
+        /// confirm, tasklock exits with 69. Use this option only with Sentinel or Cluster.
         ///
-        /// Use this option only with Sentinel or Cluster. With a single `redis://` server, losing a
-        /// replica would also stop jobs that are already running.
+        /// With a single `redis://` server, losing a replica would also stop running jobs.
         #[option(REPLICAS = "replicas", parser = value_parser!(u32).range(0..=1000),
             value_name = "N", default = "0", files = Anywhere)]
         pub replicas: u32,
 
         /// Tell others why the lock is held
         ///
-        /// The text appears in `tasklock status` and in the message that other runs print when they
-        /// are skipped or have to wait. Text beyond 200 characters is cut off, and the credentials
-        /// in a URL are hidden.
+        /// TEXT appears in `tasklock status`, and in the messages of skipped and waiting runs.
         #[option(REASON = "reason", parser = values::public_text(),
             value_name = "TEXT", kind = Text, files = OneLock)]
         pub reason: Option<String>,
 
         /// Name to show as the holder instead of user@host
         ///
-        /// The holder's name appears in messages, in `tasklock status` and in the history. Set it
-        /// when the host name is meaningless, for example in a container with a random name.
+        /// Set it where the host name is meaningless, as in a container.
         #[option(HOLDER = "holder", parser = values::public_text(),
             value_name = "TEXT", kind = Text, files = Anywhere, environment)]
         pub holder: Option<String>,
@@ -128,57 +107,48 @@ options! {
     pub struct ChildArgs {
         /// Stop the command after DUR and exit with 124
         ///
-        /// A time limit keeps a hung job from holding the lock forever. tasklock stops the command
-        /// and all of its descendants, first with --signal and then with SIGKILL. Time spent
-        /// waiting for the lock doesn't count. By default, there is no limit. To remove a limit
-        /// that a configuration file sets, pass `--max-runtime 0`.
+        /// The wait for the lock doesn't count. By default, or with 0, there is no limit.
         #[option(MAX_RUNTIME = "max-runtime", parser = parse_duration,
             value_name = "DUR", files = Anywhere, common)]
         max_runtime: Option<Duration>,
 
         /// Signal to send when stopping the command
         ///
-        /// tasklock sends this signal to the command and its descendants when --max-runtime is
-        /// exceeded, when the lock is lost, or when someone runs `tasklock stop`. Give a name, such
-        /// as INT or SIGINT, or a number.
+        /// tasklock stops the command after --max-runtime, `tasklock stop` or the loss of the lock.
+        /// Give a name, such as INT, or a number.
+        ///
+        /// A program that handles the signal has to stop its own children, unless it is a shell or
+        /// the signal is SIGINT or SIGQUIT. The SIGKILL after --kill-after reaches every
+        /// descendant.
         #[option(SIGNAL = "signal", parser = Signal::from_str,
             value_name = "SIG", default = "TERM", files = Anywhere)]
         pub signal: Signal,
 
         /// Grace period between --signal and SIGKILL
         ///
-        /// When tasklock stops a command, it sends --signal, waits for up to DUR, and then kills
-        /// whatever is still running. The default is 10s. If --ttl is shorter than 50s, the default
-        /// is a fifth of the ttl. If the lock is already gone, for example after `tasklock stop
-        /// --force`, the grace period is at most two seconds.
+        /// The default is 10s, or a fifth of --ttl if that is less. With Redis, a long grace period
+        /// needs a longer --ttl, and tasklock tells you how long.
         ///
-        /// The command has to be dead before its Redis lease can expire, so a long grace period
-        /// needs a longer --ttl. If the ttl is too short, tasklock refuses to start and tells you
-        /// which ttl would work.
+        /// If the lock is already gone, as after `stop --force`, the grace period is at most two
+        /// seconds.
         #[option(KILL_AFTER = "kill-after", parser = values::nonzero_duration,
             value_name = "DUR", short = 'k', files = Anywhere)]
         pub kill_after: Option<Duration>,
 
         /// Treat additional exit codes as success
         ///
-        /// Some programs report harmless conditions with a nonzero exit code. For example, rsync
-        /// exits with 24 if files vanish while it copies them. If the command exits with one of the
-        /// listed codes, tasklock records a success and exits with 0. Separate several codes with
-        /// commas, as in `1,24`.
+        /// After one of these codes, as in `1,24`, tasklock records a success and exits with 0.
         #[option(SUCCESS_CODES = "success-codes", parser = values::exit_code,
             value_name = "N", kind = List, files = OneLock)]
         pub success_codes: Vec<u8>,
 
         /// What to do with the command if the lock is lost
         ///
-        /// A run loses its lock when the lease can't be renewed in time, or when someone takes the
-        /// lock away with `tasklock stop` or `--replace running`. With `stop`, tasklock then stops
-        /// the command. With `continue`, it lets the command finish. Either way, tasklock exits
-        /// with 79.
+        /// With `continue`, the command may finish, even if another copy of the job starts. Either
+        /// way, tasklock exits with 79.
         ///
-        /// Choose `continue` only if interrupting the job would do more harm than running two
-        /// copies of it at once. With `continue`, the command also keeps running if tasklock itself
-        /// is killed.
+        /// With `continue`, the job also survives if tasklock is killed, and `tasklock stop` and
+        /// `--replace running` have to wait until the job finishes.
         #[option(ON_LOST = "on-lost", parser = value_parser!(OnLost),
             value_name = "WHAT", default = "stop", files = Anywhere)]
         pub on_lost: OnLost,
@@ -198,26 +168,21 @@ options! {
     pub struct LogArgs {
         /// Hide messages about waiting and skipped runs
         ///
-        /// Problems that need attention, such as a lost lock or an unreachable store, are still
-        /// reported. The command's own output isn't affected. Use this option in crontab entries,
-        /// where every message would cause an email.
+        /// Problems, such as a lost lock, are still reported. The command's output isn't affected.
         #[option(QUIET = "quiet", parser = values::boolean,
             short = 'q', files = Anywhere, environment, common)]
         pub quiet: bool,
 
         /// Log when the lock is acquired and released
         ///
-        /// Give the option twice (`-vv`) to also log every renewal of the lease. If you pass both
-        /// --verbose and --quiet, --verbose wins.
+        /// This option overrides --quiet. With `-vv`, renewals and signals are logged too.
         #[option(VERBOSE = "verbose", parser = value_parser!(u8),
             short = 'v', kind = Count, common)]
         pub verbose: u8,
 
         /// Format of tasklock's own messages
         ///
-        /// With `json`, each message is written to standard error as one JSON object per line. Its
-        /// `event` field holds a stable code that programs can match on. The command's output isn't
-        /// affected.
+        /// With `json`, each message is one line of JSON, whose `event` field is a stable code.
         #[option(LOG_FORMAT = "log-format", parser = value_parser!(LogFormat),
             value_name = "FORMAT", default = "text", files = Anywhere, environment)]
         pub log_format: LogFormat,

@@ -89,10 +89,7 @@ fn section(name: &str) -> Vec<Block> {
         "description" => description(&topics::RUN),
         "examples" => vec![Block::Examples(topics::RUN.examples)],
         "options" => run_options(),
-        "subcommands" => SUBCOMMANDS
-            .into_iter()
-            .flat_map(|(name, topic)| subcommand(name, topic))
-            .collect(),
+        "subcommands" => subcommands(),
         "exit codes" => exit_codes(),
         "environment" => environment(),
         "keys" => configuration_keys(),
@@ -126,16 +123,40 @@ fn run_options() -> Vec<Block> {
     blocks
 }
 
+/// The options that several subcommands have, and that are explained only once.
+fn shared_options() -> [Arg; 2] {
+    [("list", "color"), ("check", "token")].map(|(subcommand, id)| {
+        let syntax = Syntax::subcommand(subcommand).unwrap();
+        let mut options = syntax.definition().get_opts();
+        options.find(|arg| arg.get_id() == id).unwrap().clone()
+    })
+}
+
+fn subcommands() -> Vec<Block> {
+    let mut blocks = vec![
+        paragraph(help::PATTERNS),
+        Block::Heading("Options of several subcommands".to_owned()),
+    ];
+    blocks.extend(shared_options().iter().map(argument));
+    for (name, topic) in SUBCOMMANDS {
+        blocks.extend(subcommand(name, topic));
+    }
+    blocks
+}
+
 fn subcommand(name: &str, topic: &'static Topic) -> Vec<Block> {
     let command = Syntax::subcommand(name).unwrap().definition().clone();
     let run = Syntax::run().definition().clone();
     let is_store_option =
         |arg: &Arg| options::for_store().any(|option| *arg.get_id() == option.key);
-    let is_run_option =
-        |arg: &&Arg| documented_options(&run).any(|other| explanation(other) == explanation(arg));
+    let shared_options = shared_options();
+    let is_explained_above = |arg: &&Arg| {
+        let mut above = documented_options(&run).chain(&shared_options);
+        above.any(|other| explanation(other) == explanation(arg))
+    };
     let (shared, own): (Vec<_>, Vec<_>) = documented_options(&command)
         .filter(|arg| !is_store_option(arg))
-        .partition(is_run_option);
+        .partition(is_explained_above);
 
     let mut blocks = vec![
         Block::Heading(format!("tasklock {name}")),
@@ -146,9 +167,8 @@ fn subcommand(name: &str, topic: &'static Topic) -> Vec<Block> {
     blocks.extend(command.get_positionals().chain(own).map(argument));
     if !shared.is_empty() {
         let names = code_list(shared.into_iter().map(long_name));
-        let text = format!(
-            "`{name}` also accepts these options, which work as they do when you run a command: {names}"
-        );
+        let text =
+            format!("`{name}` also accepts these options, which are explained above: {names}");
         blocks.push(Block::Paragraph(text));
     }
     blocks.push(Block::Examples(topic.examples));
