@@ -56,8 +56,11 @@ fn a_crash_is_still_reported() {
         .run();
 
     other.expect_code(69);
-    let next = host.tasklock("--name job --once-key v1 true").run();
-    next.expect_code(0).expect_in_stderr("left no result");
+    let next = host.tasklock("--name job --notify");
+    next.args(["echo $TASKLOCK_EVENT >event", "true"])
+        .run()
+        .expect_code(0);
+    assert_eq!(host.work.wait_for_line("event"), "crashed");
 }
 
 #[test]
