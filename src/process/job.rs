@@ -25,13 +25,13 @@ use tracing::{debug, error};
 use self::arrivals::Arrivals;
 use super::command::{Change, Command};
 use super::holder;
-use super::scan::OutOfTime;
+use super::scan::{OutOfTime, describe};
 use super::script::Script;
 use super::shutdown::{Recipients, Shutdown, Stop};
 use super::snapshot::Snapshot;
 use super::terminal::{Terminal, shares_our_group};
 use super::witness::{NotKnownUntil, Witness};
-use crate::model::{JobEvent, Leftover, Reach, printable};
+use crate::model::{JobEvent, Leftover, Reach};
 use crate::sys::{Delivery, Pid, SendError, Sender, Signal, SignalInbox, Tick, process_table};
 
 /// How often to check whether the job's processes have stopped after Ctrl-Z.
@@ -597,10 +597,4 @@ fn list(pids: &[Pid]) -> String {
         0 => format!("pid {}", shown.join(", ")),
         more => format!("pid {} and {more} more", shown.join(", ")),
     }
-}
-
-/// Names a process in a message, as in `pid 4121 (rsync)`.
-pub(super) fn describe(pid: Pid) -> String {
-    let name = printable::escape(&process_table::name(pid).unwrap_or_default());
-    format!("pid {pid} ({name})")
 }

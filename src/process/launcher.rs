@@ -22,11 +22,12 @@ use serde_json::Value;
 use tracing::{debug, error};
 
 use super::command::{Command, OtherChildren};
-use super::guard::{Guard, StartError};
+use super::guard::{Grouping, Guard, StartError};
+use super::job::Job;
 use super::output::{Capture, Output};
 use super::terminal::Terminal;
 use super::witness::Witness;
-use super::{Job, nesting, spawn_failure};
+use super::{nesting, spawn_failure};
 use crate::model::{Failure, printable};
 use crate::sys::orphans::Marker;
 use crate::sys::process_control::{self, Scheduling};
@@ -40,17 +41,6 @@ use crate::sys::{Pid, Tick, process_table};
 /// needs its place is retried for this long.
 const TIME_TO_MAKE_ROOM: Duration = Duration::from_millis(200);
 const RETRY_INTERVAL: Duration = Duration::from_millis(10);
-
-/// The process group that the command runs in.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Grouping {
-    /// The command gets its own process group. A signal sent to tasklock's group then reaches the
-    /// command only once, when tasklock forwards it.
-    Own,
-    /// The command shares tasklock's process group. This is needed at a terminal, where only the
-    /// foreground group can read keyboard input.
-    Shared,
-}
 
 /// What the launcher needs from the part of tasklock that talks to the store.
 pub trait StoreAccess {

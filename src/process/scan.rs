@@ -6,6 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::snapshot::{Process, Snapshot};
+use crate::model::printable;
 use crate::sys::{Pid, Tick, process_table};
 
 /// A scan was abandoned because its deadline had passed.
@@ -104,4 +105,10 @@ pub(super) fn wait_for_exits(pids: &[Pid], deadline: Tick) -> bool {
         thread::sleep(Duration::from_millis(1));
     }
     true
+}
+
+/// Names a process in a message, as in `pid 4121 (rsync)`.
+pub(super) fn describe(pid: Pid) -> String {
+    let name = printable::escape(&process_table::name(pid).unwrap_or_default());
+    format!("pid {pid} ({name})")
 }

@@ -17,25 +17,8 @@ use std::time::Duration;
 use nix::errno::Errno;
 use nix::libc::{self, c_int, siginfo_t};
 
-use super::inherited::inherited;
+use super::inherited::caught_signals;
 use super::{Pid, Signal, SignalSet, disposition, os, poll, suspension};
-
-/// Signals that the inbox leaves alone, either because they can't be caught or because tasklock
-/// triggers them itself (through a bug, a write to a closed pipe, or a resource limit).
-const NOT_CAUGHT: [Signal; 12] = [
-    Signal::KILL,
-    Signal::STOP,
-    Signal::ABRT,
-    Signal::BUS,
-    Signal::FPE,
-    Signal::ILL,
-    Signal::SEGV,
-    Signal::SYS,
-    Signal::TRAP,
-    Signal::PIPE,
-    Signal::XCPU,
-    Signal::XFSZ,
-];
 
 /// The socket that the signal handler writes to, or -1 if no inbox is open.
 static HANDLER_FD: AtomicI32 = AtomicI32::new(-1);
@@ -212,17 +195,6 @@ impl Drop for SignalInbox {
     fn drop(&mut self) {
         HANDLER_FD.store(-1, Ordering::Relaxed);
     }
-}
-
-/// Returns the set of signals that an inbox catches.
-pub(super) fn caught_signals() -> SignalSet {
-    let ignored = inherited().ignored;
-    let signals = Signal::all().filter(|&signal| match signal {
-        // tasklock needs SIGCHLD and SIGCONT, so catch them even if they were ignored at startup.
-        Signal::CHLD | Signal::CONT => true,
-        _ => !NOT_CAUGHT.contains(&signal) && !ignored.contains(signal),
-    });
-    signals.collect()
 }
 
 /// The signal handler, which writes the signal's `siginfo_t` to the inbox's socket.

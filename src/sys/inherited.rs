@@ -7,6 +7,23 @@ use std::sync::OnceLock;
 
 use super::{Signal, SignalSet, disposition, os};
 
+/// Signals that the inbox leaves alone, either because they can't be caught or because tasklock
+/// triggers them itself (through a bug, a write to a closed pipe, or a resource limit).
+const NOT_CAUGHT: [Signal; 12] = [
+    Signal::KILL,
+    Signal::STOP,
+    Signal::ABRT,
+    Signal::BUS,
+    Signal::FPE,
+    Signal::ILL,
+    Signal::SEGV,
+    Signal::SYS,
+    Signal::TRAP,
+    Signal::PIPE,
+    Signal::XCPU,
+    Signal::XFSZ,
+];
+
 #[derive(Clone, Copy, Default)]
 pub(super) struct Inherited {
     pub ignored: SignalSet,
@@ -39,6 +56,17 @@ pub(super) fn inherited() -> Inherited {
     INHERITED.get().copied().unwrap_or_default()
 }
 
+/// Returns the set of signals that an inbox catches.
+pub(super) fn caught_signals() -> SignalSet {
+    let ignored = inherited().ignored;
+    let signals = Signal::all().filter(|&signal| match signal {
+        // tasklock needs SIGCHLD and SIGCONT, so catch them even if they were ignored at startup.
+        Signal::CHLD | Signal::CONT => true,
+        _ => !NOT_CAUGHT.contains(&signal) && !ignored.contains(signal),
+    });
+    signals.collect()
+}
+
 /// Ignores SIGXFSZ and SIGXCPU, so that tasklock survives exceeding a resource limit that was meant
 /// for the command. A write past the file size limit then just returns an error, like a write to a
 /// closed pipe.
@@ -52,7 +80,7 @@ pub fn ignore_self_inflicted_signals() {
 /// interrupt a blocking call. After this, a [`SignalInbox`](super::SignalInbox) no longer receives
 /// any signals.
 pub fn restore_signals() {
-    for signal in super::inbox::caught_signals().iter() {
+    for signal in caught_signals().iter() {
         restore_disposition(signal);
     }
     restore_mask();

@@ -37,51 +37,27 @@
 
 mod cleanup;
 mod process;
+mod protocol;
 
 use std::io;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 use std::{mem, thread};
 
-use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 pub(super) use self::cleanup::is_lock_keeper;
+pub use self::protocol::{Grouping, Report};
+use self::protocol::{GuardMessage, StartCommand};
 use super::channel::Disconnected;
 use super::helper::Helper;
-use super::launcher::Grouping;
 use super::nesting;
 use crate::sys::orphans::Marker;
 use crate::sys::spawn::{Inheritance, Program};
-use crate::sys::{Pid, Signal, Tick, descriptor};
+use crate::sys::{Pid, Tick, descriptor};
 
 /// How long tasklock waits for the guard to clean up before it exits itself.
 const TIME_TO_TAKE_OVER: Duration = Duration::from_secs(2);
-
-/// The only request that tasklock sends to the guard: what the command inherits, and the slot to
-/// free if tasklock is killed.
-type StartCommand = (Inheritance, Option<Value>);
-
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-enum GuardMessage {
-    /// The reply to [`StartCommand`], which is always the first message. The error is an errno.
-    Started(Result<Pid, i32>),
-    Report(Report),
-}
-
-/// Something that the guard has noticed.
-#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) enum Report {
-    /// The command exited or was stopped. The value is the raw wait status.
-    Command(i32),
-    OrphanExited,
-    /// The guard has no children left.
-    NoneLeft,
-    /// A process that isn't a service manager sent this signal to the guard.
-    Signal(Signal),
-    /// A service manager such as systemd sent this signal to the guard.
-    SignalFromManager(Signal),
-}
 
 /// Why the guard didn't create the command's process.
 #[derive(Debug)]

@@ -8,10 +8,9 @@ use std::os::unix::process::ExitStatusExt;
 use serde_json::Value;
 
 use super::cleanup::kill_all_descendants;
-use super::{GuardMessage, Report, StartCommand};
+use super::protocol::{Grouping, GuardMessage, Report, StartCommand};
 use crate::process::channel::Channel;
 use crate::process::helper::Helper;
-use crate::process::launcher::Grouping;
 use crate::process::{managers, nesting};
 use crate::sys::orphans::{Marker, OrphanTracker};
 use crate::sys::spawn::{self, ProcessGroup, Program, Purpose};

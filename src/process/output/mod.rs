@@ -8,6 +8,7 @@
 //! This file implements tasklock's side of the protocol, and `reader.rs` implements the helper's.
 
 mod buffer;
+mod protocol;
 mod reader;
 
 use std::fs::{File, Permissions};
@@ -18,72 +19,15 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
+pub use self::protocol::{Capture, Tail, Visibility};
+use self::protocol::{PIPE_CAPACITY, Reply, Request, captures_stdout};
 use super::channel::{self, Channel};
 use super::helper::Helper;
-use crate::model::Excerpt;
 use crate::sys::spawn::{Inheritance, Purpose};
-use crate::sys::{Pid, Tick, descriptor, poll, process_control, process_table};
-
-/// The size of the output pipe. On a busy host, the output reader may not be scheduled for several
-/// milliseconds, and a large pipe keeps a chatty command from blocking in the meantime.
-const PIPE_CAPACITY: i32 = 1 << 20;
+use crate::sys::{Pid, Tick, poll, process_control, process_table};
 
 /// How often to check that the output reader is still running while we wait for its final reply.
 const RESUME_INTERVAL: Duration = Duration::from_millis(100);
-
-/// What to do with the output of a command.
-#[derive(Clone, Debug)]
-pub struct Capture {
-    pub visibility: Visibility,
-    /// How long to wait for a failed command's last line of output, or `None` if that line isn't
-    /// being recorded.
-    pub last_line_timeout: Option<Duration>,
-    /// Whether tasklock wants the [`Tail`] of the output.
-    pub keeps_tail: bool,
-    /// The lock tokens to mask in the tail.
-    pub tokens: Vec<String>,
-    /// The line to print before the held-back output if tasklock is killed.
-    pub killed_message: String,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Visibility {
-    /// The output is passed through as it arrives.
-    Immediate,
-    /// The output is held back, and only shown if the command fails.
-    OnFailure,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-enum Request {
-    /// The command is about to start. The read end of its output pipe is attached to this message.
-    Start,
-    /// Asks for a [`Reply::LastLine`].
-    SendLastLine,
-    FinishAfterSuccess,
-    FinishAfterFailure,
-}
-
-#[derive(Debug, Serialize, Deserialize)]
-enum Reply {
-    LastLine(Option<String>),
-    /// The reply to either request to finish, if tasklock wants the tail.
-    Tail(Tail),
-}
-
-/// The end of the command's output so far.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Tail {
-    pub excerpt: Excerpt,
-    /// How much the command has written in all.
-    pub total_bytes: u64,
-    /// How long ago the command last wrote anything.
-    pub idle: Option<Duration>,
-    /// Standard output isn't captured, because it goes somewhere else.
-    pub is_stderr_only: bool,
-}
 
 /// A channel on which another thread can request the [`Tail`] while the command is running.
 pub struct TailSource(Channel<(), Tail>);
@@ -237,10 +181,4 @@ impl Output {
             }
         }
     }
-}
-
-/// Stdout is captured only if it goes to the same place as stderr. Otherwise it may carry data for
-/// another program, as in `tasklock … pg_dump | gzip`.
-fn captures_stdout() -> bool {
-    descriptor::is_same_file(io::stdout(), io::stderr())
 }

@@ -1,0 +1,43 @@
+//! What tasklock and its guard tell each other.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use crate::sys::spawn::Inheritance;
+use crate::sys::{Pid, Signal};
+
+/// The process group that the command runs in.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Grouping {
+    /// The command gets its own process group. A signal sent to tasklock's group then reaches the
+    /// command only once, when tasklock forwards it.
+    Own,
+    /// The command shares tasklock's process group. This is needed at a terminal, where only the
+    /// foreground group can read keyboard input.
+    Shared,
+}
+
+/// The only request that tasklock sends to the guard: what the command inherits, and the slot to
+/// free if tasklock is killed.
+pub(super) type StartCommand = (Inheritance, Option<Value>);
+
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum GuardMessage {
+    /// The reply to [`StartCommand`], which is always the first message. The error is an errno.
+    Started(Result<Pid, i32>),
+    Report(Report),
+}
+
+/// Something that the guard has noticed.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum Report {
+    /// The command exited or was stopped. The value is the raw wait status.
+    Command(i32),
+    OrphanExited,
+    /// The guard has no children left.
+    NoneLeft,
+    /// A process that isn't a service manager sent this signal to the guard.
+    Signal(Signal),
+    /// A service manager such as systemd sent this signal to the guard.
+    SignalFromManager(Signal),
+}
