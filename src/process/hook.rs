@@ -10,7 +10,7 @@ use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::scan;
+use super::table::scan;
 use crate::model::duration::show_duration;
 use crate::model::printable;
 use crate::sys::final_wait::{FinalWait, WaitError};

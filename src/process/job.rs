@@ -5,15 +5,13 @@
 //!    job has received it too. That may take a word from the guard or the witness.
 //! 2. [`Job::poll`] reports the signal to the supervisor. Unless the job has it already, or it merely
 //!    repeats the last signal, the supervisor calls [`Job::forward`].
-//! 3. [`Job::decide`] takes a snapshot of the processes, and sends the signals that `shutdown.rs`
-//!    chooses.
+//! 3. [`Job::decide`] takes a snapshot of the processes, and sends the signals that
+//!    `signals/shutdown.rs` chooses.
 //! 4. Once the main process has exited, each poll decides again and reports what is left. When
 //!    nothing is left, the supervisor releases the lock.
 //!
 //! Nothing here blocks, because the event loop has to renew the lease. To wait for something, we
 //! set a time for the next poll.
-
-mod arrivals;
 
 use std::os::fd::BorrowedFd;
 use std::os::unix::process::ExitStatusExt;
@@ -22,15 +20,15 @@ use std::time::Duration;
 
 use tracing::{debug, error};
 
-use self::arrivals::Arrivals;
-use super::command::{Change, Command};
-use super::holder;
-use super::scan::{OutOfTime, describe};
-use super::script::Script;
-use super::shutdown::{Recipients, Shutdown, Stop};
-use super::snapshot::Snapshot;
-use super::terminal::{Terminal, shares_our_group};
-use super::witness::{NotKnownUntil, Witness};
+use super::helpers::holder;
+use super::helpers::witness::{NotKnownUntil, Witness};
+use super::signals::arrivals::Arrivals;
+use super::signals::shutdown::{Recipients, Shutdown, Stop};
+use super::signals::terminal::{Terminal, shares_our_group};
+use super::table::scan::{OutOfTime, describe};
+use super::table::snapshot::Snapshot;
+use super::tracking::command::{Change, Command};
+use super::tracking::script::Script;
 use crate::model::{JobEvent, Leftover, Reach};
 use crate::sys::{Delivery, Pid, SendError, Sender, Signal, SignalInbox, Tick, process_table};
 

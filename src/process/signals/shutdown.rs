@@ -29,8 +29,8 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use super::receivers::{is_known_logger, is_started_with_ampersand, log_readers, receivers};
-use super::snapshot::{Process, Snapshot};
 use crate::model::{Cleanup, Ending, Leftover};
+use crate::process::table::snapshot::{Process, Snapshot};
 use crate::sys::process_table::State;
 use crate::sys::{Pid, Signal, Tick};
 
@@ -40,11 +40,11 @@ const TIME_TO_DIE: Duration = Duration::from_millis(50);
 const WATCH_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How long a program such as `tee` gets to write the last lines of the job's log.
-pub(super) const TIME_TO_FLUSH: Duration = Duration::from_secs(1);
+pub const TIME_TO_FLUSH: Duration = Duration::from_secs(1);
 
 /// Whether the job has been told to stop, and by whom.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Stop {
+pub enum Stop {
     NotRequested,
     /// Someone sent SIGTERM to tasklock or to the job.
     Requested,
@@ -54,7 +54,7 @@ pub(super) enum Stop {
 
 /// Which of the job's processes got a signal directly from its sender.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Recipients {
+pub enum Recipients {
     Nobody,
     /// The members of a process group. The ID is `None` if it isn't visible in our container.
     Group(Option<Pid>),
@@ -62,7 +62,7 @@ pub(super) enum Recipients {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Decision {
+pub struct Decision {
     /// The signals to send, in order.
     pub signals: Vec<(Signal, Pid)>,
     /// Once the main process has exited, a process that the lock still has to wait for.
@@ -70,7 +70,7 @@ pub(super) struct Decision {
 }
 
 #[derive(Debug)]
-pub(super) struct Shutdown {
+pub struct Shutdown {
     main: Pid,
     stop: Stop,
     /// How the main process has exited, if it has.

@@ -46,7 +46,7 @@ use std::{mem, thread};
 
 use serde_json::Value;
 
-pub(super) use self::cleanup::is_lock_keeper;
+pub use self::cleanup::is_lock_keeper;
 pub use self::protocol::{Grouping, Report};
 use self::protocol::{GuardMessage, StartCommand};
 use super::channel::Disconnected;
@@ -61,14 +61,14 @@ const TIME_TO_TAKE_OVER: Duration = Duration::from_secs(2);
 
 /// Why the guard didn't create the command's process.
 #[derive(Debug)]
-pub(super) enum StartError {
+pub enum StartError {
     Died,
     Failed(io::Error),
 }
 
 /// tasklock's handle to the guard process. Dropping the handle kills the guard.
 #[derive(Debug)]
-pub(super) struct Guard {
+pub struct Guard {
     helper: Helper<StartCommand, GuardMessage>,
     is_connected: bool,
 }

@@ -3,8 +3,8 @@
 use std::thread;
 use std::time::Duration;
 
-use super::scan::{wait_for_exits, walk};
 use super::shutdown::TIME_TO_FLUSH;
+use crate::process::table::scan::{wait_for_exits, walk};
 use crate::sys::{Pid, Signal, Tick, process_table, wait};
 
 /// Gives any processes that the command left running up to `grace` to exit cleanly. Otherwise the

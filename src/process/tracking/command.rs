@@ -8,11 +8,11 @@ use std::process::ExitStatus;
 
 use tracing::{debug, error};
 
-use super::guard::{Guard, Report};
-use super::scan::{self, OutOfTime};
-use super::snapshot::Snapshot;
-use super::spawn_failure;
 use crate::model::Failure;
+use crate::process::helpers::guard::{Guard, Report};
+use crate::process::program::spawn_failure;
+use crate::process::table::scan::{self, OutOfTime};
+use crate::process::table::snapshot::Snapshot;
 use crate::sys::orphans::{Marker, OrphanTracker};
 use crate::sys::spawn::Gate;
 use crate::sys::wait::{self, Wait};
@@ -24,7 +24,7 @@ const PASSES: usize = 2;
 
 /// Something that has happened to a job's main process, or to its guard.
 #[derive(Debug)]
-pub(super) enum Change {
+pub enum Change {
     Stopped(Signal),
     /// The process couldn't execute the command. `Exited` follows.
     NotExecuted(Failure),
@@ -34,7 +34,7 @@ pub(super) enum Change {
     ManagerSignalledGuard(Signal),
 }
 
-pub(super) struct Command {
+pub struct Command {
     pid: Pid,
     /// The program's name as the user typed it.
     name: OsString,
@@ -70,7 +70,7 @@ enum Parent {
 
 /// The children of tasklock that are neither the guard nor part of the job.
 #[derive(Debug, Default)]
-pub(super) struct OtherChildren {
+pub struct OtherChildren {
     pub witness: Option<Pid>,
     pub output_reader: Option<Pid>,
     /// The two helpers, and any processes inherited from a shell that ran `exec tasklock`.

@@ -12,8 +12,8 @@
 
 use std::collections::{HashMap, HashSet};
 
-use super::nesting::HELPER_NAME;
-use super::snapshot::{Process, Snapshot};
+use crate::process::helpers::nesting::HELPER_NAME;
+use crate::process::table::snapshot::{Process, Snapshot};
 use crate::sys::process_table::PipeId;
 use crate::sys::{Pid, Signal};
 
@@ -44,7 +44,7 @@ const LOGGERS: [&str; 10] = [
 ];
 
 /// A process selected to receive a termination signal.
-pub(super) struct Receiver<'a> {
+pub struct Receiver<'a> {
     pub process: &'a Process,
     /// Whether the process is a wrapper such as sudo(8), whose child is signalled in its place.
     pub is_bypassed: bool,
@@ -55,7 +55,7 @@ pub(super) struct Receiver<'a> {
 /// Returns the processes to signal in order to terminate `targets`, in the order they should be
 /// signalled. A shell's children are skipped if they are in
 /// `log_readers`; see [`log_readers`].
-pub(super) fn receivers<'a>(
+pub fn receivers<'a>(
     tree: &'a Snapshot,
     targets: &[Pid],
     log_readers: &HashSet<Pid>,
@@ -124,7 +124,7 @@ fn is_spared(
 ///
 /// Only the messages of the processes that `is_source` accepts count, including those that another
 /// log reader passes on.
-pub(super) fn log_readers(tree: &Snapshot, is_source: impl Fn(&Process) -> bool) -> HashSet<Pid> {
+pub fn log_readers(tree: &Snapshot, is_source: impl Fn(&Process) -> bool) -> HashSet<Pid> {
     let mut writers: HashMap<PipeId, Vec<&Process>> = HashMap::new();
     for process in tree.iter() {
         for pipe in [process.stdout, process.stderr].into_iter().flatten() {
@@ -155,7 +155,7 @@ pub(super) fn log_readers(tree: &Snapshot, is_source: impl Fn(&Process) -> bool)
 
 /// Whether the process `pid` does nothing but handle logs. A shell never counts, because it may be
 /// a loop that is only running such a program for the moment.
-pub(super) fn is_known_logger(tree: &Snapshot, pid: Pid) -> bool {
+pub fn is_known_logger(tree: &Snapshot, pid: Pid) -> bool {
     let is_listed = |process: &Process| LOGGERS.contains(&process.program.as_str());
     tree.get(pid).is_some_and(is_listed) && tree.children(pid).next().is_none()
 }
@@ -181,7 +181,7 @@ fn logs_to(
 }
 
 /// Whether a shell is waiting for `process`, as opposed to running it in the background.
-pub(super) fn is_in_foreground(tree: &Snapshot, process: &Process, shell: &Process) -> bool {
+pub fn is_in_foreground(tree: &Snapshot, process: &Process, shell: &Process) -> bool {
     // With `set -m`, each shell job gets its own process group. Scripts use that to shield jobs
     // from the script's signals, so treat such a process as a background job. Wrappers such as
     // timeout(1) are exempt, because they create a group even without `set -m`.
@@ -203,14 +203,14 @@ pub(super) fn is_in_foreground(tree: &Snapshot, process: &Process, shell: &Proce
 
 /// Whether a process appears to have been started with `&`. Scripts start such processes with
 /// SIGINT and SIGQUIT ignored. We check only SIGINT, because bash always ignores SIGQUIT.
-pub(super) fn is_started_with_ampersand(process: &Process, parent: &Process) -> bool {
+pub fn is_started_with_ampersand(process: &Process, parent: &Process) -> bool {
     process.ignores(Signal::INT) && !parent.ignores(Signal::INT)
 }
 
-pub(super) fn is_shell(process: &Process) -> bool {
+pub fn is_shell(process: &Process) -> bool {
     SHELLS.contains(&process.program.as_str())
 }
 
-pub(super) fn is_wrapper(process: &Process) -> bool {
+pub fn is_wrapper(process: &Process) -> bool {
     WRAPPERS.contains(&process.program.as_str())
 }

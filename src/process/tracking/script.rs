@@ -26,10 +26,10 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use super::command::Change;
-use super::receivers::{is_in_foreground, is_shell};
-use super::scan::{self, OutOfTime};
-use super::shutdown::Stop;
-use super::snapshot::{Process, Snapshot};
+use crate::process::signals::receivers::{is_in_foreground, is_shell};
+use crate::process::signals::shutdown::Stop;
+use crate::process::table::scan::{self, OutOfTime};
+use crate::process::table::snapshot::{Process, Snapshot};
 use crate::sys::process_table::{self, Identity};
 use crate::sys::{Pid, Signal, Tick, process_control};
 
@@ -109,38 +109,38 @@ impl Script {
         script
     }
 
-    pub(super) fn pid(&self) -> Pid {
+    pub(in crate::process) fn pid(&self) -> Pid {
         self.identity.pid
     }
 
-    pub(super) fn session(&self) -> Option<Pid> {
+    pub(in crate::process) fn session(&self) -> Option<Pid> {
         self.process.session
     }
 
-    pub(super) fn is_running(&self) -> bool {
+    pub(in crate::process) fn is_running(&self) -> bool {
         self.stage == Stage::Running
     }
 
-    pub(super) fn status(&self) -> Option<ExitStatus> {
+    pub(in crate::process) fn status(&self) -> Option<ExitStatus> {
         self.status
     }
 
-    pub(super) fn release(&mut self) {
+    pub(in crate::process) fn release(&mut self) {
         self.has_released = true;
     }
 
-    pub(super) fn wake_fd(&self) -> Option<BorrowedFd<'_>> {
+    pub(in crate::process) fn wake_fd(&self) -> Option<BorrowedFd<'_>> {
         // Stop watching the pidfd once the script has exited, because it stays readable forever.
         let exit_fd = self.exit_fd.as_ref()?;
         self.is_running().then(|| exit_fd.as_fd())
     }
 
-    pub(super) fn next_update(&self) -> Tick {
+    pub(in crate::process) fn next_update(&self) -> Tick {
         self.next_update
     }
 
     /// Looks at the script's children, and reports the script's exit once.
-    pub(super) fn update(&mut self, stop: Stop) -> Option<Change> {
+    pub(in crate::process) fn update(&mut self, stop: Stop) -> Option<Change> {
         self.next_update = Tick::now() + POLL_INTERVAL;
 
         if self.is_running() {
@@ -240,7 +240,7 @@ impl Script {
     }
 
     /// Lists the processes that still matter to the lock.
-    pub(super) fn scan(
+    pub(in crate::process) fn scan(
         &mut self,
         stop: Stop,
         deadline: Option<Tick>,
@@ -327,7 +327,7 @@ impl Script {
     }
 
     /// Sends SIGKILL to the script and everything that provably belongs to it, and returns the PIDs.
-    pub(super) fn kill(&mut self) -> Vec<Pid> {
+    pub(in crate::process) fn kill(&mut self) -> Vec<Pid> {
         let mut killed = HashSet::new();
         let mut kill = |pid| {
             if killed.insert(pid) {

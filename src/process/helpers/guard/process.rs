@@ -9,9 +9,10 @@ use serde_json::Value;
 
 use super::cleanup::kill_all_descendants;
 use super::protocol::{Grouping, GuardMessage, Report, StartCommand};
-use crate::process::channel::Channel;
-use crate::process::helper::Helper;
-use crate::process::{managers, nesting};
+use crate::process::helpers::channel::Channel;
+use crate::process::helpers::helper::Helper;
+use crate::process::helpers::nesting;
+use crate::process::table::managers;
 use crate::sys::orphans::{Marker, OrphanTracker};
 use crate::sys::spawn::{self, ProcessGroup, Program, Purpose};
 use crate::sys::wait::{self, Wait};

@@ -18,10 +18,10 @@ use std::time::Duration;
 
 use tracing::{debug, error};
 
-use super::guard::is_lock_keeper;
 use super::receivers::is_wrapper;
-use super::scan::describe;
-use super::snapshot::{Process, Snapshot};
+use crate::process::helpers::guard::is_lock_keeper;
+use crate::process::table::scan::describe;
+use crate::process::table::snapshot::{Process, Snapshot};
 use crate::sys::process_table::{self, State};
 use crate::sys::terminal::Tty;
 use crate::sys::{Pid, SendError, Signal, SignalInbox, Tick};
@@ -39,7 +39,7 @@ const LATE_STOP_TIME: Duration = Duration::from_secs(30);
 const LATE_STOP_INTERVAL: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
-pub(super) struct Terminal {
+pub struct Terminal {
     tty: Tty,
     /// When the user last pressed Ctrl-Z. This is cleared once tasklock has been suspended.
     requested_at: Option<Tick>,
@@ -313,7 +313,7 @@ fn stop_unless_resumed(command: Option<Pid>, signals: &mut SignalInbox) -> bool 
 
 /// Whether the command is still in tasklock's process group. timeout(1) and shells with job control
 /// move to their own group. Also returns `true` if the command has exited.
-pub(super) fn shares_our_group(command: Pid) -> bool {
+pub fn shares_our_group(command: Pid) -> bool {
     // On macOS, a process loses its group as soon as it starts to exit, although it still exists.
     command
         .group()

@@ -12,7 +12,7 @@ use crate::sys::{Pid, Signal, process_control};
 
 /// The parent's handle to a helper process. Dropping the handle kills the helper.
 #[derive(Debug)]
-pub(super) struct Helper<Request, Reply> {
+pub struct Helper<Request, Reply> {
     pid: Pid,
     channel: Channel<Request, Reply>,
 }

@@ -16,7 +16,7 @@ use std::{env, io};
 use serde::{Deserialize, Serialize};
 
 use super::channel::{self, Channel};
-use super::scan::wait_for_exits;
+use crate::process::table::scan::wait_for_exits;
 use crate::sys::fork::{self, Forked};
 use crate::sys::process_table::State;
 use crate::sys::{
@@ -155,7 +155,7 @@ fn process_name(run_id: &str) -> String {
 }
 
 /// Whether `pid` is a holder that has acquired its lock.
-pub(super) fn is_holder(pid: Pid) -> bool {
+pub(in crate::process) fn is_holder(pid: Pid) -> bool {
     process_table::name(pid).is_some_and(|name| name.starts_with(NAME_PREFIX))
 }
 

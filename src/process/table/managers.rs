@@ -7,7 +7,7 @@ use crate::sys::{Pid, Sender, process_table};
 const MANAGERS: [&str; 3] = ["systemd", "PM2 ", "slurmstepd"];
 
 /// Whether `sender` is a service manager that signals all of a job's processes.
-pub(super) fn is_manager(sender: Sender) -> bool {
+pub fn is_manager(sender: Sender) -> bool {
     let Sender::Process(pid) = sender else {
         return false;
     };
@@ -27,7 +27,7 @@ pub(super) fn is_manager(sender: Sender) -> bool {
 /// A child cgroup counts as different too. systemd may signal it as well, but a duplicate signal is
 /// safer than a lost one. If the system has no cgroups, all processes count as being in the same
 /// one.
-pub(super) fn is_out_of_reach(pid: Pid) -> bool {
+pub fn is_out_of_reach(pid: Pid) -> bool {
     let is_elsewhere = process_table::cgroups(pid) != process_table::cgroups(Pid::current());
 
     // An exiting process also leaves its cgroup. Check the state after reading the cgroup, so that

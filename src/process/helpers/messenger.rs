@@ -11,7 +11,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::helper::Helper;
-use super::hook::{self, HookError};
+use crate::process::hook::{self, HookError};
 use crate::sys::final_wait::{allows_grace, is_interruption};
 use crate::sys::{Signal, SignalInbox, Tick, fork, process_control};
 

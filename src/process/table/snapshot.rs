@@ -7,7 +7,7 @@ use crate::sys::{Pid, Signal, SignalSet};
 
 /// What we know about one process. Fields that we can't read are left empty.
 #[derive(Clone, Debug)]
-pub(super) struct Process {
+pub struct Process {
     pub pid: Pid,
     /// The parent within the job. The main process and the orphans have none.
     pub parent: Option<Pid>,
@@ -34,7 +34,7 @@ impl Process {
 
 /// A forest of processes, indexed so that decisions stay fast for a job with thousands of them.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Snapshot {
+pub struct Snapshot {
     processes: Vec<Process>,
     positions: HashMap<Pid, usize>,
     children: HashMap<Pid, Vec<usize>>,

@@ -11,10 +11,10 @@ use crate::sys::{Pid, Tick, process_table};
 
 /// A scan was abandoned because its deadline had passed.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct OutOfTime;
+pub struct OutOfTime;
 
 /// Reads one process, without linking it to a parent.
-pub(super) fn read(pid: Pid) -> Process {
+pub fn read(pid: Pid) -> Process {
     Process {
         pid,
         parent: None,
@@ -30,7 +30,7 @@ pub(super) fn read(pid: Pid) -> Process {
     }
 }
 
-pub(super) fn program_name(pid: Pid) -> String {
+pub fn program_name(pid: Pid) -> String {
     let arguments = process_table::arguments(pid);
     let Some(called_as) = arguments.first() else {
         return String::new();
@@ -47,7 +47,7 @@ pub(super) fn program_name(pid: Pid) -> String {
 ///
 /// Reading thousands of processes takes a while, and nothing may delay SIGKILL when the lease is
 /// running out. So this gives up at `deadline`.
-pub(super) fn add_tree(
+pub fn add_tree(
     snapshot: &mut Snapshot,
     root: Pid,
     deadline: Option<Tick>,
@@ -79,7 +79,7 @@ pub(super) fn add_tree(
 /// Visits `roots` and their descendants, apart from the current process. This is much faster than
 /// [`add_tree`], because it reads nothing but the lists of children. It lists a process's children
 /// before visiting that process, so `visit` may kill it.
-pub(super) fn walk(roots: Vec<Pid>, mut visit: impl FnMut(Pid)) {
+pub fn walk(roots: Vec<Pid>, mut visit: impl FnMut(Pid)) {
     let current = Pid::current();
 
     let mut queue = VecDeque::from(roots);
@@ -93,7 +93,7 @@ pub(super) fn walk(roots: Vec<Pid>, mut visit: impl FnMut(Pid)) {
 
 /// Blocks until every process in `pids` has exited or `deadline` passes, and returns whether they
 /// all exited. Never call this while a lease is held, because nothing would renew it.
-pub(super) fn wait_for_exits(pids: &[Pid], deadline: Tick) -> bool {
+pub fn wait_for_exits(pids: &[Pid], deadline: Tick) -> bool {
     // Poll instead of calling waitpid(2), because the processes may not be our children.
     while !pids
         .iter()
@@ -108,7 +108,7 @@ pub(super) fn wait_for_exits(pids: &[Pid], deadline: Tick) -> bool {
 }
 
 /// Names a process in a message, as in `pid 4121 (rsync)`.
-pub(super) fn describe(pid: Pid) -> String {
+pub fn describe(pid: Pid) -> String {
     let name = printable::escape(&process_table::name(pid).unwrap_or_default());
     format!("pid {pid} ({name})")
 }

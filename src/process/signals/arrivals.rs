@@ -14,9 +14,9 @@ use std::collections::VecDeque;
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
-use crate::process::managers;
-use crate::process::shutdown::Recipients;
-use crate::process::witness::{NotKnownUntil, Witness};
+use super::shutdown::Recipients;
+use crate::process::helpers::witness::{NotKnownUntil, Witness};
+use crate::process::table::managers;
 use crate::sys::{Delivery, Pid, Sender, Signal, SignalInbox, Tick};
 
 /// The longest delay that we expect between a service manager's signals to tasklock and to the guard.
@@ -24,7 +24,7 @@ const MANAGER_DELAY: Duration = Duration::from_millis(30);
 
 /// The signals that haven't been reported to the supervisor yet, and the evidence about them.
 #[derive(Default)]
-pub(super) struct Arrivals {
+pub struct Arrivals {
     queue: VecDeque<Arrival>,
     shares_terminal: bool,
     witness: Option<Witness>,

@@ -10,7 +10,7 @@ use crate::sys::spawn::{ExecError, search_path};
 
 /// Builds the error message for a failed spawn. The exit code matches what env(1) and timeout(1)
 /// would return.
-pub(super) fn explain(program: &OsStr, error: ExecError) -> Failure {
+pub fn explain(program: &OsStr, error: ExecError) -> Failure {
     let typed = program.to_string_lossy();
     // If the user typed `PASSWORD=secret command`, keep the value out of the error message.
     let shown =

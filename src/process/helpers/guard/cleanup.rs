@@ -10,7 +10,8 @@ use std::collections::HashSet;
 use std::thread;
 use std::time::Duration;
 
-use crate::process::{holder, nesting, scan};
+use crate::process::helpers::{holder, nesting};
+use crate::process::table::scan;
 use crate::sys::host::LOOKUP_PROCESS_NAME;
 use crate::sys::orphans::OrphanTracker;
 use crate::sys::process_table::{self, State};
@@ -80,7 +81,7 @@ pub(super) fn kill_all_descendants(command: Pid, orphans: &mut OrphanTracker) {
 
 /// Whether `pid` is responsible for freeing a nested run's lock, or is looking up the address of
 /// the Redis server for such a process.
-pub(in crate::process) fn is_lock_keeper(pid: Pid) -> bool {
+pub fn is_lock_keeper(pid: Pid) -> bool {
     nesting::is_guard(pid)
         || holder::is_holder(pid)
         || scan::program_name(pid) == LOOKUP_PROCESS_NAME

@@ -16,7 +16,7 @@ pub const CHAIN: &str = "TASKLOCK_CHAIN";
 /// The process name for two helpers: the witness (see `witness.rs`) and the guard's short-lived
 /// child. Neither is a guard, but released versions used this name, and we keep process names
 /// stable.
-pub(super) const HELPER_NAME: &str = "lock-guard";
+pub(in crate::process) const HELPER_NAME: &str = "lock-guard";
 
 const GUARD_PREFIX: &str = "lock-guard:";
 
@@ -26,17 +26,17 @@ const TITLE_AFTER_EXIT: &str = "lock-guard (done)";
 
 /// Returns the process name of a run's guard. Process names are limited to 15 bytes, which leaves
 /// room for the first four characters of the run ID.
-pub(super) fn guard_name(run_id: &str) -> String {
+pub(in crate::process) fn guard_name(run_id: &str) -> String {
     format!("{GUARD_PREFIX}{run_id:.4}")
 }
 
-pub(super) fn is_guard(pid: Pid) -> bool {
+pub(in crate::process) fn is_guard(pid: Pid) -> bool {
     process_table::name(pid).is_some_and(|name| name.starts_with(GUARD_PREFIX))
 }
 
 /// Changes the guard's command line to show that the command has exited. This tells nested runs
 /// that the guard's remaining children are all orphans.
-pub(super) fn announce_command_exit() {
+pub(in crate::process) fn announce_command_exit() {
     process_control::set_title(TITLE_AFTER_EXIT);
 }
 

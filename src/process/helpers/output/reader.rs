@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::buffer::OutputBuffer;
 use super::protocol::{Capture, PIPE_CAPACITY, Reply, Request, Tail, Visibility, captures_stdout};
-use crate::process::channel::{Channel, Disconnected};
+use crate::process::helpers::channel::{Channel, Disconnected};
 use crate::sys::fork::{self, Forked};
 use crate::sys::{Pid, Tick, descriptor, poll};
 

@@ -22,7 +22,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A helper process hasn't answered yet. Ask again when it sends a message, or at this time.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct NotKnownUntil(pub Tick);
+pub struct NotKnownUntil(pub Tick);
 
 /// Asks the witness to confirm that it has reported every signal so far.
 #[derive(Debug, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ enum Report {
 }
 
 #[derive(Debug)]
-pub(super) struct Witness {
+pub struct Witness {
     helper: Helper<CatchUp, Report>,
     is_connected: bool,
     /// The reported signals that haven't been matched with one of tasklock's yet.

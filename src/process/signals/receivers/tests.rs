@@ -1,5 +1,5 @@
 use super::{log_readers, receivers};
-use crate::process::snapshot::{Process, Snapshot};
+use crate::process::table::snapshot::{Process, Snapshot};
 use crate::sys::process_table::{PipeId, State};
 use crate::sys::{Pid, Signal, SignalSet};
 

@@ -51,7 +51,7 @@ pub struct Output {
 impl Output {
     /// Forks the output reader. Returns `None` if the output won't be captured, in which case the
     /// command writes directly to tasklock's stdout and stderr.
-    pub(super) fn spawn(capture: Capture, dies_with_tasklock: bool) -> Option<Output> {
+    pub(in crate::process) fn spawn(capture: Capture, dies_with_tasklock: bool) -> Option<Output> {
         // Don't capture at a terminal, where the user may need to see and answer a prompt. Don't
         // capture without /proc either, because tasklock couldn't then distinguish the output
         // reader from the command's processes.
@@ -80,13 +80,13 @@ impl Output {
         self.tail_source.take()
     }
 
-    pub(super) fn pid(&self) -> Pid {
+    pub(in crate::process) fn pid(&self) -> Pid {
         self.helper.pid()
     }
 
     /// Creates the output pipe, sends its read end to the helper process, and adds its write end to
     /// what the command inherits.
-    pub(super) fn connect(&self, inheritance: &mut Inheritance) -> io::Result<()> {
+    pub(in crate::process) fn connect(&self, inheritance: &mut Inheritance) -> io::Result<()> {
         let (reader, writer) = io::pipe()?;
         process_control::set_pipe_capacity(&reader, PIPE_CAPACITY);
 

@@ -16,16 +16,16 @@ use crate::sys::{descriptor, poll};
 
 /// One end of a connection. It sends messages of type `Out`, and receives messages of type `In`.
 #[derive(Debug)]
-pub(super) struct Channel<Out, In> {
+pub struct Channel<Out, In> {
     socket: UnixStream,
     messages: PhantomData<fn(Out) -> In>,
 }
 
 /// The process at the other end of the channel exited or was killed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Disconnected;
+pub struct Disconnected;
 
-pub(super) fn pair<A, B>() -> io::Result<(Channel<A, B>, Channel<B, A>)> {
+pub fn pair<A, B>() -> io::Result<(Channel<A, B>, Channel<B, A>)> {
     let (first, second) = UnixStream::pair()?;
     Ok((Channel::new(first), Channel::new(second)))
 }

@@ -1,0 +1,25 @@
+//! The helper processes that tasklock forks.
+//!
+//! ```text
+//! tasklock
+//! ├── lock-notify       runs the hook for a crash or an outage beside the run (messenger.rs)
+//! ├── lock-guard:ID     kills everything below it if tasklock is killed       (guard/)
+//! │   └── the command
+//! │       └── …
+//! ├── lock-guard        at a terminal: detects signals sent to the group      (witness.rs)
+//! └── lock-output       reads the command's output, if an option needs it     (output/)
+//!
+//! lock-holder           holds the lock for `tasklock acquire --while`         (holder.rs)
+//! ```
+//!
+//! Start with `helper.rs`, which forks a helper and connects it to tasklock through `channel.rs`.
+//! `nesting.rs` names the guards, and recognizes the runs that enclose this process by those names.
+
+mod channel;
+pub mod guard;
+mod helper;
+pub mod holder;
+pub mod messenger;
+pub mod nesting;
+pub mod output;
+pub mod witness;
