@@ -11,14 +11,10 @@
 
 pub mod cron;
 pub mod descriptor;
-mod disposition;
 pub mod file;
 pub mod file_system;
-pub mod final_wait;
 pub mod fork;
 pub mod host;
-mod inbox;
-mod inherited;
 pub mod mailbox;
 mod pid;
 pub mod poll;
@@ -26,7 +22,6 @@ pub mod process_table;
 pub mod random;
 mod signal;
 pub mod spawn;
-pub mod suspension;
 pub mod terminal;
 pub mod thread;
 mod tick;
@@ -42,10 +37,12 @@ mod os;
 #[path = "portable/mod.rs"]
 mod os;
 
-pub use self::inbox::{Delivery, Sender, SignalInbox};
-pub use self::inherited::{die_by, ignore_self_inflicted_signals, restore_signals};
 pub use self::os::{answer_lookup, clock, orphans, process_control, scratch_file};
 pub use self::pid::Pid;
+pub use self::signal::final_wait;
+pub use self::signal::inbox::{Delivery, Sender, SignalInbox};
+pub use self::signal::inherited::{die_by, ignore_self_inflicted_signals, restore_signals};
+pub use self::signal::suspension;
 pub use self::signal::{SendError, Signal, SignalSet};
 pub use self::tick::Tick;
 

@@ -19,7 +19,8 @@ use nix::sys::stat::{Mode, stat};
 use nix::unistd::{self, AccessFlags, access};
 
 use super::{Inheritance, Program, Purpose, search_path};
-use crate::sys::{Pid, inherited, process_control};
+use crate::sys::signal::inherited;
+use crate::sys::{Pid, process_control};
 
 const SHELL: &CStr = c"/bin/sh";
 

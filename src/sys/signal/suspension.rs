@@ -1,6 +1,6 @@
 //! Keeps Ctrl-Z from suspending the process while it has a lock that other processes need.
 //!
-//! A run catches SIGTSTP, and suspends itself in [`SignalInbox::suspend`](super::SignalInbox), which
+//! A run catches SIGTSTP, and suspends itself in [`SignalInbox::suspend`](crate::sys::SignalInbox), which
 //! waits here for the other threads. A subcommand doesn't catch the signal, so it is enough to block
 //! the signal for a moment. Nothing can hold off SIGSTOP.
 

@@ -8,7 +8,9 @@ use std::io;
 use std::os::fd::BorrowedFd;
 use std::time::Duration;
 
-use super::{Signal, SignalInbox, Tick};
+use super::Signal;
+use super::inbox::SignalInbox;
+use crate::sys::Tick;
 
 /// How much longer a step may take after SIGTERM or SIGHUP.
 const GRACE: Duration = Duration::from_secs(5);

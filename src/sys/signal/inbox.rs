@@ -18,7 +18,8 @@ use nix::errno::Errno;
 use nix::libc::{self, c_int, siginfo_t};
 
 use super::inherited::caught_signals;
-use super::{Pid, Signal, SignalSet, disposition, os, poll, suspension};
+use super::{Signal, SignalSet, disposition, suspension};
+use crate::sys::{Pid, os, poll};
 
 /// The socket that the signal handler writes to, or -1 if no inbox is open.
 static HANDLER_FD: AtomicI32 = AtomicI32::new(-1);

@@ -5,7 +5,8 @@
 use std::process;
 use std::sync::OnceLock;
 
-use super::{Signal, SignalSet, disposition, os};
+use super::{Signal, SignalSet, disposition};
+use crate::sys::os;
 
 /// Signals that the inbox leaves alone, either because they can't be caught or because tasklock
 /// triggers them itself (through a bug, a write to a closed pipe, or a resource limit).
@@ -77,7 +78,7 @@ pub fn ignore_self_inflicted_signals() {
 }
 
 /// Restores the signal dispositions and mask that tasklock started with, so that Ctrl-C can
-/// interrupt a blocking call. After this, a [`SignalInbox`](super::SignalInbox) no longer receives
+/// interrupt a blocking call. After this, a [`SignalInbox`](crate::sys::SignalInbox) no longer receives
 /// any signals.
 pub fn restore_signals() {
     for signal in caught_signals().iter() {
@@ -88,14 +89,14 @@ pub fn restore_signals() {
 
 /// Restores the disposition of every signal, for a child that is about to exec. This function is
 /// async-signal-safe.
-pub(super) fn restore_all_dispositions() {
+pub fn restore_all_dispositions() {
     for signal in Signal::all() {
         restore_disposition(signal);
     }
 }
 
 /// Restores the signal mask that tasklock started with. This function is async-signal-safe.
-pub(super) fn restore_mask() {
+pub fn restore_mask() {
     inherited().blocked.set_as_mask();
 }
 

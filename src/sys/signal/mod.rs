@@ -1,4 +1,20 @@
 //! Signals and signal sets: their names, what they mean to tasklock, and how to send them.
+//!
+//! The other files deal with the signals that this process receives. Start with `inbox.rs`.
+//!
+//! | File | What it does |
+//! |---|---|
+//! | `inbox.rs` | turns signals into messages for an event loop |
+//! | `final_wait.rs` | lets a last step, such as a hook, finish despite SIGTERM |
+//! | `suspension.rs` | delays Ctrl-Z while other processes would have to wait for us |
+//! | `inherited.rs` | remembers and restores the settings that tasklock started with |
+//! | `disposition.rs` | wraps sigaction(2) |
+
+mod disposition;
+pub mod final_wait;
+pub mod inbox;
+pub mod inherited;
+pub mod suspension;
 
 use std::fmt;
 use std::mem::MaybeUninit;
