@@ -4,7 +4,8 @@
 //! We wait while a holder is listed or its file is locked. A Redis server that has lost data may not
 //! list a job that is still running. So if Redis has forgotten a run or one of its renewals, we wait
 //! until the run's end is recorded, or for a full ttl from noticing the loss. By then, the job has
-//! either taken its lock back or been stopped.
+//! either taken its lock back or been stopped. A run that leaves no record, for example because it
+//! gave up before starting its command, looks like such a loss.
 //!
 //! The stop request or pause stays in effect even if we give up waiting. So the functions here take
 //! a `reminder`, which is the message that tells the user so.

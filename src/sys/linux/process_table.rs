@@ -1,4 +1,6 @@
 //! Reads information about other processes from /proc.
+//!
+//! We can't find a job's descendants if /proc is missing or hides them, or under gVisor releases from 2022.
 
 use std::ffi::{OsStr, OsString};
 use std::fs;

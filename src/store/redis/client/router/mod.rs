@@ -20,6 +20,12 @@
 //!
 //! If a server refused our settings in a trial or a failed round, they are reloaded once. With
 //! Sentinel or a Cluster, rounds are repeated until the deadline, because a failover takes seconds.
+//!
+//! A holder whose renewals still go to an old master can overlap with a job on the new master. With
+//! Sentinel, that lasts for at most one renewal interval, and in a Cluster for `cluster-node-timeout`.
+//! A holder follows a name within two renewal intervals after its name server has the new address.
+//! There is no limit if the holder can't use that address, if the name moves to another Cluster, or if
+//! the change happens behind one address, as with a proxy or a reused IP address.
 
 #[cfg(test)]
 mod tests;
