@@ -42,13 +42,14 @@ const MISHAPS_OF_LOCK_FILES: [Verb; 3] = [
     Verb::DeleteStateFile,
     Verb::DeleteAllFiles,
 ];
-const MISHAPS_OF_REDIS: [Verb; 6] = [
+const MISHAPS_OF_REDIS: [Verb; 7] = [
     Verb::DropConnections,
     Verb::LoseReply,
     Verb::DelayRequest,
     Verb::Restart,
     Verb::LoseData,
     Verb::LoseData,
+    Verb::RestoreSnapshot,
 ];
 
 const PIPELINES: [&str; 2] = ["P", "Q"];

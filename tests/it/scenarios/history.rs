@@ -13,21 +13,23 @@ use super::step::{Flag, Options, Scenario, Step, Store, Verb};
 use crate::support::rights::Right;
 
 /// The steps after which the store may not know who holds the lock.
-pub(super) const LOSSES: [Verb; 4] = [
+pub(super) const LOSSES: [Verb; 5] = [
     Verb::LoseData,
+    Verb::RestoreSnapshot,
     Verb::DeleteLockFiles,
     Verb::DeleteStateFile,
     Verb::DeleteAllFiles,
 ];
 
 /// The steps that break a run's connection to Redis, or keep a request from being answered.
-pub(super) const OUTAGES: [Verb; 6] = [
+pub(super) const OUTAGES: [Verb; 7] = [
     Verb::DropConnections,
     Verb::LoseReply,
     Verb::DelayRequest,
     Verb::DeliverRequest,
     Verb::Restart,
     Verb::LoseData,
+    Verb::RestoreSnapshot,
 ];
 
 /// How generous the time limits are. A failure only counts if it also occurs at the slow pace.
@@ -376,8 +378,10 @@ impl History {
     /// Whether a step may stop a stubborn job that had a nested run at that time.
     fn may_kill_nested_run(&self, played: &PlayedStep) -> bool {
         let step = &played.step;
-        let stops_holders = matches!(step.verb, Verb::Stop | Verb::StopByForce | Verb::LoseData)
-            || step.options.value(Flag::Replace) == Some("running");
+        let stops_holders = matches!(
+            step.verb,
+            Verb::Stop | Verb::StopByForce | Verb::LoseData | Verb::RestoreSnapshot
+        ) || step.options.value(Flag::Replace) == Some("running");
 
         let is_at_risk = |run: &Run| {
             let round = played.began.round;
@@ -395,6 +399,17 @@ impl History {
                 && played.finished.time + self.aftermath(played) < from.time;
             verbs.contains(&played.step.verb) && played.began.round <= to.round && !is_over
         })
+    }
+
+    /// Whether a data loss in Redis may have let `run` take a live holder's slot at `moment`. A run that
+    /// was already waiting has to notice a snapshot, unless there are holders that it didn't watch.
+    pub(super) fn may_overtake_holder(&self, run: &Run, moment: Moment) -> bool {
+        let snapshot = [Verb::RestoreSnapshot];
+        let has_watched = self.happened(&snapshot, run.launched.round + 1..)
+            && self.runs.iter().all(Run::is_exclusive);
+
+        self.was_affected_by(&[Verb::LoseData], moment, moment)
+            || (self.was_affected_by(&snapshot, moment, moment) && !has_watched)
     }
 
     /// Whether `run` was launched in a round of its own, when no earlier mishap had an effect any more.
@@ -430,6 +445,13 @@ impl History {
             (Verb::DelayRequest, _) => self.store.is_redis() && !is_delaying,
             (Verb::DeliverRequest, _) => is_delaying,
             (Verb::ReleasePipeline, _) => true,
+            (Verb::RestoreSnapshot, _) => {
+                // The driver observes nothing while the snapshot ages, so nothing may be under way.
+                let is_over = |played: &PlayedStep| {
+                    played.began.round < self.now.round && self.aftermath(played).is_zero()
+                };
+                self.store == Store::RedisWithShortLeases && self.steps.iter().all(is_over)
+            }
             (verb, _) if OUTAGES.contains(&verb) => self.store.is_redis(),
             (verb, _) if LOSSES.contains(&verb) => !self.store.is_redis(),
             _ => step.target.is_empty(),

@@ -109,3 +109,15 @@ fn sequence_numbers_start_afresh_when_all_files_are_deleted() {
         run d --wait --replace=running --sequence=2",
     );
 }
+
+#[test]
+fn waiters_leave_the_lock_to_its_holder_after_a_restart_from_a_snapshot() {
+    assert_holds(
+        "on redis-with-short-leases
+        run a
+        run b --wait
+        run c --wait
+        run d --wait
+        restore-snapshot",
+    );
+}

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
+use std::thread;
+use std::time::Duration;
 
 use super::step::{Store, Verb};
 use crate::support::Scratch;
@@ -76,6 +78,17 @@ impl Site {
             files.insert(path.display().to_string(), content.unwrap_or_default());
         }
         files
+    }
+
+    /// Crashes Redis when its latest snapshot has reached `age`.
+    pub(super) fn restore_snapshot(&self, age: Duration) {
+        let Site::Redis { server, .. } = self else {
+            panic!("lock files have no snapshots");
+        };
+        server.command(&["SAVE"]);
+        thread::sleep(age);
+        server.kill();
+        server.start_again();
     }
 
     pub(super) fn harm(&self, verb: Verb) {

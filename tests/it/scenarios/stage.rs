@@ -119,6 +119,7 @@ impl Stage {
                 self.traps.push((index, self.site.requests()));
                 self.site.harm(step.verb);
             }
+            Verb::RestoreSnapshot => self.site.restore_snapshot(self.history.pace.short_lease()),
             _ => self.site.harm(step.verb),
         }
     }

@@ -91,6 +91,8 @@ words! {
         Restart = "restart",
         /// Restarts Redis without its data.
         LoseData = "lose-data",
+        /// Saves a snapshot, waits until the leases in it have expired, and restarts Redis from it.
+        RestoreSnapshot = "restore-snapshot",
 
         DeleteLockFiles = "delete-lock-files",
         DeleteStateFile = "delete-state-file",

@@ -10,7 +10,8 @@ pub(super) fn check_at_any_moment(history: &History) -> Verdict {
         // The manual allows an overlap until the old holder notices that its lock is gone. Deleting
         // lock files is no excuse, because the holder also locks the directory.
         let started = run.job.as_ref().unwrap().started;
-        !history.was_affected_by(&[Verb::LoseData, Verb::StopByForce], started, started)
+        !history.may_overtake_holder(run, started)
+            && !history.was_affected_by(&[Verb::StopByForce], started, started)
     })
 }
 

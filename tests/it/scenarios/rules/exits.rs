@@ -120,16 +120,15 @@ fn check_loss(history: &History, run: &Run, cause: &str) -> Verdict {
 
     // A holder takes its lock back after a data loss in Redis, unless another run was quicker.
     let now = history.now;
-    let has_rival = history.others(run).any(|other| {
+    let was_overtaken = history.others(run).any(|other| {
         let was_active = other.exit_round().is_none_or(|exit| exit == now.round);
         let may_have_started = other
             .start_round()
             .map_or(other.skipped.is_none() && other.exit.is_some(), |start| {
                 start >= since
             });
-        was_active && may_have_started
+        was_active && may_have_started && history.may_overtake_holder(other, now)
     });
-    let was_overtaken = has_rival && history.was_affected_by(&[Verb::LoseData], now, now);
 
     if !was_asked && !was_overtaken && !history.was_cancelled(run) {
         broken!(
