@@ -282,11 +282,12 @@ fn a_directory_that_does_not_exist_is_an_error() {
 }
 
 fn as_user(uid: u32) -> [String; 4] {
-    let id = |what| format!("--{what}={uid}");
+    // support/sandbox.rs explains why `nobody` gets another group.
+    let gid = if uid == 65534 { 65530 } else { uid };
     [
         "setpriv".to_owned(),
-        id("reuid"),
-        id("regid"),
+        format!("--reuid={uid}"),
+        format!("--regid={gid}"),
         "--clear-groups".to_owned(),
     ]
 }
