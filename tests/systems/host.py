@@ -86,7 +86,9 @@ class Host:
 
 
 def child(process: subprocess.Popen[str]) -> str:
-    """Return the pid of the program that unshare or nsenter has started."""
+    """Return the pid of the program that unshare or nsenter has started, or "" if it is not running."""
+    if process.returncode is not None:
+        return ""
     return pathlib.Path(f"/proc/{process.pid}/task/{process.pid}/children").read_text().strip()
 
 
