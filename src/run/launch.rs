@@ -81,9 +81,16 @@ fn capture(args: &RunArgs, plan: &Plan) -> Option<Capture> {
     })
 }
 
-/// The secrets that the command can find in its environment, and may therefore print.
+/// The secrets that the command can find in its arguments or environment, and may therefore print.
 fn secrets(args: &RunArgs, plan: &Plan) -> Vec<String> {
-    let mut secrets = Vec::from_iter(env::var("TASKLOCK_TOKEN"));
+    // A shell may repeat a line of `-c`, as fish does after any error. A single word stays readable,
+    // because it names the program in that program's own messages.
+    let shell_text = args.shell_text().unwrap_or_default().to_string_lossy();
+    let lines = shell_text.lines().map(str::trim);
+    let with_arguments = lines.filter(|line| line.contains(char::is_whitespace));
+    let mut secrets = Vec::from_iter(with_arguments.map(str::to_owned));
+
+    secrets.extend(env::var("TASKLOCK_TOKEN"));
     secrets.push(plan.claim.token.as_str().to_owned());
 
     // The environment still has a hook that the command line has overridden.
