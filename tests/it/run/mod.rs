@@ -16,6 +16,7 @@ mod loss;
 mod messages;
 mod notify;
 mod outage;
+mod recorded_output;
 mod refusal;
 mod release;
 mod renewed_token;

@@ -1,0 +1,128 @@
+//! What `--record-output` keeps of a job's output: the error, but no secret.
+
+use rstest::rstest;
+
+use crate::support::rights::needs;
+use crate::support::{Finished, Host, LockFiles, Redis, Store};
+
+/// Runs a failing `command` with both streams in one file, as cron does, and then `tasklock logs`.
+fn logs_after(host: &Host, command: &str) -> Finished {
+    let script = format!("! tasklock --name job --record-output {command} >output 2>&1");
+    host.shell(&script).run().expect_code(0);
+    host.tasklock("logs job").run()
+}
+
+fn last_line_in_history(host: &Host) -> String {
+    let history = host.tasklock("history job --json").run().json();
+    history["runs"][0]["last_line"].as_str().unwrap().to_owned()
+}
+
+#[rstest]
+fn an_error_is_kept_if_buffered_output_follows_it(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+
+    let logs = logs_after(
+        &host,
+        "-- sh -c 'echo ERROR: database is gone; seq 9000; exit 1'",
+    );
+
+    logs.expect_in_stdout("\nERROR: database is gone\n…\n");
+    logs.expect_in_stdout("\n7000\n");
+    assert!(logs.stdout.ends_with("\n9000\n"), "{logs}");
+}
+
+#[test]
+fn a_long_line_keeps_both_ends_and_its_neighbours() {
+    let host = Host::new(LockFiles);
+    let body = "x".repeat(100_000);
+    host.work.write(
+        "text",
+        format!("uploading\nrejected: {body}: too large\ngiving up\n"),
+    );
+
+    let logs = logs_after(&host, "-- sh -c 'cat text; exit 1'");
+
+    logs.expect_in_stdout("==\nuploading\nrejected: xx");
+    logs.expect_in_stdout("xx…xx");
+    logs.expect_in_stdout("xx: too large\ngiving up\n");
+}
+
+#[rstest]
+#[case::one_line("db -phunter2 )")]
+#[case::second_line("true\ndb -phunter2 )")]
+#[case::backticks("false `db -phunter2 )`")]
+fn the_text_that_bash_repeats_after_a_syntax_error_is_masked(#[case] text: &str) {
+    let host = Host::new(LockFiles);
+    let job = host.tasklock("--name job --record-output -c").arg(text);
+
+    job.env("SHELL", "/bin/bash")
+        .run()
+        .expect_in_stderr("hunter2");
+
+    let logs = host.tasklock("logs job").run();
+    logs.expect_in_stdout("syntax error")
+        .expect_not_printed("hunter2");
+    assert!(last_line_in_history(&host).contains("syntax error"));
+}
+
+#[test]
+fn a_line_that_any_shell_repeats_is_masked_but_not_the_name_of_a_program() {
+    let host = Host::new(LockFiles);
+    let job = host.tasklock("--name job --record-output -c");
+    let job = job.arg("set -x\ntrue -phunter2\n./missing.sh");
+
+    job.env("SHELL", "/bin/sh")
+        .run()
+        .expect_in_stderr("hunter2");
+
+    let logs = host.tasklock("logs job").run();
+    logs.expect_in_stdout("+ …\n+ ./missing.sh\n");
+}
+
+#[rstest]
+#[case::missing("--record-output ./missing", "was not found")]
+#[case::not_recording("./text", "is not executable")]
+#[case::quoted_arguments("--record-last-line 'db -phunter2'", "was not found")]
+fn the_history_says_why_a_command_was_not_started(
+    #[values(LockFiles, Redis)] store: Store,
+    #[case] args: &str,
+    #[case] reason: &str,
+) {
+    let host = Host::new(store);
+    host.work.write("text", "");
+
+    host.shell(&format!("tasklock --name job {args}")).run();
+
+    host.tasklock("history job").run().expect_in_stdout(reason);
+    assert!(!last_line_in_history(&host).contains("hunter2"));
+}
+
+#[test]
+fn a_job_that_drops_root_can_open_its_standard_streams() {
+    needs!(Root, LinuxHost);
+    let host = Host::new(LockFiles);
+    let drop_root = "setpriv --reuid=65534 --regid=65534 --clear-groups";
+    let script = "echo one >/dev/stdout; echo two >/dev/stderr; exit 1";
+
+    let logs = logs_after(&host, &format!("-- {drop_root} sh -c '{script}'"));
+
+    logs.expect_in_stdout("==\none\ntwo\n");
+}
+
+#[test]
+fn saved_output_leaves_half_of_a_small_disk_to_the_locks() {
+    needs!(Root, Namespaces);
+    let host = Host::new(LockFiles);
+    let script = r#"
+        mount -t tmpfs -o size=256k tmpfs "$LOCKS" || exit
+        for number in $(seq 16); do
+            tasklock --name "job-$number" --record-output -- sh -c 'seq 5000; exit 1' >output 2>&1
+        done
+        cat "$LOCKS"/*-failed | wc -c"#;
+    let jobs = host.shell(script).env("LOCKS", host.locks.path());
+
+    let finished = jobs.under(["unshare", "--mount"]).run();
+
+    let saved_bytes: usize = finished.stdout.trim().parse().unwrap();
+    assert!((16_000..128 << 10).contains(&saved_bytes), "{finished}");
+}
