@@ -14,7 +14,7 @@ use tasklock::model::Detail;
 use tasklock::store::LockAdmin;
 use tasklock::store::local::LocalStore;
 
-use crate::support::store::{PREFIX, fake};
+use crate::support::store::{PREFIX, fake_server};
 use crate::support::{Cmd, Scratch};
 
 /// A part of every password. It must not be printed.
@@ -236,7 +236,7 @@ proptest! {
     #[test]
     fn any_reply_of_a_server_ends_in_a_result_or_a_clear_message(reply in almost(REPLIES)) {
         let reply = format!("*2\r\n:1\r\n${}\r\n{reply}\r\n", reply.len());
-        let url = fake(move |mut stream| {
+        let url = fake_server(move |mut stream| {
             while stream.read(&mut [0; 65536]).is_ok_and(|length| length > 0) {
                 // The client may have gone.
                 let _ = stream.write_all(reply.as_bytes());

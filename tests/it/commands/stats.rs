@@ -109,7 +109,7 @@ fn the_period_is_shorter_than_requested_if_the_history_is_full() {
         for _ in 0..110 {
             let mut run = Client::with(&store, claim("job", "root@web1"));
             run.acquire();
-            run.end(SUCCEEDED);
+            run.finish(SUCCEEDED);
         }
         assert_eq!(stats(host, "")[0]["runs"], 100);
         assert!(!period().contains('d'), "{}", period());

@@ -11,7 +11,7 @@ use super::{DONE, Job, NAME, Trouble, expect_free, tasklock, wait_for_refresh};
 use crate::store::redis::at;
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
-use crate::support::store::{Client, PREFIX, claim, fake, location};
+use crate::support::store::{Client, PREFIX, claim, fake_server, location};
 use crate::support::{Cmd, wait_until};
 
 /// A job that refreshes its lease only every ten seconds.
@@ -199,7 +199,7 @@ fn a_message_that_comes_with_a_reply_is_not_missed() {
         message("message") + &text("\"held\"") + &message("message"),
         text("{\"stop_requested\":{}}"),
     ];
-    let server = fake(move |mut stream| {
+    let server = fake_server(move |mut stream| {
         for reply in &replies {
             assert!(stream.read(&mut [0; 10_000]).unwrap() > 0);
             stream.write_all(reply.as_bytes()).unwrap();

@@ -14,7 +14,7 @@ use crate::support::proxy::{Loss, Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::rights::needs;
 use crate::support::script::ACQUIRE;
-use crate::support::store::{answer, fake};
+use crate::support::store::{fake_server, reply_and_close};
 use crate::support::{Cmd, some_within, wait_for_some, wait_until};
 
 /// A run that soon gives up.
@@ -119,15 +119,17 @@ fn what_cannot_hold_a_lock_is_a_wrong_configuration() {
         "file name too long",
     );
     let script = "-ERR user_script:244: too many results to unpack\r\n";
-    let broken = fake(|stream| answer(stream, script.as_bytes()));
+    let broken = fake_server(|stream| reply_and_close(stream, script.as_bytes()));
     expect_refused(tasklock(&broken), 70, "a script failed on ");
     for reply in ["HTTP/1.1 400 Bad Request\r\n\r\n", "+OK\r\n", ":5\r\n"] {
-        let other = fake(|stream| answer(stream, reply.as_bytes()));
+        let other = fake_server(|stream| reply_and_close(stream, reply.as_bytes()));
         let reason = format!("{other} does not answer like Redis or Valkey");
         expect_refused(tasklock(&other), 78, &reason);
     }
     // Valkey 9.1 without its module.
-    let no_lua = fake(|stream| answer(stream, b"-ERR Could not find scripting engine 'lua'\r\n"));
+    let no_lua = fake_server(|stream| {
+        reply_and_close(stream, b"-ERR Could not find scripting engine 'lua'\r\n")
+    });
     expect_refused(
         tasklock(&no_lua).args(["--wait", "forever"]),
         78,
@@ -141,7 +143,7 @@ fn a_reply_without_an_end_does_not_fill_the_memory() {
     let text = "x".repeat(1000);
     let value = format!("$1000\r\n{text}\r\n");
     for (start, part) in [("$900000000\r\n", text), ("*900000000\r\n", value)] {
-        let url = fake(move |mut stream| {
+        let url = fake_server(move |mut stream| {
             let _ = stream.write_all(start.as_bytes());
             while stream.write_all(part.as_bytes()).is_ok() {}
         });

@@ -68,7 +68,7 @@ impl Lock for Nightly<'_> {
         self.holder
             .take()
             .unwrap()
-            .end(ReleaseReason::ran(outcome, waited));
+            .finish(ReleaseReason::ran(outcome, waited));
     }
 }
 

@@ -8,7 +8,7 @@ use rcgen::{CustomExtension, GeneralSubtree, KeyPair, NameConstraints, PublicKey
 use super::{DONE, Job, expect_free, expect_refused, secret, tasklock, wait_for_refresh};
 use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
-use crate::support::store::{answer, fake};
+use crate::support::store::{fake_server, reply_and_close};
 use crate::support::tls::{Certificates, Pair};
 use crate::support::{Cmd, Scratch};
 
@@ -163,7 +163,7 @@ fn a_server_that_wants_a_certificate_gets_ours() {
 #[test]
 fn a_server_with_other_groups_for_the_key_exchange_is_explained() {
     // Sent by OpenSSL if it allows only X448: the fatal alert "handshake failure".
-    let server = fake(|stream| answer(stream, b"\x15\x03\x03\0\x02\x02\x28"));
+    let server = fake_server(|stream| reply_and_close(stream, b"\x15\x03\x03\0\x02\x02\x28"));
     expect_refused(
         tasklock(&server.replace("redis:", "rediss:")),
         78,
@@ -187,7 +187,8 @@ fn a_url_with_the_wrong_scheme_is_explained() {
 #[test]
 fn a_server_without_a_common_tls_version_does_not_ask_for_a_client_certificate() {
     const PROTOCOL_VERSION_ALERT: &[u8] = &[21, 3, 3, 0, 2, 2, 70];
-    let url = fake(|stream| answer(stream, PROTOCOL_VERSION_ALERT)).replace("redis:", "rediss:");
+    let url = fake_server(|stream| reply_and_close(stream, PROTOCOL_VERSION_ALERT))
+        .replace("redis:", "rediss:");
 
     let run = Cmd::tasklock()
         .url(&url)

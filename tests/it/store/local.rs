@@ -453,7 +453,7 @@ fn what_others_write_into_the_state_file_does_not_stop_a_run() {
         run.renew();
     }
     locks.write("job.tasklock", forged);
-    run.end(SUCCEEDED);
+    run.finish(SUCCEEDED);
 }
 
 #[test]

@@ -9,7 +9,7 @@ use tasklock::store::Location;
 
 use crate::support::redis::Server;
 use crate::support::store::{
-    ASKED, Client, FAILED, PREFIX, SUCCEEDED, TRY, TTL, answer, fake, location,
+    Client, FAILED, PREFIX, SUCCEEDED, TRY, TTL, fake_server, location, reply_and_close,
 };
 use crate::support::{Cmd, Finished, Scratch};
 
@@ -79,8 +79,8 @@ fn a_broken_record_neither_ends_a_run_nor_hides_it_for_long() {
         );
         let status = late.status();
         let held = status.slot_of(&runs[slot].claim.token).unwrap();
-        assert!(runs[slot].is(held), "{slot} {broken}");
-        runs.iter_mut().for_each(|run| run.end(SUCCEEDED));
+        assert!(runs[slot].holds(held), "{slot} {broken}");
+        runs.iter_mut().for_each(|run| run.finish(SUCCEEDED));
         assert!(
             late.history().iter().all(|run| !run.holder.who.is_empty()),
             "{slot} {broken}"
@@ -128,7 +128,7 @@ fn a_record_in_another_character_set_is_shown() {
         Client::new(&at, "b").expect_skipped().holder.command,
         "./\u{fffd}"
     );
-    run.end(FAILED);
+    run.finish(FAILED);
     server.command(&["EVAL", script, "1", STATE, "run:1"]);
     assert_eq!(run.history().len(), 1);
     tasklock(&server.url(), "list")
@@ -143,7 +143,7 @@ fn a_long_text_from_elsewhere_is_cut() {
     run.claim.holder.reason = Some("x".repeat(3_000_000));
     run.acquire();
     let broken = format!("-ERR {}\r\n", "x".repeat(1_000_000));
-    let broken = fake(move |stream| answer(stream, broken.as_bytes()));
+    let broken = fake_server(move |stream| reply_and_close(stream, broken.as_bytes()));
     for (url, words) in [
         (server.url(), "--name job true"),
         (server.url(), "status job"),
@@ -187,7 +187,7 @@ fn one_broken_record_hides_only_itself() {
     for _ in 0..3 {
         let mut run = Client::new(&at, "a");
         run.acquire();
-        run.end(FAILED);
+        run.finish(FAILED);
     }
     let url = server.url();
     tasklock(&url, "--name other true").expect_code(0);
@@ -245,10 +245,10 @@ fn fields_of_later_versions_survive() {
         }
         write(&server, field, &record.to_string());
     }
-    run.unlock(ASKED);
+    run.request_stop();
     assert!(matches!(run.refresh(), Refresh::StopRequested(_)));
     assert_eq!(read(&server, "0")["holder"]["later"], later);
-    run.end(SUCCEEDED);
+    run.finish(SUCCEEDED);
     assert_eq!(
         (
             &read(&server, "0")["later"],
@@ -265,7 +265,7 @@ fn fields_of_later_versions_survive() {
     add(&mut record["slots"]["0"]);
     add(&mut record["once"]);
     locks.write("job.tasklock", format!("{record}\n"));
-    run.end(SUCCEEDED);
+    run.finish(SUCCEEDED);
     let state = locks.read("job.tasklock");
     let mut state: Value = serde_json::from_str(state.lines().last().unwrap()).unwrap();
     for record in ["", "/slots/0", "/once"] {
@@ -364,7 +364,7 @@ fn a_state_file_of_a_later_version_stops_no_run() {
         );
         run.claim.once_key = None;
         run.acquire();
-        run.end(SUCCEEDED);
+        run.finish(SUCCEEDED);
         let last = run.history().pop().map(|run| run.outcome);
         assert_eq!(last, Some(RunOutcome::Exit(0)), "{file}");
     }
@@ -380,7 +380,7 @@ fn a_record_that_is_too_large_affects_no_other_lock() {
         server.command(&["EVAL", fill, "1", STATE, field]);
     }
     assert_eq!(run.refresh(), Refresh::Retaken);
-    run.end(FAILED);
+    run.finish(FAILED);
     tasklock(&server.url(), "--name job true")
         .expect_code(0)
         .expect_silent();

@@ -200,7 +200,7 @@ fn earlier_versions_keep_the_sequence_numbers() {
         build.claim.sequence = Some("shop:99999999999999".parse().unwrap());
         build.acquire();
         earlier(&url, "--name job -- true").run().expect_code(75);
-        build.end(SUCCEEDED);
+        build.finish(SUCCEEDED);
         let recorded = build.status().sequences;
 
         earlier(&url, "--name job -- true").run().expect_code(0);

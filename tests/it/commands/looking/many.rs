@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use crate::support::Cmd;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::store::fake;
+use crate::support::store::fake_server;
 
 /// Creates copies of a lock with this many runs.
 fn fill(server: &Server, locks: u32, runs: u32) {
@@ -94,7 +94,7 @@ fn the_history_of_many_locks_takes_little_memory() {
 
 #[test]
 fn a_scan_continues_at_the_largest_cursor() {
-    let server = fake(|mut stream| {
+    let server = fake_server(|mut stream| {
         let mut request = [0; 1000];
         let length = stream.read(&mut request).unwrap();
         let last = u64::MAX.to_string();

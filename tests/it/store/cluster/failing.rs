@@ -67,8 +67,8 @@ fn survive(end: ReleaseReason) {
         let kept = run.store.refresh(&run.claim, TIMEOUT / 3);
         assert_eq!(kept.unwrap(), Refresh::Held);
     }
-    assert!(run.is(&waiter.queue().held.unwrap()), "{end:?}");
-    run.end(FAILED);
+    assert!(run.holds(&waiter.queue().held.unwrap()), "{end:?}");
+    run.finish(FAILED);
     assert!(waiter.wait_for_grant().fence > fence, "{end:?}");
 }
 
@@ -109,7 +109,7 @@ fn lose_the_only_node_of(url_of: fn(&Server) -> Location) {
     wait_for_replica(master);
     ReleaseReason::Killed.begin(master, replica);
     run.renew();
-    run.end(FAILED);
+    run.finish(FAILED);
 }
 
 #[test]
@@ -163,7 +163,7 @@ fn nodes_that_refuse_us_do_not_end_a_job_or_a_wait_during_a_failover() {
         scope.spawn(|| run.renew());
         scope.spawn(|| waiter.queue());
     });
-    run.end(FAILED);
+    run.finish(FAILED);
     waiter.wait_for_grant();
 }
 

@@ -11,7 +11,9 @@ use crate::support::cluster::{self, Cluster, url_of};
 use crate::support::port::free_port;
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
-use crate::support::store::{Client, FAILED, PREFIX, TRY, answer, claim, fake, location};
+use crate::support::store::{
+    Client, FAILED, PREFIX, TRY, claim, fake_server, location, reply_and_close,
+};
 use crate::support::tls::Certificates;
 use crate::support::{Cmd, wait_until};
 
@@ -24,7 +26,7 @@ fn every_node_leads_to_the_lock() {
         run.acquire();
         let token = cluster.master_of(key).text(&["GET", key]);
         assert_eq!(token.unwrap(), run.claim.token.as_str());
-        run.end(FAILED);
+        run.finish(FAILED);
     }
 }
 
@@ -53,14 +55,15 @@ fn dead_and_silent_nodes_leave_time_for_the_others() {
         let mut run = Client::with(&at(&url), claim("finding", "a"));
         let reply = run.store.acquire(&run.claim, TRY, Duration::from_secs(4));
         assert!(reply.is_ok(), "{url}: {reply:?}");
-        run.end(FAILED);
+        run.finish(FAILED);
     }
 }
 
 /// A node that sends every request to `place`.
 fn pointing_to(place: &str) -> String {
     let reply = format!("-MOVED 15747 {place}\r\n");
-    fake(move |stream| answer(stream, reply.as_bytes())).replace("redis:", "redis+cluster:")
+    fake_server(move |stream| reply_and_close(stream, reply.as_bytes()))
+        .replace("redis:", "redis+cluster:")
 }
 
 #[test]
@@ -115,7 +118,7 @@ fn independent_servers_are_refused_whatever_the_user_may_do() {
             let mut run = Client::with(&one, claim("job", "a"));
             run.acquire();
             run.renew();
-            run.end(FAILED);
+            run.finish(FAILED);
         }
         // A real one is accepted, for each slot of a lock.
         let cluster = cluster::shared();
@@ -138,7 +141,7 @@ fn independent_servers_are_refused_whatever_the_user_may_do() {
                 run.acquire();
                 run.renew();
             }
-            runs.iter_mut().for_each(|run| run.end(FAILED));
+            runs.iter_mut().for_each(|run| run.finish(FAILED));
         }
     }
 }
@@ -184,7 +187,7 @@ fn every_node_gets_the_credentials_and_certificates_of_the_url() {
         let mut run = Client::new(&location(&url, &files, PREFIX), "a");
         run.acquire();
         run.renew();
-        run.end(FAILED);
+        run.finish(FAILED);
         let wrong = url_of([node]).replace("//", "//:wrong@");
         assert_eq!(failure(&at(&wrong)).kind, StoreErrorKind::Denied);
     }

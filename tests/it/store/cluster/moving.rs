@@ -10,7 +10,7 @@ use super::{KEY, STATE};
 use crate::store::redis::{at, failure};
 use crate::support::cluster::{Cluster, id_of, slot_of};
 use crate::support::redis::Server;
-use crate::support::store::{ASKED, Client, FAILED, claim, wait_for_wake};
+use crate::support::store::{Client, FAILED, claim, wait_for_wake};
 use crate::support::{wait_for_some, wait_until};
 
 /// Moves keys between two nodes.
@@ -52,12 +52,12 @@ fn a_lock_is_refreshed_while_it_moves_and_taken_afterwards() {
         for node in [target, source].into_iter().chain(cluster.masters()) {
             node.command(&["CLUSTER", "SETSLOT", &slot, "NODE", &id_of(target)]);
         }
-        assert!(run.is(&refused.join().unwrap()));
+        assert!(run.holds(&refused.join().unwrap()));
     });
     assert_eq!(run.status().slots[0].fence, fence);
     let mut waiter = Client::new(&at, "b");
     waiter.queue();
-    run.end(FAILED);
+    run.finish(FAILED);
     wait_for_wake(&*waiter.store);
     waiter.wait_for_grant();
 }
@@ -129,7 +129,7 @@ fn a_run_in_another_slot_than_the_first_is_refreshed_while_its_lock_moves() {
     let (mut first, mut second) = (two("a"), two("b"));
     first.acquire();
     assert_eq!(second.acquire().slot, 1);
-    first.end(FAILED);
+    first.finish(FAILED);
     begin_to_move(source, target);
     second.renew();
     carry(source, target, &[STATE]);
@@ -157,6 +157,6 @@ fn a_stop_request_wakes_a_holder_that_renewed_while_its_lock_moved() {
         Value::Array(Vec::new())
     );
 
-    Client::new(&at, "b").unlock(ASKED);
+    Client::new(&at, "b").request_stop();
     wait_for_wake(&*holder.store);
 }

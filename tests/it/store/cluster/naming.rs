@@ -37,5 +37,5 @@ fn a_node_without_a_name_is_found_by_its_address() {
     let mut run = Client::new(&at(&url), "a");
     run.acquire();
     run.renew();
-    run.end(crate::support::store::FAILED);
+    run.finish(crate::support::store::FAILED);
 }

@@ -6,7 +6,7 @@ use tasklock::model::{Acquire, Holder, Participant, Refresh};
 use tasklock::store::Location;
 
 use crate::support::redis::Server;
-use crate::support::store::{ASKED, Client, FAILED, PREFIX, QUEUE, TIMEOUT, TRY, location};
+use crate::support::store::{Client, FAILED, PREFIX, QUEUE, TIMEOUT, TRY, location};
 use crate::support::wait_until;
 
 fn start() -> (Server, Location) {
@@ -24,7 +24,7 @@ fn requests_that_get_nothing_leave_the_expiry_in_place() {
     let (server, at) = start();
     let mut run = Client::new(&at, "a");
     run.acquire();
-    run.end(FAILED);
+    run.finish(FAILED);
 
     assert_eq!(run.request(TRY), Acquire::Refused);
     assert!(records_expire(&server), "after a released token");
@@ -32,7 +32,7 @@ fn requests_that_get_nothing_leave_the_expiry_in_place() {
     assert!(matches!(run.refresh(), Refresh::Lost(_)));
     assert!(records_expire(&server), "after a refresh of a lost lock");
 
-    run.unlock(ASKED);
+    run.request_stop();
     assert!(records_expire(&server), "after a stop request");
 }
 
@@ -42,7 +42,7 @@ fn a_request_that_arrives_too_late_leaves_the_expiry_in_place() {
     let [mut holder, mut waiter] = ["a", "b"].map(|who| Client::new(&at, who));
     holder.acquire();
     waiter.queue();
-    holder.end(FAILED);
+    holder.finish(FAILED);
 
     let monitor = server.monitor();
     server.freeze();
@@ -105,7 +105,7 @@ fn the_records_of_a_lock_with_a_sequence_never_expire() {
         let mut run = Client::new(&at, "a");
         run.claim.sequence = sequence;
         run.acquire();
-        run.end(FAILED);
+        run.finish(FAILED);
         assert!(!records_expire(&server));
     }
 }

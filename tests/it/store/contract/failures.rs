@@ -19,7 +19,7 @@ promises_of_every_store! {
 fn run_job(at: &Location, how: ReleaseReason) -> Option<u32> {
     let mut run = Client::new(at, "a");
     run.wait_for_grant();
-    run.end(how);
+    run.finish(how);
     run.store.series_length()
 }
 
@@ -63,7 +63,7 @@ fn a_crash_counts_as_a_failure_and_one_run_learns_of_it(at: &Location) {
         assert_eq!(second.acquire().after_crash, None);
     }
 
-    first.end(FAILED);
+    first.finish(FAILED);
     assert_eq!(first.store.series_length(), Some(3));
 }
 
@@ -100,7 +100,7 @@ fn the_history_says_how_long_each_run_waited(at: &Location) {
     };
     crash(start_after(3));
     let mut run = start_after(5);
-    run.end(SUCCEEDED);
+    run.finish(SUCCEEDED);
 
     let history = run.history();
     let minutes: Vec<_> = history

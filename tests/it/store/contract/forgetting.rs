@@ -28,7 +28,7 @@ fn only_the_fence_of_a_forgotten_lock_remains(at: &Location) {
     };
     let mut run = daily();
     let first = run.acquire();
-    run.end(SUCCEEDED);
+    run.finish(SUCCEEDED);
     assert!(matches!(
         daily().request(TRY),
         Acquire::Skipped(Skip::DoneInPeriod)
@@ -61,14 +61,14 @@ fn a_lock_that_is_held_is_not_forgotten(at: &Location) {
         run.acquire();
     }
     let [low, high] = &mut runs;
-    low.end(FAILED);
+    low.finish(FAILED);
     let Forget::Held(held) = forget(at) else {
         panic!("it is held")
     };
-    assert!(high.is(&held));
+    assert!(high.holds(&held));
     assert_eq!(high.history().len(), 1);
     high.renew();
-    high.end(FAILED);
+    high.finish(FAILED);
     assert_eq!(forget(at), Forget::Forgotten);
 }
 
@@ -76,7 +76,7 @@ fn a_lock_for_which_others_wait_is_not_forgotten(at: &Location) {
     let (mut run, mut waiter) = (Client::new(at, "a"), Client::new(at, "b"));
     run.acquire();
     waiter.queue();
-    run.end(FAILED);
+    run.finish(FAILED);
     assert_eq!(forget(at), Forget::Awaited(waiter.claim.holder.clone()));
     assert_eq!(run.history().len(), 1);
     waiter.wait_for_grant();

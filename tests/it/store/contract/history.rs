@@ -5,7 +5,7 @@ use std::time::Duration;
 use tasklock::model::{Acquire, ReleaseReason, RunOutcome, Skip};
 use tasklock::store::Location;
 
-use crate::support::store::{Client, FAILED, FORCED, NOT_STARTED, SUCCEEDED, TRY, exit};
+use crate::support::store::{Client, FAILED, NOT_STARTED, SUCCEEDED, TRY, exit};
 use crate::support::wait_until;
 
 promises_of_every_store! {
@@ -32,7 +32,7 @@ fn outcomes(at: &Location) -> Vec<RunOutcome> {
 fn finish(at: &Location, end: ReleaseReason) {
     let mut run = Client::new(at, "a");
     run.acquire();
-    run.end(end);
+    run.finish(end);
 }
 
 fn a_run_is_remembered_with_its_holder_its_times_and_its_outcome(at: &Location) {
@@ -40,7 +40,7 @@ fn a_run_is_remembered_with_its_holder_its_times_and_its_outcome(at: &Location) 
     assert_eq!((run.history(), run.status().runs), (Vec::new(), Vec::new()));
     let grant = run.acquire();
     assert_eq!(run.history(), [], "it has not ended");
-    run.end(exit(3));
+    run.finish(exit(3));
     let history = run.history();
     let status = run.status();
     assert_eq!(status.last_run(), history.last());
@@ -91,7 +91,7 @@ fn a_run_that_ended_without_a_release_has_vanished(at: &Location) {
     assert_eq!(last_run.map(|run| run.outcome), Some(RunOutcome::Vanished));
     let mut next = Client::new(at, "b");
     next.wait_for_grant();
-    next.end(SUCCEEDED);
+    next.finish(SUCCEEDED);
     assert_eq!(outcomes(at), [RunOutcome::Vanished, RunOutcome::Exit(0)]);
     let history = next.history();
     assert_eq!(
@@ -107,16 +107,16 @@ fn a_crash_is_shown_even_if_a_later_run_has_ended(at: &Location) {
     other.acquire();
     crashing.acquire();
     drop(crashing);
-    other.end(SUCCEEDED);
+    other.finish(SUCCEEDED);
     wait_until!(outcomes(at) == [RunOutcome::Exit(0), RunOutcome::Vanished]);
 }
 
 fn a_run_whose_lock_was_freed_by_force_has_lost_it(at: &Location) {
     let mut run = Client::new(at, "a");
     run.acquire();
-    Client::new(at, "b").unlock(FORCED);
+    Client::new(at, "b").force_unlock();
     run.release(FAILED);
-    assert_eq!(run.unlock(FORCED), []);
+    assert_eq!(run.force_unlock(), []);
     assert_eq!(outcomes(at), [RunOutcome::Lost]);
 }
 
@@ -154,7 +154,7 @@ fn skips_are_counted_until_the_next_run(at: &Location) {
     interrupted.queue();
     interrupted.release(ReleaseReason::Cancelled);
     assert_eq!(run.status().skips, 2);
-    run.end(FAILED);
+    run.finish(FAILED);
 
     // A run that gives the lock back at once does not forget them.
     finish(at, ReleaseReason::Cancelled);
@@ -162,7 +162,7 @@ fn skips_are_counted_until_the_next_run(at: &Location) {
     let mut next = Client::new(at, "e");
     next.claim.min_hold = Duration::from_secs(60);
     next.acquire();
-    next.end(FAILED);
+    next.finish(FAILED);
     assert_eq!(
         next.history()
             .iter()
@@ -184,7 +184,7 @@ fn runs_that_are_freed_together_are_remembered_by_slot(at: &Location) {
         run.claim.slots = 5;
         run.acquire();
     }
-    runs[0].unlock(FORCED);
+    runs[0].force_unlock();
     let slots: Vec<_> = runs[0].history().iter().map(|run| run.slot).collect();
     assert_eq!(slots, [0, 1, 2, 3, 4]);
 }

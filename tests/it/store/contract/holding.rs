@@ -37,7 +37,7 @@ fn a_free_lock_is_granted(at: &Location) {
     let status = run.status();
     let held = status.held().next().unwrap();
     assert_eq!(held.fence, grant.fence);
-    assert!(run.is(held) && !status.is_free());
+    assert!(run.holds(held) && !status.is_free());
 }
 
 fn a_held_lock_is_refused_and_its_holder_named(at: &Location) {
@@ -45,7 +45,7 @@ fn a_held_lock_is_refused_and_its_holder_named(at: &Location) {
     run.acquire();
     for who in ["b", "c"] {
         let held = Client::new(at, who).expect_skipped();
-        assert!(run.is(&held));
+        assert!(run.holds(&held));
         assert!(held.age().unwrap() < TIMEOUT);
         assert!(
             held.lease_left()
@@ -68,7 +68,7 @@ fn a_released_lock_goes_to_the_next_with_a_larger_fence(at: &Location) {
     let (mut run, mut next) = (Client::new(at, "a"), Client::new(at, "b"));
     let first = run.acquire();
     next.expect_skipped();
-    run.end(FAILED);
+    run.finish(FAILED);
     assert!(next.status().is_free());
     assert!(next.acquire().fence > first.fence);
 }
@@ -76,10 +76,10 @@ fn a_released_lock_goes_to_the_next_with_a_larger_fence(at: &Location) {
 fn a_release_can_be_repeated_and_leaves_the_next_holder_alone(at: &Location) {
     let (mut run, mut next) = (Client::new(at, "a"), Client::new(at, "b"));
     run.acquire();
-    run.end(FAILED);
-    run.end(FAILED);
+    run.finish(FAILED);
+    run.finish(FAILED);
     next.acquire();
-    run.end(FAILED);
+    run.finish(FAILED);
     next.renew();
     assert_eq!(next.history().len(), 1);
 }
@@ -160,10 +160,10 @@ fn locks_with_hostile_names_are_independent(at: &Location) {
     }
     for run in &mut runs {
         let held = Client::with(at, claim(run.claim.name.as_str(), "other")).expect_skipped();
-        assert!(run.is(&held));
+        assert!(run.holds(&held));
     }
     for number in 0..runs.len() {
-        runs[number].end(FAILED);
+        runs[number].finish(FAILED);
         runs[number + 1..].iter_mut().for_each(Client::renew);
     }
 }
@@ -184,7 +184,7 @@ fn the_details_of_a_holder_come_back_exactly(at: &Location) {
     let mut other = Client::new(at, "b");
     assert_eq!(other.expect_skipped().holder, details);
     assert_eq!(other.status().held().next().unwrap().holder, details);
-    run.end(FAILED);
+    run.finish(FAILED);
     assert_eq!(other.history()[0].holder, details);
 }
 
@@ -195,7 +195,7 @@ fn a_released_token_is_never_granted_again(at: &Location) {
     late.release(FAILED);
     assert_eq!(late.request(TRY), Acquire::Refused);
     run.renew();
-    run.end(FAILED);
+    run.finish(FAILED);
     for run in [&mut run, &mut late] {
         assert_eq!(run.request(TRY), Acquire::Refused);
     }
@@ -206,11 +206,11 @@ fn a_stranger_can_neither_refresh_nor_release(at: &Location) {
     let (mut run, mut stranger) = (Client::new(at, "a"), Client::new(at, "b"));
     run.acquire();
     match stranger.refresh() {
-        Refresh::Lost(tasklock::model::Loss::TakenOver(held)) => assert!(run.is(&held)),
+        Refresh::Lost(tasklock::model::Loss::TakenOver(held)) => assert!(run.holds(&held)),
         other => panic!("{other:?}"),
     }
     match stranger.release(FAILED) {
-        Release::Lost(tasklock::model::Loss::TakenOver(held)) => assert!(run.is(&held)),
+        Release::Lost(tasklock::model::Loss::TakenOver(held)) => assert!(run.holds(&held)),
         other => panic!("{other:?}"),
     }
     run.renew();

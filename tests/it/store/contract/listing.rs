@@ -37,7 +37,7 @@ fn every_lock_is_listed_with_its_status(at: &Location) {
         run.acquire();
         let mut second = Client::with(at, claim(run.claim.name.as_str(), "b"));
         match number % 3 {
-            0 => run.end(FAILED),
+            0 => run.finish(FAILED),
             1 => drop(second.expect_skipped()),
             _ => drop(second.queue()),
         }

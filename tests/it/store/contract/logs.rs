@@ -203,7 +203,7 @@ fn a_live_record_that_a_success_has_left_behind_is_no_failure(at: &Location) {
         store
             .change_output(&run.claim.name, &upload, TIMEOUT)
             .unwrap();
-        run.end(SUCCEEDED);
+        run.finish(SUCCEEDED);
 
         assert_eq!(logs_json(at)["failed"]["output"], "broken");
     }

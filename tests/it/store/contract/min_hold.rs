@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tasklock::model::{Acquire, ReleaseReason, Skip};
 use tasklock::store::Location;
 
-use crate::support::store::{ASKED, Client, FAILED, FORCED, NOT_STARTED, SUCCEEDED, TRY};
+use crate::support::store::{Client, FAILED, NOT_STARTED, SUCCEEDED, TRY};
 use crate::support::{wait_for_some, wait_until};
 
 promises_of_every_store! {
@@ -41,13 +41,13 @@ fn a_minimum_hold_outlives_the_run(at: &Location) {
     for end in [FAILED, SUCCEEDED] {
         let mut run = closing(at, "a");
         run.acquire();
-        assert!(run.is(&Client::new(at, "b").expect_skipped()));
-        run.end(end);
+        assert!(run.holds(&Client::new(at, "b").expect_skipped()));
+        run.finish(end);
         let left = is_closed(at);
         assert!(left <= MIN_HOLD && left > MIN_HOLD / 2, "{left:?}");
         let status = run.status();
         assert!(status.held().next().is_none() && !status.is_free());
-        run.unlock(FORCED);
+        run.force_unlock();
     }
 }
 
@@ -57,12 +57,12 @@ fn a_minimum_hold_counts_from_the_grant_and_ends_by_itself(at: &Location) {
     long.acquire();
     let granted = Instant::now();
     wait_until!(granted.elapsed() > long.claim.min_hold + Duration::from_millis(10));
-    long.end(FAILED);
+    long.finish(FAILED);
 
     let mut short = Client::new(at, "shorter");
     short.claim.min_hold = Duration::from_secs(2);
     short.acquire();
-    short.end(FAILED);
+    short.finish(FAILED);
     is_closed(at);
     wait_until!(short.status().is_free());
     Client::new(at, "next").acquire();
@@ -72,7 +72,7 @@ fn a_run_that_was_not_started_keeps_nothing_closed(at: &Location) {
     for end in [NOT_STARTED, ReleaseReason::Cancelled] {
         let mut run = closing(at, "a");
         run.acquire();
-        run.end(end);
+        run.finish(end);
         assert!(run.status().is_free());
     }
 }
@@ -80,16 +80,16 @@ fn a_run_that_was_not_started_keeps_nothing_closed(at: &Location) {
 fn only_force_ends_a_minimum_hold(at: &Location) {
     let mut run = closing(at, "a");
     run.acquire();
-    run.end(FAILED);
+    run.finish(FAILED);
     run.release(NOT_STARTED);
     Client::new(at, "stranger").release(NOT_STARTED);
-    assert_eq!(run.unlock(ASKED), []);
+    assert_eq!(run.request_stop(), []);
     is_closed(at);
-    run.unlock(FORCED);
+    run.force_unlock();
     assert!(run.status().is_free());
     // A run that is ended by force leaves nothing closed either.
     closing(at, "b").acquire();
-    run.unlock(FORCED);
+    run.force_unlock();
     Client::new(at, "c").acquire();
 }
 
@@ -100,7 +100,7 @@ fn waiters_are_skipped_by_a_minimum_hold(at: &Location) {
     for waiter in &mut waiters {
         waiter.queue();
     }
-    holder.end(FAILED);
+    holder.finish(FAILED);
     // At the same time, because on lock files either of them may be the first.
     for waiter in waiters.map(|mut waiter| thread::spawn(move || waiter.wait())) {
         let answer = waiter.join().unwrap();
@@ -118,15 +118,15 @@ fn a_closed_slot_is_passed_over(at: &Location) {
     runs.iter_mut().for_each(|run| run.claim.slots = 2);
     let [closed, holder, waiter] = &mut runs;
     closed.acquire();
-    closed.end(FAILED);
+    closed.finish(FAILED);
     assert_eq!(holder.acquire().slot, 1);
     // As long as a slot is held, waiting makes sense.
-    assert!(holder.is(&waiter.expect_skipped()));
+    assert!(holder.holds(&waiter.expect_skipped()));
     waiter.queue();
-    holder.end(NOT_STARTED);
+    holder.finish(NOT_STARTED);
     waiter.claim.min_hold = MIN_HOLD / 4;
     assert_eq!(waiter.wait_for_grant().slot, 1);
-    waiter.end(FAILED);
+    waiter.finish(FAILED);
     // Both are closed: the shorter time counts.
     let mut late = Client::new(at, "late");
     late.claim.slots = 2;
@@ -151,11 +151,11 @@ fn a_minimum_hold_outlives_a_crash(at: &Location) {
 fn the_last_run_shows_who_was_skipped_by_its_minimum_hold(at: &Location) {
     let mut run = closing(at, "a");
     run.acquire();
-    run.end(SUCCEEDED);
+    run.finish(SUCCEEDED);
     for _ in 0..2 {
         is_closed(at);
     }
-    run.unlock(FORCED);
+    run.force_unlock();
     // Also after the next one.
     for _ in 0..2 {
         let first = &run.history()[0];
@@ -165,6 +165,6 @@ fn the_last_run_shows_who_was_skipped_by_its_minimum_hold(at: &Location) {
         );
         let mut next = Client::new(at, "b");
         next.acquire();
-        next.end(SUCCEEDED);
+        next.finish(SUCCEEDED);
     }
 }

@@ -64,7 +64,7 @@ fn succeeded_after(waited: Duration) -> ReleaseReason {
 #[track_caller]
 fn finish(mut run: Client, end: ReleaseReason) {
     run.acquire();
-    run.end(end);
+    run.finish(end);
 }
 
 /// Asks for a run that was started this long ago, and does not start the command.
@@ -75,7 +75,7 @@ fn ask(mut run: Client, waited: Duration) -> Option<Skip> {
         waited,
     }) {
         Acquire::Granted(_) => {
-            run.end(NOT_STARTED);
+            run.finish(NOT_STARTED);
             None
         }
         Acquire::Skipped(done) => Some(done),
@@ -103,7 +103,7 @@ fn runs_per_period(at: &Location, name: &str, skews: [u64; 3], end: ReleaseReaso
             waited,
         }) {
             Acquire::Granted(_) => {
-                run.end(match end {
+                run.finish(match end {
                     SUCCEEDED => succeeded_after(HOUR + begin.elapsed() - start),
                     _ => end.clone(),
                 });
@@ -157,7 +157,7 @@ fn a_period_counts_from_the_start_of_a_run_not_from_its_grant(at: &Location) {
     let mut slow = Client::new(at, "e");
     slow.acquire();
     slow.claim.once_per = Some(HOUR);
-    slow.end(succeeded_after(50 * MINUTE));
+    slow.finish(succeeded_after(50 * MINUTE));
     is_same_period(ask(hourly(at, "f"), Duration::ZERO));
 }
 
@@ -182,7 +182,7 @@ fn a_repeated_request_is_one_attempt(at: &Location) {
     for _ in 0..3 {
         run.acquire();
     }
-    run.end(FAILED);
+    run.finish(FAILED);
     assert_eq!(ask(hourly(at, "b"), Duration::ZERO), None);
 }
 
@@ -234,7 +234,7 @@ fn a_waiter_that_is_not_needed_any_more_lets_the_next_in(at: &Location) {
     let (mut same, mut other) = (hourly(at, "b"), Client::new(at, "c"));
     same.queue();
     other.queue();
-    holder.end(SUCCEEDED);
+    holder.finish(SUCCEEDED);
     assert!(matches!(same.wait(), Acquire::Skipped(Skip::DoneInPeriod)));
     other.wait_for_grant();
     // It is known while the lock is held, too.
@@ -262,14 +262,14 @@ fn the_last_attempt_may_succeed_while_others_wait(at: &Location) {
     for (end, next) in [(NOT_STARTED, None), (FAILED, Some(Skip::FailedInPeriod(2)))] {
         let (mut last, mut waiter) = (hourly(at, "b"), hourly(at, "c"));
         last.acquire();
-        assert!(last.is(&hourly(at, "d").expect_skipped()));
+        assert!(last.holds(&hourly(at, "d").expect_skipped()));
         waiter.queue();
-        last.end(end);
+        last.finish(end);
         match next {
             Some(done) => assert_eq!(waiter.wait(), Acquire::Skipped(done)),
             None => {
                 waiter.wait_for_grant();
-                waiter.end(NOT_STARTED);
+                waiter.finish(NOT_STARTED);
             }
         }
     }
@@ -300,7 +300,7 @@ fn the_second_failure_ends_the_wait_of_the_runs_that_waited(at: &Location) {
     // A run that was started in the millisecond of the failure would count as a later one.
     let last = first.status().now;
     wait_until!(first.status().now > last);
-    first.end(FAILED);
+    first.finish(FAILED);
     let waited = MINUTE;
     let asks = Attempt {
         waits: true,
@@ -329,7 +329,7 @@ fn a_crash_is_reported_once(at: &Location) {
     drop(crashing);
     let mut next = nightly(at, "b");
     assert_eq!(next.wait_for_grant().after_crash.unwrap().holder.who, "a");
-    next.end(FAILED);
+    next.finish(FAILED);
     assert_eq!(nightly(at, "c").acquire().after_crash, None);
 }
 

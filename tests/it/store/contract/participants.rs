@@ -282,7 +282,7 @@ fn a_run_that_gives_its_lock_back_has_asked_when_it_was_started(at: &Location) {
         }),
         Acquire::Granted(_)
     ));
-    run.end(ReleaseReason::Cancelled);
+    run.finish(ReleaseReason::Cancelled);
     let status = run
         .store
         .admin()

@@ -356,7 +356,7 @@ fn a_minimum_hold_and_a_pause_do_not_end_each_other(at: &Location) {
     let mut run = Client::new(at, "a");
     run.claim.min_hold = std::time::Duration::from_secs(3600);
     run.acquire();
-    run.end(SUCCEEDED);
+    run.finish(SUCCEEDED);
     for words in ["pause job 1h", "resume job"] {
         succeed(at, words);
         let skipped = tasklock(at, "--name job -- true").run();

@@ -180,7 +180,7 @@ fn parallel_step(at: &Location, who: &str) -> Client {
 
 #[track_caller]
 fn expect_reservation_after(mut step: Client) {
-    step.end(SUCCEEDED);
+    step.finish(SUCCEEDED);
     let slot = first_slot(step.store.admin(), "job");
     assert_eq!(slot.reserved_for.as_deref(), Some("4711"));
 }
@@ -207,7 +207,7 @@ fn a_step_that_waited_behind_another_run_keeps_its_turn(at: &Location) {
     first.queue();
     second.queue();
 
-    other.end(SUCCEEDED);
+    other.finish(SUCCEEDED);
     let store = other.store.admin();
     store.resume(&other.claim.name, TIMEOUT).unwrap();
     first.wait_for_grant();
@@ -235,7 +235,7 @@ fn only_another_run_is_in_the_way_of_an_old_pipeline(at: &Location) {
     for number in 0..=HISTORY_MAX {
         let mut run = Client::new(at, &number.to_string());
         run.wait_for_grant();
-        run.end(SUCCEEDED);
+        run.finish(SUCCEEDED);
     }
     step(at, "4711", "-- true")
         .expect_code(79)

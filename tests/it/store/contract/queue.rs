@@ -10,7 +10,7 @@ use tasklock::store::Location;
 
 use super::pausing::pause_as_ann;
 use crate::support::store::{
-    Client, FAILED, FORCED, QUEUE, TIMEOUT, TRY, name, wait_for_wake, wakes_within,
+    Client, FAILED, QUEUE, TIMEOUT, TRY, name, wait_for_wake, wakes_within,
 };
 
 promises! {
@@ -60,7 +60,7 @@ fn a_waiter_learns_who_holds_the_lock(at: &Location) {
             "{queued:?}"
         );
         assert!(queued.retry_in > Duration::ZERO && queued.retry_in < TIMEOUT);
-        assert!(holder.is(&queued.held.unwrap()));
+        assert!(holder.holds(&queued.held.unwrap()));
         waiters.push(waiter);
     }
 }
@@ -70,7 +70,7 @@ fn a_release_wakes_the_waiter(at: &Location) {
     for who in ["a", "b"] {
         let mut waiter = waiter(at, who);
         assert!(!wakes_within(&*waiter.store, Duration::ZERO));
-        holder.end(FAILED);
+        holder.finish(FAILED);
         wait_for_wake(&*waiter.store);
         waiter.wait_for_grant();
         waiter.renew();
@@ -84,7 +84,7 @@ fn a_waiter_that_left_or_crashed_is_passed_over(at: &Location) {
     let mut next = waiter(at, "next");
     left.release(ReleaseReason::Cancelled);
     drop(crashed);
-    holder.end(FAILED);
+    holder.finish(FAILED);
     next.wait_for_grant();
 }
 
@@ -121,10 +121,10 @@ fn a_waiter_gets_the_lock_of_a_killed_run_at_once(at: &Location) {
 fn a_lock_freed_by_force_goes_to_the_waiter(at: &Location) {
     let mut holder = hold(at);
     let mut waiter = waiter(at, "a");
-    assert_eq!(holder.unlock(FORCED).len(), 1);
+    assert_eq!(holder.force_unlock().len(), 1);
     waiter.wait_for_grant();
     waiter.renew();
-    assert!(waiter.is(&Client::new(at, "b").expect_skipped()));
+    assert!(waiter.holds(&Client::new(at, "b").expect_skipped()));
 }
 
 fn twenty_waiters_get_the_lock_one_at_a_time(at: &Location) {
@@ -138,12 +138,12 @@ fn twenty_waiters_get_the_lock_one_at_a_time(at: &Location) {
             assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0);
             thread::yield_now();
             inside.fetch_sub(1, Ordering::SeqCst);
-            waiter.end(FAILED);
+            waiter.finish(FAILED);
             fence
         })
     };
     let waiters: Vec<_> = (0..20).map(start).collect();
-    holder.end(FAILED);
+    holder.finish(FAILED);
     let mut fences: Vec<Fence> = waiters.into_iter().map(|it| it.join().unwrap()).collect();
     fences.sort_unstable();
     fences.dedup();
@@ -159,7 +159,7 @@ fn waiters_are_served_in_the_order_of_their_arrival(at: &Location) {
     let mut holder = hold(at);
     let mut waiters = Vec::from(["a", "b", "c"].map(|who| waiter(at, who)));
     while !waiters.is_empty() {
-        holder.end(FAILED);
+        holder.finish(FAILED);
         // Asking again and again brings no waiter forward.
         for later in &mut waiters[1..] {
             later.queue();
@@ -201,19 +201,19 @@ fn a_suspended_waiter_delays_the_others_only_briefly(at: &Location) {
 fn only_the_first_waiter_is_woken(at: &Location) {
     let mut holder = hold(at);
     let (mut first, second) = (waiter(at, "a"), waiter(at, "b"));
-    holder.end(FAILED);
+    holder.finish(FAILED);
     wait_for_wake(&*first.store);
     first.wait_for_grant();
     assert!(!wakes_within(&*second.store, Duration::ZERO));
-    first.end(FAILED);
+    first.finish(FAILED);
     wait_for_wake(&*second.store);
 }
 
 fn a_single_try_does_not_overtake_a_waiter(at: &Location) {
     let mut holder = hold(at);
     let mut waiter = waiter(at, "a");
-    assert!(holder.is(&Client::new(at, "b").expect_skipped()));
-    holder.end(FAILED);
+    assert!(holder.holds(&Client::new(at, "b").expect_skipped()));
+    holder.finish(FAILED);
     let answer = Client::new(at, "c").request(TRY);
     assert_eq!(
         answer,
@@ -241,6 +241,6 @@ fn a_waiter_that_was_released_does_not_come_back(at: &Location) {
     waiter.release(ReleaseReason::Skipped);
     assert_eq!(waiter.request(QUEUE), Acquire::Refused);
     assert_eq!(holder.status().waiting, Some(0));
-    holder.end(FAILED);
+    holder.finish(FAILED);
     assert_eq!(waiter.request(QUEUE), Acquire::Refused);
 }

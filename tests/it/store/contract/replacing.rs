@@ -216,7 +216,7 @@ fn a_run_that_would_give_up_displaces_nobody(at: &Location) {
         assert_eq!(older.status().slots[0].stop_requested_by, None);
         older.release(tasklock::model::ReleaseReason::Cancelled);
         job.succeed();
-        older.unlock(None);
+        older.force_unlock();
     }
 }
 
@@ -233,7 +233,7 @@ fn a_run_whose_request_is_late_displaces_no_newer_run(at: &Location) {
     let late_run = || {
         let mut run = Client::new(at, "late");
         run.claim.replace = Some(Replace::Running);
-        let reply = run.apply(Duration::from_mins(1));
+        let reply = run.first_attempt(Duration::from_mins(1));
         assert!(matches!(reply, Acquire::Queued(_)), "{reply:?}");
     };
     let mut holder = Client::new(at, "holder");
@@ -245,7 +245,7 @@ fn a_run_whose_request_is_late_displaces_no_newer_run(at: &Location) {
 
     late_run();
     holder.renew();
-    holder.end(SUCCEEDED);
+    holder.finish(SUCCEEDED);
     late_run();
 
     assert!(waiter.queue().held.unwrap().reserved_for.is_some());
@@ -311,9 +311,12 @@ fn a_run_that_belongs_to_a_holder_displaces_no_waiter(at: &Location) {
     nested.claim.slots = 2;
     nested.claim.replace = Some(Replace::Running);
     nested.claim.ancestors = vec![first_step.claim.holder.id.clone()];
-    assert!(matches!(nested.apply(Duration::ZERO), Acquire::Granted(_)));
-    nested.end(SUCCEEDED);
-    first_step.end(SUCCEEDED);
+    assert!(matches!(
+        nested.first_attempt(Duration::ZERO),
+        Acquire::Granted(_)
+    ));
+    nested.finish(SUCCEEDED);
+    first_step.finish(SUCCEEDED);
 
     let last_step = "--name job --step-of older --keep 0 --wait 1h --replace running -- true";
     tasklock(at, last_step).run().expect_code(0);
@@ -331,11 +334,11 @@ fn a_run_looks_again_as_soon_as_a_minimum_hold_expires(at: &Location) {
         let mut newer = Client::new(at, "newer");
         newer.claim.replace = Some(Replace::Waiting);
 
-        let reply = newer.apply(Duration::ZERO);
+        let reply = newer.first_attempt(Duration::ZERO);
 
         thread::sleep(MIN_HOLD);
         newer.release(ReleaseReason::Cancelled);
-        holder.end(SUCCEEDED);
+        holder.finish(SUCCEEDED);
         matches!(reply, Acquire::Queued(queued) if queued.retry_in <= MIN_HOLD)
     });
 }
@@ -353,7 +356,10 @@ fn no_holder_is_stopped_while_another_keeps_the_run_out(at: &Location) {
     writer.claim.replace = Some(Replace::Running);
     thread::sleep(Duration::from_millis(50));
 
-    assert!(matches!(writer.apply(Duration::ZERO), Acquire::Queued(_)));
+    assert!(matches!(
+        writer.first_attempt(Duration::ZERO),
+        Acquire::Queued(_)
+    ));
 
     other.renew();
     let status = other.status();
@@ -367,7 +373,7 @@ fn a_later_step_is_as_old_as_its_pipeline(at: &Location) {
     let newer = waiting(at, "--name job --wait 30s --replace running -- true");
     let later_step = waiting(at, "--name job --step-of older --wait 1h -- sleep 1000");
 
-    first_step.end(FAILED);
+    first_step.finish(FAILED);
 
     newer.wait().expect_code(0);
     later_step.wait().expect_code(79);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tasklock::model::{Acquire, Detail, EndReservation, ReleaseReason, Replace, Skip};
 use tasklock::store::Location;
 
-use crate::support::store::{Client, FAILED, FORCED, SUCCEEDED, TIMEOUT, TRY, first_slot, name};
+use crate::support::store::{Client, FAILED, SUCCEEDED, TIMEOUT, TRY, first_slot, name};
 use crate::support::wait_until;
 
 promises_of_every_store! {
@@ -38,7 +38,7 @@ fn step(at: &Location, pipeline: &str, keep: Duration) -> Client {
 #[track_caller]
 fn finish(mut run: Client, how: ReleaseReason) {
     run.acquire();
-    run.end(how);
+    run.finish(how);
 }
 
 fn end_reservation(at: &Location, pipeline: &str) -> EndReservation {
@@ -65,7 +65,7 @@ fn a_refused_step_replaces_no_waiter(at: &Location) {
     let mut retried = step(at, "old", HOUR);
     retried.claim.replace = Some(Replace::Waiting);
     assert!(matches!(
-        retried.apply(Duration::ZERO),
+        retried.first_attempt(Duration::ZERO),
         Acquire::Skipped(Skip::Overtaken(_))
     ));
 
@@ -87,7 +87,7 @@ fn waiters_keep_their_order_behind_a_reservation(at: &Location) {
         }
         let mut next = waiters.remove(0);
         next.wait_for_grant();
-        next.end(SUCCEEDED);
+        next.finish(SUCCEEDED);
     }
 }
 
@@ -164,8 +164,8 @@ fn a_waiting_step_goes_first_however_the_step_before_it_ends(at: &Location) {
                 file.unlock().unwrap();
             }
         },
-        |mut run| drop(run.unlock(FORCED)),
-        |mut run| run.end(ReleaseReason::Cancelled),
+        |mut run| drop(run.force_unlock()),
+        |mut run| run.finish(ReleaseReason::Cancelled),
     ];
 
     for (number, end) in endings.into_iter().enumerate() {
@@ -181,7 +181,7 @@ fn a_waiting_step_goes_first_however_the_step_before_it_ends(at: &Location) {
         for waiter in [&mut first, &mut other, &mut early] {
             waiter.queue();
         }
-        blocker.end(SUCCEEDED);
+        blocker.finish(SUCCEEDED);
         first.wait_for_grant();
         late.queue();
 
@@ -189,10 +189,10 @@ fn a_waiting_step_goes_first_however_the_step_before_it_ends(at: &Location) {
         for mut next in [early, late] {
             other.queue();
             next.wait_for_grant();
-            next.end(SUCCEEDED);
+            next.finish(SUCCEEDED);
         }
         other.wait_for_grant();
-        other.end(SUCCEEDED);
+        other.finish(SUCCEEDED);
     }
 }
 
@@ -202,10 +202,10 @@ fn only_its_own_pipeline_can_end_a_reservation(at: &Location) {
     let mut running = step(at, "1", HOUR);
     running.acquire();
     assert!(
-        matches!(end_reservation(at, "1"), EndReservation::StepRunning(slot) if running.is(&slot))
+        matches!(end_reservation(at, "1"), EndReservation::StepRunning(slot) if running.holds(&slot))
     );
     assert_eq!(end_reservation(at, "2"), EndReservation::NotReserved);
-    running.end(SUCCEEDED);
+    running.finish(SUCCEEDED);
 
     let mut waiter = Client::new(at, "waiter");
     assert_eq!(end_reservation(at, "2"), EndReservation::NotReserved);
@@ -276,7 +276,7 @@ fn a_waiting_step_that_is_done_does_not_reserve_the_lock_for_a_pipeline_that_is_
         let key = twin.claim.once_key.take();
         twin.queue();
         twin.claim.once_key = key;
-        running.end(how);
+        running.finish(how);
 
         assert_eq!(twin.wait(), Acquire::Skipped(Skip::DoneForKey));
         assert!(twin.status().is_free(), "{pipeline}");
@@ -305,11 +305,11 @@ fn the_next_step_waits_for_a_run_that_was_nested_in_the_previous_step(at: &Locat
     nested.claim.min_hold = HOUR;
     nested.claim.ancestors = vec![first.claim.holder.id.clone()];
     nested.acquire();
-    first.end(SUCCEEDED);
+    first.finish(SUCCEEDED);
 
     let mut second = step(at, "1", LAST);
     second.queue();
 
-    nested.end(SUCCEEDED);
+    nested.finish(SUCCEEDED);
     second.wait_for_grant();
 }

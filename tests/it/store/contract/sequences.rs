@@ -39,7 +39,7 @@ fn replacing_build(at: &Location, sequence: &str) -> Client {
 
 fn deploy(mut run: Client) {
     run.wait_for_grant();
-    run.end(SUCCEEDED);
+    run.finish(SUCCEEDED);
 }
 
 #[track_caller]
@@ -55,7 +55,7 @@ fn only_a_lower_number_of_the_same_source_is_outdated(at: &Location) {
     let highest = "shop:99999999999999";
     let mut failing = build(at, highest);
     failing.acquire();
-    failing.end(FAILED);
+    failing.finish(FAILED);
 
     deploy(Client::new(at, "no sequence"));
     for sequence in [highest, "blog:1", "0"] {
@@ -89,7 +89,7 @@ fn a_waiter_gives_up_once_it_is_outdated(at: &Location) {
     newer.queue();
     older.queue();
 
-    holder.end(SUCCEEDED);
+    holder.finish(SUCCEEDED);
     newer.wait_for_grant();
 
     expect_outdated(older.request(QUEUE), "101");
@@ -102,7 +102,7 @@ fn an_outdated_run_replaces_nobody(at: &Location) {
     waiter.queue();
 
     let mut late = replacing_build(at, "100");
-    expect_outdated(late.apply(Duration::ZERO), "101");
+    expect_outdated(late.first_attempt(Duration::ZERO), "101");
 
     holder.renew();
     waiter.queue();
@@ -122,7 +122,7 @@ fn a_run_does_not_replace_a_waiter_with_a_higher_number(at: &Location) {
 
     // A run replaces only waiters that are certainly older, which takes a prompt reply.
     wait_until!({
-        late.apply(Duration::ZERO);
+        late.first_attempt(Duration::ZERO);
         !matches!(other_source.request(QUEUE), Acquire::Queued(_))
     });
 
@@ -183,7 +183,7 @@ fn a_skipped_build_does_not_strand_a_deployment_that_is_under_way(at: &Location)
     let mut first = step(Duration::from_hours(1));
     first.acquire();
     skip_newer_build();
-    first.end(SUCCEEDED);
+    first.finish(SUCCEEDED);
     skip_newer_build();
 
     step(Duration::ZERO).acquire();
@@ -206,7 +206,7 @@ fn a_deployment_with_another_key_makes_the_remembered_key_due_again(at: &Locatio
         broken.acquire();
         assert_eq!(revert().request(TRY) != DONE, is_deployment);
 
-        broken.end(FAILED);
+        broken.finish(FAILED);
         let mut revert = revert();
         assert_eq!(revert.request(TRY) != DONE, is_deployment);
         revert.release(FAILED);

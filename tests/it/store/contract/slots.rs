@@ -37,9 +37,9 @@ fn the_lowest_free_slot_is_taken(at: &Location) {
     let mut runs = ["a", "b", "c"].map(|who| one_of(3, at, who));
     assert_eq!(runs.each_mut().map(|run| run.acquire().slot), [0, 1, 2]);
     let held = one_of(3, at, "late").expect_skipped();
-    assert!(runs.iter().any(|run| run.is(&held)));
+    assert!(runs.iter().any(|run| run.holds(&held)));
     for slot in [2, 0] {
-        runs[slot].end(FAILED);
+        runs[slot].finish(FAILED);
     }
     let mut next = ["d", "e"].map(|who| one_of(3, at, who));
     assert_eq!(next.each_mut().map(|run| run.acquire().slot), [0, 2]);
@@ -53,27 +53,27 @@ fn each_slot_is_refreshed_and_released_by_itself(at: &Location) {
     let status = runs[0].status();
     assert_eq!((status.limit, status.is_free()), (2, false));
     for (held, (run, grant)) in status.held().zip(runs.iter().zip(&grants)) {
-        assert!(run.is(held));
+        assert!(run.holds(held));
         assert_eq!((held.slot, held.fence), (grant.slot, grant.fence));
     }
     let [low, high] = &mut runs;
-    low.end(FAILED);
+    low.finish(FAILED);
     // The lower slot is free now, and still this run has the higher one.
     assert_eq!(high.acquire(), grants[1]);
     high.renew();
     let status = low.status();
     assert!(status.is_free());
     assert_eq!(status.held().map(|held| held.slot).collect::<Vec<_>>(), [1]);
-    high.end(FAILED);
+    high.finish(FAILED);
 }
 
 fn a_skip_is_recorded_at_the_run_that_caused_it(at: &Location) {
     let [mut low, mut high] = ["a", "b"].map(|who| one_of(2, at, who));
     low.acquire();
     high.acquire();
-    low.end(FAILED);
+    low.finish(FAILED);
     Client::new(at, "alone").expect_skipped();
-    high.end(FAILED);
+    high.finish(FAILED);
     let blocked: Vec<_> = high
         .history()
         .iter()
@@ -89,14 +89,14 @@ fn fences_grow_in_each_slot(at: &Location) {
         let fences = runs.each_mut().map(|run| run.acquire().fence);
         assert!(fences[0] > last[0] && fences[1] > last[1]);
         last = fences;
-        runs.iter_mut().for_each(|run| run.end(FAILED));
+        runs.iter_mut().for_each(|run| run.finish(FAILED));
     }
 }
 
 fn a_run_uses_only_the_slots_below_its_own_number(at: &Location) {
     let mut runs = [2, 3, 4].map(|slots| one_of(slots, at, "a"));
     assert_eq!(runs.each_mut().map(|run| run.acquire().slot), [0, 1, 2]);
-    runs[2].end(FAILED);
+    runs[2].finish(FAILED);
     one_of(2, at, "c").expect_skipped();
     one_of(3, at, "d").acquire();
 }
@@ -105,19 +105,19 @@ fn a_run_without_slots_holds_the_lock_alone(at: &Location) {
     let alone = |who| one_of(1, at, who);
     let mut writer = alone("writer");
     writer.acquire();
-    assert!(writer.is(&one_of(3, at, "reader").expect_skipped()));
+    assert!(writer.holds(&one_of(3, at, "reader").expect_skipped()));
     let mut nested = one_of(3, at, "nested");
     nested.claim.ancestors = vec![writer.claim.holder.id.clone()];
     assert_eq!(nested.acquire().slot, 1);
     one_of(3, at, "reader").expect_skipped();
-    nested.end(SUCCEEDED);
-    writer.end(SUCCEEDED);
+    nested.finish(SUCCEEDED);
+    writer.finish(SUCCEEDED);
 
     let mut readers = ["a", "b", "c"].map(|who| one_of(3, at, who));
     readers.iter_mut().for_each(|run| _ = run.acquire());
     for reader in &mut readers {
         alone("writer").expect_skipped();
-        reader.end(SUCCEEDED);
+        reader.finish(SUCCEEDED);
     }
     alone("writer").acquire();
 }
@@ -127,13 +127,13 @@ fn a_writer_does_not_starve(at: &Location) {
     readers.iter_mut().for_each(|run| _ = run.acquire());
     let mut writer = one_of(1, at, "writer");
     writer.queue();
-    readers[0].end(SUCCEEDED);
+    readers[0].finish(SUCCEEDED);
     wait_until!({
         writer.queue();
         let reply = one_of(3, at, "late").request(TRY);
         matches!(reply, Acquire::Skipped(Skip::WaiterAhead(next)) if next == writer.claim.holder)
     });
-    readers[1].end(SUCCEEDED);
+    readers[1].finish(SUCCEEDED);
     writer.wait_for_grant();
 }
 
@@ -142,7 +142,7 @@ fn a_run_that_is_nested_in_a_reader_sees_that_it_would_wait_forever(at: &Locatio
     readers.iter_mut().for_each(|run| _ = run.acquire());
     let mut nested = one_of(1, at, "nested");
     nested.claim.ancestors = vec![readers[1].claim.holder.id.clone()];
-    assert!(readers[1].is(&nested.expect_skipped()));
+    assert!(readers[1].holds(&nested.expect_skipped()));
 }
 
 fn waiters_share_the_slots_that_become_free(at: &Location) {
@@ -154,7 +154,7 @@ fn waiters_share_the_slots_that_become_free(at: &Location) {
     for waiter in &mut waiters {
         waiter.queue();
     }
-    holders.iter_mut().for_each(|run| run.end(FAILED));
+    holders.iter_mut().for_each(|run| run.finish(FAILED));
     let mut slots = waiters.each_mut().map(|run| run.wait_for_grant().slot);
     slots.sort_unstable();
     assert_eq!(slots, [0, 1]);
@@ -177,7 +177,7 @@ fn the_slot_of_a_crashed_holder_is_taken_again(at: &Location) {
 fn a_repeated_request_just_after_runs_in_several_slots_is_granted_again(at: &Location) {
     let mut runs = ["a", "b"].map(|who| one_of(2, at, who));
     runs.iter_mut().for_each(|run| drop(run.acquire()));
-    runs.iter_mut().for_each(|run| run.end(SUCCEEDED));
+    runs.iter_mut().for_each(|run| run.finish(SUCCEEDED));
     let mut next = Client::new(at, "c");
     assert_eq!(next.acquire(), next.acquire());
 }
@@ -185,13 +185,13 @@ fn a_repeated_request_just_after_runs_in_several_slots_is_granted_again(at: &Loc
 fn a_run_without_slots_waits_for_slots_that_the_last_run_could_not_use(at: &Location) {
     let mut runs = [2, 3, 3].map(|slots| one_of(slots, at, "a"));
     assert_eq!(runs.each_mut().map(|run| run.acquire().slot), [0, 1, 2]);
-    runs[0].end(FAILED);
+    runs[0].finish(FAILED);
     let mut last = one_of(2, at, "b");
     assert_eq!(last.acquire().slot, 0);
-    last.end(FAILED);
-    runs[1].end(FAILED);
+    last.finish(FAILED);
+    runs[1].finish(FAILED);
     let held = Client::new(at, "c").expect_skipped();
-    assert!(runs[2].is(&held));
+    assert!(runs[2].holds(&held));
 }
 
 fn a_nested_reader_goes_before_a_waiting_writer_however_it_is_nested(at: &Location) {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tasklock::model::{Acquire, Holder, Loss, Refresh, Release, ReleaseReason, RunOutcome, Token};
 use tasklock::store::Location;
 
-use crate::support::store::{ASKED, Client, FAILED, FORCED, TRY, TTL};
+use crate::support::store::{Client, FAILED, TRY, TTL};
 
 promises_of_redis! {
     a_late_cancellation_does_not_free_the_lock_of_the_next_run
@@ -44,7 +44,7 @@ fn a_late_cancellation_does_not_free_the_lock_of_the_next_run(at: &Location) {
     second.acquire();
     first.release(ReleaseReason::Cancelled);
     second.renew();
-    second.end(RELEASED);
+    second.finish(RELEASED);
 }
 
 fn a_late_request_is_refused_after_a_repeated_acquire_has_given_up(at: &Location) {
@@ -88,10 +88,10 @@ fn a_token_that_holds_nothing_learns_why(at: &Location) {
     let mut holder = Client::new(at, "a");
     holder.acquire();
     match with_token(at, &token).refresh() {
-        Refresh::Lost(Loss::TakenOver(held)) => assert!(holder.is(&held)),
+        Refresh::Lost(Loss::TakenOver(held)) => assert!(holder.holds(&held)),
         other => panic!("{other:?}"),
     }
-    holder.unlock(FORCED);
+    holder.force_unlock();
     let lost = Release::Lost(Loss::Freed);
     assert_eq!(with_token(at, &holder.claim.token).release(RELEASED), lost);
 }
@@ -116,7 +116,7 @@ fn a_longer_ttl_lasts_longer(at: &Location) {
 
 fn a_stop_request_ends_the_refreshes(at: &Location) {
     let token = acquire(at, "a", TTL);
-    with_token(at, &token).unlock(ASKED);
+    with_token(at, &token).request_stop();
     with_token(at, &token).expect_skipped();
     let mut longer = with_token(at, &token);
     longer.claim.ttl = Some(TTL * 3);

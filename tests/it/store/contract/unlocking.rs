@@ -3,7 +3,7 @@
 use tasklock::model::{Holder, Loss, Refresh, Release};
 use tasklock::store::Location;
 
-use crate::support::store::{ASKED, Client, FAILED, FORCED, TTL, wait_for_wake};
+use crate::support::store::{Client, FAILED, TTL, wait_for_wake};
 
 promises! {
     [local redis redis_cluster]
@@ -21,8 +21,8 @@ promises_of_redis! {
 fn a_holder_that_is_asked_to_stop_keeps_the_lock_until_it_releases_it(at: &Location) {
     let (mut run, mut next) = (Client::new(at, "a"), Client::new(at, "b"));
     run.acquire();
-    let asked = next.unlock(ASKED);
-    assert!(asked.len() == 1 && run.is(&asked[0]));
+    let asked = next.request_stop();
+    assert!(asked.len() == 1 && run.holds(&asked[0]));
     for _ in 0..2 {
         let ttl = TTL * 2;
         run.claim.ttl = Some(ttl);
@@ -38,7 +38,7 @@ fn a_holder_that_is_asked_to_stop_keeps_the_lock_until_it_releases_it(at: &Locat
             Some("root@adm")
         );
     }
-    run.end(FAILED);
+    run.finish(FAILED);
     // The request was not meant for the next holder.
     next.acquire();
     next.renew();
@@ -55,17 +55,17 @@ fn a_holder_is_woken_when_it_has_to_stop(at: &Location) {
             // It hears before its first refresh, as it did in the queue.
             first.acquire();
             run.queue();
-            first.end(FAILED);
+            first.finish(FAILED);
             run.wait_for_grant();
         } else {
             run = Client::new(at, "b");
             run.acquire();
             run.renew();
         }
-        admin.unlock(ASKED);
+        admin.request_stop();
         wait_for_wake(&*run.store);
         assert!(matches!(run.refresh(), Refresh::StopRequested(_)));
-        admin.unlock(FORCED);
+        admin.force_unlock();
         wait_for_wake(&*run.store);
         assert_eq!(run.refresh(), Refresh::Lost(Loss::Freed));
         first = Client::new(at, "a");
@@ -78,31 +78,31 @@ fn every_holder_is_asked_to_stop(at: &Location) {
         run.claim.slots = 2;
         run.acquire();
     }
-    let asked = Client::new(at, "c").unlock(ASKED);
+    let asked = Client::new(at, "c").request_stop();
     assert_eq!(asked.len(), 2);
     for (run, asked) in runs.iter_mut().zip(&asked) {
-        assert!(run.is(asked));
+        assert!(run.holds(asked));
         assert!(matches!(run.refresh(), Refresh::StopRequested(_)));
-        run.end(FAILED);
+        run.finish(FAILED);
     }
 }
 
 fn a_lock_freed_by_force_is_lost_to_its_holder(at: &Location) {
     let (mut run, mut next) = (Client::new(at, "a"), Client::new(at, "b"));
     let first = run.acquire();
-    let freed = next.unlock(FORCED);
-    assert!(freed.len() == 1 && run.is(&freed[0]));
+    let freed = next.force_unlock();
+    assert!(freed.len() == 1 && run.holds(&freed[0]));
     assert!(next.status().is_free());
     assert_eq!(run.refresh(), Refresh::Lost(Loss::Freed));
     assert!(next.status().is_free(), "the refresh took it back");
 
     assert!(next.acquire().fence > first.fence);
     match run.refresh() {
-        Refresh::Lost(Loss::TakenOver(held)) => assert!(next.is(&held)),
+        Refresh::Lost(Loss::TakenOver(held)) => assert!(next.holds(&held)),
         other => panic!("{other:?}"),
     }
     match run.release(FAILED) {
-        Release::Lost(Loss::TakenOver(held)) => assert!(next.is(&held)),
+        Release::Lost(Loss::TakenOver(held)) => assert!(next.holds(&held)),
         other => panic!("{other:?}"),
     }
     next.renew();
@@ -114,7 +114,7 @@ fn every_slot_is_freed_by_force(at: &Location) {
         run.claim.slots = 3;
         run.acquire().fence
     });
-    assert_eq!(Client::new(at, "c").unlock(FORCED).len(), 2);
+    assert_eq!(Client::new(at, "c").force_unlock().len(), 2);
     for run in &mut runs {
         assert_eq!(run.refresh(), Refresh::Lost(Loss::Freed));
     }
@@ -128,11 +128,11 @@ fn every_slot_is_freed_by_force(at: &Location) {
 
 fn there_is_nothing_to_unlock_on_a_free_lock(at: &Location) {
     let mut run = Client::new(at, "a");
-    for how in [ASKED, FORCED] {
-        assert_eq!(run.unlock(how), []);
+    for unlock in [Client::request_stop, Client::force_unlock] {
+        assert_eq!(unlock(&mut run), []);
     }
     run.acquire();
     run.renew();
-    run.end(FAILED);
-    assert_eq!(run.unlock(FORCED), []);
+    run.finish(FAILED);
+    assert_eq!(run.force_unlock(), []);
 }

@@ -9,7 +9,7 @@ use crate::run::{tasklock, wait_for_refresh};
 use crate::store::redis::at;
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
-use crate::support::store::{ASKED, Client, FAILED, QUEUE, wait_for_wake, wakes_within};
+use crate::support::store::{Client, FAILED, QUEUE, wait_for_wake, wakes_within};
 use crate::support::{Cmd, Job, wait_until};
 
 fn subscriptions(proxy: &Proxy) -> usize {
@@ -51,7 +51,7 @@ fn a_waiter_replaces_a_dead_subscription_and_keeps_its_turn() {
             subscriptions(for_requests) + subscriptions(healthy) > 0
         });
 
-        holder.end(FAILED);
+        holder.finish(FAILED);
         wait_for_wake(&*first.store);
         first.wait_for_grant();
     }
@@ -77,7 +77,7 @@ fn a_holder_subscribes_again_after_a_slow_reconnect() {
         holder.renew();
     }
 
-    Client::new(&at(&server.url()), "admin").unlock(ASKED);
+    Client::new(&at(&server.url()), "admin").request_stop();
     wait_for_wake(&*holder.store);
     assert!(matches!(holder.refresh(), Refresh::StopRequested(_)));
 }
@@ -128,7 +128,7 @@ fn a_waiter_stays_subscribed_although_its_request_connection_is_closed_again_and
         server.command(&["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"]);
     }
 
-    holder.end(FAILED);
+    holder.finish(FAILED);
     assert!(waiter.store.wake_fd().is_some());
     wait_for_wake(&*waiter.store);
 }

@@ -154,7 +154,7 @@ fn a_waiter_lets_the_holder_go_first_if_the_directory_was_recreated() {
 
     waiter.queue();
     assert_eq!(holder.refresh(), Refresh::Retaken);
-    assert!(holder.is(&waiter.queue().held.unwrap()));
+    assert!(holder.holds(&waiter.queue().held.unwrap()));
 }
 
 #[test]

@@ -14,7 +14,7 @@ use super::{FullDisk, expect_free, start_waiting, subcommand, url};
 use crate::support::process::{freeze, guard_of, send, stopped, thaw, wait_for_end};
 use crate::support::rights::{IS_PORTABLE, needs};
 use crate::support::store::{
-    Client, FAILED, FORCED, PREFIX, QUEUE, SUCCEEDED, TRY, location, wait_for_wake, wakes_within,
+    Client, FAILED, PREFIX, QUEUE, SUCCEEDED, TRY, location, wait_for_wake, wakes_within,
 };
 use crate::support::{Cmd, Job, Scratch, wait_until};
 
@@ -65,8 +65,8 @@ fn every_freed_slot_wakes_the_next_waiter() {
     }
     assert!(!wakes_within(&*first.store, Duration::ZERO));
 
-    holders[2].end(SUCCEEDED);
-    holders[1].end(SUCCEEDED);
+    holders[2].finish(SUCCEEDED);
+    holders[1].finish(SUCCEEDED);
 
     for (waiter, slot) in [(&mut first, 1), (&mut second, 2)] {
         wait_for_wake(&*waiter.store);
@@ -87,7 +87,7 @@ fn a_nested_waiter_is_woken_even_behind_a_writer() {
     nested.claim.ancestors = vec![outer.claim.holder.id.clone()];
     nested.queue();
 
-    other.end(SUCCEEDED);
+    other.finish(SUCCEEDED);
     writer.queue();
 
     wait_for_wake(&*nested.store);
@@ -135,7 +135,7 @@ fn waiters_keep_waiting_without_locking_the_state_file() {
     // Not even a waiter that has lost its entry insists on the state file.
     fs::remove_file(locks.file("job.tasklock-queue")).unwrap();
     for waiter in &mut waiters {
-        assert!(holder.is(&waiter.queue().held.unwrap()));
+        assert!(holder.holds(&waiter.queue().held.unwrap()));
     }
 }
 
@@ -278,7 +278,7 @@ fn a_waiter_does_not_get_the_lock_through_a_file_that_was_replaced() {
     let flock = || Job::start(Cmd::new("flock").arg(locks.file("job.lock")));
     let old_holder = flock();
     waiter.queue();
-    admin.unlock(FORCED);
+    admin.force_unlock();
     let new_holder = flock();
 
     old_holder.succeed();
@@ -383,7 +383,7 @@ fn a_waiter_that_leaves_moves_the_others_up() {
     }
 
     second.release(ReleaseReason::Cancelled);
-    holder.end(SUCCEEDED);
+    holder.finish(SUCCEEDED);
 
     assert_eq!(third.queue().position, Some(2));
     let skip = Skip::WaiterAhead(first.claim.holder.clone());
@@ -563,7 +563,7 @@ fn a_crash_uses_up_an_attempt_even_if_another_program_locks_the_file_next() {
         };
         let mut failing = run("failing");
         failing.acquire();
-        failing.end(FAILED);
+        failing.finish(FAILED);
 
         let mut crashing = run("crashing");
         crashing.wait_for_grant();

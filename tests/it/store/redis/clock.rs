@@ -29,10 +29,10 @@ fn a_clock_that_is_set_back_closes_no_lock_and_changes_no_order() {
     clock.shift(0);
     assert_eq!(second.queue().position, Some(2));
     holder.renew();
-    holder.end(FAILED);
+    holder.finish(FAILED);
     assert!(!matches!(second.request(QUEUE), Acquire::Granted(_)));
     first.wait_for_grant();
-    first.end(FAILED);
+    first.finish(FAILED);
     second.wait_for_grant();
 }
 
@@ -54,7 +54,7 @@ fn a_lease_and_a_minimum_hold_from_the_future_block_no_run_for_long() {
         },
     );
     short.acquire();
-    short.end(FAILED);
+    short.finish(FAILED);
     clock.shift(0);
     let left = Client::new(&at, "b").expect_skipped().lease_left().unwrap();
     assert!(left <= TTL, "{left:?}");

@@ -11,7 +11,7 @@ use tasklock::model::StoreErrorKind::{Denied, NoPermission};
 use super::{BRIEF, KEY, at, failure, start};
 use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
-use crate::support::store::{Client, FAILED, PREFIX, TRY, answer, fake};
+use crate::support::store::{Client, FAILED, PREFIX, TRY, fake_server, reply_and_close};
 use crate::support::tls::Certificates;
 
 #[test]
@@ -23,7 +23,7 @@ fn a_connection_that_was_closed_while_idle_is_replaced() {
     server.command(&close);
     run.renew();
     server.command(&close);
-    run.end(FAILED);
+    run.finish(FAILED);
 }
 
 #[test]
@@ -36,7 +36,7 @@ fn connections_that_a_firewall_has_dropped_are_replaced() {
     waiter.queue();
     proxy.forget();
     holder.renew();
-    holder.end(FAILED);
+    holder.finish(FAILED);
     waiter.wait_for_grant();
 }
 
@@ -72,7 +72,7 @@ fn a_url_selects_the_user_and_the_database() {
             keys.contains_key("db3") && !keys.contains_key("db0"),
             "{url}: {keys:?}"
         );
-        run.end(FAILED);
+        run.finish(FAILED);
     }
     assert_eq!(server.number(&["EXISTS", KEY]), 0);
 }
@@ -85,9 +85,9 @@ fn a_password_in_the_wrong_place_is_explained_and_not_shown() {
     let open = Server::start();
     let needless = failure(&at(&open.url().replace("//", "//:hunter2@")));
     assert_eq!((error.kind, needless.kind), (Denied, Denied));
-    let other = fake(|stream| {
+    let other = fake_server(|stream| {
         let reply = "-ERR unknown command 'AUTH', with args beginning with: 'hunter2'\r\n";
-        answer(stream, reply.as_bytes());
+        reply_and_close(stream, reply.as_bytes());
     });
     let repeated = failure(&at(&other.replace("//", "//:hunter2@")));
     for error in [error, needless, repeated] {
@@ -97,7 +97,7 @@ fn a_password_in_the_wrong_place_is_explained_and_not_shown() {
 
 #[test]
 fn a_reply_that_trickles_in_does_not_extend_the_timeout() {
-    let server = fake(|mut stream| {
+    let server = fake_server(|mut stream| {
         while stream.write_all(b"+").is_ok() {
             thread::sleep(Duration::from_millis(50));
         }
@@ -108,9 +108,9 @@ fn a_reply_that_trickles_in_does_not_extend_the_timeout() {
 
 #[test]
 fn a_server_in_protected_mode_is_no_outage() {
-    let server = fake(|stream| {
+    let server = fake_server(|stream| {
         let reply = "-DENIED Redis is running in protected mode because protected mode is enabled";
-        answer(stream, format!("{reply}\r\n").as_bytes());
+        reply_and_close(stream, format!("{reply}\r\n").as_bytes());
     });
     let error = failure(&at(&server));
     assert!(
@@ -124,9 +124,9 @@ fn a_missing_permission_is_shown_without_the_digest_of_the_script() {
     let reply = "ACL failure in script: User job has no permissions to run the 'hset' command";
     // As Valkey 8 words it, and Valkey 9.1.
     for digest in [format!("{}, ", "0".repeat(40)), String::new()] {
-        let server = fake(move |stream| {
+        let server = fake_server(move |stream| {
             let place = format!("script: {digest}on @user_script:98.");
-            answer(stream, format!("-NOPERM {reply} {place}\r\n").as_bytes());
+            reply_and_close(stream, format!("-NOPERM {reply} {place}\r\n").as_bytes());
         });
         let error = failure(&at(&server));
         assert_eq!(error.kind, NoPermission, "{error}");

@@ -22,7 +22,7 @@ fn a_success_is_recorded_even_if_the_server_has_lost_the_lock() {
     run.claim.once_key = Some("v1".to_owned());
     run.acquire();
     server.command(&["FLUSHALL"]);
-    run.end(SUCCEEDED);
+    run.finish(SUCCEEDED);
     let mut next = Client::new(&at, "b");
     next.claim.once_key = Some("v1".to_owned());
     assert_eq!(next.request(TRY), Acquire::Skipped(Skip::DoneForKey));
@@ -41,7 +41,7 @@ fn a_run_at_a_time_that_is_still_to_come_does_not_count() {
         };
         let mut run = hourly();
         run.acquire();
-        run.end(SUCCEEDED);
+        run.finish(SUCCEEDED);
         assert!(
             matches!(hourly().request(TRY), Acquire::Skipped(Skip::DoneInPeriod)),
             "the period is done"
@@ -73,7 +73,7 @@ fn a_clock_that_is_set_back_during_a_run_breaks_no_record() {
     let since = slot["since"].as_u64().unwrap() + 60_000;
     slot["since"] = since.into();
     server.command(&["HSET", STATE, "0", &slot.to_string()]);
-    run.end(SUCCEEDED);
+    run.finish(SUCCEEDED);
     let run = &run.history()[0];
     assert!(run.started < since && run.duration_ms == Some(0), "{run:?}");
     server.command(&[
@@ -97,7 +97,7 @@ fn a_forgotten_lock_that_was_granted_to_another_run_since_is_lost() {
     let Refresh::Lost(Loss::TakenOver(held)) = run.refresh() else {
         panic!("it is not lost")
     };
-    assert!(other.is(&held));
+    assert!(other.holds(&held));
     // Also if the first reply was lost.
     for _ in 0..2 {
         assert!(matches!(
@@ -105,7 +105,7 @@ fn a_forgotten_lock_that_was_granted_to_another_run_since_is_lost() {
             Release::Lost(Loss::TakenOver(_))
         ));
     }
-    other.end(FAILED);
+    other.finish(FAILED);
     assert_eq!(run.refresh(), Refresh::Lost(Loss::Freed));
 }
 
@@ -128,12 +128,12 @@ fn an_earlier_holder_in_a_restored_snapshot_does_not_end_a_run() {
     let (mut earlier, mut run) = (Client::new(&at, "a"), Client::new(&at, "b"));
     earlier.acquire();
     save(&server);
-    earlier.end(FAILED);
+    earlier.finish(FAILED);
     run.acquire();
     restore(&server);
     assert_eq!(run.refresh(), Refresh::Retaken);
     assert!(matches!(earlier.refresh(), Refresh::Lost(_)));
-    run.end(FAILED);
+    run.finish(FAILED);
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn a_snapshot_that_is_older_than_the_last_refresh_does_not_end_a_run() {
     server.command(&["HSET", STATE, "0", &slot.to_string()]);
     server.command(&["DEL", KEY]);
     assert_eq!(run.refresh(), Refresh::Retaken);
-    run.end(FAILED);
+    run.finish(FAILED);
 }
 
 /// The kernel still sends what tasklock has written.
@@ -168,7 +168,7 @@ fn a_grant_that_no_replica_received_does_not_free_the_lock_after_a_failover() {
     let (mut holder, mut run) = (Client::new(&at, "a"), Client::new(&at, "b"));
     holder.acquire();
     save(&server);
-    holder.end(FAILED);
+    holder.finish(FAILED);
     run.claim.replicas = 1;
     let error = run.store.acquire(&run.claim, TRY, BRIEF).unwrap_err();
     assert_eq!(error.kind, StoreErrorKind::NotReplicated);
@@ -186,7 +186,7 @@ fn a_lock_that_a_job_on_the_common_recipe_took_stays_closed_until_our_command_ha
     assert!(matches!(run.refresh(), Refresh::Lost(Loss::TakenOver(_))));
     server.command(&["DEL", KEY]);
     let held = next.expect_skipped();
-    assert!(run.is(&held) && held.lease_left().unwrap() <= Duration::from_secs(3));
+    assert!(run.holds(&held) && held.lease_left().unwrap() <= Duration::from_secs(3));
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn a_minimum_hold_keeps_jobs_on_the_common_recipe_out() {
     let mut run = Client::new(&at, "a");
     run.claim.min_hold = Duration::from_secs(1);
     run.acquire();
-    run.end(FAILED);
+    run.finish(FAILED);
     assert!(!recipe());
     wait_until!(recipe());
 }
@@ -241,17 +241,17 @@ fn the_records_of_a_free_lock_last_100_days_with_once_per_400_and_with_once_key_
     waiter.queue();
     waiter.release(ReleaseReason::Skipped);
     assert_eq!(seconds(), -1);
-    run.end(FAILED);
+    run.finish(FAILED);
     assert!(seconds() > 99 * 86_400 && seconds() <= 100 * 86_400);
     run = Client::new(&at, "a");
     run.claim.once_per = Some(TTL);
     run.acquire();
-    run.end(SUCCEEDED);
+    run.finish(SUCCEEDED);
     assert!(seconds() > 399 * 86_400);
     let mut run = Client::new(&at, "a");
     run.claim.once_key = Some("v1".to_owned());
     run.acquire();
-    run.end(SUCCEEDED);
+    run.finish(SUCCEEDED);
     assert_eq!(seconds(), -1);
 }
 
@@ -266,7 +266,7 @@ fn a_released_token_is_remembered_for_longer_if_a_request_may_still_arrive() {
     wait_until!({
         let mut run = Client::new(&at, "a");
         run.acquire();
-        run.end(FAILED);
+        run.finish(FAILED);
         seconds(&run) <= 120
     });
 
@@ -275,13 +275,13 @@ fn a_released_token_is_remembered_for_longer_if_a_request_may_still_arrive() {
     run.store.acquire(&run.claim, TRY, BRIEF).unwrap_err();
     server.thaw();
     run.acquire();
-    run.end(FAILED);
+    run.finish(FAILED);
     assert!(seconds(&run) > 3500);
 
     let mut run = Client::new(&at, "c");
     run.acquire();
     run.store = at.open(drop); // as `tasklock release` does
-    run.end(FAILED);
+    run.finish(FAILED);
     assert!(seconds(&run) > 3500);
 }
 
@@ -325,7 +325,7 @@ fn a_list_says_the_same_as_the_status_about_strange_records() {
             server.command(&["FLUSHALL"]);
             let mut run = Client::new(&at, "a");
             run.acquire();
-            run.end(FAILED);
+            run.finish(FAILED);
             run = Client::new(&at, "b");
             run.acquire();
             let mut slot =
@@ -366,7 +366,7 @@ fn a_slot_that_was_taken_back_is_visible_to_earlier_versions_and_does_not_depend
     let [mut first, mut second] = [(); 2].map(|()| reader(&at));
     first.acquire();
     second.acquire();
-    first.end(SUCCEEDED);
+    first.finish(SUCCEEDED);
     server.command(&["FLUSHALL"]);
 
     assert_eq!(second.refresh(), Refresh::Retaken);
@@ -376,7 +376,7 @@ fn a_slot_that_was_taken_back_is_visible_to_earlier_versions_and_does_not_depend
         // Version 0.8 takes a slot back without these fields.
         server.command(&["HDEL", STATE, field]);
     }
-    assert!(second.is(&Client::new(&at, "writer").expect_skipped()));
+    assert!(second.holds(&Client::new(&at, "writer").expect_skipped()));
     assert!(second.status().is_held());
 }
 
@@ -388,7 +388,7 @@ fn readers_survive_a_snapshot_that_shows_an_earlier_writer() {
     for key in [KEY, STATE] {
         server.command(&["COPY", key, &format!("saved:{key}")]);
     }
-    writer.end(SUCCEEDED);
+    writer.finish(SUCCEEDED);
     thread::sleep(Duration::from_millis(2));
     let [mut first, mut second] = [(); 2].map(|()| reader(&at));
     first.acquire();
@@ -415,7 +415,7 @@ fn a_pipeline_survives_a_snapshot_from_before_its_current_step() {
         if !is_between_steps {
             save(&server);
         }
-        first.end(SUCCEEDED);
+        first.finish(SUCCEEDED);
         if is_between_steps {
             save(&server);
         }
@@ -429,7 +429,7 @@ fn a_pipeline_survives_a_snapshot_from_before_its_current_step() {
             third.queue();
             assert_eq!(second.refresh(), Refresh::Retaken);
         }
-        second.end(SUCCEEDED);
+        second.finish(SUCCEEDED);
         third.wait_for_grant();
     }
 }

@@ -56,7 +56,7 @@ fn killed_waiters_share_one_grace_period() {
     let mut waiter = Client::new(&at, "live");
     waiter.queue();
 
-    holder.end(FAILED);
+    holder.finish(FAILED);
 
     wait_for_wake(&*waiter.store);
     assert!(follow_short_retries(&mut waiter) < 1500);
@@ -114,7 +114,7 @@ fn a_waiter_that_is_reconnecting_keeps_its_turn() {
         server.command(&["CLIENT", "KILL", "TYPE", "pubsub"]);
         wait_until!(listeners(&server) == 0);
 
-        holder.end(FAILED);
+        holder.finish(FAILED);
 
         let mut late = Client::new(&at, "late");
         let is_kept = matches!(late.request(QUEUE), Acquire::Queued(_));
@@ -131,7 +131,7 @@ fn a_run_that_does_not_wait_is_skipped_only_for_a_live_waiter() {
 
     let mut waiter = Client::new(&at, "live");
     waiter.queue();
-    holder.end(FAILED);
+    holder.finish(FAILED);
 
     let reply = Client::new(&at, "second").request(TRY);
     assert_eq!(

@@ -102,11 +102,11 @@ fn the_order_outlives_lost_data_and_a_restart() {
             assert_eq!(waiter.queue().position, Some(index as u32 + 1));
         }
         for mut waiter in waiters {
-            holder.end(FAILED);
+            holder.finish(FAILED);
             waiter.wait_for_grant();
             holder = waiter;
         }
-        holder.end(FAILED);
+        holder.finish(FAILED);
     }
 }
 
@@ -133,7 +133,7 @@ fn a_waiter_asks_when_the_lease_of_a_crashed_holder_ends() {
 fn a_request_that_a_frozen_server_reads_too_late_is_refused() {
     let (server, at) = start();
     let (mut holder, [mut waiter]) = busy(&at, ["a"]);
-    holder.end(FAILED);
+    holder.finish(FAILED);
     let monitor = server.monitor();
     server.freeze();
     let brief = Duration::from_millis(100);
@@ -158,7 +158,7 @@ fn a_waiter_gets_the_lock_after_a_job_on_the_common_recipe() {
 fn a_free_lock_is_kept_for_the_first_waiter_for_a_second() {
     let (_server, at) = start();
     let (mut holder, [mut frozen, mut next]) = busy(&at, ["frozen", "next"]);
-    holder.end(FAILED);
+    holder.finish(FAILED);
     let freed_at = Instant::now();
     let reserved = Acquire::Skipped(Skip::WaiterAhead(frozen.claim.holder.clone()));
     assert_eq!(Client::new(&at, "late").request(TRY), reserved);
@@ -193,7 +193,7 @@ fn a_waiter_that_is_not_needed_wakes_the_next_for_a_free_slot() {
     b.acquire();
     done.queue();
     next.queue();
-    b.end(SUCCEEDED);
+    b.finish(SUCCEEDED);
     assert_eq!(done.request(QUEUE), Acquire::Skipped(Skip::DoneForKey));
     wait_for_wake(&*next.store);
 }
@@ -207,7 +207,7 @@ fn a_waiter_whose_connections_were_closed_keeps_its_position() {
         assert_eq!(first.queue().position, Some(1));
         assert_eq!(second.queue().position, Some(2));
     }
-    holder.end(FAILED);
+    holder.finish(FAILED);
     wait_for_wake(&*first.store);
     first.wait_for_grant();
 }
@@ -227,7 +227,7 @@ fn a_waiter_whose_reply_is_late_keeps_its_turn() {
 
     // Without its subscription, the waiter would be dropped after a second, like a killed waiter.
     assert!(first.store.wake_fd().is_some());
-    holder.end(FAILED);
+    holder.finish(FAILED);
     assert_eq!(second.queue().position, Some(2));
     proxy.set(Mode::Pass);
     first.wait_for_grant();
@@ -270,14 +270,14 @@ fn a_holder_listens_on_the_connection_of_its_refreshes() {
     let (server, at) = start();
     let (mut holder, [mut waiter]) = busy(&at, ["a"]);
     assert_eq!(listeners(&server), 1);
-    holder.end(FAILED);
+    holder.finish(FAILED);
     waiter.wait_for_grant();
     waiter.renew();
     drop(holder);
     // The one of the waiter, and the one that asks.
     wait_until!(server.info("clients")["connected_clients"] == "2");
     assert_eq!(listeners(&server), 1);
-    waiter.end(FAILED);
+    waiter.finish(FAILED);
 }
 
 #[test]
@@ -290,7 +290,7 @@ fn a_waiter_is_woken_through_tls() {
     };
     let (mut holder, [mut waiter]) = busy(&location(&server.tls_url(), &files, PREFIX), ["a"]);
     assert!(!wakes_within(&*waiter.store, Duration::ZERO));
-    holder.end(FAILED);
+    holder.finish(FAILED);
     wait_for_wake(&*waiter.store);
     waiter.wait_for_grant();
 }
@@ -311,13 +311,13 @@ fn a_run_that_cannot_subscribe_waits_for_its_turn_by_asking() {
         // Another waiter does not overtake it.
         let mut late = Client::new(&super::at(&server.url()), "c");
         assert_eq!(late.queue().position, Some(2));
-        holder.end(FAILED);
+        holder.finish(FAILED);
         assert!(matches!(
             late.request(TRY),
             Acquire::Skipped(Skip::WaiterAhead(_))
         ));
         waiter.wait_for_grant();
-        waiter.end(FAILED);
+        waiter.finish(FAILED);
         late.wait_for_grant();
     }
 }
@@ -344,7 +344,7 @@ fn cost_of_a_hand_over(waiters: usize) -> (Vec<String>, usize) {
     holder.acquire();
     let mut queue = lasting_queue(&server, &at, waiters);
     let monitor = server.monitor();
-    holder.end(FAILED);
+    holder.finish(FAILED);
     wait_for_wake(&*queue[0].store);
     assert!(matches!(queue[0].request(QUEUE), Acquire::Granted(_)));
     // The end of a subscription may be reported, too.
@@ -421,7 +421,7 @@ fn a_run_far_back_asks_seldom_and_needs_one_script_and_one_connection() {
     wait_until!(clients().into_iter().filter(|id| *id > last).count() == 5);
     // After all others have been killed at once, one of the five notices that the first of them is frozen.
     fill_queue(&server, 200, false);
-    holder.end(FAILED);
+    holder.finish(FAILED);
     wait_for_wake(&*far[1].store);
     far[1].wait_for_grant();
 }
@@ -480,7 +480,7 @@ fn a_full_lock_with_many_slots_is_free_at_once_when_a_run_ends() {
         one_of("late").expect_skipped();
         // A lost reply is repeated.
         assert_eq!(runs[number].acquire().slot, number as u32);
-        runs[number].end(end);
+        runs[number].finish(end);
         runs[number] = one_of("next");
         assert_eq!(runs[number].acquire().slot, number as u32);
     }
@@ -491,7 +491,7 @@ fn a_full_lock_with_many_slots_is_free_at_once_when_a_run_ends() {
         assert!(waiter.queue().held.is_some());
     }
     for (number, waiter) in waiters.iter_mut().enumerate() {
-        runs[number].end(FAILED);
+        runs[number].finish(FAILED);
         wait_for_wake(&*waiter.store);
         assert_eq!(waiter.acquire().slot, number as u32);
     }

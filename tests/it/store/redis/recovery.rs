@@ -50,7 +50,7 @@ fn a_waiter_puts_back_the_lease_that_a_snapshot_lacks(
 
     restore(&host, &[snapshot]);
 
-    assert!(holder.is(&waiter.queue().held.unwrap()));
+    assert!(holder.holds(&waiter.queue().held.unwrap()));
     host.tasklock("--name job true").run().expect_code(75);
     assert_eq!(
         host.redis().text(&["HGET", STATE, "once"]),
@@ -106,7 +106,7 @@ fn the_recovery_pause_lets_the_next_step_of_the_holder_start() {
     restore(&host, &[]);
     waiter.request(TRY);
     prolong_pause(&host);
-    step.end(SUCCEEDED);
+    step.finish(SUCCEEDED);
 
     let step_of = |pipeline| {
         host.tasklock("--name job --step-of")

@@ -10,7 +10,7 @@ use super::names::swallow_connections;
 use super::{KEY, at};
 use crate::support::port::free_port;
 use crate::support::redis::Server;
-use crate::support::store::{Client, FAILED, TRY, answer, fake};
+use crate::support::store::{Client, FAILED, TRY, fake_server, reply_and_close};
 use crate::support::{Cmd, wait_until};
 
 /// A server that answers its first connection with `first_reply` and closes it, if there is such a
@@ -18,8 +18,8 @@ use crate::support::{Cmd, wait_until};
 fn stalling_server(first_reply: Option<&'static [u8]>) -> String {
     let first_reply = Mutex::new(first_reply);
     let connections = Mutex::new(Vec::new());
-    fake(move |stream| match first_reply.lock().unwrap().take() {
-        Some(reply) => answer(stream, reply),
+    fake_server(move |stream| match first_reply.lock().unwrap().take() {
+        Some(reply) => reply_and_close(stream, reply),
         None => connections.lock().unwrap().push(stream),
     })
 }
@@ -93,7 +93,7 @@ fn a_grant_that_expires_while_its_run_keeps_trying_counts_for_nothing() {
 
     assert_eq!(late.status().slots[0].skips, 1);
 
-    run.end(FAILED);
+    run.finish(FAILED);
     assert_eq!(late.status().failures_in_a_row, 2);
     assert_eq!(late.request(TRY), Acquire::Skipped(Skip::FailedInPeriod(2)));
 }

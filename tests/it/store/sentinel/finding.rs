@@ -26,7 +26,7 @@ fn a_frozen_or_dead_sentinel_costs_no_time() {
         let start = Instant::now();
         let mut run = Client::new(&at, "a");
         run.acquire();
-        run.end(FAILED);
+        run.finish(FAILED);
         assert!(start.elapsed() < SLACK, "{:?}", start.elapsed());
     }
 }
@@ -41,7 +41,7 @@ fn a_minority_that_names_an_old_master_does_no_harm() {
         // The master of a kept connection is checked again.
         fakes.iter().for_each(Fake::wait_until_outdated);
         run.renew();
-        run.end(FAILED);
+        run.finish(FAILED);
     }
     assert_eq!(old.number(&["DBSIZE"]), 0);
     // A single Sentinel is not enough if the others do not answer.
@@ -121,7 +121,7 @@ fn a_sentinel_may_have_the_password_of_the_master_or_none() {
         let url = url_of(&[sentinel.address()]).replace("//", "//:secret@");
         let mut run = Client::new(&at(&url), "a");
         run.acquire();
-        run.end(FAILED);
+        run.finish(FAILED);
     }
 }
 
@@ -132,6 +132,6 @@ fn a_short_run_sends_no_more_to_the_master_than_to_a_single_server() {
     let monitor = server.monitor();
     let mut run = Client::new(&at, "a");
     run.acquire();
-    run.end(FAILED);
+    run.finish(FAILED);
     assert_eq!(monitor.names(), ["EVALSHA", "EVALSHA"]);
 }

@@ -28,7 +28,7 @@ fn a_lock_keeps_its_fence_through_failovers() {
     for _ in 0..2 {
         watched.wait_for_copies();
         watched.fail_over();
-        assert!(run.is(&other.expect_skipped()));
+        assert!(run.holds(&other.expect_skipped()));
         // It also hears there that it has to stop.
         wait_until!({
             run.renew();
@@ -37,7 +37,7 @@ fn a_lock_keeps_its_fence_through_failovers() {
         watched.wait_until_whole();
     }
     assert_eq!(run.status().slots[0].fence, fence);
-    run.end(FAILED);
+    run.finish(FAILED);
     assert!(other.acquire().fence > fence);
 }
 
@@ -72,7 +72,7 @@ fn a_replaced_master_is_left_within_one_request() {
         let reply = run.store.refresh(&run.claim, Duration::from_secs(4));
         assert_eq!(reply, Ok(Refresh::Held), "{end:?}");
         assert!(lease_end(&new) > lease, "{end:?}");
-        run.end(FAILED);
+        run.finish(FAILED);
         assert_eq!(new.number(&["EXISTS", KEY]), 0, "{end:?}");
     }
 }
@@ -92,7 +92,7 @@ fn a_reply_of_a_master_that_was_frozen_and_replaced_does_not_count() {
         granting.join().unwrap()
     });
     let other = Client::new(&at(&new.url()), "b").expect_skipped();
-    assert!(run.is(&other));
+    assert!(run.holds(&other));
     assert_eq!(run.status().slots[0].fence, grant.fence);
 }
 
@@ -110,8 +110,8 @@ fn a_grant_that_the_new_master_never_received_is_taken_back_or_lost() {
         old.kill();
         fake.name(&new);
         match run.refresh() {
-            Refresh::Retaken => assert!(!is_taken && run.is(&other.expect_skipped())),
-            Refresh::Lost(Loss::TakenOver(held)) => assert!(is_taken && other.is(&held)),
+            Refresh::Retaken => assert!(!is_taken && run.holds(&other.expect_skipped())),
+            Refresh::Lost(Loss::TakenOver(held)) => assert!(is_taken && other.holds(&held)),
             reply => panic!("{reply:?}"),
         }
     }

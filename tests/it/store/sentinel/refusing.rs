@@ -89,7 +89,7 @@ fn sentinel_and_master_are_reached_through_tls() {
     let url = format!("rediss+sentinel://{}/{MASTER}", sentinel.tls_address());
     let mut run = Client::new(&location(&url, &files, PREFIX), "a");
     run.acquire();
-    run.end(FAILED);
+    run.finish(FAILED);
     // Sentinels without TLS name a master with it.
     let mixed = watching(&server, |sentinel| sentinel);
     mixed.command(&["SENTINEL", "REMOVE", MASTER]);

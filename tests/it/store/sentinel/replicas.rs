@@ -45,7 +45,7 @@ fn a_lock_that_too_few_replicas_have_is_given_back() {
         let mut run = replicated(&at, replicas);
         run.acquire();
         run.renew();
-        run.end(FAILED);
+        run.finish(FAILED);
         let mut run = replicated(&at, replicas + 1);
         let start = Instant::now();
         let error = run.store.acquire(&run.claim, TRY, BRIEF).unwrap_err();
@@ -56,7 +56,7 @@ fn a_lock_that_too_few_replicas_have_is_given_back() {
         assert_eq!(run.request(TRY), Acquire::Refused);
         let mut other = replicated(&at, 0);
         other.acquire();
-        other.end(FAILED);
+        other.finish(FAILED);
     }
     drop(replica);
 }
@@ -180,7 +180,7 @@ fn replicas_are_counted_for_a_user_who_may_not_list_the_nodes() {
     // The waiter's next request is the first that is late enough to be followed by CLUSTER SLOTS.
     waiter.queue();
     std::thread::sleep(Duration::from_secs(1));
-    holder.end(FAILED);
+    holder.finish(FAILED);
 
     waiter.wait_for_grant();
     waiter.renew();
