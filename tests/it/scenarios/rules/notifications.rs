@@ -203,7 +203,15 @@ fn check_crash(history: &History, run: &Run) -> Verdict {
         .filter(|report| names(report, run))
         .count();
 
-    if count > 0 && !may_have_crashed(history, run) {
+    // A run that arrives before the holder has reconnected finds the expired lease of a snapshot.
+    let is_misled = |finder: &Run| {
+        let job = finder.job.as_ref();
+        let moment = job.map_or(finder.launched, |job| job.started);
+        finder.notifications.iter().any(is_about_a_crash)
+            && history.was_affected_by(&[Verb::RestoreSnapshot], moment, moment)
+            && history.may_overtake_holder(finder, moment)
+    };
+    if count > 0 && !may_have_crashed(history, run) && !history.others(run).any(is_misled) {
         broken!(7, "a crash is reported that didn't happen", "of {name}");
     }
     if count > 1 && !may_have_killed_a_hook(history) {
