@@ -76,7 +76,7 @@ fn capture(args: &RunArgs, plan: &Plan) -> Option<Capture> {
         visibility,
         last_line_timeout: records_last_line.then_some(last_line_timeout),
         keeps_tail: options.record_output,
-        tokens: secrets(args, plan),
+        secrets: secrets(args, plan),
         killed_message: tokens::without_tokens(&killed_message),
     })
 }

@@ -21,8 +21,8 @@ pub struct Capture {
     pub last_line_timeout: Option<Duration>,
     /// Whether tasklock wants the [`Tail`] of the output.
     pub keeps_tail: bool,
-    /// The lock tokens to mask in the tail.
-    pub tokens: Vec<String>,
+    /// The values to mask in the tail and in the last line, such as lock tokens.
+    pub secrets: Vec<String>,
     /// The line to print before the held-back output if tasklock is killed.
     pub killed_message: String,
 }

@@ -84,7 +84,7 @@ impl Reader {
             self.read_for(last_line_timeout)?;
             let line = self
                 .relevant_output(&own_output)
-                .last_line(&self.capture.tokens);
+                .last_line(&self.capture.secrets);
             let _ = self.channel.send(&Reply::LastLine(line));
             request = self.read_until_request()?;
         }
@@ -158,7 +158,7 @@ impl Reader {
 
     fn tail_of(&self, output: &OutputBuffer) -> Tail {
         Tail {
-            excerpt: output.excerpt(&self.capture.tokens),
+            excerpt: output.excerpt(&self.capture.secrets),
             total_bytes: output.total_bytes(),
             idle: output.written_at().map(|time| Tick::now().since(time)),
             is_stderr_only: self.is_stderr_only,
