@@ -229,7 +229,7 @@ impl<'a> Parser<'a> {
     ) -> Result<RawSetting, Failure> {
         let Some(text) = to_text(value, option.kind) else {
             let expected = match option.kind {
-                ValueKind::ShellCommand => "a shell command in quotes, or false",
+                ValueKind::ShellCommand => "a URL or a shell command in quotes, or false",
                 _ => "a quoted string, a number, true or false",
             };
             return Err(self.error(key, format!("{}: must be {expected}", option.key)));

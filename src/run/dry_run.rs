@@ -9,7 +9,7 @@ use anyhow::Result;
 
 use super::applicant::{Applicant, Prospect};
 use super::report::ReportFile;
-use super::{find_done_by, plan};
+use super::{find_done_by, notify, plan};
 use crate::cli::RunArgs;
 use crate::config::{Settings, names};
 use crate::exit::{Code, Exit};
@@ -30,6 +30,9 @@ pub fn run(args: &RunArgs, settings: &Settings) -> Result<Exit> {
     let plan = plan::for_command(args, settings)?;
     if let Some(path) = &args.options.output.report {
         ReportFile::check(path)?;
+    }
+    if let Some(hook) = settings.hook(Some(args.name.as_str())) {
+        notify::validate(hook)?;
     }
     names::warn_about_file_name(&plan.claim.name, &settings.location);
     settings.warn_if_incomplete();

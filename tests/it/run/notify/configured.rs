@@ -190,8 +190,11 @@ fn no_error_quotes_a_hook() {
     for (text, fragment) in [
         ("notify = curl secret", "config.toml:1: "),
         ("notify = \"curl \"secret\"\"", "config.toml:1: "),
-        ("notify = ['curl', 'secret']", "must be a shell command"),
-        ("notify = true", "must be a shell command"),
+        (
+            "notify = ['curl', 'secret']",
+            "must be a URL or a shell command",
+        ),
+        ("notify = true", "must be a URL or a shell command"),
         ("notfy = 'curl secret'", "did you mean notify?"),
     ] {
         host.work.write("config.toml", text);
