@@ -15,6 +15,7 @@ mod events;
 mod misbehaving;
 mod nested;
 mod overdue;
+mod webhook;
 
 /// A hook that appends its input to the file `sent`, with TASKLOCK_FAILURES as another field.
 const RECORD: &str = r#"sed "s/^{/{\"failures\":\"$TASKLOCK_FAILURES\",/" >>sent"#;

@@ -1,0 +1,242 @@
+//! A URL as the hook.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+
+use nix::sys::signal::Signal;
+use rstest::rstest;
+use serde_json::json;
+
+use crate::support::chat::Reply::{Disconnect, Hang, RetryAfter, Status};
+use crate::support::chat::{Chat, Reply};
+use crate::support::{Cmd, Host, Job, LockFiles};
+
+fn failing_job(host: &Host, url: &str) -> Cmd {
+    host.tasklock("-q --name job")
+        .env("TASKLOCK_NOTIFY", url)
+        .sh("exit 3")
+}
+
+#[test]
+fn the_body_is_the_text_and_nothing_else() {
+    let host = Host::new(LockFiles);
+    let chat = Chat::http(&[]);
+    let url = chat.url() + "?tpl=yes&m={{.text}}";
+
+    failing_job(&host, &url)
+        .run()
+        .expect_code(3)
+        .expect_silent();
+
+    let message = chat.only_message();
+    assert!(
+        message
+            .head
+            .starts_with("POST /services/s3cret?tpl=yes&m={{.text}} "),
+        "{message:?}"
+    );
+    assert!(
+        message.head.contains("content-type: application/json\r\n"),
+        "{message:?}"
+    );
+    assert!(
+        message.text().contains(" failed: exit 3 after "),
+        "{message:?}"
+    );
+    assert_eq!(message.body, json!({"text": message.text()}).to_string());
+}
+
+#[rstest]
+#[case::any_success(&[Status(204)])]
+#[case::server_error(&[Status(503), Status(200)])]
+#[case::rate_limit(&[Status(429), Status(200)])]
+#[case::connection_error(&[Disconnect, Status(200)])]
+fn a_message_is_repeated_until_it_is_accepted(#[case] replies: &[Reply]) {
+    let host = Host::new(LockFiles);
+    let chat = Chat::http(replies);
+
+    failing_job(&host, &chat.url())
+        .run()
+        .expect_code(3)
+        .expect_silent();
+
+    assert_eq!(chat.take_requests().len(), replies.len());
+}
+
+#[rstest]
+#[case::not_found(&[Status(404)], 404)]
+#[case::redirect(&[Status(302)], 302)]
+#[case::always_busy(&[RetryAfter(0); 4], 429)]
+#[case::busy_for_too_long(&[RetryAfter(3600)], 429)]
+fn a_refusal_gives_one_line_with_the_status(#[case] replies: &[Reply], #[case] status: u16) {
+    let host = Host::new(LockFiles);
+    let chat = Chat::http(replies);
+
+    let run = failing_job(&host, &chat.url()).run();
+
+    run.expect_error(
+        3,
+        &format!("could not post to localhost: HTTP status {status}"),
+    );
+    run.expect_not_printed("s3cret");
+    assert_eq!(chat.take_requests().len(), replies.len());
+}
+
+#[test]
+fn a_signal_ends_a_request_that_hangs() {
+    let host = Host::new(LockFiles);
+    let chat = Chat::http(&[Hang; 4]);
+    let run = failing_job(&host, &chat.url()).start();
+    chat.wait_for_request();
+
+    run.signal(Signal::SIGINT);
+
+    run.wait().expect_error(3, "hook was stopped");
+}
+
+#[test]
+fn a_crash_is_posted_while_the_next_job_runs() {
+    let host = Host::new(LockFiles);
+    let chat = Chat::https(&[]);
+    host.crash("job", "");
+
+    let next = host.tasklock("--name job --notify").arg(chat.url());
+    let job = Job::start(next.env("SSL_CERT_FILE", chat.ca()));
+
+    assert!(chat.wait_for_request().text().contains("had crashed"));
+    job.succeed();
+    assert!(chat.take_requests().is_empty());
+}
+
+#[rstest]
+#[case::system_cas("")]
+#[case::built_in_cas("SSL_CERT_FILE=/dev/null")]
+#[case::ca_of_the_store("TASKLOCK_TLS_CA=$CA")]
+fn a_server_that_the_system_does_not_trust_gets_nothing(#[case] setting: &str) {
+    let host = Host::new(LockFiles);
+    let chat = Chat::https(&[]);
+
+    let run = host.shell(&format!(
+        "{setting} tasklock --name job --notify {} false",
+        chat.url()
+    ));
+    let run = run.env("CA", chat.ca()).run();
+
+    run.expect_in_stderr("could not post to localhost: invalid peer certificate");
+    assert!(chat.take_requests().is_empty());
+}
+
+#[rstest]
+#[case("http_proxy", "", true)]
+#[case("ALL_PROXY", "host", true)]
+#[case("https_proxy", "", false)]
+#[case("http_proxy", "other.test, localhost", false)]
+#[case("http_proxy", "*", false)]
+fn the_proxy_variables_choose_the_route(
+    #[case] variable: &str,
+    #[case] no_proxy: &str,
+    #[case] is_proxied: bool,
+) {
+    let host = Host::new(LockFiles);
+    let chat = Chat::http(&[]);
+    let proxy = Chat::http(&[]);
+
+    let run = failing_job(&host, &chat.url()).env(variable, &proxy.origin);
+    run.env("no_proxy", no_proxy).run().expect_silent();
+
+    let recipient = if is_proxied { proxy } else { chat };
+    recipient.only_message();
+}
+
+#[test]
+fn a_proxy_for_https_learns_only_the_host() {
+    let host = Host::new(LockFiles);
+    let chat = Chat::https(&[]);
+    let proxy = Chat::http(&[Hang]);
+
+    let _run = failing_job(&host, &chat.url())
+        .env("HTTPS_PROXY", &proxy.origin)
+        .start();
+
+    let head = proxy.wait_for_request().head;
+    assert!(
+        head.starts_with("CONNECT localhost:") && !head.contains("s3cret"),
+        "{head}"
+    );
+}
+
+#[test]
+fn an_unusable_proxy_is_reported_and_not_bypassed() {
+    let host = Host::new(LockFiles);
+    let chat = Chat::http(&[]);
+
+    let run = failing_job(&host, &chat.url())
+        .env("all_proxy", chat.origin.replace("http", "socks5"))
+        .run();
+
+    run.expect_error(3, "all_proxy is not the URL of an HTTP proxy");
+    assert!(chat.take_requests().is_empty());
+}
+
+#[rstest]
+fn a_malformed_url_is_reported_but_does_not_keep_the_job_from_running(
+    #[values(
+        "https:///s3cret",
+        "https:/localhost/s3cret",
+        "htps://localhost/s3cret",
+        "'https://localhost/s3cret'",
+        "https://localhost:99999/s3cret",
+        "https://localhost/a s3cret"
+    )]
+    url: &str,
+) {
+    let host = Host::new(LockFiles);
+    for (args, code) in [
+        ("--name job --dry-run true", 78),
+        ("status --alert --max-age 1h job", 78),
+        ("doctor", 1),
+        ("-v --name job false", 1),
+    ] {
+        let run = host.tasklock(args).env("TASKLOCK_NOTIFY", url).run();
+
+        run.expect_code(code).expect_not_printed("s3cret");
+        assert!(
+            format!("{}{}", run.stdout, run.stderr).contains("malformed URL"),
+            "{run}"
+        );
+    }
+}
+
+#[test]
+fn inspecting_the_setup_neither_shows_the_url_nor_sends_anything() {
+    let host = Host::new(LockFiles);
+    let chat = Chat::http(&[]);
+    for args in [
+        "config",
+        "config --json",
+        "doctor",
+        "doctor --json",
+        "-vv --name job --dry-run false",
+    ] {
+        let run = host.tasklock(args).env("TASKLOCK_NOTIFY", chat.url()).run();
+        run.expect_code(0).expect_not_printed("s3cret");
+    }
+    assert!(chat.take_requests().is_empty());
+}
+
+#[rstest]
+#[case(0o644, true)]
+#[case(0o640, false)]
+fn doctor_notes_a_url_that_everyone_can_read(#[case] mode: u32, #[case] is_noted: bool) {
+    let host = Host::new(LockFiles);
+    let chat = Chat::http(&[]);
+    let config = host
+        .work
+        .write("config.toml", format!("notify = '{}'", chat.url()));
+    fs::set_permissions(config, Permissions::from_mode(mode)).unwrap();
+
+    let doctor = host.tasklock("doctor --config config.toml").run();
+
+    doctor.expect_code(0).expect_in_stdout("posts to localhost");
+    assert_eq!(doctor.stdout.contains("can read the hook's URL"), is_noted);
+}

@@ -1,0 +1,169 @@
+//! A mock of a chat service's incoming webhook, on loopback.
+
+use std::ffi::OsString;
+use std::io::{self, BufRead, BufReader, Read, Write};
+use std::net::TcpListener;
+use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::thread;
+
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use serde_json::Value;
+
+use super::PATIENCE;
+use super::tls::Certificates;
+
+/// How the service treats one connection.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Reply {
+    Status(u16),
+    /// Status 429, with this many seconds in `Retry-After`.
+    RetryAfter(u32),
+    Disconnect,
+    /// Says nothing until the client gives up.
+    Hang,
+}
+
+#[derive(Debug)]
+pub(crate) struct Request {
+    /// The request line and the headers.
+    pub(crate) head: String,
+    pub(crate) body: String,
+    reply: Reply,
+}
+
+impl Request {
+    #[track_caller]
+    pub(crate) fn text(&self) -> String {
+        let body: Value = serde_json::from_str(&self.body).unwrap();
+        body["text"].as_str().unwrap().to_owned()
+    }
+}
+
+pub(crate) struct Chat {
+    /// The scheme, host and port.
+    pub(crate) origin: String,
+    certificates: Option<Certificates>,
+    requests: Receiver<Request>,
+}
+
+impl Chat {
+    /// A service that gives these `replies` first, and then accepts every request.
+    pub(crate) fn http(replies: &[Reply]) -> Chat {
+        Chat::start(replies.to_vec(), None)
+    }
+
+    /// Like [`Chat::http`], but clients have to trust [`Chat::ca`].
+    pub(crate) fn https(replies: &[Reply]) -> Chat {
+        Chat::start(replies.to_vec(), Some(Certificates::new()))
+    }
+
+    fn start(replies: Vec<Reply>, certificates: Option<Certificates>) -> Chat {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let port = listener.local_addr().unwrap().port();
+        let tls = certificates.as_ref().map(tls_config);
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        let (sender, requests) = mpsc::channel();
+
+        thread::spawn(move || {
+            for (index, socket) in listener.incoming().map(Result::unwrap).enumerate() {
+                let reply = replies.get(index).copied().unwrap_or(Reply::Status(200));
+
+                // A client may hang up at any point, for example if it distrusts the certificate.
+                let _ = match &tls {
+                    Some(config) => {
+                        let connection = ServerConnection::new(Arc::clone(config)).unwrap();
+                        serve(StreamOwned::new(connection, socket), reply, &sender)
+                    }
+                    None => serve(socket, reply, &sender),
+                };
+            }
+        });
+        Chat {
+            origin: format!("{scheme}://localhost:{port}"),
+            certificates,
+            requests,
+        }
+    }
+
+    /// The webhook's URL, whose path contains "s3cret".
+    pub(crate) fn url(&self) -> String {
+        format!("{}/services/s3cret", self.origin)
+    }
+
+    /// The value for `SSL_CERT_FILE`.
+    pub(crate) fn ca(&self) -> OsString {
+        self.certificates.as_ref().unwrap().ca().into()
+    }
+
+    /// The requests since the last call, including those that were refused.
+    pub(crate) fn take_requests(&self) -> Vec<Request> {
+        self.requests.try_iter().collect()
+    }
+
+    #[track_caller]
+    pub(crate) fn wait_for_request(&self) -> Request {
+        self.requests.recv_timeout(PATIENCE).unwrap()
+    }
+
+    /// The only request that was accepted since the last call.
+    #[track_caller]
+    pub(crate) fn only_message(&self) -> Request {
+        let mut requests = self.take_requests();
+        requests.retain(|request| matches!(request.reply, Reply::Status(200..300)));
+        assert_eq!(requests.len(), 1, "{requests:?}");
+        requests.remove(0)
+    }
+}
+
+fn tls_config(certificates: &Certificates) -> Arc<ServerConfig> {
+    let files = certificates.server();
+    let certificate = CertificateDer::from_pem_file(&files.cert).unwrap();
+    let key = PrivateKeyDer::from_pem_file(&files.key).unwrap();
+
+    let builder = ServerConfig::builder().with_no_client_auth();
+    Arc::new(builder.with_single_cert(vec![certificate], key).unwrap())
+}
+
+fn serve(
+    mut stream: impl Read + Write,
+    reply: Reply,
+    requests: &Sender<Request>,
+) -> io::Result<()> {
+    let (head, body) = read_request(BufReader::new(&mut stream))?;
+    let request_line = head.lines().next().unwrap().to_owned();
+    let _ = requests.send(Request { head, body, reply });
+
+    let (status, header) = match reply {
+        Reply::Status(status) => (status, "Location: /elsewhere".to_owned()),
+        Reply::RetryAfter(seconds) => (429, format!("Retry-After: {seconds}")),
+        Reply::Disconnect => return Ok(()),
+        Reply::Hang => return stream.read_exact(&mut [0]),
+    };
+
+    // Like many error pages, the body repeats the path.
+    let length = request_line.len();
+    let headers = format!("{header}\r\nConnection: close\r\nContent-Length: {length}");
+    stream.write_all(
+        format!("HTTP/1.1 {status} Mock\r\n{headers}\r\n\r\n{request_line}").as_bytes(),
+    )?;
+    stream.flush()
+}
+
+fn read_request(mut reader: impl BufRead) -> io::Result<(String, String)> {
+    let mut head = String::new();
+    while !head.ends_with("\r\n\r\n") {
+        if reader.read_line(&mut head)? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+
+    let headers = head.to_ascii_lowercase();
+    let length = headers
+        .lines()
+        .find_map(|line| line.strip_prefix("content-length: "));
+    let body = io::read_to_string(reader.take(length.unwrap_or("0").parse().unwrap()))?;
+    Ok((head, body))
+}
