@@ -27,11 +27,6 @@ pub fn child(pid: Pid) -> Wait {
     waitpid(pid.raw(), libc::WNOHANG | libc::WUNTRACED)
 }
 
-/// Blocks until the child `pid` exits or stops.
-pub fn for_change(pid: Pid) -> Wait {
-    waitpid(pid.raw(), libc::WUNTRACED)
-}
-
 /// Reaps all children that have exited, and returns whether any children remain.
 pub fn reap_all() -> bool {
     loop {

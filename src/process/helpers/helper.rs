@@ -85,16 +85,6 @@ impl<Request, Reply> Helper<Request, Reply> {
             Wait::Changed(..) | Wait::NoChildren => false,
         }
     }
-
-    /// Blocks until the helper exits by itself, and resumes it whenever it is stopped.
-    pub fn wait(&self) {
-        while self.resume() {
-            match wait::for_change(self.pid) {
-                Wait::Changed(_, status) if status.stopped_signal().is_some() => {}
-                _ => return,
-            }
-        }
-    }
 }
 
 impl<Request, Reply> Drop for Helper<Request, Reply> {

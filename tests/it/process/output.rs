@@ -190,8 +190,12 @@ fn neither_side_waits_for_the_other() {
             .code
             == Some(0)
     });
-    // Until tasklock has read the reply to its release, SIGTERM only hurries that release.
-    wait_until!(!process::catches(run.pid(), Signal::SIGTERM));
+    // Until tasklock has read the reply to its release, SIGTERM only hurries that release. The output
+    // starts after that reply.
+    let first_line = Cmd::new("grep")
+        .args(["-qx", "1"])
+        .arg(bench.scratch.file("pipe"));
+    first_line.run().expect_code(0);
     run.signal(Signal::SIGTERM);
     run.wait().expect_signal(Signal::SIGTERM);
 }

@@ -23,11 +23,9 @@ pub use self::protocol::{Capture, Tail, Visibility};
 use self::protocol::{PIPE_CAPACITY, Reply, Request, captures_stdout};
 use super::channel::{self, Channel};
 use super::helper::Helper;
+use crate::sys::final_wait::{FinalWait, WaitError};
 use crate::sys::spawn::{Inheritance, Purpose};
 use crate::sys::{Pid, Tick, poll, process_control, process_table};
-
-/// How often to check that the output reader is still running while we wait for its final reply.
-const RESUME_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A channel on which another thread can request the [`Tail`] while the command is running.
 pub struct TailSource(Channel<(), Tail>);
@@ -147,7 +145,9 @@ impl Output {
     /// Tells the output reader to finish and waits for it to exit. If `has_failed` is set, it first
     /// prints the held-back output, so this call blocks for as long as writing to stderr blocks.
     /// Returns the final tail, if it was wanted.
-    pub fn finish(self, has_failed: bool) -> Option<Tail> {
+    ///
+    /// This is a [`FinalWait`], so the caller must not have a signal inbox open.
+    pub fn finish(self, has_failed: bool) -> Result<Option<Tail>, WaitError> {
         let request = if has_failed {
             Request::FinishAfterFailure
         } else {
@@ -155,30 +155,32 @@ impl Output {
         };
         let _ = self.helper.channel().send(&request);
 
-        // Read the tail first. It may be larger than the socket's buffer, and the helper can't exit
-        // until it has sent all of it.
-        let tail = if self.keeps_tail {
-            self.receive_tail()
-        } else {
-            None
-        };
-        self.helper.wait();
-        tail
+        let result = self.wait_for_exit();
+        if result.is_err() {
+            self.abandon();
+        }
+        result
     }
 
-    /// Blocks until the final tail arrives. Returns `None` if the helper has exited without it.
-    fn receive_tail(&self) -> Option<Tail> {
-        let channel = self.helper.channel();
-        loop {
-            let is_alive = self.helper.resume();
-            if poll::is_readable(channel, RESUME_INTERVAL) {
-                // Pass over a last line that has arrived too late for the release.
-                if let Reply::Tail(tail) = channel.receive().ok()? {
-                    return Some(tail);
-                }
-            } else if !is_alive {
-                return None;
+    fn wait_for_exit(&self) -> Result<Option<Tail>, WaitError> {
+        let mut wait = FinalWait::begin(None).map_err(WaitError::Failed)?;
+
+        // Read the tail first. It may be larger than the socket's buffer, and the helper can't exit
+        // until it has sent all of it. Pass over a last line that was too late for the release.
+        let mut tail = None;
+        while self.keeps_tail && tail.is_none() {
+            wait.until(&[self.wake_fd()], || {
+                let has_exited = !self.helper.resume();
+                (has_exited || poll::is_readable(self.wake_fd(), Duration::ZERO)).then_some(())
+            })?;
+            match self.helper.channel().try_receive() {
+                Ok(Some(Reply::Tail(reply))) => tail = Some(reply),
+                Ok(Some(Reply::LastLine(_))) => {}
+                Ok(None) | Err(_) => break,
             }
         }
+
+        wait.until(&[], || (!self.helper.resume()).then_some(()))?;
+        Ok(tail)
     }
 }

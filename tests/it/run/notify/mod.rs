@@ -12,6 +12,7 @@ use crate::support::{Cmd, Host, Job, LockFiles, NO_SERVER, Redis, on_both_stores
 mod configured;
 mod early;
 mod events;
+mod late_signal;
 mod misbehaving;
 mod nested;
 mod overdue;
