@@ -1,7 +1,6 @@
 //! Builds what a hook is told, and hides the secrets in it.
 
 use serde::{Deserialize, Serialize};
-use serde_json::Deserializer;
 
 use crate::model::{HookEvent, Incident, Retry, redact};
 use crate::output::json;
@@ -67,14 +66,15 @@ impl Notification {
 
     fn new(input: &Input<'_>, tokens: &Tokens) -> Notification {
         // Serialization can't fail, because every map in a report has string keys.
-        let json = json::to_line(input).unwrap_or_default();
+        let json =
+            json::to_line_with(input, |text| without_secrets(text, tokens)).unwrap_or_default();
 
         Notification {
             name: without_secrets(input.report.name(), tokens),
             event: input.event,
             text: without_secrets(input.text, tokens),
             retry: input.retry.map(str::to_owned),
-            json: hide_secrets_in(&json, tokens) + "\n",
+            json: json + "\n",
             failures: None,
         }
     }
@@ -85,23 +85,6 @@ fn retry_name(retry: Retry) -> &'static str {
         Retry::ByWaiter => "yes",
         Retry::NobodyWaits | Retry::OutOfAttempts(_) => "no",
     }
-}
-
-/// Hides the secrets in each string of `json` on its own, so that the JSON stays valid. Parsing
-/// all of it would sort its fields.
-fn hide_secrets_in(mut json: &str, tokens: &Tokens) -> String {
-    let mut hidden = String::new();
-    while let Some(quote) = json.find('"') {
-        let mut strings = Deserializer::from_str(&json[quote..]).into_iter::<String>();
-        let Some(Ok(text)) = strings.next() else {
-            break;
-        };
-
-        hidden += &json[..quote];
-        hidden += &json::json_line(&without_secrets(&text, tokens).into());
-        json = &json[quote + strings.byte_offset()..];
-    }
-    hidden + json
 }
 
 /// Hides lock tokens and the passwords in URLs.
