@@ -23,7 +23,7 @@ pub struct Facts<'a> {
 }
 
 /// Describes a run's incidents, as in `"backup" on web3 failed: exit 3 after 12m, command: backup.sh`.
-/// The program is named because several jobs can share a lock. `incidents` must not be empty.
+/// `incidents` must not be empty.
 pub fn for_run(incidents: &[Incident], facts: &Facts<'_>) -> String {
     // A run can succeed and still have an incident, such as running without the lock.
     let mut clauses = Vec::new();
@@ -42,11 +42,11 @@ pub fn for_run(incidents: &[Incident], facts: &Facts<'_>) -> String {
     let claim = &facts.plan.claim;
     let retry = facts.summary.and_then(|summary| summary.retry(facts.plan));
     format!(
-        "\"{}\" on {} {}, command: {}{}{}",
+        "\"{}\" on {} {}{}{}{}",
         escape(claim.name.as_str()),
         host_and_holder(&claim.holder.who),
         clauses.join("; it "),
-        escape(&claim.holder.command),
+        program(incidents, facts.plan),
         describe::because(claim.holder.reason.as_deref()),
         retry.map(next_attempt).unwrap_or_default()
     )
@@ -92,6 +92,18 @@ pub fn for_check_error(failure: &Failure) -> String {
 
 fn check_heading() -> String {
     format!("check on {} failed: ", escape(&host::name()))
+}
+
+/// Names the program that the message is about, because several jobs can share a lock.
+fn program(incidents: &[Incident], plan: &Plan) -> String {
+    let holder = match incidents {
+        [Incident::PreviousRunCrashed(slot)] => &slot.holder,
+        _ => &plan.claim.holder,
+    };
+    if holder.command.is_empty() {
+        return String::new();
+    }
+    format!(", command: {}", escape(&holder.command))
 }
 
 /// The host's name, followed by `who` in parentheses unless `who` has the default form,
