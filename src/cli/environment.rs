@@ -56,11 +56,16 @@ pub const HOOK_INTRODUCTION: &str = "The hook of --notify inherits tasklock's en
     variables:";
 
 /// The variables that tell the `--notify` hook what happened, each with its description.
-pub const SET_FOR_HOOK: [(&str, &str); 5] = [
+pub const SET_FOR_HOOK: [(&str, &str); 6] = [
     ("TASKLOCK_NAME", "The name of the lock."),
     (
         "TASKLOCK_MESSAGE",
         "One line that names the job and the host, and says what happened.",
+    ),
+    (
+        "TASKLOCK_OUTPUT",
+        "With --record-output, the end of a failed command's output, masked as in `tasklock logs`. \
+         Otherwise, it is empty.",
     ),
     (
         "TASKLOCK_EVENT",

@@ -73,6 +73,7 @@ fn variables(notification: &Notification, exports: &[Variable]) -> Vec<Variable>
         ("TASKLOCK_EVENT", event.as_str()),
         ("TASKLOCK_RETRY", notification.retry.as_deref()),
         (MESSAGE, Some(notification.text.as_str())),
+        ("TASKLOCK_OUTPUT", Some(notification.output.text.as_str())),
         (FAILURES, failures.as_deref()),
     ] {
         let value = OsString::from(value.unwrap_or_default());

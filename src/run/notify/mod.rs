@@ -227,6 +227,7 @@ pub(super) fn after_run(
     let report = Report::new(run, args, settings);
     if let Some(mut notification) = Notification::of_run(&unreported, &facts, &report) {
         notification.failures = history::count_failures(run, status.as_ref());
+        notification.output = run.output.clone();
         if !send(&notification, hook.command, &settings.exports) {
             // Nobody has been notified, so give an enclosing run's hook the chance to do it.
             return;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::{HookEvent, Incident, Retry, redact};
+use crate::model::{Excerpt, HookEvent, Incident, Retry, redact};
 use crate::output::json;
 use crate::output::run::alert::{self, Facts};
 use crate::output::tokens::Tokens;
@@ -22,6 +22,9 @@ pub(super) struct Notification {
     /// The length of the current or just ended series of failures, or `None` if the store wasn't
     /// reached.
     pub failures: Option<u32>,
+    /// The recorded output of a failed command, which is already masked. It stays out of `text` and
+    /// `json`, because hooks forward those to places where the output may not belong.
+    pub output: Excerpt,
 }
 
 #[derive(Serialize)]
@@ -76,6 +79,7 @@ impl Notification {
             retry: input.retry.map(str::to_owned),
             json: json + "\n",
             failures: None,
+            output: Excerpt::default(),
         }
     }
 }

@@ -16,6 +16,7 @@ mod late_signal;
 mod misbehaving;
 mod nested;
 mod overdue;
+mod reason;
 mod webhook;
 
 /// A hook that appends its input to the file `sent`, with TASKLOCK_FAILURES as another field.
