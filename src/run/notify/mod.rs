@@ -7,6 +7,7 @@
 //! crashes every time never reaches its end, and neither does a standby that has taken over, so the
 //! crash of the previous run is reported as soon as the lock is granted. Likewise, a waiter reports
 //! an outage while it lasts. A [`Messenger`] delivers these *early* messages beside the run.
+//! If a run finds crashes in several slots, its message names only one of them.
 //!
 //! | File | What it does |
 //! |---|---|

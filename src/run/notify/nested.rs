@@ -5,7 +5,9 @@
 //! cases apart by the exit code, so the inner run leaves a note saying what it has already handled.
 //!
 //! A crash and a recovery are never left out. Each belongs to the history of one lock, and a hook may
-//! route or count its messages by the lock's name.
+//! route or count its messages by the lock's name. An inner run that fails or is skipped counts as a
+//! failure of the outer lock too, so the outer lock can recover without an earlier alarm. Conversely,
+//! nobody hears of a termination if the outer run has only `--notify`, or if its script carries on.
 //!
 //! A run with a hook collects those notes in a temporary file, and passes the file's
 //! path to its command in [`VARIABLE`]. If a note can't be delivered, for example because the

@@ -1,103 +1,59 @@
 //! The hooks in the monitoring guide, which post to a mock of the service.
 
 use std::fs;
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{TcpListener, TcpStream};
-use std::sync::mpsc::{self, Receiver};
-use std::thread;
 
 use serde_json::Value;
 
 use crate::recipes::manual::{block, blocks};
-use crate::recipes::shell::{adapt, bash, cron, crontab_commands, run_bash, stub};
-use crate::support::{Cmd, Host, Redis, wait_until};
+use crate::recipes::shell::{adapt, bash, cron, crontab_command, crontab_commands, run_bash, stub};
+use crate::recipes::transcript::shape;
+use crate::support::chat::Reply::{Disconnect, Hang, Status};
+use crate::support::chat::{Chat, Reply, Request};
+use crate::support::{Cmd, Host, Job, Redis, wait_until};
 
 /// A name that would ping a channel, start a shell command, or make curl read a file.
 const HOSTILE_NAME: &str = "@/etc/passwd <!channel> & *$(touch injected)* \"\\";
 
-const ACCEPTED: &str = "200 OK";
-
 /// Refusals that are worth retrying.
-const BUSY: [&str; 2] = ["429 Too Many Requests", "503 Service Unavailable"];
+const BUSY: [Reply; 2] = [Status(429), Status(503)];
 
-struct Request {
-    /// The request line and the headers.
-    head: String,
-    body: String,
+/// The script for Slack from the manual of 0.9.0, which people have copied.
+const SLACK_SCRIPT: &str = r#"#!/bin/sh
+jq '{text: (.text | gsub("&"; "&amp;") | gsub("<"; "&lt;") | gsub(">"; "&gt;")), mrkdwn: false}' |
+    curl -fsS -m 8 --retry 3 --retry-connrefused --retry-max-time 20 \
+        -H 'Content-Type: application/json' --data-binary @- \
+        https://hooks.slack.com/services/T000/B000/XXXX
+"#;
+
+/// The hook for ntfy from the same manual.
+const NTFY_CONFIG: &str = r#"
+notify = 'curl -fsS -m 8 --retry 3 --retry-connrefused --retry-max-time 20 --data-raw "$TASKLOCK_MESSAGE" https://ntfy.sh/YOUR-TOPIC'
+"#;
+
+/// Points a recipe at the mock, and makes sure that it names no other server.
+fn redirect(recipe: &str, chat: &Chat) -> String {
+    let recipe = recipe
+        .replace("https://hooks.slack.com", "<origin>")
+        .replace("https://ntfy.sh", "<origin>");
+    assert!(!recipe.contains("://"), "{recipe}");
+    recipe.replace("<origin>", &chat.origin)
 }
 
-/// An HTTP server that records the requests that it accepts.
-struct Mock {
-    url: String,
-    requests: Receiver<Request>,
-}
-
-impl Mock {
-    fn start() -> Mock {
-        Mock::refusing(&[])
-    }
-
-    /// A server that answers its first requests with these `statuses`.
-    fn refusing(statuses: &'static [&'static str]) -> Mock {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}", listener.local_addr().unwrap());
-        let (sender, requests) = mpsc::channel();
-
-        thread::spawn(move || {
-            for (index, mut stream) in listener.incoming().map(Result::unwrap).enumerate() {
-                let request = read_request(&stream);
-                let status = statuses.get(index).unwrap_or(&ACCEPTED);
-                if *status == ACCEPTED {
-                    sender.send(request).unwrap();
-                }
-                let head = "Connection: close\r\nContent-Length: 2";
-                write!(stream, "HTTP/1.1 {status}\r\n{head}\r\n\r\nok").unwrap();
-            }
-        });
-        Mock { url, requests }
-    }
-
-    /// Points a recipe at the mock.
-    fn adapt(&self, recipe: &str) -> String {
-        let adapted = recipe
-            .replace("https://hooks.slack.com", &self.url)
-            .replace("https://ntfy.sh", &self.url);
-        assert!(!adapted.contains("https://"), "{adapted}");
-        adapted
-    }
-
-    #[track_caller]
-    fn only_request(&self) -> Request {
-        let mut requests: Vec<_> = self.requests.try_iter().collect();
-        assert_eq!(requests.len(), 1);
-        requests.remove(0)
-    }
-}
-
-fn read_request(stream: &TcpStream) -> Request {
-    let mut reader = BufReader::new(stream);
-    let mut head = String::new();
-    while !head.ends_with("\r\n\r\n") {
-        assert!(reader.read_line(&mut head).unwrap() > 0, "{head}");
-    }
-
-    let length = head
-        .lines()
-        .find_map(|line| line.strip_prefix("Content-Length: "));
-    let mut body = String::new();
-    let mut rest = reader.take(length.unwrap().parse().unwrap());
-    rest.read_to_string(&mut body).unwrap();
-    Request { head, body }
-}
-
-/// A host whose configuration file is `config`, and that has the script `notify-slack`.
-fn host(mock: &Mock, config: &str) -> Host {
+/// A host whose configuration file is `config`, and whose script `send-alert` posts to `chat`.
+fn host(chat: &Chat, config: &str) -> Host {
     let host = Host::new(Redis);
-    let script = mock.adapt(&blocks("docs/monitoring.md", "Slack")[0]);
-    host.work.program("notify-slack", script);
     host.work
-        .write("config.toml", adapt(&host, &mock.adapt(config)));
+        .program("send-alert", redirect(SLACK_SCRIPT, chat));
+    host.work
+        .write("config.toml", adapt(&host, &redirect(config, chat)));
     host
+}
+
+/// Runs a crontab command with the host's configuration file, on a system that trusts `chat`.
+fn under_cron(host: &Host, chat: &Chat, command: &str) -> Cmd {
+    cron(host, command)
+        .env("TASKLOCK_CONFIG", host.work.file("config.toml"))
+        .env("SSL_CERT_FILE", chat.ca())
 }
 
 fn configured(host: &Host, script: &str) -> Cmd {
@@ -114,12 +70,89 @@ fn fail_with_hostile_name(host: &Host) {
 }
 
 #[test]
-fn slack_gets_names_and_reasons_as_plain_text() {
-    let mock = Mock::refusing(&BUSY);
-    let host = host(&mock, &blocks("docs/monitoring.md", "Slack")[1]);
+fn a_failure_arrives_with_its_reason_although_the_service_refuses_and_hangs() {
+    let [config, shown] = blocks("docs/monitoring.md", "Notifications")
+        .try_into()
+        .unwrap();
+    let chat = Chat::https(&[Status(503), Hang]);
+    let host = host(&chat, &config);
+    stub(
+        &host,
+        "backup.sh",
+        "echo pg_dump: error: disk full >&2; exit 3",
+    );
+
+    let run = under_cron(
+        &host,
+        &chat,
+        "tasklock -q --name backup -- /usr/local/bin/backup.sh",
+    )
+    .run();
+
+    run.expect_code(3).expect_not_printed("hook");
+    let shown = adapt(&host, &shown).replace("web1", &tasklock::sys::host::name());
+    let shapes = |text: &str| Vec::from_iter(text.lines().map(shape));
+    assert_eq!(shapes(&chat.only_message().text()), shapes(&shown));
+}
+
+#[test]
+fn the_daily_check_reports_a_hung_job_and_a_job_that_never_ran() {
+    let chat = Chat::https(&[Disconnect, Status(429)]);
+    let host = host(&chat, &blocks("docs/monitoring.md", "Notifications")[0]);
+    let check = crontab_command(&block("docs/monitoring.md", "Will I be told about a hang?"));
+    let hung = Job::start(host.tasklock("--name backup"));
+
+    under_cron(&host, &chat, &check)
+        .run()
+        .expect_code(1)
+        .expect_silent();
+
+    let text = chat.only_message().text();
+    assert!(
+        text.contains("\"backup\" is overdue (no success is recorded, held by "),
+        "{text}"
+    );
+    assert!(
+        text.contains("\"import\" is overdue (no success is recorded)"),
+        "{text}"
+    );
+
+    hung.succeed();
+    host.tasklock("--name import true").run().expect_code(0);
+    under_cron(&host, &chat, &check)
+        .run()
+        .expect_code(0)
+        .expect_exact_stdout("");
+    assert!(chat.take_requests().is_empty());
+}
+
+#[test]
+fn an_email_has_the_message_as_its_subject_and_the_output_as_its_body() {
+    let host = Host::new(Redis);
+    host.work.write(
+        "config.toml",
+        block("docs/monitoring.md", "A command as the hook"),
+    );
+    stub(&host, "mail", r#"echo "$2" >subject; cat >body"#);
+
+    configured(
+        &host,
+        "tasklock --name job --record-output -c 'echo disk full >&2; exit 3'",
+    )
+    .run()
+    .expect_code(3);
+
+    assert!(host.work.read("subject").contains(" failed: exit 3 "));
+    assert_eq!(host.work.read("body"), "disk full\n");
+}
+
+#[test]
+fn the_slack_script_sends_names_and_reasons_as_plain_text() {
+    let chat = Chat::http(&BUSY);
+    let host = host(&chat, "notify = '/usr/local/bin/send-alert'");
     fail_with_hostile_name(&host);
 
-    let Request { head, body } = mock.only_request();
+    let Request { head, body, .. } = chat.only_message();
     assert!(head.starts_with("POST /services/"), "{head}");
     assert!(
         head.contains("Content-Type: application/json\r\n"),
@@ -138,11 +171,11 @@ fn slack_gets_names_and_reasons_as_plain_text() {
 
 #[test]
 fn ntfy_gets_the_message_as_the_body() {
-    let mock = Mock::refusing(&BUSY);
-    let host = host(&mock, &block("docs/monitoring.md", "ntfy"));
+    let chat = Chat::http(&BUSY);
+    let host = host(&chat, NTFY_CONFIG);
     fail_with_hostile_name(&host);
 
-    let Request { head, body } = mock.only_request();
+    let Request { head, body, .. } = chat.only_message();
     assert!(head.starts_with("POST /YOUR-TOPIC "), "{head}");
     assert!(
         body.starts_with(&format!("\"{HOSTILE_NAME}\" on ")),
@@ -152,41 +185,41 @@ fn ntfy_gets_the_message_as_the_body() {
 
 #[test]
 fn the_test_message_arrives_and_leaves_no_record() {
-    let mock = Mock::start();
-    let host = host(&mock, &block("docs/monitoring.md", "ntfy"));
+    let chat = Chat::http(&[]);
+    let host = host(&chat, &blocks("docs/monitoring.md", "Notifications")[0]);
     let test = block("docs/monitoring.md", "Send a test message");
     configured(&host, &test).run().expect_code(0);
 
-    assert!(mock.only_request().body.contains("failed: exit 1"));
+    assert!(chat.only_message().body.contains("failed: exit 1"));
     run_bash(&host, "tasklock list").expect_in_stdout("no lock found");
 }
 
 #[test]
 fn a_hook_can_wait_for_the_third_failure() {
-    let mock = Mock::start();
-    let host = host(&mock, &blocks("docs/monitoring.md", "Fewer messages")[0]);
+    let chat = Chat::http(&[]);
+    let host = host(&chat, &blocks("docs/monitoring.md", "Fewer messages")[0]);
     for _ in 0..3 {
-        assert!(mock.requests.try_recv().is_err());
+        assert!(chat.take_requests().is_empty());
         configured(&host, "tasklock --name poll false")
             .run()
             .expect_silent();
     }
-    mock.only_request();
+    chat.only_message();
 
     host.redis().kill();
     configured(&host, "tasklock --name poll --store-timeout 0.1 true").run();
-    mock.only_request();
+    chat.only_message();
 }
 
 #[test]
 fn an_outage_causes_one_message_for_all_jobs() {
-    let mock = Mock::refusing(&[ACCEPTED, ACCEPTED, "403 Forbidden"]);
-    let host = host(&mock, &blocks("docs/monitoring.md", "Fewer messages")[1]);
+    let chat = Chat::http(&[Status(200), Status(200), Status(403)]);
+    let host = host(&chat, &blocks("docs/monitoring.md", "Fewer messages")[1]);
     for _ in 0..2 {
         configured(&host, "tasklock --name job false")
             .run()
             .expect_silent();
-        mock.only_request();
+        chat.only_message();
     }
 
     // The first message is refused, so it must not hold back the second.
@@ -194,10 +227,10 @@ fn an_outage_causes_one_message_for_all_jobs() {
     let jobs = "for job in a b c; do tasklock --name $job --store-timeout 0.1 true; done";
     let outage = configured(&host, jobs).run();
     assert_eq!(outage.stderr.matches("hook").count(), 1, "{outage}");
-    assert!(mock.only_request().body.contains(r#"\"b\" on "#));
+    assert!(chat.only_message().body.contains(r#"\"b\" on "#));
 
     configured(&host, "tasklock --name job --url-file missing true").run();
-    mock.only_request();
+    chat.only_message();
 }
 
 #[test]
@@ -248,7 +281,10 @@ fn three_hosts_report_a_failure_a_final_failure_and_a_recovery() {
     let prefix = format!("{} (root@", tasklock::sys::host::name());
     let sent = host.work.read("sent").replace(&prefix, "").replace(')', "");
 
-    let shown = block("docs/monitoring.md", "Does anyone have to get up?");
+    let shown = adapt(
+        &host,
+        &block("docs/monitoring.md", "Does anyone have to get up?"),
+    );
     let expected = ["failed/yes", "failed/no", "recovered/"]
         .iter()
         .zip(shown.lines());
