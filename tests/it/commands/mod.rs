@@ -2,6 +2,7 @@
 
 mod at_terminal;
 mod doctor;
+mod hidden_tokens;
 mod hold;
 mod looking;
 mod stats;

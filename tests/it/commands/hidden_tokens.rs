@@ -1,0 +1,82 @@
+//! Hiding a token changes text values, and nothing else that a program reads.
+
+use rstest::rstest;
+use serde_json::{Value, from_str};
+
+use crate::support::{Cmd, Finished, Host, LockFiles};
+
+/// This has the same form as a generated token.
+const MD5_SUM: &str = "d41d8cd98f00b204e9800998ecf8427e";
+
+fn run_with_token(command: Cmd, token: &str) -> Finished {
+    command.env("TASKLOCK_TOKEN", token).run()
+}
+
+#[test]
+fn a_token_is_hidden_in_json_text_but_not_in_a_number() {
+    let host = Host::new(LockFiles);
+    let job = host.tasklock("--name job --sequence 12345678 --holder ci-12345678 -- true");
+    job.run().expect_code(0);
+
+    let status = run_with_token(host.tasklock("status --json job"), "12345678").json();
+
+    assert_eq!(status["sequences"][0]["number"], 12_345_678);
+    assert_eq!(status["last_run"]["holder"]["who"], "ci-…");
+}
+
+#[rstest]
+#[case("history --json job", "started_at")]
+#[case("list --json", "last_run")]
+#[case("list --format prometheus", "last_run")]
+#[case("config --json", "settings")]
+#[case("config", "kill-after")]
+#[case("completions bash", "complete")]
+fn a_token_that_matches_a_key_changes_nothing(#[case] args: &str, #[case] key: &str) {
+    let host = Host::new(LockFiles);
+    host.tasklock("--name job -- true").run().expect_code(0);
+
+    let output = run_with_token(host.tasklock(args), key);
+
+    output.expect_in_stdout(key).expect_not_printed("…");
+}
+
+#[test]
+fn a_report_and_the_hooks_input_keep_their_keys() {
+    let host = Host::new(LockFiles);
+    let job = host.tasklock("--name child_exit --report report --notify cat>input -- false");
+
+    run_with_token(job, "child_exit").expect_code(1);
+
+    for file in ["report", "input"] {
+        let json: Value = from_str(&host.work.read(file)).unwrap();
+        assert_eq!(json["child_exit"], 1, "{file}");
+        assert_eq!(json["name"], "…", "{file}");
+    }
+}
+
+#[rstest]
+fn a_checksum_within_a_name_is_shown(
+    #[values("config", "status", "history")] subcommand: &str,
+    #[values("import-", "cache/")] prefix: &str,
+) {
+    let host = Host::new(LockFiles);
+    let name = format!("{prefix}{MD5_SUM}");
+
+    let output = host.tasklock(&format!("{subcommand} --json {name}")).run();
+
+    assert_eq!(output.json()["name"], name);
+}
+
+#[test]
+fn config_shows_a_name_that_looks_like_a_token_only_if_it_has_a_section() {
+    let host = Host::new(LockFiles);
+    host.work
+        .write("config.toml", format!("[lock.{MD5_SUM}]\nttl = \"1m\"\n"));
+    let config = host.tasklock("config --json").arg(MD5_SUM);
+
+    let without_section = config.clone().run();
+    let with_section = config.args(["--config", "config.toml"]).run();
+
+    assert_eq!(without_section.json()["name"], "…");
+    assert_eq!(with_section.json()["name"], MD5_SUM);
+}
