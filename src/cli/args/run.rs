@@ -50,7 +50,7 @@ impl RunArgs {
     /// The program that `status` and the history show for this run.
     pub fn shown_program(&self) -> OsString {
         let Some(text) = self.shell_text() else {
-            return self.argv[0].clone();
+            return without_arguments(&self.argv[0]);
         };
         shell::first_program(&text.to_string_lossy()).map_or_else(user_shell, OsString::from)
     }
@@ -63,5 +63,13 @@ fn user_shell() -> OsString {
     match Path::new(&shell).file_name() {
         Some(name) if name != "nologin" && name != "false" => shell,
         _ => "/bin/sh".into(),
+    }
+}
+
+/// Cuts off the arguments of a command that was quoted as a whole by mistake, as in `'db -pSECRET'`.
+fn without_arguments(program: &OsStr) -> OsString {
+    match program.to_string_lossy().split_once(char::is_whitespace) {
+        Some((first_word, _)) if !Path::new(program).exists() => first_word.into(),
+        _ => program.to_owned(),
     }
 }

@@ -66,6 +66,19 @@ fn the_history_shows_the_program_but_no_argument_or_assignment() {
 }
 
 #[rstest]
+#[case("./db -psecret", "./db")]
+#[case("./my job", "./my job")]
+fn quoted_arguments_are_not_stored_if_c_is_forgotten(#[case] program: &str, #[case] shown: &str) {
+    let host = Host::new(LockFiles);
+    host.work.program("my job", "#!/bin/sh\n");
+
+    host.tasklock("--name job").arg(program).run();
+
+    let history = host.tasklock("history --json job").run().json();
+    assert_eq!(history["runs"][0]["holder"]["command"], shown);
+}
+
+#[rstest]
 #[case(&[""], "there is nothing to run")]
 #[case(&[" "], "there is nothing to run")]
 #[case(&["echo", "secret"], "put the whole job in one pair of quotes")]
