@@ -7,7 +7,9 @@ use std::path::Path;
 use clap::Args;
 
 use crate::cli::options::{COMMAND, NAME, RunOptions};
-use crate::model::{LockName, shell};
+use crate::cli::topics;
+use crate::model::{Failure, FailureKind, LockName, shell};
+use crate::output::shell::quote;
 
 /// The arguments for running a command under a lock.
 #[derive(Clone, Debug, Args)]
@@ -53,6 +55,24 @@ impl RunArgs {
             return without_arguments(&self.argv[0]);
         };
         shell::first_program(&text.to_string_lossy()).map_or_else(user_shell, OsString::from)
+    }
+
+    /// Adds a hint to `failure` if the program wasn't found and has the name of a subcommand, as in
+    /// `tasklock --name backup status`.
+    pub fn suggest_subcommand(&self, failure: &mut Failure) {
+        let [program, args @ ..] = &self.argv[..] else {
+            return;
+        };
+        let program = program.to_string_lossy();
+        let is_subcommand = topics::find(&program).is_some() || program == "unlock";
+        if failure.kind != FailureKind::CommandNotFound || !is_subcommand {
+            return;
+        }
+
+        // The arguments aren't repeated, because they may include a token.
+        let rest = if args.is_empty() { "" } else { " …" };
+        let name = quote(self.name.as_str());
+        failure.message += &format!("; did you mean tasklock {program} {name}{rest}?");
     }
 }
 

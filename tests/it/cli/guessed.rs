@@ -34,6 +34,21 @@ fn after_a_name_the_same_words_are_programs() {
 }
 
 #[test]
+fn a_missing_program_with_the_name_of_a_subcommand_gets_a_hint() {
+    let host = Host::new(LockFiles);
+    let run = |command| {
+        let run = host.tasklock(&format!("--name backup {command}"));
+        run.env("PATH", host.work.path()).run()
+    };
+
+    run("status").expect_error(127, "did you mean tasklock status backup?");
+    run("pause 2h").expect_error(127, "did you mean tasklock pause backup …?");
+    run("frob")
+        .expect_code(127)
+        .expect_not_printed("did you mean");
+}
+
+#[test]
 fn the_other_names_have_help_too() {
     let help = |args: &str| Cmd::tasklock().args(args.split(' ')).run().stdout.clone();
     assert_eq!(help("stop --help"), help("unlock --help"));
