@@ -9,14 +9,14 @@ use crate::support::process::{freeze, thaw};
 use crate::support::redis::Server;
 use crate::support::{Cmd, Host, Job, LockFiles, NO_SERVER, Redis, on_both_stores, wait_until};
 
-mod configured;
-mod early;
+mod configuration;
+mod content;
+mod crashes;
 mod events;
+mod hook_process;
 mod late_signal;
-mod misbehaving;
 mod nested;
-mod overdue;
-mod reason;
+mod status_alert;
 mod webhook;
 
 /// A hook that appends its input to the file `sent`, with TASKLOCK_FAILURES as another field.

@@ -5,8 +5,8 @@ use std::any::Any;
 use crate::support::redis::Server;
 use crate::support::{Cmd, Job, Running, Scratch};
 
-mod ends;
-mod grants;
+mod acquiring;
+mod giving_up;
 mod messages;
 mod pipelines;
 
