@@ -1,155 +1,193 @@
 //! docs/monitoring.md, except for the hooks, which [`super::notifications`] runs.
 
-use std::fs;
-
-use jiff::Timestamp;
+use jiff::{Timestamp, ToSpan};
 use nix::sys::signal::Signal;
+use serde_json::json;
 
 use crate::docs::text;
-use crate::recipes::manual::{block, blocks};
-use crate::recipes::shell::{adapt, bash, cron, crontab_commands, hold, run_bash, stub};
+use crate::recipes::manual::{block, blocks, exact_blocks, table_rows};
+use crate::recipes::shell::{bash, cron, crontab_command, hold, run_bash, stub};
 use crate::recipes::transcript::{expect_output, shape};
-use crate::support::process::{freeze, thaw};
-use crate::support::{Host, OwnLock, Redis, Running, wait_until};
+use crate::support::{Cmd, Host, Job, OwnLock, Redis, Running, process, wait_until};
 
-/// A run as cron starts it on another host.
-fn run_on(hostname: &str, options: &str) -> String {
-    format!("tasklock --name backup --holder root@{hostname} {options} -- /usr/local/bin/backup.sh")
+/// The backup of the page's examples, as cron would start it on `hostname`.
+fn backup_on(host: &Host, hostname: &str, options: &str) -> Cmd {
+    let run = format!("tasklock --name backup --holder root@{hostname} {options}");
+    bash(host, &format!("exec {run} -- /usr/local/bin/backup.sh"))
+}
+
+/// Starts a backup on web3 that never finishes.
+fn start_hung_backup(host: &Host, options: &str) -> Running {
+    stub(host, "backup.sh", "echo up; exec sleep 600");
+    let mut backup = backup_on(host, "web3", options).start();
+    backup.wait_for_stdout("up\n");
+    backup
 }
 
 fn host_with_two_backups() -> Host {
     let host = Host::new(Redis);
     stub(&host, "backup.sh", "exit 0");
-    run_bash(&host, &run_on("web4", "")).expect_code(0);
-    run_bash(&host, &run_on("web3", "")).expect_code(0);
+    backup_on(&host, "web4", "").run().expect_code(0);
+    backup_on(&host, "web3", "").run().expect_code(0);
     host
 }
 
 #[test]
-fn status_and_history_show_the_holder_and_what_happened_before() {
+fn the_checks_report_a_recent_success_and_a_missing_host_as_shown() {
     let host = host_with_two_backups();
-    let alerts = blocks("docs/monitoring.md", "Alerts");
-    let [success, hosts, daemon] = &alerts[..] else {
-        panic!("{alerts:?}")
-    };
-    expect_output(&host, success);
-    let two_days_ago = Timestamp::now().as_millisecond() - 2 * 24 * 3_600_000;
-    let missing = format!("{{\"who\":\"root@web2\",\"at\":{two_days_ago}}}");
-    let participant = ["{task_lock:backup}:state", "participant:root@web2"];
-    host.redis()
-        .command(&[&["HSET"], &participant[..], &[&*missing]].concat());
-    expect_output(&host, hosts);
-    host.redis()
-        .command(&[&["HDEL"], &participant[..]].concat());
-    stub(&host, "backup.sh", "echo up; exec sleep 600");
-    let mut holder = bash(&host, &run_on("web3", "")).start();
-    wait_until!(holder.stdout() == "up\n");
-    run_bash(&host, &run_on("web1", "")).expect_code(75);
-    let waiter = bash(&host, &run_on("web4", "--wait forever")).start();
-    host.wait_for_waiters("backup", 1);
+    let [recent_success, missing_host, _] = exact_blocks("docs/monitoring.md", "Alerts");
+    expect_output(&host, &recent_success);
+
+    let two_days_ago = (Timestamp::now() - 48.hours()).as_millisecond();
+    let last_seen = json!({"who": "root@web2", "at": two_days_ago}).to_string();
+    host.redis().command(&[
+        "HSET",
+        "{task_lock:backup}:state",
+        "participant:root@web2",
+        &last_seen,
+    ]);
+    expect_output(&host, &missing_host);
+}
+
+#[test]
+fn the_check_reports_a_daemon_with_a_standby_as_shown() {
+    let host = Host::new(Redis);
+    let [_, _, transcript] = exact_blocks("docs/monitoring.md", "Alerts");
+    stub(&host, "app", "echo up; exec sleep 600");
+    let app = bash(
+        &host,
+        "tasklock --name app --wait forever -- /usr/local/bin/app",
+    );
+
+    let mut active = app.clone().env("TASKLOCK_HOLDER", "root@web3").start();
+    active.wait_for_stdout("up\n");
+    let _standby = app.env("TASKLOCK_HOLDER", "root@web4").start_waiting();
+
+    expect_output(&host, &transcript);
+}
+
+#[test]
+fn status_describes_a_stuck_job_as_shown_and_stop_lets_the_waiter_start() {
+    let host = host_with_two_backups();
+    let stuck = start_hung_backup(&host, "");
+    backup_on(&host, "web1", "").run().expect_code(75);
+    let mut waiter = backup_on(&host, "web4", "--wait forever").start_waiting();
+
     expect_output(&host, &block("docs/monitoring.md", "Skipped or stuck"));
 
-    stub(&host, "app", "exec sleep 600");
-    let app = |hostname: &str| {
-        let run = "tasklock --name app --wait forever -- /usr/local/bin/app";
-        bash(&host, &format!("TASKLOCK_HOLDER=root@{hostname} {run}")).start()
-    };
-    let _active = app("web3");
-    wait_until!({
-        run_bash(&host, "tasklock status app")
-            .stdout
-            .contains("held by root@web3")
-    });
-    let _standby = app("web4");
-    host.wait_for_waiters("app", 1);
-    expect_output(&host, daemon);
-
-    run_bash(&host, "tasklock stop backup").expect_code(0);
-    holder.wait_for_stderr("asked this run to stop");
-    holder.wait().expect_code(79);
-    wait_until!(waiter.stdout() == "up\n");
+    host.tasklock("stop backup").run().expect_code(0);
+    stuck
+        .wait()
+        .expect_code(79)
+        .expect_in_stderr("asked this run to stop");
+    waiter.wait_for_stdout("up\n");
 }
 
 #[test]
-fn the_words_that_are_explained_are_those_of_status() {
+fn status_prints_every_phrase_that_the_page_explains() {
     let host = Host::new(Redis);
-    let status = || run_bash(&host, "tasklock status backup").stdout;
-    // A test of `store::contract::participants` has the others.
-    let mut printed = "no longer seen; ".to_owned() + &status();
-    let once = "tasklock --name backup --once-key a true";
-    run_bash(&host, &format!("{once}; {once}; tasklock pause backup 1h")).expect_code(0);
-    printed += &status();
-    run_bash(
-        &host,
+    let status = || host.tasklock("status backup").run().stdout;
+
+    let mut printed = status();
+    for change in [
+        "for run in 1 2; do tasklock --name backup --once-key a true; done; tasklock pause backup 1h",
         "tasklock resume backup; tasklock --name backup --step-of 1 true",
-    )
-    .expect_code(0);
-    printed += &status();
-    run_bash(&host, "tasklock stop backup").expect_code(0);
+        "tasklock stop backup",
+    ] {
+        run_bash(&host, change).expect_code(0);
+        printed += &status();
+    }
     let _holder = hold(&host, "backup");
     printed += &status();
-    let page = text("docs/monitoring.md");
-    let rows = page
-        .split_once("| If it says | What to do |\n|---|---|\n")
-        .unwrap()
-        .1
-        .lines();
-    for row in rows.take_while(|row| !row.is_empty()) {
-        let words = row
-            .split(" | ")
-            .next()
-            .unwrap()
-            .split('`')
-            .skip(1)
-            .step_by(2);
-        words.for_each(|words| assert!(printed.contains(words), "{words}: {printed}"));
+
+    for row in table_rows("docs/monitoring.md", "| If it says | What to do |") {
+        let phrases = row[0].split('`').skip(1).step_by(2);
+        // This phrase takes days to appear, so `nightly_emails` checks it.
+        for phrase in phrases.filter(|phrase| *phrase != "no longer seen") {
+            assert!(printed.contains(phrase), "{phrase}: {printed}");
+        }
     }
 }
 
 #[test]
-fn the_chart_is_the_one_that_is_tested() {
-    let shown = block("docs/monitoring.md", "What ran last night");
+fn the_chart_matches_the_expected_output_of_the_history_tests() {
+    let transcript = block("docs/monitoring.md", "What ran last night");
     let tested = text("tests/it/commands/looking/chart-80.txt");
-    // After the command and the time axis. The times differ.
-    for (shown, tested) in shown.lines().skip(2).zip(tested.lines()) {
-        let shown = match shown.starts_with(['✗', '?']) {
-            true => shown
-                .chars()
-                .take(1)
-                .chain(shown.chars().skip(21))
-                .collect(),
-            false => shown.to_owned(),
-        };
-        assert!(shown.starts_with(tested), "{shown}\n{tested}");
+
+    // The tested chart lacks the command, the time axis, and the times in the list of failures.
+    let shown: Vec<&str> = transcript.lines().skip(2).collect();
+    let without_time = |line: &str| match line.chars().next() {
+        Some(mark @ ('✗' | '?')) => {
+            let time_end = mark.len_utf8() + " 2026-12-15 02:00:00".len();
+            format!("{mark}{}", &line[time_end..])
+        }
+        _ => line.to_owned(),
+    };
+
+    assert_eq!(shown.len(), tested.lines().count());
+    for (shown, tested) in shown.into_iter().zip(tested.lines()) {
+        assert!(without_time(shown).starts_with(tested), "{shown}\n{tested}");
     }
-    assert_eq!(shown.lines().count(), tested.lines().count() + 2);
 }
 
-/// The messages of a job with a schedule that runs on several hosts.
-fn print_nights(host: &Host) -> String {
+#[test]
+fn tasklock_prints_every_message_that_the_page_explains() {
+    let mishaps = [
+        failed_nights,
+        a_pause,
+        a_skip_and_a_stop,
+        a_data_loss_and_a_freeze,
+        killed_runs_with_lock_files,
+        outages,
+        wrong_urls,
+    ];
+    let mut printed = String::new();
+    for mishap in mishaps {
+        let host = Host::new(Redis);
+        let work = host.work.path().to_str().unwrap();
+        printed += &mishap(&host)
+            .replace(work, "/usr/local/bin")
+            .replace(&host.url, "redis://redis.example.com:6379");
+    }
+
+    let page = text("docs/monitoring.md");
+    let rows: Vec<_> = page
+        .lines()
+        .filter(|line| line.starts_with("| `tasklock: "))
+        .collect();
+    assert!(!rows.is_empty());
+    for row in rows {
+        let message = row.split('`').nth(1).unwrap().trim_end_matches('…');
+        let is_printed = printed
+            .lines()
+            .any(|line| shape(line).starts_with(&shape(message)));
+        assert!(is_printed, "{message}\n{printed}");
+    }
+}
+
+// Each of the following functions causes a mishap, and returns tasklock's messages about it.
+
+/// Two of three hosts are killed, then two of three fail, and then a lone host fails.
+fn failed_nights(host: &Host) -> String {
     let mut gate = host.work.gate("gate");
-    stub(host, "fail.sh", "echo up; read _ <gate; exit 1");
-    let night = |hostname: &str| {
-        let options =
-            format!("--name backup --holder root@{hostname} --once-since 01:00 --wait 1m --ttl 6s");
-        bash(
+    stub(host, "backup.sh", "echo up; read _ <gate; exit 1");
+    let nightly_on = |hostname| {
+        backup_on(
             host,
-            &format!("exec tasklock --print-failure {options} ./fail.sh"),
+            hostname,
+            "--print-failure --once-since 01:00 --wait 1m --ttl 6s",
         )
-        .start()
     };
-    let running = |run: &Running| wait_until!(run.stdout() == "up\n");
+
     let mut printed = String::new();
     for is_killed in [true, false] {
-        let first = night("web1");
-        running(&first);
-        // One after the other, so that it is known who is next.
-        let second = night("web2");
-        host.wait_for_waiters("backup", 1);
-        let third = night("web3");
-        host.wait_for_waiters("backup", 2);
-        for run in [first, second] {
-            running(&run);
+        let mut first = nightly_on("web1").start();
+        first.wait_for_stdout("up\n");
+        let second = nightly_on("web2").start_waiting();
+        let third = nightly_on("web3").start_waiting();
+
+        for mut run in [first, second] {
+            run.wait_for_stdout("up\n");
             if is_killed {
                 run.signal(Signal::SIGKILL);
             } else {
@@ -158,136 +196,114 @@ fn print_nights(host: &Host) -> String {
             printed += &run.wait().stderr;
         }
         printed += &third.wait().stderr;
-        run_bash(host, "tasklock forget backup").expect_code(0);
+        host.tasklock("forget backup").run().expect_code(0);
     }
-    let only = night("web1");
-    running(&only);
+
     gate.open();
-    printed += &only.wait().stderr;
+    printed + &nightly_on("web1").run().stderr
+}
+
+fn a_pause(host: &Host) -> String {
+    stub(host, "backup.sh", "exit 0");
     run_bash(host, "tasklock pause backup 6h --reason 'kernel upgrade'").expect_code(0);
-    printed += &run_bash(host, &run_on("web1", "-q --once-since 01:00 --wait 1s")).stderr;
-    run_bash(host, "tasklock resume backup").expect_code(0);
+    backup_on(host, "web1", "-q --once-since 01:00 --wait 1s")
+        .run()
+        .stderr
+}
+
+fn a_skip_and_a_stop(host: &Host) -> String {
+    let holder = start_hung_backup(host, "");
+    let skipped = backup_on(host, "web4", "").run();
+    host.tasklock("stop backup").run().expect_code(0);
+    skipped.stderr + &holder.wait().stderr
+}
+
+fn a_data_loss_and_a_freeze(host: &Host) -> String {
+    let mut holder = start_hung_backup(host, "--ttl 6s");
+    host.redis().command(&["FLUSHALL"]);
+    holder.wait_for_stderr("had vanished");
+
+    process::freeze(holder.pid());
+    host.wait_until_free("backup");
+    process::thaw(holder.pid());
+    holder.wait().stderr
+}
+
+/// The first run's job dies with it, whereas the second run's job survives and keeps the lock.
+fn killed_runs_with_lock_files(host: &Host) -> String {
+    let mut printed = String::new();
+    for options in ["--once-since 00:00 --wait 1m", "--on-lost continue"] {
+        let options = format!("--url local:/run/lock {options}");
+        let holder = start_hung_backup(host, &options);
+        holder.signal(Signal::SIGKILL);
+        let _killed = holder.wait();
+
+        stub(host, "backup.sh", "exit 0");
+        printed += &backup_on(host, "web4", &options).run().stderr;
+    }
     printed
 }
 
-#[test]
-fn the_messages_that_are_explained_are_those_that_tasklock_prints() {
-    let host = Host::new(Redis);
-    let mut printed = print_nights(&host);
-    stub(&host, "backup.sh", "echo up; exec sleep 600");
-    let holder = bash(&host, &run_on("web3", "")).start();
-    wait_until!(holder.stdout() == "up\n");
-    printed += &run_bash(&host, &run_on("web4", "")).stderr;
-    run_bash(&host, "tasklock stop backup").expect_code(0);
-    printed += &holder.wait().stderr;
-    let mut holder = bash(&host, &run_on("web3", "--ttl 6s")).start();
-    wait_until!(holder.stdout() == "up\n");
-    host.redis().command(&["FLUSHALL"]);
-    holder.wait_for_stderr("had vanished");
-    freeze(holder.pid());
-    run_bash(&host, "while ! tasklock status backup; do :; done");
-    thaw(holder.pid());
-    printed += &holder.wait().stderr;
-
-    let local = format!("--url local:{}", host.work.path().display());
-    let left_behind = run_on("web3", &format!("{local} --on-lost continue"));
-    let killed = bash(&host, &format!("exec {left_behind}")).start();
-    wait_until!(killed.stdout() == "up\n");
-    killed.signal(Signal::SIGKILL);
-    let _killed = killed.wait();
-    printed += &run_bash(&host, &run_on("web4", &local)).stderr;
-
-    let again = format!(
-        "exec {}",
-        run_on(
-            "web3",
-            &format!("{local}/again --once-since 00:00 --wait 1m")
-        )
-    );
-    fs::create_dir(host.work.file("again")).unwrap();
-    let killed = bash(&host, &again).start();
-    wait_until!(killed.stdout() == "up\n");
-    killed.signal(Signal::SIGKILL);
-    killed.wait();
-    stub(&host, "backup.sh", "exit 0");
-    printed += &run_bash(&host, &again).stderr;
-    stub(&host, "backup.sh", "echo up; exec sleep 600");
-
-    let holder = bash(&host, &run_on("web3", "--ttl 6s")).start();
-    wait_until!(holder.stdout() == "up\n");
+/// Redis is down during a job, at the start of a job, and at the end of a job.
+fn outages(host: &Host) -> String {
+    let holder = start_hung_backup(host, "--ttl 6s");
     host.redis().kill();
-    printed += &holder.wait().stderr;
-    printed += &run_bash(&host, &run_on("web3", "")).stderr;
+    let during = holder.wait();
+    let at_start = backup_on(host, "web3", "").run();
 
     host.redis().start_again();
-    let mut gate = host.work.gate("end");
-    stub(&host, "backup.sh", "echo up; read _ <end");
-    let holder = bash(&host, &run_on("web3", "--ttl 6s --once-since 00:00")).start();
-    wait_until!(holder.stdout() == "up\n");
+    let holder = Job::start(host.tasklock("--name backup --ttl 6s --once-since 00:00"));
     host.redis().kill();
-    gate.open();
-    printed += &holder.wait().stderr;
-    let own = OwnLock::new("output");
-    printed += &run_bash(
-        &host,
-        &format!("unset TASKLOCK_URL; tasklock --name {} true", own.0),
-    )
-    .stderr;
+    let at_end = holder.exit_with(0);
+
+    during.stderr + &at_start.stderr + &at_end.stderr
+}
+
+fn wrong_urls(host: &Host) -> String {
+    let lock = OwnLock::new("monitoring");
+    let no_url = Cmd::tasklock().args(["--name", &lock.0, "true"]).run();
 
     // A DNS label has at most 63 characters, so this lookup fails without asking a name server.
-    let bad_host = format!("--url redis://{}.invalid", "x".repeat(64));
-    printed += &run_bash(&host, &run_on("web3", &bad_host)).stderr;
+    let url = format!("redis://{}.invalid", "x".repeat(64));
+    let unknown_host = host.tasklock("--name backup").url(&url).arg("true").run();
 
-    let shapes: Vec<_> = printed.lines().map(shape).collect();
-    let table = text("docs/monitoring.md");
-    let messages = table
-        .lines()
-        .filter_map(|line| line.strip_prefix("| `tasklock: "));
-    for message in messages.map(|row| row.split_once("` |").unwrap().0) {
-        let expected = shape(&adapt(
-            &host,
-            &format!("tasklock: {}", message.trim_end_matches('…')),
-        ));
-        assert!(
-            shapes.iter().any(|line| line.starts_with(&expected)),
-            "{expected}\n{printed}"
-        );
-    }
+    no_url.stderr + &unknown_host.stderr
 }
 
 #[test]
 fn logs_shows_the_failure_and_the_running_job() {
     let host = host_with_two_backups();
-    let as_under_cron = |hostname| format!("exec {} 2>&1", run_on(hostname, "--record-output"));
-    let error = "pg_dump: error: connection to server was lost";
-    stub(&host, "backup.sh", &format!("echo {error} >&2; exit 3"));
-    run_bash(&host, &as_under_cron("web1")).expect_code(3);
+    stub(
+        &host,
+        "backup.sh",
+        "echo pg_dump: error: connection to server was lost >&2; exit 3",
+    );
+    backup_on(&host, "web1", "--record-output 2>&1")
+        .run()
+        .expect_code(3);
 
     stub(
         &host,
         "backup.sh",
         "echo dumping table orders; exec sleep 600",
     );
-    let _running = bash(&host, &as_under_cron("web2")).start();
-    wait_until!(
-        run_bash(&host, "tasklock logs backup")
-            .stdout
-            .contains("orders")
-    );
+    let _running = backup_on(&host, "web2", "--record-output 2>&1").start();
+    wait_until!(host.tasklock("logs backup").run().stdout.contains("orders"));
 
     expect_output(&host, &block("docs/monitoring.md", "Why did it fail?"));
 }
 
 #[test]
 fn cron_writes_the_metrics_for_prometheus() {
-    let host = Host::new(Redis);
-    run_bash(&host, "tasklock --name backup true").expect_code(0);
-    let command = crontab_commands(&blocks("docs/monitoring.md", "Prometheus")[0]).remove(0);
-    cron(&host, &command).run().expect_code(0).expect_silent();
+    let host = host_with_two_backups();
+    let entry = crontab_command(&blocks("docs/monitoring.md", "Prometheus")[0]);
+
+    cron(&host, &entry).run().expect_code(0).expect_silent();
+
+    let metrics = host.work.read("locks.prom");
     assert!(
-        host.work
-            .read("locks.prom")
-            .contains("tasklock_held{name=\"backup\"} 0\n")
+        metrics.contains("tasklock_held{name=\"backup\"} 0\n"),
+        "{metrics}"
     );
 }
 
@@ -295,19 +311,20 @@ fn cron_writes_the_metrics_for_prometheus() {
 fn the_reboot_waits_for_running_jobs_and_new_runs_are_skipped() {
     let host = Host::new(Redis);
     stub(&host, "reboot", "echo rebooted");
-    let job = bash(
-        &host,
-        "exec tasklock --name backup -- sh -c 'echo up; read line <end'",
-    );
-    let end = host.work.gate("end");
-    let job = job.start();
-    wait_until!(job.stdout() == "up\n");
-    let pause = bash(&host, &block("docs/monitoring.md", "Pause for maintenance")).start();
-    wait_until!(pause.stdout().starts_with("backup: paused by "));
-    drop(end);
-    job.wait();
-    assert!(pause.wait().expect_code(0).stdout.ends_with("\nrebooted\n"));
-    run_bash(&host, "tasklock --name backup -- true")
+    let backup = Job::start(host.tasklock("--name backup"));
+
+    let mut maintenance =
+        bash(&host, &block("docs/monitoring.md", "Pause for maintenance")).start();
+    maintenance.wait_for_stdout("backup: paused by ");
+    assert!(!maintenance.stdout().contains("rebooted"));
+    backup.succeed();
+
+    maintenance
+        .wait()
+        .expect_code(0)
+        .expect_in_stdout("\nrebooted\n");
+    host.tasklock("--name backup true")
+        .run()
         .expect_code(75)
         .expect_in_stderr("kernel upgrade");
 }
@@ -315,9 +332,9 @@ fn the_reboot_waits_for_running_jobs_and_new_runs_are_skipped() {
 #[test]
 fn the_test_lock_of_one_host_appears_as_held_on_the_other() {
     let host = Host::new(Redis);
-    let [hold, look] = &blocks("docs/monitoring.md", "Both hosts ran the job")[..] else {
-        panic!("two commands");
-    };
-    let _holder = bash(&host, hold).start();
-    wait_until!(run_bash(&host, look).code == Some(75));
+    let [take_lock, status] = exact_blocks("docs/monitoring.md", "Both hosts ran the job");
+
+    let _holder = bash(&host, &take_lock).start();
+
+    wait_until!(run_bash(&host, &status).code == Some(75));
 }
