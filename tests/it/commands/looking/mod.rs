@@ -1,8 +1,6 @@
 //! `status`, `list`, `history` and `unlock`, in Redis and on lock files.
 
 mod chart;
-mod layout;
-mod many;
 mod patterns;
 mod probes;
 

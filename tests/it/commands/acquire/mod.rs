@@ -10,8 +10,8 @@ use crate::support::redis::Server;
 use crate::support::rights::needs;
 use crate::support::{Cmd, Finished, Scratch, TASKLOCK, wait_until};
 
-mod script;
-mod watching;
+mod liveness;
+mod scripts;
 
 /// `tasklock WORDS --url URL`
 fn ask(words: &str, url: &str) -> Cmd {
