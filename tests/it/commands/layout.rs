@@ -7,6 +7,7 @@ use proptest::option;
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::{RngSeed, contextualize_config};
+use rstest::rstest;
 use tasklock::model::statistics::Statistics;
 use tasklock::model::{Holder, LockName, Locks, PastRun, Pause, RunOutcome, Slot, Status};
 use tasklock::output::chart::Chart;
@@ -16,36 +17,102 @@ use tasklock::output::style::Screen;
 use tasklock::output::width::width;
 use tasklock::output::{describe, lock_table};
 
-use crate::support::{Job, on_both_stores};
+use super::record_run;
+use crate::support::{Finished, Host, Job, LockFiles, Redis, Store};
 
-#[test]
-fn a_reason_with_emoji_is_shortened_to_fit() {
-    const REASON: &str = "⬆️ ⬆️ ⬆️ Bump dependencies and tidy the build scripts for the release";
-    on_both_stores(|host| {
-        host.tasklock("--name job true").run().expect_code(0);
-        let _job = Job::start(host.tasklock("--name job --reason").arg(REASON));
-
-        let list = host.tasklock("list").env("COLUMNS", "100").run();
-        list.expect_code(0).expect_in_stdout("⬆️ ⬆️ ⬆️");
-        assert!(list.stdout.lines().all(|line| width(line) <= 100), "{list}");
-    });
+#[track_caller]
+fn expect_max_width(output: &Finished, columns: usize) {
+    assert!(
+        output.stdout.lines().all(|line| width(line) <= columns),
+        "{output}"
+    );
 }
 
-#[test]
-fn a_chart_survives_any_width_and_period() {
-    on_both_stores(|host| {
-        host.tasklock("--name job false").run().expect_code(1);
-        for (columns, since) in [("18446744073709551615", "1h"), ("0", "0.0000001")] {
-            let chart = host.tasklock(&format!("history --format chart --since {since}"));
-            let chart = chart.env("COLUMNS", columns).run();
-            chart.expect_code(0).expect_silent();
-        }
-    });
+#[rstest]
+fn narrow_tables_show_the_start_of_everything_important(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    record_run(&host, "a-lock-with-a-name-that-is-much-too-long", 3);
+    record_run(&host, "import", 0);
+    let _job = Job::start(
+        host.tasklock("--name import --holder gitlab-runner@ci-7 --reason")
+            .arg("pipeline 4711"),
+    );
+    host.tasklock("--name import -q true").run().expect_code(75);
+
+    let list = host.tasklock("list").env("COLUMNS", "80").run();
+    expect_max_width(&list, 80);
+    for fragment in [
+        "a-lock-with-a",
+        "gitlab-runner",
+        "  sh, pipeline",
+        "exit 3 ",
+    ] {
+        list.expect_in_stdout(fragment);
+    }
+
+    // All three runs keep the seconds of their start time.
+    let history = host.tasklock("history").env("COLUMNS", "60").run();
+    let has_seconds = |row: &&str| row.chars().nth("YYYY-MM-DD hh:mm".len()) == Some(':');
+    assert_eq!(
+        history.stdout.lines().filter(has_seconds).count(),
+        3,
+        "{history}"
+    );
 }
 
-#[test]
-fn in_a_pipe_the_columns_of_the_history_keep_their_positions() {
-    let run = |duration_ms, waited_ms, blocked| PastRun {
+#[rstest]
+fn a_list_of_40_columns_still_shows_the_holder(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    record_run(&host, "db-1", 0);
+    let _job = Job::start(host.tasklock("--name db-2 --holder pod-7"));
+
+    let list = host.tasklock("list").env("COLUMNS", "40").run();
+
+    list.expect_in_stdout("pod-");
+    expect_max_width(&list, 40);
+}
+
+#[rstest]
+fn a_reason_with_emoji_is_shortened_to_fit(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    record_run(&host, "job", 0);
+    let reason = "⬆️ ⬆️ ⬆️ Bump dependencies and tidy the build scripts for the release";
+    let _job = Job::start(host.tasklock("--name job --reason").arg(reason));
+
+    let list = host.tasklock("list").env("COLUMNS", "100").run();
+
+    list.expect_code(0).expect_in_stdout("⬆️ ⬆️ ⬆️");
+    expect_max_width(&list, 100);
+}
+
+#[rstest]
+fn a_chart_survives_extreme_widths_and_periods(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    record_run(&host, "job", 1);
+
+    for (columns, since) in [(u64::MAX, "1h"), (0, "0.0000001")] {
+        host.tasklock("history --format chart --since")
+            .arg(since)
+            .env("COLUMNS", columns.to_string())
+            .run()
+            .expect_code(0)
+            .expect_silent();
+    }
+}
+
+#[rstest]
+#[case::no_skips_or_wait(Some(1000), None, 0, None, "1s ok ci@web1 - -")]
+#[case::no_duration_or_skips(None, Some(2000), 0, None, "- ok ci@web1 - 2s")]
+#[case::no_duration(None, Some(2000), 3, None, "- ok ci@web1 3 2s")]
+#[case::no_room_for_the_wait(None, Some(2000), 3, Some(55), "- ok ci@web1 3")]
+fn in_a_pipe_dashes_keep_the_columns_of_the_history_in_position(
+    #[case] duration_ms: Option<u64>,
+    #[case] waited_ms: Option<u64>,
+    #[case] blocked: u32,
+    #[case] max_width: Option<usize>,
+    #[case] expected: &str,
+) {
+    let run = PastRun {
         duration_ms,
         waited_ms,
         blocked,
@@ -53,29 +120,30 @@ fn in_a_pipe_the_columns_of_the_history_keep_their_positions() {
         holder: Holder::user("ci@web1".to_owned()),
         ..PastRun::default()
     };
-    let fields = |run: PastRun, max_width| {
-        let screen = Screen::monochrome(max_width, false);
-        let (lock, runs) = (Status::default(), [&run]);
-        let row = history_table::render_one_lock(&lock, &runs, screen).last();
-        Vec::from_iter(row.unwrap().split_whitespace().skip(2)).join(" ")
-    };
+    let pipe = Screen::monochrome(max_width, false);
 
-    assert_eq!(fields(run(Some(1000), None, 0), None), "1s ok ci@web1 - -");
-    assert_eq!(fields(run(None, Some(2000), 0), None), "- ok ci@web1 - 2s");
-    assert_eq!(fields(run(None, Some(2000), 3), None), "- ok ci@web1 3 2s");
-    assert_eq!(fields(run(None, Some(2000), 3), Some(55)), "- ok ci@web1 3");
+    let row = history_table::render_one_lock(&Status::default(), &[&run], pipe)
+        .last()
+        .unwrap();
 
-    on_both_stores(|host| {
-        host.tasklock("--name job true").run().expect_code(0);
-        for (args, titles) in [
-            ("history job", "STARTED TOOK OUTCOME BY SKIPPED WAITED"),
-            ("history", "STARTED NAME TOOK OUTCOME BY SKIPPED WAITED"),
-        ] {
-            let history = host.tasklock(args).run();
-            let header = history.stdout.lines().next().unwrap();
-            assert!(header.split_whitespace().eq(titles.split(' ')), "{history}");
-        }
-    });
+    let after_date_and_time: Vec<_> = row.split_whitespace().skip(2).collect();
+    assert_eq!(after_date_and_time.join(" "), expected);
+}
+
+#[rstest]
+fn in_a_pipe_the_history_keeps_even_its_empty_columns(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    record_run(&host, "job", 0);
+
+    for (args, titles) in [
+        ("history job", "STARTED TOOK OUTCOME BY SKIPPED WAITED"),
+        ("history", "STARTED NAME TOOK OUTCOME BY SKIPPED WAITED"),
+    ] {
+        let history = host.tasklock(args).run();
+
+        let header = history.stdout.lines().next().unwrap();
+        assert!(header.split_whitespace().eq(titles.split(' ')), "{history}");
+    }
 }
 
 /// Code points whose width depends on their neighbours, and some that can't be printed.

@@ -1,29 +1,19 @@
-//! How `stop` and `pause --wait` tell a job that has finished from a job that Redis has forgotten.
+//! How `pause --wait` tells a job that has finished from a job that Redis has forgotten.
 
 use serde_json::Value;
 
 use crate::support::process::{freeze, thaw};
-use crate::support::redis::Server;
-use crate::support::{Cmd, Finished, wait_until};
+use crate::support::{Finished, Host, Redis};
 
-const STATE: &str = "{task_lock:job}:state";
 const ACQUIRE: &str = "acquire job --ttl 1h --token build-4711";
 const RELEASE: &str = "release job --token build-4711";
 
-fn tasklock(server: &Server, args: &str) -> Cmd {
-    Cmd::tasklock().url(&server.url()).args(args.split(' '))
-}
-
-#[track_caller]
-fn succeed(server: &Server, args: &str) {
-    tasklock(server, args).run().expect_code(0);
-}
-
 /// Runs `pause --wait LIMIT`, which is frozen during `change` and therefore sees only its result.
-fn wait_during(server: &Server, limit: &str, change: impl FnOnce()) -> Finished {
-    let args = format!("pause --wait {limit} --store-timeout 1m job 1h");
-    let pause = tasklock(server, &args).start();
-    wait_until!(pause.stdout().contains("paused"));
+fn pause_and_wait_during(host: &Host, limit: &str, change: impl FnOnce()) -> Finished {
+    let mut pause = host
+        .tasklock(&format!("pause --wait {limit} --store-timeout 1m job 1h"))
+        .start();
+    pause.wait_for_stdout("paused");
 
     freeze(pause.pid());
     change();
@@ -31,19 +21,21 @@ fn wait_during(server: &Server, limit: &str, change: impl FnOnce()) -> Finished 
     pause.wait()
 }
 
-fn fill_history(server: &Server) {
+fn fill_history(host: &Host) {
     for _ in 0..100 {
-        succeed(server, "--name job true");
+        host.tasklock("--name job true").run().expect_code(0);
     }
 }
 
 #[test]
 fn a_shortened_lease_is_awaited_only_until_it_expires() {
-    let server = Server::start();
-    succeed(&server, ACQUIRE);
+    let host = Host::new(Redis);
+    host.tasklock(ACQUIRE).run().expect_code(0);
 
-    let pause = wait_during(&server, "30s", || {
-        succeed(&server, "refresh job --ttl 3s --token build-4711");
+    let pause = pause_and_wait_during(&host, "30s", || {
+        host.tasklock("refresh job --ttl 3s --token build-4711")
+            .run()
+            .expect_code(0);
     });
 
     pause.expect_code(0);
@@ -51,28 +43,32 @@ fn a_shortened_lease_is_awaited_only_until_it_expires() {
 
 #[test]
 fn a_holder_that_repeats_acquire_is_still_awaited() {
-    let server = Server::start();
-    succeed(&server, ACQUIRE);
+    let host = Host::new(Redis);
+    host.tasklock(ACQUIRE).run().expect_code(0);
 
-    let pause = wait_during(&server, "5s", || succeed(&server, ACQUIRE));
+    let pause = pause_and_wait_during(&host, "5s", || {
+        host.tasklock(ACQUIRE).run().expect_code(0);
+    });
 
     pause.expect_code(75).expect_in_stderr("is still");
 }
 
 #[test]
 fn forget_is_not_mistaken_for_a_data_loss() {
-    let server = Server::start();
-    succeed(&server, ACQUIRE);
+    let host = Host::new(Redis);
+    host.tasklock(ACQUIRE).run().expect_code(0);
 
-    // A fencing token is the time of the grant, so this makes the job a long one.
-    let record = server.text(&["HGET", STATE, "0"]).unwrap();
-    let mut record: Value = serde_json::from_str(&record).unwrap();
-    record["fence"] = "1700000000000000".into();
-    server.command(&["HSET", STATE, "0", &record.to_string()]);
+    // A fencing token is the time of the grant, so an old one in slot 0 makes the job a long one.
+    let state = "{task_lock:job}:state";
+    let slot = host.redis().text(&["HGET", state, "0"]).unwrap();
+    let mut slot: Value = serde_json::from_str(&slot).unwrap();
+    slot["fence"] = "1700000000000000".into();
+    host.redis()
+        .command(&["HSET", state, "0", &slot.to_string()]);
 
-    let pause = wait_during(&server, "30s", || {
-        succeed(&server, RELEASE);
-        succeed(&server, "forget job");
+    let pause = pause_and_wait_during(&host, "30s", || {
+        host.tasklock(RELEASE).run().expect_code(0);
+        host.tasklock("forget job").run().expect_code(0);
     });
 
     pause.expect_code(0);
@@ -80,15 +76,16 @@ fn forget_is_not_mistaken_for_a_data_loss() {
 
 #[test]
 fn a_full_history_does_not_hide_a_data_loss() {
-    let server = Server::start();
-    fill_history(&server);
-    server.command(&["SAVE"]);
-    succeed(&server, ACQUIRE);
+    let host = Host::new(Redis);
+    fill_history(&host);
+    host.redis().command(&["SAVE"]);
+    host.tasklock(ACQUIRE).run().expect_code(0);
 
-    let pause = wait_during(&server, "10s", || {
-        server.kill();
-        server.start_again();
-        succeed(&server, "--name job true");
+    // Redis restarts from the snapshot, which lacks the holder.
+    let pause = pause_and_wait_during(&host, "10s", || {
+        host.redis().kill();
+        host.redis().start_again();
+        host.tasklock("--name job true").run().expect_code(0);
     });
 
     pause.expect_code(75).expect_in_stderr("lost its data");
@@ -96,13 +93,13 @@ fn a_full_history_does_not_hide_a_data_loss() {
 
 #[test]
 fn a_run_that_newer_runs_have_pushed_out_of_the_history_has_finished() {
-    let server = Server::start();
-    succeed(&server, ACQUIRE);
+    let host = Host::new(Redis);
+    host.tasklock(ACQUIRE).run().expect_code(0);
 
-    let pause = wait_during(&server, "30s", || {
-        succeed(&server, RELEASE);
-        succeed(&server, "resume job");
-        fill_history(&server);
+    let pause = pause_and_wait_during(&host, "30s", || {
+        host.tasklock(RELEASE).run().expect_code(0);
+        host.tasklock("resume job").run().expect_code(0);
+        fill_history(&host);
     });
 
     pause.expect_code(0);

@@ -112,7 +112,7 @@ fn status_prints_every_phrase_that_the_page_explains() {
 #[test]
 fn the_chart_matches_the_expected_output_of_the_history_tests() {
     let transcript = block("docs/monitoring.md", "What ran last night");
-    let tested = text("tests/it/commands/looking/chart-80.txt");
+    let tested = text("tests/it/commands/history/chart-80.txt");
 
     // The tested chart lacks the command, the time axis, and the times in the list of failures.
     let shown: Vec<&str> = transcript.lines().skip(2).collect();

@@ -1,121 +1,122 @@
-//! `acquire --while` keeps its lock exactly as long as the process lives, even if that process is
-//! hard to observe.
+//! `acquire --while` holds its lock exactly as long as the process lives, even if that is hard to see.
 
-use std::fs::{self, Permissions};
+use std::fs;
+use std::fs::Permissions;
 use std::os::unix::fs::PermissionsExt;
 use std::thread::sleep;
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
+use rstest::rstest;
 
-use super::{TASKLOCK, ask};
+use super::start_until_ready;
 use crate::support::process::{has_ended, pid_one};
 use crate::support::rights::needs;
-use crate::support::site::Site;
-use crate::support::{Cmd, Scratch, wait_until};
+use crate::support::{Cmd, Host, LockFiles, Scratch, wait_until};
 
 /// The kernel truncates this name after 15 bytes, in the middle of a character.
-const CYRILLIC: &str = "резервная-копия.sh";
+const TRUNCATED_NAME: &str = "резервная-копия.sh";
 
 /// Several times as long as tasklock takes to notice that a process has exited.
 const SEVERAL_CHECKS: Duration = Duration::from_millis(500);
 
-fn script(site: &Site, name: &str, text: &str) -> Cmd {
-    let text = format!("#!/bin/bash\n{}\n", text.replace("tasklock", TASKLOCK));
-    let path = site.work.program(name, text);
-    let run = Cmd::new(path.to_str().unwrap());
-    run.env("TASKLOCK_URL", site.url())
-}
+/// /proc shows this process as a zombie, although its second thread is running.
+const EXIT_MAIN_THREAD: &str = "exec python3 -c 'import ctypes, threading, time
+threading.Thread(target=time.sleep, args=[600]).start()
+print(\"ready\", flush=True)
+ctypes.CDLL(None).pthread_exit(None)'";
 
-fn is_free(url: &str) -> bool {
-    ask("status job", url).run().code == Some(0)
+/// Writes a bash script, and returns the command that runs it.
+fn write_script(host: &Host, name: &str, text: &str) -> Cmd {
+    let path = host.work.program(name, format!("#!/bin/bash\n{text}\n"));
+    host.command(path.to_str().unwrap())
 }
 
 fn open_to_all(directory: &Scratch) {
     fs::set_permissions(directory.path(), Permissions::from_mode(0o777)).unwrap();
 }
 
-#[test]
-fn the_lock_is_held_until_the_process_has_really_exited() {
-    let without_main_thread = "exec python3 -c 'import ctypes, threading, time
-threading.Thread(target=time.sleep, args=[600]).start()
-print(\"ready\", flush=True)
-ctypes.CDLL(None).pthread_exit(None)'";
+#[rstest]
+#[case::name_that_is_not_utf8_in_proc(TRUNCATED_NAME, "echo ready; while :; do sleep 0.1; done")]
+#[case::main_thread_has_exited("threads.sh", EXIT_MAIN_THREAD)]
+fn the_lock_is_held_until_the_process_has_really_exited(
+    #[case] file_name: &str,
+    #[case] work: &str,
+) {
+    let host = Host::new(LockFiles);
+    let text = format!("tasklock acquire job --while $$ || exit\n{work}");
+    let script = start_until_ready(write_script(&host, file_name, &text));
 
-    for (name, rest) in [
-        (CYRILLIC, "echo ready; while :; do sleep 0.1; done"),
-        ("threads.sh", without_main_thread),
-    ] {
-        let site = Site::new();
-        let text = format!("tasklock acquire job --while $$ || exit\n{rest}");
-        let run = script(&site, name, &text).start();
-        wait_until!(run.stdout() == "ready\n");
+    sleep(SEVERAL_CHECKS);
+    host.tasklock("--name job true").run().expect_code(75);
 
-        sleep(SEVERAL_CHECKS);
-        site.job().arg("true").run().expect_code(75);
-
-        run.signal(Signal::SIGKILL);
-        wait_until!(is_free(&site.url()));
-    }
+    script.signal(Signal::SIGKILL);
+    host.wait_until_free("job");
 }
 
 #[test]
-fn a_truncated_name_does_not_hide_the_script_s_ancestors() {
-    let site = Site::new();
+fn a_script_whose_name_proc_truncates_can_release_the_lock_of_its_parent() {
+    let host = Host::new(LockFiles);
     let inner = "tasklock check job && tasklock release job --exit-code 3; exit";
-    script(&site, CYRILLIC, inner);
-    let outer = format!("tasklock acquire job --while $$ && ./{CYRILLIC}; exit");
-    let run = script(&site, "outer.sh", &outer).directory(site.work.path());
-    run.run().expect_code(0).expect_silent();
+    write_script(&host, TRUNCATED_NAME, inner);
+    let outer = format!("tasklock acquire job --while $$ && ./{TRUNCATED_NAME}; exit");
 
-    let status = ask("status job", &site.url()).run();
-    status.expect_in_stdout("last run: exit 3");
+    write_script(&host, "outer.sh", &outer)
+        .run()
+        .expect_code(0)
+        .expect_silent();
+
+    host.tasklock("status job")
+        .run()
+        .expect_in_stdout("last run: exit 3");
 }
 
 /// With `hidepid`, /proc hides a process that isn't dumpable, such as ssh-agent, from its own user.
 #[test]
 fn a_process_that_proc_hides_keeps_its_lock() {
     needs!(Root, Namespaces);
-    let site = Site::new();
-    open_to_all(&site.locks);
-    open_to_all(&site.work);
-    let text = "tasklock acquire job --while $$ || exit
-        exec /usr/bin/perl -e 'require \"syscall.ph\"; syscall(&SYS_prctl, 4, 0) == 0 or die;
-            $| = 1; print \"ready\\n\"; sleep 600'";
-    let hidden = "mount -t proc -o hidepid=2 proc /proc &&
-        setpriv --reuid=65534 --regid=65530 --clear-groups \"$0\"; exit";
-    let under = [pid_one(), ["sh", "-c", hidden].map(str::to_owned).into()];
-    let run = script(&site, "job.sh", text).under(under.concat()).start();
-    wait_until!(run.stdout() == "ready\n");
+    let host = Host::new(LockFiles);
+    open_to_all(&host.locks);
+    open_to_all(&host.work);
+    // Operation 4 of prctl(2) is PR_SET_DUMPABLE.
+    let job = r#"tasklock acquire job --while $$ || exit
+        exec /usr/bin/perl -e 'require "syscall.ph"; syscall(&SYS_prctl, 4, 0) == 0 or die;
+            $| = 1; print "ready\n"; sleep 600'"#;
+    write_script(&host, "job.sh", job);
+    let init = "mount -t proc -o hidepid=2 proc /proc &&
+        setpriv --reuid=65534 --regid=65530 --clear-groups ./job.sh; exit";
 
+    let _container = start_until_ready(host.shell(init).under(pid_one()));
     sleep(SEVERAL_CHECKS);
-    site.job().arg("true").run().expect_code(75);
+
+    host.tasklock("--name job true").run().expect_code(75);
 }
 
 #[test]
 fn the_lock_is_released_even_if_no_thread_can_be_started() {
-    needs!(LinuxHost, Root); // The limit would count the processes of this user.
-    let site = Site::new();
-    open_to_all(&site.locks);
-    // No other test has processes of this user.
+    needs!(LinuxHost, Root);
+    let host = Host::new(LockFiles);
+    open_to_all(&host.locks);
+    // The limit counts all processes of a user, so this test needs a user of its own.
     let uid = 1_100_000_000 + std::process::id();
-    let user = format!("setpriv --reuid={uid} --clear-groups");
-    let watched = Cmd::new("sh").args(["-c", "echo ready; exec sleep 600"]);
-    let watched = watched.under(user.split(' ')).start();
-    wait_until!(watched.stdout() == "ready\n");
+    let as_user = format!("setpriv --reuid={uid} --clear-groups");
+    let watched = start_until_ready(
+        host.shell("echo ready; exec sleep 600")
+            .under(as_user.split(' ')),
+    );
 
-    // The watched process, `acquire` and its background process fill the limit. `acquire` keeps
+    // The watched process, `acquire` and its helper process fill the limit. `acquire` keeps
     // counting after its exit, because this test doesn't reap it.
-    let limited = format!("{user} prlimit --nproc=3");
-    let acquire = Cmd::tasklock()
-        .args(["acquire", "job", "--while", &watched.pid().to_string()])
-        .url(&site.url())
+    let limited = format!("{as_user} prlimit --nproc=3");
+    let acquire = host
+        .tasklock("acquire job --while")
+        .arg(watched.pid().to_string())
         .under(limited.split(' '))
         .start();
     wait_until!(has_ended(acquire.pid()));
     sleep(SEVERAL_CHECKS);
-    assert!(!is_free(&site.url()), "{}", acquire.stderr());
+    host.expect_held("job");
 
     watched.signal(Signal::SIGKILL);
-    wait_until!(is_free(&site.url()));
+    host.wait_until_free("job");
 }

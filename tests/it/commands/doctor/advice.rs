@@ -4,7 +4,7 @@ use std::fs;
 
 use rstest::rstest;
 
-use super::finding;
+use super::{doctor, finding, url_with_login};
 use crate::support::redis::{Builder, Server};
 use crate::support::wait_until;
 
@@ -51,14 +51,15 @@ fn the_advice_on_a_setting_outlasts_a_crash_and_loses_no_data(
     // Writing a file now takes a second for each key, as if the database were large.
     server.command(&["CONFIG", "SET", "rdb-key-save-delay", "1000000"]);
 
-    let (_, _, advice) = finding(&server.url(), "", check);
+    let advice = finding(&doctor(&server.url(), "--json"), check).advice;
     follow(&advice, &server);
     server.kill();
     server.start_as_left();
 
     assert_eq!(server.number(&["EXISTS", "a", "b"]), 2);
-    let (level, _, advice) = finding(&server.url(), "", check);
-    assert_eq!((level.as_str(), advice.as_str()), ("ok", ""));
+    let after = finding(&doctor(&server.url(), "--json"), check);
+    after.expect_level("ok");
+    assert_eq!(after.advice, "");
 }
 
 #[test]
@@ -66,14 +67,14 @@ fn a_user_who_may_not_count_subscribers_is_advised_to_use_one_who_may() {
     let server = Server::with()
         .user("old on nopass ~* &* +@all -pubsub")
         .start();
-    let url = |login: &str| server.url().replace("//", &format!("//{login}@"));
+    let doctor_as = |login| doctor(&url_with_login(&server.url(), login), "--json");
 
-    let (_, text, advice) = finding(&url("old"), "", "permissions");
-    assert_eq!(text, "refused: pubsub|numsub");
-    follow(&advice, &server);
+    let before = finding(&doctor_as("old"), "permissions");
+    assert_eq!(before.text, "refused: pubsub|numsub");
+    follow(&before.advice, &server);
     server.kill();
     server.start_as_left();
 
-    let (_, text, _) = finding(&url("tasklock:PASSWORD"), "", "permissions");
-    assert_eq!(text, "all commands that tasklock uses are allowed");
+    let after = finding(&doctor_as("tasklock:PASSWORD"), "permissions");
+    assert_eq!(after.text, "all commands that tasklock uses are allowed");
 }

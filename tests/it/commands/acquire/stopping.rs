@@ -1,0 +1,146 @@
+//! What happens to a script under `acquire --while` if it is killed or stopped, or loses its lock.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::Signal;
+use rstest::rstest;
+
+use super::{HOLD_UNTIL_KILLED, bash, helper_pid, start_until_ready};
+use crate::support::process::has_ended;
+use crate::support::{Host, LockFiles, Redis, Store, process, wait_until};
+
+#[rstest]
+#[case::bash("bash", "sleep 1000")]
+#[case::child_that_ignores_sigquit("sh", "bash -c 'sleep 1000; exit'")]
+fn a_killed_script_loses_its_children_and_its_lock_within_a_second(
+    #[case] shell: &str,
+    #[case] child: &str,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let script = format!("tasklock acquire job --while $$ || exit; echo ready; {child}; exit");
+    let time_from_kill_to_release = || {
+        let script = start_until_ready(host.command(shell).args(["-c", &script]));
+        let helper = helper_pid(&script);
+        // The helper looks for the script's children ten times a second.
+        sleep(Duration::from_millis(500));
+
+        let killed_at = Instant::now();
+        script.signal(Signal::SIGKILL);
+        host.wait_until_free("job");
+        let elapsed = killed_at.elapsed();
+
+        process::wait_for_end(helper);
+        assert!(script.wait().survivors().is_empty());
+        elapsed
+    };
+
+    // On a busy machine, a single attempt may take longer.
+    wait_until!(time_from_kill_to_release() < Duration::from_secs(1));
+}
+
+#[test]
+fn during_an_outage_a_script_that_ignores_sigterm_is_killed_before_the_next_run() {
+    let host = Host::new(Redis);
+    let script = "tasklock acquire job --while $$ || exit
+        trap '' TERM; echo ready
+        while :; do sleep 1000; done";
+    let script = start_until_ready(bash(&host, script).env("TASKLOCK_TTL", "6s"));
+
+    host.redis().freeze();
+    let next = host.tasklock("--name job --wait 1m true").start();
+    wait_until!(has_ended(script.pid()));
+    host.redis().thaw();
+
+    next.wait().expect_code(0);
+    let script = script.wait();
+    script
+        .expect_signal(Signal::SIGKILL)
+        .expect_in_stderr("lost \"job\" after ");
+    wait_until!(script.survivors().is_empty());
+}
+
+#[rstest]
+#[case::stop("stop job", "asked this run to stop; stopping pid ")]
+#[case::replace(
+    "--name job --replace running --wait 1m true",
+    "replaced by a newer run"
+)]
+fn a_stop_request_sends_sigterm_to_the_script(
+    #[case] request: &str,
+    #[case] message: &str,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let script = start_until_ready(bash(&host, HOLD_UNTIL_KILLED));
+
+    host.tasklock(request).run().expect_code(0);
+
+    script
+        .wait()
+        .expect_signal(Signal::SIGTERM)
+        .expect_in_stderr(message);
+}
+
+#[rstest]
+#[case::without_traps("")]
+#[case::release_on_exit("trap 'exit 143' TERM; trap 'tasklock release job --exit-code $?' EXIT")]
+fn a_stopped_script_keeps_its_lock_until_its_background_jobs_have_cleaned_up(
+    #[case] traps: &str,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let script = format!(
+        r#"{traps}
+        tasklock acquire job --while $$ || exit
+        sleep 1000 &
+        bash -c 'trap "sleep 0.5; echo clean; exit" TERM; echo ready; sleep 1001 & wait' &
+        wait"#
+    );
+    let script = start_until_ready(bash(&host, &script));
+    // The helper looks for the script's children ten times a second.
+    sleep(Duration::from_millis(300));
+
+    host.tasklock("stop job").run().expect_code(0);
+    host.wait_until_free("job");
+
+    assert_eq!(script.stdout(), "ready\nclean\n");
+    assert_eq!(script.wait().survivors(), Vec::<i32>::new());
+}
+
+#[rstest]
+fn max_runtime_stops_the_script(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let script = "tasklock acquire job --while $$ --max-runtime 1s || exit; sleep 1000; exit";
+
+    let script = bash(&host, script).run();
+
+    script
+        .expect_signal(Signal::SIGTERM)
+        .expect_in_stderr("ran longer than --max-runtime 1s");
+    host.wait_until_free("job");
+    host.tasklock("status job")
+        .run()
+        .expect_in_stdout("last run: timed out");
+}
+
+#[rstest]
+fn with_on_lost_continue_a_lost_lock_is_only_reported(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let mut gate = host.work.gate("gate");
+    let script = "tasklock acquire job --while $$ --on-lost continue || exit
+        echo ready; read _ < gate
+        tasklock check job; echo $?
+        tasklock release job; echo $?";
+    let mut script = start_until_ready(bash(&host, script));
+
+    host.tasklock("stop --force job").run().expect_code(0);
+    script.wait_for_stderr("keeps running (--on-lost continue)");
+    gate.open();
+
+    script
+        .wait()
+        .expect_code(0)
+        .expect_exact_stdout("ready\n79\n79\n");
+}

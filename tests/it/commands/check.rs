@@ -1,0 +1,72 @@
+//! `tasklock check`, and what else the command of a run can do with its own lock.
+
+use rstest::rstest;
+
+use crate::support::{Host, LockFiles, NO_SERVER, Redis, Store};
+
+#[rstest]
+fn check_needs_no_arguments_in_the_command_of_a_run(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let script = "tasklock check && tasklock --name inner tasklock check";
+
+    host.tasklock("--name job")
+        .sh(script)
+        .run()
+        .expect_code(0)
+        .expect_silent()
+        .expect_exact_stdout("");
+}
+
+#[rstest]
+fn check_fails_once_the_run_has_lost_its_lock(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let script = "tasklock stop --force job > /dev/null; tasklock check; echo $?";
+
+    // Without --on-lost continue, the command might be stopped before it gets to the check.
+    let run = host
+        .tasklock("--name job --on-lost continue")
+        .sh(script)
+        .run();
+
+    run.expect_exact_stdout("79\n");
+}
+
+#[test]
+fn check_fails_in_a_run_that_started_without_the_lock() {
+    let host = Host::with_url(NO_SERVER);
+
+    let run = host
+        .tasklock("--name job --store-timeout 100ms --on-unavailable run")
+        .sh("tasklock check")
+        .run();
+
+    run.expect_code(79)
+        .expect_in_stderr("this run does not hold \"job\"");
+}
+
+#[test]
+fn a_command_cannot_release_the_lock_of_its_own_run() {
+    let host = Host::new(Redis);
+
+    let run = host
+        .tasklock("--name job")
+        .sh("tasklock release; echo $?; tasklock check")
+        .run();
+
+    run.expect_code(0).expect_exact_stdout("64\n");
+    run.expect_in_stderr(
+        "\"job\" is held by the tasklock that started this command, \
+         and will be released when the command exits",
+    );
+}
+
+#[test]
+fn a_command_cannot_shorten_the_lease_of_its_own_run() {
+    let host = Host::new(Redis);
+    let script = "tasklock refresh --ttl 5s && tasklock refresh && tasklock status --json job";
+
+    let status = host.tasklock("--name job --ttl 1h").sh(script).run().json();
+
+    let minutes_left = status["holders"][0]["left_ms"].as_u64().unwrap() / 60_000;
+    assert!(minutes_left >= 59, "{status}");
+}

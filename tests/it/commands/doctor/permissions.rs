@@ -1,0 +1,86 @@
+//! What `doctor` says about the ACL rules of a Redis user.
+
+use rstest::rstest;
+
+use super::{doctor, expect_all_ok, finding, url_with_login};
+use crate::recipes::advice::user;
+use crate::support::cluster::Cluster;
+use crate::support::redis::Server;
+use crate::support::{Host, Job};
+
+#[test]
+fn the_documented_acl_user_passes_doctor_and_can_run_wait_and_stop() {
+    let server = Server::with().persistent().user(&user("secret")).start();
+    let host = Host::with_url(&url_with_login(&server.url(), "tasklock:secret"));
+
+    expect_all_ok(&host.tasklock("doctor").run());
+
+    let holder = Job::start(host.tasklock("--name job --ttl 6s"));
+    let waiter = host
+        .tasklock("--name job --wait forever --once-per 1h --once-key a --min-hold 1ms true")
+        .start_waiting();
+    host.tasklock("stop job").run().expect_code(0);
+    holder.wait().expect_code(79);
+    waiter.wait().expect_code(0);
+
+    for args in ["status job", "list", "history job", "stop --force job"] {
+        host.tasklock(args).run().expect_code(0);
+    }
+}
+
+#[rstest]
+#[case::versions_0_1_and_0_2("+config|get +cluster|slots")]
+#[case::version_0_3("+config|get +cluster|slots +cluster|keyslot")]
+#[case::without_script_load("-@scripting +eval +evalsha +cluster|slots")]
+fn the_acl_rules_of_earlier_versions_get_no_warning(#[case] extra_rules: &str) {
+    let rules = "resetchannels ~task_lock:* ~{task_lock:* &task_lock:* +@all -@dangerous +info";
+    let server = Server::with()
+        .persistent()
+        .user(&format!("job on nopass {rules} {extra_rules}"))
+        .start();
+
+    let report = doctor(&url_with_login(&server.url(), "job"), "");
+
+    expect_all_ok(&report);
+}
+
+#[test]
+fn the_failover_time_of_a_cluster_is_unknown_to_a_user_without_config() {
+    let cluster = Cluster::with(|node| node.persistent().user("job on nopass ~* &* +@all -config"));
+
+    let report = doctor(&url_with_login(&cluster.url(), "job"), "--json");
+
+    finding(&report, "failover")
+        .expect_level("unknown")
+        .expect_in_text("cluster-node-timeout");
+}
+
+#[test]
+fn eviction_is_unknown_to_a_user_without_info() {
+    let server = Server::with()
+        .persistent()
+        .user("job on nopass ~* &* +@all -info")
+        .start();
+    let url = url_with_login(&server.url(), "job");
+
+    doctor(&url, "").expect_code(0);
+    finding(&doctor(&url, "--json"), "eviction").expect_level("unknown");
+
+    server.command(&["ACL", "SETUSER", "job", "+info"]);
+    finding(&doctor(&url, "--json"), "eviction").expect_level("ok");
+}
+
+#[test]
+fn a_user_who_is_limited_to_one_lock_passes_only_for_that_lock() {
+    let only_lock_a = "job on nopass resetchannels ~task_lock:a ~{task_lock:a}:* &task_lock:a:* \
+        +@all -@dangerous +info +cluster|slots";
+    let server = Server::with().persistent().user(only_lock_a).start();
+    let host = Host::with_url(&url_with_login(&server.url(), "job"));
+
+    host.tasklock("doctor a").run().expect_code(0);
+    host.tasklock("doctor b").run().expect_code(77);
+
+    finding(&host.tasklock("doctor --json a").run(), "permissions")
+        .expect_level("unknown")
+        .expect_in_text("may use only \"a\"");
+}

@@ -1,0 +1,50 @@
+//! `tasklock forget`.
+
+use rstest::rstest;
+
+use super::record_run;
+use crate::support::{Host, LockFiles, Redis, Store};
+
+#[rstest]
+fn an_unknown_name_is_no_error_and_gets_a_suggestion(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    record_run(&host, "backup", 0);
+
+    let forget = host.tasklock("forget bakcup nosuch").run();
+
+    forget.expect_code(0).expect_silent().expect_exact_stdout(
+        "bakcup: no lock found: did you mean backup?\nnosuch: no lock found\n",
+    );
+}
+
+/// A script may have a terminal too, for example under `ssh -t`.
+#[rstest]
+fn no_confirmation_is_needed_at_a_terminal_but_yes_is_accepted(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    record_run(&host, "job-1", 0);
+    record_run(&host, "job-2", 0);
+
+    let mut terminal = host.tasklock("forget job-*").on_terminal();
+    terminal.wait_for("job-1: forgotten\r\njob-2: forgotten\r\n");
+    assert_eq!(terminal.wait().code(), Some(0));
+
+    host.tasklock("forget nosuch --yes").run().expect_code(0);
+    host.tasklock("forget -y nosuch*").run().expect_code(0);
+}
+
+#[rstest]
+fn forget_says_which_jobs_can_now_run_again(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    host.tasklock("--name daily --once-key v1 true")
+        .run()
+        .expect_code(0);
+    host.tasklock("--name plain true").run().expect_code(0);
+
+    let forget = host.tasklock("forget d* p*").run();
+
+    forget.expect_exact_stdout(
+        "daily: forgotten, so its job can run again (--once-key)\nplain: forgotten\n",
+    );
+}

@@ -1,0 +1,179 @@
+//! The outcome that `tasklock release` records.
+
+use std::thread::sleep;
+use std::time::Duration;
+
+use rstest::rstest;
+
+use crate::support::rights::needs;
+use crate::support::{Host, LockFiles, Redis, Store, TASKLOCK};
+
+#[test]
+fn releasing_an_expired_lease_records_no_success() {
+    let host = Host::new(Redis);
+    host.tasklock("acquire job --ttl 2s --token some-token")
+        .run()
+        .expect_code(0);
+    host.wait_until_free("job");
+
+    // CI may retry the step, which must then fail again.
+    for _ in 0..2 {
+        host.tasklock("release job --token some-token")
+            .run()
+            .expect_code(79)
+            .expect_in_stderr("the lease has expired");
+    }
+
+    host.tasklock("status --max-age 1h job")
+        .run()
+        .expect_code(1)
+        .expect_in_stdout("no success is recorded, last run: lost the lock");
+}
+
+#[rstest]
+#[case::success(0, " ok ", 0)]
+#[case::failure(3, " exit 3 ", 1)]
+fn exit_code_sets_the_outcome_for_a_token(
+    #[case] exit_code: i32,
+    #[case] outcome: &str,
+    #[case] max_age_code: i32,
+) {
+    let host = Host::new(Redis);
+    let script = format!(
+        "export $(tasklock acquire job --ttl 5m --format env)
+        trap 'tasklock release --exit-code $?' EXIT
+        exit {exit_code}"
+    );
+
+    host.shell(&script)
+        .run()
+        .expect_code(exit_code)
+        .expect_silent();
+
+    host.tasklock("history job").run().expect_in_stdout(outcome);
+    host.tasklock("status -q --max-age 1h job")
+        .run()
+        .expect_code(max_age_code)
+        .expect_silent();
+}
+
+#[rstest]
+fn exit_code_sets_the_outcome_for_a_script(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+
+    for (code, outcome) in [(0, "last run: ok"), (3, "last run: exit 3")] {
+        let script = format!(
+            "tasklock acquire job --while $$ || exit
+            trap 'tasklock release job --exit-code $?' EXIT
+            exit {code}"
+        );
+        host.shell(&script).run().expect_code(code).expect_silent();
+
+        host.tasklock("status job")
+            .run()
+            .expect_code(0)
+            .expect_in_stdout(outcome);
+    }
+}
+
+#[rstest]
+fn a_script_that_exits_without_release_has_no_result(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+
+    let script = host.shell("tasklock acquire job --while $$; exit").run();
+    host.wait_until_free("job");
+
+    script.expect_code(0);
+    host.tasklock("status job")
+        .run()
+        .expect_in_stdout("last run: no result");
+}
+
+#[rstest]
+fn a_release_counts_as_a_success_for_max_age_but_not_for_once_since(
+    #[values("", "--exit-code 0")] option: &str,
+) {
+    let host = Host::new(Redis);
+    host.tasklock("acquire job --ttl 5m --token some-token")
+        .run()
+        .expect_code(0);
+
+    host.tasklock(&format!("release job --token some-token {option}"))
+        .run()
+        .expect_code(0);
+
+    host.tasklock("status job --max-age 1h")
+        .run()
+        .expect_code(0);
+    host.tasklock("--name job --once-since 00:00 echo ran")
+        .run()
+        .expect_code(0)
+        .expect_exact_stdout("ran\n");
+}
+
+#[rstest]
+#[case::without_exit_code("", "stopped by ", 1)]
+#[case::with_exit_code("--exit-code 0", "ok ", 0)]
+fn after_a_stop_request_only_an_explicit_exit_code_records_a_success(
+    #[case] option: &str,
+    #[case] outcome: &str,
+    #[case] max_age_code: i32,
+) {
+    let host = Host::new(Redis);
+    host.tasklock("acquire job --ttl 5m --token some-token")
+        .run()
+        .expect_code(0);
+    host.tasklock("stop --no-wait job").run().expect_code(0);
+    host.tasklock("check job --token some-token")
+        .run()
+        .expect_code(79);
+
+    host.tasklock(&format!("release job --token some-token {option}"))
+        .run()
+        .expect_code(0);
+
+    host.tasklock("status job --max-age 1h")
+        .run()
+        .expect_code(max_age_code);
+    host.tasklock("history job").run().expect_in_stdout(outcome);
+}
+
+#[test]
+fn the_outcome_of_a_script_is_recorded_despite_an_outage_longer_than_the_store_timeout() {
+    let host = Host::new(Redis);
+    let mut gate = host.work.gate("gate");
+    let script = "tasklock acquire job --while $$ || exit
+        echo ready; read _ < gate
+        tasklock release job --exit-code 0 --store-timeout 1s; echo $?";
+    let mut script = host.shell(script).start();
+    script.wait_for_stdout("ready");
+
+    host.redis().freeze();
+    gate.open();
+    sleep(Duration::from_secs(3));
+    host.redis().thaw();
+
+    script
+        .wait()
+        .expect_code(0)
+        .expect_exact_stdout("ready\n0\n");
+    host.tasklock("status job")
+        .run()
+        .expect_code(0)
+        .expect_in_stdout("last run: ok");
+}
+
+#[test]
+fn only_the_user_of_a_script_can_release_its_lock() {
+    needs!(LinuxHost, Root);
+    let host = Host::new(Redis);
+    let script = format!(
+        "tasklock acquire job --while $$ || exit 1
+        setpriv --reuid=65534 --regid=65530 --clear-groups {TASKLOCK} release job"
+    );
+
+    host.shell(&script)
+        .run()
+        .expect_code(64)
+        .expect_in_stderr("who holds \"job\" can release it");
+}

@@ -1,0 +1,181 @@
+//! `status --max-age` and `status --min-hosts` as a monitoring plugin.
+
+use rstest::rstest;
+
+use crate::commands::{json_lines, make_unreadable, record_run};
+use crate::support::{Finished, Host, Job, LockFiles, Redis, Store};
+
+#[rstest]
+fn max_age_warns_if_the_last_success_is_missing_or_too_old(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    host.tasklock("status --max-age 26h job")
+        .run()
+        .expect_code(1)
+        .expect_exact_stdout("WARNING: job: no success is recorded\n");
+
+    // Neither a later failure nor a current holder hides the success.
+    record_run(&host, "job", 0);
+    record_run(&host, "job", 3);
+    let _job = Job::start(host.tasklock("--name job"));
+
+    let recent = host.tasklock("status --max-age 26h job").run();
+    recent
+        .expect_code(0)
+        .expect_silent()
+        .expect_in_stdout(", last run: exit 3");
+    assert!(
+        recent.stdout.starts_with("OK: job: last success: "),
+        "{recent}"
+    );
+
+    let overdue = host.tasklock("status --max-age 1ms job").run();
+    assert!(
+        overdue.stdout.starts_with("WARNING: job: last success: "),
+        "{overdue}"
+    );
+}
+
+#[test]
+fn min_hosts_warns_unless_a_daemon_has_a_leader_and_a_standby() {
+    let host = Host::new(Redis);
+    let expect_status = |code, fragment: &str| {
+        let quiet = host.tasklock("status -q --min-hosts 2 app").run();
+        assert_eq!(quiet.stdout.is_empty(), code == 0, "{quiet}");
+
+        let status = host.tasklock("status --min-hosts 2 app").run();
+        status
+            .expect_code(code)
+            .expect_silent()
+            .expect_in_stdout(fragment);
+        status
+    };
+    expect_status(
+        1,
+        "WARNING: app: free, only 0 of 2 hosts are holding or waiting for the lock\n",
+    );
+
+    let leader = Job::start(host.tasklock("--name app --holder app@web1"));
+    expect_status(1, "WARNING: app: held by app@web1 ")
+        .expect_in_stdout(", only 1 of 2 hosts are holding or waiting for the lock\n");
+
+    let _standby = host
+        .tasklock("--name app --holder app@web2 --wait forever sleep 1000")
+        .start_waiting();
+    expect_status(0, "OK: app: held by app@web1 ");
+
+    // Skipped runs on the same hosts change nothing.
+    for holder in ["app@web1", "app@web2"] {
+        host.tasklock(&format!("--name app --holder {holder} true"))
+            .run()
+            .expect_code(75);
+    }
+    expect_status(0, "OK: app: held by app@web1 ");
+
+    // The leader exits, and a pause keeps the standby from taking over.
+    host.tasklock("pause app 1h").run().expect_code(0);
+    leader.succeed();
+    expect_status(1, "WARNING: app: paused by ").expect_in_stdout(", missing: app@web1 (");
+}
+
+#[test]
+fn an_outage_is_reported_as_unknown_on_standard_output() {
+    let host = Host::new(Redis);
+    host.redis().kill();
+
+    let status = host
+        .tasklock("status --max-age 26h job --store-timeout 1s")
+        .run();
+
+    status
+        .expect_code(69)
+        .expect_in_stderr("connection refused");
+    assert!(
+        status
+            .stdout
+            .starts_with("UNKNOWN: job: cannot reach redis://"),
+        "{status}"
+    );
+}
+
+/// The level and the name at the start of each line, such as `OK: backup`.
+fn verdicts(probe: &Finished) -> Vec<String> {
+    let verdict = |line: &str| line.split(": ").take(2).collect::<Vec<_>>().join(": ");
+    probe.stdout.lines().map(verdict).collect()
+}
+
+/// Nagios and Icinga show only the first line in an alert.
+#[rstest]
+fn the_worst_result_comes_first(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    for (lock, exit_code) in [("a", 0), ("b", 3), ("c", 0), ("unreadable", 0)] {
+        record_run(&host, lock, exit_code);
+    }
+    make_unreadable(&host, "unreadable");
+
+    for (names, code, expected) in [
+        ("c a", 0, &["OK: c", "OK: a"][..]),
+        ("c b a", 1, &["WARNING: b", "OK: c", "OK: a"]),
+        ("?", 1, &["WARNING: b", "OK: a", "OK: c"]),
+        ("a x*", 1, &["WARNING: x*", "OK: a"]),
+        (
+            "a b unreadable",
+            78,
+            &["UNKNOWN: unreadable", "WARNING: b", "OK: a"],
+        ),
+        ("a un*", 78, &["UNKNOWN: un*", "OK: a"]),
+    ] {
+        let status = host
+            .tasklock(&format!("status --max-age 26h {names}"))
+            .run();
+
+        status.expect_code(code);
+        assert_eq!(verdicts(&status), expected, "{status}");
+    }
+}
+
+#[rstest]
+fn json_keeps_the_order_of_the_arguments_and_the_exact_names(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    record_run(&host, "a", 0);
+
+    let status = host.tasklock("status --max-age 26h --json a b|c").run();
+
+    let locks = json_lines(status.expect_code(1));
+    let names: Vec<_> = locks.iter().map(|lock| &lock["name"]).collect();
+    assert_eq!(names, ["a", "b|c"]);
+}
+
+/// Nagios and Icinga take whatever follows a `|` for performance data.
+#[rstest]
+fn vertical_bars_are_replaced_only_in_plugin_output(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let _job = Job::start(host.tasklock("--name db|web --holder ann|bob --reason dump|gzip"));
+    record_run(&host, "new|er", 0);
+    make_unreadable(&host, "new|er");
+
+    for (args, fragments) in [
+        (
+            "--max-age 26h db|web",
+            &["db¦web", "ann¦bob", "dump¦gzip"][..],
+        ),
+        ("--min-hosts 1 db|web", &["db¦web", "ann¦bob", "dump¦gzip"]),
+        ("--max-age 26h db|wbe", &["db¦wbe", "db¦web?"]),
+        ("--max-age 26h x|*", &["x¦*"]),
+        ("--max-age 26h new|er", &["UNKNOWN: new¦er"]),
+    ] {
+        let status = host.tasklock(&format!("status {args}")).run();
+
+        assert!(!status.stdout.contains('|'), "{status}");
+        for fragment in fragments {
+            status.expect_in_stdout(fragment);
+        }
+    }
+
+    host.tasklock("status db|web")
+        .run()
+        .expect_in_stdout("db|web: held");
+}
