@@ -6,7 +6,7 @@ use jiff::civil::{Date, date};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan};
 
-/// Two of them change the clock by an hour at 2 or 3 o'clock, one at midnight, and one by half an hour.
+/// Two of these zones change the clock by an hour at 2 or 3 o'clock, one at midnight, and one by half an hour.
 pub const ZONES: [&str; 5] = [
     "CET-1CEST,M3.5.0,M10.5.0/3",
     "EST5EDT,M3.2.0,M11.1.0",
@@ -15,44 +15,51 @@ pub const ZONES: [&str; 5] = [
     "IST-5:30",
 ];
 
-/// How long before its start the last `--once-since` was, for a run that uses the option.
+/// One start of the job.
 #[derive(Clone, Copy)]
 pub struct Run {
     pub started: Timestamp,
+    /// How long before the start the time of `--once-since` was, if the run uses that option.
     pub since: Option<Duration>,
 }
 
+/// The store under test.
 pub trait Lock {
-    /// What a host makes of `--once-since TIME`.
+    /// How long before `now` the clock in `zone` last showed `time`.
     fn since(&self, time: &str, now: Timestamp, zone: &TimeZone) -> Duration;
-    /// Whether a run gets the lock, which is free.
+    /// Requests the lock, which nobody holds, and returns whether the run may start.
     fn start(&mut self, run: Run, now: Timestamp) -> bool;
     fn end(&mut self, run: Run, now: Timestamp, is_success: bool);
 }
 
 /// The clocks of four hosts, in seconds ahead of the right time.
-const CLOCKS: [i64; 4] = [45, 15, -15, -45];
-const JOB: Duration = Duration::from_secs(20 * 60);
+const CLOCK_OFFSETS: [i64; 4] = [45, 15, -15, -45];
+const JOB_DURATION: Duration = Duration::from_secs(20 * 60);
 
 /// The days on which a backup at 02:00 with `--once-since 01:00 --wait 6h` did not succeed exactly once.
 pub fn wrong_nights(lock: &mut impl Lock, zone: &TimeZone) -> Vec<(Date, u32)> {
-    each_day(365, |number, day| {
+    days_without_one_success(365, |number, day| {
         let cron = at(day, 2, zone);
         let since = Some(lock.since("01:00", cron, zone));
-        let mut runs = CLOCKS.map(|ahead| Run {
+        let mut runs = CLOCK_OFFSETS.map(|ahead| Run {
             started: cron - ahead.seconds(),
             since,
         });
+
+        // On some nights all hosts are down, and on others all but the first. The intervals are primes,
+        // so that the mishaps occur in different combinations.
         let is_late = |host: usize| number % 13 == 7 || number % 11 == 5 && host > 0;
         for host in (0..4).filter(|host| is_late(*host)) {
-            // It was down, and cron starts the job when it is up again.
+            // cron catches up on the job when the host is up again.
             let started = cron + 5.hours() + (host as i64).minutes();
             runs[host] = Run {
                 started,
                 since: Some(lock.since("01:00", started, zone)),
             };
         }
-        let successes = attempts(lock, &mut runs, |attempt| number % 7 != 3 || attempt > 0);
+
+        // Once a week, the first attempt fails.
+        let successes = count_successes(lock, &mut runs, |attempt| number % 7 != 3 || attempt > 0);
         if number % 5 == 2 {
             // A repair by hand in the afternoon must not cancel the next night.
             let by_hand = Run {
@@ -60,17 +67,17 @@ pub fn wrong_nights(lock: &mut impl Lock, zone: &TimeZone) -> Vec<(Date, u32)> {
                 since: None,
             };
             assert!(lock.start(by_hand, by_hand.started), "{day}");
-            lock.end(by_hand, by_hand.started + JOB, true);
+            lock.end(by_hand, by_hand.started + JOB_DURATION, true);
         }
         successes
     })
 }
 
-/// The same for two hosts in different time zones, which start it at 02:00 of their clocks with
+/// Like [`wrong_nights`], for two hosts in different time zones that start at 02:00 local time with
 /// `--once-since '22:00 UTC'`.
 pub fn wrong_nights_in_two_zones(lock: &mut impl Lock) -> Vec<(Date, u32)> {
     let zones = [TimeZone::UTC, TimeZone::posix(ZONES[0]).unwrap()];
-    each_day(365, |number, day| {
+    days_without_one_success(365, |number, day| {
         let mut runs = [0, 1].map(|host| {
             let started = at(day, 2, &zones[host]);
             Run {
@@ -78,14 +85,14 @@ pub fn wrong_nights_in_two_zones(lock: &mut impl Lock) -> Vec<(Date, u32)> {
                 since: Some(lock.since("22:00", started, &TimeZone::UTC)),
             }
         });
-        attempts(lock, &mut runs, |attempt| number % 7 != 3 || attempt > 0)
+        count_successes(lock, &mut runs, |attempt| number % 7 != 3 || attempt > 0)
     })
 }
 
 /// The days on which an hourly report with `--once-since 00:00` did not succeed exactly once. Its data
 /// arrives at 05:00.
 pub fn wrong_reports(lock: &mut impl Lock, zone: &TimeZone, days: u32) -> Vec<(Date, u32)> {
-    each_day(days, |_, day| {
+    days_without_one_success(days, |_, day| {
         let mut successes = 0;
         let next = at(day.tomorrow().unwrap(), 0, zone);
         let mut hour = at(day, 0, zone);
@@ -96,7 +103,7 @@ pub fn wrong_reports(lock: &mut impl Lock, zone: &TimeZone, days: u32) -> Vec<(D
                 since,
             });
             let has_data = hour >= at(day, 5, zone);
-            successes += attempts(lock, &mut runs, |_| has_data);
+            successes += count_successes(lock, &mut runs, |_| has_data);
             hour += 1.hour();
         }
         successes
@@ -104,13 +111,16 @@ pub fn wrong_reports(lock: &mut impl Lock, zone: &TimeZone, days: u32) -> Vec<(D
 }
 
 /// Lets the runs wait for each other, and returns how many succeeded.
-fn attempts(lock: &mut impl Lock, runs: &mut [Run], succeeds: impl Fn(u32) -> bool) -> u32 {
+fn count_successes(lock: &mut impl Lock, runs: &mut [Run], succeeds: impl Fn(u32) -> bool) -> u32 {
     runs.sort_by_key(|run| run.started);
-    let (mut free_at, mut attempt, mut successes) = (runs[0].started, 0, 0);
+    let mut free_at = runs[0].started;
+    let mut attempt = 0;
+    let mut successes = 0;
+
     for run in runs {
         let now = free_at.max(run.started);
         if lock.start(*run, now) {
-            free_at = now + JOB;
+            free_at = now + JOB_DURATION;
             lock.end(*run, free_at, succeeds(attempt));
             successes += u32::from(succeeds(attempt));
             attempt += 1;
@@ -119,7 +129,10 @@ fn attempts(lock: &mut impl Lock, runs: &mut [Run], succeeds: impl Fn(u32) -> bo
     successes
 }
 
-fn each_day(days: u32, mut count: impl FnMut(u32, Date) -> u32) -> Vec<(Date, u32)> {
+fn days_without_one_success(
+    days: u32,
+    mut count: impl FnMut(u32, Date) -> u32,
+) -> Vec<(Date, u32)> {
     let day = |number: u32| date(2026, 1, 1) + i64::from(number).days();
     let counts = (0..days).map(|number| (day(number), count(number, day(number))));
     counts.filter(|(_, count)| *count != 1).collect()

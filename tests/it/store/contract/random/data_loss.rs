@@ -51,14 +51,14 @@ struct Holder {
     has_overlapped: bool,
 }
 
-struct Store<'a> {
+struct LossyStore<'a> {
     server: &'a Server,
     directory: Scratch,
     location: Location,
     holders: Vec<Holder>,
 }
 
-impl Store<'_> {
+impl LossyStore<'_> {
     /// Takes a step, and returns whether it had any effect.
     fn take(&mut self, step: Step) -> bool {
         match step {
@@ -179,7 +179,7 @@ fn play(kind: Kind, clock: &Clock, server: &Server, steps: &[Step]) -> bool {
         Kind::Redis => server.unix_url(),
         Kind::LockFiles => format!("local:{}", directory.path().display()),
     };
-    let mut store = Store {
+    let mut store = LossyStore {
         server,
         directory,
         location: location(&url, &TlsFiles::default(), PREFIX),
@@ -187,7 +187,7 @@ fn play(kind: Kind, clock: &Clock, server: &Server, steps: &[Step]) -> bool {
     };
 
     let mut now = BEGIN;
-    let mut take = |store: &mut Store<'_>, step| {
+    let mut take = |store: &mut LossyStore<'_>, step| {
         now += 1;
         clock.stop_at(now);
         let has_effect = store.take(step);
@@ -205,7 +205,7 @@ fn play(kind: Kind, clock: &Clock, server: &Server, steps: &[Step]) -> bool {
     has_effect
 }
 
-fn check_store(kind: Kind, losses: &[Step]) {
+fn check_exclusion_despite_losses(kind: Kind, losses: &[Step]) {
     use Step::{Finish, LoseAll, NestedReader, Reader, Renew, Writer};
 
     in_own_process(|clock, server| {
@@ -231,11 +231,11 @@ fn check_store(kind: Kind, losses: &[Step]) {
 
 #[test]
 fn holders_exclude_each_other_although_redis_loses_data() {
-    check_store(Kind::Redis, &[Step::Save, Step::Restore]);
+    check_exclusion_despite_losses(Kind::Redis, &[Step::Save, Step::Restore]);
 }
 
 #[test]
 fn holders_exclude_each_other_although_files_are_deleted() {
     let files = ["job.lock", "job.lock.1", "job.tasklock"];
-    check_store(Kind::LockFiles, &files.map(Step::DeleteFile));
+    check_exclusion_despite_losses(Kind::LockFiles, &files.map(Step::DeleteFile));
 }

@@ -14,7 +14,7 @@ const SUCCESS: Option<RunOutcome> = Some(RunOutcome::Exit(0));
 
 /// Tries every sequence of three runs with these options. Afterwards the runs succeed, in the order in
 /// which they started.
-fn try_all_runs(options: &[Vec<Choice>]) {
+fn check_every_sequence_of_three(options: &[Vec<Choice>]) {
     in_own_process(|clock, server| {
         try_all(3, options, |runs| {
             let runs = runs.iter().enumerate();
@@ -30,7 +30,7 @@ fn try_all_runs(options: &[Vec<Choice>]) {
 
 #[test]
 fn all_short_sequences_of_deployments_follow_the_rules() {
-    try_all_runs(&[
+    check_every_sequence_of_three(&[
         vec![Wait, StepOf("p", MINUTE), OnceKey("x")],
         vec![Wait, StepOf("p", Duration::ZERO), OnceKey("x")],
         vec![Wait, StepOf("q", MINUTE), Choice::Replace(Replace::Waiting)],
@@ -46,7 +46,7 @@ fn all_short_sequences_of_deployments_follow_the_rules() {
 
 #[test]
 fn all_short_sequences_of_readers_and_writers_follow_the_rules() {
-    try_all_runs(&[
+    check_every_sequence_of_three(&[
         vec![Wait],
         vec![MinHold(MINUTE)],
         vec![Wait, Slots(2)],

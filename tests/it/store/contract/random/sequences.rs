@@ -10,12 +10,17 @@ use super::steps::WHO;
 use super::world::World;
 use super::{compare_stores, in_own_process};
 
+// The participants, as indexes into `WHO`.
+const WEB1: usize = 0;
+const WEB2: usize = 1;
+const WEB3: usize = 2;
+
 const SUCCESS: Option<RunOutcome> = Some(RunOutcome::Exit(0));
 const FAILURE: Option<RunOutcome> = Some(RunOutcome::Exit(3));
 const LONG_TIME: Duration = Duration::from_secs(100);
 
 /// Takes the steps on both stores, which have to agree, and then calls `check`.
-fn after(steps: impl Into<Vec<Step>>, check: impl FnOnce(&mut World<'_>)) {
+fn play_and_check(steps: impl Into<Vec<Step>>, check: impl FnOnce(&mut World<'_>)) {
     in_own_process(|clock, server| check(&mut compare_stores(clock, server, steps.into())));
 }
 
@@ -34,82 +39,97 @@ fn participant(world: &mut World<'_>, who: usize) -> tasklock::model::Participan
     participants.find(|found| found.who == WHO[who]).unwrap()
 }
 
+/// Starts a run that holds or awaits the lock until a later step.
+fn start(who: usize, options: Vec<Choice>) -> Step {
+    Run(who, options, None)
+}
+
+/// Starts a run that succeeds if it gets the lock right away, and otherwise gives up.
+fn run_at_once(who: usize, options: Vec<Choice>) -> Step {
+    Run(who, options, SUCCESS)
+}
+
 /// Starts a step of a pipeline that waits for the lock, and has no `--keep`.
-fn start_step(who: usize) -> Step {
-    Run(who, vec![StepOf("p", Duration::ZERO), Wait], None)
+fn start_waiting_step(who: usize) -> Step {
+    start(who, vec![StepOf("p", Duration::ZERO), Wait])
 }
 
 #[test]
 fn nothing_is_reserved_for_a_step_that_crashed_while_it_waited() {
-    let steps = [start_step(0), start_step(1), Crash(1), End(0, FAILURE)];
-    after(steps, expect_no_holder);
+    let steps = [
+        start_waiting_step(WEB1),
+        start_waiting_step(WEB2),
+        Crash(WEB2),
+        End(WEB1, FAILURE),
+    ];
+    play_and_check(steps, expect_no_holder);
 }
 
 #[test]
 fn setting_the_clock_back_does_not_keep_a_crashed_step_waiting() {
     let steps = [
-        start_step(0),
-        start_step(1),
+        start_waiting_step(WEB1),
+        start_waiting_step(WEB2),
         SetBack(LONG_TIME),
-        Crash(1),
-        End(0, FAILURE),
+        Crash(WEB2),
+        End(WEB1, FAILURE),
     ];
-    after(steps, expect_no_holder);
+    play_and_check(steps, expect_no_holder);
 }
 
 #[test]
 fn waiting_steps_stay_in_order_if_the_clock_is_set_back() {
     let steps = [
-        start_step(0),
-        start_step(1),
+        start_waiting_step(WEB1),
+        start_waiting_step(WEB2),
         SetBack(Duration::from_secs(1)),
-        start_step(2),
-        End(0, SUCCESS),
+        start_waiting_step(WEB3),
+        End(WEB1, SUCCESS),
     ];
-    after(steps, |world| assert_eq!(holders(world), [WHO[1]]));
+    play_and_check(steps, |world| assert_eq!(holders(world), [WHO[WEB2]]));
 }
 
 #[test]
 fn a_step_keeps_its_turn_however_long_it_waits() {
     let steps = [
-        start_step(0),
-        Run(1, vec![Wait], None),
-        start_step(2),
+        start_waiting_step(WEB1),
+        start(WEB2, vec![Wait]),
+        start_waiting_step(WEB3),
         Pass(LONG_TIME),
-        End(0, SUCCESS),
+        End(WEB1, SUCCESS),
     ];
-    after(steps, |world| assert_eq!(holders(world), [WHO[2]]));
+    play_and_check(steps, |world| assert_eq!(holders(world), [WHO[WEB3]]));
 }
 
 #[test]
 fn a_nested_run_is_recorded_as_skipped_although_it_cancels_its_request() {
-    let steps = [Run(0, vec![], None), Run(1, vec![Nested(0)], None)];
-    after(steps, |world| {
-        assert_eq!(participant(world, 1).cause, Some(Refusal::Held));
+    let steps = [start(WEB1, vec![]), start(WEB2, vec![Nested(WEB1)])];
+    play_and_check(steps, |world| {
+        assert_eq!(participant(world, WEB2).cause, Some(Refusal::Held));
     });
 }
 
 #[test]
 fn nothing_is_reserved_for_a_nested_step_that_has_given_up() {
-    let nested_step = vec![StepOf("p", Duration::ZERO), Wait, Nested(0)];
+    let nested_step = vec![StepOf("p", Duration::ZERO), Wait, Nested(WEB1)];
     let steps = [
-        start_step(0),
-        Run(1, nested_step, None),
+        start_waiting_step(WEB1),
+        start(WEB2, nested_step),
         Pause("ann@adm", LONG_TIME),
-        End(0, FAILURE),
+        End(WEB1, FAILURE),
     ];
-    after(steps, expect_no_holder);
+    play_and_check(steps, expect_no_holder);
 }
 
 #[test]
 fn a_wait_that_runs_out_while_the_lock_is_free_blames_no_holder() {
     // The second run cancels the reservation, but gives up before its next request.
     let steps = [
-        Run(0, vec![StepOf("p", LONG_TIME)], SUCCESS),
-        Run(1, vec![Choice::Replace(Replace::Running), Wait], SUCCESS),
+        run_at_once(WEB1, vec![StepOf("p", LONG_TIME)]),
+        run_at_once(WEB2, vec![Choice::Replace(Replace::Running), Wait]),
     ];
-    after(steps, |world| {
-        let skipped = participant(world, 1);
+    play_and_check(steps, |world| {
+        let skipped = participant(world, WEB2);
         assert_eq!(
             (skipped.cause, skipped.by),
             (Some(Refusal::WaiterAhead), None)
@@ -124,14 +144,14 @@ fn setting_the_clock_back_neither_prolongs_nor_cancels_a_reservation() {
         // A record from more than two minutes in the future usually counts as wrong.
         for set_back in [Duration::from_secs(1), Duration::from_secs(200)] {
             let steps = vec![
-                Run(0, vec![StepOf("p", keep)], SUCCESS),
+                run_at_once(WEB1, vec![StepOf("p", keep)]),
                 SetBack(set_back),
-                Run(1, vec![], None),
+                start(WEB2, vec![]),
                 Pass(keep),
             ];
             let mut world = compare_stores(clock, server, steps);
 
-            assert!(matches!(world.reply(1), Acquire::Skipped(Skip::Held(_))));
+            assert!(matches!(world.reply(WEB2), Acquire::Skipped(Skip::Held(_))));
             expect_no_holder(&mut world);
         }
     });
@@ -139,11 +159,11 @@ fn setting_the_clock_back_neither_prolongs_nor_cancels_a_reservation() {
 
 #[test]
 fn a_nested_acquire_is_recorded_with_the_time_of_its_start() {
-    let nested_acquire = vec![Nested(0), Token, Late(LONG_TIME), Wait];
-    after(
-        [Run(0, vec![], None), Run(1, nested_acquire, None)],
+    let nested_acquire = vec![Nested(WEB1), Token, Late(LONG_TIME), Wait];
+    play_and_check(
+        [start(WEB1, vec![]), start(WEB2, nested_acquire)],
         |world| {
-            let started_at = participant(world, 1).at;
+            let started_at = participant(world, WEB2).at;
             assert_eq!(world.status().ago(started_at), LONG_TIME);
         },
     );
@@ -152,14 +172,14 @@ fn a_nested_acquire_is_recorded_with_the_time_of_its_start() {
 #[test]
 fn the_run_after_a_crash_learns_that_the_crashed_run_was_asked_to_stop() {
     let steps = [
-        Run(0, vec![], None),
+        start(WEB1, vec![]),
         Stop(Some("ann@adm")),
-        Crash(0),
-        Run(1, vec![], None),
+        Crash(WEB1),
+        start(WEB2, vec![]),
     ];
-    after(steps, |world| {
-        let Acquire::Granted(grant) = world.reply(1) else {
-            panic!("{:?}", world.reply(1));
+    play_and_check(steps, |world| {
+        let Acquire::Granted(grant) = world.reply(WEB2) else {
+            panic!("{:?}", world.reply(WEB2));
         };
         let crashed = grant.after_crash.as_ref().unwrap();
         assert_eq!(crashed.stop_requested_by.as_deref(), Some("ann@adm"));
@@ -170,11 +190,11 @@ fn the_run_after_a_crash_learns_that_the_crashed_run_was_asked_to_stop() {
 fn a_waiting_step_moves_to_the_front_when_a_pause_expires() {
     let steps = [
         Pause("ann@adm", Duration::from_secs(1)),
-        start_step(1),
-        Run(0, vec![Wait], None),
-        start_step(2),
+        start_waiting_step(WEB2),
+        start(WEB1, vec![Wait]),
+        start_waiting_step(WEB3),
         Pass(LONG_TIME),
-        End(1, SUCCESS),
+        End(WEB2, SUCCESS),
     ];
-    after(steps, |world| assert_eq!(holders(world), [WHO[2]]));
+    play_and_check(steps, |world| assert_eq!(holders(world), [WHO[WEB3]]));
 }

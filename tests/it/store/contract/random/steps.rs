@@ -12,24 +12,24 @@ pub(super) const WHO: [&str; 4] = ["a@web1", "b@web2", "c@web3", "c@web1"];
 
 #[derive(Clone, Debug)]
 pub(super) enum Step {
-    /// During this time, all runs refresh.
+    /// During this time, all holders renew their leases.
     Pass(Duration),
     /// The clock is set back.
     SetBack(Duration),
-    /// One of WHO starts a run, unless its last one has not ended. With an outcome, it ends at once.
+    /// One of WHO starts a run, unless it already has one. With an outcome, the run finishes at once.
     Run(usize, Vec<Choice>, Option<RunOutcome>),
-    /// The run ends, or its wait. Without an outcome, it was cancelled.
+    /// The run finishes or stops waiting. Without an outcome, it was cancelled.
     End(usize, Option<RunOutcome>),
-    /// The host of the run fails. What happens next does so after the end of its lease.
+    /// The run's host crashes. The next step happens after its lease has expired.
     Crash(usize),
-    /// By force if nobody asks.
+    /// `tasklock unlock` by this user, or `tasklock unlock --force` without a user.
     Stop(Option<&'static str>),
-    /// Without a length, this ends all pauses.
+    /// `tasklock pause` by this user, or `tasklock resume` if the length is zero.
     Pause(&'static str, Duration),
     /// `tasklock release --step-of` for this pipeline.
     EndReservation(&'static str),
     Forget,
-    /// The host of this participant will not ask again, unless it waits.
+    /// `tasklock forget --host` for this participant, unless it waits.
     Retire(usize),
 }
 
@@ -44,13 +44,13 @@ pub(super) enum Choice {
     OnceSince(Duration),
     OnceKey(&'static str),
     Replace(Replace),
-    /// It is a step of this pipeline, and keeps the lock for the next one.
+    /// The run is a step of this pipeline, and keeps the lock for the next one.
     StepOf(&'static str, Duration),
-    /// It is a build of this source, with this number.
+    /// The run is a build of this source, with this number.
     Sequence(&'static str, u64),
-    /// It asks this long after its start.
+    /// The run requests the lock this long after its start.
     Late(Duration),
-    /// It is nested in the run of this participant.
+    /// The run is nested in the run of this participant.
     Nested(usize),
     /// `tasklock acquire`: only the token connects its requests.
     Token,

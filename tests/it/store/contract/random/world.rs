@@ -29,7 +29,8 @@ const LONG: Duration = Duration::from_hours(100);
 /// A minute before midnight.
 pub(super) const BEGIN: u64 = 2_000_073_540_000;
 
-struct Run {
+/// A run that sends each request to both stores.
+struct PairedRun {
     redis: Location,
     stores: Both<Box<dyn LockClient>>,
     claims: Both<Claim>,
@@ -39,7 +40,7 @@ struct Run {
     has_token: bool,
 }
 
-impl Run {
+impl PairedRun {
     fn id(&self) -> &str {
         &self.claims[1].holder.id
     }
@@ -73,7 +74,7 @@ pub(super) struct World<'a> {
     at: Both<Location>,
     /// Of those who run nothing.
     users: Both<Box<dyn LockClient>>,
-    runs: [Option<Run>; WHO.len()],
+    runs: [Option<PairedRun>; WHO.len()],
     /// The latest reply to each participant's request for the lock.
     replies: [Option<Acquire>; WHO.len()],
     count: u32,
@@ -116,7 +117,7 @@ impl World<'_> {
             if may_ask_in_reverse {
                 // Asking first must not bring a waiter forward.
                 for who in self.waiters().into_iter().skip(1).rev() {
-                    self.ask(who);
+                    self.request_lock(who);
                 }
             }
             self.ask_waiters();
@@ -127,7 +128,7 @@ impl World<'_> {
             self.rules.check_status(&locks[0]);
             let holders = self.runs.iter().flatten().filter(|run| !run.waits);
             check_exclusion(&holders.map(|run| &run.claims[1]).collect::<Vec<_>>());
-            let locks = locks.map(|it| shown(&it));
+            let locks = locks.map(|status| shown(&status));
             for field in locks[0].as_object().unwrap().keys() {
                 compare(field, locks.each_ref().map(|lock| lock[field].to_string()));
             }
@@ -186,10 +187,10 @@ impl World<'_> {
             Step::Run(who, choices, outcome) => {
                 self.start(who, &choices);
                 if outcome.is_some() {
-                    self.end(who, outcome);
+                    self.finish(who, outcome);
                 }
             }
-            Step::End(who, outcome) => self.end(who, outcome),
+            Step::End(who, outcome) => self.finish(who, outcome),
             Step::Crash(who) => {
                 if let Some(run) = self.runs[who].take() {
                     self.rules.stop_waiting(run.id());
@@ -250,8 +251,8 @@ impl World<'_> {
             Step::Retire(who) => {
                 self.send(|store, job| {
                     let all = store.status(job, Detail::Recent(LONG), LONG)?.participants;
-                    let known = all.iter().find(|it| it.who == WHO[who]);
-                    known.map_or(Ok(()), |it| store.retire(job, it, LONG))
+                    let known = all.iter().find(|participant| participant.who == WHO[who]);
+                    known.map_or(Ok(()), |known| store.retire(job, known, LONG))
                 });
             }
         }
@@ -309,7 +310,7 @@ impl World<'_> {
 
     fn ask_waiters(&mut self) {
         for who in self.waiters() {
-            self.ask(who);
+            self.request_lock(who);
         }
     }
 
@@ -366,7 +367,7 @@ impl World<'_> {
         }
         claim.replace = claim.replace.filter(|_| waits);
         self.rules.begin(&claim, self.now - millis(late));
-        self.runs[who] = Some(Run {
+        self.runs[who] = Some(PairedRun {
             redis: self.at[0].clone(),
             stores: self.at.each_ref().map(|at| at.open(drop)),
             applicants: [(); 2].map(|()| Applicant::new(claim.clone())),
@@ -384,7 +385,7 @@ impl World<'_> {
             },
         );
         self.replies[who] = None;
-        self.ask(who);
+        self.request_lock(who);
 
         // A run that deadlocks gets no reply.
         if let Some(reply) = &self.replies[who] {
@@ -416,7 +417,7 @@ impl World<'_> {
     }
 
     /// Lets a run request the lock from both stores, and compares the replies.
-    fn ask(&mut self, who: usize) {
+    fn request_lock(&mut self, who: usize) {
         let before = &self.status();
         let Some(run) = &mut self.runs[who] else {
             return;
@@ -490,7 +491,7 @@ impl World<'_> {
             let replies = run.send(|store, claim| store.refresh(claim, LONG));
             match replies[0] {
                 Refresh::Lost(_) => self.runs[who] = None,
-                Refresh::StopRequested(_) if run.has_token => self.end(who, None),
+                Refresh::StopRequested(_) if run.has_token => self.finish(who, None),
                 _ => {}
             }
             has_ended |= self.runs[who].is_none();
@@ -506,7 +507,7 @@ impl World<'_> {
         has_ended
     }
 
-    fn end(&mut self, who: usize, outcome: Option<RunOutcome>) {
+    fn finish(&mut self, who: usize, outcome: Option<RunOutcome>) {
         let Some(mut run) = self.runs[who].take() else {
             return;
         };
