@@ -1,111 +1,99 @@
-//! The records of a lock in Redis expire, except while a run holds the lock. Lock files have no
-//! counterpart, because their age decides when they are deleted.
+//! A lock's records in Redis expire unless a run holds the lock. Lock files are deleted by age instead.
 
-use tasklock::config::url::TlsFiles;
+use std::time::Duration;
+
 use tasklock::model::{Acquire, Holder, Participant, Refresh};
-use tasklock::store::Location;
 
-use crate::support::redis::Server;
-use crate::support::store::{Client, FAILED, PREFIX, QUEUE, TIMEOUT, TRY, location};
-use crate::support::wait_until;
+use crate::support::store::{FAILED, QUEUE, TIMEOUT, TRY, name};
+use crate::support::{Host, Redis, wait_until};
 
-fn start() -> (Server, Location) {
-    let server = Server::start();
-    let at = location(&server.url(), &TlsFiles::default(), PREFIX);
-    (server, at)
-}
-
-fn records_expire(server: &Server) -> bool {
-    server.number(&["TTL", "{task_lock:job}:state"]) > 0
+fn records_will_expire(host: &Host) -> bool {
+    let ttl = host.redis().number(&["TTL", "{task_lock:job}:state"]);
+    assert_ne!(ttl, -2, "the key doesn't exist");
+    ttl > 0
 }
 
 #[test]
-fn requests_that_get_nothing_leave_the_expiry_in_place() {
-    let (server, at) = start();
-    let mut run = Client::new(&at, "a");
-    run.acquire();
-    run.finish(FAILED);
+fn requests_that_change_nothing_leave_the_expiry_in_place() {
+    let host = Host::new(Redis);
+    let mut finished = host.client("a");
+    finished.run_job(FAILED);
 
-    assert_eq!(run.request(TRY), Acquire::Refused);
-    assert!(records_expire(&server), "after a released token");
+    assert_eq!(finished.request(TRY), Acquire::Refused);
+    assert!(records_will_expire(&host));
 
-    assert!(matches!(run.refresh(), Refresh::Lost(_)));
-    assert!(records_expire(&server), "after a refresh of a lost lock");
+    assert!(matches!(finished.refresh(), Refresh::Lost(_)));
+    assert!(records_will_expire(&host));
 
-    run.request_stop();
-    assert!(records_expire(&server), "after a stop request");
+    finished.request_stop();
+    assert!(records_will_expire(&host));
 }
 
 #[test]
-fn a_request_that_arrives_too_late_leaves_the_expiry_in_place() {
-    let (server, at) = start();
-    let [mut holder, mut waiter] = ["a", "b"].map(|who| Client::new(&at, who));
-    holder.acquire();
-    waiter.queue();
+fn a_request_that_arrives_after_its_timeout_leaves_the_expiry_in_place() {
+    let host = Host::new(Redis);
+    let mut holder = host.client("holder").holding();
+    let mut waiter = host.client("waiter").waiting();
     holder.finish(FAILED);
 
-    let monitor = server.monitor();
-    server.freeze();
-    let late = waiter.store.acquire(&waiter.claim, QUEUE, TIMEOUT / 300);
-    server.thaw();
+    let monitor = host.redis().monitor();
+    host.redis().freeze();
+    let timeout = Duration::from_millis(100);
+    let reply = waiter.store.acquire(&waiter.claim, QUEUE, timeout);
+    host.redis().thaw();
     wait_until!(monitor.names().contains(&"EVALSHA".to_owned()));
 
-    assert!(late.is_err());
-    assert!(records_expire(&server));
+    assert!(reply.is_err());
+    assert!(records_will_expire(&host));
 }
 
 #[test]
-fn the_records_expire_while_runs_wait_for_another_program() {
-    let (server, at) = start();
-    server.command(&["SET", "task_lock:job", "1"]);
+fn the_records_expire_while_runs_wait_for_a_plain_set_nx_lock() {
+    let host = Host::new(Redis);
+    host.redis().command(&["SET", "task_lock:job", "1"]);
 
-    let mut waiter = Client::new(&at, "a");
-    for _ in 0..2 {
-        waiter.queue();
-        assert!(records_expire(&server));
-    }
+    let mut waiter = host.client("waiter").waiting();
+    assert!(records_will_expire(&host));
+
+    waiter.queue();
+    assert!(records_will_expire(&host));
 }
 
 #[test]
-fn retiring_a_participant_of_an_unknown_lock_leaves_no_key_for_good() {
-    let (server, at) = start();
-    let mut run = Client::new(&at, "a");
+fn retiring_a_participant_of_an_unknown_lock_leaves_no_permanent_key() {
+    let host = Host::new(Redis);
+    let mut client = host.client("admin");
     let participant = Participant::new(&Holder::user("a".to_owned()), 1);
 
-    let admin = run.store.admin();
-    admin
-        .retire(&run.claim.name, &participant, TIMEOUT)
-        .unwrap();
+    let admin = client.store.admin();
+    admin.retire(&name("job"), &participant, TIMEOUT).unwrap();
 
-    assert!(records_expire(&server));
+    assert!(records_will_expire(&host));
 }
 
 #[test]
 fn the_records_expire_only_once_the_last_slot_is_freed_by_force() {
-    let (server, at) = start();
-    let mut runs = ["a", "b"].map(|who| Client::new(&at, who));
-    for run in &mut runs {
-        run.claim.slots = 2;
-        run.acquire();
-    }
-    let [run, _] = &mut runs;
-    let slots = run.status().slots;
+    let host = Host::new(Redis);
+    let _holders = ["a", "b"].map(|who| host.client(who).slots(2).holding());
+    let mut client = host.client("admin");
+    let slots = client.status().slots;
+    let (first, last) = slots.split_at(1);
+    let admin = client.store.admin();
 
-    for (slot, is_last) in slots.chunks(1).zip([false, true]) {
-        let admin = run.store.admin();
-        admin.force_unlock(&run.claim.name, slot, TIMEOUT).unwrap();
-        assert_eq!(records_expire(&server), is_last);
-    }
+    admin.force_unlock(&name("job"), first, TIMEOUT).unwrap();
+    assert!(!records_will_expire(&host));
+
+    admin.force_unlock(&name("job"), last, TIMEOUT).unwrap();
+    assert!(records_will_expire(&host));
 }
 
 #[test]
 fn the_records_of_a_lock_with_a_sequence_never_expire() {
-    let (server, at) = start();
-    for sequence in [Some("5".parse().unwrap()), None] {
-        let mut run = Client::new(&at, "a");
-        run.claim.sequence = sequence;
-        run.acquire();
-        run.finish(FAILED);
-        assert!(!records_expire(&server));
-    }
+    let host = Host::new(Redis);
+
+    host.client("a").sequence("5").run_job(FAILED);
+    assert!(!records_will_expire(&host));
+
+    host.client("without a sequence").run_job(FAILED);
+    assert!(!records_will_expire(&host));
 }

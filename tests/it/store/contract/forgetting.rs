@@ -1,83 +1,78 @@
-//! `tasklock forget`: what is recorded of a free lock is deleted.
+//! `tasklock forget` deletes the records of a free lock.
 
+use rstest::rstest;
 use tasklock::model::{Acquire, Forget, Skip};
-use tasklock::store::Location;
 
-use crate::support::store::{Client, FAILED, SUCCEEDED, TIMEOUT, TRY, TTL};
+use super::HOUR;
+use crate::support::store::{FAILED, SUCCEEDED, TRY, list};
+use crate::support::{Host, LockFiles, Redis, RedisCluster, Store};
 
-promises! {
-    [local redis redis_cluster]
-    only_the_fence_of_a_forgotten_lock_remains
-    a_lock_that_is_held_is_not_forgotten
-    a_lock_for_which_others_wait_is_not_forgotten
-}
-
-#[track_caller]
-fn forget(at: &Location) -> Forget {
-    let mut run = Client::new(at, "admin");
-    run.store.admin().forget(&run.claim.name, TIMEOUT).unwrap()
-}
-
-fn only_the_fence_of_a_forgotten_lock_remains(at: &Location) {
-    let daily = || {
-        let mut run = Client::new(at, "a");
-        run.claim.once_key = Some("v1".to_owned());
-        run.claim.once_per = Some(TTL);
-        run.claim.min_hold = TTL;
-        run
+#[rstest]
+fn only_the_fence_of_a_forgotten_lock_remains(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut admin = host.client("admin");
+    let hourly = |who| {
+        host.client(who)
+            .once_key("v1")
+            .once_per(HOUR)
+            .min_hold(HOUR)
     };
-    let mut run = daily();
-    let first = run.acquire();
-    run.finish(SUCCEEDED);
-    assert!(matches!(
-        daily().request(TRY),
-        Acquire::Skipped(Skip::DoneInPeriod)
-    ));
-    assert_eq!(forget(at), Forget::KeyForgotten);
-    assert!(!run.status().is_recorded());
-    assert!(
-        crate::support::store::list(run.store.admin())
-            .unwrap()
-            .is_empty()
-    );
-    assert_eq!(run.history(), []);
-    assert!(daily().acquire().fence > first.fence);
-    let mut never_used = Client::new(at, "b");
-    never_used.claim.name = "other".parse().unwrap();
+    let first = hourly("first").run_job(SUCCEEDED);
     assert_eq!(
-        never_used
-            .store
-            .admin()
-            .forget(&never_used.claim.name, TIMEOUT)
-            .unwrap(),
-        Forget::Forgotten
+        hourly("skipped").request(TRY),
+        Acquire::Skipped(Skip::DoneInPeriod)
     );
+
+    assert_eq!(admin.forget(), Forget::KeyForgotten);
+
+    assert!(!admin.status().is_recorded());
+    assert!(list(admin.store.admin()).unwrap().is_empty());
+    assert_eq!(admin.history(), []);
+    assert!(hourly("next").acquire().fence > first.fence);
 }
 
-fn a_lock_that_is_held_is_not_forgotten(at: &Location) {
-    let mut runs = ["a", "b"].map(|who| Client::new(at, who));
-    for run in &mut runs {
-        run.claim.slots = 2;
-        run.acquire();
-    }
-    let [low, high] = &mut runs;
-    low.finish(FAILED);
-    let Forget::Held(held) = forget(at) else {
-        panic!("it is held")
-    };
-    assert!(high.holds(&held));
-    assert_eq!(high.history().len(), 1);
-    high.renew();
-    high.finish(FAILED);
-    assert_eq!(forget(at), Forget::Forgotten);
+#[rstest]
+fn forgetting_an_unknown_lock_succeeds(#[values(LockFiles, Redis, RedisCluster)] store: Store) {
+    let host = Host::new(store);
+
+    assert_eq!(host.client("admin").forget(), Forget::Forgotten);
 }
 
-fn a_lock_for_which_others_wait_is_not_forgotten(at: &Location) {
-    let (mut run, mut waiter) = (Client::new(at, "a"), Client::new(at, "b"));
-    run.acquire();
-    waiter.queue();
-    run.finish(FAILED);
-    assert_eq!(forget(at), Forget::Awaited(waiter.claim.holder.clone()));
-    assert_eq!(run.history().len(), 1);
+#[rstest]
+fn a_lock_is_not_forgotten_while_any_slot_is_held(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut admin = host.client("admin");
+    let mut first = host.client("first").slots(2).holding();
+    let mut second = host.client("second").slots(2).holding();
+    first.finish(FAILED);
+
+    let reply = admin.forget();
+
+    assert!(
+        matches!(reply, Forget::Held(ref slot) if second.holds(slot)),
+        "{reply:?}"
+    );
+    assert_eq!(admin.history().len(), 1);
+    second.renew();
+
+    second.finish(FAILED);
+    assert_eq!(admin.forget(), Forget::Forgotten);
+}
+
+#[rstest]
+fn a_lock_with_a_waiter_is_not_forgotten(#[values(LockFiles, Redis, RedisCluster)] store: Store) {
+    let host = Host::new(store);
+    let mut holder = host.client("holder").holding();
+    let mut waiter = host.client("waiter").waiting();
+    holder.finish(FAILED);
+
+    let reply = host.client("admin").forget();
+
+    assert_eq!(reply, Forget::Awaited(waiter.claim.holder.clone()));
+    assert_eq!(holder.history().len(), 1);
     waiter.wait_for_grant();
 }

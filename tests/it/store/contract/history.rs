@@ -1,63 +1,53 @@
-//! What a store remembers of past runs and skips.
+//! What a store records about past runs and skips.
 
 use std::time::Duration;
 
-use tasklock::model::{Acquire, ReleaseReason, RunOutcome, Skip};
-use tasklock::store::Location;
+use rstest::rstest;
+use tasklock::model::{Acquire, Attempt, ReleaseReason, RunOutcome, Skip};
 
-use crate::support::store::{Client, FAILED, NOT_STARTED, SUCCEEDED, TRY, exit};
-use crate::support::wait_until;
+use super::{MINUTE, SHORT_TTL};
+use crate::support::store::{FAILED, SUCCEEDED, TRY, exit};
+use crate::support::{Host, LockFiles, Redis, Store, wait_until};
 
-promises_of_every_store! {
-    a_run_is_remembered_with_its_holder_its_times_and_its_outcome
-    every_outcome_is_remembered_in_order
-    a_run_that_ended_without_a_release_has_vanished
-    a_crash_is_shown_even_if_a_later_run_has_ended
-    a_run_whose_lock_was_freed_by_force_has_lost_it
-    runs_that_are_freed_together_are_remembered_by_slot
-    the_last_100_runs_are_kept
-    the_last_success_stays_known
-    skips_are_counted_until_the_next_run
+const MINUTE_MS: u64 = 60_000;
+
+fn recorded_outcomes(host: &Host) -> Vec<RunOutcome> {
+    let history = host.client("observer").history();
+    history.iter().map(|run| run.outcome).collect()
 }
 
-fn outcomes(at: &Location) -> Vec<RunOutcome> {
-    Client::new(at, "")
-        .history()
-        .iter()
-        .map(|run| run.outcome)
-        .collect()
-}
+#[rstest]
+fn a_finished_run_is_recorded_with_its_holder_times_and_outcome(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut run = host.client("a");
+    assert_eq!(run.history(), []);
+    assert_eq!(run.status().runs, []);
 
-#[track_caller]
-fn finish(at: &Location, end: ReleaseReason) {
-    let mut run = Client::new(at, "a");
-    run.acquire();
-    run.finish(end);
-}
-
-fn a_run_is_remembered_with_its_holder_its_times_and_its_outcome(at: &Location) {
-    let mut run = Client::new(at, "a");
-    assert_eq!((run.history(), run.status().runs), (Vec::new(), Vec::new()));
     let grant = run.acquire();
-    assert_eq!(run.history(), [], "it has not ended");
+    assert_eq!(run.history(), [], "the run hasn't finished");
     run.finish(exit(3));
+
     let history = run.history();
     let status = run.status();
-    assert_eq!(status.last_run(), history.last());
-    let [past] = history.as_slice() else {
-        panic!("{history:?}")
-    };
-    assert_eq!(
-        (past.slot, past.fence, past.outcome),
-        (0, grant.fence, RunOutcome::Exit(3))
-    );
-    assert_eq!(past.holder, run.claim.holder);
-    assert!(past.started <= status.now && past.started + 60_000 > status.now);
-    assert!(past.duration_ms.is_some_and(|ms| ms < 60_000));
+    assert_eq!(history.len(), 1);
+    let recorded = &history[0];
+    assert_eq!(status.last_run(), Some(recorded));
+    assert_eq!(recorded.slot, 0);
+    assert_eq!(recorded.fence, grant.fence);
+    assert_eq!(recorded.outcome, RunOutcome::Exit(3));
+    assert_eq!(recorded.holder, run.claim.holder);
+    assert!(recorded.started <= status.now && recorded.started + MINUTE_MS > status.now);
+    assert!(recorded.duration_ms.unwrap() < MINUTE_MS);
 }
 
-fn every_outcome_is_remembered_in_order(at: &Location) {
-    let all = [
+#[rstest]
+fn every_outcome_is_recorded_in_order_but_a_cancelled_grant_is_not(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let outcomes = [
         RunOutcome::Exit(0),
         RunOutcome::Exit(255),
         RunOutcome::Signal(9),
@@ -66,125 +56,179 @@ fn every_outcome_is_remembered_in_order(at: &Location) {
         RunOutcome::Released,
         RunOutcome::NotStarted,
     ];
-    for outcome in all {
-        finish(
-            at,
-            match outcome {
-                RunOutcome::NotStarted => NOT_STARTED,
-                outcome => ReleaseReason::ran(outcome, Duration::ZERO),
-            },
-        );
-        finish(at, ReleaseReason::Cancelled); // which was no run
+
+    for outcome in outcomes {
+        host.client("a")
+            .run_job(ReleaseReason::ran(outcome, Duration::ZERO));
+        host.client("a").holding().finish(ReleaseReason::Cancelled);
     }
-    assert_eq!(outcomes(at), all);
+
+    assert_eq!(recorded_outcomes(&host), outcomes);
 }
 
-fn a_run_that_ended_without_a_release_has_vanished(at: &Location) {
-    let mut crashed = Client::new(at, "a");
-    crashed.claim.ttl = Some(Duration::from_millis(40));
-    crashed.acquire();
-    let holder = crashed.claim.holder.clone();
-    drop(crashed);
-    wait_until!(Client::new(at, "b").status().is_free());
-    assert_eq!(outcomes(at), [RunOutcome::Vanished]);
-    let last_run = Client::new(at, "b").status().runs.pop();
-    assert_eq!(last_run.map(|run| run.outcome), Some(RunOutcome::Vanished));
-    let mut next = Client::new(at, "b");
+#[rstest]
+fn a_crashed_run_is_recorded_as_vanished(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let crashing = host.client("crashing").ttl(SHORT_TTL).holding();
+    let crashed_holder = crashing.claim.holder.clone();
+    let mut next = host.client("next");
+
+    crashing.crash();
+    wait_until!(next.status().is_free());
+
+    // The crash is shown even before another run has noticed it.
+    assert_eq!(recorded_outcomes(&host), [RunOutcome::Vanished]);
+    assert_eq!(
+        next.status().runs.pop().unwrap().outcome,
+        RunOutcome::Vanished
+    );
+
     next.wait_for_grant();
     next.finish(SUCCEEDED);
-    assert_eq!(outcomes(at), [RunOutcome::Vanished, RunOutcome::Exit(0)]);
-    let history = next.history();
     assert_eq!(
-        (&history[0].holder, history[0].duration_ms),
-        (&holder, None)
+        recorded_outcomes(&host),
+        [RunOutcome::Vanished, RunOutcome::Exit(0)]
     );
+    let recorded = &next.history()[0];
+    assert_eq!(recorded.holder, crashed_holder);
+    assert_eq!(recorded.duration_ms, None);
 }
 
-fn a_crash_is_shown_even_if_a_later_run_has_ended(at: &Location) {
-    let [mut crashing, mut other] = ["a", "b"].map(|who| Client::new(at, who));
-    crashing.claim.ttl = Some(Duration::from_millis(40));
-    (crashing.claim.slots, other.claim.slots) = (2, 2);
-    other.acquire();
-    crashing.acquire();
-    drop(crashing);
+#[rstest]
+fn a_crash_is_shown_even_if_a_run_in_another_slot_finishes_later(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut other = host.client("other").slots(2).holding();
+
+    host.client("crashing")
+        .slots(2)
+        .ttl(SHORT_TTL)
+        .holding()
+        .crash();
     other.finish(SUCCEEDED);
-    wait_until!(outcomes(at) == [RunOutcome::Exit(0), RunOutcome::Vanished]);
+
+    wait_until!(recorded_outcomes(&host) == [RunOutcome::Exit(0), RunOutcome::Vanished]);
 }
 
-fn a_run_whose_lock_was_freed_by_force_has_lost_it(at: &Location) {
-    let mut run = Client::new(at, "a");
-    run.acquire();
-    Client::new(at, "b").force_unlock();
-    run.release(FAILED);
-    assert_eq!(run.force_unlock(), []);
-    assert_eq!(outcomes(at), [RunOutcome::Lost]);
+#[rstest]
+fn a_run_whose_lock_was_freed_by_force_is_recorded_once_as_lost(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut holder = host.client("holder").holding();
+    let mut admin = host.client("admin");
+
+    admin.force_unlock();
+    holder.release(FAILED);
+    assert_eq!(admin.force_unlock(), []);
+
+    assert_eq!(recorded_outcomes(&host), [RunOutcome::Lost]);
 }
 
-fn the_last_100_runs_are_kept(at: &Location) {
+#[rstest]
+fn runs_that_are_freed_together_are_recorded_in_slot_order(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let _holders = ["a", "b", "c", "d", "e"].map(|who| host.client(who).slots(5).holding());
+    let mut admin = host.client("admin");
+
+    admin.force_unlock();
+
+    let slots: Vec<_> = admin.history().iter().map(|run| run.slot).collect();
+    assert_eq!(slots, [0, 1, 2, 3, 4]);
+}
+
+#[rstest]
+fn the_last_100_runs_are_kept(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+
     for code in 0..=101 {
-        finish(at, exit(code));
+        host.client("a").run_job(exit(code));
     }
-    assert_eq!(
-        outcomes(at),
-        Vec::from_iter((2..=101).map(RunOutcome::Exit))
-    );
+
+    let last_100: Vec<_> = (2..=101).map(RunOutcome::Exit).collect();
+    assert_eq!(recorded_outcomes(&host), last_100);
 }
 
-fn the_last_success_stays_known(at: &Location) {
-    finish(at, FAILED);
-    assert_eq!(Client::new(at, "").status().last_success, None);
-    finish(at, SUCCEEDED);
-    let success = Client::new(at, "").status().last_success;
-    finish(at, FAILED);
-    let status = Client::new(at, "").status();
-    assert_eq!(status.last_success, success);
-    assert!(success.is_some_and(|at| at <= status.now && at + 60_000 > status.now));
+#[rstest]
+fn a_failure_does_not_change_the_time_of_the_last_success(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut observer = host.client("observer");
+
+    host.client("a").run_job(FAILED);
+    assert_eq!(observer.status().last_success, None);
+
+    host.client("a").run_job(SUCCEEDED);
+    let succeeded_at = observer.status().last_success.unwrap();
+
+    host.client("a").run_job(FAILED);
+    let status = observer.status();
+    assert_eq!(status.last_success, Some(succeeded_at));
+    assert!(succeeded_at <= status.now && succeeded_at + MINUTE_MS > status.now);
 }
 
-fn skips_are_counted_until_the_next_run(at: &Location) {
-    let mut run = Client::new(at, "a");
-    run.acquire();
-    Client::new(at, "b").expect_skipped();
-    let mut waiter = Client::new(at, "c");
-    waiter.queue();
-    assert_eq!(run.status().skips, 1);
+#[rstest]
+fn skips_are_counted_until_the_next_run(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let mut holder = host.client("holder").holding();
+
+    // A waiter counts once its wait times out, but not if it is interrupted.
+    host.client("skipped").expect_skipped();
+    let mut waiter = host.client("waiter").waiting();
+    assert_eq!(holder.status().skips, 1);
     waiter.release(ReleaseReason::Skipped);
-    // One that was interrupted was not skipped.
-    let mut interrupted = Client::new(at, "d");
-    interrupted.queue();
-    interrupted.release(ReleaseReason::Cancelled);
-    assert_eq!(run.status().skips, 2);
-    run.finish(FAILED);
+    host.client("interrupted")
+        .waiting()
+        .release(ReleaseReason::Cancelled);
+    assert_eq!(holder.status().skips, 2);
+    holder.finish(FAILED);
 
-    // A run that gives the lock back at once does not forget them.
-    finish(at, ReleaseReason::Cancelled);
-    assert_eq!(run.status().skips, 2);
-    let mut next = Client::new(at, "e");
-    next.claim.min_hold = Duration::from_secs(60);
-    next.acquire();
-    next.finish(FAILED);
-    assert_eq!(
-        next.history()
-            .iter()
-            .map(|run| run.skips)
-            .collect::<Vec<_>>(),
-        [0, 2]
-    );
+    // A grant that is cancelled isn't a run, so the count stays.
+    host.client("cancelled")
+        .holding()
+        .finish(ReleaseReason::Cancelled);
+    assert_eq!(holder.status().skips, 2);
+
+    // The next run moves the count into its history entry.
+    let mut next = host.client("next").min_hold(MINUTE);
+    next.run_job(FAILED);
+    let skips: Vec<_> = next.history().iter().map(|run| run.skips).collect();
+    assert_eq!(skips, [0, 2]);
     assert_eq!(next.status().skips, 0);
-    assert!(matches!(
-        Client::new(at, "f").request(TRY),
-        Acquire::Skipped(Skip::MinHold(_))
-    ));
+
+    // A skip during a minimum hold counts too.
+    let reply = host.client("late").request(TRY);
+    assert!(
+        matches!(reply, Acquire::Skipped(Skip::MinHold(_))),
+        "{reply:?}"
+    );
     assert_eq!(next.status().skips, 1);
 }
 
-fn runs_that_are_freed_together_are_remembered_by_slot(at: &Location) {
-    let mut runs = ["a", "b", "c", "d", "e"].map(|who| Client::new(at, who));
-    for run in &mut runs {
-        run.claim.slots = 5;
-        run.acquire();
-    }
-    runs[0].force_unlock();
-    let slots: Vec<_> = runs[0].history().iter().map(|run| run.slot).collect();
-    assert_eq!(slots, [0, 1, 2, 3, 4]);
+#[rstest]
+fn the_history_says_how_long_each_run_waited_even_if_it_crashed(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let acquire_after_waiting = |waited| {
+        let mut run = host.client("a");
+        let reply = run.request(Attempt { waited, ..TRY });
+        assert!(matches!(reply, Acquire::Granted(_)), "{reply:?}");
+        run
+    };
+
+    acquire_after_waiting(3 * MINUTE).kill();
+    acquire_after_waiting(5 * MINUTE).finish(SUCCEEDED);
+
+    let history = host.client("observer").history();
+    let minutes: Vec<_> = history
+        .iter()
+        .map(|run| run.waited_ms.unwrap() / MINUTE_MS)
+        .collect();
+    assert_eq!(minutes, [3, 5]);
+    assert_eq!(history[0].outcome, RunOutcome::Vanished);
 }

@@ -1,122 +1,145 @@
-//! Who gets the lock, who keeps it, and how it is released.
+//! Acquiring, renewing and releasing a lock.
 
-use std::sync::{Arc, Barrier};
+use std::sync::Barrier;
 use std::thread;
 
-use tasklock::model::{Acquire, Fence, Holder, Refresh, Release, Skip};
-use tasklock::store::Location;
+use rstest::rstest;
+use tasklock::model::{Acquire, Fence, Holder, Loss, Refresh, Release, Skip};
 
+use super::MINUTE;
 use crate::support::rights::needs;
-use crate::support::store::{Client, FAILED, TIMEOUT, TRY, claim};
+use crate::support::store::{FAILED, TIMEOUT, TRY};
+use crate::support::{Host, LockFiles, Redis, RedisCluster, Store};
 
-promises! {
-    [local redis redis_cluster]
-    a_free_lock_is_granted
-    a_held_lock_is_refused_and_its_holder_named
-    a_repeated_request_is_granted_again_with_the_same_fence
-    a_released_lock_goes_to_the_next_with_a_larger_fence
-    a_release_can_be_repeated_and_leaves_the_next_holder_alone
-    of_fifty_runs_that_race_one_is_granted
-    locks_with_hostile_names_are_independent
-    the_details_of_a_holder_come_back_exactly
-}
+#[rstest]
+fn a_free_lock_is_granted_and_keeps_its_fence_when_renewed(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut run = host.client("a");
 
-promises! {
-    [redis redis_cluster]
-    a_released_token_is_never_granted_again
-    a_stranger_can_neither_refresh_nor_release
-}
-
-fn a_free_lock_is_granted(at: &Location) {
-    let mut run = Client::new(at, "a");
     let grant = run.acquire();
-    assert!(grant.fence > Fence(0) && grant.slot == 0);
     for _ in 0..3 {
         run.renew();
     }
+
+    assert!(grant.fence > Fence(0));
+    assert_eq!(grant.slot, 0);
     let status = run.status();
-    let held = status.held().next().unwrap();
-    assert_eq!(held.fence, grant.fence);
-    assert!(run.holds(held) && !status.is_free());
+    let slot = status.held().next().unwrap();
+    assert_eq!(slot.fence, grant.fence);
+    assert!(run.holds(slot));
+    assert!(!status.is_free());
 }
 
-fn a_held_lock_is_refused_and_its_holder_named(at: &Location) {
-    let mut run = Client::new(at, "a");
-    run.acquire();
-    for who in ["b", "c"] {
-        let held = Client::new(at, who).expect_skipped();
-        assert!(run.holds(&held));
-        assert!(held.age().unwrap() < TIMEOUT);
-        assert!(
-            held.lease_left()
-                .is_none_or(|left| Some(left) <= run.claim.ttl)
-        );
-        assert_eq!(held.stop_requested_by, None);
+#[rstest]
+fn a_skipped_run_learns_who_holds_the_lock(#[values(LockFiles, Redis, RedisCluster)] store: Store) {
+    let host = Host::new(store);
+    let mut holder = host.client("holder").ttl(MINUTE).holding();
+
+    for who in ["second", "third"] {
+        let slot = host.client(who).expect_skipped();
+
+        assert!(holder.holds(&slot));
+        assert!(slot.age().unwrap() < TIMEOUT);
+        assert_eq!(slot.stop_requested_by, None);
+        // Lock files have no leases.
+        if store != LockFiles {
+            assert!(slot.lease_left().unwrap() <= MINUTE);
+        }
     }
-    run.renew();
+    holder.renew();
 }
 
-fn a_repeated_request_is_granted_again_with_the_same_fence(at: &Location) {
-    let mut run = Client::new(at, "a");
+#[rstest]
+fn a_repeated_request_is_granted_again_with_the_same_fence(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut run = host.client("a");
     let grant = run.acquire();
+
     assert_eq!(run.acquire(), grant);
     assert_eq!(run.wait_for_grant(), grant);
     run.renew();
 }
 
-fn a_released_lock_goes_to_the_next_with_a_larger_fence(at: &Location) {
-    let (mut run, mut next) = (Client::new(at, "a"), Client::new(at, "b"));
-    let first = run.acquire();
+#[rstest]
+fn a_released_lock_goes_to_the_next_run_with_a_larger_fence(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut first = host.client("first");
+    let mut next = host.client("next");
+    let first_fence = first.acquire().fence;
     next.expect_skipped();
-    run.finish(FAILED);
+
+    first.finish(FAILED);
+
     assert!(next.status().is_free());
-    assert!(next.acquire().fence > first.fence);
+    assert!(next.acquire().fence > first_fence);
 }
 
-fn a_release_can_be_repeated_and_leaves_the_next_holder_alone(at: &Location) {
-    let (mut run, mut next) = (Client::new(at, "a"), Client::new(at, "b"));
-    run.acquire();
-    run.finish(FAILED);
-    run.finish(FAILED);
-    next.acquire();
-    run.finish(FAILED);
+#[rstest]
+fn a_release_can_be_repeated_and_leaves_the_next_holder_alone(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut first = host.client("first").holding();
+
+    first.finish(FAILED);
+    first.finish(FAILED);
+    let mut next = host.client("next").holding();
+    first.finish(FAILED);
+
     next.renew();
     assert_eq!(next.history().len(), 1);
 }
 
-fn of_fifty_runs_that_race_one_is_granted(at: &Location) {
-    for slots in [1, 5] {
-        let start = Arc::new(Barrier::new(50));
-        let race = |_| {
-            let mut run = Client::new(at, "a");
-            run.claim.name = format!("race for {slots}").parse().unwrap();
-            run.claim.slots = slots;
-            let start = Arc::clone(&start);
-            thread::spawn(move || {
+#[rstest]
+fn each_slot_goes_to_exactly_one_of_fifty_racing_runs(
+    #[values(1, 5)] slots: u32,
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut runs: Vec<_> = (0..50).map(|_| host.client("a").slots(slots)).collect();
+    let start = Barrier::new(runs.len());
+
+    let replies: Vec<_> = thread::scope(|scope| {
+        let mut threads = Vec::new();
+        for run in &mut runs {
+            threads.push(scope.spawn(|| {
                 start.wait();
-                (run.request(TRY), run)
-            })
-        };
-        let racing: Vec<_> = (0..50).map(race).collect();
-        // Collected with the runs: on lock files, a run that is dropped frees its slot.
-        let results: Vec<_> = racing.into_iter().map(|run| run.join().unwrap()).collect();
-        let taken = results.iter().filter_map(|(answer, _)| match answer {
-            Acquire::Granted(grant) => Some(grant.slot),
-            Acquire::Skipped(Skip::Held(_)) => None,
+                run.request(TRY)
+            }));
+        }
+        threads
+            .into_iter()
+            .map(|thread| thread.join().unwrap())
+            .collect()
+    });
+
+    let mut granted_slots = Vec::new();
+    for reply in replies {
+        match reply {
+            Acquire::Granted(grant) => granted_slots.push(grant.slot),
+            Acquire::Skipped(Skip::Held(_)) => {}
             other => panic!("{other:?}"),
-        });
-        let mut taken: Vec<u32> = taken.collect();
-        taken.sort_unstable();
-        assert_eq!(taken, Vec::from_iter(0..slots));
+        }
     }
+    granted_slots.sort_unstable();
+    assert_eq!(granted_slots, Vec::from_iter(0..slots));
 }
 
-fn locks_with_hostile_names_are_independent(at: &Location) {
+#[rstest]
+fn locks_with_similar_or_unusual_names_are_independent(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
     // The file system of a Mac usually treats "job" and "Job" as the same name.
-    if at.is_local() {
+    if store == LockFiles {
         needs!(LinuxHost);
     }
-    let (long, wide) = ("x".repeat(200), "ü".repeat(200));
     let names = [
         "job",
         "Job",
@@ -150,69 +173,87 @@ fn locks_with_hostile_names_are_independent(at: &Location) {
         "日本語",
         "🔒",
         "\u{202e}bj",
-        &long[1..],
-        &long,
-        &wide,
+        &"x".repeat(199),
+        &"x".repeat(200),
+        &"ü".repeat(200),
     ];
-    let mut runs = names.map(|name| Client::with(at, claim(name, name)));
-    for run in &mut runs {
-        run.acquire();
+
+    let mut holders = names.map(|lock| host.client(lock).lock(lock).holding());
+
+    for (holder, lock) in holders.iter().zip(names) {
+        let slot = host.client("other").lock(lock).expect_skipped();
+        assert!(holder.holds(&slot), "{lock}");
     }
-    for run in &mut runs {
-        let held = Client::with(at, claim(run.claim.name.as_str(), "other")).expect_skipped();
-        assert!(run.holds(&held));
-    }
-    for number in 0..runs.len() {
-        runs[number].finish(FAILED);
-        runs[number + 1..].iter_mut().for_each(Client::renew);
+
+    // Releasing one lock leaves the others held.
+    for index in 0..holders.len() {
+        holders[index].finish(FAILED);
+        for other in &mut holders[index + 1..] {
+            other.renew();
+        }
     }
 }
 
-fn the_details_of_a_holder_come_back_exactly(at: &Location) {
-    let hostile = "\u{1b}[2J\r\n\t\0\u{7f}\u{9b}\"'\\{}%s $(id) \u{202e}ü日本🔒…";
+#[rstest]
+fn the_details_of_a_holder_are_stored_unchanged(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let unusual = "\u{1b}[2J\r\n\t\0\u{7f}\u{9b}\"'\\{}%s $(id) \u{202e}ü日本🔒…";
     let details = Holder {
         id: "fedcba9876543210".to_owned(),
-        who: format!("{hostile}@web1"),
+        who: format!("{unusual}@web1"),
         pid: u32::MAX,
-        command: hostile.repeat(6),
-        reason: Some(format!("{hostile} {}", "r".repeat(300))),
+        command: unusual.repeat(6),
+        reason: Some(format!("{unusual} {}", "r".repeat(300))),
         ..Holder::default()
     };
-    let mut run = Client::new(at, "a");
+    let mut run = host.client("a");
     run.claim.holder = details.clone();
+    let mut other = host.client("other");
+
     run.acquire();
-    let mut other = Client::new(at, "b");
     assert_eq!(other.expect_skipped().holder, details);
     assert_eq!(other.status().held().next().unwrap().holder, details);
+
     run.finish(FAILED);
     assert_eq!(other.history()[0].holder, details);
 }
 
-fn a_released_token_is_never_granted_again(at: &Location) {
-    let (mut run, mut late) = (Client::new(at, "a"), Client::new(at, "b"));
-    run.acquire();
-    // The request to acquire may arrive after the one that takes it back.
+#[rstest]
+fn a_released_token_is_never_granted_again(#[values(Redis, RedisCluster)] store: Store) {
+    let host = Host::new(store);
+    let mut holder = host.client("holder").holding();
+    let mut late = host.client("late");
+
+    // The network may deliver a request after the release that was meant to take it back.
     late.release(FAILED);
     assert_eq!(late.request(TRY), Acquire::Refused);
-    run.renew();
-    run.finish(FAILED);
-    for run in [&mut run, &mut late] {
-        assert_eq!(run.request(TRY), Acquire::Refused);
-    }
-    assert!(run.status().is_free());
+    holder.renew();
+
+    holder.finish(FAILED);
+    assert_eq!(holder.request(TRY), Acquire::Refused);
+    assert_eq!(late.request(TRY), Acquire::Refused);
+    assert!(holder.status().is_free());
 }
 
-fn a_stranger_can_neither_refresh_nor_release(at: &Location) {
-    let (mut run, mut stranger) = (Client::new(at, "a"), Client::new(at, "b"));
-    run.acquire();
-    match stranger.refresh() {
-        Refresh::Lost(tasklock::model::Loss::TakenOver(held)) => assert!(run.holds(&held)),
-        other => panic!("{other:?}"),
-    }
-    match stranger.release(FAILED) {
-        Release::Lost(tasklock::model::Loss::TakenOver(held)) => assert!(run.holds(&held)),
-        other => panic!("{other:?}"),
-    }
-    run.renew();
-    assert_eq!(run.history(), []);
+#[rstest]
+fn only_the_holder_can_renew_or_release_the_lock(#[values(Redis, RedisCluster)] store: Store) {
+    let host = Host::new(store);
+    let mut holder = host.client("holder").holding();
+    let mut stranger = host.client("stranger");
+
+    let renewal = stranger.refresh();
+    let release = stranger.release(FAILED);
+
+    assert!(
+        matches!(renewal, Refresh::Lost(Loss::TakenOver(ref slot)) if holder.holds(slot)),
+        "{renewal:?}"
+    );
+    assert!(
+        matches!(release, Release::Lost(Loss::TakenOver(ref slot)) if holder.holds(slot)),
+        "{release:?}"
+    );
+    holder.renew();
+    assert_eq!(holder.history(), []);
 }

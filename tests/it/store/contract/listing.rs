@@ -1,23 +1,18 @@
-//! The locks that a store knows.
+//! `tasklock list` finds every lock in a store.
 
+use rstest::rstest;
 use serde_json::json;
-use tasklock::model::{Locks, Status};
-use tasklock::store::Location;
 
-use crate::support::store::{Client, FAILED, claim};
+use crate::support::store::{FAILED, list};
+use crate::support::{Host, LockFiles, Redis, RedisCluster, Store};
 
-promises! {
-    [local redis redis_cluster]
-    every_lock_is_listed_with_its_status
-}
+#[rstest]
+fn every_lock_is_listed_with_its_status(#[values(LockFiles, Redis, RedisCluster)] store: Store) {
+    let host = Host::new(store);
+    let mut observer = host.client("observer");
+    assert!(list(observer.store.admin()).unwrap().is_empty());
 
-fn list(at: &Location) -> Locks {
-    crate::support::store::list(at.open(drop).admin()).unwrap()
-}
-
-fn every_lock_is_listed_with_its_status(at: &Location) {
-    assert_eq!(list(at).len(), 0);
-    let (long, wide) = ("x".repeat(200), "ü".repeat(200));
+    // These names need escaping, or resemble the store's own keys and files.
     let names = [
         "job",
         "a b/../%2F\"'`$\\",
@@ -28,30 +23,33 @@ fn every_lock_is_listed_with_its_status(at: &Location) {
         "*",
         "a[b]",
         "\u{202e}x",
-        &long,
-        &wide,
+        &"x".repeat(200),
+        &"ü".repeat(200),
     ];
-    let mut runs = names.map(|name| Client::with(at, claim(name, "a")));
-    for (number, run) in runs.iter_mut().enumerate() {
-        run.claim.slots = 2;
-        run.acquire();
-        let mut second = Client::with(at, claim(run.claim.name.as_str(), "b"));
-        match number % 3 {
+    let mut runs = names.map(|lock| host.client("a").lock(lock).slots(2).holding());
+
+    // Each lock gets a finished run, a skip or a waiter.
+    let mut waiters = Vec::new();
+    for (index, run) in runs.iter_mut().enumerate() {
+        let mut second = host.client("b").lock(names[index]);
+        match index % 3 {
             0 => run.finish(FAILED),
             1 => drop(second.expect_skipped()),
-            _ => drop(second.queue()),
+            _ => waiters.push(second.waiting()),
         }
     }
-    let listed = list(at);
-    assert_eq!(listed.len(), names.len());
-    let records = |lock: &Status| lock.slots.iter().map(|it| json!(it)).collect::<Vec<_>>();
+
+    let locks = list(observer.store.admin()).unwrap();
+
+    assert_eq!(locks.len(), names.len());
     for run in &mut runs {
-        let (listed, status) = (&listed[&run.claim.name], run.status());
-        assert_eq!(records(listed), records(&status));
-        assert_eq!(
-            (listed.last_run(), listed.skips),
-            (status.last_run(), status.skips)
-        );
-        assert_eq!((listed.limit, listed.waiting), (2, status.waiting));
+        let listed = &locks[&run.claim.name];
+        let status = run.status();
+        // The JSON leaves out the time at which a slot was read.
+        assert_eq!(json!(listed.slots), json!(status.slots));
+        assert_eq!(listed.last_run(), status.last_run());
+        assert_eq!(listed.skips, status.skips);
+        assert_eq!(listed.waiting, status.waiting);
+        assert_eq!(listed.limit, 2);
     }
 }

@@ -3,208 +3,263 @@
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use nix::sys::signal::Signal;
+use rstest::rstest;
 use serde_json::{Value, json};
 use tasklock::model::{Fence, OutputChange, SavedOutput};
-use tasklock::store::Location;
 
-use super::pausing::{at_store, tasklock};
-use crate::support::store::{Client, SUCCEEDED, TIMEOUT};
-use crate::support::{Cmd, Finished, TASKLOCK, wait_until};
+use super::MINUTE;
+use crate::support::store::{FAILED, SUCCEEDED, TIMEOUT, name};
+use crate::support::{Host, LockFiles, Redis, RedisCluster, Store, wait_until};
 
-promises! { [local redis redis_cluster]
-    the_latest_failure_is_shown_after_a_success_until_it_is_forgotten
+fn logs_json(host: &Host) -> Value {
+    host.tasklock("logs job --json").run().json()
 }
 
-promises_of_redis! {
-    a_live_record_that_a_success_has_left_behind_is_no_failure
-}
+#[rstest]
+fn the_latest_failure_is_shown_even_after_a_success_until_the_lock_is_forgotten(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let run = |script| {
+        host.tasklock("--name job --record-output --holder me@web1")
+            .sh(script)
+            .run()
+    };
 
-promises_of_every_store! {
-    a_running_job_is_shown_and_a_crash_becomes_the_failure
-    a_success_deletes_its_live_record
-    the_end_is_saved_without_secrets_and_printed_as_text
-    without_saved_output_logs_says_where_to_look
-    a_failure_in_any_slot_is_saved
-    an_older_record_never_replaces_a_newer_one
-}
+    run("echo old >&2; exit 2").expect_code(2);
+    let failed = run("echo data; echo No space left >&2; echo cleaning up >&2; exit 3");
+    run("echo fine >&2").expect_code(0);
 
-const RECORDING: &str = "--name job --record-output --holder me@web1";
-
-fn recording(at: &Location, options: &str, script: &str) -> Cmd {
-    tasklock(at, &format!("{RECORDING} {options}")).sh(script)
-}
-
-fn logs(at: &Location) -> Finished {
-    tasklock(at, "logs job").run()
-}
-
-fn logs_json(at: &Location) -> Value {
-    serde_json::from_str(&tasklock(at, "logs job --json").run().stdout).unwrap()
-}
-
-fn the_latest_failure_is_shown_after_a_success_until_it_is_forgotten(at: &Location) {
-    recording(at, "", "echo old >&2; exit 2").run();
-    let script = "echo data; echo No space left >&2; echo cleaning up >&2; exit 3";
-    let failed = recording(at, "", script).run();
-    recording(at, "", "echo fine >&2").run().expect_code(0);
-
+    // Recording doesn't change what the job prints.
     failed.expect_code(3).expect_exact_stdout("data\n");
     assert_eq!(failed.stderr, "No space left\ncleaning up\n");
-    let shown = logs(at);
-    shown.expect_code(0);
-    let (heading, text) = shown.stdout.split_once('\n').unwrap();
-    assert!(heading.starts_with("== failed on me@web1: exit 3 after "));
+
+    let logs = host.tasklock("logs job").run();
+    let (heading, text) = logs.expect_code(0).stdout.split_once('\n').unwrap();
+    assert!(
+        heading.starts_with("== failed on me@web1: exit 3 after "),
+        "{heading}"
+    );
     assert!(heading.ends_with(" (standard error only) =="), "{heading}");
     assert_eq!(text, "No space left\ncleaning up\n");
-    let history = tasklock(at, "history job").run();
-    history.expect_in_stdout("cleaning up");
+    host.tasklock("history job")
+        .run()
+        .expect_in_stdout("cleaning up");
 
-    tasklock(at, "--name job -- false").run();
-    logs(at).expect_in_stdout("; no output saved ==");
+    // A later failure without --record-output is mentioned too.
+    host.tasklock("--name job -- false").run().expect_code(1);
+    host.tasklock("logs job")
+        .run()
+        .expect_in_stdout("; no output saved ==");
 
-    tasklock(at, "forget job").run().expect_code(0);
-    logs(at).expect_code(1).expect_exact_stdout("");
+    host.tasklock("forget job").run().expect_code(0);
+    host.tasklock("logs job")
+        .run()
+        .expect_code(1)
+        .expect_exact_stdout("");
 }
 
-fn a_running_job_is_shown_and_a_crash_becomes_the_failure(at: &Location) {
-    let start = |text: &str| {
-        let job = recording(at, "--wait 1m", &format!("echo {text} >&2; sleep 600")).start();
-        wait_until!(logs_json(at)["running"]["output"] == text);
+#[rstest]
+fn the_output_of_a_running_job_is_shown_and_kept_as_a_failure_after_a_crash(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let start_job_that_prints = |text: &str| {
+        let job = host
+            .tasklock("--name job --record-output --holder me@web1 --wait 1m")
+            .sh(&format!("echo {text} >&2; sleep 600"))
+            .start();
+        wait_until!(logs_json(&host)["running"]["output"] == text);
         job
     };
-    let crashing = start("first");
-    let shown = logs(at);
-    shown.expect_in_stdout("== running on me@web1 for ");
-    shown.expect_in_stdout(" ago (standard error only) ==\nfirst\n");
+
+    let crashing = start_job_that_prints("first");
+    host.tasklock("logs job")
+        .run()
+        .expect_in_stdout("== running on me@web1 for ")
+        .expect_in_stdout(" ago (standard error only) ==\nfirst\n");
 
     crashing.signal(Signal::SIGKILL);
     crashing.wait();
-    wait_until!(logs_json(at)["failed"]["output"] == "first");
-    let _next = start("second");
+    wait_until!(logs_json(&host)["failed"]["output"] == "first");
 
-    let failed = &logs_json(at)["failed"];
+    let _next = start_job_that_prints("second");
+    let failed = &logs_json(&host)["failed"];
     assert_eq!(failed["output"], "first");
-    assert_eq!(failed["child_exit"], json!(null));
-    logs(at).expect_in_stdout("== failed on me@web1: no result");
+    assert_eq!(failed["child_exit"], Value::Null);
+    host.tasklock("logs job")
+        .run()
+        .expect_in_stdout("== failed on me@web1: no result");
 }
 
-fn a_success_deletes_its_live_record(at: &Location) {
-    let script =
-        format!("echo busy >&2; until {TASKLOCK} logs job >/dev/null 2>&1; do sleep 1; done");
+#[rstest]
+fn a_successful_run_deletes_its_saved_output(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
 
-    recording(at, "", &script).run().expect_code(0);
+    // The job runs until its output has reached the store.
+    host.tasklock("--name job --record-output")
+        .sh("echo busy >&2; until tasklock logs job >/dev/null 2>&1; do sleep 1; done")
+        .run()
+        .expect_code(0);
 
-    let mut run = Client::new(at, "reader");
-    let saved = run.store.admin().saved_output(&run.claim.name, TIMEOUT);
+    let mut reader = host.client("reader");
+    let saved = reader.store.admin().saved_output(&name("job"), TIMEOUT);
     assert_eq!(saved.unwrap(), Default::default());
 }
 
-fn the_end_is_saved_without_secrets_and_printed_as_text(at: &Location) {
+#[rstest]
+fn the_last_16_kb_of_output_are_saved_without_secrets_and_shown_as_plain_text(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    // The job prints a lot, then a colour, a progress bar, a bell, invalid UTF-8 and two secrets.
     let script = r#"seq 100000; printf '\033[31mred\033[0m\n1%%\r99%%\n\a\377\n'
         echo "$TASKLOCK_TOKEN at ftp://user:hunter2@host"; exit 1"#;
-    let line =
-        format!("exec {TASKLOCK} {RECORDING} --output-on-failure -- sh -c \"$0\" >/dev/null 2>&1");
-    let job = Cmd::new("/bin/sh").args(["-c", &line, script]);
+    host.work.write("job.sh", script);
 
-    at_store(job, at).run().expect_code(1);
+    let options = "--name job --record-output --output-on-failure";
+    host.shell(&format!("tasklock {options} -- sh job.sh >/dev/null 2>&1"))
+        .run()
+        .expect_code(1);
 
-    let shown = logs(at);
-    assert!(!shown.stdout.contains("standard error only"), "{shown}");
-    let end = "\n100000\nred\n99%\n\u{fffd}\n… at ftp://user:…@host\n";
-    assert!(shown.stdout.ends_with(end), "{shown}");
-    assert_eq!(shown.stdout.lines().nth(1), Some("…"));
-    let history = tasklock(at, "history job --json").run();
-    history.expect_in_stdout(r#""last_line":"… at ftp://user:…@host""#);
+    let logs = host.tasklock("logs job").run();
+    logs.expect_not_printed("standard error only");
+    assert_eq!(logs.stdout.lines().nth(1), Some("…"));
+    let tail = "\n100000\nred\n99%\n\u{fffd}\n… at ftp://user:…@host\n";
+    assert!(logs.stdout.ends_with(tail), "{logs}");
+    host.tasklock("history job --json")
+        .run()
+        .expect_in_stdout(r#""last_line":"… at ftp://user:…@host""#);
 
-    let mut run = Client::new(at, "reader");
-    let saved = run.store.admin().saved_output(&run.claim.name, TIMEOUT);
+    let mut reader = host.client("reader");
+    let saved = reader.store.admin().saved_output(&name("job"), TIMEOUT);
     let size = serde_json::to_vec(&saved.unwrap().failed).unwrap().len();
     assert!((15_950..=16_000).contains(&size), "{size}");
 }
 
-fn without_saved_output_logs_says_where_to_look(at: &Location) {
-    let job = tasklock(at, "--name job --holder me@web1 --record-last-line");
-    job.sh("echo cleaning up >&2; exit 3").run();
+#[rstest]
+fn without_saved_output_logs_says_where_to_look(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    host.tasklock("--name job --holder me@web1 --record-last-line")
+        .sh("echo cleaning up >&2; exit 3")
+        .run()
+        .expect_code(3);
 
-    let shown = logs(at);
+    let logs = host.tasklock("logs job").run();
 
-    shown.expect_code(1).expect_exact_stdout("");
-    for part in ["me@web1 (exit 3)", "\"cleaning up\"", "--record-output"] {
-        shown.expect_in_stderr(part);
-    }
-    let nothing = json!({"failed": null, "name": "job", "running": null});
-    assert_eq!(logs_json(at), nothing);
-    let mistyped = tasklock(at, "logs jobs").run();
-    mistyped.expect_code(1).expect_in_stderr("did you mean");
-    tasklock(at, "logs").run().expect_code(64);
+    logs.expect_code(1)
+        .expect_exact_stdout("")
+        .expect_in_stderr("me@web1 (exit 3)")
+        .expect_in_stderr("\"cleaning up\"")
+        .expect_in_stderr("--record-output");
+    assert_eq!(
+        logs_json(&host),
+        json!({"failed": null, "name": "job", "running": null})
+    );
 }
 
-fn a_failure_in_any_slot_is_saved(at: &Location) {
-    let mut other = Client::new(at, "other");
-    other.claim.slots = 2;
-    other.acquire();
+#[rstest]
+fn logs_rejects_a_mistyped_or_missing_name(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    host.client("a").run_job(FAILED);
 
-    recording(at, "--slots 2", "echo in $TASKLOCK_SLOT >&2; exit 1").run();
-
-    assert_eq!(logs_json(at)["failed"]["output"], "in 1");
-    logs(at).expect_in_stdout("== running on other in slot 0 for ");
+    host.tasklock("logs jobs")
+        .run()
+        .expect_code(1)
+        .expect_in_stderr("did you mean");
+    host.tasklock("logs").run().expect_code(64);
 }
 
-fn an_older_record_never_replaces_a_newer_one(at: &Location) {
-    use OutputChange::{Fail, Succeed, Upload};
+#[rstest]
+fn a_failure_in_any_slot_is_saved(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let _in_slot_0 = host.client("other").slots(2).holding();
 
+    host.tasklock("--name job --record-output --slots 2")
+        .sh("echo in $TASKLOCK_SLOT >&2; exit 1")
+        .run()
+        .expect_code(1);
+
+    assert_eq!(logs_json(&host)["failed"]["output"], "in 1");
+    host.tasklock("logs job")
+        .run()
+        .expect_in_stdout("== running on other in slot 0 for ");
+}
+
+#[rstest]
+fn the_output_of_an_older_run_never_replaces_that_of_a_newer_run(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut client = host.client("writer");
+    let admin = client.store.admin();
+
+    // Run N started N milliseconds after `start_ms`. A fence is a start time in microseconds.
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
-    let start = now.as_millis() as u64 - 60_000;
-    let fence = |run: u64| Fence((start + run) * 1000);
-    let of = |run: u64| SavedOutput {
+    let start_ms = (now - MINUTE).as_millis() as u64;
+    let fence = |run: u64| Fence((start_ms + run) * 1000);
+    let output = |run: u64| SavedOutput {
         fence: fence(run),
-        saved_at: start + run,
+        saved_at: start_ms + run,
         ..SavedOutput::default()
     };
+    let upload = |run| OutputChange::Upload {
+        record: output(run),
+    };
+    let fail = |run| OutputChange::Fail {
+        record: output(run),
+    };
+    let succeed = |run| OutputChange::Succeed { fence: fence(run) };
     let future = 1_000_000_000;
 
-    let mut run = Client::new(at, "writer");
-    let (store, name) = (run.store.admin(), &run.claim.name);
-    for (change, live, failed) in [
-        (Upload { record: of(2) }, Some(2), None),
-        (Upload { record: of(1) }, Some(2), None),
-        (Succeed { fence: fence(1) }, Some(2), None),
-        (Fail { record: of(1) }, Some(2), Some(1)),
-        (Upload { record: of(3) }, Some(3), Some(2)),
-        (Fail { record: of(1) }, Some(3), Some(2)),
-        (Fail { record: of(4) }, Some(3), Some(4)),
-        (Upload { record: of(5) }, Some(5), Some(4)),
-        (Fail { record: of(5) }, None, Some(5)),
-        (Upload { record: of(future) }, Some(future), Some(5)),
-        (Upload { record: of(6) }, Some(6), Some(future)),
-        (Fail { record: of(6) }, None, Some(6)),
+    for (change, live_run, failed_run) in [
+        (upload(2), Some(2), None),
+        (upload(1), Some(2), None),
+        (succeed(1), Some(2), None),
+        (fail(1), Some(2), Some(1)),
+        // Run 2 never reported a result, so it counts as failed once run 3 takes its place.
+        (upload(3), Some(3), Some(2)),
+        (fail(1), Some(3), Some(2)),
+        (fail(4), Some(3), Some(4)),
+        (upload(5), Some(5), Some(4)),
+        (fail(5), None, Some(5)),
+        // A record from the future stems from a wrong clock, and mustn't block later runs.
+        (upload(future), Some(future), Some(5)),
+        (upload(6), Some(6), Some(future)),
+        (fail(6), None, Some(6)),
     ] {
-        store.change_output(name, &change, TIMEOUT).unwrap();
+        admin.change_output(&name("job"), &change, TIMEOUT).unwrap();
 
-        let saved = store.saved_output(name, TIMEOUT).unwrap();
-        let expected = (live.map(of), failed.map(of));
-        assert_eq!((saved.live, saved.failed), expected, "{change:?}");
+        let saved = admin.saved_output(&name("job"), TIMEOUT).unwrap();
+        assert_eq!(saved.live, live_run.map(output), "{change:?}");
+        assert_eq!(saved.failed, failed_run.map(output), "{change:?}");
     }
 }
 
-fn a_live_record_that_a_success_has_left_behind_is_no_failure(at: &Location) {
-    recording(at, "", "echo broken >&2; exit 1").run();
+#[rstest]
+fn output_that_a_successful_run_failed_to_delete_does_not_replace_the_last_failure(
+    #[values(Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    host.tasklock("--name job --record-output")
+        .sh("echo broken >&2; exit 1")
+        .run()
+        .expect_code(1);
 
+    // The second run's upload finds the output that the first run left behind.
     for who in ["first", "second"] {
-        let mut run = Client::new(at, who);
+        let mut run = host.client(who);
         let fence = run.acquire().fence;
         let record = SavedOutput {
             fence,
-            saved_at: fence.0 / 1000,
+            saved_at: run.status().now,
             ..SavedOutput::default()
         };
         let upload = OutputChange::Upload { record };
-        let store = run.store.admin();
-        store
-            .change_output(&run.claim.name, &upload, TIMEOUT)
-            .unwrap();
+        let admin = run.store.admin();
+        admin.change_output(&name("job"), &upload, TIMEOUT).unwrap();
         run.finish(SUCCEEDED);
 
-        assert_eq!(logs_json(at)["failed"]["output"], "broken");
+        assert_eq!(logs_json(&host)["failed"]["output"], "broken");
     }
 }

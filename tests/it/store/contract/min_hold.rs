@@ -1,170 +1,182 @@
-//! `--min-hold`: a lock that stays closed after its holder is done.
+//! `--min-hold` keeps other runs out after the holder has finished.
 
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use rstest::rstest;
 use tasklock::model::{Acquire, ReleaseReason, Skip};
-use tasklock::store::Location;
 
+use super::{HOUR, MINUTE, SHORT_TTL};
 use crate::support::store::{Client, FAILED, NOT_STARTED, SUCCEEDED, TRY};
-use crate::support::{wait_for_some, wait_until};
+use crate::support::{Host, LockFiles, Redis, Store, wait_until};
 
-promises_of_every_store! {
-    a_minimum_hold_outlives_the_run
-    a_minimum_hold_counts_from_the_grant_and_ends_by_itself
-    a_run_that_was_not_started_keeps_nothing_closed
-    only_force_ends_a_minimum_hold
-    waiters_are_skipped_by_a_minimum_hold
-    a_closed_slot_is_passed_over
-    a_minimum_hold_outlives_a_crash
-    the_last_run_shows_who_was_skipped_by_its_minimum_hold
-}
-
-const MIN_HOLD: Duration = Duration::from_secs(600);
-
-fn closing(at: &Location, who: &str) -> Client {
-    let mut run = Client::new(at, who);
-    run.claim.min_hold = MIN_HOLD;
-    run
-}
-
-/// Tries to take a lock that is closed. Returns for how long.
+/// Returns how much of the minimum hold remains.
 #[track_caller]
-fn is_closed(at: &Location) -> Duration {
-    match Client::new(at, "late").request(TRY) {
-        Acquire::Skipped(Skip::MinHold(left)) => left,
-        other => panic!("it is not closed: {other:?}"),
+fn expect_skipped_by_min_hold(mut run: Client) -> Duration {
+    match run.request(TRY) {
+        Acquire::Skipped(Skip::MinHold(remaining)) => remaining,
+        other => panic!("there is no minimum hold: {other:?}"),
     }
 }
 
-fn a_minimum_hold_outlives_the_run(at: &Location) {
-    for end in [FAILED, SUCCEEDED] {
-        let mut run = closing(at, "a");
-        run.acquire();
-        assert!(run.holds(&Client::new(at, "b").expect_skipped()));
-        run.finish(end);
-        let left = is_closed(at);
-        assert!(left <= MIN_HOLD && left > MIN_HOLD / 2, "{left:?}");
-        let status = run.status();
-        assert!(status.held().next().is_none() && !status.is_free());
-        run.force_unlock();
-    }
+#[rstest]
+fn a_minimum_hold_outlives_the_run(
+    #[values(FAILED, SUCCEEDED)] outcome: ReleaseReason,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut holder = host.client("holder").min_hold(10 * MINUTE).holding();
+    assert!(holder.holds(&host.client("early").expect_skipped()));
+
+    holder.finish(outcome);
+
+    let remaining = expect_skipped_by_min_hold(host.client("late"));
+    assert!(
+        remaining > 5 * MINUTE && remaining <= 10 * MINUTE,
+        "{remaining:?}"
+    );
+    let status = holder.status();
+    assert_eq!(status.held().count(), 0);
+    assert!(!status.is_free());
 }
 
-fn a_minimum_hold_counts_from_the_grant_and_ends_by_itself(at: &Location) {
-    let mut long = Client::new(at, "longer than its minimum hold");
-    long.claim.min_hold = Duration::from_millis(50);
-    long.acquire();
-    let granted = Instant::now();
-    wait_until!(granted.elapsed() > long.claim.min_hold + Duration::from_millis(10));
-    long.finish(FAILED);
+#[rstest]
+fn a_minimum_hold_outlives_a_crash(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
 
-    let mut short = Client::new(at, "shorter");
-    short.claim.min_hold = Duration::from_secs(2);
-    short.acquire();
-    short.finish(FAILED);
-    is_closed(at);
-    wait_until!(short.status().is_free());
-    Client::new(at, "next").acquire();
-}
+    host.client("crashing")
+        .min_hold(HOUR)
+        .ttl(SHORT_TTL)
+        .holding()
+        .crash();
 
-fn a_run_that_was_not_started_keeps_nothing_closed(at: &Location) {
-    for end in [NOT_STARTED, ReleaseReason::Cancelled] {
-        let mut run = closing(at, "a");
-        run.acquire();
-        run.finish(end);
-        assert!(run.status().is_free());
-    }
-}
-
-fn only_force_ends_a_minimum_hold(at: &Location) {
-    let mut run = closing(at, "a");
-    run.acquire();
-    run.finish(FAILED);
-    run.release(NOT_STARTED);
-    Client::new(at, "stranger").release(NOT_STARTED);
-    assert_eq!(run.request_stop(), []);
-    is_closed(at);
-    run.force_unlock();
-    assert!(run.status().is_free());
-    // A run that is ended by force leaves nothing closed either.
-    closing(at, "b").acquire();
-    run.force_unlock();
-    Client::new(at, "c").acquire();
-}
-
-fn waiters_are_skipped_by_a_minimum_hold(at: &Location) {
-    let mut holder = closing(at, "a");
-    holder.acquire();
-    let mut waiters = ["b", "c"].map(|who| Client::new(at, who));
-    for waiter in &mut waiters {
-        waiter.queue();
-    }
-    holder.finish(FAILED);
-    // At the same time, because on lock files either of them may be the first.
-    for waiter in waiters.map(|mut waiter| thread::spawn(move || waiter.wait())) {
-        let answer = waiter.join().unwrap();
-        assert!(
-            matches!(answer, Acquire::Skipped(Skip::MinHold(_))),
-            "{answer:?}"
-        );
-    }
-    let waiting = holder.status().waiting;
-    assert!(waiting.is_none_or(|count| count == 0), "{waiting:?}");
-}
-
-fn a_closed_slot_is_passed_over(at: &Location) {
-    let mut runs = ["a", "b", "c"].map(|who| closing(at, who));
-    runs.iter_mut().for_each(|run| run.claim.slots = 2);
-    let [closed, holder, waiter] = &mut runs;
-    closed.acquire();
-    closed.finish(FAILED);
-    assert_eq!(holder.acquire().slot, 1);
-    // As long as a slot is held, waiting makes sense.
-    assert!(holder.holds(&waiter.expect_skipped()));
-    waiter.queue();
-    holder.finish(NOT_STARTED);
-    waiter.claim.min_hold = MIN_HOLD / 4;
-    assert_eq!(waiter.wait_for_grant().slot, 1);
-    waiter.finish(FAILED);
-    // Both are closed: the shorter time counts.
-    let mut late = Client::new(at, "late");
-    late.claim.slots = 2;
-    match late.request(TRY) {
-        Acquire::Skipped(Skip::MinHold(left)) => assert!(left <= MIN_HOLD / 4, "{left:?}"),
-        other => panic!("{other:?}"),
-    }
-}
-
-fn a_minimum_hold_outlives_a_crash(at: &Location) {
-    let mut run = closing(at, "a");
-    run.claim.ttl = Some(Duration::from_millis(40));
-    run.acquire();
-    drop(run);
-    wait_for_some!(match Client::new(at, "b").request(TRY) {
-        Acquire::Skipped(Skip::MinHold(left)) => Some(left),
-        Acquire::Skipped(Skip::Held(_)) => None,
+    wait_until!(match host.client("late").request(TRY) {
+        Acquire::Skipped(Skip::MinHold(_)) => true,
+        // The crashed run's lease hasn't expired yet.
+        Acquire::Skipped(Skip::Held(_)) => false,
         other => panic!("{other:?}"),
     });
 }
 
-fn the_last_run_shows_who_was_skipped_by_its_minimum_hold(at: &Location) {
-    let mut run = closing(at, "a");
-    run.acquire();
-    run.finish(SUCCEEDED);
-    for _ in 0..2 {
-        is_closed(at);
+#[rstest]
+fn a_minimum_hold_counts_from_the_grant(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let mut holder = host
+        .client("holder")
+        .min_hold(Duration::from_millis(50))
+        .holding();
+
+    thread::sleep(Duration::from_millis(60));
+    holder.finish(FAILED);
+
+    host.client("next").acquire();
+}
+
+#[rstest]
+fn a_minimum_hold_expires(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let mut run = host.client("a").min_hold(Duration::from_secs(2));
+    run.run_job(FAILED);
+    expect_skipped_by_min_hold(host.client("early"));
+
+    wait_until!(run.status().is_free());
+
+    host.client("next").acquire();
+}
+
+#[rstest]
+fn a_run_whose_command_never_started_leaves_no_minimum_hold(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+
+    for reason in [NOT_STARTED, ReleaseReason::Cancelled] {
+        let mut holder = host.client("holder").min_hold(HOUR).holding();
+        holder.finish(reason);
+
+        assert!(holder.status().is_free());
     }
-    run.force_unlock();
-    // Also after the next one.
-    for _ in 0..2 {
-        let first = &run.history()[0];
-        assert_eq!(
-            (first.blocked, first.blocked_who.as_deref()),
-            (2, Some("late"))
+}
+
+#[rstest]
+fn only_a_forced_unlock_cancels_a_minimum_hold(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let mut admin = host.client("admin");
+    let mut run = host.client("a").min_hold(HOUR);
+    run.run_job(FAILED);
+
+    run.release(NOT_STARTED);
+    host.client("stranger").release(NOT_STARTED);
+    assert_eq!(admin.request_stop(), []);
+    expect_skipped_by_min_hold(host.client("late"));
+
+    admin.force_unlock();
+    assert!(admin.status().is_free());
+
+    // It also cancels the minimum hold of a run that never released the lock.
+    host.client("crashing").min_hold(HOUR).holding().crash();
+    admin.force_unlock();
+    host.client("next").acquire();
+}
+
+#[rstest]
+fn waiters_are_skipped_by_a_minimum_hold(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let mut holder = host.client("holder").min_hold(HOUR).holding();
+    let waiters = ["a", "b"].map(|who| host.client(who).waiting());
+
+    holder.finish(FAILED);
+
+    // They wait concurrently, because the kernel may hand the lock file to either of them.
+    for thread in waiters.map(|mut waiter| thread::spawn(move || waiter.wait())) {
+        let reply = thread.join().unwrap();
+        assert!(
+            matches!(reply, Acquire::Skipped(Skip::MinHold(_))),
+            "{reply:?}"
         );
-        let mut next = Client::new(at, "b");
-        next.acquire();
-        next.finish(SUCCEEDED);
+    }
+    assert_eq!(holder.status().waiting.unwrap_or(0), 0);
+}
+
+#[rstest]
+fn a_minimum_hold_blocks_only_its_own_slot(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    host.client("in slot 0")
+        .slots(2)
+        .min_hold(HOUR)
+        .run_job(FAILED);
+
+    let mut holder = host.client("holder").slots(2).min_hold(HOUR);
+    assert_eq!(holder.acquire().slot, 1);
+
+    // A run may wait as long as any slot has a holder.
+    let mut waiter = host.client("waiter").slots(2).min_hold(5 * MINUTE);
+    assert!(holder.holds(&waiter.expect_skipped()));
+    waiter.queue();
+    holder.finish(NOT_STARTED);
+    assert_eq!(waiter.wait_for_grant().slot, 1);
+    waiter.finish(FAILED);
+
+    // Now both slots have a minimum hold, and a skipped run learns of the shorter one.
+    let remaining = expect_skipped_by_min_hold(host.client("late").slots(2));
+    assert!(remaining <= 5 * MINUTE, "{remaining:?}");
+}
+
+#[rstest]
+fn the_history_shows_who_was_skipped_by_a_minimum_hold(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let mut admin = host.client("admin");
+    host.client("first").min_hold(HOUR).run_job(SUCCEEDED);
+    expect_skipped_by_min_hold(host.client("late"));
+    expect_skipped_by_min_hold(host.client("late"));
+    admin.force_unlock();
+
+    let before_next_run = admin.history();
+    host.client("next").run_job(SUCCEEDED);
+    let after_next_run = admin.history();
+
+    for history in [before_next_run, after_next_run] {
+        assert_eq!(history[0].blocked, 2);
+        assert_eq!(history[0].blocked_who.as_deref(), Some("late"));
     }
 }

@@ -1,93 +1,89 @@
-//! Who asks for a lock, even if others run the job.
+//! A store records every host that requests a lock, even if another host runs the job.
 
 use std::time::Duration;
 
 use nix::sys::signal::Signal;
+use rstest::rstest;
 use serde_json::{Value, json};
 use tasklock::model::{Acquire, Attempt, Detail, ReleaseReason, Skip};
-use tasklock::store::Location;
 
-use super::pausing::{tasklock, waiting};
+use super::{HOUR, MINUTE};
 use crate::support::process::catches;
 use crate::support::rights::needs;
-use crate::support::store::{Client, TIMEOUT};
-use crate::support::{Job, wait_until};
+use crate::support::store::TRY;
+use crate::support::{Host, Job, LockFiles, Redis, Store, wait_until};
 
-promises_of_every_store! {
-    each_participant_is_remembered_with_how_its_last_request_ended
-    a_host_that_misses_two_nights_is_named
-    a_run_that_was_ended_while_it_waited_is_remembered
-    a_run_that_gives_its_lock_back_has_asked_when_it_was_started
-    a_participant_that_waits_has_asked
-    long_names_and_those_with_commas_stay_readable
-    regular_participants_outlive_those_that_asked_once
-}
+const DAY: Duration = Duration::from_hours(24);
 
-/// Lets this participant ask for the lock.
+/// Sends a backdated request for the lock, which another run must be holding.
 #[track_caller]
-fn ask(at: &Location, who: &str, options: &str, code: i32) {
-    let run = tasklock(
-        at,
-        &format!("-q --name job {options} --holder {who} -- true"),
-    )
-    .run();
-    run.expect_code(code).expect_silent();
-}
-
-/// The same as if it had been long ago, while another run holds the lock.
-fn asked(at: &Location, who: &str, ago: Duration) {
-    let reply = Client::new(at, who).request(Attempt {
-        waits: false,
-        waited: ago,
-    });
+fn record_past_request(host: &Host, who: &str, ago: Duration) {
+    let reply = host.client(who).request(Attempt { waited: ago, ..TRY });
     assert!(
         matches!(reply, Acquire::Skipped(Skip::Held(_))),
         "{reply:?}"
     );
 }
 
-fn participants(at: &Location, subcommand: &str) -> Vec<Value> {
-    let shown = tasklock(at, &format!("{subcommand} --json job")).run();
-    let mut shown: Value = serde_json::from_str(&shown.stdout).unwrap();
-    let mut participants = shown["participants"].as_array_mut().unwrap().split_off(0);
-    // Those of the same minute come by name.
-    participants.sort_by_key(|it| it["who"].as_str().map(str::to_owned));
+/// The participants that `tasklock SUBCOMMAND --json job` prints.
+fn participants_by_name(host: &Host, subcommand: &str) -> Vec<Value> {
+    let shown = host
+        .tasklock(&format!("{subcommand} --json job"))
+        .run()
+        .json();
+    let mut participants = shown["participants"].as_array().unwrap().clone();
+    participants.sort_by_key(|participant| participant["who"].as_str().map(str::to_owned));
     participants
 }
 
-fn each_participant_is_remembered_with_how_its_last_request_ended(at: &Location) {
-    ask(at, "a@web1", "--once-key k", 0);
-    ask(at, "a@web2", "--once-key k", 75);
-    let job = Job::start(tasklock(
-        at,
-        "--name job --holder a@web3 --reason nightly --",
-    ));
-    ask(at, "a@web4", "", 75);
-    ask(at, "a@web5", "--wait 1s", 75);
-    let replaced = waiting(at, "--name job --holder a@web6 --wait 1h -- true");
-    let newer = waiting(
-        at,
-        "--name job --holder a@web7 --wait 1h --replace waiting -- true",
-    );
+#[rstest]
+fn each_participant_is_shown_with_the_result_of_its_last_request(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let run = |options: &str, code| {
+        host.tasklock(&format!("-q --name job {options} -- true"))
+            .run()
+            .expect_code(code)
+            .expect_silent();
+    };
+
+    run("--holder a@web1 --once-key k", 0);
+    run("--holder a@web2 --once-key k", 75);
+
+    let holder = Job::start(host.tasklock("--name job --holder a@web3 --reason nightly"));
+    run("--holder a@web4", 75);
+    run("--holder a@web5 --wait 1s", 75);
+    let replaced = host
+        .tasklock("--name job --holder a@web6 --wait 1h -- true")
+        .start_waiting();
+    let newer = host
+        .tasklock("--name job --holder a@web7 --wait 1h --replace waiting -- true")
+        .start_waiting();
     replaced.wait().expect_code(75);
-    job.succeed();
+    holder.succeed();
     newer.wait().expect_code(0);
-    tasklock(at, "pause job 1h --reason upgrade")
+
+    host.tasklock("pause job 1h --reason upgrade")
         .run()
         .expect_code(0);
-    ask(at, "a@web8", "", 75);
-    tasklock(at, "resume job").run().expect_code(0);
-    ask(at, "a@web9", "--min-hold 1h", 0);
-    ask(at, "b@web1", "", 75);
+    run("--holder a@web8", 75);
+    host.tasklock("resume job").run().expect_code(0);
 
-    let shown = participants(at, "status");
-    assert_eq!(shown, participants(at, "history"));
-    let me = shown[7]["by"].clone();
-    let ended = shown
+    run("--holder a@web9 --min-hold 1h", 0);
+    run("--holder b@web1", 75);
+
+    let shown = participants_by_name(&host, "status");
+    assert_eq!(shown, participants_by_name(&host, "history"));
+    // The pause belongs to whichever user runs the tests.
+    let paused_by = shown[7]["by"].as_str().unwrap();
+    assert!(paused_by.contains('@'));
+    let results: Vec<_> = shown
         .iter()
-        .map(|it| json!([it["who"], it["cause"], it["by"], it["reason"]]));
+        .map(|entry| json!([entry["who"], entry["cause"], entry["by"], entry["reason"]]))
+        .collect();
     assert_eq!(
-        ended.collect::<Vec<_>>(),
+        results,
         [
             json!(["a@web1", null, null, null]),
             json!(["a@web2", "done_for_key", null, null]),
@@ -96,229 +92,273 @@ fn each_participant_is_remembered_with_how_its_last_request_ended(at: &Location)
             json!(["a@web5", "held", "a@web3", "nightly"]),
             json!(["a@web6", "replaced", "a@web7", null]),
             json!(["a@web7", null, null, null]),
-            json!(["a@web8", "paused", me, "upgrade"]),
+            json!(["a@web8", "paused", paused_by, "upgrade"]),
             json!(["a@web9", null, null, null]),
             json!(["b@web1", "min_hold", null, null]),
         ]
     );
-    assert!(me.as_str().unwrap().contains('@'));
-    let waited: Vec<_> = shown
-        .iter()
-        .filter_map(|it| it["waited_ms"].as_u64())
-        .collect();
-    assert!(matches!(waited[..], [900..60_000]), "{waited:?}");
 
-    let status = tasklock(at, "status job").run();
-    let history = tasklock(at, "history job").run();
-    for line in [
-        "  skipped (already done): a@web2 (",
-        "  skipped (held by a@web3, reason: nightly): a@web4 (",
-        "  skipped after waiting ",
-        " (held by a@web3, reason: nightly): a@web5 (",
-        "  skipped (replaced by a@web7): a@web6 (",
-        &format!(
-            "  skipped (paused by {}, reason: upgrade): a@web8 (",
-            me.as_str().unwrap()
-        ),
-        "  skipped (--min-hold of the last run): b@web1 (",
-    ] {
-        for shown in [&status, &history] {
-            assert!(shown.stdout.contains(line), "{line}: {shown}");
-        }
+    // Only a@web5 waited until its time ran out.
+    let waits: Vec<_> = shown
+        .iter()
+        .filter_map(|entry| entry["waited_ms"].as_u64())
+        .collect();
+    assert!(matches!(waits[..], [900..60_000]), "{waits:?}");
+
+    let paused = format!("  skipped (paused by {paused_by}, reason: upgrade): a@web8 (");
+    for args in ["status job", "history job"] {
+        host.tasklock(args)
+            .run()
+            .expect_in_stdout("  skipped (already done): a@web2 (")
+            .expect_in_stdout("  skipped (held by a@web3, reason: nightly): a@web4 (")
+            .expect_in_stdout("  skipped after waiting ")
+            .expect_in_stdout(" (held by a@web3, reason: nightly): a@web5 (")
+            .expect_in_stdout("  skipped (replaced by a@web7): a@web6 (")
+            .expect_in_stdout(&paused)
+            .expect_in_stdout("  skipped (--min-hold of the last run): b@web1 (");
     }
 }
 
-fn a_host_that_misses_two_nights_is_named(at: &Location) {
-    const DAY: Duration = Duration::from_hours(24);
-    ask(at, "root@web0", "", 0);
-    let _holder = Job::start(tasklock(at, "--name job --holder ops@adm --"));
-    let nights = |who: &str, nights: &[u32]| {
-        nights.iter().for_each(|night| asked(at, who, DAY * *night));
+#[rstest]
+fn a_host_that_misses_two_nights_is_reported_until_it_is_forgotten(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let request_days_ago = |who: &str, days: u32| record_past_request(&host, who, days * DAY);
+    let request_now = |who: &str| {
+        host.tasklock(&format!("-q --name job --holder {who} -- true"))
+            .run()
+            .expect_code(75)
+            .expect_silent();
     };
-    let missing = |subcommand: &str| {
-        let shown = tasklock(at, subcommand).run().stdout;
-        shown
-            .lines()
-            .find(|line| line.contains("no longer seen"))
-            .map(str::to_owned)
+    let missing_line = |args: &str| {
+        let shown = host.tasklock(args).run().stdout;
+        let line = shown.lines().find(|line| line.contains("no longer seen"));
+        line.map(str::to_owned)
     };
-    nights("root@retired", &[90, 89, 88]);
-    // Who has tried the job by hand does not stand in for the crontab of a host.
-    nights("ann@web2", &[20, 19, 18]);
-    for night in [9, 8, 7] {
-        nights(&format!("pod-{night}"), &[night]);
-        ["root@web1", "root@web2", "root@web3"]
-            .iter()
-            .for_each(|who| nights(who, &[night]));
+    host.tasklock("-q --name job --holder root@web0 -- true")
+        .run()
+        .expect_code(0)
+        .expect_silent();
+    let _holder = Job::start(host.tasklock("--name job --holder ops@adm"));
+
+    // web1, web2 and web3 run the job nightly. The others must never count as missing: a host that was
+    // retired long ago, a user who ran the job by hand, and pods that each appear once.
+    for days in [90, 89, 88] {
+        request_days_ago("root@retired", days);
     }
-    // The host that starts last is not missing yet, and neither is one that has skipped one night.
-    for night in [6, 5] {
-        nights("root@web1", &[night]);
-        assert_eq!(missing("status job"), None, "{night}");
-        nights("root@web2", &[night]);
-        if night == 6 {
-            nights("root@web3", &[night]);
+    for days in [20, 19, 18] {
+        request_days_ago("ann@web2", days);
+    }
+    for days in [9, 8, 7] {
+        request_days_ago(&format!("pod-{days}"), days);
+        for who in ["root@web1", "root@web2", "root@web3"] {
+            request_days_ago(who, days);
         }
     }
-    nights("root@web1", &[4]);
-    for subcommand in ["status job", "history job"] {
-        let line = missing(subcommand).unwrap();
+
+    // A host isn't missing just because another host starts first.
+    request_days_ago("root@web1", 6);
+    assert_eq!(missing_line("status job"), None);
+    request_days_ago("root@web2", 6);
+    request_days_ago("root@web3", 6);
+
+    // web3 goes down, and is reported on the second night.
+    request_days_ago("root@web1", 5);
+    assert_eq!(missing_line("status job"), None);
+    request_days_ago("root@web2", 5);
+    request_days_ago("root@web1", 4);
+    for args in ["status job", "history job"] {
+        let line = missing_line(args).unwrap();
         assert!(
             line.starts_with("  no longer seen: root@web3 (20"),
             "{line}"
         );
-        assert!(!line.contains(','), "{line}");
+        assert!(!line.contains(','), "more than one host: {line}");
     }
 
-    ask(at, "root@web1", "", 75);
-    ask(at, "root@web2", "", 75);
+    // Today, web0, adm, web1 and web2 have requested the lock. They count as three hosts, because a
+    // one-off run on another host mustn't make up for web3.
+    request_now("root@web1");
+    request_now("root@web2");
     for pattern in ["job", "jo?"] {
-        let probe = |words: &str| {
-            tasklock(
-                at,
-                &format!("status --max-age 26h --min-hosts {words} {pattern}"),
-            )
-            .run()
+        let check = |options: &str| {
+            host.tasklock(&format!("status --max-age 26h {options} {pattern}"))
+                .run()
         };
-        // Someone has tried the job on two other hosts. One of them does not replace web3.
-        let enough = probe("3");
+
+        let enough = check("--min-hosts 3");
+        enough.expect_code(0);
         assert!(
-            enough
-                .expect_code(0)
-                .stdout
-                .starts_with("OK: job: last success: "),
+            enough.stdout.starts_with("OK: job: last success: "),
             "{enough}"
         );
-        probe("3 -q").expect_code(0).expect_exact_stdout("");
-        let missing = probe("4 -q");
-        missing.expect_code(1);
-        let text =
-            ", only 3 of 4 hosts requested the lock in the last 1d2h, missing: root@web3 (20";
-        assert!(
-            missing.stdout.starts_with("WARNING: job: last success: "),
-            "{missing}"
-        );
-        assert!(missing.stdout.contains(text), "{missing}");
-    }
+        check("--min-hosts 3 -q")
+            .expect_code(0)
+            .expect_exact_stdout("");
 
-    let list = || tasklock(at, "list").run().stdout;
-    assert!(
-        list().contains("  MISSING\n") && list().contains("  web3\n"),
-        "{}",
-        list()
-    );
-    for (host, answer) in [
+        let too_few = check("--min-hosts 4 -q");
+        too_few.expect_code(1).expect_in_stdout(
+            ", only 3 of 4 hosts requested the lock in the last 1d2h, missing: root@web3 (20",
+        );
+        assert!(
+            too_few.stdout.starts_with("WARNING: job: last success: "),
+            "{too_few}"
+        );
+    }
+    host.tasklock("list")
+        .run()
+        .expect_in_stdout("  MISSING\n")
+        .expect_in_stdout("  web3\n");
+
+    // Forgetting web3 clears every warning.
+    for (hostname, message) in [
         ("web9", "no host named web9 has requested these locks\n"),
         ("web3", "job: root@web3 forgotten\n"),
         ("web3", "no host named web3 has requested these locks\n"),
     ] {
-        let forget = tasklock(at, &format!("forget --host {host} job")).run();
-        forget.expect_code(0).expect_exact_stdout(answer);
+        host.tasklock(&format!("forget --host {hostname} job"))
+            .run()
+            .expect_code(0)
+            .expect_exact_stdout(message);
     }
-    assert!(!list().contains("MISSING"), "{}", list());
-    assert_eq!(missing("status job"), None);
-    tasklock(at, "status --max-age 26h --min-hosts 4 job")
+    host.tasklock("list")
+        .run()
+        .expect_code(0)
+        .expect_not_printed("MISSING");
+    assert_eq!(missing_line("status job"), None);
+    host.tasklock("status --max-age 26h --min-hosts 4 job")
         .run()
         .expect_code(0);
-    // It is back.
-    ask(at, "root@web3", "", 75);
-    assert!(
-        tasklock(at, "status job")
-            .run()
-            .stdout
-            .contains("root@web3")
-    );
+
+    // A forgotten host can come back.
+    request_now("root@web3");
+    host.tasklock("status job")
+        .run()
+        .expect_in_stdout("root@web3");
 }
 
-fn a_run_that_was_ended_while_it_waited_is_remembered(at: &Location) {
+#[rstest]
+fn a_run_that_is_killed_while_it_waits_is_shown_as_interrupted(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
     needs!(LinuxHost);
-    let _job = Job::start(tasklock(at, "--name job --holder web1 --"));
-    let waiter = waiting(at, "--name job --holder web2 --wait 1h -- true");
-    let delayed = tasklock(at, "-q --name job --holder web3 --jitter 30d -- true").start();
+    let _holder = Job::start(host.tasklock("--name job --holder web1"));
+    let waiter = host
+        .tasklock("--name job --holder web2 --wait 1h -- true")
+        .start_waiting();
+    let delayed = host
+        .tasklock("-q --name job --holder web3 --jitter 30d -- true")
+        .start();
     wait_until!(catches(delayed.pid(), Signal::SIGTERM));
+
     for run in [waiter, delayed] {
         run.signal(Signal::SIGTERM);
         run.wait().expect_signal(Signal::SIGTERM);
     }
-    // A run that was killed cannot record it, but the store notices that it no longer waits.
-    let killed = waiting(at, "--name job --holder web4 --wait 1h -- true");
+
+    // After SIGKILL a run can't record anything, but the store notices that it no longer waits.
+    let killed = host
+        .tasklock("--name job --holder web4 --wait 1h -- true")
+        .start_waiting();
     killed.signal(Signal::SIGKILL);
     killed.wait();
-    let is_ended = |it: &Value| it["cause"] == "interrupted";
+
     wait_until!({
-        participants(at, "status")
-            .iter()
-            .filter(|it| is_ended(it))
-            .count()
-            == 3
+        let shown = participants_by_name(&host, "status");
+        let interrupted = shown.iter().filter(|entry| entry["cause"] == "interrupted");
+        interrupted.count() == 3
     });
-    let status = tasklock(at, "status job").run();
-    assert!(
-        status.stdout.contains("\n  interrupted while waiting: web"),
-        "{status}"
-    );
+    host.tasklock("status job")
+        .run()
+        .expect_in_stdout("\n  interrupted while waiting: web");
 }
 
-fn long_names_and_those_with_commas_stay_readable(at: &Location) {
-    let _job = Job::start(tasklock(at, "--name job --holder web1 --"));
+#[rstest]
+fn status_quotes_names_with_commas_and_shortens_long_names(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let _holder = Job::start(host.tasklock("--name job --holder web1"));
     for who in ["Doe, Jane", &"x".repeat(300)] {
-        tasklock(at, "-q --name job")
+        host.tasklock("-q --name job")
             .args(["--holder", who, "true"])
             .run()
             .expect_code(75);
     }
-    let status = tasklock(at, "status job").run();
-    assert!(status.stdout.contains("\"Doe, Jane\""), "{status}");
-    assert!(status.stdout.contains(&("x".repeat(59) + "…")), "{status}");
+
+    let status = host.tasklock("status job").run();
+
+    status.expect_in_stdout("\"Doe, Jane\"");
+    status.expect_in_stdout(&("x".repeat(59) + "…"));
 }
 
-fn a_run_that_gives_its_lock_back_has_asked_when_it_was_started(at: &Location) {
-    const HOUR: Duration = Duration::from_hours(1);
-    let mut run = Client::new(at, "a");
-    assert!(matches!(
-        run.request(Attempt {
-            waits: false,
-            waited: HOUR
-        }),
-        Acquire::Granted(_)
-    ));
+#[rstest]
+fn a_run_that_cancels_its_grant_is_recorded_with_its_start_time(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut run = host.client("a");
+    let reply = run.request(Attempt {
+        waited: HOUR,
+        ..TRY
+    });
+    assert!(matches!(reply, Acquire::Granted(_)), "{reply:?}");
+
     run.finish(ReleaseReason::Cancelled);
-    let status = run
-        .store
-        .admin()
-        .status(&run.claim.name, Detail::Recent(HOUR), TIMEOUT)
-        .unwrap();
+
+    let status = run.status_with(Detail::Recent(HOUR));
     assert!(status.ago(status.participants[0].at) >= HOUR);
 }
 
-fn a_participant_that_waits_has_asked(at: &Location) {
-    let job = Job::start(tasklock(at, "--name job --holder web1 --"));
-    let waiter = waiting(at, "--name job --holder web2 --wait 1h -- true");
-    let probe = tasklock(at, "status --max-age 1h --min-hosts 2 job").run();
-    assert!(!probe.stdout.contains("hosts"), "{probe}");
-    assert_eq!(participants(at, "status")[1]["cause"], "waiting");
-    job.succeed();
+#[rstest]
+fn a_waiter_counts_as_a_participant(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let holder = Job::start(host.tasklock("--name job --holder web1"));
+    let waiter = host
+        .tasklock("--name job --holder web2 --wait 1h -- true")
+        .start_waiting();
+    let web2 = || participants_by_name(&host, "status").remove(1);
+
+    // The check would otherwise complain about "only 1 of 2 hosts".
+    host.tasklock("status --max-age 1h --min-hosts 2 job")
+        .run()
+        .expect_in_stdout("job: ")
+        .expect_not_printed("hosts");
+    assert_eq!(web2()["cause"], "waiting");
+
+    holder.succeed();
     waiter.wait().expect_code(0);
-    assert_eq!(participants(at, "status")[1]["cause"], Value::Null);
+    assert_eq!(web2()["cause"], Value::Null);
 }
 
-fn regular_participants_outlive_those_that_asked_once(at: &Location) {
-    let _job = Job::start(tasklock(at, "--name job --holder web1 --"));
-    [300, 299, 298]
-        .iter()
-        .for_each(|hours| asked(at, "web2", Duration::from_hours(hours * 24)));
-    for number in (0..250).rev() {
-        asked(at, &format!("pod-{number:03}"), Duration::from_mins(number));
+#[rstest]
+fn many_one_off_participants_do_not_evict_a_regular_participant(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let _holder = Job::start(host.tasklock("--name job --holder web1"));
+    for days in [300, 299, 298] {
+        record_past_request(&host, "web2", days * DAY);
     }
-    let mut shown = participants(at, "status");
+
+    for minutes in (0..250).rev() {
+        record_past_request(&host, &format!("pod-{minutes:03}"), minutes * MINUTE);
+    }
+
+    // A store keeps at least 100 participants: here web1, web2 and the 98 most recent pods.
+    let shown = participants_by_name(&host, "status");
     assert!((100..=200).contains(&shown.len()), "{}", shown.len());
-    assert_eq!(shown.pop().unwrap()["who"], "web2");
-    let last = shown
-        .iter()
-        .take(98)
-        .map(|it| it["who"].as_str().unwrap().to_owned());
-    let expected = (0..98).map(|number| format!("pod-{number:03}"));
-    assert_eq!(last.collect::<Vec<_>>(), expected.collect::<Vec<_>>());
-    let status = tasklock(at, "status job").run();
-    assert!(status.stdout.lines().count() < 10, "{status}");
+    assert_eq!(shown.last().unwrap()["who"], "web2");
+    for (minutes, pod) in shown[..98].iter().enumerate() {
+        assert_eq!(pod["who"], format!("pod-{minutes:03}"));
+    }
+
+    // The text summarizes them instead of printing a line for each.
+    let status = host.tasklock("status job").run();
+    assert!(
+        status.expect_code(75).stdout.lines().count() < 10,
+        "{status}"
+    );
 }

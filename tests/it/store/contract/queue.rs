@@ -1,76 +1,45 @@
-//! Waiting for a lock.
+//! `--wait`: runs get the lock in the order in which they arrived.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use tasklock::model::{Acquire, Fence, ReleaseReason, RunOutcome, Skip};
-use tasklock::store::Location;
+use rstest::rstest;
+use tasklock::model::{Acquire, ReleaseReason, RunOutcome, Skip};
 
-use super::pausing::pause_as_ann;
-use crate::support::store::{
-    Client, FAILED, QUEUE, TIMEOUT, TRY, name, wait_for_wake, wakes_within,
-};
+use super::HOUR;
+use crate::support::store::{Client, FAILED, QUEUE, TIMEOUT, wait_for_wake, wakes_within};
+use crate::support::{Host, LockFiles, Redis, RedisCluster, Store};
 
-promises! {
-    [local redis redis_cluster]
-    a_waiter_learns_who_holds_the_lock
-    a_release_wakes_the_waiter
-    a_waiter_that_left_or_crashed_is_passed_over
-    a_crash_of_the_holder_lets_the_waiter_in
-    a_lock_freed_by_force_goes_to_the_waiter
-    twenty_waiters_get_the_lock_one_at_a_time
-    waiters_are_served_in_the_order_of_their_arrival
-    waiters_keep_their_order_with_slots_and_during_a_pause
-    a_suspended_waiter_delays_the_others_only_briefly
-    a_single_try_does_not_overtake_a_waiter
-    status_shows_the_waiters_in_order
-}
+#[rstest]
+fn a_waiter_learns_its_position_and_who_holds_the_lock(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let holder = host.client("holder").holding();
+    let mut waiters = ["a", "b", "c"].map(|who| host.client(who));
 
-promises! {
-    [redis redis_cluster]
-    only_the_first_waiter_is_woken
-    a_waiter_that_was_released_does_not_come_back
-    a_waiter_gets_the_lock_of_a_killed_run_at_once
-}
-
-#[track_caller]
-fn hold(at: &Location) -> Client {
-    let mut holder = Client::new(at, "holder");
-    holder.acquire();
-    holder
-}
-
-#[track_caller]
-fn waiter(at: &Location, who: &str) -> Client {
-    let mut waiter = Client::new(at, who);
-    waiter.queue();
-    waiter
-}
-
-fn a_waiter_learns_who_holds_the_lock(at: &Location) {
-    let holder = hold(at);
-    let mut waiters = Vec::new();
-    for position in 1..=3 {
-        let mut waiter = Client::new(at, "a");
+    for (waiter, position) in waiters.iter_mut().zip(1..) {
         let queued = waiter.queue();
-        assert!(
-            queued.position.is_none_or(|it| it == position),
-            "{queued:?}"
-        );
+
+        assert_eq!(queued.position, Some(position));
         assert!(queued.retry_in > Duration::ZERO && queued.retry_in < TIMEOUT);
         assert!(holder.holds(&queued.held.unwrap()));
-        waiters.push(waiter);
     }
 }
 
-fn a_release_wakes_the_waiter(at: &Location) {
-    let mut holder = hold(at);
+#[rstest]
+fn a_release_wakes_the_waiter(#[values(LockFiles, Redis, RedisCluster)] store: Store) {
+    let host = Host::new(store);
+    let mut holder = host.client("holder").holding();
+
+    // In the second round, the holder is itself a former waiter.
     for who in ["a", "b"] {
-        let mut waiter = waiter(at, who);
+        let mut waiter = host.client(who).waiting();
         assert!(!wakes_within(&*waiter.store, Duration::ZERO));
+
         holder.finish(FAILED);
+
         wait_for_wake(&*waiter.store);
         waiter.wait_for_grant();
         waiter.renew();
@@ -78,39 +47,73 @@ fn a_release_wakes_the_waiter(at: &Location) {
     }
 }
 
-fn a_waiter_that_left_or_crashed_is_passed_over(at: &Location) {
-    let mut holder = hold(at);
-    let (mut left, crashed) = (waiter(at, "left"), waiter(at, "crashed"));
-    let mut next = waiter(at, "next");
-    left.release(ReleaseReason::Cancelled);
-    drop(crashed);
+#[rstest]
+fn a_release_wakes_only_the_first_waiter(#[values(Redis, RedisCluster)] store: Store) {
+    let host = Host::new(store);
+    let mut holder = host.client("holder").holding();
+    let mut first = host.client("first").waiting();
+    let second = host.client("second").waiting();
+
     holder.finish(FAILED);
+    wait_for_wake(&*first.store);
+    first.wait_for_grant();
+    assert!(!wakes_within(&*second.store, Duration::ZERO));
+
+    first.finish(FAILED);
+    wait_for_wake(&*second.store);
+}
+
+#[rstest]
+fn a_waiter_that_was_cancelled_or_crashed_is_passed_over(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut holder = host.client("holder").holding();
+    let mut cancelled = host.client("cancelled").waiting();
+    let crashing = host.client("crashing").waiting();
+    let mut next = host.client("next").waiting();
+
+    cancelled.release(ReleaseReason::Cancelled);
+    crashing.crash();
+    holder.finish(FAILED);
+
     next.wait_for_grant();
 }
 
-fn a_crash_of_the_holder_lets_the_waiter_in(at: &Location) {
-    let mut holder = Client::new(at, "holder");
-    holder.claim.ttl = Some(Duration::from_secs(2));
+#[rstest]
+fn a_waiter_gets_the_lock_after_the_holder_crashes(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut holder = host.client("holder").ttl(Duration::from_secs(2));
     let fence = holder.acquire().fence;
-    let mut waiter = waiter(at, "a");
-    drop(holder);
+    let mut waiter = host.client("waiter").waiting();
+
+    holder.crash();
+
     assert!(waiter.wait_for_grant().fence > fence);
 }
 
-fn a_waiter_gets_the_lock_of_a_killed_run_at_once(at: &Location) {
-    let mut killed = hold(at);
-    let mut waiter = waiter(at, "a");
-    let expire = |run: &Client| {
-        at.open(drop)
-            .admin()
-            .expire(&run.claim, 0, TIMEOUT)
-            .unwrap()
+#[rstest]
+fn expiring_the_lease_of_a_killed_run_frees_only_that_runs_lock(
+    #[values(Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut killed = host.client("killed").ttl(HOUR).holding();
+    let mut waiter = host.client("waiter").waiting();
+    // The guard process sends this request when its tasklock has been killed.
+    let expire_lease_of = |run: &Client| {
+        let mut guard = host.client("guard");
+        guard.store.admin().expire(&run.claim, 0, TIMEOUT).unwrap();
     };
-    expire(&waiter);
+
+    expire_lease_of(&waiter);
     killed.renew();
-    expire(&killed);
+
+    expire_lease_of(&killed);
     waiter.wait_for_grant();
-    expire(&killed);
+
+    expire_lease_of(&killed);
     waiter.renew();
     assert_eq!(
         waiter.status().last_run().unwrap().outcome,
@@ -118,129 +121,163 @@ fn a_waiter_gets_the_lock_of_a_killed_run_at_once(at: &Location) {
     );
 }
 
-fn a_lock_freed_by_force_goes_to_the_waiter(at: &Location) {
-    let mut holder = hold(at);
-    let mut waiter = waiter(at, "a");
-    assert_eq!(holder.force_unlock().len(), 1);
+#[rstest]
+fn a_lock_that_is_freed_by_force_goes_to_the_waiter(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let _holder = host.client("holder").holding();
+    let mut waiter = host.client("waiter").waiting();
+
+    assert_eq!(host.client("admin").force_unlock().len(), 1);
+
     waiter.wait_for_grant();
     waiter.renew();
-    assert!(waiter.holds(&Client::new(at, "b").expect_skipped()));
+    assert!(waiter.holds(&host.client("late").expect_skipped()));
 }
 
-fn twenty_waiters_get_the_lock_one_at_a_time(at: &Location) {
-    let mut holder = hold(at);
-    let inside = Arc::new(AtomicU32::new(0));
-    let start = |number| {
-        let mut waiter = waiter(at, &format!("waiter {number}"));
-        let inside = Arc::clone(&inside);
-        thread::spawn(move || {
-            let fence = waiter.wait_for_grant().fence;
-            assert_eq!(inside.fetch_add(1, Ordering::SeqCst), 0);
-            thread::yield_now();
-            inside.fetch_sub(1, Ordering::SeqCst);
-            waiter.finish(FAILED);
-            fence
-        })
+#[rstest]
+fn twenty_waiters_get_the_lock_one_after_another_with_distinct_fences(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut holder = host.client("holder").holding();
+    let running_jobs = AtomicU32::new(0);
+    let run_when_granted = |mut waiter: Client| {
+        let fence = waiter.wait_for_grant().fence;
+        assert_eq!(running_jobs.fetch_add(1, Ordering::SeqCst), 0);
+        thread::yield_now();
+        running_jobs.fetch_sub(1, Ordering::SeqCst);
+        waiter.finish(FAILED);
+        fence
     };
-    let waiters: Vec<_> = (0..20).map(start).collect();
-    holder.finish(FAILED);
-    let mut fences: Vec<Fence> = waiters.into_iter().map(|it| it.join().unwrap()).collect();
+
+    let mut fences: Vec<_> = thread::scope(|scope| {
+        let mut threads = Vec::new();
+        for number in 0..20 {
+            let waiter = host.client(&format!("waiter {number}")).waiting();
+            threads.push(scope.spawn(|| run_when_granted(waiter)));
+        }
+        holder.finish(FAILED);
+        threads
+            .into_iter()
+            .map(|thread| thread.join().unwrap())
+            .collect()
+    });
+
     fences.sort_unstable();
     fences.dedup();
     assert_eq!(fences.len(), 20);
     let status = holder.status();
-    assert!(
-        status.is_free() && status.waiting.is_none_or(|count| count == 0),
-        "{status:?}"
-    );
+    assert!(status.is_free(), "{status:?}");
+    assert_eq!(status.waiting.unwrap_or(0), 0);
 }
 
-fn waiters_are_served_in_the_order_of_their_arrival(at: &Location) {
-    let mut holder = hold(at);
-    let mut waiters = Vec::from(["a", "b", "c"].map(|who| waiter(at, who)));
-    while !waiters.is_empty() {
-        holder.finish(FAILED);
-        // Asking again and again brings no waiter forward.
-        for later in &mut waiters[1..] {
-            later.queue();
-        }
-        holder = waiters.remove(0);
-        holder.wait_for_grant();
-    }
+#[rstest]
+fn waiters_are_served_in_the_order_of_their_arrival(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut holder = host.client("holder").holding();
+    let [mut first, mut second, mut third] = ["a", "b", "c"].map(|who| host.client(who).waiting());
+
+    holder.finish(FAILED);
+    second.expect_still_waiting();
+    third.expect_still_waiting();
+    first.wait_for_grant();
+
+    first.finish(FAILED);
+    third.expect_still_waiting();
+    second.wait_for_grant();
+
+    second.finish(FAILED);
+    third.wait_for_grant();
 }
 
-fn waiters_keep_their_order_with_slots_and_during_a_pause(at: &Location) {
-    pause_as_ann(at, "job");
-    let mut waiters = ["a", "b", "c"].map(|who| Client::new(at, who));
-    for waiter in &mut waiters {
-        waiter.claim.slots = 3;
-        waiter.queue();
-    }
-    let mut admin = at.open(drop);
-    admin.admin().resume(&name("job"), TIMEOUT).unwrap();
+#[rstest]
+fn waiters_keep_their_order_when_resume_frees_several_slots(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut admin = host.client("admin");
+    admin.pause(HOUR);
+    let [mut first, mut second, mut third] =
+        ["a", "b", "c"].map(|who| host.client(who).slots(3).waiting());
 
-    for next in 0..waiters.len() {
-        for later in waiters[next + 1..].iter_mut().rev() {
-            later.queue();
-        }
-        assert_eq!(waiters[next].wait_for_grant().slot as usize, next);
-    }
+    admin.resume();
+
+    third.expect_still_waiting();
+    second.expect_still_waiting();
+    assert_eq!(first.wait_for_grant().slot, 0);
+    third.expect_still_waiting();
+    assert_eq!(second.wait_for_grant().slot, 1);
+    assert_eq!(third.wait_for_grant().slot, 2);
 }
 
-fn a_suspended_waiter_delays_the_others_only_briefly(at: &Location) {
-    pause_as_ann(at, "job");
-    let suspended = waiter(at, "suspended");
-    let mut next = waiter(at, "next");
-    next.store.admin().resume(&name("job"), TIMEOUT).unwrap();
+#[rstest]
+fn a_suspended_waiter_delays_the_others_only_briefly(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut admin = host.client("admin");
+    admin.pause(HOUR);
+    // This waiter never repeats its request, as if it had been stopped with Ctrl-Z.
+    let suspended = host.client("suspended").waiting();
+    let mut next = host.client("next").waiting();
 
-    let skip = Skip::WaiterAhead(suspended.claim.holder.clone());
-    assert_eq!(Client::new(at, "late").request(TRY), Acquire::Skipped(skip));
+    admin.resume();
+
+    let waiter_ahead = Skip::WaiterAhead(suspended.claim.holder.clone());
+    assert_eq!(host.client("late").skip_reason(), Some(waiter_ahead));
     next.wait_for_grant();
 }
 
-fn only_the_first_waiter_is_woken(at: &Location) {
-    let mut holder = hold(at);
-    let (mut first, second) = (waiter(at, "a"), waiter(at, "b"));
-    holder.finish(FAILED);
-    wait_for_wake(&*first.store);
-    first.wait_for_grant();
-    assert!(!wakes_within(&*second.store, Duration::ZERO));
-    first.finish(FAILED);
-    wait_for_wake(&*second.store);
-}
+#[rstest]
+fn a_run_without_wait_does_not_overtake_a_waiter(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut holder = host.client("holder").holding();
+    let mut waiter = host.client("waiter").waiting();
+    assert!(holder.holds(&host.client("early").expect_skipped()));
 
-fn a_single_try_does_not_overtake_a_waiter(at: &Location) {
-    let mut holder = hold(at);
-    let mut waiter = waiter(at, "a");
-    assert!(holder.holds(&Client::new(at, "b").expect_skipped()));
     holder.finish(FAILED);
-    let answer = Client::new(at, "c").request(TRY);
-    assert_eq!(
-        answer,
-        Acquire::Skipped(Skip::WaiterAhead(waiter.claim.holder.clone()))
-    );
+
+    let waiter_ahead = Skip::WaiterAhead(waiter.claim.holder.clone());
+    assert_eq!(host.client("late").skip_reason(), Some(waiter_ahead));
     waiter.wait_for_grant();
 }
 
-fn status_shows_the_waiters_in_order(at: &Location) {
-    let mut holder = hold(at);
-    let mut waiters = ["a", "b", "c"].map(|who| waiter(at, who));
+#[rstest]
+fn status_shows_the_waiters_in_order(#[values(LockFiles, Redis, RedisCluster)] store: Store) {
+    let host = Host::new(store);
+    let mut holder = host.client("holder").holding();
+    let mut waiters = ["a", "b", "c"].map(|who| host.client(who).waiting());
+
     let status = holder.status();
     assert_eq!(status.waiting, Some(3));
+    assert_eq!(status.waiters.len(), 3);
     for (waiter, shown) in waiters.iter().zip(&status.waiters) {
         assert_eq!(shown.holder, waiter.claim.holder);
         assert!(shown.since <= status.now);
     }
+
     waiters[1].release(ReleaseReason::Skipped);
     assert_eq!(holder.status().waiting, Some(2));
 }
 
-fn a_waiter_that_was_released_does_not_come_back(at: &Location) {
-    let mut holder = hold(at);
-    let mut waiter = waiter(at, "a");
+#[rstest]
+fn a_late_request_from_a_waiter_that_gave_up_is_refused(
+    #[values(Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut holder = host.client("holder").holding();
+    let mut waiter = host.client("waiter").waiting();
+
     waiter.release(ReleaseReason::Skipped);
     assert_eq!(waiter.request(QUEUE), Acquire::Refused);
     assert_eq!(holder.status().waiting, Some(0));
+
     holder.finish(FAILED);
     assert_eq!(waiter.request(QUEUE), Acquire::Refused);
 }

@@ -1,315 +1,343 @@
-//! What becomes of a pipeline's reservation, however its steps end. `docs/design.md` has the rules.
+//! What becomes of a pipeline's reservation, however its steps finish. `docs/design.md` has the rules.
 
 use std::time::Duration;
 
-use tasklock::model::{Acquire, Detail, EndReservation, ReleaseReason, Replace, Skip};
-use tasklock::store::Location;
+use rstest::rstest;
+use tasklock::model::{Acquire, Detail, EndReservation, Release, ReleaseReason, Replace, Skip};
 
+use super::HOUR;
 use crate::support::store::{Client, FAILED, SUCCEEDED, TIMEOUT, TRY, first_slot, name};
-use crate::support::wait_until;
+use crate::support::{Host, LockFiles, Redis, Store};
 
-promises_of_every_store! {
-    a_refused_step_replaces_no_waiter
-    a_waiting_step_that_is_done_does_not_reserve_the_lock_for_a_pipeline_that_is_over
-    an_unused_grant_gives_the_reservation_back
-    the_next_step_waits_for_a_run_that_was_nested_in_the_previous_step
-    waiters_keep_their_order_behind_a_reservation
-    only_the_last_step_is_a_success
-    a_period_is_done_once_the_pipeline_of_its_step_has_finished
-    a_step_that_is_done_extends_or_ends_the_reservation
-    a_waiting_step_goes_first_however_the_step_before_it_ends
-    only_its_own_pipeline_can_end_a_reservation
-    a_cancelled_pipeline_cannot_continue_after_another_run
-    a_finished_pipeline_can_be_rolled_back_to_again_and_again
-    a_skip_names_the_pipeline_that_the_lock_is_reserved_for
+/// A run with `--step-of PIPELINE --keep 1h`.
+fn reserving_step(host: &Host, pipeline: &str) -> Client {
+    host.client(pipeline).step_of(pipeline).keep(HOUR)
 }
 
-const HOUR: Duration = Duration::from_hours(1);
-/// The `--keep` of a pipeline's last step.
-const LAST: Duration = Duration::ZERO;
-
-fn step(at: &Location, pipeline: &str, keep: Duration) -> Client {
-    let mut run = Client::new(at, pipeline);
-    run.claim.holder.step_of = Some(pipeline.to_owned());
-    run.claim.keep = keep;
-    run
+/// A run with `--step-of PIPELINE --keep 0`.
+fn last_step(host: &Host, pipeline: &str) -> Client {
+    host.client(pipeline).step_of(pipeline)
 }
 
-#[track_caller]
-fn finish(mut run: Client, how: ReleaseReason) {
-    run.acquire();
-    run.finish(how);
-}
-
-fn end_reservation(at: &Location, pipeline: &str) -> EndReservation {
-    let mut store = at.open(drop);
-    store
-        .admin()
+/// Sends the request of `tasklock release --step-of PIPELINE`.
+fn end_reservation(host: &Host, pipeline: &str) -> EndReservation {
+    let mut client = host.client("admin");
+    let admin = client.store.admin();
+    admin
         .end_reservation(&name("job"), pipeline, TIMEOUT)
         .unwrap()
 }
 
-fn last_success(at: &Location) -> Option<u64> {
-    Client::new(at, "observer").status().last_success
-}
+#[rstest]
+fn a_repeated_release_keeps_the_reservation(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let mut step = reserving_step(&host, "4711").holding();
 
-fn a_refused_step_replaces_no_waiter(at: &Location) {
-    finish(step(at, "old", HOUR), FAILED);
-    let mut holder = step(at, "current", HOUR);
-    let mut newest = step(at, "newest", HOUR);
-    holder.acquire();
-    newest.queue();
-    let last_start = holder.status().now;
-    wait_until!(holder.status().now > last_start);
+    for _ in 0..2 {
+        assert_eq!(step.release(SUCCEEDED), Release::Released);
 
-    let mut retried = step(at, "old", HOUR);
-    retried.claim.replace = Some(Replace::Waiting);
-    assert!(matches!(
-        retried.first_attempt(Duration::ZERO),
-        Acquire::Skipped(Skip::Overtaken(_))
-    ));
-
-    newest.queue();
-}
-
-fn waiters_keep_their_order_behind_a_reservation(at: &Location) {
-    finish(step(at, "1", HOUR), SUCCEEDED);
-    let mut waiters = Vec::from(["2", "killed", "3", "4"].map(|pipeline| step(at, pipeline, LAST)));
-    for waiter in &mut waiters {
-        waiter.queue();
+        let slot = host.client("other").expect_skipped();
+        assert_eq!(slot.reserved_for.as_deref(), Some("4711"));
     }
-    waiters.remove(1);
-    finish(step(at, "1", LAST), SUCCEEDED);
+}
 
+#[rstest]
+fn an_overtaken_step_replaces_no_waiter(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    reserving_step(&host, "old").run_job(FAILED);
+    let mut holder = reserving_step(&host, "current").holding();
+    let mut waiter = reserving_step(&host, "newest").waiting();
+    holder.wait_for_clock_tick();
+
+    let mut retried = reserving_step(&host, "old").replace(Replace::Waiting);
+    let reply = retried.first_attempt(Duration::ZERO);
+
+    assert!(
+        matches!(reply, Acquire::Skipped(Skip::Overtaken(_))),
+        "{reply:?}"
+    );
+    waiter.expect_still_waiting();
+}
+
+#[rstest]
+fn waiters_keep_their_order_behind_a_reservation(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    reserving_step(&host, "1").run_job(SUCCEEDED);
+    let [second, crashing, third, fourth] =
+        ["2", "crashing", "3", "4"].map(|pipeline| last_step(&host, pipeline).waiting());
+    crashing.crash();
+
+    last_step(&host, "1").run_job(SUCCEEDED);
+
+    let mut waiters = vec![second, third, fourth];
     while !waiters.is_empty() {
-        for later in waiters[1..].iter_mut().rev() {
-            later.queue();
-        }
         let mut next = waiters.remove(0);
+        for later in waiters.iter_mut().rev() {
+            later.expect_still_waiting();
+        }
         next.wait_for_grant();
         next.finish(SUCCEEDED);
     }
 }
 
-fn only_the_last_step_is_a_success(at: &Location) {
-    let nightly = |pipeline, keep| {
-        let mut run = step(at, pipeline, keep);
-        run.claim.once_since = Some(HOUR);
-        run
-    };
+#[rstest]
+fn only_the_last_step_of_a_pipeline_counts_as_a_success(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let mut observer = host.client("observer");
+    let nightly = |step: Client| step.once_since_ago(HOUR);
 
-    finish(nightly("1", HOUR), SUCCEEDED);
-    finish(nightly("1", LAST), FAILED);
-    assert_eq!(last_success(at), None);
+    nightly(reserving_step(&host, "1")).run_job(SUCCEEDED);
+    nightly(last_step(&host, "1")).run_job(FAILED);
+    assert_eq!(observer.status().last_success, None);
 
-    finish(nightly("1", LAST), SUCCEEDED);
-    assert!(last_success(at).is_some());
-    assert_eq!(
-        nightly("2", HOUR).request(TRY),
-        Acquire::Skipped(Skip::DoneInPeriod)
-    );
+    nightly(last_step(&host, "1")).run_job(SUCCEEDED);
+    assert!(observer.status().last_success.is_some());
+    let skip = nightly(reserving_step(&host, "2")).skip_reason();
+    assert_eq!(skip, Some(Skip::DoneInPeriod));
 }
 
-fn a_period_is_done_once_the_pipeline_of_its_step_has_finished(at: &Location) {
-    let hourly = |pipeline| {
-        let mut run = step(at, pipeline, HOUR);
-        run.claim.once_per = Some(HOUR);
-        run
-    };
+#[rstest]
+fn a_period_is_done_once_the_pipeline_of_its_step_has_finished(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
 
     // Successful steps don't use up the period's two attempts.
     for _ in 0..3 {
-        finish(hourly("1"), SUCCEEDED);
+        reserving_step(&host, "1").once_per(HOUR).run_job(SUCCEEDED);
     }
-    finish(step(at, "1", LAST), SUCCEEDED);
+    last_step(&host, "1").run_job(SUCCEEDED);
 
-    assert_eq!(
-        hourly("2").request(TRY),
-        Acquire::Skipped(Skip::DoneInPeriod)
-    );
+    let skip = reserving_step(&host, "2").once_per(HOUR).skip_reason();
+    assert_eq!(skip, Some(Skip::DoneInPeriod));
 }
 
-fn a_step_that_is_done_extends_or_ends_the_reservation(at: &Location) {
-    let migration = |pipeline, keep| {
-        let mut run = step(at, pipeline, keep);
-        run.claim.once_key = Some("v1".to_owned());
-        run
+#[rstest]
+fn a_step_that_is_skipped_as_done_still_applies_its_keep_to_the_reservation(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    reserving_step(&host, "1").once_key("v1").run_job(SUCCEEDED);
+    let slot_after_skipping = |step: Client| {
+        let mut step = step.once_key("v1");
+        assert_eq!(step.request(TRY), Acquire::Skipped(Skip::DoneForKey));
+        first_slot(step.store.admin(), "job")
     };
-    let skip = |mut run: Client| {
-        assert_eq!(run.request(TRY), Acquire::Skipped(Skip::DoneForKey));
-        first_slot(run.store.admin(), "job")
-    };
-    finish(migration("1", HOUR), SUCCEEDED);
 
-    let slot = skip(migration("2", LAST));
+    // A step of another pipeline changes nothing.
+    let slot = slot_after_skipping(last_step(&host, "2"));
     assert_eq!(slot.reserved_for.as_deref(), Some("1"));
-    assert!(skip(migration("1", 3 * HOUR)).lease_left() > Some(2 * HOUR));
 
-    let slot = skip(migration("1", LAST));
+    let slot = slot_after_skipping(reserving_step(&host, "1").keep(3 * HOUR));
+    assert!(slot.lease_left() > Some(2 * HOUR));
+
+    let slot = slot_after_skipping(last_step(&host, "1"));
     assert!(!slot.is_taken(slot.now), "{slot:?}");
-    let slot = skip(migration("1", HOUR));
-    assert!(
-        !slot.is_taken(slot.now),
-        "a skipped step has reserved a free lock"
-    );
-    assert_eq!(last_success(at), None);
+
+    // A skipped step doesn't reserve a free lock, and isn't a success.
+    let slot = slot_after_skipping(reserving_step(&host, "1"));
+    assert!(!slot.is_taken(slot.now), "{slot:?}");
+    assert_eq!(host.client("observer").status().last_success, None);
 }
 
-fn a_waiting_step_goes_first_however_the_step_before_it_ends(at: &Location) {
-    let endings: [fn(Client); 3] = [
-        |mut run| {
-            run.store.admin().expire(&run.claim, 0, TIMEOUT).unwrap();
-            // Closing the lock file would be enough, if other tests didn't fork in the meantime.
-            if let Some(file) = run.store.lock_file() {
-                file.unlock().unwrap();
-            }
-        },
-        |mut run| drop(run.force_unlock()),
-        |mut run| run.finish(ReleaseReason::Cancelled),
-    ];
+#[rstest]
+fn a_waiting_step_that_is_done_reserves_nothing_for_a_finished_or_failed_pipeline(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
 
-    for (number, end) in endings.into_iter().enumerate() {
-        let pipeline = number.to_string();
-        let mut blocker = Client::new(at, "blocker");
-        let mut first = step(at, &pipeline, LAST);
-        let mut other = Client::new(at, "other");
-        let mut early = step(at, &pipeline, LAST);
-        let mut late = step(at, &pipeline, LAST);
+    let mut running = last_step(&host, "finished").once_key("v1").holding();
+    let mut waiter = reserving_step(&host, "finished").once_key("v1").waiting();
+    running.finish(SUCCEEDED);
+    assert_eq!(waiter.wait(), Acquire::Skipped(Skip::DoneForKey));
+    assert!(waiter.status().is_free());
 
-        // One step arrives before the pipeline gets the lock, and one step afterwards.
-        blocker.acquire();
-        for waiter in [&mut first, &mut other, &mut early] {
-            waiter.queue();
-        }
-        blocker.finish(SUCCEEDED);
-        first.wait_for_grant();
-        late.queue();
+    // The key is done by now, so this waiter has to join the queue before it gets the key.
+    let mut running = reserving_step(&host, "failed").holding();
+    let mut waiter = reserving_step(&host, "failed").waiting().once_key("v1");
+    running.finish(FAILED);
+    assert_eq!(waiter.wait(), Acquire::Skipped(Skip::DoneForKey));
+    assert!(waiter.status().is_free());
+}
 
-        end(first);
-        for mut next in [early, late] {
-            other.queue();
-            next.wait_for_grant();
-            next.finish(SUCCEEDED);
-        }
-        other.wait_for_grant();
-        other.finish(SUCCEEDED);
+#[rstest]
+#[case::killed(Client::kill)]
+#[case::unlocked_by_force(|mut step: Client| drop(step.force_unlock()))]
+#[case::cancelled(|mut step: Client| step.finish(ReleaseReason::Cancelled))]
+fn waiting_steps_go_first_even_if_the_running_step_is_aborted(
+    #[case] abort: fn(Client),
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let step = |who| host.client(who).step_of("4711");
+
+    // One step arrives before its pipeline gets the lock, and one step afterwards.
+    let mut blocker = host.client("blocker").holding();
+    let mut first_step = step("first").waiting();
+    let mut outsider = host.client("outsider").waiting();
+    let early_step = step("early").waiting();
+    blocker.finish(SUCCEEDED);
+    first_step.wait_for_grant();
+    let late_step = step("late").waiting();
+
+    abort(first_step);
+
+    for mut next in [early_step, late_step] {
+        outsider.expect_still_waiting();
+        next.wait_for_grant();
+        next.finish(SUCCEEDED);
     }
+    outsider.wait_for_grant();
+    outsider.finish(SUCCEEDED);
 }
 
-fn only_its_own_pipeline_can_end_a_reservation(at: &Location) {
-    assert_eq!(end_reservation(at, "1"), EndReservation::NotReserved);
+/// This test leaves out Redis, which would drop a waiter that doesn't repeat its request when woken.
+#[test]
+fn a_step_keeps_its_turn_when_another_step_stops_waiting() {
+    let host = Host::new(LockFiles);
+    let step = |who| host.client(who).step_of("4711");
+    let mut running = step("running").holding();
+    // During a pause, the kernel doesn't hand the lock file to a waiter, which would hide the reservation.
+    host.client("admin").pause(HOUR);
+    let _waiter = step("waiter").waiting();
 
-    let mut running = step(at, "1", HOUR);
-    running.acquire();
-    assert!(
-        matches!(end_reservation(at, "1"), EndReservation::StepRunning(slot) if running.holds(&slot))
-    );
-    assert_eq!(end_reservation(at, "2"), EndReservation::NotReserved);
+    step("cancelled")
+        .waiting()
+        .release(ReleaseReason::Cancelled);
     running.finish(SUCCEEDED);
 
-    let mut waiter = Client::new(at, "waiter");
-    assert_eq!(end_reservation(at, "2"), EndReservation::NotReserved);
-    waiter.queue();
-
-    assert_eq!(end_reservation(at, "1"), EndReservation::Ended);
-    assert_eq!(end_reservation(at, "1"), EndReservation::NotReserved);
-    waiter.wait_for_grant();
-    assert_eq!(last_success(at), None);
+    let slot = first_slot(running.store.admin(), "job");
+    assert_eq!(slot.reserved_for.as_deref(), Some("4711"));
 }
 
-fn a_cancelled_pipeline_cannot_continue_after_another_run(at: &Location) {
-    // Until another run comes, the pipeline can be resumed.
-    for _ in 0..2 {
-        finish(step(at, "1", HOUR), SUCCEEDED);
-        end_reservation(at, "1");
-    }
-    finish(step(at, "2", LAST), SUCCEEDED);
+/// This test leaves out Redis, which would drop a waiter that doesn't repeat its request when woken.
+#[test]
+fn a_step_that_waited_behind_another_run_keeps_its_turn() {
+    let host = Host::new(LockFiles);
+    let mut admin = host.client("admin");
+    let mut outsider = host.client("outsider").holding();
+    // During a pause, the kernel doesn't hand the lock file to a waiter, which would hide the reservation.
+    admin.pause(HOUR);
+    let mut first = host.client("first").step_of("4711").waiting();
+    let _second = host.client("second").step_of("4711").waiting();
 
-    let reply = step(at, "1", HOUR).request(TRY);
+    outsider.finish(SUCCEEDED);
+    admin.resume();
+    first.wait_for_grant();
+    first.finish(SUCCEEDED);
+
+    let slot = first_slot(first.store.admin(), "job");
+    assert_eq!(slot.reserved_for.as_deref(), Some("4711"));
+}
+
+#[rstest]
+fn a_reservation_can_be_released_only_by_its_pipeline_and_only_between_steps(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    assert_eq!(end_reservation(&host, "1"), EndReservation::NotReserved);
+
+    let mut running = reserving_step(&host, "1").holding();
+    let reply = end_reservation(&host, "1");
+    assert!(
+        matches!(reply, EndReservation::StepRunning(ref slot) if running.holds(slot)),
+        "{reply:?}"
+    );
+    assert_eq!(end_reservation(&host, "2"), EndReservation::NotReserved);
+
+    running.finish(SUCCEEDED);
+    assert_eq!(end_reservation(&host, "2"), EndReservation::NotReserved);
+    let mut waiter = host.client("waiter").waiting();
+
+    assert_eq!(end_reservation(&host, "1"), EndReservation::Ended);
+    assert_eq!(end_reservation(&host, "1"), EndReservation::NotReserved);
+    waiter.wait_for_grant();
+    assert_eq!(waiter.status().last_success, None);
+}
+
+#[rstest]
+fn a_cancelled_pipeline_can_continue_only_until_another_run_starts(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    reserving_step(&host, "1").run_job(SUCCEEDED);
+    end_reservation(&host, "1");
+
+    reserving_step(&host, "1").run_job(SUCCEEDED);
+    end_reservation(&host, "1");
+
+    last_step(&host, "2").run_job(SUCCEEDED);
+    let reply = reserving_step(&host, "1").request(TRY);
     assert!(
         matches!(reply, Acquire::Skipped(Skip::Overtaken(_))),
         "{reply:?}"
     );
 }
 
-fn a_finished_pipeline_can_be_rolled_back_to_again_and_again(at: &Location) {
-    finish(step(at, "good", LAST), SUCCEEDED);
-
-    for (newer, rollback) in [("2", SUCCEEDED), ("3", FAILED), ("4", SUCCEEDED)] {
-        finish(step(at, newer, LAST), SUCCEEDED);
-        finish(step(at, "good", HOUR), rollback);
-        end_reservation(at, "good");
-    }
-}
-
-fn a_skip_names_the_pipeline_that_the_lock_is_reserved_for(at: &Location) {
-    finish(step(at, "4711", HOUR), SUCCEEDED);
-    let mut skipped = Client::new(at, "cron");
-    skipped.expect_skipped();
-
-    let admin = skipped.store.admin();
-    let status = admin
-        .status(&name("job"), Detail::Participants, TIMEOUT)
-        .unwrap();
-    let cron = status
-        .participants
-        .iter()
-        .find(|run| run.who == "cron")
-        .unwrap();
-    assert_eq!(cron.reserved_for.as_deref(), Some("4711"));
-}
-
-fn a_waiting_step_that_is_done_does_not_reserve_the_lock_for_a_pipeline_that_is_over(
-    at: &Location,
+#[rstest]
+fn a_finished_pipeline_can_be_rolled_back_to_again_and_again(
+    #[values(LockFiles, Redis)] store: Store,
 ) {
-    for (pipeline, keep, how) in [("finished", LAST, SUCCEEDED), ("failed", HOUR, FAILED)] {
-        let mut running = step(at, pipeline, keep);
-        let mut twin = step(at, pipeline, HOUR);
-        twin.claim.once_key = Some("v1".to_owned());
-        if pipeline == "finished" {
-            running.claim.once_key = twin.claim.once_key.clone();
-        }
-        running.acquire();
+    let host = Host::new(store);
+    last_step(&host, "good").run_job(SUCCEEDED);
 
-        // The key is done by the time that the second pipeline runs, so its twin joins the queue
-        // without the key.
-        let key = twin.claim.once_key.take();
-        twin.queue();
-        twin.claim.once_key = key;
-        running.finish(how);
+    for (newer, rollback_outcome) in [("2", SUCCEEDED), ("3", FAILED), ("4", SUCCEEDED)] {
+        last_step(&host, newer).run_job(SUCCEEDED);
 
-        assert_eq!(twin.wait(), Acquire::Skipped(Skip::DoneForKey));
-        assert!(twin.status().is_free(), "{pipeline}");
+        // The rollback is granted the lock, although a newer pipeline has run.
+        reserving_step(&host, "good").run_job(rollback_outcome);
+        end_reservation(&host, "good");
     }
 }
 
-fn an_unused_grant_gives_the_reservation_back(at: &Location) {
-    finish(step(at, "1", HOUR), SUCCEEDED);
-    let mut second = step(at, "1", LAST);
-    let reserved_until = second.status().slots[0].ends;
+#[rstest]
+fn a_skip_names_the_pipeline_that_the_lock_is_reserved_for(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    reserving_step(&host, "4711").run_job(SUCCEEDED);
+    let mut cron = host.client("cron");
 
-    second.acquire();
-    second.release(tasklock::model::ReleaseReason::Cancelled);
+    cron.expect_skipped();
 
-    let reservation = step(at, "2", LAST).expect_skipped();
+    let participants = cron.status_with(Detail::Participants).participants;
+    let skipped = participants.iter().find(|run| run.who == "cron").unwrap();
+    assert_eq!(skipped.reserved_for.as_deref(), Some("4711"));
+}
+
+#[rstest]
+fn a_cancelled_grant_restores_the_reservation(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    reserving_step(&host, "1").run_job(SUCCEEDED);
+    let reserved_until = host.client("observer").status().slots[0].ends;
+
+    last_step(&host, "1")
+        .holding()
+        .release(ReleaseReason::Cancelled);
+
+    let reservation = last_step(&host, "2").expect_skipped();
     assert_eq!(reservation.reserved_for.as_deref(), Some("1"));
     assert_eq!(reservation.ends, reserved_until);
-    step(at, "1", LAST).acquire();
+    last_step(&host, "1").acquire();
 }
 
-fn the_next_step_waits_for_a_run_that_was_nested_in_the_previous_step(at: &Location) {
-    let mut first = step(at, "1", HOUR);
-    first.acquire();
-    let mut nested = Client::new(at, "nested");
-    nested.claim.slots = 2;
-    nested.claim.min_hold = HOUR;
-    nested.claim.ancestors = vec![first.claim.holder.id.clone()];
-    nested.acquire();
+#[rstest]
+fn the_next_step_waits_for_a_run_that_was_nested_in_the_previous_step(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut first = reserving_step(&host, "1").holding();
+    let mut nested = host
+        .client("nested")
+        .slots(2)
+        .min_hold(HOUR)
+        .nested_in(&first)
+        .holding();
     first.finish(SUCCEEDED);
 
-    let mut second = step(at, "1", LAST);
-    second.queue();
+    let mut second = last_step(&host, "1").waiting();
 
+    // The step doesn't also wait for the nested run's minimum hold.
     nested.finish(SUCCEEDED);
     second.wait_for_grant();
 }

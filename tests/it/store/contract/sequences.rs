@@ -2,228 +2,196 @@
 
 use std::time::Duration;
 
+use rstest::rstest;
 use tasklock::model::limits::SOURCES_MAX;
 use tasklock::model::{Acquire, Detail, Refusal, Replace, Skip};
-use tasklock::store::Location;
 
-use crate::support::store::{Client, FAILED, QUEUE, SUCCEEDED, TIMEOUT, TRY, name};
-use crate::support::wait_until;
+use super::HOUR;
+use crate::support::store::{Client, FAILED, QUEUE, SUCCEEDED, TRY};
+use crate::support::{Host, LockFiles, Redis, RedisCluster, Store, wait_until};
 
-promises_of_every_store! {
-    only_a_lower_number_of_the_same_source_is_outdated
-    a_waiter_gives_up_once_it_is_outdated
-    an_outdated_run_replaces_nobody
-    a_run_does_not_replace_a_waiter_with_a_higher_number
-    the_most_recent_sources_are_kept_until_the_lock_is_forgotten
-    a_build_that_is_already_deployed_outdates_older_builds
-    a_skipped_build_does_not_strand_a_deployment_that_is_under_way
-    a_deployment_with_another_key_makes_the_remembered_key_due_again
-}
-
-promises_of_redis! {
-    a_token_that_acquires_again_is_checked_and_recorded
-}
-
-/// A run with this `--sequence`, which is also its name.
-fn build(at: &Location, sequence: &str) -> Client {
-    let mut run = Client::new(at, sequence);
-    run.claim.sequence = Some(sequence.parse().unwrap());
-    run
-}
-
-fn replacing_build(at: &Location, sequence: &str) -> Client {
-    let mut run = build(at, sequence);
-    run.claim.replace = Some(Replace::Running);
-    run
-}
-
-fn deploy(mut run: Client) {
-    run.wait_for_grant();
-    run.finish(SUCCEEDED);
+/// A run with this `--sequence`, which is also its holder name.
+fn build(host: &Host, sequence: &str) -> Client {
+    host.client(sequence).sequence(sequence)
 }
 
 #[track_caller]
-fn expect_outdated(reply: Acquire, by: &str) {
-    let Acquire::Skipped(Skip::Outdated(later)) = reply else {
+fn expect_outdated_by(sequence: &str, reply: Acquire) {
+    let Acquire::Skipped(Skip::Outdated(newer)) = reply else {
         panic!("the run is not outdated: {reply:?}");
     };
-    assert_eq!(later.sequence().to_string(), by);
-    assert_eq!(later.holder.who, by);
+    assert_eq!(newer.sequence().to_string(), sequence);
+    assert_eq!(newer.holder.who, sequence);
 }
 
-fn only_a_lower_number_of_the_same_source_is_outdated(at: &Location) {
+#[rstest]
+fn only_a_lower_number_of_the_same_source_is_outdated(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
     let highest = "shop:99999999999999";
-    let mut failing = build(at, highest);
-    failing.acquire();
-    failing.finish(FAILED);
+    // A build counts even if it fails.
+    build(&host, highest).run_job(FAILED);
 
-    deploy(Client::new(at, "no sequence"));
+    host.client("no sequence").run_job(SUCCEEDED);
     for sequence in [highest, "blog:1", "0"] {
-        deploy(build(at, sequence));
+        build(&host, sequence).run_job(SUCCEEDED);
     }
+    let mut lower = build(&host, "shop:99999999999998");
+    expect_outdated_by(highest, lower.request(TRY));
 
-    let mut late = build(at, "shop:99999999999998");
-    expect_outdated(late.request(TRY), highest);
-
-    let admin = late.store.admin();
-    let status = admin.status(&name("job"), Detail::Full, TIMEOUT).unwrap();
-    let numbers: Vec<_> = status
+    let status = lower.status_with(Detail::Full);
+    let recorded: Vec<_> = status
         .sequences
         .iter()
         .map(|granted| granted.sequence().to_string())
         .collect();
-    assert_eq!(numbers, ["0", "blog:1", highest]);
+    assert_eq!(recorded, ["0", "blog:1", highest]);
 
     let skipped = status
         .participants
         .iter()
-        .find(|run| run.id == late.claim.holder.id)
+        .find(|run| run.id == lower.claim.holder.id)
         .unwrap();
     assert_eq!(skipped.cause, Some(Refusal::Outdated));
     assert_eq!(skipped.by.as_deref(), Some(highest));
 }
 
-fn a_waiter_gives_up_once_it_is_outdated(at: &Location) {
-    let [mut holder, mut newer, mut older] = ["99", "101", "100"].map(|number| build(at, number));
-    holder.acquire();
-    newer.queue();
-    older.queue();
+#[rstest]
+fn a_waiter_gives_up_once_it_is_outdated(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let mut holder = build(&host, "99").holding();
+    let mut newer = build(&host, "101").waiting();
+    let mut older = build(&host, "100").waiting();
 
     holder.finish(SUCCEEDED);
     newer.wait_for_grant();
 
-    expect_outdated(older.request(QUEUE), "101");
+    expect_outdated_by("101", older.request(QUEUE));
 }
 
-fn an_outdated_run_replaces_nobody(at: &Location) {
-    let mut holder = build(at, "101");
-    let mut waiter = Client::new(at, "waiter");
-    holder.acquire();
-    waiter.queue();
+#[rstest]
+fn an_outdated_run_replaces_nobody(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let mut holder = build(&host, "101").holding();
+    let mut waiter = host.client("waiter").waiting();
 
-    let mut late = replacing_build(at, "100");
-    expect_outdated(late.first_attempt(Duration::ZERO), "101");
+    let mut outdated = build(&host, "100").replace(Replace::Running);
+    expect_outdated_by("101", outdated.first_attempt(Duration::ZERO));
 
     holder.renew();
-    waiter.queue();
+    waiter.expect_still_waiting();
 }
 
-fn a_run_does_not_replace_a_waiter_with_a_higher_number(at: &Location) {
-    let mut holder = Client::new(at, "holder");
-    let [mut higher, mut equal, mut other_source] =
-        ["a:101", "a:100", "b:500"].map(|sequence| build(at, sequence));
-    holder.acquire();
-    for waiter in [&mut higher, &mut equal, &mut other_source] {
-        waiter.queue();
-    }
+#[rstest]
+fn replace_spares_only_waiters_with_a_higher_number_of_the_same_source(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let _holder = host.client("holder").holding();
+    let mut higher = build(&host, "a:101").waiting();
+    let mut equal = build(&host, "a:100").waiting();
+    let mut other_source = build(&host, "b:500").waiting();
+    let mut replacing = build(&host, "a:100").replace(Replace::Waiting);
 
-    let mut late = replacing_build(at, "a:100");
-    late.claim.replace = Some(Replace::Waiting);
-
-    // A run replaces only waiters that are certainly older, which takes a prompt reply.
+    // A run replaces only waiters that are certainly older. That takes a prompt reply, so retry.
     wait_until!({
-        late.first_attempt(Duration::ZERO);
+        replacing.first_attempt(Duration::ZERO);
         !matches!(other_source.request(QUEUE), Acquire::Queued(_))
     });
 
-    higher.queue();
-    let skip = Skip::Replaced(late.claim.holder.clone());
-    assert_eq!(equal.request(QUEUE), Acquire::Skipped(skip));
+    higher.expect_still_waiting();
+    let replaced = Skip::Replaced(replacing.claim.holder.clone());
+    assert_eq!(equal.request(QUEUE), Acquire::Skipped(replaced));
 }
 
-fn the_most_recent_sources_are_kept_until_the_lock_is_forgotten(at: &Location) {
-    let mut observer = Client::new(at, "observer");
-    for source in ["reused", "oldest", "reused"] {
-        deploy(build(at, &format!("{source}:5")));
-        let deployed_at = observer.status().now;
-        wait_until!(observer.status().now > deployed_at);
-    }
-    for source in 1..SOURCES_MAX {
-        deploy(build(at, &format!("{source}:5")));
+#[rstest]
+fn the_most_recently_used_sources_are_kept_until_the_lock_is_forgotten(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut admin = host.client("admin");
+    for sequence in ["reused:5", "oldest:5", "reused:5"] {
+        build(&host, sequence).run_job(SUCCEEDED);
+        admin.wait_for_clock_tick();
     }
 
-    let sources = observer.status().sequences;
+    // These sources exceed the limit by one.
+    for source in 1..SOURCES_MAX {
+        build(&host, &format!("{source}:5")).run_job(SUCCEEDED);
+    }
+
+    let sources = admin.status().sequences;
     assert_eq!(sources.len(), SOURCES_MAX);
     assert!(sources.iter().all(|granted| granted.source != "oldest"));
-    expect_outdated(build(at, "reused:4").request(TRY), "reused:5");
+    expect_outdated_by("reused:5", build(&host, "reused:4").request(TRY));
 
-    observer
-        .store
-        .admin()
-        .forget(&name("job"), TIMEOUT)
-        .unwrap();
-    deploy(build(at, "reused:4"));
+    admin.forget();
+    build(&host, "reused:4").run_job(SUCCEEDED);
 }
 
-fn with_key(mut run: Client, key: &str) -> Client {
-    run.claim.once_key = Some(key.to_owned());
-    run
+#[rstest]
+fn a_build_that_is_skipped_as_done_still_outdates_older_builds(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    build(&host, "99").once_key("good").run_job(SUCCEEDED);
+
+    let revert = build(&host, "101").once_key("good").request(TRY);
+    let older = build(&host, "100").once_key("broken").request(TRY);
+
+    assert_eq!(revert, Acquire::Skipped(Skip::DoneForKey));
+    expect_outdated_by("101", older);
 }
 
-const DONE: Acquire = Acquire::Skipped(Skip::DoneForKey);
+#[rstest]
+fn a_skipped_build_does_not_outdate_a_pipeline_that_is_under_way(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    build(&host, "99").once_key("good").run_job(SUCCEEDED);
+    let newer_build = || build(&host, "101").once_key("good");
 
-fn a_build_that_is_already_deployed_outdates_older_builds(at: &Location) {
-    deploy(with_key(build(at, "99"), "good"));
+    let mut first_step = build(&host, "100").step_of("deploy").keep(HOUR).holding();
+    assert_eq!(newer_build().skip_reason(), Some(Skip::DoneForKey));
+    first_step.finish(SUCCEEDED);
+    assert_eq!(newer_build().skip_reason(), Some(Skip::DoneForKey));
 
-    assert_eq!(with_key(build(at, "101"), "good").request(TRY), DONE);
-
-    expect_outdated(with_key(build(at, "100"), "broken").request(TRY), "101");
+    let mut last_step = build(&host, "100").step_of("deploy");
+    last_step.acquire();
 }
 
-fn a_skipped_build_does_not_strand_a_deployment_that_is_under_way(at: &Location) {
-    let step = |keep| {
-        let mut run = build(at, "100");
-        run.claim.holder.step_of = Some("100".to_owned());
-        run.claim.keep = keep;
-        run
-    };
-    let skip_newer_build = || assert_eq!(with_key(build(at, "101"), "good").request(TRY), DONE);
-    deploy(with_key(build(at, "99"), "good"));
+/// A run with `--sequence` or `--replace` is a deployment, which may change things even if it fails.
+#[rstest]
+#[case::sequence(|run: Client| run.sequence("1"), true)]
+#[case::replace(|run: Client| run.replace(Replace::Waiting), true)]
+#[case::ordinary_run(|run| run, false)]
+fn a_deployment_with_another_key_makes_the_previous_key_due_again(
+    #[case] add_options: fn(Client) -> Client,
+    #[case] is_deployment: bool,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let good = || host.client("good").once_key("good");
+    let is_good_key_due = || good().skip_reason() != Some(Skip::DoneForKey);
+    good().run_job(SUCCEEDED);
 
-    let mut first = step(Duration::from_hours(1));
-    first.acquire();
-    skip_newer_build();
-    first.finish(SUCCEEDED);
-    skip_newer_build();
+    let mut broken = add_options(host.client("broken").once_key("broken")).holding();
+    assert_eq!(is_good_key_due(), is_deployment);
 
-    step(Duration::ZERO).acquire();
+    broken.finish(FAILED);
+    assert_eq!(is_good_key_due(), is_deployment);
 }
 
-fn a_deployment_with_another_key_makes_the_remembered_key_due_again(at: &Location) {
-    let mut replacing = Client::new(at, "replacing");
-    replacing.claim.replace = Some(Replace::Waiting);
+#[rstest]
+fn the_sequence_of_a_repeated_acquire_is_checked_and_recorded(
+    #[values(Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut holder = build(&host, "5");
+    let fence = holder.acquire().fence;
+    let with_same_token = |sequence| build(&host, sequence).token(&holder.claim.token);
 
-    for (run, is_deployment) in [
-        (build(at, "1"), true),
-        (replacing, true),
-        (Client::new(at, "ordinary"), false),
-    ] {
-        let revert = || with_key(Client::new(at, "revert"), "good");
-        deploy(with_key(Client::new(at, "earlier"), "earlier"));
-        deploy(revert());
+    expect_outdated_by("5", with_same_token("3").request(TRY));
+    assert_eq!(with_same_token("9").acquire().fence, fence);
 
-        let mut broken = with_key(run, "broken");
-        broken.acquire();
-        assert_eq!(revert().request(TRY) != DONE, is_deployment);
-
-        broken.finish(FAILED);
-        let mut revert = revert();
-        assert_eq!(revert.request(TRY) != DONE, is_deployment);
-        revert.release(FAILED);
-    }
-}
-
-fn a_token_that_acquires_again_is_checked_and_recorded(at: &Location) {
-    let mut first = build(at, "5");
-    let fence = first.acquire().fence;
-    let again = |sequence| {
-        let mut run = build(at, sequence);
-        run.claim.token = first.claim.token.clone();
-        run
-    };
-
-    expect_outdated(again("3").request(TRY), "5");
-    assert_eq!(again("9").acquire().fence, fence);
-
-    expect_outdated(build(at, "7").request(TRY), "9");
+    expect_outdated_by("9", build(&host, "7").request(TRY));
 }

@@ -1,142 +1,136 @@
-//! `tasklock acquire`, `refresh`, `release` and `check`: a lock that is held by its token, while
-//! each request comes from another process.
+//! `tasklock acquire`, `refresh` and `release`: separate processes hold one lock by sharing a token.
 
 use std::time::Duration;
 
+use rstest::rstest;
 use tasklock::model::{Acquire, Holder, Loss, Refresh, Release, ReleaseReason, RunOutcome, Token};
-use tasklock::store::Location;
 
-use crate::support::store::{Client, FAILED, TRY, TTL};
+use super::{HOUR, MINUTE};
+use crate::support::store::{FAILED, TRY};
+use crate::support::{Host, Redis, RedisCluster, Store};
 
-promises_of_redis! {
-    a_late_cancellation_does_not_free_the_lock_of_the_next_run
-    a_late_request_is_refused_after_a_repeated_acquire_has_given_up
-    a_token_finds_its_slot
-    a_token_that_holds_nothing_learns_why
-    a_longer_ttl_lasts_longer
-    a_stop_request_ends_the_refreshes
-    a_token_cannot_turn_one_slot_into_the_whole_lock
-}
-
+/// What `tasklock release` reports.
 const RELEASED: ReleaseReason = ReleaseReason::ran(RunOutcome::Released, Duration::ZERO);
 
-/// Acquires the lock as a process that ends at once.
-#[track_caller]
-fn acquire(at: &Location, who: &str, ttl: Duration) -> Token {
-    let mut run = Client::new(at, who);
-    run.claim.ttl = Some(ttl);
-    run.acquire();
-    run.claim.token
-}
-
-/// A process that knows only the token.
-fn with_token(at: &Location, token: &Token) -> Client {
-    let mut run = Client::new(at, "another process");
-    run.claim.token = token.clone();
-    run
-}
-
-fn a_late_cancellation_does_not_free_the_lock_of_the_next_run(at: &Location) {
+#[rstest]
+fn a_late_cancellation_does_not_free_the_lock_of_the_next_run_with_that_token(
+    #[values(Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
     let token = Token::random().unwrap();
-    let (mut first, mut second) = (with_token(at, &token), with_token(at, &token));
-    first.release(ReleaseReason::Cancelled);
-    assert_eq!(first.request(TRY), Acquire::Refused);
-    second.acquire();
-    first.release(ReleaseReason::Cancelled);
-    second.renew();
-    second.finish(RELEASED);
+    let mut cancelled = host.client("script").token(&token);
+    cancelled.release(ReleaseReason::Cancelled);
+    assert_eq!(cancelled.request(TRY), Acquire::Refused);
+    let mut next = host.client("script").token(&token).holding();
+
+    cancelled.release(ReleaseReason::Cancelled);
+
+    next.renew();
+    next.finish(RELEASED);
 }
 
-fn a_late_request_is_refused_after_a_repeated_acquire_has_given_up(at: &Location) {
-    let token = acquire(at, "a", TTL);
+#[rstest]
+fn cancelling_a_repeated_acquire_refuses_its_late_request_but_keeps_the_lock(
+    #[values(Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let token = host.client("script").holding().claim.token;
 
     for was_granted in [true, false] {
-        let mut repeat = with_token(at, &token);
+        let mut repeated = host.client("acquire").token(&token);
         if was_granted {
-            repeat.acquire();
+            repeated.acquire();
         }
-        repeat.release(ReleaseReason::Cancelled);
+        repeated.release(ReleaseReason::Cancelled);
 
-        assert_eq!(repeat.request(TRY), Acquire::Refused);
-        with_token(at, &token).renew();
+        assert_eq!(repeated.request(TRY), Acquire::Refused);
+        host.client("refresh").token(&token).renew();
     }
 }
 
-fn a_token_finds_its_slot(at: &Location) {
-    let tokens = ["a", "b"].map(|who| {
-        let mut run = Client::new(at, who);
-        run.claim.slots = 2;
-        run.acquire();
-        run.claim.token
-    });
-    assert_eq!(
-        with_token(at, &tokens[0]).release(RELEASED),
-        Release::Released
+#[rstest]
+fn a_token_is_enough_to_renew_and_release_the_right_slot(
+    #[values(Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let first = host.client("a").slots(2).holding().claim.token;
+    let second = host.client("b").slots(2).holding().claim.token;
+    let process_with = |token| host.client("another process").token(token);
+
+    assert_eq!(process_with(&first).release(RELEASED), Release::Released);
+
+    process_with(&second).renew();
+    let status = process_with(&second).status();
+    assert_eq!(status.slot_of(&second).unwrap().slot, 1);
+    assert_eq!(process_with(&second).release(RELEASED), Release::Released);
+}
+
+#[rstest]
+fn a_token_that_holds_nothing_learns_whether_the_lock_is_free_or_taken(
+    #[values(Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let unknown = Token::random().unwrap();
+
+    let reply = host.client("refresh").token(&unknown).refresh();
+    assert_eq!(reply, Refresh::Lost(Loss::Freed));
+
+    let holder = host.client("holder").holding();
+    let reply = host.client("refresh").token(&unknown).refresh();
+    assert!(
+        matches!(reply, Refresh::Lost(Loss::TakenOver(ref slot)) if holder.holds(slot)),
+        "{reply:?}"
     );
-    with_token(at, &tokens[1]).renew();
-    let status = with_token(at, &tokens[1]).status();
-    assert_eq!(status.slot_of(&tokens[1]).map(|slot| slot.slot), Some(1));
-    assert_eq!(
-        with_token(at, &tokens[1]).release(RELEASED),
-        Release::Released
-    );
+
+    host.client("admin").force_unlock();
+    let reply = host
+        .client("release")
+        .token(&holder.claim.token)
+        .release(RELEASED);
+    assert_eq!(reply, Release::Lost(Loss::Freed));
 }
 
-fn a_token_that_holds_nothing_learns_why(at: &Location) {
-    let token = Token::random().unwrap();
-    assert_eq!(with_token(at, &token).refresh(), Refresh::Lost(Loss::Freed));
-    let mut holder = Client::new(at, "a");
-    holder.acquire();
-    match with_token(at, &token).refresh() {
-        Refresh::Lost(Loss::TakenOver(held)) => assert!(holder.holds(&held)),
-        other => panic!("{other:?}"),
-    }
-    holder.force_unlock();
-    let lost = Release::Lost(Loss::Freed);
-    assert_eq!(with_token(at, &holder.claim.token).release(RELEASED), lost);
+#[rstest]
+fn a_refresh_or_a_repeated_acquire_sets_a_new_ttl(#[values(Redis, RedisCluster)] store: Store) {
+    let host = Host::new(store);
+    let token = host.client("script").ttl(MINUTE).holding().claim.token;
+    let with_ttl = |ttl| host.client("another process").token(&token).ttl(ttl);
+    let lease_left = || host.client("other").expect_skipped().lease_left().unwrap();
+
+    with_ttl(HOUR).renew();
+    assert!((2 * MINUTE..=HOUR).contains(&lease_left()));
+
+    with_ttl(MINUTE).renew();
+    assert!(lease_left() <= MINUTE);
+
+    with_ttl(HOUR).acquire();
+    assert!((2 * MINUTE..=HOUR).contains(&lease_left()));
 }
 
-fn a_longer_ttl_lasts_longer(at: &Location) {
-    const SHORT: Duration = Duration::from_secs(10);
-    let token = acquire(at, "a", SHORT);
-    let mut other = Client::new(at, "b");
-    for is_repeated in [false, true] {
-        let mut run = with_token(at, &token);
-        if is_repeated {
-            run.acquire();
-        } else {
-            run.renew();
-        }
-        let left = other.expect_skipped().lease_left().unwrap();
-        assert!(left > SHORT && left <= TTL, "{left:?}");
-        run.claim.ttl = Some(SHORT);
-        run.renew();
-    }
+#[rstest]
+fn after_a_stop_request_a_token_can_release_its_lock_but_not_extend_it(
+    #[values(Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let token = host.client("script").ttl(MINUTE).holding().claim.token;
+
+    host.client("root@adm").request_stop();
+
+    host.client("acquire").token(&token).expect_skipped();
+    let mut extending = host.client("refresh").token(&token).ttl(3 * MINUTE);
+    let admin = Holder::user("root@adm".to_owned());
+    assert_eq!(extending.refresh(), Refresh::StopRequested(admin));
+    assert!(host.client("other").expect_skipped().lease_left().unwrap() <= MINUTE);
+    assert_eq!(extending.release(FAILED), Release::Released);
 }
 
-fn a_stop_request_ends_the_refreshes(at: &Location) {
-    let token = acquire(at, "a", TTL);
-    with_token(at, &token).request_stop();
-    with_token(at, &token).expect_skipped();
-    let mut longer = with_token(at, &token);
-    longer.claim.ttl = Some(TTL * 3);
-    assert_eq!(
-        longer.refresh(),
-        Refresh::StopRequested(Holder::user("root@adm".to_owned()))
-    );
-    assert!(Client::new(at, "b").expect_skipped().lease_left().unwrap() <= TTL);
-    assert_eq!(longer.release(FAILED), Release::Released);
-}
-
-fn a_token_cannot_turn_one_slot_into_the_whole_lock(at: &Location) {
-    let readers = ["a", "b"].map(|who| {
-        let mut run = Client::new(at, who);
-        run.claim.slots = 2;
-        run.acquire();
-        run
-    });
+#[rstest]
+fn a_token_cannot_turn_one_slot_into_the_whole_lock(#[values(Redis, RedisCluster)] store: Store) {
+    let host = Host::new(store);
+    let readers = ["a", "b"].map(|who| host.client(who).slots(2).holding());
 
     for reader in readers {
-        with_token(at, &reader.claim.token).expect_skipped();
+        let mut without_slots = host.client("writer").token(&reader.claim.token);
+        without_slots.expect_skipped();
     }
 }

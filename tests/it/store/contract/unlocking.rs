@@ -1,138 +1,153 @@
-//! `tasklock unlock`: asking the holders to stop, and taking the lock away from them.
+//! `tasklock unlock` asks the holders to stop, and with `--force` takes the lock away from them.
 
+use rstest::rstest;
 use tasklock::model::{Holder, Loss, Refresh, Release};
-use tasklock::store::Location;
 
-use crate::support::store::{Client, FAILED, TTL, wait_for_wake};
+use super::MINUTE;
+use crate::support::store::{FAILED, wait_for_wake};
+use crate::support::{Host, LockFiles, Redis, RedisCluster, Store};
 
-promises! {
-    [local redis redis_cluster]
-    a_holder_that_is_asked_to_stop_keeps_the_lock_until_it_releases_it
-    every_holder_is_asked_to_stop
-    a_lock_freed_by_force_is_lost_to_its_holder
-    every_slot_is_freed_by_force
-    there_is_nothing_to_unlock_on_a_free_lock
-}
+#[rstest]
+fn a_holder_that_is_asked_to_stop_keeps_the_lock_until_it_releases_it(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut holder = host.client("holder").ttl(MINUTE).holding();
+    let mut next = host.client("next");
 
-promises_of_redis! {
-    a_holder_is_woken_when_it_has_to_stop
-}
+    let stopping = host.client("root@adm").request_stop();
+    assert_eq!(stopping.len(), 1);
+    assert!(holder.holds(&stopping[0]));
 
-fn a_holder_that_is_asked_to_stop_keeps_the_lock_until_it_releases_it(at: &Location) {
-    let (mut run, mut next) = (Client::new(at, "a"), Client::new(at, "b"));
-    run.acquire();
-    let asked = next.request_stop();
-    assert!(asked.len() == 1 && run.holds(&asked[0]));
+    // Renewals report the request, but still extend the lease, because the command needs time to exit.
+    holder = holder.ttl(3 * MINUTE);
     for _ in 0..2 {
-        let ttl = TTL * 2;
-        run.claim.ttl = Some(ttl);
-        assert_eq!(
-            run.refresh(),
-            Refresh::StopRequested(Holder::user("root@adm".to_owned()))
-        );
-        // Until the command has ended.
-        let left = next.expect_skipped().lease_left();
-        assert!(left.is_none_or(|left| left > ttl * 2 / 3), "{left:?}");
-        assert_eq!(
-            next.expect_skipped().stop_requested_by.as_deref(),
-            Some("root@adm")
-        );
+        let admin = Holder::user("root@adm".to_owned());
+        assert_eq!(holder.refresh(), Refresh::StopRequested(admin));
+
+        let slot = next.expect_skipped();
+        assert_eq!(slot.stop_requested_by.as_deref(), Some("root@adm"));
+        // Lock files have no leases.
+        if store != LockFiles {
+            assert!(slot.lease_left() > Some(2 * MINUTE), "{slot:?}");
+        }
     }
-    run.finish(FAILED);
-    // The request was not meant for the next holder.
+    holder.finish(FAILED);
+
+    // The request doesn't apply to the next holder.
     next.acquire();
     next.renew();
-    assert_eq!(
-        Client::new(at, "c").expect_skipped().stop_requested_by,
-        None
-    );
+    assert_eq!(host.client("late").expect_skipped().stop_requested_by, None);
 }
 
-fn a_holder_is_woken_when_it_has_to_stop(at: &Location) {
-    let [mut first, mut run, mut admin] = ["a", "b", "c"].map(|who| Client::new(at, who));
-    for has_waited in [true, false] {
-        if has_waited {
-            // It hears before its first refresh, as it did in the queue.
-            first.acquire();
-            run.queue();
-            first.finish(FAILED);
-            run.wait_for_grant();
-        } else {
-            run = Client::new(at, "b");
-            run.acquire();
-            run.renew();
-        }
-        admin.request_stop();
-        wait_for_wake(&*run.store);
-        assert!(matches!(run.refresh(), Refresh::StopRequested(_)));
-        admin.force_unlock();
-        wait_for_wake(&*run.store);
-        assert_eq!(run.refresh(), Refresh::Lost(Loss::Freed));
-        first = Client::new(at, "a");
+#[rstest]
+fn a_holder_is_woken_by_a_stop_request_and_by_a_forced_unlock(
+    #[values(true, false)] has_waited: bool,
+    #[values(Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut admin = host.client("admin");
+    let mut holder = host.client("holder");
+
+    // A run starts to listen when it joins the queue, or otherwise at its first renewal.
+    if has_waited {
+        let mut previous = host.client("previous").holding();
+        holder.queue();
+        previous.finish(FAILED);
+        holder.wait_for_grant();
+    } else {
+        holder.acquire();
+        holder.renew();
+    }
+
+    admin.request_stop();
+    wait_for_wake(&*holder.store);
+    assert!(matches!(holder.refresh(), Refresh::StopRequested(_)));
+
+    admin.force_unlock();
+    wait_for_wake(&*holder.store);
+    assert_eq!(holder.refresh(), Refresh::Lost(Loss::Freed));
+}
+
+#[rstest]
+fn a_stop_request_reaches_the_holders_of_all_slots(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut holders = ["a", "b"].map(|who| host.client(who).slots(2).holding());
+
+    let stopping = host.client("admin").request_stop();
+
+    assert_eq!(stopping.len(), 2);
+    for (holder, slot) in holders.iter_mut().zip(&stopping) {
+        assert!(holder.holds(slot));
+        assert!(matches!(holder.refresh(), Refresh::StopRequested(_)));
+        holder.finish(FAILED);
     }
 }
 
-fn every_holder_is_asked_to_stop(at: &Location) {
-    let mut runs = ["a", "b"].map(|who| Client::new(at, who));
-    for run in &mut runs {
-        run.claim.slots = 2;
-        run.acquire();
-    }
-    let asked = Client::new(at, "c").request_stop();
-    assert_eq!(asked.len(), 2);
-    for (run, asked) in runs.iter_mut().zip(&asked) {
-        assert!(run.holds(asked));
-        assert!(matches!(run.refresh(), Refresh::StopRequested(_)));
-        run.finish(FAILED);
-    }
-}
+#[rstest]
+fn after_a_forced_unlock_the_former_holder_can_neither_renew_nor_release(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut former = host.client("former");
+    let mut next = host.client("next");
+    let old_fence = former.acquire().fence;
 
-fn a_lock_freed_by_force_is_lost_to_its_holder(at: &Location) {
-    let (mut run, mut next) = (Client::new(at, "a"), Client::new(at, "b"));
-    let first = run.acquire();
-    let freed = next.force_unlock();
-    assert!(freed.len() == 1 && run.holds(&freed[0]));
+    let freed = host.client("admin").force_unlock();
+
+    assert_eq!(freed.len(), 1);
+    assert!(former.holds(&freed[0]));
     assert!(next.status().is_free());
-    assert_eq!(run.refresh(), Refresh::Lost(Loss::Freed));
-    assert!(next.status().is_free(), "the refresh took it back");
+    assert_eq!(former.refresh(), Refresh::Lost(Loss::Freed));
+    assert!(next.status().is_free(), "the renewal took the lock back");
 
-    assert!(next.acquire().fence > first.fence);
-    match run.refresh() {
-        Refresh::Lost(Loss::TakenOver(held)) => assert!(next.holds(&held)),
-        other => panic!("{other:?}"),
-    }
-    match run.release(FAILED) {
-        Release::Lost(Loss::TakenOver(held)) => assert!(next.holds(&held)),
-        other => panic!("{other:?}"),
-    }
+    assert!(next.acquire().fence > old_fence);
+    let renewal = former.refresh();
+    let release = former.release(FAILED);
+    assert!(
+        matches!(renewal, Refresh::Lost(Loss::TakenOver(ref slot)) if next.holds(slot)),
+        "{renewal:?}"
+    );
+    assert!(
+        matches!(release, Release::Lost(Loss::TakenOver(ref slot)) if next.holds(slot)),
+        "{release:?}"
+    );
     next.renew();
 }
 
-fn every_slot_is_freed_by_force(at: &Location) {
-    let mut runs = ["a", "b"].map(|who| Client::new(at, who));
-    let fences = runs.each_mut().map(|run| {
-        run.claim.slots = 3;
-        run.acquire().fence
-    });
-    assert_eq!(Client::new(at, "c").force_unlock().len(), 2);
-    for run in &mut runs {
-        assert_eq!(run.refresh(), Refresh::Lost(Loss::Freed));
+#[rstest]
+fn a_forced_unlock_frees_all_slots(#[values(LockFiles, Redis, RedisCluster)] store: Store) {
+    let host = Host::new(store);
+    let mut holders = ["a", "b"].map(|who| host.client(who).slots(3));
+    let old_fences = holders.each_mut().map(|holder| holder.acquire().fence);
+
+    assert_eq!(host.client("admin").force_unlock().len(), 2);
+
+    for holder in &mut holders {
+        assert_eq!(holder.refresh(), Refresh::Lost(Loss::Freed));
     }
-    let mut next = ["d", "e"].map(|who| Client::new(at, who));
-    for (slot, (next, fence)) in next.iter_mut().zip(fences).enumerate() {
-        next.claim.slots = 3;
+    let mut next_runs = ["c", "d"].map(|who| host.client(who).slots(3));
+    for (slot, next) in next_runs.iter_mut().enumerate() {
         let grant = next.acquire();
-        assert!(grant.slot as usize == slot && grant.fence > fence);
+        assert_eq!(grant.slot as usize, slot);
+        assert!(grant.fence > old_fences[slot]);
     }
 }
 
-fn there_is_nothing_to_unlock_on_a_free_lock(at: &Location) {
-    let mut run = Client::new(at, "a");
-    for unlock in [Client::request_stop, Client::force_unlock] {
-        assert_eq!(unlock(&mut run), []);
-    }
-    run.acquire();
-    run.renew();
-    run.finish(FAILED);
-    assert_eq!(run.force_unlock(), []);
+#[rstest]
+fn unlocking_a_free_lock_does_not_affect_the_next_run(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut admin = host.client("admin");
+
+    assert_eq!(admin.request_stop(), []);
+    assert_eq!(admin.force_unlock(), []);
+
+    let mut next = host.client("next").holding();
+    next.renew();
+    next.finish(FAILED);
+    assert_eq!(admin.force_unlock(), []);
 }
