@@ -8,8 +8,8 @@ use jiff::{Timestamp, ToSpan, civil};
 
 use crate::model::duration::{InvalidDuration, parse_duration};
 use crate::model::limits::CLOCKS_DIFFER_MAX;
+use crate::model::pasted::trim;
 use crate::model::printable;
-use crate::pasted::trim;
 use crate::sys::time_zone::{self, UnknownZone};
 
 #[derive(Debug, thiserror::Error)]

@@ -12,9 +12,11 @@ use super::options::{MAX_RUNTIME, TOKEN};
 use super::problem::{Problem, context, invalid_byte, join_list, problem};
 use super::scan::Operand;
 use crate::model::Failure;
+use crate::model::pasted::{
+    describe as describe_typographic_character, plain as replace_typography,
+};
 use crate::model::printable::user_value;
 use crate::output::spelling::closest;
-use crate::pasted::{describe as describe_typographic_character, plain as replace_typography};
 
 /// A mistake in the arguments.
 #[derive(Clone, Debug, thiserror::Error)]

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 
 use super::setting::{RawSetting, Source};
 use crate::cli::options::{self, RunOption, ValueKind};
-use crate::pasted::unquote;
+use crate::model::pasted::unquote;
 use crate::sys::{Pid, cron};
 
 /// Reads the environment variable of `option`. Returns `None` if it counts as unset.

@@ -11,8 +11,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use super::trust::{Opened, Weaknesses, is_in_private_directory};
+use crate::model::pasted;
 use crate::model::{Failure, printable};
-use crate::pasted;
 use crate::sys::mailbox::Mailbox;
 use crate::sys::{self, Tick, poll, user};
 

@@ -5,10 +5,10 @@ use std::collections::HashMap;
 use icu_normalizer::ComposingNormalizerBorrowed;
 use tracing::warn;
 
+use crate::model::pasted::plain;
 use crate::model::{LockName, printable};
 use crate::output::log::ALWAYS;
 use crate::output::shell;
-use crate::pasted::plain;
 use crate::store::Location;
 
 /// Warns about `--name backup.lock` if flock(1) seems to be using the file `backup.lock`.

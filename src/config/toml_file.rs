@@ -15,10 +15,10 @@ use super::setting::{RawSetting, Source};
 use super::url;
 use crate::cli::legacy;
 use crate::cli::options::{self, FileScope, RunOption, ValueKind};
+use crate::model::pasted;
 use crate::model::{Failure, LockName, printable};
 use crate::output::json::json_line;
 use crate::output::spelling;
-use crate::pasted;
 
 const SECTION_SYNTAX: &str = "write [lock.NAME], or [lock.\"A.B\"] for the lock A.B";
 

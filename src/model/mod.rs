@@ -1,70 +1,60 @@
 //! The data that the other modules share: locks, their records, and the requests and replies that
 //! change them. Nothing here talks to a store, starts a process or prints a message.
 //!
+//! Start with `lock/`. Other modules import everything directly from `model`.
+//!
+//! | Folder | What is in it |
+//! |---|---|
+//! | `lock/` | a lock's name, slots, holders and pause |
+//! | `request/` | a run's claim, and the store's replies |
+//! | `run/` | a run in progress: its plan, events, notices and lease |
+//! | `outcome/` | how a run turned out, and what counts as a failure |
+//! | `history/` | past runs and their statistics |
+//! | `text/` | durations, masking of secrets, excerpts of output |
+//!
 //! Types that are defined with the `record!` macro are stored as JSON, in the format that
 //! `docs/formats.md` describes. Their times are milliseconds since the Unix epoch, on the
 //! store's clock.
 
-mod assessment;
-pub mod attendance;
-mod claim;
-pub mod duration;
-mod ending;
 mod error;
-mod event;
-mod excerpt;
 mod history;
-mod holder;
-mod incident;
-pub mod lease;
 pub mod limits;
-mod name;
-mod notice;
+mod lock;
 mod outcome;
-mod participant;
-mod pause;
-mod plan;
-mod policy;
-pub mod printable;
 pub mod record;
-pub mod redact;
-mod replies;
-mod saved_output;
-mod sequence;
-pub mod shell;
-mod skips;
-mod slot;
-pub mod statistics;
-mod status;
-mod timing;
-mod token;
-mod verdict;
-mod warning;
+mod request;
+mod run;
+mod text;
 
-pub use self::assessment::{Assessment, Circumstances, failures_in_a_row};
-pub use self::claim::{Attempt, Claim, ReleaseReason, Replace, Replacement, RunResult};
-pub use self::ending::{Cleanup, Ending};
 pub use self::error::{Failure, FailureKind, StoreError, StoreErrorKind};
-pub use self::event::{AttemptOutcome, JobEvent, Leftover, Reach, Reply};
-pub use self::excerpt::{Excerpt, last_line};
-pub use self::history::{PastRun, RunOutcome};
-pub use self::holder::{Holder, Waiter};
-pub use self::incident::{HookEvent, Incident, Retry, Subscription};
-pub use self::name::LockName;
-pub use self::notice::{Notice, Outage, Reaction, ReleaseFailure, Repeat};
-pub use self::outcome::{LossCause, Outcome, Summary};
-pub use self::participant::{Participant, Refusal};
-pub use self::pause::{Pause, PauseRequest};
-pub use self::plan::{CommandPolicy, Plan};
-pub use self::policy::{OnLost, OnUnavailable, Wait};
-pub use self::replies::{
+pub use self::history::past_run::{PastRun, RunOutcome};
+pub use self::history::saved_output::{
+    OutputChange, SAVED_OUTPUT_BYTES, SavedOutput, SavedOutputs,
+};
+pub use self::history::skips::SkipTally;
+pub use self::history::{attendance, statistics};
+pub use self::lock::holder::{Holder, Waiter};
+pub use self::lock::name::LockName;
+pub use self::lock::participant::{Participant, Refusal};
+pub use self::lock::pause::{Pause, PauseRequest};
+pub use self::lock::sequence::{GrantedSequence, InvalidSequence, Sequence};
+pub use self::lock::slot::{Slot, SlotState};
+pub use self::lock::status::{Detail, Locks, Status};
+pub use self::lock::token::{Fence, Token, random_id};
+pub use self::outcome::assessment::{Assessment, Circumstances, failures_in_a_row};
+pub use self::outcome::ending::{Cleanup, Ending};
+pub use self::outcome::incident::{HookEvent, Incident, Retry, Subscription};
+pub use self::outcome::summary::{LossCause, Outcome, Summary};
+pub use self::outcome::verdict::{Displaced, Verdict};
+pub use self::request::claim::{Attempt, Claim, ReleaseReason, Replace, Replacement, RunResult};
+pub use self::request::replies::{
     Acquire, EndReservation, Forget, Grant, Loss, Queued, Refresh, Release, Skip,
 };
-pub use self::saved_output::{OutputChange, SAVED_OUTPUT_BYTES, SavedOutput, SavedOutputs};
-pub use self::sequence::{GrantedSequence, InvalidSequence, Sequence};
-pub use self::skips::SkipTally;
-pub use self::slot::{Slot, SlotState};
-pub use self::status::{Detail, Locks, Status};
-pub use self::token::{Fence, Token, random_id};
-pub use self::verdict::{Displaced, Verdict};
-pub use self::warning::StoreWarning;
+pub use self::request::warning::StoreWarning;
+pub use self::run::event::{AttemptOutcome, JobEvent, Leftover, Reach, Reply};
+pub use self::run::lease;
+pub use self::run::notice::{Notice, Outage, Reaction, ReleaseFailure, Repeat};
+pub use self::run::plan::{CommandPolicy, Plan};
+pub use self::run::policy::{OnLost, OnUnavailable, Wait};
+pub use self::text::excerpt::{Excerpt, last_line};
+pub use self::text::{duration, pasted, printable, redact, shell};

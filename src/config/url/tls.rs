@@ -7,8 +7,8 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use super::error::{InvalidSetting, UrlError};
 use crate::cli::options::{RunOption, TLS_CA, TLS_CERT, TLS_KEY, URL};
 use crate::config::input::Reader;
+use crate::model::pasted::pem::{self, PemError};
 use crate::model::printable;
-use crate::pasted::pem::{self, PemError};
 use crate::store::redis::{ClientIdentity, Tls, TlsSetupError, Trust};
 use crate::sys::host;
 

@@ -4,8 +4,8 @@ use std::ffi::OsStr;
 use std::io;
 
 use crate::model::duration::parse_duration;
+use crate::model::pasted::describe;
 use crate::model::{Failure, FailureKind, printable, redact, shell};
-use crate::pasted::describe;
 use crate::sys::spawn::{ExecError, search_path};
 
 /// Builds the error message for a failed spawn. The exit code matches what env(1) and timeout(1)

@@ -11,7 +11,7 @@
 //!
 //! | File | What it does |
 //! |---|---|
-//! | `model/incident.rs` | decides what a run has to report |
+//! | `model/outcome/incident.rs` | decides what a run has to report |
 //! | this file | decides when a run sends a message |
 //! | `check.rs` | sends the message of `status --alert` |
 //! | `nested.rs` | keeps nested runs from reporting the same incident |

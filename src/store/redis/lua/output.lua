@@ -1,4 +1,4 @@
--- Reads or changes the output that --record-output saves. src/model/saved_output.rs explains the two records,
+-- Reads or changes the output that --record-output saves. src/model/history/saved_output.rs explains the two records,
 -- and has the same rules for lock files.
 --
 -- This script doesn't call `start_writing`, so a server that is out of memory refuses to store more output.

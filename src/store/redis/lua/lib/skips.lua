@@ -1,4 +1,4 @@
--- The tally of the runs that were skipped since the last grant. See `SkipTally` in src/model/skips.rs.
+-- The tally of the runs that were skipped since the last grant. See `SkipTally` in src/model/history/skips.rs.
 
 --- @include "records"
 

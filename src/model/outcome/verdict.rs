@@ -1,6 +1,6 @@
 //! What `--dry-run` finds out.
 
-use super::{Skip, Slot, StoreError};
+use crate::model::{Skip, Slot, StoreError};
 
 /// What a run would do if it were started now.
 #[derive(Clone, Debug)]

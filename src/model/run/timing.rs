@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use super::duration::show_duration;
+use crate::model::duration::show_duration;
 
 const DEFAULT_KILL_AFTER: Duration = Duration::from_secs(10);
 const DEFAULT_STORE_TIMEOUT: Duration = Duration::from_secs(5);

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer};
 
-use super::duration::millis;
-use super::{Fence, GrantedSequence, Holder, Pause, Refusal, Slot, StoreError};
+use crate::model::duration::millis;
+use crate::model::{Fence, GrantedSequence, Holder, Pause, Refusal, Slot, StoreError};
 
 /// The reply to a request for the lock.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use super::duration::millis;
-use super::limits::HISTORY_MAX;
-use super::{Assessment, PastRun, RunOutcome, Status};
+use crate::model::duration::millis;
+use crate::model::limits::HISTORY_MAX;
+use crate::model::{Assessment, PastRun, RunOutcome, Status};
 
 /// How many of a lock's latest runs are shown in the trend.
 const TREND_LENGTH: usize = 20;

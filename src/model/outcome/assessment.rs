@@ -5,8 +5,8 @@
 
 use std::borrow::Borrow;
 
-use super::limits::HISTORY_MAX;
-use super::{PastRun, RunOutcome};
+use crate::model::limits::HISTORY_MAX;
+use crate::model::{PastRun, RunOutcome};
 
 /// What a run that was granted the lock says about the health of its job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use super::Sequence;
-use super::printable::escape;
-use super::record::{is_default, record};
+use crate::model::Sequence;
+use crate::model::printable::escape;
+use crate::model::record::{is_default, record};
 
 record! {
     /// Describes a run to everyone else who looks at the lock.

@@ -8,8 +8,8 @@ use std::process::ExitStatus;
 
 use serde::{Deserialize, Serialize};
 
-use super::record::{is_default, record};
-use super::{Fence, Holder, SkipTally};
+use crate::model::record::{is_default, record};
+use crate::model::{Fence, Holder, SkipTally};
 
 record! {
     /// A run that has finished.
@@ -30,7 +30,7 @@ record! {
         #[serde(skip_serializing_if = "is_default")]
         pub is_neutral: bool,
         /// How many runs in a row had failed when this run finished, unless it was a success. Not
-        /// every run records this number, so use [`Status::failures_in_a_row`](super::Status) instead.
+        /// every run records this number, so use [`Status::failures_in_a_row`](crate::model::Status) instead.
         #[serde(skip_serializing_if = "is_default")]
         pub failures: Option<u32>,
         /// For a success, how many runs in a row had failed before it.

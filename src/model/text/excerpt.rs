@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::printable::is_printable;
-use super::{Token, redact};
+use crate::model::{Token, redact};
 
 /// The most that is saved of a single line, so that one line can't push out all the others.
 const LINE_BYTES: usize = 2000;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use super::limits::ATTEMPTS_MAX;
-use super::record::{is_default, record};
-use super::{Holder, LockName, RunOutcome, Sequence, Token};
+use crate::model::limits::ATTEMPTS_MAX;
+use crate::model::record::{is_default, record};
+use crate::model::{Holder, LockName, RunOutcome, Sequence, Token};
 use crate::sys::Tick;
 
 /// The lock that a run wants, and on what terms. A run sends its claim with every request.
@@ -163,7 +163,7 @@ impl ReleaseReason {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RunResult {
     pub outcome: RunOutcome,
-    /// Whether the run's [`Assessment`](super::Assessment) is neutral.
+    /// Whether the run's [`Assessment`](crate::model::Assessment) is neutral.
     pub is_neutral: bool,
     /// How long ago the run started, counting both the wait for the lock and the command's runtime.
     pub waited: Duration,

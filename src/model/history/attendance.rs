@@ -11,10 +11,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
-use super::duration::millis;
-use super::limits::CLOCKS_DIFFER_MAX;
-use super::printable::escape;
-use super::{Participant, Refusal, Status};
+use crate::model::duration::millis;
+use crate::model::limits::CLOCKS_DIFFER_MAX;
+use crate::model::printable::escape;
+use crate::model::{Participant, Refusal, Status};
 
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;

@@ -4,9 +4,9 @@
 
 use std::time::Duration;
 
-use super::duration::millis;
-use super::record::{is_default, record};
 use super::slot::starts_in_future;
+use crate::model::duration::millis;
+use crate::model::record::{is_default, record};
 
 /// A request to pause a lock. It has a length rather than an end time, because the store's clock may
 /// differ from the caller's.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{
+use crate::model::{
     Assessment, Failure, FailureKind, Grant, Loss, LossCause, Outcome, Plan, Release, RunOutcome,
     Skip, Slot, Status, StoreError, Summary,
 };

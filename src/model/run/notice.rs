@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::lease::Expiry;
-use super::{Fence, LossCause, Queued, Slot, StoreError};
+use crate::model::{Fence, LossCause, Queued, Slot, StoreError};
 use crate::sys::{Pid, Signal, Tick};
 
 /// Something that happened during a run.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::{
+use crate::model::{
     GrantedSequence, LockName, Participant, PastRun, Pause, Sequence, SkipTally, Slot, Token,
     Waiter,
 };

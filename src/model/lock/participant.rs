@@ -10,9 +10,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::limits::{NEVER_MS, REGULAR_DAYS};
-use super::record::{is_default, record};
-use super::{Holder, Skip};
+use crate::model::limits::{NEVER_MS, REGULAR_DAYS};
+use crate::model::record::{is_default, record};
+use crate::model::{Holder, Skip};
 
 const DAY_MS: u64 = 24 * 3_600_000;
 

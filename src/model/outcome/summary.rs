@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use super::{Assessment, Failure, Grant, Holder, Loss, Release, RunOutcome, Skip, StoreError};
+use crate::model::{
+    Assessment, Failure, Grant, Holder, Loss, Release, RunOutcome, Skip, StoreError,
+};
 use crate::sys::Signal;
 
 /// The overall result of a run, which determines tasklock's exit code.

@@ -4,8 +4,8 @@ use std::cmp::Ordering;
 use std::str::FromStr;
 use std::{fmt, io};
 
-use super::printable::escape;
-use super::random_id;
+use crate::model::printable::escape;
+use crate::model::random_id;
 
 const MAX_CHARS: usize = 200;
 

@@ -3,7 +3,7 @@
 
 use std::process::ExitStatus;
 
-use super::{Acquire, Ending, Failure, Refresh, Release, StoreError};
+use crate::model::{Acquire, Ending, Failure, Refresh, Release, StoreError};
 use crate::sys::{Pid, Signal, Tick};
 
 /// The result of a request to the store. The `Tick` is the time just before the request was sent.

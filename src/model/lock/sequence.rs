@@ -5,9 +5,9 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use super::Holder;
-use super::printable::escape;
-use super::record::record;
+use crate::model::Holder;
+use crate::model::printable::escape;
+use crate::model::record::record;
 
 /// Numbers are limited to 14 digits, because Lua's JSON encoder rounds longer numbers.
 const NUMBER_MAX: u64 = 99_999_999_999_999;

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use super::{Holder, LockName};
+use crate::model::{Holder, LockName};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreWarning {

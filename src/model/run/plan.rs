@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::lease::Timing;
-use super::{Claim, OnLost, OnUnavailable, Repeat, Wait};
+use crate::model::{Claim, OnLost, OnUnavailable, Repeat, Wait};
 use crate::sys::Signal;
 
 /// Everything that the supervisor's decisions depend on, apart from events and the time.

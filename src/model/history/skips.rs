@@ -3,7 +3,7 @@
 //! The store doesn't record skips individually. It keeps a counter and a [`SkipTally`] on the lock,
 //! and moves both to the next run that gets the lock.
 
-use super::record::{is_default, record};
+use crate::model::record::{is_default, record};
 
 record! {
     /// What the `skips` counter doesn't say about the runs that were skipped between two grants. The

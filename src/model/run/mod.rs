@@ -1,0 +1,11 @@
+//! What the supervisor works with while a run is in progress.
+//!
+//! Start with `plan.rs`, which has a run's settings. `event.rs` lists what can happen to the run, and
+//! `notice.rs` what the user is told. `lease.rs` and `timing.rs` work out the deadlines.
+
+pub mod event;
+pub mod lease;
+pub mod notice;
+pub mod plan;
+pub mod policy;
+mod timing;
