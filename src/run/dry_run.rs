@@ -7,9 +7,10 @@ use std::io;
 
 use anyhow::Result;
 
-use super::applicant::{Applicant, Prospect};
-use super::report::ReportFile;
-use super::{find_done_by, notify, plan};
+use super::acquire::applicant::{Applicant, Prospect};
+use super::result::report::ReportFile;
+use super::result::{find_done_by, notify};
+use super::setup::plan;
 use crate::cli::RunArgs;
 use crate::config::{Settings, names};
 use crate::exit::{Code, Exit};

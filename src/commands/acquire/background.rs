@@ -15,7 +15,7 @@ use crate::process::holder::{self, Holder, Messages, Role, TITLE_PREFIX};
 use crate::process::script::Script;
 use crate::process::{Job, script};
 use crate::run::session::Session;
-use crate::run::{identity, plan};
+use crate::run::setup::{identity, plan};
 use crate::sys::process_table::Identity;
 use crate::sys::{Pid, SendError, process_table, user};
 

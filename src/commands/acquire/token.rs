@@ -22,7 +22,7 @@ use crate::output::shell;
 use crate::output::stdout::{PrintError, try_print};
 use crate::process::script;
 use crate::run::session::Session;
-use crate::run::{identity, plan};
+use crate::run::setup::{identity, plan};
 use crate::sys::{Pid, descriptor, process_table};
 
 /// Acquires the lock and prints its token. If the token can't be printed, the lock is released

@@ -12,7 +12,7 @@ use crate::cli::options;
 use crate::config::{Setting, Settings, Source};
 use crate::model::{LockName, printable};
 use crate::output::shell;
-use crate::run::notify::Webhook;
+use crate::run::result::notify::Webhook;
 
 /// Checks the hook for `lock`. If no lock was named, checks every hook.
 pub(super) fn check(lock: Option<&LockName>, settings: &Settings, report: &mut Report) {

@@ -39,7 +39,7 @@ pub struct Claim {
     pub wait_limit: Option<Duration>,
     /// How many Redis replicas must acknowledge the grant and each renewal.
     pub replicas: u32,
-    /// The IDs of the runs that this run is nested in. `run/nesting.rs` explains how they are
+    /// The IDs of the runs that this run is nested in. `run/acquire/nesting.rs` explains how they are
     /// found.
     pub ancestors: Vec<String>,
 }

@@ -1,5 +1,5 @@
 //! The rules for `--replace`. `State::replaced_by` describes the latest run that has replaced the
-//! waiters. Whether a run may replace anybody is decided in `run/replace.rs`, for both stores.
+//! waiters. Whether a run may replace anybody is decided in `run/acquire/replace.rs`, for both stores.
 
 use super::State;
 use crate::model::{Claim, Holder, Replacement};

@@ -5,7 +5,7 @@
 --   sequence  Its --sequence, if any.
 --   spares    The pipeline that had the lock at the time, unless the run stops that pipeline.
 --
--- Whether a run may replace anybody is decided in src/run/replace.rs, for both stores.
+-- Whether a run may replace anybody is decided in src/run/acquire/replace.rs, for both stores.
 
 --- @include "records"
 --- @include "slot"

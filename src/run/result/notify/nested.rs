@@ -22,7 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::exit::{Code, Exit};
 use crate::model::{Incident, Retry, RunOutcome, Summary};
-use crate::run::FinishedRun;
+use crate::run::result::FinishedRun;
 use crate::sys::scratch_file::{self, SharedFile};
 use crate::sys::spawn::Variable;
 use crate::sys::{Pid, Signal, file};

@@ -1,5 +1,10 @@
 //! A run's event loop. It feeds events from the store, the job, signals and timers to the
 //! [`Supervisor`], and carries out the actions that the supervisor returns.
+//!
+//! Start with [`Session`]. `events.rs` does the waiting, and `worker.rs` talks to the store.
+
+mod events;
+pub mod worker;
 
 use std::collections::VecDeque;
 use std::mem;
@@ -9,10 +14,10 @@ use std::time::Duration;
 use anyhow::{Context, Result, anyhow};
 use tracing::debug;
 
-use super::events::{Events, Incoming};
-use super::recorder::Recorder;
+use self::events::{Events, Incoming};
+use self::worker::{Answer, HeldSlot, Request, Worker};
+use super::result::recorder::Recorder;
 use super::supervisor::{Action, Event, Supervisor};
-use super::worker::{Answer, HeldSlot, Request, Worker};
 use crate::cli::LogArgs;
 use crate::config::{Settings, names};
 use crate::model::{

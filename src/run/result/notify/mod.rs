@@ -54,7 +54,7 @@ use crate::sys::spawn::Variable;
 use crate::sys::{Signal, Tick};
 
 /// Sends the notifications of a run that has a hook.
-pub(super) struct Notifier<'a> {
+pub(crate) struct Notifier<'a> {
     hook: HookSetting<'a>,
     plan: &'a Plan,
     settings: &'a Settings,
@@ -73,7 +73,7 @@ impl<'a> Notifier<'a> {
     /// Returns `None` if the run has no hook, or was itself started by a hook.
     ///
     /// This forks, so call it before opening the signal inbox or starting any other helper process.
-    pub(super) fn new(
+    pub(crate) fn new(
         plan: &'a Plan,
         started_at: Timestamp,
         args: &'a RunArgs,
@@ -104,7 +104,7 @@ impl<'a> Notifier<'a> {
     }
 
     /// Reports each long outage once. Call this for each notice while the run waits for the lock.
-    pub(super) fn observe(&mut self, notice: &Notice) {
+    pub(crate) fn observe(&mut self, notice: &Notice) {
         if let Notice::WaitingForStore { error, outage } = notice
             && outage.is_long
             && self.outage_since != Some(outage.since)
@@ -117,7 +117,7 @@ impl<'a> Notifier<'a> {
 
     /// Reports the crash that came with the `grant`, if there was one. Returns a variable for the
     /// command's environment.
-    pub(super) fn before_command(&mut self, grant: Option<&Grant>) -> Option<Variable> {
+    pub(crate) fn before_command(&mut self, grant: Option<&Grant>) -> Option<Variable> {
         if let Some(crash) = grant.and_then(Grant::unreported_crash) {
             self.report_early(crash, grant);
         }
@@ -179,7 +179,7 @@ impl<'a> Notifier<'a> {
 /// `exit` is the status that tasklock is about to exit with.
 ///
 /// The caller must have closed its signal inbox, because running the hook opens a new one.
-pub(super) fn after_run(
+pub(crate) fn after_run(
     notifier: Option<Notifier<'_>>,
     run: &FinishedRun<'_>,
     exit: Exit,

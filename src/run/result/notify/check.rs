@@ -10,7 +10,7 @@ use crate::config::{Layers, Settings};
 use crate::model::{Failure, FailureKind, HookEvent, redact};
 use crate::output::nagios::Check;
 use crate::output::run::alert;
-use crate::run::report::Report;
+use crate::run::result::report::Report;
 
 /// Sends one message about the `failed` checks, which must be sorted worst first.
 ///

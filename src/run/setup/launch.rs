@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::notify::Webhook;
-use super::session::Session;
-use super::worker::Worker;
 use crate::cli::RunArgs;
 use crate::model::{OnLost, Plan};
 use crate::output::{log, tokens};
 use crate::process::{Capture, Grouping, Launcher, StoreAccess, Visibility};
+use crate::run::result::notify::Webhook;
+use crate::run::session::Session;
+use crate::run::session::worker::Worker;
 use crate::sys::spawn::Program;
 
 /// How long to wait for a failed command's last line of output before releasing the lock. That line

@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::cli::options::HookSetting;
 use crate::config::Settings;
 use crate::model::{Assessment, Claim, Detail, Incident, Status, failures_in_a_row};
-use crate::run::FinishedRun;
+use crate::run::result::FinishedRun;
 
 /// The longest that a request to the store may delay a notification.
 const STORE_TIMEOUT_MAX: Duration = Duration::from_secs(2);

@@ -6,13 +6,13 @@ use std::time::Duration;
 use anyhow::Result;
 use jiff::Timestamp;
 
-use super::identity;
 use crate::cli::{ChildArgs, RunArgs, WaitArgs, WaitLimit};
 use crate::config::Settings;
 use crate::model::lease::Timing;
 use crate::model::{Claim, CommandPolicy, Holder, OnUnavailable, Plan, Repeat, Token, Wait};
 use crate::output::log;
 use crate::process::nesting::enclosing_runs;
+use crate::run::setup::identity;
 use crate::sys::random;
 use crate::sys::terminal::Tty;
 

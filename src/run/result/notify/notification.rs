@@ -6,7 +6,7 @@ use crate::model::{Excerpt, HookEvent, Incident, Retry, redact};
 use crate::output::json;
 use crate::output::run::alert::{self, Facts};
 use crate::output::tokens::Tokens;
-use crate::run::report::Report;
+use crate::run::result::report::Report;
 
 /// One message for the hook. This is plain data, so that it can be passed to the messenger process.
 #[derive(Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 
 use crate::model::Excerpt;
 use crate::output::shell;
-use crate::run::notify::notification::Notification;
+use crate::run::result::notify::notification::Notification;
 
 /// Discord refuses more than 2,000 characters.
 const MAX_BYTES: usize = 1_899;

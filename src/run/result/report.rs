@@ -23,7 +23,7 @@ use crate::sys::poll;
 
 /// The report's JSON object. Unless noted otherwise, a field that doesn't apply is null.
 #[derive(Debug, Default, Serialize)]
-pub(super) struct Report<'a> {
+pub(crate) struct Report<'a> {
     name: &'a str,
     outcome: Option<&'static str>,
     /// Whether the command succeeded, taking `--success-codes` into account. A command that was
@@ -54,7 +54,7 @@ pub(super) struct Report<'a> {
 }
 
 impl<'a> Report<'a> {
-    pub(super) fn new(run: &'a FinishedRun<'_>, args: &RunArgs, settings: &Settings) -> Report<'a> {
+    pub(crate) fn new(run: &'a FinishedRun<'_>, args: &RunArgs, settings: &Settings) -> Report<'a> {
         let summary = &run.summary;
         let grant = summary.grant.as_ref();
         let loss = summary.loss.as_ref();
@@ -100,7 +100,7 @@ impl<'a> Report<'a> {
     }
 
     /// The report for a run that failed before it could request the lock `name`.
-    pub(super) fn without_run(name: &'a str) -> Report<'a> {
+    pub(crate) fn without_run(name: &'a str) -> Report<'a> {
         Report {
             name,
             outcome: RunOutcome::NotStarted.json_name(),
@@ -111,7 +111,7 @@ impl<'a> Report<'a> {
 
     /// What a hook gets from `status --alert`, so that its input always has the same fields.
     /// `settings` is `None` if they are invalid.
-    pub(super) fn of_check(name: &'a str, settings: Option<&Settings>) -> Report<'a> {
+    pub(crate) fn of_check(name: &'a str, settings: Option<&Settings>) -> Report<'a> {
         let store = settings.map(|settings| settings.location.to_string());
         Report {
             outcome: None,
@@ -121,7 +121,7 @@ impl<'a> Report<'a> {
     }
 
     /// The report for a run that hasn't finished yet.
-    pub(super) fn under_way(
+    pub(crate) fn under_way(
         name: &'a str,
         started_at: Timestamp,
         waited: Duration,
@@ -138,11 +138,11 @@ impl<'a> Report<'a> {
         }
     }
 
-    pub(super) fn name(&self) -> &str {
+    pub(crate) fn name(&self) -> &str {
         self.name
     }
 
-    pub(super) fn with_outcome(self, outcome: Option<&'static str>) -> Report<'a> {
+    pub(crate) fn with_outcome(self, outcome: Option<&'static str>) -> Report<'a> {
         Report { outcome, ..self }
     }
 
@@ -177,7 +177,7 @@ fn rfc_3339(time: Timestamp) -> String {
 
 /// The report's destination. It is opened before the command starts, so that a bad path is caught
 /// before anything has run.
-pub(super) struct ReportFile {
+pub(crate) struct ReportFile {
     file: File,
     /// Whether to truncate the file just before writing. It isn't truncated when it is opened, so
     /// that the previous report stays readable during the run.
@@ -185,12 +185,12 @@ pub(super) struct ReportFile {
 }
 
 impl ReportFile {
-    pub(super) fn open(path: &Path) -> Result<ReportFile, Failure> {
+    pub(crate) fn open(path: &Path) -> Result<ReportFile, Failure> {
         ReportFile::try_open(path).map_err(|error| ReportFile::failure(path, &error))
     }
 
     /// Finds the errors of [`ReportFile::open`] without opening or creating the file.
-    pub(super) fn check(path: &Path) -> Result<(), Failure> {
+    pub(crate) fn check(path: &Path) -> Result<(), Failure> {
         let result = match descriptor_named_by(path) {
             Some(fd) => duplicate(fd).map(drop),
             None => check_writable(path),
@@ -225,12 +225,12 @@ impl ReportFile {
         })
     }
 
-    pub(super) fn would_block(&self) -> bool {
+    pub(crate) fn would_block(&self) -> bool {
         !poll::is_writable(&self.file)
     }
 
     /// Writes the report. An error is logged, but doesn't change the run's exit code.
-    pub(super) fn write(self, report: &Report<'_>) {
+    pub(crate) fn write(self, report: &Report<'_>) {
         if let Err(error) = self.try_write(report) {
             let error = printable::io_error(&error);
             error!(

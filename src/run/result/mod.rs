@@ -1,0 +1,56 @@
+//! Passes on a run's result: to a file (`report.rs`), to the hook (`notify/`), and to the store, which
+//! keeps the command's output (`recorder.rs`).
+//!
+//! Start with [`FinishedRun`]. What counts as a failure is decided in `src/model/outcome`.
+
+pub mod notify;
+pub(super) mod recorder;
+pub mod report;
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use crate::model::{Claim, Detail, Excerpt, Plan, RunOutcome, Skip, Summary};
+use crate::output::run::closing::EarlierSuccess;
+use crate::store::LockAdmin;
+use crate::sys::Pid;
+
+/// A run whose lock has been released, or was never granted.
+pub struct FinishedRun<'a> {
+    pub plan: &'a Plan,
+    pub started_at: Timestamp,
+    pub summary: Summary,
+    /// The run that had already done the job, if this run was skipped for that reason.
+    pub done_by: Option<EarlierSuccess>,
+    pub command_pid: Option<Pid>,
+    /// The length of the series of failures that the run belongs to or has ended. The store sends it
+    /// in its reply to the release, so it is `None` if there was no such reply.
+    pub series_length: Option<u32>,
+    /// The end of a failed command's output, with `--record-output`.
+    pub output: Excerpt,
+}
+
+/// Looks up the success that has made a run unnecessary. Returns `None` for any other kind of `skip`.
+pub(super) fn find_done_by(
+    skip: &Skip,
+    claim: &Claim,
+    store: &mut dyn LockAdmin,
+    timeout: Duration,
+) -> Option<EarlierSuccess> {
+    if !matches!(skip, Skip::DoneInPeriod | Skip::DoneForKey) {
+        return None;
+    }
+    let status = store.status(&claim.name, Detail::Full, timeout).ok()?;
+
+    // With `--once-key`, look for a success with the same key. There may be none, because earlier
+    // versions didn't record the key in the history.
+    let needs_same_key = *skip == Skip::DoneForKey;
+    let run = status.runs.iter().rfind(|run| {
+        run.outcome == RunOutcome::Exit(0) && (!needs_same_key || run.once_key == claim.once_key)
+    })?;
+    Some(EarlierSuccess {
+        run: run.clone(),
+        age: status.ago(run.ended()),
+    })
+}
