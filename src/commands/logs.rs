@@ -10,7 +10,7 @@ use crate::exit::Code;
 use crate::model::Detail;
 use crate::output::json::LogsView;
 use crate::output::stdout::{print_json, print_lines};
-use crate::output::{describe, logs, tokens};
+use crate::output::{describe, saved_output, tokens};
 
 pub fn run(args: &LogsArgs, settings: &Settings) -> Result<Code> {
     let mut client = Client::open(settings);
@@ -30,7 +30,7 @@ pub fn run(args: &LogsArgs, settings: &Settings) -> Result<Code> {
     if args.json {
         print_json(&LogsView::new(&name, &saved, &lock))?;
     } else if has_output {
-        print_lines(logs::render(&saved, &lock))?;
+        print_lines(saved_output::render(&saved, &lock))?;
     }
     if has_output {
         return Ok(Code::Ok);
@@ -40,7 +40,7 @@ pub fn run(args: &LogsArgs, settings: &Settings) -> Result<Code> {
         error!(
             event = "no_output",
             "{}",
-            logs::explain_absence(&name, &lock)
+            saved_output::explain_absence(&name, &lock)
         );
     } else {
         let suggestion = describe::suggestion(client.similar_name(&name, &lock));

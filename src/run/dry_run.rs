@@ -17,8 +17,8 @@ use crate::exit::{Code, Exit};
 use crate::model::{
     Displaced, Failure, OnUnavailable, Outcome, Plan, Skip, StoreError, Verdict, Wait,
 };
-use crate::output::notice::log_store_warning;
 use crate::output::run::dry_run::{Setup, log_setup, log_verdict, warn_about_truncation};
+use crate::output::store_warning::log_store_warning;
 use crate::sys::descriptor::is_truncated_file;
 use crate::{process, store};
 

@@ -9,7 +9,7 @@ use tracing::error;
 
 use crate::config::Settings;
 use crate::model::{Detail, LockName, Locks, Status, StoreError};
-use crate::output::notice::log_store_warning;
+use crate::output::store_warning::log_store_warning;
 use crate::output::{spelling, tokens};
 use crate::store::{self, Listed, Location, LockAdmin, LockClient};
 use crate::sys::Tick;

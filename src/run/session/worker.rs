@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::lease::RETRY_MAX;
 use crate::model::{Acquire, Attempt, AttemptOutcome, Claim, ReleaseReason, Reply};
-use crate::output::notice::log_store_warning;
+use crate::output::store_warning::log_store_warning;
 use crate::run::acquire::applicant::Applicant;
 use crate::store::redis::KnownHosts;
 use crate::store::{Location, LockClient, wait_for_lookups};

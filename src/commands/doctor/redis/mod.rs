@@ -17,7 +17,7 @@ use super::rehearsal::{StopRequests, rehearse_run};
 use crate::config::Settings;
 use crate::model::lease::Timing;
 use crate::model::{Claim, LockName, StoreError, StoreErrorKind};
-use crate::output::notice::log_store_warning;
+use crate::output::store_warning::log_store_warning;
 use crate::store::redis::Probe;
 use crate::store::{self, Location};
 
