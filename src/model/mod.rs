@@ -54,7 +54,6 @@ pub use self::request::warning::StoreWarning;
 pub use self::run::event::{AttemptOutcome, JobEvent, Leftover, Reach, Reply};
 pub use self::run::lease;
 pub use self::run::notice::{Notice, Outage, Reaction, ReleaseFailure, Repeat};
-pub use self::run::plan::{CommandPolicy, Plan};
-pub use self::run::policy::{OnLost, OnUnavailable, Wait};
+pub use self::run::plan::{CommandPolicy, OnLost, OnUnavailable, Plan, Wait};
 pub use self::text::excerpt::{Excerpt, last_line};
 pub use self::text::{duration, pasted, printable, redact, shell};

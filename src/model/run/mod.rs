@@ -7,5 +7,4 @@ pub mod event;
 pub mod lease;
 pub mod notice;
 pub mod plan;
-pub mod policy;
 mod timing;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::lease::Timing;
-use crate::model::{Claim, OnLost, OnUnavailable, Repeat, Wait};
+use crate::model::{Claim, Repeat};
 use crate::sys::Signal;
 
 /// Everything that the supervisor's decisions depend on, apart from events and the time.
@@ -60,4 +60,32 @@ impl Default for CommandPolicy {
             is_script: false,
         }
     }
+}
+
+/// How long to wait for a lock that isn't free (`--wait`).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Wait {
+    /// Try once, without joining the queue.
+    #[default]
+    No,
+    For(Duration),
+    Forever,
+}
+
+/// What to do with a running command if the lock is lost (`--on-lost`).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub enum OnLost {
+    #[default]
+    Stop,
+    Continue,
+}
+
+/// What to do if the store can't be reached before the command starts (`--on-unavailable`).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
+pub enum OnUnavailable {
+    #[default]
+    Fail,
+    // Run the command without the lock.
+    Run,
+    Skip,
 }

@@ -3,7 +3,6 @@
 //! Start with `plan.rs`, which builds the supervisor's plan and the claim for the store. `identity.rs`
 //! describes the run to others, and `launch.rs` says how its command is started.
 
-pub(super) mod environment;
 pub mod identity;
 pub(super) mod launch;
 pub mod plan;
