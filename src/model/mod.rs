@@ -33,11 +33,11 @@ pub use self::history::saved_output::{
 };
 pub use self::history::skips::SkipTally;
 pub use self::history::{attendance, statistics};
-pub use self::lock::holder::{Holder, Waiter};
+pub use self::lock::holder::{GrantedSequence, Holder, Waiter};
 pub use self::lock::name::LockName;
-pub use self::lock::participant::{Participant, Refusal};
+pub use self::lock::participant::Participant;
 pub use self::lock::pause::{Pause, PauseRequest};
-pub use self::lock::sequence::{GrantedSequence, InvalidSequence, Sequence};
+pub use self::lock::sequence::{InvalidSequence, Sequence};
 pub use self::lock::slot::{Slot, SlotState};
 pub use self::lock::status::{Detail, Locks, Status};
 pub use self::lock::token::{Fence, Token, random_id};
@@ -48,7 +48,7 @@ pub use self::outcome::summary::{LossCause, Outcome, Summary};
 pub use self::outcome::verdict::{Displaced, Verdict};
 pub use self::request::claim::{Attempt, Claim, ReleaseReason, Replace, Replacement, RunResult};
 pub use self::request::replies::{
-    Acquire, EndReservation, Forget, Grant, Loss, Queued, Refresh, Release, Skip,
+    Acquire, EndReservation, Forget, Grant, Loss, Queued, Refresh, Refusal, Release, Skip,
 };
 pub use self::request::warning::StoreWarning;
 pub use self::run::event::{AttemptOutcome, JobEvent, Leftover, Reach, Reply};

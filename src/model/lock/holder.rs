@@ -1,4 +1,4 @@
-//! The public identity of a run.
+//! The public identity of a run, and the records that name a run.
 
 use std::fmt;
 
@@ -74,5 +74,26 @@ record! {
         /// The run's `--wait` in milliseconds, if it is known and has a limit.
         #[serde(skip_serializing_if = "is_default")]
         pub wait_limit: Option<u64>,
+    }
+}
+
+record! {
+    /// The highest build number from one source (such as a project) that has been granted the lock.
+    pub struct GrantedSequence {
+        pub source: String,
+        pub number: u64,
+        /// The most recent run with this number.
+        pub holder: Holder,
+        /// When `holder` was granted the lock, in milliseconds since 1970.
+        pub at: u64,
+    }
+}
+
+impl GrantedSequence {
+    pub fn sequence(&self) -> Sequence {
+        Sequence {
+            source: self.source.clone(),
+            number: self.number,
+        }
     }
 }

@@ -6,13 +6,9 @@
 //! These types mirror the stored JSON (see `docs/formats.md`), which fixes their field names. Times
 //! are milliseconds since 1970 on the store's clock.
 
-use std::fmt;
-
-use serde::{Deserialize, Serialize};
-
 use crate::model::limits::{NEVER_MS, REGULAR_DAYS};
 use crate::model::record::{is_default, record};
-use crate::model::{Holder, Skip};
+use crate::model::{Holder, Refusal, Skip};
 
 const DAY_MS: u64 = 24 * 3_600_000;
 
@@ -52,49 +48,6 @@ record! {
         /// An operator has declared that this participant is gone (`tasklock forget --host`).
         #[serde(skip_serializing_if = "is_default")]
         pub is_retired: bool,
-    }
-}
-
-/// Why a run didn't get the lock. The serialized name is the `cause` in records and JSON output.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Refusal {
-    /// The run is still in the queue.
-    Waiting,
-    /// A signal ended the run while it was waiting.
-    Interrupted,
-    Held,
-    Paused,
-    /// The lock didn't become free within `--wait`.
-    WaitOver,
-    /// The lock was free, but it was being kept for a run that was ahead in the queue.
-    #[serde(rename = "reserved")]
-    WaiterAhead,
-    /// The previous run's `--min-hold` was still in effect.
-    MinHold,
-    /// The job had already succeeded (`--once-per`, `--once-since`).
-    DoneInPeriod,
-    /// The job had already succeeded with the same `--once-key`.
-    DoneForKey,
-    /// The job had used up its attempts.
-    FailedInPeriod,
-    /// A newer run with `--replace` took the run's place in the queue.
-    Replaced,
-    /// Another run had held the lock since the previous step of the run's pipeline.
-    Overtaken,
-    /// A run with a higher `--sequence` number had already been granted the lock.
-    Outdated,
-    /// The store was unreachable.
-    Unavailable,
-    /// A cause that was added in a later version.
-    #[serde(untagged)]
-    Other(String),
-}
-
-/// Writes the serialized name, such as `min_hold`.
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.serialize(f)
     }
 }
 

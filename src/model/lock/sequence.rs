@@ -5,9 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::Holder;
 use crate::model::printable::escape;
-use crate::model::record::record;
 
 /// Numbers are limited to 14 digits, because Lua's JSON encoder rounds longer numbers.
 const NUMBER_MAX: u64 = 99_999_999_999_999;
@@ -75,27 +73,6 @@ impl fmt::Display for Sequence {
             write!(f, "{}", self.number)
         } else {
             write!(f, "{}:{}", escape(&self.source), self.number)
-        }
-    }
-}
-
-record! {
-    /// The highest build number from one source (such as a project) that has been granted the lock.
-    pub struct GrantedSequence {
-        pub source: String,
-        pub number: u64,
-        /// The most recent run with this number.
-        pub holder: Holder,
-        /// When `holder` was granted the lock, in milliseconds since 1970.
-        pub at: u64,
-    }
-}
-
-impl GrantedSequence {
-    pub fn sequence(&self) -> Sequence {
-        Sequence {
-            source: self.source.clone(),
-            number: self.number,
         }
     }
 }

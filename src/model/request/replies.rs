@@ -2,12 +2,13 @@
 //!
 //! Every `now` field is the time of the reply, in milliseconds since 1970 on the store's clock.
 
+use std::fmt;
 use std::time::Duration;
 
-use serde::{Deserialize, Deserializer};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use crate::model::duration::millis;
-use crate::model::{Fence, GrantedSequence, Holder, Pause, Refusal, Slot, StoreError};
+use crate::model::{Fence, GrantedSequence, Holder, Pause, Slot, StoreError};
 
 /// The reply to a request for the lock.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -240,6 +241,49 @@ pub enum EndReservation {
 
 fn duration_from_millis<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Duration, D::Error> {
     u64::deserialize(deserializer).map(Duration::from_millis)
+}
+
+/// Why a run didn't get the lock. The serialized name is the `cause` in records and JSON output.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Refusal {
+    /// The run is still in the queue.
+    Waiting,
+    /// A signal ended the run while it was waiting.
+    Interrupted,
+    Held,
+    Paused,
+    /// The lock didn't become free within `--wait`.
+    WaitOver,
+    /// The lock was free, but it was being kept for a run that was ahead in the queue.
+    #[serde(rename = "reserved")]
+    WaiterAhead,
+    /// The previous run's `--min-hold` was still in effect.
+    MinHold,
+    /// The job had already succeeded (`--once-per`, `--once-since`).
+    DoneInPeriod,
+    /// The job had already succeeded with the same `--once-key`.
+    DoneForKey,
+    /// The job had used up its attempts.
+    FailedInPeriod,
+    /// A newer run with `--replace` took the run's place in the queue.
+    Replaced,
+    /// Another run had held the lock since the previous step of the run's pipeline.
+    Overtaken,
+    /// A run with a higher `--sequence` number had already been granted the lock.
+    Outdated,
+    /// The store was unreachable.
+    Unavailable,
+    /// A cause that was added in a later version.
+    #[serde(untagged)]
+    Other(String),
+}
+
+/// Writes the serialized name, such as `min_hold`.
+impl fmt::Display for Refusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Describes a lock's state and history in words, for commands such as `tasklock status`.
 
+use std::iter;
 use std::time::Duration;
 
 use super::{absences, held, outcome, paused, started_by, took};
@@ -7,6 +8,9 @@ use crate::model::duration::show_duration;
 use crate::model::printable::escape;
 use crate::model::{LockName, PastRun, RunOutcome, Status};
 use crate::output::time::clock_time;
+
+/// Appended when another user's pause is still in effect after the caller's change.
+const OUTLASTED: &str = "; that pause outlasts yours and remains in effect";
 
 /// Sums up the lock's current state, as in `free` or `2 of 3 slots are held`.
 pub fn state(lock: &Status) -> String {
@@ -165,4 +169,31 @@ pub fn unknown_name(lock: &Status, similar_name: Option<&str>) -> String {
     }
     let suggestion = suggestion(similar_name);
     format!(" (no lock with this name was recorded{suggestion})")
+}
+
+/// Describes a lock that the user `who` has just paused, and mentions any earlier or longer pauses.
+/// `before` and `after` are the lock's status before and after the change.
+pub fn after_pause(before: &Status, after: &Status, who: &str) -> String {
+    match after.paused() {
+        Some(pause) if pause.who != who => state(after) + OUTLASTED,
+        _ => state(after) + &earlier_pauses(before),
+    }
+}
+
+/// Describes the state of a lock that has just been resumed, and the pauses that were lifted.
+pub fn after_resume(before: &Status, after: &Status) -> String {
+    match after.paused() {
+        // Someone has paused the lock again in the meantime.
+        Some(_) => state(after) + OUTLASTED,
+        None => state(after) + &earlier_pauses(before),
+    }
+}
+
+/// Lists the pauses that the lock had before the change, each as a clause such as
+/// `; was paused by root@adm until 14:00:00 (1h59m)`.
+fn earlier_pauses(before: &Status) -> String {
+    // Several users can pause a lock. Each pause links to the one that expires before it.
+    iter::successors(before.paused(), |pause| pause.other.as_deref())
+        .map(|pause| format!("; was {}", paused(pause, before.now)))
+        .collect()
 }

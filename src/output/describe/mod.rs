@@ -11,9 +11,9 @@ mod queue;
 mod run;
 mod slot;
 
-pub use self::lock::{details, health, state, suggestion, unknown_name};
+pub use self::lock::{after_pause, after_resume, details, health, state, suggestion, unknown_name};
 pub use self::participants::{absences, missing_hosts, shortfall};
-pub use self::pause::{after_pause, after_resume, paused, paused_and_held, until};
+pub use self::pause::{paused, paused_and_held, until};
 pub use self::queue::{next_runs, position, queued, wait};
 pub use self::run::{ending, last_line, outcome, outcome_briefly, started_by, took};
 pub use self::slot::{command_and_reason, held, holder, reservation, slot_holder};

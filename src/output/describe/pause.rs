@@ -2,16 +2,11 @@
 //!
 //! `now` is always the store's time, in milliseconds since the Unix epoch.
 
-use std::iter;
-
-use super::{because, held, state};
+use super::{because, held};
 use crate::model::duration::show_duration;
 use crate::model::printable::escape;
-use crate::model::{Pause, Slot, Status};
+use crate::model::{Pause, Slot};
 use crate::output::time::clock_time_in;
-
-/// Appended when another user's pause is still in effect after the caller's change.
-const OUTLASTED: &str = "; that pause outlasts yours and remains in effect";
 
 /// Describes a pause, as in `paused by root@adm until 14:00:00 (1h59m), reason: kernel upgrade`.
 pub fn paused(pause: &Pause, now: u64) -> String {
@@ -36,31 +31,4 @@ pub fn until(pause: &Pause, now: u64) -> String {
         show_duration(left),
         because(pause.reason.as_deref())
     )
-}
-
-/// Describes a lock that the user `who` has just paused, and mentions any earlier or longer pauses.
-/// `before` and `after` are the lock's status before and after the change.
-pub fn after_pause(before: &Status, after: &Status, who: &str) -> String {
-    match after.paused() {
-        Some(pause) if pause.who != who => state(after) + OUTLASTED,
-        _ => state(after) + &earlier_pauses(before),
-    }
-}
-
-/// Describes the state of a lock that has just been resumed, and the pauses that were lifted.
-pub fn after_resume(before: &Status, after: &Status) -> String {
-    match after.paused() {
-        // Someone has paused the lock again in the meantime.
-        Some(_) => state(after) + OUTLASTED,
-        None => state(after) + &earlier_pauses(before),
-    }
-}
-
-/// Lists the pauses that the lock had before the change, each as a clause such as
-/// `; was paused by root@adm until 14:00:00 (1h59m)`.
-fn earlier_pauses(before: &Status) -> String {
-    // Several users can pause a lock. Each pause links to the one that expires before it.
-    iter::successors(before.paused(), |pause| pause.other.as_deref())
-        .map(|pause| format!("; was {}", paused(pause, before.now)))
-        .collect()
 }

@@ -1,23 +1,14 @@
 //! The messages that say how a run turned out.
 
-use std::time::Duration;
-
 use tracing::{error, info};
 
-use super::skip;
+use super::skip::{self, EarlierSuccess};
 use crate::exit::NOTHING_RUN;
 use crate::model::duration::show_duration;
-use crate::model::{Claim, Outcome, PastRun, Plan, Release, RunOutcome, Summary};
+use crate::model::{Claim, Outcome, Plan, Release, RunOutcome, Summary};
 use crate::output::describe;
 use crate::output::log::ALWAYS;
 use crate::sys::Signal;
-
-/// An earlier run that has already done the job, which is why the current run was skipped.
-pub struct EarlierSuccess {
-    pub run: PastRun,
-    /// How long ago that run finished.
-    pub age: Duration,
-}
 
 /// When to say that the command has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use tracing::{info, warn};
 
-use super::closing::EarlierSuccess;
+use super::skip::EarlierSuccess;
 use super::skip::explain;
 use crate::model::{Claim, Displaced, Verdict, printable};
 use crate::output::describe;

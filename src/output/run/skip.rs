@@ -1,14 +1,22 @@
 //! Explains why a run was skipped.
 
+use std::time::Duration;
+
 use tracing::field::display;
 use tracing::warn;
 
-use super::closing::EarlierSuccess;
 use crate::model::duration::{millis, show_duration};
-use crate::model::{Claim, Skip, Slot, Summary, printable};
+use crate::model::{Claim, PastRun, Skip, Slot, Summary, printable};
 use crate::output::log::{ALWAYS, Json};
 use crate::output::time::clock_time;
 use crate::output::{describe, shell};
+
+/// An earlier run that has already done the job, which is why the current run was skipped.
+pub struct EarlierSuccess {
+    pub run: PastRun,
+    /// How long ago that run finished.
+    pub age: Duration,
+}
 
 /// Logs why the run was skipped. `--quiet` hides the message, unless the skip needs attention or a
 /// problem was reported earlier. `done_by` is the earlier run that already did the job, if known.

@@ -12,7 +12,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::model::{Claim, Detail, Excerpt, Plan, RunOutcome, Skip, Summary};
-use crate::output::run::closing::EarlierSuccess;
+use crate::output::run::skip::EarlierSuccess;
 use crate::store::LockAdmin;
 use crate::sys::Pid;
 

@@ -10,7 +10,7 @@ use super::{Action, Context};
 use crate::model::lease::Lease;
 use crate::model::{
     Assessment, Circumstances, Ending, Failure, Leftover, LossCause, Notice, Outcome, Reach,
-    RunOutcome, RunResult, Summary,
+    Reaction, RunOutcome, RunResult, Summary,
 };
 use crate::sys::{Pid, Signal, Tick};
 
@@ -140,6 +140,19 @@ impl Command {
 
         if !is_resumed_by_shell && !cx.is_due(kill_at) {
             cx.act(Action::Forward(Signal::CONT));
+        }
+    }
+
+    /// Records that the command has lost `lock`, which decides the run's outcome. Only the first loss
+    /// is reported.
+    pub fn lose(&self, lock: &mut Lock, cause: LossCause, reaction: Reaction, cx: &mut Context) {
+        if lock.record_loss(&cause) {
+            cx.notify(Notice::Lost {
+                cause,
+                held_for: self.ran_for(cx.now()),
+                pid: self.pid(),
+                reaction,
+            });
         }
     }
 

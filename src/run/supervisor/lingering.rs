@@ -94,8 +94,8 @@ impl Lingering {
             return self.signalled(Signal::TERM, cx);
         }
 
-        self.lock
-            .lose(cause, Reaction::AlreadyExited, &self.command, cx);
+        self.command
+            .lose(&mut self.lock, cause, Reaction::AlreadyExited, cx);
         cx.finish(self.command.summary(&self.lock, cx))
     }
 

@@ -9,10 +9,9 @@
 use std::mem;
 use std::time::Duration;
 
-use super::command::Command;
 use super::{Action, Context};
 use crate::model::lease::Lease;
-use crate::model::{Grant, LossCause, Notice, OnLost, Reaction, Refresh, StoreError};
+use crate::model::{Grant, LossCause, Notice, OnLost, Refresh, StoreError};
 use crate::sys::{Signal, Tick};
 
 /// Wake-ups trigger at most one refresh per interval, so that a flood of them can't keep a run
@@ -204,28 +203,16 @@ impl Lock {
         cx.notify_problem(Notice::LockAtRisk { error, stop_in });
     }
 
-    /// Records that the lock is lost, which decides the run's outcome. Only the first loss is
-    /// reported.
-    pub fn lose(
-        &mut self,
-        cause: LossCause,
-        reaction: Reaction,
-        command: &Command,
-        cx: &mut Context,
-    ) {
+    /// Records that the lock is lost, and returns whether this is the run's first loss.
+    pub fn record_loss(&mut self, cause: &LossCause) -> bool {
         if matches!(cause, LossCause::Gone(_)) {
             self.lease = None;
         }
         if self.loss.is_some() {
-            return;
+            return false;
         }
 
         self.loss = Some(cause.clone());
-        cx.notify(Notice::Lost {
-            cause,
-            held_for: command.ran_for(cx.now()),
-            pid: command.pid(),
-            reaction,
-        });
+        true
     }
 }

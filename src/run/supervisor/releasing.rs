@@ -51,7 +51,7 @@ impl Releasing {
             // tasklock or its host was suspended until after the deadline, so the command may have
             // run without the lock.
             Some(_) if command.was_started() => {
-                lock.lose(LossCause::Asleep, Reaction::AlreadyExited, &command, cx);
+                command.lose(&mut lock, LossCause::Asleep, Reaction::AlreadyExited, cx);
             }
             _ => {}
         }
@@ -137,10 +137,10 @@ impl Releasing {
     }
 
     fn handle_loss(mut self, loss: Loss, cx: &mut Context) -> Phase {
-        self.lock.lose(
+        self.command.lose(
+            &mut self.lock,
             LossCause::Gone(loss),
             Reaction::AlreadyExited,
-            &self.command,
             cx,
         );
         cx.finish(self.summary(cx))

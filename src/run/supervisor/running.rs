@@ -121,8 +121,8 @@ impl Running {
         match cx.plan().command.on_lost {
             OnLost::Stop => Stopping::after_loss(self.lock, self.command, cause, cx),
             OnLost::Continue => {
-                self.lock
-                    .lose(cause, Reaction::KeepsRunning, &self.command, cx);
+                self.command
+                    .lose(&mut self.lock, cause, Reaction::KeepsRunning, cx);
                 Phase::Running(self)
             }
         }

@@ -70,7 +70,7 @@ impl Starting {
 
     fn lose_lock(mut self, cause: LossCause, cx: &mut Context) -> Phase {
         let command = Command::withheld(self.wait_ended_at);
-        self.lock.lose(cause, Reaction::NotStarted, &command, cx);
+        command.lose(&mut self.lock, cause, Reaction::NotStarted, cx);
         Releasing::begin(self.lock, command, cx)
     }
 }

@@ -119,7 +119,7 @@ impl Stopping {
             }
             OnLost::Continue => Reaction::KeepsRunning,
         };
-        self.lock.lose(cause, reaction, &self.command, cx);
+        self.command.lose(&mut self.lock, cause, reaction, cx);
     }
 
     /// Sends SIGKILL to the command and its descendants, and schedules the next SIGKILL.
@@ -131,10 +131,10 @@ impl Stopping {
         // If we began stopping the command for another reason, such as a timeout, the lease may
         // have run out since then.
         if cx.is_due(self.lock.kill_at()) {
-            self.lock.lose(
+            self.command.lose(
+                &mut self.lock,
                 LossCause::NotRefreshed,
                 Reaction::Killing,
-                &self.command,
                 cx,
             );
         }

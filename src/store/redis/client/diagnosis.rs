@@ -6,23 +6,25 @@ use std::collections::HashMap;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
 use std::time::{Duration, Instant};
 
-use redis::{Cmd, cmd, from_redis_value};
+use redis::{Cmd, Value, cmd, from_redis_value};
 
 use super::deadline::{halfway, has_passed, time_left};
-use super::route::Route;
 use super::router::Purpose;
 use super::server::{Login, Server};
 use super::tls::{Tls, Trust};
 use crate::model::StoreErrorKind;
-use crate::store::redis::error::Error;
+use crate::store::redis::error::{Error, Result};
 use crate::sys;
 
 /// The time limit for each diagnostic request. The original request's deadline also applies.
 const PROBE_MAX: Duration = Duration::from_secs(1);
 
+/// Sends a diagnostic request to exactly one server, on a new connection, with a deadline.
+type Query = fn(&Server, &Cmd, Instant) -> Result<Value>;
+
 /// Explains the failed requests of one route.
-#[derive(Default)]
 pub struct Diagnostician {
+    query: Query,
     /// Whether any script has run successfully. If so, the URL must be right, and later failures of
     /// scripts don't need to be diagnosed.
     has_run_script: bool,
@@ -32,6 +34,14 @@ pub struct Diagnostician {
 }
 
 impl Diagnostician {
+    pub fn new(query: Query) -> Diagnostician {
+        Diagnostician {
+            query,
+            has_run_script: false,
+            why_closed: None,
+        }
+    }
+
     /// Call this before the request is sent. Returns `None` if a failure needs no diagnosis.
     pub fn prepare(
         &self,
@@ -45,11 +55,12 @@ impl Diagnostician {
         }
 
         let plaintext_probe = if server.has_tls() {
-            PlaintextProbe::schedule(server.clone(), deadline)
+            PlaintextProbe::schedule(self.query, server.clone(), deadline)
         } else {
             None
         };
         Some(Diagnosis {
+            query: self.query,
             is_script,
             deadline,
             plaintext_probe,
@@ -91,6 +102,7 @@ impl Diagnostician {
 
 /// What we need to explain the failure of one request.
 pub struct Diagnosis {
+    query: Query,
     /// Some proxies accept only scripts, and others accept only plain commands.
     is_script: bool,
     deadline: Instant,
@@ -104,14 +116,19 @@ impl Diagnosis {
 
         // If the other kind of request gets through, a proxy is filtering the commands.
         if self.is_script {
-            if answers(&server, &cmd("PING"), self.deadline) {
+            if answers(self.query, &server, &cmd("PING"), self.deadline) {
                 return Error::ClosesOnScripts { server };
             }
-        } else if answers(&server, cmd("EVAL").arg("return 1").arg(0), self.deadline) {
+        } else if answers(
+            self.query,
+            &server,
+            cmd("EVAL").arg("return 1").arg(0),
+            self.deadline,
+        ) {
             return Error::ClosesOnPlainCommands { server };
         }
 
-        if answers_with_other_scheme(&server, self.deadline) {
+        if answers_with_other_scheme(self.query, &server, self.deadline) {
             let error = Box::new(error);
             return Error::WrongScheme { error, server };
         }
@@ -138,7 +155,7 @@ impl Diagnosis {
     /// A Sentinel rejects most commands as unknown, so check whether the server is a Sentinel.
     fn explain_unknown_command(&self, server: &Server, error: Error) -> Error {
         let command = cmd("SENTINEL").arg("MASTERS").take();
-        let reply = Route::pinned(server.clone()).query(&command, probe_deadline(self.deadline));
+        let reply = (self.query)(server, &command, probe_deadline(self.deadline));
         let Ok(Ok(masters)) = reply.map(from_redis_value::<Vec<HashMap<String, String>>>) else {
             return error;
         };
@@ -165,7 +182,7 @@ struct PlaintextProbe {
 
 impl PlaintextProbe {
     /// Returns `None` if no thread can be started.
-    fn schedule(server: Server, deadline: Instant) -> Option<PlaintextProbe> {
+    fn schedule(query: Query, server: Server, deadline: Instant) -> Option<PlaintextProbe> {
         let (start_now, start) = mpsc::channel();
         let (report, result) = mpsc::channel();
         let delay = time_left(halfway(deadline));
@@ -173,7 +190,7 @@ impl PlaintextProbe {
         let probe = move || {
             let is_cancelled = start.recv_timeout(delay) == Err(RecvTimeoutError::Disconnected);
             if !is_cancelled {
-                let _ = report.send(answers_with_other_scheme(&server, deadline));
+                let _ = report.send(answers_with_other_scheme(query, &server, deadline));
             }
         };
         sys::thread::spawn("probe", probe).ok()?;
@@ -189,7 +206,7 @@ impl PlaintextProbe {
 }
 
 /// Whether the server answers when we use the opposite TLS setting from the one in the URL.
-fn answers_with_other_scheme(server: &Server, deadline: Instant) -> bool {
+fn answers_with_other_scheme(query: Query, server: &Server, deadline: Instant) -> bool {
     let tls = if server.has_tls() {
         None
     } else {
@@ -198,12 +215,12 @@ fn answers_with_other_scheme(server: &Server, deadline: Instant) -> bool {
 
     // The connection is either unencrypted or unverified, so it must not carry the password.
     let anonymous = server.clone().with_tls(tls).with_login(Login::default());
-    answers(&anonymous, &cmd("PING"), deadline)
+    answers(query, &anonymous, &cmd("PING"), deadline)
 }
 
 /// Whether the server sends any reply, even an error reply or a TLS alert.
-fn answers(server: &Server, command: &Cmd, deadline: Instant) -> bool {
-    let Err(error) = Route::pinned(server.clone()).query(command, probe_deadline(deadline)) else {
+fn answers(query: Query, server: &Server, command: &Cmd, deadline: Instant) -> bool {
+    let Err(error) = query(server, command, probe_deadline(deadline)) else {
         return true;
     };
 

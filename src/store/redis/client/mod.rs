@@ -32,4 +32,4 @@ pub use self::router::Purpose;
 pub use self::sentinel::take_census;
 pub use self::server::{Address, Endpoint, Login, LoginHint, Server, Topology};
 pub use self::target::{Master, Reload, Target};
-pub use self::tls::{ClientIdentity, Tls, Trust};
+pub use self::tls::{ClientIdentity, Tls, TlsSetupError, Trust};

@@ -86,7 +86,9 @@ impl Route {
             router,
             sentinels: Sentinels::default(),
             connection: None,
-            diagnostician: Diagnostician::default(),
+            diagnostician: Diagnostician::new(|server, command, deadline| {
+                Route::pinned(server.clone()).query(command, deadline)
+            }),
             last_round_trip: Duration::ZERO,
             has_lost_reply: false,
             on_warning,

@@ -13,7 +13,20 @@ use rustls::{
 };
 
 use super::certificate::{common_names, email_addresses, may_vouch_for, public_key};
-use crate::store::redis::error::{InvalidHostName, TlsSetupError};
+
+/// Why the given certificates or key can't be used.
+#[derive(Debug, thiserror::Error)]
+pub enum TlsSetupError {
+    #[error("the certificates in this file cannot be used")]
+    UnusableCa,
+    #[error("the private key is damaged or not supported: use a P-256, P-384 or RSA key")]
+    UnsupportedKey,
+    #[error("this key does not match the client certificate")]
+    KeyMismatch,
+    /// rustls rejected the configuration. Contains its error message.
+    #[error("{0}")]
+    Library(String),
+}
 
 /// Which server certificates to accept.
 pub enum Trust {
@@ -106,7 +119,7 @@ impl Tls {
 
     pub(super) fn start_session(&self, host: &str) -> Result<ClientConnection, Error> {
         let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| Error::General(InvalidHostName.to_string()))?;
+            .map_err(|_| Error::General("the host name is not valid".to_owned()))?;
         ClientConnection::new(Arc::clone(&self.config), name)
     }
 }

@@ -7,7 +7,6 @@ mod rejection;
 mod tls;
 
 pub use self::rejection::Rejection;
-pub use self::tls::{InvalidHostName, TlsSetupError};
 use super::client::{Address, Server, Topology};
 use crate::model::{LockName, StoreError, StoreErrorKind};
 

@@ -12,24 +12,6 @@ use crate::store::redis::client::{Server, Topology};
 /// accepted even if no CA has signed it or its host name doesn't match.
 const PIN_ADVICE: &str = "set --tls-ca to a copy of this certificate";
 
-/// Why the given certificates or key can't be used.
-#[derive(Debug, thiserror::Error)]
-pub enum TlsSetupError {
-    #[error("the certificates in this file cannot be used")]
-    UnusableCa,
-    #[error("the private key is damaged or not supported: use a P-256, P-384 or RSA key")]
-    UnsupportedKey,
-    #[error("this key does not match the client certificate")]
-    KeyMismatch,
-    /// rustls rejected the configuration. Contains its error message.
-    #[error("{0}")]
-    Library(String),
-}
-
-#[derive(Debug, thiserror::Error)]
-#[error("the host name is not valid")]
-pub struct InvalidHostName;
-
 /// The message for a failed handshake with `server`.
 pub fn describe(server: &Server, error: &rustls::Error) -> String {
     use rustls::Error::{AlertReceived, InvalidCertificate, InvalidMessage, PeerIncompatible};
