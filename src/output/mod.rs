@@ -1,4 +1,8 @@
 //! Everything that tasklock prints: messages on standard error, and results on standard output.
+//!
+//! For a message, start with `run/`, which words what happens to a run, or with `log/`, which writes it.
+//! For a result, start with the file that is named after it, such as `lock_table.rs` or `metrics.rs`.
+//! `describe/` has the phrases that messages and results share.
 
 pub mod chart;
 pub mod describe;

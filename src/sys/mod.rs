@@ -6,6 +6,9 @@
 //! - `linux` uses subreapers, /proc and other features that only Linux has.
 //! - `portable` does without them, and is used on all other systems. To test that implementation on
 //!   Linux, build with the cargo feature `portable`.
+//!
+//! Each file wraps one facility. Start with `spawn.rs` for processes, `signal/` for signals, or `tick.rs`
+//! for the clock that leases use.
 
 #![allow(unsafe_code, reason = "each block says why it is sound")]
 

@@ -9,6 +9,8 @@
 //! A field's doc comment is the option's documentation. `-h` shows the first paragraph, `--help` the
 //! first two, and the man page and `docs/reference.md` all of them. Write names of options and
 //! environment variables as they are, and put commands, values and paths in backticks.
+//!
+//! Start with `run.rs`. The subcommands are grouped by purpose in the other files.
 
 mod hold;
 mod inspect;

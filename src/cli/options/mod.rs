@@ -7,6 +7,8 @@
 //!
 //! In the help, write names of options and environment variables as they are, and put commands,
 //! values and paths in backticks.
+//!
+//! Start with `run.rs`, which has most of the options.
 
 mod declaration;
 mod legacy;

@@ -1,5 +1,7 @@
 //! `tasklock acquire`: takes a lock that stays held after tasklock has exited, so that the lock can
 //! span several commands.
+//!
+//! Start with `token.rs` for `--ttl`, or with `background.rs` for `--while`.
 
 mod background;
 mod token;

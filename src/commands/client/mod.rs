@@ -1,4 +1,6 @@
 //! The store client that subcommands use to look up and change locks.
+//!
+//! Start with this file for lookups and retries. `wait.rs` waits for a lock's holders to finish.
 
 pub mod wait;
 

@@ -2,6 +2,8 @@
 //!
 //! We don't use a general URL parser, because these URLs may list several hosts, and because an error
 //! must never quote a part of the URL that could be a password.
+//!
+//! Start with [`parse`]. `redis.rs` handles the URLs of servers, and `tls.rs` their certificates.
 
 mod error;
 mod options;

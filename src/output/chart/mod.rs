@@ -10,6 +10,8 @@
 //! ```
 //!
 //! The middle part of a row, where the runs are drawn along the time axis, is called its *track*.
+//!
+//! Start with this file for the layout, and with `track.rs` for the drawing of the runs.
 
 mod axis;
 mod row;

@@ -3,6 +3,8 @@
 //! The functions return phrases that callers combine into messages and table cells. A function for
 //! an optional clause includes the leading punctuation, and returns an empty string if the clause
 //! doesn't apply. Text that comes from the store is always escaped.
+//!
+//! Start with `lock.rs`, which combines the phrases of the other files.
 
 mod lock;
 mod participants;

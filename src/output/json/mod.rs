@@ -3,6 +3,8 @@
 //! The views in this module define the JSON that users see. They are separate from the stored
 //! records, so that a change to a record can't change the output by accident. Each view lists its
 //! fields alphabetically, which is the order in which they are printed.
+//!
+//! Start with `lock.rs`, the view of a lock.
 
 mod lock;
 mod logs;

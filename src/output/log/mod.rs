@@ -3,6 +3,8 @@
 //! Every message is a `tracing` event, and its level is its severity. Warnings and errors are shown
 //! by default, and `-v` and `-vv` add the info and debug levels. `-q` shows only errors, plus any
 //! message whose target is [`ALWAYS`].
+//!
+//! Start with `layer.rs`, which formats a message, and then read `stderr.rs`, which writes it.
 
 mod layer;
 mod line_writer;

@@ -1,4 +1,6 @@
 //! The Linux implementation of the platform layer. `../portable` has the same files and functions.
+//!
+//! Start with `process_control.rs` and `process_table.rs`, on which the tracking of a job rests.
 
 pub mod clock;
 pub mod file_system;

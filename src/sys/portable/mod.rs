@@ -3,6 +3,8 @@
 //!
 //! The same code runs on Linux if the cargo feature `portable` is enabled, which is how we test it.
 //! The few calls that POSIX doesn't cover are in [`native`].
+//!
+//! Start with `orphans.rs`, which finds a job's processes without a subreaper.
 
 pub mod clock;
 pub mod file_system;

@@ -5,6 +5,8 @@
 //! alternative is to rename a new file into place, but a sticky directory doesn't allow replacing
 //! another user's file. Writes aren't synced to disk, since a power failure empties /run/lock
 //! anyway.
+//!
+//! Start with [`StateFile`].
 
 mod lines;
 mod sequence_backup;

@@ -2,6 +2,8 @@
 //!
 //! Each message names the server, says what went wrong and, if possible, suggests a fix. Messages
 //! never contain a password or a token.
+//!
+//! Start with [`Error`]. `rejection.rs` words a server's error replies, and `tls.rs` failed handshakes.
 
 mod rejection;
 mod tls;

@@ -9,6 +9,8 @@
 //!   the total.
 //! - A master with connected replicas may have been replaced anyway, because Sentinel can promote a
 //!   replica that had already lost contact.
+//!
+//! Start with [`Sentinels`], which holds the vote. `roster.rs` keeps track of who may vote.
 
 mod roster;
 
