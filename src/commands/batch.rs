@@ -5,7 +5,7 @@ use tracing::error;
 
 use crate::commands::NO_LOCK_FOUND;
 use crate::exit::Code;
-use crate::model::{LockName, Locks, Status};
+use crate::model::{EventCode, LockName, Locks, Status};
 use crate::output::stdout::print;
 use crate::store;
 
@@ -31,7 +31,9 @@ pub fn collect(
 /// A failure is logged, and the remaining locks are still processed. A store outage is the
 /// exception: it is returned at once, because each remaining lock would wait for the full timeout.
 pub fn for_each(locks: Locks, act: impl FnMut(LockName, Status) -> Result<()>) -> Result<Code> {
-    for_each_with(locks, act, |error| error!(event = "failed", "{error:#}"))
+    for_each_with(locks, act, |error| {
+        error!(event = EventCode::Failed.as_str(), "{error:#}")
+    })
 }
 
 /// Like [`for_each`], but failures are passed to `log_failure`.

@@ -7,7 +7,7 @@ use crate::cli::LogsArgs;
 use crate::commands::Client;
 use crate::config::Settings;
 use crate::exit::Code;
-use crate::model::Detail;
+use crate::model::{Detail, EventCode};
 use crate::output::json::LogsView;
 use crate::output::stdout::{print_json, print_lines};
 use crate::output::{describe, saved_output, tokens};
@@ -38,14 +38,14 @@ pub fn run(args: &LogsArgs, settings: &Settings) -> Result<Code> {
 
     if lock.is_recorded() {
         error!(
-            event = "no_output",
+            event = EventCode::NoOutput.as_str(),
             "{}",
             saved_output::explain_absence(&name, &lock)
         );
     } else {
         let suggestion = describe::suggestion(client.similar_name(&name, &lock));
         error!(
-            event = "no_output",
+            event = EventCode::NoOutput.as_str(),
             "the store has no lock \"{name}\"{suggestion}"
         );
     }

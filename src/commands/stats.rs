@@ -15,7 +15,7 @@ use crate::commands::client::{ALL_LOCKS, Client, Unreadable};
 use crate::config::Settings;
 use crate::exit::Code;
 use crate::model::statistics::Statistics;
-use crate::model::{Detail, LockName, Status};
+use crate::model::{Detail, EventCode, LockName, Status};
 use crate::output::json::StatisticsView;
 use crate::output::stats_table::{self, Trend};
 use crate::output::stdout::{print, print_json, print_lines};
@@ -76,7 +76,10 @@ fn collect_statistics(
 
         // With several patterns, a typo in one of them would otherwise go unnoticed.
         if found.is_empty() && patterns.len() > 1 {
-            warn!(event = "not_listed", "{pattern}: {NO_LOCK_FOUND}");
+            warn!(
+                event = EventCode::NotListed.as_str(),
+                "{pattern}: {NO_LOCK_FOUND}"
+            );
         }
         by_name.extend(found);
     }

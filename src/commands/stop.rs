@@ -10,7 +10,7 @@ use crate::commands::batch;
 use crate::commands::client::{Client, wait};
 use crate::config::Settings;
 use crate::exit::Code;
-use crate::model::{Failure, FailureKind, Holder, LockName, Locks, Status};
+use crate::model::{EventCode, Failure, FailureKind, Holder, LockName, Locks, Status};
 use crate::output::json::LockView;
 use crate::output::log::ALWAYS;
 use crate::output::stdout::{print, print_json};
@@ -120,7 +120,7 @@ fn force_unlock(name: &LockName, lock: &Status, client: &mut Client) -> Result<(
             Some(_) => "its command may keep running until the holder notices",
             None => "that program will not notice, so stop it yourself",
         };
-        warn!(target: ALWAYS, event = "freed", "\"{name}\" was {held}; {caveat}");
+        warn!(target: ALWAYS, event = EventCode::Freed.as_str(), "\"{name}\" was {held}; {caveat}");
     }
     Ok(())
 }
@@ -139,7 +139,7 @@ fn request_stop(
     let holders = lock.running().count();
     if holders > 1 {
         warn!(
-            event = "stopping_all",
+            event = EventCode::StoppingAll.as_str(),
             "stopping all {holders} holders of \"{name}\" (--slot N stops only one)"
         );
     }
@@ -167,7 +167,7 @@ fn request_stop(
                 "the job may take as long as its --kill-after allows"
             };
             warn!(
-                event = "waiting",
+                event = EventCode::Waiting.as_str(),
                 "asked {} to stop; waiting until \"{name}\" is released ({outlook})",
                 describe::slot_holder(slot)
             );

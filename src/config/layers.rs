@@ -14,8 +14,8 @@ use super::setting::{RawSetting, Source};
 use super::url;
 use crate::cli::options::{self, RunOption, StoreArgs};
 use crate::cli::{CommandLine, legacy};
-use crate::model::Failure;
 use crate::model::duration::parse_duration;
+use crate::model::{EventCode, Failure};
 use crate::output::log::{ALWAYS, LogFormat};
 
 /// The settings of each source, before they are merged.
@@ -197,9 +197,9 @@ impl Layers {
 
             let message = format!("{} ({})", key.problem(), key.remedy());
             if *option == options::REPORT {
-                warn!(target: ALWAYS, event = "report_ignored", "{message}");
+                warn!(target: ALWAYS, event = EventCode::ReportIgnored.as_str(), "{message}");
             } else {
-                warn!(target: ALWAYS, event = "notify_ignored", "{message}");
+                warn!(target: ALWAYS, event = EventCode::NotifyIgnored.as_str(), "{message}");
             }
         }
     }

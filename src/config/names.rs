@@ -6,7 +6,7 @@ use icu_normalizer::ComposingNormalizerBorrowed;
 use tracing::warn;
 
 use crate::model::pasted::plain;
-use crate::model::{LockName, printable};
+use crate::model::{EventCode, LockName, printable};
 use crate::output::log::ALWAYS;
 use crate::output::shell;
 use crate::store::Location;
@@ -33,7 +33,7 @@ pub fn warn_about_file_name(name: &LockName, location: &Location) {
     if flock_file.parent() == Some(directory) && flock_file.exists() && !own_file.exists() {
         warn!(
             target: ALWAYS,
-            event = "similar_name",
+            event = EventCode::SimilarName.as_str(),
             "\"{name}\" does not lock {}: to share that file with flock, use --name {}",
             printable::path(&flock_file),
             shell::quote(intended_name)

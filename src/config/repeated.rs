@@ -6,6 +6,7 @@ use std::io::{self, IsTerminal};
 use tracing::{Level, enabled, warn};
 
 use crate::cli::{CommandLine, IgnoredName};
+use crate::model::EventCode;
 use crate::model::printable;
 use crate::store::Location;
 
@@ -14,7 +15,7 @@ use crate::store::Location;
 pub fn warn_about_repeated_options(command_line: &CommandLine, location: &Location) {
     if command_line.has_several_urls() {
         warn!(
-            event = "url_ignored",
+            event = EventCode::UrlIgnored.as_str(),
             "--url was given more than once: only {location} is used"
         );
     }
@@ -26,7 +27,7 @@ pub fn warn_about_repeated_options(command_line: &CommandLine, location: &Locati
         let locked = printable::user_value(&locked);
         let ignored = printable::user_value(&ignored);
         warn!(
-            event = "name_ignored",
+            event = EventCode::NameIgnored.as_str(),
             "--name was given more than once, so only \"{locked}\" is locked, not \"{ignored}\"; to \
              hold both locks, nest two runs: tasklock --name A -- tasklock --name B -- COMMAND"
         );

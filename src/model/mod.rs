@@ -17,6 +17,7 @@
 //! store's clock.
 
 mod error;
+mod event_code;
 mod history;
 pub mod limits;
 mod lock;
@@ -27,6 +28,7 @@ mod run;
 mod text;
 
 pub use self::error::{Failure, FailureKind, StoreError, StoreErrorKind};
+pub use self::event_code::EventCode;
 pub use self::history::past_run::{PastRun, RunOutcome};
 pub use self::history::saved_output::{
     OutputChange, SAVED_OUTPUT_BYTES, SavedOutput, SavedOutputs,

@@ -29,7 +29,7 @@ use super::table::scan::{OutOfTime, describe};
 use super::table::snapshot::Snapshot;
 use super::tracking::command::{Change, Command};
 use super::tracking::script::Script;
-use crate::model::{JobEvent, Leftover, Reach};
+use crate::model::{EventCode, JobEvent, Leftover, Reach};
 use crate::sys::{Delivery, Pid, SendError, Sender, Signal, SignalInbox, Tick, process_table};
 
 /// How often to check whether the job's processes have stopped after Ctrl-Z.
@@ -219,7 +219,10 @@ impl Job {
                 // The sender was aiming at the command's parent (`kill $PPID`) or at tasklock's
                 // child (`pkill -P`), and the guard sits between the two.
                 Change::SignalForGuard(signal) => {
-                    debug!(event = "signal_received", "the guard received {signal}");
+                    debug!(
+                        event = EventCode::SignalReceived.as_str(),
+                        "the guard received {signal}"
+                    );
                     let delivery = Delivery {
                         signal,
                         sender: Sender::Unknown,
@@ -297,7 +300,7 @@ impl Job {
             }
         };
         debug!(
-            event = "signal_ignored",
+            event = EventCode::SignalIgnored.as_str(),
             "not forwarding {signal}: {reason}"
         );
         Some(JobEvent::Signal(signal, Reach::WholeJob))
@@ -376,7 +379,7 @@ impl Job {
         {
             signal.send_to_group(group);
             debug!(
-                event = "signal_sent",
+                event = EventCode::SignalSent.as_str(),
                 "sent {signal} to process group {group}"
             );
             recipients = Recipients::Everybody;
@@ -413,7 +416,7 @@ impl Job {
             && self.reported_suspect.replace(pid) != Some(pid)
         {
             error!(
-                event = "unkillable",
+                event = EventCode::Unkillable.as_str(),
                 pid = pid.get(),
                 "sending no signal to {}, because it may not belong to the script; the lock is held \
                  until that process exits",
@@ -485,7 +488,7 @@ impl Job {
             && let Some(pid) = leftover.and_then(Leftover::pid)
         {
             debug!(
-                event = "process_awaited",
+                event = EventCode::ProcessAwaited.as_str(),
                 pid = pid.get(),
                 "keeping the lock for {}, which has outlived the command",
                 describe(pid)
@@ -568,7 +571,7 @@ impl Job {
 fn send_or_complain(signal: Signal, pid: Pid) {
     if signal.try_send(pid) == Err(SendError::NotPermitted) && signal != Signal::CONT {
         error!(
-            event = "unkillable",
+            event = EventCode::Unkillable.as_str(),
             pid = pid.get(),
             "cannot send {signal} to {} of another user; the lock is held until that process exits",
             describe(pid)
@@ -579,11 +582,15 @@ fn send_or_complain(signal: Signal, pid: Pid) {
 fn log_sent(signal: Signal, pids: &[Pid]) {
     if pids.is_empty() {
         debug!(
-            event = "signal_ignored",
+            event = EventCode::SignalIgnored.as_str(),
             "not sending {signal}: no process needs it"
         );
     } else {
-        debug!(event = "signal_sent", "sent {signal} to {}", list(pids));
+        debug!(
+            event = EventCode::SignalSent.as_str(),
+            "sent {signal} to {}",
+            list(pids)
+        );
     }
 }
 

@@ -29,7 +29,7 @@ use super::job::Job;
 use super::program::spawn_failure;
 use super::signals::terminal::Terminal;
 use super::tracking::command::{Command, OtherChildren};
-use crate::model::{Failure, printable};
+use crate::model::{EventCode, Failure, printable};
 use crate::sys::orphans::Marker;
 use crate::sys::process_control::{self, Scheduling};
 use crate::sys::spawn::{
@@ -179,7 +179,10 @@ impl Launcher {
         if let Some(output) = &self.output
             && let Err(error) = output.connect(&mut self.inheritance)
         {
-            debug!(event = "helper_failed", "not capturing the output: {error}");
+            debug!(
+                event = EventCode::HelperFailed.as_str(),
+                "not capturing the output: {error}"
+            );
             self.output = None;
         }
 
@@ -349,18 +352,18 @@ impl Launcher {
         match (&self.guard_problem, &self.guard) {
             (None, _) => {}
             (Some(problem), Some(_)) => error!(
-                event = "guard_failed",
+                event = EventCode::GuardFailed.as_str(),
                 "the helper process lock-guard {problem}; a new one has taken its place"
             ),
             (Some(problem), None) => error!(
-                event = "guard_failed",
+                event = EventCode::GuardFailed.as_str(),
                 "the helper process lock-guard {problem}; running the command without it, so its \
                  processes can outlive the lock if tasklock is killed"
             ),
         }
 
         debug!(
-            event = "command_started",
+            event = EventCode::CommandStarted.as_str(),
             pid = pid.get(),
             "starting the command as pid {pid}"
         );

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tracing::error;
 
 use crate::config::Settings;
-use crate::model::{Detail, LockName, Locks, Status, StoreError};
+use crate::model::{Detail, EventCode, LockName, Locks, Status, StoreError};
 use crate::output::store_warning::log_store_warning;
 use crate::output::{spelling, tokens};
 use crate::store::{self, Listed, Location, LockAdmin, LockClient};
@@ -139,7 +139,7 @@ impl Client {
         let locks = listing.filter_map(move |listed| match listed {
             Ok(Listed::Lock(name, lock)) => Some(Ok((name, lock))),
             Ok(Listed::Unreadable(error)) if unreadable == Unreadable::LeaveOut => {
-                error!(event = "not_listed", "{error}");
+                error!(event = EventCode::NotListed.as_str(), "{error}");
                 None
             }
             Ok(Listed::Unreadable(error)) | Err(error) => Some(Err(error)),

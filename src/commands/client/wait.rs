@@ -18,7 +18,9 @@ use tracing::warn;
 
 use super::Client;
 use crate::model::limits::HISTORY_MAX;
-use crate::model::{Detail, Failure, FailureKind, Holder, LockName, Slot, SlotState, Status};
+use crate::model::{
+    Detail, EventCode, Failure, FailureKind, Holder, LockName, Slot, SlotState, Status,
+};
 use crate::output::describe;
 use crate::output::log::{self, ALWAYS};
 use crate::sys::{Signal, Tick, die_by};
@@ -273,7 +275,7 @@ pub fn remind_on_interrupt(reminder: String) {
     // it is for a script's background jobs. In both cases, the current disposition is the right
     // one.
     let _ = ctrlc::try_set_handler(move || {
-        warn!(target: ALWAYS, event = "interrupted", "{reminder}");
+        warn!(target: ALWAYS, event = EventCode::Interrupted.as_str(), "{reminder}");
         log::finish();
         die_by(Signal::INT);
     });

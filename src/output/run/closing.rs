@@ -5,7 +5,7 @@ use tracing::{error, info};
 use super::skip::{self, EarlierSuccess};
 use crate::exit::NOTHING_RUN;
 use crate::model::duration::show_duration;
-use crate::model::{Claim, Outcome, Plan, Release, RunOutcome, Summary};
+use crate::model::{Claim, EventCode, Outcome, Plan, Release, RunOutcome, Summary};
 use crate::output::describe;
 use crate::output::log::ALWAYS;
 use crate::sys::Signal;
@@ -32,12 +32,12 @@ pub fn log_not_started(summary: &Summary, claim: &Claim, done_by: Option<&Earlie
         Outcome::Skipped(reason) => skip::log(reason, summary, claim, done_by),
         Outcome::Unavailable(error) => {
             error!(
-                event = "unavailable",
+                event = EventCode::Unavailable.as_str(),
                 error = error.message,
                 "{error}{note}"
             );
         }
-        Outcome::Failed(failure) => error!(event = "failed", "{failure}{note}"),
+        Outcome::Failed(failure) => error!(event = EventCode::Failed.as_str(), "{failure}{note}"),
         Outcome::Ran(_) | Outcome::Interrupted(_) => {}
     }
 }
@@ -52,7 +52,11 @@ pub fn log_command_result(summary: &Summary, plan: &Plan, show_failure: ShowFail
 
     if outcome.is_success() {
         if summary.has_open_problem {
-            info!(target: ALWAYS, event = "command_succeeded", "\"{name}\" succeeded after {duration}");
+            info!(
+                target: ALWAYS,
+                event = EventCode::CommandSucceeded.as_str(),
+                "\"{name}\" succeeded after {duration}"
+            );
         }
         return;
     }
@@ -66,7 +70,7 @@ pub fn log_command_result(summary: &Summary, plan: &Plan, show_failure: ShowFail
     let is_result_expected = summary.has_open_problem && !was_cancelled(outcome);
     if show_failure == ShowFailure::Always || is_result_expected {
         error!(
-            event = "command_failed",
+            event = EventCode::CommandFailed.as_str(),
             "\"{name}\" failed: {} after {duration}{}",
             describe::ending(outcome),
             describe_next_attempt(summary, plan)
@@ -87,7 +91,7 @@ fn log_out_of_attempts(claim: &Claim, attempts: u32) {
         None => "it will not be retried in this period (--once-per)",
     };
     error!(
-        event = "failed_in_period",
+        event = EventCode::FailedInPeriod.as_str(),
         attempts,
         "\"{}\" failed {attempts} times, so {consequence}: fix the job and run it manually",
         claim.name

@@ -7,7 +7,7 @@ use tracing::{info, warn};
 
 use super::skip::EarlierSuccess;
 use super::skip::explain;
-use crate::model::{Claim, Displaced, Verdict, printable};
+use crate::model::{Claim, Displaced, EventCode, Verdict, printable};
 use crate::output::describe;
 use crate::output::log::ALWAYS;
 
@@ -39,7 +39,13 @@ pub fn log_verdict(verdict: &Verdict, claim: &Claim, done_by: Option<&EarlierSuc
         1,
     );
     let cause = reason.map(|reason| reason.cause().to_string());
-    info!(target: ALWAYS, event = "dry_run", verdict = action, cause, "dry run: would {action} {text}");
+    info!(
+        target: ALWAYS,
+        event = EventCode::DryRun.as_str(),
+        verdict = action,
+        cause,
+        "dry run: would {action} {text}"
+    );
 }
 
 fn describe_displaced(displaced: &Displaced) -> String {
@@ -77,13 +83,13 @@ pub fn log_setup(store: &impl Display, setup: &Setup) {
     if setup.has_hook {
         text += "; the notification hook was not tested";
     }
-    info!(target: ALWAYS, event = "dry_run_setup", "dry run: {text}");
+    info!(target: ALWAYS, event = EventCode::DryRunSetup.as_str(), "dry run: {text}");
 }
 
 pub fn warn_about_truncation() {
     warn!(
         target: ALWAYS,
-        event = "dry_run_setup",
+        event = EventCode::DryRunSetup.as_str(),
         "dry run: standard output is redirected with >, so this run and every skipped run leave that \
          file empty; redirect under the lock with -c 'COMMAND >FILE', or append with >>"
     );

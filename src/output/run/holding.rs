@@ -14,7 +14,7 @@ use tracing::{error, info, warn};
 use crate::model::duration::{millis, show_duration};
 use crate::model::lease::Expiry;
 use crate::model::{
-    LockName, Loss, LossCause, Reaction, ReleaseFailure, Slot, StoreError, printable,
+    EventCode, LockName, Loss, LossCause, Reaction, ReleaseFailure, Slot, StoreError, printable,
 };
 use crate::output::describe;
 use crate::output::log::{ALWAYS, Json};
@@ -30,7 +30,7 @@ pub fn after_crash(name: &LockName, crashed: &Slot) {
     }
     warn!(
         target: ALWAYS,
-        event = "after_crash",
+        event = EventCode::AfterCrash.as_str(),
         "the last run of \"{name}\" left no result ({run}): it was killed, or its host or Redis \
          went down; running the command again"
     );
@@ -44,7 +44,12 @@ pub fn lock_at_risk(name: &LockName, error: &StoreError, stop_in: Option<Duratio
         let stop_in = show_duration(stop_in);
         text += &format!("; the command will be stopped in {stop_in} unless a renewal succeeds");
     }
-    warn!(target: ALWAYS, event = "refresh_failed", error = error.message, "{text}");
+    warn!(
+        target: ALWAYS,
+        event = EventCode::RefreshFailed.as_str(),
+        error = error.message,
+        "{text}"
+    );
 }
 
 /// Warns that the lock disappeared from the store, and that this run has reacquired it.
@@ -59,7 +64,7 @@ pub fn retaken(name: &LockName, expiry: Expiry) {
     };
     warn!(
         target: ALWAYS,
-        event = "retaken",
+        event = EventCode::Retaken.as_str(),
         "{problem}; no other run had taken the lock, so this one keeps it"
     );
 }
@@ -69,7 +74,7 @@ pub fn retaken(name: &LockName, expiry: Expiry) {
 pub fn suspending(name: &LockName, expires_in: Duration) {
     warn!(
         target: ALWAYS,
-        event = "suspended",
+        event = EventCode::Suspended.as_str(),
         left_ms = millis(expires_in),
         "the lease on \"{name}\" expires in {} (at {}), because it is not renewed while the job is \
          suspended; resume the job before then",
@@ -88,7 +93,7 @@ pub fn lost(
     reaction: Reaction,
 ) {
     error!(
-        event = "lost",
+        event = EventCode::Lost.as_str(),
         held_ms = millis(held_for),
         cause = cause.json_name(),
         holder = cause.new_holder().map(|holder| display(Json(holder))),
@@ -105,7 +110,7 @@ pub fn lost(
 /// what tasklock is doing about the command.
 pub fn timed_out(name: &LockName, limit: Duration, pid: Option<Pid>, reaction: Reaction) {
     error!(
-        event = "timeout",
+        event = EventCode::Timeout.as_str(),
         limit_ms = millis(limit),
         pid = pid.map(Pid::get),
         "\"{name}\" ran longer than --max-runtime {}: {}",
@@ -117,7 +122,7 @@ pub fn timed_out(name: &LockName, limit: Duration, pid: Option<Pid>, reaction: R
 /// Reports a process that is still alive after repeated SIGKILLs.
 pub fn unkillable(name: &LockName, pid: Option<Pid>) {
     error!(
-        event = "unkillable",
+        event = EventCode::Unkillable.as_str(),
         pid = pid.map(Pid::get),
         "{} survived SIGKILL (it is PID 1, belongs to another user, or is stuck in the kernel); \
          \"{name}\" stays locked as long as possible",
@@ -132,7 +137,7 @@ pub fn unkillable(name: &LockName, pid: Option<Pid>) {
 pub fn leftover(name: &LockName, pid: Option<Pid>) {
     warn!(
         target: ALWAYS,
-        event = "remains",
+        event = EventCode::Remains.as_str(),
         pid = pid.map(Pid::get),
         "the command was cut short, but {} is still running: \"{name}\" stays locked until it exits",
         describe_process(pid)
@@ -146,7 +151,7 @@ pub fn leftover(name: &LockName, pid: Option<Pid>) {
 /// was started on purpose. So the lock stays held for at most `limit` (`--kill-after`).
 pub fn lingering(name: &LockName, pid: Pid, limit: Duration) {
     info!(
-        event = "remains",
+        event = EventCode::Remains.as_str(),
         pid = pid.get(),
         "the command exited as if it had been cancelled, but pid {pid} is still running: \
          \"{name}\" stays locked for up to {}",
@@ -170,7 +175,10 @@ pub fn release_failed(name: &LockName, failure: &ReleaseFailure) {
         Some(expires_in) => format!("; the lock expires in {}", show_duration(expires_in)),
         None => String::new(),
     };
-    error!(event = "release_failed", "{problem}: {reason}{consequence}");
+    error!(
+        event = EventCode::ReleaseFailed.as_str(),
+        "{problem}: {reason}{consequence}"
+    );
 }
 
 /// Says why the lock was lost, as in `the lease expired before it was renewed`.

@@ -19,7 +19,7 @@ pub use self::waiting::WaitDisplay;
 use self::waiting::WaitLog;
 use super::log::ALWAYS;
 use crate::model::duration::{millis, show_duration};
-use crate::model::{Grant, LockName, Notice, Plan};
+use crate::model::{EventCode, Grant, LockName, Notice, Plan};
 
 /// Logs what happens during a run. `--quiet` shows only errors, and messages whose target is
 /// [`ALWAYS`].
@@ -64,11 +64,11 @@ impl RunLog {
             Notice::WaitingForStore { error, outage } => self.wait.log_outage(&error, outage),
             Notice::StoreIsBack => info!(
                 target: ALWAYS,
-                event = "acquired",
+                event = EventCode::Acquired.as_str(),
                 "the store is reachable again: got \"{name}\", starting the command"
             ),
             Notice::Acquired { fence, waited } => info!(
-                event = "acquired",
+                event = EventCode::Acquired.as_str(),
                 fence = fence.0,
                 waited_ms = millis(waited),
                 "acquired \"{name}\" in {}, fence {fence}",
@@ -77,20 +77,22 @@ impl RunLog {
             Notice::AfterCrash(slot) => holding::after_crash(name, &slot),
             Notice::RunningUnlocked(error) => warn!(
                 target: ALWAYS,
-                event = "runs_unlocked",
+                event = EventCode::RunsUnlocked.as_str(),
                 "{error}; running without the lock (--on-unavailable run)"
             ),
 
-            Notice::Refreshed => debug!(event = "refreshed", "renewed \"{name}\""),
+            Notice::Refreshed => {
+                debug!(event = EventCode::Refreshed.as_str(), "renewed \"{name}\"")
+            }
             Notice::RefreshFailed(error) => info!(
-                event = "refresh_failed",
+                event = EventCode::RefreshFailed.as_str(),
                 error = error.message,
                 "cannot renew \"{name}\": {error}"
             ),
             Notice::LockAtRisk { error, stop_in } => holding::lock_at_risk(name, &error, stop_in),
             Notice::OutageOver => info!(
                 target: ALWAYS,
-                event = "refreshed",
+                event = EventCode::Refreshed.as_str(),
                 "renewed \"{name}\": the outage is over"
             ),
             Notice::Retaken(expiry) => holding::retaken(name, expiry),
@@ -105,7 +107,7 @@ impl RunLog {
             }
 
             Notice::RepeatedSignal(signal) => debug!(
-                event = "signal_ignored",
+                event = EventCode::SignalIgnored.as_str(),
                 "ignoring {signal}: it only repeats the previous signal"
             ),
             Notice::TimedOut {
@@ -118,7 +120,7 @@ impl RunLog {
             Notice::Lingering { pid, limit } => holding::lingering(name, pid, limit),
 
             Notice::Released { held_for } => info!(
-                event = "released",
+                event = EventCode::Released.as_str(),
                 held_ms = millis(held_for),
                 "released \"{name}\" after {}",
                 show_duration(held_for)

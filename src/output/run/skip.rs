@@ -6,7 +6,7 @@ use tracing::field::display;
 use tracing::warn;
 
 use crate::model::duration::{millis, show_duration};
-use crate::model::{Claim, PastRun, Skip, Slot, Summary, printable};
+use crate::model::{Claim, EventCode, PastRun, Skip, Slot, Summary, printable};
 use crate::output::log::{ALWAYS, Json};
 use crate::output::time::clock_time;
 use crate::output::{describe, shell};
@@ -58,10 +58,18 @@ fn log_text(skip: &Skip, text: &str, is_important: bool) {
 
     // `tracing` needs the target at compile time, so the two cases can't share one `warn!` call.
     if is_important {
-        warn!(target: ALWAYS, event = "skipped", cause, holder, age_ms, left_ms, "skipped: {text}");
+        warn!(
+            target: ALWAYS,
+            event = EventCode::Skipped.as_str(),
+            cause,
+            holder,
+            age_ms,
+            left_ms,
+            "skipped: {text}"
+        );
     } else {
         warn!(
-            event = "skipped",
+            event = EventCode::Skipped.as_str(),
             cause, holder, age_ms, left_ms, "skipped: {text}"
         );
     }

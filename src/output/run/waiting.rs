@@ -5,7 +5,7 @@ use std::time::Duration;
 use tracing::{Level, enabled, warn};
 
 use crate::model::duration::{millis, show_duration};
-use crate::model::{Grant, LockName, Outage, Queued, Repeat, Slot, StoreError};
+use crate::model::{EventCode, Grant, LockName, Outage, Queued, Repeat, Slot, StoreError};
 use crate::output::describe;
 use crate::output::log::{ALWAYS, Json, status_line};
 use crate::output::time::clock_time_in;
@@ -85,7 +85,7 @@ impl WaitLog {
         };
         let holder = queued.held.as_ref().and_then(Slot::run);
         warn!(
-            event = "waiting",
+            event = EventCode::Waiting.as_str(),
             position = queued.position,
             left_ms = time_left.map(millis),
             holder = holder.map(|holder| display(Json(holder))),
@@ -114,7 +114,7 @@ impl WaitLog {
         self.outage_shown_at = Some(now);
         warn!(
             target: ALWAYS,
-            event = "waiting_for_store",
+            event = EventCode::WaitingForStore.as_str(),
             "waiting for \"{}\": {error}; trying again",
             self.name
         );
@@ -131,7 +131,7 @@ impl WaitLog {
         {
             let waited = Tick::now().since(queued_at);
             warn!(
-                event = "acquired",
+                event = EventCode::Acquired.as_str(),
                 fence = grant.fence.0,
                 waited_ms = millis(waited),
                 "got \"{}\" after {}",

@@ -6,6 +6,7 @@ use std::os::unix::process::ExitStatusExt;
 use tracing::debug;
 
 use super::channel::{self, Channel};
+use crate::model::EventCode;
 use crate::sys::fork::{self, Forked};
 use crate::sys::wait::{self, Wait};
 use crate::sys::{Pid, Signal, process_control};
@@ -26,10 +27,13 @@ impl<Request, Reply> Helper<Request, Reply> {
         let helper = Helper::spawn_silently(name, main);
         match &helper {
             Ok(helper) => debug!(
-                event = "helper_started",
+                event = EventCode::HelperStarted.as_str(),
                 "started {name} as pid {}", helper.pid
             ),
-            Err(error) => debug!(event = "helper_failed", "cannot start {name}: {error}"),
+            Err(error) => debug!(
+                event = EventCode::HelperFailed.as_str(),
+                "cannot start {name}: {error}"
+            ),
         }
         helper
     }

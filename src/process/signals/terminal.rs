@@ -19,6 +19,7 @@ use std::time::Duration;
 use tracing::{debug, error};
 
 use super::receivers::is_wrapper;
+use crate::model::EventCode;
 use crate::process::helpers::guard::is_lock_keeper;
 use crate::process::table::scan::describe;
 use crate::process::table::snapshot::{Process, Snapshot};
@@ -185,7 +186,7 @@ impl Terminal {
     /// Resumes the job, because the process `pid` can't be stopped.
     fn refuse_suspension(&mut self, pid: Pid, processes: &Snapshot) {
         error!(
-            event = "not_suspended",
+            event = EventCode::NotSuspended.as_str(),
             pid = pid.get(),
             "cannot suspend the job, because {} of another user would keep running without the lock",
             describe(pid)
@@ -212,7 +213,7 @@ impl Terminal {
         // the second Ctrl-Z cancelled its SIGCONT.
         if !was_continued && !signals.has_suspension() {
             debug!(
-                event = "not_suspended",
+                event = EventCode::NotSuspended.as_str(),
                 "not suspending: no shell could resume the job"
             );
             return resume(suspension.forced);
@@ -282,7 +283,7 @@ impl Drop for Terminal {
 fn force_to_stop(process: &Process) -> bool {
     let result = Signal::STOP.try_send(process.pid);
     debug!(
-        event = "signal_sent",
+        event = EventCode::SignalSent.as_str(),
         "sent STOP to pid {}, which was still running", process.pid
     );
 

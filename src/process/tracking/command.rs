@@ -8,7 +8,7 @@ use std::process::ExitStatus;
 
 use tracing::{debug, error};
 
-use crate::model::Failure;
+use crate::model::{EventCode, Failure};
 use crate::process::helpers::guard::{Guard, Report};
 use crate::process::program::spawn_failure;
 use crate::process::table::scan::{self, OutOfTime};
@@ -228,7 +228,7 @@ impl Command {
             if is_guard || is_witness || is_output_reader {
                 Signal::CONT.send(pid);
                 debug!(
-                    event = "helper_resumed",
+                    event = EventCode::HelperResumed.as_str(),
                     "resumed the stopped helper with pid {pid}"
                 );
             }
@@ -241,21 +241,21 @@ impl Command {
         if is_guard {
             self.parent = Parent::TasklockAfterGuardDied;
             error!(
-                event = "guard_failed",
+                event = EventCode::GuardFailed.as_str(),
                 "the helper process lock-guard (pid {pid}) has died; killing the command, which \
                  could otherwise outlive its lock"
             );
         } else if is_output_reader {
             self.others.output_reader = None;
             error!(
-                event = "helper_failed",
+                event = EventCode::HelperFailed.as_str(),
                 "the helper process lock-output (pid {pid}) has died, so the command's output is \
                  lost, and writing more will give it SIGPIPE"
             );
         } else if is_witness {
             self.others.witness = None;
             debug!(
-                event = "helper_failed",
+                event = EventCode::HelperFailed.as_str(),
                 "the witness (pid {pid}) has died, so the command may get a signal twice"
             );
         }

@@ -10,8 +10,8 @@ use tracing::info;
 
 use crate::model::duration::millis;
 use crate::model::{
-    Claim, Excerpt, Grant, LockName, Outcome, OutputChange, RunOutcome, SAVED_OUTPUT_BYTES,
-    SavedOutput, Summary,
+    Claim, EventCode, Excerpt, Grant, LockName, Outcome, OutputChange, RunOutcome,
+    SAVED_OUTPUT_BYTES, SavedOutput, Summary,
 };
 use crate::process::{Tail, TailSource};
 use crate::store::Location;
@@ -183,7 +183,7 @@ impl Destination {
 
 fn log_error(error: &dyn std::error::Error) {
     info!(
-        event = "output_not_saved",
+        event = EventCode::OutputNotSaved.as_str(),
         "cannot save the command's output: {error}"
     );
 }

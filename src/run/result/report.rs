@@ -14,7 +14,9 @@ use super::FinishedRun;
 use crate::cli::RunArgs;
 use crate::config::{Layers, Settings};
 use crate::model::duration::millis;
-use crate::model::{Failure, Holder, LossCause, Outcome, RunOutcome, Slot, printable, redact};
+use crate::model::{
+    EventCode, Failure, Holder, LossCause, Outcome, RunOutcome, Slot, printable, redact,
+};
 use crate::output::json::{self, PastRunView};
 use crate::output::tokens::Tokens;
 use crate::sys::descriptor::duplicate;
@@ -234,7 +236,7 @@ impl ReportFile {
         if let Err(error) = self.try_write(report) {
             let error = printable::io_error(&error);
             error!(
-                event = "report_failed",
+                event = EventCode::ReportFailed.as_str(),
                 "--report: cannot write the outcome: {error}"
             );
         }

@@ -21,8 +21,8 @@ use super::supervisor::{Action, Event, Supervisor};
 use crate::cli::LogArgs;
 use crate::config::{Settings, names};
 use crate::model::{
-    Failure, FailureKind, Grant, JobEvent, Notice, OnLost, Plan, Reach, ReleaseReason, RunResult,
-    Summary, printable,
+    EventCode, Failure, FailureKind, Grant, JobEvent, Notice, OnLost, Plan, Reach, ReleaseReason,
+    RunResult, Summary, printable,
 };
 use crate::output::log::{self, LogFormat, status_line};
 use crate::output::run::{RunLog, WaitDisplay};
@@ -397,7 +397,7 @@ impl Session {
             self.stop_awaiting_last_line();
         } else if !signal.ends_wait() && !signal.is_suspension() {
             debug!(
-                event = "signal_ignored",
+                event = EventCode::SignalIgnored.as_str(),
                 "not forwarding {signal}: the command isn't running"
             );
         }
@@ -456,7 +456,10 @@ fn log_arrival(Delivery { signal, sender, .. }: Delivery) {
         Sender::Process(pid) => format!("pid {pid}"),
         Sender::Unknown => "an unknown sender".to_owned(),
     };
-    debug!(event = "signal_received", "received {signal} from {sender}");
+    debug!(
+        event = EventCode::SignalReceived.as_str(),
+        "received {signal} from {sender}"
+    );
 }
 
 /// The timeout for requests before the grant. It is capped so that a run with `--wait 2s` doesn't

@@ -45,7 +45,7 @@ use crate::cli::options::HookSetting;
 use crate::config::{Layers, Setting, Settings};
 use crate::exit::{Code, Exit, NothingRun};
 use crate::model::{
-    Failure, Grant, HookEvent, Incident, Notice, Plan, RunOutcome, Subscription, redact,
+    EventCode, Failure, Grant, HookEvent, Incident, Notice, Plan, RunOutcome, Subscription, redact,
 };
 use crate::output::log;
 use crate::output::run::alert::{self, Facts};
@@ -293,8 +293,14 @@ fn send(notification: &Notification, hook: &OsStr, exports: &[Variable]) -> bool
 /// Logs how a hook has fared, and returns whether it succeeded.
 fn log_result(result: Result<(), impl Display>) -> bool {
     match &result {
-        Ok(()) => info!(event = "notified", "the --notify hook has succeeded"),
-        Err(error) => error!(event = "notify_failed", "the --notify hook {error}"),
+        Ok(()) => info!(
+            event = EventCode::Notified.as_str(),
+            "the --notify hook has succeeded"
+        ),
+        Err(error) => error!(
+            event = EventCode::NotifyFailed.as_str(),
+            "the --notify hook {error}"
+        ),
     }
     result.is_ok()
 }
