@@ -77,7 +77,7 @@ impl PastRun {
 }
 
 /// The outcome of a run that was granted the lock.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, strum::EnumIter)]
 #[serde(rename_all = "snake_case")]
 pub enum RunOutcome {
     Exit(u8),

@@ -8,7 +8,7 @@ use crate::model::{
 use crate::sys::Signal;
 
 /// The overall result of a run, which determines tasklock's exit code.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, strum::EnumCount)]
 pub enum Outcome {
     Ran(RunOutcome),
     Skipped(Skip),
@@ -97,7 +97,7 @@ impl Summary {
 }
 
 /// Why a run has lost its lock, or has to give it up.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, strum::EnumCount)]
 pub enum LossCause {
     /// The store has replied that the run no longer holds the lock.
     Gone(Loss),

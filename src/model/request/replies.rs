@@ -204,7 +204,7 @@ pub enum Release {
 }
 
 /// Why a run no longer holds its lock.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, strum::EnumIter)]
 #[serde(rename_all = "snake_case")]
 pub enum Loss {
     /// Someone else holds the slot now.
@@ -244,7 +244,7 @@ fn duration_from_millis<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Du
 }
 
 /// Why a run didn't get the lock. The serialized name is the `cause` in records and JSON output.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, strum::EnumIter)]
 #[serde(rename_all = "snake_case")]
 pub enum Refusal {
     /// The run is still in the queue.
