@@ -2,6 +2,8 @@
 //!
 //! Columns in which every cell is blank are left out. If the table is still wider than the screen,
 //! the optional columns are dropped, and then the widest columns are truncated until it fits.
+//!
+//! That layout, and the need to hide tokens before a cell is truncated, are why we don't use a library.
 
 use crate::output::style::{Screen, Styled, Tone};
 use crate::output::width::{cut, width};

@@ -10,6 +10,9 @@
 //! 4. If a process limit prevents even that, give up our threads, and then the other helpers.
 //!
 //! The lease is already running, so the event loop drives these steps through [`Launcher::poll`].
+//!
+//! Creating the process during the wait would save less than 0.1 ms, and under gVisor and QEMU such a
+//! waiting process can't be told apart from the running command.
 
 use std::fs::File;
 use std::io;

@@ -6,6 +6,9 @@
 //!
 //! A participant is a `user@host` that has requested the lock. Its `at` and `before` fields are the
 //! times of its latest and previous request, in milliseconds since 1970 on the store's clock.
+//!
+//! The interval between those requests is measured for each lock, so the same rule works for hourly and
+//! for weekly jobs without any configuration.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};

@@ -31,6 +31,7 @@ record! {
         pub is_neutral: bool,
         /// How many runs in a row had failed when this run finished, unless it was a success. Not
         /// every run records this number, so use [`Status::failures_in_a_row`](crate::model::Status) instead.
+        /// A counter outside the history would go wrong whenever an older version recorded a run.
         #[serde(skip_serializing_if = "is_default")]
         pub failures: Option<u32>,
         /// For a success, how many runs in a row had failed before it.

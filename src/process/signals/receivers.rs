@@ -9,6 +9,9 @@
 //! signal that program too. We don't signal background jobs, because the trap may still need them.
 //!
 //! This module only inspects snapshots of the process tree. `shutdown.rs` decides when a signal is due.
+//!
+//! We watch whether a program dies instead of relying on whether it has a signal handler, because Go
+//! and Node.js programs always have one.
 
 use std::collections::{HashMap, HashSet};
 

@@ -18,6 +18,9 @@
 //! can still print. That is only a guess, since a `while read` loop may be doing the job's real work.
 //! So the guess only postpones the signal: once nothing else is left, a log reader gets a moment to
 //! finish, and is then treated like any other process.
+//!
+//! A wrong guess therefore never releases a cancelled job's lock early, except for a log reader that a
+//! daemon still writes to.
 
 #[cfg(test)]
 mod tests;

@@ -12,6 +12,9 @@
 //! 3. The supervisor warns about the lease, and [`Terminal::suspend`] stops tasklock.
 //! 4. `fg` sends SIGCONT to tasklock's group. The supervisor renews the lease immediately and, unless
 //!    it has expired, has [`Terminal::resume_job`] resume the other processes.
+//!
+//! tasklock waits for the command to stop first, because the command may ignore Ctrl-Z. A user who
+//! presses Ctrl-Z just as the command exits may therefore have to press it again.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;

@@ -10,6 +10,10 @@
 //! - It displaces only runs that certainly began before it, or whose pipeline did.
 //! - It never displaces itself, a run that it is nested in, or a step of its own pipeline.
 //! - If it belongs to a holder, it displaces no waiter, because the waiters are newer than that holder.
+//!
+//! In doubt, the other run is spared. Two runs that start within a round trip of each other may both
+//! run, and a pipeline counts as newer if one of its steps begins between this run's start and its
+//! first request.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

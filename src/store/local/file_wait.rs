@@ -2,6 +2,9 @@
 //!
 //! Polling would notice that holder's release too, but it would lose every time against other
 //! programs that are blocked in flock(2). So the first waiter blocks as they do, in a thread.
+//!
+//! Portable mode polls instead, because on macOS a blocked thread takes the lock even while its process
+//! is suspended.
 
 use std::fs::File;
 use std::sync::mpsc::{self, Sender};

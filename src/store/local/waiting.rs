@@ -1,4 +1,7 @@
 //! What a run does while it waits. [`Place::glance`] is the place to start reading.
+//!
+//! If the whole directory is replaced, the holders' marks are lost too. A waiter that finds its ticket
+//! gone therefore holds back for two seconds, so that the holders can restore their files.
 
 use std::fs::File;
 use std::os::fd::{AsFd, BorrowedFd};

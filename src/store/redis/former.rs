@@ -7,6 +7,9 @@
 //!
 //! The two addresses may well belong to the same server. That is harmless, because every request
 //! can be repeated.
+//!
+//! Conversely, a waiter that reaches the new server first pauses the lock there, so that the holder can
+//! follow. With `--slots`, that protects only the holder that the waiter saw last.
 
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::{Duration, Instant};

@@ -4,6 +4,10 @@
 //! holder is asked to stop. A message carries no information: it only makes a socket readable, and
 //! the reply to the next request says what has happened. A run that can't subscribe therefore still
 //! works, but takes longer to react.
+//!
+//! A holder subscribes only at its first renewal, because subscribing at the start would cost every
+//! short job extra requests. A waiter replaces its subscription whenever its requests take a new
+//! connection, which may lead to another server.
 
 use std::mem;
 use std::os::fd::{AsFd, BorrowedFd};

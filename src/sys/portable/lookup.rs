@@ -4,6 +4,9 @@
 //! They can crash in a child that has forked without calling exec, and all of our helper processes
 //! are such children. So if this process is a forked child or may fork later, we execute tasklock
 //! again with [`LOOKUP_PROCESS_NAME`] as its `argv[0]`, and that process prints the answer as JSON.
+//!
+//! After an upgrade, the new binary does the lookup. If the binary has been deleted, a helper can't
+//! look up Redis, and its lease is left to expire.
 
 use std::env;
 use std::io::{self, Write};

@@ -12,6 +12,9 @@
 //! loses its parent before we first see it. The marker can also identify a process that isn't a
 //! descendant, such as an application that the job has started with open(1). A process that keeps
 //! forking and exiting can stay ahead of the search.
+//!
+//! We search all processes only when the job has to be stopped or awaited, because a regular search
+//! would waste CPU time even while the job is idle.
 
 use std::time::Duration;
 

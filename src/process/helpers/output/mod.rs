@@ -3,7 +3,8 @@
 //! The command writes to a pipe, as it would under cron. The pipe is read by a helper process, the
 //! *output reader*, rather than by tasklock itself. That way, the command never blocks because
 //! tasklock is suspended, the output is shown even if tasklock is killed, and a service started by
-//! the command can keep writing after tasklock exits.
+//! the command can keep writing after tasklock exits. A temporary file would be simpler, but a script
+//! that writes to `/dev/stderr` would truncate that file and lose its earlier output.
 //!
 //! This file implements tasklock's side of the protocol, and `reader.rs` implements the helper's.
 

@@ -1,4 +1,4 @@
-//! The queue of waiting runs. `docs/design.md` lists the properties that it has to keep.
+//! The queue of waiting runs.
 //!
 //! The kernel doesn't wake flock(2) waiters in any guaranteed order, and it knows nothing about
 //! slots, reservations or pauses. So the waiters keep a queue of their own, in three kinds of files:
@@ -12,6 +12,32 @@
 //! An entry in the list counts only while its ticket is live. A request examines just the tickets
 //! that it needs, usually one, and removes the entries that no longer count. A waiter that was only
 //! suspended puts its entry back, and its ticket number gives it its old place.
+//!
+//! # Properties to keep
+//!
+//! 1. **The cost of a handover doesn't depend on the length of the queue.** A request examines only the
+//!    tickets that it needs, usually one. It does read the whole list, but the entries are tiny and
+//!    need no parsing. A waiter's poll rehearses the rules on a copy of the state without locking
+//!    anything, and locks the state file only if the result would change something. The rules in
+//!    `src/store/local/state` must be idempotent, because otherwise every poll would see a change.
+//! 2. **A freed slot is taken at once, and no waiter spins.** A process that changes the lock wakes the
+//!    first waiter, and a waiter that starts or gives up wakes the next. A run that keeps waiting wakes
+//!    nobody. Polling covers what nobody announces, such as a crash or the end of a pause: the first
+//!    waiter polls ten times a second, and the waiters further back less often, down to every three
+//!    seconds.
+//! 3. **A suspended waiter blocks nobody for more than five seconds.** A waiter doesn't keep any lock
+//!    file locked, so it can't block a nested run either. Readers wait behind a waiting writer only
+//!    because of their place in the queue. A waiter that stops touching its ticket is passed over, and
+//!    gets its place back when it continues. Ctrl-Z is delayed while a process has the state file
+//!    locked. SIGSTOP can't be delayed, so in that case runs with `--wait` keep waiting, and the error
+//!    of any other request names the suspended process.
+//! 4. **Waiters are as visible as in Redis,** as far as the space for their tickets allows.
+//! 5. **Users who share a directory don't damage each other by accident.** Ticket numbers are based on
+//!    the time and aren't reused, so a killed waiter's files are in nobody's way, even if only their
+//!    owner can delete them. Each user sweeps old files separately.
+//! 6. **Losing the queue's files never lets two jobs overlap,** because mutual exclusion doesn't depend
+//!    on the queue. If the queue's files are deleted or damaged, each waiter restores its ticket and
+//!    its entry, under its old number.
 
 mod bell;
 mod earlier;

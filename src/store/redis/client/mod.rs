@@ -2,7 +2,8 @@
 //!
 //! We use the redis crate only to encode commands and parse replies. The crate's own connections
 //! apply their timeout to each read separately, so a request could outlast the lease that it is
-//! meant to renew. Its Sentinel support also trusts a single Sentinel, whereas we need a majority.
+//! meant to renew. Its Sentinel support also trusts a single Sentinel, whereas we need a majority,
+//! and in version 1.8.5 it can hang on a frozen server.
 //!
 //! The `router` decides where a request goes and whether it is repeated, and a [`Route`] carries
 //! out those decisions. Nothing else here retries or reconnects: a [`Connection`] is one open

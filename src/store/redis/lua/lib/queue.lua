@@ -6,6 +6,12 @@
 -- is reconnecting. The first of several absent waiters in a row gets ABSENCE_GRACE to come back. If it
 -- doesn't, the absent waiters behind it have had that time too, and are dropped with it. A waiter that was
 -- dropped although it is alive gets its position back with its next request.
+--
+-- Waiters at the back repeat their requests rarely, because 5,000 waiters at the full rate would use
+-- half a CPU core on the server.
+--
+-- A release only wakes the first waiter. Granting it the lock as well would save 0.2 ms, but its job
+-- would be stopped at once if Redis failed within the next 100 ms.
 
 --- @include "records"
 --- @include "channel"
