@@ -1,4 +1,8 @@
 //! What can be declared about an option, and the macro that declares a group of options.
+//!
+//! An enum that is the value of an option derives `clap::ValueEnum` where it is defined. Give its
+//! variants plain comments, because doc comments make clap leave out the list of values that the shell
+//! completions read from the help.
 
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::OsStrExt;
