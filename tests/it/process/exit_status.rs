@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use crate::support::rights::{IS_LINUX, needs};
 use nix::sys::signal::Signal;
 
-use super::another_user::AS_NOBODY;
+use super::other_users::AS_NOBODY;
 use super::{Bench, NAME};
 use crate::support::redis::Server;
 

@@ -7,7 +7,7 @@ use crate::support::rights::needs;
 use nix::sys::signal::Signal;
 
 use super::Bench;
-use super::another_user::{AS_NOBODY, become_root};
+use super::other_users::{AS_NOBODY, become_root};
 use crate::support::process::{
     self, alive, descendants, freeze, guard_of, helpers_of, parent, send, thaw, wait_for_end,
 };

@@ -7,30 +7,30 @@ use nix::sys::signal::Signal;
 use crate::support::monitor::Monitor;
 use crate::support::{Cmd, Gate, Scratch, TASKLOCK, wait_until};
 
-mod another_user;
-mod cancelled;
-mod downwards;
-mod endings;
+mod background_services;
+mod cancellation;
 mod exit_status;
 mod forced_stop;
-mod forwarding;
 mod guard;
-mod helpers;
+mod helper_failures;
 mod inheritance;
-mod lingering;
-mod nested;
-mod no_lists;
+mod kernel_features;
+mod loggers;
+mod nested_runs;
+mod other_users;
+mod outcomes;
 mod output;
 pub(crate) mod pid_one;
-mod readers;
+mod signal_forwarding;
+mod signal_receivers;
 
-mod sleeper;
+mod acquire_while;
+mod broken_streams;
+mod host_suspend;
+mod killed_tasklock;
 mod slow_store;
 mod startup;
-mod streams;
-mod sudden_death;
 mod terminal;
-mod watched_script;
 
 const NAME: &str = "job";
 

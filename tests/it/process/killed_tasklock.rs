@@ -5,7 +5,7 @@ use std::{env, fs, thread};
 
 use nix::sys::signal::Signal;
 
-use super::another_user::{AS_NOBODY, become_root};
+use super::other_users::{AS_NOBODY, become_root};
 use super::{Bench, NAME};
 use crate::support::process::{alive, command_line, freeze, guard_of, has_ended, send};
 use crate::support::proxy::{Mode, Proxy};

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal::{SIGHUP, SIGINT, SIGTERM};
 
-use super::cancelled::{SCRIPT, cancel, on_both};
+use super::cancellation::{SCRIPT, cancel, on_both};
 use super::{Bench, NAME, NOTE_SIGNALS};
 use crate::support::process::{alive, wait_for_end};
 use crate::support::rights::Right;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use super::cancelled::{on_both, waiter};
+use super::cancellation::{on_both, waiter};
 use super::{Bench, NAME, wait_until_heard};
 use crate::support::process::{self, alive, freeze, send, thaw};
 use crate::support::rights::needs;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal::{SIGINT, SIGTERM};
 
-use super::cancelled::{SCRIPT, cancel, on_both, waiter};
+use super::cancellation::{SCRIPT, cancel, on_both, waiter};
 use crate::support::Cmd;
 use crate::support::process::alive;
 

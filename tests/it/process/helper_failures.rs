@@ -3,7 +3,7 @@
 
 use nix::sys::signal::Signal::{SIGKILL, SIGSTOP, SIGTERM, SIGWINCH};
 
-use super::cancelled::{SCRIPT, on_both};
+use super::cancellation::{SCRIPT, on_both};
 use super::{Bench, NOTE_SIGNALS};
 use crate::run::wait_for_refresh;
 use crate::support::process::{self, alive, has_ended, helpers_of, send};

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal::SIGTERM;
 
-use super::cancelled::on_both;
+use super::cancellation::on_both;
 use super::{Bench, NAME};
 use crate::support::process::{self, alive};
 use crate::support::{Cmd, wait_until};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use super::another_user::AS_NOBODY;
+use super::other_users::AS_NOBODY;
 use super::pid_one::first_process;
 use super::{Bench, NOTE_SIGNALS, requests, wait_until_heard};
 use crate::support::process::{

@@ -43,7 +43,7 @@ fn leases_are_on_a_clock_that_counts_suspend() {
         return;
     }
     needs!(Namespaces);
-    let name = "process::sleeper::leases_are_on_a_clock_that_counts_suspend";
+    let name = "process::host_suspend::leases_are_on_a_clock_that_counts_suspend";
     let mut namespace = pid_one();
     namespace.splice(1..1, ["--time", "--boottime", "86400"].map(str::to_owned));
     let inside = Command::new(&namespace[0])

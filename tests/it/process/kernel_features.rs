@@ -4,7 +4,7 @@ use std::process::Command;
 
 use nix::sys::signal::Signal;
 
-use super::cancelled::{SCRIPT, cancel};
+use super::cancellation::{SCRIPT, cancel};
 use super::{Bench, NAME};
 use crate::support::process::wait_for_end;
 use crate::support::rights::needs;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
 
-use super::cancelled::on_both;
+use super::cancellation::on_both;
 use super::terminal::{bash, suspend_and_resume};
 use super::{Bench, requests, wait_until_heard};
 use crate::run::wait_for_refresh;
