@@ -1,180 +1,197 @@
 //! The processes of a script that has called `tasklock acquire --while`.
 
+use std::thread;
 use std::time::Duration;
 
-use nix::sys::signal::Signal;
+use nix::sys::signal::Signal::{SIGCHLD, SIGKILL, SIGTERM, SIGWINCH};
+use rstest::rstest;
 
-use super::cancellation::{on_both, waiter};
-use super::{Bench, NAME, wait_until_heard};
+use super::fixtures::{let_job_finish, wait_for_signal_delivery, without_system_call};
 use crate::support::process::{self, alive, freeze, send, thaw};
 use crate::support::rights::needs;
-use crate::support::{Cmd, Job, Running, TASKLOCK, some_within, wait_for_some};
+use crate::support::{Host, Job, LockFiles, Redis, Running, Store, wait_for_some};
 
-fn script(bench: &Bench, text: &str) -> Cmd {
-    let text = format!("tasklock() {{ {TASKLOCK} \"$@\"; }}\n{text}");
-    let shell = Cmd::new("bash").args(["-c", &text]);
-    shell
-        .env("TASKLOCK_URL", &bench.url)
-        .directory(bench.scratch.path())
-}
-
-fn holder_of(script: &Running) -> i32 {
+/// The background process that holds the lock for `script`.
+#[track_caller]
+fn holder_process(script: &Running) -> i32 {
     let is_holder = |&pid: &i32| process::title(pid).starts_with("lock-holder");
     wait_for_some!(script.processes().into_iter().find(is_holder))
 }
 
 /// Any signal makes the holder look at the script's children, before it takes the next signal.
-fn show_children_to_holder(script: &Running) {
-    let holder = holder_of(script);
+fn make_holder_scan_children(script: &Running) {
+    let holder = holder_process(script);
     for _ in 0..3 {
-        send(holder, Signal::SIGWINCH);
-        wait_until_heard(holder);
+        send(holder, SIGWINCH);
+        wait_for_signal_delivery(holder);
     }
 }
 
 #[test]
 fn a_step_is_stopped_if_a_trap_exits_in_the_middle_of_it() {
     needs!(LinuxHost);
-    let bench = Bench::new();
-    let text = "tasklock acquire job --while $$ || exit; trap 'exit 1' TERM
+    let host = Host::new(LockFiles);
+    // During `read`, bash runs a trap without waiting for the step.
+    let script = "tasklock acquire job --while $$ || exit; trap 'exit 1' TERM
         read _ < <(sh -c 'echo $$ > pid; exec sleep 1000')";
-    let run = script(&bench, text).start();
-    let step = bench.child();
-    show_children_to_holder(&run);
+    let script = host.command("bash").args(["-c", script]).start();
+    let step = host.work.wait_for_pid("pid");
+    make_holder_scan_children(&script);
 
-    run.signal(Signal::SIGTERM);
+    script.signal(SIGTERM);
 
-    let next = bench.tasklock().args(["--wait", "30s", "true"]);
-    next.run().expect_code(0);
+    host.tasklock("--name job --wait 30s -- true")
+        .run()
+        .expect_code(0);
     assert!(!alive(step));
 }
 
-#[test]
-fn a_step_that_the_holder_has_never_seen_keeps_the_lock_but_gets_no_signal() {
-    on_both(|bench| {
-        let step = "echo $$ > pid; until [ -e end ]; do sleep 0.02; done; echo x > done";
-        bench.scratch.write("step", step);
-        let text = "tasklock acquire job --while $$ || exit; echo > acquired
-            while [ ! -e go ]; do :; done; sh step; :";
-        let run = script(bench, text).start();
-        bench.scratch.wait_for_line("acquired");
-        let holder = holder_of(&run);
-        let mut next = waiter(bench);
+#[rstest]
+fn a_step_that_the_holder_has_never_seen_keeps_the_lock_but_gets_no_signal(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let step = "echo $$ > pid; until [ -e end ]; do sleep 0.02; done; echo finished > done";
+    host.work.write("step", step);
+    let script = "tasklock acquire job --while $$ || exit; echo > acquired
+        while [ ! -e go ]; do :; done; sh step; :";
+    let script = host.command("bash").args(["-c", script]).start();
+    host.work.wait_for_line("acquired");
+    let holder = holder_process(&script);
+    let mut next_run = host
+        .tasklock("--name job --wait 10m -- cat done")
+        .start_waiting();
 
-        freeze(holder);
-        bench.scratch.write("go", "");
-        let step = bench.child();
-        run.signal(Signal::SIGKILL);
-        let _killed = run.wait();
-        thaw(holder);
+    // While the holder is frozen, the script starts its step and is killed.
+    freeze(holder);
+    host.work.write("go", "");
+    let step = host.work.wait_for_pid("pid");
+    script.signal(SIGKILL);
+    let _killed = script.wait(); // Dropping the value would kill the step.
+    thaw(holder);
 
-        // The holder needs two polls to release the lock by mistake.
-        let too_early = some_within(Duration::from_millis(500), || {
-            (!next.is_running()).then_some(())
-        });
-        assert!(too_early.is_none() && alive(step));
-        bench.let_end();
-        next.wait().expect_code(0);
-        assert_eq!(bench.scratch.read("seen"), "x\n");
-    });
+    // The holder would need two polls to release the lock by mistake.
+    thread::sleep(Duration::from_millis(500));
+    assert!(next_run.is_running() && alive(step));
+    let_job_finish(&host);
+    next_run
+        .wait()
+        .expect_code(0)
+        .expect_exact_stdout("finished\n");
 }
 
 #[test]
-fn a_held_lock_is_reported_although_sigchld_is_ignored() {
-    let bench = Bench::new();
-    let _holder = Job::start(bench.tasklock().arg("--"));
+fn a_held_lock_is_reported_even_if_sigchld_is_ignored() {
+    let host = Host::new(LockFiles);
+    let _holder = Job::start(host.tasklock("--name job"));
 
-    let acquire =
-        Cmd::tasklock().args(["acquire", NAME, "--while", &std::process::id().to_string()]);
-    let acquire = acquire.url(&bench.url).ignoring(Signal::SIGCHLD);
+    let finished = host
+        .tasklock(&format!("acquire job --while {}", std::process::id()))
+        .ignoring(SIGCHLD)
+        .run();
 
-    acquire.run().expect_code(75);
+    finished.expect_code(75);
 }
 
 #[test]
-fn a_process_that_reuses_the_id_of_the_script_is_not_watched() {
+fn a_process_that_reuses_the_watched_pid_does_not_keep_the_lock() {
     needs!(Namespaces, Subreaper);
-    let bench = Bench::new();
-    let holder = Job::start(bench.tasklock().arg("--"));
-    // Start times have a resolution of 10 ms.
-    let text = "sleep 1000 & watched=$!
+    let host = Host::new(LockFiles);
+    let holder = Job::start(host.tasklock("--name job"));
+    // While `acquire` waits, the watched process dies, and ns_last_pid gives its pid to a new process.
+    // The pause between the two is needed because start times have a resolution of 10 ms.
+    let script = "sleep 1000 & watched=$!
         tasklock acquire job --while $watched --wait 1m 2> log & acquire=$!
         until grep -q waiting log; do sleep 0.02; done
         kill $watched; wait $watched; sleep 0.05
         echo $((watched - 1)) > /proc/sys/kernel/ns_last_pid
-        sleep 1000 & echo $(($! - watched)) > reused
+        sleep 1000 & echo $(($! - watched)) > pid-difference
         wait $acquire
         tasklock --name job --wait 20s true";
-    let run = script(&bench, text).under(process::pid_one()).start();
+    let script = host
+        .command("bash")
+        .args(["-c", script])
+        .under(process::pid_one())
+        .start();
+    assert_eq!(host.work.wait_for_line("pid-difference"), "0");
 
-    assert_eq!(bench.scratch.wait_for_line("reused"), "0");
     holder.succeed();
 
-    run.wait().expect_code(0);
+    // The script's last line gets the lock, although the new process is still running.
+    script.wait().expect_code(0);
 }
 
-/// Without the exit status, the service looks just like a step of a script that was killed.
+/// Without a pidfd, the holder can't learn the script's exit status, so the service looks just like a
+/// step of a script that was killed.
 #[test]
-fn a_service_from_the_last_moment_of_a_script_keeps_the_lock_only_for_a_while() {
+fn a_service_from_the_last_moment_of_a_script_keeps_the_lock_only_for_kill_after() {
     needs!(LinuxHost);
-    let bench = Bench::new();
-    let text = "tasklock acquire job --kill-after 300ms --while $$ || exit; echo > acquired
+    let host = Host::new(LockFiles);
+    let script = "tasklock acquire job --kill-after 300ms --while $$ || exit; echo > acquired
         while [ ! -e go ]; do :; done
         perl -e 'exit if fork; exec qw(sh -c), q(echo $$ > pid; exec sleep 1000)'; exit 0";
-    let run = script(&bench, text)
-        .under([&bench.scratch.compile("without"), "pidfd"])
+    let script = host
+        .command("bash")
+        .args(["-c", script])
+        .under(without_system_call(&host, "pidfd"))
         .start();
-    bench.scratch.wait_for_line("acquired");
-    let holder = holder_of(&run);
+    host.work.wait_for_line("acquired");
+    let holder = holder_process(&script);
 
+    // While the holder is frozen, the script starts the service and exits.
     freeze(holder);
-    bench.scratch.write("go", "");
-    let _finished = run.wait();
+    host.work.write("go", "");
+    let _finished = script.wait(); // Dropping the value would kill the service.
     thaw(holder);
 
-    bench
-        .tasklock()
-        .args(["--wait", "30s", "true"])
+    host.tasklock("--name job --wait 30s -- true")
         .run()
         .expect_code(0);
-    assert!(alive(bench.child()));
+    let service = host.work.wait_for_pid("pid");
+    assert!(alive(service));
 }
 
-/// Such a service no longer shows that it was started with `&`.
-#[test]
-fn a_service_that_handles_sigint_outlives_its_script() {
+/// An ignored SIGINT normally shows that a process was started with `&`, and a handler hides that.
+#[rstest]
+#[case::daemon_of_a_killed_script("setsid", "kill -KILL $$")]
+#[case::child_of_a_successful_script("", "exit 0")]
+fn a_service_that_handles_sigint_outlives_its_script(
+    #[case] launcher: &str,
+    #[case] last_line: &str,
+) {
     needs!(Subreaper);
-    for (prefix, ending) in [("setsid", "kill -KILL $$"), ("", "exit 0")] {
-        let mut bench = Bench::new();
-        let text = format!(
-            "tasklock acquire job --while $$ || exit
-            {prefix} perl -e '$SIG{{INT}} = sub {{}}; `echo $$ > pid`; sleep 1000' &
-            read _ < gate; {ending}"
-        );
-        let run = script(&bench, &text).start();
-        let service = bench.child();
+    let host = Host::new(LockFiles);
+    let mut gate = host.work.gate("gate");
+    let script = format!(
+        "tasklock acquire job --while $$ || exit
+        {launcher} perl -e '$SIG{{INT}} = sub {{}}; `echo $$ > pid`; sleep 1000' &
+        read _ < gate; {last_line}"
+    );
+    let script = host.command("bash").args(["-c", &script]).start();
+    let service = host.work.wait_for_pid("pid");
+    make_holder_scan_children(&script);
 
-        show_children_to_holder(&run);
-        // The script stays a zombie until the end of the test, so any kernel has its exit status.
-        bench.gate.open();
+    // The script stays a zombie until the end of the test, so any kernel has its exit status.
+    gate.open();
 
-        let next = bench.tasklock().args(["--wait", "30s", "true"]);
-        next.run().expect_code(0);
-        assert!(alive(service), "{ending}");
-    }
+    host.tasklock("--name job --wait 30s -- true")
+        .run()
+        .expect_code(0);
+    assert!(alive(service));
 }
 
 #[test]
-fn release_resumes_a_stopped_holder() {
-    let mut bench = Bench::new();
-    let text = "tasklock acquire job --while $$ || exit; echo > acquired
+fn release_resumes_a_suspended_holder() {
+    let host = Host::new(LockFiles);
+    let mut gate = host.work.gate("gate");
+    let script = "tasklock acquire job --while $$ || exit; echo > acquired
         read _ < gate; tasklock release job; exit $?";
-    let run = script(&bench, text).start();
-    bench.scratch.wait_for_line("acquired");
+    let script = host.command("bash").args(["-c", script]).start();
+    host.work.wait_for_line("acquired");
 
-    freeze(holder_of(&run));
-    bench.gate.open();
+    freeze(holder_process(&script));
+    gate.open();
 
-    run.wait().expect_code(0);
-    bench.expect_free();
+    script.wait().expect_code(0);
+    host.expect_free("job");
 }

@@ -1,86 +1,197 @@
-//! A command that has ended like a cancelled one, but may have left a service on purpose.
+//! Services and daemons that a job may have left running on purpose.
 
 use std::time::Duration;
 
-use nix::sys::signal::Signal::{SIGINT, SIGTERM};
+use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGQUIT, SIGTERM};
+use rstest::rstest;
 
-use super::cancellation::{SCRIPT, cancel, on_both, waiter};
-use crate::support::Cmd;
+use super::fixtures::{
+    SCRIPT_WITH_SURVIVING_STEP, expect_lock_held_until_step_finishes, let_job_finish,
+    logged_signals, queue_next_run, wait_for_logged_signals,
+};
 use crate::support::process::alive;
+use crate::support::{Host, LockFiles, Redis, Store, wait_until};
 
-/// Leaves a service, and ends as from a trap.
-const SERVICE: &str = "sh -c 'echo $$ > pid; exec sleep 1000' > /dev/null 2>&1 &
+/// Writes the service's pid to `pid`. The exit code is that of a script that was cancelled with SIGTERM.
+const START_SERVICE_AND_EXIT_143: &str = "sh -c 'echo $$ > pid; exec sleep 1000' > /dev/null 2>&1 &
     until [ -s pid ]; do sleep 0.02; done; exit 143";
 
 #[test]
-fn the_lock_is_held_while_something_is_left() {
-    // timeout(1) exits with 124, and a shell reports a signal as 128 + its number.
-    let by_shell =
-        "sh script & until [ -s pid ]; do sleep 0.02; done; kill $!; echo killed > got; wait $!";
-    let by_timeout = "timeout 2 sh script";
-    for (command, code, got) in [(by_timeout, 124, "TERM"), (by_shell, 143, "killed")] {
-        on_both(|bench| {
-            bench.scratch.write("script", SCRIPT);
-            let run = bench.tasklock().args(["--kill-after", "20s"]).sh(command);
-            let run = cancel(bench, run, |_, _| bench.wait_for_signals(1));
-            run.expect_code(code);
-            assert_eq!(bench.got(), [got]);
-        });
+fn background_processes_survive_an_ordinary_failure() {
+    let host = Host::new(LockFiles);
+    let script = "setsid sh -c 'echo $$ > pid; exec sleep 1000' & sleep 1000 &
+        until [ -s pid ]; do sleep 0.02; done; exit 4";
+
+    let finished = host.tasklock("--name job").sh(script).run();
+
+    finished.expect_code(4).expect_silent();
+    let daemon = host.work.wait_for_pid("pid");
+    // A process is briefly missing from the list while it calls exec.
+    wait_until!(finished.survivors().contains(&daemon) && finished.survivors().len() == 2);
+    host.expect_free("job");
+}
+
+#[rstest]
+#[case::setsid_survives_an_exit("setsid", None, true)]
+#[case::setsid_survives_sigterm("setsid", Some(SIGTERM), true)]
+#[case::setsid_survives_sighup("setsid", Some(SIGHUP), true)]
+#[case::nohup_survives_an_exit("nohup", None, true)]
+#[case::nohup_dies_from_sigterm("nohup", Some(SIGTERM), false)]
+#[case::nohup_survives_sighup("nohup", Some(SIGHUP), true)]
+fn a_daemon_does_not_keep_the_lock(
+    #[values(LockFiles, Redis)] store: Store,
+    #[case] launcher: &str,
+    #[case] signal: Option<Signal>,
+    #[case] survives: bool,
+) {
+    let host = Host::new(store);
+    let last_step = if signal.is_some() {
+        "sleep 1000"
+    } else {
+        "exit 0"
+    };
+    let script = format!(
+        "{launcher} sh -c 'echo $$ > pid; exec sleep 1000' > /dev/null 2>&1 &
+        until [ -s pid ]; do sleep 0.02; done; echo ready; {last_step}"
+    );
+    let mut run = host.tasklock("--name job").sh(&script).start();
+    run.wait_for_stdout("ready");
+    let daemon = host.work.wait_for_pid("pid");
+
+    if let Some(signal) = signal {
+        run.signal(signal);
     }
+
+    let finished = run.wait();
+    finished.expect_silent();
+    host.tasklock("--name job -- true").run().expect_code(0);
+    assert_eq!(alive(daemon), survives);
 }
 
-#[test]
-fn a_service_delays_the_next_run_by_kill_after_and_lives() {
-    on_both(|bench| {
-        let run = bench
-            .tasklock()
-            .args(["--kill-after", "300ms"])
-            .sh(SERVICE)
-            .run();
-        run.expect_code(143).expect_silent();
-        assert!(run.elapsed >= Duration::from_millis(300), "{run}");
-        bench.expect_free();
-        assert!(alive(bench.child()));
-    });
+#[rstest]
+fn a_service_survives_a_signal_that_the_command_survives(
+    #[values(SIGINT, SIGHUP, SIGQUIT)] signal: Signal,
+) {
+    let host = Host::new(LockFiles);
+    let script = "exec 2> /dev/null; trap 'echo received >> signals' HUP INT QUIT
+        (trap '' HUP INT QUIT; sh -c 'echo $PPID' > pid; exec sleep 1000) &
+        until [ -e end ]; do sleep 0.02 || :; done";
+    let run = host.tasklock("--name job").sh(script).start();
+    let service = host.work.wait_for_pid("pid");
+
+    run.signal(signal);
+    wait_for_logged_signals(&host, 1);
+    let_job_finish(&host);
+
+    let finished = run.wait();
+    finished.expect_code(0).expect_silent();
+    assert!(alive(service));
 }
 
-#[test]
-fn a_daemon_delays_nothing() {
-    on_both(|bench| {
-        let daemon = format!("setsid {SERVICE}");
-        let run = bench
-            .tasklock()
-            .args(["--kill-after", "20s"])
-            .sh(&daemon)
-            .run();
-        run.expect_code(143).expect_silent();
-        assert!(run.elapsed < Duration::from_secs(20), "{run}");
-        assert!(alive(bench.child()));
-    });
+#[rstest]
+fn a_step_that_outlives_timeout_keeps_the_lock_and_gets_no_second_signal(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    host.work.write("script", SCRIPT_WITH_SURVIVING_STEP);
+    let run = host
+        .tasklock("--name job --kill-after 20s")
+        .sh("timeout 2 sh script")
+        .start();
+    host.work.wait_for_pid("pid");
+    let next_run = queue_next_run(&host);
+
+    // After two seconds, timeout(1) sends SIGTERM and exits with 124.
+    wait_for_logged_signals(&host, 1);
+
+    expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+    run.wait().expect_code(124);
+    assert_eq!(logged_signals(&host), ["TERM"]);
 }
 
-#[test]
-fn who_does_not_want_to_wait_gets_the_lock_at_once() {
-    for signal in [Some(SIGTERM), Some(SIGINT), None] {
-        on_both(|bench| {
-            let run = bench.tasklock().args(["-v", "--kill-after", "20s"]);
-            let mut run = run.sh(SERVICE).start();
-            run.wait_for_stderr("is still running");
-            let next = waiter(bench);
-            match signal {
-                Some(signal) => run.signal(signal),
-                None => {
-                    let unlock = Cmd::tasklock()
-                        .args(["unlock", super::NAME])
-                        .url(&bench.url);
-                    unlock.run().expect_code(0);
-                }
-            }
-            let run = run.wait();
-            run.expect_code(143);
-            assert!(run.elapsed < Duration::from_secs(20), "{run}");
-            next.wait();
-            assert!(alive(bench.child()));
-        });
+#[rstest]
+fn a_step_whose_script_the_command_has_killed_keeps_the_lock_and_gets_no_signal(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    host.work.write("script", SCRIPT_WITH_SURVIVING_STEP);
+    let command =
+        "sh script & until [ -s pid ]; do sleep 0.02; done; kill $!; echo killed; wait $!";
+
+    let mut run = host
+        .tasklock("--name job --kill-after 20s")
+        .sh(command)
+        .start();
+    run.wait_for_stdout("killed");
+
+    let next_run = queue_next_run(&host);
+    expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+    run.wait().expect_code(143);
+    assert_eq!(host.work.read("signals"), "");
+}
+
+#[rstest]
+fn after_exit_143_a_service_delays_the_release_by_kill_after_and_survives(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+
+    let finished = host
+        .tasklock("--name job --kill-after 300ms")
+        .sh(START_SERVICE_AND_EXIT_143)
+        .run();
+
+    finished.expect_code(143).expect_silent();
+    assert!(finished.elapsed >= Duration::from_millis(300), "{finished}");
+    host.expect_free("job");
+    let service = host.work.wait_for_pid("pid");
+    assert!(alive(service));
+}
+
+#[rstest]
+fn after_exit_143_a_daemon_does_not_delay_the_release(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let script = format!("setsid {START_SERVICE_AND_EXIT_143}");
+
+    let finished = host
+        .tasklock("--name job --kill-after 20s")
+        .sh(&script)
+        .run();
+
+    finished.expect_code(143).expect_silent();
+    assert!(finished.elapsed < Duration::from_secs(20), "{finished}");
+    let daemon = host.work.wait_for_pid("pid");
+    assert!(alive(daemon));
+}
+
+#[rstest]
+#[case::sigterm(Some(SIGTERM))]
+#[case::sigint(Some(SIGINT))]
+#[case::unlock(None)]
+fn a_signal_or_unlock_cuts_the_wait_for_a_service_short_and_spares_the_service(
+    #[values(LockFiles, Redis)] store: Store,
+    #[case] signal: Option<Signal>,
+) {
+    let host = Host::new(store);
+    let mut run = host
+        .tasklock("--name job -v --kill-after 20s")
+        .sh(START_SERVICE_AND_EXIT_143)
+        .start();
+    let service = host.work.wait_for_pid("pid");
+    run.wait_for_stderr("is still running");
+    let next_run = host
+        .tasklock("--name job --wait 10m -- true")
+        .start_waiting();
+
+    if let Some(signal) = signal {
+        run.signal(signal);
+    } else {
+        host.tasklock("unlock job").run().expect_code(0);
     }
+
+    let finished = run.wait();
+    finished.expect_code(143);
+    assert!(finished.elapsed < Duration::from_secs(20), "{finished}");
+    next_run.wait().expect_code(0);
+    assert!(alive(service));
 }

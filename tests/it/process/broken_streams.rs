@@ -1,109 +1,109 @@
 //! Standard streams that are closed or full, or that have no reader.
 
-use nix::sys::signal::Signal;
+use nix::sys::signal::Signal::{SIGPIPE, SIGTERM};
 
-use super::{Bench, NAME};
+use super::fixtures::calling_script;
 use crate::support::process::wait_for_end;
-use crate::support::redis::Server;
-
-/// Starts the program that follows through a shell.
-fn through(script: &str) -> [String; 4] {
-    ["sh", "-c", script, "sh"].map(str::to_owned)
-}
+use crate::support::rights::IS_LINUX;
+use crate::support::{Host, LockFiles};
 
 #[test]
-fn closed_streams_do_not_change_the_exit_code() {
-    for redirection in [
-        "<&-",
-        ">&-",
-        "2>&-",
-        "<&- >&- 2>&-",
-        #[cfg(target_os = "linux")]
-        "2> /dev/full",
-        #[cfg(target_os = "linux")]
-        "> /dev/full",
-    ] {
-        let bench = Bench::new();
-        let script = format!("exec \"$@\" {redirection}");
-        let run = bench.tasklock().arg("-vv").sh("exit 3");
-        run.under(through(&script)).run().expect_code(3);
-        let run = bench.tasklock().args(["--", "./missing"]);
-        run.under(through(&script)).run().expect_code(127);
-        bench.expect_free();
+fn closed_or_full_streams_do_not_change_the_exit_code() {
+    let host = Host::new(LockFiles);
+    let mut redirections = vec!["<&-", ">&-", "2>&-", "<&- >&- 2>&-"];
+    if IS_LINUX {
+        redirections.extend(["2> /dev/full", "> /dev/full"]);
+    }
+
+    for redirection in redirections {
+        let tasklock = format!("exec {redirection} tasklock --name job");
+
+        host.shell(&format!("{tasklock} -vv -- sh -c 'exit 3'"))
+            .run()
+            .expect_code(3);
+        host.shell(&format!("{tasklock} -- ./missing"))
+            .run()
+            .expect_code(127);
+        host.expect_free("job");
     }
 }
 
+/// The next file that tasklock opens would get the free descriptor 0, 1 or 2.
 #[test]
 fn a_closed_stream_does_not_become_the_lock_file() {
-    // The next file that is opened would become descriptor 0, 1 or 2.
-    let bench = Bench::new();
-    let lock_file = format!("locks/{NAME}.lock");
-    bench.scratch.write(&lock_file, "original\n");
+    let host = Host::new(LockFiles);
+    host.locks.write("job.lock", "original\n");
 
-    let run = bench
-        .tasklock()
-        .sh("echo text && echo text >&2 && cat > input");
-    let run = run.under(through("exec \"$@\" <&- >&- 2>&-")).run();
+    let finished = host
+        .tasklock("--name job")
+        .sh("echo text && echo text >&2 && cat > input")
+        .under(calling_script("exec \"$@\" <&- >&- 2>&-"))
+        .run();
 
-    run.expect_code(0);
-    assert_eq!(bench.scratch.read("input"), "");
-    assert_eq!(bench.scratch.read(&lock_file), "original\n");
-    bench.expect_free();
-    bench.tasklock().args(["--", "true"]).run().expect_code(0);
+    finished.expect_code(0);
+    assert_eq!(host.work.read("input"), "");
+    assert_eq!(host.locks.read("job.lock"), "original\n");
+    host.expect_free("job");
+    host.tasklock("--name job -- true").run().expect_code(0);
 }
 
 #[test]
-fn a_run_goes_on_when_its_reader_has_ended() {
-    let mut bench = Bench::new();
-    let script = "{ \"$@\"; echo $? > code; } 2>&1 | { exec <&-; echo gone > reader; }";
-    let run = bench.tasklock().arg("-vv");
-    let run = run.sh("echo $$ > pid; read _ < gate; exit 3");
-    let run = run.under(through(script)).start();
-    bench.scratch.wait_for_line("reader");
-    bench.child();
-    bench.gate.open();
-    assert_eq!(bench.scratch.wait_for_line("code"), "3");
-    run.wait();
-    bench.expect_free();
+fn tasklock_survives_logging_to_a_pipe_without_a_reader() {
+    let host = Host::new(LockFiles);
+    // The command exits only after the reader has closed the pipe, and -vv then logs the release.
+    let pipeline = "{ \"$@\"; echo $? > code; } 2>&1 | { exec <&-; echo > closed; }";
+
+    host.tasklock("--name job -vv")
+        .sh("until [ -e closed ]; do sleep 0.02; done; exit 3")
+        .under(calling_script(pipeline))
+        .run();
+
+    assert_eq!(host.work.read("code"), "3\n");
+    host.expect_free("job");
 }
 
 #[test]
-fn a_full_pipe_does_not_delay_a_stop() {
-    let bench = Bench::new();
-    // As with a pager at its first page, or a terminal after ^S.
-    let _pipe = bench.scratch.gate("pipe");
-    let run = bench.tasklock().args(["--max-runtime", "1s", "-k", "1s"]);
-    let run = run.sh("trap '' TERM; echo $$ > pid; cat /dev/zero >&2; sleep 1000");
-    let run = run.under(through("exec \"$@\" 2> pipe")).start();
-    let child = bench.child();
-    wait_for_end(child);
+fn the_command_dies_from_sigpipe_when_its_reader_exits() {
+    let host = Host::new(LockFiles);
+    let script = "set -o pipefail; tasklock --name job -- sh -c yes | head -n 1";
+
+    let finished = host.command("bash").args(["-c", script]).run();
+
+    finished
+        .expect_code(128 + SIGPIPE as i32)
+        .expect_exact_stdout("y\n");
+}
+
+/// A pager at its first page stops reading like this, and so does a terminal after Ctrl-S.
+#[test]
+fn a_full_pipe_on_stderr_does_not_delay_max_runtime() {
+    let host = Host::new(LockFiles);
+    let _unread_fifo = host.work.gate("pipe");
+
+    let run = host
+        .tasklock("--name job --max-runtime 1s --kill-after 1s")
+        .sh("trap '' TERM; echo $$ > pid; cat /dev/zero >&2; sleep 1000")
+        .under(calling_script("exec \"$@\" 2> pipe"))
+        .start();
+
+    wait_for_end(host.work.wait_for_pid("pid"));
     run.wait().expect_code(124);
-    bench.expect_free();
+    host.expect_free("job");
 }
 
 #[test]
-fn a_full_pipe_does_not_delay_a_signal() {
-    let bench = Bench::new();
-    let _pipe = bench.scratch.gate("pipe");
-    let run = bench.tasklock().args(["-vv", "--ttl", "1s"]);
-    let run = run.sh("echo $$ > pid; cat /dev/zero >&2; sleep 1000");
-    let run = run.under(through("exec \"$@\" 2> pipe")).start();
-    bench.child();
-    run.signal(Signal::SIGTERM);
-    run.wait().expect_signal(Signal::SIGTERM);
-    bench.expect_free();
-}
+fn a_full_pipe_on_stderr_does_not_delay_a_signal() {
+    let host = Host::new(LockFiles);
+    let _unread_fifo = host.work.gate("pipe");
+    let run = host
+        .tasklock("--name job -vv --ttl 1s")
+        .sh("echo $$ > pid; cat /dev/zero >&2; sleep 1000")
+        .under(calling_script("exec \"$@\" 2> pipe"))
+        .start();
+    host.work.wait_for_pid("pid");
 
-#[test]
-fn a_limit_for_files_does_not_end_a_run() {
-    let server = Server::start();
-    let bench = Bench::on(server.url());
-    let run = bench
-        .tasklock()
-        .args(["-vv", "--report", "report"])
-        .sh("exit 3");
-    // The limit also applies to the standard error of the test, which is a file.
-    run.under(through("ulimit -f 0; exec \"$@\""))
-        .run()
-        .expect_code(3);
+    run.signal(SIGTERM);
+
+    run.wait().expect_signal(SIGTERM);
+    host.expect_free("job");
 }

@@ -1,548 +1,503 @@
-//! The lock of a cancelled command is free when its work has ended, and not before.
+//! A cancelled job keeps its lock until its last process has exited.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
-use std::time::Duration;
 
-use crate::support::rights::{IS_PORTABLE, needs};
-use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGKILL, SIGTERM};
+use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGTERM};
+use rstest::rstest;
 
-use super::pid_one::first_process;
-use super::terminal::{bash, suspend_and_resume};
-use super::{Bench, NAME};
-use crate::support::process::{
-    self, alive, descendants, freeze, group, parent, send, wait_for_end,
+use super::fixtures::{
+    NO_PROCESSES, SCRIPT_WITH_SURVIVING_STEP, command_above, expect_ctrl_z_and_fg_to_reach,
+    expect_lock_held_until_step_finishes, find_named, let_job_finish, logged_signals,
+    queue_next_run, tasklock_above, wait_for_logged_signals,
 };
-use crate::support::redis::Server;
-use crate::support::{Cmd, Finished, Running, some_within, wait_until};
+use super::pid_one::first_process;
+use crate::support::process::{
+    self, alive, alive_in_shell, descendants, freeze, group, helpers_of, send, wait_for_end,
+};
+use crate::support::pty::{CTRL_C, Terminal};
+use crate::support::rights::{IS_PORTABLE, needs};
+use crate::support::{Cmd, Host, LockFiles, Redis, Running, Store, wait_for_some};
 
-/// A script that dies from a signal, and work of it that goes on until [`Bench::let_end`].
-pub(super) const SCRIPT: &str = "(
-    trap 'echo HUP >> got' HUP; trap 'echo INT >> got' INT; trap 'echo TERM >> got' TERM
-    exec 2> /dev/null; sh -c 'echo $PPID' > pid
-    until [ -e end ]; do sleep 0.02; done; echo x >> done
-); true";
-
-#[track_caller]
-pub(super) fn on_both(check: impl Fn(&Bench)) {
-    let server = Server::start();
-    check(&Bench::new());
-    check(&Bench::on(server.url()));
+#[derive(Debug)]
+enum SendTo {
+    Tasklock,
+    ProcessGroup,
+    Command,
 }
 
-/// A run that starts when the lock is free, and notes what was done by then.
-pub(super) fn waiter(bench: &Bench) -> Running {
-    let run = bench
-        .tasklock()
-        .args(["--wait", "10m"])
-        .sh("cat done > seen");
-    let mut run = run.start();
-    run.wait_for_stderr("waiting");
-    run
-}
-
-/// Cancels a run, and expects that its lock is held until the work has ended.
-#[track_caller]
-pub(super) fn cancel(bench: &Bench, run: Cmd, cancel: impl FnOnce(&Running, i32)) -> Finished {
-    let mut run = run.start();
-    let work = bench.child();
-    let waiter = waiter(bench);
-    // In portable mode, the work is no longer a descendant if the command has already exited.
-    let topmost = descendants(run.pid()).first().copied().unwrap_or(work);
-    cancel(&run, topmost);
-    expect_held(bench, || !run.is_running());
-    bench.let_end();
-    expect_done(bench, waiter);
-    run.wait()
-}
-
-#[track_caller]
-fn expect_held(bench: &Bench, mut has_ended: impl FnMut() -> bool) {
-    let early = some_within(Duration::from_millis(150), || has_ended().then_some(()));
-    assert!(
-        early.is_none() && alive(bench.child()),
-        "the run or its work has ended"
-    );
-    assert!(
-        !bench.scratch.file("seen").exists(),
-        "the next run works beside it"
-    );
-}
-
-#[track_caller]
-fn expect_done(bench: &Bench, waiter: Running) {
-    waiter.wait().expect_code(0);
-    assert_eq!(bench.scratch.read("seen"), "x\n");
-}
-
-#[track_caller]
-fn every_way(options: &[&str], wrapper: &[&str]) {
+#[rstest]
+#[case::plain("-- sh script")]
+#[case::foreground("--foreground -- sh script")]
+#[case::under_timeout("-- timeout 20 sh script")]
+#[case::under_a_script_with_timeout("-- sh -c 'timeout 20 sh script; true'")]
+#[case::under_job_control("-- bash -c 'set -m; sh script; true'")]
+fn the_lock_is_held_until_the_step_of_a_cancelled_script_has_finished(#[case] args: &str) {
     for signal in [SIGTERM, SIGINT, SIGHUP] {
-        for to in ["tasklock", "group", "script"] {
-            println!("{signal} to {to}");
-            let bench = Bench::new();
-            let run = bench.tasklock().args(options).arg("--").args(wrapper);
-            cancel(
-                &bench,
-                run.args(["sh", "-c", SCRIPT]),
-                |run, script| match to {
-                    "tasklock" => run.signal(signal),
-                    "group" => run.signal_group(signal),
-                    _ => send(script, signal),
-                },
-            );
+        for receiver in [SendTo::Tasklock, SendTo::ProcessGroup, SendTo::Command] {
+            println!("{signal} to {receiver:?}");
+            let host = Host::new(LockFiles);
+            host.work.write("script", SCRIPT_WITH_SURVIVING_STEP);
+            let run = host
+                .shell(&format!("exec tasklock --name job {args}"))
+                .start();
+            let step = host.work.wait_for_pid("pid");
+            let next_run = queue_next_run(&host);
+
+            match receiver {
+                SendTo::Tasklock => run.signal(signal),
+                SendTo::ProcessGroup => run.signal_group(signal),
+                SendTo::Command => send(command_above(step), signal),
+            }
+
+            expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+            run.wait();
         }
     }
 }
 
-#[test]
-fn the_lock_is_held_until_the_work_has_ended() {
-    every_way(&[], &[]);
+#[rstest]
+#[case::as_the_command("exec setsid --wait sh script")]
+#[case::in_a_script("setsid --wait sh script; true")]
+fn a_foreground_step_in_another_session_keeps_the_lock(
+    #[values(LockFiles, Redis)] store: Store,
+    #[case] command: &str,
+    #[values(SIGTERM, SIGINT, SIGHUP)] signal: Signal,
+) {
+    let host = Host::new(store);
+    host.work.write("script", SCRIPT_WITH_SURVIVING_STEP);
+    let run = host.tasklock("--name job").sh(command).start();
+    host.work.wait_for_pid("pid");
+    let next_run = queue_next_run(&host);
+
+    run.signal(signal);
+
+    expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+    run.wait();
 }
 
-#[test]
-fn in_our_group() {
-    every_way(&["--foreground"], &[]);
+#[rstest]
+fn the_step_of_a_script_that_is_killed_directly_gets_sigterm_and_keeps_the_lock(
+    #[values(LockFiles, Redis)] store: Store,
+    #[values(SIGKILL, SIGQUIT)] signal: Signal,
+) {
+    let host = Host::new(store);
+    let run = host
+        .tasklock("--name job")
+        .sh(&format!("ulimit -c 0; {SCRIPT_WITH_SURVIVING_STEP}"))
+        .start();
+    let step = host.work.wait_for_pid("pid");
+    let next_run = queue_next_run(&host);
+
+    send(command_above(step), signal);
+
+    wait_for_logged_signals(&host, 1);
+    expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+    run.wait();
+    assert_eq!(logged_signals(&host), ["TERM"]);
 }
 
-#[test]
-fn below_timeout() {
-    every_way(&[], &["timeout", "20"]);
+/// timeout(1) passes the signal on to its whole process group, so tasklock must not send another.
+#[rstest]
+fn a_step_under_timeout_gets_sigterm_once(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    host.work.write("script", SCRIPT_WITH_SURVIVING_STEP);
+    let run = host
+        .tasklock("--name job")
+        .sh("timeout 20 sh script; true")
+        .start();
+    let command = command_above(host.work.wait_for_pid("pid"));
+    let next_run = queue_next_run(&host);
+
+    run.signal(SIGTERM);
+    wait_for_end(command);
+
+    wait_for_logged_signals(&host, 1);
+    expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+    run.wait();
+    assert_eq!(logged_signals(&host), ["TERM"]);
 }
 
-#[test]
-fn below_a_script_with_timeout() {
-    every_way(&[], &["sh", "-c", "timeout 20 \"$@\"; true", "sh"]);
-}
-
-#[test]
-fn below_a_shell_with_job_control() {
-    every_way(&[], &["bash", "-c", "set -m; \"$@\"; true", "bash"]);
-}
-
-#[test]
-fn in_another_session() {
-    for wrapper in [
-        &["setsid", "--wait"][..],
-        &["sh", "-c", "setsid --wait \"$@\"; true", "sh"],
-    ] {
-        for signal in [SIGTERM, SIGINT, SIGHUP] {
-            on_both(|bench| {
-                let run = bench.tasklock().arg("--").args(wrapper.iter().copied());
-                cancel(bench, run.args(["sh", "-c", SCRIPT]), |run, _| {
-                    run.signal(signal)
-                });
-            });
-        }
-    }
-}
-
-#[test]
-fn killed_without_a_word() {
-    for signal in [SIGKILL, Signal::SIGQUIT] {
-        on_both(|bench| {
-            let run = bench.tasklock().sh(&format!("ulimit -c 0; {SCRIPT}"));
-            cancel(bench, run, |_, script| {
-                send(script, signal);
-                bench.wait_for_signals(1);
-            });
-            assert_eq!(bench.got(), ["TERM"]);
-        });
-    }
-}
-
-/// timeout(1) signals its whole group.
-#[test]
-fn work_below_timeout_gets_term_once() {
-    on_both(|bench| {
-        let script = "timeout 20 sh script; true";
-        bench.scratch.write("script", SCRIPT);
-        cancel(bench, bench.tasklock().sh(script), |run, script| {
-            run.signal(SIGTERM);
-            wait_for_end(script);
-            bench.wait_for_signals(1);
-        });
-        assert_eq!(bench.got(), ["TERM"]);
-    });
-}
-
-/// su(1) ends two seconds after a signal, whatever its session does.
-#[test]
-fn below_su() {
+/// su(1) exits two seconds after a signal, even if processes remain in the session that it started.
+#[rstest]
+fn a_step_that_outlives_su_gets_sigterm_and_keeps_the_lock(
+    #[values(LockFiles, Redis)] store: Store,
+) {
     needs!(LinuxHost, Root);
-    on_both(|bench| {
-        for path in [bench.scratch.path(), &bench.scratch.write("script", SCRIPT)] {
-            fs::set_permissions(path, Permissions::from_mode(0o777)).unwrap();
-        }
-        let su = [
-            "--",
-            "su",
-            "-m",
-            "nobody",
-            "-s",
-            "/bin/sh",
-            "-c",
-            "sh script; true",
-        ];
-        cancel(bench, bench.tasklock().args(su), |run, su| {
-            run.signal(SIGTERM);
-            wait_for_end(su);
-            bench.wait_for_signals(1);
-        });
-        assert_eq!(bench.got(), ["TERM"]);
-    });
+    let host = Host::new(store);
+    fs::set_permissions(host.work.path(), Permissions::from_mode(0o777)).unwrap();
+    host.work.program("script", SCRIPT_WITH_SURVIVING_STEP);
+    let run = host
+        .tasklock("--name job -- su -m nobody -s /bin/sh -c")
+        .arg("sh script; true")
+        .start();
+    let su = command_above(host.work.wait_for_pid("pid"));
+    let next_run = queue_next_run(&host);
+
+    run.signal(SIGTERM);
+    wait_for_end(su);
+
+    wait_for_logged_signals(&host, 1);
+    expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+    run.wait();
+    assert_eq!(logged_signals(&host), ["TERM"]);
 }
 
-#[test]
-fn what_is_stopped_is_resumed() {
-    on_both(|bench| {
-        // Without a subreaper, the shell's exit orphans its process group. If that happens before
-        // tasklock has resumed the subshell, the kernel resumes it with SIGHUP.
-        let signals = if IS_PORTABLE { "TERM HUP" } else { "TERM" };
-        let script = format!(
-            "(trap 'echo x > done; exit' {signals}; sh -c 'echo $PPID' > pid
-            while :; do sleep 0.02; done); true"
-        );
-        let run = bench.tasklock().sh(&script).start();
-        freeze(bench.child());
-        run.signal(SIGTERM);
-        run.wait().expect_signal(SIGTERM);
-        assert_eq!(bench.scratch.read("done"), "x\n");
-    });
-}
-
-#[test]
-fn what_ignores_term_is_waited_for() {
-    on_both(|bench| {
-        let script =
-            "(trap '' TERM; sh -c 'echo $PPID' > pid; until [ -e end ]; do sleep 0.02; done
-            echo x >> done); true";
-        let run = cancel(bench, bench.tasklock().sh(script), |run, script| {
-            run.signal(SIGTERM);
-            wait_for_end(script);
-        });
-        run.expect_signal(SIGTERM).expect_silent();
-    });
-}
-
-#[test]
-fn the_work_gets_each_signal_once() {
-    on_both(|bench| {
-        let run = cancel(bench, bench.tasklock().sh(SCRIPT), |run, script| {
-            run.signal(SIGTERM);
-            wait_for_end(script);
-            bench.wait_for_signals(1);
-            run.signal(SIGINT);
-            bench.wait_for_signals(2);
-            run.signal(SIGTERM);
-            bench.wait_for_signals(3);
-        });
-        run.expect_signal(SIGTERM);
-        assert_eq!(bench.got(), ["TERM", "INT", "TERM"]);
-    });
-}
-
-#[test]
-fn a_cleanup_is_not_disturbed() {
-    // The second script starts a program for its cleanup, when the first one is dead.
-    let inner = "trap 'until [ -e end ]; do sleep 0.02; done; sh -c \"echo x >> done\"; exit' TERM
-        echo $$ > pid; while :; do sleep 0.02; done";
-    on_both(|bench| {
-        bench.scratch.write("inner", inner);
-        for script in ["exec sh inner", "sh inner; true"] {
-            let run = bench.tasklock().args(["--kill-after", "50ms"]).sh(script);
-            let leaves_work_behind = script.ends_with("true");
-            let run = cancel(bench, run, |run, _| {
-                run.signal(SIGTERM);
-                wait_until!(!leaves_work_behind || !run.stderr().is_empty());
-            });
-            if leaves_work_behind {
-                run.expect_signal(SIGTERM)
-                    .expect_in_stderr("is still running");
-                assert_eq!(run.stderr.matches("tasklock: ").count(), 1, "{run}");
-            }
-            for file in ["pid", "end", "done", "seen"] {
-                fs::remove_file(bench.scratch.file(file)).unwrap();
-            }
-        }
-    });
-}
-
-#[test]
-fn at_a_terminal_and_before_a_pipe() {
-    for key in [None, Some("\x03")] {
-        on_both(|bench| {
-            bench.scratch.write("script", SCRIPT);
-            let mut terminal = bash(bench);
-            terminal.type_line(&format!("{} sh script | cat", bench.words()));
-            let work = bench.child();
-            let script = parent(work).unwrap();
-            let run = parent(script).unwrap();
-            let waiter = waiter(bench);
-            let others = descendants(terminal.pid());
-            let cat = others
-                .into_iter()
-                .find(|&pid| process::name(pid).as_deref() == Some("cat"));
-            match key {
-                Some(key) => terminal.type_keys(key),
-                None => send(run, SIGTERM),
-            }
-            // dash waits for its child after ^C.
-            bench.wait_for_signals(1);
-            expect_held(bench, || !alive(run));
-            // ^C is for cat, too.
-            assert_eq!(alive(cat.unwrap()), key.is_none());
-            bench.let_end();
-            expect_done(bench, waiter);
-            terminal.wait_for_prompt();
-            assert_eq!(bench.got(), [if key.is_some() { "INT" } else { "TERM" }]);
-        });
-    }
-}
-
-#[test]
-fn the_rest_can_be_suspended_and_resumed() {
-    let bench = Bench::new();
-    // It starts nothing: a shell that is doing so does not count as stopped until its child runs.
-    let script = "(trap '' TERM; sh -c 'echo $PPID' > pid; exec sleep 1000); true";
-    bench.scratch.write("script", script);
-    let mut terminal = bash(&bench);
-    let words = bench
-        .words()
-        .replace(" --name", " --kill-after 10ms --name");
-    terminal.type_line(&format!("{words} sh script"));
-    let work = bench.child();
-    let script = parent(work).unwrap();
-    let run = parent(script).unwrap();
-    send(run, SIGTERM);
-    terminal.wait_for("is still running");
-    suspend_and_resume(&mut terminal, [run, work]);
-    assert!(alive(work));
-    send(work, SIGKILL);
-    terminal.wait_for_prompt();
-    assert!(!alive(run));
-}
-
-/// ^C does not reach a command that a script has started with `&`.
-#[test]
-fn what_has_not_heard_the_terminal_gets_term() {
-    on_both(|bench| {
-        bench
-            .scratch
-            .write("work", SCRIPT.replace("trap 'echo INT >> got' INT;", ""));
-        bench.scratch.write("script", "sh work & wait");
-        let mut terminal = bash(bench);
-        terminal.type_line(&format!("{} sh script", bench.words()));
-        let (work, waiter) = (bench.child(), waiter(bench));
-        let run = parent(parent(parent(work).unwrap()).unwrap()).unwrap();
-        terminal.type_keys("\x03");
-        bench.wait_for_signals(1);
-        expect_held(bench, || !alive(run));
-        bench.let_end();
-        expect_done(bench, waiter);
-        terminal.wait_for_prompt();
-        assert_eq!(terminal.shell("echo $?").trim(), "130");
-        assert_eq!(bench.got(), ["TERM"]);
-    });
-}
-
-/// timeout(1) has a group of its own, which ^C does not reach either.
-#[test]
-fn the_terminal_is_heard_in_every_group_that_is_left() {
-    let bench = Bench::new();
-    bench.scratch.write("work", format!("trap : INT; {SCRIPT}"));
-    bench.scratch.write("script", "timeout 20 sh work; true");
-    let mut terminal = bash(&bench);
-    terminal.type_line(&format!("{} sh script", bench.words()));
-    let work = bench.child();
-    let timeout = parent(parent(work).unwrap()).unwrap();
-    let script = parent(timeout).unwrap();
-    send(script, SIGKILL);
-    bench.wait_for_signals(1);
-    terminal.type_keys("\x03");
-    bench.wait_for_signals(2);
-    bench.let_end();
-    terminal.wait_for_prompt();
-    assert_eq!(bench.got(), ["TERM", "INT"]);
-}
-
-#[test]
-fn a_calling_script_in_our_group_is_left_alone() {
-    for options in ["", "--foreground"] {
-        on_both(|bench| {
-            let words = bench
-                .words()
-                .replace(" --name", &format!(" {options} --name"));
-            bench.scratch.write("script", SCRIPT);
-            let caller = format!("sleep 1000 & echo $! > other; {words} sh script; echo $? > code");
-            let mut caller = Cmd::new("sh").arg("-c").arg(caller);
-            caller = caller.directory(bench.scratch.path());
-            let mut caller = caller.start();
-            let script = parent(bench.child()).unwrap();
-            let (run, waiter) = (parent(script).unwrap(), waiter(bench));
-            assert_eq!(group(run), Some(caller.pid()));
-            send(run, SIGTERM);
-            wait_for_end(script);
-            expect_held(bench, || !caller.is_running());
-            bench.let_end();
-            expect_done(bench, waiter);
-            assert_eq!(bench.scratch.wait_for_line("code"), "143");
-            assert!(alive(bench.scratch.wait_for_pid("other")));
-            assert_eq!(bench.got(), ["TERM"]);
-        });
-    }
-}
-
-#[test]
-fn daemons_live_on_without_the_lock() {
-    for (program, signal, lives) in [
-        ("setsid", None, true),
-        ("setsid", Some(SIGTERM), true),
-        ("setsid", Some(SIGHUP), true),
-        ("nohup", None, true),
-        ("nohup", Some(SIGTERM), false),
-        ("nohup", Some(SIGHUP), true),
-    ] {
-        on_both(|bench| {
-            println!("{program} {signal:?}");
-            let end = if signal.is_some() {
-                "sleep 1000"
-            } else {
-                "exit 0"
-            };
-            let script = format!(
-                "{program} sh -c 'echo $$ > pid; exec sleep 1000' > /dev/null 2>&1 &
-                until [ -s pid ]; do sleep 0.02; done; echo > ready; {end}"
-            );
-            let run = bench.tasklock().sh(&script).start();
-            bench.scratch.wait_for_line("ready");
-            if let Some(signal) = signal {
-                run.signal(signal);
-            }
-            let run = run.wait();
-            run.expect_silent();
-            bench.tasklock().args(["--", "true"]).run().expect_code(0);
-            assert_eq!(alive(bench.child()), lives);
-        });
-    }
-}
-
-#[test]
-fn as_pid_one() {
-    needs!(Namespaces);
-    for signal in [SIGTERM, SIGINT, SIGHUP] {
-        on_both(|bench| {
-            let run = bench.tasklock().sh(SCRIPT).under(process::pid_one());
-            let mut run = run.start();
-            bench.child();
-            let waiter = waiter(bench);
-            let tasklock = first_process(&run);
-            send(tasklock, signal);
-            let early = some_within(Duration::from_millis(150), || {
-                (!run.is_running()).then_some(())
-            });
-            assert!(early.is_none() && !bench.scratch.file("seen").exists());
-            bench.let_end();
-            expect_done(bench, waiter);
-            run.wait().expect_code(128 + signal as i32);
-        });
-    }
-}
-
-#[test]
-fn a_forced_stop_ends_what_is_waited_for() {
-    type Stop = (
-        &'static [&'static str],
-        i32,
-        Option<&'static [&'static str]>,
+#[rstest]
+fn a_suspended_step_is_resumed_so_that_it_can_clean_up(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    // Without a subreaper, the shell's exit orphans its process group. If that happens before
+    // tasklock has resumed the subshell, the kernel resumes it with SIGHUP.
+    let signals = if IS_PORTABLE { "TERM HUP" } else { "TERM" };
+    let script = format!(
+        "(trap 'echo cleaned up; exit' {signals}; sh -c 'echo $PPID' > pid
+        while :; do sleep 0.02; done); true"
     );
-    let stops: [Stop; 2] = [
-        (&["--max-runtime", "3s"], 124, None),
-        (&["--ttl", "6s"], 79, Some(&["unlock", NAME])),
-    ];
-    for (options, code, command) in stops {
-        on_both(|bench| {
-            let run = bench
-                .tasklock()
-                .args(options)
-                .args(["--kill-after", "100ms"]);
-            let run = run.sh(SCRIPT).start();
-            let work = bench.child();
-            let script = descendants(run.pid())[0];
-            run.signal(SIGTERM);
-            wait_for_end(script);
-            assert!(alive(work));
-            if let Some(command) = command {
-                wait_until!(run.stderr().contains("is still running"));
-                Cmd::tasklock()
-                    .args(command.iter().copied())
-                    .url(&bench.url)
-                    .run();
-            }
-            let run = run.wait();
-            run.expect_code(code)
-                .expect_in_stderr(&format!("pid {work}"));
-            assert_eq!(run.survivors(), [0; 0]);
-            bench.expect_free();
-        });
+    let run = host.tasklock("--name job").sh(&script).start();
+    let step = host.work.wait_for_pid("pid");
+    freeze(step);
+
+    run.signal(SIGTERM);
+
+    run.wait()
+        .expect_signal(SIGTERM)
+        .expect_exact_stdout("cleaned up\n");
+}
+
+#[rstest]
+fn a_step_that_ignores_sigterm_keeps_the_lock(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let step = "trap '' TERM; echo $$ > pid
+        until [ -e end ]; do sleep 0.02; done; echo finished > done";
+    host.work.write("step", step);
+    let run = host.tasklock("--name job").sh("sh step; true").start();
+    let command = command_above(host.work.wait_for_pid("pid"));
+    let next_run = queue_next_run(&host);
+
+    run.signal(SIGTERM);
+    wait_for_end(command);
+
+    expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+    run.wait().expect_signal(SIGTERM).expect_silent();
+}
+
+#[rstest]
+fn a_leftover_step_gets_each_further_signal_once(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let run = host
+        .tasklock("--name job")
+        .sh(SCRIPT_WITH_SURVIVING_STEP)
+        .start();
+    let command = command_above(host.work.wait_for_pid("pid"));
+    let next_run = queue_next_run(&host);
+    run.signal(SIGTERM);
+    wait_for_end(command);
+    wait_for_logged_signals(&host, 1);
+
+    run.signal(SIGINT);
+    wait_for_logged_signals(&host, 2);
+    run.signal(SIGTERM);
+    wait_for_logged_signals(&host, 3);
+
+    expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+    run.wait().expect_signal(SIGTERM);
+    assert_eq!(logged_signals(&host), ["TERM", "INT", "TERM"]);
+}
+
+#[rstest]
+#[case::of_the_command("exec sh step", false)]
+#[case::of_a_leftover_step("sh step; true", true)]
+fn a_cleanup_may_start_programs_and_outlast_kill_after(
+    #[values(LockFiles, Redis)] store: Store,
+    #[case] command: &str,
+    #[case] is_leftover: bool,
+) {
+    let host = Host::new(store);
+    let step =
+        "trap 'until [ -e end ]; do sleep 0.02; done; sh -c \"echo finished >> done\"; exit' TERM
+        echo $$ > pid; while :; do sleep 0.02; done";
+    host.work.write("step", step);
+    let mut run = host
+        .tasklock("--name job --kill-after 50ms")
+        .sh(command)
+        .start();
+    host.work.wait_for_pid("pid");
+    let next_run = queue_next_run(&host);
+
+    run.signal(SIGTERM);
+    if is_leftover {
+        run.wait_for_stderr("is still running");
+    }
+
+    expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+    let finished = run.wait();
+    if is_leftover {
+        finished.expect_signal(SIGTERM);
+        assert_eq!(finished.stderr.matches("tasklock: ").count(), 1);
     }
 }
 
-#[test]
-fn kill_9_ends_what_is_waited_for() {
-    on_both(|bench| {
-        let run = bench.tasklock().args(["--ttl", "4s"]).sh(SCRIPT).start();
-        let work = bench.child();
-        let script = descendants(run.pid())[0];
-        run.signal(SIGTERM);
-        wait_for_end(script);
-        let look = format!(
-            "{} 2> /dev/null; echo $? > seen",
-            process::alive_in_shell(work)
-        );
-        let mut next = bench.tasklock().args(["--wait", "10m"]).sh(&look).start();
-        next.wait_for_stderr("waiting");
-        assert!(alive(work));
-        run.signal(SIGKILL);
-        run.wait().expect_signal(SIGKILL);
-        next.wait().expect_code(0);
-        assert_eq!(bench.scratch.read("seen"), "1\n");
-    });
+#[rstest]
+fn sigterm_at_a_terminal_reaches_the_step_but_not_the_rest_of_the_pipeline(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    host.work.write("script", SCRIPT_WITH_SURVIVING_STEP);
+    let mut terminal = Terminal::bash_on(&host);
+    terminal.type_line("tasklock --name job -- sh script | cat");
+    let tasklock = tasklock_above(host.work.wait_for_pid("pid"));
+    let cat = wait_for_some!(find_named(descendants(terminal.pid()), "cat"));
+    let next_run = queue_next_run(&host);
+
+    send(tasklock, SIGTERM);
+
+    wait_for_logged_signals(&host, 1);
+    assert!(alive(cat));
+    expect_lock_held_until_step_finishes(&host, tasklock, next_run);
+    // A pipeline has the exit code of its last command, so cat wasn't killed later either.
+    assert_eq!(terminal.wait_for_exit_code(), 0);
+    assert_eq!(logged_signals(&host), ["TERM"]);
+}
+
+#[rstest]
+fn ctrl_c_kills_the_rest_of_the_pipeline_while_the_step_keeps_the_lock(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    host.work.write("script", SCRIPT_WITH_SURVIVING_STEP);
+    let mut terminal = Terminal::bash_on(&host);
+    terminal.type_line("tasklock --name job -- sh script | cat");
+    let tasklock = tasklock_above(host.work.wait_for_pid("pid"));
+    let cat = wait_for_some!(find_named(descendants(terminal.pid()), "cat"));
+    let next_run = queue_next_run(&host);
+
+    terminal.type_keys(CTRL_C);
+
+    wait_for_logged_signals(&host, 1);
+    wait_for_end(cat);
+    expect_lock_held_until_step_finishes(&host, tasklock, next_run);
+    terminal.wait_for_prompt();
+    assert_eq!(logged_signals(&host), ["INT"]);
 }
 
 #[test]
-fn a_signal_that_the_command_survives_changes_nothing() {
-    for signal in [SIGINT, SIGHUP, Signal::SIGQUIT] {
-        let bench = Bench::new();
-        let script = "exec 2> /dev/null; trap 'echo it >> got' HUP INT QUIT
-            (trap '' HUP INT QUIT; sh -c 'echo $PPID' > pid; exec sleep 1000) &
-            until [ -e end ]; do sleep 0.02 || :; done";
-        let run = bench.tasklock().sh(script).start();
-        let left = bench.child();
-        run.signal(signal);
-        bench.wait_for_signals(1);
-        bench.let_end();
-        let run = run.wait(); // a drop would kill it
-        run.expect_code(0).expect_silent();
-        assert!(alive(left));
-    }
+fn a_leftover_step_can_be_suspended_and_resumed() {
+    let host = Host::new(LockFiles);
+    // The step doesn't poll, because a shell that is starting a child doesn't show as stopped.
+    host.work
+        .write("step", "trap '' TERM; echo $$ > pid; exec sleep 1000");
+    host.work.write("script", "sh step; true");
+    let mut terminal = Terminal::bash_on(&host);
+    terminal.type_line("tasklock --name job --kill-after 10ms -- sh script");
+    let step = host.work.wait_for_pid("pid");
+    let tasklock = tasklock_above(step);
+    send(tasklock, SIGTERM);
+    terminal.wait_for("is still running");
+
+    expect_ctrl_z_and_fg_to_reach(&mut terminal, &[tasklock, step]);
+    assert!(alive(step));
+
+    send(step, SIGKILL);
+    terminal.wait_for_prompt();
+    assert!(!alive(tasklock));
 }
 
+/// A process that a script starts with `&` ignores SIGINT, and a shell can't trap an ignored signal.
+#[rstest]
+fn after_ctrl_c_a_background_step_gets_sigterm_and_keeps_the_lock(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    host.work.write("background", SCRIPT_WITH_SURVIVING_STEP);
+    let mut terminal = Terminal::bash_on(&host);
+    terminal.type_line("tasklock --name job -- sh -c 'sh background & wait'");
+    let tasklock = tasklock_above(host.work.wait_for_pid("pid"));
+    let next_run = queue_next_run(&host);
+
+    terminal.type_keys(CTRL_C);
+
+    wait_for_logged_signals(&host, 1);
+    expect_lock_held_until_step_finishes(&host, tasklock, next_run);
+    assert_eq!(terminal.wait_for_exit_code(), 130);
+    assert_eq!(logged_signals(&host), ["TERM"]);
+}
+
+/// timeout(1) starts a process group of its own, which the terminal doesn't signal.
+#[test]
+fn ctrl_c_is_forwarded_to_a_leftover_step_in_another_process_group() {
+    let host = Host::new(LockFiles);
+    host.work.write(
+        "script",
+        format!("trap : INT; {SCRIPT_WITH_SURVIVING_STEP}"),
+    );
+    let mut terminal = Terminal::bash_on(&host);
+    terminal.type_line("tasklock --name job -- sh -c 'timeout 20 sh script; true'");
+    let command = command_above(host.work.wait_for_pid("pid"));
+    // The command's death makes the step a leftover, which gets SIGTERM.
+    send(command, SIGKILL);
+    wait_for_logged_signals(&host, 1);
+
+    terminal.type_keys(CTRL_C);
+
+    wait_for_logged_signals(&host, 2);
+    let_job_finish(&host);
+    terminal.wait_for_prompt();
+    assert_eq!(logged_signals(&host), ["TERM", "INT"]);
+}
+
+#[rstest]
+fn a_calling_script_in_the_same_process_group_gets_no_signal(
+    #[values(LockFiles, Redis)] store: Store,
+    #[values("", "--foreground")] options: &str,
+) {
+    let host = Host::new(store);
+    host.work.write("script", SCRIPT_WITH_SURVIVING_STEP);
+    let caller = format!(
+        "sleep 1000 & echo $! > bystander
+        tasklock --name job {options} -- sh script; echo $?"
+    );
+    let caller = host.shell(&caller).start();
+    let command = command_above(host.work.wait_for_pid("pid"));
+    let tasklock = tasklock_above(command);
+    assert_eq!(group(tasklock), Some(caller.pid()));
+    let next_run = queue_next_run(&host);
+
+    send(tasklock, SIGTERM);
+    wait_for_end(command);
+
+    expect_lock_held_until_step_finishes(&host, tasklock, next_run);
+    let finished = caller.wait();
+    finished.expect_exact_stdout("143\n");
+    assert!(alive(host.work.wait_for_pid("bystander")));
+    assert_eq!(logged_signals(&host), ["TERM"]);
+}
+
+#[rstest]
+fn as_pid_one_the_lock_is_held_until_the_step_has_finished(
+    #[values(LockFiles, Redis)] store: Store,
+    #[values(SIGTERM, SIGINT, SIGHUP)] signal: Signal,
+) {
+    needs!(Namespaces);
+    let host = Host::new(store);
+    let container = host
+        .tasklock("--name job")
+        .sh(SCRIPT_WITH_SURVIVING_STEP)
+        .under(process::pid_one())
+        .start();
+    host.work.wait_for_pid("pid");
+    let tasklock = first_process(&container);
+    let next_run = queue_next_run(&host);
+
+    send(tasklock, signal);
+
+    expect_lock_held_until_step_finishes(&host, tasklock, next_run);
+    container.wait().expect_code(128 + signal as i32);
+}
+
+/// Starts `run` with a script and cancels it. Returns the run and the pid of the step that it still waits for.
+#[track_caller]
+fn cancel_with_leftover_step(host: &Host, run: Cmd) -> (Running, i32) {
+    let run = run.sh(SCRIPT_WITH_SURVIVING_STEP).start();
+    let step = host.work.wait_for_pid("pid");
+    let command = command_above(step);
+
+    run.signal(SIGTERM);
+    wait_for_end(command);
+    assert!(alive(step));
+    (run, step)
+}
+
+#[rstest]
+fn max_runtime_kills_a_leftover_step(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let run = host.tasklock("--name job --max-runtime 3s --kill-after 100ms");
+    let (run, step) = cancel_with_leftover_step(&host, run);
+
+    let finished = run.wait();
+
+    finished
+        .expect_code(124)
+        .expect_in_stderr(&format!("pid {step}"));
+    assert_eq!(finished.survivors(), NO_PROCESSES);
+    host.expect_free("job");
+}
+
+#[rstest]
+fn unlock_kills_a_leftover_step(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let run = host.tasklock("--name job --ttl 6s --kill-after 100ms");
+    let (mut run, step) = cancel_with_leftover_step(&host, run);
+    run.wait_for_stderr("is still running");
+
+    host.tasklock("unlock job").run();
+
+    let finished = run.wait();
+    finished
+        .expect_code(79)
+        .expect_in_stderr(&format!("pid {step}"));
+    assert_eq!(finished.survivors(), NO_PROCESSES);
+    host.expect_free("job");
+}
+
+#[rstest]
+fn killing_tasklock_kills_a_leftover_step_before_the_next_run_starts(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let (run, step) = cancel_with_leftover_step(&host, host.tasklock("--name job --ttl 4s"));
+    let step_is_dead = format!("! {}", alive_in_shell(step));
+    let next_run = host
+        .tasklock("--name job --wait 10m")
+        .sh(&step_is_dead)
+        .start_waiting();
+    assert!(alive(step));
+
+    run.signal(SIGKILL);
+
+    next_run.wait().expect_code(0);
+    run.wait().expect_signal(SIGKILL);
+}
+
+/// zsh answers SIGHUP with an ordinary exit, and the slow EXIT trap makes it look as if it had carried on.
 #[test]
 fn the_step_of_a_zsh_script_keeps_the_lock_after_a_hangup() {
-    let bench = Bench::new();
-    let step =
-        "trap 'sleep 3; echo x > done; exit' HUP; echo $$ > pid; while :; do sleep 0.02; done";
-    bench.scratch.write("step", step);
-    let run = bench
-        .tasklock()
-        .args(["--", "zsh", "-fc", "trap 'sleep 1.5' EXIT; sh step; :"])
+    let host = Host::new(LockFiles);
+    let step = "trap 'sleep 3; echo finished > done; exit' HUP
+        echo $$ > pid; while :; do sleep 0.02; done";
+    host.work.write("step", step);
+    let run = host
+        .tasklock("--name job -- zsh -fc")
+        .arg("trap 'sleep 1.5' EXIT; sh step; :")
         .start();
-    bench.child();
-    let next = waiter(&bench);
+    host.work.wait_for_pid("pid");
+    let next_run = host
+        .tasklock("--name job --wait 10m -- cat done")
+        .start_waiting();
 
-    run.signal(Signal::SIGHUP);
+    run.signal(SIGHUP);
 
-    next.wait().expect_code(0);
-    assert_eq!(bench.scratch.read("seen"), "x\n");
+    next_run
+        .wait()
+        .expect_code(0)
+        .expect_exact_stdout("finished\n");
+}
+
+#[test]
+fn the_debug_log_follows_a_signal_from_its_arrival_to_the_release() {
+    let host = Host::new(LockFiles);
+    let mut run = host
+        .tasklock("--name job -vv")
+        .sh(SCRIPT_WITH_SURVIVING_STEP)
+        .start();
+    let step = host.work.wait_for_pid("pid");
+    let guard = helpers_of(run.pid())[0];
+
+    run.signal(SIGTERM);
+    run.wait_for_stderr(&format!("keeping the lock for pid {step} "));
+    let_job_finish(&host);
+
+    run.wait()
+        .expect_in_stderr(&format!(" as pid {guard}\n"))
+        .expect_in_stderr("received TERM from ")
+        .expect_in_stderr("sent TERM to pid ");
 }

@@ -1,162 +1,201 @@
-//! What the command inherits: what the caller passed on, and almost nothing of tasklock.
+//! The command inherits what the caller passed on, and almost nothing of tasklock's own.
 
-use nix::sys::signal::Signal;
+use std::collections::HashSet;
 
-use super::{Bench, mask, mask_in, set_of};
+use nix::sys::signal::Signal::{
+    self, SIGCHLD, SIGHUP, SIGINT, SIGKILL, SIGPIPE, SIGQUIT, SIGTERM, SIGTSTP, SIGUSR1, SIGUSR2,
+    SIGWINCH,
+};
+use rstest::rstest;
+
+use super::fixtures::{calling_script, parse_signal_mask, pending_signals, signal_mask};
 use crate::support::process::send;
-use crate::support::redis::Server;
 use crate::support::rights::{IS_PORTABLE, needs};
-use crate::support::{Cmd, Finished, wait_until};
+use crate::support::{Cmd, Finished, Host, Job, LockFiles, Redis, Store, wait_until};
 
-/// A run whose command shows its signal masks.
-fn shows_masks(bench: &Bench) -> Cmd {
-    bench.tasklock().args(["--", "cat", "/proc/self/status"])
-}
-
-/// The signals that the command ignores, except those that every program of the tests ignores.
-fn ignored(shown: &Finished) -> u64 {
-    shown.expect_code(0);
-    let direct = Cmd::new("cat").arg("/proc/self/status").run();
-    mask_in(&shown.stdout, "SigIgn") & !mask_in(&direct.stdout, "SigIgn")
-}
-
-/// Starts the program that follows through a shell.
-fn through(script: &str) -> [String; 4] {
-    ["sh", "-c", script, "sh"].map(str::to_owned)
+/// The mask of ignored signals in the output of `cat /proc/self/status`, without the signals that every
+/// program of the tests ignores.
+#[track_caller]
+fn ignored_signals(status: &Finished) -> u64 {
+    status.expect_code(0);
+    let baseline = Cmd::new("cat").arg("/proc/self/status").run();
+    parse_signal_mask(&status.stdout, "SigIgn") & !parse_signal_mask(&baseline.stdout, "SigIgn")
 }
 
 #[test]
-fn a_command_starts_with_default_signal_handlers_and_an_empty_mask() {
+fn a_command_starts_with_no_signal_ignored_blocked_or_caught() {
     needs!(LinuxHost);
-    let bench = Bench::new();
-    let run = shows_masks(&bench).run();
-    assert_eq!(ignored(&run), 0, "{run}");
-    for which in ["SigBlk", "SigCgt"] {
-        assert_eq!(mask_in(&run.stdout, which), 0, "{which}: {run}");
+    let host = Host::new(LockFiles);
+
+    let status = host.tasklock("--name job -- cat /proc/self/status").run();
+
+    assert_eq!(ignored_signals(&status), 0);
+    assert_eq!(parse_signal_mask(&status.stdout, "SigBlk"), 0);
+    assert_eq!(parse_signal_mask(&status.stdout, "SigCgt"), 0);
+}
+
+#[rstest]
+#[case::hup_and_pipe("trap '' HUP PIPE; exec \"$@\"", &[SIGHUP, SIGPIPE])]
+#[case::int_and_quit("trap '' INT QUIT; exec \"$@\"", &[SIGINT, SIGQUIT])]
+#[case::others("trap '' TERM USR1 TSTP; exec \"$@\"", &[SIGTERM, SIGUSR1, SIGTSTP])]
+#[case::nohup("exec nohup \"$@\"", &[SIGHUP])]
+#[case::background_job("\"$@\" & wait", &[SIGINT, SIGQUIT])]
+fn signals_that_the_caller_ignores_stay_ignored(#[case] caller: &str, #[case] ignored: &[Signal]) {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+
+    let status = host
+        .tasklock("--name job -- cat /proc/self/status")
+        .under(calling_script(caller))
+        .run();
+
+    assert_eq!(ignored_signals(&status), signal_mask(ignored));
+}
+
+#[test]
+fn an_ignored_signal_kills_neither_tasklock_nor_the_command() {
+    let host = Host::new(LockFiles);
+    let job = Job::start(host.tasklock("--name job").ignoring(SIGHUP));
+
+    job.running.signal(SIGHUP);
+    job.running.signal_group(SIGHUP);
+
+    job.exit_with(6).expect_code(6);
+}
+
+#[test]
+fn signals_that_the_caller_blocks_are_blocked_in_the_command() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+    let blocked = [SIGTERM, SIGINT, SIGUSR2, SIGCHLD, SIGWINCH];
+    let mut tasklock = host.tasklock("--name job -- cat /proc/self/status");
+    for signal in blocked {
+        tasklock = tasklock.blocking(signal);
+    }
+
+    let status = tasklock.run();
+
+    assert_eq!(
+        parse_signal_mask(&status.stdout, "SigBlk"),
+        signal_mask(&blocked)
+    );
+}
+
+#[test]
+fn max_runtime_kills_a_command_that_inherited_a_blocked_sigterm() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+
+    let finished = host
+        .tasklock("--name job --max-runtime 50ms --kill-after 50ms -- sleep 1000")
+        .blocking(SIGTERM)
+        .run();
+
+    finished.expect_code(124);
+}
+
+#[test]
+fn tasklock_itself_receives_the_signals_that_the_caller_blocks() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+    let run = host
+        .tasklock("--name job")
+        .sh("echo $$ > pid; exec sleep 1000")
+        .blocking(SIGCHLD)
+        .blocking(SIGTERM)
+        .start();
+    let command = host.work.wait_for_pid("pid");
+
+    // tasklock forwards SIGTERM, which stays pending because the command still blocks it.
+    run.signal(SIGTERM);
+    wait_until!(pending_signals(command) == signal_mask(&[SIGTERM]));
+
+    send(command, SIGKILL);
+    run.wait().expect_signal(SIGKILL);
+}
+
+/// The kernel discards the exit status of a process whose parent ignores SIGCHLD.
+#[test]
+fn an_ignored_sigchld_is_reset_for_tasklock_and_the_command() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+
+    let failed = host
+        .tasklock("--name job")
+        .sh("exit 3")
+        .ignoring(SIGCHLD)
+        .run();
+    let status = host
+        .tasklock("--name job -- cat /proc/self/status")
+        .ignoring(SIGCHLD)
+        .run();
+
+    failed.expect_code(3);
+    assert_eq!(ignored_signals(&status), 0);
+}
+
+#[rstest]
+fn the_command_inherits_only_the_descriptors_of_the_caller_and_the_lock_file(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(LinuxHost);
+    let host = Host::new(store);
+    // In portable mode, the command also gets the descriptor that marks its descendants.
+    let extra_descriptors = usize::from(store == LockFiles) + usize::from(IS_PORTABLE);
+
+    for redirections in ["", "7< /dev/null 9> /dev/null"] {
+        let list = format!("ls /proc/self/fd {redirections}");
+        let direct = host.shell(&list).run();
+        let wrapped = host
+            .shell(&format!("tasklock --name job --report report -- {list}"))
+            .run();
+
+        let direct: HashSet<&str> = direct.stdout.lines().collect();
+        let wrapped: HashSet<&str> = wrapped.stdout.lines().collect();
+        assert!(wrapped.is_superset(&direct));
+        assert_eq!(wrapped.len(), direct.len() + extra_descriptors);
     }
 }
 
 #[test]
-fn signals_that_the_caller_ignores_stay_ignored() {
-    needs!(LinuxHost);
-    for signals in [
-        vec![Signal::SIGHUP, Signal::SIGPIPE],
-        vec![Signal::SIGINT, Signal::SIGQUIT],
-        vec![Signal::SIGTERM, Signal::SIGUSR1, Signal::SIGTSTP],
-    ] {
-        let bench = Bench::new();
-        let start = |run: Cmd, &signal| run.ignoring(signal);
-        let run = signals.iter().fold(shows_masks(&bench), start).run();
-        assert_eq!(ignored(&run), set_of(&signals), "{run}");
-    }
+fn the_command_inherits_the_directory_the_umask_and_limits() {
+    let host = Host::new(LockFiles);
+    let script = "cd /; umask 027; ulimit -n 99
+        tasklock --name job -- sh -c 'pwd; umask; ulimit -n'";
+
+    let finished = host.shell(script).run();
+
+    finished.expect_code(0).expect_exact_stdout("/\n0027\n99\n");
 }
 
 #[test]
-fn an_ignored_signal_ends_neither_tasklock_nor_the_command() {
-    let mut bench = Bench::new();
-    let run = bench.tasklock().sh("echo $$ > pid; read _ < gate; exit 6");
-    let run = run.ignoring(Signal::SIGHUP).start();
-    bench.child();
-    run.signal(Signal::SIGHUP);
-    run.signal_group(Signal::SIGHUP);
-    bench.gate.open();
-    run.wait().expect_code(6);
+fn the_command_inherits_the_standard_streams() {
+    let host = Host::new(LockFiles);
+    let text = "one\ntwo\n".repeat(50_000);
+
+    let finished = host
+        .tasklock("--name job")
+        .sh("cat; echo warning >&2")
+        .input(&text)
+        .run();
+
+    finished.expect_code(0).expect_exact_stdout(&text);
+    assert_eq!(finished.stderr, "warning\n");
 }
 
 #[test]
-fn nohup_and_background_jobs_of_a_shell_work_as_usual() {
-    needs!(LinuxHost);
-    let bench = Bench::new();
-    let nohup = shows_masks(&bench).under(["nohup"]).run();
-    let hup = set_of(&[Signal::SIGHUP]);
-    assert_eq!(ignored(&nohup), hup, "{nohup}");
-    let background = shows_masks(&bench).under(through("\"$@\" & wait")).run();
-    let both = set_of(&[Signal::SIGINT, Signal::SIGQUIT]);
-    assert_eq!(ignored(&background), both, "{background}");
-}
+fn the_command_inherits_a_renice_during_the_wait() {
+    let host = Host::new(LockFiles);
+    let holder = Job::start(host.tasklock("--name job"));
+    let waiter = host
+        .tasklock("--name job --wait 1m")
+        .sh("ps -o nice= -p $$")
+        .start_waiting();
 
-#[test]
-fn signals_that_the_caller_blocks_are_blocked_in_the_command_only() {
-    needs!(LinuxHost);
-    let blocked = [
-        Signal::SIGTERM,
-        Signal::SIGINT,
-        Signal::SIGUSR2,
-        Signal::SIGCHLD,
-        Signal::SIGWINCH,
-    ];
-    let bench = Bench::new();
-    let run = blocked
-        .iter()
-        .fold(shows_masks(&bench), |run, &signal| run.blocking(signal));
-    let run = run.run();
-    assert_eq!(mask_in(&run.stdout, "SigBlk"), set_of(&blocked), "{run}");
+    host.shell(&format!("renice 19 -p {}", waiter.pid()))
+        .run()
+        .expect_code(0);
+    holder.succeed();
 
-    // TERM is blocked in the shell, too, which therefore needs KILL.
-    let run = bench
-        .tasklock()
-        .args(["--max-runtime", "50ms", "-k", "50ms"]);
-    let run = run
-        .sh("while :; do read _ < gate; done")
-        .blocking(Signal::SIGTERM);
-    run.run().expect_code(124);
-
-    let bench = Bench::new();
-    let run = bench.tasklock().sh("echo $$ > pid; exec sleep 1000");
-    let run = run.blocking(Signal::SIGCHLD).blocking(Signal::SIGTERM);
-    let run = run.start();
-    let child = bench.child();
-    run.signal(Signal::SIGTERM);
-    wait_until!(mask(child, "ShdPnd") == set_of(&[Signal::SIGTERM]));
-    send(child, Signal::SIGKILL);
-    run.wait().expect_signal(Signal::SIGKILL);
-}
-
-#[test]
-fn the_exit_status_is_known_although_the_caller_ignores_sigchld() {
-    needs!(LinuxHost);
-    let bench = Bench::new();
-    let run = bench.tasklock().sh("exit 3").ignoring(Signal::SIGCHLD);
-    run.run().expect_code(3);
-    let masks = shows_masks(&bench).ignoring(Signal::SIGCHLD).run();
-    assert_eq!(ignored(&masks), 0, "{masks}");
-}
-
-#[test]
-fn the_command_inherits_the_caller_s_descriptors_and_its_lock_file() {
-    needs!(LinuxHost);
-    let server = Server::start();
-    for (bench, lock_files) in [(Bench::new(), 1), (Bench::on(server.url()), 0)] {
-        for redirection in ["", "7< /dev/null 9> /dev/null"] {
-            let script = format!("exec {redirection}; exec \"$@\"");
-            let direct = Cmd::new("ls")
-                .arg("/proc/self/fd")
-                .under(through(&script))
-                .run();
-            let report = bench.scratch.file("report");
-            let run = bench.tasklock().arg("--report").arg(report);
-            let run = run
-                .args(["--", "ls", "/proc/self/fd"])
-                .under(through(&script))
-                .run();
-            let missing = direct
-                .stdout
-                .lines()
-                .find(|fd| !run.stdout.lines().any(|it| it == *fd));
-            assert_eq!(missing, None, "{run}");
-            let count = |run: &Finished| run.stdout.lines().count();
-            // In portable mode, the command also gets the descriptor that marks its descendants.
-            let extra = lock_files + usize::from(IS_PORTABLE);
-            assert_eq!(count(&run), count(&direct) + extra, "{run}");
-        }
-    }
-}
-
-#[test]
-fn the_command_inherits_limits_directory_and_umask() {
-    let bench = Bench::new();
-    let script = "cd /; umask 027; ulimit -n 99; exec \"$@\"";
-    let run = bench.tasklock().sh("pwd; umask; ulimit -n");
-    let run = run.under(through(script)).run();
-    run.expect_code(0).expect_exact_stdout("/\n0027\n99\n");
+    assert_eq!(waiter.wait().stdout.trim(), "19");
 }

@@ -1,72 +1,133 @@
-//! Some kernels have no lists of children in /proc (CONFIG_PROC_CHILDREN).
+//! Kernels that lack a system call, or the lists of children in /proc (CONFIG_PROC_CHILDREN).
 
-use std::process::Command;
+use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
 
-use nix::sys::signal::Signal;
-
-use super::cancellation::{SCRIPT, cancel};
-use super::{Bench, NAME};
+use super::fixtures::{
+    NO_PROCESSES, SCRIPT_WITH_SURVIVING_STEP, command_above, expect_lock_held_until_step_finishes,
+    queue_next_run, without_system_call,
+};
 use crate::support::process::wait_for_end;
-use crate::support::rights::needs;
-use crate::support::{Cmd, TASKLOCK, wait_until};
+use crate::support::rights::{IS_PORTABLE, needs};
+use crate::support::{Host, LockFiles, TASKLOCK, wait_until};
 
-/// A build that looks for lists with another name, and finds none.
-fn without_lists(bench: &Bench) -> Cmd {
-    let path = bench.scratch.file("tasklock");
-    // Not by this process: others that it starts would keep the file open, and it could not run.
-    let copy = "sed s/children/no-lists/g \"$1\" > \"$2\" && chmod 755 \"$2\"";
-    let mut shell = Command::new("sh");
-    shell
-        .args(["-c", copy, "sh", TASKLOCK])
-        .arg(&path)
-        .env("LC_ALL", "C");
-    assert!(shell.status().unwrap().success());
+const KERNEL_TOO_OLD: &str = "this kernel is too old: tasklock needs Linux 3.17 or later";
 
-    let mut grep = Command::new("grep");
-    grep.args(["-qF", "/proc/thread-self/no-lists"]).arg(&path);
-    assert!(
-        grep.status().unwrap().success(),
-        "the binary doesn't contain the path that this test replaces"
-    );
+/// Returns the path of a patched tasklock, which looks for the lists under another name and finds none.
+fn binary_without_proc_children(host: &Host) -> String {
+    // grep makes sure that the binary contained the path that sed is meant to replace.
+    let patch = "sed s/children/no-lists/g \"$ORIGINAL\" > tasklock && chmod 755 tasklock &&
+        grep -qF /proc/thread-self/no-lists tasklock";
+    host.shell(patch)
+        .env("ORIGINAL", TASKLOCK)
+        .run()
+        .expect_code(0);
 
-    bench.tasklock().with_binary(path.to_str().unwrap())
+    host.work.file("tasklock").display().to_string()
 }
 
 #[test]
-fn nothing_outlives_tasklock() {
+fn without_proc_children_no_process_outlives_a_killed_tasklock() {
     needs!(LinuxHost);
-    let bench = &Bench::new();
-    let script = "setsid sleep 1000 & (sleep 1000 &); echo $$ > pid; sleep 1000";
-    let run = without_lists(bench).sh(script).start();
-    bench.child();
-    run.signal(Signal::SIGKILL);
-    let run = run.wait();
-    wait_until!(run.survivors().is_empty());
-}
-
-#[test]
-fn the_lock_is_held_until_the_work_has_ended() {
-    needs!(LinuxHost);
-    let bench = &Bench::new();
-    let run = without_lists(bench).sh(SCRIPT);
-    cancel(bench, run, |run, script| {
-        run.signal(Signal::SIGTERM);
-        wait_for_end(script);
-    });
-}
-
-#[test]
-fn a_forced_stop_finds_all_descendants() {
-    needs!(LinuxHost);
-    let bench = &Bench::new();
-    let script = "setsid sleep 1000 & (sleep 1000 &); echo $$ > pid; sleep 1000";
-    let run = without_lists(bench)
-        .args(["--kill-after", "1s"])
-        .sh(script)
+    let host = Host::new(LockFiles);
+    let run = host
+        .tasklock("--name job")
+        .with_binary(&binary_without_proc_children(&host))
+        .sh("setsid sleep 1000 & (sleep 1000 &); echo $$ > pid; sleep 1000")
         .start();
-    bench.child();
-    Cmd::tasklock().args(["unlock", NAME]).url(&bench.url).run();
-    let run = run.wait();
-    run.expect_code(79);
-    assert_eq!(run.survivors(), [0; 0]);
+    host.work.wait_for_pid("pid");
+
+    run.signal(SIGKILL);
+
+    let finished = run.wait();
+    wait_until!(finished.survivors().is_empty());
+}
+
+#[test]
+fn without_proc_children_the_step_of_a_cancelled_script_keeps_the_lock() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+    let run = host
+        .tasklock("--name job")
+        .with_binary(&binary_without_proc_children(&host))
+        .sh(SCRIPT_WITH_SURVIVING_STEP)
+        .start();
+    let command = command_above(host.work.wait_for_pid("pid"));
+    let next_run = queue_next_run(&host);
+
+    run.signal(SIGTERM);
+    wait_for_end(command);
+
+    expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+    run.wait();
+}
+
+#[test]
+fn without_proc_children_unlock_stops_all_descendants() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+    let run = host
+        .tasklock("--name job --kill-after 1s")
+        .with_binary(&binary_without_proc_children(&host))
+        .sh("setsid sleep 1000 & (sleep 1000 &); echo $$ > pid; sleep 1000")
+        .start();
+    host.work.wait_for_pid("pid");
+
+    host.tasklock("unlock job").run();
+
+    let finished = run.wait();
+    finished.expect_code(79);
+    assert_eq!(finished.survivors(), NO_PROCESSES);
+}
+
+#[test]
+fn a_kernel_without_timerfd_is_reported_as_too_old() {
+    needs!(LinuxHost);
+    // Portable mode doesn't use a timerfd.
+    if IS_PORTABLE {
+        return;
+    }
+    let host = Host::new(LockFiles);
+
+    let finished = host
+        .tasklock("--name job -- true")
+        .under(without_system_call(&host, "timerfd"))
+        .run();
+
+    finished.expect_error(71, KERNEL_TOO_OLD);
+}
+
+#[test]
+fn a_failing_setpgid_is_a_system_error_and_not_blamed_on_the_command() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+
+    let finished = host
+        .tasklock("--name job -- true")
+        .under(without_system_call(&host, "setpgid"))
+        .run();
+
+    finished.expect_error(
+        71,
+        "cannot start a process for true: operation not permitted",
+    );
+}
+
+/// A dynamically linked build falls back on /dev/urandom, and a static build has no fallback.
+#[test]
+fn a_kernel_without_getrandom_is_too_old_only_for_a_static_build() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+
+    let finished = host
+        .tasklock("--name job")
+        .sh("exit 7")
+        .under(without_system_call(&host, "getrandom"))
+        .run();
+
+    let is_static = option_env!("PROGRAM_UNDER_TEST").is_some();
+    if is_static {
+        finished.expect_error(71, KERNEL_TOO_OLD);
+    } else {
+        finished.expect_code(7).expect_silent();
+    }
 }

@@ -1,249 +1,288 @@
-//! Programs that read what the command prints, such as `tee`: a cleanup needs them.
+//! Loggers such as `tee` are spared when a job is stopped, because a cleanup that prints would die from SIGPIPE.
 
 use std::time::{Duration, Instant};
 
-use nix::sys::signal::Signal::{SIGHUP, SIGINT, SIGTERM};
+use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGTERM};
+use rstest::rstest;
 
-use super::cancellation::{SCRIPT, cancel, on_both};
-use super::{Bench, NAME, NOTE_SIGNALS};
+use super::fixtures::{
+    LOG_SIGNALS, NO_PROCESSES, SCRIPT_WITH_SURVIVING_STEP, expect_lock_held_until_step_finishes,
+    let_job_finish, logged_signals, queue_next_run, wait_for_logged_signals,
+};
 use crate::support::process::{alive, wait_for_end};
 use crate::support::rights::Right;
-use crate::support::{Cmd, Finished, Running, wait_until};
+use crate::support::{Cmd, Host, LockFiles, Redis, Running, Store, wait_until};
 
-/// A deployment. What is printed before a rollback must not end it.
-const DEPLOY: &str = "deploy() {
+/// Starts `run` with a bash script, and waits for the first line in the file `log`.
+///
+/// The script can call `deploy`, which writes "new" to the file `site` and hangs. After a signal, `deploy`
+/// prints a line, writes "old" to `site`, prints "rolled back" and exits with 1.
+#[track_caller]
+fn start_deployment(host: &Host, run: Cmd, script: &str) -> Running {
+    host.work
+        .write("script", format!("{DEFINE_DEPLOY}\n{script}"));
+    let run = run.args(["--", "bash", "script"]).start();
+    host.work.wait_for_line("log");
+    run
+}
+
+const DEFINE_DEPLOY: &str = "deploy() {
     trap 'echo rolling back; echo old > site; echo rolled back; exit 1' HUP INT TERM
     echo new > site; echo deploying; while :; do sleep 0.05; done
 }";
 
-/// A deployment that logs like this has rolled back after it was stopped, and its log is complete.
 #[track_caller]
-fn expect_rollback(logs: &str, options: &[&str], stop: impl Fn(&Bench, &Running)) {
-    on_both(|bench| {
-        println!("{logs} {options:?} on {}", bench.url);
-        let script = bench.scratch.write("deploy", format!("{DEPLOY}\n{logs}"));
-        let run = bench
-            .tasklock()
-            .args(options)
-            .args(["--", "bash"])
-            .arg(script)
-            .start();
-        bench.scratch.wait_for_line("log");
-        stop(bench, &run);
-        let run: Finished = run.wait();
-        assert_eq!(bench.scratch.read("site"), "old\n", "{run}");
-        assert!(
-            bench.scratch.read("log").ends_with("rolled back\n"),
-            "{run}"
-        );
-        assert!(run.elapsed < Duration::from_secs(8), "{run}");
-        bench.expect_free();
-    });
+fn expect_rollback_with_complete_log(host: &Host, run: Running) {
+    let finished = run.wait();
+    assert_eq!(host.work.read("site"), "old\n");
+    assert!(host.work.read("log").ends_with("rolled back\n"));
+    // The run must not have waited for --kill-after.
+    assert!(finished.elapsed < Duration::from_secs(8), "{finished}");
+    host.expect_free("job");
 }
 
-const TEE: &str = "exec > >(tee -a log) 2>&1; deploy";
+#[rstest]
+fn a_deployment_that_logs_through_tee_rolls_back_after_a_signal(
+    #[values(LockFiles, Redis)] store: Store,
+    #[values(SIGTERM, SIGINT, SIGHUP)] signal: Signal,
+) {
+    let host = Host::new(store);
+    let script = "exec > >(tee -a log) 2>&1; deploy";
+    let run = start_deployment(&host, host.tasklock("--name job"), script);
 
-#[test]
-fn a_deployment_rolls_back_however_it_is_stopped() {
-    for signal in [SIGTERM, SIGINT, SIGHUP] {
-        expect_rollback(TEE, &[], |_, run| run.signal(signal));
+    run.signal(signal);
+
+    expect_rollback_with_complete_log(&host, run);
+}
+
+#[rstest]
+fn a_deployment_that_logs_through_tee_rolls_back_after_unlock(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let script = "exec > >(tee -a log) 2>&1; deploy";
+    let run = start_deployment(&host, host.tasklock("--name job --ttl 6s"), script);
+
+    host.tasklock("unlock job").run().expect_code(0);
+
+    expect_rollback_with_complete_log(&host, run);
+}
+
+#[rstest]
+fn a_deployment_that_logs_through_tee_rolls_back_before_its_replacement_starts(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let script = "exec > >(tee -a log) 2>&1; deploy";
+    let run = start_deployment(&host, host.tasklock("--name job --ttl 6s"), script);
+
+    let replacement = host
+        .tasklock("--name job --wait 1m --replace running -- cat site")
+        .run();
+
+    // The rollback has changed the file `site` from "new" to "old".
+    replacement.expect_code(0).expect_exact_stdout("old\n");
+    expect_rollback_with_complete_log(&host, run);
+}
+
+#[rstest]
+#[case::only_stdout("exec > >(tee -a log); deploy")]
+#[case::filter("exec > >(sed -u 's/^/web3 /' | tee -a log) 2>&1; deploy")]
+#[case::shell_loop(
+    "exec > >(while read -r line; do echo \"$(date) $line\"; done >> log) 2>&1; deploy"
+)]
+#[case::pipeline("deploy 2>&1 | tee -a log")]
+#[case::subshell("{ :; (deploy) 2>&1; } | sed -u 's/^/web3 /' | tee -a log")]
+#[case::coprocess("coproc cat >> log; exec >&\"${COPROC[1]}\" 2>&1; deploy")]
+#[case::fifo("mkfifo pipe; tee -a log < pipe & exec > pipe 2>&1; deploy")]
+fn a_deployment_rolls_back_however_it_logs(
+    #[values(LockFiles, Redis)] store: Store,
+    #[case] script: &str,
+) {
+    let host = Host::new(store);
+    // Portable mode recognizes only anonymous pipes.
+    if script.starts_with("mkfifo") && !Right::OpenFilesOfOthers.is_given() {
+        return;
     }
-    expect_rollback(TEE, &["--ttl", "6s"], |bench, _| {
-        Cmd::tasklock()
-            .args(["unlock", NAME])
-            .url(&bench.url)
-            .run()
-            .expect_code(0);
-    });
-    expect_rollback(TEE, &["--ttl", "6s"], |bench, _| {
-        let next = bench
-            .tasklock()
-            .args(["--wait", "1m", "--replace", "running"]);
-        next.sh("cat site")
-            .run()
-            .expect_code(0)
-            .expect_exact_stdout("old\n");
-    });
+    let run = start_deployment(&host, host.tasklock("--name job"), script);
+
+    run.signal(SIGTERM);
+
+    expect_rollback_with_complete_log(&host, run);
 }
 
-#[test]
-fn a_deployment_rolls_back_however_it_logs() {
-    for logs in [
-        "exec > >(tee -a log); deploy",
-        "exec > >(sed -u 's/^/web3 /' | tee -a log) 2>&1; deploy",
-        "exec > >(while read -r line; do echo \"$(date) $line\"; done >> log) 2>&1; deploy",
-        "deploy 2>&1 | tee -a log",
-        "{ :; (deploy) 2>&1; } | sed -u 's/^/web3 /' | tee -a log",
-        "coproc cat >> log; exec >&\"${COPROC[1]}\" 2>&1; deploy",
-        "mkfifo pipe; tee -a log < pipe & exec > pipe 2>&1; deploy",
-    ] {
-        // Portable mode recognizes only anonymous pipes.
-        if logs.starts_with("mkfifo") && !Right::OpenFilesOfOthers.is_given() {
-            continue;
-        }
-        expect_rollback(logs, &[], |_, run| run.signal(SIGTERM));
-    }
-}
+#[rstest]
+fn a_logger_that_keeps_running_after_its_input_has_closed_is_terminated(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let script = "exec > >(cat >> log; exec sleep 1000) 2>&1; deploy";
+    let run = start_deployment(&host, host.tasklock("--name job --kill-after 20s"), script);
 
-/// The reader reads more than the output of the command, or does not exit with it.
-#[test]
-fn a_reader_that_goes_on_is_terminated() {
-    on_both(|bench| {
-        let script = format!("{DEPLOY}\nexec > >(cat >> log; exec sleep 1000) 2>&1; deploy");
-        let run = bench
-            .tasklock()
-            .args(["--kill-after", "20s", "--", "bash", "-c", &script]);
-        let run = run.start();
-        bench.scratch.wait_for_line("log");
-        let stopped = Instant::now();
-        run.signal(SIGTERM);
-        let run = run.wait();
-        run.expect_code(1).expect_silent();
-        assert!(stopped.elapsed() < Duration::from_secs(10), "{run}");
-        assert_eq!(run.survivors(), [0; 0]);
-        bench.expect_free();
-    });
+    let sent_at = Instant::now();
+    run.signal(SIGTERM);
+
+    // The deployment's trap exits with 1.
+    let finished = run.wait();
+    finished.expect_code(1).expect_silent();
+    assert!(sent_at.elapsed() < Duration::from_secs(10), "{finished}");
+    assert_eq!(finished.survivors(), NO_PROCESSES);
+    host.expect_free("job");
 }
 
 /// By its pipes alone, the loop can't be told from a logger.
-#[test]
-fn a_loop_that_reads_messages_keeps_the_lock_until_its_step_has_exited() {
-    on_both(|bench| {
-        bench.scratch.write("step", SCRIPT);
-        let script = "{ echo web1; sleep 1000; } 2>&1 | while read -r host; do sh step; done";
-        let run = bench.tasklock().args(["--", "bash", "-c", script]);
+#[rstest]
+fn a_loop_that_reads_from_a_pipe_keeps_the_lock_until_its_step_has_finished(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    host.work.write("script", SCRIPT_WITH_SURVIVING_STEP);
+    let pipeline = "{ echo web1; sleep 1000; } 2>&1 | while read -r host; do sh script; done";
+    let run = host.tasklock("--name job -- bash -c").arg(pipeline).start();
+    host.work.wait_for_pid("pid");
+    let next_run = queue_next_run(&host);
 
-        let run = cancel(bench, run, |run, _| {
-            run.signal(SIGTERM);
-            bench.wait_for_signals(1);
-        });
+    run.signal(SIGTERM);
 
-        run.expect_signal(SIGTERM);
-        assert_eq!(bench.got(), ["TERM"]);
-    });
+    wait_for_logged_signals(&host, 1);
+    expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+    run.wait().expect_signal(SIGTERM);
+    assert_eq!(logged_signals(&host), ["TERM"]);
 }
 
-#[test]
-fn a_forced_stop_ends_a_reader_that_goes_on() {
-    on_both(|bench| {
-        let script = format!("{DEPLOY}\nexec > >(cat >> log; exec sleep 1000) 2>&1; deploy");
-        let run = bench
-            .tasklock()
-            .args(["--max-runtime", "1s", "--kill-after", "1s"]);
-        let run = run.args(["--", "bash", "-c", &script]).run();
-        run.expect_code(124);
-        assert!(run.elapsed < Duration::from_secs(10), "{run}");
-        assert_eq!(run.survivors(), [0; 0]);
-    });
+#[rstest]
+fn max_runtime_kills_a_logger_that_keeps_running(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let script = format!("{DEFINE_DEPLOY}\nexec > >(cat >> log; exec sleep 1000) 2>&1; deploy");
+
+    let finished = host
+        .tasklock("--name job --max-runtime 1s --kill-after 1s -- bash -c")
+        .arg(script)
+        .run();
+
+    finished.expect_code(124);
+    assert!(finished.elapsed < Duration::from_secs(10), "{finished}");
+    assert_eq!(finished.survivors(), NO_PROCESSES);
 }
 
-#[test]
-fn a_daemon_keeps_the_reader_of_its_output() {
-    for reader in ["tee -a log", "sed -u 's/^/web3 /' | tee -a log"] {
-        expect_daemon_to_keep(reader);
-    }
-}
+#[rstest]
+#[case::tee("tee -a log")]
+#[case::filter_and_tee("sed -u 's/^/web3 /' | tee -a log")]
+fn the_logger_of_a_daemon_survives_a_cancelled_job(
+    #[values(LockFiles, Redis)] store: Store,
+    #[case] logger: &str,
+) {
+    let host = Host::new(store);
+    host.work.write(
+        "daemon",
+        "echo $$ > pid; until [ -e end ]; do sleep 0.02; done; echo served",
+    );
+    let script = format!("exec > >({logger}) 2>&1; setsid sh daemon & deploy");
+    let run = start_deployment(&host, host.tasklock("--name job"), &script);
+    let daemon = host.work.wait_for_pid("pid");
 
-fn expect_daemon_to_keep(reader: &str) {
-    on_both(|bench| {
-        let daemon = "echo $$ > pid; until [ -e end ]; do sleep 0.02; done; echo served";
-        bench.scratch.write("daemon", daemon);
-        let script = format!("exec > >({reader}) 2>&1; setsid sh daemon & {DEPLOY}\ndeploy");
-        let run = bench.tasklock().args(["--", "bash", "-c", &script]).start();
-        let daemon = bench.child();
-        bench.scratch.wait_for_line("log");
-        run.signal(SIGTERM);
-        let run = run.wait();
-        run.expect_code(1);
-        bench.expect_free();
-        assert!(alive(daemon), "{run}");
-        bench.let_end();
-        wait_for_end(daemon);
-        wait_until!(bench.scratch.read("log").ends_with("served\n"));
-    });
+    run.signal(SIGTERM);
+
+    // The deployment's trap exits with 1.
+    let finished = run.wait();
+    finished.expect_code(1);
+    host.expect_free("job");
+    assert!(alive(daemon));
+
+    host.work.write("end", "");
+    wait_for_end(daemon);
+    wait_until!(host.work.read("log").ends_with("served\n"));
 }
 
 /// `pg_dump | psql` must not commit the first half of a dump.
 #[test]
-fn what_works_on_data_gets_each_signal() {
-    let bench = Bench::new();
+fn the_consumer_in_a_data_pipeline_is_terminated_with_its_producer() {
+    let host = Host::new(LockFiles);
     let script =
         "{ echo half; exec sleep 1000; } | { read -r _; echo > ready; cat; echo > commit; }";
-    let run = bench.tasklock().sh(script).start();
-    bench.scratch.wait_for_line("ready");
+    let run = host.tasklock("--name job").sh(script).start();
+    host.work.wait_for_line("ready");
+
     run.signal(SIGTERM);
+
     run.wait().expect_signal(SIGTERM);
-    assert!(!bench.scratch.file("commit").exists());
+    assert!(!host.work.file("commit").exists());
 }
 
 /// An ssh connection that is kept for later use is such a daemon.
 #[test]
-fn a_loop_does_not_pass_for_the_logger_of_a_daemon() {
-    let bench = Bench::new();
+fn a_loop_is_terminated_even_if_a_daemon_keeps_its_input_open() {
+    let host = Host::new(LockFiles);
+    // `cat gate` blocks, and looks like a part of a logger.
+    let _gate = host.work.gate("gate");
     let script = "{ setsid -f sleep 1000; seq 20; sleep 1000; } 2>&1 |
         while read -r host; do echo $BASHPID > pid; cat gate; done";
-    let run = bench.tasklock().args(["--", "bash", "-c", script]).start();
-    let loop_shell = bench.child();
+    let run = host.tasklock("--name job -- bash -c").arg(script).start();
+    let loop_shell = host.work.wait_for_pid("pid");
 
     run.signal(SIGTERM);
 
-    let run = run.wait();
-    assert!(!alive(loop_shell), "{run}");
+    let finished = run.wait();
+    assert!(!alive(loop_shell), "{finished}");
 }
 
 #[test]
-fn a_reader_in_the_background_survives_a_normal_exit_after_a_signal() {
-    let bench = Bench::new();
-    let script = "trap 'echo HUP >> got' HUP
+fn a_background_logger_survives_if_the_job_carries_on_after_a_signal() {
+    let host = Host::new(LockFiles);
+    // A job has carried on if it outlives the signal by a second.
+    let script = "trap 'echo HUP >> signals' HUP
         { until [ -e end ]; do sleep 0.02; done; } 2>&1 |
             sh -c 'echo $$ > pid; cat; exec sleep 1000' &
         until [ -e end ]; do sleep 0.02; done; sleep 1.1; exit 0";
-    let run = bench.tasklock().args(["--", "bash", "-c", script]).start();
-    let reader = bench.child();
+    let run = host.tasklock("--name job -- bash -c").arg(script).start();
+    let logger = host.work.wait_for_pid("pid");
 
     run.signal(SIGHUP);
-    bench.wait_for_signals(1);
-    bench.let_end();
+    wait_for_logged_signals(&host, 1);
+    let_job_finish(&host);
 
-    let run = run.wait();
-    run.expect_code(0);
-    assert!(alive(reader), "{run}");
+    let finished = run.wait();
+    finished.expect_code(0);
+    assert!(alive(logger));
 }
 
 #[test]
 fn a_second_signal_reaches_a_loop_that_a_trap_is_waiting_for() {
-    let bench = Bench::new();
+    let host = Host::new(LockFiles);
+    // The first signal spares the loop as a possible logger, and bash delays the trap until it has exited.
     let script = "trap 'exit 9' TERM
         sh -c 'echo web1; exec sleep 1000' 2>&1 | while read -r host; do echo > ready; sleep 1000; done";
-    let mut run = bench.tasklock().args(["--", "bash", "-c", script]).start();
-    bench.scratch.wait_for_line("ready");
+    let mut run = host.tasklock("--name job -- bash -c").arg(script).start();
+    host.work.wait_for_line("ready");
 
     wait_until!({
         run.signal(SIGTERM);
         !run.is_running()
     });
 
-    bench.expect_free();
+    host.expect_free("job");
 }
 
 #[test]
 fn a_logger_that_is_still_in_use_survives_repeated_signals() {
-    let bench = Bench::new();
+    let host = Host::new(LockFiles);
     // While a trap redirects the step's output, nothing would be connected to tee, and a repeated SIGTERM
     // would stop it. The sleep in the background stays connected.
-    let step = format!("sleep 1000 & {NOTE_SIGNALS}; kill $!; echo rolled back");
-    bench.scratch.write("step", step);
-    let script = "exec > >(tee log); sh step; :";
-    let run = bench.tasklock().args(["--", "bash", "-c", script]).start();
-    bench.child();
-    wait_until!(bench.scratch.file("log").exists());
+    let step = format!("sleep 1000 & {LOG_SIGNALS}; kill $!; echo rolled back");
+    host.work.write("step", step);
+    let run = host
+        .tasklock("--name job -- bash -c")
+        .arg("exec > >(tee log); sh step; :")
+        .start();
+    host.work.wait_for_pid("pid");
+    wait_until!(host.work.file("log").exists());
 
     wait_until!({
         run.signal(SIGTERM);
-        bench.got().len() >= 2
+        logged_signals(&host).len() >= 2
     });
-    bench.let_end();
+    let_job_finish(&host);
 
     run.wait();
-    assert_eq!(bench.scratch.read("log"), "rolled back\n");
+    assert_eq!(host.work.read("log"), "rolled back\n");
 }

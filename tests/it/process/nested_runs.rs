@@ -1,176 +1,182 @@
 //! Runs inside other runs: what `kill -9` does to their locks, and when they refuse to wait.
 
-use nix::sys::signal::Signal;
+use nix::sys::signal::Signal::SIGKILL;
+use rstest::rstest;
 
-use super::{Bench, NAME};
-use crate::support::process::{alive, alive_in_shell, freeze, guard_of, has_ended, parent};
+use super::fixtures::tasklock_above;
+use crate::support::process::{alive, alive_in_shell, freeze, guard_of, has_ended, is_reaped};
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::{Cmd, Job, Running, TASKLOCK, wait_until};
+use crate::support::{Host, Job, LockFiles, Redis, Store, TASKLOCK, wait_until};
 
-const DEADLOCK: &str = "deadlock: a parent tasklock or script already holds";
+const DEADLOCK_MESSAGE: &str = "deadlock: a parent tasklock or script already holds";
 
-/// Starts the run `job`, whose command is `script`. The script finds tasklock in `$T`. No lease
-/// expires during a test.
-fn start(bench: &Bench, script: &str) -> Running {
-    let run = bench.tasklock().env("T", TASKLOCK);
-    run.env("TASKLOCK_TTL", "10m").sh(script).start()
+#[rstest]
+#[case::one_level("exec tasklock --name a -- sh work")]
+#[case::three_levels("tasklock --name a -- tasklock --name b -- tasklock --name c -- sh work; :")]
+#[case::acquire("tasklock acquire a --while $$ && tasklock --name b -- sh work; :")]
+fn killing_the_outer_run_frees_the_inner_locks_first(
+    #[values(LockFiles, Redis)] store: Store,
+    #[case] script: &str,
+) {
+    let host = Host::new(store);
+    host.work
+        .write("work", "setsid sleep 1000 & echo $! > pid; wait");
+    let outer = host
+        .tasklock("--name outer")
+        .env("TASKLOCK_TTL", "10m")
+        .sh(script)
+        .start();
+    let daemon = host.work.wait_for_pid("pid");
+
+    outer.signal(SIGKILL);
+    let _killed = outer.wait(); // Dropping the value would kill the guards too.
+
+    // The inner runs don't wait, so their locks have to be free as soon as the outer lock is.
+    let take_inner_locks = "tasklock --name a -- tasklock --name b -- tasklock --name c -- true";
+    host.tasklock("--name outer --wait 1m")
+        .sh(take_inner_locks)
+        .run()
+        .expect_code(0);
+    assert!(!alive(daemon));
 }
 
-/// Waits for the outer lock, and then runs `script` under it.
-fn next_run(bench: &Bench, script: &str) -> Cmd {
-    let run = bench.tasklock().env("T", TASKLOCK);
-    run.args(["--wait", "1m"]).sh(script)
-}
+#[rstest]
+fn an_inner_lock_is_not_free_before_its_job_is_dead(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let script =
+        "tasklock --name inner --ttl 10m -- sh -c 'setsid sleep 1000 & echo $! > pid; wait'";
+    let outer = host.tasklock("--name outer --ttl 10m").sh(script).start();
+    let daemon = host.work.wait_for_pid("pid");
+    let daemon_is_dead = format!("! {}", alive_in_shell(daemon));
+    let waiter = host
+        .tasklock("--name inner --wait 1m")
+        .sh(&daemon_is_dead)
+        .start_waiting();
 
-#[test]
-fn killing_the_outer_run_frees_the_inner_locks_first() {
-    let server = Server::start();
-    let work = "sh -c 'setsid sleep 1000 & echo $! > pid; wait'";
+    outer.signal(SIGKILL);
 
-    for script in [
-        format!("exec $T --name a -- {work}"),
-        format!("$T --name a -- $T --name b -- $T --name c -- {work}; :"),
-        format!("$T acquire a --while $$ && $T --name b -- {work}; :"),
-    ] {
-        for bench in [Bench::new(), Bench::on(server.url())] {
-            let outer = start(&bench, &script);
-            let work = bench.child();
-
-            outer.signal(Signal::SIGKILL);
-            let _killed = outer.wait(); // Dropping the run would kill the guards too.
-
-            // These runs don't wait, so the inner locks have to be free by now.
-            let take_all = "$T --name a -- $T --name b -- $T --name c -- true";
-            next_run(&bench, take_all).run().expect_code(0);
-            assert!(!alive(work), "{script}");
-        }
-    }
-}
-
-#[test]
-fn an_inner_lock_is_not_free_before_its_command_is_dead() {
-    let server = Server::start();
-    for bench in [Bench::new(), Bench::on(server.url())] {
-        let script = "$T --name inner -- sh -c 'setsid sleep 1000 & echo $! > pid; wait'";
-        let outer = start(&bench, script);
-        let work = bench.child();
-        let waiter = Cmd::lock("inner", &bench.url).args(["--wait", "1m"]);
-        let mut waiter = waiter.sh(&format!("! {}", alive_in_shell(work))).start();
-        waiter.wait_for_stderr("waiting for");
-
-        outer.signal(Signal::SIGKILL);
-
-        waiter.wait().expect_code(0);
-    }
+    waiter.wait().expect_code(0);
 }
 
 #[test]
-fn a_stopped_inner_guard_still_frees_its_lock() {
-    let server = Server::start();
-    let bench = Bench::on(server.url());
-    let script = "$T --name inner -- sh -c 'echo $$ > pid; exec sleep 1000'";
-    let outer = start(&bench, script);
-    // The inner tasklock would resume its guard.
-    freeze(parent(bench.child()).unwrap());
-    freeze(guard_of(bench.child()).unwrap());
+fn a_suspended_inner_guard_still_frees_its_lock() {
+    let host = Host::new(Redis);
+    let script = "tasklock --name inner --ttl 10m -- sh -c 'echo $$ > pid; exec sleep 1000'";
+    let outer = host.tasklock("--name outer --ttl 10m").sh(script).start();
+    let inner_command = host.work.wait_for_pid("pid");
+    // Freeze the inner tasklock first, because it would resume its guard.
+    freeze(tasklock_above(inner_command));
+    freeze(guard_of(inner_command).unwrap());
 
-    outer.signal(Signal::SIGKILL);
+    outer.signal(SIGKILL);
 
-    let next = next_run(&bench, "$T --name inner -- true");
-    next.run().expect_code(0);
+    host.tasklock("--name outer --wait 1m -- tasklock --name inner -- true")
+        .run()
+        .expect_code(0);
 }
 
 #[test]
 fn an_outage_of_the_inner_store_does_not_keep_the_outer_lock() {
-    let server = Server::start();
-    let bench = Bench::new();
-    let inner = format!("$T --name inner --url {}", server.url());
-    let script = format!("{inner} -- sh -c 'echo $$ > pid; exec sleep 1000'");
-    let outer = start(&bench, &script);
-    let inner_guard = guard_of(bench.child()).unwrap();
-    server.kill();
+    let host = Host::new(LockFiles);
+    let inner_store = Server::start();
+    let script = format!(
+        "tasklock --name inner --ttl 10m --url {} -- sh -c 'echo $$ > pid; exec sleep 1000'",
+        inner_store.url()
+    );
+    let outer = host.tasklock("--name outer --ttl 10m").sh(&script).start();
+    let inner_guard = guard_of(host.work.wait_for_pid("pid")).unwrap();
+    inner_store.kill();
 
-    outer.signal(Signal::SIGKILL);
+    outer.signal(SIGKILL);
 
-    next_run(&bench, "true").run().expect_code(0);
+    host.tasklock("--name outer --wait 1m -- true")
+        .run()
+        .expect_code(0);
     assert!(has_ended(inner_guard));
 }
 
-#[test]
-fn a_run_fails_if_its_ancestors_hold_all_slots() {
-    let server = Server::start();
-    for bench in [Bench::new(), Bench::on(server.url())] {
-        let run = format!("{TASKLOCK} --name {NAME} --url {}", bench.url);
-        let shared = format!("{run} --slots 2 --wait forever --");
-        let acquire = format!("{TASKLOCK} acquire {NAME} --url {} --while $$", bench.url);
+#[rstest]
+fn a_run_fails_if_its_ancestors_hold_all_slots(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    // The path and the URL are spelled out because `env -i` clears the environment.
+    let run = format!("{TASKLOCK} --name job --url {}", host.url);
+    let take_slot = format!("{run} --slots 2 --wait forever --");
+    let acquire_slot = "tasklock acquire job --slots 2 --while $$";
 
-        for script in [
-            format!("{shared} {shared} {shared} echo ran"),
-            format!("{shared} {shared} {run} --slots 2 -- echo ran"),
-            format!("{run} -- {shared} {shared} echo ran"),
-            // Like `env -i`, sudo(8) drops TASKLOCK_CHAIN.
-            format!("{shared} {shared} env -i {shared} echo ran"),
-            format!("{run} -- env -i {shared} {shared} echo ran"),
-            format!("{run} -- {shared} env -i {shared} echo ran"),
-            format!("{acquire} --slots 2; {shared} {shared} echo ran; exit $?"),
-        ] {
-            let finished = Cmd::new("/bin/sh").args(["-c", &script]).run();
+    for script in [
+        format!("{take_slot} {take_slot} {take_slot} echo ran"),
+        format!("{take_slot} {take_slot} {run} --slots 2 -- echo ran"),
+        format!("{run} -- {take_slot} {take_slot} echo ran"),
+        // Like `env -i`, sudo(8) drops TASKLOCK_CHAIN.
+        format!("{take_slot} {take_slot} env -i {take_slot} echo ran"),
+        format!("{run} -- env -i {take_slot} {take_slot} echo ran"),
+        format!("{run} -- {take_slot} env -i {take_slot} echo ran"),
+        format!("{acquire_slot}; {take_slot} {take_slot} echo ran; exit $?"),
+    ] {
+        let finished = host.shell(&script).run();
 
-            finished.expect_code(64).expect_exact_stdout("");
-            finished.expect_in_stderr(DEADLOCK);
-            next_run(&bench, "true").run().expect_code(0);
-        }
+        finished
+            .expect_code(64)
+            .expect_exact_stdout("")
+            .expect_in_stderr(DEADLOCK_MESSAGE);
+        host.tasklock("--name job --wait 1m -- true")
+            .run()
+            .expect_code(0);
     }
 }
 
-#[test]
-fn a_nested_run_waits_for_a_slot_that_an_unrelated_run_holds() {
-    let server = Server::start();
-    for mut bench in [Bench::new(), Bench::on(server.url())] {
-        let script = format!(
-            "echo $$ > pid; read _ < gate
-            {TASKLOCK} --name {NAME} --slots 2 --wait 1m -- echo ran"
-        );
-        let mut outer = bench.tasklock().args(["--slots", "2"]).sh(&script).start();
-        bench.child();
-        let unrelated = Job::start(bench.tasklock().args(["--slots", "2"]));
+#[rstest]
+fn a_nested_run_waits_for_a_slot_that_an_unrelated_run_holds(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut gate = host.work.gate("gate");
+    let script = "echo $$ > pid; read _ < gate
+        tasklock --name job --slots 2 --wait 1m -- echo ran";
+    let mut outer = host.tasklock("--name job --slots 2").sh(script).start();
+    host.work.wait_for_pid("pid");
+    let unrelated = Job::start(host.tasklock("--name job --slots 2"));
 
-        bench.gate.open();
-        outer.wait_for_stderr("waiting for");
-        unrelated.succeed();
+    gate.open();
+    outer.wait_for_stderr("waiting for");
+    unrelated.succeed();
 
-        outer.wait().expect_code(0).expect_exact_stdout("ran\n");
-    }
+    outer.wait().expect_code(0).expect_exact_stdout("ran\n");
 }
 
-/// Once the command has exited, the guard's oldest child is an orphan. The exit code suggests a
-/// cancellation, so the run waits for the leftover process, but not for the daemon.
+/// Exit code 143 suggests a cancellation, so the run waits for the leftover process, but not for the daemon.
 #[test]
 fn after_the_command_has_exited_only_its_leftovers_count_as_nested() {
     needs!(Subreaper);
-    let mut bench = Bench::new();
-    let mut daemon_gate = bench.scratch.gate("daemon-gate");
-    let nested = format!("{TASKLOCK} --name {NAME} --wait 1m -- echo ran");
-    let daemon = format!("echo $$ > daemon-pid; read _ < daemon-gate; {nested}");
-    bench.scratch.write("daemon", daemon);
+    let host = Host::new(LockFiles);
+    let mut daemon_gate = host.work.gate("daemon-gate");
+    let mut leftover_gate = host.work.gate("leftover-gate");
+    let take_lock = "tasklock --name job --wait 1m -- echo ran";
+    host.work.write(
+        "daemon",
+        format!("echo $$ > daemon-pid; read _ < daemon-gate; {take_lock}"),
+    );
+    // The daemon starts first, so that it takes the command's place as the guard's oldest child.
     let script = format!(
-        "(setsid sh ./daemon > log 2>&1 &)
+        "(setsid sh ./daemon > daemon-log 2>&1 &)
         until [ -s daemon-pid ]; do sleep 0.02; done
-        (read _ < gate; {nested}) &
+        (read _ < leftover-gate; {take_lock}) &
         echo $$ > pid; exit 143"
     );
-    let run = bench.tasklock().args(["--kill-after", "5m"]);
-    let run = run.sh(&script).start();
-    let command = bench.child();
-    wait_until!(parent(command).is_none());
+    let run = host
+        .tasklock("--name job --kill-after 5m")
+        .sh(&script)
+        .start();
+    let command = host.work.wait_for_pid("pid");
+    wait_until!(is_reaped(command));
 
     daemon_gate.open();
-    let log = bench.scratch.wait_for_line("log");
+    let log = host.work.wait_for_line("daemon-log");
     assert!(log.contains("waiting for"), "{log}");
 
-    bench.gate.open();
-    let finished = run.wait(); // Dropping the run would kill the daemon.
-    finished.expect_code(143).expect_in_stderr(DEADLOCK);
-    wait_until!(bench.scratch.read("log").contains("ran\n"));
+    leftover_gate.open();
+    let finished = run.wait();
+    finished.expect_code(143).expect_in_stderr(DEADLOCK_MESSAGE);
+    wait_until!(host.work.read("daemon-log").contains("ran\n"));
 }

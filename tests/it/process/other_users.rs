@@ -1,177 +1,132 @@
-//! A command that becomes another user, as with sudo: tasklock cannot signal it.
+//! A command that becomes another user, as with sudo, so that tasklock can't signal it.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
-use std::time::{Duration, Instant};
+use nix::sys::signal::Signal::{self, SIGKILL, SIGTERM, SIGTSTP};
+use rstest::rstest;
 
-use nix::sys::signal::{Signal, kill};
-use nix::unistd::Pid;
-
-use super::cancellation::on_both;
-use super::terminal::{bash, suspend_and_resume};
-use super::{Bench, requests, wait_until_heard};
-use crate::run::wait_for_refresh;
-use crate::support::process::{alive, freeze, guard_of, parent, send, stopped};
-use crate::support::redis::Server;
+use super::fixtures::{
+    AS_NOBODY, expect_ctrl_z_and_fg_to_reach, install_fake_sudo, tasklock_above,
+    wait_for_signal_delivery,
+};
+use crate::support::process::{alive, freeze, guard_of, has_ended, send, stopped};
+use crate::support::pty::Terminal;
 use crate::support::rights::needs;
-use crate::support::sentinel::{Fake, url_of};
-use crate::support::wait_until;
-
-pub(super) const AS_NOBODY: [&str; 4] = [
-    "setpriv",
-    "--reuid=65534",
-    "--regid=65530",
-    "--clear-groups",
-];
-
-/// A program with which any user becomes root.
-pub(super) fn become_root(bench: &Bench) -> String {
-    let setpriv = fs::read("/usr/bin/setpriv").expect("no setpriv: apt-get install util-linux");
-    let up = bench.scratch.program("up", setpriv);
-    let open = |path: &Path, mode| fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
-    open(&up, 0o4755);
-    open(bench.scratch.path(), 0o777);
-    up.display().to_string()
-}
+use crate::support::{Host, LockFiles, Redis, Store, wait_until};
 
 #[test]
-fn a_job_that_uses_up_its_processes_keeps_the_lock() {
-    const TTL: Duration = Duration::from_secs(6);
-
-    needs!(LinuxHost, Root); // The limit would count the processes of this user.
-    let server = Server::start();
-    let monitor = server.monitor();
-    let sentinels = [(); 3].map(|()| Fake::naming(&server).address());
-
-    for url in [server.url(), url_of(&sentinels)] {
-        let bench = Bench::on(url);
-        let ttl = format!("--ttl={}s", TTL.as_secs());
-        let run = bench.tasklock().arg(ttl).under(AS_NOBODY);
-        // The command's parent is the guard, and the guard's parent is tasklock.
-        let script = "tasklock=$(awk '/^PPid/ { print $2 }' /proc/$PPID/status)
-            prlimit --nproc=1 --pid $tasklock && echo limited; exec sleep 1000";
-        let mut run = run.args(["--", "sh", "-c", script]).start();
-        wait_until!(run.stdout() == "limited\n");
-
-        // Failed refreshes reach the server too, so the job has to outlive a whole lease.
-        let limited_at = Instant::now();
-        let before = requests(&monitor);
-        let has_renewed = || limited_at.elapsed() > TTL && requests(&monitor) > before + 2;
-        wait_until!(has_renewed() || !run.is_running());
-        assert!(run.is_running(), "{}", run.stderr());
-
-        run.signal(Signal::SIGTERM);
-        run.wait().expect_signal(Signal::SIGTERM).expect_silent();
-    }
-}
-
-#[test]
-fn a_run_that_can_start_no_process_says_so() {
-    needs!(LinuxHost, Root); // The limit would count the processes of this user.
-    let server = Server::start();
-    let limited = AS_NOBODY.into_iter().chain(["prlimit", "--nproc=1"]);
-    let run = Bench::on(server.url())
-        .tasklock()
-        .arg("true")
-        .under(limited)
-        .run();
-    run.expect_code(71)
-        .expect_in_stderr("tasklock: cannot start a process for true: ");
-}
-
-#[test]
-fn what_cannot_be_killed_keeps_the_lock_and_is_reported() {
+fn a_process_that_cannot_be_killed_is_reported_and_keeps_the_lock() {
     needs!(LinuxHost, Root, SetuidPrograms);
-    let server = Server::start();
-    let bench = Bench::on(server.url());
-    let run = bench.tasklock().args([
-        "--ttl",
-        "6s",
-        "--max-runtime",
-        "1s",
-        "--kill-after",
-        "100ms",
-    ]);
-    let up = become_root(&bench);
-    let run = run
-        .args(["--", &up, "--reuid=0", "--regid=0", "--clear-groups"])
-        .under(AS_NOBODY);
-    let run = run.args(["sh", "-c", "trap '' TERM; echo $$ > pid; read _ < gate"]);
-    let mut run = run.start();
-    let pid = bench.child();
-    run.wait_for_stderr(&format!("pid {pid} survived SIGKILL"));
-    wait_for_refresh(&server);
-    let other = bench.tasklock().args(["--", "true"]).run();
-    other.expect_code(75);
-    assert!(alive(pid));
-    kill(Pid::from_raw(pid), Signal::SIGKILL).unwrap();
+    let host = Host::new(Redis);
+    let sudo = install_fake_sudo(&host);
+    let script = format!("exec {sudo} sh -c 'echo $$ > pid; exec sleep 1000'");
+    let mut run = host
+        .tasklock("--name job --ttl 6s --max-runtime 1s --kill-after 100ms")
+        .sh(&script)
+        .under(AS_NOBODY)
+        .start();
+    let root_process = host.work.wait_for_pid("pid");
+
+    run.wait_for_stderr(&format!("pid {root_process} survived SIGKILL"));
+    host.redis().wait_for_renewal();
+    host.tasklock("--name job -- true").run().expect_code(75);
+    assert!(alive(root_process));
+
+    send(root_process, SIGKILL);
+    run.wait().expect_code(124);
+    host.expect_free("job");
+}
+
+#[rstest]
+#[case::to_the_command("exec", SIGKILL)]
+#[case::to_a_child_of_the_command("", SIGTERM)]
+fn a_signal_that_cannot_be_delivered_is_reported_at_once(
+    #[values(LockFiles, Redis)] store: Store,
+    #[case] exec: &str,
+    #[case] command_dies_from: Signal,
+) {
+    needs!(LinuxHost, Root, SetuidPrograms);
+    let host = Host::new(store);
+    let sudo = install_fake_sudo(&host);
+    let script = format!("{exec} {sudo} sh -c 'echo $$ > pid; exec sleep 1000'; true");
+    let mut run = host
+        .tasklock("--name job --kill-after 20s")
+        .sh(&script)
+        .under(AS_NOBODY)
+        .start();
+    let root_process = host.work.wait_for_pid("pid");
+
+    run.signal(SIGTERM);
+
+    run.wait_for_stderr(&format!("cannot send TERM to pid {root_process} ("));
+    host.tasklock("--name job -- true")
+        .under(AS_NOBODY)
+        .run()
+        .expect_code(75);
+    assert!(alive(root_process) && run.is_running());
+
+    send(root_process, SIGKILL);
     let finished = run.wait();
-    finished.expect_code(124);
-    bench.expect_free();
+    finished.expect_signal(command_dies_from);
+    assert_eq!(finished.stderr.lines().count(), 1, "{finished}");
 }
 
-#[test]
-fn a_signal_that_cannot_be_delivered_is_reported_at_once() {
-    needs!(LinuxHost, Root, SetuidPrograms);
-    on_both(|bench| {
-        fs::set_permissions(bench.scratch.path(), Permissions::from_mode(0o777)).unwrap();
-        let up = format!("{} --reuid=0 --regid=0 --clear-groups", become_root(bench));
-        if let Some(locks) = bench.url.strip_prefix("local:") {
-            fs::set_permissions(locks, Permissions::from_mode(0o777)).unwrap();
-        }
-        // As the command itself, and as what it leaves.
-        for (start, signal) in [("exec", Signal::SIGKILL), ("true;", Signal::SIGTERM)] {
-            let script = format!("{start} {up} sh -c 'echo $$ > pid; exec sleep 1000'; true");
-            let run = bench.tasklock().args(["--kill-after", "20s"]).sh(&script);
-            let mut run = run.under(AS_NOBODY).start();
-            let pid = bench.child();
-            run.signal(Signal::SIGTERM);
-            run.wait_for_stderr(&format!("cannot send TERM to pid {pid} ("));
-            bench
-                .tasklock()
-                .under(AS_NOBODY)
-                .arg("true")
-                .run()
-                .expect_code(75);
-            assert!(alive(pid) && run.is_running());
-            send(pid, Signal::SIGKILL);
-            let run = run.wait();
-            run.expect_signal(signal);
-            assert_eq!(run.stderr.lines().count(), 1, "{run}");
-            fs::remove_file(bench.scratch.file("pid")).unwrap();
-        }
-    });
-}
-
-/// With `hidepid`, /proc does not show processes of other users.
+/// With `hidepid`, /proc doesn't show the processes of other users.
 #[test]
 fn a_command_that_proc_hides_can_be_suspended_and_resumed() {
     needs!(Root, SetuidPrograms, Namespaces);
-    let server = Server::start();
-    let bench = Bench::on(server.url());
+    let host = Host::new(Redis);
+    let sudo = install_fake_sudo(&host);
+    let as_nobody = AS_NOBODY.join(" ");
     let script = format!(
         "mount -t proc -o hidepid=2 proc /proc
-        exec {} {} {} --reuid=0 --regid=0 --clear-groups sh -c 'echo $$ > pid; exec sleep 1000'",
-        AS_NOBODY.join(" "),
-        bench.words(),
-        become_root(&bench)
+        exec {as_nobody} tasklock --name job -- {sudo} sh -c 'echo $$ > pid; exec sleep 1000'"
     );
-    bench.scratch.write("script", script);
-    let mut terminal = bash(&bench);
+    host.work.write("script", script);
+    let mut terminal = Terminal::bash_on(&host);
     terminal.type_line("unshare -m sh script");
-    let child = bench.child();
-    let run = parent(child).unwrap();
-    // tasklock hears only after `fg` that the command was suspended.
-    freeze(run);
+    let command = host.work.wait_for_pid("pid");
+    let tasklock = tasklock_above(command);
+
+    // Suspend the command while tasklock is frozen, so that the guard's report is outdated after `fg`.
+    freeze(tasklock);
     terminal.wait_for_prompt();
-    send(child, Signal::SIGTSTP);
-    wait_until!(stopped(child));
-    wait_until_heard(guard_of(child).unwrap());
+    send(command, SIGTSTP);
+    wait_until!(stopped(command));
+    wait_for_signal_delivery(guard_of(command).unwrap());
     terminal.type_line("fg");
     terminal.wait_for("sh script");
-    wait_until_heard(run);
-    suspend_and_resume(&mut terminal, [run, child]);
-    send(child, Signal::SIGKILL);
+    wait_for_signal_delivery(tasklock);
+
+    expect_ctrl_z_and_fg_to_reach(&mut terminal, &[tasklock, command]);
+    send(command, SIGKILL);
     terminal.wait_for_prompt();
+}
+
+/// Otherwise whoever reads the output, such as cron, would wait for as long as the process lives.
+#[rstest]
+fn a_guard_that_cannot_kill_the_job_keeps_the_lock_but_closes_its_pipes(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(LinuxHost, Root, SetuidPrograms);
+    let host = Host::new(store);
+    let sudo = install_fake_sudo(&host);
+    let script = format!("exec {sudo} sh -c 'echo $$ > pid; exec sleep 1000' > /dev/null 2>&1");
+    host.work.write("script", script);
+    let mut pipeline = host
+        .shell("tasklock --name job -- sh script | cat; echo pipe closed")
+        .under(AS_NOBODY)
+        .start();
+    let root_process = host.work.wait_for_pid("pid");
+    let guard = guard_of(root_process).unwrap();
+
+    send(tasklock_above(root_process), SIGKILL);
+
+    pipeline.wait_for_stdout("pipe closed");
+    assert!(alive(root_process));
+    host.tasklock("--name job -- true").run().expect_code(75);
+
+    send(root_process, SIGKILL);
+    host.tasklock("--name job --wait 10s -- true")
+        .run()
+        .expect_code(0);
+    wait_until!(has_ended(guard));
 }

@@ -1,59 +1,53 @@
-//! What follows from the way a job ends: whether the lock waits for its leftover processes, whether the
-//! job is done, and who is told.
+//! Whether a job that got a signal counts as cancelled, failed or done.
 
-use nix::sys::signal::Signal::{self, SIGABRT, SIGHUP, SIGINT, SIGPIPE, SIGQUIT, SIGSEGV, SIGTERM};
+use nix::sys::signal::Signal::{
+    self, SIGABRT, SIGHUP, SIGINT, SIGKILL, SIGPIPE, SIGQUIT, SIGSEGV, SIGTERM,
+};
 use rstest::rstest;
 
+use super::fixtures::{command_above, let_job_finish};
 use crate::support::process::{alive, send};
-use crate::support::{Host, LockFiles, Redis, Running, Store};
+use crate::support::{Host, LockFiles, Redis, Store};
 
-/// Reports SIGTERM, and keeps working until the file `end` exists.
-const WORKER: &str = "trap 'echo terminating' TERM; echo $$ > worker
+/// Prints "terminating" for each SIGTERM, and keeps working until the file `end` exists.
+const WORKER_THAT_SURVIVES_SIGTERM: &str = "trap 'echo terminating' TERM; echo $$ > pid
     until [ -e end ]; do sleep 0.02; done";
 
-/// Starts a script that runs `worker.sh`, and waits until the worker is running.
-fn start_job(host: &Host, script: &str) -> Running {
-    host.work.write("worker.sh", WORKER);
-    let run = host
-        .tasklock("--name job --once-key v1 --notify-all")
-        .arg("echo $TASKLOCK_EVENT >> events")
-        .sh(&format!("ulimit -c 0; echo $$ > script; {script}"))
-        .start();
-    host.work.wait_for_pid("worker");
-    run
-}
-
-#[track_caller]
-fn is_done(host: &Host) -> bool {
-    let retry = host.tasklock("--name job --once-key v1 echo ran").run();
-    retry.stdout.is_empty()
-}
-
 #[rstest]
-#[case(SIGINT, 0, "")]
-#[case(SIGINT, 1, "")]
-#[case(SIGQUIT, 1, "")]
-#[case(SIGHUP, 0, "terminated\n")]
-#[case(SIGHUP, 2, "terminated\n")]
-#[case(SIGTERM, 0, "terminated\n")]
+#[case::sigint_exit_0(SIGINT, 0, "")]
+#[case::sigint_exit_1(SIGINT, 1, "")]
+#[case::sigquit_exit_1(SIGQUIT, 1, "")]
+#[case::sighup_exit_0(SIGHUP, 0, "terminated\n")]
+#[case::sighup_exit_2(SIGHUP, 2, "terminated\n")]
+#[case::sigterm_exit_0(SIGTERM, 0, "terminated\n")]
 fn a_trap_that_exits_cancels_the_job(
     #[values(LockFiles, Redis)] store: Store,
     #[case] signal: Signal,
     #[case] code: i32,
-    #[case] events: &str,
+    #[case] notified_events: &str,
 ) {
     let host = Host::new(store);
-    let script = format!("trap 'exit {code}' HUP INT QUIT TERM; sh worker.sh & wait");
-    let mut run = start_job(&host, &script);
+    host.work.write("worker", WORKER_THAT_SURVIVES_SIGTERM);
+    let script = format!("ulimit -c 0; trap 'exit {code}' HUP INT QUIT TERM; sh worker & wait");
+    let mut run = host
+        .tasklock("--name job --once-key v1 --notify-all")
+        .arg("echo $TASKLOCK_EVENT >> events")
+        .sh(&script)
+        .start();
+    host.work.wait_for_pid("pid");
 
     run.signal(signal);
 
     run.wait_for_stdout("terminating");
     host.expect_held("job");
-    host.work.write("end", "");
+    let_job_finish(&host);
     run.wait().expect_code(code);
-    assert_eq!(host.work.read("events"), events);
-    assert!(!is_done(&host));
+    assert_eq!(host.work.read("events"), notified_events);
+
+    // A cancelled job doesn't count as done, even after exit 0.
+    host.tasklock("--name job --once-key v1 -- echo ran")
+        .run()
+        .expect_exact_stdout("ran\n");
 }
 
 #[rstest]
@@ -61,13 +55,19 @@ fn a_script_that_crashes_keeps_the_lock_for_its_step_and_has_failed(
     #[values(SIGSEGV, SIGABRT, SIGPIPE)] signal: Signal,
 ) {
     let host = Host::new(LockFiles);
-    let mut run = start_job(&host, "sh worker.sh; true");
+    host.work.write("worker", WORKER_THAT_SURVIVES_SIGTERM);
+    let mut run = host
+        .tasklock("--name job --notify-all")
+        .arg("echo $TASKLOCK_EVENT >> events")
+        .sh("ulimit -c 0; sh worker; true")
+        .start();
+    let script = command_above(host.work.wait_for_pid("pid"));
 
-    send(host.work.wait_for_pid("script"), signal);
+    send(script, signal);
 
     run.wait_for_stdout("terminating");
     host.expect_held("job");
-    host.work.write("end", "");
+    let_job_finish(&host);
     run.wait();
     assert_eq!(host.work.read("events"), "failed\n");
 }
@@ -75,37 +75,51 @@ fn a_script_that_crashes_keeps_the_lock_for_its_step_and_has_failed(
 #[test]
 fn sigterm_during_the_wait_for_leftovers_does_not_hide_a_crash() {
     let host = Host::new(LockFiles);
-    let mut run = start_job(&host, "sh worker.sh; true");
-    send(host.work.wait_for_pid("script"), Signal::SIGKILL);
+    host.work.write("worker", WORKER_THAT_SURVIVES_SIGTERM);
+    let mut run = host
+        .tasklock("--name job --notify-all")
+        .arg("echo $TASKLOCK_EVENT >> events")
+        .sh("sh worker; true")
+        .start();
+    let script = command_above(host.work.wait_for_pid("pid"));
+    send(script, SIGKILL);
     run.wait_for_stdout("terminating");
 
     run.signal(SIGTERM);
 
     run.wait_for_stdout("terminating\nterminating");
-    host.work.write("end", "");
+    let_job_finish(&host);
     run.wait();
     assert_eq!(host.work.read("events"), "failed\n");
 }
 
 #[rstest]
-#[case(SIGHUP, true)]
-#[case(SIGQUIT, true)]
-#[case(SIGINT, false)]
+#[case::sighup(SIGHUP, true)]
+#[case::sigquit(SIGQUIT, true)]
+#[case::sigint(SIGINT, false)]
 fn a_job_that_carries_on_after_a_signal_keeps_its_background_processes(
     #[case] signal: Signal,
     #[case] counts_as_done: bool,
 ) {
     let host = Host::new(LockFiles);
+    host.work.write("worker", WORKER_THAT_SURVIVES_SIGTERM);
     // A job has carried on if it outlives the signal by a second.
-    let script = "trap 'got=1' HUP INT QUIT; sh worker.sh &
-        until [ $got ]; do sleep 0.02; done; sleep 1.1";
-    let run = start_job(&host, script);
+    let script = "ulimit -c 0; trap 'signalled=1' HUP INT QUIT; sh worker &
+        until [ $signalled ]; do sleep 0.02; done; sleep 1.1";
+    let run = host
+        .tasklock("--name job --once-key v1 --notify-all")
+        .arg("echo $TASKLOCK_EVENT >> events")
+        .sh(script)
+        .start();
+    let worker = host.work.wait_for_pid("pid");
 
     run.signal(signal);
 
     let finished = run.wait();
     finished.expect_code(0).expect_exact_stdout("");
-    assert!(alive(host.work.wait_for_pid("worker")));
+    assert!(alive(worker));
     assert_eq!(host.work.read("events"), "");
-    assert_eq!(is_done(&host), counts_as_done);
+
+    let retry = host.tasklock("--name job --once-key v1 -- echo ran").run();
+    retry.expect_exact_stdout(if counts_as_done { "" } else { "ran\n" });
 }

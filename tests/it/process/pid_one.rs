@@ -1,95 +1,133 @@
 //! tasklock as PID 1 of a container.
 
-use super::Bench;
-use crate::support::process::{self, descendants};
+use crate::support::process::{self, descendants, is_reaped};
 use crate::support::rights::needs;
-use crate::support::{Job, Running, wait_for_some, wait_until};
+use crate::support::{Host, Job, LockFiles, Running, wait_for_some, wait_until};
 
-/// PID 1, by its number outside of the container.
-pub(crate) fn first_process(run: &Running) -> i32 {
-    wait_for_some!(descendants(run.pid()).first().copied())
+/// The pid that the container's PID 1 has outside the container.
+pub(crate) fn first_process(container: &Running) -> i32 {
+    wait_for_some!(descendants(container.pid()).first().copied())
 }
 
+/// PID 1 can't kill itself with the command's signal.
 #[test]
-fn a_command_that_dies_from_a_signal_is_reported_by_the_exit_code() {
+fn a_signal_that_killed_the_command_is_reported_as_128_plus_its_number() {
     needs!(Namespaces);
-    let bench = Bench::new();
-    for (signal, code) in [("TERM", 143), ("KILL", 137), ("INT", 130), ("HUP", 129)] {
-        let run = bench.tasklock().sh(&format!("kill -{signal} $$"));
-        run.under(process::pid_one()).run().expect_code(code);
-        bench.expect_free();
+    let host = Host::new(LockFiles);
+
+    for (script, code) in [
+        ("kill -TERM $$", 143),
+        ("kill -KILL $$", 137),
+        ("kill -INT $$", 130),
+        ("kill -HUP $$", 129),
+        ("exit 7", 7),
+    ] {
+        host.tasklock("--name job")
+            .sh(script)
+            .under(process::pid_one())
+            .run()
+            .expect_code(code);
+        host.expect_free("job");
     }
-    let run = bench.tasklock().sh("exit 7").under(process::pid_one());
-    run.run().expect_code(7);
 }
 
 #[test]
 fn orphans_are_reaped() {
     needs!(Namespaces);
-    let bench = Bench::new();
-    // The command waits until its orphans are gone from /proc.
+    let host = Host::new(LockFiles);
+    // The script waits until each orphan is gone from /proc, where a zombie would stay forever.
     let script = "for i in 1 2 3; do
-            (sh -c \"echo \\$\\$ > orphan.$i\" &)
-            while ! [ -s orphan.$i ]; do :; done
-            read pid < orphan.$i
-            while [ -e /proc/$pid ]; do :; done
+            orphan=$(sleep 0.02 & echo $!)
+            while [ -e /proc/$orphan ]; do sleep 0.02; done
         done";
-    let run = bench.tasklock().sh(script).under(process::pid_one()).run();
-    run.expect_code(0).expect_silent();
+
+    let finished = host
+        .tasklock("--name job")
+        .sh(script)
+        .under(process::pid_one())
+        .run();
+
+    finished.expect_code(0).expect_silent();
 }
 
 #[test]
-fn orphans_are_reaped_while_the_run_waits_for_its_lock() {
-    let bench = Bench::new();
-    let holder = Job::start(bench.tasklock());
-    // It becomes a child of tasklock.
-    let orphan = "sh -c 'until [ -e end ]; do sleep 0.02; done' & echo $! > orphan; exec \"$@\"";
-    let waiter = bench.tasklock().args(["--wait", "10m"]).sh("exit 7");
-    let waiter = waiter.under(["sh", "-c", orphan, "sh"]).start();
-    let orphan = bench.scratch.wait_for_pid("orphan");
-    bench.let_end();
-    wait_until!(process::parent(orphan).is_none());
+fn inherited_children_are_reaped_while_the_run_waits_for_its_lock() {
+    let host = Host::new(LockFiles);
+    let holder = Job::start(host.tasklock("--name job"));
+    // Through exec, the background process becomes a child of tasklock, as an orphan would for PID 1.
+    let script = "sh -c 'until [ -e end ]; do sleep 0.02; done' & echo $! > pid
+        exec tasklock --name job --wait 10m -- sh -c 'exit 7'";
+    let waiter = host.shell(script).start_waiting();
+    let child = host.work.wait_for_pid("pid");
+
+    host.work.write("end", "");
+
+    wait_until!(is_reaped(child));
     holder.succeed();
     waiter.wait().expect_code(7);
 }
 
 #[test]
-fn a_forced_stop_ends_orphans_as_well() {
+fn an_orphan_that_ignores_sigterm_does_not_keep_the_container_beyond_max_runtime() {
     needs!(Namespaces);
-    let bench = Bench::new();
-    let script = "trap '' TERM; (setsid sleep 1000 &); sleep 1000";
-    let run = bench
-        .tasklock()
-        .args(["--max-runtime", "300ms", "-k", "300ms"]);
-    let run = run.sh(script).under(process::pid_one()).run();
-    run.expect_code(124);
-    wait_until!(run.survivors().is_empty());
+    let host = Host::new(LockFiles);
+
+    let finished = host
+        .tasklock("--name job --max-runtime 300ms --kill-after 300ms")
+        .sh("trap '' TERM; (setsid sleep 1000 &); sleep 1000")
+        .under(process::pid_one())
+        .run();
+
+    finished.expect_code(124);
+    wait_until!(finished.survivors().is_empty());
 }
 
 #[test]
-fn what_the_command_leaves_behind_has_time_to_end() {
+fn a_daemon_gets_sigterm_and_time_to_clean_up_before_the_container_exits() {
     needs!(Namespaces);
-    let bench = Bench::new();
-    let obeys = "trap 'sleep 0.1; echo clean > done; exit' TERM; echo > ready; while :; do sleep 0.02; done";
-    bench.scratch.write("obeys", obeys);
-    let script = "setsid sh obeys & while ! [ -e ready ]; do sleep 0.02; done; exit 7";
-    let run = bench.tasklock().sh(script).under(process::pid_one()).run();
-    run.expect_code(7);
-    assert_eq!(bench.scratch.read("done"), "clean\n");
+    let host = Host::new(LockFiles);
+    let daemon = "trap 'sleep 0.1; echo cleaned up > done; exit' TERM
+        echo > ready; while :; do sleep 0.02; done";
+    host.work.write("daemon", daemon);
+    let script = "setsid sh daemon & until [ -e ready ]; do sleep 0.02; done; exit 7";
 
-    // The log is complete, too.
-    let script = "exec > >(exec > log; read -r line; sleep 0.05; echo \"$line\")
-        until [ -e log ]; do sleep 0.01; done; echo last";
-    let run = bench.tasklock().args(["--", "bash", "-c", script]);
-    run.under(process::pid_one()).run().expect_code(0);
-    assert_eq!(bench.scratch.read("log"), "last\n");
-
-    let script = "(trap '' TERM; sleep 1000) & exit 7";
-    let run = bench
-        .tasklock()
-        .args(["-k", "100ms"])
+    let finished = host
+        .tasklock("--name job")
         .sh(script)
         .under(process::pid_one())
         .run();
-    run.expect_code(7).expect_silent();
+
+    finished.expect_code(7);
+    assert_eq!(host.work.read("done"), "cleaned up\n");
+}
+
+#[test]
+fn a_slow_logger_can_finish_before_the_container_exits() {
+    needs!(Namespaces);
+    let host = Host::new(LockFiles);
+    let script = "exec > >(exec > log; read -r line; sleep 0.05; echo \"$line\")
+        until [ -e log ]; do sleep 0.01; done; echo last";
+
+    let finished = host
+        .tasklock("--name job -- bash -c")
+        .arg(script)
+        .under(process::pid_one())
+        .run();
+
+    finished.expect_code(0);
+    assert_eq!(host.work.read("log"), "last\n");
+}
+
+#[test]
+fn a_leftover_that_ignores_sigterm_keeps_the_container_only_for_kill_after() {
+    needs!(Namespaces);
+    let host = Host::new(LockFiles);
+
+    let finished = host
+        .tasklock("--name job --kill-after 100ms")
+        .sh("trap '' TERM; sleep 1000 & exit 7")
+        .under(process::pid_one())
+        .run();
+
+    finished.expect_code(7).expect_silent();
 }

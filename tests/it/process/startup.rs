@@ -1,131 +1,112 @@
-//! A signal at any moment of the start.
+//! Signals that arrive while tasklock is still starting the command.
 
+use std::os::unix::process::ExitStatusExt;
 use std::time::{Duration, Instant};
-use std::{fs, thread};
+use std::{env, thread};
 
-use nix::sys::signal::Signal;
+use nix::sys::signal::Signal::{SIGINT, SIGKILL, SIGTERM};
+use rstest::rstest;
 
-use super::{Bench, NAME};
-use crate::run::wait_for_refresh;
-use crate::support::redis::Server;
-use crate::support::rights::{IS_PORTABLE, needs};
+use super::fixtures::NO_PROCESSES;
+use crate::support::pty::CTRL_C;
+use crate::support::rights::needs;
 use crate::support::store::{holder, open};
-use crate::support::{Cmd, Job, wait_until};
+use crate::support::{Host, LockFiles, Redis, Store, wait_until};
 
-const MOMENTS: u32 = 40;
+/// Returns `count` evenly spaced delays, from zero to somewhat more than a whole run takes on this machine.
+fn delays_across_startup(host: &Host, count: u32) -> Vec<Duration> {
+    let started_at = Instant::now();
+    host.tasklock("--name job -- true").run().expect_code(0);
+    let span = started_at.elapsed().max(Duration::from_millis(8)) * 3 / 2;
 
-#[test]
-fn a_signal_at_any_moment_of_the_start_leaves_nothing_behind() {
-    let server = Server::start();
-    for bench in [Bench::new(), Bench::on(server.url())] {
-        let mut store = open(&bench.url);
-        let start = Instant::now();
-        bench.tasklock().args(["--", "true"]).run().expect_code(0);
-        // Somewhat longer than a start, so that the last runs have started their command.
-        let span = start.elapsed().max(Duration::from_millis(8)) * 3 / 2;
-        let log = bench.scratch.file("log");
-        let written = || fs::metadata(&log).map_or(0, |it| it.len());
-        for moment in 0..MOMENTS {
-            let run = bench
-                .tasklock()
-                .sh("echo started >> log; exec sleep 1000")
-                .start();
-            thread::sleep(span * moment / MOMENTS);
-            run.signal(Signal::SIGTERM);
-            let finished = run.wait();
-            finished.expect_signal(Signal::SIGTERM).expect_silent();
-            let at_the_end = written();
-            assert_eq!(finished.survivors(), [0; 0], "at {moment}: {finished}");
-            wait_until!(holder(store.admin(), NAME).is_none());
-            assert_eq!(written(), at_the_end, "at {moment} a command ran on");
-        }
+    (0..count).map(|index| span * index / count).collect()
+}
+
+#[rstest]
+fn sigterm_at_any_moment_of_the_start_leaves_no_process_and_no_lock(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut client = open(&host.url);
+
+    for delay in delays_across_startup(&host, 40) {
+        let run = host
+            .tasklock("--name job")
+            .sh("echo started; exec sleep 1000")
+            .start();
+
+        thread::sleep(delay);
+        run.signal(SIGTERM);
+
+        let finished = run.wait();
+        finished.expect_signal(SIGTERM).expect_silent();
+        assert_eq!(finished.survivors(), NO_PROCESSES);
+        wait_until!(holder(client.admin(), "job").is_none());
+        assert_eq!(
+            finished.stdout_now(),
+            finished.stdout,
+            "the command started after tasklock had exited"
+        );
     }
 }
 
-const TOO_OLD: &str = "this kernel is too old: tasklock needs Linux 3.17 or later";
+/// For a longer search, set `KILLS` to the total number of runs on both stores, for example 400.
+#[rstest]
+fn sigkill_at_any_moment_of_the_start_leaves_no_process(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let kills: u32 = env::var("KILLS").map_or(40, |text| text.parse().unwrap());
 
-#[test]
-fn what_the_kernel_does_not_have_is_said() {
-    needs!(LinuxHost);
-    let bench = Bench::new();
-    let without = bench.scratch.compile("without");
-    for (missing, text) in [
-        ("timerfd", TOO_OLD),
-        // It is no fault of the program.
-        (
-            "setpgid",
-            "cannot start a process for true: operation not permitted",
-        ),
-    ] {
-        // Portable mode doesn't use a timerfd.
-        if missing == "timerfd" && IS_PORTABLE {
-            continue;
-        }
-        let run = bench
-            .tasklock()
-            .args(["--", "true"])
-            .under([&without, missing])
-            .run();
-        run.expect_code(71).expect_in_stderr(text);
-        assert_eq!(run.stderr.lines().count(), 1, "{run}");
+    for delay in delays_across_startup(&host, kills / 2) {
+        // Each run has its own lock, because the previous lock may not be free yet.
+        let run = host
+            .tasklock(&format!("--name job{}", delay.as_nanos()))
+            .sh("setsid sleep 1000 & (sleep 1000 &); sleep 1000")
+            .start();
+
+        thread::sleep(delay);
+        run.signal(SIGKILL);
+
+        let finished = run.wait();
+        wait_until!(finished.survivors().is_empty());
     }
 }
 
-/// A dynamically linked build falls back on /dev/urandom, and a static build has no fallback.
 #[test]
-fn a_kernel_without_getrandom_is_too_old_only_for_a_static_build() {
-    needs!(LinuxHost);
-    let bench = Bench::new();
-    let without = bench.scratch.compile("without");
-    let run = bench.tasklock().sh("exit 7").under([&without, "getrandom"]);
+fn ctrl_c_at_any_moment_of_the_start_cancels_the_run() {
+    let host = Host::new(LockFiles);
+    let started_at = Instant::now();
+    host.tasklock("--name job -- true").on_terminal().wait();
+    let whole_run = started_at.elapsed();
 
-    let finished = run.run();
+    let moments = 200;
+    for moment in 0..moments {
+        let mut terminal = host.tasklock("--name job -- sleep 1000").on_terminal();
 
-    let is_static = option_env!("PROGRAM_UNDER_TEST").is_some();
-    if is_static {
-        finished.expect_code(71).expect_in_stderr(TOO_OLD);
-        assert_eq!(finished.stderr.lines().count(), 1, "{finished}");
-    } else {
-        finished.expect_code(7).expect_silent();
+        thread::sleep(whole_run * moment / moments);
+        terminal.type_keys(CTRL_C);
+
+        assert_eq!(terminal.wait().signal(), Some(SIGINT as i32));
     }
 }
 
-/// A write lease on the program's file blocks exec, as a file server that hangs would.
 #[test]
 fn a_blocked_exec_delays_neither_renewals_nor_signals() {
     needs!(LinuxHost);
-    let server = Server::start();
-    let bench = Bench::on(server.url());
-    bench.scratch.program("job", "#!/bin/sh\necho ran\n");
-    let take_lease = "$SIG{IO} = sub { open B, '>blocked'; print B qq(\\n); close B };
+    let host = Host::new(Redis);
+    host.work.program("job", "#!/bin/sh\necho ran\n");
+    // fcntl(F_SETLEASE, F_WRLCK) on the program blocks exec, as a file server that hangs would. Perl
+    // gets SIGIO when a process starts to wait.
+    let block_exec = "$SIG{IO} = sub { warn 'exec is blocked' };
         open F, 'job'; fcntl(F, 1024, 1) or die $!;
-        open P, '>leased'; print P qq(\\n); close P; sleep 1 while 1";
-    let lease = Cmd::new("perl").args(["-e", take_lease]);
-    let _lease = lease.directory(bench.scratch.path()).start();
-    bench.scratch.wait_for_line("leased");
+        warn 'ready'; sleep 1 while 1";
+    let mut blocker = host.command("perl").args(["-e", block_exec]).start();
+    blocker.wait_for_stderr("ready");
+    let run = host.tasklock("--name job --ttl 6s ./job").start();
+    blocker.wait_for_stderr("exec is blocked");
 
-    let run = bench.tasklock().args(["--ttl", "6s", "./job"]).start();
-    bench.scratch.wait_for_line("blocked");
-    wait_for_refresh(&server);
-    run.signal(Signal::SIGTERM);
+    host.redis().wait_for_renewal();
+    run.signal(SIGTERM);
 
-    run.wait()
-        .expect_signal(Signal::SIGTERM)
-        .expect_exact_stdout("");
-    bench.expect_free();
-}
-
-#[test]
-fn a_renice_during_the_wait_reaches_the_command() {
-    let bench = Bench::new();
-    let holder = Job::start(bench.tasklock().arg("--"));
-    let run = bench.tasklock().args(["--wait", "1m"]);
-    let mut run = run.sh("ps -o nice= -p $$").start();
-    run.wait_for_stderr("waiting");
-
-    let renice = Cmd::new("renice").args(["19", "-p", &run.pid().to_string()]);
-    renice.run().expect_code(0);
-    holder.succeed();
-
-    assert_eq!(run.wait().stdout.trim(), "19");
+    run.wait().expect_signal(SIGTERM).expect_exact_stdout("");
+    host.expect_free("job");
 }

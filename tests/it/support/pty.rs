@@ -20,7 +20,11 @@ use nix::unistd::setsid;
 
 use super::cmd::Cmd;
 use super::running::{Guard, Home, WATCHDOG};
-use super::{some_within, wait_until};
+use super::{Host, some_within, wait_until};
+
+pub(crate) const CTRL_C: &str = "\x03";
+pub(crate) const CTRL_Z: &str = "\x1a";
+pub(crate) const CTRL_BACKSLASH: &str = "\x1c";
 
 const PROMPT: &str = "<prompt>";
 
@@ -30,7 +34,7 @@ pub(crate) struct Terminal {
     /// None after a hang-up.
     master: Option<File>,
     reader: Option<JoinHandle<()>>,
-    /// Closing it ends the reader, which has the terminal open, too.
+    /// Closing this socket stops the reader thread, which also has the terminal open.
     stop_reader: Option<UnixStream>,
     screen: Arc<Mutex<String>>,
     /// How much of the screen [`Terminal::wait_for`] has passed.
@@ -43,7 +47,18 @@ impl Terminal {
     /// An interactive bash with job control, at its prompt.
     #[track_caller]
     pub(crate) fn bash() -> Terminal {
-        let shell = Cmd::new("bash").args(["--norc", "--noprofile", "--noediting", "-i"]);
+        Terminal::interactive(Cmd::new("bash"))
+    }
+
+    /// Like [`Terminal::bash`], with the working directory and the environment of `host`.
+    #[track_caller]
+    pub(crate) fn bash_on(host: &Host) -> Terminal {
+        Terminal::interactive(host.command("bash"))
+    }
+
+    #[track_caller]
+    fn interactive(bash: Cmd) -> Terminal {
+        let shell = bash.args(["--norc", "--noprofile", "--noediting", "-i"]);
         let mut terminal = shell.env("PS1", PROMPT).env("TERM", "dumb").on_terminal();
         terminal.wait_for(PROMPT);
         terminal
@@ -102,7 +117,7 @@ impl Terminal {
         }
     }
 
-    /// Types `keys`: `"\x03"` is ^C, `"\x1a"` is ^Z, `"\x1c"` is ^\, `"\x04"` is ^D.
+    /// Types text, or a control key such as [`CTRL_C`].
     pub(crate) fn type_keys(&mut self, keys: &str) {
         let mut master = self.master.as_ref().expect("the terminal is hung up");
         master.write_all(keys.as_bytes()).unwrap();
@@ -143,11 +158,27 @@ impl Terminal {
         self.wait_for_prompt()
     }
 
+    /// Waits for bash's next prompt, and returns `$?`.
+    #[track_caller]
+    pub(crate) fn wait_for_exit_code(&mut self) -> i32 {
+        self.wait_for_prompt();
+        self.shell("echo $?").trim().parse().unwrap()
+    }
+
+    /// Presses Ctrl-Z, and waits until bash reports that its foreground job has stopped.
+    #[track_caller]
+    pub(crate) fn suspend_with_ctrl_z(&mut self) {
+        self.type_keys(CTRL_Z);
+        let shown = self.wait_for_prompt();
+        assert!(shown.contains("Stopped"), "{shown}");
+    }
+
     /// Everything that was shown so far.
     pub(crate) fn screen(&self) -> String {
         self.screen.lock().unwrap().clone()
     }
 
+    /// The pid of the session leader.
     pub(crate) fn pid(&self) -> i32 {
         self.leader.0.id() as i32
     }
@@ -175,11 +206,11 @@ impl Terminal {
         self.master = None;
     }
 
-    /// Waits until the program has ended, and the screen shows all that it has written.
+    /// Waits until the program has exited, and the screen shows all that it has written.
     #[track_caller]
     pub(crate) fn wait(&mut self) -> ExitStatus {
         let status = some_within(WATCHDOG, || self.leader.0.try_wait().unwrap());
-        let status = status.unwrap_or_else(|| panic!("it hangs; the screen:\n{}", self.screen()));
+        let status = status.expect("timed out waiting for the terminal's program to exit");
         wait_until!(!self.has_unread());
         status
     }
@@ -190,7 +221,7 @@ impl Terminal {
             return false;
         }
 
-        // The reader keeps it locked until the text is on the screen.
+        // The reader holds this lock from reading text until that text is on the screen.
         let _screen = self.screen.lock().unwrap();
         self.master.as_ref().is_some_and(|master| {
             let mut watched = [PollFd::new(master.as_fd(), PollFlags::POLLIN)];
@@ -205,6 +236,9 @@ impl Terminal {
 impl Drop for Terminal {
     fn drop(&mut self) {
         self.hang_up();
+        if thread::panicking() {
+            println!("screen: {:.4000}", self.screen());
+        }
     }
 }
 
@@ -218,7 +252,7 @@ fn slave_path(master: &PtyMaster) -> String {
     path.unwrap()
 }
 
-/// Adds to `screen` until `stop` is closed or the last program has ended.
+/// Adds to `screen` until `stop` is closed or the last program has exited.
 fn read_screen(mut source: File, stop: &UnixStream, screen: &Mutex<String>) {
     let mut pending = Vec::new();
     let mut chunk = [0; 4096];
