@@ -1,16 +1,18 @@
 //! The completions offer every option, and complete the command that tasklock runs.
 
-use std::fs;
+use std::collections::BTreeSet;
 use std::os::unix::fs::symlink;
+use std::{env, fs};
 
+use rstest::rstest;
 use tasklock::cli::topics::{ALIASES, SUBCOMMANDS};
 
-use super::{Words, file, options, text};
+use super::{file, options_in_help, run_and_subcommands, text};
 use crate::support::rights::needs;
-use crate::support::{Cmd, PATIENCE, Scratch, TASKLOCK, some_within};
+use crate::support::{Cmd, Host, LockFiles, PATIENCE, TASKLOCK, some_within};
 
-/// What is typed, and what a TAB makes of it. `fruit` completes to words of its own.
-const TYPED: [(&str, &str); 17] = [
+/// What is typed, and what a TAB makes of it. `fruit` is a program with completions of its own.
+const TYPED_AND_COMPLETED: [(&str, &str); 17] = [
     ("tasklock stop back", "tasklock stop backup "),
     ("tasklock stats --sort f", "tasklock stats --sort failures "),
     ("tasklock run --foreg", "tasklock run --foreground "),
@@ -51,7 +53,10 @@ const TYPED: [(&str, &str); 17] = [
     ("tasklock zz-fru", "tasklock zz-fruit-stand "),
 ];
 
-const BASH: &str = "
+// Each setup script loads the completions for tasklock and `fruit`, and defines the function `options`,
+// which prints the candidates for its arguments. In bash and zsh, Ctrl-X Ctrl-P writes the line that
+// is being edited to the file `line`.
+const BASH_SETUP: &str = "
 . /usr/share/bash-completion/bash_completion
 . $COMPLETIONS/tasklock.bash
 fruit() { COMPREPLY=($(compgen -W '--apple banana cherry' -- \"${COMP_WORDS[COMP_CWORD]}\")); }
@@ -61,7 +66,7 @@ show() { printf '[%s]\\n' \"$READLINE_LINE\" >line; }
 [[ $- != *i* ]] || bind -x '\"\\C-x\\C-p\": show'
 ";
 
-const ZSH: &str = "
+const ZSH_SETUP: &str = "
 fpath=($COMPLETIONS $fpath)
 autoload -U compinit; compinit -u -D
 fruit() { _arguments '--apple' '*:kind:(banana cherry)' }; compdef fruit fruit
@@ -73,148 +78,163 @@ show() { print -r -- \"[$BUFFER]\" >line }
 zle -N show; bindkey -e; bindkey '^X^P' show; bindkey '^I' complete-word
 ";
 
-const FISH: &str = "
+const FISH_SETUP: &str = "
 source $COMPLETIONS/tasklock.fish
 complete -c fruit -f -a 'banana cherry'; complete -c fruit -l apple
 function options; complete -C \"$argv\" | string replace -r '\\t.*' ''; end
 ";
 
-/// A directory with the setup of a shell, `tasklock`, and a program to complete.
-fn site(setup: &str) -> Scratch {
-    let scratch = Scratch::new();
-    scratch.write("setup", setup);
-    symlink(TASKLOCK, scratch.file("tasklock")).unwrap();
-    for program in ["fruit", "zz-fruit-stand"] {
-        scratch.program(program, "#!/bin/sh\n");
-    }
-    scratch.write("backup.tasklock", "{\"name\":\"backup\",\"skips\":1}\n");
-    scratch
+#[rstest]
+#[case::bash("completions bash", "completions/tasklock.bash")]
+#[case::zsh("completions zsh", "completions/_tasklock")]
+#[case::fish("completions fish", "completions/tasklock.fish")]
+#[case::man("man", "man/tasklock.1")]
+fn the_binary_prints_the_packaged_file_despite_broken_settings(
+    #[case] args: &str,
+    #[case] path: &str,
+) {
+    let host = Host::with_url("wrong://");
+
+    let run = host
+        .tasklock(args)
+        .env("TASKLOCK_CONFIG", "/no/such/file")
+        .run();
+
+    run.expect_code(0)
+        .expect_silent()
+        .expect_exact_stdout(&text(path));
 }
 
-fn shell(site: &Scratch, words: &[&str]) -> Cmd {
-    let here = site.path().display();
-    let path = std::env::var("PATH").unwrap();
-    Cmd::new(words[0])
-        .args(&words[1..])
-        .directory(site.path())
-        .env("PATH", format!("{here}:{path}"))
-        .env("TASKLOCK_URL", format!("local:{here}"))
-        .env("COMPLETIONS", file("completions"))
-        .env("TERM", "dumb")
-}
-
-#[test]
-fn the_binary_contains_the_files_of_the_packages() {
-    for (words, path) in [
-        ("completions bash", "completions/tasklock.bash"),
-        ("completions zsh", "completions/_tasklock"),
-        ("completions fish", "completions/tasklock.fish"),
-        ("man", "man/tasklock.1"),
-    ] {
-        let run = Cmd::tasklock()
-            .args(words.split(' '))
-            .env("TASKLOCK_URL", "wrong://");
-        let run = run.env("TASKLOCK_CONFIG", "/no/such/file").run();
-        run.expect_code(0)
-            .expect_silent()
-            .expect_exact_stdout(&text(path));
-    }
-}
-
-#[test]
-fn each_shell_offers_every_option() {
+#[rstest]
+#[case::bash("bash", BASH_SETUP)]
+#[case::zsh("zsh", ZSH_SETUP)]
+#[case::fish("fish", FISH_SETUP)]
+fn a_dash_completes_to_every_option_in_the_help(#[case] shell: &str, #[case] setup: &str) {
     needs!(LinuxHost);
-    let names = || [""].into_iter().chain(SUBCOMMANDS.map(|(name, ..)| name));
-    for (setup, command) in [(BASH, "bash"), (ZSH, "zsh"), (FISH, "fish")] {
-        let lines: Vec<_> = names().map(|name| format!("tasklock {name} -")).collect();
-        for (name, offered) in names().zip(complete(setup, command, &lines)) {
-            let offered: Words = offered
-                .into_iter()
-                .filter(|it| it.starts_with('-'))
-                .collect();
-            assert_eq!(offered, options(name), "{command}: tasklock {name}");
-        }
+    let lines = Vec::from_iter(run_and_subcommands().map(|name| format!("tasklock {name} -")));
+
+    let candidates = candidates_for_each(shell, setup, &lines);
+
+    for (name, mut offered) in run_and_subcommands().zip(candidates) {
+        offered.retain(|candidate| candidate.starts_with('-'));
+        assert_eq!(offered, options_in_help(name), "tasklock {name}");
     }
 }
 
 #[test]
 fn fish_completes_options_and_the_command() {
-    let lines = TYPED.map(|(line, _)| format!("'{line}'"));
-    for ((line, expected), offered) in TYPED.iter().zip(complete(FISH, "fish", &lines)) {
-        let word = expected.trim_end().rsplit(' ').next().unwrap();
-        assert!(offered.contains(word), "{line:?}: {offered:?}");
+    let lines = TYPED_AND_COMPLETED.map(|(typed, _)| format!("'{typed}'"));
+
+    let candidates = candidates_for_each("fish", FISH_SETUP, &lines);
+
+    for ((typed, completed), offered) in TYPED_AND_COMPLETED.iter().zip(candidates) {
+        let last_word = completed.trim_end().rsplit(' ').next().unwrap();
+        assert!(offered.contains(last_word), "{typed:?}: {offered:?}");
     }
-    let lines = ["'tasklock '", "'tasklock --name x '"].map(str::to_owned);
-    let mut subcommands = Words::from(SUBCOMMANDS.map(|(name, ..)| name.to_owned()));
-    subcommands.extend(ALIASES.map(|(alias, _)| alias.to_owned()));
-    assert_eq!(complete(FISH, "fish", &lines), [subcommands, options("")]);
 }
 
-/// What the function `options` of a shell says for each of these lines.
-fn complete(setup: &str, command: &str, lines: &[String]) -> Vec<Words> {
-    let each = lines
-        .iter()
-        .map(|line| format!("options {line}\necho END\n"));
-    let script = format!(". ./setup\n{}", each.collect::<String>());
-    let run = shell(&site(setup), &[command, "-c", &script]).run();
-    let answers = run
-        .stdout
-        .trim_end()
-        .split_terminator("END")
-        .map(|answer| answer.lines());
-    let answers = answers.map(|words| words.map(str::to_owned).filter(|it| !it.is_empty()));
-    let answers: Vec<Words> = answers.map(Iterator::collect).collect();
-    assert_eq!(answers.len(), lines.len(), "{run}");
-    answers
+#[test]
+fn fish_offers_subcommands_at_first_and_options_after_a_name() {
+    let lines = ["'tasklock '", "'tasklock --name x '"].map(str::to_owned);
+
+    let candidates = candidates_for_each("fish", FISH_SETUP, &lines);
+
+    let mut subcommands = BTreeSet::from(SUBCOMMANDS.map(|(name, ..)| name.to_owned()));
+    subcommands.extend(ALIASES.map(|(alias, _)| alias.to_owned()));
+    let run_options = options_in_help("");
+    assert_eq!(candidates, [subcommands, run_options]);
 }
 
 #[test]
 fn bash_completes_options_and_the_command() {
     needs!(LinuxHost);
-    press_tab(
-        &site(BASH),
+    expect_tab_completes(
         &["bash", "--norc", "--noprofile", "-i"],
-        &TYPED,
+        BASH_SETUP,
+        &TYPED_AND_COMPLETED,
     );
 }
 
 #[test]
-fn bash_alone_completes_options_and_files() {
-    let alone = BASH.replace(". /usr/share/bash-completion/bash_completion", "");
-    let typed = [
+fn bash_completes_options_and_files_without_the_bash_completion_package() {
+    let setup = BASH_SETUP.replace(". /usr/share/bash-completion/bash_completion", "");
+    assert_ne!(setup, BASH_SETUP);
+    let cases = [
         ("tasklock --on-lost c", "tasklock --on-lost continue "),
         (
             "tasklock --name x -- ./zz-fru",
             "tasklock --name x -- ./zz-fruit-stand ",
         ),
     ];
-    press_tab(
-        &site(&alone),
-        &["bash", "--norc", "--noprofile", "-i"],
-        &typed,
-    );
+
+    expect_tab_completes(&["bash", "--norc", "--noprofile", "-i"], &setup, &cases);
 }
 
 #[test]
 fn zsh_completes_options_and_the_command() {
-    press_tab(&site(ZSH), &["zsh", "-f", "-i"], &TYPED);
+    expect_tab_completes(&["zsh", "-f", "-i"], ZSH_SETUP, &TYPED_AND_COMPLETED);
 }
 
-/// Types each line at a terminal, presses TAB, and has the shell write down the result.
-fn press_tab(site: &Scratch, words: &[&str], typed: &[(&str, &str)]) {
-    let mut terminal = shell(site, words).on_terminal();
-    let source = format!(". <(tasklock completions {})", words[0]);
+/// Prepares a shell that has the script `./setup`, the lock `backup`, and two programs to complete.
+fn prepare_shell(host: &Host, argv: &[&str], setup: &str) -> Cmd {
+    host.work.write("setup", setup);
+    host.tasklock("--name backup true").run().expect_code(0);
+    for program in ["fruit", "zz-fruit-stand"] {
+        host.work.program(program, "#!/bin/sh\n");
+    }
+
+    // This `PATH` replaces the host's, so it needs its own link to tasklock.
+    symlink(TASKLOCK, host.work.file("tasklock")).unwrap();
+    let path = format!(
+        "{}:{}",
+        host.work.path().display(),
+        env::var("PATH").unwrap()
+    );
+    host.command(argv[0])
+        .args(&argv[1..])
+        .env("PATH", path)
+        .env("COMPLETIONS", file("completions"))
+        .env("TERM", "dumb")
+}
+
+/// The completions that `shell` offers for each of the `lines`.
+fn candidates_for_each(shell: &str, setup: &str, lines: &[String]) -> Vec<BTreeSet<String>> {
+    let mut script = ". ./setup\n".to_owned();
+    for line in lines {
+        script += &format!("options {line}\necho END\n");
+    }
+
+    let host = Host::new(LockFiles);
+    let run = prepare_shell(&host, &[shell, "-c", &script], setup).run();
+
+    let mut candidates = Vec::new();
+    for answer in run.stdout.trim_end().split_terminator("END") {
+        let offered = answer.lines().filter(|line| !line.is_empty());
+        candidates.push(offered.map(str::to_owned).collect());
+    }
+    assert_eq!(candidates.len(), lines.len(), "{run}");
+    candidates
+}
+
+/// Types the first text of each case at a terminal, presses TAB, and expects the second text.
+fn expect_tab_completes(argv: &[&str], setup: &str, cases: &[(&str, &str)]) {
+    let host = Host::new(LockFiles);
+    let mut terminal = prepare_shell(&host, argv, setup).on_terminal();
+    let source = format!(". <(tasklock completions {})", argv[0]);
+    // The quotes keep the terminal's echo of this line from matching.
     terminal.type_line(&format!(". ./setup && {source} && echo re''ady"));
     terminal.wait_for("ready");
-    for (line, expected) in typed {
-        // ^U removes the last line, ^X^P calls `show`.
-        terminal.type_keys(&format!("\x15{line}\t\x18\x10"));
-        let written = || Some(site.read("line")).filter(|text| text.ends_with("]\n"));
+
+    for (typed, completed) in cases {
+        // Ctrl-U clears the previous line, and Ctrl-X Ctrl-P writes the result to a file.
+        terminal.type_keys(&format!("\x15{typed}\t\x18\x10"));
+        let written = || Some(host.work.read("line")).filter(|text| text.ends_with("]\n"));
         let shown = some_within(PATIENCE, written);
-        let shown = shown.unwrap_or_else(|| panic!("{line:?}:\n{}", terminal.screen()));
-        assert_eq!(shown, format!("[{expected}]\n"));
-        fs::remove_file(site.file("line")).unwrap();
+        let shown = shown.unwrap_or_else(|| panic!("{typed:?}:\n{}", terminal.screen()));
+        assert_eq!(shown, format!("[{completed}]\n"));
+        fs::remove_file(host.work.file("line")).unwrap();
     }
+
     // The second TAB lists the subcommands. If the list had all programs, the shell would ask first.
     terminal.type_keys("\x15tasklock \t\t");
     terminal.wait_for("refresh");

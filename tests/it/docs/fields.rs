@@ -13,7 +13,7 @@ const PAGE: &str = "docs/json-and-metrics.md";
 type Field = (String, String);
 
 /// Every field on the page, with its description.
-fn documented() -> BTreeMap<Field, String> {
+fn documented_fields() -> BTreeMap<Field, String> {
     let mut fields = BTreeMap::new();
     let mut section = None;
     for line in text(PAGE).lines() {
@@ -48,7 +48,7 @@ fn fields_of(value: &Value, section: &str, page: &BTreeMap<Field, String>) -> BT
 }
 
 /// Output in which every optional field occurs, each with the section that describes it.
-fn samples() -> Vec<(&'static str, Value)> {
+fn sample_outputs() -> Vec<(&'static str, Value)> {
     let host = Host::new(Redis);
     let json = |args: &str| host.tasklock(args).run().json();
     let file = |name| serde_json::from_str::<Value>(&host.work.read(name)).unwrap();
@@ -76,6 +76,8 @@ fn samples() -> Vec<(&'static str, Value)> {
         .run()
         .expect_code(1);
     let report = file("failed");
+
+    // The hook's table lists only the fields that it adds to the report.
     let mut input = file("input");
     input
         .as_object_mut()
@@ -105,11 +107,11 @@ fn samples() -> Vec<(&'static str, Value)> {
 
 #[test]
 fn the_tables_list_exactly_the_json_fields_that_are_printed() {
-    let mut page = documented();
+    let mut page = documented_fields();
     page.retain(|(section, _), _| section != "metrics");
 
     let mut printed = BTreeSet::new();
-    for (section, value) in samples() {
+    for (section, value) in sample_outputs() {
         printed.extend(fields_of(&value, section, &page));
     }
 

@@ -27,7 +27,7 @@ fn documented_layers() -> BTreeMap<String, BTreeSet<String>> {
 }
 
 /// Each match of `pattern` below `path`, with its file. Files of unit tests are left out.
-fn search(pattern: &str, path: &str) -> Vec<(String, String)> {
+fn grep(pattern: &str, path: &str) -> Vec<(String, String)> {
     let (found, errors) = output_of(&["grep", "-rHoE", "--exclude=tests.rs", pattern, path]);
     assert_eq!(errors, "");
     found
@@ -50,7 +50,8 @@ fn each_module_uses_only_the_modules_that_the_table_allows() {
         let allowed = layers.get(module);
         let allowed = allowed.unwrap_or_else(|| panic!("{module} is not in the table"));
 
-        for (path, found) in search(r"crate::(\w+|\{[^}]*)", &format!("src/{name}")) {
+        // The pattern matches both `crate::a` and `crate::{a, b`.
+        for (path, found) in grep(r"crate::(\w+|\{[^}]*)", &format!("src/{name}")) {
             let used = found.trim_start_matches("crate::").trim_start_matches('{');
             for used in used.split(',').map(str::trim) {
                 assert!(allowed.contains(used), "{path} uses `{used}`");
@@ -66,7 +67,7 @@ fn each_library_stays_in_its_module() {
         (r"\bclap::\w*", "src/cli/"),
         (r"use redis::", "src/store/redis/"),
     ] {
-        let uses = search(pattern, "src");
+        let uses = grep(pattern, "src");
         assert!(!uses.is_empty(), "{pattern}");
         for (path, found) in uses {
             // An enum that is the value of an option derives its spellings where it is defined.
@@ -79,7 +80,7 @@ fn each_library_stays_in_its_module() {
 #[test]
 fn the_files_of_config_do_not_import_each_other_in_a_circle() {
     let mut imports: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for (path, found) in search(r"^use (super|crate::config)::(\w+|\{[^}]*)", "src/config") {
+    for (path, found) in grep(r"^use (super|crate::config)::(\w+|\{[^}]*)", "src/config") {
         let path = path.trim_start_matches("src/config/");
         let module = path.split(['/', '.']).next().unwrap();
 
@@ -109,13 +110,13 @@ fn the_files_of_config_do_not_import_each_other_in_a_circle() {
 #[test]
 fn the_model_and_the_stores_do_not_log() {
     for path in ["src/model", "src/store"] {
-        assert_eq!(search(r"tracing::", path), []);
+        assert_eq!(grep(r"tracing::", path), []);
     }
 }
 
 #[test]
-fn the_supervisor_uses_only_plain_data() {
-    let uses = search(r"crate::\w+|tracing|Tick::now", "src/run/supervisor");
+fn the_supervisor_uses_only_plain_data_and_neither_logs_nor_reads_the_clock() {
+    let uses = grep(r"crate::\w+|tracing|Tick::now", "src/run/supervisor");
 
     assert!(!uses.is_empty());
     for (path, found) in uses {
