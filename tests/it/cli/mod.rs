@@ -1,10 +1,10 @@
 //! The command line: options, help, and what is said about mistakes.
 
 mod after_mistake;
-mod guessed;
 mod help;
+mod hints;
+mod legacy_options;
 mod names;
-mod old;
 mod options;
 mod shell_text;
 mod time_zones;

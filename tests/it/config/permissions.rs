@@ -3,7 +3,7 @@
 use std::fs;
 use std::os::unix::fs::{chown, symlink};
 
-use super::files::config;
+use super::locations::config;
 use super::{Host, refused, set_mode, write};
 use crate::support::process::pid_one;
 use crate::support::redis::Server;
