@@ -1,28 +1,34 @@
 //! The commands that people guess, and the hints that they get along the way.
 
+use rstest::rstest;
+
 use crate::support::pty::Terminal;
-use crate::support::site::refused;
-use crate::support::{Cmd, Host, Job, LockFiles, Redis, TASKLOCK, on_both_stores};
+use crate::support::{Host, Job, LockFiles, Redis, Store, TASKLOCK};
 
-#[test]
-fn run_ls_and_stop_work() {
-    on_both_stores(|host| {
-        for args in ["run --name job echo ran", "-q run --name job -- echo ran"] {
-            let run = host.tasklock(args).run();
-            run.expect_code(0).expect_exact_stdout("ran\n");
-        }
+#[rstest]
+fn run_ls_and_stop_are_subcommands(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
 
-        let job = Job::start(host.tasklock("run --name job"));
-        let listed = host.tasklock("ls --held").run();
-        listed.expect_code(0).expect_in_stdout("job   held");
-        host.tasklock("stop job").run().expect_code(0);
-        job.wait().expect_code(79);
-    });
+    for args in ["run --name job echo ran", "-q run --name job -- echo ran"] {
+        host.tasklock(args)
+            .run()
+            .expect_code(0)
+            .expect_exact_stdout("ran\n");
+    }
+
+    let job = Job::start(host.tasklock("run --name job"));
+    host.tasklock("ls --held")
+        .run()
+        .expect_code(0)
+        .expect_in_stdout("job   held");
+    host.tasklock("stop job").run().expect_code(0);
+    job.wait().expect_code(79);
 }
 
 #[test]
-fn after_a_name_the_same_words_are_programs() {
+fn after_the_name_option_a_subcommand_s_name_means_a_program() {
     let host = Host::new(LockFiles);
+
     for program in ["stop", "run", "ls", "stats"] {
         host.work.program(program, "#!/bin/sh\necho program");
         for start in ["", "run"] {
@@ -49,18 +55,12 @@ fn a_missing_program_with_the_name_of_a_subcommand_gets_a_hint() {
 }
 
 #[test]
-fn the_other_names_have_help_too() {
-    let help = |args: &str| Cmd::tasklock().args(args.split(' ')).run().stdout.clone();
-    assert_eq!(help("stop --help"), help("unlock --help"));
-    assert_eq!(help("help ls"), help("list --help"));
-    assert_eq!(help("run -h"), help("-h"));
-}
-
-#[test]
 fn run_writes_its_report_after_a_usage_error() {
     let host = Host::new(LockFiles);
+
     let run = host.tasklock("run --name job --report report --ttl soon true");
     run.run().expect_code(64);
+
     assert!(host.work.read("report").contains("\"success\":false"));
 }
 
@@ -100,24 +100,32 @@ fn a_wrong_guess_leads_to_the_right_command() {
         ),
         ("stats --since week", "--since \"week\": not a duration"),
     ] {
-        refused(&host.tasklock(args).run(), 64, fragment);
+        host.tasklock(args)
+            .run()
+            .expect_error(64, fragment)
+            .expect_not_printed("secret");
     }
 }
 
-#[test]
-fn releasing_the_lock_of_another_job_points_to_stop() {
-    on_both_stores(|host| {
-        let free = host.tasklock("release job").run();
-        assert!(!free.expect_code(79).stderr.contains("stop"), "{free}");
+#[rstest]
+fn releasing_the_lock_of_another_job_points_to_stop(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    host.tasklock("release job")
+        .run()
+        .expect_code(79)
+        .expect_not_printed("stop");
 
-        let job = Job::start(host.tasklock("--name job"));
-        refused(&host.tasklock("release job").run(), 79, "tasklock stop job");
-        if host.server.is_some() {
-            let with_token = host.tasklock("release job --token 12345678").run();
-            refused(&with_token, 79, "tasklock stop job");
-        }
-        job.succeed();
-    });
+    let job = Job::start(host.tasklock("--name job"));
+
+    host.tasklock("release job")
+        .run()
+        .expect_error(79, "tasklock stop job");
+    if store == Redis {
+        host.tasklock("release job --token 12345678")
+            .run()
+            .expect_error(79, "tasklock stop job");
+    }
+    job.succeed();
 }
 
 #[test]
@@ -132,24 +140,21 @@ fn a_waiter_in_redis_shows_its_position() {
     second.wait_for("; position 2 in the queue");
 }
 
-#[test]
-fn ctrl_z_says_when_the_lease_expires() {
-    on_both_stores(|host| {
-        let mut terminal = Terminal::bash();
-        let command = "sh -c 'echo re\"\"ady; exec sleep 600'";
-        terminal.type_line(&format!(
-            "{TASKLOCK} --url {} --name job {command}",
-            host.url
-        ));
-        terminal.wait_for("ready");
-        terminal.type_keys("\x1a");
+#[rstest]
+fn ctrl_z_says_when_the_lease_expires_if_there_is_one(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let mut terminal = Terminal::bash();
+    // The empty quotes keep the terminal's echo of this line from matching "ready".
+    let command = "sh -c 'echo re\"\"ady; exec sleep 600'";
+    terminal.type_line(&format!(
+        "{TASKLOCK} --url {} --name job {command}",
+        host.url
+    ));
+    terminal.wait_for("ready");
 
-        let shown = terminal.wait_for_prompt();
-        let has_lease = host.server.is_some();
-        assert_eq!(
-            shown.contains("the lease on \"job\" expires in "),
-            has_lease,
-            "{shown}"
-        );
-    });
+    terminal.type_keys("\x1a");
+
+    let screen = terminal.wait_for_prompt();
+    let mentions_lease = screen.contains("the lease on \"job\" expires in ");
+    assert_eq!(mentions_lease, store == Redis, "{screen}");
 }

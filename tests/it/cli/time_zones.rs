@@ -3,9 +3,7 @@
 use std::os::unix::fs::symlink;
 
 use jiff::{SignedDuration, Timestamp, tz};
-use serde_json::Value;
 
-use crate::support::site::refused;
 use crate::support::{Host, LockFiles};
 
 #[test]
@@ -26,7 +24,7 @@ fn a_zone_is_found_behind_a_symlinked_directory() {
 
     // A name doesn't lead out of the database.
     let outside = run("c", "01:00 Europe/../Asia/Tokyo").run();
-    refused(&outside, 64, "this host has no time zone");
+    outside.expect_error(64, "this host has no time zone");
 }
 
 #[test]
@@ -37,14 +35,18 @@ fn a_pause_ends_within_the_hour_that_daylight_saving_time_repeats() {
     let change = utc(-1);
     let day = change.day_of_year() - 1;
     let (hour, minute) = (change.hour() + 1, change.minute());
+
+    // A POSIX rule gives the start and the end of daylight saving time as DAY/TIME, with days
+    // counted from 0. The start only has to be months away.
     let zone = format!("STD0DST,{}/0,{day}/{hour}:{minute:02}", (day + 200) % 365);
 
+    // The time of day that is 30 minutes ahead has already occurred once, but doesn't mean tomorrow.
     let host = Host::new(LockFiles);
     let pause = host.tasklock(&format!("pause job {}", utc(30).strftime("%H:%M")));
     pause.env("TZ", zone).run().expect_code(0);
 
     let status = host.tasklock("status --json job").run();
-    let lock: Value = serde_json::from_str(&status.stdout).unwrap();
+    let lock = status.json();
     let until: Timestamp = lock["pause"]["until"].as_str().unwrap().parse().unwrap();
     assert!(until < now + SignedDuration::from_hours(1), "{status}");
 }

@@ -1,14 +1,15 @@
 //! Mistakes on the command line: one line that says what would be right, and nothing is run.
 
 use std::ffi::OsString;
+use std::fs;
 use std::os::unix::ffi::OsStringExt;
 
-use crate::support::Cmd;
-use crate::support::redis::Server;
-use crate::support::site::{Site, refused};
+use rstest::rstest;
 
-/// Words after `tasklock`, and what is said about them.
-const WRONG: &[(&str, &str)] = &[
+use crate::support::{Cmd, Host, LockFiles, Redis};
+
+/// The arguments, and a fragment of the error message.
+const MISTAKES: &[(&str, &str)] = &[
     ("", "missing --name NAME and COMMAND (see tasklock --help)"),
     ("./backup.sh", "missing --name NAME (see"),
     (
@@ -23,7 +24,7 @@ const WRONG: &[(&str, &str)] = &[
         "acquire x",
         "missing --while PID or --ttl DUR (to hold the lock until",
     ),
-    // Unknown words.
+    // Unknown options and arguments.
     (
         "--name x --repot r cmd",
         "unknown option --repot (did you mean --report?)",
@@ -42,7 +43,7 @@ const WRONG: &[(&str, &str)] = &[
         "acquire x --ttl 9s --json --format env",
         "cannot be used with",
     ),
-    // As chats and word processors change it.
+    // Characters that chat programs and word processors substitute.
     (
         "status -q –max-age 12h backup",
         "–max-age: an option must start with - or -- (this one has – (U+2013) instead of -)",
@@ -213,219 +214,245 @@ const WRONG: &[(&str, &str)] = &[
 
 #[test]
 fn every_mistake_is_answered_with_what_would_be_right() {
-    for (words, fragment) in WRONG {
-        let words = words.split(' ').filter(|word| !word.is_empty());
-        refused(&Cmd::tasklock().args(words).run(), 64, fragment);
+    for (args, message) in MISTAKES {
+        // A no-break space has to stay within its argument.
+        let run = Cmd::tasklock().args(args.split_ascii_whitespace()).run();
+
+        run.expect_error(64, message).expect_not_printed("secret");
     }
 }
 
 #[test]
-fn a_name_and_a_command_may_begin_with_a_long_dash() {
-    let site = Site::new();
-    site.work
-        .write("–run", "#!/bin/sh\necho \"$TASKLOCK_NAME\"");
-    let run = Cmd::lock("–x", &site.url()).directory(site.work.path());
-    let run = run.args(["--", "sh", "–run"]).run();
-    run.expect_code(0)
+fn an_en_dash_may_start_a_value_or_an_argument_after_the_double_hyphen() {
+    let host = Host::new(LockFiles);
+    host.work.write("–script", "echo \"$TASKLOCK_NAME\"");
+
+    host.tasklock("--name –x -- sh –script")
+        .run()
+        .expect_code(0)
         .expect_exact_stdout("–x\n")
         .expect_silent();
-    let status = |words: &[&str]| {
-        Cmd::tasklock()
-            .arg("status")
-            .args(words.to_vec())
-            .url(&site.url())
-            .run()
-    };
-    refused(
-        &status(&["–x"]),
-        64,
-        "–x: an option must start with - or --",
-    );
-    let status = Cmd::tasklock()
-        .args(["status", "--url", &site.url(), "--", "–x"])
-        .run();
-    assert!(
-        status.expect_code(0).stdout.starts_with("–x: free"),
-        "{status}"
-    );
+
+    host.tasklock("status –x")
+        .run()
+        .expect_error(64, "–x: an option must start with - or --");
+    let status = host.tasklock("status -- –x").run();
+    status.expect_code(0);
+    assert!(status.stdout.starts_with("–x: free"), "{status}");
 }
 
-#[test]
-fn a_long_value_is_cut() {
+#[rstest]
+fn a_long_argument_is_shortened_in_the_error_message(
+    #[values("--ttl ", "--name ", "--config ", "--quiet --")] prefix: &str,
+) {
+    let host = Host::new(LockFiles);
     let long = "x".repeat(5000);
-    let option = format!("--{long}");
-    for words in [
-        ["--ttl", &long],
-        ["--name", &long],
-        ["--config", &long],
-        ["--quiet", &option],
-    ] {
-        let finished = Cmd::tasklock().arg("--name=x").args(words).arg("cmd").run();
-        assert!(
-            finished.stderr.contains(&long[..50]) && finished.stderr.len() < 300,
-            "{finished}"
-        );
-    }
+
+    let run = host
+        .tasklock(&format!("--name=x {prefix}{long} true"))
+        .run();
+
+    run.expect_in_stderr(&long[..50]);
+    assert!(run.stderr.len() < 300, "{run}");
 }
 
-#[test]
-fn names_and_keys_have_up_to_200_characters() {
-    let site = Site::new();
-    let (longest, too_long) = ("ü".repeat(200), "ü".repeat(201));
-    let run = |name: &str, key: &str| {
-        Cmd::lock(name, &site.url())
-            .args(["--once-key", key, "echo", "ran"])
+#[rstest]
+#[case::name("--name", "a lock name must be 1 to 200 characters long")]
+#[case::key("--name job --once-key", "a key must be 1 to 200 characters")]
+#[case::step("--name job --step-of", "an ID must be 1 to 200 characters")]
+fn an_empty_or_overlong_identifier_is_refused(#[case] options: &str, #[case] message: &str) {
+    let host = Host::new(LockFiles);
+
+    for value in ["", &"ü".repeat(201)] {
+        host.tasklock(options)
+            .args([value, "echo", "ran"])
             .run()
-    };
-    refused(
-        &run("", "v1"),
-        64,
-        "a lock name must be 1 to 200 characters long",
-    );
-    refused(
-        &run(&too_long, "v1"),
-        64,
-        "a lock name must be 1 to 200 characters long",
-    );
-    refused(
-        &run("x", &too_long),
-        64,
-        "a key must be 1 to 200 characters",
-    );
-    refused(&run("x", ""), 64, "a key must be 1 to 200 characters");
-    run(&longest, &longest).expect_code(0).expect_silent();
-    // Variables of a CI service that are not set.
-    for id in ["", "-", &too_long] {
-        let step = Cmd::lock("x", &site.url()).args(["--step-of", id, "echo", "ran"]);
-        refused(&step.run(), 64, "an ID must be 1 to 200 characters");
+            .expect_error(64, message);
     }
 }
 
 #[test]
-fn a_ttl_without_room_to_stop_the_command_names_one_that_fits() {
-    let server = Server::start();
+fn the_length_limit_counts_characters_rather_than_bytes() {
+    let host = Host::new(LockFiles);
+    let longest = "ü".repeat(200);
+
+    host.tasklock(&format!("--name {longest} --once-key {longest} true"))
+        .run()
+        .expect_code(0)
+        .expect_silent();
+}
+
+/// That is what `$RUN_ID-$ATTEMPT` becomes if the CI service sets neither environment variable.
+#[test]
+fn a_lone_hyphen_is_refused_as_an_id() {
+    let host = Host::new(LockFiles);
+
+    host.tasklock("--name job --step-of - echo ran")
+        .run()
+        .expect_error(64, "an ID must be 1 to 200 characters");
+}
+
+#[test]
+fn a_ttl_too_short_for_kill_after_is_refused_with_one_that_fits() {
+    let host = Host::new(Redis);
+
     for (ttl, kill_after) in [("5s", "4s"), ("60s", "10m")] {
-        let run =
-            |url: &str, ttl: &str| Cmd::lock("job", url).args(["--ttl", ttl, "-k", kill_after]);
-        let finished = run(&server.url(), ttl).arg("true").run();
-        refused(&finished, 64, "is too short for a kill-after");
-        let (_, rest) = finished
+        let refused = host
+            .tasklock(&format!("--name job --ttl {ttl} -k {kill_after} true"))
+            .run();
+        refused.expect_error(64, "is too short for a kill-after");
+
+        let (_, advice) = refused
             .stderr
             .rsplit_once("use a ttl of at least ")
             .unwrap();
-        let smallest = rest.split(' ').next().unwrap();
-        run(&server.url(), smallest)
-            .arg("true")
+        let suggested = advice.split(' ').next().unwrap();
+        host.tasklock(&format!(
+            "--name job --ttl {suggested} -k {kill_after} true"
+        ))
+        .run()
+        .expect_code(0)
+        .expect_silent();
+    }
+}
+
+/// Lock files have no lease that the grace period has to fit into.
+#[rstest]
+fn any_kill_after_is_accepted_for_lock_files_however_they_are_selected(
+    #[values("--ttl 5s -k 4s", "--ttl 60s -k 10m")] options: &str,
+) {
+    let host = Host::new(LockFiles);
+    host.work.write("url", &host.url);
+    let uppercase = host.url.replace("local:", "LOCAL:");
+
+    for store in [
+        ["--url", &host.url],
+        ["--url", &uppercase],
+        ["--url-file", "url"],
+    ] {
+        host.tasklock(options)
+            .args(store)
+            .args(["--name", "job", "true"])
             .run()
             .expect_code(0)
             .expect_silent();
-        // Lock files have no lease, however they are named.
-        let site = Site::new();
-        let file = site.work.write("url", site.url());
-        let by_file = Cmd::tasklock().args(["--name", "job", "--url-file", file.to_str().unwrap()]);
-        for local in [
-            run(&site.url(), ttl),
-            run(&site.url().replace("local", "LOCAL"), ttl),
-            by_file.args(["--ttl", ttl, "-k", kill_after]),
-        ] {
-            local.arg("true").run().expect_code(0).expect_silent();
-        }
     }
 }
 
-#[test]
-fn wrong_variables_are_refused_by_name() {
-    let site = Site::new();
-    for (name, value, fragment) in [
-        ("TTL", "abc", "TASKLOCK_TTL \"abc\": not a duration"),
-        (
-            "STORE_TIMEOUT",
-            "0",
-            "TASKLOCK_STORE_TIMEOUT \"0\": must be more than zero",
-        ),
-        (
-            "LOG_FORMAT",
-            "xml",
-            "TASKLOCK_LOG_FORMAT \"xml\": must be text or json",
-        ),
-        ("QUIET", "maybe", "TASKLOCK_QUIET: must be true or false"),
-    ] {
-        site.refuses(
-            site.job().env(&format!("TASKLOCK_{name}"), value),
-            78,
-            fragment,
-        );
-    }
-    let url = Cmd::tasklock()
-        .args(["--name", "x"])
-        .env("TASKLOCK_URL", "http://:secret@h");
-    site.refuses(url, 78, "TASKLOCK_URL: the store URL has no known scheme");
-    let both = Cmd::tasklock()
-        .args(["--name", "x"])
-        .env("TASKLOCK_URL", site.url());
-    let both = both.env("TASKLOCK_URL_FILE", "/x");
-    site.refuses(
-        both,
-        78,
-        "TASKLOCK_URL_FILE is also set (remove one of them)",
-    );
+#[track_caller]
+fn expect_no_lock_files(host: &Host) {
+    assert_eq!(fs::read_dir(host.locks.path()).unwrap().count(), 0);
 }
 
-#[test]
-fn text_that_is_not_utf_8_is_refused_where_text_is_needed() {
-    let site = Site::new();
-    let not_utf8 = |before: &str| OsString::from_vec([before.as_bytes(), b"\xff"].concat());
-    let url = Cmd::tasklock()
-        .args(["--name", "x"])
-        .arg(not_utf8("--url=redis://:secret@h"));
-    site.refuses(url, 64, "--url is not valid UTF-8");
-    let variable = site.job().env("TASKLOCK_TTL", not_utf8("secret"));
-    site.refuses(variable, 78, "TASKLOCK_TTL is not valid UTF-8");
-    let name = Cmd::tasklock()
-        .arg("--name")
-        .arg(not_utf8("secret"))
-        .arg("true");
-    site.refuses(
-        name,
-        64,
-        "--name is not valid UTF-8: it contains the byte 0xFF",
-    );
-    // Text that is only shown, such as the title of a commit, keeps no job from running.
-    let run = site
-        .job()
-        .env("TASKLOCK_HOLDER", not_utf8("ci"))
-        .arg("--reason")
-        .arg(not_utf8("fix"));
-    run.arg("true").run().expect_code(0).expect_silent();
-    let history = Cmd::tasklock()
-        .args(["history", "--json", "job"])
-        .url(&site.url())
+#[rstest]
+#[case("TASKLOCK_TTL", "abc", " \"abc\": not a duration")]
+#[case("TASKLOCK_STORE_TIMEOUT", "0", " \"0\": must be more than zero")]
+#[case("TASKLOCK_LOG_FORMAT", "xml", " \"xml\": must be text or json")]
+#[case("TASKLOCK_QUIET", "maybe", ": must be true or false")]
+#[case(
+    "TASKLOCK_URL",
+    "http://:secret@h",
+    ": the store URL has no known scheme"
+)]
+#[case::beside_url("TASKLOCK_URL_FILE", "/x", " is also set (remove one of them)")]
+fn an_invalid_environment_variable_is_refused_by_name(
+    #[case] variable: &str,
+    #[case] value: &str,
+    #[case] problem: &str,
+) {
+    let host = Host::new(LockFiles);
+
+    let run = host
+        .tasklock("--name job echo ran")
+        .env(variable, value)
         .run();
-    for shown in ["\"who\":\"ci\u{fffd}\"", "\"reason\":\"fix\u{fffd}\""] {
-        assert!(history.stdout.contains(shown), "{history}");
+
+    run.expect_error(78, &format!("{variable}{problem}"))
+        .expect_not_printed("secret");
+    expect_no_lock_files(&host);
+}
+
+fn with_invalid_byte(text: &str) -> OsString {
+    OsString::from_vec([text.as_bytes(), b"\xff"].concat())
+}
+
+#[test]
+fn invalid_utf_8_in_a_setting_is_refused_without_quoting_it() {
+    let host = Host::new(LockFiles);
+    let url = host
+        .tasklock("--name job")
+        .arg(with_invalid_byte("--url=redis://:secret@h"));
+    let ttl = host
+        .tasklock("--name job")
+        .env("TASKLOCK_TTL", with_invalid_byte("secret"));
+    let name = host.tasklock("--name").arg(with_invalid_byte("secret"));
+
+    for (job, code, message) in [
+        (url, 64, "--url is not valid UTF-8"),
+        (ttl, 78, "TASKLOCK_TTL is not valid UTF-8"),
+        (
+            name,
+            64,
+            "--name is not valid UTF-8: it contains the byte 0xFF",
+        ),
+    ] {
+        job.args(["echo", "ran"])
+            .run()
+            .expect_error(code, message)
+            .expect_not_printed("secret");
     }
-    // Paths and the arguments of the command are any bytes.
-    let report = site.work.path().join(not_utf8("report"));
-    let run = site
-        .job()
-        .arg("--report")
+
+    expect_no_lock_files(&host);
+}
+
+/// Text that is only shown, such as the title of a commit, must not keep a job from running.
+#[test]
+fn invalid_utf_8_in_a_holder_or_reason_is_replaced() {
+    let host = Host::new(LockFiles);
+
+    let run = host
+        .tasklock("--name job --reason")
+        .arg(with_invalid_byte("fix"))
+        .env("TASKLOCK_HOLDER", with_invalid_byte("ci"))
+        .arg("true")
+        .run();
+
+    run.expect_code(0).expect_silent();
+    host.tasklock("history --json job")
+        .run()
+        .expect_in_stdout("\"who\":\"ci\u{fffd}\"")
+        .expect_in_stdout("\"reason\":\"fix\u{fffd}\"");
+}
+
+#[test]
+fn paths_and_the_command_s_arguments_may_be_any_bytes() {
+    let host = Host::new(LockFiles);
+    let report = host.work.path().join(with_invalid_byte("report"));
+
+    let run = host
+        .tasklock("--name job --report")
         .arg(&report)
         .args(["printf", "%s"])
-        .arg(not_utf8("x"));
-    run.run().expect_code(0).expect_silent();
+        .arg(with_invalid_byte("x"))
+        .run();
+
+    run.expect_code(0).expect_silent();
     assert!(report.exists());
 }
 
-#[test]
-fn a_url_file_that_contains_no_url_is_refused() {
-    let site = Site::new();
-    let job = |file: &str| Cmd::tasklock().args(["--name", "x", "--url-file", file]);
-    let empty = site.work.write("empty", " \n");
-    site.refuses(job(empty.to_str().unwrap()), 78, "--url-file: ");
-    site.refuses(
-        job("/nonexistent/url"),
-        78,
-        "--url-file: no such file: /nonexistent/url",
-    );
-    site.refuses(job("/"), 78, "--url-file: cannot read /: is a directory");
+#[rstest]
+#[case::blank("blank", "is empty")]
+#[case::missing("/nonexistent/url", "--url-file: no such file: /nonexistent/url")]
+#[case::directory("/", "--url-file: cannot read /: is a directory")]
+fn a_url_file_without_a_url_is_refused(#[case] path: &str, #[case] message: &str) {
+    let host = Host::new(LockFiles);
+    host.work.write("blank", " \n");
+
+    let run = host
+        .tasklock(&format!("--name job --url-file {path} echo ran"))
+        .run();
+
+    run.expect_error(78, "--url-file: ")
+        .expect_in_stderr(message);
+    expect_no_lock_files(&host);
 }

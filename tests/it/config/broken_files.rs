@@ -1,16 +1,19 @@
 //! What still works if a configuration file has a mistake, or if other users can change it.
 
 use std::fs;
+use std::path::PathBuf;
 
-use super::{refused, set_mode, write};
-use crate::support::{Host, LockFiles, on_both_stores};
+use rstest::rstest;
 
-const HOOK: &str = "notify = 'echo \"$TASKLOCK_MESSAGE\" >sent'";
+use super::{ConfigFiles, set_mode, write_private};
+use crate::support::{Host, LockFiles, Redis, Store};
+
+const NOTIFY_LINE: &str = "notify = 'echo \"$TASKLOCK_MESSAGE\" >sent'";
 
 /// Runs a job with a broken file, and returns what the hook was told.
-fn sent_with(host: &Host, text: impl AsRef<[u8]>, mode: u32) -> String {
+fn notification_with_config(host: &Host, text: impl AsRef<[u8]>, mode: u32) -> String {
     let _ = fs::remove_file(host.work.file("sent"));
-    set_mode(&write(&host.work.file("config.toml"), text), mode);
+    set_mode(&write_private(&host.work.file("config.toml"), text), mode);
 
     let run = host.tasklock("--config config.toml --name job true").run();
     run.expect_code(78);
@@ -30,140 +33,183 @@ fn a_broken_file_still_supplies_its_hook() {
         b"url-file = 'a'\nurl = 'b'\nquiet = 2",
         b"# caf\xe9",
     ] {
-        let text = [HOOK.as_bytes(), b"\n", mistake].concat();
-        let sent = sent_with(&host, &text, 0o600);
+        let text = [NOTIFY_LINE.as_bytes(), b"\n", mistake].concat();
+        let sent = notification_with_config(&host, &text, 0o600);
         assert!(sent.contains("config.toml"), "{}", mistake.escape_ascii());
 
-        // The rules about permissions apply as usual.
-        assert_eq!(sent_with(&host, &text, 0o660), "");
+        // As usual, the hook is ignored if the group can change the file.
+        assert_eq!(notification_with_config(&host, &text, 0o660), "");
     }
 
     // An unknown key doesn't cast doubt on the keys below it.
-    assert_ne!(sent_with(&host, format!("tlt = 5\n{HOOK}"), 0o600), "");
+    assert_ne!(
+        notification_with_config(&host, format!("tlt = 5\n{NOTIFY_LINE}"), 0o600),
+        ""
+    );
 }
 
 #[test]
-fn a_hook_that_a_syntax_error_casts_doubt_on_is_not_run() {
+fn a_hook_in_or_after_a_line_with_a_syntax_error_is_not_run() {
     let host = Host::new(LockFiles);
     for text in [
-        format!("ttl = 5m\n{HOOK}").as_bytes(),
-        format!("[lock.job]\n[lock.other\n{HOOK}").as_bytes(),
+        format!("ttl = 5m\n{NOTIFY_LINE}").as_bytes(),
+        format!("[lock.job]\n[lock.other\n{NOTIFY_LINE}").as_bytes(),
         b"notify = \"echo cut >sent \"short\"\"",
         b"notify = \"\"\"\necho x >sent\n\\q\"\"\"",
         b"notify = 'echo caf\xe9 >sent'",
     ] {
-        assert_eq!(sent_with(&host, text, 0o600), "", "{}", text.escape_ascii());
-    }
-}
-
-#[test]
-fn config_and_doctor_refuse_the_sections_that_runs_refuse() {
-    on_both_stores(|host| {
-        for (section, fragment) in [
-            ("slots = 2\non-unavailable = 'run'", ":3: on-unavailable: "),
-            ("once-since = '01:00'", "no time zone data"),
-            ("key-prefix = 'a{b'", ":2: key-prefix "),
-        ] {
-            write(&host.work.file("c.toml"), format!("[lock.job]\n{section}"));
-            let run = |args| {
-                let run = host.tasklock(args).env("TASKLOCK_CONFIG", "c.toml");
-                run.env("TZ", "Mars/Olympus").run()
-            };
-
-            let job = run("--name job echo ran");
-            job.expect_exact_stdout("").expect_in_stderr(fragment);
-            for args in ["config", "config job", "doctor job"] {
-                refused(&run(args), 78, &[fragment]);
-            }
-            run("doctor").expect_code(1).expect_in_stdout(fragment);
-            run("config other").expect_code(0);
-        }
-    });
-}
-
-#[test]
-fn replace_without_wait_is_only_refused_for_the_lock_that_is_asked_about() {
-    let host = Host::new(LockFiles);
-    for section in ["replace = 'waiting'", "replace = 'waiting'\nwait = 0"] {
-        write(&host.work.file("c.toml"), format!("[lock.job]\n{section}"));
-        let run = |args| host.tasklock(args).env("TASKLOCK_CONFIG", "c.toml").run();
-
-        refused(&run("--name job echo ran"), 64, &[":2: replace needs "]);
-        for args in ["config job", "doctor job"] {
-            refused(&run(args), 78, &[":2: replace needs "]);
-        }
-        for args in ["--name job --wait 1m true", "config", "doctor"] {
-            run(args).expect_code(0);
-        }
-    }
-}
-
-#[test]
-fn replace_for_all_locks_may_rely_on_the_jobs_command_lines() {
-    let host = super::Host::with_user("replace = 'waiting'\n[lock.job]\nttl = '1m'");
-    host.at_home().args(["config", "job"]).run().expect_code(0);
-}
-
-#[test]
-fn config_checks_the_store_of_every_section() {
-    let host = super::Host::with_user("[lock.job]\nurl = 'http://h'");
-    let config = || host.at_home().arg("config").run();
-    refused(
-        &config(),
-        78,
-        &[":2: url: the store URL has no known scheme"],
-    );
-
-    host.user("[lock.job]\nurl = 'local:'\nrequire-redis = true");
-    let warning = "selects local lock files instead of Redis (runs exit with 78";
-    config().expect_code(0).expect_in_stdout(warning);
-}
-
-#[test]
-fn a_file_that_everyone_can_change_cannot_set_a_report() {
-    let host = Host::new(LockFiles);
-    set_mode(host.work.path(), 0o755);
-    fs::create_dir(host.work.file("a b")).unwrap();
-    let config = host.work.file("a b/config.toml");
-    let run = |modes: [u32; 2], more: &str, options: &str| {
-        write(
-            &config,
-            format!("[lock.job]\nreport = '../precious'\n{more}"),
+        assert_eq!(
+            notification_with_config(&host, text, 0o600),
+            "",
+            "{}",
+            text.escape_ascii()
         );
-        set_mode(&config, modes[0]);
-        set_mode(&host.work.file("a b"), modes[1]);
-        host.work.write("precious", "keep this");
+    }
+}
 
-        let run = host.tasklock(&format!("-q --name job {options} true"));
-        run.env("TASKLOCK_CONFIG", &config).run()
+#[rstest]
+fn config_and_doctor_refuse_the_sections_that_runs_refuse(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    // The unknown time zone makes `once-since` unusable.
+    let run = |args| {
+        host.tasklock(args)
+            .env("TASKLOCK_CONFIG", "config.toml")
+            .env("TZ", "Mars/Olympus")
+            .run()
     };
 
-    let file = format!("'{}'", config.display());
-    let directory = format!("'{}'", host.work.file("a b").display());
-    for (modes, paths) in [
-        ([0o646, 0o755], file.clone()),
-        ([0o644, 0o757], directory.clone()),
-        ([0o666, 0o777], format!("{file} {directory}")),
+    for (section, message) in [
+        ("slots = 2\non-unavailable = 'run'", ":3: on-unavailable: "),
+        ("once-since = '01:00'", "no time zone data"),
+        ("key-prefix = 'a{b'", ":2: key-prefix "),
     ] {
-        let remedy = format!("(chmod o-w {paths})");
-        refused(&run(modes, "", ""), 0, &[":2: report is ignored", &remedy]);
-        assert_eq!(host.work.read("precious"), "keep this");
+        host.work
+            .write("config.toml", format!("[lock.job]\n{section}"));
 
-        // A run that fails at the start writes its report in another way.
-        for (mistake, option, code) in [("tlt = 1", "", 78), ("", "--ttl x", 64)] {
-            run(modes, mistake, option).expect_code(code);
-            assert_eq!(host.work.read("precious"), "keep this");
+        run("--name job echo ran")
+            .expect_exact_stdout("")
+            .expect_in_stderr(message);
+        for args in ["config", "config job", "doctor job"] {
+            run(args).expect_error(78, message);
         }
+        run("doctor").expect_code(1).expect_in_stdout(message);
+        run("config other").expect_code(0);
+    }
+}
 
-        let overridden = run(modes, "", "--report other");
-        overridden.expect_code(0).expect_silent();
+#[rstest]
+fn replace_without_wait_is_refused_only_if_its_lock_is_named(#[values("", "wait = 0")] wait: &str) {
+    let host = Host::new(LockFiles);
+    host.work.write(
+        "config.toml",
+        format!("[lock.job]\nreplace = 'waiting'\n{wait}"),
+    );
+    let run = |args| {
+        host.tasklock(args)
+            .env("TASKLOCK_CONFIG", "config.toml")
+            .run()
+    };
+
+    run("--name job echo ran").expect_error(64, ":2: replace needs ");
+    for args in ["config job", "doctor job"] {
+        run(args).expect_error(78, ":2: replace needs ");
     }
 
-    for modes in [[0o664, 0o775], [0o644, 0o1777]] {
-        run(modes, "", "").expect_code(0).expect_silent();
-        assert!(host.work.read("precious").contains("\"outcome\""));
+    // The file as a whole is valid, because the command line may add --wait.
+    for args in ["--name job --wait 1m true", "config", "doctor"] {
+        run(args).expect_code(0);
     }
+}
 
-    let hook = run([0o664, 0o775], "notify = 'true'", "");
-    refused(&hook, 0, &[&format!("(chmod go-w {file} {directory})")]);
+/// Each job's command line may add `--wait`.
+#[test]
+fn replace_without_wait_is_accepted_at_the_top_level() {
+    let files = ConfigFiles::with_user_file("replace = 'waiting'\n[lock.job]\nttl = '1m'");
+
+    files.tasklock("config job").run().expect_code(0);
+}
+
+/// Writes a configuration file that other users can reach. Its path has a space, so that advice has
+/// to quote it.
+fn config_with_modes(host: &Host, text: &str, file_mode: u32, directory_mode: u32) -> PathBuf {
+    set_mode(host.work.path(), 0o755);
+    fs::create_dir(host.work.file("a b")).unwrap();
+    set_mode(&host.work.file("a b"), directory_mode);
+
+    let config = host.work.write("a b/config.toml", text);
+    set_mode(&config, file_mode);
+    config
+}
+
+#[rstest]
+#[case::file(0o646, 0o755, "(chmod o-w 'DIR/config.toml')")]
+#[case::directory(0o644, 0o757, "(chmod o-w 'DIR')")]
+#[case::both(0o666, 0o777, "(chmod o-w 'DIR/config.toml' 'DIR')")]
+fn report_is_ignored_in_a_file_that_everyone_can_change(
+    #[case] file_mode: u32,
+    #[case] directory_mode: u32,
+    #[case] advice: &str,
+) {
+    let host = Host::new(LockFiles);
+    host.work.write("precious", "keep this");
+    let settings = "[lock.job]\nreport = '../precious'";
+    let config = config_with_modes(&host, settings, file_mode, directory_mode);
+    let run = |args| host.tasklock(args).env("TASKLOCK_CONFIG", &config).run();
+
+    let advice = advice.replace("DIR", config.parent().unwrap().to_str().unwrap());
+    run("-q --name job true")
+        .expect_warning(":2: report is ignored")
+        .expect_in_stderr(&advice);
+    run("-q --name job --report other true")
+        .expect_code(0)
+        .expect_silent();
+
+    // A run with an invalid option or key writes its report in another way.
+    run("-q --name job --ttl x true").expect_code(64);
+    fs::write(&config, format!("{settings}\ntlt = 1")).unwrap();
+    run("-q --name job true").expect_code(78);
+
+    assert_eq!(host.work.read("precious"), "keep this");
+}
+
+#[rstest]
+#[case::group_writable(0o664, 0o775)]
+#[case::sticky_directory(0o644, 0o1777)]
+fn report_applies_in_a_file_that_not_everyone_can_change(
+    #[case] file_mode: u32,
+    #[case] directory_mode: u32,
+) {
+    let host = Host::new(LockFiles);
+    let config = config_with_modes(
+        &host,
+        "[lock.job]\nreport = '../report'",
+        file_mode,
+        directory_mode,
+    );
+
+    let run = host
+        .tasklock("-q --name job true")
+        .env("TASKLOCK_CONFIG", config)
+        .run();
+
+    run.expect_code(0).expect_silent();
+    assert!(host.work.read("report").contains("\"outcome\""));
+}
+
+#[test]
+fn a_hook_in_a_group_writable_file_gets_a_warning() {
+    let host = Host::new(LockFiles);
+    let config = config_with_modes(&host, "[lock.job]\nnotify = 'true'", 0o664, 0o775);
+
+    let run = host
+        .tasklock("-q --name job true")
+        .env("TASKLOCK_CONFIG", &config)
+        .run();
+
+    let directory = config.parent().unwrap().display();
+    run.expect_warning(&format!(
+        "(chmod go-w '{directory}/config.toml' '{directory}')"
+    ));
 }

@@ -1,31 +1,48 @@
-//! What `tasklock config` prints, and what it hides.
+//! What `tasklock config` and `tasklock doctor` say about the settings.
 
-use super::{Host, Settings, refused, set_mode, write};
-use crate::support::Scratch;
+use super::{ConfigFiles, Settings, set_mode, write_private};
 use crate::support::rights::needs;
+use crate::support::{Finished, Host, LockFiles};
+
+/// The lines that `config` prints for a lock's section, without their comments.
+fn section_lines(config: &Finished) -> Vec<&str> {
+    let lines = config
+        .stdout
+        .lines()
+        .skip_while(|line| !line.starts_with('['));
+    lines
+        .map(|line| line.split(" # ").next().unwrap().trim())
+        .collect()
+}
 
 #[test]
-fn the_settings_are_printed_as_a_file_that_says_the_same() {
-    let host = Host::with_user(
-        "url = \"redis://job:hunter2@a\"\nttl = 90\nquiet = true\n\
-         [lock.\"a job\"]\nwait = \"forever\"\nreason = \"\\\"quoted\\\" \\u009b\"\nonce-key = \"007\"\n",
+fn the_output_is_a_configuration_file_with_the_same_settings_but_no_password() {
+    let files = ConfigFiles::with_user_file(
+        r#"
+        url = "redis://job:hunter2@a"
+        ttl = 90
+        quiet = true
+        [lock."a job"]
+        wait = "forever"
+        reason = "\"quoted\" \u009b"
+        once-key = "007"
+        "#,
     );
-    let shown = |run: crate::support::Cmd| {
-        let run = run.args(["config", "a job"]).run();
-        run.expect_code(0).expect_silent();
-        assert!(!run.stdout.contains("hunter2"), "{run}");
-        run.stdout.clone()
-    };
-    let settings = |text: &str| -> Vec<String> {
-        let lines = text.lines().skip_while(|line| !line.starts_with('['));
-        lines
-            .map(|line| line.split(" # ").next().unwrap().trim().to_owned())
-            .collect()
-    };
-    let first = shown(host.at_home());
-    let copy = write(&host.home.file("copy.toml"), &first);
-    let again = shown(host.at_home().env("TASKLOCK_CONFIG", copy));
-    assert_eq!(settings(&first), settings(&again));
+
+    let original = files.tasklock("config").arg("a job").run();
+    write_private(&files.home.file("copy.toml"), &original.stdout);
+    let copy = files
+        .tasklock("config --config copy.toml")
+        .arg("a job")
+        .run();
+
+    for config in [&original, &copy] {
+        config
+            .expect_code(0)
+            .expect_silent()
+            .expect_not_printed("hunter2");
+    }
+    assert_eq!(section_lines(&original), section_lines(&copy));
     for line in [
         "url = \"redis://a:6379\"",
         "ttl = 90",
@@ -33,23 +50,24 @@ fn the_settings_are_printed_as_a_file_that_says_the_same() {
         "once-key = \"007\"",
     ] {
         assert!(
-            settings(&first).iter().any(|it| it == line),
-            "{line}: {first}"
+            section_lines(&original).contains(&line),
+            "{line}: {original}"
         );
     }
 }
 
 #[test]
 fn settings_that_were_probably_not_meant_are_pointed_out() {
-    let host = Host::with_user("url = \"redis://h\"\nttl = 60000\n");
-    let run = host
-        .at_home()
+    let files = ConfigFiles::with_user_file("url = 'redis://h'\nttl = 60000");
+
+    let run = files
+        .tasklock("config")
         .env("TASKLOCK_WAIT", "2")
-        .env("TASKLOCK_TOKEN", "x");
-    let run = run
+        .env("TASKLOCK_TOKEN", "x")
         .env("TASKLOCK_KEYPREFIX", "x:")
-        .env("TASKLOCK_KEY_PREFIX", "\"staging:\"");
-    let run = run.arg("config").run();
+        .env("TASKLOCK_KEY_PREFIX", "\"staging:\"")
+        .run();
+
     run.expect_code(0).expect_silent();
     for line in [
         "ttl = 60000 ",
@@ -58,7 +76,7 @@ fn settings_that_were_probably_not_meant_are_pointed_out() {
         "# warning: TASKLOCK_KEY_PREFIX: the quotes in \"staging:\" are part of the prefix (",
         "ttl: if a host crashes, its lock stays held for 16h40m",
     ] {
-        assert!(run.stdout.contains(line), "{line}: {run}");
+        run.expect_in_stdout(line);
     }
     assert_eq!(run.stdout.matches("# warning").count(), 4, "{run}");
 }
@@ -67,134 +85,162 @@ fn settings_that_were_probably_not_meant_are_pointed_out() {
 #[test]
 fn the_sections_are_listed_and_the_one_that_applies_is_named() {
     needs!(LinuxHost);
-    let host = Host::new();
-    host.system("[lock.backup]\n");
-    host.user("[lock.\"a b\"]\n[lock.bakcup]\n");
-    let lines = |words: &[&str]| {
-        let run = host.tasklock().arg("config").args(words.to_vec()).run();
-        run.expect_code(0).expect_silent();
-        run.stdout.lines().map(str::to_owned).collect::<Vec<_>>()
-    };
-    let has = |lines: &[String], start: &str, end: &str| {
-        assert!(
-            lines
-                .iter()
-                .any(|it| it.starts_with(start) && it.ends_with(end)),
-            "{lines:?}"
-        );
-    };
-    let all = lines(&[]);
-    for section in ["[lock.backup]", "[lock.\"a b\"]", "[lock.bakcup]"] {
-        has(&all, "# ", section);
+    let files = ConfigFiles::new();
+    files.write_system_file("[lock.backup]\n");
+    files.write_user_file("[lock.\"a b\"]\n[lock.bakcup]\n");
+
+    for (args, line_start, line_end) in [
+        ("config", "# ", "[lock.backup]"),
+        ("config", "# ", "[lock.\"a b\"]"),
+        ("config", "# ", "[lock.bakcup]"),
+        ("config backup", "[lock.backup]", "# this section applies"),
+        (
+            "config --name other",
+            "[lock.other]",
+            "# no configuration file has this section",
+        ),
+    ] {
+        let config = files.tasklock_with_etc(args).run();
+
+        config.expect_code(0).expect_silent();
+        let matches = |line: &str| line.starts_with(line_start) && line.ends_with(line_end);
+        assert!(config.stdout.lines().any(matches), "{line_end}: {config}");
     }
-    has(
-        &lines(&["backup"]),
-        "[lock.backup]",
-        "# this section applies",
-    );
-    has(
-        &lines(&["--name", "other"]),
-        "[lock.other]",
-        "# no configuration file has this section",
-    );
 }
 
 #[test]
-fn a_url_from_a_file_of_its_own_is_shown_without_its_password() {
-    let host = Host::new();
-    let file = write(&host.home.file("url"), "redis://:hunter2@h/2");
-    let settings = Settings::of(host.at_home().env("TASKLOCK_URL_FILE", &file), "job");
+fn a_url_from_a_url_file_is_shown_without_its_password() {
+    let files = ConfigFiles::new();
+    let url_file = write_private(&files.home.file("url"), "redis://:hunter2@h/2");
+
+    let settings = Settings::shown_by(
+        files
+            .tasklock("config job")
+            .env("TASKLOCK_URL_FILE", &url_file),
+    );
+
     assert_eq!(settings.store(), "redis://h:6379/2");
-    assert_eq!(settings.value("url-file"), file.to_str().unwrap());
+    assert_eq!(settings.value("url-file"), url_file.to_str().unwrap());
     assert_eq!(settings.value("url"), "null");
 }
 
 #[test]
 fn without_a_name_every_section_is_checked() {
-    let host = Host::with_user("[lock.a]\nttl = \"2m\"\n[lock.b]\nttl = \"x\"\n");
-    let config = |words: &[&str]| host.at_home().arg("config").args(words.to_vec()).run();
-    refused(&config(&[]), 78, &["config.toml:4: ttl \"x\""]);
-    refused(&config(&["b"]), 78, &["config.toml:4: ttl \"x\""]);
-    config(&["a"]).expect_code(0).expect_silent();
-    host.user("[lock.a]\nkill-after = \"1h\"\n");
-    config(&[]).expect_code(0).expect_silent();
-    let doctor = host.at_home().args(["doctor", "a"]).run();
-    doctor.expect_code(0).expect_silent();
-    assert!(
-        doctor
-            .stdout
-            .contains("warning  settings      no Redis is configured: "),
-        "{doctor}"
-    );
-    host.at_home()
-        .args(["doctor", "a", "--url", "local:"])
+    let files = ConfigFiles::with_user_file("[lock.good]\nttl = '2m'\n[lock.bad]\nttl = 'x'");
+
+    for args in ["config", "config bad"] {
+        files
+            .tasklock(args)
+            .run()
+            .expect_error(78, "config.toml:4: ttl \"x\"");
+    }
+    files
+        .tasklock("config good")
         .run()
         .expect_code(0)
         .expect_silent();
-    host.user("[lock.a]\nkill-after = \"1h\"\nurl = \"redis://h\"\n");
-    refused(
-        &config(&[]),
-        78,
-        &["config.toml:2: kill-after: a ttl of 1m is too short"],
-    );
 }
 
+/// Lock files have no lease that the grace period has to fit into.
 #[test]
-fn subcommands_use_the_section_of_their_lock() {
-    let host = Host::with_user("[lock.a]\nurl = \"local:/nonexistent/locks\"\n");
-    let ask = |words: &[&str]| host.at_home().args(words.to_vec()).run();
-    for words in [
-        &["status", "a"][..],
-        &["status", "--name", "a"],
-        &["forget", "a"],
-    ] {
-        refused(&ask(words), 78, &["/nonexistent/locks"]);
-    }
-    ask(&["status", "b", "c"]).expect_code(0);
-    refused(
-        &ask(&["status", "b", "a"]),
-        64,
-        &["in different stores: use a separate command for each store"],
-    );
-}
+fn a_kill_after_longer_than_the_ttl_is_refused_only_for_redis() {
+    let files = ConfigFiles::with_user_file("[lock.a]\nkill-after = '1h'");
 
-#[test]
-fn doctor_finds_settings_that_do_not_do_what_was_meant() {
-    needs!(LinuxHost);
-    let host = Host::new();
-    let locks = Scratch::new();
-    let url = format!("url = \"local:{}\"\n", locks.path().display());
-    host.user(&url);
-    let tasklock = || host.tasklock().env("TASKLOCK_HOLDER", "a");
-    tasklock()
-        .args(["--name", "backup", "true"])
+    files
+        .tasklock("config")
         .run()
-        .expect_code(0);
-    let doctor = |level: &str, text: &str, advice: &str| {
-        let run = tasklock().arg("doctor").run();
-        run.expect_code(i32::from(level == "warning"));
-        let lines: Vec<_> = run.stdout.lines().collect();
-        let at = lines
-            .iter()
-            .position(|line| line.starts_with(level) && line.contains(text));
-        let at = at.unwrap_or_else(|| panic!("{text}: {run}"));
-        assert!(
-            advice.is_empty() || lines[at + 1].contains(advice),
-            "{advice}: {run}"
-        );
-    };
-    host.user(format!("{url}[lock.backup]\n[lock.import]\n"));
-    doctor("ok", "[lock.import]: no run of this lock is recorded", "");
-    host.user(format!("{url}[lock.bakup]\nmax-runtime = \"1h\"\n"));
-    doctor(
+        .expect_code(0)
+        .expect_silent();
+    files
+        .tasklock("doctor a --url local:")
+        .run()
+        .expect_code(0)
+        .expect_silent();
+    files
+        .tasklock("doctor a")
+        .run()
+        .expect_code(0)
+        .expect_silent()
+        .expect_in_stdout("warning  settings      no Redis is configured: ");
+
+    files.write_user_file("[lock.a]\nkill-after = '1h'\nurl = 'redis://h'");
+    files
+        .tasklock("config")
+        .run()
+        .expect_error(78, "config.toml:2: kill-after: a ttl of 1m is too short");
+}
+
+#[test]
+fn an_invalid_url_in_any_section_is_refused() {
+    let files = ConfigFiles::with_user_file("[lock.job]\nurl = 'http://h'");
+
+    files
+        .tasklock("config")
+        .run()
+        .expect_error(78, ":2: url: the store URL has no known scheme");
+}
+
+#[test]
+fn a_section_that_requires_redis_but_selects_lock_files_gets_a_warning() {
+    let files = ConfigFiles::with_user_file("[lock.job]\nurl = 'local:'\nrequire-redis = true");
+
+    files
+        .tasklock("config")
+        .run()
+        .expect_code(0)
+        .expect_in_stdout("selects local lock files instead of Redis (runs exit with 78");
+}
+
+/// Finds doctor's line with this `level` and `text`, and returns the next line, which has the advice.
+#[track_caller]
+fn expect_finding<'a>(doctor: &'a Finished, level: &str, text: &str) -> &'a str {
+    let mut lines = doctor.stdout.lines();
+    let is_found = lines.any(|line| line.starts_with(level) && line.contains(text));
+    assert!(is_found, "no {level} {text:?}: {doctor}");
+    lines.next().unwrap_or_default()
+}
+
+#[test]
+fn doctor_warns_about_an_unused_section_only_if_its_name_looks_like_a_typo() {
+    let host = Host::new(LockFiles);
+    host.tasklock("--name backup true").run().expect_code(0);
+
+    host.work
+        .write("config.toml", "[lock.backup]\n[lock.import]");
+    let doctor = host.tasklock("doctor --config config.toml").run();
+    doctor.expect_code(0);
+    expect_finding(
+        &doctor,
+        "ok",
+        "[lock.import]: no run of this lock is recorded",
+    );
+
+    host.work
+        .write("config.toml", "[lock.bakup]\nmax-runtime = '1h'");
+    let doctor = host.tasklock("doctor --config config.toml").run();
+    doctor.expect_code(1);
+    let advice = expect_finding(
+        &doctor,
         "warning",
         "[lock.bakup]: no run of this lock is recorded",
-        "did you mean [lock.backup]?",
     );
-    set_mode(&host.system("max-runtime = \"1h\"\n"), 0);
-    doctor(
+    assert!(advice.contains("did you mean [lock.backup]?"), "{advice}");
+}
+
+#[test]
+fn doctor_warns_about_an_unreadable_system_file() {
+    needs!(LinuxHost);
+    let files = ConfigFiles::new();
+    files.write_user_file(format!("url = '{}'", files.local_url()));
+    set_mode(&files.write_system_file("max-runtime = '1h'"), 0o000);
+
+    let doctor = files.tasklock_with_etc("doctor").run();
+
+    doctor.expect_code(1);
+    let advice = expect_finding(
+        &doctor,
         "warning",
         "so its settings do not apply to your runs",
-        "chmod 640",
     );
+    assert!(advice.contains("chmod 640"), "{advice}");
 }

@@ -1,171 +1,176 @@
-//! Variables that cron and sudo do not pass on.
+//! Environment variables that cron and sudo do not pass on.
 
-use std::fs::{self, Permissions};
-use std::os::unix::fs::PermissionsExt;
+use std::fs;
 
-use super::{Host, refused};
+use rstest::rstest;
+
+use super::set_mode;
 use crate::support::container::Container;
 use crate::support::rights::needs;
-use crate::support::{Cmd, OwnLock, TASKLOCK};
+use crate::support::{Host, LockFiles, NO_SERVER, OwnLock, TASKLOCK};
 
-/// The output of a job of cron in a container with these variables, whose first process is `start`.
-fn job_of_cron(user: &str, job: &str, start: &str) -> String {
+/// Starts a container with `entrypoint`, and returns the output of a cron job of `user`.
+fn cron_job_output(entrypoint: &str, user: &str, job: &str) -> String {
     let container = Container::new();
-    let path = TASKLOCK.strip_suffix("/tasklock").unwrap();
-    container.start_job(user, &format!("PATH=$PATH:{path}; {job}"));
-    let run = container
-        .run(start)
-        .env("TASKLOCK_URL", "local:/run")
-        .env("TZ", "Asia/Tokyo");
-    let _cron = run
-        .env("TASKLOCK_KEY_PREFIX", "p:")
-        .env("TASKLOCK_TTL", "5m")
-        .start();
+    let binaries = TASKLOCK.strip_suffix("/tasklock").unwrap();
+    container.start_job(user, &format!("PATH=$PATH:{binaries}; {job}"));
+
+    let _cron = container.run(entrypoint).start();
     container.output()
 }
 
-#[test]
-fn jobs_of_cron_use_the_store_and_the_time_zone_of_their_container() {
+#[rstest]
+#[case::cron_as_pid_1("exec cron -f", "cron")]
+#[case::like_service_cron_start("env -i /usr/sbin/cron -f; exit", "pid 1")]
+#[case::bcron("cp /usr/sbin/cron /run/bcron-exec; exec /run/bcron-exec -f", "cron")]
+#[case::set_by_a_start_script(
+    "url=$TASKLOCK_URL; unset TASKLOCK_URL; TASKLOCK_URL=$url cron -f; exit",
+    "cron"
+)]
+fn a_cron_job_takes_the_store_but_not_the_ttl_from_its_container(
+    #[case] start_cron: &str,
+    #[case] source: &str,
+) {
     needs!(Root, Namespaces);
-    let config = "tasklock config | grep -o -E '^(url|key-prefix|ttl) .*'";
-    for (start, owner) in [
-        ("exec cron -f", "cron"),
-        // As `service cron start` does.
-        ("env -i /usr/sbin/cron -f; exit", "pid 1"),
-        (
-            "cp /usr/sbin/cron /run/bcron-exec; exec /run/bcron-exec -f",
-            "cron",
-        ),
-        // A start script that reads a secret.
-        (
-            "url=$TASKLOCK_URL; unset TASKLOCK_URL; TASKLOCK_URL=$url cron -f; exit",
-            "cron",
-        ),
+    let environment = "TASKLOCK_URL=local:/run TASKLOCK_KEY_PREFIX=p: TASKLOCK_TTL=5m";
+    let entrypoint = format!("{environment} exec sh -c '{start_cron}'");
+
+    let config = cron_job_output(&entrypoint, "root", "tasklock config | tr -s ' '");
+
+    for line in [
+        &format!("url = \"local:/run\" # TASKLOCK_URL of {source}"),
+        &format!("key-prefix = \"p:\" # TASKLOCK_KEY_PREFIX of {source}"),
+        "ttl = \"60s\" # default",
     ] {
-        let shown = job_of_cron("root", config, start);
-        for line in [
-            format!("url = \"local:/run\" # TASKLOCK_URL of {owner}"),
-            format!("key-prefix = \"p:\" # TASKLOCK_KEY_PREFIX of {owner}"),
-            "ttl = \"60s\" # default".to_owned(),
-        ] {
-            let shown = shown.split_whitespace().collect::<Vec<_>>().join(" ");
-            assert!(shown.contains(&line), "{start}: {line}: {shown}");
-        }
+        assert!(config.contains(line), "{line}: {config}");
     }
-    // The command finds the same lock, even if it leaves cron.
+}
+
+/// The command has to find the same lock, even if it detaches from cron.
+#[test]
+fn the_command_of_a_cron_job_inherits_the_store_and_time_zone_but_not_the_ttl() {
+    needs!(Root, Namespaces);
+    let entrypoint = "TASKLOCK_URL=local:/run TASKLOCK_KEY_PREFIX=p: TASKLOCK_TTL=5m TZ=Asia/Tokyo \
+        exec cron -f";
     let job = "tasklock --name a sh -c 'echo $TASKLOCK_URL $TASKLOCK_KEY_PREFIX $TASKLOCK_TTL $TZ'";
-    assert_eq!(
-        job_of_cron("root", job, "exec cron -f"),
-        "local:/run p: Asia/Tokyo\n"
-    );
+
+    let output = cron_job_output(entrypoint, "root", job);
+
+    assert_eq!(output, "local:/run p: Asia/Tokyo\n");
 }
 
 #[test]
-fn a_store_that_a_job_names_wins_over_that_of_its_container() {
+fn an_option_variable_or_file_wins_over_the_store_of_the_container() {
     needs!(Root, Namespaces);
-    let job = "tasklock config --url local:/a; TASKLOCK_URL=local:/b tasklock config
-        mkdir /etc/tasklock; echo 'url = \"local:/c\"' >/etc/tasklock/config.toml; tasklock config";
-    let job = format!("({}) | grep store:", job.replace('\n', ";"));
-    let stores = ["a", "b", "c"]
-        .map(|it| format!("# store: local:/{it}\n"))
-        .concat();
-    assert_eq!(job_of_cron("root", &job, "exec cron -f"), stores);
-}
+    let job = "tasklock config --url local:/option; \
+        TASKLOCK_URL=local:/variable tasklock config; \
+        mkdir /etc/tasklock; echo 'url = \"local:/file\"' >/etc/tasklock/config.toml; \
+        tasklock config";
 
-/// Otherwise, a repair in the morning could cancel the next night.
-#[test]
-fn times_of_day_are_on_the_clock_of_cron() {
-    needs!(Root, Namespaces);
-    let status = "tasklock --url local:/run status a | cut -d '(' -f 1";
-    let job = format!(
-        "tasklock --url local:/run --name a true; {status}; export TZ=Asia/Tokyo; {status}; TZ=UTC; {status}"
-    );
-    let shown = job_of_cron("root", &job, "exec cron -f");
-    let lines: Vec<_> = shown
+    let output = cron_job_output("TASKLOCK_URL=local:/run exec cron -f", "root", job);
+
+    let stores: Vec<_> = output
         .lines()
-        .filter(|line| line.contains("started"))
+        .filter_map(|line| line.strip_prefix("# store: "))
         .collect();
-    assert!(
-        lines.len() == 3 && lines[0] == lines[1] && lines[1] != lines[2],
-        "{shown}"
-    );
+    assert_eq!(stores, ["local:/option", "local:/variable", "local:/file"]);
 }
 
+/// Otherwise, a manual run in the morning could count for the next night's `--once-since`.
 #[test]
-fn a_job_that_cannot_read_the_variables_of_cron_says_so() {
+fn a_cron_job_uses_the_time_zone_of_cron_unless_it_sets_tz() {
     needs!(Root, Namespaces);
-    let job = job_of_cron("www-data", "tasklock --name a echo ran", "exec cron -f");
-    let (message, ran) = job.split_once('\n').unwrap();
-    assert_eq!(ran, "ran\n");
-    assert!(
-        message.starts_with("tasklock: no Redis is configured: "),
-        "{message}"
+    // `cut` removes the age, which changes between the calls.
+    let show_start = "tasklock --url local:/run status a | grep started | cut -d '(' -f 1";
+    let job = format!(
+        "tasklock --url local:/run --name a true; \
+         {show_start}; TZ=Asia/Tokyo {show_start}; TZ=UTC {show_start}"
     );
-    assert!(
-        message.contains("(set url in /etc/tasklock/config.toml to the URL of "),
-        "{message}"
+
+    let output = cron_job_output(
+        "TASKLOCK_URL=local:/run TZ=Asia/Tokyo exec cron -f",
+        "root",
+        &job,
     );
-    assert!(message.contains("; cron drops TASKLOCK_URL; "), "{message}");
+
+    let [by_default, in_tokyo, in_utc] = Vec::from_iter(output.lines())[..] else {
+        panic!("expected three lines: {output}");
+    };
+    assert_eq!(by_default, in_tokyo);
+    assert_ne!(in_tokyo, in_utc);
 }
 
 #[test]
-fn variables_that_were_dropped_on_purpose_do_not_count() {
+fn a_job_that_may_not_read_cron_s_environment_runs_with_a_warning() {
+    needs!(Root, Namespaces);
+    let entrypoint = "TASKLOCK_URL=local:/run exec cron -f";
+
+    let output = cron_job_output(entrypoint, "www-data", "tasklock --name a echo ran");
+
+    let (warning, job_output) = output.split_once('\n').unwrap();
+    assert_eq!(job_output, "ran\n");
+    assert!(
+        warning.starts_with("tasklock: no Redis is configured: "),
+        "{warning}"
+    );
+    assert!(
+        warning.contains("(set url in /etc/tasklock/config.toml to the URL of "),
+        "{warning}"
+    );
+    assert!(warning.contains("; cron drops TASKLOCK_URL; "), "{warning}");
+}
+
+#[rstest]
+#[case::sudo("sudo", "sudo drops TASKLOCK_URL without --preserve-env=TASKLOCK_URL")]
+#[case::su("su", "su drops TASKLOCK_URL")]
+#[case::script_called_cron("cron", "cron drops TASKLOCK_URL")]
+#[case::other(
+    "script",
+    "(set url in /etc/tasklock/config.toml, or TASKLOCK_URL, to the URL of "
+)]
+fn a_url_that_the_parent_process_dropped_is_not_used_but_gets_a_hint(
+    #[case] parent_name: &str,
+    #[case] hint: &str,
+) {
     needs!(LinuxHost); // Only Linux names a process after its script.
-    let (host, lock) = (Host::new(), OwnLock::new("dropped"));
-    for (program, hint) in [
-        (
-            "sudo",
-            "sudo drops TASKLOCK_URL without --preserve-env=TASKLOCK_URL",
-        ),
-        ("su", "su drops TASKLOCK_URL"),
-        ("cron", "cron drops TASKLOCK_URL"),
-        (
-            "script",
-            "(set url in /etc/tasklock/config.toml, or TASKLOCK_URL, to the URL of ",
-        ),
-    ] {
-        let script = "#!/bin/sh\nenv -i HOME=\"$HOME\" PATH=\"$PATH\" \"$@\"\nexit $?\n";
-        let program = host.home.program(program, script).display().to_string();
-        let run = host
-            .at_home()
-            .env("TASKLOCK_URL", "redis://:hunter2@h")
-            .under([program]);
-        let run = run.args(["--name", &lock.0, "true"]).run();
-        refused(&run, 0, &["no Redis is configured: ", hint]);
-    }
+    let host = Host::with_url(NO_SERVER);
+    let lock = OwnLock::new(&format!("{parent_name}-dropped"));
+    let clear_environment = "#!/bin/sh\nenv -i HOME=\"$HOME\" PATH=\"$PATH\" \"$@\"\nexit $?\n";
+    let parent = host.work.program(parent_name, clear_environment);
+
+    let run = host
+        .tasklock("--name")
+        .args([&lock.0, "true"])
+        .under([parent.to_str().unwrap()])
+        .run();
+
+    run.expect_warning("no Redis is configured: ")
+        .expect_in_stderr(hint)
+        .expect_not_printed("secret");
 }
 
 /// A user who may run tasklock as root must not choose its settings.
 #[test]
-fn a_program_of_another_user_is_not_cron() {
+fn root_ignores_the_environment_of_a_user_s_program_that_is_called_cron() {
     needs!(LinuxHost, Root, SetuidPrograms);
-    let host = Host::new();
-    let program = |name, path, mode| {
-        let program = host.home.program(name, fs::read(path).unwrap());
-        fs::set_permissions(&program, Permissions::from_mode(mode)).unwrap();
-        program.display().to_string()
+    let host = Host::new(LockFiles);
+    set_mode(host.work.path(), 0o755);
+    let install = |original, name, mode| {
+        set_mode(&host.work.program(name, fs::read(original).unwrap()), mode);
     };
-    fs::set_permissions(host.home.path(), Permissions::from_mode(0o755)).unwrap();
-    let as_root = program("as-root", "/usr/bin/setpriv", 0o4755);
-    let as_root = [&*as_root, "--reuid=0"];
-    let plain = program("cron", "/bin/sh", 0o755);
-    // As sudo is.
-    let setuid = program("crond", "/bin/sh", 0o4755);
-    let drop = "env -i HOME=/ \"$@\"; exit $?";
-    for words in [
-        vec![&*plain, "-c", &format!("{} {drop}", as_root.join(" "))],
-        [&as_root[..], &[&*setuid, "-c", drop]].concat(),
+    // `as-root` stands in for sudo, and two copies of the shell pose as cron.
+    install("/usr/bin/setpriv", "as-root", 0o4755);
+    install("/bin/sh", "cron", 0o755);
+    install("/bin/sh", "crond", 0o4755);
+
+    let as_nobody = "setpriv --reuid=65534 --regid=65530 --clear-groups";
+    let config = format!("env -i HOME=/ {TASKLOCK} config; exit");
+    for script in [
+        format!("exec {as_nobody} ./cron -c './as-root --reuid=0 {config}'"),
+        format!("exec {as_nobody} ./as-root --reuid=0 ./crond -c '{config}'"),
     ] {
-        let user = [
-            "setpriv",
-            "--reuid=65534",
-            "--regid=65530",
-            "--clear-groups",
-        ];
-        let run = Cmd::tasklock()
-            .env("TASKLOCK_URL", "local:/evil")
-            .arg("config");
-        let run = run.under(user.into_iter().chain(words).chain(["sh"])).run();
+        let run = host.shell(&script).env("TASKLOCK_URL", "local:/evil").run();
+
         run.expect_code(0);
         assert!(run.stdout.starts_with("# store: local:\n"), "{run}");
     }

@@ -1,27 +1,27 @@
-//! Files as people and editors save them: each gives the same result as a clean one, or a message
-//! that names the cause.
+//! Files as people and editors save them either work, or get a message that names the problem.
 
-use std::fs::{self, File};
-use std::process::Command;
+use std::fs;
+use std::path::{Path, PathBuf};
 
 use nix::sys::stat::Mode;
 use nix::unistd::mkfifo;
+use rstest::rstest;
 
-use super::{refused, write};
+use super::write_private;
 use crate::support::redis::Server;
 use crate::support::tls::Certificates;
-use crate::support::{Cmd, Finished, Scratch, wait_until};
+use crate::support::{Cmd, Finished, Host, LockFiles, Redis, Scratch, wait_until};
 
-/// The file as it is saved, from its text.
+/// Turns the text of a file into the bytes that are saved.
 type Save = fn(&str) -> Vec<u8>;
-/// Words in the error message, or that the file works.
+/// `Ok` if the file works, otherwise a fragment of the error message.
 type Expected = Result<(), &'static str>;
 
 fn utf16(text: &str) -> Vec<u8> {
     text.encode_utf16().flat_map(u16::to_le_bytes).collect()
 }
 
-/// Any text file.
+/// These work for every kind of file.
 const ENCODINGS: &[(&str, Save)] = &[
     ("clean", |text| text.into()),
     ("byte-order mark", |text| format!("\u{feff}{text}").into()),
@@ -105,134 +105,9 @@ const CONFIGURATIONS: &[(&str, Expected)] = &[
     ("PASSWORD=hunter2", Err(":1: string values must be quoted")),
 ];
 
-#[track_caller]
-fn expect(finished: &Finished, expected: Expected, case: &str) {
-    match expected {
-        Ok(()) => {
-            assert_eq!(
-                (finished.code, &*finished.stderr),
-                (Some(0), ""),
-                "{case:?}: {finished}"
-            )
-        }
-        Err(fragment) => {
-            assert!(
-                finished.stderr.contains(fragment),
-                "{case:?}, {fragment:?}: {finished}"
-            );
-            refused(finished, 78, &[]);
-        }
-    }
-}
-
-#[test]
-fn text_files_are_read_in_every_unicode_encoding() {
-    let scratch = Scratch::new();
-    let config = |words: &[&str], option: &str, bytes: Vec<u8>| {
-        let file = write(&scratch.file("file"), bytes);
-        Cmd::tasklock()
-            .args(["config", option])
-            .arg(file)
-            .args(words.to_vec())
-            .run()
-    };
-    for (encoding, save) in ENCODINGS {
-        let url = config(&[], "--url-file", save("redis://:hunter2@h\n"));
-        assert!(
-            url.stdout.starts_with("# store: redis://h:6379\n"),
-            "{encoding}: {url}"
-        );
-        let settings = config(
-            &["Café"],
-            "--config",
-            save("[lock.\"Café\"]\nreason = \"nächtlich\"\n"),
-        );
-        assert!(
-            settings.stdout.contains("reason = \"nächtlich\""),
-            "{encoding}: {settings}"
-        );
-    }
-    for option in ["--config", "--url-file"] {
-        let latin1 = config(
-            &[],
-            option,
-            b"# ok\nurl = \"redis://h\"\nreason = \"n\xe4chtlich\"".to_vec(),
-        );
-        refused(
-            &latin1,
-            78,
-            &["file is not valid UTF-8: save it in that encoding"],
-        );
-    }
-}
-
-#[test]
-fn a_url_is_found_in_its_file_and_a_setting_in_its_line() {
-    let scratch = Scratch::new();
-    for (option, table) in [("--url-file", URL_FILES), ("--config", CONFIGURATIONS)] {
-        for (text, expected) in table {
-            let file = write(&scratch.file("file"), text);
-            let finished = Cmd::tasklock().args(["config", option]).arg(&file).run();
-            expect(&finished, *expected, text);
-            if expected.is_err() {
-                finished.expect_in_stderr(file.to_str().unwrap());
-            }
-        }
-    }
-}
-
-/// `docker run --env-file` keeps quotes and spaces.
-#[test]
-fn variables_may_be_quoted_but_the_key_prefix_is_taken_as_it_is() {
-    let server = Server::start();
-    let scratch = Scratch::new();
-    let config = scratch.write("config.toml", "");
-    let site = Cmd::tasklock()
-        .env("TASKLOCK_URL", format!("\"{}\"\r", server.url()))
-        .env("TASKLOCK_CONFIG", format!("'{}'", config.display()))
-        .env("TASKLOCK_TTL", " \"2m\" ")
-        .env("TASKLOCK_TLS_INSECURE", "\"false\"")
-        .env("TASKLOCK_LOG_FORMAT", "“text”");
-    let job = || site.clone().args(["--name", "job", "true"]);
-    job().run().expect_code(0).expect_silent();
-    job()
-        .env("TASKLOCK_KEY_PREFIX", "\"locks:\"")
-        .run()
-        .expect_code(0)
-        .expect_silent();
-    assert_eq!(server.number(&["EXISTS", "{\"locks:\"job}:state"]), 1);
-}
-
-#[test]
-fn an_error_names_the_file_of_the_url_and_the_line_that_names_it() {
-    let scratch = Scratch::new();
-    let url = write(&scratch.file("url"), "http://:hunter2@h");
-    let config = write(
-        &scratch.file("config.toml"),
-        "ttl = 60\nurl-file = \"url\"\n",
-    );
-    let finished = Cmd::tasklock()
-        .args(["config", "--config"])
-        .arg(&config)
-        .run();
-    let line = format!("{}:2: url-file: {}: ", config.display(), url.display());
-    refused(&finished, 78, &[&line]);
-    write(&config, "url = \"rediss://h\"\ntls-ca = \"url\"\n");
-    let finished = Cmd::tasklock()
-        .args(["config", "--config"])
-        .arg(&config)
-        .run();
-    let line = format!(
-        "{}:2: tls-ca: {} has no certificate",
-        config.display(),
-        url.display()
-    );
-    refused(&finished, 78, &[&line]);
-}
-
 /// How certificates and keys are copied, and whether that works for `--tls-ca`, `--tls-cert` and
 /// `--tls-key`.
-const PEM: &[(&str, Save, [Expected; 3])] = &[
+const PEM_COPIES: &[(&str, Save, [Expected; 3])] = &[
     (
         "escaped line ends",
         |text| text.replace('\n', "\\n").into(),
@@ -287,14 +162,12 @@ const PEM: &[(&str, Save, [Expected; 3])] = &[
     (
         "on the curve P-521",
         |_| {
-            let words = [
-                "genpkey",
-                "-algorithm",
-                "EC",
-                "-pkeyopt",
-                "ec_paramgen_curve:P-521",
-            ];
-            Command::new("openssl").args(words).output().unwrap().stdout
+            let args = "genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-521";
+            Cmd::new("openssl")
+                .args(args.split(' '))
+                .run()
+                .stdout
+                .into()
         },
         [
             Err("no certificate in PEM"),
@@ -309,95 +182,207 @@ const PEM: &[(&str, Save, [Expected; 3])] = &[
     ),
 ];
 
+#[track_caller]
+fn expect_accepted_or_refused(run: &Finished, expected: Expected, case: &str) {
+    println!("case: {case:?}");
+    match expected {
+        Ok(()) => run.expect_code(0).expect_silent(),
+        Err(fragment) => run.expect_error(78, fragment).expect_not_printed("hunter2"),
+    };
+}
+
 #[test]
-fn certificates_and_keys_work_however_they_were_copied() {
+fn text_files_are_read_in_every_unicode_encoding() {
+    let host = Host::new(LockFiles);
+
+    for (encoding, save) in ENCODINGS {
+        println!("encoding: {encoding}");
+        host.work.write("url", save("redis://:hunter2@h\n"));
+        host.work.write(
+            "config.toml",
+            save("[lock.\"Café\"]\nreason = \"nächtlich\"\n"),
+        );
+
+        let config = host
+            .tasklock("config Café --url-file url --config config.toml")
+            .run();
+
+        assert!(
+            config.stdout.starts_with("# store: redis://h:6379\n"),
+            "{config}"
+        );
+        config.expect_in_stdout("reason = \"nächtlich\"");
+    }
+}
+
+#[rstest]
+fn a_file_in_latin_1_is_refused(#[values("--config", "--url-file")] option: &str) {
+    let host = Host::new(LockFiles);
+    host.work.write(
+        "file",
+        b"# ok\nurl = \"redis://h\"\nreason = \"n\xe4chtlich\"",
+    );
+
+    let config = host.tasklock("config").args([option, "file"]).run();
+
+    config.expect_error(78, "file is not valid UTF-8: save it in that encoding");
+}
+
+#[rstest]
+#[case::url_files("--url-file", URL_FILES)]
+#[case::configuration_files("--config", CONFIGURATIONS)]
+fn unusual_content_is_accepted_or_refused_with_the_file_s_name(
+    #[case] option: &str,
+    #[case] contents: &[(&str, Expected)],
+) {
+    let directory = Scratch::new();
+
+    for (text, expected) in contents {
+        let file = write_private(&directory.file("file"), text);
+
+        let config = Cmd::tasklock().args(["config", option]).arg(&file).run();
+
+        expect_accepted_or_refused(&config, *expected, text);
+        if expected.is_err() {
+            config.expect_in_stderr(file.to_str().unwrap());
+        }
+    }
+}
+
+/// `docker run --env-file` keeps quotes and spaces.
+#[test]
+fn environment_variables_are_unquoted_except_for_the_key_prefix() {
+    let host = Host::new(Redis);
+    host.work.write("config.toml", "");
+    let job = host
+        .tasklock("--name job true")
+        .env("TASKLOCK_URL", format!("\"{}\"\r", host.url))
+        .env("TASKLOCK_CONFIG", "'config.toml'")
+        .env("TASKLOCK_TTL", " \"2m\" ")
+        .env("TASKLOCK_TLS_INSECURE", "\"false\"")
+        .env("TASKLOCK_LOG_FORMAT", "“text”");
+
+    job.clone().run().expect_code(0).expect_silent();
+
+    job.env("TASKLOCK_KEY_PREFIX", "\"locks:\"")
+        .run()
+        .expect_code(0)
+        .expect_silent();
+    assert_eq!(host.redis().number(&["EXISTS", "{\"locks:\"job}:state"]), 1);
+}
+
+#[rstest]
+#[case::url_file("ttl = 60\nurl-file = 'invalid'", "url-file", ": ")]
+#[case::tls_ca(
+    "url = 'rediss://h'\ntls-ca = 'invalid'",
+    "tls-ca",
+    " has no certificate"
+)]
+fn an_error_names_both_the_invalid_file_and_the_line_that_refers_to_it(
+    #[case] settings: &str,
+    #[case] key: &str,
+    #[case] problem: &str,
+) {
+    let directory = Scratch::new();
+    let invalid = write_private(&directory.file("invalid"), "http://:hunter2@h");
+    let config = write_private(&directory.file("config.toml"), settings);
+
+    let run = Cmd::tasklock()
+        .args(["config", "--config"])
+        .arg(&config)
+        .run();
+
+    let message = format!(
+        "{}:2: {key}: {}{problem}",
+        config.display(),
+        invalid.display()
+    );
+    run.expect_error(78, &message).expect_not_printed("hunter2");
+}
+
+#[test]
+fn copied_certificates_and_keys_work_or_are_refused_with_the_reason() {
     let certificates = Certificates::new();
     let server = Server::with().tls(&certificates, "yes").start();
-    let scratch = Scratch::new();
+    let host = Host::with_url(&server.tls_url());
     let client = certificates.client();
-    let files = [certificates.ca(), client.cert.clone(), client.key.clone()];
-    let texts = files.clone().map(|file| fs::read_to_string(file).unwrap());
-    let options = ["--tls-ca", "--tls-cert", "--tls-key"];
-    let run = |files: &[std::path::PathBuf; 3]| {
-        let run = Cmd::tasklock()
-            .env("TASKLOCK_URL", server.tls_url())
-            .args(["--name", "job"]);
-        let run = options.iter().zip(files).fold(run, |run, (option, file)| {
-            run.env(
-                &format!("TASKLOCK_{}", option[2..].replace('-', "_").to_uppercase()),
-                file,
-            )
-        });
-        run.arg("true").run()
+    let originals = [certificates.ca(), client.cert.clone(), client.key.clone()];
+    let run_with = |[ca, cert, key]: [PathBuf; 3]| {
+        host.tasklock("--name job true")
+            .env("TASKLOCK_TLS_CA", ca)
+            .env("TASKLOCK_TLS_CERT", cert)
+            .env("TASKLOCK_TLS_KEY", key)
+            .run()
     };
+
     let encodings = ENCODINGS
         .iter()
-        .map(|(case, save)| (*case, *save, [Ok(()); 3]));
-    for (case, save, expected) in encodings.chain(PEM.iter().copied()) {
-        let copies = texts.clone().map(|text| save(&text));
-        if expected.iter().all(Result::is_ok) {
-            let copies: Vec<_> = copies
-                .iter()
-                .zip(options)
-                .map(|(copy, name)| write(&scratch.file(name), copy))
-                .collect();
-            expect(&run(&copies.try_into().unwrap()), Ok(()), case);
+        .map(|&(case, save)| (case, save, [Ok(()); 3]));
+    for (case, save, expected) in encodings.chain(PEM_COPIES.iter().copied()) {
+        let copies = originals.each_ref().map(|original| {
+            let copy = host.work.path().join(original.file_name().unwrap());
+            write_private(&copy, save(&fs::read_to_string(original).unwrap()))
+        });
+
+        if expected == [Ok(()); 3] {
+            expect_accepted_or_refused(&run_with(copies), Ok(()), case);
             continue;
         }
-        for (number, copy) in copies.iter().enumerate() {
-            let mut files = files.clone();
-            files[number] = write(&scratch.file("copy"), copy);
-            expect(
-                &run(&files),
-                expected[number],
-                &format!("{}, {case}", options[number]),
-            );
+
+        // Only the first error is reported, so try each copy with the other two originals.
+        for (index, copy) in copies.into_iter().enumerate() {
+            let mut files = originals.clone();
+            files[index] = copy;
+            expect_accepted_or_refused(&run_with(files), expected[index], case);
         }
     }
 }
 
 #[test]
-fn files_without_an_end_and_fifos_without_text_are_refused() {
-    let scratch = Scratch::new();
-    let fifo = scratch.file("fifo");
+fn huge_files_and_fifos_without_a_writer_are_refused() {
+    let host = Host::with_url("rediss://127.0.0.1:1");
+    let fifo = host.work.file("fifo");
     mkfifo(&fifo, Mode::S_IRWXU).unwrap();
-    let large = write(&scratch.file("large"), vec![b'\n'; (1 << 20) + 1]);
+    let large = host.work.write("large", vec![b'\n'; 1024 * 1024 + 1]);
+
     for (file, reason) in [
-        ("/dev/zero", "it is larger than 1 MiB"),
-        (large.to_str().unwrap(), "it is larger than 1 MiB"),
-        (
-            fifo.to_str().unwrap(),
-            "no program has opened it for writing",
-        ),
+        (Path::new("/dev/zero"), "it is larger than 1 MiB"),
+        (&large, "it is larger than 1 MiB"),
+        (&fifo, "no program has opened it for writing"),
     ] {
         for option in ["--config", "--url-file", "--tls-ca"] {
-            let run = Cmd::tasklock().env("TASKLOCK_STORE_TIMEOUT", "100ms");
-            let run = run
-                .args(["config", option, file])
-                .env("TASKLOCK_URL", "rediss://h")
+            let config = host
+                .tasklock("config")
+                .arg(option)
+                .arg(file)
+                .env("TASKLOCK_STORE_TIMEOUT", "100ms")
                 .run();
-            run.expect_in_stderr(&format!("cannot read {file}: {reason}"));
+
+            config.expect_in_stderr(&format!("cannot read {}: {reason}", file.display()));
         }
     }
-    let silent = File::options().read(true).write(true).open(&fifo).unwrap();
-    let run = Cmd::tasklock().env("TASKLOCK_STORE_TIMEOUT", "100ms");
-    let run = run.args(["list", "--url-file"]).arg(&fifo);
-    // On a busy machine, it may not even open the file in this time.
-    wait_until!({
-        run.clone()
-            .run()
-            .stderr
-            .contains("the program writing to it has not finished")
-    });
-    drop(silent);
-    // A writer that is slow is no error.
-    let script = format!(
-        "(sleep 0.2; echo local:) > {} & exec \"$@\"",
-        fifo.display()
-    );
-    let run = Cmd::tasklock().args(["list", "--url-file"]).arg(&fifo);
-    run.under(["sh", "-c", &script, "sh"])
-        .run()
-        .expect_code(0)
-        .expect_silent();
+}
+
+#[test]
+fn a_fifo_whose_writer_never_finishes_is_refused() {
+    let host = Host::new(LockFiles);
+    // A gate is a FIFO that the test keeps open for writing.
+    let _writer = host.work.gate("fifo");
+    let list = host
+        .tasklock("list --url-file fifo")
+        .env("TASKLOCK_STORE_TIMEOUT", "100ms");
+
+    // On a busy machine, tasklock may time out before it has even opened the file.
+    let message = "the program writing to it has not finished";
+    wait_until!(list.clone().run().stderr.contains(message));
+}
+
+#[test]
+fn a_fifo_with_a_late_writer_is_read() {
+    let host = Host::new(LockFiles);
+    let script = "mkfifo fifo
+        (sleep 0.2; echo $TASKLOCK_URL > fifo) &
+        tasklock list --url-file fifo";
+
+    host.shell(script).run().expect_code(0).expect_silent();
 }

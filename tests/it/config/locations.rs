@@ -4,238 +4,244 @@ use std::fs;
 use std::os::unix::fs::{chown, symlink};
 
 use nix::unistd::geteuid;
+use rstest::rstest;
 
-use super::{Host, Settings, refused, set_mode, write};
+use super::{ConfigFiles, Settings, set_mode, write_private};
 use crate::support::rights::needs;
-use crate::support::{Cmd, Finished, Scratch, TASKLOCK};
+use crate::support::{Cmd, Host, LockFiles, Scratch, TASKLOCK};
 
 #[test]
-fn a_cron_line_needs_nothing_but_the_name() {
-    let locks = Scratch::new();
-    let url = format!(
-        "url = \"local:{}\"\n[lock.backup]\nslots = 2\n",
-        locks.path().display()
-    );
-    let host = Host::with_user(url);
-    symlink(TASKLOCK, host.home.file("tasklock")).unwrap();
-    let home = host.home.path().display();
-    // All that cron sets.
-    let run = Cmd::new("env").args([
-        "-i".to_owned(),
-        format!("HOME={home}"),
-        "LOGNAME=root".to_owned(),
-        "SHELL=/bin/sh".to_owned(),
-        format!("PATH={home}:/usr/bin:/bin"),
-        "/bin/sh".to_owned(),
-        "-c".to_owned(),
-        "tasklock --name backup -- sh -c 'echo \"$TASKLOCK_NAME $TASKLOCK_SLOT\"'".to_owned(),
-    ]);
-    run.run()
-        .expect_code(0)
+fn a_crontab_entry_needs_nothing_but_the_name() {
+    let files = ConfigFiles::new();
+    files.write_user_file(format!(
+        "url = '{}'\n[lock.backup]\nslots = 2",
+        files.local_url()
+    ));
+    symlink(TASKLOCK, files.home.file("tasklock")).unwrap();
+    let home = files.home.path().display();
+    let cron_environment =
+        format!("HOME={home} LOGNAME=root SHELL=/bin/sh PATH={home}:/usr/bin:/bin");
+    let entry = "tasklock --name backup -- sh -c 'echo $TASKLOCK_NAME $TASKLOCK_SLOT'";
+
+    let run = Cmd::new("env")
+        .arg("-i")
+        .args(cron_environment.split(' '))
+        .args(["/bin/sh", "-c", entry])
+        .run();
+
+    run.expect_code(0)
         .expect_silent()
         .expect_exact_stdout("backup 0\n");
 }
 
+/// cron doesn't set it, so a shell and cron would read different files.
 #[test]
-fn a_shell_and_cron_read_the_same_file() {
-    let host = Host::with_user("ttl = \"4m\"\n");
-    let elsewhere = Scratch::new();
-    fs::create_dir(elsewhere.file("tasklock")).unwrap();
-    write(&elsewhere.file("tasklock/config.toml"), "ttl = \"3m\"\n");
-    let run = host.at_home().env("XDG_CONFIG_HOME", elsewhere.path());
-    assert_eq!(Settings::of(run, "job").value("ttl"), "4m");
+fn xdg_config_home_is_ignored() {
+    let files = ConfigFiles::with_user_file("ttl = '4m'");
+    let xdg_home = Scratch::new();
+    fs::create_dir(xdg_home.file("tasklock")).unwrap();
+    write_private(&xdg_home.file("tasklock/config.toml"), "ttl = '3m'");
+
+    let config = files
+        .tasklock("config job")
+        .env("XDG_CONFIG_HOME", xdg_home.path());
+
+    assert_eq!(Settings::shown_by(config).value("ttl"), "4m");
+}
+
+#[rstest]
+#[case::no_file("mkdir -p home/.config/tasklock")]
+#[case::no_directory("mkdir home")]
+#[case::a_file_instead_of_the_directory("mkdir home; touch home/.config")]
+#[case::no_home("")]
+fn a_missing_user_file_is_no_error(#[case] create_home: &str) {
+    let host = Host::new(LockFiles);
+    host.shell(create_home).run().expect_code(0);
+
+    let run = host
+        .tasklock("--name job true")
+        .env("HOME", host.work.file("home"))
+        .run();
+
+    run.expect_code(0).expect_silent();
 }
 
 #[test]
-fn a_host_without_files_is_no_error() {
-    let host = Host::new();
-    let url = host.url();
-    let job = || {
-        host.at_home()
-            .args(["--url", &url, "--name", "job", "true"])
-    };
-    job().run().expect_code(0).expect_silent();
-    fs::remove_dir_all(host.home.file(".config")).unwrap();
-    job().run().expect_code(0).expect_silent();
-    host.home.write(".config", "");
-    job().run().expect_code(0).expect_silent();
-    job()
-        .env("HOME", "/nonexistent")
-        .run()
-        .expect_code(0)
-        .expect_silent();
-}
-
-#[test]
-fn a_named_file_replaces_the_user_s() {
+fn a_named_file_replaces_the_user_file_but_not_the_system_file() {
     needs!(LinuxHost);
-    let host = Host::new();
-    host.system("ttl = \"6m\"\njitter = 1\n");
-    host.user("ttl = \"4m\"\nholder = \"user\"\n");
-    let named = write(&host.home.file("named.toml"), "ttl = \"3m\"\n");
-    let settings = Settings::of(host.tasklock().env("TASKLOCK_CONFIG", &named), "job");
-    for (key, value) in [("ttl", "3m"), ("jitter", "1"), ("holder", "null")] {
-        assert_eq!(settings.value(key), value, "{key}");
-    }
+    let files = ConfigFiles::with_user_file("ttl = '4m'\nholder = 'user'");
+    files.write_system_file("ttl = '6m'\njitter = 1");
+    let named = write_private(&files.home.file("named.toml"), "ttl = '3m'");
+    let config = files
+        .tasklock_with_etc("config job")
+        .env("TASKLOCK_CONFIG", named);
+
+    let settings = Settings::shown_by(config.clone());
+    assert_eq!(settings.value("ttl"), "3m");
+    assert_eq!(settings.value("jitter"), "1");
+    assert_eq!(settings.value("holder"), "null");
 
     // The option replaces the file of the environment variable in turn.
-    let tasklock = host.tasklock().env("TASKLOCK_CONFIG", &named);
-    let settings = Settings::of(tasklock.args(["--config", "/dev/null"]), "job");
+    let settings = Settings::shown_by(config.args(["--config", "/dev/null"]));
     assert_eq!(settings.value("ttl"), "6m");
 }
 
-/// systemd starts services of root without HOME.
 #[test]
-fn without_home_the_directory_of_the_user_is_looked_up() {
+fn the_system_file_can_also_be_the_named_file() {
     needs!(LinuxHost);
-    let host = Host::with_user("ttl = \"4m\"\n");
-    let uid = geteuid();
-    let home = host.home.path().display();
-    fs::write(
-        host.etc.file("passwd"),
-        format!("x:x:77:77::/x:\njob:x:{uid}:0::{home}:/bin/sh\n"),
-    )
-    .unwrap();
-    let settings = Settings::of(host.tasklock().env("HOME", ""), "job");
-    assert_eq!(settings.value("ttl"), "4m");
-}
+    let files = ConfigFiles::new();
+    files.write_system_file("url = 'redis://h'");
 
-#[test]
-fn the_file_of_the_system_can_be_named() {
-    needs!(LinuxHost);
-    let host = Host::new();
-    host.system("url = \"redis://h\"\n");
-    let settings = Settings::of(
-        host.tasklock()
-            .env("TASKLOCK_CONFIG", "/etc/tasklock/config.toml"),
-        "job",
-    );
-    assert_eq!(settings.store(), "redis://h:6379");
+    let config = files
+        .tasklock_with_etc("config job")
+        .env("TASKLOCK_CONFIG", "/etc/tasklock/config.toml");
+
+    assert_eq!(Settings::shown_by(config).store(), "redis://h:6379");
 }
 
 #[test]
 fn a_named_file_has_to_exist() {
-    let host = Host::new();
-    let run = host
-        .at_home()
-        .args(["--config", "/nonexistent/x", "--name", "job", "true"])
+    let host = Host::new(LockFiles);
+
+    let by_option = host
+        .tasklock("--config /nonexistent/x --name job true")
         .run();
-    refused(&run, 78, &["--config: no such file: /nonexistent/x"]);
-    let run = host
-        .at_home()
+    let by_environment = host
+        .tasklock("status job")
         .env("TASKLOCK_CONFIG", "/nonexistent/x")
-        .args(["status", "job"]);
-    refused(
-        &run.run(),
-        78,
-        &["TASKLOCK_CONFIG: no such file: /nonexistent/x"],
-    );
-}
-
-/// Relative paths have to work for the command, too, which may change its directory.
-#[test]
-fn relative_paths_mean_the_same_everywhere() {
-    let host = Host::new();
-    let url = host.url();
-    write(&host.home.file("url"), &url);
-    write(
-        &host.home.file("named.toml"),
-        "url-file = \"url\"\nttl = \"4m\"\n",
-    );
-    let inner = format!("cd / && {} config inner", TASKLOCK);
-    let run = host.at_home().directory(host.home.path());
-    let run = run
-        .args(["--config", "named.toml", "--name", "outer"])
-        .sh(&inner)
         .run();
-    run.expect_code(0).expect_silent();
-    assert!(run.stdout.contains("ttl = \"4m\""), "{run}");
-    assert!(run.stdout.contains(&format!("# store: {url}\n")), "{run}");
+
+    by_option.expect_error(78, "--config: no such file: /nonexistent/x");
+    by_environment.expect_error(78, "TASKLOCK_CONFIG: no such file: /nonexistent/x");
 }
 
-pub(super) fn config(host: &Host) -> Finished {
-    host.at_home().args(["config", "job"]).run()
+#[test]
+fn relative_paths_still_work_for_a_nested_tasklock_in_another_directory() {
+    let files = ConfigFiles::new();
+    let url = files.local_url();
+    write_private(&files.home.file("url"), &url);
+    write_private(
+        &files.home.file("named.toml"),
+        "url-file = 'url'\nttl = '4m'",
+    );
+
+    let run = files
+        .tasklock("--config named.toml --name outer")
+        .sh(&format!("cd / && {TASKLOCK} config inner"))
+        .run();
+
+    run.expect_code(0)
+        .expect_silent()
+        .expect_in_stdout("ttl = \"4m\"")
+        .expect_in_stdout(&format!("# store: {url}\n"));
 }
 
 #[test]
 fn another_user_s_file_is_refused_unless_it_is_named() {
     needs!(Root); // Only root can give a file away.
-    let host = Host::with_user("ttl = \"4m\"\n");
-    chown(host.user_file(), Some(65534), None).unwrap();
-    refused(
-        &config(&host),
-        78,
-        &["belongs to another user", "--config FILE"],
-    );
-    let named = host.at_home().env("TASKLOCK_CONFIG", host.user_file());
-    assert_eq!(Settings::of(named, "job").value("ttl"), "4m");
+    let files = ConfigFiles::with_user_file("ttl = '4m'");
+    chown(files.user_file(), Some(65534), None).unwrap();
+
+    files
+        .tasklock("config job")
+        .run()
+        .expect_error(78, "belongs to another user")
+        .expect_in_stderr("--config FILE");
+
+    let named = files
+        .tasklock("config job")
+        .env("TASKLOCK_CONFIG", files.user_file());
+    assert_eq!(Settings::shown_by(named).value("ttl"), "4m");
 }
 
-/// Its URL may have a password, which is for some users only.
+/// The file may have a password that is meant for some users only.
 #[test]
-fn a_system_file_for_other_users_is_refused_unless_the_store_is_known() {
+fn an_unreadable_system_file_is_an_error_unless_the_store_is_set_elsewhere() {
     needs!(LinuxHost);
-    let host = Host::new();
-    set_mode(&host.system("url = \"redis://:hunter2@h\"\n"), 0o000);
-    let job = || host.tasklock().args(["-v", "--name", "job"]);
+    let files = ConfigFiles::new();
+    set_mode(
+        &files.write_system_file("url = 'redis://:hunter2@h'"),
+        0o000,
+    );
+    let url = files.local_url();
     let denied = "cannot read /etc/tasklock/config.toml: permission denied";
-    refused(
-        &job().arg("true").run(),
-        78,
-        &[denied, "chmod 640", "url-file"],
-    );
-    let url = host.url();
-    let run = job().args(["--url", &url, "true"]).run();
-    run.expect_code(0)
+
+    files
+        .tasklock_with_etc("-v --name job true")
+        .run()
+        .expect_error(78, denied)
+        .expect_in_stderr("chmod 640")
+        .expect_in_stderr("url-file")
+        .expect_not_printed("hunter2");
+
+    files
+        .tasklock_with_etc(&format!("-v --url {url} --name job true"))
+        .run()
+        .expect_code(0)
         .expect_in_stderr(&format!("{denied} (its settings do not apply)\n"));
-    host.user(format!("url = \"{url}\"\n"));
-    job().arg("true").run().expect_code(0);
-    let shown = host.tasklock().arg("config").run();
-    assert!(
-        shown
-            .stdout
-            .contains("# /etc/tasklock/config.toml: permission denied\n"),
-        "{shown}"
-    );
+
+    files.write_user_file(format!("url = '{url}'"));
+    files
+        .tasklock_with_etc("-v --name job true")
+        .run()
+        .expect_code(0);
+    files
+        .tasklock_with_etc("config")
+        .run()
+        .expect_in_stdout("# /etc/tasklock/config.toml: permission denied\n");
+}
+
+const AS_NOBODY: [&str; 4] = [
+    "setpriv",
+    "--reuid=65534",
+    "--regid=65530",
+    "--clear-groups",
+];
+
+#[test]
+fn an_unreadable_user_file_is_refused() {
+    needs!(LinuxHost);
+    let files = ConfigFiles::with_user_file("ttl = '4m'");
+    set_mode(files.home.path(), 0o755);
+    set_mode(&files.user_file(), 0o000);
+
+    let mut config = files.tasklock("config job");
+    if geteuid().is_root() {
+        needs!(Root); // Root can read every file, and so has to become another user.
+        config = config.under(AS_NOBODY);
+    }
+
+    config
+        .run()
+        .expect_error(78, "cannot read")
+        .expect_in_stderr("config.toml: permission denied");
 }
 
 /// In a container, HOME is often a directory of another user.
 #[test]
-fn an_unreadable_file_is_refused_and_a_closed_home_is_empty() {
-    needs!(LinuxHost);
-    let host = Host::with_user("ttl = \"4m\"\n");
-    set_mode(host.home.path(), 0o755);
-    if geteuid().is_root() {
-        needs!(Root); // Root can read every file, and so has to become another user.
-    }
-    let nobody = [
-        "setpriv",
-        "--reuid=65534",
-        "--regid=65530",
-        "--clear-groups",
-    ];
-    let job = || match geteuid().is_root() {
-        true => host.at_home().under(nobody).args(["config", "job"]).run(),
-        false => host.at_home().args(["config", "job"]).run(),
-    };
-    if !geteuid().is_root() {
-        set_mode(&host.user_file(), 0o000);
-    }
-    refused(
-        &job(),
-        78,
-        &["cannot read", "config.toml: permission denied"],
-    );
-    set_mode(host.home.path(), 0o700);
-    if geteuid().is_root() {
-        job().expect_code(0).expect_silent();
-    }
+fn an_inaccessible_home_directory_counts_as_empty() {
+    needs!(LinuxHost, Root);
+    let files = ConfigFiles::with_user_file("ttl = '4m'");
+    set_mode(files.home.path(), 0o700);
+
+    files
+        .tasklock("config job")
+        .under(AS_NOBODY)
+        .run()
+        .expect_code(0)
+        .expect_silent();
 }
 
 /// A home directory on a network file system may fail in other ways than "not found".
 #[test]
 fn a_file_that_cannot_be_examined_does_not_count_as_missing() {
-    let host = Host::new();
-    symlink("config.toml", host.user_file()).unwrap();
-    refused(&config(&host), 78, &["cannot read", "symbolic links"]);
+    let files = ConfigFiles::new();
+    // The link points to itself.
+    symlink("config.toml", files.user_file()).unwrap();
+
+    files
+        .tasklock("config job")
+        .run()
+        .expect_error(78, "cannot read")
+        .expect_in_stderr("symbolic links");
 }

@@ -1,37 +1,46 @@
 //! The default directory of lock files.
 
+use rstest::rstest;
+
 use crate::support::rights::needs;
 use crate::support::{Cmd, TASKLOCK};
 
-/// systemd 258 creates /run/lock for root only, or not at all. A service with `PrivateTmp=yes` and a job of cron
-/// are below the same /run, but have another /tmp.
-#[test]
-fn a_service_with_its_own_tmp_shares_the_locks_of_its_user() {
+/// systemd 258 creates /run/lock for root only, or not at all. A service with `PrivateTmp=yes` and a
+/// cron job see the same /run, but not the same /tmp.
+#[rstest]
+#[case::root_without_run_lock(0, "", "/run")]
+#[case::root(0, "mkdir -m 755 /run/lock", "/run/lock")]
+#[case::user_without_run_lock(33, "", "/dev/shm")]
+#[case::user_who_cannot_write_there(33, "mkdir -m 755 /run/lock", "/dev/shm")]
+#[case::user(33, "mkdir -m 1777 /run/lock", "/run/lock")]
+fn a_service_with_its_own_tmp_shares_the_locks_of_its_user(
+    #[case] uid: u32,
+    #[case] create_run_lock: &str,
+    #[case] expected_parent: &str,
+) {
     needs!(Root, Namespaces);
-    for (uid, prepare, parent) in [
-        (0, "true", "/run"),
-        (0, "mkdir -m 755 /run/lock", "/run/lock"),
-        (33, "true", "/dev/shm"),
-        (33, "mkdir -m 755 /run/lock", "/dev/shm"),
-        (33, "mkdir -m 1777 /run/lock", "/run/lock"),
-    ] {
-        let user = format!("setpriv --reuid={uid} --regid=65530 --clear-groups");
-        let run = format!("{user} /run/program --url local: --name a");
-        // The second run begins while the first one holds the lock.
-        let service =
-            format!("unshare -m sh -c 'mount -t tmpfs -o mode=1777 tmpfs /tmp; {run} true'");
-        let script = format!(
-            "mount -t tmpfs -o mode=755 tmpfs /run; mount -t tmpfs tmpfs /dev/shm; {prepare}
-             touch /run/program; mount --bind {} /run/program
-             mkfifo /run/up /run/end; chmod 666 /run/up /run/end
-             {run} sh -c 'echo >/run/up; read _ </run/end' & read _ </run/up
-             ls {parent}/tasklock-{uid}/a.lock || exit
-             mkdir -p /run/lock; {service}; code=$?; echo >/run/end; wait; exit $code",
-            TASKLOCK,
-        );
-        let run = Cmd::new("sh")
-            .args(["-c", &script])
-            .under(["unshare", "-m"]);
-        run.run().expect_code(75);
-    }
+    let as_user = format!("setpriv --reuid={uid} --regid=65530 --clear-groups");
+    let with_lock = format!("{as_user} /run/program --url local: --name job");
+    let script = format!(
+        "mount -t tmpfs -o mode=755 tmpfs /run; mount -t tmpfs tmpfs /dev/shm
+        {create_run_lock}
+        touch /run/program; mount --bind {TASKLOCK} /run/program
+        mkfifo -m 666 /run/ready /run/finish
+
+        # The cron job takes the lock.
+        {with_lock} sh -c 'echo >/run/ready; read _ </run/finish' & read _ </run/ready
+        ls {expected_parent}/tasklock-{uid}/job.lock || exit
+
+        # The service must find that lock, even if /run/lock has appeared since.
+        mkdir -p /run/lock
+        unshare -m sh -c 'mount -t tmpfs -o mode=1777 tmpfs /tmp; {with_lock} true'
+        service_code=$?
+        echo >/run/finish; wait; exit $service_code"
+    );
+
+    Cmd::new("unshare")
+        .arg("-m")
+        .sh(&script)
+        .run()
+        .expect_code(75);
 }

@@ -4,10 +4,10 @@ use proptest::collection::vec;
 use proptest::prelude::{ProptestConfig, any, proptest};
 use proptest::test_runner::RngSeed;
 
-use super::{Host, refused, write};
+use super::{ConfigFiles, write_private};
 
-/// A file, and what is said about it after its name.
-const WRONG: &[(&str, &str)] = &[
+/// The text of a file, and the message that follows the file's name.
+const MISTAKES: &[(&str, &str)] = &[
     // Keys.
     ("tttl = 5", ":1: unknown key tttl: did you mean ttl?"),
     ("tlt = 5", ":1: unknown key tlt: did you mean ttl?"),
@@ -104,45 +104,44 @@ const WRONG: &[(&str, &str)] = &[
 
 #[test]
 fn every_mistake_is_reported_with_file_and_line() {
-    for (text, fragment) in WRONG {
-        let host = Host::with_user(text);
-        let run = host
-            .at_home()
-            .args(["--name", "job", "--", "echo", "ran"])
-            .run();
-        let start = format!("tasklock: {}:", host.user_file().display());
+    for (text, fragment) in MISTAKES {
+        let files = ConfigFiles::with_user_file(text);
+
+        let run = files.tasklock("--name job -- echo ran").run();
+
+        run.expect_error(78, fragment).expect_not_printed("hunter2");
+        let start = format!("tasklock: {}:", files.user_file().display());
         assert!(run.stderr.starts_with(&start), "{text:?}: {run}");
-        refused(&run, 78, &[fragment]);
     }
 }
 
 #[test]
 fn a_mistake_is_reported_in_the_format_that_the_file_asks_for() {
-    let host = Host::with_user("log-format = \"json\"\nttl = \"x\"\n");
-    let run = |words: &[&str]| host.at_home().args(words.to_vec()).run();
-    let json = run(&["--name", "job", "true"]);
-    json.expect_code(78);
-    let event: serde_json::Value = serde_json::from_str(&json.stderr).unwrap();
-    assert!(
-        event["message"].as_str().unwrap().contains(":2: ttl "),
-        "{json}"
-    );
+    let files = ConfigFiles::with_user_file("log-format = 'json'\nttl = 'x'");
+
+    let run = files.tasklock("--name job true").run();
+
+    let events = run.expect_code(78).log_events();
+    assert_eq!(events.len(), 1, "{run}");
+    let message = events[0]["message"].as_str().unwrap();
+    assert!(message.contains(":2: ttl "), "{message}");
 }
 
 proptest! {
     #![proptest_config(ProptestConfig { cases: 50, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
     #[test]
-    fn any_file_gives_settings_or_one_line(
+    fn any_file_is_accepted_or_refused_in_one_printable_line(
         bytes in vec(any::<u8>(), 0..50),
+        // Section headers, assignments, other characters and newlines, in any order.
         text in "(\\[(lock\\.)?[a-z.\"]{0,5}\\]|(ttl|slots|url|quiet|wait|[a-z]{3}) = (\"\\PC{0,5}\"|[0-9.e-]{1,9}|true|inf|\\[1\\]|\\{\\})|\\PC{0,3}|\n){0,9}",
     ) {
-        let host = Host::new();
+        let files = ConfigFiles::new();
         for content in [bytes, text.into_bytes()] {
-            let file = write(&host.home.file("random"), content);
-            let run = host.at_home().args(["config", "job"]).arg("--config").arg(&file).run();
+            let file = write_private(&files.home.file("random"), content);
+            let run = files.tasklock("config job --config").arg(&file).run();
             if run.code != Some(0) {
-                refused(&run, 78, &[&file.display().to_string()]);
+                run.expect_error(78, file.to_str().unwrap());
                 assert_eq!(run.stderr.chars().filter(|c| c.is_control()).count(), 1, "{run}");
             }
         }

@@ -5,16 +5,18 @@ use std::fs;
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::{RngSeed, contextualize_config};
+use rstest::rstest;
 use tasklock::cli::options::{self, RunOption};
 
-use super::{refused, set_mode, write};
-use crate::support::{Cmd, Host, LockFiles, Redis, on_both_stores};
+use super::{set_mode, write_private};
+use crate::support::redis::Server;
+use crate::support::{Cmd, Host, LockFiles, Redis, Store};
 
 /// Every password starts and ends with these, so that a leak of either end is noticed.
 const ENDS: [&str; 2] = ["Zq7x", "Wk9v"];
 
 /// Saves everything that the hook receives.
-const HOOK: &str = "cat >>seen-by-hook; env >>seen-by-hook";
+const RECORDING_HOOK: &str = "cat >>seen-by-hook; env >>seen-by-hook";
 
 #[derive(Clone, Copy, Debug)]
 enum Place {
@@ -48,14 +50,14 @@ fn url() -> impl Strategy<Value = String> {
 /// tasklock: its output, its report, and what the hook received.
 fn outputs(host: &Host, commands: &[&str], option: &RunOption, place: Place, url: &str) -> String {
     let key = format!("{} = {}\n", option.key, serde_json::Value::from(url));
-    let mut top = format!("url = \"{}\"\nnotify = '{HOOK}'\n", host.url);
+    let mut top = format!("url = \"{}\"\nnotify = '{RECORDING_HOOK}'\n", host.url);
     let mut section = "[lock.job]\nreport = 'report'\n".to_owned();
     match place {
         Place::TopOfFile => top += &key,
         Place::Section => section += &key,
         Place::Argument | Place::Variable => {}
     }
-    let config = write(&host.work.file("config.toml"), top + &section);
+    let config = write_private(&host.work.file("config.toml"), top + &section);
 
     let mut seen = String::new();
     for command in commands {
@@ -85,7 +87,7 @@ fn records(host: &Host) -> String {
             server.command(&["SAVE"]);
             server.directory()
         }
-        None => host.url.trim_start_matches("local:").as_ref(),
+        None => host.locks.path(),
     };
 
     let mut records = String::new();
@@ -114,8 +116,9 @@ proptest! {
     #[test]
     fn no_option_variable_or_key_reveals_a_password(urls in proptest::collection::vec(url(), 199)) {
         let mut urls = urls.iter().cycle();
-        let (files, redis) = (Host::new(LockFiles), Host::new(Redis));
-        let address = redis.server.as_ref().unwrap().address().to_string();
+        let files = Host::new(LockFiles);
+        let redis = Host::new(Redis);
+        let address = redis.redis().address().to_string();
 
         for option in options::all().chain([&options::NAME, &options::TOKEN]) {
             for place in PLACES {
@@ -148,7 +151,7 @@ proptest! {
 fn a_url_that_only_resembles_one_with_a_password_may_be_public() {
     let host = Host::new(LockFiles);
     set_mode(host.work.path(), 0o755);
-    let run = |line: &str| {
+    let run_with_public_config = |line: &str| {
         set_mode(&host.work.write("config.toml", line), 0o644);
         host.tasklock("--config config.toml --name job true").run()
     };
@@ -160,7 +163,7 @@ fn a_url_that_only_resembles_one_with_a_password_may_be_public() {
         "notify = 'true http://$HOST:$PORT/send?to=ops@example.com'",
         "lock.other.url = 'local:///srv/a:b@c'",
     ] {
-        run(line).expect_code(0).expect_silent();
+        run_with_public_config(line).expect_code(0).expect_silent();
         let config = host.tasklock("config --config config.toml").run();
         assert!(!config.stdout.contains("chmod"), "{config}");
     }
@@ -169,38 +172,39 @@ fn a_url_that_only_resembles_one_with_a_password_may_be_public() {
         "# redis://:hunter2/x@h",
         "# postgres://app:ab/hunter2@db/x",
     ] {
-        refused(&run(line), 78, &["chmod 600"]);
+        run_with_public_config(line)
+            .expect_error(78, "chmod 600")
+            .expect_not_printed("hunter2");
     }
 }
 
-#[test]
-fn a_reason_keeps_its_links_without_their_credentials() {
+#[rstest]
+fn a_reason_keeps_its_links_without_their_credentials(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
     const REASON: &str = "see https://h:8443/T-7?by=a@b and https://ci:hunter2@h/log, please";
     let shown = REASON.replace("hunter2", "…");
 
-    on_both_stores(|host| {
-        write(
-            &host.work.file("c.toml"),
-            format!("lock.job.reason = '{REASON}'"),
-        );
-        let tasklock = |args| host.tasklock(args).env("TASKLOCK_CONFIG", "c.toml");
+    write_private(
+        &host.work.file("c.toml"),
+        format!("lock.job.reason = '{REASON}'"),
+    );
+    let tasklock = |args| host.tasklock(args).env("TASKLOCK_CONFIG", "c.toml");
 
-        let run = tasklock("--name job false").env("TASKLOCK_NOTIFY", "cat >sent");
-        run.run().expect_code(1);
-        let sent = host.work.read("sent");
-        assert!(sent.contains(&shown), "{sent}");
+    let run = tasklock("--name job false").env("TASKLOCK_NOTIFY", "cat >sent");
+    run.run().expect_code(1);
+    let sent = host.work.read("sent");
+    assert!(sent.contains(&shown), "{sent}");
 
-        for args in ["config job", "history --json job"] {
-            tasklock(args).run().expect_in_stdout(&shown);
-        }
-        let pause = tasklock("pause job 1h --reason").arg(REASON).run();
-        pause.expect_in_stdout(&shown);
-    });
+    for args in ["config job", "history --json job"] {
+        tasklock(args).run().expect_in_stdout(&shown);
+    }
+    let pause = tasklock("pause job 1h --reason").arg(REASON).run();
+    pause.expect_in_stdout(&shown);
 }
 
 #[test]
 fn the_hook_gets_no_variable_with_a_password_even_if_the_url_is_invalid() {
-    let server = Host::new(Redis).server.unwrap();
+    let server = Server::start();
     let address = server.address().to_string();
 
     for (name, value) in [
@@ -214,7 +218,7 @@ fn the_hook_gets_no_variable_with_a_password_even_if_the_url_is_invalid() {
         let host = Host::new(LockFiles);
         let value = value.replace("HOST", &address);
         let run = host.tasklock("--name job false").env(name, &value);
-        run.env("TASKLOCK_NOTIFY", HOOK).run();
+        run.env("TASKLOCK_NOTIFY", RECORDING_HOOK).run();
 
         let seen = host.work.read("seen-by-hook");
         let is_hidden = seen.contains("TASKLOCK_MESSAGE=") && !seen.contains("hunter2");
@@ -236,7 +240,9 @@ fn a_token_in_the_place_of_another_value_is_not_printed() {
     let token = acquired.stdout.split_whitespace().next().unwrap();
 
     for args in ["release job --step-of", "config --key-prefix", "config"] {
-        let run = host.tasklock(args).arg(token).run();
-        assert!(!(run.stdout + &run.stderr).contains(token), "{args}");
+        host.tasklock(args)
+            .arg(token)
+            .run()
+            .expect_not_printed(token);
     }
 }

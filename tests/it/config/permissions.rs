@@ -3,69 +3,75 @@
 use std::fs;
 use std::os::unix::fs::{chown, symlink};
 
-use super::locations::config;
-use super::{Host, refused, set_mode, write};
+use rstest::rstest;
+
+use super::{ConfigFiles, set_mode, write_private};
 use crate::support::process::pid_one;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
 use crate::support::tls::Certificates;
-use crate::support::{Cmd, Scratch};
+use crate::support::{Cmd, Host, LockFiles, Scratch};
+
+#[rstest]
+fn a_world_readable_file_with_a_password_is_refused(
+    #[values("redis://:hunter2@h", "unix:///nonexistent?pass=hunter2")] url: &str,
+) {
+    let files = ConfigFiles::new();
+    set_mode(files.home.path(), 0o755);
+    let user_file = files.write_user_file(format!("[lock.other]\nurl = '{url}'"));
+    let url_file = write_private(&files.home.file("url"), url);
+
+    set_mode(&user_file, 0o644);
+    files
+        .tasklock("config job")
+        .run()
+        .expect_error(78, &format!("chmod 600 {}", user_file.display()))
+        .expect_not_printed("hunter2");
+
+    // The group may read a password, because the file's owner has chosen that group.
+    set_mode(&user_file, 0o640);
+    files.tasklock("config job").run().expect_code(0);
+
+    let with_url_file = files
+        .tasklock("config job")
+        .env("TASKLOCK_URL_FILE", &url_file);
+    with_url_file.clone().run().expect_code(0);
+    set_mode(&url_file, 0o644);
+    with_url_file
+        .run()
+        .expect_error(78, "TASKLOCK_URL_FILE: ")
+        .expect_in_stderr(&format!("chmod 600 {}", url_file.display()))
+        .expect_not_printed("hunter2");
+}
 
 #[test]
-fn a_password_that_others_can_read_is_refused() {
-    for secret in ["redis://:hunter2@h", "unix:///nonexistent?pass=hunter2"] {
-        let host = Host::with_user(format!("[lock.other]\nurl = \"{secret}\"\n"));
-        set_mode(host.home.path(), 0o755);
-        set_mode(&host.user_file(), 0o644);
-        refused(
-            &config(&host),
-            78,
-            &[&format!("chmod 600 {}", host.user_file().display())],
-        );
-        // The group of a file is chosen by its owner.
-        set_mode(&host.user_file(), 0o640);
-        config(&host).expect_code(0);
-        let url_file = write(&host.home.file("url"), secret);
-        let run = || {
-            host.at_home()
-                .env("TASKLOCK_URL_FILE", &url_file)
-                .args(["config", "job"])
-                .run()
-        };
-        run().expect_code(0);
-        set_mode(&url_file, 0o644);
-        let advice = format!("chmod 600 {}", url_file.display());
-        refused(&run(), 78, &["TASKLOCK_URL_FILE: ", &advice]);
-    }
-    let host = Host::with_user("url = \"redis://job@h\"\n");
-    set_mode(host.home.path(), 0o755);
-    set_mode(&host.user_file(), 0o644);
-    config(&host).expect_code(0);
+fn a_url_with_only_a_user_name_may_be_world_readable() {
+    let files = ConfigFiles::with_user_file("url = 'redis://job@h'");
+    set_mode(files.home.path(), 0o755);
+    set_mode(&files.user_file(), 0o644);
+
+    files.tasklock("config job").run().expect_code(0);
 }
 
 /// Docker and Kubernetes mount secrets like this, and `chmod` would not work.
 #[test]
-fn a_secret_on_a_read_only_mount_may_be_public() {
+fn a_secret_on_a_read_only_mount_may_be_world_readable() {
     needs!(Namespaces);
-    let secrets = Scratch::new();
-    let file = write(&secrets.file("url"), "redis://:hunter2@h");
-    set_mode(secrets.path(), 0o755);
-    set_mode(&file, 0o444);
-    let path = secrets.path().display();
-    let mount = format!("mount --bind {path} {path} && mount -o remount,ro,bind {path} && \"$@\"");
-    let mounted = pid_one()
-        .into_iter()
-        .chain(["sh", "-c", &mount, "sh"].map(str::to_owned));
-    let run = Cmd::tasklock().under(mounted);
-    run.args(["config", "--url-file"])
-        .arg(&file)
+    let host = Host::new(LockFiles);
+    set_mode(host.work.path(), 0o755);
+    set_mode(&host.work.write("url", "redis://:hunter2@h"), 0o444);
+    let on_read_only_mount = "mount --bind $PWD $PWD && mount -o remount,ro,bind $PWD &&
+        tasklock config --url-file $PWD/url";
+
+    host.shell(on_read_only_mount)
+        .under(pid_one())
         .run()
         .expect_code(0);
-    let public = Cmd::tasklock()
-        .args(["config", "--url-file"])
-        .arg(&file)
-        .run();
-    refused(&public, 78, &["chmod 600"]);
+
+    host.tasklock("config --url-file url")
+        .run()
+        .expect_error(78, "chmod 600")
+        .expect_not_printed("hunter2");
 }
 
 /// The user who runs tasklock can't change the mode of such a file.
@@ -75,9 +81,11 @@ fn a_public_secret_that_a_sidecar_wrote_is_accepted() {
     let server = Server::with().password("hunter2").start();
     let secrets = Scratch::new();
     let url = server.url().replace("//", "//:hunter2@");
-    let file = write(&secrets.file("url"), url);
+    let file = write_private(&secrets.file("url"), url);
     set_mode(secrets.path(), 0o755);
     set_mode(&file, 0o644);
+
+    // The sidecar runs as another user.
     chown(&file, Some(100), Some(1000)).unwrap();
 
     let tasklock = || Cmd::tasklock().env("TASKLOCK_URL_FILE", &file);
@@ -96,11 +104,12 @@ fn a_public_secret_that_a_sidecar_wrote_is_accepted() {
 
 #[test]
 fn a_file_in_a_private_directory_is_not_public() {
-    let (private, public) = (Scratch::new(), Scratch::new());
+    let private = Scratch::new();
+    let public = Scratch::new();
     set_mode(public.path(), 0o755);
     fs::create_dir(private.file("below")).unwrap();
-    let hidden = write(&private.file("below/url"), "redis://:hunter2@h");
-    let exposed = write(&public.file("url"), "redis://:hunter2@h");
+    let hidden = write_private(&private.file("below/url"), "redis://:hunter2@h");
+    let exposed = write_private(&public.file("url"), "redis://:hunter2@h");
     for file in [&hidden, &exposed] {
         set_mode(file, 0o644);
     }
@@ -134,7 +143,7 @@ fn doctor_reports_the_public_secrets_that_do_not_stop_a_run() {
         ("--config", format!("url = \"{sentinel}\"\n")),
         ("--tls-key", key),
     ] {
-        let file = write(&directory.file("secret"), content);
+        let file = write_private(&directory.file("secret"), content);
         let tasklock = |subcommand: &str| {
             let mut run = Cmd::tasklock().args([subcommand, "--store-timeout=100ms"]);
             if option == "--tls-key" {
@@ -143,6 +152,7 @@ fn doctor_reports_the_public_secrets_that_do_not_stop_a_run() {
             }
             run.arg(option).arg(&file).run()
         };
+
         let advice = format!("chmod 600 {}", file.display());
         assert!(!tasklock("doctor").stdout.contains(&advice), "{option}");
 

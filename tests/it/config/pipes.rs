@@ -1,17 +1,14 @@
 //! Settings that come through a pipe, as in `--config <(…)`, which can be read only once.
 
-use super::write;
+use super::write_private;
 use crate::support::redis::Server;
 use crate::support::tls::Certificates;
-use crate::support::{Cmd, Finished, Job, Scratch, TASKLOCK};
+use crate::support::{Cmd, Job, Scratch, TASKLOCK};
 
+/// A script without `TASKLOCK_URL`, which would override the settings in the pipe.
 fn bash(script: &str) -> Cmd {
     let script = script.replace("tasklock", TASKLOCK);
     Cmd::new("bash").args(["-c", &script])
-}
-
-fn run(script: &str) -> Finished {
-    bash(script).run()
 }
 
 #[test]
@@ -20,7 +17,10 @@ fn a_configuration_without_a_url_applies() {
         "tasklock config job --config <(echo 'ttl = \"4m\"')",
         "echo 'ttl = \"4m\"' | tasklock config job --config /dev/stdin",
     ] {
-        run(script).expect_code(0).expect_in_stdout("ttl = \"4m\"");
+        bash(script)
+            .run()
+            .expect_code(0)
+            .expect_in_stdout("ttl = \"4m\"");
     }
 }
 
@@ -28,7 +28,8 @@ fn a_configuration_without_a_url_applies() {
 #[test]
 fn subcommands_that_check_the_settings_again_see_the_same_url() {
     let locks = Scratch::new();
-    let config = write(&locks.file("config.toml"), "kill-after = \"5m\"\n");
+    let config = write_private(&locks.file("config.toml"), "kill-after = \"5m\"\n");
+
     for subcommand in ["config job", "doctor", "acquire job --while $$"] {
         let script = format!("tasklock {subcommand} --url-file <(echo local:$LOCKS); exit");
         let run = bash(&script).env("LOCKS", locks.path());
@@ -57,6 +58,7 @@ fn the_command_inherits_the_store_settings() {
     let server = Server::start();
     let script = r#"tasklock --config <(printf 'url = "%s"\nkey-prefix = "staging:"\n' "$URL") \
         --name job -- tasklock check"#;
+
     let run = bash(script).env("URL", server.url()).run();
     run.expect_code(0).expect_silent();
 }
@@ -66,9 +68,12 @@ fn the_command_does_not_inherit_a_password() {
     let server = Server::with().password("hunter2").start();
     let url = server.url().replace("//", "//:hunter2@");
     let script = r#"url=$URL; unset URL; tasklock --config <(echo "url = '$url'") --name job env"#;
+
     let run = bash(script).env("URL", url).run();
-    run.expect_code(0);
-    assert!(!run.stdout.contains("hunter2"), "{run}");
+
+    run.expect_code(0)
+        .expect_in_stdout("TASKLOCK_NAME=job")
+        .expect_not_printed("hunter2");
 }
 
 #[test]
@@ -76,12 +81,16 @@ fn a_refused_login_reloads_the_files_and_keeps_what_the_pipe_said() {
     let server = Server::with().password("first").start();
     let directory = Scratch::new();
     let url = |password: &str| server.url().replace("//", &format!("//:{password}@"));
-    let url_file = write(&directory.file("url"), url("first"));
+    let url_file = write_private(&directory.file("url"), url("first"));
+
+    // Job appends its command, which bash passes on as "$0" "$@".
     let script = r#"exec tasklock --config <(echo "url-file = '$FILE'") --name job "$0" "$@""#;
     let job = Job::start(bash(script).env("FILE", &url_file));
 
-    write(&url_file, url("second"));
+    // Rotate the password, so that the release has to log in with the new one.
+    write_private(&url_file, url("second"));
     server.command(&["CONFIG", "SET", "requirepass", "second"]);
     server.command(&["CLIENT", "KILL", "TYPE", "normal"]);
+
     job.succeed().expect_silent();
 }

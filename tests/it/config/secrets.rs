@@ -2,9 +2,9 @@
 
 use std::fs;
 
-use super::write;
+use super::write_private;
 use crate::support::tls::Certificates;
-use crate::support::{Cmd, Finished, Scratch};
+use crate::support::{Cmd, Finished, Host, LockFiles};
 
 const FILE_OPTIONS: [&str; 5] = [
     "--url-file",
@@ -14,10 +14,10 @@ const FILE_OPTIONS: [&str; 5] = [
     "--tls-key",
 ];
 
-type Copy = fn(&str) -> Vec<u8>;
+type Damage = fn(&str) -> Vec<u8>;
 
 /// Ways in which a copy of a file differs from the original.
-const DAMAGES: &[(&str, Copy)] = &[
+const DAMAGES: &[(&str, Damage)] = &[
     ("none", |text| text.into()),
     ("escaped line ends", |text| text.replace('\n', "\\n").into()),
     ("spaces as line ends", |text| text.replace('\n', " ").into()),
@@ -32,7 +32,7 @@ const DAMAGES: &[(&str, Copy)] = &[
     ("not UTF-8", |text| [text.as_bytes(), b"\xff\n"].concat()),
 ];
 
-/// Neither as text nor as the numbers of its bytes.
+/// Expects that no eight-byte piece of `secret` is printed, either as text or as a list of numbers.
 #[track_caller]
 fn expect_hidden(finished: &Finished, secret: &str, case: &str) {
     let output = finished.stdout.clone() + &finished.stderr;
@@ -48,42 +48,52 @@ fn expect_hidden(finished: &Finished, secret: &str, case: &str) {
 #[test]
 fn no_file_is_quoted_whatever_is_wrong_with_it() {
     let certificates = Certificates::new();
-    let (scratch, client) = (Scratch::new(), certificates.client());
-    let text = |path| fs::read_to_string(path).unwrap();
-    let url = "redis://user:dWduMmh1bnRlcjI0Nzk4MTE@127.0.0.1:1\n".to_owned();
-    for original in [text(&client.key), text(&client.cert), url] {
-        let secret = original
-            .lines()
-            .find(|line| !line.starts_with('-'))
-            .unwrap();
-        let secret = secret.split(['@', ':']).nth(2).unwrap_or(secret);
-        for (damage, copy) in DAMAGES {
-            let file = write(&scratch.file("copy"), copy(&original));
+    let client = certificates.client();
+    let key = fs::read_to_string(&client.key).unwrap();
+    let certificate = fs::read_to_string(&client.cert).unwrap();
+    let password = "dWduMmh1bnRlcjI0Nzk4MTE";
+    let url = format!("redis://user:{password}@127.0.0.1:1\n");
+
+    let host = Host::new(LockFiles);
+    let without_tls = host.tasklock("--name job --store-timeout 50ms");
+    let with_tls = without_tls
+        .clone()
+        .url("rediss://127.0.0.1:1")
+        .arg("--tls-ca")
+        .arg(certificates.ca())
+        .arg("--tls-cert")
+        .arg(&client.cert)
+        .arg("--tls-key")
+        .arg(&client.key);
+
+    // The data of a PEM file starts on its second line.
+    for (original, secret) in [
+        (&key, key.lines().nth(1).unwrap()),
+        (&certificate, certificate.lines().nth(1).unwrap()),
+        (&url, password),
+    ] {
+        for (case, damage) in DAMAGES {
+            let file = write_private(&host.work.file("copy"), damage(original));
+
             for option in FILE_OPTIONS {
-                let mut run = Cmd::tasklock().args(["--name", "job", "--store-timeout", "50ms"]);
-                if option.starts_with("--tls") {
-                    run = run
-                        .url("rediss://127.0.0.1:1")
-                        .arg("--tls-ca")
-                        .arg(certificates.ca());
-                    run = run
-                        .arg("--tls-cert")
-                        .arg(&client.cert)
-                        .arg("--tls-key")
-                        .arg(&client.key);
-                }
-                let finished = run.arg(option).arg(&file).arg("true").run();
-                expect_hidden(&finished, secret, &format!("{option}, {damage}"));
+                let job = if option.starts_with("--tls") {
+                    with_tls.clone()
+                } else {
+                    without_tls.clone()
+                };
+                let run = job.arg(option).arg(&file).arg("true").run();
+                expect_hidden(&run, secret, &format!("{option}, {case}"));
             }
         }
     }
 }
 
-/// `TASKLOCK_TLS_KEY="$(cat client.key)"`
+/// An easy mistake is `TASKLOCK_TLS_KEY="$(cat client.key)"`.
 #[test]
 fn a_key_in_the_place_of_its_file_is_hidden() {
     let key = fs::read_to_string(&Certificates::new().client().key).unwrap();
     let secret = key.lines().nth(1).unwrap();
+
     for option in FILE_OPTIONS
         .into_iter()
         .chain(["--url", "--key-prefix", "--ttl", "--name"])
@@ -102,32 +112,35 @@ fn a_key_in_the_place_of_its_file_is_hidden() {
     }
 }
 
-/// As zsh makes them from `export $lock` and `tasklock refresh $lock`, and from a forgotten `--token`.
 #[test]
 fn a_token_in_the_wrong_place_is_hidden() {
-    const SECRET: &str = "hunter2-hunter2-";
-    let variables = format!("job\nTASKLOCK_TOKEN={SECRET}\nTASKLOCK_FENCE=1");
-    let assigned = format!("TASKLOCK_NAME={variables}");
-    let (long, option) = (SECRET.repeat(9), format!("--token={SECRET}"));
-    for word in ["refresh", "release", "check", "acquire"] {
-        for words in [
-            &["job", SECRET][..],
-            &[&assigned],
-            &["job", "--token", &long],
-            &["job", &assigned],
+    let host = Host::new(LockFiles);
+    let token = "hunter2-hunter2-";
+    let too_long = token.repeat(9);
+    // zsh doesn't split `$lock`, so all lines of `acquire --format env` end up in one value.
+    let unsplit_name = format!("job\nTASKLOCK_TOKEN={token}\nTASKLOCK_FENCE=1");
+    let unsplit_output = format!("TASKLOCK_NAME={unsplit_name}");
+
+    for subcommand in ["refresh", "release", "check", "acquire"] {
+        for args in [
+            &["job", token][..],
+            &[&unsplit_output],
+            &["job", "--token", &too_long],
+            &["job", &unsplit_output],
         ] {
-            let run = Cmd::tasklock().arg(word).args(words.to_vec()).run();
-            run.expect_code(64);
-            expect_hidden(&run, SECRET, word);
+            let run = host.tasklock(subcommand).args(args).run();
+            expect_hidden(run.expect_code(64), token, subcommand);
         }
-        let run = Cmd::tasklock()
-            .env("TASKLOCK_NAME", &variables)
-            .arg(word)
+
+        let run = host
+            .tasklock(subcommand)
+            .env("TASKLOCK_NAME", &unsplit_name)
             .run();
-        expect_hidden(&run, SECRET, word);
+        expect_hidden(&run, token, subcommand);
     }
-    let run = Cmd::tasklock()
-        .args(["--name", "job", &option, "true"])
+
+    let run = host
+        .tasklock(&format!("--name job --token={token} true"))
         .run();
-    expect_hidden(&run, SECRET, "a run");
+    expect_hidden(&run, token, "a run");
 }

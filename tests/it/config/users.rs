@@ -1,71 +1,84 @@
-//! The name and the home directory of users who have no ordinary line in /etc/passwd.
+//! How the user's name and home directory are looked up.
 
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt;
 
 use nix::unistd::geteuid;
+use rstest::rstest;
 
-use super::{Host, Settings};
+use super::{ConfigFiles, Settings};
 use crate::support::rights::needs;
-use crate::support::{Cmd, TASKLOCK};
+use crate::support::{Cmd, Host, LockFiles, TASKLOCK};
 
-/// A host that looks its users up in these sources, and whose /etc/passwd doesn't list ours.
-fn host_with_sources(sources: &str) -> Host {
-    let host = Host::with_user("ttl = \"4m\"\n");
-    host.etc.write("passwd", "x:x:77:77::/x:\n");
-    let sources = format!("passwd: {sources}\n");
-    host.etc.write("nsswitch.conf", sources);
-    host
+/// Takes a lock with a `tasklock` that has no arguments yet, and expects `user` as the holder.
+#[track_caller]
+fn expect_holder(tasklock: Cmd, user: &str) {
+    let host = Host::new(LockFiles);
+    let run = tasklock
+        .url(&host.url)
+        .args(["--name", "job", TASKLOCK, "status", "job"])
+        .run();
+    run.expect_in_stdout(&format!("held by {user}@"));
 }
 
-#[track_caller]
-fn expect_holder(run: Cmd, host: &Host, user: &str) {
-    let run = run.url(&host.url()).args(["--name", "job"]);
-    let run = run.args([TASKLOCK, "status", "job"]).run();
-    run.expect_in_stdout(&format!("held by {user}@"));
+/// systemd starts root's services without HOME.
+#[rstest]
+#[case::ascii(b"rene:x:77:77::/x:\n")]
+#[case::latin_1(b"rene:x:77:77:Ren\xe9:/x:\n")]
+fn without_home_the_user_is_found_in_passwd(#[case] preceding_entry: &[u8]) {
+    needs!(LinuxHost);
+    let files = ConfigFiles::with_user_file("ttl = '4m'");
+    let own_entry = format!("job:x:{}:0::{}:\n", geteuid(), files.home.path().display());
+    files
+        .etc
+        .write("passwd", [preceding_entry, own_entry.as_bytes()].concat());
+    files.etc.write("nsswitch.conf", "passwd: files\n");
+
+    let tasklock = files.tasklock_with_etc("").env("HOME", "");
+
+    assert_eq!(
+        Settings::shown_by(tasklock.clone().args(["config", "job"])).value("ttl"),
+        "4m"
+    );
+    expect_holder(tasklock, "job");
 }
 
 #[test]
 fn a_user_from_a_directory_service_has_a_name_and_a_configuration() {
     needs!(LinuxHost);
-    let host = host_with_sources("files directory");
-    host.home.compile_directory_service();
+    let files = ConfigFiles::with_user_file("ttl = '4m'");
+    files.etc.write("passwd", "other:x:77:77::/x:\n");
+    // This service calls our user alice, and reports DIRECTORY_HOME as her home directory.
+    files.home.compile_directory_service();
+    files
+        .etc
+        .write("nsswitch.conf", "passwd: files directory\n");
 
-    let run = host
-        .tasklock()
-        .env("LD_LIBRARY_PATH", host.home.path())
-        .env("DIRECTORY_HOME", host.home.path())
+    let tasklock = files
+        .tasklock_with_etc("")
+        .env("LD_LIBRARY_PATH", files.home.path())
+        .env("DIRECTORY_HOME", files.home.path())
         .env("HOME", "")
         .env("USER", "somebody-else");
-    assert_eq!(Settings::of(run.clone(), "job").value("ttl"), "4m");
-    expect_holder(run, &host, "alice");
+
+    assert_eq!(
+        Settings::shown_by(tasklock.clone().args(["config", "job"])).value("ttl"),
+        "4m"
+    );
+    expect_holder(tasklock, "alice");
 }
 
 #[test]
-fn an_unknown_user_is_named_after_the_environment() {
+fn an_unknown_user_is_named_after_the_environment_or_else_the_uid() {
     needs!(LinuxHost);
-    let host = host_with_sources("files");
-    let run = || host.tasklock();
+    let files = ConfigFiles::new();
+    files.etc.write("passwd", "other:x:77:77::/x:\n");
+    files.etc.write("nsswitch.conf", "passwd: files\n");
+    let tasklock = || files.tasklock_with_etc("");
     let latin_1 = OsString::from_vec(b"ren\xe9".to_vec());
-    for (run, user) in [
-        (run().env("LOGNAME", "bob").env("USER", "carol"), "bob"),
-        (run().env("LOGNAME", "").env("USER", "carol"), "carol"),
-        (run().env("SUDO_USER", latin_1), "ren\u{fffd}"),
-        (run(), &geteuid().to_string()),
-    ] {
-        expect_holder(run, &host, user);
-    }
-}
 
-#[test]
-fn a_name_in_latin_1_does_not_hide_the_other_users() {
-    needs!(LinuxHost);
-    let host = host_with_sources("files");
-    let own = format!("job:x:{}:0::{}:\n", geteuid(), host.home.path().display());
-    let passwd = [b"rene:x:77:77:Ren\xe9:/x:\n", own.as_bytes()].concat();
-    host.etc.write("passwd", passwd);
-
-    let run = host.tasklock().env("HOME", "");
-    assert_eq!(Settings::of(run.clone(), "job").value("ttl"), "4m");
-    expect_holder(run, &host, "job");
+    expect_holder(tasklock().env("LOGNAME", "bob").env("USER", "carol"), "bob");
+    expect_holder(tasklock().env("LOGNAME", "").env("USER", "carol"), "carol");
+    expect_holder(tasklock().env("SUDO_USER", latin_1), "ren\u{fffd}");
+    expect_holder(tasklock(), &geteuid().to_string());
 }

@@ -235,6 +235,12 @@ impl Finished {
         self.expect_in_stderr(fragment)
     }
 
+    /// Expects success, no standard output, and a single message that contains `fragment`.
+    #[track_caller]
+    pub(crate) fn expect_warning(&self, fragment: &str) -> &Finished {
+        self.expect_error(0, fragment)
+    }
+
     /// Expects that neither standard output nor standard error contains `fragment`.
     #[track_caller]
     pub(crate) fn expect_not_printed(&self, fragment: &str) -> &Finished {
