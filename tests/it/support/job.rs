@@ -1,4 +1,4 @@
-//! A run that holds its lock until the test lets its command end.
+//! A run that holds its lock until the test lets its command exit.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -8,23 +8,26 @@ use super::running::{Finished, Running};
 use super::scratch::{Gate, Scratch};
 use super::wait_for_some;
 
-/// The exit code of a [`Job`] that ended by itself.
+/// The exit code after [`Job::finish`]. tasklock never uses this code itself, so it shows that the
+/// command's code was passed on. The job counts as failed.
 pub(crate) const DONE: i32 = 7;
 
 pub(crate) struct Job {
+    /// tasklock itself.
     pub(crate) running: Running,
+    /// The command reads its exit code from this FIFO.
     gate: Gate,
     /// The pid of the command.
     pub(crate) child: i32,
-    /// Zero: it runs without the lock.
+    /// `TASKLOCK_FENCE`, or 0 if the command runs without the lock.
     pub(crate) fence: u64,
-    /// `TASKLOCK_SLOT`
+    /// `TASKLOCK_SLOT`, which is only set with `--slots`.
     pub(crate) slot: Option<u32>,
     _scratch: Scratch,
 }
 
 impl Job {
-    /// Returns when the command runs.
+    /// Appends a `/bin/sh` command to `tasklock`, and returns once that command is running.
     #[track_caller]
     pub(crate) fn start(tasklock: Cmd) -> Job {
         let scratch = Scratch::new();
@@ -33,48 +36,56 @@ impl Job {
         for path in [scratch.path(), gate.path()] {
             fs::set_permissions(path, Permissions::from_mode(0o777)).unwrap();
         }
+
         let script = format!(
             "echo $$ ${{TASKLOCK_FENCE:-0}} $TASKLOCK_SLOT > {0}/ready
             read code < {0}/gate; exit $code",
             scratch.path().display()
         );
         let mut running = tasklock.args(["/bin/sh", "-c", &script]).start();
+
         let ready = wait_for_some!({
-            // In this order, because it may write and end between the two.
-            let has_ended = !running.is_running();
+            // Read the file last, because the run may write and exit between the two checks.
+            let has_exited = !running.is_running();
             let ready = Some(scratch.read("ready")).filter(|text| text.ends_with('\n'));
             assert!(
-                ready.is_some() || !has_ended,
+                ready.is_some() || !has_exited,
                 "the command did not start:\n{}",
                 running.stderr()
             );
             ready
         });
-        let mut words = ready.trim_end().split(' ');
+
+        let mut fields = ready.trim_end().split(' ');
         Job {
             running,
             gate,
-            child: words.next().unwrap().parse().unwrap(),
-            fence: words.next().unwrap().parse().unwrap(),
-            slot: words.next().map(|slot| slot.parse().unwrap()),
+            child: fields.next().unwrap().parse().unwrap(),
+            fence: fields.next().unwrap().parse().unwrap(),
+            slot: fields.next().map(|slot| slot.parse().unwrap()),
             _scratch: scratch,
         }
     }
 
-    /// Lets the command end with [`DONE`].
+    /// Lets the command fail with [`DONE`], and waits for tasklock.
     #[track_caller]
     pub(crate) fn finish(self) -> Finished {
         self.exit_with(DONE)
     }
 
-    /// Lets the command exit with `code`.
+    /// Lets the command exit with `code`, and waits for tasklock.
     #[track_caller]
     pub(crate) fn exit_with(mut self, code: i32) -> Finished {
-        self.gate.send(&code.to_string());
+        self.let_command_exit(code);
         self.wait()
     }
 
-    /// Lets the command succeed, and with it the run.
+    /// Lets the command exit with `code`, without waiting for tasklock to release the lock.
+    pub(crate) fn let_command_exit(&mut self, code: i32) {
+        self.gate.send(&code.to_string());
+    }
+
+    /// Lets the command succeed, and expects that tasklock exits with 0.
     #[track_caller]
     pub(crate) fn succeed(self) -> Finished {
         let finished = self.exit_with(0);
@@ -82,9 +93,10 @@ impl Job {
         finished
     }
 
-    /// Waits until something else has ended the command.
+    /// Waits for tasklock to exit, for example after the test has sent a signal.
     #[track_caller]
     pub(crate) fn wait(self) -> Finished {
+        // Keep the gate until then, because closing it would let the command exit.
         let Job { running, gate, .. } = self;
         let finished = running.wait();
         drop(gate);
