@@ -1,198 +1,165 @@
-//! An operator changes passwords and certificates while jobs hold the lock and wait for it.
+//! Passwords and certificates in files, which an operator replaces while runs hold or await the lock.
 
-use std::fs;
+use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
 
-use super::{NAME, expect_done, secret, warnings};
+use rstest::rstest;
+
+use super::{expect_skipped, warnings};
 use crate::support::redis::Server;
+use crate::support::rights::needs;
 use crate::support::tls::Certificates;
-use crate::support::{Cmd, Job, Scratch};
+use crate::support::{Cmd, Finished, Host, Job};
 
-/// A server whose clients find the password or the certificates in files.
-struct Site {
-    server: Server,
-    dir: Scratch,
-    options: Vec<String>,
-    change_server: fn(&Site),
-    change_files: fn(&Site),
-    /// What a run says between the two changes.
-    refusal: &'static str,
-    _certificates: [Certificates; 2],
+/// Which side gets the new credentials first.
+#[derive(Clone, Copy)]
+enum Order {
+    FilesFirst,
+    ServerFirst,
 }
 
-impl Site {
-    fn tasklock(&self) -> Cmd {
-        let run = Cmd::tasklock().args(["--name", NAME, "--ttl", "12s"]);
-        run.args(self.options.clone())
+/// Writes the URL with this `password` to the private files `url` and `config.toml`.
+fn write_password_files(host: &Host, password: &str) {
+    let url = host.url.replace("//", &format!("//:{password}@"));
+    for (name, text) in [("config.toml", format!("url = \"{url}\"\n")), ("url", url)] {
+        fs::set_permissions(host.work.write(name, text), Permissions::from_mode(0o600)).unwrap();
     }
+}
 
-    /// Changes what the server accepts, and closes the connections of its clients.
-    fn change_server(&self) {
-        (self.change_server)(self);
-        self.cut();
+/// Sends `CONFIG SET`, and disconnects the clients so that they have to authenticate again.
+fn reconfigure(server: &Server, settings: &[&str]) {
+    server.command(&[&["CONFIG", "SET"], settings].concat());
+    for kind in ["normal", "pubsub"] {
+        server.command(&["CLIENT", "KILL", "TYPE", kind]);
     }
+}
 
-    fn cut(&self) {
-        for kind in ["normal", "pubsub"] {
-            self.server.command(&["CLIENT", "KILL", "TYPE", kind]);
+/// Starts `run` as a holder and as a waiter, and updates both sides in the given `order`. The holder
+/// has to warn exactly if the server is ahead of the files. Returns the holder's output.
+#[track_caller]
+fn expect_holder_and_waiter_survive(
+    host: &Host,
+    run: Cmd,
+    order: Order,
+    update_files: impl Fn(),
+    update_server: impl Fn(),
+) -> Finished {
+    let mut holder = Job::start(run.clone());
+    let waiter = run.args(["--wait", "1m", "true"]).start_waiting();
+
+    let expected_warnings = match order {
+        Order::FilesFirst => {
+            update_files();
+            update_server();
+            0
         }
-    }
-
-    fn url(&self, password: &str) -> String {
-        self.server.url().replace("//", &format!("//:{password}@"))
-    }
-}
-
-fn write_secret(dir: &Scratch, name: &str, text: &str) -> String {
-    let path = dir.write(name, text);
-    fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
-    path.display().to_string()
-}
-
-fn with_password(option: &str, change_files: fn(&Site)) -> Site {
-    let password = secret();
-    let site = Site {
-        server: Server::with().password(&password).start(),
-        dir: Scratch::new(),
-        options: Vec::new(),
-        change_server: |site| {
-            drop(
-                site.server
-                    .command(&["CONFIG", "SET", "requirepass", &format!("{}-2", secret())]),
-            )
-        },
-        change_files,
-        refusal: "rejected the credentials",
-        _certificates: [Certificates::new(), Certificates::new()],
+        Order::ServerFirst => {
+            update_server();
+            holder.running.wait_for_stderr("cannot renew");
+            update_files();
+            holder.running.wait_for_stderr("the outage is over");
+            1
+        }
     };
-    let url = site.url(&password);
-    let file = match option {
-        "--config" => write_secret(&site.dir, "file", &format!("url = \"{url}\"\n")),
-        _ => write_secret(&site.dir, "file", &url),
+
+    host.redis().wait_for_renewal();
+    let holder = holder.exit_with(7);
+    holder.expect_code(7).expect_not_printed("s3cret");
+    assert_eq!(warnings(&holder).len(), expected_warnings);
+    waiter.wait().expect_code(0).expect_not_printed("s3cret");
+    holder
+}
+
+#[rstest]
+fn a_holder_and_a_waiter_survive_a_new_password(
+    #[values("--url-file url", "--config config.toml")] option: &str,
+    #[values(Order::FilesFirst, Order::ServerFirst)] order: Order,
+) {
+    let host = Host::with_server(Server::with().password("s3cret-old").start());
+    write_password_files(&host, "s3cret-old");
+    // The host's TASKLOCK_URL would override the configuration file.
+    let run = host
+        .tasklock(&format!("--name job --ttl 12s {option}"))
+        .under(["env", "-u", "TASKLOCK_URL"]);
+    let update_files = || write_password_files(&host, "s3cret-new");
+    let update_server = || reconfigure(host.redis(), &["requirepass", "s3cret-new"]);
+
+    let holder = expect_holder_and_waiter_survive(&host, run, order, update_files, update_server);
+
+    if matches!(order, Order::ServerFirst) {
+        holder.expect_in_stderr("rejected the credentials");
+    }
+}
+
+#[rstest]
+fn a_holder_and_a_waiter_survive_certificates_from_a_new_ca(
+    #[values(Order::FilesFirst, Order::ServerFirst)] order: Order,
+) {
+    let old = Certificates::new();
+    let new = Certificates::new();
+    let host = Host::with_server(Server::with().tls(&old, "yes").start());
+    let install = |certificates: &Certificates| {
+        fs::copy(certificates.ca(), host.work.file("ca")).unwrap();
+        fs::copy(&certificates.client().cert, host.work.file("cert")).unwrap();
+        fs::copy(&certificates.client().key, host.work.file("key")).unwrap();
     };
-    Site {
-        options: vec![option.to_owned(), file],
-        ..site
-    }
-}
+    install(&old);
 
-fn url_file() -> Site {
-    with_password("--url-file", |site| {
-        write_secret(&site.dir, "file", &site.url(&format!("{}-2", secret())));
-    })
-}
-
-fn configuration() -> Site {
-    with_password("--config", |site| {
-        let url = site.url(&format!("{}-2", secret()));
-        write_secret(&site.dir, "file", &format!("url = \"{url}\"\n"));
-    })
-}
-
-/// All certificates are replaced by those of another authority.
-fn certificates() -> Site {
-    let certificates = [Certificates::new(), Certificates::new()];
-    let server = Server::with().tls(&certificates[0], "yes").start();
-    let site = Site {
-        dir: Scratch::new(),
-        options: vec!["--url".to_owned(), server.tls_url()],
-        server,
-        change_server: |site| {
-            let [_, new] = &site._certificates;
-            let text = |path: &Path| path.display().to_string();
-            let (ca, cert, key) = (
-                text(&new.ca()),
-                text(&new.server().cert),
-                text(&new.server().key),
-            );
-            let files = [
-                "tls-ca-cert-file",
-                &ca,
-                "tls-cert-file",
-                &cert,
-                "tls-key-file",
-                &key,
-            ];
-            site.server
-                .command(&[&["CONFIG", "SET"], &files[..]].concat());
-        },
-        change_files: |site| copy_certificates(site, &site._certificates[1]),
-        refusal: "",
-        _certificates: certificates,
+    let run = host
+        .tasklock("--name job --ttl 12s --tls-ca ca --tls-cert cert --tls-key key")
+        .url(&host.redis().tls_url());
+    let update_files = || install(&new);
+    let update_server = || {
+        let ca = new.ca();
+        let settings = [
+            ["tls-ca-cert-file", ca.to_str().unwrap()],
+            ["tls-cert-file", new.server().cert.to_str().unwrap()],
+            ["tls-key-file", new.server().key.to_str().unwrap()],
+        ];
+        reconfigure(host.redis(), &settings.concat());
     };
-    copy_certificates(&site, &site._certificates[0]);
-    let file = |name| site.dir.file(name).display().to_string();
-    let files = [
-        ["--tls-ca", "ca"],
-        ["--tls-cert", "cert"],
-        ["--tls-key", "key"],
-    ];
-    let files = files
-        .map(|[option, name]| [option.to_owned(), file(name)])
-        .concat();
-    Site {
-        options: [site.options.clone(), files].concat(),
-        ..site
-    }
-}
 
-fn copy_certificates(site: &Site, from: &Certificates) {
-    for (source, name) in [
-        (&from.ca(), "ca"),
-        (&from.client().cert, "cert"),
-        (&from.client().key, "key"),
-    ] {
-        fs::copy(source, site.dir.file(name)).unwrap();
-    }
+    expect_holder_and_waiter_survive(&host, run, order, update_files, update_server);
 }
 
 #[test]
-fn jobs_and_waiting_runs_survive_new_passwords_and_certificates() {
-    for site in [url_file, configuration, certificates] {
-        for are_files_first in [true, false] {
-            let site = site();
-            let mut job = Job::start(site.tasklock());
-            let mut waiter = site.tasklock().args(["--wait", "1m"]).arg("true").start();
-            waiter.wait_for_stderr("waiting for");
-            if are_files_first {
-                (site.change_files)(&site);
-                site.change_server();
-            } else {
-                site.change_server();
-                job.running.wait_for_stderr("cannot renew");
-                job.running.wait_for_stderr(site.refusal);
-                (site.change_files)(&site);
-                job.running.wait_for_stderr("the outage is over");
-            }
-            super::wait_for_refresh(&site.server);
-            let finished = job.finish();
-            expect_done(&finished);
-            assert_eq!(
-                warnings(&finished).len(),
-                usize::from(!are_files_first),
-                "{finished}"
-            );
-            assert!(!finished.stderr.contains(&secret()));
-            let waited = waiter.wait();
-            waited.expect_code(0);
-            assert!(!waited.stderr.contains(&secret()));
-        }
-    }
-}
+fn a_url_file_that_becomes_invalid_is_reported_and_the_old_password_stays_in_use() {
+    let host = Host::with_server(Server::with().password("s3cret-old").start());
+    write_password_files(&host, "s3cret-old");
+    let mut job = Job::start(host.tasklock("--name job --ttl 12s --url-file url"));
 
-#[test]
-fn an_error_in_a_new_file_is_reported_and_the_old_password_stays_in_use() {
-    let site = url_file();
-    let mut job = Job::start(site.tasklock());
-    write_secret(&site.dir, "file", "");
-    site.change_server();
+    // The rejected password makes the job read the file again.
+    host.work.write("url", "");
+    reconfigure(host.redis(), &["requirepass", "s3cret-new"]);
     job.running
         .wait_for_stderr("; the earlier settings stay in use");
-    site.server
-        .command(&["CONFIG", "SET", "requirepass", &secret()]);
+
+    host.redis()
+        .command(&["CONFIG", "SET", "requirepass", "s3cret-old"]);
     job.running.wait_for_stderr("the outage is over");
-    let finished = job.finish();
-    finished.expect_code(crate::support::DONE);
-    assert!(!finished.stderr.contains(&secret()), "{finished}");
+    job.exit_with(7).expect_code(7).expect_not_printed("s3cret");
+}
+
+#[test]
+fn a_url_file_keeps_the_password_out_of_arguments_environments_and_messages() {
+    needs!(LinuxHost);
+    let host = Host::with_server(Server::with().password("s3cret").start());
+    write_password_files(&host, "s3cret");
+    let run = || host.tasklock("--name job -vv --url-file url");
+
+    let job = Job::start(run());
+
+    let pids = job.running.processes();
+    assert!(pids.contains(&job.child));
+    for pid in pids {
+        for file in ["cmdline", "environ"] {
+            let content = fs::read(format!("/proc/{pid}/{file}")).unwrap_or_default();
+            assert!(
+                !String::from_utf8_lossy(&content).contains("s3cret"),
+                "{file}"
+            );
+        }
+    }
+    expect_skipped(run()).expect_not_printed("s3cret");
+    job.exit_with(7).expect_code(7).expect_not_printed("s3cret");
 }

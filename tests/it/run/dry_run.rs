@@ -1,4 +1,4 @@
-//! `--dry-run` finds the mistakes in a job's setup. `store::contract::dry_run` covers the lock's verdict.
+//! `--dry-run` finds the mistakes in a job's setup.
 
 use rstest::rstest;
 
@@ -38,6 +38,8 @@ fn a_script_gets_the_exit_code_of_the_real_run(
 #[case::read_only("mount -t tmpfs -o ro tmpfs locks")]
 fn an_unwritable_lock_directory_gives_the_error_of_the_real_run(#[case] setup: &str) {
     needs!(Root, Namespaces);
+
+    // setpriv takes away root's right to ignore file permissions.
     for option in ["--dry-run", ""] {
         let script = format!(
             "mkdir locks; export TASKLOCK_URL=local:$PWD/locks; {setup}
@@ -51,6 +53,7 @@ fn an_unwritable_lock_directory_gives_the_error_of_the_real_run(#[case] setup: &
     }
 }
 
+/// The shell truncates the file even if the run is skipped, which would destroy the holder's output.
 #[rstest]
 #[case::truncated("dry_run >out", true)]
 #[case::with_stderr("dry_run >out 2>&1; cat out >&2", true)]

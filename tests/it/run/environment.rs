@@ -1,80 +1,82 @@
-//! What the command finds in its environment, and what a job inside a job does.
+//! The environment variables that tasklock passes to the command.
 
-use crate::support::Cmd;
-use crate::support::redis::Server;
-use crate::support::site::Site;
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt;
 
-const SHOW: &str = "echo \"$TASKLOCK_NAME $TASKLOCK_HELD ${TASKLOCK_SLOT-none}\"; \
-                    echo \"$TASKLOCK_FENCE\"; echo \"$TASKLOCK_TOKEN\"; echo \"$TASKLOCK_CHAIN\"";
+use rstest::rstest;
 
-/// A run in an environment that an outer run might have left.
-fn inherited(run: Cmd) -> Cmd {
-    let names = ["NAME", "FENCE", "TOKEN", "SLOT", "HELD"];
-    names.iter().fold(run, |run, name| {
-        run.env(&format!("TASKLOCK_{name}"), "bogus")
-    })
-}
+use crate::support::{Host, LockFiles, Redis, Store};
 
-#[test]
-fn a_command_learns_its_lock_fence_token_and_slot() {
-    let site = Site::new();
-    let server = Server::start();
-    for url in [site.url(), server.url()] {
-        let run = || inherited(Cmd::lock("job", &url)).sh(SHOW).run();
-        let (first, second) = (run().stdout.clone(), run().stdout.clone());
-        let (first, second): (Vec<_>, Vec<_>) = (first.lines().collect(), second.lines().collect());
-        assert_eq!(first[0], "job 1 none");
-        let fence = |line: &str| line.parse::<u64>().unwrap();
-        assert!(fence(first[1]) < fence(second[1]), "{first:?} {second:?}");
-        assert_eq!(first[2].len(), 32, "{first:?}");
-        assert_ne!((first[2], first[3]), (second[2], second[3]));
-        let slot = inherited(Cmd::lock("job", &url))
-            .args(["--slots", "2"])
-            .sh(SHOW)
-            .run();
-        assert_eq!(slot.stdout.lines().next(), Some("job 1 0"), "{slot}");
-    }
-}
-
-#[test]
-fn a_damaged_chain_does_no_harm() {
-    use std::os::unix::ffi::OsStringExt;
-    let site = Site::new();
-    for value in [vec![b'x', 0xff], b",,,".to_vec()] {
-        let run = site
-            .job()
-            .env("TASKLOCK_CHAIN", std::ffi::OsString::from_vec(value));
-        run.arg("true").run().expect_code(0).expect_silent();
-    }
-}
-
-/// `tasklock check` inside the command has to find the same lock.
-#[test]
-fn store_options_are_passed_on_to_the_command() {
-    let site = Site::new();
-    site.work.write("url", site.url());
-    let show = "cd /; env | grep -E 'TASKLOCK_(URL|URL_FILE|KEY_PREFIX|STORE_TIMEOUT|CONFIG|QUIET|TTL)=' | sort";
-    let here = format!("local:{}", site.work.path().display());
-    let environment = |words: &[&str]| {
-        let run = Cmd::tasklock()
-            .directory(site.work.path())
-            .env("TASKLOCK_URL", &here);
-        let run = run
-            .args(["--name", "job", "-q", "--ttl", "9s"])
-            .args(words.to_vec());
-        run.sh(show).run().stdout.clone()
+#[rstest]
+fn the_command_gets_its_own_name_fence_token_and_slot(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let print = |options: &str, variables: &str| {
+        let mut run = host.tasklock(&format!("--name job {options}"));
+        for name in ["NAME", "FENCE", "TOKEN", "SLOT", "HELD"] {
+            run = run.env(&format!("TASKLOCK_{name}"), "inherited");
+        }
+        run.sh(&format!("echo {variables}"))
+            .run()
+            .stdout
+            .trim()
+            .to_owned()
     };
-    assert_eq!(environment(&[]), format!("TASKLOCK_URL={here}\n"));
-    let file = site.work.file("url");
-    assert_eq!(
-        environment(&["--url-file", "url", "--key-prefix", "p:"]),
-        format!(
-            "TASKLOCK_KEY_PREFIX=p:\nTASKLOCK_URL_FILE={}\n",
-            file.display()
-        )
-    );
-    assert_eq!(
-        environment(&["--url", &site.url()]),
-        format!("TASKLOCK_URL={}\n", site.url())
-    );
+
+    let lock = "$TASKLOCK_NAME $TASKLOCK_HELD ${TASKLOCK_SLOT-unset}";
+    assert_eq!(print("", lock), "job 1 unset");
+    assert_eq!(print("--slots 2", lock), "job 1 0");
+
+    let first_fence: u64 = print("", "$TASKLOCK_FENCE").parse().unwrap();
+    let second_fence: u64 = print("", "$TASKLOCK_FENCE").parse().unwrap();
+    assert!(first_fence < second_fence);
+
+    assert_eq!(print("", "$TASKLOCK_TOKEN").len(), 32);
+    for unique_to_each_run in ["$TASKLOCK_TOKEN", "$TASKLOCK_CHAIN"] {
+        assert_ne!(print("", unique_to_each_run), print("", unique_to_each_run));
+    }
+}
+
+/// `TASKLOCK_CHAIN` lists the locks that outer runs hold.
+#[rstest]
+#[case::not_utf8(b"x\xff")]
+#[case::empty_entries(b",,,")]
+fn a_malformed_chain_is_ignored(#[case] chain: &[u8]) {
+    let host = Host::new(LockFiles);
+    let chain = OsString::from_vec(chain.to_vec());
+
+    let run = host
+        .tasklock("--name job true")
+        .env("TASKLOCK_CHAIN", chain)
+        .run();
+
+    run.expect_code(0).expect_silent();
+}
+
+/// A `tasklock check` inside the command has to find the same lock, even from another directory.
+#[test]
+fn only_the_store_options_are_passed_on_to_the_command() {
+    let host = Host::new(LockFiles);
+    let other_url = format!("local:{}", host.work.path().display());
+    let url_file = host.work.write("url", &other_url);
+    let print_settings =
+        "env | grep -E 'TASKLOCK_(URL|URL_FILE|KEY_PREFIX|STORE_TIMEOUT|CONFIG|QUIET|TTL)=' | sort";
+
+    for (options, expected) in [
+        ("", format!("TASKLOCK_URL={}\n", host.url)),
+        (
+            &format!("--url {other_url}"),
+            format!("TASKLOCK_URL={other_url}\n"),
+        ),
+        (
+            "--url-file url --key-prefix p:",
+            format!(
+                "TASKLOCK_KEY_PREFIX=p:\nTASKLOCK_URL_FILE={}\n",
+                url_file.display()
+            ),
+        ),
+    ] {
+        let run = host.tasklock(&format!("--name job -q --ttl 9s {options}"));
+
+        run.sh(print_settings).run().expect_exact_stdout(&expected);
+    }
 }

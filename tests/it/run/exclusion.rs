@@ -1,119 +1,125 @@
-//! One run at a time: tasklock against itself, and against jobs that use the common recipe.
+//! Mutual exclusion between runs, and between tasklock and a plain `SET NX` lock.
 
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
-use redis::Value;
 
-use super::{DONE, Job, KEY, NAME, expect_free, expect_skipped, tasklock};
-use crate::support::process::{freeze, guard_of, send, wait_for_end};
+use super::{LOCK_KEY, expect_released, expect_skipped};
 use crate::support::redis::Server;
 use crate::support::rights::Right;
-use crate::support::{Cmd, wait_until};
+use crate::support::{Host, Job, Redis, process, wait_until};
 
-fn short(server: &Server) -> Cmd {
-    Cmd::lock(NAME, &server.url()).args(["--ttl", "4s"])
+/// Tries to acquire `job` as a program with a plain `SET NX` lock would.
+fn try_set_nx(server: &Server) -> bool {
+    server.command(&["SET", LOCK_KEY, "1", "NX", "EX", "60"]) == redis::Value::Okay
 }
 
 #[test]
-fn a_second_run_is_skipped_and_learns_who_holds_the_lock() {
-    let server = Server::start();
-    let holder = ["--reason", "nightly", "--holder", "root@web3"];
-    let job = Job::start(tasklock(&server.url()).args(holder));
-    let line = expect_skipped(tasklock(&server.url())).stderr;
-    let pid = job.running.pid();
-    let start =
-        format!("tasklock: skipped: \"job\" is held by root@web3 pid {pid} (/bin/sh) since ");
-    let (time, rest) = line
-        .strip_prefix(&start)
-        .expect(&line)
-        .split_once(" (")
-        .unwrap();
-    assert_eq!(time.split(':').count(), 3, "{line}");
-    let (_age, rest) = rest.split_once(')').unwrap();
-    assert_eq!(rest, ", reason: nightly\n", "{line}");
+fn a_second_run_is_skipped_and_says_who_holds_the_lock() {
+    let host = Host::new(Redis);
+    let holder = Job::start(host.tasklock("--name job --reason nightly --holder root@web3"));
+    let pid = holder.running.pid();
 
-    let quiet = tasklock(&server.url())
-        .args(["-q", "-E", "0"])
-        .sh("echo ran")
-        .run();
+    let message = expect_skipped(host.tasklock("--name job")).stderr;
+
+    // The message ends like this: "since 03:00:01 (2s), reason: nightly".
+    let (who, rest) = message.split_once(" since ").unwrap();
+    let (time, rest) = rest.split_once(" (").unwrap();
+    let (_age, reason) = rest.split_once(')').unwrap();
+    assert_eq!(
+        who,
+        format!("tasklock: skipped: \"job\" is held by root@web3 pid {pid} (/bin/sh)")
+    );
+    assert_eq!(time.split(':').count(), 3, "{message}");
+    assert_eq!(reason, ", reason: nightly\n");
+
+    let quiet = host.tasklock("--name job -q -E 0 echo ran").run();
     quiet.expect_code(0).expect_exact_stdout("").expect_silent();
-    job.finish().expect_code(DONE).expect_silent();
-    expect_free(&server);
+
+    holder.exit_with(7).expect_code(7).expect_silent();
+    expect_released(host.redis());
 }
 
 #[test]
-fn a_job_that_uses_the_common_recipe_excludes_tasklock_and_is_excluded() {
-    let server = Server::start();
-    let recipe = || server.command(&["SET", KEY, "1", "NX", "EX", "60"]);
-    assert_eq!(recipe(), Value::Okay);
-    let skipped = expect_skipped(tasklock(&server.url()));
+fn a_plain_set_nx_lock_excludes_a_run() {
+    let host = Host::new(Redis);
+    assert!(try_set_nx(host.redis()));
+
+    let skipped = expect_skipped(host.tasklock("--name job"));
+
     skipped.expect_in_stderr("held by a program other than tasklock, lease expires in ");
-    server.command(&["DEL", KEY]);
+    host.redis().command(&["DEL", LOCK_KEY]);
+    host.tasklock("--name job true")
+        .run()
+        .expect_code(0)
+        .expect_silent();
+}
 
-    let job = Job::start(tasklock(&server.url()));
-    assert_eq!(recipe(), Value::Nil);
-    job.finish().expect_code(DONE).expect_silent();
-    assert_eq!(recipe(), Value::Okay);
-    server.command(&["DEL", KEY]);
+#[test]
+fn a_run_excludes_a_plain_set_nx_lock_until_it_finishes() {
+    let host = Host::new(Redis);
 
-    // The lock is reserved, also while it is paused for a moment.
-    let step = || tasklock(&server.url()).args(["--step-of", "4711", "--keep", "2s"]);
-    let start = Instant::now();
-    step().arg("true").run().expect_code(0);
-    let was_free = recipe() == Value::Okay;
-    let pause = |words: &str| {
-        Cmd::tasklock()
-            .args(words.split(' '))
-            .url(&server.url())
-            .run()
-    };
-    pause("pause job 1h").expect_code(0);
-    pause("resume job").expect_code(0);
-    wait_until!(was_free || recipe() == Value::Okay);
-    assert!(start.elapsed() >= Duration::from_secs(2));
-    step().arg("true").run().expect_code(75);
+    let job = Job::start(host.tasklock("--name job"));
+    assert!(!try_set_nx(host.redis()));
+
+    job.exit_with(7).expect_code(7).expect_silent();
+    assert!(try_set_nx(host.redis()));
+}
+
+#[test]
+fn a_reservation_excludes_a_plain_set_nx_lock_even_after_a_pause() {
+    let host = Host::new(Redis);
+    let step = "--name job --step-of 4711 --keep 2s true";
+    let started_at = Instant::now();
+    host.tasklock(step).run().expect_code(0);
+
+    // On a busy machine, the reservation may have expired before this first attempt.
+    let is_acquired = try_set_nx(host.redis());
+    host.tasklock("pause job 1h").run().expect_code(0);
+    host.tasklock("resume job").run().expect_code(0);
+    wait_until!(is_acquired || try_set_nx(host.redis()));
+
+    assert!(started_at.elapsed() >= Duration::from_secs(2));
+    host.tasklock(step).run().expect_code(75);
 }
 
 #[test]
 fn names_key_prefixes_and_databases_separate_locks() {
-    let server = Server::start();
-    let (url, third) = (server.url(), format!("{}/3", server.url()));
-    let prefixed = || tasklock(&url).args(["--key-prefix", "other:"]);
-    let others = [
-        tasklock(&url),
-        tasklock(&third),
-        Cmd::lock("another", &url),
-        prefixed(),
+    let host = Host::new(Redis);
+    let locks = [
+        "--name job",
+        "--name another",
+        "--name job --key-prefix other:",
+        &format!("--name job --url {}/3", host.url),
     ];
-    for (number, holder) in others.iter().enumerate() {
-        let job = Job::start(holder.clone());
-        for (other, run) in others.iter().enumerate() {
-            let code = if other == number { 75 } else { 0 };
-            run.clone().sh("exit 0").run().expect_code(code);
+
+    for held in locks {
+        let holder = Job::start(host.tasklock(held));
+        for requested in locks {
+            let code = if requested == held { 75 } else { 0 };
+            host.tasklock(requested).arg("true").run().expect_code(code);
         }
-        job.finish().expect_code(DONE).expect_silent();
+        holder.exit_with(7).expect_code(7).expect_silent();
     }
 }
 
 #[test]
-fn the_lease_ends_by_itself_if_tasklock_and_its_guard_are_killed() {
-    let server = Server::start();
-    let job = Job::start(short(&server));
-    let (child, fence) = (job.child, job.fence);
-    freeze(job.running.pid());
-    send(guard_of(child).unwrap(), Signal::SIGKILL);
+fn the_lease_expires_if_tasklock_and_its_guard_are_killed() {
+    let host = Host::new(Redis);
+    let job = Job::start(host.tasklock("--name job --ttl 4s"));
+
+    // Freeze tasklock first, so that it can't react to the death of its guard process.
+    process::freeze(job.running.pid());
+    process::send(process::guard_of(job.child).unwrap(), Signal::SIGKILL);
     job.running.signal(Signal::SIGKILL);
     if !Right::ParentDeathSignal.is_given() {
-        send(child, Signal::SIGKILL);
+        process::send(job.child, Signal::SIGKILL);
     }
-    wait_for_end(child);
-    expect_skipped(short(&server));
-    let next = short(&server)
-        .args(["--wait", "1m"])
-        .sh("echo $TASKLOCK_FENCE")
-        .run();
-    next.expect_code(0);
-    assert!(next.stdout.trim().parse::<u64>().unwrap() > fence);
-    expect_free(&server);
+    process::wait_for_end(job.child);
+
+    expect_skipped(host.tasklock("--name job"));
+    let next = Job::start(host.tasklock("--name job --wait 1m"));
+    assert!(next.fence > job.fence);
+    next.succeed();
+    expect_released(host.redis());
 }

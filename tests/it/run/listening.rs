@@ -1,249 +1,219 @@
-//! A holder hears at once that it has to stop, whatever has happened to its connection.
+//! A holder listens on a Pub/Sub channel, so that it learns at once when it has to stop.
 
 use std::io::{Read, Write};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use tasklock::config::url::TlsFiles;
+use rstest::rstest;
 use tasklock::model::{Claim, Holder, Refresh};
 
-use super::{DONE, Job, NAME, Trouble, expect_free, tasklock, wait_for_refresh};
-use crate::store::redis::at;
+use super::{Mishap, expect_released};
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
-use crate::support::store::{Client, PREFIX, claim, fake_server, location};
-use crate::support::{Cmd, wait_until};
+use crate::support::store::{Client, claim, fake_server};
+use crate::support::{Host, Job, Redis, wait_for_some, wait_until};
 
-/// A job that refreshes its lease only every ten seconds.
-fn start(url: &str, flags: &[&str]) -> Job {
-    Job::start(Cmd::lock(NAME, url).args(flags))
-}
+/// By default, a lease is renewed every ten seconds, so any faster reaction is due to listening.
+const BEFORE_NEXT_RENEWAL: Duration = Duration::from_secs(8);
 
-/// How many runs listen on this server.
-#[track_caller]
 pub(crate) fn listeners(server: &Server) -> usize {
-    channels(server).len()
+    server.listeners()
 }
 
-#[track_caller]
-fn channels(server: &Server) -> Vec<String> {
-    redis::from_redis_value(server.command(&["PUBSUB", "CHANNELS", "task_lock:*"])).unwrap()
-}
-
-/// Something happens long before the next refresh.
-#[track_caller]
-fn expect_soon(what: &str, act: impl FnOnce()) {
-    let start = Instant::now();
-    act();
-    assert!(start.elapsed() < Duration::from_secs(8), "{what}");
-}
-
-#[test]
-fn a_run_that_is_asked_to_stop_does_not_wait_for_its_next_refresh() {
-    // The documented user of the first versions.
+#[rstest]
+fn a_stop_does_not_have_to_wait_for_the_next_renewal(
+    #[values("--name job", "--name job --slots 2")] run: &str,
+    #[values("stop job", "stop job --force")] stop: &str,
+) {
+    // Early versions documented this ACL rule, so it has to be enough for listening.
     let rule = "tasklock on >secret resetchannels ~task_lock:* ~{task_lock:* &task_lock:* +@all \
                 -@dangerous +info +config|get";
     let server = Server::with().user(rule).start();
-    let url = server.url().replace("//", "//tasklock:secret@");
-    for flags in [&[][..], &["--slots", "2"]] {
-        for how in [&[][..], &["--force"]] {
-            let job = start(&url, flags);
-            wait_until!(listeners(&server) == 1);
-            expect_soon(&format!("{flags:?} {how:?}"), || {
-                Cmd::tasklock()
-                    .args(["unlock", NAME])
-                    .args(how)
-                    .url(&url)
-                    .run()
-                    .expect_code(0);
-                job.wait().expect_code(79);
-            });
-        }
-    }
+    let host = Host::with_url(&format!("redis://tasklock:secret@{}", server.address()));
+    let job = Job::start(host.tasklock(run));
+    wait_until!(server.listeners() == 1);
+
+    let requested_at = Instant::now();
+    host.tasklock(stop).run().expect_code(0);
+
+    job.wait().expect_code(79);
+    assert!(requested_at.elapsed() < BEFORE_NEXT_RENEWAL);
 }
 
 #[test]
-fn a_run_that_has_lost_its_connection_listens_again_at_once() {
-    let server = Server::start();
-    let proxy = Proxy::start(server.address());
-    let mut job = start(&proxy.url(), &["-vv"]);
+fn a_holder_that_was_disconnected_listens_again_at_once() {
+    let host = Host::new(Redis);
+    let proxy = Proxy::start(host.redis().address());
+    let mut job = Job::start(host.tasklock("--name job -vv").url(&proxy.url()));
     job.running.wait_for_stderr("renewed");
-    let troubles: &[(&str, Trouble)] = &[
-        ("the server closes it", |server, _| {
+    let disconnections: &[(&str, Mishap)] = &[
+        ("by the server", |server, _| {
             server.command(&["CLIENT", "KILL", "TYPE", "pubsub"]);
         }),
-        ("a proxy closes it", |_, proxy| proxy.cut()),
-        ("the server restarts without its data", |server, _| {
-            server.restart()
-        }),
+        ("by a proxy", |_, proxy| proxy.cut()),
+        ("by a restart without data", |server, _| server.restart()),
     ];
-    for (what, trouble) in troubles {
-        let before = proxy.connections();
-        expect_soon(what, || {
-            trouble(&server, &proxy);
-            wait_until!(proxy.connections() > before && listeners(&server) == 1);
-            // It also refreshes behind SUBSCRIBE.
-            wait_until!(proxy.requests().last().is_some_and(|it| it[0] == "EVALSHA"));
-        });
+
+    for (cause, disconnect) in disconnections {
+        let old_connections = proxy.connections();
+        let disconnected_at = Instant::now();
+        disconnect(host.redis(), &proxy);
+
+        wait_until!(proxy.connections() > old_connections && host.redis().listeners() == 1);
+        // After SUBSCRIBE, the holder renews its lease in case it has missed a message.
+        wait_until!(proxy.requests().last().unwrap()[0] == "EVALSHA");
+        assert!(disconnected_at.elapsed() < BEFORE_NEXT_RENEWAL, "{cause}");
     }
-    expect_soon("the job is stopped", || {
-        Cmd::tasklock()
-            .args(["unlock", NAME])
-            .url(&server.url())
-            .run()
-            .expect_code(0);
-    });
+
+    let stop = host.tasklock("stop job").run();
+    stop.expect_code(0);
+    assert!(stop.elapsed < BEFORE_NEXT_RENEWAL);
     job.wait()
         .expect_code(79)
         .expect_in_stderr("the key of \"job\" had vanished");
 }
 
 #[test]
-fn a_run_listens_again_after_a_server_did_not_reply() {
-    let server = Server::start();
+fn a_holder_listens_again_after_a_timeout_has_made_it_reconnect() {
+    let host = Host::new(Redis);
+    let server = host.redis();
     let proxy = Proxy::start(server.address());
-    let job = Job::start(tasklock(&proxy.url()));
-    wait_until!(listeners(&server) == 1);
-    wait_for_refresh(&server);
-    let before = proxy.connections();
+    let job = Job::start(host.tasklock("--name job --ttl 12s").url(&proxy.url()));
+    wait_until!(server.listeners() == 1);
+    server.wait_for_renewal();
+    let old_connections = proxy.connections();
+
     server.freeze();
-    wait_until!(proxy.connections() > before);
+    wait_until!(proxy.connections() > old_connections);
     server.thaw();
-    wait_for_refresh(&server);
-    wait_until!(listeners(&server) == 1);
-    job.finish().expect_code(DONE).expect_silent();
+
+    server.wait_for_renewal();
+    wait_until!(server.listeners() == 1);
+    job.exit_with(7).expect_code(7).expect_silent();
+}
+
+#[rstest]
+#[case::acl_forbids_hello("no-hello:secret@", Mode::Pass, "HELLO")]
+#[case::acl_forbids_channels("no-channels:secret@", Mode::Pass, "SUBSCRIBE")]
+#[case::proxy_only_passes_scripts("", Mode::OnlyScripts, "HELLO")]
+#[case::proxy_lacks_resp3("", Mode::OldProtocol, "HELLO")]
+#[case::proxy_ignores_subscribers("", Mode::OnlyMessages, "SUBSCRIBE")]
+fn a_holder_that_cannot_listen_tries_once_and_keeps_renewing(
+    #[case] login: &str,
+    #[case] proxy_mode: Mode,
+    #[case] failing_command: &str,
+) {
+    let server = Server::with()
+        .user("no-hello on >secret ~* resetchannels +@all -hello")
+        .user("no-channels on >secret ~* resetchannels +@all")
+        .start();
+    let proxy = Proxy::start(server.address());
+    proxy.set(proxy_mode);
+    let host = Host::with_url(&format!("redis://{login}{}", proxy.address()));
+    // A HELLO without arguments doesn't count, because it only checks for a Cluster.
+    let is_attempt = |args: &Vec<String>| args[0] == failing_command && args.len() > 1;
+    let attempts = || proxy.requests().into_iter().filter(is_attempt).count();
+
+    let job = Job::start(host.tasklock("--name job --ttl 12s"));
+    wait_until!(attempts() > 0);
+    server.wait_for_renewal();
+    server.wait_for_renewal();
+
+    assert_eq!(attempts(), 1, "{:?}", proxy.requests());
+    job.exit_with(7).expect_code(7).expect_silent();
+    expect_released(&server);
+}
+
+/// Reads the count from a statistic such as `calls=12,usec=345`.
+fn script_calls(server: &Server) -> u64 {
+    let statistic = &server.info("commandstats")["cmdstat_evalsha"];
+    statistic.split(['=', ',']).nth(1).unwrap().parse().unwrap()
 }
 
 #[test]
-fn a_run_that_cannot_listen_is_refreshed_as_before_and_tries_once() {
-    let check = |(login, mode, refused)| {
-        let server = Server::with()
-            .user("deaf on >deaf ~* resetchannels +@all -hello")
-            .user("mute on >mute ~* resetchannels +@all")
-            .start();
-        let proxy = Proxy::start(server.address());
-        proxy.set(mode);
-        let job = Job::start(tasklock(&proxy.url().replace("//", &format!("//{login}"))));
-        // A HELLO without arguments only asks whether the server is in a Cluster.
-        let tries = || {
-            proxy
-                .requests()
-                .iter()
-                .filter(|words| words[0] == refused && words.len() > 1)
-                .count()
-        };
-        wait_until!(tries() > 0);
-        for _ in 0..2 {
-            wait_for_refresh(&server);
-        }
-        assert_eq!(tries(), 1, "{:?}", proxy.requests());
-        job.finish().expect_code(DONE).expect_silent();
-        expect_free(&server);
-    };
-    // Each takes seconds.
-    thread::scope(|scope| {
-        for case in [
-            ("deaf:deaf@", Mode::Pass, "HELLO"),
-            ("mute:mute@", Mode::Pass, "SUBSCRIBE"),
-            ("", Mode::OnlyScripts, "HELLO"),
-            ("", Mode::OldProtocol, "HELLO"),
-            ("", Mode::OnlyMessages, "SUBSCRIBE"),
-        ] {
-            scope.spawn(move || check(case));
-        }
-    });
-}
+fn a_flood_of_messages_causes_few_renewals() {
+    let host = Host::new(Redis);
+    let server = host.redis();
+    let job = Job::start(host.tasklock("--name job"));
+    let channel = wait_for_some!(server.channels().pop());
+    let earlier_calls = script_calls(server);
+    let renewals = || script_calls(server) - earlier_calls;
 
-#[test]
-fn many_messages_cause_few_refreshes() {
-    let server = Server::start();
-    let job = start(&server.url(), &[]);
-    wait_until!(listeners(&server) == 1);
-    let channel = channels(&server).remove(0);
-    let scripts = || server.info("commandstats")["cmdstat_evalsha"].clone();
-    let before = scripts();
-    let count = |stat: &str| {
-        stat["calls=".len()..]
-            .split(',')
-            .next()
-            .unwrap()
-            .parse::<u64>()
-            .unwrap()
-    };
-    let began = Instant::now();
+    let started_at = Instant::now();
     for _ in 0..1000 {
         server.command(&["PUBLISH", &channel, "ask"]);
     }
-    wait_until!(count(&scripts()) > count(&before));
-    // Each of them is followed by up to two others, if messages come with the replies.
-    let most = 3 * (began.elapsed().as_secs() + 2);
-    assert!(
-        count(&scripts()) - count(&before) <= most,
-        "{before} {}",
-        scripts()
-    );
-    job.finish().expect_code(DONE).expect_silent();
+
+    // The holder reacts once a second, and renews up to twice more if messages arrive with the replies.
+    wait_until!(renewals() > 0);
+    let limit = 3 * (started_at.elapsed().as_secs() + 2);
+    assert!(renewals() <= limit, "{} renewals", renewals());
+    job.exit_with(7).expect_code(7).expect_silent();
 }
 
 #[test]
-fn a_message_that_comes_with_a_reply_is_not_missed() {
-    let text = |reply: &str| format!("*2\r\n:1\r\n${}\r\n{reply}\r\n", reply.len());
-    let message = |kind| format!(">3\r\n+{kind}\r\n+channel\r\n+ask\r\n");
+fn a_message_that_arrives_with_a_reply_causes_another_renewal() {
+    let script_reply = |json: &str| format!("*2\r\n:1\r\n${}\r\n{json}\r\n", json.len());
+    let push = |kind| format!(">3\r\n+{kind}\r\n+channel\r\n+ask\r\n");
     let replies = [
-        text("{\"granted\":{}}"),
-        text("\"held\""),
+        script_reply(r#"{"granted":{}}"#),
+        // The first renewal starts to listen: it sends the script, HELLO, SUBSCRIBE and the script again.
+        script_reply(r#""held""#),
         "%0\r\n".to_owned(),
-        message("subscribe"),
-        text("\"held\""),
-        // The next refresh. A message can also come first.
-        message("message") + &text("\"held\"") + &message("message"),
-        text("{\"stop_requested\":{}}"),
+        push("subscribe"),
+        script_reply(r#""held""#),
+        // The second renewal gets its reply between two messages, so it has to check again.
+        push("message") + &script_reply(r#""held""#) + &push("message"),
+        script_reply(r#"{"stop_requested":{}}"#),
     ];
-    let server = fake_server(move |mut stream| {
+    let host = Host::with_url(&fake_server(move |mut stream| {
         for reply in &replies {
             assert!(stream.read(&mut [0; 10_000]).unwrap() > 0);
             stream.write_all(reply.as_bytes()).unwrap();
         }
-    });
-    let mut run = Client::new(&location(&server, &TlsFiles::default(), PREFIX), "a");
-    run.acquire();
-    run.renew();
-    assert_eq!(run.refresh(), Refresh::StopRequested(Holder::default()));
+    }));
+    let mut holder = host.client("a");
+    holder.acquire();
+    holder.renew();
+
+    let second_renewal = holder.refresh();
+
+    assert_eq!(second_renewal, Refresh::StopRequested(Holder::default()));
 }
 
 #[test]
-fn five_hundred_holders_survive_a_restart_of_their_server() {
+fn after_a_restart_500_holders_retake_their_locks_and_listen_with_few_reconnections() {
     const HOLDERS: usize = 500;
-    let server = Server::start();
-    let start = |number| {
-        // No lease may end while the others start.
-        let ttl = Duration::from_hours(1);
-        let claim = Claim {
-            ttl: Some(ttl),
+    const THREADS: usize = 20;
+    let host = Host::new(Redis);
+    let mut holders = Vec::new();
+    for number in 0..HOLDERS {
+        let long_lease = Claim {
+            ttl: Some(Duration::from_hours(1)),
             ..claim(&format!("job-{number}"), "a")
         };
-        let mut run = Client::with(&at(&server.url()), claim);
-        run.acquire();
-        run.renew();
-        run
-    };
-    let mut runs: Vec<_> = (0..HOLDERS).map(start).collect();
-    assert_eq!(listeners(&server), HOLDERS);
-    server.restart();
-    // As a run does when its connection breaks.
+        let mut holder = Client::with(&host.location(), long_lease);
+        holder.acquire();
+        holder.renew(); // The first renewal starts to listen.
+        holders.push(holder);
+    }
+    assert_eq!(host.redis().listeners(), HOLDERS);
+
+    host.redis().restart();
+    // Each holder renews its lease, as a run does when its connection breaks.
     thread::scope(|scope| {
-        for runs in runs.chunks_mut(HOLDERS / 20) {
+        for batch in holders.chunks_mut(HOLDERS / THREADS) {
             scope.spawn(|| {
-                for run in runs {
-                    assert_eq!(run.refresh(), Refresh::Retaken, "{}", run.claim.name);
+                for holder in batch {
+                    assert_eq!(holder.refresh(), Refresh::Retaken, "{}", holder.claim.name);
                 }
             });
         }
     });
-    assert_eq!(listeners(&server), HOLDERS);
-    let connections = &server.info("stats")["total_connections_received"];
-    assert!(
-        connections.parse::<usize>().unwrap() < HOLDERS * 3 / 2,
-        "{connections}"
-    );
+
+    assert_eq!(host.redis().listeners(), HOLDERS);
+    let connections: usize = host.redis().info("stats")["total_connections_received"]
+        .parse()
+        .unwrap();
+    assert!(connections < HOLDERS * 3 / 2, "{connections}");
 }

@@ -1,166 +1,155 @@
-//! What tasklock says on standard error, and when it is silent.
+//! What a run prints on standard error, and how `-q`, `-v` and `--log-format` change that.
 
-use crate::support::process::pid_one;
+use rstest::rstest;
+
 use crate::support::rights::Right;
-use crate::support::site::{Site, events};
-use crate::support::{Cmd, Job, NO_SERVER, OwnLock};
+use crate::support::{Cmd, Host, Job, LockFiles, NO_SERVER, OwnLock, process};
 
 #[test]
-fn a_missing_url_is_reported_even_with_quiet() {
+fn a_run_without_a_url_warns_even_with_quiet() {
+    // These runs use the default lock directory, so they need a unique name.
     let lock = OwnLock::new("missing");
-    let name = &*lock.0;
-    for words in [
-        &["--name", name, "true"][..],
-        &["--name", name, "-q", "true"],
-    ] {
-        let finished = Cmd::tasklock().args(words.to_vec()).run();
+    let without_url = || Cmd::tasklock().args(["--name", &lock.0]);
+
+    for run in [without_url(), without_url().arg("-q")] {
+        let finished = run.arg("true").run();
         finished
             .expect_code(0)
-            .expect_in_stderr("tasklock: no Redis is configured: ");
-        finished
+            .expect_in_stderr("tasklock: no Redis is configured: ")
             .expect_in_stderr("covers only your own jobs ")
             .expect_in_stderr(" (set url in ");
-        assert_eq!(finished.stderr.lines().count(), 1, "{finished}");
+        assert_eq!(finished.stderr.lines().count(), 1);
     }
+
     if Right::Namespaces.is_given() && Right::HiddenProcesses.is_given() {
-        let contained = Cmd::tasklock()
-            .args(["--name", name, "true"])
-            .under(pid_one())
-            .run();
-        contained.expect_in_stderr("only your own jobs in this container (set url in ");
+        let in_container = without_url().arg("true").under(process::pid_one()).run();
+        in_container.expect_in_stderr("only your own jobs in this container (set url in ");
     }
-    let chosen = Cmd::lock(name, "local:").arg("true").run();
-    chosen.expect_code(0).expect_silent();
+
+    let explicitly_local = without_url().url("local:").arg("true").run();
+    explicitly_local.expect_code(0).expect_silent();
 }
 
 #[test]
-fn verbose_reports_acquire_and_release_and_twice_each_refresh() {
-    let site = Site::new();
-    let finished = site.job().args(["-v", "true"]).run();
-    let lines: Vec<_> = finished.stderr.lines().collect();
-    let [acquired, released] = lines[..] else {
-        panic!("{finished}")
-    };
-    assert!(
-        acquired.starts_with("tasklock: acquired \"job\" in "),
-        "{finished}"
-    );
-    assert!(
-        released.starts_with("tasklock: released \"job\" after "),
-        "{finished}"
-    );
+fn verbose_reports_the_acquisition_and_the_release() {
+    let host = Host::new(LockFiles);
 
-    let mut job = Job::start(site.job().args(["-vv", "--ttl", "1s"]));
+    let run = host.tasklock("--name job -v true").run();
+
+    let lines = Vec::from_iter(run.stderr.lines());
+    assert_eq!(lines.len(), 2);
+    assert!(lines[0].starts_with("tasklock: acquired \"job\" in "));
+    assert!(lines[1].starts_with("tasklock: released \"job\" after "));
+}
+
+#[test]
+fn very_verbose_reports_renewals() {
+    let host = Host::new(LockFiles);
+
+    let mut job = Job::start(host.tasklock("--name job -vv --ttl 1s"));
+
     job.running.wait_for_stderr("tasklock: renewed \"job\"");
     job.succeed();
 }
 
 #[test]
 fn quiet_hides_that_a_run_waits_or_is_skipped() {
-    let site = Site::new();
-    let _job = Job::start(site.job());
-    let skipped = site.job().arg("true").run();
-    skipped
-        .expect_code(75)
-        .expect_in_stderr("tasklock: skipped: \"job\" is held by ");
-    site.job()
-        .args(["-q", "--wait", "0.1", "true"])
-        .run()
-        .expect_code(75)
-        .expect_silent();
+    let host = Host::new(LockFiles);
+    let _holder = Job::start(host.tasklock("--name job"));
+
+    let normal = host.tasklock("--name job true").run();
+    normal.expect_error(75, "tasklock: skipped: \"job\" is held by ");
+
+    let quiet = host.tasklock("--name job -q --wait 0.1 true").run();
+    quiet.expect_code(75).expect_silent();
+
     for (value, is_silent) in [("1", true), ("yes", true), ("OFF", false), ("", false)] {
-        let run = site.job().env("TASKLOCK_QUIET", value).arg("true").run();
+        let run = host
+            .tasklock("--name job true")
+            .env("TASKLOCK_QUIET", value)
+            .run();
         run.expect_code(75);
-        assert_eq!(run.stderr.is_empty(), is_silent, "{value:?}: {run}");
+        assert_eq!(run.stderr.is_empty(), is_silent, "{value:?}");
     }
 }
 
 #[test]
-fn json_messages_carry_their_data() {
-    let site = Site::new();
-    let json = || site.job().args(["--log-format", "json", "-v"]);
-    let finished = json().arg("true").run();
-    let [acquired, released] = &events(&finished)[..] else {
-        panic!("{finished}")
+fn the_json_events_of_a_successful_run_have_the_fence_and_the_durations() {
+    let host = Host::new(LockFiles);
+
+    let run = host.tasklock("--name job --log-format json -v true").run();
+
+    let [acquired, released] = &run.log_events()[..] else {
+        panic!("expected two events")
     };
-    assert_eq!(
-        (&acquired["event"], &acquired["name"]),
-        (&"acquired".into(), &"job".into())
-    );
-    assert!(
-        acquired["fence"].is_u64() && acquired["waited_ms"].is_u64(),
-        "{finished}"
-    );
+    assert_eq!(acquired["event"], "acquired");
+    assert_eq!(acquired["name"], "job");
+    assert!(acquired["fence"].is_u64());
+    assert!(acquired["waited_ms"].is_u64());
     assert_eq!(released["event"], "released");
-    assert!(released["held_ms"].is_u64(), "{finished}");
-
-    let finished = json().args(["--max-runtime", "0.1", "sleep", "1000"]).run();
-    finished.expect_code(124);
-    let timeout = events(&finished)
-        .into_iter()
-        .find(|it| it["event"] == "timeout")
-        .unwrap();
-    assert_eq!(timeout["limit_ms"], 100);
-
-    let _job = Job::start(
-        site.job()
-            .args(["--reason", "nightly", "--holder", "pod-7"]),
-    );
-    for (wait, cause) in [("0", "held"), ("0.1", "wait_over")] {
-        let finished = json().args(["--wait", wait, "true"]).run();
-        let skipped = events(&finished).pop().unwrap();
-        assert_eq!(
-            (&skipped["event"], &skipped["cause"]),
-            (&"skipped".into(), &cause.into())
-        );
-        assert_eq!(skipped["holder"]["who"], "pod-7");
-        assert_eq!(skipped["holder"]["reason"], "nightly");
-        assert!(skipped["age_ms"].is_u64(), "{finished}");
-    }
+    assert!(released["held_ms"].is_u64());
 }
 
 #[test]
-fn errors_before_the_run_are_json_too() {
-    let site = Site::new();
-    let variable = |run: Cmd| run.env("TASKLOCK_LOG_FORMAT", "json");
-    for (run, code) in [
+fn the_json_event_for_a_timeout_has_the_limit() {
+    let host = Host::new(LockFiles);
+
+    let run = host
+        .tasklock("--name job --log-format json -v --max-runtime 0.1 sleep 1000")
+        .run();
+
+    let events = run.expect_code(124).log_events();
+    let timeout = events.iter().find(|event| event["event"] == "timeout");
+    assert_eq!(timeout.unwrap()["limit_ms"], 100);
+}
+
+#[rstest]
+#[case::at_once("--wait 0", "held")]
+#[case::after_a_wait("--wait 0.1", "wait_over")]
+fn the_json_event_for_a_skip_has_the_cause_and_the_holder(#[case] wait: &str, #[case] cause: &str) {
+    let host = Host::new(LockFiles);
+    let _holder = Job::start(host.tasklock("--name job --reason nightly --holder pod-7"));
+
+    let run = host
+        .tasklock(&format!("--name job --log-format json -v {wait} true"))
+        .run();
+
+    let skipped = run.log_events().pop().unwrap();
+    assert_eq!(skipped["event"], "skipped");
+    assert_eq!(skipped["cause"], cause);
+    assert_eq!(skipped["holder"]["who"], "pod-7");
+    assert_eq!(skipped["holder"]["reason"], "nightly");
+    assert!(skipped["age_ms"].is_u64());
+}
+
+#[test]
+fn an_error_before_the_command_starts_is_one_json_event() {
+    let host = Host::new(LockFiles);
+    let with_json_in_env = |args| host.tasklock(args).env("TASKLOCK_LOG_FORMAT", "json");
+
+    for (invalid_run, code) in [
+        (host.tasklock("--name job --log-format json --ttl 0"), 64),
+        (host.tasklock("--name job --log-format=json --nonsense"), 64),
+        (with_json_in_env(""), 64), // --name is missing.
+        (with_json_in_env("--name job").env("TASKLOCK_URL", ""), 78),
+        (with_json_in_env("--name job --report /no/such/file"), 78),
         (
-            site.job()
-                .args(["--log-format", "json", "--ttl", "0", "true"]),
-            64,
-        ),
-        (
-            site.job().args(["--log-format=json", "--nonsense", "true"]),
-            64,
-        ),
-        (variable(Cmd::tasklock().arg("true")), 64),
-        (
-            variable(
-                Cmd::tasklock()
-                    .args(["--name", "x", "true"])
-                    .env("TASKLOCK_URL", ""),
-            ),
-            78,
-        ),
-        (
-            variable(site.job().args(["--report", "/no/such/file", "true"])),
-            78,
-        ),
-        (
-            variable(Cmd::lock("job", NO_SERVER).args(["--store-timeout", "0.2", "true"])),
+            with_json_in_env("--name job --store-timeout 0.2").url(NO_SERVER),
             69,
         ),
     ] {
-        let finished = run.run();
+        let finished = invalid_run.arg("true").run();
+
         finished.expect_code(code);
-        assert_eq!(events(&finished).len(), 1, "{finished}");
+        assert_eq!(finished.log_events().len(), 1);
     }
-    // The same option of the command.
-    for words in [
-        "--waitt 3 -- cmd --log-format json",
-        "-w 3 --ttl 0 cmd --log-format=json",
-    ] {
-        let finished = site.job().args(words.split(' ')).run();
-        finished.expect_code(64).expect_in_stderr("tasklock: ");
-    }
+}
+
+#[rstest]
+#[case::unknown_option("--name job --waitt 3 -- cmd --log-format json")]
+#[case::invalid_value("--name job -w 3 --ttl 0 cmd --log-format=json")]
+fn a_usage_error_stays_text_if_log_format_is_an_argument_of_the_command(#[case] args: &str) {
+    let host = Host::new(LockFiles);
+
+    host.tasklock(args).run().expect_error(64, "tasklock: ");
 }

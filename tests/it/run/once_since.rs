@@ -1,40 +1,42 @@
-//! `--once-since` on a server whose clock the tests set.
+//! `--once-since` across days and time zones.
 
 use std::fs;
 use std::time::Duration;
 
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan};
+use rstest::rstest;
 use tasklock::cli::time_of_day::once_since;
 use tasklock::config::url::TlsFiles;
 use tasklock::model::{Acquire, Attempt, Claim, ReleaseReason, RunOutcome, Skip};
 use tasklock::store::Location;
 
+use super::expect_skipped;
 use crate::support::clock::Clock;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::store::{self, PREFIX, location};
-use crate::support::year::{self, Lock, Run, ZONES};
-use crate::support::{Cmd, Scratch};
+use crate::support::store::{Client, claim, location};
+use crate::support::year::{Lock, Run, ZONES};
+use crate::support::{Host, LockFiles, Redis, Store, year};
 
 const DAY_SECONDS: i64 = 86_400;
 
 /// A lock on a server whose clock is set to the time of each request.
-struct Nightly<'a> {
+struct SimulatedLock<'a> {
     clock: &'a Clock,
-    at: Location,
+    location: Location,
     /// The run that holds the lock.
-    holder: Option<store::Client>,
+    holder: Option<Client>,
 }
 
-impl Nightly<'_> {
+impl SimulatedLock<'_> {
     fn set_clock(&self, now: Timestamp) {
         self.clock
             .shift(now.as_second() - Timestamp::now().as_second());
     }
 }
 
-impl Lock for Nightly<'_> {
+impl Lock for SimulatedLock<'_> {
     fn since(&self, time: &str, now: Timestamp, zone: &TimeZone) -> Duration {
         once_since(&time.parse().unwrap(), now, zone)
     }
@@ -46,14 +48,16 @@ impl Lock for Nightly<'_> {
         let claim = Claim {
             once_since: run.since,
             ttl: Some(ttl),
-            ..store::claim("job", "a")
+            ..claim("job", "a")
         };
-        let mut holder = store::Client::with(&self.at, claim);
+
+        let mut holder = Client::with(&self.location, claim);
         let reply = holder.request(Attempt {
             waits: false,
             waited,
         });
         self.holder = Some(holder);
+
         match reply {
             Acquire::Granted(_) => true,
             Acquire::Skipped(Skip::DoneInPeriod | Skip::FailedInPeriod(_)) => false,
@@ -72,134 +76,171 @@ impl Lock for Nightly<'_> {
     }
 }
 
-/// The same rules on lock files pass a year in each time zone, without a server (`src/store/local/state/tests.rs`).
+/// A unit test of the local store simulates the same year on lock files, in more time zones.
 #[test]
 fn a_simulated_year_on_redis_has_one_backup_each_night_and_one_report_each_day() {
     needs!(LinuxHost);
     let clock = Clock::new();
     let server = Server::with().preload(clock.library()).start();
-    let at = location(&server.unix_url(), &TlsFiles::default(), PREFIX);
-    let mut lock = Nightly {
+    let new_lock = |key_prefix| SimulatedLock {
         clock: &clock,
-        at,
+        location: location(&server.unix_url(), &TlsFiles::default(), key_prefix),
         holder: None,
     };
-    let zone = &TimeZone::posix(ZONES[0]).unwrap();
-    assert_eq!(year::wrong_nights(&mut lock, zone), []);
-    assert_eq!(year::wrong_reports(&mut lock, zone, 10), []);
-    let at = location(&server.unix_url(), &TlsFiles::default(), "abroad:");
-    let mut lock = Nightly {
-        clock: &clock,
-        at,
-        holder: None,
-    };
+    let zone = TimeZone::posix(ZONES[0]).unwrap();
+
+    // Each simulation returns the days on which its job did not run as scheduled.
+    let mut lock = new_lock("one-zone:");
+    assert_eq!(year::wrong_nights(&mut lock, &zone), []);
+    assert_eq!(year::wrong_reports(&mut lock, &zone, 10), []);
+
+    let mut lock = new_lock("two-zones:");
     assert_eq!(year::wrong_nights_in_two_zones(&mut lock), []);
 }
 
-/// The second host of a night is skipped, whatever the store.
-fn run_a_night(url: &str) {
-    // Not a fixed time: in the two minutes before it, a run would count for the next night, too.
-    let since = (Timestamp::now() - 12.hours())
-        .strftime("%H:%M UTC")
-        .to_string();
-    let run = || {
-        let run = Cmd::lock("backup", url).args(["--holder", "root@web3"]);
-        run.args(["--once-since", &since, "--", "echo", "ran"])
+/// Returns the time of day in UTC as `HH:MM`.
+fn hours_ago(hours: i64) -> String {
+    (Timestamp::now() - hours.hours())
+        .strftime("%H:%M")
+        .to_string()
+}
+
+#[rstest]
+fn a_second_run_in_the_same_period_is_skipped(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let since = format!("{} UTC", hours_ago(12));
+    let backup = || {
+        host.tasklock("--name backup --holder root@web3 --once-since")
+            .arg(&since)
     };
-    run().run().expect_code(0).expect_exact_stdout("ran\n");
-    let skipped = run().run();
-    skipped.expect_code(75).expect_exact_stdout("");
-    skipped
+
+    backup()
+        .sh("echo ran")
+        .run()
+        .expect_code(0)
+        .expect_exact_stdout("ran\n");
+
+    expect_skipped(backup())
         .expect_in_stderr("is done: root@web3 did it at ")
         .expect_in_stderr(" ago)\n");
-    Cmd::lock("backup", url)
-        .args(["-q", "--once-since", &since, "--", "false"])
+    backup()
+        .args(["-q", "false"])
         .run()
         .expect_code(75)
         .expect_silent();
 }
 
 #[test]
-fn the_same_line_runs_once_a_night_on_every_store() {
+fn a_job_runs_once_each_day_and_again_after_the_clock_was_set_back() {
     needs!(LinuxHost);
     let clock = Clock::new();
-    let server = Server::with().preload(clock.library()).start();
-    for night in 0..4 {
-        clock.shift(night * DAY_SECONDS);
-        run_a_night(&server.url());
-    }
-    // The clock was ahead, and is right again.
-    clock.shift(0);
-    run_a_night(&server.url());
-    let locks = Scratch::new();
-    run_a_night(&format!("local:{}", locks.path().display()));
-}
-
-/// A success six hours ago: was it since this time?
-#[test]
-fn a_time_of_day_can_name_its_zone() {
-    needs!(LinuxHost);
-    let clock = Clock::new();
-    let server = Server::with().preload(clock.library()).start();
-    Cmd::lock("a", &server.url())
-        .arg("true")
-        .run()
-        .expect_code(0);
-    clock.shift(6 * 3600);
-    let hour = Timestamp::now() - 3.hours();
-    let no_data = Scratch::new();
-    let run = |zone: &str, name: &str| {
-        let time = hour.strftime(&format!("%H:%M {zone}")).to_string();
-        let run = Cmd::lock(name, &server.url()).env("TZ", "Asia/Tokyo");
-        run.args(["--once-since", &time, "--report", "/dev/null", "true"])
+    let host = Host::with_server(Server::with().preload(clock.library()).start());
+    // A fixed time would be flaky, because a run in the two minutes before it counts for the next day too.
+    let since = format!("{} UTC", hours_ago(12));
+    let backup = || {
+        host.tasklock("--name backup --holder root@web3 --once-since")
+            .arg(&since)
     };
-    run("UTC", "b")
-        .env("TZDIR", no_data.path())
-        .run()
-        .expect_code(0)
-        .expect_silent();
-    // There, this time was nine hours before.
-    run("Asia/Tokyo", "a").run().expect_code(75);
-    run("utc", "a").run().expect_code(0);
-    let unknown = run("Europe/Brlin", "c").run();
-    unknown
-        .expect_code(64)
-        .expect_in_stderr("this host has no time zone \"Europe/Brlin\": use UTC, ");
-    let config = no_data.write(
-        "config.toml",
-        "[lock.a]\nonce-since = \"01:00 Europe/Brlin\"\n",
-    );
-    let run = Cmd::lock("a", &server.url())
-        .arg("--config")
-        .arg(config)
-        .arg("true")
-        .run();
-    run.expect_code(78)
-        .expect_in_stderr("config.toml:2: once-since \"01:00 Europe/Brlin\": this host");
+
+    for days_ahead in [0, 1, 2, 3, 0] {
+        clock.shift(days_ahead * DAY_SECONDS);
+
+        backup()
+            .sh("echo ran")
+            .run()
+            .expect_code(0)
+            .expect_exact_stdout("ran\n");
+        expect_skipped(backup())
+            .expect_in_stderr("is done: root@web3 did it at ")
+            .expect_in_stderr(" ago)\n");
+        backup()
+            .args(["-q", "false"])
+            .run()
+            .expect_code(75)
+            .expect_silent();
+    }
 }
 
 #[test]
-fn a_time_zone_without_data_is_refused_only_if_it_matters() {
-    let locks = Scratch::new();
-    let url = format!("local:{}", locks.path().display());
-    let run = |words: &str| {
-        let run = Cmd::lock("a", &url).env("TZ", "Mars/Olympus");
-        run.args(words.split_whitespace())
-            .args(["echo", "ran"])
+fn a_zone_after_the_time_of_day_overrides_the_zone_of_the_host() {
+    needs!(LinuxHost);
+    let clock = Clock::new();
+    let host = Host::with_server(Server::with().preload(clock.library()).start());
+    let time = hours_ago(3);
+    let run_in = |zone| {
+        host.tasklock("--name job --once-since")
+            .arg(format!("{time} {zone}"))
+            .env("TZ", "Asia/Tokyo")
+            .arg("true")
             .run()
     };
-    let refused = run("--once-since 01:00");
-    refused.expect_code(78).expect_exact_stdout("");
-    refused.expect_in_stderr("TZ: there is no time zone data for \"Mars/Olympus\"");
-    run("").expect_code(0).expect_exact_stdout("ran\n");
 
-    let zones = Scratch::new();
-    fs::create_dir(zones.file("Mars")).unwrap();
-    fs::copy("/usr/share/zoneinfo/Asia/Tokyo", zones.file("Mars/Olympus")).unwrap();
-    let run = Cmd::lock("a", &url)
-        .env("TZ", "Mars/Olympus")
-        .env("TZDIR", zones.path());
-    run.args(["--once-since", "01:00 ", "echo", "ran"])
+    // The last success is six hours old.
+    host.tasklock("--name job true").run().expect_code(0);
+    clock.shift(6 * 3600);
+
+    // That time of day was twelve hours ago in Tokyo, but only three hours ago in UTC.
+    run_in("Asia/Tokyo").expect_code(75);
+    run_in("utc").expect_code(0);
+}
+
+#[test]
+fn utc_needs_no_time_zone_data() {
+    let host = Host::new(LockFiles);
+    let empty_directory = host.work.path();
+    let run = host
+        .tasklock("--name job --report /dev/null")
+        .env("TZ", "Asia/Tokyo")
+        .env("TZDIR", empty_directory);
+
+    let finished = run.args(["--once-since", "01:00 UTC", "true"]).run();
+
+    finished.expect_code(0).expect_silent();
+}
+
+#[test]
+fn a_misspelled_zone_is_rejected_in_an_option_and_in_a_file() {
+    let host = Host::new(LockFiles);
+    host.work.write(
+        "config.toml",
+        "[lock.job]\nonce-since = \"01:00 Europe/Brlin\"\n",
+    );
+
+    let option = host
+        .shell("tasklock --name job --once-since '01:00 Europe/Brlin' true")
+        .run();
+    let file = host.tasklock("--name job --config config.toml true").run();
+
+    option.expect_error(64, "this host has no time zone \"Europe/Brlin\": use UTC, ");
+    file.expect_error(
+        78,
+        "config.toml:2: once-since \"01:00 Europe/Brlin\": this host",
+    );
+}
+
+#[test]
+fn a_tz_without_data_is_only_an_error_for_once_since() {
+    let host = Host::new(LockFiles);
+    let on_mars = |args| host.tasklock(args).env("TZ", "Mars/Olympus");
+
+    on_mars("--name job --once-since 01:00 echo ran")
         .run()
-        .expect_code(75);
+        .expect_error(78, "TZ: there is no time zone data for \"Mars/Olympus\"");
+    on_mars("--name job echo ran")
+        .run()
+        .expect_code(0)
+        .expect_exact_stdout("ran\n");
+
+    // With data in TZDIR, the run finds that the job has just been done. A trailing space names no zone.
+    fs::create_dir(host.work.file("Mars")).unwrap();
+    fs::copy(
+        "/usr/share/zoneinfo/Asia/Tokyo",
+        host.work.file("Mars/Olympus"),
+    )
+    .unwrap();
+    expect_skipped(
+        on_mars("--name job --once-since")
+            .arg("01:00 ")
+            .env("TZDIR", host.work.path()),
+    );
 }

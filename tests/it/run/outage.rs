@@ -1,78 +1,68 @@
-//! Trouble that is over before the lease ends: the command runs on and keeps its exit code.
+//! Outages that are over before the lease expires: the command keeps running, and keeps its exit code.
 
 use std::time::Duration;
 use std::{fs, thread};
 
 use nix::sys::signal::Signal;
+use rstest::rstest;
 
-use super::listening::listeners;
 use super::{
-    DONE, Job, KEY, NAME, QUEUE, STATE, Trouble, expect_done, expect_free, expect_skipped, slot,
-    tasklock, wait_for_error, wait_for_refresh, warnings,
+    LOCK_KEY, Mishap, STATE_KEY, expect_released, expect_skipped, make_read_only,
+    wait_for_error_reply, warnings,
 };
-use crate::support::process::freeze;
 use crate::support::proxy::{Loss, Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::rights::needs;
 use crate::support::script::REFRESH;
-use crate::support::{Cmd, Finished, wait_until};
+use crate::support::{Cmd, Host, Job, Redis, process, wait_until};
 
-/// A job gets into trouble. Afterwards its lease is extended, and it ends as it would have.
+/// Expects that `job` renews its original lease, and that other runs are still excluded.
 #[track_caller]
-fn survive(server: &Server, trouble: Trouble, message: &str) -> Finished {
-    let proxy = Proxy::start(server.address());
-    let mut job = Job::start(tasklock(&proxy.url()));
-    trouble(server, &proxy);
-    wait_for_refresh(server);
-    assert_eq!(slot(server).fence.0, job.fence);
-    expect_skipped(tasklock(&server.url()));
-    job.running.wait_for_stderr(message);
-    let finished = job.finish();
-    expect_done(&finished);
-    expect_free(server);
-    finished
+fn expect_still_holding(host: &Host, job: &Job) {
+    host.redis().wait_for_renewal();
+    assert_eq!(host.redis().first_slot().fence.0, job.fence);
+    expect_skipped(host.tasklock("--name job"));
 }
 
-/// All of these at the same time, each with a server of its own. An empty message: there is none.
-fn survive_each(start: fn() -> Server, cases: &[(&str, Trouble)], message: &str) {
+/// Runs `test` for all `mishaps` at once, because each takes seconds. A failure names the mishap.
+fn in_parallel(mishaps: &[(&str, Mishap)], test: fn(Mishap)) {
     thread::scope(|scope| {
-        for (name, trouble) in cases {
-            scope.spawn(move || {
-                println!("{name}");
-                let finished = survive(&start(), *trouble, message);
-                let count = usize::from(!message.is_empty());
-                assert_eq!(warnings(&finished).len(), count, "{name}: {finished}");
-            });
+        for &(name, mishap) in mishaps {
+            let thread = thread::Builder::new().name(name.to_owned());
+            thread.spawn_scoped(scope, move || test(mishap)).unwrap();
         }
     });
 }
 
 #[test]
-fn a_failover_behind_the_name_of_the_server_is_followed() {
-    let (old, new) = (Server::start(), Server::start());
-    let follow = |server: &Server, master: &Server| {
-        server.command(&[
-            "REPLICAOF",
-            "127.0.0.1",
-            &master.address().port().to_string(),
-        ]);
+fn a_job_follows_a_failover_behind_an_unchanged_address() {
+    let replicate = |replica: &Server, primary: &Server| {
+        let port = primary.address().port().to_string();
+        replica.command(&["REPLICAOF", "127.0.0.1", &port]);
     };
-    follow(&new, &old);
-    let proxy = Proxy::start(old.address());
-    let job = Job::start(tasklock(&proxy.url()));
-    wait_until!(slot(&new).fence.0 == job.fence);
-    new.command(&["REPLICAOF", "NO", "ONE"]);
-    proxy.lead_to(new.address());
-    follow(&old, &new);
-    wait_for_refresh(&new);
-    expect_done(&job.finish());
-    expect_free(&new);
+    let old_primary = Server::start();
+    let new_primary = Server::start();
+    replicate(&new_primary, &old_primary);
+    let proxy = Proxy::start(old_primary.address());
+    let host = Host::with_url(&proxy.url());
+    let job = Job::start(host.tasklock("--name job --ttl 12s"));
+    wait_until!(new_primary.first_slot().fence.0 == job.fence);
+
+    new_primary.command(&["REPLICAOF", "NO", "ONE"]);
+    proxy.lead_to(new_primary.address());
+    replicate(&old_primary, &new_primary);
+
+    new_primary.wait_for_renewal();
+    let finished = job.exit_with(7);
+    finished.expect_code(7);
+    assert!(warnings(&finished).len() <= 1);
+    expect_released(&new_primary);
 }
 
 #[test]
-fn a_short_outage_goes_unnoticed() {
-    let cases: &[(&str, Trouble)] = &[
-        ("the reply to a refresh does not come", |_, proxy| {
+fn a_job_survives_a_short_outage_without_a_warning() {
+    let outages: &[(&str, Mishap)] = &[
+        ("the reply to a renewal is lost", |_, proxy| {
             proxy.lose_reply_to(&REFRESH, Loss::Silent);
             proxy.wait_for_loss();
         }),
@@ -82,7 +72,7 @@ fn a_short_outage_goes_unnoticed() {
         }),
         ("the connection is closed", |_, proxy| proxy.cut()),
         ("the scripts are flushed", |server, _| {
-            drop(server.command(&["SCRIPT", "FLUSH"]))
+            server.command(&["SCRIPT", "FLUSH"]);
         }),
         ("the server restarts", |server, _| server.restart()),
         ("the server crashes", |server, _| {
@@ -95,8 +85,8 @@ fn a_short_outage_goes_unnoticed() {
             server.thaw();
         }),
         ("the server is a replica", |server, _| {
-            server.command(&["REPLICAOF", "127.0.0.1", "1"]);
-            wait_for_error(server, "READONLY");
+            make_read_only(server);
+            wait_for_error_reply(server, "READONLY");
             server.command(&["REPLICAOF", "NO", "ONE"]);
         }),
         ("the server is out of memory", |server, _| {
@@ -104,150 +94,205 @@ fn a_short_outage_goes_unnoticed() {
             assert!(server.try_command(&["SET", "other", "1"]).is_err());
         }),
     ];
-    survive_each(|| Server::with().persistent().start(), cases, "");
+
+    in_parallel(outages, |cause_outage| {
+        let host = Host::with_server(Server::with().persistent().start());
+        let proxy = Proxy::start(host.redis().address());
+        let job = Job::start(host.tasklock("--name job --ttl 12s").url(&proxy.url()));
+
+        cause_outage(host.redis(), &proxy);
+
+        expect_still_holding(&host, &job);
+        let finished = job.exit_with(7);
+        finished.expect_code(7);
+        assert!(warnings(&finished).is_empty());
+        expect_released(host.redis());
+    });
 }
 
 #[test]
-fn a_slow_server_gets_the_time_that_the_lease_allows() {
-    let server = Server::start();
-    let proxy = Proxy::start(server.address());
+fn slow_replies_cause_no_reconnection_while_the_lease_has_time_left() {
+    let host = Host::new(Redis);
+    let proxy = Proxy::start(host.redis().address());
     proxy.set(Mode::Delay(Duration::from_millis(1200)));
-    let job = Job::start(tasklock(&proxy.url()));
-    let connections = proxy.connections();
-    for _ in 0..2 {
-        wait_for_refresh(&server);
-    }
-    assert_eq!(proxy.connections(), connections, "no reply came too late");
-    job.finish().expect_code(DONE).expect_silent();
+    let job = Job::start(host.tasklock("--name job --ttl 12s").url(&proxy.url()));
+    let connections_at_start = proxy.connections();
+
+    host.redis().wait_for_renewal();
+    host.redis().wait_for_renewal();
+
+    assert_eq!(proxy.connections(), connections_at_start);
+    job.exit_with(7).expect_code(7).expect_silent();
 }
 
 #[test]
-fn a_longer_outage_is_reported_before_the_command_is_stopped() {
-    let server = Server::with().persistent().start();
-    let mut job = Job::start(tasklock(&server.url()));
-    server.kill();
+fn a_longer_outage_gives_a_warning_an_all_clear_and_the_result_of_the_job() {
+    let host = Host::with_server(Server::with().persistent().start());
+    let mut job = Job::start(host.tasklock("--name job --ttl 12s"));
+
+    host.redis().kill();
     job.running
         .wait_for_stderr("; trying again; the command will be stopped in ");
-    server.start_again();
+
+    host.redis().start_again();
     job.running.wait_for_stderr("the outage is over");
-    let finished = job.finish();
-    expect_done(&finished);
-    let last = finished.stderr.lines().last().unwrap();
-    assert!(
-        last.starts_with("tasklock: \"job\" failed: exit 7 after "),
-        "{finished}"
-    );
+
+    let finished = job.exit_with(7);
+    finished.expect_code(7);
+    assert_eq!(warnings(&finished).len(), 1);
+    let last_line = finished.stderr.lines().last().unwrap();
+    assert!(last_line.starts_with("tasklock: \"job\" failed: exit 7 after "));
 }
 
 #[test]
-fn a_new_connection_leaves_nothing_of_the_old_one() {
+fn a_reconnection_leaks_no_file_descriptor_or_thread() {
     needs!(LinuxHost);
-    let server = Server::start();
-    let proxy = Proxy::start(server.address());
-    let job = Job::start(tasklock(&proxy.url()));
+    let host = Host::new(Redis);
+    let proxy = Proxy::start(host.redis().address());
+    let job = Job::start(host.tasklock("--name job --ttl 12s").url(&proxy.url()));
     let pid = job.running.pid();
-    let open =
-        || ["fd", "task"].map(|kind| fs::read_dir(format!("/proc/{pid}/{kind}")).unwrap().count());
-    wait_for_refresh(&server);
-    let before = open();
+    let count = |kind| fs::read_dir(format!("/proc/{pid}/{kind}")).unwrap().count();
+    host.redis().wait_for_renewal();
+    let descriptors = count("fd");
+    let threads = count("task");
+
     proxy.cut();
-    wait_for_refresh(&server);
-    wait_until!(open() == before);
-    expect_done(&job.finish());
+    host.redis().wait_for_renewal();
+
+    wait_until!(count("fd") == descriptors && count("task") == threads);
+    let finished = job.exit_with(7);
+    finished.expect_code(7);
+    assert!(warnings(&finished).len() <= 1);
 }
 
 #[test]
-fn a_run_takes_back_a_lock_that_the_server_has_lost() {
-    let cases: &[(&str, Trouble)] = &[
-        ("a stray DEL", |server, _| {
-            server.command(&["DEL", KEY]);
-            expect_skipped(tasklock(&server.url()));
+fn a_job_takes_back_a_lock_that_the_server_has_lost_and_warns_once() {
+    let losses: &[(&str, Mishap)] = &[
+        ("the lock key is deleted", |server, _| {
+            server.command(&["DEL", LOCK_KEY]);
+            // Until the job notices, its record in the state key excludes other runs.
+            expect_skipped(Cmd::lock("job", &server.url()));
         }),
-        ("the rest is deleted", |server, _| {
-            drop(server.command(&["DEL", STATE]))
+        ("the state key is deleted", |server, _| {
+            server.command(&["DEL", STATE_KEY]);
         }),
         ("everything is deleted", |server, _| {
-            drop(server.command(&["FLUSHALL"]))
+            server.command(&["FLUSHALL"]);
         }),
         ("a restart without data", |server, _| server.restart()),
-        ("the key is evicted", |server, proxy| {
-            // The run must not take it back before there is room again.
+        ("the lock key is evicted", |server, proxy| {
+            // Cut the job off, so that it can't take the lock back before there is room again.
             proxy.set(Mode::BlackHole);
-            server.command(&["CONFIG", "SET", "maxmemory-policy", "volatile-ttl"]);
-            server.command(&["CONFIG", "SET", "maxmemory", "4mb"]);
-            let value = "x".repeat(20_000);
-            let is_evicted = (0..100_000).any(|number| {
-                server.command(&["SET", &format!("cache:{number}"), &value, "EX", "100000"]);
-                server.number(&["EXISTS", KEY]) == 0
-            });
-            assert!(is_evicted);
-            server.command(&["CONFIG", "SET", "maxmemory", "0"]);
+            evict_lock_key(server);
             proxy.set(Mode::Pass);
             proxy.cut();
         }),
     ];
-    survive_each(Server::start, cases, "the key of \"job\" had vanished");
+
+    in_parallel(losses, |lose_lock| {
+        let host = Host::new(Redis);
+        let proxy = Proxy::start(host.redis().address());
+        let mut job = Job::start(host.tasklock("--name job --ttl 12s").url(&proxy.url()));
+
+        lose_lock(host.redis(), &proxy);
+
+        expect_still_holding(&host, &job);
+        job.running
+            .wait_for_stderr("the key of \"job\" had vanished");
+        let finished = job.exit_with(7);
+        finished.expect_code(7);
+        assert_eq!(warnings(&finished).len(), 1);
+        expect_released(host.redis());
+    });
 }
 
-#[test]
-fn a_waiting_run_leaves_the_holder_time_to_take_back_a_lock_that_the_server_has_lost() {
-    for slots in ["1", "2"] {
-        let server = Server::start();
-        let run = || Cmd::lock(NAME, &server.url()).args(["--slots", slots]);
-        let count: u32 = slots.parse().unwrap();
-        let mut jobs: Vec<_> = (0..count).map(|_| Job::start(run())).collect();
-        let waiters = [(); 3].map(|()| run().args(["--wait", "1m"]).sh("echo ran").start());
-        wait_until!(server.number(&["ZCARD", QUEUE]) == 3);
-        // The waiters are the first to ask.
-        jobs.iter().for_each(|job| freeze(job.running.pid()));
-        server.restart();
-        wait_until!(server.text(&["GET", KEY]).as_deref() == Some("tasklock:paused"));
-        jobs.iter()
-            .for_each(|job| job.running.signal(Signal::SIGCONT));
-        for job in &mut jobs {
-            job.running
-                .wait_for_stderr("the key of \"job\" had vanished");
+/// Fills the server's memory with longer-lived keys until it evicts the lock, and then lifts the limit.
+fn evict_lock_key(server: &Server) {
+    server.command(&["CONFIG", "SET", "maxmemory-policy", "volatile-ttl"]);
+    server.command(&["CONFIG", "SET", "maxmemory", "4mb"]);
+
+    let value = "x".repeat(20_000);
+    for number in 0..100_000 {
+        server.command(&["SET", &format!("cache:{number}"), &value, "EX", "100000"]);
+        if server.number(&["EXISTS", LOCK_KEY]) == 0 {
+            server.command(&["CONFIG", "SET", "maxmemory", "0"]);
+            return;
         }
-        wait_until!(server.number(&["ZCARD", QUEUE]) == 3);
-        for job in jobs {
-            job.finish().expect_code(DONE);
-        }
-        for waiter in waiters {
-            waiter.wait().expect_code(0).expect_exact_stdout("ran\n");
-        }
+    }
+    panic!("the lock was not evicted");
+}
+
+#[rstest]
+fn waiters_give_the_holders_time_to_take_back_a_lock_that_the_server_has_lost(
+    #[values(1, 2)] slots: usize,
+) {
+    let host = Host::new(Redis);
+    let server = host.redis();
+    let run = |args| host.tasklock(&format!("--name job --slots {slots} {args}"));
+    let mut holders = Vec::from_iter((0..slots).map(|_| Job::start(run(""))));
+    let waiters = [(); 3].map(|()| run("--wait 1m echo ran").start());
+    host.wait_for_waiters("job", 3);
+
+    // With the holders frozen, the waiters find the empty server first. They pause the lock.
+    for holder in &holders {
+        process::freeze(holder.running.pid());
+    }
+    server.restart();
+    wait_until!(server.text(&["GET", LOCK_KEY]).as_deref() == Some("tasklock:paused"));
+    for holder in &holders {
+        holder.running.signal(Signal::SIGCONT);
+    }
+
+    for holder in &mut holders {
+        holder
+            .running
+            .wait_for_stderr("the key of \"job\" had vanished");
+    }
+    host.wait_for_waiters("job", 3);
+    for holder in holders {
+        holder.exit_with(7).expect_code(7);
+    }
+    for waiter in waiters {
+        waiter.wait().expect_code(0).expect_exact_stdout("ran\n");
     }
 }
 
 #[test]
-fn a_waiting_run_wakes_a_holder_whose_lock_was_deleted() {
-    let server = Server::start();
-    // It refreshes its lease only every ten seconds.
-    let run = || Cmd::lock(NAME, &server.url());
-    let mut job = Job::start(run());
-    let script = format!("! kill -0 {}", job.child);
-    let waiter = run().args(["--wait", "1m"]).sh(&script).start();
-    wait_until!(server.number(&["ZCARD", QUEUE]) == 1 && listeners(&server) == 2);
-    wait_for_refresh(&server);
-    server.command(&["FLUSHALL"]);
-    job.running
+fn a_waiter_wakes_a_holder_whose_lock_was_deleted() {
+    let host = Host::new(Redis);
+    let mut holder = Job::start(host.tasklock("--name job"));
+    let fail_if_holder_is_alive = format!("! kill -0 {}", holder.child);
+    let waiter = host
+        .tasklock("--name job --wait 1m")
+        .sh(&fail_if_holder_is_alive)
+        .start();
+    host.wait_for_waiters("job", 1);
+    wait_until!(host.redis().listeners() == 2);
+
+    // By itself, the holder would only notice at its next renewal, ten seconds later.
+    host.redis().wait_for_renewal();
+    host.redis().command(&["FLUSHALL"]);
+
+    holder
+        .running
         .wait_for_stderr("the key of \"job\" had vanished");
-    job.finish().expect_code(DONE);
+    holder.exit_with(7).expect_code(7);
     waiter.wait().expect_code(0);
 }
 
 #[test]
-fn a_waiting_run_gets_a_lock_that_the_server_has_lost_if_the_holder_is_gone() {
-    let server = Server::start();
-    let job = Job::start(tasklock(&server.url()));
+fn waiters_get_a_lock_that_the_server_has_lost_if_the_holder_is_dead() {
+    let host = Host::new(Redis);
+    let holder = Job::start(host.tasklock("--name job --ttl 12s"));
     let waiters = [(); 3].map(|()| {
-        tasklock(&server.url())
-            .args(["--wait", "1m"])
-            .sh("echo ran")
+        host.tasklock("--name job --ttl 12s --wait 1m echo ran")
             .start()
     });
-    wait_until!(server.number(&["ZCARD", QUEUE]) == 3);
-    job.running.signal(Signal::SIGKILL);
-    server.restart();
+    host.wait_for_waiters("job", 3);
+
+    holder.running.signal(Signal::SIGKILL);
+    host.redis().restart();
+
     for waiter in waiters {
         waiter.wait().expect_code(0).expect_exact_stdout("ran\n");
     }

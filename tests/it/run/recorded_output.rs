@@ -26,6 +26,7 @@ fn an_error_is_kept_if_buffered_output_follows_it(#[values(LockFiles, Redis)] st
         "-- sh -c 'echo ERROR: database is gone; seq 9000; exit 1'",
     );
 
+    // The log keeps the beginning, leaves out the middle, and keeps thousands of lines at the end.
     logs.expect_in_stdout("\nERROR: database is gone\n…\n");
     logs.expect_in_stdout("\n7000\n");
     assert!(logs.stdout.ends_with("\n9000\n"), "{logs}");
@@ -65,6 +66,7 @@ fn the_text_that_bash_repeats_after_a_syntax_error_is_masked(#[case] text: &str)
     assert!(last_line_in_history(&host).contains("syntax error"));
 }
 
+/// `set -x` prints each line of the `-c` text, whose arguments may be secret.
 #[test]
 fn a_line_that_any_shell_repeats_is_masked_but_not_the_name_of_a_program() {
     let host = Host::new(LockFiles);
@@ -113,6 +115,8 @@ fn a_job_that_drops_root_can_open_its_standard_streams() {
 fn saved_output_leaves_half_of_a_small_disk_to_the_locks() {
     needs!(Root, Namespaces);
     let host = Host::new(LockFiles);
+
+    // Sixteen failed jobs print 24 KB each, on a disk of 256 KB.
     let script = r#"
         mount -t tmpfs -o size=256k tmpfs "$LOCKS" || exit
         for number in $(seq 16); do
@@ -124,5 +128,5 @@ fn saved_output_leaves_half_of_a_small_disk_to_the_locks() {
     let finished = jobs.under(["unshare", "--mount"]).run();
 
     let saved_bytes: usize = finished.stdout.trim().parse().unwrap();
-    assert!((16_000..128 << 10).contains(&saved_bytes), "{finished}");
+    assert!((16_000..128 * 1024).contains(&saved_bytes), "{finished}");
 }

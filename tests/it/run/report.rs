@@ -1,16 +1,12 @@
-//! `--report`: the outcome as one line of JSON.
-
-use std::fs;
+//! `--report`: the outcome of a run as one line of JSON.
 
 use nix::sys::signal::Signal;
-use nix::sys::stat::Mode;
-use nix::unistd::mkfifo;
-use serde_json::{Value, json};
+use rstest::rstest;
+use serde_json::Value;
 
-use crate::support::redis::Server;
+use super::{expect_no_lock_files, expect_skipped};
 use crate::support::rights::{IS_LINUX, needs};
-use crate::support::site::Site;
-use crate::support::{Cmd, Job, NO_SERVER, process, wait_until};
+use crate::support::{Host, Job, LockFiles, NO_SERVER, Redis, Store, process, wait_until};
 
 const FIELDS: [&str; 13] = [
     "cause",
@@ -28,27 +24,16 @@ const FIELDS: [&str; 13] = [
     "waited_ms",
 ];
 
-impl Site {
-    fn reporting(&self, run: Cmd) -> Cmd {
-        run.arg("--report").arg(self.work.file("report"))
-    }
-
-    #[track_caller]
-    fn report(&self) -> Value {
-        parse(&self.work.read("report"))
-    }
-}
-
-/// One line, with all fields.
+/// Parses a report, which has to be a single line with all fields.
 #[track_caller]
-fn parse(text: &str) -> Value {
+fn expect_report(text: &str) -> Value {
     assert!(
         text.ends_with('\n') && text.lines().count() == 1,
         "{text:?}"
     );
     let report: Value = serde_json::from_str(text).unwrap();
-    let fields: Vec<_> = report.as_object().unwrap().keys().collect();
-    assert_eq!(fields, FIELDS);
+
+    assert_eq!(Vec::from_iter(report.as_object().unwrap().keys()), FIELDS);
     let started_at = report["started_at"].as_str().unwrap();
     assert!(
         started_at.starts_with("20") && started_at.ends_with('Z'),
@@ -58,253 +43,275 @@ fn parse(text: &str) -> Value {
 }
 
 #[test]
-fn a_report_says_how_the_command_ended() {
-    let site = Site::new();
-    let run = site
-        .reporting(site.job())
+fn an_exit_code_of_the_command_can_be_told_from_the_same_code_of_tasklock() {
+    let host = Host::new(LockFiles);
+
+    // tasklock itself exits with 79 if it loses the lock.
+    let run = host
+        .tasklock("--name job --report report")
         .sh("echo $TASKLOCK_FENCE; exit 79")
         .run();
+
     run.expect_code(79).expect_silent();
-    let report = site.report();
-    for (field, value) in [
-        ("name", json!("job")),
-        ("outcome", json!("ran")),
-        ("child_exit", json!(79)),
-        ("child_signal", Value::Null),
-        ("fence", json!(run.stdout.trim().parse::<u64>().unwrap())),
-        ("slot", Value::Null),
-        ("store", json!(site.url())),
-    ] {
-        assert_eq!(report[field], value, "{field}");
-    }
-    site.reporting(site.job())
+    let report = expect_report(&host.work.read("report"));
+    assert_eq!(report["name"], "job");
+    assert_eq!(report["outcome"], "ran");
+    assert_eq!(report["child_exit"], 79);
+    assert_eq!(report["child_signal"], Value::Null);
+    assert_eq!(report["fence"], run.stdout.trim().parse::<u64>().unwrap());
+    assert_eq!(report["slot"], Value::Null);
+    assert_eq!(report["store"], host.url);
+}
+
+#[test]
+fn a_killed_command_is_reported_with_its_signal() {
+    let host = Host::new(LockFiles);
+
+    let run = host
+        .tasklock("--name job --report report")
         .sh("kill -9 $$")
-        .run()
-        .expect_signal(Signal::SIGKILL);
-    assert_eq!(site.report()["child_signal"], 9);
+        .run();
+
+    run.expect_signal(Signal::SIGKILL);
+    let report = expect_report(&host.work.read("report"));
+    assert_eq!(report["child_signal"], 9);
 }
 
 #[test]
-fn a_report_says_why_nothing_was_run_or_the_command_was_stopped() {
-    let site = Site::new();
-    let run = |run: Cmd, code: i32, outcome: &str| {
-        site.reporting(run)
-            .args(["sleep", "1000"])
-            .run()
-            .expect_code(code);
-        let report = site.report();
-        assert_eq!(report["outcome"], outcome);
-        report
+fn a_timeout_is_reported_with_the_signal_and_the_duration() {
+    let host = Host::new(LockFiles);
+
+    let run = host
+        .tasklock("--name job --report report --max-runtime 0.2 sleep 1000")
+        .run();
+
+    run.expect_code(124);
+    let report = expect_report(&host.work.read("report"));
+    assert_eq!(report["outcome"], "timeout");
+    assert_eq!(report["child_signal"], Signal::SIGTERM as i32);
+    assert!(report["held_ms"].as_u64().unwrap() >= 200);
+}
+
+#[test]
+fn an_unreachable_store_is_the_outcome_or_the_cause_of_a_skip() {
+    let host = Host::with_url(NO_SERVER);
+    let run = |args| {
+        host.tasklock(&format!(
+            "--name job --report report --store-timeout 0.2 {args}"
+        ))
+        .run()
     };
-    let timeout = run(site.job().args(["--max-runtime", "0.2"]), 124, "timeout");
-    assert_eq!(timeout["child_signal"], 15);
-    assert!(timeout["held_ms"].as_u64().unwrap() >= 200);
-    let away = Cmd::lock("job", NO_SERVER).args(["--store-timeout", "200ms"]);
-    assert_eq!(
-        run(away.clone(), 69, "unavailable")["store"],
-        "redis://127.0.0.1:1"
-    );
-    let skipped = run(
-        away.args(["--on-unavailable", "skip", "-E", "9"]),
-        9,
-        "skipped",
-    );
-    assert_eq!(skipped["cause"], "unavailable");
-    site.reporting(site.job())
-        .arg("/no/such")
-        .run()
-        .expect_code(127);
-    assert_eq!(site.report()["outcome"], "failed");
 
-    let _job = Job::start(site.job().args(["--holder", "pod-7"]));
-    let skipped = run(site.job(), 75, "skipped");
-    assert_eq!(
-        (&skipped["cause"], &skipped["fence"]),
-        (&json!("held"), &Value::Null)
-    );
-    assert_eq!(skipped["holder"]["who"], "pod-7");
+    run("true").expect_code(69);
+    let report = expect_report(&host.work.read("report"));
+    assert_eq!(report["outcome"], "unavailable");
+    assert_eq!(report["store"], "redis://127.0.0.1:1");
+
+    run("--on-unavailable skip -E 9 true").expect_code(9);
+    let report = expect_report(&host.work.read("report"));
+    assert_eq!(report["outcome"], "skipped");
+    assert_eq!(report["cause"], "unavailable");
 }
 
 #[test]
-fn a_report_says_which_run_has_done_the_work() {
-    let (site, server) = (Site::new(), Server::start());
-    for url in [site.url(), server.url()] {
-        for (name, option) in [("since", "--once-since=00:00"), ("key", "--once-key=a")] {
-            let run = || Cmd::lock(name, &url);
-            run()
-                .args([option, "--holder", "root@web3", "true"])
-                .run()
-                .expect_code(0);
-            // For another job, the key does not count.
-            if name == "key" {
-                run()
-                    .args(["--holder", "root@web4", "true"])
-                    .run()
-                    .expect_code(0);
-            }
-            let skipped = site.reporting(run()).args([option, "true"]).run();
-            skipped
-                .expect_code(75)
-                .expect_in_stderr("is done: root@web3 did it at ");
-            let report: Value = serde_json::from_str(&site.work.read("report")).unwrap();
-            assert_eq!(report["done_by"]["holder"]["who"], "root@web3", "{report}");
-            assert!(report["done_by"]["started_at"].is_string(), "{report}");
-        }
+fn a_skip_is_reported_with_the_holder() {
+    let host = Host::new(LockFiles);
+    let _holder = Job::start(host.tasklock("--name job --holder pod-7"));
+
+    expect_skipped(host.tasklock("--name job --report report"));
+
+    let report = expect_report(&host.work.read("report"));
+    assert_eq!(report["outcome"], "skipped");
+    assert_eq!(report["cause"], "held");
+    assert_eq!(report["fence"], Value::Null);
+    assert_eq!(report["holder"]["who"], "pod-7");
+}
+
+#[rstest]
+fn a_job_that_is_done_is_reported_with_the_run_that_did_it(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    for args in [
+        "--name nightly --once-since 00:00 --holder root@web3 true",
+        "--name keyed --once-key a --holder root@web3 true",
+        // A later success without the key must not get the credit.
+        "--name keyed --holder root@web4 true",
+    ] {
+        host.tasklock(args).run().expect_code(0);
+    }
+
+    for job in [
+        "--name nightly --once-since 00:00",
+        "--name keyed --once-key a",
+    ] {
+        let skipped = host
+            .tasklock(&format!("{job} --report /dev/stdout true"))
+            .run();
+
+        skipped
+            .expect_code(75)
+            .expect_in_stderr("is done: root@web3 did it at ");
+        let done_by = &skipped.json()["done_by"];
+        assert_eq!(done_by["holder"]["who"], "root@web3");
+        assert!(done_by["started_at"].is_string());
     }
 }
 
 #[test]
-fn a_report_says_that_a_signal_ended_the_wait() {
+fn a_signal_before_the_lock_is_acquired_is_reported_as_an_interruption() {
     needs!(LinuxHost);
-    let site = Site::new();
-    let server = Server::start();
-    server.freeze();
-    let running = site
-        .reporting(Cmd::lock("job", &server.url()))
-        .arg("true")
-        .start();
-    // From then on a signal is an event.
-    wait_until!(process::catches(running.pid(), Signal::SIGTERM));
-    running.signal(Signal::SIGTERM);
-    running.wait().expect_signal(Signal::SIGTERM);
-    assert_eq!(site.report()["outcome"], "interrupted");
+    let host = Host::new(Redis);
+    host.redis().freeze();
+    let run = host.tasklock("--name job --report report true").start();
+    wait_until!(process::catches(run.pid(), Signal::SIGTERM));
+
+    run.signal(Signal::SIGTERM);
+
+    run.wait().expect_signal(Signal::SIGTERM);
+    let report = expect_report(&host.work.read("report"));
+    assert_eq!(report["outcome"], "interrupted");
+}
+
+#[rstest]
+#[case::missing_directory("/no/such/report", "no such file or directory")]
+#[case::directory("/", "is a directory")]
+#[case::closed_descriptor("/dev/fd/77", "bad file descriptor")]
+fn an_unwritable_path_is_an_error_before_the_lock_is_acquired(
+    #[case] path: &str,
+    #[case] reason: &str,
+) {
+    let host = Host::new(LockFiles);
+
+    let run = host
+        .tasklock(&format!("--name job --report {path} echo ran"))
+        .run();
+
+    run.expect_error(78, &format!("--report: cannot write {path}: {reason}"));
+    expect_no_lock_files(&host);
+}
+
+/// Otherwise a script would read the outcome of the previous run.
+#[rstest]
+#[case::invalid_value("--ttl x --report report true", 64)]
+#[case::conflict("--on-unavailable run --slots 2 --report report true", 64)]
+#[case::unknown_option("--report report --unknown true", 64)]
+#[case::missing_configuration("--config /nonexistent --report report true", 78)]
+#[case::missing_command("--report report /no/such", 127)]
+fn a_mistake_replaces_the_previous_report(#[case] args: &str, #[case] code: i32) {
+    let host = Host::new(LockFiles);
+    host.tasklock("--name job --report report true")
+        .run()
+        .expect_code(0);
+
+    host.tasklock(&format!("--name job {args}"))
+        .run()
+        .expect_code(code);
+
+    let report = expect_report(&host.work.read("report"));
+    assert_eq!(report["name"], "job");
+    assert_eq!(report["outcome"], "failed");
 }
 
 #[test]
-fn a_path_that_cannot_be_written_is_an_error_before_the_command_starts() {
-    let site = Site::new();
-    let directory = site.work.path().to_str().unwrap();
-    for (path, fragment) in [
-        (
-            "/no/such/report",
-            "--report: cannot write /no/such/report: no such file or directory",
-        ),
-        (directory, "is a directory"),
-        (
-            "/dev/fd/77",
-            "--report: cannot write /dev/fd/77: bad file descriptor",
-        ),
-    ] {
-        site.refuses(site.job().args(["--report", path]), 78, fragment);
-    }
-}
+fn a_url_that_was_given_as_the_name_is_masked() {
+    let host = Host::new(LockFiles);
 
-/// Otherwise a script would read the outcome of the run before.
-#[test]
-fn a_report_says_that_nothing_was_run_because_of_a_mistake() {
-    let site = Site::new();
-    for (mistake, code) in [
-        (&["--ttl", "x"][..], 64),
-        (&["--on-unavailable", "run", "--slots", "2"], 64),
-        (&["--config", "/nonexistent"], 78),
-    ] {
-        site.reporting(site.job()).arg("true").run().expect_code(0);
-        let run = site.reporting(site.job().args(mistake.to_vec()));
-        run.arg("true").run().expect_code(code);
-        let report = site.report();
-        assert_eq!(
-            (&report["name"], &report["outcome"]),
-            (&json!("job"), &json!("failed"))
-        );
-    }
-    site.reporting(site.job())
-        .args(["--unknown", "true"])
+    host.tasklock("--report report --name redis://u:secret@h true")
         .run()
         .expect_code(64);
-    assert_eq!(site.report()["outcome"], "failed");
-    site.reporting(site.job())
-        .args(["--name", "redis://u:secret@h", "true"])
+
+    let report = expect_report(&host.work.read("report"));
+    assert_eq!(report["name"], "redis://…");
+}
+
+#[rstest]
+#[case::invalid_option_value("--ttl x", b"", 64)]
+#[case::unknown_option("--outpt-on-failure", b"", 64)]
+#[case::replace_without_wait("--replace running", b"", 64)]
+#[case::wrong_store("--require-redis", b"", 78)]
+#[case::invalid_setting("", b"ttl = \"x\"", 78)]
+#[case::unknown_setting("", b"unknown-key = 1", 78)]
+#[case::syntax_error("", b"holder = no quotes", 78)]
+#[case::not_utf8("", b"# Latin-1: caf\xe9", 78)]
+fn a_mistake_replaces_a_report_that_the_configuration_file_names(
+    #[case] options: &str,
+    #[case] setting: &[u8],
+    #[case] code: i32,
+) {
+    let host = Host::new(LockFiles);
+    host.work.write(
+        "config.toml",
+        [b"[lock.job]\nreport = \"report\"\n", setting].concat(),
+    );
+    host.work.write("report", "yesterday's success\n");
+
+    let run = host
+        .tasklock(&format!("{options} --config config.toml --name job true"))
+        .run();
+
+    run.expect_code(code);
+    let report = expect_report(&host.work.read("report"));
+    assert_eq!(report["name"], "job");
+    assert_eq!(report["outcome"], "failed");
+}
+
+#[test]
+fn the_previous_report_stays_while_the_command_is_running() {
+    let host = Host::new(LockFiles);
+    host.tasklock("--name job --report report")
+        .sh("exit 3")
         .run()
-        .expect_code(64);
-    assert_eq!(site.report()["name"], "redis://…");
+        .expect_code(3);
+
+    let second = host
+        .tasklock("--name job --report report -- cat report")
+        .run();
+
+    assert_eq!(expect_report(&second.stdout)["child_exit"], 3);
+    assert_eq!(expect_report(&host.work.read("report"))["child_exit"], 0);
 }
 
 #[test]
-fn a_report_from_a_configuration_file_is_replaced_after_any_mistake() {
-    let site = Site::new();
-    let section = b"[lock.job]\nreport = \"report\"\n";
-    for (options, other_settings, code) in [
-        (&["--ttl", "x"][..], &b""[..], 64),
-        (&["--outpt-on-failure"], b"", 64),
-        (&["--replace", "running"], b"", 64),
-        (&["--require-redis"], b"", 78),
-        (&[], b"ttl = \"x\"", 78),
-        (&[], b"unknown-key = 1", 78),
-        (&[], b"holder = no quotes", 78),
-        (&[], b"# Latin-1: caf\xe9", 78),
-    ] {
-        site.work.write("report", "yesterday's success\n");
-        let config = site
-            .work
-            .write("config.toml", [section, other_settings].concat());
-        let run = Cmd::tasklock().args(options).arg("--config").arg(config);
-        let run = run.args(["--name", "job"]).url(&site.url()).arg("true");
-        run.run().expect_code(code);
+fn a_report_can_go_to_a_fifo() {
+    let host = Host::new(LockFiles);
+    host.shell("mkfifo fifo").run().expect_code(0);
+    let reader = host.shell("cat fifo").start();
 
-        let report = site.work.read("report");
-        assert!(
-            report.contains("\"failed\""),
-            "{options:?} {}",
-            other_settings.escape_ascii()
-        );
-        assert_eq!(site.report()["name"], "job");
-    }
+    let run = host.tasklock("--name job --report fifo").sh("exit 6").run();
+
+    run.expect_code(6).expect_silent();
+    assert_eq!(expect_report(&reader.wait().stdout)["child_exit"], 6);
 }
 
 #[test]
-fn the_last_report_stays_until_there_is_a_new_one() {
-    let site = Site::new();
-    let run = || {
-        site.job()
-            .directory(site.work.path())
-            .args(["--report", "report"])
-    };
-    run().sh("exit 3").run().expect_code(3);
-    let script = format!("cd /; cat {}", site.work.file("report").display());
-    let second = run().sh(&script).run();
-    assert_eq!(parse(&second.stdout)["child_exit"], 3);
-    assert_eq!(site.report()["child_exit"], 0);
-}
-
-#[test]
-fn a_report_may_go_to_a_pipe_or_follow_the_command_s_own_output() {
-    let site = Site::new();
-    let fifo = site.work.file("fifo");
-    mkfifo(&fifo, Mode::S_IRWXU).unwrap();
-    let reader = Cmd::new("cat").arg(&fifo).start();
-    site.job()
-        .arg("--report")
-        .arg(&fifo)
-        .sh("exit 6")
-        .run()
-        .expect_code(6)
-        .expect_silent();
-    assert_eq!(parse(&reader.wait().stdout)["child_exit"], 6);
+fn a_report_on_standard_error_follows_the_output_of_the_command() {
+    let host = Host::new(LockFiles);
     let mut paths = vec!["/dev/stderr", "/dev/fd/2"];
     if IS_LINUX {
         paths.push("/proc/self/fd/2");
     }
+
     for path in paths {
-        let run = site
-            .job()
-            .args(["--report", path])
+        let run = host
+            .tasklock("--name job --report")
+            .arg(path)
             .sh("echo before >&2")
             .run();
-        let (first, report) = run.stderr.split_once('\n').unwrap();
-        assert_eq!(first, "before");
-        parse(report);
+
+        expect_report(run.stderr.strip_prefix("before\n").unwrap());
     }
-    // Not opened for appending.
-    let output = site.work.file("output");
-    let script = "(echo a; \"$@\"; echo c) >output";
-    let run = site
-        .job()
-        .args(["--report", "/dev/stdout", "echo", "b"])
-        .directory(site.work.path());
-    run.under(["sh", "-c", script, "sh"]).run().expect_code(0);
-    let output = fs::read_to_string(output).unwrap();
-    let report = output
-        .strip_prefix("a\nb\n")
-        .and_then(|rest| rest.strip_suffix("c\n"));
-    parse(report.unwrap_or_else(|| panic!("{output}")));
+}
+
+/// With `>` instead of `>>`, tasklock has to share the shell's file offset, or text would be overwritten.
+#[test]
+fn a_report_on_redirected_standard_output_keeps_its_place_among_other_output() {
+    let host = Host::new(LockFiles);
+    let script = "(echo a; tasklock --name job --report /dev/stdout echo b && echo c) >output";
+
+    host.shell(script).run().expect_code(0);
+
+    let output = host.work.read("output");
+    let rest = output.strip_prefix("a\nb\n").expect(&output);
+    expect_report(rest.strip_suffix("c\n").expect(&output));
 }

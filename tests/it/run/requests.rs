@@ -1,66 +1,72 @@
-//! How many requests a run costs the server. On a busy machine a request may have to be repeated:
-//! so each test tries again until the numbers are right.
+//! How many requests and connections a run costs the server.
 
 use std::time::Duration;
 
-use super::{DONE, Job, NAME, expect_refused, expect_skipped, secret, tasklock, wait_for_refresh};
+use rstest::rstest;
+
+use super::expect_not_run;
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::tls::Certificates;
-use crate::support::{Cmd, wait_until};
+use crate::support::{Cmd, Finished, Host, Job, Redis, wait_until};
 
-/// The commands of a run that uses this server.
-fn commands(server: &Server, login: &str, run: impl Fn(&str)) -> Vec<String> {
+/// Runs `command` through a proxy to `server`, and returns the names of the Redis commands that it sent.
+fn record_requests(server: &Server, login: &str, command: Cmd) -> (Finished, Vec<String>) {
     let proxy = Proxy::start(server.address());
-    run(&format!("redis://{login}{}", proxy.address()));
+    let url = format!("redis://{login}{}", proxy.address());
+    let finished = command.env("TASKLOCK_URL", url).run();
     assert!(proxy.connections() > 0);
-    proxy
+
+    let names = proxy
         .requests()
-        .into_iter()
-        .map(|mut words| words.remove(0))
-        .collect()
+        .iter()
+        .map(|args| args[0].clone())
+        .collect();
+    (finished, names)
 }
 
 #[test]
-fn a_run_is_one_request_to_acquire_and_one_to_release() {
-    let password = secret();
-    let server = Server::with().password(&password).start();
-    let commands = |run: fn(&str)| commands(&server, &format!(":{password}@"), run);
-    let run = |url: &str| {
-        tasklock(url)
-            .sh("exit 0")
-            .run()
-            .expect_code(0)
-            .expect_silent();
-    };
-    wait_until!(commands(run) == ["AUTH", "EVALSHA", "EVALSHA"]);
-    let job = Job::start(tasklock(&format!(
-        "redis://:{password}@{}",
-        server.address()
-    )));
-    let skipped = |url: &str| drop(expect_skipped(tasklock(url)));
-    wait_until!(commands(skipped) == ["AUTH", "EVALSHA"]);
-    job.finish().expect_code(DONE);
+fn a_run_sends_two_scripts_and_a_skipped_run_sends_one() {
+    let server = Server::with().password("s3cret").start();
+    let host = Host::with_url(&format!("redis://:s3cret@{}", server.address()));
+    let run = || record_requests(&server, ":s3cret@", host.tasklock("--name job echo ran"));
+
+    // A busy machine can cause extra requests, so repeat each run until the count is right.
+    wait_until!({
+        let (finished, requests) = run();
+        finished.expect_code(0).expect_silent();
+        requests == ["AUTH", "EVALSHA", "EVALSHA"]
+    });
+
+    let holder = Job::start(host.tasklock("--name job"));
+    wait_until!({
+        let (finished, requests) = run();
+        finished.expect_code(75).expect_exact_stdout("");
+        requests == ["AUTH", "EVALSHA"]
+    });
+    holder.succeed();
 }
 
 #[test]
-fn a_run_on_a_distant_server_takes_one_connection_and_four_round_trips() {
-    let password = secret();
+fn a_run_takes_one_connection_and_four_round_trips_or_five_with_tls() {
     let certificates = Certificates::new();
-    let server = Server::with()
-        .password(&password)
-        .tls(&certificates, "no")
-        .start();
+    let host = Host::with_server(
+        Server::with()
+            .password("s3cret")
+            .tls(&certificates, "no")
+            .start(),
+    );
 
     for (scheme, address, round_trips) in [
-        ("redis", server.address(), 4),
-        ("rediss", server.tls_address(), 5),
+        ("redis", host.redis().address(), 4),
+        ("rediss", host.redis().tls_address(), 5),
     ] {
         let measure = || {
+            // The delay lets the proxy tell which requests were sent without waiting for a reply.
             let proxy = Proxy::start(address);
             proxy.set(Mode::Delay(Duration::from_millis(100)));
-            let url = format!("{scheme}://:{password}@{}/3", proxy.address());
-            let mut run = Cmd::lock(NAME, &url);
+            let url = format!("{scheme}://:s3cret@{}/3", proxy.address());
+            let mut run = host.tasklock("--name job").url(&url);
             if scheme == "rediss" {
                 run = run.arg("--tls-ca").arg(certificates.ca());
             }
@@ -68,72 +74,79 @@ fn a_run_on_a_distant_server_takes_one_connection_and_four_round_trips() {
             (proxy.connections(), proxy.round_trips())
         };
 
-        // The first run has to load the scripts, and a run that takes over a second refreshes.
+        // The first run has to load the scripts, and a run that takes over a second renews its lease.
         let fewest = (0..4).map(|_| measure()).min();
         assert_eq!(fewest, Some((1, round_trips)), "{scheme}");
     }
 }
 
-#[test]
-fn no_script_is_sent_after_a_failed_login_or_select() {
+#[rstest]
+#[case::login("nobody:wrong@", 3, 77, "rejected the credentials")]
+#[case::select("", 99, 78, "DB index")]
+fn no_script_is_sent_after_a_failed_login_or_select(
+    #[case] login: &str,
+    #[case] database: u8,
+    #[case] code: i32,
+    #[case] message: &str,
+) {
     // This server needs no password, so it would run a script that followed the failed command.
-    let server = Server::start();
+    let host = Host::new(Redis);
+    let proxy = Proxy::start(host.redis().address());
+    let url = format!("redis://{login}{}/{database}", proxy.address());
 
-    for (login, database, code, message) in [
-        ("nobody:wrong@", 3, 77, "rejected the credentials"),
-        ("", 99, 78, "DB index"),
-    ] {
-        let proxy = Proxy::start(server.address());
-        let url = format!("redis://{login}{}/{database}", proxy.address());
-        expect_refused(tasklock(&url), code, message);
+    expect_not_run(host.tasklock("--name job").url(&url), code, message);
 
-        for request in proxy.requests() {
-            assert!(["AUTH", "SELECT"].contains(&&*request[0]), "{request:?}");
-        }
-        assert!(server.info("keyspace").is_empty());
+    for request in proxy.requests() {
+        assert!(["AUTH", "SELECT"].contains(&&*request[0]), "{request:?}");
     }
+    assert!(host.redis().info("keyspace").is_empty());
 }
 
 #[test]
-fn a_refresh_by_token_is_one_request() {
-    let server = Server::start();
-    let ask = |words: &str, url: &str| {
-        let run = Cmd::tasklock()
-            .args(words.split(' '))
-            .args(["--token", "12345678"])
-            .url(url);
-        run.run().expect_code(0);
-    };
-    ask("acquire job --ttl 1h", &server.url());
-    let refresh = |url: &str| ask("refresh job", url);
-    wait_until!(commands(&server, "", refresh) == ["EVALSHA"]);
-}
+fn refresh_with_a_token_sends_one_request() {
+    let host = Host::new(Redis);
+    host.tasklock("acquire job --ttl 1h --token 12345678")
+        .run()
+        .expect_code(0);
 
-#[test]
-fn a_server_that_does_not_know_the_scripts_gets_them_once() {
-    let server = Server::start();
-    let sends_scripts = || {
-        let run = |url: &str| {
-            let patient = ["--ttl", "10m", "--store-timeout", "30s"];
-            let run = Cmd::lock(NAME, url).args(patient).sh("exit 0").run();
-            run.expect_code(0).expect_silent();
-        };
-        commands(&server, "", run).contains(&"EVAL".to_owned())
-    };
-    server.command(&["SCRIPT", "FLUSH"]);
-    assert!(sends_scripts());
-    // If its connection is closed on a busy machine, a run sends the script of its last request.
-    wait_until!(!sends_scripts());
-}
-
-#[test]
-fn refreshes_use_the_connection_of_the_first_request() {
-    let server = Server::start();
+    // A busy machine can cause extra requests, so repeat until the count is right.
     wait_until!({
-        let proxy = Proxy::start(server.address());
-        let job = Job::start(tasklock(&proxy.url()));
-        wait_for_refresh(&server);
-        job.finish().expect_code(DONE).expect_silent();
+        let refresh = host.tasklock("refresh job --token 12345678");
+        let (finished, requests) = record_requests(host.redis(), "", refresh);
+        finished.expect_code(0);
+        requests == ["EVALSHA"]
+    });
+}
+
+#[test]
+fn a_server_that_has_forgotten_the_scripts_gets_their_text_once() {
+    let host = Host::new(Redis);
+    let next_run_sends_script_text = || {
+        let run = host
+            .tasklock("--name job --ttl 10m --store-timeout 30s")
+            .arg("true");
+        let (finished, requests) = record_requests(host.redis(), "", run);
+        finished.expect_code(0).expect_silent();
+        requests.contains(&"EVAL".to_owned())
+    };
+
+    host.redis().command(&["SCRIPT", "FLUSH"]);
+
+    assert!(next_run_sends_script_text());
+    // A run that has to reconnect on a busy machine also sends the text, so allow several runs.
+    wait_until!(!next_run_sends_script_text());
+}
+
+#[test]
+fn renewals_reuse_the_first_connection() {
+    let host = Host::new(Redis);
+
+    // A busy machine can cause a reconnection, so repeat until a run has needed none.
+    wait_until!({
+        let proxy = Proxy::start(host.redis().address());
+        let job = Job::start(host.tasklock("--name job --ttl 12s").url(&proxy.url()));
+        host.redis().wait_for_renewal();
+        job.exit_with(7).expect_code(7).expect_silent();
         proxy.connections() == 1
     });
 }

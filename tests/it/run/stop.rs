@@ -1,67 +1,71 @@
-//! An administrator frees a lock that a run holds.
+//! What happens to a run on Redis when `tasklock stop`, also called `unlock`, takes its lock away.
 
 use std::thread;
 
-use super::{DONE, Job, NAME, QUEUE, expect_free, expect_skipped, tasklock, wait_for_refresh};
-use crate::support::proxy::{Loss, Proxy};
-use crate::support::redis::Server;
-use crate::support::{Cmd, Finished, process, script, wait_until};
+use rstest::rstest;
 
-fn unlock(server: &Server, flags: &[&str]) -> Finished {
-    let words = ["unlock", NAME].iter().chain(flags);
-    Cmd::tasklock().args(words).url(&server.url()).run()
+use super::{expect_released, expect_skipped};
+use crate::support::proxy::{Loss, Proxy};
+use crate::support::{Host, Job, Redis, process, script};
+
+#[test]
+fn force_frees_the_lock_at_once_and_the_old_holder_leaves_the_new_holder_alone() {
+    let host = Host::new(Redis);
+    let old = Job::start(host.tasklock("--name job --ttl 1h"));
+
+    // The old holder must not notice anything before there is a new holder.
+    process::freeze(old.running.pid());
+    host.tasklock("unlock job --force").run().expect_code(0);
+    let new = Job::start(host.tasklock("--name job --ttl 12s"));
+    process::thaw(old.running.pid());
+
+    assert!(new.fence > old.fence);
+    old.wait()
+        .expect_code(79)
+        .expect_in_stderr("taken over by ")
+        .expect_in_stderr(&format!(" pid {} (/bin/sh);", new.running.pid()));
+
+    host.redis().wait_for_renewal();
+    expect_skipped(host.tasklock("--name job"));
+    new.exit_with(7).expect_code(7).expect_silent();
 }
 
 #[test]
-fn a_forced_unlock_frees_at_once_and_the_old_holder_leaves_the_new_one_alone() {
-    let server = Server::start();
-    let old = Job::start(tasklock(&server.url()).args(["--ttl", "1h"]));
-    // It must not refresh before there is another holder.
-    process::freeze(old.running.pid());
-    unlock(&server, &["--force"]).expect_code(0);
-    let new = Job::start(tasklock(&server.url()));
-    assert!(new.fence > old.fence);
-    process::thaw(old.running.pid());
-    let finished = old.wait();
-    finished.expect_code(79).expect_in_stderr("taken over by ");
-    finished.expect_in_stderr(&format!(" pid {} (/bin/sh);", new.running.pid()));
-    wait_for_refresh(&server);
-    expect_skipped(tasklock(&server.url()));
-    new.finish().expect_code(DONE).expect_silent();
+fn force_stops_the_holder_even_if_nobody_else_takes_the_lock() {
+    let host = Host::new(Redis);
+    let job = Job::start(host.tasklock("--name job --ttl 12s"));
 
-    // Also if no other run takes the lock.
-    let job = Job::start(tasklock(&server.url()));
-    unlock(&server, &["--force"]).expect_code(0);
+    host.tasklock("unlock job --force").run().expect_code(0);
+
     job.wait()
         .expect_code(79)
         .expect_in_stderr("freed by force");
-    expect_free(&server);
+    expect_released(host.redis());
 }
 
-#[test]
-fn a_request_whose_reply_is_lost_does_not_reach_the_next_holder() {
-    let server = Server::start();
-    let digest = server
+#[rstest]
+fn a_stop_that_is_retried_after_a_lost_reply_spares_the_next_holder(
+    #[values("stop job", "stop job --force")] stop: &str,
+) {
+    let host = Host::new(Redis);
+    let proxy = Proxy::start(host.redis().address());
+    let stop_script_hash = host
+        .redis()
         .text(&["SCRIPT", "LOAD", script::text("stop")])
         .unwrap();
-    for flags in [&[][..], &["--force"]] {
-        let proxy = Proxy::start(server.address());
-        let old = Job::start(tasklock(&server.url()));
-        let next = thread::scope(|scope| {
-            let next = scope.spawn(|| Job::start(tasklock(&server.url()).args(["--wait", "1m"])));
-            wait_until!(server.number(&["ZCARD", QUEUE]) == 1);
-            proxy.lose_reply_to(&digest, Loss::Silent);
-            let words = ["unlock", NAME].iter().chain(flags);
-            Cmd::tasklock()
-                .args(words)
-                .url(&proxy.url())
-                .run()
-                .expect_code(0);
-            next.join().unwrap()
-        });
-        proxy.wait_for_loss();
-        old.wait().expect_code(79);
-        wait_for_refresh(&server);
-        next.finish().expect_code(DONE);
-    }
+    let old = Job::start(host.tasklock("--name job --ttl 12s"));
+    let waiter = host.tasklock("--name job --ttl 12s --wait 1m");
+    // `Job::start` blocks until the waiter has the lock.
+    let waiter = thread::spawn(|| Job::start(waiter));
+    host.wait_for_waiters("job", 1);
+
+    proxy.lose_reply_to(&stop_script_hash, Loss::Silent);
+    host.tasklock(stop).url(&proxy.url()).run().expect_code(0);
+    proxy.wait_for_loss();
+
+    let next = waiter.join().unwrap();
+    old.wait().expect_code(79);
+    // A renewal would tell the next holder about a request to stop.
+    host.redis().wait_for_renewal();
+    next.exit_with(7).expect_code(7);
 }

@@ -4,87 +4,100 @@ use std::fs;
 
 use rcgen::DnType::{CommonName, OrganizationName};
 use rcgen::{CustomExtension, GeneralSubtree, KeyPair, NameConstraints, PublicKeyData};
+use rstest::rstest;
 
-use super::{DONE, Job, expect_free, expect_refused, secret, tasklock, wait_for_refresh};
+use super::{expect_not_run, expect_released};
 use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
 use crate::support::store::{fake_server, reply_and_close};
 use crate::support::tls::{Certificates, Pair};
-use crate::support::{Cmd, Scratch};
+use crate::support::{Host, Job};
 
-fn trusting(url: &str, certificates: &Certificates) -> Cmd {
-    tasklock(url).arg("--tls-ca").arg(certificates.ca())
-}
-
-fn with_certificate(tasklock: Cmd, pair: &Pair) -> Cmd {
-    tasklock
-        .arg("--tls-cert")
-        .arg(&pair.cert)
-        .arg("--tls-key")
-        .arg(&pair.key)
+/// A host that connects to `name` with TLS. The server has these `certificates`, and doesn't ask for a
+/// client certificate. The CA is in the file `ca.pem`.
+fn tls_host(name: &str, certificates: &Certificates) -> Host {
+    let mut host = Host::with_server(Server::with().tls(certificates, "no").start());
+    host.url = host.redis().tls_url().replace("127.0.0.1", name);
+    fs::copy(certificates.ca(), host.work.file("ca.pem")).unwrap();
+    host
 }
 
 #[test]
-fn a_lock_is_held_through_tls() {
+fn a_job_renews_its_lease_after_reconnecting_with_tls() {
     let certificates = Certificates::new();
-    let server = Server::with().tls(&certificates, "no").start();
-    let proxy = Proxy::start(server.tls_address());
-    let job = Job::start(trusting(&proxy.tls_url(), &certificates));
+    let host = tls_host("127.0.0.1", &certificates);
+    let proxy = Proxy::start(host.redis().tls_address());
+    let job = Job::start(
+        host.tasklock("--name job --ttl 12s --tls-ca ca.pem")
+            .url(&proxy.tls_url()),
+    );
+
     proxy.cut();
-    wait_for_refresh(&server);
-    job.finish().expect_code(DONE).expect_silent();
-    let by_name = server.tls_url().replace("127.0.0.1", "localhost");
-    trusting(&by_name, &certificates)
-        .sh("exit 0")
-        .run()
-        .expect_code(0)
-        .expect_silent();
-    expect_free(&server);
+
+    host.redis().wait_for_renewal();
+    job.exit_with(7).expect_code(7).expect_silent();
+    expect_released(host.redis());
 }
 
 #[test]
-fn the_certificates_of_the_system_are_used_even_if_some_cannot_be_read() {
+fn a_certificate_for_the_host_name_is_accepted() {
     let certificates = Certificates::new();
-    let server = Server::with().tls(&certificates, "no").start();
-    let directory = Scratch::new();
-    directory.write("broken.pem", "-----BEGIN CERTIFICATE-----\n");
-    fs::copy(certificates.ca(), directory.file("own.pem")).unwrap();
-    let system = tasklock(&server.tls_url()).env("SSL_CERT_DIR", directory.path());
-    system.sh("exit 0").run().expect_code(0).expect_silent();
+    let host = tls_host("localhost", &certificates);
+
+    let run = host.tasklock("--name job --tls-ca ca.pem true").run();
+
+    run.expect_code(0).expect_silent();
+    expect_released(host.redis());
 }
 
 #[test]
-fn a_server_that_cannot_be_trusted_is_refused_with_the_reason() {
-    for (certificates, reason) in [
-        (Certificates::expired(), "xpired"),
-        (
-            Certificates::for_host("elsewhere.test"),
-            "not valid for name",
-        ),
-        (Certificates::foreign(), "--tls-ca"),
-    ] {
-        let server = Server::with().tls(&certificates, "no").start();
-        let run = trusting(&server.tls_url(), &certificates);
-        expect_refused(run, 78, reason).expect_in_stderr(&server.tls_url());
-        expect_free(&server);
-    }
+fn the_system_cas_are_used_even_if_one_file_is_broken() {
+    let certificates = Certificates::new();
+    let host = tls_host("127.0.0.1", &certificates);
+    // The directory already contains the right CA.
+    host.work
+        .write("broken.pem", "-----BEGIN CERTIFICATE-----\n");
+
+    let run = host
+        .tasklock("--name job true")
+        .env("SSL_CERT_DIR", host.work.path())
+        .run();
+
+    run.expect_code(0).expect_silent();
+}
+
+#[rstest]
+#[case::expired(Certificates::expired(), "xpired")]
+#[case::another_name(Certificates::for_host("elsewhere.test"), "not valid for name")]
+#[case::another_ca(Certificates::foreign(), "--tls-ca")]
+fn an_invalid_server_certificate_is_rejected_with_the_reason(
+    #[case] certificates: Certificates,
+    #[case] reason: &str,
+) {
+    let host = tls_host("127.0.0.1", &certificates);
+
+    let finished = expect_not_run(host.tasklock("--name job --tls-ca ca.pem"), 78, reason);
+
+    finished.expect_in_stderr(&host.url);
+    expect_released(host.redis());
 }
 
 #[test]
-fn only_the_common_name_of_the_subject_can_stand_in_for_the_host() {
+fn without_alt_names_only_the_common_name_of_the_subject_can_name_the_server() {
     // The DER encoding of the attribute "CN=localhost".
     let embedded = "\x06\x03\x55\x04\x03\x0c\x09localhost";
+
     for (subject, issuer, code) in [
         ((CommonName, "some-client"), "localhost", 78),
-        ((OrganizationName, embedded), "authority", 78),
-        ((CommonName, "localhost"), "authority", 0),
-        ((CommonName, "LOCALHOST"), "authority", 0),
+        ((OrganizationName, embedded), "some-ca", 78),
+        ((CommonName, "localhost"), "some-ca", 0),
+        ((CommonName, "LOCALHOST"), "some-ca", 0),
     ] {
         let certificates = Certificates::without_alt_names(&[subject], issuer);
-        let server = Server::with().tls(&certificates, "no").start();
-        let url = server.tls_url().replace("127.0.0.1", "localhost");
+        let host = tls_host("localhost", &certificates);
 
-        let finished = trusting(&url, &certificates).arg("true").run();
+        let finished = host.tasklock("--name job --tls-ca ca.pem true").run();
+
         finished.expect_code(code);
         assert_eq!(finished.stderr.contains("names no host"), code == 78);
     }
@@ -96,7 +109,7 @@ fn a_common_name_has_to_satisfy_the_name_constraints_of_every_ca() {
     let email = |name: &str| vec![GeneralSubtree::Rfc822Name(name.to_owned())];
     let network = |text: &str| vec![GeneralSubtree::IpAddress(text.parse().unwrap())];
 
-    for (host, permitted_subtrees, excluded_subtrees, code) in [
+    for (common_name, permitted_subtrees, excluded_subtrees, code) in [
         ("localhost", domain("localhost"), vec![], 0),
         ("localhost", vec![], domain("dev.test"), 0),
         ("localhost", domain("dev.test"), vec![], 78),
@@ -112,13 +125,13 @@ fn a_common_name_has_to_satisfy_the_name_constraints_of_every_ca() {
             permitted_subtrees,
             excluded_subtrees,
         };
-        for is_at_root in [false, true] {
-            let certificates = Certificates::constrained(host, &constraints, is_at_root);
-            let server = Server::with().tls(&certificates, "no").start();
-            let url = server.tls_url().replace("127.0.0.1", host);
 
-            trusting(&url, &certificates)
-                .arg("true")
+        // The constraints are either on the intermediate CA or on the root CA.
+        for is_at_root in [false, true] {
+            let certificates = Certificates::constrained(common_name, &constraints, is_at_root);
+            let host = tls_host(common_name, &certificates);
+
+            host.tasklock("--name job --tls-ca ca.pem true")
                 .run()
                 .expect_code(code);
         }
@@ -126,73 +139,73 @@ fn a_common_name_has_to_satisfy_the_name_constraints_of_every_ca() {
 }
 
 #[test]
-fn a_key_that_a_certificate_only_mentions_is_not_its_key() {
+fn a_client_key_that_only_appears_in_an_extension_of_the_certificate_does_not_match() {
+    const EXAMPLE_OID: &[u64] = &[1, 3, 6, 1, 4, 1, 32473, 1];
     let other_key = KeyPair::generate().unwrap();
     let certificates = Certificates::changed(|params| {
         let content = other_key.subject_public_key_info();
-        let extension = CustomExtension::from_oid_content(&[1, 3, 6, 1, 4, 1, 32473, 1], content);
+        let extension = CustomExtension::from_oid_content(EXAMPLE_OID, content);
         params.custom_extensions.push(extension);
     });
-    let scratch = Scratch::new();
-    let pair = Pair {
-        cert: certificates.server().cert.clone(),
-        key: scratch.write("other.key", other_key.serialize_pem()),
-    };
-    let server = Server::with().tls(&certificates, "no").start();
+    let with_extension = &certificates.server().cert;
+    let host = tls_host("127.0.0.1", &certificates);
+    host.work.write("other.key", other_key.serialize_pem());
 
-    let run = with_certificate(trusting(&server.tls_url(), &certificates), &pair);
-    let finished = run.arg("true").run();
+    let run = host.tasklock("--name job --tls-ca ca.pem --tls-key other.key --tls-cert");
+    let finished = run.arg(with_extension).arg("true").run();
+
     finished.expect_in_stderr("this key does not match the client certificate");
 }
 
 #[test]
-fn a_server_that_wants_a_certificate_gets_ours() {
+fn mutual_tls_needs_a_client_certificate_from_the_right_ca() {
     let certificates = Certificates::new();
     let server = Server::with().tls(&certificates, "yes").start();
-    let run = trusting(&server.tls_url(), &certificates);
-    let ours = with_certificate(run.clone(), certificates.client());
-    ours.sh("exit 0").run().expect_code(0).expect_silent();
-    expect_refused(run.clone(), 78, "--tls-cert");
-    expect_refused(
-        with_certificate(run, certificates.foreign_client()),
-        78,
-        "--tls-cert",
-    );
+    let host = Host::with_url(&server.tls_url());
+    let anonymous = || host.tasklock("--name job --tls-ca").arg(certificates.ca());
+    let presenting = |pair: &Pair| {
+        anonymous()
+            .arg("--tls-cert")
+            .arg(&pair.cert)
+            .arg("--tls-key")
+            .arg(&pair.key)
+    };
+
+    let accepted = presenting(certificates.client()).arg("true").run();
+    accepted.expect_code(0).expect_silent();
+
+    expect_not_run(anonymous(), 78, "--tls-cert");
+    expect_not_run(presenting(certificates.foreign_client()), 78, "--tls-cert");
+}
+
+/// OpenSSL sends "handshake failure" if, for example, it only allows X448 for the key exchange.
+#[rstest]
+#[case::handshake_failure(40, "X25519, P-256 or P-384")]
+#[case::protocol_version(70, "have no TLS version")]
+fn a_fatal_alert_from_the_server_is_explained(#[case] alert: u8, #[case] explanation: &str) {
+    // The record's type is 21 (alert), its version 3.3, its length 2, and the level 2 (fatal).
+    let url = fake_server(move |stream| reply_and_close(stream, &[21, 3, 3, 0, 2, 2, alert]));
+    let host = Host::with_url(&url.replace("redis:", "rediss:"));
+
+    expect_not_run(host.tasklock("--name job"), 78, explanation);
 }
 
 #[test]
-fn a_server_with_other_groups_for_the_key_exchange_is_explained() {
-    // Sent by OpenSSL if it allows only X448: the fatal alert "handshake failure".
-    let server = fake_server(|stream| reply_and_close(stream, b"\x15\x03\x03\0\x02\x02\x28"));
-    expect_refused(
-        tasklock(&server.replace("redis:", "rediss:")),
-        78,
-        "X25519, P-256 or P-384",
-    );
-}
-
-#[test]
-fn a_url_with_the_wrong_scheme_is_explained() {
+fn a_scheme_that_does_not_suit_the_port_is_explained() {
     let certificates = Certificates::new();
-    let server = Server::with().tls(&certificates, "no").start();
-    let hasty = ["--store-timeout", "1s"];
-    let plain = trusting(&format!("rediss://{}", server.address()), &certificates);
-    expect_refused(plain.args(hasty), 69, "use redis:// in the URL");
-    for login in [String::new(), format!(":{}@", secret())] {
-        let url = format!("redis://{login}{}", server.tls_address());
-        expect_refused(tasklock(&url).args(hasty), 69, "use rediss:// in the URL");
+    let host = tls_host("127.0.0.1", &certificates);
+    let plain_port = host.redis().address();
+    let tls_port = host.redis().tls_address();
+
+    for (options, right_scheme) in [
+        (
+            format!("--url rediss://{plain_port} --tls-ca ca.pem"),
+            "redis://",
+        ),
+        (format!("--url redis://{tls_port}"), "rediss://"),
+        (format!("--url redis://:s3cret@{tls_port}"), "rediss://"),
+    ] {
+        let run = host.tasklock(&format!("--name job --store-timeout 1s {options}"));
+        expect_not_run(run, 69, &format!("use {right_scheme} in the URL"));
     }
-}
-
-#[test]
-fn a_server_without_a_common_tls_version_does_not_ask_for_a_client_certificate() {
-    const PROTOCOL_VERSION_ALERT: &[u8] = &[21, 3, 3, 0, 2, 2, 70];
-    let url = fake_server(|stream| reply_and_close(stream, PROTOCOL_VERSION_ALERT))
-        .replace("redis:", "rediss:");
-
-    let run = Cmd::tasklock()
-        .url(&url)
-        .args(["--name", "job", "true"])
-        .run();
-    run.expect_code(78).expect_in_stderr("have no TLS version");
 }

@@ -1,120 +1,99 @@
-//! Another program renews the token in `--url-file`, and Redis stops accepting the old one.
+//! Another program replaces the access token in `--url-file`, and Redis stops accepting the old token.
 
 use std::fs;
 
 use nix::sys::signal::Signal;
 
-use crate::support::process::{freeze, thaw};
-use crate::support::redis::Server;
-use crate::support::{Cmd, Job, Scratch, TASKLOCK, wait_until};
+use super::LOCK_KEY;
+use crate::support::{Cmd, Host, Job, Redis, process, wait_until};
 
-struct Site {
-    server: Server,
-    directory: Scratch,
+/// Writes `token` to the file `url`, makes it the only valid password, and disconnects the clients.
+fn issue_token(host: &Host, token: &str) {
+    let url = host.url.replace("//", &format!("//job:{token}@"));
+    fs::rename(host.work.write("url.new", url), host.work.file("url")).unwrap();
+
+    let rule = format!("ACL SETUSER job on resetpass >{token} ~* &* +@all");
+    host.redis().command(&Vec::from_iter(rule.split(' ')));
+    host.redis().command(&["CLIENT", "KILL", "USER", "job"]);
 }
 
-impl Site {
-    fn new() -> Site {
-        let site = Site {
-            server: Server::start(),
-            directory: Scratch::new(),
-        };
-        site.renew("first");
-        site
-    }
-
-    /// From now on only this token is valid, and the file has it.
-    fn renew(&self, token: &str) {
-        self.write_file(token);
-        self.accept_only(token);
-    }
-
-    fn write_file(&self, token: &str) {
-        let url = self.server.url().replace("//", &format!("//job:{token}@"));
-        let new = self.directory.write("new", url);
-        fs::rename(new, self.directory.file("url")).unwrap();
-    }
-
-    fn accept_only(&self, token: &str) {
-        let rule = format!("ACL SETUSER job on resetpass >{token} ~* &* +@all");
-        self.server.command(&Vec::from_iter(rule.split(' ')));
-        self.server.command(&["CLIENT", "KILL", "USER", "job"]);
-    }
-
-    /// The path is relative, so it leads nowhere after a change of directory.
-    fn with_file(&self, run: Cmd) -> Cmd {
-        run.directory(self.directory.path())
-            .env("TASKLOCK_URL_FILE", "url")
-    }
-
-    fn job(&self) -> Cmd {
-        self.with_file(Cmd::tasklock().args(["--name", "job", "--ttl", "10m"]))
-    }
-
-    fn is_free(&self) -> bool {
-        self.server.number(&["EXISTS", "task_lock:job"]) == 0
-    }
+/// Replaces the host's `TASKLOCK_URL` with a relative `TASKLOCK_URL_FILE`.
+fn with_url_file(command: Cmd) -> Cmd {
+    command.under(["env", "-u", "TASKLOCK_URL", "TASKLOCK_URL_FILE=url"])
 }
 
 #[test]
 fn a_run_that_has_never_logged_in_tries_the_new_token() {
-    let site = Site::new();
-    site.server.stop();
-    let options = ["--wait", "1m", "--store-timeout", "1s", "true"];
-    let mut run = site.job().args(options).start();
+    let host = Host::new(Redis);
+    issue_token(&host, "first");
+    host.redis().stop();
+    let mut run =
+        with_url_file(host.tasklock("--name job --wait 1m --store-timeout 1s true")).start();
     run.wait_for_stderr("trying again");
 
-    freeze(run.pid());
-    site.server.start_again();
-    site.renew("second");
-    thaw(run.pid());
+    // The run must not connect between the server's start and the new token.
+    process::freeze(run.pid());
+    host.redis().start_again();
+    issue_token(&host, "second");
+    process::thaw(run.pid());
+
     run.wait().expect_code(0);
 }
 
 #[test]
-fn the_guard_frees_the_lock_with_the_new_token() {
-    let site = Site::new();
-    let job = Job::start(site.job());
-    freeze(job.running.pid());
-    site.renew("second");
+fn the_guard_of_a_killed_run_releases_the_lock_with_the_new_token() {
+    let host = Host::new(Redis);
+    issue_token(&host, "first");
+    let job = Job::start(with_url_file(host.tasklock("--name job --ttl 10m")));
+
+    // tasklock never sees the new token, so its guard process has to read the file.
+    process::freeze(job.running.pid());
+    issue_token(&host, "second");
     job.running.signal(Signal::SIGKILL);
-    wait_until!(site.is_free());
+
+    wait_until!(host.redis().number(&["EXISTS", LOCK_KEY]) == 0);
 }
 
 #[test]
-fn a_script_keeps_its_lock_and_finds_the_file_from_another_directory() {
-    let site = Site::new();
-    let mut gate = site.directory.gate("gate");
-    let script = format!(
-        "{TASKLOCK} acquire job --while $$ && echo ready && read _ < gate &&
-         {TASKLOCK} release job; exit"
-    );
-    let run = site.with_file(Cmd::new("sh").args(["-c", &script]));
-    let run = run.start();
-    wait_until!(run.stdout() == "ready\n");
+fn a_script_keeps_its_lock_across_a_new_token() {
+    let host = Host::new(Redis);
+    issue_token(&host, "first");
+    let mut gate = host.work.gate("gate");
+    // The final `exit` keeps the shell from replacing itself with the last command.
+    let script = "tasklock acquire job --while $$ && echo ready && read _ <gate &&
+                  tasklock release job; exit";
+    let script = with_url_file(host.shell(script)).start();
+    wait_until!(script.stdout() == "ready\n");
 
-    site.renew("second");
+    issue_token(&host, "second");
     gate.open();
-    run.wait().expect_code(0).expect_silent();
-    assert!(site.is_free());
+
+    script.wait().expect_code(0).expect_silent();
+    assert_eq!(host.redis().number(&["EXISTS", LOCK_KEY]), 0);
 }
 
 #[test]
-fn the_command_finds_the_file_from_another_directory() {
-    let site = Site::new();
-    let run = site.job().sh(&format!("cd / && {TASKLOCK} check")).run();
+fn the_command_finds_a_relative_url_file_from_another_directory() {
+    let host = Host::new(Redis);
+    issue_token(&host, "first");
+
+    let run = with_url_file(host.tasklock("--name job"))
+        .sh("cd / && tasklock check")
+        .run();
+
     run.expect_code(0).expect_silent();
 }
 
 #[test]
-fn a_subcommand_that_waits_tries_the_new_token() {
-    let site = Site::new();
-    let job = Job::start(site.job());
-    let pause = Cmd::tasklock().args(["pause", "--wait", "1m", "job", "1h"]);
-    let pause = site.with_file(pause).start();
-    wait_until!(pause.stdout().contains("paused"));
+fn a_waiting_subcommand_tries_the_new_token() {
+    let host = Host::new(Redis);
+    issue_token(&host, "first");
+    let job = Job::start(with_url_file(host.tasklock("--name job --ttl 10m")));
+    let mut pause = with_url_file(host.tasklock("pause --wait 1m job 1h")).start();
+    pause.wait_for_stdout("paused");
 
-    site.renew("second");
+    issue_token(&host, "second");
     job.succeed();
+
     pause.wait().expect_code(0);
 }

@@ -4,71 +4,76 @@ use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, chown, lchown, symlink};
 use std::path::PathBuf;
 
-use super::RECORD;
+use rstest::rstest;
+
+use super::{RECORDING_HOOK, expect_no_notification, expect_one_notification, take_notifications};
 use crate::support::rights::needs;
-use crate::support::site::refused;
-use crate::support::{Cmd, Host, LockFiles, TASKLOCK, on_both_stores};
+use crate::support::{Host, LockFiles, Redis, Store, TASKLOCK};
 
 const NOBODY: Option<u32> = Some(65534);
 
-impl Host {
-    /// Writes `etc/config.toml`, which sets a recording hook for all locks and then has `more`.
-    fn configure(&self, more: &str) -> PathBuf {
-        fs::create_dir_all(self.work.file("etc")).unwrap();
-        let text = format!("notify = '''{RECORD} # secret-webhook'''\n{more}");
-        let path = self.work.write("etc/config.toml", text);
-        self.chmod("etc", 0o755);
-        self.chmod("etc/config.toml", 0o644);
-        path
-    }
+/// Writes `etc/config.toml`, which sets the recording hook for all locks. Only its owner can change it.
+fn write_config_with_hook(host: &Host, more_settings: &str) -> PathBuf {
+    fs::create_dir_all(host.work.file("etc")).unwrap();
+    let text = format!("notify = '''{RECORDING_HOOK} # secret-webhook'''\n{more_settings}");
+    let path = host.work.write("etc/config.toml", text);
 
-    fn chmod(&self, path: &str, mode: u32) {
-        fs::set_permissions(self.work.file(path), Permissions::from_mode(mode)).unwrap();
-    }
+    chmod(host, "etc", 0o755);
+    chmod(host, "etc/config.toml", 0o644);
+    path
+}
 
-    /// The job runs, but its hook is ignored with one warning that contains `fragment`.
-    #[track_caller]
-    fn expect_ignored(&self, config: &str, fragment: &str) {
-        let run = self.tasklock(&format!("-q --name job --config {config}"));
-        let run = run.sh("exit 3").run();
-        refused(&run, 3, ":1: notify is ignored, because ");
-        run.expect_in_stderr(fragment);
-        self.expect_nothing_sent();
+fn chmod(host: &Host, path: &str, mode: u32) {
+    fs::set_permissions(host.work.file(path), Permissions::from_mode(mode)).unwrap();
+}
+
+/// Runs a failing job with `config`, and expects a warning with this `reason` instead of a notification.
+#[track_caller]
+fn expect_hook_ignored(host: &Host, config: &str, reason: &str) {
+    let run = host
+        .tasklock(&format!("-q --name job --config {config}"))
+        .sh("exit 3")
+        .run();
+
+    run.expect_error(3, ":1: notify is ignored, because ")
+        .expect_in_stderr(reason)
+        .expect_not_printed("secret");
+    expect_no_notification(host);
+}
+
+#[rstest]
+fn a_lock_can_have_its_own_hook_or_none(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let config = write_config_with_hook(
+        &host,
+        "[lock.own]\nnotify = 'echo >own'\n[lock.off]\nnotify = false\n[lock.empty]\nnotify = ''",
+    );
+    let fail = |args: &str| {
+        let run = host.tasklock(args).env("TASKLOCK_CONFIG", &config);
+        run.arg("false").run().expect_code(1).expect_silent();
+    };
+
+    for args in [
+        "--name own",
+        "--name off",
+        "--name empty",
+        "--name job --notify=",
+    ] {
+        fail(args);
     }
+    expect_no_notification(&host);
+    assert!(host.work.file("own").exists());
+
+    fail("--name job");
+    expect_one_notification(&host, "failed");
 }
 
 #[test]
-fn a_lock_can_have_its_own_hook_or_none() {
-    on_both_stores(|host| {
-        let config = host.configure(
-            "[lock.own]\nnotify = 'echo >own'\n[lock.off]\nnotify = false\n[lock.empty]\nnotify = ''",
-        );
-        let fail = |args: &str| {
-            let run = host.tasklock(args).env("TASKLOCK_CONFIG", &config);
-            run.arg("false").run().expect_code(1).expect_silent();
-        };
-
-        for args in [
-            "--name own",
-            "--name off",
-            "--name empty",
-            "--name job --notify=",
-        ] {
-            fail(args);
-        }
-        host.expect_nothing_sent();
-        assert!(host.work.file("own").exists());
-
-        fail("--name job");
-        host.expect_sent("failed");
-    });
-}
-
-#[test]
-fn the_quotes_in_the_variable_are_left_to_the_shell() {
+fn quotes_in_tasklock_notify_are_left_to_the_shell() {
     let host = Host::new(LockFiles);
     let run = host.tasklock("--name job false");
     let run = run.env("TASKLOCK_NOTIFY", "\"touch\" \"two words\"").run();
+
     run.expect_silent();
     assert!(host.work.file("two words").exists());
 }
@@ -76,60 +81,63 @@ fn the_quotes_in_the_variable_are_left_to_the_shell() {
 #[test]
 fn a_mistake_in_the_other_settings_is_reported() {
     let host = Host::new(LockFiles);
-    host.configure("require-redis = true");
+    // This setting conflicts with the lock files.
+    write_config_with_hook(&host, "require-redis = true");
+
     let run = host.tasklock("--name job --config etc/config.toml true");
     run.run().expect_code(78);
 
-    let sent = host.expect_sent("could not start: ");
+    let sent = expect_one_notification(&host, "could not start: ");
     assert_eq!(sent["outcome"], "failed");
-    assert_eq!(sent["failures"], "");
+    assert_eq!(sent["TASKLOCK_FAILURES"], "");
 }
 
 #[test]
 fn a_file_that_other_users_can_change_cannot_set_a_hook() {
     let host = Host::new(LockFiles);
+
     for (path, mode) in [
         ("etc/config.toml", 0o646),
         ("etc/config.toml", 0o664),
         ("etc", 0o757),
         ("etc", 0o775),
     ] {
-        host.configure("");
-        host.chmod(path, mode);
+        write_config_with_hook(&host, "");
+        chmod(&host, path, mode);
         let remedy = format!("(chmod go-w {})", host.work.file(path).display());
-        host.expect_ignored("etc/config.toml", &remedy);
+        expect_hook_ignored(&host, "etc/config.toml", &remedy);
     }
 
     // A symlink from a safe directory doesn't help.
     symlink("etc/config.toml", host.work.file("link")).unwrap();
-    host.expect_ignored("link", "other users can write to ");
+    expect_hook_ignored(&host, "link", "other users can write to ");
     for subcommand in ["config", "doctor"] {
         let shown = host.tasklock(&format!("{subcommand} --config link")).run();
         shown.expect_in_stdout("notify is ignored");
     }
 
     // In a sticky directory such as /tmp, nobody else can replace the file.
-    host.chmod("etc", 0o1777);
+    chmod(&host, "etc", 0o1777);
     host.tasklock("--name job --config link false").run();
-    host.expect_sent("failed");
+    expect_one_notification(&host, "failed");
 }
 
 #[test]
 fn no_spelling_of_a_path_hides_a_directory_that_others_can_write() {
     needs!(LinuxHost);
     let host = Host::new(LockFiles);
-    host.configure("");
+    write_config_with_hook(&host, "");
     fs::create_dir(host.work.file("shared")).unwrap();
     fs::rename(host.work.file("etc"), host.work.file("shared/etc")).unwrap();
-    host.chmod("shared", 0o777);
+    chmod(&host, "shared", 0o777);
 
     symlink("shared/etc", host.work.file("current")).unwrap();
     symlink("current/", host.work.file("link")).unwrap();
-    host.expect_ignored("link/config.toml", "other users can write to ");
+    expect_hook_ignored(&host, "link/config.toml", "other users can write to ");
 
     let config = host.work.file("shared/etc/config.toml");
     let through_descriptors = format!("/proc/self/fd/../root{}", config.display());
-    host.expect_ignored(&through_descriptors, "other users can write to ");
+    expect_hook_ignored(&host, &through_descriptors, "other users can write to ");
 }
 
 #[test]
@@ -137,56 +145,56 @@ fn a_file_directory_or_symlink_of_another_user_cannot_set_a_hook() {
     needs!(Root);
     for path in ["etc/config.toml", "etc", "link"] {
         let host = Host::new(LockFiles);
-        symlink(host.configure(""), host.work.file("link")).unwrap();
+        symlink(write_config_with_hook(&host, ""), host.work.file("link")).unwrap();
         lchown(host.work.file(path), NOBODY, None).unwrap();
-        host.expect_ignored("link", &format!("{path} belongs to another user"));
+        expect_hook_ignored(&host, "link", &format!("{path} belongs to another user"));
     }
 
     // The owner of a directory further up could replace everything below it.
     let host = Host::new(LockFiles);
-    host.configure("");
+    write_config_with_hook(&host, "");
     chown(host.work.path(), NOBODY, None).unwrap();
-    host.expect_ignored("etc/config.toml", "belongs to another user");
+    expect_hook_ignored(&host, "etc/config.toml", "belongs to another user");
 }
 
 #[test]
 fn a_hook_can_come_through_a_pipe() {
     let host = Host::new(LockFiles);
-    host.configure("");
-    let script = "$T --name job --config <(cat etc/config.toml) false";
-    let run = host
-        .tasklock("")
-        .with_binary("bash")
-        .args(["-c", script])
-        .run();
+    write_config_with_hook(&host, "");
+    let script = "tasklock --name job --config <(cat etc/config.toml) false";
+
+    let run = host.command("bash").args(["-c", script]).run();
+
     run.expect_code(1).expect_silent();
-    host.expect_sent("failed");
+    expect_one_notification(&host, "failed");
 }
 
-#[test]
-fn config_and_doctor_mention_a_hook_without_showing_or_running_it() {
-    on_both_stores(|host| {
-        let config = host.configure("");
-        for (args, fragment) in [
-            ("config", "notify = \"(hidden)\""),
-            ("config job --json", "(hidden)"),
-            ("doctor", "a hook is set ("),
-            ("doctor job --json", "a hook is set ("),
-        ] {
-            let from_file = host.tasklock(args).env("TASKLOCK_CONFIG", &config);
-            let from_variable = host.tasklock(args).env("TASKLOCK_NOTIFY", "secret-webhook");
-            for shown in [from_file.run(), from_variable.run()] {
-                shown.expect_in_stdout(fragment);
-                assert!(!shown.to_string().contains("secret-webhook"), "{shown}");
-            }
+#[rstest]
+fn config_and_doctor_mention_a_hook_without_showing_or_running_it(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let config = write_config_with_hook(&host, "");
+    for (args, fragment) in [
+        ("config", "notify = \"(hidden)\""),
+        ("config job --json", "(hidden)"),
+        ("doctor", "a hook is set ("),
+        ("doctor job --json", "a hook is set ("),
+    ] {
+        let from_file = host.tasklock(args).env("TASKLOCK_CONFIG", &config);
+        let from_variable = host.tasklock(args).env("TASKLOCK_NOTIFY", "secret-webhook");
+        for shown in [from_file.run(), from_variable.run()] {
+            shown.expect_in_stdout(fragment);
+            shown.expect_not_printed("secret-webhook");
         }
-        host.expect_nothing_sent();
-    });
+    }
+    expect_no_notification(&host);
 }
 
 #[test]
-fn no_error_quotes_a_hook() {
+fn an_error_in_a_configuration_file_does_not_quote_the_hook() {
     let host = Host::new(LockFiles);
+
     for (text, fragment) in [
         ("notify = curl secret", "config.toml:1: "),
         ("notify = \"curl \"secret\"\"", "config.toml:1: "),
@@ -199,38 +207,102 @@ fn no_error_quotes_a_hook() {
     ] {
         host.work.write("config.toml", text);
         let run = host.tasklock("--name job --config config.toml true");
-        refused(&run.run(), 78, fragment);
-    }
-
-    for (args, fragment) in [
-        (
-            &["--name=x", "--notfy=curl secret", "true"][..],
-            "--notify?",
-        ),
-        (
-            &["acquire", "x", "--notify", "curl secret"],
-            "unknown option",
-        ),
-        (&["--notify", "curl secret", "true"], "missing --name"),
-        (&["--name=x", "--notify"], "--notify needs a value"),
-    ] {
-        refused(&Cmd::tasklock().args(args).run(), 64, fragment);
+        run.run()
+            .expect_error(78, fragment)
+            .expect_not_printed("secret");
     }
 }
 
 #[test]
-fn a_cron_job_takes_the_hook_from_the_daemon_along_with_the_url() {
+fn a_usage_error_does_not_quote_the_hook() {
+    let host = Host::new(LockFiles);
+
+    for (command, fragment) in [
+        ("tasklock --name=x --notfy='curl secret' true", "--notify?"),
+        (
+            "tasklock acquire x --notify 'curl secret'",
+            "unknown option",
+        ),
+        ("tasklock --notify 'curl secret' true", "missing --name"),
+        ("tasklock --name=x --notify", "--notify needs a value"),
+    ] {
+        host.shell(command)
+            .run()
+            .expect_error(64, fragment)
+            .expect_not_printed("secret");
+    }
+}
+
+/// cron clears the environment of its jobs, so tasklock reads the environment of the daemon.
+#[rstest]
+#[case::inherited("", 1)]
+#[case::turned_off("--notify ''", 0)]
+fn a_cron_job_takes_the_hook_from_the_daemon_along_with_the_url(
+    #[case] option: &str,
+    #[case] notifications: usize,
+) {
     needs!(LinuxHost);
     let host = Host::new(LockFiles);
+    // A shell called "cron" stands in for the daemon. The final `:` keeps it alive as the parent.
     let daemon = host.work.program("cron", fs::read("/bin/sh").unwrap());
+    let entry = format!("env -i PATH=/usr/bin:/bin {TASKLOCK} --name job {option} false; :");
+    let cron = host.command(daemon.to_str().unwrap()).args(["-c", &entry]);
 
-    for (options, is_sent) in [("", true), ("--notify ''", false)] {
-        let entry = format!("env -i PATH=/usr/bin:/bin {TASKLOCK} --name job {options} false; :");
-        let cron = Cmd::new(daemon.to_str().unwrap()).args(["-c", &entry]);
-        let cron = cron
-            .env("TASKLOCK_URL", &host.url)
-            .env("TASKLOCK_NOTIFY", RECORD);
-        cron.directory(host.work.path()).run().expect_silent();
-        assert_eq!(host.take_sent().len(), usize::from(is_sent));
-    }
+    cron.env("TASKLOCK_NOTIFY", RECORDING_HOOK)
+        .run()
+        .expect_silent();
+
+    assert_eq!(take_notifications(&host).len(), notifications);
+}
+
+#[rstest]
+#[case::alone("notify-all = HOOK", "", 0, 1)]
+#[case::lock_widens("notify = HOOK\nlock.job.notify-all = HOOK", "", 0, 1)]
+#[case::lock_narrows("notify-all = HOOK\nlock.job.notify = HOOK", "", 0, 0)]
+#[case::lock_turns_off("notify-all = HOOK\nlock.job.notify = false", "", 0, 0)]
+#[case::option_overrides("notify-all = HOOK", "--notify true", 0, 0)]
+#[case::conflict_in_a_file_is_reported("notify-all = HOOK\nnotify = HOOK", "", 78, 1)]
+#[case::conflicting_options("", "--notify true --notify-all true", 64, 0)]
+#[case::conflicting_options_reversed("", "--notify-all true --notify true", 64, 0)]
+fn notify_and_notify_all_are_one_setting(
+    #[case] config: &str,
+    #[case] options: &str,
+    #[case] code: i32,
+    #[case] hook_calls: usize,
+) {
+    let host = Host::new(LockFiles);
+    let config = host
+        .work
+        .write("config.toml", config.replace("HOOK", "'echo >>calls'"));
+    // After this failure, a success is a recovery, which only notify-all reports.
+    host.tasklock("--name job false").run().expect_code(1);
+
+    let run = host
+        .tasklock(&format!("--name job {options} true"))
+        .env("TASKLOCK_CONFIG", config)
+        .run();
+
+    run.expect_code(code);
+    assert_eq!(host.work.read("calls").lines().count(), hook_calls);
+}
+
+#[test]
+fn the_command_that_doctor_suggests_tests_the_hook_of_a_lock_and_leaves_no_record() {
+    let host = Host::new(LockFiles);
+    // The lock's name needs quotes, and looks like an option.
+    let settings = format!("once-per = '1h'\nreport = 'report'\nnotify = '{RECORDING_HOOK}'");
+    host.work
+        .write("config.toml", format!("[lock.'-a b']\n{settings}"));
+    let doctor = host.tasklock("doctor --config config.toml").run();
+    let (_, advice) = doctor.stdout.split_once("message, run: ").unwrap();
+
+    host.shell(advice.lines().next().unwrap()).run();
+
+    let sent = expect_one_notification(&host, "notify-test");
+    assert_eq!(sent["name"], "-a b");
+    host.tasklock("list")
+        .run()
+        .expect_code(0)
+        .expect_not_printed("-a b");
+    assert!(!host.work.file("report").exists());
 }

@@ -1,18 +1,21 @@
-//! What a hook learns about the job: its program, and its recorded output.
+//! What a notification says about the job, and what it keeps secret.
 
 use rstest::rstest;
+use serde_json::{Value, json};
 
+use super::{expect_one_notification, leave_crashed_run, with_notify, with_notify_all};
 use crate::support::chat::Chat;
+use crate::support::redis::Server;
 use crate::support::{Host, LockFiles, Redis, Store};
 
 #[test]
 fn a_message_names_the_program_without_its_arguments() {
     let host = Host::new(LockFiles);
 
-    host.notifying_all("--name shared false s3cret").run();
-    let failure = host.expect_sent(", command: false");
-    host.notifying_all("--name shared true").run();
-    let recovery = host.expect_sent(", command: true");
+    with_notify_all(&host, "--name shared false s3cret").run();
+    let failure = expect_one_notification(&host, ", command: false");
+    with_notify_all(&host, "--name shared true").run();
+    let recovery = expect_one_notification(&host, ", command: true");
 
     assert!(!failure.to_string().contains("s3cret"), "{failure}");
     assert_eq!(recovery["event"], "recovered");
@@ -21,11 +24,13 @@ fn a_message_names_the_program_without_its_arguments() {
 #[test]
 fn a_crash_is_reported_with_the_program_that_crashed() {
     let host = Host::new(LockFiles);
-    host.crash("shared", "");
+    leave_crashed_run(&host, "shared");
 
-    host.notifying("--name shared true").run().expect_code(0);
+    with_notify(&host, "--name shared true")
+        .run()
+        .expect_code(0);
 
-    host.expect_sent("had crashed, command: /bin/sh");
+    expect_one_notification(&host, "had crashed, command: /bin/sh");
 }
 
 #[rstest]
@@ -39,6 +44,8 @@ fn a_url_gets_only_the_recorded_output_of_a_failure(
 ) {
     let host = Host::new(LockFiles);
     let chat = Chat::http(&[]);
+
+    // After this failure, a success is a recovery.
     host.tasklock("--name job false").run();
 
     let run = host.tasklock(&format!("--name job {options} --notify-all {}", chat.url()));
@@ -52,7 +59,7 @@ fn a_url_gets_only_the_recorded_output_of_a_failure(
 }
 
 #[test]
-fn a_command_gets_the_output_only_in_its_own_variable() {
+fn a_command_hook_gets_the_output_only_in_tasklock_output() {
     let host = Host::new(LockFiles);
     let hook = "printenv TASKLOCK_OUTPUT >output; { cat; printenv TASKLOCK_MESSAGE; } >forwarded";
 
@@ -95,6 +102,8 @@ fn a_message_fits_into_a_chat_and_pings_nobody(#[values("x", "@<", "語")] fille
     run.sh("cat log >&2; exit 3").run().expect_code(3);
 
     let text = chat.only_message().text();
+
+    // Chat services accept as few as 2,000 characters. A zero-width space defuses each mention.
     assert!(text.len() < 1900, "{} bytes", text.len());
     assert!(
         text.starts_with("\"<\u{200b}!channel>@\u{200b}everyone\""),
@@ -126,5 +135,79 @@ fn the_url_is_masked_if_the_job_prints_it(#[values(LockFiles, Redis)] store: Sto
             .run()
             .expect_in_stdout("hook: ")
             .expect_not_printed("s3cret");
+    }
+}
+
+#[rstest]
+fn the_input_of_a_hook_is_the_report_followed_by_three_more_fields(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let run = host
+        .tasklock("--name job --report report --notify")
+        .arg("cat >input");
+
+    run.sh("exit 3").run().expect_code(3).expect_silent();
+
+    let report_fields = host.work.read("report").replace("}\n", ",");
+    let input = host.work.read("input");
+    let rest = input.strip_prefix(&report_fields).expect(&input);
+    let added: Value = serde_json::from_str(&format!("{{{rest}")).unwrap();
+    let text = added["text"].as_str().unwrap();
+    assert_eq!(
+        added,
+        json!({"event": "failed", "retry": null, "text": text})
+    );
+}
+
+#[rstest]
+fn a_hook_gets_the_name_and_the_message_verbatim_after_the_release(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let name = "$(touch injected) %s";
+    let hook = r#"cat >input
+        echo "$TASKLOCK_NAME|$TASKLOCK_MESSAGE" >variables
+        tasklock status -- "$TASKLOCK_NAME" >status"#;
+    let run = host
+        .tasklock("--reason nightly")
+        .args(["--name", name, "--notify", hook]);
+
+    run.sh("exit 3").run().expect_code(3).expect_silent();
+
+    let input: Value = serde_json::from_str(&host.work.read("input")).unwrap();
+    let text = input["text"].as_str().unwrap();
+    let start = format!("\"{name}\" on {} failed", tasklock::sys::host::name());
+    assert!(text.starts_with(&start), "{text}");
+    assert!(text.ends_with(", reason: nightly"), "{text}");
+    assert_eq!(host.work.read("variables"), format!("{name}|{text}\n"));
+    assert!(host.work.read("status").contains(": free"));
+    assert!(!host.work.file("injected").exists());
+}
+
+#[test]
+fn the_hook_receives_no_secret() {
+    let host = Host::new(LockFiles);
+    let server = Server::with().password("s3cret-password").start();
+    let url = format!("redis://:s3cret-password@{}", server.address());
+
+    let run = host
+        .tasklock("--name job --record-last-line --reason https://ci:s3cret@host/?key=s3cret")
+        .env("TASKLOCK_TOKEN", "s3cret-token-of-an-outer-run")
+        .env(
+            "TASKLOCK_NOTIFY",
+            "{ cat; env; } >received # s3cret-webhook",
+        )
+        .env("WEBHOOK", "inherited");
+
+    // The store's URL comes from an option or from the environment.
+    for run in [run.clone().url(&url), run.env("TASKLOCK_URL", &url)] {
+        let script = "echo $TASKLOCK_TOKEN >token; echo s3cret >&2; exit 1";
+        run.sh(script).run().expect_code(1);
+
+        let received = host.work.read("received");
+        assert!(received.contains("WEBHOOK=inherited"), "{received}");
+        assert!(!received.contains("s3cret"), "{received}");
+        assert!(!received.contains(host.work.read("token").trim()));
     }
 }

@@ -1,171 +1,203 @@
-//! The messages that are sent while the run goes on: a crash, and an outage during a wait.
+//! The next run reports a crash, and runs that hook alongside its own job.
 
 use std::fs;
 
 use nix::sys::signal::Signal;
+use rstest::rstest;
 
-use super::RECORD;
+use super::{
+    RECORDING_HOOK, crash, expect_one_notification, leave_crashed_run, take_notifications,
+    wait_for_notification, with_notify,
+};
 use crate::support::rights::needs;
-use crate::support::{Host, Job, LockFiles, Redis, on_both_stores, process, wait_until};
+use crate::support::{Host, Job, LockFiles, Redis, Store, process};
 
-/// Keeps a hook running until the file `go` exists.
-const PAUSE: &str = "echo $$ >sending; until [ -e go ]; do sleep 0.02; done";
+/// Writes the hook's pid to `hook-pid`, and keeps the hook running until the file `go` exists.
+const WAIT_FOR_GO: &str = "echo $$ >hook-pid; until [ -e go ]; do sleep 0.02; done";
 
-impl Host {
-    fn wait_for_message(&self) {
-        self.work.wait_for_line("sent");
-    }
-}
+#[rstest]
+fn a_job_that_crashes_every_time_is_reported_every_time(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let crashing = Job::start(host.tasklock("--name job --holder root@web3"));
+    crash(&host, "job", crashing);
 
-#[test]
-fn a_job_that_crashes_every_time_is_reported_every_time() {
-    on_both_stores(|host| {
-        host.crash("job", "--holder root@web3");
-        for failures in ["1", "2", "3"] {
-            let job = Job::start(host.notifying("--name job --holder root@web3"));
-            host.wait_for_message();
-            let sent = host.expect_sent("found that the previous run (root@web3");
-            assert_eq!(sent["event"], "crashed");
-            assert_eq!(sent["outcome"], "crashed");
-            assert_eq!(sent["failures"], failures);
-
-            let text = sent["text"].as_str().unwrap();
-            let is_unsure =
-                text.ends_with("had crashed or lost contact with the store, command: /bin/sh");
-            assert_eq!(is_unsure, host.server.is_some(), "{text}");
-            assert_eq!(text.contains(", started "), is_unsure, "{text}");
-
-            job.running.signal(Signal::SIGKILL);
-            let _killed = job.wait();
-            wait_until!(host.tasklock("status job").run().code == Some(0));
-        }
-    });
-}
-
-#[test]
-fn the_hook_for_a_crash_delays_neither_the_start_nor_the_release() {
-    on_both_stores(|host| {
-        host.crash("job", "");
-        let hook = format!("env >environment; {PAUSE}; {RECORD}");
-        let run = host.tasklock("--name job").args(["--notify", &hook]);
-        let mut run = run.sh("echo $TASKLOCK_TOKEN >token").start();
-
-        host.work.wait_for_pid("sending");
-        let token = host.work.wait_for_line("token");
-        wait_until!(host.tasklock("status job").run().code == Some(0));
-        assert!(run.is_running());
-
-        host.work.write("go", "");
-        run.wait().expect_code(0).expect_silent();
-        assert_eq!(host.expect_sent("had crashed")["failures"], "1");
-
-        let environment = host.work.read("environment");
-        assert!(!environment.contains(token.trim()), "{environment}");
-        assert!(!environment.contains("TASKLOCK_CHAIN"), "{environment}");
-    });
-}
-
-#[test]
-fn the_hook_for_a_crash_is_no_part_of_the_job() {
-    needs!(LinuxHost);
-    // With `continue` there is no guard, and tasklock itself adopts the job's orphans.
-    for on_lost in ["stop", "continue"] {
-        let host = Host::new(LockFiles);
-        host.crash("job", "");
-        let hook = format!("(sleep 600 & echo $! >orphan); ls -l /proc/$$/fd >open; {PAUSE}");
-        let options = format!("--name job --output-on-failure --on-lost {on_lost}");
-        let job = Job::start(host.tasklock(&options).args(["--notify", &hook]));
-        let pids = ["sending", "orphan"].map(|name| host.work.wait_for_pid(name));
-
-        job.running.signal(Signal::SIGINT);
-        wait_until!(host.tasklock("status job").run().code == Some(0));
-        assert!(pids.into_iter().all(process::alive));
-
-        let open = host.work.read("open");
-        assert!(!open.contains(".lock"), "{open}");
-
-        // The hook may only have a pipe that it has inherited from this test.
-        let own = fs::read_dir("/proc/self/fd").unwrap().flatten();
-        let own = Vec::from_iter(own.flat_map(|entry| fs::read_link(entry.path())));
-        for pipe in open
-            .split_whitespace()
-            .filter(|word| word.starts_with("pipe:"))
-        {
-            assert!(own.contains(&pipe.into()), "{open}");
-        }
-        host.work.write("go", "");
-        job.wait().expect_signal(Signal::SIGINT);
-    }
-}
-
-#[test]
-fn a_crash_is_repeated_at_the_end_if_its_hook_failed() {
-    on_both_stores(|host| {
-        host.crash("job", "");
-        let hook = format!("mkdir first && exit 22; {RECORD}");
-        let run = host
-            .tasklock("--name job")
-            .args(["--notify", &hook, "true"]);
-        run.run().expect_code(0).expect_in_stderr("exited with 22");
-
-        let sent = host.expect_sent("; it found that the previous run");
+    for failures in ["1", "2", "3"] {
+        let job = Job::start(with_notify(&host, "--name job --holder root@web3"));
+        wait_for_notification(&host);
+        let sent = expect_one_notification(&host, "found that the previous run (root@web3");
         assert_eq!(sent["event"], "crashed");
-        assert_eq!(sent["failures"], "1");
-    });
+        assert_eq!(sent["outcome"], "crashed");
+        assert_eq!(sent["TASKLOCK_FAILURES"], failures);
+
+        // With Redis, a crash can't be told from a lost connection.
+        let text = sent["text"].as_str().unwrap();
+        let is_unsure =
+            text.ends_with("had crashed or lost contact with the store, command: /bin/sh");
+        assert_eq!(is_unsure, store == Redis, "{text}");
+        assert_eq!(text.contains(", started "), is_unsure, "{text}");
+
+        crash(&host, "job", job);
+    }
+}
+
+#[rstest]
+fn the_hook_for_a_crash_delays_neither_the_start_nor_the_release(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    leave_crashed_run(&host, "job");
+    let hook = format!("env >environment; {WAIT_FOR_GO}; {RECORDING_HOOK}");
+    let run = host.tasklock("--name job").args(["--notify", &hook]);
+    let mut run = run.sh("echo $TASKLOCK_TOKEN >token").start();
+
+    // The job runs and releases its lock while tasklock is still waiting for the hook.
+    host.work.wait_for_pid("hook-pid");
+    let token = host.work.wait_for_line("token");
+    host.wait_until_free("job");
+    assert!(run.is_running());
+
+    host.work.write("go", "");
+    run.wait().expect_code(0).expect_silent();
+    let sent = expect_one_notification(&host, "had crashed");
+    assert_eq!(sent["TASKLOCK_FAILURES"], "1");
+
+    // The hook isn't part of the job, so it gets no access to the lock.
+    let environment = host.work.read("environment");
+    assert!(!environment.contains(token.trim()), "{environment}");
+    assert!(!environment.contains("TASKLOCK_CHAIN"), "{environment}");
+}
+
+/// With `--on-lost continue` there is no guard process, and tasklock itself adopts the job's orphans.
+#[rstest]
+fn the_hook_for_a_crash_shares_neither_signals_nor_descriptors_with_the_job(
+    #[values("stop", "continue")] on_lost: &str,
+) {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+    leave_crashed_run(&host, "job");
+    let hook = format!("(sleep 600 & echo $! >orphan-pid); ls -l /proc/$$/fd >fds; {WAIT_FOR_GO}");
+    let args = format!("--name job --output-on-failure --on-lost {on_lost}");
+    let job = Job::start(host.tasklock(&args).args(["--notify", &hook]));
+    let hook_pid = host.work.wait_for_pid("hook-pid");
+    let orphan_pid = host.work.wait_for_pid("orphan-pid");
+
+    job.running.signal(Signal::SIGINT);
+    host.wait_until_free("job");
+    assert!(process::alive(hook_pid));
+    assert!(process::alive(orphan_pid));
+
+    // The hook has no lock file open, and only those pipes that it has inherited from this test.
+    let hook_fds = host.work.read("fds");
+    assert!(!hook_fds.contains(".lock"), "{hook_fds}");
+    let test_fds = fs::read_dir("/proc/self/fd").unwrap().flatten();
+    let test_fds = Vec::from_iter(test_fds.flat_map(|entry| fs::read_link(entry.path())));
+    for target in hook_fds.split_whitespace() {
+        if target.starts_with("pipe:") {
+            assert!(test_fds.contains(&target.into()), "{hook_fds}");
+        }
+    }
+
+    host.work.write("go", "");
+    job.wait().expect_signal(Signal::SIGINT);
+}
+
+#[rstest]
+fn a_crash_is_reported_again_after_the_job_if_the_hook_failed(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    leave_crashed_run(&host, "job");
+
+    // mkdir only succeeds once, so only the hook's first call fails.
+    let hook = format!("mkdir first && exit 22; {RECORDING_HOOK}");
+    let run = host
+        .tasklock("--name job")
+        .args(["--notify", &hook, "true"]);
+    run.run().expect_code(0).expect_in_stderr("exited with 22");
+
+    let sent = expect_one_notification(&host, "; it found that the previous run");
+    assert_eq!(sent["event"], "crashed");
+    assert_eq!(sent["TASKLOCK_FAILURES"], "1");
 }
 
 #[test]
 fn a_crash_is_reported_even_if_tasklock_is_killed_meanwhile() {
     let host = Host::new(LockFiles);
-    host.crash("job", "");
-    let hook = format!("{PAUSE}; {RECORD}");
+    leave_crashed_run(&host, "job");
+    let hook = format!("{WAIT_FOR_GO}; {RECORDING_HOOK}");
     let job = Job::start(host.tasklock("--name job").args(["--notify", &hook]));
-    host.work.wait_for_pid("sending");
+    host.work.wait_for_pid("hook-pid");
 
     job.running.signal(Signal::SIGKILL);
-    wait_until!(host.tasklock("status job").run().code == Some(0));
+    host.wait_until_free("job");
     host.work.write("go", "");
-    host.wait_for_message();
-    host.expect_sent("had crashed");
-}
 
-#[test]
-fn a_waiter_reports_each_long_outage_once_and_only_on_request() {
-    let host = Host::new(Redis);
-    let server = host.server.as_ref().unwrap();
-    let options = "--name job --wait 10m --store-timeout 0.3 true";
-
-    host.tasklock("pause job 1h").run().expect_code(0);
-    let mut waiters = [host.notifying(options), host.notifying_all(options)].map(|run| run.start());
-    for waiter in &mut waiters {
-        waiter.wait_for_stderr("waiting for");
-    }
-
-    server.freeze();
-    host.wait_for_message();
-    server.thaw();
-    wait_until!(host.tasklock("resume job").run().code == Some(0));
-    for waiter in waiters {
-        waiter.wait().expect_code(0);
-    }
-
-    let sent = host.expect_sent("is waiting for the store: ");
-    assert_eq!(sent["event"], "outage");
-    assert_eq!(sent["failures"], "");
+    wait_for_notification(&host);
+    expect_one_notification(&host, "had crashed");
 }
 
 #[test]
 fn a_hook_that_ctrl_c_has_killed_is_not_started_again() {
     let host = Host::new(LockFiles);
-    host.crash("job", "");
-    let hook = format!("mkdir first || exec touch second; {PAUSE}");
+    leave_crashed_run(&host, "job");
+
+    // The hook's first call blocks. Another call would create the file `second`.
+    let hook = format!("mkdir first || exec touch second; {WAIT_FOR_GO}");
     let run = host.tasklock("--name job --report report");
     let run = run.args(["--notify", &hook, "true"]).start();
-    host.work.wait_for_pid("sending");
-    host.work.wait_for_line("report");
+    host.work.wait_for_pid("hook-pid");
+    host.work.wait_for_line("report"); // The job has finished.
 
     run.signal(Signal::SIGINT);
 
     run.wait();
     assert!(!host.work.file("second").exists());
+}
+
+#[rstest]
+fn only_one_of_many_waiters_reports_a_crash(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let crashing = Job::start(with_notify(&host, "--name job --holder root@web3"));
+    let waiters = [(); 4].map(|()| with_notify(&host, "--name job --wait 1m true").start_waiting());
+
+    crashing.running.signal(Signal::SIGKILL);
+    for waiter in waiters {
+        waiter.wait().expect_code(0);
+    }
+
+    let sent = expect_one_notification(&host, "the previous run (root@web3");
+    assert_eq!(sent["TASKLOCK_FAILURES"], "1");
+}
+
+#[rstest]
+fn a_crash_and_a_failure_are_two_incidents(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    leave_crashed_run(&host, "job");
+    with_notify(&host, "--name job false").run().expect_code(1);
+
+    let sent = take_notifications(&host);
+    let events = Vec::from_iter(
+        sent.iter()
+            .map(|sent| [&sent["event"], &sent["TASKLOCK_FAILURES"]]),
+    );
+    assert_eq!(events, [["crashed", "1"], ["failed", "2"]]);
+}
+
+#[rstest]
+fn a_crash_that_uses_up_the_attempts_is_reported_once(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    // --once-per allows two attempts.
+    let first = host.tasklock("--name job --once-per 1h false").run();
+    first.expect_code(1);
+    let crashing = Job::start(host.tasklock("--name job --once-per 1h"));
+    crash(&host, "job", crashing);
+
+    for _ in 0..2 {
+        let skipped = with_notify(&host, "--name job --once-per 1h true").run();
+        skipped.expect_code(75);
+    }
+    with_notify(&host, "--name job true").run().expect_code(0);
+
+    let sent = expect_one_notification(&host, "no attempts left");
+    assert_eq!(sent["TASKLOCK_FAILURES"], "2");
 }

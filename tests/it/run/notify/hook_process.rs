@@ -5,19 +5,15 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 
 use crate::support::rights::needs;
-use crate::support::{Cmd, Host, LockFiles, process, wait_until};
+use crate::support::{Host, LockFiles, process, wait_until};
 
 /// A hook that never finishes, ignores SIGTERM, and has a child in another process group.
-const HANGING: &str = "trap '' TERM; setsid sleep 600 & echo $! >started; sleep 600";
-
-fn failing_job(host: &Host, options: &str, hook: &str) -> Cmd {
-    let run = host.tasklock(&format!("--name job {options}"));
-    run.args(["--notify", hook]).sh("echo data; exit 3")
-}
+const HANGING_HOOK: &str = "trap '' TERM; setsid sleep 600 & echo $! >started; sleep 600";
 
 #[test]
 fn a_failed_hook_is_reported_in_one_line_that_does_not_quote_it() {
     let host = Host::new(LockFiles);
+
     for (hook, problem) in [
         ("echo reply; echo error >&2; exit 22", "exited with 22"),
         ("./secret", "exited with 127"),
@@ -28,7 +24,12 @@ fn a_failed_hook_is_reported_in_one_line_that_does_not_quote_it() {
         ("echo 'secret", "exited with 2"),
         ("kill $$", "was killed by TERM"),
     ] {
-        let run = failing_job(&host, "-q", hook).run();
+        let run = host
+            .tasklock("--name job -q --notify")
+            .arg(hook)
+            .sh("echo data; exit 3")
+            .run();
+
         run.expect_code(3).expect_exact_stdout("data\n");
         assert_eq!(
             run.stderr,
@@ -41,12 +42,20 @@ fn a_failed_hook_is_reported_in_one_line_that_does_not_quote_it() {
 }
 
 #[test]
-fn the_output_of_a_hook_is_shown_only_on_request_and_never_with_the_data() {
+fn the_output_of_a_hook_is_only_shown_with_verbose_and_on_standard_error() {
     let host = Host::new(LockFiles);
-    let quiet = failing_job(&host, "", "echo reply").run();
+    let quiet = host
+        .tasklock("--name job --notify")
+        .arg("echo reply")
+        .sh("echo data; exit 3")
+        .run();
     quiet.expect_exact_stdout("data\n").expect_silent();
 
-    let verbose = failing_job(&host, "-v", "echo reply").run();
+    let verbose = host
+        .tasklock("--name job -v --notify")
+        .arg("echo reply")
+        .sh("echo data; exit 3")
+        .run();
     verbose.expect_exact_stdout("data\n");
     verbose.expect_in_stderr("\nreply\n");
 }
@@ -54,7 +63,12 @@ fn the_output_of_a_hook_is_shown_only_on_request_and_never_with_the_data() {
 #[test]
 fn a_hook_that_hangs_is_killed_after_30_seconds() {
     let host = Host::new(LockFiles);
-    let run = failing_job(&host, "", HANGING).run();
+    let run = host
+        .tasklock("--name job --notify")
+        .arg(HANGING_HOOK)
+        .sh("exit 3")
+        .run();
+
     run.expect_code(3);
     run.expect_in_stderr("hook did not finish within 30s");
     assert_eq!(run.stderr.lines().count(), 1, "{run}");
@@ -63,11 +77,16 @@ fn a_hook_that_hangs_is_killed_after_30_seconds() {
 }
 
 #[test]
-fn a_signal_ends_the_hook() {
+fn a_signal_stops_a_hanging_hook_and_its_children() {
     for signal in [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP] {
         let host = Host::new(LockFiles);
-        let run = failing_job(&host, "--report report", HANGING).start();
+        let run = host
+            .tasklock("--name job --report report --notify")
+            .arg(HANGING_HOOK)
+            .sh("exit 3")
+            .start();
         host.work.wait_for_pid("started");
+
         run.signal(signal);
 
         let run = run.wait();
@@ -79,36 +98,55 @@ fn a_signal_ends_the_hook() {
 #[test]
 fn a_hook_that_is_sending_may_finish_after_sigterm() {
     let host = Host::new(LockFiles);
+    // The hook itself sends SIGTERM to tasklock.
     let hook = "kill $PPID; sleep 0.2; echo done >finished";
-    failing_job(&host, "", hook)
+    host.tasklock("--name job --notify")
+        .arg(hook)
+        .sh("exit 3")
         .run()
         .expect_code(3)
         .expect_silent();
+
     assert_eq!(host.work.read("finished"), "done\n");
 }
 
 #[test]
 fn a_hook_may_leave_its_work_to_the_background() {
     let host = Host::new(LockFiles);
-    let run = failing_job(&host, "", "sleep 600 & echo $! >started").run();
+    let run = host
+        .tasklock("--name job --notify")
+        .arg("sleep 600 & echo $! >started")
+        .sh("exit 3")
+        .run();
+
     run.expect_code(3).expect_silent();
     assert!(process::alive(host.work.wait_for_pid("started")));
-    host.tasklock("status job").run().expect_code(0);
+    host.expect_free("job");
 }
 
 #[test]
 fn as_pid_one_tasklock_waits_for_the_hook_and_still_obeys_signals() {
     needs!(Namespaces);
     let host = Host::new(LockFiles);
+    // The exit of an orphan must not be mistaken for the exit of the hook.
     let orphaning = "(true &); sleep 0.2; echo done >finished";
-    let run = failing_job(&host, "", orphaning).under(process::pid_one());
+    let run = host
+        .tasklock("--name job --notify")
+        .arg(orphaning)
+        .sh("exit 3")
+        .under(process::pid_one());
     run.run().expect_code(3).expect_silent();
     assert_eq!(host.work.read("finished"), "done\n");
 
-    let run = failing_job(&host, "", HANGING).under(process::pid_one());
+    let run = host
+        .tasklock("--name job --notify")
+        .arg(HANGING_HOOK)
+        .sh("exit 3")
+        .under(process::pid_one());
     let run = run.start();
     host.work.wait_for_pid("started");
-    process::send(process::descendants(run.pid())[0], Signal::SIGTERM);
+    let tasklock_pid = process::descendants(run.pid())[0];
+    process::send(tasklock_pid, Signal::SIGTERM);
     run.wait()
         .expect_code(3)
         .expect_in_stderr("hook was stopped");

@@ -1,138 +1,208 @@
 //! One event gives one notification, even if it affects several nested runs.
 
-use crate::support::{Host, Job, LockFiles, NO_SERVER, Redis, TASKLOCK, on_both_stores};
+use nix::sys::signal::Signal;
+use rstest::rstest;
 
-#[test]
-fn a_failure_is_reported_by_the_innermost_run_that_has_a_hook() {
-    on_both_stores(|host| {
-        for (script, reporters) in [
-            ("exec $T --name b -- $T --name c false", &["c"][..]),
-            ("exec $T --name b sh -c 'kill -SEGV $$'", &["b"]),
-            // The script may have tolerated the failure, and then failed by itself.
-            ("$T --name b false; false", &["b", "a"]),
-            (
-                "$T --name b --once-key k true; $T --name b --once-key k true; exit $?",
-                &[],
-            ),
-            ("exec $T --name b --max-runtime 0.1 sleep 600", &["b"]),
-            ("$T --name b false || true", &["b"]),
-            ("$T --name b --notify '' false", &["a"]),
-            ("$T --name b --notify false false", &["a"]),
-            ("$T --name b true; false", &["a"]),
-            ("$T --name b false; exit 9", &["b", "a"]),
-        ] {
-            host.notifying("--name a").sh(script).run();
-            let sent = host.take_sent();
-            let names = Vec::from_iter(sent.iter().map(|sent| sent["name"].as_str().unwrap()));
-            assert_eq!(names, reporters, "{script}");
-        }
+use super::{
+    expect_no_notification, expect_one_notification, leave_crashed_run, take_notifications,
+    with_notify, with_notify_all,
+};
+use crate::support::{Host, Job, LockFiles, NO_SERVER, Redis, Store};
 
-        let outer = host.notifying("--name a --max-runtime 1");
-        outer.sh("$T --name b sleep 600").run().expect_code(124);
-        assert_eq!(host.expect_sent("timed out")["name"], "a");
-    });
+#[rstest]
+fn a_failure_is_reported_by_the_innermost_run_that_has_a_hook(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+
+    // Each script runs under the lock "a", and its runs inherit the hook.
+    for (script, reporters) in [
+        (
+            "exec tasklock --name b -- tasklock --name c false",
+            &["c"][..],
+        ),
+        ("exec tasklock --name b sh -c 'kill -SEGV $$'", &["b"]),
+        // The script may have tolerated the failure, and then failed by itself.
+        ("tasklock --name b false; false", &["b", "a"]),
+        // The script only passes on the exit code of a skip.
+        (
+            "tasklock --name b --once-key k true; tasklock --name b --once-key k true; exit $?",
+            &[],
+        ),
+        ("exec tasklock --name b --max-runtime 0.1 sleep 600", &["b"]),
+        ("tasklock --name b false || true", &["b"]),
+        // The inner run has no hook, or its hook fails.
+        ("tasklock --name b --notify '' false", &["a"]),
+        ("tasklock --name b --notify false false", &["a"]),
+        ("tasklock --name b true; false", &["a"]),
+        ("tasklock --name b false; exit 9", &["b", "a"]),
+    ] {
+        with_notify(&host, "--name a").sh(script).run();
+        let sent = take_notifications(&host);
+        let names = Vec::from_iter(sent.iter().map(|sent| sent["name"].as_str().unwrap()));
+        assert_eq!(names, reporters, "{script}");
+    }
+}
+
+#[rstest]
+fn a_timeout_of_the_outer_run_is_only_reported_by_that_run(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let outer = with_notify(&host, "--name a --max-runtime 1");
+
+    outer
+        .sh("tasklock --name b sleep 600")
+        .run()
+        .expect_code(124);
+
+    let sent = expect_one_notification(&host, "timed out");
+    assert_eq!(sent["name"], "a");
+}
+
+#[rstest]
+fn a_nested_run_that_is_skipped_or_stopped_is_not_reported(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let holder = Job::start(with_notify(&host, "--name a -- tasklock --name b"));
+
+    with_notify(&host, "--name other -- tasklock --name b true")
+        .run()
+        .expect_code(75);
+
+    host.tasklock("stop b").run().expect_code(0);
+    holder.wait().expect_code(79);
+    expect_no_notification(&host);
+}
+
+#[rstest]
+fn each_nested_lock_reports_its_own_crash_and_recovery(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    leave_crashed_run(&host, "a");
+    leave_crashed_run(&host, "b");
+
+    let run = with_notify_all(&host, "--name a").sh("exec tasklock --name b true");
+    run.run().expect_code(0);
+
+    let sent = take_notifications(&host);
+    for name in ["a", "b"] {
+        let own = sent.iter().filter(|sent| sent["name"] == name);
+        let events = Vec::from_iter(own.map(|sent| &sent["event"]));
+        assert_eq!(events, ["crashed", "recovered"], "{name}");
+    }
 }
 
 #[test]
-fn a_nested_run_that_is_skipped_or_stopped_is_not_reported() {
-    on_both_stores(|host| {
-        let both = |outer: &str| {
-            let outer = host.notifying(&format!("--name {outer}"));
-            outer.args([TASKLOCK, "--name", "b"])
-        };
-        let holder = Job::start(both("a"));
-        both("other").arg("true").run().expect_code(75);
+fn nested_runs_without_their_locks_report_the_outage_once() {
+    let host = Host::with_url(NO_SERVER);
+    let options = "--store-timeout 0.1 --on-unavailable run";
+    let unlocked = with_notify(&host, &format!("--name a {options}"));
+    let unlocked = unlocked.sh(&format!("tasklock --name b {options} true"));
 
-        host.tasklock("stop b").run().expect_code(0);
-        holder.wait().expect_code(79);
-        host.expect_nothing_sent();
-    });
-}
-
-#[test]
-fn each_nested_lock_reports_its_own_crash_and_recovery() {
-    on_both_stores(|host| {
-        host.crash("a", "");
-        host.crash("b", "");
-
-        let run = host.notifying_all("--name a").sh("exec $T --name b true");
-        run.run().expect_code(0);
-
-        let sent = host.take_sent();
-        for name in ["a", "b"] {
-            let own = sent.iter().filter(|sent| sent["name"] == name);
-            let events = Vec::from_iter(own.map(|sent| &sent["event"]));
-            assert_eq!(events, ["crashed", "recovered"], "{name}");
-        }
-    });
-}
-
-#[test]
-fn an_outage_is_reported_once() {
-    let host = Host::new(Redis);
-    let options = format!("--url {NO_SERVER} --store-timeout 0.1 --on-unavailable run");
-    let unlocked = host.notifying(&format!("--name a {options}"));
-    let unlocked = unlocked.sh(&format!("$T --name b {options} true"));
     unlocked.run().expect_code(0);
-    host.expect_sent("ran without the lock");
 
-    let outer = host.notifying("--name a").env("TASKLOCK_TTL", "6s");
-    let job = Job::start(outer.args([TASKLOCK, "--name", "b"]));
-    host.server.as_ref().unwrap().kill();
+    expect_one_notification(&host, "ran without the lock");
+}
+
+#[test]
+fn nested_runs_that_lose_their_locks_report_the_outage_once() {
+    let host = Host::new(Redis);
+    let job = Job::start(with_notify(
+        &host,
+        "--name a --ttl 6s -- tasklock --name b --ttl 6s",
+    ));
+
+    host.redis().kill();
+
     job.wait().expect_code(79);
-    host.expect_sent("lost its lock");
+    expect_one_notification(&host, "lost its lock");
 }
 
 #[test]
 fn a_run_inside_a_hook_does_not_start_the_hook_again() {
     let host = Host::new(LockFiles);
-    let config = "notify = 'echo >>calls; [ $(wc -l <calls) -gt 3 ] || $T --name inner false'";
+    // The limit on the calls ends the recursion if this test fails.
+    let config =
+        "notify = 'echo >>calls; [ $(wc -l <calls) -gt 3 ] || tasklock --name inner false'";
     let run = host.tasklock("--name job false");
     let run = run.env("TASKLOCK_CONFIG", host.work.write("config.toml", config));
+
     run.run().expect_code(1);
-    assert_eq!(host.work.read("calls"), "\n");
+
+    assert_eq!(host.work.read("calls").lines().count(), 1);
 }
 
+/// A nested run tells the outer run what it has reported through the path in `TASKLOCK_NOTIFIED`.
 #[test]
-fn a_stale_path_for_notes_is_not_written_to() {
+fn an_unrelated_file_in_tasklock_notified_is_not_written_to() {
     let host = Host::new(LockFiles);
     let unrelated = host.work.write("unrelated", "");
-    let run = host.notifying("--name job false");
+    let run = with_notify(&host, "--name job false");
+
     run.env("TASKLOCK_NOTIFIED", unrelated).run().expect_code(1);
-    host.expect_sent("failed");
+
+    expect_one_notification(&host, "failed");
     assert_eq!(host.work.read("unrelated"), "");
 }
 
 #[test]
 fn a_termination_that_a_script_passes_on_is_no_failure() {
     let host = Host::new(LockFiles);
-    let inner = "$T --name b sh -c 'echo >started; exec sleep 600' &";
-    let script = format!(
-        "rm -f started; {inner} until [ -e started ]; do sleep 0.02; done; kill $!; wait $!"
-    );
+    // The script sends SIGTERM to the inner run, and exits with that run's status, 128 + 15.
+    let script = "rm -f started
+        tasklock --name b sh -c 'echo >started; exec sleep 600' &
+        until [ -e started ]; do sleep 0.02; done
+        kill $!; wait $!";
 
-    host.notifying("--name a")
-        .sh(&script)
+    with_notify(&host, "--name a")
+        .sh(script)
         .run()
         .expect_code(143);
-    host.expect_nothing_sent();
-    host.notifying_all("--name a").sh(&script).run();
-    assert_eq!(host.expect_sent("was terminated")["name"], "a");
+    expect_no_notification(&host);
+
+    with_notify_all(&host, "--name a").sh(script).run();
+    let sent = expect_one_notification(&host, "was terminated");
+    assert_eq!(sent["name"], "a");
 }
 
-#[test]
-fn the_outer_run_reports_that_its_job_has_no_attempts_left() {
-    on_both_stores(|host| {
-        host.tasklock("pause b 1h").run().expect_code(0);
-        let run = || {
-            host.notifying("--name a --once-per 1d")
-                .sh("exec $T --name b true")
-                .run()
-        };
+#[rstest]
+fn the_outer_run_reports_that_its_job_has_no_attempts_left(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    host.tasklock("pause b 1h").run().expect_code(0);
+    let run = || {
+        with_notify(&host, "--name a --once-per 1d")
+            .sh("exec tasklock --name b true")
+            .run()
+    };
 
-        run().expect_code(75);
-        host.expect_nothing_sent();
-        run().expect_code(75);
-        assert_eq!(host.expect_sent("gave up after 2 attempts")["name"], "a");
-    });
+    // Each skip of the inner run uses up one of the outer job's two attempts.
+    run().expect_code(75);
+    expect_no_notification(&host);
+
+    run().expect_code(75);
+    let sent = expect_one_notification(&host, "gave up after 2 attempts");
+    assert_eq!(sent["name"], "a");
+}
+
+#[rstest]
+fn only_the_outer_run_reports_a_sigterm_and_neither_reports_a_stop(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let nested = with_notify_all(&host, "--name outer -- tasklock --name inner");
+
+    let job = Job::start(nested.clone());
+    job.running.signal(Signal::SIGTERM);
+    job.wait();
+    let sent = expect_one_notification(&host, "was terminated");
+    assert_eq!(sent["name"], "outer");
+
+    // The outer run stops the inner run with SIGTERM.
+    let job = Job::start(nested);
+    host.tasklock("stop outer").run().expect_code(0);
+    job.wait().expect_code(79);
+    expect_no_notification(&host);
 }

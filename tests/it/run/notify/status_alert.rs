@@ -2,26 +2,29 @@
 
 use rstest::rstest;
 
-use super::RECORD;
+use super::{
+    RECORDING_HOOK, expect_no_notification, expect_one_notification, take_notifications,
+    with_notify, with_notify_all,
+};
 use crate::support::{Host, Job, LockFiles, Redis, Store};
 
 #[rstest]
 fn one_message_names_the_late_locks_worst_first(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
+
+    // The pause only affects "old", because "hung" doesn't exist yet.
     for args in ["--name old true", "pause * 1h", "--name hung true"] {
         host.tasklock(args).run().expect_code(0);
     }
     let _hung = Job::start(host.tasklock("--name hung"));
 
-    let check = host
-        .notifying("status --alert --max-age 1ms hung old never")
-        .run();
+    let check = with_notify(&host, "status --alert --max-age 1ms hung old never").run();
 
     check
         .expect_code(1)
         .expect_in_stdout("WARNING: hung")
         .expect_silent();
-    let sent = host.expect_sent("\"never\" is overdue (no success is recorded)");
+    let sent = expect_one_notification(&host, "\"never\" is overdue (no success is recorded)");
     let parts = Vec::from_iter(sent["text"].as_str().unwrap().split("; "));
     assert!(
         parts[1].starts_with("\"old\"") && parts[1].contains("paused by"),
@@ -33,7 +36,7 @@ fn one_message_names_the_late_locks_worst_first(#[values(LockFiles, Redis)] stor
     );
     assert_eq!(sent["event"], "overdue");
     assert_eq!(sent["name"], "never");
-    assert_eq!(sent["failures"], "");
+    assert_eq!(sent["TASKLOCK_FAILURES"], "");
     host.tasklock("list").run().expect_not_printed("never");
 }
 
@@ -52,23 +55,23 @@ fn only_a_failed_check_with_alert_sends_a_message(
     let host = Host::new(LockFiles);
     host.tasklock("--name job true").run().expect_code(0);
 
-    host.notifying_all(&format!("status {args}"))
+    with_notify_all(&host, &format!("status {args}"))
         .run()
         .expect_code(code);
 
-    assert_eq!(host.take_sent().len(), messages);
+    assert_eq!(take_notifications(&host).len(), messages);
 }
 
 #[test]
 fn a_check_that_cannot_read_the_locks_says_why() {
     let host = Host::new(Redis);
     let check = |options: &str| {
-        host.notifying(&format!("status --alert --max-age 1h job {options}"))
-            .run()
+        with_notify(&host, &format!("status --alert --max-age 1h job {options}")).run()
     };
 
     check("--url-file missing").expect_code(78);
-    assert_eq!(host.expect_sent("missing")["event"], "misconfigured");
+    let sent = expect_one_notification(&host, "missing");
+    assert_eq!(sent["event"], "misconfigured");
 
     check(&format!(
         "--url {}",
@@ -76,13 +79,14 @@ fn a_check_that_cannot_read_the_locks_says_why() {
     ))
     .expect_code(77);
     assert_eq!(
-        host.expect_sent("could not be read")["event"],
+        expect_one_notification(&host, "could not be read")["event"],
         "misconfigured"
     );
 
     host.redis().kill();
     check("--store-timeout 0.1").expect_code(69);
-    assert_eq!(host.expect_sent("cannot reach")["event"], "unavailable");
+    let sent = expect_one_notification(&host, "cannot reach");
+    assert_eq!(sent["event"], "unavailable");
 }
 
 #[test]
@@ -90,20 +94,22 @@ fn the_hook_has_to_be_set_for_all_locks() {
     let host = Host::new(LockFiles);
     let check = "status --config config.toml --alert --max-age 1h job";
 
-    host.work
-        .write("config.toml", format!("[lock.job]\nnotify = '{RECORD}'"));
+    host.work.write(
+        "config.toml",
+        format!("[lock.job]\nnotify = '{RECORDING_HOOK}'"),
+    );
     let run = host.tasklock(check).run();
     run.expect_code(78)
         .expect_in_stdout("WARNING: job")
         .expect_in_stderr("--alert needs a hook");
-    host.expect_nothing_sent();
+    expect_no_notification(&host);
 
     host.work.write(
         "config.toml",
-        format!("notify = '{RECORD}'\n[lock.job]\nnotify = false"),
+        format!("notify = '{RECORDING_HOOK}'\n[lock.job]\nnotify = false"),
     );
     host.tasklock(check).run().expect_code(1);
-    host.expect_sent("\"job\" is overdue");
+    expect_one_notification(&host, "\"job\" is overdue");
 }
 
 #[test]
@@ -111,13 +117,15 @@ fn a_message_about_many_locks_counts_those_that_it_leaves_out() {
     let host = Host::new(LockFiles);
     let names = (0..300).map(|number| format!("job-{number}"));
 
-    host.notifying("status --alert --max-age 1h")
+    with_notify(&host, "status --alert --max-age 1h")
         .args(names)
         .run()
         .expect_code(1);
 
-    let sent = host.expect_sent("is overdue");
+    let sent = expect_one_notification(&host, "is overdue");
     let text = sent["text"].as_str().unwrap();
+
+    // The text has to stay below the 2,000 characters that some chat services accept.
     let left_out = 300 - text.matches("job-").count();
     assert!(
         text.len() < 1900 && text.ends_with(&format!("; and {left_out} more")),

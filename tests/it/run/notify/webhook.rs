@@ -7,11 +7,12 @@ use nix::sys::signal::Signal;
 use rstest::rstest;
 use serde_json::json;
 
+use super::leave_crashed_run;
 use crate::support::chat::Reply::{Disconnect, Hang, RetryAfter, Status};
 use crate::support::chat::{Chat, Reply};
 use crate::support::{Cmd, Host, Job, LockFiles};
 
-fn failing_job(host: &Host, url: &str) -> Cmd {
+fn failing_job_posting_to(host: &Host, url: &str) -> Cmd {
     host.tasklock("-q --name job")
         .env("TASKLOCK_NOTIFY", url)
         .sh("exit 3")
@@ -23,7 +24,7 @@ fn the_body_is_the_text_and_nothing_else() {
     let chat = Chat::http(&[]);
     let url = chat.url() + "?tpl=yes&m={{.text}}";
 
-    failing_job(&host, &url)
+    failing_job_posting_to(&host, &url)
         .run()
         .expect_code(3)
         .expect_silent();
@@ -55,7 +56,7 @@ fn a_message_is_repeated_until_it_is_accepted(#[case] replies: &[Reply]) {
     let host = Host::new(LockFiles);
     let chat = Chat::http(replies);
 
-    failing_job(&host, &chat.url())
+    failing_job_posting_to(&host, &chat.url())
         .run()
         .expect_code(3)
         .expect_silent();
@@ -72,7 +73,7 @@ fn a_refusal_gives_one_line_with_the_status(#[case] replies: &[Reply], #[case] s
     let host = Host::new(LockFiles);
     let chat = Chat::http(replies);
 
-    let run = failing_job(&host, &chat.url()).run();
+    let run = failing_job_posting_to(&host, &chat.url()).run();
 
     run.expect_error(
         3,
@@ -83,10 +84,10 @@ fn a_refusal_gives_one_line_with_the_status(#[case] replies: &[Reply], #[case] s
 }
 
 #[test]
-fn a_signal_ends_a_request_that_hangs() {
+fn a_signal_cancels_a_request_that_hangs() {
     let host = Host::new(LockFiles);
     let chat = Chat::http(&[Hang; 4]);
-    let run = failing_job(&host, &chat.url()).start();
+    let run = failing_job_posting_to(&host, &chat.url()).start();
     chat.wait_for_request();
 
     run.signal(Signal::SIGINT);
@@ -98,7 +99,7 @@ fn a_signal_ends_a_request_that_hangs() {
 fn a_crash_is_posted_while_the_next_job_runs() {
     let host = Host::new(LockFiles);
     let chat = Chat::https(&[]);
-    host.crash("job", "");
+    leave_crashed_run(&host, "job");
 
     let next = host.tasklock("--name job --notify").arg(chat.url());
     let job = Job::start(next.env("SSL_CERT_FILE", chat.ca()));
@@ -141,7 +142,7 @@ fn the_proxy_variables_choose_the_route(
     let chat = Chat::http(&[]);
     let proxy = Chat::http(&[]);
 
-    let run = failing_job(&host, &chat.url()).env(variable, &proxy.origin);
+    let run = failing_job_posting_to(&host, &chat.url()).env(variable, &proxy.origin);
     run.env("no_proxy", no_proxy).run().expect_silent();
 
     let recipient = if is_proxied { proxy } else { chat };
@@ -154,7 +155,7 @@ fn a_proxy_for_https_learns_only_the_host() {
     let chat = Chat::https(&[]);
     let proxy = Chat::http(&[Hang]);
 
-    let _run = failing_job(&host, &chat.url())
+    let _run = failing_job_posting_to(&host, &chat.url())
         .env("HTTPS_PROXY", &proxy.origin)
         .start();
 
@@ -170,7 +171,7 @@ fn an_unusable_proxy_is_reported_and_not_bypassed() {
     let host = Host::new(LockFiles);
     let chat = Chat::http(&[]);
 
-    let run = failing_job(&host, &chat.url())
+    let run = failing_job_posting_to(&host, &chat.url())
         .env("all_proxy", chat.origin.replace("http", "socks5"))
         .run();
 
@@ -191,6 +192,7 @@ fn a_malformed_url_is_reported_but_does_not_keep_the_job_from_running(
     url: &str,
 ) {
     let host = Host::new(LockFiles);
+
     for (args, code) in [
         ("--name job --dry-run true", 78),
         ("status --alert --max-age 1h job", 78),

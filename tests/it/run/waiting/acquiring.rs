@@ -1,118 +1,136 @@
-//! A wait that ends with the lock.
+//! Waiters that get the lock.
 
 use nix::sys::signal::Signal;
+use rstest::rstest;
+use serde_json::Value;
 
-use super::{Store, on_every_store, start_waiting, tasklock};
+use crate::run::expect_skipped;
 use crate::support::proxy::{Loss, Proxy};
-use crate::support::redis::Server;
+use crate::support::rights::needs;
 use crate::support::script::ACQUIRE;
-use crate::support::{Job, Scratch};
+use crate::support::{Host, Job, LockFiles, Redis, Store, wait_until};
 
-on_every_store! {
-    the_waiter_runs_when_the_holder_has_ended_or_was_killed
-    each_slot_has_one_holder_at_a_time
-    a_command_that_cannot_be_started_counts_for_nothing
-    of_many_runs_that_are_too_late_for_another_attempt_none_sends_a_mail
-}
+#[rstest]
+fn a_waiter_runs_once_the_holder_has_finished_or_was_killed(
+    #[values(LockFiles, Redis)] store: Store,
+    #[values(false, true)] is_killed: bool,
+) {
+    let host = Host::new(store);
+    let holder = Job::start(host.tasklock("--name job --ttl 10m"));
+    let waiter = host
+        .tasklock("--name job --wait 10m --report report echo ran")
+        .start_waiting();
 
-fn the_waiter_runs_when_the_holder_has_ended_or_was_killed(store: &Store) {
-    for is_killed in [false, true] {
-        let holder = Job::start(store.tasklock().args(["--ttl", "10m"]));
-        let scratch = Scratch::new();
-        let run = store.patient().arg("--report").arg(scratch.file("report"));
-        let waiter = start_waiting(run, "echo ran");
-        match is_killed {
-            true => holder.running.signal(Signal::SIGKILL),
-            false => drop(holder.succeed()),
-        }
-        waiter.wait().expect_code(0).expect_exact_stdout("ran\n");
-        let report: serde_json::Value = serde_json::from_str(&scratch.read("report")).unwrap();
-        assert!(
-            report["waited_ms"].as_u64().is_some_and(|ms| ms > 0),
-            "{report}"
-        );
+    if is_killed {
+        holder.running.signal(Signal::SIGKILL);
+    } else {
+        holder.succeed();
     }
+
+    waiter.wait().expect_code(0).expect_exact_stdout("ran\n");
+    let report: Value = serde_json::from_str(&host.work.read("report")).unwrap();
+    assert!(report["waited_ms"].as_u64().unwrap() > 0, "{report}");
 }
 
-fn each_slot_has_one_holder_at_a_time(store: &Store) {
-    let run = || store.patient().args(["--slots", "3"]);
-    let mut holders = Vec::from([(); 3].map(|()| Job::start(run())));
-    assert_eq!(
-        holders.iter().filter_map(|it| it.slot).collect::<Vec<_>>(),
-        [0, 1, 2]
-    );
-    let skipped = store.tasklock().args(["--slots", "3"]).sh("echo ran").run();
-    skipped
-        .expect_code(75)
+#[rstest]
+fn waiters_take_turns_in_the_slot_that_becomes_free(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let run = || host.tasklock("--name job --slots 3 --wait 10m");
+    let [first, second, third] = [(); 3].map(|()| Job::start(run()));
+    assert_eq!([first.slot, second.slot, third.slot], [0, 1, 2].map(Some));
+    expect_skipped(host.tasklock("--name job --slots 3"))
         .expect_in_stderr("all 3 slots of \"job\" are taken; one is held by ");
-    let waiters = [(); 2].map(|()| start_waiting(run(), "echo $TASKLOCK_SLOT"));
-    holders.remove(1).succeed();
+    let waiters = [(); 2].map(|()| run().sh("echo $TASKLOCK_SLOT").start_waiting());
+
+    second.succeed();
+
     for waiter in waiters {
         waiter.wait().expect_code(0).expect_exact_stdout("1\n");
     }
-    holders
-        .into_iter()
-        .for_each(|holder| drop(holder.succeed()));
-    assert_eq!(store.hold().slot, None);
-}
 
-fn a_command_that_cannot_be_started_counts_for_nothing(store: &Store) {
-    let run = || {
-        store
-            .tasklock()
-            .args(["--once-per", "1h", "--min-hold", "1h"])
-    };
-    for _ in 0..3 {
-        run()
-            .args(["--", "/nonexistent/job"])
-            .run()
-            .expect_code(127);
-    }
-    run()
-        .sh("echo ran")
-        .run()
-        .expect_code(0)
-        .expect_exact_stdout("ran\n");
-    run()
-        .sh("echo ran")
-        .run()
-        .expect_code(75)
-        .expect_exact_stdout("");
-}
-
-fn of_many_runs_that_are_too_late_for_another_attempt_none_sends_a_mail(store: &Store) {
-    let run = || store.tasklock().args(["--once-per", "1h"]);
-    let quiet = || run().args(["-q", "false"]).run();
-    quiet().expect_code(1).expect_silent();
-    quiet()
-        .expect_code(1)
-        .expect_in_stderr("failed 2 times, so it will not be retried in this period");
-    quiet().expect_code(75).expect_silent();
-    let skipped = run().arg("false").run();
-    skipped
-        .expect_code(75)
-        .expect_in_stderr("skipped: \"job\" failed 2 times\n");
+    first.succeed();
+    third.succeed();
+    let without_slots = Job::start(host.tasklock("--name job"));
+    assert_eq!(without_slots.slot, None);
 }
 
 #[test]
-fn a_waiter_survives_an_outage_and_a_lost_reply() {
-    let server = Server::start();
-    let proxy = Proxy::start(server.address());
-    for is_outage in [true, false] {
-        let holder = Job::start(tasklock(&server.url()));
-        let waiter = start_waiting(tasklock(&proxy.url()).args(["--wait", "10m"]), "echo ran");
-        if is_outage {
-            proxy.refuse();
-            proxy.cut();
-            holder.succeed();
-            proxy.accept();
-        } else {
-            proxy.lose_reply_to(&ACQUIRE, Loss::Cut);
-            holder.succeed();
-            proxy.wait_for_loss();
-        }
-        let finished = waiter.wait();
-        finished.expect_code(0).expect_exact_stdout("ran\n");
-        assert!(!finished.stderr.contains("trying again"), "{finished}");
-    }
+fn a_waiter_gets_a_lock_that_was_released_while_it_was_disconnected() {
+    let host = Host::new(Redis);
+    let proxy = Proxy::start(host.redis().address());
+    let holder = Job::start(host.tasklock("--name job"));
+    let waiter = host
+        .tasklock("--name job --wait 10m")
+        .url(&proxy.url())
+        .sh("echo ran")
+        .start_waiting();
+
+    proxy.refuse();
+    proxy.cut();
+    holder.succeed();
+    proxy.accept();
+
+    waiter
+        .wait()
+        .expect_code(0)
+        .expect_exact_stdout("ran\n")
+        .expect_not_printed("trying again");
+}
+
+#[test]
+fn a_waiter_gets_the_lock_despite_a_lost_reply() {
+    let host = Host::new(Redis);
+    let proxy = Proxy::start(host.redis().address());
+    let holder = Job::start(host.tasklock("--name job"));
+    let waiter = host
+        .tasklock("--name job --wait 10m")
+        .url(&proxy.url())
+        .sh("echo ran")
+        .start_waiting();
+
+    proxy.lose_reply_to(&ACQUIRE, Loss::Cut);
+    holder.succeed();
+    proxy.wait_for_loss();
+
+    waiter
+        .wait()
+        .expect_code(0)
+        .expect_exact_stdout("ran\n")
+        .expect_not_printed("trying again");
+}
+
+/// A job's descendants get a deadlock error (64) for the job's own lock, but a daemon isn't part of the job.
+#[rstest]
+fn a_daemon_that_a_job_has_started_waits_like_any_other_run(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(Subreaper);
+    let host = Host::new(store);
+    let mut daemon_gate = host.work.gate("daemon-gate");
+    let mut job_gate = host.work.gate("job-gate");
+    let daemon_script = "read _ <daemon-gate
+        tasklock --name job --slots 4 -- echo overlapped; echo $?
+        tasklock --name job --wait forever -- echo acquired";
+    host.work.write("daemon", daemon_script);
+
+    // A new session alone doesn't make a daemon, as long as the job waits for the process.
+    let job_script = "(setsid sh ./daemon >log 2>&1 &)
+        setsid --wait sh -c 'tasklock --name job --wait forever -- echo nested'; echo $?
+        read _ <job-gate";
+    let mut job = host.tasklock("--name job").sh(job_script).start();
+    job.wait_for_stdout("64\n");
+
+    // The daemon's first run is skipped, and its second run waits.
+    daemon_gate.open();
+    wait_until!(host.work.read("log").contains("waiting for \"job\""));
+    let log = host.work.read("log");
+    assert!(
+        log.contains("\n75\n") && !log.contains("overlapped\n"),
+        "{log}"
+    );
+
+    job_gate.open();
+    let finished = job.wait(); // Dropping the result would kill the daemon.
+    finished.expect_code(0).expect_exact_stdout("64\n");
+    wait_until!(host.work.read("log").contains("acquired\n"));
 }
