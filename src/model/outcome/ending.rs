@@ -2,9 +2,9 @@
 //! answers three questions: does the lock wait for leftover processes, is the job done, and who is
 //! told?
 //!
-//! SIGTERM always means "stop", but a job may carry on after the other termination signals: psql(1)
-//! gets SIGINT in normal use, a server reloads on SIGHUP, and Java prints its threads on SIGQUIT. A
-//! trap can exit with any code, so we also go by how soon after the signal the process exits.
+//! SIGTERM and SIGINT always cancel a job, but it may carry on after the other termination signals: a
+//! server reloads on SIGHUP, and Java prints its threads on SIGQUIT. A trap can exit with any code,
+//! so for those two we also go by how soon after the signal the process exits.
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
@@ -74,14 +74,14 @@ impl Ending {
             .map(|&(signal, _)| signal);
         let interrupted_by = evident.or(recent);
 
-        let has_carried_on = status.success() && recent.is_none();
+        let has_carried_on = status.success() && interrupted_by.is_none();
         let may_be_cut_short =
             !received.is_empty() || reported.is_some() || status.code() == Some(TIMED_OUT);
         let cleanup = match killed_by.or(interrupted_by) {
             _ if signals().any(|signal| signal == Signal::TERM) => Cleanup::TERMINATE_ALL,
             _ if has_carried_on => Cleanup::LeaveRunning,
             // nohup(1) promises that a process survives a hangup. It also marks the services of a
-            // job that merely happened to succeed just after a signal.
+            // job that has succeeded in spite of a signal.
             Some(signal) => Cleanup::Terminate {
                 spares_nohup: signal == Signal::HUP || status.success(),
             },
@@ -161,7 +161,7 @@ mod tests {
         for (signal, delay, status, cleanup, is_interrupted) in [
             (Signal::TERM, LATER, exited(0), ALL, true),
             (Signal::INT, SOON, exited(0), ALL_BUT_NOHUP, true),
-            (Signal::INT, LATER, exited(0), LeaveRunning, true),
+            (Signal::INT, LATER, exited(0), ALL_BUT_NOHUP, true),
             (Signal::INT, LATER, exited(1), ALL, true),
             (Signal::HUP, SOON, exited(0), ALL_BUT_NOHUP, true),
             (Signal::HUP, SOON, exited(2), ALL_BUT_NOHUP, true),

@@ -50,6 +50,22 @@ fn a_trap_that_exits_cancels_the_job(
         .expect_exact_stdout("ran\n");
 }
 
+#[test]
+fn a_slow_trap_that_exits_with_0_after_sigint_keeps_the_lock_for_its_worker() {
+    let host = Host::new(LockFiles);
+    host.work.write("worker", WORKER_THAT_SURVIVES_SIGTERM);
+    let script = "trap 'sleep 1.1; exit 0' INT; sh worker & wait";
+    let mut run = host.tasklock("--name job").sh(script).start();
+    host.work.wait_for_pid("pid");
+
+    run.signal(SIGINT);
+
+    run.wait_for_stdout("terminating");
+    host.expect_held("job");
+    let_job_finish(&host);
+    run.wait().expect_code(0);
+}
+
 #[rstest]
 fn a_script_that_crashes_keeps_the_lock_for_its_step_and_has_failed(
     #[values(SIGSEGV, SIGABRT, SIGPIPE)] signal: Signal,
@@ -94,22 +110,26 @@ fn sigterm_during_the_wait_for_leftovers_does_not_hide_a_crash() {
 }
 
 #[rstest]
-#[case::sighup(SIGHUP, true)]
-#[case::sigquit(SIGQUIT, true)]
-#[case::sigint(SIGINT, false)]
-fn a_job_that_carries_on_after_a_signal_keeps_its_background_processes(
+#[case::sighup(SIGHUP, "", true)]
+#[case::sigquit(SIGQUIT, "", true)]
+#[case::sigint_with_nohup(SIGINT, "nohup", false)]
+#[case::sigint_with_setsid(SIGINT, "setsid", false)]
+fn a_job_that_carries_on_after_a_signal_keeps_its_services(
     #[case] signal: Signal,
+    #[case] launcher: &str,
     #[case] counts_as_done: bool,
 ) {
     let host = Host::new(LockFiles);
     host.work.write("worker", WORKER_THAT_SURVIVES_SIGTERM);
     // A job has carried on if it outlives the signal by a second.
-    let script = "ulimit -c 0; trap 'signalled=1' HUP INT QUIT; sh worker &
-        until [ $signalled ]; do sleep 0.02; done; sleep 1.1";
+    let script = format!(
+        "ulimit -c 0; trap 'signalled=1' HUP INT QUIT; {launcher} sh worker &
+        until [ $signalled ]; do sleep 0.02; done; sleep 1.1"
+    );
     let run = host
         .tasklock("--name job --once-key v1 --notify-all")
         .arg("echo $TASKLOCK_EVENT >> events")
-        .sh(script)
+        .sh(&script)
         .start();
     let worker = host.work.wait_for_pid("pid");
 
