@@ -17,6 +17,7 @@ use std::os::unix::ffi::OsStrExt;
 use clap::Arg;
 
 use super::options::COMMAND;
+use crate::sys::spawn::find_program;
 
 /// The arguments that were given to tasklock itself, in their original order.
 #[derive(Debug, Default)]
@@ -55,8 +56,8 @@ impl Scan {
     /// Scans `args` for the options in `definition`, which has to be built.
     pub fn new(definition: &clap::Command, args: &[OsString]) -> Scan {
         // In `--unknown WORD --report FILE`, WORD may be the program and FILE one of its files, which
-        // we must not overwrite. So WORD counts as a value only if the command then turns out to
-        // begin at `--` or `-c`.
+        // we must not overwrite. So WORD counts as a value only if there is no such program, and
+        // the command then turns out to begin at `--` or `-c`.
         let scan = Scanner::run(definition, args, Unknown::TakesValue);
         let has_shell_text = scan.has(COMMAND.key) && scan.operands.is_empty();
         if !scan.has_unknown_option() || scan.has_double_dash || has_shell_text {
@@ -160,7 +161,10 @@ impl<'a> Scanner<'a> {
     /// Records an `option`, which is `None` if it is unknown. The value is either `attached` to the
     /// option's name, or is the next argument.
     fn record(&mut self, option: Option<&Arg>, attached: Option<&'a [u8]>) {
-        let needs_value = option.map_or(self.unknown == Unknown::TakesValue, takes_value);
+        let needs_value = match option {
+            Some(option) => takes_value(option),
+            None => self.unknown == Unknown::TakesValue && !self.is_at_program(),
+        };
         let value = if needs_value {
             attached
                 .map(OsStr::from_bytes)
@@ -181,6 +185,11 @@ impl<'a> Scanner<'a> {
                 value: value.to_owned(),
             });
         }
+    }
+
+    fn is_at_program(&self) -> bool {
+        let next = self.remaining.first();
+        next.is_some_and(|arg| find_program(arg).is_ok())
     }
 
     fn next_value(&mut self) -> Option<&'a OsStr> {
