@@ -34,8 +34,12 @@ impl Tokens {
         let mut tokens = Tokens::default();
         for text in texts {
             for word in text.as_ref().split(is_separator) {
-                if Token::looks_generated(word) {
-                    tokens.add(word);
+                // A mistyped option can have its value attached, as in `--token-VALUE`.
+                let is_option = word.starts_with('-');
+                for part in word.split(|c: char| is_option && !c.is_alphanumeric()) {
+                    if Token::looks_generated(part) {
+                        tokens.add(part);
+                    }
                 }
             }
         }
