@@ -199,7 +199,6 @@ fn secret_in_login(scheme: Scheme, text: &str, in_doubt: InDoubt) -> Option<Rang
             }
             Some(end)
         }
-        Some(_) if scheme == Scheme::Web => url.rfind('@'),
         None if is_address(authority) && is_link && scheme == Scheme::Web => None,
         None if is_address(authority) => end_of_login(scheme, url, authority),
 
@@ -224,10 +223,11 @@ fn end_of_login(scheme: Scheme, url: &str, authority: &str) -> Option<usize> {
 /// Whether an `@` clearly belongs to the path of a web URL or to a value in a query. `before` is the
 /// text between the URL's `authority` and the `@`.
 fn is_harmless_at_sign(scheme: Scheme, authority: &str, before: &str) -> bool {
-    // `app:123` may just as well be a user name and the start of a password, and so may
-    // `me@mail.test:123`.
+    // `app:123/x` may just as well be a user name and a password with a slash in it, and a user name
+    // can contain a dot or an `@`. So it takes both a likely host name and a longer path.
     let is_host = !authority.contains('@')
         && (authority.contains(['.', '[']) || authority.starts_with("localhost:"));
+    let is_in_path = before.ends_with('/') || (is_host && before.matches('/').count() > 1);
 
     // After a colon or `#`, the text before the `@` may be a password in its own right.
     let is_plain = |part: &str| !part.contains([':', '#']);
@@ -235,9 +235,9 @@ fn is_harmless_at_sign(scheme: Scheme, authority: &str, before: &str) -> bool {
     match before.split_once('?') {
         Some((path, query)) => {
             let option = query.rsplit('&').next().unwrap_or_default();
-            option.contains('=') && is_plain(option) && (is_host || path.starts_with('/'))
+            option.contains('=') && is_plain(option) && path.starts_with('/')
         }
-        None => scheme == Scheme::Web && is_plain(before) && (is_host || before.ends_with('/')),
+        None => scheme == Scheme::Web && is_plain(before) && is_in_path,
     }
 }
 
@@ -420,7 +420,7 @@ mod tests {
             "http://localhost:4873/@team/pkg@1.2",
             "https://registry.test:5000/v2/app@sha256:abc",
             "http://[::1]:80/users/me@mail.test",
-            "https://h.test:8443?since=12:00&to=me@mail.test",
+            "https://h.test:8443/?since=12:00&to=me@mail.test",
             "jdbc:mysql://db:3306/shop?user=app@corp.test",
             "postgres://app@db:5432/shop?application_name=cron@web1",
             "jdbc:oracle:thin:@//db:1521/shop?user=app@corp.test",
@@ -433,6 +433,9 @@ mod tests {
     fn a_doubtful_at_sign_in_output_ends_a_password() {
         for (text, shown) in [
             ("https://a:1/pw@h", "https://a:…@h"),
+            ("https://a.b:1/pw@h", "https://a.b:…@h"),
+            ("https://a:p@w'x@h", "https://a:…@h"),
+            ("postgres://a.b:1?p=w@h", "postgres://a.b:…@h"),
             ("https://a:1/pw@h/@team", "https://a:…@h/@team"),
             ("https://a.b:1/x#pw@h", "https://a.b:…@h"),
             ("https://me@a.test:1/pw@h", "https://…@h"),
