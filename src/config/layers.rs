@@ -176,6 +176,15 @@ impl Layers {
         (!hook.value.is_empty()).then_some(hook)
     }
 
+    /// Every hook that is set for `lock`, including those that another source overrides.
+    pub(super) fn hooks(&self, lock: Option<&str>) -> Vec<&OsStr> {
+        let settings = self.by_precedence(lock).into_iter().flatten();
+        settings
+            .filter(|setting| setting.option().choice() == options::NOTIFY.choice())
+            .map(|setting| setting.value.as_os_str())
+            .collect()
+    }
+
     /// Where the current run has to write its `--report`.
     pub fn report(&self) -> Option<PathBuf> {
         let report = self.winner(&options::REPORT, self.lock_name())?;

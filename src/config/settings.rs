@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::time::Duration;
 
 use rustls::pki_types::CertificateDer;
@@ -216,6 +216,12 @@ impl Settings {
     /// locks that have no section of their own. The value is a secret.
     pub fn hook(&self, lock: Option<&str>) -> Option<&Setting<OsString>> {
         self.layers.hook(lock)
+    }
+
+    /// The hooks of all locks and from all sources, whether or not they apply. The values are secrets.
+    pub fn all_hooks(&self) -> BTreeSet<&OsStr> {
+        let locks = self.locks_with_section().map(Some).chain([None]);
+        locks.flat_map(|lock| self.layers.hooks(lock)).collect()
     }
 
     /// The value that `option` was set to, as text without any secrets.

@@ -3,6 +3,8 @@
 //! Each line is first reduced to what a terminal would show, then masked, and only then shortened,
 //! because a secret can't be recognized once a colour code or a cut has split it.
 
+use std::cmp::Reverse;
+
 use serde::{Deserialize, Serialize};
 
 use super::printable::is_printable;
@@ -181,6 +183,9 @@ fn mask_secrets(line: &str, secrets: &[String]) -> String {
     };
 
     // The known values come first, because one of them may be a URL that the next step would alter.
+    // A value can contain another value, so the longest go first.
+    let mut secrets = Vec::from_iter(secrets);
+    secrets.sort_by_key(|secret| Reverse(secret.len()));
     for secret in secrets {
         if secret.len() >= Token::MIN_LENGTH {
             line = line.replace(secret, "…");

@@ -34,6 +34,23 @@ pub fn first_program(text: &str) -> Option<&str> {
     (is_plain && !is_shell_word(program)).then_some(program)
 }
 
+/// The parts of the shell command `text` that may contain a password, in the forms in which a shell
+/// repeats them: fish prints a whole line after an error, and bash prints a single command, with
+/// single spaces, if that command is killed.
+///
+/// A lone program name is left out, so that the program's own messages stay readable.
+pub fn repeatable_parts(text: &str) -> Vec<String> {
+    let lines = text.lines().map(|line| line.trim().to_owned());
+    let commands = text
+        .split(['\n', ';', '|', '&', '<', '>', '(', ')'])
+        .map(|command| Vec::from_iter(command.split_whitespace()).join(" "));
+
+    let parts = lines.chain(commands);
+    parts
+        .filter(|part| part.contains([' ', '\t', '=']))
+        .collect()
+}
+
 fn is_plain_assignment(word: &str) -> bool {
     let Some((name, value)) = word.split_once('=') else {
         return false;

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::cli::RunArgs;
 use crate::config::Settings;
-use crate::model::{Claim, Grant, OnLost, Plan};
+use crate::model::{Claim, Grant, OnLost, Plan, shell};
 use crate::output::{log, tokens};
 use crate::process::nesting::CHAIN;
 use crate::process::{Capture, Grouping, Launcher, StoreAccess, Visibility};
@@ -23,7 +23,7 @@ use crate::sys::spawn::{Program, Variable};
 const LAST_LINE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Forks the helper processes that will start and guard the command.
-pub fn prepare(session: &Session, args: &RunArgs) -> Launcher {
+pub fn prepare(session: &Session, args: &RunArgs, settings: &Settings) -> Launcher {
     let plan = session.plan();
     let program = Program {
         args: args.argv(),
@@ -35,7 +35,7 @@ pub fn prepare(session: &Session, args: &RunArgs) -> Launcher {
         program,
         grouping(args, plan),
         run_id,
-        capture(args, plan),
+        capture(args, plan, settings),
         session.worker(),
     )
 }
@@ -62,7 +62,7 @@ fn grouping(args: &RunArgs, plan: &Plan) -> Grouping {
 }
 
 /// How to capture the command's output, or `None` if no option needs the output.
-fn capture(args: &RunArgs, plan: &Plan) -> Option<Capture> {
+fn capture(args: &RunArgs, plan: &Plan, settings: &Settings) -> Option<Capture> {
     let options = &args.options.output;
     let records_last_line = options.record_last_line || options.record_output;
     let visibility = if options.output_on_failure {
@@ -80,35 +80,21 @@ fn capture(args: &RunArgs, plan: &Plan) -> Option<Capture> {
         visibility,
         last_line_timeout: records_last_line.then_some(last_line_timeout),
         keeps_tail: options.record_output,
-        secrets: secrets(args, plan),
+        secrets: secrets(args, plan, settings),
         killed_message: tokens::without_tokens(&killed_message),
     })
 }
 
-/// The secrets that the command can find in its arguments or environment, and may therefore print.
-fn secrets(args: &RunArgs, plan: &Plan) -> Vec<String> {
-    // A shell may repeat a line of `-c`, as fish does after any error. A single word stays readable,
-    // because it names the program in that program's own messages.
+/// The secrets that the command can find in its arguments, its environment or the configuration,
+/// and may therefore print.
+fn secrets(args: &RunArgs, plan: &Plan, settings: &Settings) -> Vec<String> {
     let shell_text = args.shell_text().unwrap_or_default().to_string_lossy();
-    let lines = shell_text.lines().map(str::trim);
-    let with_arguments = lines.filter(|line| line.contains(char::is_whitespace));
-    let mut secrets = Vec::from_iter(with_arguments.map(str::to_owned));
+    let mut secrets = shell::repeatable_parts(&shell_text);
 
     secrets.extend(env::var("TASKLOCK_TOKEN"));
     secrets.push(plan.claim.token.as_str().to_owned());
 
-    // The environment still has a hook that the command line has overridden.
-    let own_hook = args
-        .options
-        .output
-        .hook()
-        .map(|hook| hook.command.to_owned());
-    let hooks = [
-        own_hook,
-        env::var_os("TASKLOCK_NOTIFY"),
-        env::var_os("TASKLOCK_NOTIFY_ALL"),
-    ];
-    for hook in hooks.iter().flatten() {
+    for hook in settings.all_hooks() {
         if let Ok(Some(webhook)) = Webhook::parse(hook) {
             secrets.extend(webhook.secrets());
         }
