@@ -118,8 +118,9 @@ pub fn last_line(output: &[u8], secrets: &[String]) -> Option<String> {
     Some(shorten(&mask_secrets(line.trim(), secrets), LINE_BYTES))
 }
 
-/// Whether `line` has a word such as `ERROR`, `OSError` or `level=fatal`. Words such as `errors`,
-/// `failed=0` and `failed_jobs` don't count, because they are common in reports of progress.
+/// Whether `line` has a word such as `ERROR`, `OSError` or `level=fatal`, or names a common cause of
+/// failure. `errors`, `failed=0`, `0 failed` and `failed_jobs` don't count, because they are common in
+/// reports of progress.
 fn looks_like_error(line: &str) -> bool {
     const ENDINGS: &[&str] = &[
         "error",
@@ -135,7 +136,22 @@ fn looks_like_error(line: &str) -> bool {
         "refused",
     ];
 
-    let line = line.to_ascii_lowercase();
+    const CAUSES: &[&str] = &[
+        "can't",
+        "could not",
+        "disk full",
+        "no space",
+        "no such",
+        "not found",
+        "out of memory",
+        "timed out",
+    ];
+
+    let line = line.to_ascii_lowercase().replace(" 0 failed", "");
+    if CAUSES.iter().any(|cause| line.contains(cause)) {
+        return true;
+    }
+
     let mut words = line.split(|c: char| !c.is_alphanumeric() && c != '_' && c != '=');
     words.any(|word| ENDINGS.iter().any(|ending| word.ends_with(ending)))
 }
@@ -320,6 +336,13 @@ mod tests {
         let start = "ERROR:root:no ftp://u:…@h\n…\n";
         assert!(excerpt.text.starts_with(&format!("{start}ok")));
         assert_eq!(excerpt.last_lines(1000), format!("{start}1\n2\n3\n4\n5"));
+    }
+
+    #[test]
+    fn a_common_cause_counts_as_an_error_but_a_count_of_zero_does_not() {
+        let output = format!("disk full\n{}", "done, 0 failed\n".repeat(30));
+        let excerpt = Excerpt::of(output.as_bytes(), &[], 4000);
+        assert!(excerpt.last_lines(1000).starts_with("disk full\n…\n"));
     }
 
     #[test]
