@@ -8,6 +8,7 @@ mod http;
 
 use std::ffi::OsStr;
 use std::os::fd::AsFd;
+use std::path::Path;
 
 use serde_json::json;
 use ureq::http::Uri;
@@ -92,12 +93,26 @@ impl Webhook {
     }
 }
 
-/// Whether `hook` starts with a scheme, which no command does. A mistyped or quoted URL counts too,
-/// because the shell would repeat it in an error message.
+/// Whether `hook` starts with a scheme or a host name, which no command does. A mistyped or quoted URL
+/// counts too, because the shell would repeat it in an error message.
 fn looks_like_url(hook: &str) -> bool {
     let unquoted = hook.trim_start_matches(['"', '\'', '<']);
     let after_scheme = unquoted.trim_start_matches(|c: char| c.is_ascii_alphabetic());
-    after_scheme.starts_with(":/") || unquoted.starts_with("https//")
+    after_scheme.starts_with(":/") || unquoted.starts_with("https//") || starts_with_host(unquoted)
+}
+
+/// Tells `chat.example.com/path` from a relative command such as `hooks.d/notify`.
+fn starts_with_host(hook: &str) -> bool {
+    let Some((start, _)) = hook.split_once('/') else {
+        return false;
+    };
+
+    let is_host_name = start.starts_with(char::is_alphanumeric)
+        && start.contains(['.', ':'])
+        && start
+            .chars()
+            .all(|c| c.is_alphanumeric() || ".:-".contains(c));
+    is_host_name && !Path::new(start).exists()
 }
 
 /// [`Uri`] accepts an empty host, and ignores a port that isn't a 16-bit number.
