@@ -2,6 +2,7 @@
 
 use std::ffi::OsStr;
 use std::io;
+use std::path::Path;
 
 use crate::model::duration::parse_duration;
 use crate::model::pasted::describe;
@@ -12,9 +13,17 @@ use crate::sys::spawn::{ExecError, search_path};
 /// would return.
 pub fn explain(program: &OsStr, error: ExecError) -> Failure {
     let typed = program.to_string_lossy();
-    // If the user typed `PASSWORD=secret command`, keep the value out of the error message.
-    let shown =
-        redact::hide_assigned_value(&typed).unwrap_or_else(|| printable::path(program.as_ref()));
+    // Keep the secret in `PASSWORD=secret command` or `'command -psecret'` out of the error message.
+    let shown = match (
+        redact::hide_assigned_value(&typed),
+        typed.split_once(char::is_whitespace),
+    ) {
+        (Some(assignment), _) => assignment,
+        (None, Some((first_word, _))) if !Path::new(program).exists() => {
+            format!("{} …", printable::path(first_word.as_ref()))
+        }
+        _ => printable::path(program.as_ref()),
+    };
 
     let (kind, reason) = match &error {
         ExecError::NoProcess(error) => {

@@ -35,6 +35,7 @@ fn a_command_that_is_not_found_exits_with_127_and_a_hint() {
             "./script --all",
             "without the quotes, \"./script\" is the command",
         ),
+        ("db -psecret", "cannot run \"db …\": no such file"),
         ("run”", "the word has ” (U+201D) instead of \""),
         ("echo a | tr a b", "it needs a shell: use -c '…'"),
         ("cd", "cannot run cd: it needs a shell: use -c 'cd …'"),
