@@ -36,6 +36,8 @@ fn a_report_after_the_mistake_is_overwritten(#[case] args: &str) {
 #[case("--name job --quite ./tool --report report -c settings input")]
 #[case("--name job --timeout 5m ./tool --report report -- input")]
 #[case("--name job --timeout=5m ./tool --report report -- input")]
+#[case("--name job --quite cat --report report -c settings")]
+#[case("--name job --quite /bin/cat --report report -- input")]
 fn a_report_among_the_commands_arguments_is_left_alone(#[case] args: &str) {
     assert_eq!(report_after(args), "yesterday");
 }

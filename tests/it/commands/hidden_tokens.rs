@@ -80,3 +80,18 @@ fn config_shows_a_name_that_looks_like_a_token_only_if_it_has_a_section() {
     assert_eq!(without_section.json()["name"], "…");
     assert_eq!(with_section.json()["name"], MD5_SUM);
 }
+
+#[rstest]
+fn a_token_that_is_attached_to_a_mistyped_option_is_hidden(
+    #[values("--token-", "--token:", "--")] option: &str,
+) {
+    let host = Host::new(LockFiles);
+
+    let release = host
+        .tasklock(&format!("release job {option}{MD5_SUM}"))
+        .run();
+
+    release
+        .expect_error(64, "unknown option")
+        .expect_not_printed(MD5_SUM);
+}

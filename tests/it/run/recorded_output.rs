@@ -130,3 +130,37 @@ fn saved_output_leaves_half_of_a_small_disk_to_the_locks() {
     let saved_bytes: usize = finished.stdout.trim().parse().unwrap();
     assert!((16_000..128 * 1024).contains(&saved_bytes), "{finished}");
 }
+
+#[test]
+fn the_command_that_bash_repeats_after_it_was_killed_is_masked() {
+    let host = Host::new(LockFiles);
+    host.work.program("dump", "#!/bin/sh\nkill -KILL $$");
+    let job = host
+        .tasklock("--name job --record-output -c")
+        .arg("PASSWORD=hunter2  ./dump db >out && gzip out");
+
+    job.env("SHELL", "/bin/bash")
+        .run()
+        .expect_in_stderr("hunter2");
+
+    let logs = host.tasklock("logs job").run();
+    logs.expect_in_stdout("Killed")
+        .expect_not_printed("hunter2");
+}
+
+#[test]
+fn the_webhook_of_another_lock_is_masked() {
+    let host = Host::new(LockFiles);
+    host.work.write(
+        "config.toml",
+        "[lock.other]\nnotify = 'http://127.0.0.1:1/hooks/hunter2'",
+    );
+    let job = host.tasklock("--name job --config config.toml --record-output");
+
+    job.sh("cat config.toml >&2; exit 1")
+        .run()
+        .expect_in_stderr("hunter2");
+
+    let logs = host.tasklock("logs job").run();
+    logs.expect_in_stdout("notify = '…'");
+}

@@ -185,6 +185,7 @@ fn a_malformed_url_is_reported_but_does_not_keep_the_job_from_running(
         "https:///s3cret",
         "https:/localhost/s3cret",
         "htps://localhost/s3cret",
+        "127.0.0.1/s3cret",
         "'https://localhost/s3cret'",
         "https://localhost:99999/s3cret",
         "https://localhost/a s3cret"
