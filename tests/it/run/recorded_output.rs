@@ -103,7 +103,7 @@ fn the_history_says_why_a_command_was_not_started(
 fn a_job_that_drops_root_can_open_its_standard_streams() {
     needs!(Root, LinuxHost);
     let host = Host::new(LockFiles);
-    let drop_root = "setpriv --reuid=65534 --regid=65534 --clear-groups";
+    let drop_root = "setpriv --reuid=65534 --regid=65530 --clear-groups";
     let script = "echo one >/dev/stdout; echo two >/dev/stderr; exit 1";
 
     let logs = logs_after(&host, &format!("-- {drop_root} sh -c '{script}'"));
