@@ -5,7 +5,7 @@ use std::net::{Ipv4Addr, TcpStream};
 use std::process::{Child, Command, Stdio};
 
 use crate::support::port::free_port;
-use crate::support::{Cmd, DONE, Job, Scratch, wait_until};
+use crate::support::{DONE, Host, Job, Scratch, wait_until};
 
 /// A Kvrocks server, which is killed when dropped.
 struct Kvrocks {
@@ -34,11 +34,6 @@ impl Kvrocks {
         wait_until!(TcpStream::connect((Ipv4Addr::LOCALHOST, port)).is_ok());
         server
     }
-
-    fn tasklock(&self, args: &str) -> Cmd {
-        let tasklock = Cmd::tasklock().args(args.split(' '));
-        tasklock.env("TASKLOCK_URL", &self.url)
-    }
 }
 
 impl Drop for Kvrocks {
@@ -52,11 +47,13 @@ impl Drop for Kvrocks {
 #[ignore = "needs Kvrocks: tests/release-checks servers"]
 fn runs_and_subcommands_work_on_kvrocks() {
     let server = Kvrocks::start();
+    let host = Host::with_url(&server.url);
 
-    let job = Job::start(server.tasklock("--name backup"));
-    server.tasklock("--name backup true").run().expect_code(75);
-    let mut waiter = server.tasklock("--name backup --wait 1m true").start();
-    waiter.wait_for_stderr("waiting for");
+    let job = Job::start(host.tasklock("--name backup"));
+    host.tasklock("--name backup true").run().expect_code(75);
+    let waiter = host
+        .tasklock("--name backup --wait 1m true")
+        .start_waiting();
     job.finish().expect_code(DONE);
     waiter.wait().expect_code(0);
 
@@ -71,11 +68,11 @@ fn runs_and_subcommands_work_on_kvrocks() {
         ("resume back*", "backup"),
         ("forget back*", "backup"),
     ] {
-        let finished = server.tasklock(args).run();
+        let finished = host.tasklock(args).run();
         finished.expect_code(0).expect_in_stdout(output);
     }
 
-    let job = Job::start(server.tasklock("--name backup"));
-    server.tasklock("unlock backup").run().expect_code(0);
+    let job = Job::start(host.tasklock("--name backup"));
+    host.tasklock("unlock backup").run().expect_code(0);
     job.wait().expect_code(79);
 }

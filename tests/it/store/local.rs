@@ -1,19 +1,19 @@
-//! Lock files: together with flock(1), with other users, after crashes, and on a full disk.
+//! Lock files. `store::contract` tests the promises that they share with Redis.
 
 use std::fs::{self, File, Permissions};
+use std::io::Write;
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, chown, symlink};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 
 use nix::sys::signal::Signal;
-use tasklock::config::url::TlsFiles;
+use rstest::rstest;
 
-use crate::docs::text;
 use crate::support::process::{alive, freeze, pid_one, send, thaw, wait_for_end};
 use crate::support::rights::needs;
-use crate::support::store::{Client, PREFIX, SUCCEEDED, location};
-use crate::support::{Cmd, Job, Running, Scratch, wait_until};
+use crate::support::store::SUCCEEDED;
+use crate::support::{Host, Job, LockFiles, Scratch, wait_until};
 
 mod lost_files;
 mod making_room;
@@ -24,266 +24,265 @@ mod release;
 mod unreadable;
 mod users;
 
-fn url(locks: &Scratch) -> String {
-    format!("local:{}", locks.path().display())
-}
+const ROOT: u32 = 0;
+const ANN: u32 = 65533;
+const BOB: u32 = 65534;
 
-fn subcommand(locks: &Scratch, args: &str) -> Cmd {
-    Cmd::tasklock().args(args.split(' ')).url(&url(locks))
+/// Runs `true` under the lock. Unlike `Host::expect_free`, this writes to the lock's files.
+#[track_caller]
+fn expect_run_succeeds(host: &Host, name: &str) {
+    let run = host.tasklock("--name").arg(name).sh("true").run();
+    run.expect_code(0).expect_silent();
 }
 
 #[track_caller]
-fn start_waiting(run: Cmd) -> Running {
-    let mut waiter = run.start();
-    waiter.wait_for_stderr("waiting for");
-    waiter
+fn expect_run_skipped(host: &Host, name: &str, message: &str) {
+    let run = host.tasklock("--name").arg(name).sh("true").run();
+    run.expect_code(75).expect_in_stderr(message);
 }
 
-#[track_caller]
-fn expect_free(locks: &Scratch, name: &str) {
-    Cmd::lock(name, &url(locks))
-        .sh("true")
-        .run()
-        .expect_code(0)
-        .expect_silent();
+fn chmod(path: impl AsRef<Path>, mode: u32) {
+    fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
 }
 
-#[track_caller]
-fn expect_held(locks: &Scratch, name: &str, by: &str) {
-    Cmd::lock(name, &url(locks))
-        .sh("true")
-        .run()
-        .expect_code(75)
-        .expect_in_stderr(by);
+fn host_with_lock_directory(owner: u32, mode: u32) -> Host {
+    let host = Host::new(LockFiles);
+    chown(host.locks.path(), Some(owner), Some(owner)).unwrap();
+    chmod(host.locks.path(), mode);
+    host
+}
+
+fn set_age_in_days(path: &Path, days: u64) {
+    let time = SystemTime::now() - Duration::from_hours(24 * days);
+    File::open(path).unwrap().set_modified(time).unwrap();
+}
+
+fn is_locked(host: &Host, file: &str) -> bool {
+    let file = File::open(host.locks.file(file)).unwrap();
+    file.try_lock_shared().is_err()
+}
+
+fn count_waiters(host: &Host) -> u64 {
+    let status = host.tasklock("status --json job").run().json();
+    status["waiting"].as_u64().unwrap()
+}
+
+fn history_length(host: &Host, name: &str) -> usize {
+    let history = host.tasklock("history --json").arg(name).run().json();
+    history["runs"].as_array().unwrap().len()
+}
+
+#[rstest]
+#[case::request("--name job", "unlock --json job")]
+#[case::semaphore("--name job --slots 2", "unlock --json job")]
+#[case::forced("--name job", "unlock --force job")]
+fn a_stop_takes_effect_before_the_next_regular_check(
+    #[case] run_args: &str,
+    #[case] stop_args: &str,
+) {
+    let host = Host::new(LockFiles);
+
+    // A run checks its files once a second. One fast attempt is enough, because any attempt may be slow
+    // on a busy machine.
+    wait_until!({
+        let job = Job::start(host.tasklock(run_args));
+        let started_at = Instant::now();
+        host.tasklock(stop_args).run().expect_code(0);
+        job.wait().expect_code(79);
+        started_at.elapsed() < Duration::from_millis(500)
+    });
 }
 
 #[test]
-fn a_run_that_is_asked_to_stop_looks_at_once() {
-    let locks = Scratch::new();
-    for (flags, how) in [
-        (&[][..], "--json"),
-        (&["--slots", "2"], "--json"),
-        (&[], "--force"),
-    ] {
-        // Otherwise, it looks after a second. On a busy machine, one attempt may take as long.
-        wait_until!({
-            let job = Job::start(Cmd::lock("job", &url(&locks)).args(flags));
-            let start = Instant::now();
-            Cmd::tasklock()
-                .args(["unlock", how, "job"])
-                .url(&url(&locks))
-                .run()
-                .expect_code(0);
-            job.wait().expect_code(79);
-            start.elapsed() < Duration::from_millis(500)
-        });
-    }
-}
-
-#[test]
-fn a_suspended_job_is_not_resumed_to_stop_it() {
-    let locks = Scratch::new();
-    let job = Job::start(Cmd::lock("job", &url(&locks)));
+fn stop_waits_for_a_suspended_run_without_resuming_it() {
+    let host = Host::new(LockFiles);
+    let job = Job::start(host.tasklock("--name job"));
     let pid = job.running.pid();
     freeze(pid);
-    let mut unlock = Cmd::tasklock()
-        .args(["unlock", "job"])
-        .url(&url(&locks))
-        .start();
+
+    let mut unlock = host.tasklock("unlock job").start();
     unlock.wait_for_stderr("waiting until \"job\" is released");
     assert!(unlock.is_running());
+
     thaw(pid);
     unlock.wait().expect_code(0);
     job.wait().expect_code(79);
 }
 
 #[test]
-fn a_job_that_cleans_up_after_a_request_to_stop_still_holds_its_lock() {
-    let locks = Scratch::new();
-    let mut end = locks.gate("end");
-    let script = format!(
-        "trap 'echo stopped; read code <{}; exit 3' TERM; echo ready; while :; do sleep 0.02; done",
-        end.path().display()
-    );
-    let mut job = Cmd::lock("job", &url(&locks)).sh(&script).start();
-    wait_until!(job.stdout().contains("ready"));
-    let ask = |words: &str| {
-        Cmd::tasklock()
-            .args(words.split(' '))
-            .url(&url(&locks))
-            .run()
-    };
-    ask("unlock --no-wait job").expect_code(0);
-    wait_until!(job.stdout().contains("stopped"));
-    for words in ["status job", "list", "unlock --wait 0 job"] {
-        let shown = ask(words);
-        assert!(
-            !(shown.stdout.clone() + &shown.stderr).contains("killed"),
-            "{shown}"
-        );
+fn a_job_that_cleans_up_after_a_stop_request_is_not_shown_as_killed() {
+    let host = Host::new(LockFiles);
+    let mut cleanup = host.work.gate("cleanup");
+    let script = "trap 'echo stopped; read _ <cleanup; exit 3' TERM
+        echo ready; while :; do sleep 0.02; done";
+    let mut job = host.tasklock("--name job").sh(script).start();
+    job.wait_for_stdout("ready");
+
+    host.tasklock("unlock --no-wait job").run().expect_code(0);
+    job.wait_for_stdout("stopped");
+
+    for (args, code) in [("status job", 75), ("list", 0), ("unlock --wait 0 job", 75)] {
+        let shown = host.tasklock(args).run();
+        shown.expect_code(code).expect_not_printed("killed");
     }
+
     assert!(job.is_running());
-    end.send("0");
+    cleanup.open();
     job.wait().expect_code(79);
 }
 
-#[test]
-fn a_run_and_flock_exclude_each_other() {
-    let locks = Scratch::new();
-    for (name, file) in [
-        ("nightly backup.v2", "nightly backup.v2.lock"),
-        ("a/b%", "a%2Fb%25.lock"),
-    ] {
-        let tasklock = Cmd::lock(name, &url(&locks));
-        let flock = |option| {
-            Cmd::new("flock")
-                .arg(option)
-                .arg(locks.file(file))
-                .arg("-c")
-        };
+#[rstest]
+#[case::plain_name("nightly backup.v2", "nightly backup.v2.lock")]
+#[case::escaped_name("a/b%", "a%2Fb%25.lock")]
+fn a_run_and_flock_exclude_each_other(#[case] name: &str, #[case] file: &str) {
+    let host = Host::new(LockFiles);
+    let tasklock = host.tasklock("--name").arg(name);
+    let flock = |option| host.command("flock").arg(option).arg(host.locks.file(file));
 
-        let holder = Job::start(tasklock.clone());
-        flock("-n").arg("true").run().expect_code(1);
-        let waiting = flock("-x").arg("true").start();
-        holder.succeed().expect_silent();
-        waiting.wait().expect_code(0);
+    let holder = Job::start(tasklock.clone());
+    flock("--nonblock").arg("true").run().expect_code(1);
+    let waiter = flock("--exclusive").arg("true").start();
+    holder.succeed().expect_silent();
+    waiter.wait().expect_code(0);
 
-        let holder = Job::start(Cmd::new("flock").arg(locks.file(file)));
-        expect_held(&locks, name, "is held by a program other than tasklock");
-        let mut waiting = tasklock.args(["--wait", "1m"]).sh("true").start();
-        waiting.wait_for_stderr("waiting for");
-        holder.succeed();
-        waiting.wait().expect_code(0);
-    }
+    let holder = Job::start(flock("--exclusive"));
+    expect_run_skipped(&host, name, "is held by a program other than tasklock");
+    let waiter = tasklock.args(["--wait", "1m", "true"]).start_waiting();
+    holder.succeed();
+    waiter.wait().expect_code(0);
 }
 
 #[test]
-fn a_killed_run_whose_command_goes_on_keeps_its_lock_until_the_last_process_is_gone() {
-    let (locks, scratch) = (Scratch::new(), Scratch::new());
-    let run = Cmd::lock("job", &url(&locks)).directory(scratch.path());
-    let run = run.args(["--on-lost", "continue"]);
-    let run = run
+fn the_leftovers_of_a_killed_run_hold_its_lock_until_they_exit() {
+    let host = Host::new(LockFiles);
+    let run = host
+        .tasklock("--name job --on-lost continue")
         .sh("sh -c 'echo $$ > pid; exec sleep 1000'; true")
         .start();
-    let survivor = scratch.wait_for_pid("pid");
-    let tasklock = run.pid();
+    let survivor = host.work.wait_for_pid("pid");
+    let run_pid = run.pid();
+
     run.signal(Signal::SIGKILL);
+    // Dropping the result would kill the survivor.
     let _killed = run.wait();
-    expect_held(&locks, "job", &format!("pid {tasklock} (/bin/sh)"));
-    expect_held(
-        &locks,
+
+    expect_run_skipped(&host, "job", &format!("pid {run_pid} (/bin/sh)"));
+    expect_run_skipped(
+        &host,
         "job",
         "; that run was killed, but its leftover processes",
     );
-    let subcommand = |words: &str| {
-        Cmd::tasklock()
-            .args(words.split(' '))
-            .url(&url(&locks))
-            .run()
-    };
-    assert!(
-        subcommand("status job")
-            .stdout
-            .contains("that run was killed")
-    );
-    assert!(subcommand("list").stdout.contains("job   killed"));
-    assert!(subcommand("list --json").stdout.contains("\"killed\":true"));
-    subcommand("unlock job")
+    for (args, output) in [
+        ("status job", "that run was killed"),
+        ("list", "job   killed"),
+        ("list --json", "\"killed\":true"),
+    ] {
+        host.tasklock(args).run().expect_in_stdout(output);
+    }
+    host.tasklock("unlock job")
+        .run()
         .expect_code(75)
         .expect_in_stderr("kill them yourself, or free the lock");
     assert!(alive(survivor));
+
     send(survivor, Signal::SIGKILL);
     wait_for_end(survivor);
-    expect_free(&locks, "job");
+    expect_run_succeeds(&host, "job");
 }
 
 #[test]
 fn a_run_takes_its_lock_back_when_someone_deletes_the_files() {
-    let locks = Scratch::new();
-    let mut holder = Job::start(Cmd::lock("job", &url(&locks)));
+    let host = Host::new(LockFiles);
+    let mut holder = Job::start(host.tasklock("--name job"));
+
     for file in ["job.lock", "job.tasklock"] {
-        fs::remove_file(locks.file(file)).unwrap();
+        fs::remove_file(host.locks.file(file)).unwrap();
     }
+
     holder
         .running
         .wait_for_stderr("tasklock: the lock file of \"job\" had been deleted; no other run");
-    expect_held(&locks, "job", "is held by");
+    expect_run_skipped(&host, "job", "is held by");
     holder.succeed();
-    expect_free(&locks, "job");
+    expect_run_succeeds(&host, "job");
 }
 
 #[test]
-fn a_broken_state_is_reported_and_nothing_is_run() {
-    let locks = Scratch::new();
+fn a_corrupt_state_file_blocks_only_its_own_lock_until_it_is_deleted() {
+    let host = Host::new(LockFiles);
     for broken in [
         "x",
         "{\n  \"name\": \"job\"\n}\n",
         "{\"name\":\"job\"}\nx\n",
     ] {
-        let path = locks.write("job.tasklock", broken);
-        let run = Cmd::lock("job", &url(&locks)).sh("echo ran").run();
+        let path = host.locks.write("job.tasklock", broken);
+        let run = host.tasklock("--name job echo ran").run();
         run.expect_code(78).expect_exact_stdout("");
         run.expect_in_stderr(&format!(
             "{} is corrupt: fix its last line, or",
             path.display()
         ));
-        assert_eq!(locks.read("job.tasklock"), broken);
+        assert_eq!(host.locks.read("job.tasklock"), broken);
     }
-    expect_free(&locks, "other");
-    let list = Cmd::tasklock().arg("list").url(&url(&locks)).run();
+
+    expect_run_succeeds(&host, "other");
+    let list = host.tasklock("list").run();
     list.expect_code(0)
         .expect_in_stderr("job.tasklock is corrupt");
     assert!(list.stdout.contains("other"), "{list}");
-    fs::remove_file(locks.file("job.tasklock")).unwrap();
-    expect_free(&locks, "job");
+
+    fs::remove_file(host.locks.file("job.tasklock")).unwrap();
+    expect_run_succeeds(&host, "job");
 }
 
 #[test]
 fn a_symbolic_link_is_refused_and_named() {
     for (file, target) in [("job.lock", "elsewhere"), ("job.tasklock", "missing")] {
-        let locks = Scratch::new();
-        locks.write("elsewhere", "");
-        symlink(target, locks.file(file)).unwrap();
-        let run = Cmd::lock("job", &url(&locks)).sh("echo ran").run();
+        let host = Host::new(LockFiles);
+        host.locks.write("elsewhere", "");
+        symlink(target, host.locks.file(file)).unwrap();
+
+        let run = host.tasklock("--name job echo ran").run();
         run.expect_code(78).expect_exact_stdout("");
         run.expect_in_stderr(&format!(
             "{} is a symbolic link: delete it",
-            locks.file(file).display()
+            host.locks.file(file).display()
         ));
     }
 }
 
 #[test]
 fn files_of_applications_are_neither_changed_nor_listed() {
-    let locks = Scratch::new();
-    let file = "{\"name\":\"myapp\"}";
+    let host = Host::new(LockFiles);
+    let content = "{\"name\":\"myapp\"}";
     for name in ["package.json", "data.json"] {
-        locks.write(name, file);
+        host.locks.write(name, content);
     }
-    expect_free(&locks, "package");
-    assert_eq!(locks.read("package.json"), file);
-    let list = Cmd::tasklock().arg("list").url(&url(&locks)).run();
+
+    expect_run_succeeds(&host, "package");
+
+    assert_eq!(host.locks.read("package.json"), content);
+    let list = host.tasklock("list").run();
     list.expect_code(0).expect_silent();
-    assert!(
-        list.stdout.contains("package") && !list.stdout.contains("data"),
-        "{list}"
-    );
+    list.expect_in_stdout("package").expect_not_printed("data");
 }
 
 #[test]
 fn a_directory_that_does_not_exist_is_an_error() {
-    let run = Cmd::lock("job", "local:/nonexistent/locks")
-        .sh("echo ran")
-        .run();
+    let host = Host::with_url("local:/nonexistent/locks");
+
+    let run = host.tasklock("--name job echo ran").run();
+
     run.expect_code(78).expect_exact_stdout("");
     run.expect_in_stderr(
         "cannot use the lock directory /nonexistent/locks: no such file or directory",
     );
 }
 
+/// A command line that runs a program as this user.
 fn as_user(uid: u32) -> [String; 4] {
     // support/sandbox.rs explains why `nobody` gets another group.
-    let gid = if uid == 65534 { 65530 } else { uid };
+    let gid = if uid == BOB { 65530 } else { uid };
     [
         "setpriv".to_owned(),
         format!("--reuid={uid}"),
@@ -295,47 +294,42 @@ fn as_user(uid: u32) -> [String; 4] {
 #[test]
 fn users_of_a_sticky_directory_exclude_each_other() {
     needs!(LinuxHost, Root);
-    let locks = Scratch::new();
-    fs::set_permissions(locks.path(), Permissions::from_mode(0o1777)).unwrap();
-    let run_as = |name, uid| Cmd::lock(name, &url(&locks)).under(as_user(uid));
-    for (name, owner, other) in [("a", 65534, 65533), ("b", 0, 65534), ("c", 65534, 0)] {
-        let holder = Job::start(run_as(name, owner));
-        run_as(name, other)
-            .sh("true")
-            .run()
-            .expect_code(75)
-            .expect_in_stderr("pid");
+    let host = Host::new(LockFiles);
+    chmod(host.locks.path(), 0o1777);
+
+    for (name, first_user, second_user) in [("a", BOB, ANN), ("b", ROOT, BOB), ("c", BOB, ROOT)] {
+        let run = host.tasklock("--name").arg(name);
+        let holder = Job::start(run.clone().under(as_user(first_user)));
+        let second = run.arg("true").under(as_user(second_user));
+
+        second.clone().run().expect_code(75).expect_in_stderr("pid");
         holder.succeed();
-        run_as(name, other)
-            .sh("true")
-            .run()
-            .expect_code(0)
-            .expect_silent();
+        second.run().expect_code(0).expect_silent();
     }
-    let all = locks
-        .path()
-        .read_dir()
-        .unwrap()
-        .map(|file| file.unwrap().metadata().unwrap());
-    // Two for each lock, and one for all.
-    assert_eq!(
-        all.map(|file| file.mode() & 0o777).collect::<Vec<_>>(),
-        [0o666; 7]
-    );
+
+    // Each of the three locks has two files, and the directory has a marker of its last cleanup.
+    let files = host.locks.path().read_dir().unwrap();
+    let modes: Vec<u32> = files
+        .map(|file| file.unwrap().metadata().unwrap().mode() & 0o777)
+        .collect();
+    assert_eq!(modes, [0o666; 7]);
 }
 
 #[test]
-fn systemd_does_not_clean_up_lock_files() {
+fn lock_files_get_the_sticky_bit_so_that_systemd_does_not_delete_them() {
     needs!(LinuxHost);
-    let locks = Scratch::new();
-    // As flock(1) and earlier versions create them.
+    let host = Host::new(LockFiles);
+
+    // flock(1) and earlier versions create the files without the bit.
     for file in ["old.lock", "old.tasklock"] {
-        locks.write(file, "");
+        host.locks.write(file, "");
     }
+
     for name in ["old", "new"] {
-        expect_free(&locks, name);
+        expect_run_succeeds(&host, name);
+
         for file in [format!("{name}.lock"), format!("{name}.tasklock")] {
-            let mode = locks.file(&file).metadata().unwrap().mode();
+            let mode = host.locks.file(&file).metadata().unwrap().mode();
             assert_eq!(
                 mode & 0o1000,
                 0o1000,
@@ -345,64 +339,53 @@ fn systemd_does_not_clean_up_lock_files() {
     }
 }
 
-#[test]
-fn only_root_the_user_of_a_run_and_the_owner_of_the_directory_can_stop_it() {
+#[rstest]
+#[case::stranger_stops_root(ROOT, ROOT, BOB, false)]
+#[case::stranger_stops_user(ROOT, ANN, BOB, false)]
+#[case::same_user(ROOT, ANN, ANN, true)]
+#[case::root(ROOT, ANN, ROOT, true)]
+#[case::directory_owner(BOB, ROOT, BOB, true)]
+fn only_its_user_root_and_the_directory_owner_can_stop_a_run(
+    #[case] directory_owner: u32,
+    #[case] running_user: u32,
+    #[case] stopping_user: u32,
+    #[case] may_stop: bool,
+) {
     needs!(HiddenProcesses, Root, Namespaces);
-    for (directory, user, asker, may_stop) in [
-        (0, 0, 65534, false),
-        (0, 65533, 65534, false),
-        (0, 65533, 65533, true),
-        (0, 65533, 0, true),
-        (65534, 0, 65534, true),
-    ] {
-        let locks = Scratch::new();
-        fs::set_permissions(locks.path(), Permissions::from_mode(0o1777)).unwrap();
-        chown(locks.path(), Some(directory), None).unwrap();
-        // In a container, where its pid is that of another process here.
-        let in_container = pid_one().into_iter().chain(as_user(user));
-        let holder = Job::start(Cmd::lock("job", &url(&locks)).under(in_container));
-        let status = Cmd::tasklock()
-            .args(["status", "job"])
-            .url(&url(&locks))
-            .run();
-        assert!(!status.stdout.contains("killed"), "{status}");
-        let state = locks.read("job.tasklock");
-        let unlock = |how| {
-            let unlock = Cmd::tasklock()
-                .args(["unlock", how, "job"])
-                .url(&url(&locks));
-            unlock.under(as_user(asker)).run()
-        };
-        if !may_stop {
-            unlock("--force").expect_code(77);
-        }
-        let unlock = unlock("--json");
-        if may_stop {
-            unlock.expect_code(0);
-            holder
-                .running
-                .wait()
-                .expect_code(79)
-                .expect_in_stderr("asked this run to stop");
-        } else {
-            unlock
-                .expect_code(77)
-                .expect_in_stderr(": only its own user, root, and the owner");
-            assert_eq!(
-                (unlock.stderr.lines().count(), locks.read("job.tasklock")),
-                (1, state)
-            );
-            holder.succeed().expect_silent();
-        }
+    let host = host_with_lock_directory(directory_owner, 0o1777);
+    // The holder runs in a container, so its recorded pid belongs to another process out here.
+    let in_container = pid_one().into_iter().chain(as_user(running_user));
+    let holder = Job::start(host.tasklock("--name job").under(in_container));
+    let status = host.tasklock("status job").run();
+    status.expect_code(75).expect_not_printed("killed");
+    let state_before = host.locks.read("job.tasklock");
+    let as_stopping_user = |args| host.tasklock(args).under(as_user(stopping_user)).run();
+
+    let unlock = as_stopping_user("unlock --json job");
+
+    if may_stop {
+        unlock.expect_code(0);
+        holder
+            .wait()
+            .expect_code(79)
+            .expect_in_stderr("asked this run to stop");
+    } else {
+        unlock
+            .expect_code(77)
+            .expect_in_stderr(": only its own user, root, and the owner");
+        assert_eq!(unlock.stderr.lines().count(), 1, "{unlock}");
+        as_stopping_user("unlock --force job").expect_code(77);
+        assert_eq!(host.locks.read("job.tasklock"), state_before);
+        holder.succeed().expect_silent();
     }
 }
 
 #[test]
 fn the_user_of_a_rootless_container_can_stop_its_runs() {
     needs!(HiddenProcesses, Root, Namespaces, RootlessContainers);
-    let locks = Scratch::new();
-    fs::set_permissions(locks.path(), Permissions::from_mode(0o1777)).unwrap();
-    let user = as_user(65534).into_iter();
+    let host = Host::new(LockFiles);
+    chmod(host.locks.path(), 0o1777);
+    let user = as_user(BOB).into_iter();
     let container = [
         "unshare",
         "--map-root-user",
@@ -411,97 +394,103 @@ fn the_user_of_a_rootless_container_can_stop_its_runs() {
         "--kill-child",
     ];
     let container = user.chain(container.map(str::to_owned));
-    let holder = Job::start(Cmd::lock("job", &url(&locks)).under(container));
-    let unlock = || Cmd::tasklock().args(["unlock", "job"]).url(&url(&locks));
-    unlock().under(as_user(65533)).run().expect_code(77);
-    unlock().under(as_user(65534)).run().expect_code(0);
+    let holder = Job::start(host.tasklock("--name job").under(container));
+
+    let unlock = || host.tasklock("unlock job");
+    unlock().under(as_user(ANN)).run().expect_code(77);
+    unlock().under(as_user(BOB)).run().expect_code(0);
     holder.wait().expect_code(79);
 }
 
 #[test]
-fn another_user_cannot_end_a_run_of_root_through_its_files() {
+fn another_user_cannot_stop_a_run_of_root_by_tampering_with_its_files() {
     needs!(LinuxHost, Root);
-    let locks = Scratch::new();
-    fs::set_permissions(locks.path(), Permissions::from_mode(0o1777)).unwrap();
-    let sh = |script: &str| {
-        let sh = Cmd::new("sh").directory(locks.path()).args(["-c", script]);
-        sh.under(as_user(65534)).run()
+    let host = Host::new(LockFiles);
+    chmod(host.locks.path(), 0o1777);
+    let shell_as_bob = |script: &str| {
+        let shell = host.shell(script).directory(host.locks.path());
+        shell.under(as_user(BOB)).run()
     };
-    sh("touch job.lock").expect_code(0);
-    let mut run = Client::new(&location(&url(&locks), &TlsFiles::default(), PREFIX), "a");
-    run.acquire();
-    sh("touch new; mv -f new job.lock").expect_code(0);
-    let forge = |uid| format!("ln -s '{} x' job.stop.0.{uid}", run.claim.holder.id);
-    for uid in [0, 65534] {
-        sh(&forge(uid)).expect_code(0);
+    shell_as_bob("touch job.lock").expect_code(0);
+    let mut holder = host.client("holder");
+    holder.acquire();
+
+    // Bob replaces the lock file, and forges stop requests in root's name and in his own.
+    shell_as_bob("touch new; mv -f new job.lock").expect_code(0);
+    let forge = |uid| format!("ln -s '{} x' job.stop.0.{uid}", holder.claim.holder.id);
+    for uid in [ROOT, BOB] {
+        shell_as_bob(&forge(uid)).expect_code(0);
     }
-    run.renew();
-    // The state file belongs to root.
-    sh("rm job.lock; ln job.tasklock job.lock").expect_code(0);
-    run.renew();
+    holder.renew();
+
+    // A hard link to root's state file makes the replacement look as if root had created it.
+    shell_as_bob("rm job.lock; ln job.tasklock job.lock").expect_code(0);
+    holder.renew();
 }
 
 #[test]
 fn what_others_write_into_the_state_file_does_not_stop_a_run() {
-    let locks = Scratch::new();
-    let mut run = Client::new(&location(&url(&locks), &TlsFiles::default(), PREFIX), "a");
+    let host = Host::new(LockFiles);
+    let mut run = host.client("run");
     run.acquire();
     let forged =
         "{\"name\":\"job\",\"slots\":{\"0\":{\"fence\":\"9999999999999999999\",\"stop\":\"x\"}}}\n";
+
     for content in [forged, "broken"] {
-        locks.write("job.tasklock", content);
+        host.locks.write("job.tasklock", content);
         run.renew();
     }
-    locks.write("job.tasklock", forged);
+
+    host.locks.write("job.tasklock", forged);
     run.finish(SUCCEEDED);
 }
 
 #[test]
-fn a_state_file_that_claims_to_be_large_does_not_fill_the_memory() {
+fn a_huge_sparse_state_file_is_listed_within_a_gigabyte_of_memory() {
     needs!(LinuxHost);
-    let locks = Scratch::new();
+    let host = Host::new(LockFiles);
     let state = "\n{\"name\":\"job\",\"limit\":4294967295}\n";
-    for size in [0, 1 << 40] {
-        let file = File::create(locks.file("job.tasklock")).unwrap();
-        file.write_all_at(state.as_bytes(), size).unwrap();
-        let list = Cmd::tasklock()
-            .arg("list")
-            .url(&url(&locks))
-            .under(["prlimit", "--as=1000000000"]);
+    for offset in [0, 1 << 40] {
+        let file = File::create(host.locks.file("job.tasklock")).unwrap();
+        file.write_all_at(state.as_bytes(), offset).unwrap();
+
+        let list = host.tasklock("list").under(["prlimit", "--as=1000000000"]);
         list.run().expect_code(0);
     }
+}
+
+/// Counts how often the threads of a process have gone to sleep. Threads that have exited don't count.
+fn count_context_switches(pid: i32) -> u32 {
+    let count_of = |thread: fs::DirEntry| -> Option<u32> {
+        let status = fs::read_to_string(thread.path().join("status")).ok()?;
+        let count = status
+            .lines()
+            .find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?;
+        count.trim().parse().ok()
+    };
+    let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else {
+        return 0;
+    };
+    threads.flatten().filter_map(count_of).sum()
 }
 
 /// Otherwise, hundreds of runs that start together keep each other from starting.
 #[test]
 fn a_run_that_waits_for_the_state_file_rarely_wakes() {
     needs!(LinuxHost);
-    let locks = Scratch::new();
-    expect_free(&locks, "job");
-    let state = File::open(locks.file("job.tasklock")).unwrap();
+    let host = Host::new(LockFiles);
+    expect_run_succeeds(&host, "job");
+    let state = File::open(host.locks.file("job.tasklock")).unwrap();
     state.lock().unwrap();
-    let run = Cmd::lock("job", &url(&locks)).args(["--store-timeout", "1s", "true"]);
+
+    let run = host.tasklock("--name job --store-timeout 1s true");
     let mut run = run.start();
-    let wakes_of = |thread: fs::DirEntry| -> Option<u32> {
-        let status = fs::read_to_string(thread.path().join("status")).ok()?;
-        status
-            .lines()
-            .find_map(|it| it.strip_prefix("voluntary_ctxt_switches:"))?
-            .trim()
-            .parse()
-            .ok()
-    };
-    let (threads, mut wakes) = (format!("/proc/{}/task", run.pid()), 0);
+    let mut wakes = 0;
     wait_until!({
-        let now = fs::read_dir(&threads)
-            .into_iter()
-            .flatten()
-            .flatten()
-            .filter_map(wakes_of)
-            .sum();
-        wakes = wakes.max(now);
+        wakes = wakes.max(count_context_switches(run.pid()));
         !run.is_running()
     });
+
     run.wait()
         .expect_code(69)
         .expect_in_stderr("another process keeps");
@@ -509,29 +498,26 @@ fn a_run_that_waits_for_the_state_file_rarely_wakes() {
 }
 
 #[test]
-fn zeros_that_a_crash_has_left_behind_a_state_do_not_hide_it() {
-    let locks = Scratch::new();
-    let run = || {
-        Cmd::lock("job", &url(&locks))
-            .args(["--once-key", "v1"])
-            .sh("echo ran")
-            .run()
-    };
+fn trailing_zeros_from_a_host_crash_do_not_hide_the_state() {
+    let host = Host::new(LockFiles);
+    let run = || host.tasklock("--name job --once-key v1 echo ran").run();
     run().expect_exact_stdout("ran\n");
+
+    // Extending a file pads it with zeros.
     for size in [5000, 100 << 20] {
         let state = File::options()
             .write(true)
-            .open(locks.file("job.tasklock"))
+            .open(host.locks.file("job.tasklock"))
             .unwrap();
         state.set_len(size).unwrap();
         run().expect_code(75).expect_in_stderr("is done");
     }
 }
 
-/// The directories that a user may have for its own locks.
-struct OwnDirectories([PathBuf; 2]);
+/// The candidates for a user's default lock directory, which are deleted when this is dropped.
+struct DefaultDirectories([PathBuf; 2]);
 
-impl Drop for OwnDirectories {
+impl Drop for DefaultDirectories {
     fn drop(&mut self) {
         for path in &self.0 {
             let _ = fs::remove_dir_all(path);
@@ -542,103 +528,108 @@ impl Drop for OwnDirectories {
 #[test]
 fn locks_work_on_network_shares_and_without_links() {
     needs!(FileSystemTypes, LinuxHost);
-    let (locks, tools) = (Scratch::new(), Scratch::new());
-    let share = tools.compile("share");
-    let run = || Cmd::lock("job", &url(&locks)).under([&share]);
-    let subcommand = |word: &str| Cmd::tasklock().arg(word).url(&url(&locks)).under([&share]);
+    let host = Host::new(LockFiles);
+    // This wrapper makes the file system behave like a network share.
+    let share = host.work.compile("share");
+    let on_share = |args| host.tasklock(args).under([&share]);
 
-    let holder = Job::start(run());
-    run()
-        .arg("true")
-        .run()
-        .expect_code(75)
-        .expect_in_stderr("is held by");
-    subcommand("unlock")
-        .arg("job")
-        .run()
+    let holder = Job::start(on_share("--name job"));
+    let second = on_share("--name job true").run();
+    second.expect_code(75).expect_in_stderr("is held by");
+
+    let unlock = on_share("unlock job").run();
+    unlock
         .expect_code(77)
         .expect_in_stderr("does not support symbolic links");
-    let mut waiter = run().args(["--wait", "1m", "true"]).start();
-    waiter.wait_for_stderr("waiting for");
+
+    let waiter = on_share("--name job --wait 1m true").start_waiting();
     holder.succeed();
     waiter.wait().expect_code(0);
-    let history = subcommand("history").run();
+
+    let history = on_share("history").run();
     assert_eq!(history.stdout.matches(" ok ").count(), 2, "{history}");
-    let doctor = subcommand("doctor").run();
-    assert!(
-        doctor.stdout.contains("is on a network file system"),
-        "{doctor}"
-    );
+    on_share("doctor")
+        .run()
+        .expect_in_stdout("is on a network file system");
 }
 
 #[test]
-fn a_user_has_a_directory_that_nobody_else_can_write_to() {
+fn the_man_page_names_the_default_directories() {
+    let page = fs::read_to_string("man/tasklock.1").unwrap();
+
+    assert!(page.contains("/run/lock/tasklock\\-UID"));
+    assert!(page.contains("\\fI/tmp\\fR for everyone else."));
+}
+
+#[test]
+fn the_default_directory_is_created_private_and_refused_once_it_is_not() {
     needs!(LinuxHost, Root);
-    let uid = 1_000_000_000 + std::process::id();
-    let own = ["/run/lock", "/tmp"].map(|parent| PathBuf::from(format!("{parent}/tasklock-{uid}")));
-    let page = text("man/tasklock.1");
-    for documented in [
-        "/run/lock/tasklock\\-UID",
-        "\\fI/tmp\\fR for everyone else.",
-    ] {
-        assert!(page.contains(documented), "{documented}");
-    }
-    let may_write = fs::metadata("/run/lock").is_ok_and(|it| it.mode() & 0o003 == 0o003);
-    let own = OwnDirectories(own);
+    let unused_uid = 1_000_000_000 + std::process::id();
+    let candidates = ["/run/lock", "/tmp"]
+        .map(|parent| PathBuf::from(format!("{parent}/tasklock-{unused_uid}")));
+    let _cleanup = DefaultDirectories(candidates.clone());
+    let [in_run_lock, in_tmp] = &candidates;
+    let is_world_writable =
+        fs::metadata("/run/lock").is_ok_and(|parent| parent.mode() & 0o003 == 0o003);
+    let (directory, other) = if is_world_writable {
+        (in_run_lock, in_tmp)
+    } else {
+        (in_tmp, in_run_lock)
+    };
+    let host = Host::with_url("local:");
     let run = || {
-        Cmd::lock("job", "local:")
-            .under(as_user(uid))
-            .sh("true")
+        host.tasklock("--name job true")
+            .under(as_user(unused_uid))
             .run()
     };
-    run().expect_code(0).expect_silent();
-    let mode = |path: &PathBuf| path.metadata().ok().map(|it| (it.uid(), it.mode() & 0o777));
-    let created = Some((uid, 0o700));
-    let expected = if may_write {
-        [created, None]
-    } else {
-        [None, created]
-    };
-    assert_eq!(own.0.each_ref().map(mode), expected);
 
-    for path in own.0.iter().filter(|path| path.exists()) {
-        fs::set_permissions(path, Permissions::from_mode(0o777)).unwrap();
-        run()
-            .expect_code(78)
-            .expect_in_stderr("others can write to it");
-        fs::remove_dir_all(path).unwrap();
-        fs::create_dir(path).unwrap();
-        run()
-            .expect_code(78)
-            .expect_in_stderr("belongs to another user");
-    }
+    run().expect_code(0).expect_silent();
+    let created = directory.metadata().unwrap();
+    assert_eq!(created.uid(), unused_uid);
+    assert_eq!(created.mode() & 0o777, 0o700);
+    assert!(!other.exists());
+
+    chmod(directory, 0o777);
+    run()
+        .expect_code(78)
+        .expect_in_stderr("others can write to it");
+
+    // The test runs as root, so the new directory belongs to root.
+    fs::remove_dir_all(directory).unwrap();
+    fs::create_dir(directory).unwrap();
+    run()
+        .expect_code(78)
+        .expect_in_stderr("belongs to another user");
 }
 
-/// A small disk that is full, and has state files for some locks.
-struct FullDisk(Scratch);
+/// A file system of 64 KiB (16 pages) on a host's lock directory, which is unmounted when dropped.
+struct SmallDisk<'a>(&'a Scratch);
 
-impl FullDisk {
-    fn new(locks: &[&str]) -> FullDisk {
-        let disk = FullDisk(Scratch::new());
-        let mount = ["-t", "tmpfs", "-o", "size=64k", "tmpfs"];
-        assert!(
-            Command::new("mount")
-                .args(mount)
-                .arg(disk.0.path())
-                .status()
-                .unwrap()
-                .success()
-        );
-        for name in locks {
-            let run = Cmd::lock(name, &url(&disk.0)).args(["--once-key", "v1"]);
-            run.sh("true").run().expect_code(0);
-        }
-        fs::write(disk.0.file("rest"), [0; 64 * 1024]).unwrap_err();
+impl SmallDisk<'_> {
+    /// Mounts the disk, and records a success of the lock `once` with `--once-key v1` on it.
+    fn mount(host: &Host) -> SmallDisk<'_> {
+        let mount = host
+            .command("mount")
+            .args(["-t", "tmpfs", "-o", "size=64k", "tmpfs"]);
+        mount.arg(host.locks.path()).run().expect_code(0);
+        let disk = SmallDisk(&host.locks);
+
+        host.tasklock("--name once --once-key v1 true")
+            .run()
+            .expect_code(0);
         disk
     }
+
+    fn fill(&self) {
+        let file = File::options()
+            .create(true)
+            .append(true)
+            .open(self.0.file("filler"));
+        file.unwrap().write_all(&vec![0; 65 * 1024]).unwrap_err();
+    }
 }
 
-impl Drop for FullDisk {
+impl Drop for SmallDisk<'_> {
     fn drop(&mut self) {
         let _ = Command::new("umount")
             .arg("--lazy")
@@ -650,71 +641,74 @@ impl Drop for FullDisk {
 #[test]
 fn on_a_full_disk_known_locks_still_work_and_new_ones_are_refused() {
     needs!(Root, Namespaces);
-    let disk = FullDisk::new(&["known"]);
-    let new = Cmd::lock("new", &url(&disk.0)).args(["--store-timeout", "1s"]);
+    let host = Host::new(LockFiles);
+    let disk = SmallDisk::mount(&host);
+    disk.fill();
+
+    let new = host.tasklock("--name new --store-timeout 1s");
     let run = new.sh("echo ran").run();
     run.expect_code(69)
         .expect_exact_stdout("")
         .expect_in_stderr("new.tasklock: no space left on device");
-    let doctor = Cmd::tasklock().arg("doctor").url(&url(&disk.0)).run();
-    assert!(
-        doctor
-            .expect_code(1)
-            .stdout
-            .contains("no space is left in "),
-        "{doctor}"
-    );
-    // These states fit into the page that the file already has.
+    let doctor = host.tasklock("doctor").run();
+    doctor
+        .expect_code(1)
+        .expect_in_stdout("no space is left in ");
+
+    // The lock "once" has run before the disk was full, and its states fit into the page that it has.
     for _ in 0..20 {
-        expect_free(&disk.0, "known");
+        expect_run_succeeds(&host, "once");
     }
 }
 
 #[test]
 fn a_full_disk_costs_only_the_oldest_locks_their_records() {
     needs!(Root, Namespaces);
-    let disk = FullDisk::new(&["once"]);
-    fs::remove_file(disk.0.file("rest")).unwrap();
-    let job = Job::start(Cmd::lock("held", &url(&disk.0)));
-    // Each state takes a page, and there are 16.
+    let host = Host::new(LockFiles);
+    let _disk = SmallDisk::mount(&host);
+    let job = Job::start(host.tasklock("--name held"));
+
+    // Each state file takes a page, and the disk has 16.
     let mut deleted = Vec::new();
     for number in 0..20 {
-        let run = Cmd::lock(&format!("job-{number}"), &url(&disk.0)).arg("-q");
+        let run = host.tasklock(&format!("--name job-{number} -q"));
         let finished = run.arg("true").run();
         finished.expect_code(0);
-        // After such a message, another one says how the job ended.
+
+        // A run that has warned also reports its job's result.
         let lines = finished
             .stderr
             .lines()
             .filter(|line| !line.contains(" succeeded after "));
         deleted.extend(lines.map(str::to_owned));
     }
+
     for (number, line) in deleted.iter().enumerate() {
         let name = format!(": deleted the history of \"job-{number}\", including the last ");
         assert!(line.contains(&name), "{deleted:?}");
     }
     assert!((5..10).contains(&deleted.len()), "{deleted:?}");
-    // A rehearsal makes no room.
-    let files = || fs::read_dir(disk.0.path()).unwrap().count();
+
+    // doctor's test lock deletes nothing.
+    let files = || fs::read_dir(host.locks.path()).unwrap().count();
     let before = files();
-    let doctor = Cmd::tasklock().arg("doctor").url(&url(&disk.0)).run();
-    assert!(
-        doctor
-            .expect_code(1)
-            .stdout
-            .contains("no space is left in "),
-        "{doctor}"
-    );
+    let doctor = host.tasklock("doctor").run();
+    doctor
+        .expect_code(1)
+        .expect_in_stdout("no space is left in ");
     assert_eq!(files(), before);
-    let done = Cmd::lock("once", &url(&disk.0)).args(["--once-key", "v1"]);
+
+    // The disk's oldest lock was spared because of its --once-key, and so was the held lock.
+    let done = host.tasklock("--name once --once-key v1");
     done.sh("echo ran")
         .run()
         .expect_code(75)
         .expect_exact_stdout("");
-    expect_held(&disk.0, "held", "is held by");
+
+    expect_run_skipped(&host, "held", "is held by");
     job.succeed();
     assert!(
-        disk.0.file("job-0.lock").exists(),
+        host.locks.file("job-0.lock").exists(),
         "flock(1) may wait for it"
     );
 }
@@ -722,88 +716,62 @@ fn a_full_disk_costs_only_the_oldest_locks_their_records() {
 #[test]
 fn on_a_full_disk_long_histories_are_shortened_first() {
     needs!(Root, Namespaces);
-    let disk = FullDisk::new(&["once"]);
-    let rest = disk.0.file("rest");
-    fs::remove_file(&rest).unwrap();
+    let host = Host::new(LockFiles);
+    let disk = SmallDisk::mount(&host);
     for name in ["short", "long"] {
-        expect_free(&disk.0, name);
+        expect_run_succeeds(&host, name);
     }
-    // The history of forty runs.
-    let run = disk.0.read("long.tasklock");
-    disk.0.write("long.tasklock", run.repeat(40));
-    fs::write(&rest, [0; 64 * 1024]).unwrap_err();
-    let new = Cmd::lock("new", &url(&disk.0)).arg("true").run();
+
+    // Repeating the state file gives the lock a history of 40 runs.
+    let run = host.locks.read("long.tasklock");
+    host.locks.write("long.tasklock", run.repeat(40));
+    disk.fill();
+
+    let new = host.tasklock("--name new true").run();
     new.expect_code(0).expect_in_stderr("no space is left in ");
     assert!(
         new.stderr.ends_with(": shortened older histories\n"),
         "{new}"
     );
-    let history = |name: &str| {
-        let run = Cmd::tasklock()
-            .args(["history", "--json", name])
-            .url(&url(&disk.0))
-            .run();
-        let history: serde_json::Value = serde_json::from_str(&run.stdout).unwrap();
-        history["runs"].as_array().unwrap().len()
-    };
-    assert_eq!(["short", "long", "new"].map(history), [1, 10, 1]);
+
+    for (name, runs) in [("short", 1), ("long", 10), ("new", 1)] {
+        assert_eq!(history_length(&host, name), runs, "{name}");
+    }
 }
 
 #[test]
-fn old_states_are_removed_unless_they_are_needed() {
-    let locks = Scratch::new();
-    let run = |name: &str, options: &[&str]| {
-        Cmd::lock(name, &url(&locks))
-            .args(options)
-            .sh("true")
-            .run()
-            .expect_code(0);
-    };
-    run("plain", &[]);
-    run("once-per", &["--once-per", "1d"]);
-    run("once-since", &["--once-since", "00:00"]);
-    run("once-key", &["--once-key", "v1"]);
-    run("recent", &[]);
-    let job = Job::start(Cmd::lock("held", &url(&locks)));
-    for (days, new, left) in [
-        (
-            99,
-            "a",
-            &["plain", "once-per", "once-since", "once-key", "held"][..],
-        ),
-        (101, "b", &["once-per", "once-since", "once-key", "held"]),
-        (401, "c", &["once-key", "held"]),
+fn state_files_last_100_days_or_as_long_as_a_once_option_or_a_holder_needs_them() {
+    let host = Host::new(LockFiles);
+    for args in [
+        "--name plain true",
+        "--name once-per --once-per 1d true",
+        "--name once-since --once-since 00:00 true",
+        "--name once-key --once-key v1 true",
+        "--name recent true",
     ] {
-        // Not more than once a day.
-        run(&format!("before {new}"), &[]);
-        let states = ["plain", "once-per", "once-since", "once-key", "held"];
-        let states = states.map(|name| format!("{name}.tasklock"));
-        for name in states
-            .iter()
-            .map(String::as_str)
-            .chain([".tasklock-cleaned"])
-        {
-            if let Ok(file) = File::options().write(true).open(locks.file(name)) {
-                let age = Duration::from_secs(days * 24 * 3600);
-                file.set_modified(SystemTime::now() - age).unwrap();
-            }
+        host.tasklock(args).run().expect_code(0);
+    }
+    let job = Job::start(host.tasklock("--name held"));
+    let aging = ["plain", "once-per", "once-since", "once-key", "held"];
+    let state_file = |name| host.locks.file(&format!("{name}.tasklock"));
+
+    for (days, deleted) in [
+        (99, &[][..]),
+        (101, &["plain"]),
+        (401, &["plain", "once-per", "once-since"]),
+    ] {
+        for path in aging.map(state_file).iter().filter(|path| path.exists()) {
+            set_age_in_days(path, days);
         }
-        run(new, &[]);
-        for name in [
-            "plain",
-            "once-per",
-            "once-since",
-            "once-key",
-            "held",
-            "recent",
-        ] {
-            let is_left = left.contains(&name) || name == "recent";
-            let exists = |end| locks.file(&format!("{name}.{end}")).exists();
-            assert_eq!(
-                (exists("tasklock"), exists("lock")),
-                (is_left, true),
-                "{name} {days}"
-            );
+
+        // A run cleans up if this marker is more than a day old.
+        set_age_in_days(&host.locks.file(".tasklock-cleaned"), days);
+        expect_run_succeeds(&host, &format!("cleaner-{days}"));
+
+        for name in aging.into_iter().chain(["recent"]) {
+            let is_kept = !deleted.contains(&name);
+            assert_eq!(state_file(name).exists(), is_kept, "{name}, {days} days");
+            assert!(host.locks.file(&format!("{name}.lock")).exists(), "{name}");
         }
     }
     job.succeed();
@@ -811,23 +779,25 @@ fn old_states_are_removed_unless_they_are_needed() {
 
 #[test]
 fn a_file_size_limit_costs_no_other_lock_its_history() {
-    let locks = Scratch::new();
-    let run = |name: &str| Cmd::lock(name, &url(&locks)).arg("true");
-    run("other").run().expect_code(0);
-    run("job")
-        .under(["sh", "-c", "ulimit -f 0; exec \"$@\"", "sh"])
+    let host = Host::new(LockFiles);
+    expect_run_succeeds(&host, "other");
+
+    let limited = host
+        .shell("ulimit -f 0; exec tasklock --name job true")
         .run();
-    assert!(locks.file("other.tasklock").exists());
+
+    assert_ne!(limited.code, Some(0), "{limited}");
+    assert!(host.locks.file("other.tasklock").exists());
 }
 
 #[test]
 fn the_output_of_a_lock_that_is_named_like_a_directory_is_saved() {
-    let locks = Scratch::new();
+    let host = Host::new(LockFiles);
     for name in [".", ".."] {
-        let run = Cmd::lock(name, &url(&locks)).arg("--record-output");
+        let run = host.tasklock("--name").arg(name).arg("--record-output");
         run.sh("echo broken >&2; exit 3").run().expect_code(3);
 
-        let logs = subcommand(&locks, &format!("logs {name}")).run();
+        let logs = host.tasklock(&format!("logs {name}")).run();
         logs.expect_code(0).expect_in_stdout("broken");
     }
 }

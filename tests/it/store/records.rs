@@ -2,18 +2,13 @@
 
 use std::fs::File;
 
+use rstest::rstest;
 use serde_json::{Value, json};
-use tasklock::config::url::TlsFiles;
 use tasklock::model::{Acquire, Refresh, RunOutcome, Skip};
-use tasklock::store::Location;
 
-use crate::support::redis::Server;
-use crate::support::store::{
-    Client, FAILED, PREFIX, SUCCEEDED, TRY, TTL, fake_server, location, reply_and_close,
-};
-use crate::support::{Cmd, Finished, Scratch};
-
-const STATE: &str = "{task_lock:job}:state";
+use super::{LOCK_KEY, STATE_KEY, read_record, write_record};
+use crate::support::store::{FAILED, SUCCEEDED, TRY, TTL, fake_server, reply_and_close};
+use crate::support::{Host, LockFiles, Redis, Store};
 
 /// Values that a later version may write, or someone with an editor.
 fn strange_values() -> [Value; 7] {
@@ -28,132 +23,109 @@ fn strange_values() -> [Value; 7] {
     ]
 }
 
-fn redis() -> (Server, Location) {
-    let server = Server::start();
-    let at = location(&server.unix_url(), &TlsFiles::default(), PREFIX);
-    (server, at)
+/// The current state of `job`, which is the last line of its state file.
+fn read_state_file(host: &Host) -> Value {
+    serde_json::from_str(host.locks.read("job.tasklock").lines().last().unwrap()).unwrap()
 }
 
-fn local() -> (Scratch, Location) {
-    let locks = Scratch::new();
-    let url = format!("local:{}", locks.path().display());
-    (locks, location(&url, &TlsFiles::default(), PREFIX))
-}
-
-fn read(server: &Server, field: &str) -> Value {
-    serde_json::from_str(&server.text(&["HGET", STATE, field]).unwrap()).unwrap()
-}
-
-fn write(server: &Server, field: &str, record: &str) {
-    server.command(&["HSET", STATE, field, record]);
-}
-
-#[track_caller]
-fn tasklock(url: &str, words: &str) -> Finished {
-    Cmd::tasklock()
-        .args(words.split_whitespace())
-        .env("TASKLOCK_URL", url)
-        .run()
-}
-
-#[test]
-fn a_broken_record_neither_ends_a_run_nor_hides_it_for_long() {
-    let (server, at) = redis();
-    let check = |slot: usize, break_it: &dyn Fn(Value) -> String| {
-        let mut runs = ["a", "b"].map(|who| Client::new(&at, who));
-        for run in &mut runs {
-            run.claim.slots = 2;
-            run.acquire();
-        }
+#[rstest]
+fn a_holder_keeps_its_slot_and_repairs_a_corrupt_record(#[values(0, 1)] slot: usize) {
+    let host = Host::new(Redis);
+    let expect_repair = |corrupt: &dyn Fn(Value) -> String| {
+        let [mut first, mut second, mut late] =
+            ["first", "second", "late"].map(|who| host.client(who).slots(2));
+        first.acquire();
+        second.acquire();
         let field = slot.to_string();
-        let broken = break_it(read(&server, &field));
-        write(&server, &field, &broken);
-        let mut late = Client::new(&at, "c");
-        late.claim.slots = 2;
+        let record = corrupt(read_record(host.redis(), &field));
+        write_record(host.redis(), &field, &record);
+
+        // Other clients are still excluded, and can read the status.
         late.expect_skipped();
         late.status();
-        let kept = runs[slot].refresh();
+
+        let holder = if slot == 0 { &mut first } else { &mut second };
+        let renewal = holder.refresh();
         assert!(
-            matches!(kept, Refresh::Held | Refresh::Retaken),
-            "{slot} {broken}: {kept:?}"
+            matches!(renewal, Refresh::Held | Refresh::Retaken),
+            "{record}: {renewal:?}"
         );
         let status = late.status();
-        let held = status.slot_of(&runs[slot].claim.token).unwrap();
-        assert!(runs[slot].holds(held), "{slot} {broken}");
-        runs.iter_mut().for_each(|run| run.finish(SUCCEEDED));
         assert!(
-            late.history().iter().all(|run| !run.holder.who.is_empty()),
-            "{slot} {broken}"
+            holder.holds(status.slot_of(&holder.claim.token).unwrap()),
+            "{record}"
+        );
+
+        first.finish(SUCCEEDED);
+        second.finish(SUCCEEDED);
+        let history = late.history();
+        assert!(!history.is_empty(), "{record}");
+        assert!(
+            history.iter().all(|run| !run.holder.who.is_empty()),
+            "{record}"
         );
     };
-    for slot in [0, 1] {
-        for text in ["", "x", "null", "[]", "7", "{}"] {
-            check(slot, &|_| text.to_owned());
-        }
-        check(slot, &|whole| whole.to_string()[..200].to_owned());
-        for field in [
-            "token",
-            "fence",
-            "ends",
-            "since",
-            "ttl",
-            "closed_until",
-            "skips",
-            "holder",
-            "stop",
-        ] {
-            for value in strange_values() {
-                // These are valid: another holder, and a request to stop.
-                if value.is_string() && ["token", "stop"].contains(&field) {
-                    continue;
-                }
-                check(slot, &|mut whole| {
-                    whole[field] = value.clone();
-                    whole.to_string()
-                });
+
+    for text in ["", "x", "null", "[]", "7", "{}"] {
+        expect_repair(&|_| text.to_owned());
+    }
+    expect_repair(&|record| record.to_string()[..200].to_owned());
+    for field in "token fence ends since ttl closed_until skips holder stop".split(' ') {
+        for value in strange_values() {
+            // A string in these fields is valid: it means another holder, or a stop request.
+            if value.is_string() && ["token", "stop"].contains(&field) {
+                continue;
             }
+            expect_repair(&|mut record| {
+                record[field] = value.clone();
+                record.to_string()
+            });
         }
     }
 }
 
 #[test]
-fn a_record_in_another_character_set_is_shown() {
-    let (server, at) = redis();
-    let mut run = Client::new(&at, "a");
+fn a_record_with_invalid_utf8_is_still_shown() {
+    let host = Host::new(Redis);
+    let mut run = host.client("run");
     run.acquire();
+
+    // The script replaces part of the client's command, "./job.sh", with the byte 0xff.
     let script = "local text = redis.call('HGET', KEYS[1], ARGV[1]):gsub('job.sh', '\\255')
         redis.call('HSET', KEYS[1], ARGV[1], text)";
-    server.command(&["EVAL", script, "1", STATE, "0"]);
+    host.redis().command(&["EVAL", script, "1", STATE_KEY, "0"]);
     assert_eq!(
-        Client::new(&at, "b").expect_skipped().holder.command,
+        host.client("other").expect_skipped().holder.command,
         "./\u{fffd}"
     );
+
+    // The same happens to the run's history entry.
     run.finish(FAILED);
-    server.command(&["EVAL", script, "1", STATE, "run:1"]);
+    host.redis()
+        .command(&["EVAL", script, "1", STATE_KEY, "run:1"]);
     assert_eq!(run.history().len(), 1);
-    tasklock(&server.url(), "list")
-        .expect_code(0)
-        .expect_silent();
+    host.tasklock("list").run().expect_code(0).expect_silent();
 }
 
 #[test]
-fn a_long_text_from_elsewhere_is_cut() {
-    let (server, at) = redis();
-    let mut run = Client::new(&at, "a");
+fn a_huge_reason_or_server_error_is_truncated_in_messages() {
+    let host = Host::new(Redis);
+    let mut run = host.client("run");
     run.claim.holder.reason = Some("x".repeat(3_000_000));
     run.acquire();
     let broken = format!("-ERR {}\r\n", "x".repeat(1_000_000));
     let broken = fake_server(move |stream| reply_and_close(stream, broken.as_bytes()));
-    for (url, words) in [
-        (server.url(), "--name job true"),
-        (server.url(), "status job"),
+
+    for (url, args) in [
+        (host.redis().url(), "--name job true"),
+        (host.redis().url(), "status job"),
         (broken, "--name job --store-timeout 2s true"),
     ] {
-        let run = tasklock(&url, words);
+        let run = host.tasklock(args).env("TASKLOCK_URL", url).run();
         let text = run.stdout + &run.stderr;
         assert!(
             text.contains("xxx…") && text.len() < 10_000,
-            "{words}: {} bytes",
+            "{args}: {} bytes",
             text.len()
         );
     }
@@ -161,58 +133,70 @@ fn a_long_text_from_elsewhere_is_cut() {
 
 #[test]
 fn a_record_with_far_too_many_fields_hides_no_lock() {
-    let (server, _) = redis();
-    let url = server.url();
-    tasklock(&url, "--name job true").expect_code(0);
-    tasklock(&url, "--name other true").expect_code(0);
+    let host = Host::new(Redis);
+    host.tasklock("--name job true").run().expect_code(0);
+    host.tasklock("--name other true").run().expect_code(0);
     let script = "for i = 1, 10000 do redis.call('HSET', KEYS[1], 'participant:' .. i, 'x') end";
-    server.command(&["EVAL", script, "1", STATE]);
-    for words in ["list", "history"] {
-        let run = tasklock(&url, words);
+    host.redis().command(&["EVAL", script, "1", STATE_KEY]);
+
+    for args in ["list", "history"] {
+        let run = host.tasklock(args).run();
         run.expect_code(0).expect_silent();
         assert!(
             run.stdout.contains("job") && run.stdout.contains("other"),
             "{run}"
         );
     }
-    write(&server, "participants", "200");
-    tasklock(&url, "--name job true")
+
+    // A high count makes the next run prune the participants.
+    write_record(host.redis(), "participants", "200");
+    host.tasklock("--name job true")
+        .run()
         .expect_code(0)
         .expect_silent();
 }
 
 #[test]
-fn one_broken_record_hides_only_itself() {
-    let (server, at) = redis();
+fn a_corrupt_history_entry_hides_only_itself() {
+    let host = Host::new(Redis);
     for _ in 0..3 {
-        let mut run = Client::new(&at, "a");
+        let mut run = host.client("run");
         run.acquire();
         run.finish(FAILED);
     }
-    let url = server.url();
-    tasklock(&url, "--name other true").expect_code(0);
-    let whole = read(&server, "run:3");
+    host.tasklock("--name other true").run().expect_code(0);
+
+    let whole = read_record(host.redis(), "run:3");
     let mut unknown = whole.clone();
     unknown["outcome"] = json!({"paused": 3});
-    for (record, outcome) in [
-        ("x".to_owned(), Some("ran")),
-        ("{}".to_owned(), Some("ran")),
-        (unknown.to_string(), None),
+
+    // A corrupt entry is left out, whereas an entry with an unknown outcome is shown without it.
+    for (record, outcome, runs) in [
+        ("x".to_owned(), Some("ran"), 2),
+        ("{}".to_owned(), Some("ran"), 2),
+        (unknown.to_string(), None, 3),
     ] {
-        write(&server, "run:3", &record);
-        let list = tasklock(&url, "list --json");
+        write_record(host.redis(), "run:3", &record);
+
+        let list = host.tasklock("list --json").run();
         list.expect_code(0).expect_silent();
         assert_eq!(list.stdout.lines().count(), 2, "{list}");
-        let status = tasklock(&url, "status --json job");
-        let status: Value = serde_json::from_str(&status.stdout).unwrap();
+        let status = host.tasklock("status --json job").run().json();
         assert_eq!(status["last_run"]["outcome"].as_str(), outcome, "{record}");
-        let runs = if outcome.is_none() { 3 } else { 2 };
-        assert_eq!(Client::new(&at, "a").history().len(), runs, "{record}");
-        tasklock(&url, "list --format prometheus")
+        assert_eq!(host.client("a").history().len(), runs, "{record}");
+        host.tasklock("list --format prometheus")
+            .run()
             .expect_code(0)
             .expect_silent();
-        tasklock(&url, "unlock job").expect_code(0);
+        host.tasklock("unlock job").run().expect_code(0);
     }
+}
+
+#[test]
+fn a_corrupt_counter_or_once_record_stops_neither_a_run_nor_a_list() {
+    let host = Host::new(Redis);
+    host.tasklock("--name job false").run().expect_code(1);
+
     for field in ["runs", "skips", "limit", "success", "once"] {
         for text in [
             "x",
@@ -220,119 +204,122 @@ fn one_broken_record_hides_only_itself() {
             "{\"attempts\":null,\"first\":[],\"key\":7}",
             "99999999999999999999",
         ] {
-            write(&server, field, text);
-            tasklock(&url, "--name job --once-per 1d --once-key k false").expect_code(1);
-            tasklock(&url, "list").expect_code(0);
-            server.command(&["HDEL", STATE, "once"]);
+            write_record(host.redis(), field, text);
+
+            host.tasklock("--name job --once-per 1d --once-key k false")
+                .run()
+                .expect_code(1);
+            host.tasklock("list").run().expect_code(0);
+            host.redis().command(&["HDEL", STATE_KEY, "once"]);
         }
     }
 }
 
-#[test]
-fn fields_of_later_versions_survive() {
-    let later = json!({"text": "[]", "flag": true, "nested": {"time": 1_797_738_150_507_u64}});
-    let add = |record: &mut Value| record["later"] = later.clone();
+fn field_of_a_later_version() -> Value {
+    json!({"text": "[]", "flag": true, "nested": {"time": 1_797_738_150_507_u64}})
+}
 
-    let (server, at) = redis();
-    let mut run = Client::new(&at, "a");
-    run.claim.once_per = Some(TTL);
+#[test]
+fn unknown_fields_survive_updates_in_redis() {
+    let later = field_of_a_later_version();
+    let host = Host::new(Redis);
+    let mut run = host.client("run").once_per(TTL);
     run.acquire();
-    for field in ["0", "once"] {
-        let mut record = read(&server, field);
-        add(&mut record);
-        if field == "0" {
-            add(&mut record["holder"]);
-        }
-        write(&server, field, &record.to_string());
-    }
+    let mut slot = read_record(host.redis(), "0");
+    slot["later"] = later.clone();
+    slot["holder"]["later"] = later.clone();
+    write_record(host.redis(), "0", &slot.to_string());
+    let mut once = read_record(host.redis(), "once");
+    once["later"] = later.clone();
+    write_record(host.redis(), "once", &once.to_string());
+
     run.request_stop();
     assert!(matches!(run.refresh(), Refresh::StopRequested(_)));
-    assert_eq!(read(&server, "0")["holder"]["later"], later);
+    assert_eq!(read_record(host.redis(), "0")["holder"]["later"], later);
+
     run.finish(SUCCEEDED);
-    assert_eq!(
-        (
-            &read(&server, "0")["later"],
-            &read(&server, "once")["later"]
-        ),
-        (&later, &later)
+    assert_eq!(read_record(host.redis(), "0")["later"], later);
+    assert_eq!(read_record(host.redis(), "once")["later"], later);
+}
+
+#[test]
+fn unknown_fields_survive_updates_of_a_state_file() {
+    let later = field_of_a_later_version();
+    let host = Host::new(LockFiles);
+    let mut run = host.client("run");
+    run.acquire();
+    let mut record = read_state_file(&host);
+    record["later"] = later.clone();
+    record["slots"]["0"]["later"] = later.clone();
+    record["once"]["later"] = later.clone();
+    host.locks.write("job.tasklock", format!("{record}\n"));
+
+    run.finish(SUCCEEDED);
+
+    let state = read_state_file(&host);
+    assert_eq!(state["later"], later);
+    assert_eq!(state["slots"]["0"]["later"], later);
+    assert_eq!(state["once"]["later"], later);
+}
+
+#[rstest]
+fn records_that_need_a_later_version_stop_only_new_runs_of_their_lock(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let mut run = host.client("run");
+    run.acquire();
+    if store == Redis {
+        write_record(host.redis(), "minimum_reader", "2");
+    } else {
+        let mut state = read_state_file(&host);
+        state["minimum_reader"] = 2.into();
+        host.locks.write("job.tasklock", format!("{state}\n"));
+    }
+
+    let reason = "\"job\" are from a later version of tasklock";
+    for args in [
+        "--name job -- echo ran",
+        "status job",
+        "history job",
+        "unlock --force -y job",
+    ] {
+        host.tasklock(args).run().expect_error(78, reason);
+    }
+
+    host.tasklock("--name other true").run().expect_code(0);
+    host.tasklock("list job")
+        .run()
+        .expect_code(0)
+        .expect_in_stderr(reason);
+    let list = host.tasklock("list").run();
+    list.expect_code(0).expect_in_stderr(reason);
+    assert!(
+        list.stdout.contains("other") && !list.stdout.contains("job"),
+        "{list}"
     );
 
-    let (locks, at) = local();
-    let mut run = Client::new(&at, "a");
-    run.acquire();
-    let mut record: Value = serde_json::from_str(&locks.read("job.tasklock")).unwrap();
-    add(&mut record);
-    add(&mut record["slots"]["0"]);
-    add(&mut record["once"]);
-    locks.write("job.tasklock", format!("{record}\n"));
-    run.finish(SUCCEEDED);
-    let state = locks.read("job.tasklock");
-    let mut state: Value = serde_json::from_str(state.lines().last().unwrap()).unwrap();
-    for record in ["", "/slots/0", "/once"] {
-        assert_eq!(
-            state.pointer_mut(record).unwrap()["later"],
-            later,
-            "{record}"
-        );
+    // The current holder still renews and frees the lock, even if it can't record its result.
+    run.renew();
+    let _ = run.store.release(&run.claim, &FAILED, TTL);
+    if store == Redis {
+        assert_eq!(host.redis().text(&["GET", LOCK_KEY]), None);
+    } else {
+        File::open(host.locks.file("job.lock"))
+            .unwrap()
+            .try_lock()
+            .unwrap();
     }
 }
 
 #[test]
-fn records_that_need_a_later_version_stop_only_new_runs_of_their_lock() {
-    let (server, redis) = redis();
-    let (locks, local) = local();
-    let local_url = format!("local:{}", locks.path().display());
-    for (at, url) in [(redis, server.url()), (local, local_url)] {
-        let mut run = Client::new(&at, "a");
-        run.acquire();
-        if url.starts_with("redis") {
-            write(&server, "minimum_reader", "2");
-        } else {
-            let mut state: Value = serde_json::from_str(&locks.read("job.tasklock")).unwrap();
-            state["minimum_reader"] = 2.into();
-            locks.write("job.tasklock", format!("{state}\n"));
-        }
-        let reason = "\"job\" are from a later version of tasklock";
-        for words in [
-            "--name job -- echo ran",
-            "status job",
-            "history job",
-            "unlock --force -y job",
-        ] {
-            let refused = tasklock(&url, words);
-            refused
-                .expect_code(78)
-                .expect_exact_stdout("")
-                .expect_in_stderr(reason);
-            assert_eq!(refused.stderr.lines().count(), 1, "{refused}");
-        }
-        tasklock(&url, "--name other true").expect_code(0);
-        tasklock(&url, "list job")
-            .expect_code(0)
-            .expect_in_stderr(reason);
-        let list = tasklock(&url, "list");
-        list.expect_code(0).expect_in_stderr(reason);
-        assert!(
-            list.stdout.contains("other") && !list.stdout.contains("job"),
-            "{list}"
-        );
-        run.renew();
-        let _ = run.store.release(&run.claim, &FAILED, TTL);
-    }
-    assert_eq!(server.text(&["GET", "task_lock:job"]), None);
-    File::open(locks.file("job.lock"))
-        .unwrap()
-        .try_lock()
-        .unwrap();
-}
+fn a_state_file_with_unknown_or_missing_parts_keeps_its_once_key_and_stays_usable() {
+    let host = Host::new(LockFiles);
+    host.tasklock("--name job --once-key k true")
+        .run()
+        .expect_code(0);
+    let whole = read_state_file(&host);
 
-#[test]
-fn a_state_file_of_a_later_version_stops_no_run() {
-    let (locks, at) = local();
-    let url = format!("local:{}", locks.path().display());
-    tasklock(&url, "--name job --once-key k true").expect_code(0);
-    let whole: Value =
-        serde_json::from_str(locks.read("job.tasklock").lines().last().unwrap()).unwrap();
     let mut unknown = whole.clone();
     unknown["ended"][0]["outcome"] = "paused".into();
     let mut files = vec![
@@ -353,15 +340,16 @@ fn a_state_file_of_a_later_version_stops_no_run() {
             files.push(format!("{state}\n"));
         }
     }
+
     for file in files {
-        locks.write("job.tasklock", &file);
-        let mut run = Client::new(&at, "a");
-        run.claim.once_key = Some("k".to_owned());
+        host.locks.write("job.tasklock", &file);
+        let mut run = host.client("run").once_key("k");
         assert_eq!(
             run.request(TRY),
             Acquire::Skipped(Skip::DoneForKey),
             "{file}"
         );
+
         run.claim.once_key = None;
         run.acquire();
         run.finish(SUCCEEDED);
@@ -371,39 +359,48 @@ fn a_state_file_of_a_later_version_stops_no_run() {
 }
 
 #[test]
-fn a_record_that_is_too_large_affects_no_other_lock() {
-    let (server, at) = redis();
-    let mut run = Client::new(&at, "a");
+fn oversized_records_in_redis_are_ignored() {
+    let host = Host::new(Redis);
+    let mut run = host.client("run");
     run.acquire();
     let fill = "redis.call('HSET', KEYS[1], ARGV[1], string.rep('x', 5000000))";
     for field in ["0", "once", "run:0", "later"] {
-        server.command(&["EVAL", fill, "1", STATE, field]);
+        host.redis().command(&["EVAL", fill, "1", STATE_KEY, field]);
     }
+
     assert_eq!(run.refresh(), Refresh::Retaken);
     run.finish(FAILED);
-    tasklock(&server.url(), "--name job true")
+    host.tasklock("--name job true")
+        .run()
         .expect_code(0)
         .expect_silent();
-    tasklock(&server.url(), "list")
-        .expect_code(0)
-        .expect_silent();
+    host.tasklock("list").run().expect_code(0).expect_silent();
+}
 
-    let (locks, _) = local();
-    let url = format!("local:{}", locks.path().display());
+#[test]
+fn an_oversized_last_line_of_a_state_file_blocks_only_its_own_lock() {
+    let host = Host::new(LockFiles);
     let large = format!(
         "{{\"name\":\"job\",\"later\":\"{}\"}}\n",
         "x".repeat(100_000_000)
     );
-    locks.write("job.tasklock", &large);
-    tasklock(&url, "--name job true")
+    host.locks.write("job.tasklock", &large);
+
+    host.tasklock("--name job true")
+        .run()
         .expect_code(78)
         .expect_in_stderr("job.tasklock is corrupt");
-    tasklock(&url, "--name other true").expect_code(0);
-    tasklock(&url, "list")
+    host.tasklock("--name other true").run().expect_code(0);
+    host.tasklock("list")
+        .run()
         .expect_code(0)
         .expect_in_stderr("job.tasklock is corrupt");
-    locks.write("job.tasklock", large + "{\"name\":\"job\"}\n");
-    tasklock(&url, "--name job true")
+
+    // An oversized line does no harm once a valid line follows it.
+    host.locks
+        .write("job.tasklock", large + "{\"name\":\"job\"}\n");
+    host.tasklock("--name job true")
+        .run()
         .expect_code(0)
         .expect_silent();
 }

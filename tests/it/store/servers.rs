@@ -1,514 +1,452 @@
-//! Servers, users, URLs and certificates as people have them: what a run, a waiting run, `list` and
-//! `doctor` do with each.
+//! Servers, users, URLs and certificates as people have them, and what the main commands do with each.
 
-use std::any::Any;
-use std::process::Command;
+use std::path::Path;
 
+use rstest::rstest;
+
+use super::sentinel::sentinel_monitoring;
 use crate::support::cluster::{self, Cluster};
 use crate::support::port::free_port;
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::{Builder, Server, installed};
 use crate::support::sentinel::MASTER;
 use crate::support::tls::{Certificates, Pair};
-use crate::support::{Cmd, DONE, Finished, Job, Scratch, wait_until};
+use crate::support::{Cmd, DONE, Finished, Host, Job, Scratch, wait_until};
 
-/// The exit code, and words in the output.
-type Outcome = (i32, &'static str);
+/// An exit code, and a fragment of the output.
+type Outcome<'a> = (i32, &'a str);
 
-/// A run, a waiting run, `list` and `doctor`.
-type Outcomes = [Outcome; 4];
-
-const WORKS: Outcome = (0, "");
-
-/// Everything works, and `doctor` says this.
-const fn fine(doctor: &'static str) -> Outcomes {
-    [WORKS, WORKS, WORKS, (0, doctor)]
+#[track_caller]
+fn expect_outcome(finished: &Finished, (code, fragment): Outcome<'_>) {
+    finished.expect_code(code);
+    let is_printed = finished.stdout.contains(fragment) || finished.stderr.contains(fragment);
+    assert!(is_printed, "no {fragment:?}: {finished}");
 }
 
-/// Nothing works, for the same reason.
-const fn refused(code: i32, words: &'static str) -> Outcomes {
-    [(code, words); 4]
+/// The names fall into several hash slots of a Cluster. An error that quotes the last name cuts it off
+/// in the middle of a letter.
+fn lock_names() -> [String; 5] {
+    ["a", "b", "c", "d", &"é".repeat(60)].map(str::to_owned)
 }
 
-/// How to reach a lock. The servers run until it is dropped.
-struct Place {
-    url: String,
+/// A store's URL, and the options that every command needs to connect to it.
+struct Endpoint {
+    host: Host,
     options: Vec<String>,
-    _servers: Box<dyn Any>,
 }
 
-fn at(url: &str, servers: impl Any) -> Place {
-    Place {
-        url: url.to_owned(),
-        options: Vec::new(),
-        _servers: Box::new(servers),
-    }
-}
-
-impl Place {
-    fn tasklock(&self, words: &[&str]) -> Cmd {
-        Cmd::tasklock()
-            .args(words.to_vec())
-            .url(&self.url)
-            .args(self.options.clone())
-    }
-}
-
-/// What it is, how to make it, and what happens.
-type Row = (&'static str, fn() -> Place, Outcomes);
-
-#[track_caller]
-fn check(rows: &[Row]) {
-    for (row, place, [run, wait, list, doctor]) in rows {
-        let place = place();
-        // In several slots of a Cluster. Errors quote the long one, cut off in the middle of a letter.
-        let long = "é".repeat(60);
-        let names = ["a", "b", "c", "d", &long];
-        let options = ["--store-timeout", "2s"];
-        for name in names {
-            let words = [&["--name", name, "--once-key", "1"], &options[..]].concat();
-            expect(row, "a run", &place.tasklock(&words).arg("true").run(), run);
+impl Endpoint {
+    fn new(url: &str) -> Endpoint {
+        Endpoint {
+            host: Host::with_url(url),
+            options: Vec::new(),
         }
-        let name = ["--name", &long];
-        let waiting = place
-            .tasklock(&[&name[..], &["--wait", "20s"], &options].concat())
-            .arg("true");
-        if run.0 == 0 {
-            let job = Job::start(place.tasklock(&name));
-            let mut waiter = waiting.start();
-            waiter.wait_for_stderr("waiting for");
-            job.finish().expect_code(DONE);
-            expect(row, "a waiting run", &waiter.wait(), wait);
+    }
+
+    fn with_flag(mut self, flag: &str) -> Endpoint {
+        self.options.push(flag.to_owned());
+        self
+    }
+
+    fn with_file(self, option: &str, file: &Path) -> Endpoint {
+        self.with_flag(&format!("{option}={}", file.display()))
+    }
+
+    fn command(&self, args: &str) -> Cmd {
+        self.host
+            .tasklock(args)
+            .url(&self.host.url)
+            .args(&self.options)
+    }
+
+    /// Expects this outcome both from runs that don't wait and from a run that does.
+    #[track_caller]
+    fn expect_runs(&self, outcome: Outcome<'_>) {
+        for name in lock_names() {
+            let run = self.command(&format!("--name {name} --once-key 1 --store-timeout 2s"));
+            expect_outcome(&run.arg("true").run(), outcome);
+        }
+
+        let [.., name] = lock_names();
+        let run = self.command(&format!("--name {name}"));
+        let waiter = run
+            .clone()
+            .args(["--wait", "20s", "--store-timeout", "2s", "true"]);
+        if let (0, _) = outcome {
+            let holder = Job::start(run);
+            let waiter = waiter.start_waiting();
+            holder.finish().expect_code(DONE);
+            expect_outcome(&waiter.wait(), outcome);
         } else {
-            expect(row, "a waiting run", &waiting.run(), wait);
+            expect_outcome(&waiter.run(), outcome);
         }
-        let listed = place.tasklock(&["list"]).run();
-        expect(row, "list", &listed, list);
-        let has_all = || names.iter().all(|name| listed.stdout.contains(name));
-        assert!(*list != WORKS || has_all(), "{row}, list: {listed}");
-        expect(row, "doctor", &place.tasklock(&["doctor"]).run(), doctor);
+    }
+
+    #[track_caller]
+    fn expect_subcommand(&self, args: &str, outcome: Outcome<'_>) {
+        expect_outcome(&self.command(args).run(), outcome);
+    }
+
+    #[track_caller]
+    fn expect_runs_and_list_work(&self) {
+        self.expect_runs((0, ""));
+
+        let list = self.command("list").run();
+        list.expect_code(0);
+        for name in lock_names() {
+            list.expect_in_stdout(&format!("\n{name} "));
+        }
+    }
+
+    #[track_caller]
+    fn expect_all_commands_work(&self) {
+        self.expect_runs_and_list_work();
+        self.expect_subcommand("doctor", (0, ""));
+    }
+
+    #[track_caller]
+    fn expect_all_commands_fail(&self, code: i32, message: &str) {
+        self.expect_runs((code, message));
+        self.expect_subcommand("list", (code, message));
+        self.expect_subcommand("doctor", (code, message));
     }
 }
 
-#[track_caller]
-fn expect(row: &str, what: &str, run: &Finished, (code, words): &Outcome) {
-    let is_said = run.stdout.contains(words) || run.stderr.contains(words);
-    assert!(
-        run.code == Some(*code) && is_said,
-        "{row}, {what}: not {code} and {words:?}: {run}"
-    );
-}
-
-/// `doctor` has nothing to say about it.
-fn healthy() -> Builder {
+/// A configuration that `doctor` has no complaints about.
+fn healthy_server() -> Builder {
     Server::with().persistent()
 }
 
-fn without(commands: &[&str]) -> Place {
-    let hide = |server: Builder, command: &&str| {
-        server.config("rename-command", &format!("{command} \"\""))
-    };
-    a_server(commands.iter().fold(healthy(), hide))
+fn server_without(commands: &[&str]) -> Server {
+    let mut builder = healthy_server();
+    for command in commands {
+        builder = builder.config("rename-command", &format!("{command} \"\""));
+    }
+    builder.start()
 }
 
-fn user(rules: &str) -> Place {
-    let server = healthy().user(&format!("job on nopass {rules}")).start();
-    at(&server.url().replace("//", "//job@"), server)
+#[rstest]
+#[case::nothing_disabled(&[], "all commands that tasklock uses are allowed")]
+#[case::subscribe(&["SUBSCRIBE"], "stopping a run takes longer")]
+#[case::wait(&["WAIT"], "")]
+fn a_server_works_without_optional_commands(#[case] disabled: &[&str], #[case] finding: &str) {
+    let server = server_without(disabled);
+    let endpoint = Endpoint::new(&server.url());
+
+    endpoint.expect_runs_and_list_work();
+    endpoint.expect_subcommand("doctor", (0, finding));
 }
 
-fn a_server(builder: Builder) -> Place {
-    let server = builder.start();
-    at(&server.url(), server)
+#[rstest]
+#[case::eval(&["EVAL", "EVALSHA"], "cannot store locks: ERR unknown command")]
+#[case::persist(&["PERSIST"], "cannot store locks: ERR")]
+fn a_server_without_a_required_command_is_refused(
+    #[case] disabled: &[&str],
+    #[case] message: &str,
+) {
+    let server = server_without(disabled);
+    let endpoint = Endpoint::new(&server.url());
+
+    endpoint.expect_runs((78, message));
+    endpoint.expect_subcommand("list", (0, "no lock found"));
+    endpoint.expect_subcommand("doctor", (78, message));
 }
 
-fn a_valkey() -> Place {
-    a_server(healthy().program(installed("valkey-server").unwrap()))
-}
-
-fn a_node() -> Place {
+#[test]
+fn a_plain_url_may_name_one_node_of_a_cluster() {
     let cluster = Cluster::with(Builder::persistent);
-    at(&cluster.nodes[0].url(), cluster)
+    let endpoint = Endpoint::new(&cluster.nodes[0].url());
+
+    endpoint.expect_runs_and_list_work();
+    endpoint.expect_subcommand("doctor", (0, "the URL names one server"));
 }
 
-/// The only node of a Cluster, which announces an address that cannot be reached from here.
-fn a_node_behind_a_tunnel() -> Place {
-    let server = healthy().config("cluster-enabled", "yes");
-    let server = server
+#[test]
+fn a_single_node_cluster_works_through_a_tunnel() {
+    // The node announces an address that cannot be reached from here.
+    let server = healthy_server()
+        .config("cluster-enabled", "yes")
         .config("cluster-announce-port", &free_port().to_string())
         .start();
     cluster::change_slots(&server, "ADDSLOTS", 0..cluster::SLOTS);
     wait_until!(cluster::is_ok(&server));
-    at(&server.url(), server)
-}
+    let endpoint = Endpoint::new(&server.url());
 
-fn a_proxy() -> Place {
-    let server = healthy().start();
-    let proxy = Proxy::start(server.address());
-    proxy.set(Mode::OnlyScripts);
-    at(&proxy.url(), (proxy, server))
-}
-
-fn watched(master: Builder, sentinel: Builder) -> (Server, Server) {
-    let master = master.start();
-    let sentinel = sentinel.sentinel().config(
-        "sentinel",
-        &format!("monitor {MASTER} 127.0.0.1 {} 1", master.address().port()),
-    );
-    (sentinel.start(), master)
-}
-
-fn a_sentinel() -> Place {
-    let servers = watched(healthy(), Server::with());
-    at(&servers.0.url(), servers)
-}
-
-fn sentinels_with_a_password_of_their_own() -> Place {
-    let servers = watched(healthy().password("one"), Server::with().password("two"));
-    let address = servers.0.address();
-    let url = format!("redis+sentinel://:one@{address}/{MASTER}?sentinel_password=two");
-    at(&url, servers)
+    endpoint.expect_runs_and_list_work();
+    endpoint.expect_subcommand("doctor", (0, "the URL names one server"));
 }
 
 #[test]
-fn servers() {
-    const NO_EVAL: Outcome = (78, "cannot store locks: ERR unknown command");
-    // Each server says the rest in its own words.
-    const NO_PERSIST: Outcome = (78, "cannot store locks: ERR");
-    const PROXY: &str = "it may be a proxy, so use the server behind it";
-    check(&[
-        (
-            "Redis",
-            || a_server(healthy()),
-            fine("all commands that tasklock uses are allowed"),
-        ),
-        (
-            "no SUBSCRIBE",
-            || without(&["SUBSCRIBE"]),
-            fine("stopping a run takes longer"),
-        ),
-        ("no WAIT", || without(&["WAIT"]), fine("")),
-        (
-            "no EVAL",
-            || without(&["EVAL", "EVALSHA"]),
-            [NO_EVAL, NO_EVAL, (0, "no lock found"), NO_EVAL],
-        ),
-        (
-            "no PERSIST",
-            || without(&["PERSIST"]),
-            [NO_PERSIST, NO_PERSIST, (0, "no lock found"), NO_PERSIST],
-        ),
-        (
-            "a node of a Cluster",
-            a_node,
-            fine("the URL names one server"),
-        ),
-        (
-            "a node behind a tunnel",
-            a_node_behind_a_tunnel,
-            fine("the URL names one server"),
-        ),
-        (
-            "a proxy for few commands",
-            a_proxy,
-            [WORKS, WORKS, (78, PROXY), (0, PROXY)],
-        ),
-        (
-            "a Sentinel",
-            a_sentinel,
-            refused(78, "is a Sentinel: use redis+sentinel://"),
-        ),
-        (
-            "Sentinels with a password of their own",
-            sentinels_with_a_password_of_their_own,
-            [WORKS, WORKS, WORKS, (1, "add a replica")],
-        ),
-    ]);
+fn a_proxy_that_only_passes_scripts_allows_runs_but_no_list() {
+    let server = healthy_server().start();
+    let proxy = Proxy::start(server.address());
+    proxy.set(Mode::OnlyScripts);
+    let endpoint = Endpoint::new(&proxy.url());
+
+    let advice = "it may be a proxy, so use the server behind it";
+    endpoint.expect_runs((0, ""));
+    endpoint.expect_subcommand("list", (78, advice));
+    endpoint.expect_subcommand("doctor", (0, advice));
+}
+
+#[test]
+fn a_plain_url_that_names_a_sentinel_is_refused() {
+    let master = healthy_server().start();
+    let sentinel = sentinel_monitoring(master.address()).start();
+    let endpoint = Endpoint::new(&sentinel.url());
+
+    endpoint.expect_all_commands_fail(78, "is a Sentinel: use redis+sentinel://");
+}
+
+#[test]
+fn sentinels_may_have_their_own_password() {
+    let master = healthy_server().password("one").start();
+    let sentinel = sentinel_monitoring(master.address())
+        .password("two")
+        .start();
+    let address = sentinel.address();
+    let url = format!("redis+sentinel://:one@{address}/{MASTER}?sentinel_password=two");
+    let endpoint = Endpoint::new(&url);
+
+    endpoint.expect_runs_and_list_work();
+    endpoint.expect_subcommand("doctor", (1, "add a replica"));
 }
 
 #[test]
 fn a_node_that_is_down_is_named() {
     let cluster = Cluster::with(Builder::persistent);
+
+    // Node 2 is a master, and node 5 is its replica.
     for node in [2, 5] {
         cluster.nodes[node].kill();
     }
-    let [url, lost] = [0, 2].map(|node: usize| cluster.nodes[node].url());
-    let place = at(&url, cluster);
-    for words in [
-        &["list"][..],
-        &["history"],
-        &["pause", "*", "1h"],
-        &["doctor"],
-    ] {
-        let run = place.tasklock(words).run();
-        let text = format!("cannot reach {lost}: connection refused");
-        assert!(
-            run.code == Some(69) && (run.stdout.clone() + &run.stderr).contains(&text),
-            "{run}"
-        );
+    let endpoint = Endpoint::new(&cluster.nodes[0].url());
+
+    let message = format!(
+        "cannot reach {}: connection refused",
+        cluster.nodes[2].url()
+    );
+    for args in ["list", "history", "pause * 1h", "doctor"] {
+        endpoint.expect_subcommand(args, (69, &message));
     }
 }
 
 #[test]
 fn a_proxy_without_its_server_is_not_taken_for_tls() {
-    let server = healthy().start();
+    let server = healthy_server().start();
     let proxy = Proxy::start(server.address());
     server.kill();
-    let place = at(&proxy.url(), proxy);
-    for words in [&["status", "a"][..], &["list"], &["doctor"]] {
-        let run = place.tasklock(words).run();
-        let text = "the connection was closed (is Redis down behind a proxy or tunnel?)";
-        assert!(
-            run.code == Some(69) && (run.stdout.clone() + &run.stderr).contains(text),
-            "{run}"
-        );
+    let endpoint = Endpoint::new(&proxy.url());
+
+    let message = "the connection was closed (is Redis down behind a proxy or tunnel?)";
+    for args in ["status a", "list", "doctor"] {
+        endpoint.expect_subcommand(args, (69, message));
     }
 }
 
 #[test]
-fn valkey() {
-    match installed("valkey-server") {
-        Some(_) => check(&[("Valkey", a_valkey, fine("Valkey "))]),
-        None => println!("skipped: valkey-server is not installed"),
-    }
+fn valkey_works_and_doctor_names_it() {
+    let Some(valkey) = installed("valkey-server") else {
+        println!("skipped: valkey-server is not installed");
+        return;
+    };
+    let server = healthy_server().program(valkey).start();
+    let endpoint = Endpoint::new(&server.url());
+
+    endpoint.expect_runs_and_list_work();
+    endpoint.expect_subcommand("doctor", (0, "Valkey "));
+}
+
+#[rstest]
+#[case::all_permissions("~* &* +@all", 0, "")]
+#[case::default_of_redis_7("resetchannels ~* +@all", 1, "refused: publish, subscribe")]
+fn an_acl_user_works_with_or_without_channels(
+    #[case] rules: &str,
+    #[case] doctor_code: i32,
+    #[case] finding: &str,
+) {
+    let server = healthy_server()
+        .user(&format!("job on nopass {rules}"))
+        .start();
+    let endpoint = Endpoint::new(&server.url().replace("//", "//job@"));
+
+    endpoint.expect_runs_and_list_work();
+    endpoint.expect_subcommand("doctor", (doctor_code, finding));
 }
 
 #[test]
-fn users() {
-    const DENIED: Outcome = (77, "tasklock doctor shows what is needed");
-    let no_channels = [WORKS, WORKS, WORKS, (1, "refused: publish, subscribe")];
-    check(&[
-        ("all rights", || user("~* &* +@all"), fine("")),
-        (
-            "no channels, the default of Redis 7",
-            || user("resetchannels ~* +@all"),
-            no_channels,
-        ),
-        (
-            "no rights",
-            || user(""),
-            [DENIED, DENIED, DENIED, (77, "ACL SETUSER tasklock on")],
-        ),
-    ]);
+fn a_user_without_permissions_is_sent_to_doctor_which_prints_the_acl_rule() {
+    let server = healthy_server().user("job on nopass").start();
+    let endpoint = Endpoint::new(&server.url().replace("//", "//job@"));
+
+    let denied = (77, "tasklock doctor shows what is needed");
+    endpoint.expect_runs(denied);
+    endpoint.expect_subcommand("list", denied);
+    endpoint.expect_subcommand("doctor", (77, "ACL SETUSER tasklock on"));
 }
 
-fn url(change: fn(&str) -> String) -> Place {
-    let server = healthy().start();
-    at(&change(&server.url()), server)
+#[rstest]
+#[case::valkey_scheme("valkey://ADDRESS", "")]
+#[case::empty_password("redis://:@ADDRESS", "")]
+#[case::database_parameter("redis://ADDRESS?db=1", "/1 replies")]
+#[case::quoted("\"redis://ADDRESS\"", "")]
+fn other_spellings_of_a_url_are_accepted(#[case] url: &str, #[case] finding: &str) {
+    let server = healthy_server().start();
+    let endpoint = Endpoint::new(&url.replace("ADDRESS", &server.address().to_string()));
+
+    endpoint.expect_runs_and_list_work();
+    endpoint.expect_subcommand("doctor", (0, finding));
 }
 
-fn password(password: &str, in_url: &str) -> Place {
-    let server = healthy().password(password).start();
-    at(
-        &server.url().replace("//", &format!("//:{in_url}@")),
-        server,
-    )
+#[rstest]
+#[case::protocol("?protocol=3", "\"protocol\": remove it")]
+#[case::timeout("?timeout=5", "use --store-timeout")]
+fn url_parameters_of_other_clients_are_refused(#[case] query: &str, #[case] advice: &str) {
+    let server = healthy_server().start();
+    let endpoint = Endpoint::new(&(server.url() + query));
+
+    endpoint.expect_all_commands_fail(64, advice);
 }
 
 #[test]
-fn urls() {
-    check(&[
-        (
-            "valkey://",
-            || url(|it| it.replace("redis:", "valkey:")),
-            fine(""),
-        ),
-        (
-            "an empty password",
-            || url(|it| it.replace("//", "//:@")),
-            fine(""),
-        ),
-        (
-            "?db=1",
-            || url(|it| format!("{it}?db=1")),
-            fine("/1 replies"),
-        ),
-        (
-            "?protocol=3",
-            || url(|it| format!("{it}?protocol=3")),
-            refused(64, "\"protocol\": remove it"),
-        ),
-        (
-            "?timeout=5",
-            || url(|it| format!("{it}?timeout=5")),
-            refused(64, "use --store-timeout"),
-        ),
-        (
-            "a database of a Cluster",
-            || {
-                let node = a_node();
-                at(
-                    &format!("{}/1", node.url.replace("redis:", "redis+cluster:")),
-                    node,
-                )
-            },
-            refused(78, "has only database 0: use redis+cluster://"),
-        ),
-        ("quotes", || url(|it| format!("\"{it}\"")), fine("")),
-        (
-            "a % in a password",
-            || password("p%41", "p%41"),
-            refused(77, "is written %25"),
-        ),
-        (
-            "a / in a password",
-            || password("a/b", "a/b"),
-            refused(64, "write it as %2F"),
-        ),
-        (
-            "a variable of Kubernetes that is missing",
-            || password("a", "$(REDIS_PASSWORD)"),
-            refused(77, "an environment variable in the URL was not expanded"),
-        ),
-        (
-            "no password",
-            || password("a", ""),
-            refused(77, "the password in the URL is empty"),
-        ),
-    ]);
+fn a_cluster_url_with_a_database_is_refused() {
+    let node = cluster::shared().nodes[0].address();
+    let endpoint = Endpoint::new(&format!("redis+cluster://{node}/1"));
+
+    endpoint.expect_all_commands_fail(78, "has only database 0: use redis+cluster://");
 }
 
-/// Certificates made by `openssl`: of an authority, and of two servers, `cn` without extensions and
-/// `v3` with some, but no host name.
+#[rstest]
+#[case::unescaped_percent("p%41", "p%41", 77, "is written %25")]
+#[case::unescaped_slash("a/b", "a/b", 64, "write it as %2F")]
+#[case::kubernetes_variable(
+    "a",
+    "$(REDIS_PASSWORD)",
+    77,
+    "an environment variable in the URL was not expanded"
+)]
+#[case::empty("a", "", 77, "the password in the URL is empty")]
+fn a_mistake_in_the_password_is_explained(
+    #[case] password: &str,
+    #[case] in_url: &str,
+    #[case] code: i32,
+    #[case] advice: &str,
+) {
+    let server = healthy_server().password(password).start();
+    let endpoint = Endpoint::new(&server.url().replace("//", &format!("//:{in_url}@")));
+
+    endpoint.expect_all_commands_fail(code, advice);
+}
+
+/// Creates a CA and four server certificates, none of which has a subject alternative name.
 const OPENSSL: &str = "
 new() { name=$1; shift; openssl req -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout $name.key \"$@\"; }
-new self -x509 -subj /CN=redis -out self.crt
+new self-signed -x509 -subj /CN=redis -out self-signed.crt
 new ca -x509 -subj /CN=authority -out ca.crt
-new old -subj /CN=redis -out old.csr
-new v3 -subj /CN=redis -out v3.csr
+new v1 -subj /CN=redis -out v1.csr
+new no-host -subj /CN=redis -out no-host.csr
 sign() { openssl x509 -req -CA ca.crt -CAkey ca.key -CAcreateserial \"$@\"; }
-sign -in old.csr -out old.crt
+sign -in v1.csr -out v1.crt
 echo keyUsage=digitalSignature >extensions
-sign -in v3.csr -out v3.crt -extfile extensions
-new cn -subj /CN=127.0.0.1 -out cn.csr
-sign -in cn.csr -out cn.crt -extfile extensions";
+sign -in no-host.csr -out no-host.crt -extfile extensions
+new host-in-cn -subj /CN=127.0.0.1 -out host-in-cn.csr
+sign -in host-in-cn.csr -out host-in-cn.crt -extfile extensions";
 
-/// A server with one of these certificates, and clients with these options.
-fn certificate(name: &str, ca: Option<&str>, settings: &[(&str, &str)]) -> Place {
-    let dir = Scratch::new();
-    let made = Command::new("sh")
-        .args(["-ec", OPENSSL])
-        .current_dir(dir.path())
-        .output()
-        .unwrap();
-    assert!(
-        made.status.success(),
-        "{}",
-        String::from_utf8_lossy(&made.stderr)
-    );
-    let file = |kind: &str| dir.file(&format!("{name}.{kind}"));
+fn openssl_certificates() -> Scratch {
+    let files = Scratch::new();
+    let script = Cmd::new("sh").args(["-ec", OPENSSL]);
+    script.directory(files.path()).run().expect_code(0);
+    files
+}
+
+fn tls_server(files: &Scratch, certificate: &str) -> Builder {
     let pair = Pair {
-        cert: file("crt"),
-        key: file("key"),
+        cert: files.file(&format!("{certificate}.crt")),
+        key: files.file(&format!("{certificate}.key")),
     };
-    let server = healthy()
+    healthy_server()
         .certificate(&pair)
-        .config("tls-auth-clients", "no");
-    let path = dir.path().display().to_string();
-    let server = settings.iter().fold(server, |server, (name, value)| {
-        server.config(name, &value.replace("DIR", &path))
-    });
-    let server = server.start();
-    let options = match ca {
-        Some(ca) => vec!["--tls-ca".to_owned(), dir.file(ca).display().to_string()],
-        None => vec!["--tls-insecure".to_owned()],
-    };
-    Place {
-        options,
-        ..at(&server.tls_url(), (server, dir))
-    }
+        .config("tls-auth-clients", "no")
 }
 
-/// The same, but the clients need a certificate, and have one without extensions.
-fn a_plain_client_certificate() -> Place {
-    let settings = [
-        ("tls-auth-clients", "yes"),
-        ("tls-ca-cert-file", "DIR/ca.crt"),
-    ];
-    let mut place = certificate("v3", Some("v3.crt"), &settings);
-    for (option, file) in [("--tls-cert", "old.crt"), ("--tls-key", "old.key")] {
-        let file = place.options[1].replace("v3.crt", file);
-        place.options.extend([option.to_owned(), file]);
-    }
-    place
+#[rstest]
+#[case::self_signed("self-signed", "self-signed.crt")]
+#[case::host_as_common_name("host-in-cn", "ca.crt")]
+#[case::no_host_name("no-host", "no-host.crt")]
+fn a_certificate_is_accepted_if_it_is_pinned_or_issued_for_the_host(
+    #[case] certificate: &str,
+    #[case] trusted: &str,
+) {
+    let files = openssl_certificates();
+    let server = tls_server(&files, certificate).start();
+    let endpoint = Endpoint::new(&server.tls_url()).with_file("--tls-ca", &files.file(trusted));
+
+    endpoint.expect_all_commands_work();
 }
 
-/// Its nodes have a certificate for the host in the URL, and name each other by their addresses.
-fn a_cluster_with_one_certificate() -> Place {
+#[rstest]
+#[case::self_signed(
+    "self-signed",
+    "is self-signed (set --tls-ca to a copy of this certificate)"
+)]
+#[case::no_host_name("no-host", "names no host")]
+#[case::x509_v1("v1", "X.509 v1")]
+fn a_certificate_that_cannot_be_verified_is_refused_with_the_reason(
+    #[case] certificate: &str,
+    #[case] reason: &str,
+) {
+    let files = openssl_certificates();
+    let server = tls_server(&files, certificate).start();
+    let endpoint = Endpoint::new(&server.tls_url()).with_file("--tls-ca", &files.file("ca.crt"));
+
+    endpoint.expect_all_commands_fail(78, reason);
+}
+
+#[test]
+fn tls_insecure_accepts_an_x509_v1_certificate_and_doctor_warns() {
+    let files = openssl_certificates();
+    let server = tls_server(&files, "v1").start();
+    let endpoint = Endpoint::new(&server.tls_url()).with_flag("--tls-insecure");
+
+    endpoint.expect_runs_and_list_work();
+    endpoint.expect_subcommand("doctor", (1, "--tls-insecure accepts any certificate"));
+}
+
+#[test]
+fn a_client_certificate_may_be_x509_v1() {
+    let files = openssl_certificates();
+    let server = tls_server(&files, "no-host")
+        .config("tls-auth-clients", "yes")
+        .config("tls-ca-cert-file", files.file("ca.crt").to_str().unwrap())
+        .start();
+    let endpoint = Endpoint::new(&server.tls_url())
+        .with_file("--tls-ca", &files.file("no-host.crt"))
+        .with_file("--tls-cert", &files.file("v1.crt"))
+        .with_file("--tls-key", &files.file("v1.key"));
+
+    endpoint.expect_all_commands_work();
+}
+
+#[test]
+fn all_cluster_nodes_may_share_a_certificate_for_the_host_in_the_url() {
+    // The nodes redirect to each other's IP addresses, which the certificate doesn't list.
     let certificates = Certificates::for_host("localhost");
     let cluster = Cluster::with(|node| node.persistent().tls_node(&certificates));
     let url = cluster.nodes[0].tls_url().replace("127.0.0.1", "localhost");
-    let options = vec![
-        "--tls-ca".to_owned(),
-        certificates.ca().display().to_string(),
-    ];
-    Place {
-        options,
-        ..at(&url, (cluster, certificates))
-    }
+    let endpoint = Endpoint::new(&url).with_file("--tls-ca", &certificates.ca());
+
+    endpoint.expect_runs_and_list_work();
+    endpoint.expect_subcommand("doctor", (0, "the URL names one server"));
 }
 
 #[test]
-fn certificates() {
-    const OLD: &[(&str, &str)] = &[("tls-protocols", "TLSv1.2"), ("tls-ciphers", "AES128-SHA")];
-    let insecure = [
-        WORKS,
-        WORKS,
-        WORKS,
-        (1, "--tls-insecure accepts any certificate"),
-    ];
-    check(&[
-        (
-            "self-signed",
-            || certificate("self", Some("self.crt"), &[]),
-            fine(""),
-        ),
-        (
-            "self-signed, and not named",
-            || certificate("self", Some("ca.crt"), &[]),
-            refused(
-                78,
-                "is self-signed (set --tls-ca to a copy of this certificate)",
-            ),
-        ),
-        (
-            "without a host name",
-            || certificate("v3", Some("ca.crt"), &[]),
-            refused(78, "names no host"),
-        ),
-        (
-            "with the host as its common name",
-            || certificate("cn", Some("ca.crt"), &[]),
-            fine(""),
-        ),
-        (
-            "without a host name, but named",
-            || certificate("v3", Some("v3.crt"), &[]),
-            fine(""),
-        ),
-        (
-            "X.509 v1",
-            || certificate("old", Some("ca.crt"), &[]),
-            refused(78, "X.509 v1"),
-        ),
-        (
-            "any certificate",
-            || certificate("old", None, &[]),
-            insecure,
-        ),
-        (
-            "X.509 v1 for the client",
-            a_plain_client_certificate,
-            fine(""),
-        ),
-        (
-            "one certificate for all nodes",
-            a_cluster_with_one_certificate,
-            fine("the URL names one server"),
-        ),
-        (
-            "old ciphers",
-            || certificate("self", None, OLD),
-            refused(78, "in common"),
-        ),
-    ]);
+fn a_server_with_only_obsolete_ciphers_is_refused() {
+    let files = openssl_certificates();
+    let server = tls_server(&files, "self-signed")
+        .config("tls-protocols", "TLSv1.2")
+        .config("tls-ciphers", "AES128-SHA")
+        .start();
+    let endpoint = Endpoint::new(&server.tls_url()).with_flag("--tls-insecure");
+
+    endpoint.expect_all_commands_fail(78, "in common");
 }

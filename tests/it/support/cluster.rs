@@ -18,7 +18,7 @@ const MASTERS: u16 = 3;
 /// a second later.
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// That of Redis.
+/// The default of Redis.
 const DEFAULT_NODE_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Nodes 0, 1 and 2 are masters and share the slots in this order. Nodes 3, 4 and 5 are their
@@ -103,8 +103,12 @@ impl Cluster {
                 node.command(&["CLUSTER", "MEET", "127.0.0.1", &port]);
             }
         }
-        wait_until!(self.nodes.iter().all(|it| members(it) == self.nodes.len()));
-        // News spreads faster with a short one.
+        wait_until!(
+            self.nodes
+                .iter()
+                .all(|node| members(node) == self.nodes.len())
+        );
+        // The nodes gossip more often with a short timeout.
         self.set_timeout(NODE_TIMEOUT);
     }
 
@@ -135,7 +139,7 @@ impl Cluster {
         &self.nodes[self.index_of(key) + usize::from(MASTERS)]
     }
 
-    /// Another master.
+    /// A master that does not have the key at the start.
     pub(crate) fn other_than(&self, key: &str) -> &Server {
         &self.nodes[(self.index_of(key) + 1) % usize::from(MASTERS)]
     }
@@ -165,10 +169,10 @@ pub(crate) fn id_of(node: &Server) -> String {
 #[track_caller]
 pub(crate) fn change_slots(node: &Server, how: &str, slots: Range<u16>) {
     let slots: Vec<String> = slots.map(|slot| slot.to_string()).collect();
-    let words = ["CLUSTER", how]
+    let args = ["CLUSTER", how]
         .into_iter()
         .chain(slots.iter().map(String::as_str));
-    node.command(&words.collect::<Vec<_>>());
+    node.command(&args.collect::<Vec<_>>());
 }
 
 #[track_caller]
@@ -225,13 +229,13 @@ pub(crate) fn shared() -> &'static Cluster {
             script += &format!(" '{}'", node.directory().display());
         }
         // However this process ends, the kernel closes the input of the script.
-        let undertaker = long_running("/bin/sh")
+        let cleanup = long_running("/bin/sh")
             .args(["-c", &script])
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .spawn()
             .unwrap();
-        (cluster, undertaker)
+        (cluster, cleanup)
     });
     cluster
 }

@@ -78,15 +78,15 @@ impl NameServer {
 }
 
 /// Starts tasklock with its own /etc/resolv.conf.
-pub(crate) struct Host {
+pub(crate) struct HostWithDns {
     scratch: Scratch,
 }
 
-impl Host {
-    pub(crate) fn with_resolv_conf(content: &str) -> Host {
+impl HostWithDns {
+    pub(crate) fn with_resolv_conf(content: &str) -> HostWithDns {
         let scratch = Scratch::new();
         scratch.write("resolv.conf", content);
-        Host { scratch }
+        HostWithDns { scratch }
     }
 
     pub(crate) fn tasklock(&self, url: &str, args: &str) -> Cmd {

@@ -77,7 +77,7 @@ impl Watched {
             sentinels: (0..3).map(|_| start()).collect(),
         };
         for sentinel in &watched.sentinels {
-            hurry(sentinel);
+            shorten_periods(sentinel);
         }
         watched.wait_until_whole();
         watched
@@ -93,14 +93,19 @@ impl Watched {
     pub(crate) fn master(&self) -> &Server {
         wait_for_some!({
             let port = self.sentinels.iter().find_map(named_port)?;
-            self.servers.iter().find(|one| one.address().port() == port)
+            self.servers
+                .iter()
+                .find(|server| server.address().port() == port)
         })
     }
 
     #[track_caller]
     pub(crate) fn replicas(&self) -> Vec<&Server> {
         let master = self.master().address();
-        let others = self.servers.iter().filter(|one| one.address() != master);
+        let others = self
+            .servers
+            .iter()
+            .filter(|server| server.address() != master);
         others.collect()
     }
 
@@ -131,7 +136,7 @@ impl Watched {
             let new = self
                 .servers
                 .iter()
-                .find(|one| one.address().port() == port)?;
+                .find(|server| server.address().port() == port)?;
             (named.all(|other| other == port) && role(new) == "master").then_some(new)
         })
     }
@@ -188,12 +193,12 @@ pub(crate) fn wait_for_copy(master: &Server, replica: &Server) {
 
 /// Makes a Sentinel ask more often. Not too often: it promotes no replica that has not answered
 /// within five pings, and it asks for that once a second.
-fn hurry(sentinel: &Server) {
-    let mut words = vec!["SENTINEL", "DEBUG"];
-    words.extend(["info-period", "500", "publish-period", "200"]);
-    words.extend(["ping-period", "500", "ask-period", "200"]);
+fn shorten_periods(sentinel: &Server) {
+    let mut args = vec!["SENTINEL", "DEBUG"];
+    args.extend(["info-period", "500", "publish-period", "200"]);
+    args.extend(["ping-period", "500", "ask-period", "200"]);
     // Redis 6 does not know the command, and takes longer.
-    let _ = sentinel.try_command(&words);
+    let _ = sentinel.try_command(&args);
 }
 
 fn has_replicas(master: &Server, count: usize) -> bool {
@@ -212,7 +217,7 @@ fn named_port(sentinel: &Server) -> Option<u16> {
     }
     let command = ["SENTINEL", "GET-MASTER-ADDR-BY-NAME", MASTER];
     match sentinel.command(&command) {
-        Value::Array(words) => text(&words[1]).parse().ok(),
+        Value::Array(args) => text(&args[1]).parse().ok(),
         other => panic!("{command:?} answered {other:?}"),
     }
 }
@@ -239,10 +244,10 @@ fn seen_by(sentinel: &Server) -> HashMap<String, String> {
 }
 
 fn fields(answer: &Value) -> HashMap<String, String> {
-    let Value::Array(words) = answer else {
+    let Value::Array(args) = answer else {
         panic!("{answer:?} is no list of fields");
     };
-    let (pairs, _) = words.as_chunks();
+    let (pairs, _) = args.as_chunks();
     let fields = pairs.iter().map(|[name, value]| (text(name), text(value)));
     fields.collect()
 }

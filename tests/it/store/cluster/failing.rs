@@ -2,112 +2,101 @@
 
 use std::thread;
 
+use rstest::rstest;
 use tasklock::model::Refresh;
-use tasklock::store::Location;
 
-use super::{KEY, through};
-use crate::store::redis::at;
+use crate::store::LOCK_KEY;
 use crate::support::cluster::{Cluster, is_master};
 use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
-use crate::support::store::{Client, FAILED, TIMEOUT};
+use crate::support::store::{FAILED, TIMEOUT};
 use crate::support::{Host, wait_until};
 
 /// How a replica takes the place of its master.
 #[derive(Clone, Copy, Debug)]
-enum ReleaseReason {
-    Killed,
-    Frozen,
-    HandsOver,
-}
-
-impl ReleaseReason {
-    fn begin(self, master: &Server, replica: &Server) {
-        match self {
-            ReleaseReason::Killed => master.kill(),
-            ReleaseReason::Frozen => master.freeze(),
-            ReleaseReason::HandsOver => drop(replica.command(&["CLUSTER", "FAILOVER"])),
-        }
-    }
+enum Failover {
+    MasterKilled,
+    MasterFrozen,
+    Planned,
 }
 
 /// Waits until the replica has every write. WAIT counts only those of its own connection.
 #[track_caller]
 fn wait_for_replica(master: &Server) {
-    master.command(&["SET", &format!("{{{KEY}}}:marker"), "1"]);
+    master.command(&["SET", &format!("{{{LOCK_KEY}}}:marker"), "1"]);
     wait_until!(master.number(&["WAIT", "1", "0"]) == 1);
 }
 
-/// At a time, because each of them waits for other nodes.
-#[test]
-fn a_lock_and_its_queue_survive_the_loss_of_their_node() {
-    let ends = [
-        ReleaseReason::Killed,
-        ReleaseReason::Frozen,
-        ReleaseReason::HandsOver,
-    ];
-    let tests = ends.map(|end| thread::spawn(move || survive(end)));
-    tests.into_iter().for_each(|test| test.join().unwrap());
-}
-
-fn survive(end: ReleaseReason) {
+#[rstest]
+fn a_lock_and_its_queue_survive_the_loss_of_their_node(
+    #[values(Failover::MasterKilled, Failover::MasterFrozen, Failover::Planned)] failover: Failover,
+) {
     let cluster = Cluster::start();
-    let (master, replica) = (cluster.master_of(KEY), cluster.replica_of(KEY));
-    let at = at(&cluster.url());
-    let (mut run, mut waiter) = (Client::new(&at, "a"), Client::new(&at, "b"));
+    let master = cluster.master_of(LOCK_KEY);
+    let replica = cluster.replica_of(LOCK_KEY);
+    let host = Host::with_url(&cluster.url());
+    let [mut run, mut waiter] = ["run", "waiter"].map(|who| host.client(who));
     let fence = run.acquire().fence;
     waiter.queue();
     wait_for_replica(master);
-    end.begin(master, replica);
+
+    match failover {
+        Failover::MasterKilled => master.kill(),
+        Failover::MasterFrozen => master.freeze(),
+        Failover::Planned => drop(replica.command(&["CLUSTER", "FAILOVER"])),
+    }
+
     run.renew();
     wait_until!(is_master(replica));
-    if matches!(end, ReleaseReason::Killed) {
-        // The new master has none. The run waits half of this time for one.
+    if matches!(failover, Failover::MasterKilled) {
+        // The new master has no replica. The renewal waits half its timeout for one, and counts anyway.
         run.claim.replicas = 1;
         let kept = run.store.refresh(&run.claim, TIMEOUT / 3);
         assert_eq!(kept.unwrap(), Refresh::Held);
     }
-    assert!(run.holds(&waiter.queue().held.unwrap()), "{end:?}");
+
+    assert!(run.holds(&waiter.queue().held.unwrap()));
     run.finish(FAILED);
-    assert!(waiter.wait_for_grant().fence > fence, "{end:?}");
+    assert!(waiter.wait_for_grant().fence > fence);
 }
 
 /// How often a command was called since the last CONFIG RESETSTAT. MONITOR does not show CLUSTER in Redis 6.
 #[track_caller]
-fn calls(server: &Server, command: &str) -> u64 {
+fn count_calls(server: &Server, command: &str) -> u64 {
     // Redis 7 counts each subcommand: `cmdstat_cluster|slots`.
     let stats = server.info("commandstats").into_iter();
-    let is_it = |name: &str| name.split('|').next() == Some(&format!("cmdstat_{command}"));
-    let counts = stats.filter(|(name, _)| is_it(name)).map(|(_, fields)| {
-        let count = fields
-            .strip_prefix("calls=")
-            .and_then(|rest| rest.split(',').next());
-        count.unwrap().parse::<u64>().unwrap()
-    });
+    let is_command = |name: &str| name.split('|').next() == Some(&format!("cmdstat_{command}"));
+    let counts = stats
+        .filter(|(name, _)| is_command(name))
+        .map(|(_, fields)| {
+            let count = fields
+                .strip_prefix("calls=")
+                .and_then(|rest| rest.split(',').next());
+            count.unwrap().parse::<u64>().unwrap()
+        });
     counts.sum()
 }
 
-#[test]
-fn the_only_node_of_the_url_may_fail_once_a_run_knows_the_others() {
-    thread::scope(|scope| {
-        scope.spawn(|| lose_the_only_node_of(through));
-        scope.spawn(|| lose_the_only_node_of(|node| at(&node.url())));
-    });
-}
-
-fn lose_the_only_node_of(url_of: fn(&Server) -> Location) {
+#[rstest]
+fn the_only_node_of_the_url_may_fail_once_a_run_knows_the_others(
+    #[values("redis+cluster", "redis")] scheme: &str,
+) {
     let cluster = Cluster::start();
-    let (master, replica) = (cluster.master_of(KEY), cluster.replica_of(KEY));
-    let mut run = Client::new(&url_of(master), "a");
+    let master = cluster.master_of(LOCK_KEY);
+    let host = Host::with_url(&format!("{scheme}://{}", master.address()));
+    let mut run = host.client("run");
     run.acquire();
-    // A short run does not ask for them.
+
+    // A run fetches the list of nodes only after it has held the lock for a while.
     master.command(&["CONFIG", "RESETSTAT"]);
     wait_until!({
         run.renew();
-        calls(master, "cluster") > 0
+        count_calls(master, "cluster") > 0
     });
     wait_for_replica(master);
-    ReleaseReason::Killed.begin(master, replica);
+
+    master.kill();
+
     run.renew();
     run.finish(FAILED);
 }
@@ -115,7 +104,8 @@ fn lose_the_only_node_of(url_of: fn(&Server) -> Location) {
 #[test]
 fn output_is_recorded_after_the_only_node_of_the_url_has_failed() {
     let cluster = Cluster::start();
-    let (master, replica) = (cluster.master_of(KEY), cluster.replica_of(KEY));
+    let master = cluster.master_of(LOCK_KEY);
+    let replica = cluster.replica_of(LOCK_KEY);
     let host = Host::with_url(&master.url());
     let mut gate = host.work.gate("gate");
     master.command(&["CONFIG", "RESETSTAT"]);
@@ -123,7 +113,9 @@ fn output_is_recorded_after_the_only_node_of_the_url_has_failed() {
         .tasklock("--name job --record-output")
         .sh("read reason <gate; echo $reason >&2; exit 3")
         .start();
-    wait_until!(calls(master, "cluster") > 0);
+
+    // The run has to learn of the other nodes first.
+    wait_until!(count_calls(master, "cluster") > 0);
     wait_for_replica(master);
 
     master.kill();
@@ -136,9 +128,10 @@ fn output_is_recorded_after_the_only_node_of_the_url_has_failed() {
 }
 
 #[test]
-fn nodes_that_refuse_us_do_not_end_a_job_or_a_wait_during_a_failover() {
+fn nodes_that_deny_access_stop_neither_a_holder_nor_a_waiter_during_a_failover() {
     let cluster = Cluster::start();
-    let (master, replica) = (cluster.master_of(KEY), cluster.replica_of(KEY));
+    let master = cluster.master_of(LOCK_KEY);
+    let replica = cluster.replica_of(LOCK_KEY);
 
     // Of the nodes that never have the lock, one rejects the login, and one forbids scripts.
     let is_bystander = |node: &&Server| ![master.pid(), replica.pid()].contains(&node.pid());
@@ -151,8 +144,8 @@ fn nodes_that_refuse_us_do_not_end_a_job_or_a_wait_during_a_failover() {
     bystanders[0].command(&["ACL", "DELUSER", "job"]);
     bystanders[1].command(&["ACL", "SETUSER", "job", "-@scripting"]);
 
-    let at = at(&cluster.url().replace("://", "://job:secret@"));
-    let (mut run, mut waiter) = (Client::new(&at, "a"), Client::new(&at, "b"));
+    let host = Host::with_url(&cluster.url().replace("://", "://job:secret@"));
+    let [mut run, mut waiter] = ["run", "waiter"].map(|who| host.client(who));
     run.acquire();
     waiter.queue();
     wait_for_replica(master);
@@ -170,9 +163,12 @@ fn nodes_that_refuse_us_do_not_end_a_job_or_a_wait_during_a_failover() {
 #[test]
 fn a_node_that_has_left_the_cluster_is_not_asked_again() {
     let cluster = Cluster::start();
-    let (master, replica) = (cluster.master_of(KEY), cluster.replica_of(KEY));
+    let master = cluster.master_of(LOCK_KEY);
+    let replica = cluster.replica_of(LOCK_KEY);
     let stranger = Server::start();
     let proxy = Proxy::start(master.address());
+
+    // This reply to CLUSTER SLOTS makes the proxy the master of all hash slots, with `other` as its replica.
     let slots_with = |other: &Server| {
         let ports = [proxy.address().port(), other.address().port()];
         let nodes = ports.map(|port| format!("\r\n*2\r\n$9\r\n127.0.0.1\r\n:{port}"));
@@ -182,10 +178,10 @@ fn a_node_that_has_left_the_cluster_is_not_asked_again() {
         proxy
             .requests()
             .iter()
-            .filter(|words| words[0] == "CLUSTER")
+            .filter(|args| args[0] == "CLUSTER")
             .count()
     };
-    let mut run = Client::new(&at(&proxy.url()), "a");
+    let mut run = Host::with_url(&proxy.url()).client("run");
     run.acquire();
 
     // A run fetches the list of nodes again after a reconnect.
@@ -202,5 +198,5 @@ fn a_node_that_has_left_the_cluster_is_not_asked_again() {
     wait_for_replica(master);
     master.kill();
     run.renew();
-    assert_eq!(calls(&stranger, "evalsha"), 0);
+    assert_eq!(count_calls(&stranger, "evalsha"), 0);
 }

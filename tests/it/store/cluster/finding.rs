@@ -3,27 +3,27 @@
 use std::time::Duration;
 
 use tasklock::config::url::TlsFiles;
-use tasklock::model::{Claim, StoreError, StoreErrorKind};
+use tasklock::model::{StoreError, StoreErrorKind};
 
-use super::through;
-use crate::store::redis::{at, failure};
+use crate::store::acquire_error;
 use crate::support::cluster::{self, Cluster, url_of};
 use crate::support::port::free_port;
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
-use crate::support::store::{
-    Client, FAILED, PREFIX, TRY, claim, fake_server, location, reply_and_close,
-};
+use crate::support::store::{Client, FAILED, PREFIX, TRY, fake_server, location, reply_and_close};
 use crate::support::tls::Certificates;
-use crate::support::{Cmd, wait_until};
+use crate::support::{Host, wait_until};
 
 #[test]
 fn every_node_leads_to_the_lock() {
     let cluster = cluster::shared();
     let key = "task_lock:found";
+
     for node in &cluster.nodes {
-        let mut run = Client::with(&through(node), claim("found", "a"));
+        let host = Host::with_url(&url_of([node]));
+        let mut run = host.client("run").lock("found");
         run.acquire();
+
         let token = cluster.master_of(key).text(&["GET", key]);
         assert_eq!(token.unwrap(), run.claim.token.as_str());
         run.finish(FAILED);
@@ -32,8 +32,12 @@ fn every_node_leads_to_the_lock() {
 
 #[test]
 fn several_locks_are_forgotten_without_waiting_for_the_timeout() {
-    let forget = Cmd::tasklock().args(["forget", "some", "other", "--store-timeout", "1h"]);
-    forget.url(&cluster::shared().url()).run().expect_code(0);
+    let host = Host::with_url(&cluster::shared().url());
+
+    // Waiting for this timeout would make the test hang.
+    let forget = host.tasklock("forget some other --store-timeout 1h").run();
+
+    forget.expect_code(0);
 }
 
 #[test]
@@ -46,13 +50,15 @@ fn dead_and_silent_nodes_leave_time_for_the_others() {
         format!("127.0.0.1:{}", free_port()),
         proxy.address().to_string(),
     );
+
     for hosts in [
         [&dead, &silent, &live],
         [&silent, &live, &dead],
         [&silent, &silent, &live],
     ] {
         let url = format!("redis+cluster://{},{},{}", hosts[0], hosts[1], hosts[2]);
-        let mut run = Client::with(&at(&url), claim("finding", "a"));
+        let mut run = Host::with_url(&url).client("run").lock("finding");
+
         let reply = run.store.acquire(&run.claim, TRY, Duration::from_secs(4));
         assert!(reply.is_ok(), "{url}: {reply:?}");
         run.finish(FAILED);
@@ -60,7 +66,7 @@ fn dead_and_silent_nodes_leave_time_for_the_others() {
 }
 
 /// A node that sends every request to `place`.
-fn pointing_to(place: &str) -> String {
+fn node_redirecting_to(place: &str) -> String {
     let reply = format!("-MOVED 15747 {place}\r\n");
     fake_server(move |stream| reply_and_close(stream, reply.as_bytes()))
         .replace("redis:", "redis+cluster:")
@@ -69,20 +75,20 @@ fn pointing_to(place: &str) -> String {
 #[test]
 fn a_node_that_cannot_be_reached_is_shown_with_the_one_that_named_it() {
     let nowhere = format!("127.0.0.1:{}", free_port());
-    let node = pointing_to(&nowhere);
+    let node = node_redirecting_to(&nowhere);
     let place = node.split("//").nth(1).unwrap();
     let text = format!("cannot reach redis://{nowhere}: connection refused (named by {place})");
     // On a very busy machine, there may be no reply in time.
-    wait_until!(failure(&at(&node)) == StoreError::unavailable(&text));
+    wait_until!(acquire_error(&node) == StoreError::unavailable(&text));
 }
 
 #[test]
-fn a_redirection_may_name_only_a_port() {
+fn a_redirection_that_names_only_a_port_leads_to_the_same_host() {
     let server = Server::start();
-    let node = pointing_to(&format!(":{}", server.address().port()));
+    let node = node_redirecting_to(&format!(":{}", server.address().port()));
 
-    // With a second host in the URL, every kind of server is refused for being standalone.
-    let error = failure(&at(&format!("{node},127.0.0.1:{}", free_port())));
+    // With two hosts in the URL, a standalone server is refused. The error shows which server was reached.
+    let error = acquire_error(&format!("{node},127.0.0.1:{}", free_port()));
     assert!(
         error
             .message
@@ -91,57 +97,63 @@ fn a_redirection_may_name_only_a_port() {
     );
 }
 
+/// A user with and without the CLUSTER command. The second entry is what the documented rules allow in
+/// Redis 6.2.
+const COMMAND_RULES: [&str; 3] = ["+@all", "+@all -cluster +cluster|slots", "+@all -cluster"];
+const USER_RULES: &str = "job on nopass resetchannels ~task_lock:* ~{task_lock:* &task_lock:*";
+
 #[test]
-fn independent_servers_are_refused_whatever_the_user_may_do() {
-    // The second one is what the documented rules allow in Redis 6.2.
-    for rules in ["+@all", "+@all -cluster +cluster|slots", "+@all -cluster"] {
-        let rules =
-            format!("job on nopass resetchannels ~task_lock:* ~{{task_lock:* &task_lock:* {rules}");
-        let servers = [(); 2].map(|()| Server::with().user(&rules).start());
-        let [one, all] =
-            [&servers[..1], &servers].map(|it| at(&url_of(it).replace("//", "//job@")));
-        let refused = |at| {
-            let error = failure(at);
+fn independent_servers_in_a_cluster_url_are_refused_whatever_the_user_may_do() {
+    for commands in COMMAND_RULES {
+        let user = format!("{USER_RULES} {commands}");
+        let servers = [(); 2].map(|()| Server::with().user(&user).start());
+        let expect_refused = |url: &str| {
+            let error = acquire_error(url);
             assert_eq!(error.kind, StoreErrorKind::Misconfigured, "{error}");
             let advice = format!("not a Redis Cluster: use {}", servers[0].url());
             assert!(error.message.ends_with(&advice), "{error}");
             assert_eq!(servers[0].number(&["DBSIZE"]), 0);
         };
-        refused(&all);
-        // One alone excludes. It is refused only if it says itself that it is no Cluster.
-        let admits_it = servers[0]
+
+        expect_refused(&url_of(&servers).replace("//", "//job@"));
+
+        // A single server provides mutual exclusion, so it is only refused if it says that it isn't a Cluster.
+        let single_url = url_of(&servers[..1]).replace("//", "//job@");
+        let says_so = servers[0]
             .try_command(&["CLUSTER", "KEYSLOT", "job"])
             .is_err();
-        if rules.ends_with("+@all") && admits_it {
-            refused(&one);
+        if commands == "+@all" && says_so {
+            expect_refused(&single_url);
         } else {
-            let mut run = Client::with(&one, claim("job", "a"));
+            let mut run = Host::with_url(&single_url).client("run");
             run.acquire();
             run.renew();
             run.finish(FAILED);
         }
-        // A real one is accepted, for each slot of a lock.
-        let cluster = cluster::shared();
-        cluster
-            .nodes
-            .iter()
-            .for_each(|node| drop(node.command(&set_user(&rules))));
+    }
+}
+
+#[test]
+fn a_real_cluster_is_accepted_whatever_the_user_may_do() {
+    let cluster = cluster::shared();
+
+    for commands in COMMAND_RULES {
+        let set_user = format!("ACL SETUSER {USER_RULES} {commands}");
+        for node in &cluster.nodes {
+            node.command(&set_user.split(' ').collect::<Vec<_>>());
+        }
+
         for nodes in [&cluster.nodes[..1], &cluster.nodes] {
-            let at = at(&url_of(nodes).replace("//", "//job@"));
-            let mut runs = [(); 2].map(|()| {
-                Client::with(
-                    &at,
-                    Claim {
-                        slots: 2,
-                        ..claim("rules", "a")
-                    },
-                )
-            });
+            let host = Host::with_url(&url_of(nodes).replace("//", "//job@"));
+            let mut runs = [(); 2].map(|()| host.client("run").lock("rules"));
             for run in &mut runs {
+                run.claim.slots = 2;
                 run.acquire();
                 run.renew();
             }
-            runs.iter_mut().for_each(|run| run.finish(FAILED));
+            for run in &mut runs {
+                run.finish(FAILED);
+            }
         }
     }
 }
@@ -155,17 +167,12 @@ fn independent_servers_are_refused_even_if_they_know_the_slots_of_keys() {
         servers[0].number(&["CLUSTER", "KEYSLOT", "task_lock:job"]),
         0
     );
-    let error = failure(&at(&url_of(&servers)));
-    assert!(error.message.contains("is not a Redis Cluster"), "{error}");
-    // One alone excludes.
-    Client::new(&at(&url_of(&servers[..1])), "a").acquire();
-}
 
-fn set_user(rules: &str) -> Vec<&str> {
-    ["ACL", "SETUSER"]
-        .into_iter()
-        .chain(rules.split(' '))
-        .collect()
+    let error = acquire_error(&url_of(&servers));
+    assert!(error.message.contains("is not a Redis Cluster"), "{error}");
+
+    // A single server is accepted, because it provides mutual exclusion.
+    Host::with_url(&url_of(&servers[..1])).client("a").acquire();
 }
 
 #[test]
@@ -180,6 +187,7 @@ fn every_node_gets_the_credentials_and_certificates_of_the_url() {
         ca: Some(certificates.ca()),
         ..TlsFiles::default()
     };
+
     for node in &cluster.nodes {
         let url = node
             .tls_url()
@@ -188,7 +196,8 @@ fn every_node_gets_the_credentials_and_certificates_of_the_url() {
         run.acquire();
         run.renew();
         run.finish(FAILED);
+
         let wrong = url_of([node]).replace("//", "//:wrong@");
-        assert_eq!(failure(&at(&wrong)).kind, StoreErrorKind::Denied);
+        assert_eq!(acquire_error(&wrong).kind, StoreErrorKind::Denied);
     }
 }

@@ -1,21 +1,20 @@
-//! The slot of the lock moves to another node.
+//! The lock's hash slot migrates to another node.
 
 use std::thread;
 use std::time::Duration;
 
 use redis::Value;
-use tasklock::model::{Claim, Release, StoreErrorKind};
+use tasklock::model::{Release, StoreErrorKind};
 
-use super::{KEY, STATE};
-use crate::store::redis::{at, failure};
+use crate::store::{LOCK_KEY, STATE_KEY, acquire_error};
 use crate::support::cluster::{Cluster, id_of, slot_of};
 use crate::support::redis::Server;
-use crate::support::store::{Client, FAILED, claim, wait_for_wake};
-use crate::support::{wait_for_some, wait_until};
+use crate::support::store::{FAILED, wait_for_wake};
+use crate::support::{Host, wait_for_some, wait_until};
 
 /// Moves keys between two nodes.
 #[track_caller]
-fn carry(source: &Server, target: &Server, keys: &[&str]) {
+fn migrate_keys(source: &Server, target: &Server, keys: &[&str]) {
     let port = target.address().port().to_string();
     let mut command = vec!["MIGRATE", "127.0.0.1", &port, "", "0", "30000"];
     command.extend(["AUTH2", "harness", "harness", "KEYS"]);
@@ -23,72 +22,79 @@ fn carry(source: &Server, target: &Server, keys: &[&str]) {
 }
 
 #[test]
-fn a_lock_is_refreshed_while_it_moves_and_taken_afterwards() {
+fn a_lock_can_be_renewed_during_a_migration_but_acquired_only_afterwards() {
     let cluster = Cluster::start();
-    let at = at(&cluster.url());
-    let (source, target) = (cluster.master_of(KEY), cluster.other_than(KEY));
-    let slot = slot_of(source, KEY).to_string();
+    let host = Host::with_url(&cluster.url());
+    let source = cluster.master_of(LOCK_KEY);
+    let target = cluster.other_than(LOCK_KEY);
 
-    let mut run = Client::new(&at, "a");
+    let mut run = host.client("run");
     let fence = run.acquire().fence;
-    begin_to_move(source, target);
+
+    begin_migration(source, target);
     run.renew();
-    // With one key on either side, a request has to wait for the other one.
-    carry(source, target, &[KEY]);
+
+    // While the two keys are on different nodes, a renewal waits for the second key.
+    migrate_keys(source, target, &[LOCK_KEY]);
     thread::scope(|scope| {
         let refresh = scope.spawn(|| run.renew());
-        carry(source, target, &[STATE]);
+        migrate_keys(source, target, &[STATE_KEY]);
         refresh.join().unwrap();
     });
     run.renew();
-    // On a busy machine, the last attempt may end without a reply.
+
+    // Acquiring fails with a transient error. On a busy machine, an attempt may time out instead.
     wait_until!({
-        let error = failure(&at);
+        let error = acquire_error(&host.url);
         assert!(error.is_transient(), "{error}");
         error.kind == StoreErrorKind::Moving
     });
+
+    // A request that is under way when the migration finishes gets its proper reply.
     thread::scope(|scope| {
-        let refused = scope.spawn(|| Client::new(&at, "b").expect_skipped());
-        for node in [target, source].into_iter().chain(cluster.masters()) {
-            node.command(&["CLUSTER", "SETSLOT", &slot, "NODE", &id_of(target)]);
-        }
+        let refused = scope.spawn(|| host.client("other").expect_skipped());
+        finish_migration(&cluster, source, target);
         assert!(run.holds(&refused.join().unwrap()));
     });
+
     assert_eq!(run.status().slots[0].fence, fence);
-    let mut waiter = Client::new(&at, "b");
+    let mut waiter = host.client("waiter");
     waiter.queue();
     run.finish(FAILED);
     wait_for_wake(&*waiter.store);
     waiter.wait_for_grant();
 }
 
-/// The slot of a lock moves from `source` to `target` as soon as its keys do.
 #[track_caller]
-fn begin_to_move(source: &Server, target: &Server) {
-    let slot = slot_of(source, KEY).to_string();
+fn finish_migration(cluster: &Cluster, source: &Server, target: &Server) {
+    let slot = slot_of(source, LOCK_KEY).to_string();
+    for node in [target, source].into_iter().chain(cluster.masters()) {
+        node.command(&["CLUSTER", "SETSLOT", &slot, "NODE", &id_of(target)]);
+    }
+}
+
+/// Marks the lock's hash slot as migrating, without moving any key yet.
+#[track_caller]
+fn begin_migration(source: &Server, target: &Server) {
+    let slot = slot_of(source, LOCK_KEY).to_string();
     target.command(&["CLUSTER", "SETSLOT", &slot, "IMPORTING", &id_of(source)]);
     source.command(&["CLUSTER", "SETSLOT", &slot, "MIGRATING", &id_of(target)]);
 }
 
 #[test]
-fn a_lock_is_released_while_it_moves() {
+fn a_lock_can_be_released_during_a_migration() {
     let cluster = Cluster::start();
-    let (source, target) = (cluster.master_of(KEY), cluster.other_than(KEY));
-    let ways = [at(&cluster.url()), at(&source.url())];
-    let runs = ways.each_ref().map(|at| {
-        let mut run = Client::with(
-            at,
-            Claim {
-                slots: 2,
-                ..claim("job", "a")
-            },
-        );
+    let source = cluster.master_of(LOCK_KEY);
+    let target = cluster.other_than(LOCK_KEY);
+    let hosts = [cluster.url(), source.url()].map(|url| Host::with_url(&url));
+    let mut runs = hosts.each_ref().map(|host| host.client("holder").slots(2));
+    for run in &mut runs {
         run.acquire();
-        run
-    });
-    begin_to_move(source, target);
+    }
+
+    begin_migration(source, target);
     for mut run in runs {
-        // A run tries again, too, if its last attempt ends without a reply.
+        // The program also repeats a release that gets no reply.
         let mut release = || {
             run.store
                 .release(&run.claim, &FAILED, Duration::from_secs(4))
@@ -96,67 +102,53 @@ fn a_lock_is_released_while_it_moves() {
         };
         assert!(!matches!(wait_for_some!(release()), Release::Lost(_)));
     }
-    assert_eq!(source.text(&["HGET", STATE, "runs"]).as_deref(), Some("2"));
-    target.command(&[
-        "CLUSTER",
-        "SETSLOT",
-        &slot_of(source, KEY).to_string(),
-        "STABLE",
-    ]);
-    source.command(&[
-        "CLUSTER",
-        "SETSLOT",
-        &slot_of(source, KEY).to_string(),
-        "STABLE",
-    ]);
-    Client::new(&ways[0], "b").acquire();
+
+    assert_eq!(
+        source.text(&["HGET", STATE_KEY, "runs"]).as_deref(),
+        Some("2")
+    );
+
+    // Once the migration is cancelled, the whole lock is free.
+    let slot = slot_of(source, LOCK_KEY).to_string();
+    for node in [target, source] {
+        node.command(&["CLUSTER", "SETSLOT", &slot, "STABLE"]);
+    }
+    hosts[0].client("next").acquire();
 }
 
 #[test]
-fn a_run_in_another_slot_than_the_first_is_refreshed_while_its_lock_moves() {
+fn the_second_slot_of_a_semaphore_can_be_renewed_during_a_migration() {
     let cluster = Cluster::start();
-    let at = at(&cluster.url());
-    let (source, target) = (cluster.master_of(KEY), cluster.other_than(KEY));
-    let two = |who| {
-        Client::with(
-            &at,
-            Claim {
-                slots: 2,
-                ..claim("job", who)
-            },
-        )
-    };
-    let (mut first, mut second) = (two("a"), two("b"));
+    let host = Host::with_url(&cluster.url());
+    let source = cluster.master_of(LOCK_KEY);
+    let target = cluster.other_than(LOCK_KEY);
+    let [mut first, mut second] = ["first", "second"].map(|who| host.client(who).slots(2));
     first.acquire();
     assert_eq!(second.acquire().slot, 1);
     first.finish(FAILED);
-    begin_to_move(source, target);
+
+    begin_migration(source, target);
     second.renew();
-    carry(source, target, &[STATE]);
+    migrate_keys(source, target, &[STATE_KEY]);
     second.renew();
 }
 
 #[test]
 fn a_stop_request_wakes_a_holder_that_renewed_while_its_lock_moved() {
     let cluster = Cluster::start();
-    let at = at(&cluster.url());
-    let (source, target) = (cluster.master_of(KEY), cluster.other_than(KEY));
-    let slot = slot_of(source, KEY).to_string();
-    let mut holder = Client::new(&at, "a");
+    let host = Host::with_url(&cluster.url());
+    let source = cluster.master_of(LOCK_KEY);
+    let target = cluster.other_than(LOCK_KEY);
+    let mut holder = host.client("holder");
     holder.acquire();
     holder.renew();
 
-    begin_to_move(source, target);
-    carry(source, target, &[KEY, STATE]);
+    begin_migration(source, target);
+    migrate_keys(source, target, &[LOCK_KEY, STATE_KEY]);
     holder.renew();
-    for node in [target, source].into_iter().chain(cluster.masters()) {
-        node.command(&["CLUSTER", "SETSLOT", &slot, "NODE", &id_of(target)]);
-    }
-    assert_ne!(
-        target.command(&["PUBSUB", "CHANNELS"]),
-        Value::Array(Vec::new())
-    );
+    finish_migration(&cluster, source, target);
+    assert_ne!(target.listeners(), 0);
 
-    Client::new(&at, "b").request_stop();
+    host.client("other").request_stop();
     wait_for_wake(&*holder.store);
 }

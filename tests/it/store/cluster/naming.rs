@@ -4,19 +4,22 @@ use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::thread;
 
-use super::KEY;
-use crate::store::redis::at;
+use crate::store::LOCK_KEY;
+use crate::support::Host;
 use crate::support::cluster::{self, slot_of};
 use crate::support::rights::needs;
-use crate::support::store::Client;
+use crate::support::store::FAILED;
 
 #[test]
 fn a_node_without_a_name_is_found_by_its_address() {
     needs!(LinuxHost);
     let cluster = cluster::shared();
-    let master = cluster.master_of(KEY);
-    let (slot, port) = (slot_of(master, KEY), master.address().port());
-    // On another address of this host, where the master does not listen.
+    let master = cluster.master_of(LOCK_KEY);
+    let (slot, port) = (slot_of(master, LOCK_KEY), master.address().port());
+
+    // A Cluster that prefers host names redirects to "?" if a node has none, and only CLUSTER SLOTS has
+    // the node's IP address. This fake node does the same, from an address where the master doesn't
+    // listen.
     let node = TcpListener::bind("127.0.0.2:0").unwrap();
     let url = format!("redis+cluster://{}", node.local_addr().unwrap());
     thread::spawn(move || {
@@ -34,8 +37,9 @@ fn a_node_without_a_name_is_found_by_its_address() {
             }
         }
     });
-    let mut run = Client::new(&at(&url), "a");
+
+    let mut run = Host::with_url(&url).client("run");
     run.acquire();
     run.renew();
-    run.finish(crate::support::store::FAILED);
+    run.finish(FAILED);
 }

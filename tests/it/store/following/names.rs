@@ -5,20 +5,17 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use crate::run::wait_for_refresh;
-use crate::store::redis::at;
-use crate::store::sentinel::{pair, promote};
-use crate::support::name_server::{Host, NameServer};
+use crate::store::sentinel::{master_and_replica, promote};
+use crate::support::name_server::{HostWithDns, NameServer};
 use crate::support::process::{guard_of, parent, send, wait_for_end};
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::rights::needs;
 use crate::support::sentinel::wait_for_copy;
-use crate::support::store::Client;
-use crate::support::{Cmd, DONE, Job, Scratch, wait_until};
+use crate::support::{Cmd, DONE, Host, Job, Scratch, wait_until};
 
 /// A master and its replica, at two addresses with the same port.
-struct Servers {
+struct OldAndNewServer {
     old: Server,
     new: Server,
     old_address: Proxy,
@@ -28,15 +25,15 @@ struct Servers {
 /// A host with a name server of its own, which at first points to the old server.
 struct ResolvingHost {
     name_server: NameServer,
-    host: Host,
+    host: HostWithDns,
     url: String,
 }
 
-impl Servers {
-    fn start() -> Servers {
-        let (old, new) = pair();
+impl OldAndNewServer {
+    fn start() -> OldAndNewServer {
+        let (old, new) = master_and_replica();
         let [old_address, new_address] = Proxy::on_one_port([old.address(), new.address()]);
-        Servers {
+        OldAndNewServer {
             old,
             new,
             old_address,
@@ -44,11 +41,11 @@ impl Servers {
         }
     }
 
-    fn client(&self) -> ResolvingHost {
+    fn new_host(&self) -> ResolvingHost {
         let name_server = NameServer::start();
         name_server.point_to_proxies([&self.old_address]);
         ResolvingHost {
-            host: Host::with_resolv_conf(&name_server.line()),
+            host: HostWithDns::with_resolv_conf(&name_server.line()),
             name_server,
             url: format!("redis://redis.test:{}", self.old_address.address().port()),
         }
@@ -60,35 +57,39 @@ impl Servers {
     }
 
     fn runs_on_new_server(&self) -> usize {
-        Client::new(&at(&self.new.url()), "reader").history().len()
+        Host::with_url(&self.new.url())
+            .client("reader")
+            .history()
+            .len()
     }
 }
 
 impl ResolvingHost {
-    fn run(&self, args: &str) -> Cmd {
-        self.host.tasklock(&self.url, &format!("--name job {args}"))
+    fn tasklock(&self, args: &str) -> Cmd {
+        self.host.tasklock(&self.url, args)
     }
 }
 
 #[test]
 fn a_holder_and_its_standby_follow_the_name() {
     needs!(LinuxHost, Root);
-    let follow = |lookup_time: Duration, is_cut: bool| {
-        let servers = Servers::start();
-        let client = servers.client();
-        let job = Job::start(client.run("--ttl 12s"));
-        let mut standby = client.run("--ttl 12s --wait 5m echo started").start();
-        standby.wait_for_stderr("waiting for");
+    let expect_both_follow = |lookup_time: Duration, cuts_old_connections: bool| {
+        let servers = OldAndNewServer::start();
+        let host = servers.new_host();
+        let job = Job::start(host.tasklock("--name job --ttl 12s"));
+        let standby = host
+            .tasklock("--name job --ttl 12s --wait 5m echo started")
+            .start_waiting();
 
         servers.promote_replica();
-        client.name_server.delay_answers(lookup_time);
-        client.name_server.point_to_proxies([&servers.new_address]);
-        if is_cut {
+        host.name_server.delay_answers(lookup_time);
+        host.name_server.point_to_proxies([&servers.new_address]);
+        if cuts_old_connections {
             servers.old_address.cut();
         }
 
-        wait_for_refresh(&servers.new);
-        wait_for_refresh(&servers.new);
+        servers.new.wait_for_renewal();
+        servers.new.wait_for_renewal();
         assert_eq!(standby.stdout(), "");
 
         job.finish().expect_code(DONE);
@@ -96,29 +97,32 @@ fn a_holder_and_its_standby_follow_the_name() {
         assert_eq!(servers.runs_on_new_server(), 2);
     };
 
+    // The cases run in parallel, because they spend their time waiting.
     thread::scope(|scope| {
-        scope.spawn(|| follow(Duration::ZERO, false));
-        scope.spawn(|| follow(Duration::from_millis(500), false));
-        scope.spawn(|| follow(Duration::from_millis(500), true));
+        scope.spawn(|| expect_both_follow(Duration::ZERO, false));
+        scope.spawn(|| expect_both_follow(Duration::from_millis(500), false));
+        scope.spawn(|| expect_both_follow(Duration::from_millis(500), true));
     });
 }
 
 #[test]
 fn a_standby_that_learns_of_the_move_late_never_starts_on_the_old_server() {
     needs!(LinuxHost, Root);
-    let servers = Servers::start();
-    let (early, late) = (servers.client(), servers.client());
-    let job = Job::start(early.run("--ttl 12s"));
+    let servers = OldAndNewServer::start();
+    let early = servers.new_host();
+    let late = servers.new_host();
+    let job = Job::start(early.tasklock("--name job --ttl 12s"));
 
     // With this lease, the standby's next regular lookup is ten minutes away.
-    let mut standby = late.run("--ttl 1h --wait 5m echo started").start();
-    standby.wait_for_stderr("waiting for");
+    let standby = late
+        .tasklock("--name job --ttl 1h --wait 5m echo started")
+        .start_waiting();
 
     // Eight renewals take longer than a whole lease.
     servers.promote_replica();
     early.name_server.point_to_proxies([&servers.new_address]);
     for _ in 0..8 {
-        wait_for_refresh(&servers.new);
+        servers.new.wait_for_renewal();
     }
     assert_eq!(standby.stdout(), "");
 
@@ -131,26 +135,27 @@ fn a_standby_that_learns_of_the_move_late_never_starts_on_the_old_server() {
 #[test]
 fn a_holder_stays_unless_the_new_address_is_a_writable_master() {
     needs!(LinuxHost, Root);
-    let stay = |spoil: fn(&Servers)| {
-        let servers = Servers::start();
-        let client = servers.client();
-        let job = Job::start(client.run("--ttl 12s"));
+    let expect_holder_stays = |break_new_address: fn(&OldAndNewServer)| {
+        let servers = OldAndNewServer::start();
+        let host = servers.new_host();
+        let job = Job::start(host.tasklock("--name job --ttl 12s"));
 
-        spoil(&servers);
-        client.name_server.point_to_proxies([&servers.new_address]);
+        break_new_address(&servers);
+        host.name_server.point_to_proxies([&servers.new_address]);
 
+        // The holder tries the new address twice, but keeps its first connection.
         wait_until!(servers.new_address.connections() >= 2);
-        wait_for_refresh(&servers.old);
+        servers.old.wait_for_renewal();
         job.finish().expect_code(DONE).expect_silent();
         assert_eq!(servers.old_address.connections(), 1);
     };
 
     thread::scope(|scope| {
         // The new address belongs to a replica.
-        scope.spawn(|| stay(|_| {}));
-        scope.spawn(|| stay(|servers| servers.new_address.set(Mode::BlackHole)));
+        scope.spawn(|| expect_holder_stays(|_| {}));
+        scope.spawn(|| expect_holder_stays(|servers| servers.new_address.set(Mode::BlackHole)));
         scope.spawn(|| {
-            stay(|servers| {
+            expect_holder_stays(|servers| {
                 servers
                     .new_address
                     .answer("EVALSHA", "-NOAUTH Authentication required.")
@@ -162,21 +167,22 @@ fn a_holder_stays_unless_the_new_address_is_a_writable_master() {
 #[test]
 fn answers_that_rotate_through_the_addresses_of_one_server_are_harmless() {
     needs!(LinuxHost, Root);
-    let servers = Servers::start();
+    let servers = OldAndNewServer::start();
     servers.new_address.lead_to(servers.old.address());
-    let client = servers.client();
-    let job = Job::start(client.run("--ttl 12s"));
-    let mut standby = client.run("--ttl 12s --wait 5m echo started").start();
-    standby.wait_for_stderr("waiting for");
+    let host = servers.new_host();
+    let job = Job::start(host.tasklock("--name job --ttl 12s"));
+    let standby = host
+        .tasklock("--name job --ttl 12s --wait 5m echo started")
+        .start_waiting();
 
     for address in [
         &servers.new_address,
         &servers.old_address,
         &servers.new_address,
     ] {
-        client.name_server.point_to_proxies([address]);
-        wait_for_refresh(&servers.old);
-        wait_for_refresh(&servers.old);
+        host.name_server.point_to_proxies([address]);
+        servers.old.wait_for_renewal();
+        servers.old.wait_for_renewal();
     }
     assert_eq!(standby.stdout(), "");
 
@@ -187,8 +193,8 @@ fn answers_that_rotate_through_the_addresses_of_one_server_are_harmless() {
 #[test]
 fn a_holder_follows_the_name_with_a_password_that_has_changed() {
     needs!(LinuxHost, Root);
-    let servers = Servers::start();
-    let client = servers.client();
+    let servers = OldAndNewServer::start();
+    let host = servers.new_host();
     let scratch = Scratch::new();
     let set_password = |password: &str| {
         let rule = format!(">{password}");
@@ -207,35 +213,38 @@ fn a_holder_follows_the_name_with_a_password_that_has_changed() {
         }
         scratch.write(
             "url",
-            client.url.replace("://", &format!("://job:{password}@")),
+            host.url.replace("://", &format!("://job:{password}@")),
         )
     };
     let url_file = set_password("first");
-    let job = Job::start(client.run("--ttl 12s --url-file").arg(url_file));
+    let job = Job::start(
+        host.tasklock("--name job --ttl 12s --url-file")
+            .arg(url_file),
+    );
 
     set_password("second");
     servers.promote_replica();
-    client.name_server.point_to_proxies([&servers.new_address]);
+    host.name_server.point_to_proxies([&servers.new_address]);
 
-    wait_for_refresh(&servers.new);
-    wait_for_refresh(&servers.old);
+    servers.new.wait_for_renewal();
+    servers.old.wait_for_renewal();
     job.finish().expect_code(DONE).expect_silent();
 }
 
 #[test]
-fn a_holder_that_is_led_back_keeps_its_lease_on_the_new_master() {
+fn a_holder_keeps_renewing_on_the_new_master_if_the_name_points_back_to_the_old_one() {
     needs!(LinuxHost, Root);
-    let servers = Servers::start();
-    let client = servers.client();
-    let job = Job::start(client.run("--ttl 12s"));
+    let servers = OldAndNewServer::start();
+    let host = servers.new_host();
+    let job = Job::start(host.tasklock("--name job --ttl 12s"));
     servers.promote_replica();
-    client.name_server.point_to_proxies([&servers.new_address]);
-    wait_for_refresh(&servers.new);
+    host.name_server.point_to_proxies([&servers.new_address]);
+    servers.new.wait_for_renewal();
 
-    client.name_server.point_to_proxies([&servers.old_address]);
+    host.name_server.point_to_proxies([&servers.old_address]);
 
     for _ in 0..5 {
-        wait_for_refresh(&servers.new);
+        servers.new.wait_for_renewal();
     }
 
     // The new master refuses a renewal. The holder must neither give up on it nor log in again.
@@ -244,7 +253,7 @@ fn a_holder_that_is_led_back_keeps_its_lease_on_the_new_master() {
     servers.new.command(&["ACL", "SETUSER", "default", "-eval"]);
     wait_until!(servers.new.info("errorstats") != refusals);
     servers.new.command(&["ACL", "SETUSER", "default", "+eval"]);
-    wait_for_refresh(&servers.new);
+    servers.new.wait_for_renewal();
     assert_eq!(servers.new_address.connections(), connections);
 
     job.finish().expect_code(DONE).expect_silent();
@@ -253,16 +262,19 @@ fn a_holder_that_is_led_back_keeps_its_lease_on_the_new_master() {
 #[test]
 fn a_standby_does_not_fall_back_on_the_old_server_while_the_new_one_is_silent() {
     needs!(LinuxHost, Root);
-    let servers = Servers::start();
-    let (early, late) = (servers.client(), servers.client());
-    let job = Job::start(early.run("--ttl 6s"));
-    let mut standby = late.run("--ttl 1h --wait 5m echo started").start();
-    standby.wait_for_stderr("waiting for");
+    let servers = OldAndNewServer::start();
+    let early = servers.new_host();
+    let late = servers.new_host();
+    let job = Job::start(early.tasklock("--name job --ttl 6s"));
+    let mut standby = late
+        .tasklock("--name job --ttl 1h --wait 5m echo started")
+        .start_waiting();
     servers.promote_replica();
     early.name_server.point_to_proxies([&servers.new_address]);
-    wait_for_refresh(&servers.new);
+    servers.new.wait_for_renewal();
     job.finish().expect_code(DONE);
 
+    // The lease on the old server expires, but the name no longer points there.
     late.name_server.point_to_proxies([&servers.new_address]);
     servers.new_address.set(Mode::BlackHole);
     standby.wait_for_stderr("no reply in time");
@@ -276,17 +288,21 @@ fn a_standby_does_not_fall_back_on_the_old_server_while_the_new_one_is_silent() 
 #[test]
 fn a_standby_takes_over_on_the_master_while_the_name_lists_only_a_replica() {
     needs!(LinuxHost, Root);
-    let servers = Servers::start();
-    let client = servers.client();
-    let job = Job::start(client.run("--ttl 12s"));
-    let standby = client.run("--wait 5m true").start_waiting();
+    let servers = OldAndNewServer::start();
+    let host = servers.new_host();
+    let job = Job::start(host.tasklock("--name job --ttl 12s"));
+    let standby = host.tasklock("--name job --wait 5m true").start_waiting();
 
-    client.name_server.point_to_proxies([&servers.new_address]);
+    host.name_server.point_to_proxies([&servers.new_address]);
+
+    // tasklock is the parent of the guard process, which is the parent of the command.
     let run = parent(guard_of(job.child).unwrap()).unwrap();
     send(run, Signal::SIGKILL);
 
     standby.wait().expect_code(0);
-    let history = Client::new(&at(&servers.old.url()), "reader").history();
+    let history = Host::with_url(&servers.old.url())
+        .client("reader")
+        .history();
     assert_eq!(history.len(), 2, "{history:?}");
 }
 
@@ -296,10 +312,11 @@ fn looking_for_a_cluster_leaves_no_denial_in_the_log_of_a_standalone_server() {
         .user("job on nopass ~* &* +@all -cluster")
         .start();
     let url = server.url().replace("://", "://job@");
-    let job = Job::start(Cmd::lock("job", &url).args(["--ttl", "12s"]));
+    let host = Host::with_url(&url);
+    let job = Job::start(host.tasklock("--name job --ttl 12s"));
 
     for _ in 0..3 {
-        wait_for_refresh(&server);
+        server.wait_for_renewal();
     }
 
     job.finish().expect_code(DONE);
@@ -310,14 +327,16 @@ fn looking_for_a_cluster_leaves_no_denial_in_the_log_of_a_standalone_server() {
 }
 
 #[test]
-fn a_waiter_checks_the_name_even_if_it_sees_no_crash() {
+fn a_waiter_looks_up_the_name_again_before_it_takes_a_released_lock() {
     needs!(LinuxHost, Root);
-    let servers = Servers::start();
-    let (stale, late) = (servers.client(), servers.client());
+    let servers = OldAndNewServer::start();
+    let stale = servers.new_host();
+    let late = servers.new_host();
     servers.promote_replica();
-    let job = Job::start(stale.run("--ttl 12s"));
-    let mut waiter = late.run("--ttl 1h --wait 5m sleep 1000").start();
-    waiter.wait_for_stderr("waiting for");
+    let job = Job::start(stale.tasklock("--name job --ttl 12s"));
+    let _waiter = late
+        .tasklock("--name job --ttl 1h --wait 5m sleep 1000")
+        .start_waiting();
 
     late.name_server.point_to_proxies([&servers.new_address]);
     job.finish().expect_code(DONE);
@@ -326,44 +345,50 @@ fn a_waiter_checks_the_name_even_if_it_sees_no_crash() {
 }
 
 #[test]
-fn a_refused_trial_does_not_replace_a_password_that_works() {
+fn a_login_that_the_new_address_rejects_does_not_replace_a_password_that_works() {
     needs!(LinuxHost, Root);
-    let servers = Servers::start();
-    let client = servers.client();
+    let servers = OldAndNewServer::start();
+    let host = servers.new_host();
     let scratch = Scratch::new();
-    let write_url = |login: &str| scratch.write("url", client.url.replace("://", login));
+    let write_url = |login: &str| scratch.write("url", host.url.replace("://", login));
     servers
         .old
         .command(&["ACL", "SETUSER", "job", "on", ">first", "~*", "&*", "+@all"]);
     let job = Job::start(
-        client
-            .run("--ttl 12s --url-file")
+        host.tasklock("--name job --ttl 12s --url-file")
             .arg(write_url("://job:first@")),
     );
 
     write_url("://job:unknown@");
-    client.name_server.point_to_proxies([&servers.new_address]);
+    host.name_server.point_to_proxies([&servers.new_address]);
     wait_until!(servers.new_address.connections() >= 3);
-    client.name_server.point_to_proxies([&servers.old_address]);
+
+    // The holder has to reconnect to the old server, where only the first password works.
+    host.name_server.point_to_proxies([&servers.old_address]);
     servers.old_address.cut();
 
-    wait_for_refresh(&servers.old);
-    wait_for_refresh(&servers.old);
+    servers.old.wait_for_renewal();
+    servers.old.wait_for_renewal();
     job.finish().expect_code(DONE);
 }
 
 #[test]
 fn a_waiter_that_reaches_an_empty_server_first_waits_for_the_holder() {
     needs!(LinuxHost, Root);
-    let servers = Servers::start();
-    servers.promote_replica();
-    let client = servers.client();
-    let job = Job::start(client.run("--ttl 1m"));
-    let mut standby = client.run("--ttl 6s --wait 5m echo started").start();
-    standby.wait_for_stderr("waiting for");
-    wait_for_refresh(&servers.old);
+    let servers = OldAndNewServer::start();
 
-    client.name_server.point_to_proxies([&servers.new_address]);
+    // The replica is promoted before the job starts, so it never learns of the lock.
+    servers.promote_replica();
+    let host = servers.new_host();
+
+    // With its shorter lease, the standby looks up the name more often than the holder.
+    let job = Job::start(host.tasklock("--name job --ttl 1m"));
+    let mut standby = host
+        .tasklock("--name job --ttl 6s --wait 5m echo started")
+        .start_waiting();
+    servers.old.wait_for_renewal();
+
+    host.name_server.point_to_proxies([&servers.new_address]);
 
     wait_until!(job.running.stderr().contains("vanished") || !standby.is_running());
     assert_eq!(standby.stdout(), "");
@@ -374,22 +399,32 @@ fn a_waiter_that_reaches_an_empty_server_first_waits_for_the_holder() {
 #[test]
 fn a_job_that_succeeds_just_after_a_move_is_done_on_both_servers() {
     needs!(LinuxHost, Root);
-    let servers = Servers::start();
-    let (current, stale) = (servers.client(), servers.client());
-    let job = Job::start(current.run("--once-key v1"));
+    let servers = OldAndNewServer::start();
+    let current = servers.new_host();
+    let stale = servers.new_host();
+    let job = Job::start(current.tasklock("--name job --once-key v1"));
     servers.promote_replica();
 
     // This skipped run takes long enough for the holder's lookup to be outdated.
-    stale.run("--wait 2s true").run().expect_code(75);
+    stale
+        .tasklock("--name job --wait 2s true")
+        .run()
+        .expect_code(75);
     current.name_server.point_to_proxies([&servers.new_address]);
     current
         .name_server
         .delay_answers(Duration::from_millis(200));
     job.succeed();
 
-    stale.run("--once-key v2 true").run().expect_code(75);
-    for client in [current, stale] {
-        let next = client.run("--once-key v1 --ok-if-done echo ran").run();
+    // The lease on the old server is left to expire, but both servers know that v1 is done.
+    stale
+        .tasklock("--name job --once-key v2 true")
+        .run()
+        .expect_code(75);
+    for host in [current, stale] {
+        let next = host
+            .tasklock("--name job --once-key v1 --ok-if-done echo ran")
+            .run();
         next.expect_code(0).expect_exact_stdout("");
     }
 }
@@ -397,21 +432,22 @@ fn a_job_that_succeeds_just_after_a_move_is_done_on_both_servers() {
 #[test]
 fn a_rotating_name_does_not_keep_a_waiter_waiting_for_a_dead_holder() {
     needs!(LinuxHost, Root);
-    let servers = Servers::start();
+    let servers = OldAndNewServer::start();
     servers.promote_replica();
-    let mut dead = Client::new(&at(&servers.old.url()), "dead");
+    let mut dead = Host::with_url(&servers.old.url()).client("dead");
     dead.claim.ttl = Some(Duration::from_secs(30));
     dead.acquire();
-    let client = servers.client();
-    let mut standby = client.run("--ttl 6s --wait 5m true").start();
-    standby.wait_for_stderr("waiting for");
+    let host = servers.new_host();
+    let mut standby = host
+        .tasklock("--name job --ttl 6s --wait 5m true")
+        .start_waiting();
 
     // New connections to either address now lead to the empty server.
     servers.old_address.lead_to(servers.new.address());
     let addresses = [&servers.new_address, &servers.old_address];
     for address in addresses.into_iter().cycle().take(12) {
         let connections = address.connections();
-        client.name_server.point_to_proxies([address]);
+        host.name_server.point_to_proxies([address]);
         wait_until!(address.connections() > connections || !standby.is_running());
     }
 
@@ -422,11 +458,15 @@ fn a_rotating_name_does_not_keep_a_waiter_waiting_for_a_dead_holder() {
 #[test]
 fn a_silent_name_server_leaves_time_for_the_release_after_a_signal() {
     needs!(LinuxHost, Root);
-    let servers = Servers::start();
-    let client = servers.client();
-    let job = Job::start(client.run("--once-key v1 --ttl 5m --store-timeout 30s"));
-    client.run("--wait 2s true").run().expect_code(75);
-    client.name_server.delay_answers(Duration::from_secs(4));
+    let servers = OldAndNewServer::start();
+    let host = servers.new_host();
+    let job = Job::start(host.tasklock("--name job --once-key v1 --ttl 5m --store-timeout 30s"));
+
+    // This skipped run takes long enough for the holder's lookup to be outdated.
+    host.tasklock("--name job --wait 2s true")
+        .run()
+        .expect_code(75);
+    host.name_server.delay_answers(Duration::from_secs(4));
 
     // The guard is gone as soon as the release begins.
     let guard = guard_of(job.child).unwrap();
@@ -437,7 +477,8 @@ fn a_silent_name_server_leaves_time_for_the_release_after_a_signal() {
     job.wait().expect_silent();
 
     assert_eq!(
-        Client::new(&at(&servers.old.url()), "reader")
+        Host::with_url(&servers.old.url())
+            .client("reader")
             .history()
             .len(),
         1

@@ -1,22 +1,19 @@
-//! A subscription that has died without a sign is replaced, and so is a stop request that the
-//! server has forgotten.
+//! Subscriptions that die without a sign, and stop requests that the server forgets.
 
 use std::time::Duration;
 
 use tasklock::model::{Acquire, Refresh};
 
-use crate::run::{tasklock, wait_for_refresh};
-use crate::store::redis::at;
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
-use crate::support::store::{Client, FAILED, QUEUE, wait_for_wake, wakes_within};
-use crate::support::{Cmd, Job, wait_until};
+use crate::support::store::{FAILED, QUEUE, wait_for_wake, wakes_within};
+use crate::support::{Host, Job, wait_until};
 
-fn subscriptions(proxy: &Proxy) -> usize {
+fn count_subscribe_requests(proxy: &Proxy) -> usize {
     let requests = proxy.requests();
     requests
         .iter()
-        .filter(|words| words[0] == "SUBSCRIBE")
+        .filter(|args| args[0] == "SUBSCRIBE")
         .count()
 }
 
@@ -24,11 +21,8 @@ fn subscriptions(proxy: &Proxy) -> usize {
 fn a_waiter_replaces_a_dead_subscription_and_keeps_its_turn() {
     for loses_both_connections in [false, true] {
         let server = Server::start();
-        let direct = at(&server.url());
-        let (mut holder, mut later) = (
-            Client::new(&direct, "holder"),
-            Client::new(&direct, "later"),
-        );
+        let direct = Host::with_url(&server.url());
+        let [mut holder, mut later] = ["holder", "later"].map(|who| direct.client(who));
         holder.acquire();
 
         // A waiter subscribes on its first connection, and sends its requests on the second.
@@ -36,11 +30,12 @@ fn a_waiter_replaces_a_dead_subscription_and_keeps_its_turn() {
         let [for_messages, for_requests, healthy] = &paths;
         let balancer = Proxy::start(server.address());
         balancer.lead_to_each(&[for_requests.address(), for_messages.address()]);
-        let mut first = Client::new(&at(&balancer.url()), "first");
+        let mut first = Host::with_url(&balancer.url()).client("first");
         first.queue();
         later.queue();
-        assert!(subscriptions(for_messages) > 0);
+        assert!(count_subscribe_requests(for_messages) > 0);
 
+        // A firewall silently drops the subscription. New connections work.
         balancer.lead_to(healthy.address());
         for_messages.forget();
         if loses_both_connections {
@@ -48,7 +43,7 @@ fn a_waiter_replaces_a_dead_subscription_and_keeps_its_turn() {
         }
         wait_until!({
             assert_eq!(first.queue().position, Some(1));
-            subscriptions(for_requests) + subscriptions(healthy) > 0
+            count_subscribe_requests(for_requests) + count_subscribe_requests(healthy) > 0
         });
 
         holder.finish(FAILED);
@@ -61,7 +56,7 @@ fn a_waiter_replaces_a_dead_subscription_and_keeps_its_turn() {
 fn a_holder_subscribes_again_after_a_slow_reconnect() {
     let server = Server::start();
     let proxy = Proxy::start(server.address());
-    let mut holder = Client::new(&at(&proxy.url()), "holder");
+    let mut holder = Host::with_url(&proxy.url()).client("holder");
     holder.acquire();
     holder.renew();
 
@@ -73,11 +68,13 @@ fn a_holder_subscribes_again_after_a_slow_reconnect() {
             .refresh(&holder.claim, Duration::from_secs(3))
             .is_ok()
     });
+
+    // Pending wakeups are consumed, so that only the stop request can cause the next one.
     while wakes_within(&*holder.store, Duration::ZERO) {
         holder.renew();
     }
 
-    Client::new(&at(&server.url()), "admin").request_stop();
+    Host::with_url(&server.url()).client("admin").request_stop();
     wait_for_wake(&*holder.store);
     assert!(matches!(holder.refresh(), Refresh::StopRequested(_)));
 }
@@ -85,16 +82,15 @@ fn a_holder_subscribes_again_after_a_slow_reconnect() {
 #[test]
 fn stop_does_not_report_success_for_a_job_that_the_server_has_forgotten() {
     let server = Server::start();
-    let (job_path, stop_path) = (
-        Proxy::start(server.address()),
-        Proxy::start(server.address()),
-    );
-    let job = Job::start(tasklock(&job_path.url()).args(["--ttl", "5m"]));
-    wait_for_refresh(&server);
+    let job_path = Proxy::start(server.address());
+    let stop_path = Proxy::start(server.address());
+    let host = Host::with_url(&job_path.url());
+    let job = Job::start(host.tasklock("--name job --ttl 5m"));
+    server.wait_for_renewal();
 
     // The job can't hear of the request before the server forgets it.
     job_path.set(Mode::BlackHole);
-    let stop = Cmd::tasklock().args(["stop", "job", "--wait", "5m"]);
+    let stop = host.tasklock("stop job --wait 5m");
     let mut stop = stop.url(&stop_path.url()).start();
     wait_until!({
         server
@@ -104,6 +100,7 @@ fn stop_does_not_report_success_for_a_job_that_the_server_has_forgotten() {
     });
     server.command(&["FLUSHALL"]);
 
+    // `stop` sees a free lock several times, and keeps waiting.
     stop_path.wait_for_requests(stop_path.requests().len() + 4);
     assert!(stop.is_running());
 
@@ -116,11 +113,8 @@ fn stop_does_not_report_success_for_a_job_that_the_server_has_forgotten() {
 #[test]
 fn a_waiter_stays_subscribed_although_its_request_connection_is_closed_again_and_again() {
     let server = Server::start();
-    let direct = at(&server.url());
-    let (mut holder, mut waiter) = (
-        Client::new(&direct, "holder"),
-        Client::new(&direct, "waiter"),
-    );
+    let direct = Host::with_url(&server.url());
+    let [mut holder, mut waiter] = ["holder", "waiter"].map(|who| direct.client(who));
     holder.acquire();
 
     for _ in 0..6 {
@@ -136,17 +130,14 @@ fn a_waiter_stays_subscribed_although_its_request_connection_is_closed_again_and
 #[test]
 fn joining_the_queue_takes_no_more_than_five_replies() {
     let server = Server::with().password("secret").start();
-    let with_password = |url: String| at(&url.replace("://", "://:secret@"));
+    let with_password = |url: String| Host::with_url(&url.replace("://", "://:secret@"));
     let proxy = Proxy::start(server.address());
-    let mut holder = Client::new(
-        &with_password(format!("redis://{}", server.address())),
-        "holder",
-    );
+    let mut holder = with_password(format!("redis://{}", server.address())).client("holder");
     holder.acquire();
 
     // There is time for two logins, two scripts and the subscription, but not for a sixth reply.
     proxy.set(Mode::Delay(Duration::from_secs(2)));
-    let mut waiter = Client::new(&with_password(proxy.url()), "waiter");
+    let mut waiter = with_password(proxy.url()).client("waiter");
     let reply = waiter
         .store
         .acquire(&waiter.claim, QUEUE, Duration::from_millis(11_900));
@@ -157,14 +148,18 @@ fn joining_the_queue_takes_no_more_than_five_replies() {
 #[test]
 fn a_later_grant_from_another_master_does_not_evict_a_subscribed_holder() {
     for has_finished in [false, true] {
-        let (old, new) = (Server::start(), Server::start());
-        let mut holder = Client::new(&at(&new.url()), "holder");
+        let old = Server::start();
+        let new = Server::start();
+        let mut holder = Host::with_url(&new.url()).client("holder");
         holder.acquire();
+
+        // A holder subscribes with its first renewal.
         holder.renew();
         let path = Proxy::start(old.address());
-        let mut later = Client::new(&at(&path.url()), "later");
+        let mut later = Host::with_url(&path.url()).client("later");
         later.acquire();
 
+        // The later run, which got its lock from the old master, now reaches the holder's master.
         path.lead_to(new.address());
         path.cut();
 

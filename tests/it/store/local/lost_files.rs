@@ -4,23 +4,17 @@ use std::fs::{self, File, Permissions};
 use std::os::unix::fs::PermissionsExt;
 
 use nix::sys::signal::Signal::SIGKILL;
-use serde_json::Value;
+use rstest::rstest;
 use tasklock::model::{Refresh, Release, ReleaseReason};
 
-use super::queue::{at, with_slots};
-use super::{expect_free, expect_held, subcommand, url};
+use super::{expect_run_skipped, expect_run_succeeds};
 use crate::support::process::{freeze, thaw};
-use crate::support::store::Client;
-use crate::support::{Cmd, Job, Scratch, TASKLOCK, wait_until};
-
-fn job(locks: &Scratch, options: &str) -> Cmd {
-    Cmd::lock("job", &url(locks)).args(options.split_whitespace())
-}
+use crate::support::{Cmd, Finished, Host, Job, LockFiles, Scratch, wait_until};
 
 /// Starts a job that holds slot 2 of 3, while the lower slots are free. The job is suspended at a
 /// moment when it isn't using the state file, so that it can't repair anything.
-pub(super) fn suspended_reader(locks: &Scratch, run: Cmd) -> Job {
-    let lower = [0, 1].map(|_| Job::start(job(locks, "--slots 3")));
+pub(super) fn suspended_reader(host: &Host, run: Cmd) -> Job {
+    let lower = [0, 1].map(|_| Job::start(host.tasklock("--name job --slots 3")));
     let reader = Job::start(run.args(["--slots", "3", "--holder", "reader"]));
     for job in lower {
         job.succeed();
@@ -29,79 +23,83 @@ pub(super) fn suspended_reader(locks: &Scratch, run: Cmd) -> Job {
     reader
 }
 
-/// Puts an empty directory in the place of `locks`, so that nothing shows the holders any more.
-pub(super) fn recreate_directory(locks: &Scratch) {
-    let permissions = locks.path().metadata().unwrap().permissions();
+/// Replaces the lock directory with an empty one, so that nothing shows the holders any more.
+pub(super) fn recreate_directory(host: &Host) {
+    let permissions = host.locks.path().metadata().unwrap().permissions();
     let trash = Scratch::new();
-    fs::rename(locks.path(), trash.file("locks")).unwrap();
-    fs::create_dir(locks.path()).unwrap();
-    fs::set_permissions(locks.path(), permissions).unwrap();
+    fs::rename(host.locks.path(), trash.file("locks")).unwrap();
+    fs::create_dir(host.locks.path()).unwrap();
+    fs::set_permissions(host.locks.path(), permissions).unwrap();
 }
 
+/// A reader is a run with `--slots`, and a writer is a run that needs the lock for itself.
 #[test]
 fn a_reader_keeps_a_writer_out_whichever_files_are_deleted() {
     let lock_files = ["job.lock", "job.lock.1", "job.lock.2"];
     let all = [&lock_files[..], &["job.tasklock"]].concat();
 
     for files in [&["job.tasklock"][..], &lock_files, &all] {
-        let locks = Scratch::new();
-        let reader = suspended_reader(&locks, job(&locks, ""));
+        let host = Host::new(LockFiles);
+        let reader = suspended_reader(&host, host.tasklock("--name job"));
         for file in files {
-            fs::remove_file(locks.file(file)).unwrap();
+            fs::remove_file(host.locks.file(file)).unwrap();
         }
 
-        job(&locks, "--slots 3 true").run().expect_code(0);
-        expect_held(&locks, "job", "is held by");
+        // Another reader rewrites the files, which must not hide the first reader from a writer.
+        host.tasklock("--name job --slots 3 true")
+            .run()
+            .expect_code(0);
+        expect_run_skipped(&host, "job", "is held by");
 
         thaw(reader.running.pid());
         wait_until!({
-            let status = subcommand(&locks, "status job").run();
-            status.stdout.contains("held by reader") && locks.file("job.lock.2").exists()
+            let status = host.tasklock("status job").run();
+            status.stdout.contains("held by reader") && host.locks.file("job.lock.2").exists()
         });
         // The reader is still running, so it must not be on record as crashed.
-        let history = subcommand(&locks, "history --json job").run();
-        let history: Value = serde_json::from_str(&history.stdout).unwrap();
+        let history = host.tasklock("history --json job").run().json();
         let runs = history["runs"].to_string();
         assert!(
             runs.contains("outcome") && !runs.contains("reader"),
             "{files:?}: {runs}"
         );
 
-        subcommand(&locks, "stop job").run().expect_code(0);
+        host.tasklock("stop job").run().expect_code(0);
         reader.wait().expect_code(79);
-        expect_free(&locks, "job");
+        expect_run_succeeds(&host, "job");
     }
 }
 
-/// The first run after a crash lists the directory, which must not remove that run's mark. The test suspends
-/// the run, so that it can't restore the deleted files.
+/// A holder also locks a byte of the directory. The first run after a crash lists the directory, which
+/// must not drop that lock. The test suspends the holder, so that it can't restore the deleted files.
 #[test]
 fn a_holder_that_has_listed_the_directory_keeps_others_out_when_its_files_are_deleted() {
-    let locks = Scratch::new();
-    let crashed = Job::start(job(&locks, ""));
+    let host = Host::new(LockFiles);
+    let crashed = Job::start(host.tasklock("--name job"));
     crashed.running.signal(SIGKILL);
     crashed.wait();
-    let holder = Job::start(job(&locks, "--wait 1m"));
+    let holder = Job::start(host.tasklock("--name job --wait 1m"));
     freeze(holder.running.pid());
-    assert!(locks.file(".tasklock-cleaned").exists());
+    assert!(host.locks.file(".tasklock-cleaned").exists());
 
     for file in ["job.lock", "job.tasklock"] {
-        fs::remove_file(locks.file(file)).unwrap();
+        fs::remove_file(host.locks.file(file)).unwrap();
     }
 
-    expect_held(&locks, "job", "is held by");
+    expect_run_skipped(&host, "job", "is held by");
     thaw(holder.running.pid());
     holder.succeed();
 }
 
 #[test]
 fn a_reader_keeps_a_writer_out_if_the_state_file_has_lost_its_last_lines() {
-    let locks = Scratch::new();
-    let reader = suspended_reader(&locks, job(&locks, ""));
-    let state = locks.read("job.tasklock");
-    locks.write("job.tasklock", state.split_inclusive('\n').next().unwrap());
+    let host = Host::new(LockFiles);
+    let reader = suspended_reader(&host, host.tasklock("--name job"));
+    let state = host.locks.read("job.tasklock");
+    host.locks
+        .write("job.tasklock", state.split_inclusive('\n').next().unwrap());
 
-    expect_held(&locks, "job", "is held by");
+    expect_run_skipped(&host, "job", "is held by");
 
     thaw(reader.running.pid());
     reader.succeed();
@@ -109,49 +107,51 @@ fn a_reader_keeps_a_writer_out_if_the_state_file_has_lost_its_last_lines() {
 
 #[test]
 fn a_reader_does_not_yield_to_the_record_of_a_writer_that_has_finished() {
-    let locks = Scratch::new();
-    let writer = Job::start(job(&locks, ""));
-    let while_writing = locks.read("job.tasklock");
+    let host = Host::new(LockFiles);
+    let writer = Job::start(host.tasklock("--name job"));
+    let while_writing = host.locks.read("job.tasklock");
     writer.succeed();
-    let zero = Job::start(job(&locks, "--slots 2"));
-    let one = Job::start(job(&locks, "--slots 2 --holder one"));
+    let first_reader = Job::start(host.tasklock("--name job --slots 2"));
+    let second_reader = Job::start(host.tasklock("--name job --slots 2 --holder one"));
 
-    freeze(zero.running.pid());
-    locks.write("job.tasklock", while_writing);
+    // The state file goes back to showing the writer, and only the second reader can react.
+    freeze(first_reader.running.pid());
+    host.locks.write("job.tasklock", while_writing);
 
     wait_until!({
-        subcommand(&locks, "status job")
+        host.tasklock("status job")
             .run()
             .stdout
             .contains("held by one")
     });
-    thaw(zero.running.pid());
-    one.succeed();
-    zero.succeed();
+    thaw(first_reader.running.pid());
+    second_reader.succeed();
+    first_reader.succeed();
 }
 
 #[test]
 fn a_lock_file_that_someone_has_created_again_lets_nobody_in() {
-    let locks = Scratch::new();
-    let holder = Job::start(job(&locks, "--holder first"));
+    let host = Host::new(LockFiles);
+    let holder = Job::start(host.tasklock("--name job --holder first"));
     freeze(holder.running.pid());
 
-    fs::remove_file(locks.file("job.lock")).unwrap();
-    locks.write("job.lock", "");
+    fs::remove_file(host.locks.file("job.lock")).unwrap();
+    host.locks.write("job.lock", "");
 
-    expect_held(&locks, "job", "is held by first");
+    expect_run_skipped(&host, "job", "is held by first");
     thaw(holder.running.pid());
 }
 
 #[test]
 fn a_waiter_lets_the_holder_go_first_if_the_directory_was_recreated() {
-    let locks = Scratch::new();
-    let [mut holder, mut waiter] = ["a", "b"].map(|who| Client::new(&at(&locks), who));
+    let host = Host::new(LockFiles);
+    let [mut holder, mut waiter] = ["holder", "waiter"].map(|who| host.client(who));
     holder.acquire();
     waiter.queue();
 
-    recreate_directory(&locks);
+    recreate_directory(&host);
 
+    // The lock looks free now, but the waiter stays in the queue.
     waiter.queue();
     assert_eq!(holder.refresh(), Refresh::Retaken);
     assert!(holder.holds(&waiter.queue().held.unwrap()));
@@ -160,18 +160,20 @@ fn a_waiter_lets_the_holder_go_first_if_the_directory_was_recreated() {
 #[test]
 fn a_holder_that_was_freed_by_force_stays_out_if_lock_files_are_deleted() {
     for mode in [0o700, 0o1777] {
-        let locks = Scratch::new();
-        fs::set_permissions(locks.path(), Permissions::from_mode(mode)).unwrap();
-        let holder = Job::start(job(&locks, ""));
+        let host = Host::new(LockFiles);
+        fs::set_permissions(host.locks.path(), Permissions::from_mode(mode)).unwrap();
+        let holder = Job::start(host.tasklock("--name job"));
         freeze(holder.running.pid());
-        fs::remove_file(locks.file("job.lock")).unwrap();
-        expect_held(&locks, "job", "is held by");
+        fs::remove_file(host.locks.file("job.lock")).unwrap();
+        expect_run_skipped(&host, "job", "is held by");
 
-        let force = subcommand(&locks, "stop --force --yes job").run();
+        let force = host.tasklock("stop --force --yes job").run();
         force.expect_code(0);
+
+        // New runs get the lock, even after the new lock file has been deleted too.
         for _ in 0..2 {
-            expect_free(&locks, "job");
-            fs::remove_file(locks.file("job.lock")).unwrap();
+            expect_run_succeeds(&host, "job");
+            fs::remove_file(host.locks.file("job.lock")).unwrap();
         }
 
         // The holder must not mistake this for an accident, and take the lock back.
@@ -182,25 +184,25 @@ fn a_holder_that_was_freed_by_force_stays_out_if_lock_files_are_deleted() {
 
 #[test]
 fn forget_does_not_give_the_lock_back_to_a_holder_that_was_freed_by_force() {
-    let locks = Scratch::new();
-    let holder = Job::start(job(&locks, ""));
+    let host = Host::new(LockFiles);
+    let holder = Job::start(host.tasklock("--name job"));
     freeze(holder.running.pid());
 
     for args in ["stop --force job", "forget job"] {
-        subcommand(&locks, args).run().expect_code(0);
+        host.tasklock(args).run().expect_code(0);
     }
 
-    expect_free(&locks, "job");
+    expect_run_succeeds(&host, "job");
     thaw(holder.running.pid());
     holder.wait().expect_code(79);
 }
 
 #[test]
 fn a_reader_whose_record_was_lost_stops_if_a_writer_has_started() {
-    let locks = Scratch::new();
-    let reader = suspended_reader(&locks, job(&locks, ""));
-    recreate_directory(&locks);
-    let writer = Job::start(job(&locks, "--holder writer"));
+    let host = Host::new(LockFiles);
+    let reader = suspended_reader(&host, host.tasklock("--name job"));
+    recreate_directory(&host);
+    let writer = Job::start(host.tasklock("--name job --holder writer"));
 
     thaw(reader.running.pid());
 
@@ -210,16 +212,14 @@ fn a_reader_whose_record_was_lost_stops_if_a_writer_has_started() {
 
 #[test]
 fn a_nested_reader_and_its_writer_both_restore_their_records() {
-    let locks = Scratch::new();
-    let inner = job(&locks, "--holder inner --slots 2");
-    let outer = [TASKLOCK, "--holder", "outer"];
-    let outer = [&outer[..], &["--name", "job", "--"]].concat();
-    let both = Job::start(inner.env("TASKLOCK_URL", url(&locks)).under(outer));
+    let host = Host::new(LockFiles);
+    let nested = "--name job --holder outer -- tasklock --name job --holder inner --slots 2";
+    let both = Job::start(host.tasklock(nested));
 
-    fs::remove_file(locks.file("job.tasklock")).unwrap();
+    fs::remove_file(host.locks.file("job.tasklock")).unwrap();
 
     wait_until!({
-        let status = subcommand(&locks, "status job").run().stdout;
+        let status = host.tasklock("status job").run().stdout;
         status.contains("outer") && status.contains("inner")
     });
     both.succeed();
@@ -227,44 +227,56 @@ fn a_nested_reader_and_its_writer_both_restore_their_records() {
 
 #[test]
 fn a_step_that_has_restored_its_record_does_not_overtake_its_own_pipeline() {
-    let locks = Scratch::new();
-    job(&locks, "--step-of 1 true").run().expect_code(0);
-    let before_second_step = locks.read("job.tasklock");
-    let step = Job::start(job(&locks, "--step-of 1 --holder second"));
+    let host = Host::new(LockFiles);
+    host.tasklock("--name job --step-of 1 true")
+        .run()
+        .expect_code(0);
+    let before_second_step = host.locks.read("job.tasklock");
+    let step = Job::start(host.tasklock("--name job --step-of 1 --holder second"));
 
-    locks.write("job.tasklock", before_second_step);
+    host.locks.write("job.tasklock", before_second_step);
 
     wait_until!({
-        let status = subcommand(&locks, "status job").run();
+        let status = host.tasklock("status job").run();
         status.stdout.contains("held by second")
     });
+
+    // If the pipeline counted as overtaken, its next step would exit with 79.
     step.succeed();
-    job(&locks, "--step-of 1 true").run().expect_code(0);
+    host.tasklock("--name job --step-of 1 true")
+        .run()
+        .expect_code(0);
 }
 
 #[test]
 fn the_higher_sequence_number_counts_whichever_file_has_lost_its_last_lines() {
     for file in ["job.tasklock", "job.tasklock-sequences"] {
-        let locks = Scratch::new();
-        job(&locks, "--sequence 5 true").run().expect_code(0);
-        let length = locks.file(file).metadata().unwrap().len();
-        job(&locks, "--sequence 9 true").run().expect_code(0);
+        let host = Host::new(LockFiles);
+        host.tasklock("--name job --sequence 5 true")
+            .run()
+            .expect_code(0);
+        let length = host.locks.file(file).metadata().unwrap().len();
+        host.tasklock("--name job --sequence 9 true")
+            .run()
+            .expect_code(0);
 
-        let damaged = File::options().write(true).open(locks.file(file));
+        let damaged = File::options().write(true).open(host.locks.file(file));
         damaged.unwrap().set_len(length).unwrap();
-        expect_free(&locks, "job");
+        expect_run_succeeds(&host, "job");
 
-        job(&locks, "--sequence 7 true").run().expect_code(79);
+        host.tasklock("--name job --sequence 7 true")
+            .run()
+            .expect_code(79);
     }
 }
 
 #[test]
 fn check_waits_for_the_holder_to_restore_a_deleted_state_file() {
-    let locks = Scratch::new();
-    let state = locks.file("job.tasklock");
-    let script = format!("rm {} && {TASKLOCK} check", state.display());
+    let host = Host::new(LockFiles);
+    let state = host.locks.file("job.tasklock");
+    let script = format!("rm {} && tasklock check", state.display());
 
-    job(&locks, "").sh(&script).run().expect_code(0);
+    host.tasklock("--name job").sh(&script).run().expect_code(0);
 }
 
 #[test]
@@ -273,13 +285,13 @@ fn stop_and_pause_keep_waiting_for_a_holder_whose_record_is_deleted() {
         ("stop --wait 3s job", "waiting until"),
         ("pause --wait 3s job 1h", "ignore pauses"),
     ] {
-        let locks = Scratch::new();
-        let holder = Job::start(job(&locks, ""));
+        let host = Host::new(LockFiles);
+        let holder = Job::start(host.tasklock("--name job"));
         freeze(holder.running.pid());
-        let mut waiting = subcommand(&locks, args).start();
+        let mut waiting = host.tasklock(args).start();
         waiting.wait_for_stderr(first_message);
 
-        fs::remove_file(locks.file("job.tasklock")).unwrap();
+        fs::remove_file(host.locks.file("job.tasklock")).unwrap();
 
         waiting.wait().expect_code(75).expect_in_stderr("is still");
         thaw(holder.running.pid());
@@ -288,11 +300,11 @@ fn stop_and_pause_keep_waiting_for_a_holder_whose_record_is_deleted() {
 
 #[test]
 fn pause_keeps_waiting_for_a_holder_that_restores_its_record() {
-    let locks = Scratch::new();
-    let holder = Job::start(job(&locks, ""));
+    let host = Host::new(LockFiles);
+    let holder = Job::start(host.tasklock("--name job"));
     freeze(holder.running.pid());
-    fs::remove_file(locks.file("job.tasklock")).unwrap();
-    let mut pause = subcommand(&locks, "pause --wait 3s job 1h").start();
+    fs::remove_file(host.locks.file("job.tasklock")).unwrap();
+    let mut pause = host.tasklock("pause --wait 3s job 1h").start();
     pause.wait_for_stderr("ignore pauses");
 
     thaw(holder.running.pid());
@@ -303,15 +315,16 @@ fn pause_keeps_waiting_for_a_holder_that_restores_its_record() {
 
 #[test]
 fn a_waiter_lets_every_holder_of_a_semaphore_restore_its_files() {
-    let locks = Scratch::new();
+    let host = Host::new(LockFiles);
     let [mut quick, mut slow, mut waiter] =
-        ["a", "b", "c"].map(|who| with_slots(&at(&locks), who, 2));
+        ["quick", "slow", "waiter"].map(|who| host.client(who).slots(2));
     quick.acquire();
     slow.acquire();
     waiter.queue();
 
-    recreate_directory(&locks);
+    recreate_directory(&host);
 
+    // The second slot looks free, but the waiter leaves it to the slow holder.
     assert_eq!(quick.refresh(), Refresh::Retaken);
     waiter.queue();
     assert_eq!(slow.refresh(), Refresh::Retaken);
@@ -319,15 +332,16 @@ fn a_waiter_lets_every_holder_of_a_semaphore_restore_its_files() {
 
 #[test]
 fn a_waiter_stays_out_if_flock_has_recreated_the_file_of_an_unrecorded_holder() {
-    let locks = Scratch::new();
-    let holder = Job::start(job(&locks, ""));
+    let host = Host::new(LockFiles);
+    let holder = Job::start(host.tasklock("--name job"));
     freeze(holder.running.pid());
     for file in ["job.lock", "job.tasklock"] {
-        fs::remove_file(locks.file(file)).unwrap();
+        fs::remove_file(host.locks.file(file)).unwrap();
     }
-    let flock = Job::start(Cmd::new("flock").arg(locks.file("job.lock")));
-    let mut waiter = job(&locks, "--wait 2s echo ran").start();
-    waiter.wait_for_stderr("waiting for");
+    let flock = Job::start(host.command("flock").arg(host.locks.file("job.lock")));
+    let waiter = host
+        .tasklock("--name job --wait 2s echo ran")
+        .start_waiting();
 
     flock.succeed();
 
@@ -335,86 +349,90 @@ fn a_waiter_stays_out_if_flock_has_recreated_the_file_of_an_unrecorded_holder() 
     thaw(holder.running.pid());
 }
 
-fn replace_lock_file(locks: &Scratch) {
-    fs::rename(locks.write("new", ""), locks.file("job.lock")).unwrap();
+fn replace_lock_file(host: &Host) {
+    fs::rename(host.locks.write("new", ""), host.locks.file("job.lock")).unwrap();
 }
 
-/// A run with a hook that appends each event to the file `sent`.
-fn notifying(locks: &Scratch, options: &str) -> Cmd {
-    let hook = format!("echo $TASKLOCK_EVENT >>{}", locks.file("sent").display());
-    job(locks, options).env("TASKLOCK_NOTIFY", hook)
+/// Adds a hook that appends each event to the file `events`.
+fn with_event_hook(run: Cmd) -> Cmd {
+    run.env("TASKLOCK_NOTIFY", "echo $TASKLOCK_EVENT >>events")
 }
 
-#[test]
-fn a_run_whose_lock_file_is_replaced_calls_its_hook_and_uses_up_an_attempt() {
-    // The run notices the loss either at its next check, or when it releases the lock.
-    for end in [Job::wait, Job::finish] {
-        let locks = Scratch::new();
-        let once = "--once-per 1000d --once-attempts 1";
-        let holder = Job::start(notifying(&locks, once));
-        replace_lock_file(&locks);
-        end(holder).expect_code(79);
-        assert_eq!(locks.read("sent"), "failed\n");
+#[rstest]
+#[case::noticed_while_running(Job::wait)]
+#[case::noticed_at_release(Job::finish)]
+fn a_run_whose_lock_file_is_replaced_calls_its_hook_and_uses_up_an_attempt(
+    #[case] wait_for_exit: fn(Job) -> Finished,
+) {
+    let host = Host::new(LockFiles);
+    let run = with_event_hook(host.tasklock("--name job --once-per 1000d --once-attempts 1"));
+    let holder = Job::start(run.clone());
 
-        let next = notifying(&locks, once).args(["echo", "ran"]).run();
-        next.expect_exact_stdout("");
-        assert_eq!(locks.read("sent"), "failed\ncrashed\n");
-    }
+    replace_lock_file(&host);
+
+    wait_for_exit(holder).expect_code(79);
+    assert_eq!(host.work.read("events"), "failed\n");
+
+    run.args(["echo", "ran"]).run().expect_exact_stdout("");
+    assert_eq!(host.work.read("events"), "failed\ncrashed\n");
 }
 
 #[test]
 fn a_run_that_is_killed_after_losing_its_lock_file_is_reported_by_the_next_run() {
-    let locks = Scratch::new();
-    let holder = Job::start(notifying(&locks, "--on-lost continue"));
-    replace_lock_file(&locks);
+    let host = Host::new(LockFiles);
+    let holder = Job::start(with_event_hook(
+        host.tasklock("--name job --on-lost continue"),
+    ));
+    replace_lock_file(&host);
     wait_until!(holder.running.stderr().contains("lost \"job\""));
     holder.running.signal(SIGKILL);
     holder.finish();
 
-    notifying(&locks, "true").run().expect_code(0);
-    assert_eq!(locks.read("sent"), "crashed\n");
+    with_event_hook(host.tasklock("--name job true"))
+        .run()
+        .expect_code(0);
+    assert_eq!(host.work.read("events"), "crashed\n");
 }
 
 #[test]
 fn a_locked_state_file_does_not_keep_a_job_running_after_its_lock_is_lost() {
-    let locks = Scratch::new();
-    let holder = Job::start(job(&locks, "--store-timeout 10m --ttl 1h"));
-    let state_file = File::open(locks.file("job.tasklock")).unwrap();
+    let host = Host::new(LockFiles);
+    let holder = Job::start(host.tasklock("--name job --store-timeout 10m --ttl 1h"));
+    let state_file = File::open(host.locks.file("job.tasklock")).unwrap();
     state_file.lock().unwrap();
 
-    replace_lock_file(&locks);
+    replace_lock_file(&host);
 
     holder.wait().expect_code(79);
 }
 
 #[test]
 fn a_release_after_a_forced_stop_spares_the_new_holder_whose_lock_file_is_missing() {
-    let locks = Scratch::new();
-    let [mut freed, mut holder] = ["freed", "holder"].map(|who| Client::new(&at(&locks), who));
+    let host = Host::new(LockFiles);
+    let [mut freed, mut holder] = ["freed", "holder"].map(|who| host.client(who));
     freed.acquire();
-    let name = freed.claim.name.to_string();
-    let force = subcommand(&locks, &format!("stop --force --yes {name}")).run();
+    let force = host.tasklock("stop --force --yes job").run();
     force.expect_code(0);
     holder.acquire();
-    fs::remove_file(locks.file(&format!("{name}.lock"))).unwrap();
+    fs::remove_file(host.locks.file("job.lock")).unwrap();
 
     let reply = freed.release(ReleaseReason::Cancelled);
 
     assert!(matches!(reply, Release::Lost(_)), "{reply:?}");
-    expect_held(&locks, &name, "is held by holder");
+    expect_run_skipped(&host, "job", "is held by holder");
 }
 
 #[test]
 fn a_reader_that_has_lost_its_lock_keeps_no_writer_out() {
-    let locks = Scratch::new();
-    let reader = suspended_reader(&locks, job(&locks, "--on-lost continue"));
-    recreate_directory(&locks);
-    let writer = Job::start(job(&locks, ""));
+    let host = Host::new(LockFiles);
+    let reader = suspended_reader(&host, host.tasklock("--name job --on-lost continue"));
+    recreate_directory(&host);
+    let writer = Job::start(host.tasklock("--name job"));
     thaw(reader.running.pid());
     wait_until!(reader.running.stderr().contains("lost \"job\""));
 
     writer.succeed();
 
-    expect_free(&locks, "job");
+    expect_run_succeeds(&host, "job");
     reader.finish();
 }

@@ -4,17 +4,19 @@ use std::ffi::OsString;
 
 use nix::sys::inotify::{AddWatchFlags, InitFlags, Inotify};
 
-use super::{expect_free, url};
-use crate::support::{Cmd, Scratch};
+use super::expect_run_succeeds;
+use crate::support::{Cmd, Host, LockFiles};
 
 /// The files in this directory that a command opens, once for each time. If the command lists the
 /// directory, the result also has an empty name.
-fn opened_by(run: Cmd, locks: &Scratch) -> Vec<OsString> {
+fn files_opened_by(run: Cmd, host: &Host) -> Vec<OsString> {
     let watch = Inotify::init(InitFlags::IN_NONBLOCK).unwrap();
     // The kernel reports a file once that is opened twice in a row, unless it is closed in between.
     let events = AddWatchFlags::IN_OPEN | AddWatchFlags::IN_CLOSE | AddWatchFlags::IN_ACCESS;
-    watch.add_watch(locks.path(), events).unwrap();
+    watch.add_watch(host.locks.path(), events).unwrap();
+
     run.run().expect_code(0).expect_silent();
+
     let mut opened = Vec::new();
     while let Ok(events) = watch.read_events() {
         // A holder opens the directory in order to lock a byte of it, but it doesn't read it.
@@ -28,30 +30,36 @@ fn opened_by(run: Cmd, locks: &Scratch) -> Vec<OsString> {
 }
 
 #[test]
-fn a_list_of_more_locks_opens_as_many_files_for_each() {
-    let cost = |count| {
-        let locks = Scratch::new();
-        expect_free(&locks, "job");
-        let state = locks.read("job.tasklock");
+fn list_opens_two_files_per_lock() {
+    let files_opened_for = |count| {
+        let host = Host::new(LockFiles);
+        expect_run_succeeds(&host, "job");
+        let state = host.locks.read("job.tasklock");
         for number in 1..count {
-            locks.write(&format!("job-{number}.lock"), "");
+            host.locks.write(&format!("job-{number}.lock"), "");
             let state = state.replace("\"job\"", &format!("\"job-{number}\""));
-            locks.write(&format!("job-{number}.tasklock"), state);
+            host.locks.write(&format!("job-{number}.tasklock"), state);
         }
-        let opened = opened_by(Cmd::tasklock().arg("list").url(&url(&locks)), &locks);
-        assert!(opened.iter().any(|name| name.is_empty()));
+
+        let opened = files_opened_by(host.tasklock("list"), &host);
+        let has_listed_directory = opened.iter().any(|name| name.is_empty());
+        assert!(has_listed_directory);
         opened.iter().filter(|name| !name.is_empty()).count()
     };
-    // The lock file and the state file of each.
-    assert_eq!(cost(1500) - cost(100), 2 * 1400);
+
+    // Each further lock costs its lock file and its state file.
+    assert_eq!(files_opened_for(1500) - files_opened_for(100), 2 * 1400);
 }
 
 #[test]
 fn a_run_with_a_new_name_looks_at_no_other_lock() {
-    let locks = Scratch::new();
-    // Once a day, a run looks for old files.
-    expect_free(&locks, "other");
-    let opened = opened_by(Cmd::lock("new", &url(&locks)).arg("true"), &locks);
+    let host = Host::new(LockFiles);
+
+    // This run does the daily cleanup, which looks at all files.
+    expect_run_succeeds(&host, "other");
+
+    let opened = files_opened_by(host.tasklock("--name new true"), &host);
+
     let is_own = |name: &OsString| {
         ["new.", ".tasklock-"]
             .iter()
@@ -63,16 +71,16 @@ fn a_run_with_a_new_name_looks_at_no_other_lock() {
 
 #[test]
 fn a_run_opens_no_lock_files_of_slots_that_are_free() {
-    let locks = Scratch::new();
+    let host = Host::new(LockFiles);
     for slot in 1..300 {
-        locks.write(&format!("job.lock.{slot}"), "");
+        host.locks.write(&format!("job.lock.{slot}"), "");
     }
     // Without a state file, the first run has to look at all of them.
-    expect_free(&locks, "job");
+    expect_run_succeeds(&host, "job");
 
     for slots in ["1", "300"] {
-        let run = Cmd::lock("job", &url(&locks)).args(["--slots", slots, "true"]);
-        let opened = opened_by(run, &locks);
+        let run = host.tasklock("--name job").args(["--slots", slots, "true"]);
+        let opened = files_opened_by(run, &host);
         assert!(opened.len() < 10, "{opened:?}");
     }
 }

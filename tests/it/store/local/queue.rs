@@ -5,60 +5,37 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 
 use nix::sys::signal::Signal;
-use serde_json::Value;
-use tasklock::config::url::TlsFiles;
 use tasklock::model::{Acquire, Attempt, Release, ReleaseReason, Sequence, Skip};
-use tasklock::store::Location;
 
-use super::{FullDisk, expect_free, start_waiting, subcommand, url};
+use super::{SmallDisk, count_waiters, expect_run_succeeds, is_locked};
 use crate::support::process::{freeze, guard_of, send, stopped, thaw, wait_for_end};
 use crate::support::rights::{IS_PORTABLE, needs};
-use crate::support::store::{
-    Client, FAILED, PREFIX, QUEUE, SUCCEEDED, TRY, location, wait_for_wake, wakes_within,
-};
-use crate::support::{Cmd, Job, Scratch, wait_until};
-
-pub(super) fn at(locks: &Scratch) -> Location {
-    location(&url(locks), &TlsFiles::default(), PREFIX)
-}
+use crate::support::store::{Client, FAILED, QUEUE, SUCCEEDED, TRY, wait_for_wake, wakes_within};
+use crate::support::{Host, Job, LockFiles, wait_until};
 
 /// The files that exist only while runs are waiting for `job`.
-pub(super) fn queue_files(locks: &Scratch) -> Vec<PathBuf> {
+pub(super) fn queue_files(host: &Host) -> Vec<PathBuf> {
     let is_queue_file = |path: &PathBuf| {
         let name = path.file_name().unwrap().to_string_lossy();
         ["job.wait.", "job.wake.", "job.tasklock-queue"]
             .iter()
             .any(|start| name.starts_with(start))
     };
-    let entries = locks.path().read_dir().unwrap();
+    let entries = host.locks.path().read_dir().unwrap();
     let paths = entries.map(|entry| entry.unwrap().path());
     paths.filter(is_queue_file).collect()
 }
 
-fn job(locks: &Scratch, options: &str) -> Cmd {
-    Cmd::lock("job", &url(locks)).args(options.split_whitespace())
-}
-
-pub(super) fn with_slots(at: &Location, who: &str, slots: u32) -> Client {
-    let mut run = Client::new(at, who);
-    run.claim.slots = slots;
-    run
-}
-
-fn is_locked(locks: &Scratch, file: &str) -> bool {
-    let file = File::open(locks.file(file)).unwrap();
-    file.try_lock_shared().is_err()
-}
-
 #[test]
 fn every_freed_slot_wakes_the_next_waiter() {
-    let locks = Scratch::new();
-    let at = &at(&locks);
-    let mut holders = ["a", "b", "c"].map(|who| with_slots(at, who, 3));
+    let host = Host::new(LockFiles);
+    let mut holders = ["a", "b", "c"].map(|who| host.client(who).slots(3));
     for holder in &mut holders {
         holder.acquire();
     }
-    let [mut first, mut second] = ["d", "e"].map(|who| with_slots(at, who, 3));
+    let [mut first, mut second] = ["first", "second"].map(|who| host.client(who).slots(3));
+
+    // A repeated request consumes any wakeup from joining the queue.
     for _ in 0..2 {
         first.queue();
         second.queue();
@@ -77,13 +54,15 @@ fn every_freed_slot_wakes_the_next_waiter() {
 
 #[test]
 fn a_nested_waiter_is_woken_even_behind_a_writer() {
-    let locks = Scratch::new();
-    let at = &at(&locks);
-    let [mut other, mut outer, mut nested] = ["a", "b", "c"].map(|who| with_slots(at, who, 2));
+    let host = Host::new(LockFiles);
+    let [mut other, mut outer, mut nested] =
+        ["other", "outer", "nested"].map(|who| host.client(who).slots(2));
     other.acquire();
     outer.acquire();
-    let mut writer = Client::new(at, "writer");
+    let mut writer = host.client("writer");
     writer.queue();
+
+    // The nested run was started by the command of `outer`, so the writer can't go first.
     nested.claim.ancestors = vec![outer.claim.holder.id.clone()];
     nested.queue();
 
@@ -96,14 +75,13 @@ fn a_nested_waiter_is_woken_even_behind_a_writer() {
 
 #[test]
 fn a_waiter_that_cannot_start_is_not_woken_again_and_again() {
-    let locks = Scratch::new();
-    let at = &at(&locks);
+    let host = Host::new(LockFiles);
     // The lock file is free, but the lock is reserved for another pipeline.
-    job(&locks, "--step-of 1 --keep 1h true")
+    host.tasklock("--name job --step-of 1 --keep 1h true")
         .run()
         .expect_code(0);
 
-    let mut waiters = [with_slots(at, "a", 1), with_slots(at, "b", 2)];
+    let mut waiters = [host.client("a").slots(1), host.client("b").slots(2)];
     for _ in 0..3 {
         for waiter in &mut waiters {
             assert!(waiter.queue().retry_in >= Duration::from_millis(100));
@@ -116,16 +94,15 @@ fn a_waiter_that_cannot_start_is_not_woken_again_and_again() {
 
 #[test]
 fn waiters_keep_waiting_without_locking_the_state_file() {
-    let locks = Scratch::new();
-    let at = &at(&locks);
-    let mut holder = Client::new(at, "holder");
+    let host = Host::new(LockFiles);
+    let mut holder = host.client("holder");
     holder.acquire();
-    let mut waiters = ["a", "b", "c"].map(|who| Client::new(at, who));
+    let mut waiters = ["a", "b", "c"].map(|who| host.client(who));
     for waiter in &mut waiters {
         waiter.queue();
     }
 
-    let state = File::open(locks.file("job.tasklock")).unwrap();
+    let state = File::open(host.locks.file("job.tasklock")).unwrap();
     state.lock().unwrap();
 
     for (position, waiter) in (1..).zip(&mut waiters) {
@@ -133,24 +110,24 @@ fn waiters_keep_waiting_without_locking_the_state_file() {
     }
 
     // Not even a waiter that has lost its entry insists on the state file.
-    fs::remove_file(locks.file("job.tasklock-queue")).unwrap();
+    fs::remove_file(host.locks.file("job.tasklock-queue")).unwrap();
     for waiter in &mut waiters {
         assert!(holder.holds(&waiter.queue().held.unwrap()));
     }
 }
 
 #[test]
-fn a_late_waiter_keeps_its_entry_while_it_is_in_nobodys_way() {
-    let locks = Scratch::new();
-    let at = &at(&locks);
-    let mut holder = Client::new(at, "holder");
+fn an_unresponsive_waiter_keeps_its_position_until_it_is_at_the_front() {
+    let host = Host::new(LockFiles);
+    let mut holder = host.client("holder");
     holder.acquire();
-    let [mut first, mut late, mut last] = ["a", "b", "c"].map(|who| Client::new(at, who));
+    let [mut first, mut late, mut last] = ["first", "late", "last"].map(|who| host.client(who));
     for waiter in [&mut first, &mut late, &mut last] {
         waiter.queue();
     }
 
-    let mut tickets = queue_files(&locks);
+    // A waiter shows that it is alive by touching its ticket file. Make the second ticket stale.
+    let mut tickets = queue_files(&host);
     tickets.retain(|path| path.to_string_lossy().contains(".wait."));
     tickets.sort();
     let late_ticket = File::open(&tickets[1]).unwrap();
@@ -163,20 +140,27 @@ fn a_late_waiter_keeps_its_entry_while_it_is_in_nobodys_way() {
     assert_eq!(last.queue().position, Some(1));
 }
 
+/// Each waiter has a ticket file, but only the first 120 write their details into it.
 #[test]
 fn a_long_queue_leaves_the_state_file_and_most_tickets_small() {
-    let locks = Scratch::new();
-    let at = &at(&locks);
-    let mut holder = Client::new(at, "holder");
+    let host = Host::new(LockFiles);
+    let mut holder = host.client("holder");
     holder.acquire();
-    let last_line = || locks.read("job.tasklock").lines().last().unwrap().len();
+    let last_line = || {
+        host.locks
+            .read("job.tasklock")
+            .lines()
+            .last()
+            .unwrap()
+            .len()
+    };
 
     let mut waiters = Vec::new();
     let mut line_lengths = Vec::new();
     // This is 120, unless the machine stalls for so long that the earlier waiters are passed over.
     let mut near_front = 0;
     for number in 0..150 {
-        let mut waiter = Client::new(at, "waiter");
+        let mut waiter = host.client("waiter");
         waiter.claim.holder.step_of = Some(format!("pipeline {number}"));
         near_front += usize::from(waiter.queue().position.unwrap() <= 120);
         waiters.push(waiter);
@@ -184,14 +168,16 @@ fn a_long_queue_leaves_the_state_file_and_most_tickets_small() {
     }
 
     assert!(line_lengths[149] < 2 * line_lengths[0], "{line_lengths:?}");
-    let files = queue_files(&locks);
+    let files = queue_files(&host);
     let with_content = files
         .iter()
         .filter(|file| file.metadata().unwrap().len() > 0);
-    // The list has content too.
+
+    // The file that lists the queue has content too.
     assert_eq!(with_content.count(), near_front + 1);
 
-    // On a busy machine, some of the tickets have gone stale by now.
+    // The status counts all waiters and describes 100. On a busy machine, some tickets have gone stale
+    // by now, so the waiters repeat their requests.
     wait_until!({
         for waiter in &mut waiters {
             waiter.queue();
@@ -204,32 +190,32 @@ fn a_long_queue_leaves_the_state_file_and_most_tickets_small() {
 #[test]
 fn waiters_do_not_use_up_a_small_disk() {
     needs!(Root, Namespaces);
-    let disk = FullDisk::new(&["known"]);
-    let locks = &disk.0;
-    fs::remove_file(locks.file("rest")).unwrap();
-    let at = &at(locks);
-    let mut holder = Client::new(at, "holder");
+    let host = Host::new(LockFiles);
+    let _disk = SmallDisk::mount(&host);
+    let mut holder = host.client("holder");
     holder.acquire();
 
-    let mut waiters: Vec<Client> = (0..20).map(|_| Client::new(at, "waiter")).collect();
+    let mut waiters: Vec<Client> = (0..20).map(|_| host.client("waiter")).collect();
     for waiter in &mut waiters {
         waiter.queue();
     }
 
-    expect_free(locks, "other");
-    locks.write("room", [0; 16 * 1024]);
+    // There is still room for another lock, and for a file of a quarter of the disk.
+    expect_run_succeeds(&host, "other");
+    host.locks.write("room", [0; 16 * 1024]);
 }
 
 #[test]
 fn a_suspended_writer_is_passed_over_and_gets_its_place_back() {
-    let locks = Scratch::new();
-    let log = Scratch::new();
+    let host = Host::new(LockFiles);
     let waiter = |options: &str, name: &str| {
-        let run = job(&locks, options).directory(log.path());
-        start_waiting(run.sh(&format!("echo {name} >> log")))
+        let run = host.tasklock(&format!("--name job {options}"));
+        run.sh(&format!("echo {name} >> log")).start_waiting()
     };
-    let slot_zero = Job::start(job(&locks, "--slots 2"));
-    let slot_one = Job::start(job(&locks, "--slots 2"));
+
+    // With one of two slots held, a reader (--slots 2) can start, but a writer (no --slots) cannot.
+    let slot_zero = Job::start(host.tasklock("--name job --slots 2"));
+    let slot_one = Job::start(host.tasklock("--name job --slots 2"));
     slot_zero.succeed();
     let writer = waiter("--wait 1h", "writer");
     freeze(writer.pid());
@@ -239,45 +225,42 @@ fn a_suspended_writer_is_passed_over_and_gets_its_place_back() {
 
     let later = waiter("--wait 1h", "later");
     thaw(writer.pid());
-    wait_until!(waiting(&locks) == 2);
+    wait_until!(count_waiters(&host) == 2);
     slot_one.succeed();
     for run in [writer, later] {
         run.wait().expect_code(0);
     }
-    assert_eq!(log.read("log"), "reader\nwriter\nlater\n");
-}
-
-fn waiting(locks: &Scratch) -> u64 {
-    let status = subcommand(locks, "status --json job").run();
-    let status: Value = serde_json::from_str(&status.stdout).unwrap();
-    status["waiting"].as_u64().unwrap()
+    assert_eq!(host.work.read("log"), "reader\nwriter\nlater\n");
 }
 
 #[test]
 fn a_waiter_that_gets_the_file_from_flock_unlocks_it_if_it_cannot_start() {
-    let locks = Scratch::new();
-    let flock = Job::start(Cmd::new("flock").arg(locks.file("job.lock")));
-    let mut waiter = Client::new(&at(&locks), "a");
+    let host = Host::new(LockFiles);
+    let flock = Job::start(host.command("flock").arg(host.locks.file("job.lock")));
+    let mut waiter = host.client("waiter");
     waiter.queue();
-    subcommand(&locks, "pause job 1h").run().expect_code(0);
+    host.tasklock("pause job 1h").run().expect_code(0);
     waiter.queue();
 
+    // The kernel hands the file to the waiter, which may not start because of the pause.
     flock.succeed();
     if !IS_PORTABLE {
         wait_for_wake(&*waiter.store);
     }
     waiter.queue();
 
-    wait_until!(!is_locked(&locks, "job.lock"));
+    wait_until!(!is_locked(&host, "job.lock"));
 }
 
 #[test]
 fn a_waiter_does_not_get_the_lock_through_a_file_that_was_replaced() {
-    let locks = Scratch::new();
-    let [mut waiter, mut admin] = ["a", "b"].map(|who| Client::new(&at(&locks), who));
-    let flock = || Job::start(Cmd::new("flock").arg(locks.file("job.lock")));
+    let host = Host::new(LockFiles);
+    let [mut waiter, mut admin] = ["waiter", "admin"].map(|who| host.client(who));
+    let flock = || Job::start(host.command("flock").arg(host.locks.file("job.lock")));
     let old_holder = flock();
     waiter.queue();
+
+    // A forced unlock replaces the lock file, while the waiter is still blocked on the old file.
     admin.force_unlock();
     let new_holder = flock();
 
@@ -291,39 +274,41 @@ fn a_waiter_does_not_get_the_lock_through_a_file_that_was_replaced() {
 
 #[test]
 fn a_killed_waiter_delays_nobody_and_its_files_are_removed() {
-    let locks = Scratch::new();
-    let holder = Job::start(job(&locks, ""));
-    let waiter = start_waiting(job(&locks, "--wait 1h true"));
+    let host = Host::new(LockFiles);
+    let holder = Job::start(host.tasklock("--name job"));
+    let waiter = host.tasklock("--name job --wait 1h true").start_waiting();
 
     waiter.signal(Signal::SIGKILL);
     waiter.wait();
-    assert_eq!(queue_files(&locks).len(), 3);
-    assert_eq!(waiting(&locks), 0);
+
+    // The waiter has left its ticket, its wakeup FIFO and the list of the queue.
+    assert_eq!(queue_files(&host).len(), 3);
+    assert_eq!(count_waiters(&host), 0);
     holder.succeed();
 
-    expect_free(&locks, "job");
-    assert_eq!(queue_files(&locks), [] as [PathBuf; 0]);
+    expect_run_succeeds(&host, "job");
+    assert_eq!(queue_files(&host), [] as [PathBuf; 0]);
 }
 
 #[test]
 fn waiters_keep_their_order_if_the_files_of_the_queue_are_deleted_or_damaged() {
-    let locks = Scratch::new();
-    let at = &at(&locks);
-    let mut holder = Client::new(at, "holder");
+    let host = Host::new(LockFiles);
+    let mut holder = host.client("holder");
     holder.acquire();
-    let mut waiters = ["a", "b", "c"].map(|who| Client::new(at, who));
+    let mut waiters = ["a", "b", "c"].map(|who| host.client(who));
     for waiter in &mut waiters {
         waiter.queue();
     }
 
     for garbage in [None, Some(vec![0xff; 100]), Some(vec![0; 4096])] {
-        for file in queue_files(&locks) {
+        for file in queue_files(&host) {
             fs::remove_file(file).unwrap();
         }
         if let Some(garbage) = garbage {
-            locks.write("job.tasklock-queue", garbage);
+            host.locks.write("job.tasklock-queue", garbage);
         }
 
+        // The waiters come back in reverse order.
         for waiter in waiters.iter_mut().rev() {
             waiter.queue();
         }
@@ -334,10 +319,10 @@ fn waiters_keep_their_order_if_the_files_of_the_queue_are_deleted_or_damaged() {
 }
 
 #[test]
-fn a_step_returns_to_the_front_after_its_entry_was_lost() {
-    let locks = Scratch::new();
-    let at = &at(&locks);
-    let [mut running, mut other, mut next] = ["a", "b", "c"].map(|who| Client::new(at, who));
+fn the_next_step_of_a_pipeline_returns_to_the_front_after_the_queue_file_is_lost() {
+    let host = Host::new(LockFiles);
+    let [mut running, mut other, mut next] =
+        ["running", "other", "next"].map(|who| host.client(who));
     for step in [&mut running, &mut next] {
         step.claim.holder.step_of = Some("1".to_owned());
     }
@@ -347,37 +332,37 @@ fn a_step_returns_to_the_front_after_its_entry_was_lost() {
 
     // The running step crashes, so nothing in the state says any more that its pipeline goes first.
     drop(running);
-    fs::remove_file(locks.file("job.tasklock-queue")).unwrap();
-    subcommand(&locks, "pause job 1h").run().expect_code(0);
+    fs::remove_file(host.locks.file("job.tasklock-queue")).unwrap();
+    host.tasklock("pause job 1h").run().expect_code(0);
     wait_until!(other.queue().held.is_none());
 
     assert_eq!(next.queue().position, Some(1));
 }
 
 #[test]
-fn a_hard_link_in_place_of_the_list_or_the_marker_is_not_overwritten() {
-    let locks = Scratch::new();
-    locks.write("precious", "content");
+fn a_hard_link_in_place_of_the_queue_file_or_the_cleanup_marker_is_not_overwritten() {
+    let host = Host::new(LockFiles);
+    host.locks.write("precious", "content");
     for name in ["job.tasklock-queue", ".tasklock-cleaned"] {
-        fs::hard_link(locks.file("precious"), locks.file(name)).unwrap();
+        fs::hard_link(host.locks.file("precious"), host.locks.file(name)).unwrap();
     }
 
-    let holder = Job::start(job(&locks, ""));
-    let waiter = start_waiting(job(&locks, "--wait 1h true"));
-    assert_eq!(waiting(&locks), 1);
+    let holder = Job::start(host.tasklock("--name job"));
+    let waiter = host.tasklock("--name job --wait 1h true").start_waiting();
+    assert_eq!(count_waiters(&host), 1);
     holder.succeed();
     waiter.wait().expect_code(0);
 
-    assert_eq!(locks.read("precious"), "content");
+    assert_eq!(host.locks.read("precious"), "content");
 }
 
 #[test]
 fn a_waiter_that_leaves_moves_the_others_up() {
-    let locks = Scratch::new();
-    let at = &at(&locks);
-    let mut holder = Client::new(at, "holder");
+    let host = Host::new(LockFiles);
+    let mut holder = host.client("holder");
     holder.acquire();
-    let [mut first, mut second, mut third] = ["a", "b", "c"].map(|who| Client::new(at, who));
+    let [mut first, mut second, mut third] =
+        ["first", "second", "third"].map(|who| host.client(who));
     for waiter in [&mut first, &mut second, &mut third] {
         waiter.queue();
     }
@@ -392,34 +377,37 @@ fn a_waiter_that_leaves_moves_the_others_up() {
 
 #[test]
 fn waiters_show_up_in_every_subcommand() {
-    let locks = Scratch::new();
-    let holder = Job::start(job(&locks, "--holder ann@one"));
-    let mut waiter = start_waiting(job(&locks, "--holder bob@two --wait 1h true"));
+    let host = Host::new(LockFiles);
+    let holder = Job::start(host.tasklock("--name job --holder ann@one"));
+    let mut waiter = host
+        .tasklock("--name job --holder bob@two --wait 1h true")
+        .start_waiting();
     waiter.wait_for_stderr("position 1 in the queue");
 
-    let status = subcommand(&locks, "status job").run();
+    let status = host.tasklock("status job").run();
     status.expect_in_stdout("bob@two");
-    let list = subcommand(&locks, "list --json").run();
+    let list = host.tasklock("list --json").run();
     list.expect_in_stdout("\"waiting\":1");
-    let metrics = subcommand(&locks, "list --format prometheus").run();
+    let metrics = host.tasklock("list --format prometheus").run();
     let is_count = |line: &str| line.starts_with("tasklock_waiting{") && line.ends_with(" 1");
     assert!(metrics.stdout.lines().any(is_count), "{metrics}");
-    let hosts = subcommand(&locks, "status --min-hosts 2 job").run();
+    let hosts = host.tasklock("status --min-hosts 2 job").run();
     hosts.expect_code(0);
 
-    subcommand(&locks, "pause job 1h").run().expect_code(0);
+    host.tasklock("pause job 1h").run().expect_code(0);
     holder.succeed();
-    let forget = subcommand(&locks, "forget job").run();
+    let forget = host.tasklock("forget job").run();
     forget.expect_code(75).expect_in_stderr("bob@two");
 
-    subcommand(&locks, "resume job").run().expect_code(0);
+    host.tasklock("resume job").run().expect_code(0);
     waiter.wait().expect_code(0);
 }
 
+/// With this number, an older build can tell that it must not replace the waiter.
 #[test]
-fn a_waiter_shows_its_build_number_so_that_an_older_build_displaces_nobody() {
-    let locks = Scratch::new();
-    let [mut holder, mut waiter] = ["a", "b"].map(|who| Client::new(&at(&locks), who));
+fn the_status_includes_the_sequence_number_of_a_waiter() {
+    let host = Host::new(LockFiles);
+    let [mut holder, mut waiter] = ["holder", "waiter"].map(|who| host.client(who));
     waiter.claim.sequence = Some(Sequence {
         source: "ci".to_owned(),
         number: 7,
@@ -432,12 +420,14 @@ fn a_waiter_shows_its_build_number_so_that_an_older_build_displaces_nobody() {
 
 #[test]
 fn the_waiters_of_version_0_8_are_shown_while_they_live() {
-    let locks = Scratch::new();
+    let host = Host::new(LockFiles);
+
+    // Version 0.8 lists its waiters in the state file. Each keeps a ticket file locked, and touches it.
     let holder = r#"{"id":"1","who":"old@host","pid":1,"command":"x"}"#;
     let state = format!(r#"{{"name":"job","queue":{{"0":{{"holder":{holder}}},"1":{{}}}}}}"#);
-    locks.write("job.tasklock", state + "\n");
+    host.locks.write("job.tasklock", state + "\n");
     let tickets = ["job.wait.0", "job.wait.1"].map(|name| {
-        let ticket = File::create(locks.file(name)).unwrap();
+        let ticket = File::create(host.locks.file(name)).unwrap();
         ticket.lock().unwrap();
         ticket
     });
@@ -446,72 +436,72 @@ fn the_waiters_of_version_0_8_are_shown_while_they_live() {
         for ticket in &tickets {
             ticket.set_modified(SystemTime::now()).unwrap();
         }
-        expect_free(&locks, "job");
-        let status = subcommand(&locks, "status job").run();
-        status.stdout.contains("old@host") && waiting(&locks) == 2
+        expect_run_succeeds(&host, "job");
+        let status = host.tasklock("status job").run();
+        status.stdout.contains("old@host") && count_waiters(&host) == 2
     });
 
+    // Once the waiters have exited, the next run removes their traces.
     for ticket in tickets {
         ticket.unlock().unwrap();
     }
-    expect_free(&locks, "job");
-    let state = locks.read("job.tasklock");
+    expect_run_succeeds(&host, "job");
+    let state = host.locks.read("job.tasklock");
     assert!(!state.lines().last().unwrap().contains("queue"), "{state}");
-    assert_eq!(queue_files(&locks), [] as [PathBuf; 0]);
+    assert_eq!(queue_files(&host), [] as [PathBuf; 0]);
 }
 
 #[test]
 fn ctrl_z_never_suspends_a_run_that_has_the_state_file_locked() {
     needs!(LinuxHost);
-    let locks = Scratch::new();
-    // With `flock -s` in slot 0, every attempt locks the state file. Many busy slots make it last.
-    let slots = (0..400).map(|slot| {
-        let suffix = if slot == 0 {
-            String::new()
-        } else {
-            format!(".{slot}")
-        };
-        let file = File::create(locks.file(&format!("job.lock{suffix}"))).unwrap();
-        if slot == 0 {
-            file.lock_shared()
-        } else {
-            file.lock()
-        }
-        .unwrap();
-        file
-    });
-    let _slots: Vec<File> = slots.collect();
+    let host = Host::new(LockFiles);
+    // While slot 0 has a shared lock, each attempt of a waiter locks the state file. With 400 busy
+    // slots, the attempt lasts long enough for the test to hit it.
+    let slot_zero = File::create(host.locks.file("job.lock")).unwrap();
+    slot_zero.lock_shared().unwrap();
+    let other_slots: Vec<File> = (1..400)
+        .map(|slot| File::create(host.locks.file(&format!("job.lock.{slot}"))).unwrap())
+        .collect();
+    for file in &other_slots {
+        file.lock().unwrap();
+    }
+
     // A process group without a parent in its session couldn't be suspended.
     let shell = ["bash", "-c", "set -m; \"$@\" & echo $!; wait -f $!", "bash"];
-    let waiter = start_waiting(job(&locks, "--slots 400 --wait 1h true").under(shell));
+    let waiter = host
+        .tasklock("--name job --slots 400 --wait 1h true")
+        .under(shell)
+        .start_waiting();
     wait_until!(waiter.stdout().ends_with('\n'));
     let pid: i32 = waiter.stdout().trim().parse().unwrap();
 
     for _ in 0..5 {
         // `wait_until` would sleep through the attempts.
-        let start = Instant::now();
-        while !is_locked(&locks, "job.tasklock") {
-            assert!(start.elapsed() < Duration::from_secs(60));
+        let started_at = Instant::now();
+        while !is_locked(&host, "job.tasklock") {
+            assert!(started_at.elapsed() < Duration::from_secs(60));
         }
         send(pid, Signal::SIGTSTP);
         wait_until!(stopped(pid));
 
-        assert!(!is_locked(&locks, "job.tasklock"));
+        assert!(!is_locked(&host, "job.tasklock"));
         thaw(pid);
     }
     send(pid, Signal::SIGKILL);
 }
 
 #[test]
-fn a_suspended_process_with_the_state_file_is_named_and_outwaited() {
+fn a_suspended_process_that_locks_the_state_file_is_named_and_waited_for() {
     needs!(LinuxHost);
-    let locks = Scratch::new();
-    let culprit = Job::start(Cmd::new("flock").arg(locks.file("job.tasklock")));
+    let host = Host::new(LockFiles);
+    let culprit = Job::start(host.command("flock").arg(host.locks.file("job.tasklock")));
     let pid = culprit.running.pid();
     freeze(pid);
 
-    let mut waiter = job(&locks, "--store-timeout 1s --wait 1h true").start();
-    let refused = job(&locks, "--store-timeout 1s true").run();
+    let mut waiter = host
+        .tasklock("--name job --store-timeout 1s --wait 1h true")
+        .start();
+    let refused = host.tasklock("--name job --store-timeout 1s true").run();
     refused
         .expect_code(69)
         .expect_in_stderr(&format!("locked: pid {pid} (flock) is suspended"));
@@ -527,18 +517,22 @@ fn a_suspended_process_with_the_state_file_is_named_and_outwaited() {
 fn the_kernel_wakes_a_waiter_even_if_the_records_do_not_show_flock() {
     needs!(Subreaper);
     for is_after_crash in [false, true] {
-        let locks = Scratch::new();
-        let mut waiter = Client::new(&at(&locks), "a");
+        let host = Host::new(LockFiles);
+        let mut waiter = host.client("waiter");
+
+        // The records show a crashed holder, or a reservation for the waiter's own pipeline.
         if is_after_crash {
-            let crashed = Job::start(job(&locks, ""));
+            let crashed = Job::start(host.tasklock("--name job"));
             let guard = guard_of(crashed.child).unwrap();
             crashed.running.signal(Signal::SIGKILL);
             wait_for_end(guard);
         } else {
-            job(&locks, "--step-of 1 true").run().expect_code(0);
+            host.tasklock("--name job --step-of 1 true")
+                .run()
+                .expect_code(0);
             waiter.claim.holder.step_of = Some("1".to_owned());
         }
-        let flock = Job::start(Cmd::new("flock").arg(locks.file("job.lock")));
+        let flock = Job::start(host.command("flock").arg(host.locks.file("job.lock")));
         waiter.queue();
 
         flock.succeed();
@@ -554,9 +548,9 @@ fn the_kernel_wakes_a_waiter_even_if_the_records_do_not_show_flock() {
 fn a_crash_uses_up_an_attempt_even_if_another_program_locks_the_file_next() {
     let hour = Some(Duration::from_hours(1));
     for (once_per, once_since) in [(hour, None), (None, hour)] {
-        let locks = Scratch::new();
+        let host = Host::new(LockFiles);
         let run = |who| {
-            let mut run = Client::new(&at(&locks), who);
+            let mut run = host.client(who);
             run.claim.once_per = once_per;
             run.claim.once_since = once_since;
             run
@@ -565,14 +559,16 @@ fn a_crash_uses_up_an_attempt_even_if_another_program_locks_the_file_next() {
         failing.acquire();
         failing.finish(FAILED);
 
+        // Dropping a client closes its lock file without a release, as a crash does.
         let mut crashing = run("crashing");
         crashing.wait_for_grant();
         drop(crashing);
-        let file = File::open(locks.file("job.lock")).unwrap();
+        let file = File::open(host.locks.file("job.lock")).unwrap();
         file.lock_shared().unwrap();
         wait_until!(failing.status().held().count() == 0);
-        Client::new(&at(&locks), "bystander").expect_skipped();
+        host.client("bystander").expect_skipped();
 
+        // Both attempts are used up. Only the first waiter reports the crash.
         let after_a_wait = Attempt {
             waits: true,
             waited: Duration::from_mins(1),
@@ -586,9 +582,9 @@ fn a_crash_uses_up_an_attempt_even_if_another_program_locks_the_file_next() {
 /// A run works out its start from the time that has passed, so each request gets a slightly different result.
 #[test]
 fn a_crash_from_before_a_run_started_does_not_use_up_that_runs_retry() {
-    let locks = Scratch::new();
+    let host = Host::new(LockFiles);
     let run = |who| {
-        let mut run = Client::new(&at(&locks), who);
+        let mut run = host.client(who);
         run.claim.once_since = Some(Duration::from_hours(1));
         run
     };
@@ -598,6 +594,8 @@ fn a_crash_from_before_a_run_started_does_not_use_up_that_runs_retry() {
     drop(crashing);
     wait_until!(crashed_at.elapsed() > Duration::from_millis(500));
 
+    // This run started well after the crash. Its failure is therefore the first that counts for it, and
+    // the reply is not `OutOfAttempts`.
     let started_at = Instant::now() - Duration::from_millis(20);
     let mut failing = run("failing");
     failing.wait_for_grant();

@@ -8,17 +8,20 @@ use std::time::Duration;
 use tasklock::config::url::{self, TlsFiles};
 use tasklock::model::StoreErrorKind::{Denied, NoPermission};
 
-use super::{BRIEF, KEY, at, failure, start};
+use crate::store::{LOCK_KEY, SHORT_TIMEOUT, acquire_error};
+use crate::support::Host;
 use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
-use crate::support::store::{Client, FAILED, PREFIX, TRY, fake_server, reply_and_close};
+use crate::support::store::{FAILED, PREFIX, TRY, fake_server, reply_and_close};
 use crate::support::tls::Certificates;
 
 #[test]
 fn a_connection_that_was_closed_while_idle_is_replaced() {
-    let (server, at) = start();
-    let mut run = Client::new(&at, "a");
+    let server = Server::start();
+    let host = Host::with_url(&server.unix_url());
+    let mut run = host.client("run");
     run.acquire();
+
     let close = ["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"];
     server.command(&close);
     run.renew();
@@ -30,11 +33,13 @@ fn a_connection_that_was_closed_while_idle_is_replaced() {
 fn connections_that_a_firewall_has_dropped_are_replaced() {
     let server = Server::start();
     let proxy = Proxy::start(server.address());
-    let at = at(&proxy.url());
-    let (mut holder, mut waiter) = (Client::new(&at, "a"), Client::new(&at, "b"));
+    let host = Host::with_url(&proxy.url());
+    let [mut holder, mut waiter] = ["holder", "waiter"].map(|who| host.client(who));
     holder.acquire();
     waiter.queue();
+
     proxy.forget();
+
     holder.renew();
     holder.finish(FAILED);
     waiter.wait_for_grant();
@@ -44,10 +49,16 @@ fn connections_that_a_firewall_has_dropped_are_replaced() {
 fn a_late_reply_is_not_taken_for_the_next_one() {
     let server = Server::start();
     let proxy = Proxy::start(server.address());
-    let mut run = Client::new(&at(&proxy.url()), "a");
+    let mut run = Host::with_url(&proxy.url()).client("run");
+
+    // The proxy delays the first request until the client has given up on it.
     proxy.hold_request("eval");
-    let error = run.store.acquire(&run.claim, TRY, BRIEF).unwrap_err();
+    let error = run
+        .store
+        .acquire(&run.claim, TRY, SHORT_TIMEOUT)
+        .unwrap_err();
     assert!(error.message.ends_with("no reply in time"), "{error}");
+
     proxy.let_go();
     run.acquire();
     run.renew();
@@ -62,34 +73,43 @@ fn a_url_selects_the_user_and_the_database() {
         .user(&format!("job on >p@ss {rights}"))
         .user(&format!("open on nopass {rights}"))
         .start();
-    let with = |login: &str| server.url().replace("//", &format!("//{login}@")) + "/3";
+    let url_with_login = |login: &str| server.url().replace("//", &format!("//{login}@")) + "/3";
     let socket = server.unix_url() + "?db=3&user=job&pass=p%40ss";
-    for url in [with("job:p%40ss"), with("open"), with(":secret"), socket] {
-        let mut run = Client::new(&at(&url), "a");
+
+    for url in [
+        url_with_login("job:p%40ss"),
+        url_with_login("open"),
+        url_with_login(":secret"),
+        socket,
+    ] {
+        let mut run = Host::with_url(&url).client("run");
         run.acquire();
         let keys = server.info("keyspace");
         assert!(
             keys.contains_key("db3") && !keys.contains_key("db0"),
             "{url}: {keys:?}"
         );
+        assert_eq!(server.number(&["EXISTS", LOCK_KEY]), 0);
         run.finish(FAILED);
     }
-    assert_eq!(server.number(&["EXISTS", KEY]), 0);
 }
 
 #[test]
-fn a_password_in_the_wrong_place_is_explained_and_not_shown() {
+fn a_misplaced_needless_or_echoed_password_is_never_shown() {
     let server = Server::with().password("hunter2").start();
-    let error = failure(&at(&server.url().replace("//", "//hunter2@")));
+    let error = acquire_error(&server.url().replace("//", "//hunter2@"));
     assert!(error.message.contains(":password@"), "{error}");
+
     let open = Server::start();
-    let needless = failure(&at(&open.url().replace("//", "//:hunter2@")));
+    let needless = acquire_error(&open.url().replace("//", "//:hunter2@"));
     assert_eq!((error.kind, needless.kind), (Denied, Denied));
+
     let other = fake_server(|stream| {
         let reply = "-ERR unknown command 'AUTH', with args beginning with: 'hunter2'\r\n";
         reply_and_close(stream, reply.as_bytes());
     });
-    let repeated = failure(&at(&other.replace("//", "//:hunter2@")));
+    let repeated = acquire_error(&other.replace("//", "//:hunter2@"));
+
     for error in [error, needless, repeated] {
         assert!(!error.message.contains("hunter2"), "{error}");
     }
@@ -102,7 +122,8 @@ fn a_reply_that_trickles_in_does_not_extend_the_timeout() {
             thread::sleep(Duration::from_millis(50));
         }
     });
-    let error = failure(&at(&server));
+
+    let error = acquire_error(&server);
     assert!(error.message.ends_with("no reply in time"), "{error}");
 }
 
@@ -112,7 +133,8 @@ fn a_server_in_protected_mode_is_no_outage() {
         let reply = "-DENIED Redis is running in protected mode because protected mode is enabled";
         reply_and_close(stream, format!("{reply}\r\n").as_bytes());
     });
-    let error = failure(&at(&server));
+
+    let error = acquire_error(&server);
     assert!(
         error.kind == Denied && error.message.contains("set a password"),
         "{error}"
@@ -122,13 +144,15 @@ fn a_server_in_protected_mode_is_no_outage() {
 #[test]
 fn a_missing_permission_is_shown_without_the_digest_of_the_script() {
     let reply = "ACL failure in script: User job has no permissions to run the 'hset' command";
-    // As Valkey 8 words it, and Valkey 9.1.
+
+    // Valkey 8 includes the digest, and Valkey 9.1 doesn't.
     for digest in [format!("{}, ", "0".repeat(40)), String::new()] {
         let server = fake_server(move |stream| {
             let place = format!("script: {digest}on @user_script:98.");
             reply_and_close(stream, format!("-NOPERM {reply} {place}\r\n").as_bytes());
         });
-        let error = failure(&at(&server));
+
+        let error = acquire_error(&server);
         assert_eq!(error.kind, NoPermission, "{error}");
         let rest = error.message.split(reply).nth(1);
         assert_eq!(
@@ -143,12 +167,14 @@ fn a_missing_permission_is_shown_without_the_digest_of_the_script() {
 fn a_tls_file_that_cannot_be_used_is_named() {
     let certificates = Certificates::new();
     let own = certificates.client();
-    let (cert, key) = (Some(own.cert.clone()), Some(own.key.clone()));
+    let cert = Some(own.cert.clone());
+    let key = Some(own.key.clone());
     let files = TlsFiles {
         cert: cert.clone(),
         key: key.clone(),
         ..TlsFiles::default()
     };
+
     for (files, setting, text) in [
         (
             TlsFiles {

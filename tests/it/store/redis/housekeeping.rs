@@ -1,9 +1,10 @@
-//! What every request has to get right besides its reply: the expiry of the keys, and working on a server
-//! that is out of memory.
+//! Every request sets the expiry of its keys, and many have to work on a server that is out of memory.
 
-use super::{STATE, start};
-use crate::support::Cmd;
+use rstest::rstest;
+
+use crate::store::{LOCK_KEY, STATE_KEY, read_record, write_record};
 use crate::support::redis::Server;
+use crate::support::{Host, Redis};
 
 const DAY: i64 = 86_400;
 const TOKEN: &str = "--token 12345678";
@@ -39,15 +40,11 @@ enum Situation {
     Paused,
 }
 
-fn tasklock(server: &Server, words: &str) -> Cmd {
-    let run = Cmd::tasklock().args(words.split(' '));
-    run.env("TASKLOCK_URL", server.url())
-}
-
-fn prepare(server: &Server, situation: Situation) {
+fn reset_lock_to(host: &Host, situation: Situation) {
+    let server = host.redis();
     server.command(&["FLUSHALL"]);
-    let run = |words: &str| {
-        tasklock(server, words).run().expect_code(0);
+    let run = |args: &str| {
+        host.tasklock(args).run().expect_code(0);
     };
 
     match situation {
@@ -55,12 +52,11 @@ fn prepare(server: &Server, situation: Situation) {
         Situation::Paused => run("pause job 1h"),
         Situation::Held => run(&format!("acquire job --holder me@web1 --ttl 1h {TOKEN}")),
         Situation::Abandoned => {
-            prepare(server, Situation::Held);
-            let text = server.text(&["HGET", STATE, "0"]).unwrap();
-            let mut slot: serde_json::Value = serde_json::from_str(&text).unwrap();
+            reset_lock_to(host, Situation::Held);
+            let mut slot = read_record(server, "0");
             slot["ends"] = slot["since"].clone();
-            server.command(&["HSET", STATE, "0", &slot.to_string()]);
-            server.command(&["DEL", super::KEY]);
+            write_record(server, "0", &slot.to_string());
+            server.command(&["DEL", LOCK_KEY]);
         }
     }
 }
@@ -71,13 +67,13 @@ fn check_expiries(server: &Server, context: &str) {
     let seconds = keys.iter().map(|key| (key, server.number(&["TTL", key])));
     let seconds: Vec<(&String, i64)> = seconds.collect();
 
-    let holder = server.text(&["GET", super::KEY]);
+    let holder = server.text(&["GET", LOCK_KEY]);
     let is_held = holder.is_some_and(|token| token != "tasklock:paused");
     for (key, seconds) in seconds {
         let expected = match key.as_str() {
-            STATE if is_held => -1..=-1,
-            STATE if context.contains("forget job in") => 1..=100 * DAY,
-            STATE => 99 * DAY..=100 * DAY,
+            STATE_KEY if is_held => -1..=-1,
+            STATE_KEY if context.contains("forget job in") => 1..=100 * DAY,
+            STATE_KEY => 99 * DAY..=100 * DAY,
             _ => 1..=3600,
         };
         assert!(
@@ -88,60 +84,54 @@ fn check_expiries(server: &Server, context: &str) {
 }
 
 /// Returns the exit code, or `None` if `stop` has made its request and waits for a holder that never reacts.
-fn run_command(server: &Server, words: &str, situation: Situation) -> Option<i32> {
-    let command = tasklock(server, words);
-    if words == "stop job" && matches!(situation, Situation::Held) {
+fn run_command(host: &Host, args: &str, situation: Situation) -> Option<i32> {
+    let command = host.tasklock(args);
+    if args == "stop job" && matches!(situation, Situation::Held) {
         command.start().wait_for_stderr("waiting until");
         return None;
     }
     command.run().code
 }
 
-fn check_all_commands(situation: Situation) {
-    let (server, _) = start();
-    for (words, needs_no_memory) in COMMANDS {
-        let context = format!("{words} in {situation:?}");
-        prepare(&server, situation);
-        let code = run_command(&server, words, situation);
-        check_expiries(&server, &context);
+#[rstest]
+fn every_request_leaves_the_documented_expiries_even_if_the_server_is_out_of_memory(
+    #[values(
+        Situation::Held,
+        Situation::Abandoned,
+        Situation::Reserved,
+        Situation::Paused
+    )]
+    situation: Situation,
+) {
+    let host = Host::new(Redis);
+
+    for (args, needs_no_memory) in COMMANDS {
+        let context = format!("{args} in {situation:?}");
+        reset_lock_to(&host, situation);
+        let code = run_command(&host, args, situation);
+        check_expiries(host.redis(), &context);
         if !needs_no_memory {
             continue;
         }
 
-        prepare(&server, situation);
-        server.command(&["CONFIG", "SET", "maxmemory", "1"]);
-        let code_without_memory = run_command(&server, words, situation);
-        server.command(&["CONFIG", "SET", "maxmemory", "0"]);
+        reset_lock_to(&host, situation);
+        host.redis().command(&["CONFIG", "SET", "maxmemory", "1"]);
+        let code_without_memory = run_command(&host, args, situation);
+        host.redis().command(&["CONFIG", "SET", "maxmemory", "0"]);
 
         assert_eq!(code_without_memory, code, "{context}");
-        check_expiries(&server, &context);
+        check_expiries(host.redis(), &context);
     }
-}
-
-#[test]
-fn every_request_for_a_held_lock_leaves_the_right_expiries() {
-    check_all_commands(Situation::Held);
-}
-
-#[test]
-fn every_request_for_an_abandoned_lock_leaves_the_right_expiries() {
-    check_all_commands(Situation::Abandoned);
-}
-
-#[test]
-fn every_request_for_a_reserved_or_paused_lock_leaves_the_right_expiries() {
-    check_all_commands(Situation::Reserved);
-    check_all_commands(Situation::Paused);
 }
 
 #[test]
 fn a_user_that_may_only_read_gets_the_status_of_an_abandoned_lock() {
     let reader = "reader on nopass ~* +@read +@connection +eval +evalsha +time";
-    let server = Server::with().user(reader).start();
-    prepare(&server, Situation::Abandoned);
+    let host = Host::with_server(Server::with().user(reader).start());
+    reset_lock_to(&host, Situation::Abandoned);
 
-    let url = server.url().replace("//", "//reader@");
-    let status = tasklock(&server, "status job").env("TASKLOCK_URL", url);
+    let url = host.url.replace("//", "//reader@");
+    let status = host.tasklock("status job").url(&url);
 
     status.run().expect_code(0);
 }

@@ -3,45 +3,44 @@
 use std::thread;
 use std::time::Duration;
 
+use rstest::rstest;
 use serde_json::Value;
 use tasklock::model::{
     Acquire, LockName, Loss, Refresh, Release, ReleaseReason, RunOutcome, Skip, Status,
     StoreErrorKind,
 };
-use tasklock::store::Location;
 
-use super::{BRIEF, KEY, STATE, start};
+use crate::store::{LOCK_KEY, SHORT_TIMEOUT, STATE_KEY, read_record, write_record};
 use crate::support::redis::Server;
-use crate::support::store::{Client, FAILED, SUCCEEDED, TIMEOUT, TRY, TTL};
-use crate::support::wait_until;
+use crate::support::store::{Client, FAILED, SUCCEEDED, TIMEOUT, TRY, TTL, list};
+use crate::support::{Host, Redis, wait_until};
 
 #[test]
 fn a_success_is_recorded_even_if_the_server_has_lost_the_lock() {
-    let (server, at) = start();
-    let mut run = Client::new(&at, "a");
-    run.claim.once_key = Some("v1".to_owned());
+    let host = Host::new(Redis);
+    let mut run = host.client("run").once_key("v1");
     run.acquire();
-    server.command(&["FLUSHALL"]);
+
+    host.redis().command(&["FLUSHALL"]);
     run.finish(SUCCEEDED);
-    let mut next = Client::new(&at, "b");
-    next.claim.once_key = Some("v1".to_owned());
+
+    let mut next = host.client("next").once_key("v1");
     assert_eq!(next.request(TRY), Acquire::Skipped(Skip::DoneForKey));
 }
 
 #[test]
-fn a_run_at_a_time_that_is_still_to_come_does_not_count() {
-    let (server, at) = start();
-    // The clock was ahead.
+fn a_success_or_attempt_in_the_far_future_does_not_count_for_once_per() {
+    let host = Host::new(Redis);
+
+    // These records were written while the clock was far ahead.
     for once in [r#"{"succeeded":9e13}"#, r#"{"first":9e13,"attempts":2}"#] {
-        server.command(&["HSET", STATE, "once", once]);
-        let hourly = || {
-            let mut run = Client::new(&at, "a");
-            run.claim.once_per = Some(Duration::from_secs(3600));
-            run
-        };
+        write_record(host.redis(), "once", once);
+        let hourly = || host.client("run").once_per(Duration::from_secs(3600));
+
         let mut run = hourly();
         run.acquire();
         run.finish(SUCCEEDED);
+
         assert!(
             matches!(hourly().request(TRY), Acquire::Skipped(Skip::DoneInPeriod)),
             "the period is done"
@@ -51,10 +50,11 @@ fn a_run_at_a_time_that_is_still_to_come_does_not_count() {
 
 #[test]
 fn a_repeated_release_still_reports_that_all_attempts_have_failed() {
-    let (_server, at) = start();
+    let host = Host::new(Redis);
+
+    // The second failed run uses up the period's attempts. Each run sends its release twice.
     for expected in [Release::Released, Release::OutOfAttempts(2)] {
-        let mut run = Client::new(&at, "a");
-        run.claim.once_per = Some(Duration::from_secs(3600));
+        let mut run = host.client("run").once_per(Duration::from_secs(3600));
         run.acquire();
         for _ in 0..2 {
             assert_eq!(run.release(FAILED), expected);
@@ -64,239 +64,281 @@ fn a_repeated_release_still_reports_that_all_attempts_have_failed() {
 
 #[test]
 fn a_clock_that_is_set_back_during_a_run_breaks_no_record() {
-    let (server, at) = start();
-    let mut run = Client::new(&at, "a");
-    run.claim.once_per = Some(Duration::from_secs(3600));
+    let host = Host::new(Redis);
+    let mut run = host.client("run").once_per(Duration::from_secs(3600));
     run.acquire();
-    let state = server.text(&["HGET", STATE, "0"]).unwrap();
-    let mut slot: Value = serde_json::from_str(&state).unwrap();
+
+    // Moving the run's start a minute ahead has the same effect as setting the clock back.
+    let mut slot = read_record(host.redis(), "0");
     let since = slot["since"].as_u64().unwrap() + 60_000;
     slot["since"] = since.into();
-    server.command(&["HSET", STATE, "0", &slot.to_string()]);
+    write_record(host.redis(), "0", &slot.to_string());
+
     run.finish(SUCCEEDED);
+
     let run = &run.history()[0];
     assert!(run.started < since && run.duration_ms == Some(0), "{run:?}");
-    server.command(&[
+
+    // A success that is only a minute ahead still counts.
+    host.redis().command(&[
         "HSET",
-        STATE,
+        STATE_KEY,
         "once",
         &format!(r#"{{"succeeded":{since}}}"#),
     ]);
-    let mut next = Client::new(&at, "b");
-    next.claim.once_per = Some(Duration::from_secs(3600));
+    let mut next = host.client("next").once_per(Duration::from_secs(3600));
     assert_eq!(next.request(TRY), Acquire::Skipped(Skip::DoneInPeriod));
 }
 
 #[test]
-fn a_forgotten_lock_that_was_granted_to_another_run_since_is_lost() {
-    let (server, at) = start();
-    let (mut run, mut other) = (Client::new(&at, "a"), Client::new(&at, "b"));
+fn a_holder_loses_its_lock_if_another_run_acquires_it_after_data_loss() {
+    let host = Host::new(Redis);
+    let [mut run, mut other] = ["run", "other"].map(|who| host.client(who));
     run.acquire();
-    server.command(&["FLUSHALL"]);
+
+    host.redis().command(&["FLUSHALL"]);
     other.acquire();
+
     let Refresh::Lost(Loss::TakenOver(held)) = run.refresh() else {
-        panic!("it is not lost")
+        panic!("the lock was not taken over")
     };
     assert!(other.holds(&held));
-    // Also if the first reply was lost.
+
+    // A repeated release gets the same reply.
     for _ in 0..2 {
         assert!(matches!(
             run.release(SUCCEEDED),
             Release::Lost(Loss::TakenOver(_))
         ));
     }
+
     other.finish(FAILED);
     assert_eq!(run.refresh(), Refresh::Lost(Loss::Freed));
 }
 
 /// Copies the keys of the lock, as a snapshot or a replica has them.
-fn save(server: &Server) {
-    for key in [KEY, STATE] {
+fn save_snapshot(server: &Server) {
+    for key in [LOCK_KEY, STATE_KEY] {
         server.command(&["COPY", key, &format!("copy of {key}")]);
     }
 }
 
-fn restore(server: &Server) {
-    for key in [KEY, STATE] {
+fn restore_snapshot(server: &Server) {
+    for key in [LOCK_KEY, STATE_KEY] {
         server.command(&["COPY", &format!("copy of {key}"), key, "REPLACE"]);
     }
 }
 
 #[test]
-fn an_earlier_holder_in_a_restored_snapshot_does_not_end_a_run() {
-    let (server, at) = start();
-    let (mut earlier, mut run) = (Client::new(&at, "a"), Client::new(&at, "b"));
+fn a_holder_retakes_its_lock_from_an_earlier_holder_in_a_restored_snapshot() {
+    let host = Host::new(Redis);
+    let [mut earlier, mut run] = ["earlier", "run"].map(|who| host.client(who));
     earlier.acquire();
-    save(&server);
+    save_snapshot(host.redis());
     earlier.finish(FAILED);
     run.acquire();
-    restore(&server);
+
+    restore_snapshot(host.redis());
+
     assert_eq!(run.refresh(), Refresh::Retaken);
     assert!(matches!(earlier.refresh(), Refresh::Lost(_)));
     run.finish(FAILED);
 }
 
 #[test]
-fn a_snapshot_that_is_older_than_the_last_refresh_does_not_end_a_run() {
-    let (server, at) = start();
-    let mut run = Client::new(&at, "a");
+fn a_holder_retakes_its_lock_if_a_snapshot_shows_its_lease_as_expired() {
+    let host = Host::new(Redis);
+    let mut run = host.client("run");
     run.acquire();
-    // The lease in the snapshot has ended.
-    let state = server.text(&["HGET", STATE, "0"]).unwrap();
-    let mut slot: Value = serde_json::from_str(&state).unwrap();
+
+    let mut slot = read_record(host.redis(), "0");
     slot["ends"] = slot["since"].clone();
-    server.command(&["HSET", STATE, "0", &slot.to_string()]);
-    server.command(&["DEL", KEY]);
+    write_record(host.redis(), "0", &slot.to_string());
+    host.redis().command(&["DEL", LOCK_KEY]);
+
     assert_eq!(run.refresh(), Refresh::Retaken);
     run.finish(FAILED);
 }
 
 /// The kernel still sends what tasklock has written.
 #[test]
-fn a_refresh_that_arrives_after_its_run_was_killed_does_not_take_the_lock_back() {
-    let (_server, at) = start();
-    let mut run = Client::new(&at, "a");
+fn a_renewal_that_arrives_after_its_run_was_killed_does_not_retake_the_lock() {
+    let host = Host::new(Redis);
+    let mut run = host.client("run");
     run.acquire();
+
+    // The guard process sends this request when its run is killed.
     run.store.admin().expire(&run.claim, 0, TIMEOUT).unwrap();
+
     assert_eq!(run.refresh(), Refresh::Lost(Loss::Expired));
-    Client::new(&at, "b").acquire();
+    host.client("other").acquire();
 }
 
 #[test]
 fn a_grant_that_no_replica_received_does_not_free_the_lock_after_a_failover() {
-    let (server, at) = start();
-    let (mut holder, mut run) = (Client::new(&at, "a"), Client::new(&at, "b"));
+    let host = Host::new(Redis);
+    let [mut holder, mut run] = ["holder", "run"].map(|who| host.client(who));
     holder.acquire();
-    save(&server);
+    save_snapshot(host.redis());
     holder.finish(FAILED);
+
+    // The server has no replica, so the grant fails.
     run.claim.replicas = 1;
-    let error = run.store.acquire(&run.claim, TRY, BRIEF).unwrap_err();
+    let error = run
+        .store
+        .acquire(&run.claim, TRY, SHORT_TIMEOUT)
+        .unwrap_err();
     assert_eq!(error.kind, StoreErrorKind::NotReplicated);
-    restore(&server);
+
+    // The new master still shows the first holder, whose lock the cancellation must not free.
+    restore_snapshot(host.redis());
     run.release(ReleaseReason::Cancelled);
     holder.renew();
 }
 
 #[test]
-fn a_lock_that_a_job_on_the_common_recipe_took_stays_closed_until_our_command_has_ended() {
-    let (server, at) = start();
-    let (mut run, mut next) = (Client::new(&at, "a"), Client::new(&at, "b"));
+fn a_holder_displaced_by_a_plain_set_nx_lock_gets_a_short_lease_to_stop_its_job() {
+    let host = Host::new(Redis);
+    let [mut run, mut next] = ["run", "next"].map(|who| host.client(who));
     run.acquire();
-    server.command(&["SET", KEY, "1"]);
+
+    host.redis().command(&["SET", LOCK_KEY, "1"]);
     assert!(matches!(run.refresh(), Refresh::Lost(Loss::TakenOver(_))));
-    server.command(&["DEL", KEY]);
+
+    host.redis().command(&["DEL", LOCK_KEY]);
     let held = next.expect_skipped();
     assert!(run.holds(&held) && held.lease_left().unwrap() <= Duration::from_secs(3));
 }
 
 #[test]
-fn a_job_on_the_common_recipe_that_took_the_key_is_left_alone() {
-    let (server, at) = start();
-    let [mut run, mut other, mut next] = ["a", "b", "c"].map(|who| Client::new(&at, who));
+fn a_displaced_holder_does_not_release_the_plain_set_nx_lock_that_took_its_key() {
+    let host = Host::new(Redis);
+    let [mut run, mut other, mut next] = ["run", "other", "next"].map(|who| host.client(who));
     for run in [&mut run, &mut other, &mut next] {
         run.claim.slots = 2;
     }
     run.acquire();
     other.acquire();
-    server.command(&["DEL", KEY]);
-    server.command(&["SET", KEY, "1", "NX", "EX", "60"]);
+
+    host.redis().command(&["DEL", LOCK_KEY]);
+    host.redis()
+        .command(&["SET", LOCK_KEY, "1", "NX", "EX", "60"]);
+
     let Refresh::Lost(Loss::TakenOver(held)) = run.refresh() else {
-        panic!("it is not lost")
+        panic!("the lock was not taken over")
     };
     assert_eq!(held.run(), None);
     assert!(matches!(
         run.release(FAILED),
         Release::Lost(Loss::TakenOver(_))
     ));
-    assert_eq!(server.text(&["GET", KEY]).unwrap(), "1");
-    // Nothing else keeps the slot closed.
-    server.command(&["DEL", KEY]);
+    assert_eq!(host.redis().text(&["GET", LOCK_KEY]).unwrap(), "1");
+
+    // The slot is free as soon as the plain lock is gone.
+    host.redis().command(&["DEL", LOCK_KEY]);
     assert_eq!(next.acquire().slot, 0);
     assert_eq!(next.history()[0].outcome, RunOutcome::Lost);
 }
 
 #[test]
-fn a_minimum_hold_keeps_jobs_on_the_common_recipe_out() {
-    let (server, at) = start();
-    let recipe = || server.command(&["SET", KEY, "1", "NX", "EX", "60"]) != redis::Value::Nil;
-    let mut run = Client::new(&at, "a");
-    run.claim.min_hold = Duration::from_secs(1);
+fn a_minimum_hold_keeps_a_plain_set_nx_lock_out() {
+    let host = Host::new(Redis);
+    let try_set_nx = || {
+        host.redis()
+            .command(&["SET", LOCK_KEY, "1", "NX", "EX", "60"])
+            != redis::Value::Nil
+    };
+    let mut run = host.client("run").min_hold(Duration::from_secs(1));
     run.acquire();
     run.finish(FAILED);
-    assert!(!recipe());
-    wait_until!(recipe());
+
+    assert!(!try_set_nx());
+    wait_until!(try_set_nx());
 }
 
 #[test]
-fn the_records_of_a_free_lock_last_100_days_with_once_per_400_and_with_once_key_for_good() {
-    let (server, at) = start();
-    let seconds = || server.number(&["TTL", STATE]);
-    let mut run = Client::new(&at, "a");
-    // While a run holds the lock, an eviction policy that deletes what expires must not free it.
+fn records_last_100_days_or_400_with_once_per_or_forever_with_once_key() {
+    let host = Host::new(Redis);
+    let state_ttl = || host.redis().number(&["TTL", STATE_KEY]);
+    let mut run = host.client("run");
+
+    // The records of a held lock have no expiry (-1), so that a volatile-* eviction policy can't free it.
     run.acquire();
-    assert_eq!(seconds(), -1);
+    assert_eq!(state_ttl(), -1);
     run.renew();
-    Client::new(&at, "b").expect_skipped();
-    let mut waiter = Client::new(&at, "c");
+    host.client("other").expect_skipped();
+    let mut waiter = host.client("waiter");
     waiter.queue();
     waiter.release(ReleaseReason::Skipped);
-    assert_eq!(seconds(), -1);
+    assert_eq!(state_ttl(), -1);
+
     run.finish(FAILED);
-    assert!(seconds() > 99 * 86_400 && seconds() <= 100 * 86_400);
-    run = Client::new(&at, "a");
+    assert!(state_ttl() > 99 * 86_400 && state_ttl() <= 100 * 86_400);
+
+    run = host.client("a");
     run.claim.once_per = Some(TTL);
     run.acquire();
     run.finish(SUCCEEDED);
-    assert!(seconds() > 399 * 86_400);
-    let mut run = Client::new(&at, "a");
-    run.claim.once_key = Some("v1".to_owned());
+    assert!(state_ttl() > 399 * 86_400);
+
+    let mut run = host.client("run").once_key("v1");
     run.acquire();
     run.finish(SUCCEEDED);
-    assert_eq!(seconds(), -1);
+    assert_eq!(state_ttl(), -1);
 }
 
 #[test]
 fn a_released_token_is_remembered_for_longer_if_a_request_may_still_arrive() {
-    let (server, at) = start();
-    let seconds = |run: &Client| {
-        let key = format!("{{{KEY}}}:released:{}", run.claim.token.as_str());
-        server.number(&["TTL", &key])
+    let host = Host::new(Redis);
+    let marker_ttl = |run: &Client| {
+        let key = format!("{{{LOCK_KEY}}}:released:{}", run.claim.token.as_str());
+        host.redis().number(&["TTL", &key])
     };
-    // A busy machine may take longer than a prompt reply does.
+
+    // After prompt replies, two minutes are enough. A busy machine may need several attempts to be prompt.
     wait_until!({
-        let mut run = Client::new(&at, "a");
+        let mut run = host.client("run");
         run.acquire();
         run.finish(FAILED);
-        seconds(&run) <= 120
+        marker_ttl(&run) <= 120
     });
 
-    let mut run = Client::new(&at, "b");
-    server.freeze();
-    run.store.acquire(&run.claim, TRY, BRIEF).unwrap_err();
-    server.thaw();
+    // A request that has timed out may still arrive, so the token is remembered for an hour.
+    let mut run = host.client("run");
+    host.redis().freeze();
+    run.store
+        .acquire(&run.claim, TRY, SHORT_TIMEOUT)
+        .unwrap_err();
+    host.redis().thaw();
     run.acquire();
     run.finish(FAILED);
-    assert!(seconds(&run) > 3500);
+    assert!(marker_ttl(&run) > 3500);
 
-    let mut run = Client::new(&at, "c");
+    // A new client, such as `tasklock release`, can't know whether a request is still on its way.
+    let mut run = host.client("run");
     run.acquire();
-    run.store = at.open(drop); // as `tasklock release` does
+    run.store = host.location().open(drop);
     run.finish(FAILED);
-    assert!(seconds(&run) > 3500);
+    assert!(marker_ttl(&run) > 3500);
 }
 
 #[test]
 fn every_lock_is_listed_once_and_keys_of_other_programs_are_not() {
-    let (server, at) = start();
-    let mut run = Client::new(&at, "a");
+    let host = Host::new(Redis);
+    let mut run = host.client("run");
     run.acquire();
-    server.command(&["SET", "task_lock:recipe", "1", "NX", "EX", "60"]);
-    server.command(&["RPUSH", "task_lock:list", "1"]);
-    server.command(&["SET", "other:task_lock:x", "1"]);
+    host.redis()
+        .command(&["SET", "task_lock:recipe", "1", "NX", "EX", "60"]);
+    host.redis().command(&["RPUSH", "task_lock:list", "1"]);
+    host.redis().command(&["SET", "other:task_lock:x", "1"]);
+
+    // With this many keys, the list needs several SCAN calls.
     for number in 0..3000 {
-        server.command(&["SET", &format!("cache:{number}"), "1"]);
+        host.redis()
+            .command(&["SET", &format!("cache:{number}"), "1"]);
     }
-    let locks = crate::support::store::list(run.store.admin()).unwrap();
+
+    let locks = list(run.store.admin()).unwrap();
     assert!(locks.values().all(|status| !status.is_free()), "{locks:?}");
     assert_eq!(
         locks.keys().map(LockName::as_str).collect::<Vec<_>>(),
@@ -305,8 +347,8 @@ fn every_lock_is_listed_once_and_keys_of_other_programs_are_not() {
 }
 
 #[test]
-fn a_list_says_the_same_as_the_status_about_strange_records() {
-    let (server, at) = start();
+fn list_and_status_agree_on_expired_future_and_corrupt_records() {
+    let host = Host::new(Redis);
     let past = |slot: &mut Value| slot["ends"] = 1.into();
     let future = |slot: &mut Value| {
         for time in ["since", "ends"] {
@@ -315,24 +357,27 @@ fn a_list_says_the_same_as_the_status_about_strange_records() {
     };
     let broken = |slot: &mut Value| *slot = "x".into();
     let edits: [&dyn Fn(&mut Value); 4] = [&|_| {}, &past, &future, &broken];
+
+    // The lock key is left alone, deleted, or taken by a plain SET NX lock.
     let keys: [&[&str]; 3] = [
-        &["EXISTS", KEY],
-        &["DEL", KEY],
-        &["SET", KEY, "1", "EX", "60"],
+        &["EXISTS", LOCK_KEY],
+        &["DEL", LOCK_KEY],
+        &["SET", LOCK_KEY, "1", "EX", "60"],
     ];
     for (number, edit) in edits.iter().enumerate() {
         for command in keys {
-            server.command(&["FLUSHALL"]);
-            let mut run = Client::new(&at, "a");
+            host.redis().command(&["FLUSHALL"]);
+            let mut run = host.client("run");
             run.acquire();
             run.finish(FAILED);
-            run = Client::new(&at, "b");
+            run = host.client("b");
             run.acquire();
-            let mut slot =
-                serde_json::from_str(&server.text(&["HGET", STATE, "0"]).unwrap()).unwrap();
+
+            let mut slot = read_record(host.redis(), "0");
             edit(&mut slot);
-            server.command(&["HSET", STATE, "0", &slot.to_string()]);
-            server.command(command);
+            write_record(host.redis(), "0", &slot.to_string());
+            host.redis().command(command);
+
             let summary = |status: &Status| {
                 let held: Vec<_> = status.held().collect();
                 assert!(
@@ -347,89 +392,83 @@ fn a_list_says_the_same_as_the_status_about_strange_records() {
                     status.is_free(),
                 )
             };
-            let listed = crate::support::store::list(run.store.admin()).unwrap();
+
+            let listed = list(run.store.admin()).unwrap();
             let listed: Vec<_> = listed.values().map(summary).collect();
             assert_eq!(listed, [summary(&run.status())], "{number} {command:?}");
         }
     }
 }
 
-fn reader(at: &Location) -> Client {
-    let mut run = Client::new(at, "reader");
-    run.claim.slots = 2;
-    run
-}
-
 #[test]
-fn a_slot_that_was_taken_back_is_visible_to_earlier_versions_and_does_not_depend_on_them() {
-    let (server, at) = start();
-    let [mut first, mut second] = [(); 2].map(|()| reader(&at));
+fn a_retaken_slot_restores_the_fields_that_earlier_versions_read_but_does_not_need_them() {
+    let host = Host::new(Redis);
+    let [mut first, mut second] = ["first", "second"].map(|who| host.client(who).slots(2));
     first.acquire();
     second.acquire();
     first.finish(SUCCEEDED);
-    server.command(&["FLUSHALL"]);
+    host.redis().command(&["FLUSHALL"]);
 
     assert_eq!(second.refresh(), Refresh::Retaken);
 
     for field in ["top", "limit"] {
-        assert_eq!(server.text(&["HGET", STATE, field]).unwrap(), "2");
+        assert_eq!(host.redis().text(&["HGET", STATE_KEY, field]).unwrap(), "2");
         // Version 0.8 takes a slot back without these fields.
-        server.command(&["HDEL", STATE, field]);
+        host.redis().command(&["HDEL", STATE_KEY, field]);
     }
-    assert!(second.holds(&Client::new(&at, "writer").expect_skipped()));
+    assert!(second.holds(&host.client("writer").expect_skipped()));
     assert!(second.status().is_held());
 }
 
 #[test]
 fn readers_survive_a_snapshot_that_shows_an_earlier_writer() {
-    let (server, at) = start();
-    let mut writer = Client::new(&at, "writer");
+    let host = Host::new(Redis);
+    let mut writer = host.client("writer");
     writer.acquire();
-    for key in [KEY, STATE] {
-        server.command(&["COPY", key, &format!("saved:{key}")]);
-    }
+    save_snapshot(host.redis());
     writer.finish(SUCCEEDED);
+
+    // The readers must start in a later millisecond than the writer.
     thread::sleep(Duration::from_millis(2));
-    let [mut first, mut second] = [(); 2].map(|()| reader(&at));
+    let [mut first, mut second] = ["first", "second"].map(|who| host.client(who).slots(2));
     first.acquire();
     second.acquire();
-    for key in [KEY, STATE] {
-        server.command(&["COPY", &format!("saved:{key}"), key, "REPLACE"]);
-    }
+
+    restore_snapshot(host.redis());
 
     assert_eq!(second.refresh(), Refresh::Retaken);
     assert_eq!(first.refresh(), Refresh::Retaken);
 }
 
-#[test]
-fn a_pipeline_survives_a_snapshot_from_before_its_current_step() {
-    for (is_between_steps, renews) in [(false, false), (false, true), (true, false), (true, true)] {
-        let (server, at) = start();
-        let [mut first, mut second, mut third] = ["a", "b", "c"].map(|who| {
-            let mut step = Client::new(&at, who);
-            step.claim.holder.step_of = Some("1".to_owned());
-            step.claim.keep = Duration::from_hours(1);
-            step
-        });
-        first.acquire();
-        if !is_between_steps {
-            save(&server);
-        }
-        first.finish(SUCCEEDED);
-        if is_between_steps {
-            save(&server);
-        }
-        second.acquire();
-        third.queue();
+#[rstest]
+fn a_pipeline_survives_a_snapshot_from_before_its_current_step(
+    #[values(false, true)] is_between_steps: bool,
+    #[values(false, true)] renews: bool,
+) {
+    let host = Host::new(Redis);
+    let [mut first, mut second, mut third] = ["first", "second", "third"]
+        .map(|who| host.client(who).step_of("1").keep(Duration::from_hours(1)));
 
-        restore(&server);
-
-        if renews {
-            third.queue();
-            third.queue();
-            assert_eq!(second.refresh(), Refresh::Retaken);
-        }
-        second.finish(SUCCEEDED);
-        third.wait_for_grant();
+    // The snapshot is taken either during the first step or after it.
+    first.acquire();
+    if !is_between_steps {
+        save_snapshot(host.redis());
     }
+    first.finish(SUCCEEDED);
+    if is_between_steps {
+        save_snapshot(host.redis());
+    }
+    second.acquire();
+    third.queue();
+
+    restore_snapshot(host.redis());
+
+    // The second step puts its record back either with a renewal, or only with its release.
+    if renews {
+        third.queue();
+        third.queue();
+        assert_eq!(second.refresh(), Refresh::Retaken);
+    }
+    second.finish(SUCCEEDED);
+    third.wait_for_grant();
 }

@@ -3,12 +3,10 @@
 use serde_json::json;
 use tasklock::model::{Acquire, Skip};
 
-use super::queue::busy;
-use super::start;
-use crate::run::listening::listeners;
+use super::queue::holder_and_waiters;
 use crate::support::redis::Server;
 use crate::support::store::{Client, FAILED, QUEUE, TRY, wait_for_wake};
-use crate::support::wait_until;
+use crate::support::{Host, Redis, wait_until};
 
 const QUEUE_KEY: &str = "{task_lock:job}:queue";
 
@@ -23,7 +21,8 @@ fn add_killed_waiters(server: &Server, count: usize) {
         end";
     let record =
         json!({"holder": {"who": "killed"}, "since": 1, "expires": 99_999_999_999_999_u64});
-    let (count, record) = (count.to_string(), record.to_string());
+    let count = count.to_string();
+    let record = record.to_string();
     server.command(&[
         "EVAL",
         SCRIPT,
@@ -50,30 +49,34 @@ fn follow_short_retries(waiter: &mut Client) -> u128 {
 
 #[test]
 fn killed_waiters_share_one_grace_period() {
-    let (server, at) = start();
-    let (mut holder, []) = busy(&at, []);
-    add_killed_waiters(&server, 1000);
-    let mut waiter = Client::new(&at, "live");
+    let host = Host::new(Redis);
+    let mut holder = host.client("holder");
+    holder.acquire();
+    add_killed_waiters(host.redis(), 1000);
+    let mut waiter = host.client("live");
     waiter.queue();
 
     holder.finish(FAILED);
 
+    // A killed waiter has a second to reconnect. The live waiter must not sit that out 1,000 times.
     wait_for_wake(&*waiter.store);
-    assert!(follow_short_retries(&mut waiter) < 1500);
+    let slept_ms = follow_short_retries(&mut waiter);
+    assert!(slept_ms < 1500, "{slept_ms}");
     assert!(waiter.status().held().any(|slot| slot.holder.who == "live"));
 }
 
 #[test]
 fn killed_waiters_leave_the_queue_while_the_lock_stays_held() {
-    let (server, at) = start();
-    let (_holder, []) = busy(&at, []);
+    let host = Host::new(Redis);
+    let mut holder = host.client("holder");
+    holder.acquire();
     let mut waiters = ["a", "b"].map(|who| {
-        add_killed_waiters(&server, 300);
-        let mut waiter = Client::new(&at, who);
+        add_killed_waiters(host.redis(), 300);
+        let mut waiter = host.client(who);
         waiter.queue();
         waiter
     });
-    add_killed_waiters(&server, 300);
+    add_killed_waiters(host.redis(), 300);
 
     wait_until!({
         for waiter in &mut waiters {
@@ -90,16 +93,17 @@ fn killed_waiters_leave_the_queue_while_the_lock_stays_held() {
 
 #[test]
 fn one_request_drops_a_limited_number_of_killed_waiters() {
-    let (server, at) = start();
-    let (_holder, []) = busy(&at, []);
-    add_killed_waiters(&server, 5000);
-    let mut waiter = Client::new(&at, "live");
+    let host = Host::new(Redis);
+    let mut holder = host.client("holder");
+    holder.acquire();
+    add_killed_waiters(host.redis(), 5000);
+    let mut waiter = host.client("live");
     waiter.queue();
 
     let mut left = 5001;
     wait_until!({
         waiter.queue();
-        let before = std::mem::replace(&mut left, server.number(&["ZCARD", QUEUE_KEY]));
+        let before = std::mem::replace(&mut left, host.redis().number(&["ZCARD", QUEUE_KEY]));
         assert!(before - left <= 500, "{before} to {left}");
         left == 1
     });
@@ -109,14 +113,14 @@ fn one_request_drops_a_limited_number_of_killed_waiters() {
 fn a_waiter_that_is_reconnecting_keeps_its_turn() {
     // On a busy machine, the grace period may be over before the second request.
     wait_until!({
-        let (server, at) = start();
-        let (mut holder, [mut waiter]) = busy(&at, ["a"]);
-        server.command(&["CLIENT", "KILL", "TYPE", "pubsub"]);
-        wait_until!(listeners(&server) == 0);
+        let host = Host::new(Redis);
+        let (mut holder, [mut waiter]) = holder_and_waiters(&host, ["waiter"]);
+        host.redis().command(&["CLIENT", "KILL", "TYPE", "pubsub"]);
+        wait_until!(host.redis().listeners() == 0);
 
         holder.finish(FAILED);
 
-        let mut late = Client::new(&at, "late");
+        let mut late = host.client("late");
         let is_kept = matches!(late.request(QUEUE), Acquire::Queued(_));
         is_kept && matches!(waiter.wait(), Acquire::Granted(_))
     });
@@ -124,16 +128,16 @@ fn a_waiter_that_is_reconnecting_keeps_its_turn() {
 
 #[test]
 fn a_run_that_does_not_wait_is_skipped_only_for_a_live_waiter() {
-    let (server, at) = start();
-    add_killed_waiters(&server, 3);
-    let mut holder = Client::new(&at, "first");
+    let host = Host::new(Redis);
+    add_killed_waiters(host.redis(), 3);
+    let mut holder = host.client("first");
     assert!(matches!(holder.request(TRY), Acquire::Granted(_)));
 
-    let mut waiter = Client::new(&at, "live");
+    let mut waiter = host.client("live");
     waiter.queue();
     holder.finish(FAILED);
 
-    let reply = Client::new(&at, "second").request(TRY);
+    let reply = host.client("second").request(TRY);
     assert_eq!(
         reply,
         Acquire::Skipped(Skip::WaiterAhead(waiter.claim.holder.clone()))

@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use nix::sys::signal::Signal;
 
-use super::KEY;
-use crate::run::wait_for_refresh;
+use crate::store::LOCK_KEY;
 use crate::support::cluster::Cluster;
-use crate::support::name_server::{Host, NameServer};
+use crate::support::name_server::{HostWithDns, NameServer};
 use crate::support::process::send;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
@@ -46,7 +45,7 @@ fn runs_and_subcommands_wait_for_a_slow_name_server() {
     // A lookup takes longer than a request may take.
     let name_server = NameServer::start();
     name_server.delay_answers(Duration::from_secs(6));
-    let host = Host::with_resolv_conf(&(name_server.line() + "options timeout:30\n"));
+    let host = HostWithDns::with_resolv_conf(&(name_server.line() + "options timeout:30\n"));
 
     let server = Server::with().persistent().start();
     let master = Server::start();
@@ -57,7 +56,7 @@ fn runs_and_subcommands_wait_for_a_slow_name_server() {
     let urls = [
         url_by_name(&server),
         sentinel_url_by_name(&master),
-        cluster.other_than(KEY).url(),
+        cluster.other_than(LOCK_KEY).url(),
     ];
 
     let mut started = vec![(host.tasklock(&urls[0], "doctor").start(), 0)];
@@ -85,11 +84,11 @@ fn a_name_server_that_is_down_does_not_shorten_the_lease() {
     let second = NameServer::start();
     // The C library turns to the second name server only after a whole ttl.
     let resolv_conf = first.line() + &second.line() + "options timeout:12\n";
-    let host = Host::with_resolv_conf(&resolv_conf);
+    let host = HostWithDns::with_resolv_conf(&resolv_conf);
     let server = Server::start();
 
     let job = Job::start(host.tasklock(&url_by_name(&server), "--name job --ttl 12s"));
-    wait_for_refresh(&server);
+    server.wait_for_renewal();
 
     let finished = job.finish();
     finished.expect_code(DONE).expect_silent();
@@ -97,11 +96,11 @@ fn a_name_server_that_is_down_does_not_shorten_the_lease() {
 }
 
 #[test]
-fn a_silent_name_server_is_reported_after_six_timeouts() {
+fn a_silent_name_server_is_reported_after_six_times_the_store_timeout() {
     needs!(LinuxHost, Root);
     let name_server = NameServer::start();
     name_server.fall_silent();
-    let host = Host::with_resolv_conf(&(name_server.line() + "options timeout:30\n"));
+    let host = HostWithDns::with_resolv_conf(&(name_server.line() + "options timeout:30\n"));
 
     let mut started = Vec::new();
     for url in [
@@ -132,7 +131,7 @@ fn a_silent_name_server_is_reported_after_six_timeouts() {
 fn a_lookup_that_fails_is_reported_with_its_reason() {
     needs!(LinuxHost);
     // No name server listens at this address.
-    let host = Host::with_resolv_conf("nameserver 127.83.0.255\n");
+    let host = HostWithDns::with_resolv_conf("nameserver 127.83.0.255\n");
 
     for url in ["redis://redis.test", "redis+sentinel://redis.test/master"] {
         let finished = host
@@ -146,11 +145,11 @@ fn a_lookup_that_fails_is_reported_with_its_reason() {
 }
 
 #[test]
-fn a_signal_ends_a_run_during_the_first_lookup() {
+fn sigterm_interrupts_the_first_lookup() {
     needs!(LinuxHost, Root);
     let name_server = NameServer::start();
     name_server.fall_silent();
-    let host = Host::with_resolv_conf(&(name_server.line() + "options timeout:30\n"));
+    let host = HostWithDns::with_resolv_conf(&(name_server.line() + "options timeout:30\n"));
     let running = host
         .tasklock("redis://redis.test", "--name job true")
         .start();
@@ -167,21 +166,23 @@ fn a_signal_ends_a_run_during_the_first_lookup() {
 fn a_job_and_a_waiter_outlive_their_name_server() {
     needs!(LinuxHost, Root);
     thread::scope(|scope| {
-        for url_of in [url_by_name, sentinel_url_by_name] {
+        for url_for in [url_by_name, sentinel_url_by_name] {
             scope.spawn(move || {
                 let name_server = NameServer::start();
-                let host = Host::with_resolv_conf(&name_server.line());
+                let host = HostWithDns::with_resolv_conf(&name_server.line());
                 let server = Server::start();
-                let url = url_of(&server);
+                let url = url_for(&server);
                 let job = Job::start(host.tasklock(&url, "--name job --ttl 12s"));
-                let mut waiter = host.tasklock(&url, "--name job --wait 1m true").start();
-                waiter.wait_for_stderr("waiting for");
+                let waiter = host
+                    .tasklock(&url, "--name job --wait 1m true")
+                    .start_waiting();
 
+                // Both runs have to reconnect, without being able to look up the name.
                 name_server.fall_silent();
                 server.command(&["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"]);
                 server.command(&["CLIENT", "KILL", "TYPE", "pubsub"]);
-                wait_for_refresh(&server);
-                wait_for_refresh(&server);
+                server.wait_for_renewal();
+                server.wait_for_renewal();
 
                 job.finish().expect_code(DONE).expect_silent();
                 waiter.wait().expect_code(0);
@@ -194,14 +195,14 @@ fn a_job_and_a_waiter_outlive_their_name_server() {
 fn the_lock_of_a_killed_run_is_freed_without_a_name_server() {
     needs!(LinuxHost, Root);
     let name_server = NameServer::start();
-    let host = Host::with_resolv_conf(&name_server.line());
+    let host = HostWithDns::with_resolv_conf(&name_server.line());
     let server = Server::start();
     let job = Job::start(host.tasklock(&url_by_name(&server), "--name job --ttl 1h"));
 
     name_server.fall_silent();
     signal_tasklock(&job.running, Signal::SIGKILL);
 
-    wait_until!(server.text(&["GET", KEY]).is_none());
+    wait_until!(server.text(&["GET", LOCK_KEY]).is_none());
 }
 
 #[test]
@@ -209,7 +210,7 @@ fn a_job_follows_its_server_to_a_new_address_through_a_slow_name_server() {
     needs!(LinuxHost, Root);
     let name_server = NameServer::start();
     name_server.point_to(Ipv4Addr::new(127, 0, 0, 2));
-    let host = Host::with_resolv_conf(&name_server.line());
+    let host = HostWithDns::with_resolv_conf(&name_server.line());
     let server = Server::with().config("bind", "127.0.0.1 127.0.0.2").start();
     let job = Job::start(host.tasklock(&url_by_name(&server), "--name job --ttl 20s"));
 
@@ -219,6 +220,6 @@ fn a_job_follows_its_server_to_a_new_address_through_a_slow_name_server() {
     server.command(&["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"]);
     server.command(&["CLIENT", "KILL", "TYPE", "pubsub"]);
 
-    wait_for_refresh(&server);
+    server.wait_for_renewal();
     job.finish().expect_code(DONE);
 }

@@ -7,13 +7,12 @@ use std::time::Duration;
 
 use socket2::{Domain, Socket, Type};
 
-use crate::run::{tasklock, wait_for_refresh};
 use crate::support::process::with_file;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::{DONE, Job, Scratch, wait_for_some};
+use crate::support::{DONE, Host, Job, Scratch, wait_for_some};
 
-/// An address whose host is gone: it does not even accept a connection.
+/// Makes connections to `address` time out, as if its host were gone, by filling a listener's backlog.
 pub(super) fn swallow_connections(address: SocketAddr) -> (Socket, Vec<TcpStream>) {
     let listener = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     listener.set_reuse_address(true).unwrap();
@@ -25,33 +24,41 @@ pub(super) fn swallow_connections(address: SocketAddr) -> (Socket, Vec<TcpStream
 }
 
 #[test]
-fn a_job_runs_on_if_one_address_of_its_server_answers() {
+fn a_job_keeps_running_if_one_address_of_its_server_answers() {
     needs!(LinuxHost);
     let server = Server::with().config("bind", "127.0.0.1 127.0.0.3").start();
     let port = server.address().port();
     let scratch = Scratch::new();
     let hosts = scratch.write("hosts", "127.0.0.2 redis.test\n127.0.0.3 redis.test\n");
     let silent = SocketAddr::from(([127, 0, 0, 2], port));
-    let url = format!("redis://redis.test:{port}");
-    let run = || tasklock(&url).under(with_file("/etc/hosts", &hosts));
-    let check = || {
+    let host = Host::with_url(&format!("redis://redis.test:{port}"));
+    let run = || {
+        host.tasklock("--name job --ttl 12s")
+            .under(with_file("/etc/hosts", &hosts))
+    };
+    let expect_job_reconnects = || {
         let job = Job::start(run());
         server.command(&["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"]);
-        wait_for_refresh(&server);
+        server.wait_for_renewal();
         job.finish().expect_code(DONE).expect_silent();
     };
+
+    // Connections to the first address time out.
     let gone = swallow_connections(silent);
-    check();
-    // The reply to the first attempt is late.
+    expect_job_reconnects();
+
+    // In addition, the working address replies late.
     server.freeze();
     let run = run().arg("true").start();
     thread::sleep(Duration::from_millis(300));
     server.thaw();
     run.wait().expect_code(0).expect_silent();
     drop(gone);
-    // A process that another test is just starting may have a copy of the last listener.
+
+    // The first address accepts connections, but never replies. Binding may fail at first, because a
+    // process that another test is starting may have inherited the previous listener.
     let _frozen = wait_for_some!(TcpListener::bind(silent).ok());
-    check();
+    expect_job_reconnects();
 }
 
 #[test]
@@ -67,7 +74,8 @@ fn a_server_that_is_slow_to_accept_is_reached_although_its_other_address_is_dead
     server.freeze();
     let connect = || TcpStream::connect_timeout(&server.address(), Duration::from_millis(200)).ok();
     let _backlog: Vec<TcpStream> = iter::from_fn(connect).collect();
-    let run = tasklock(&format!("redis://redis.test:{port}")).args(["--ttl", "5m"]);
+    let host = Host::with_url(&format!("redis://redis.test:{port}"));
+    let run = host.tasklock("--name job --ttl 5m");
     let run = run
         .arg("true")
         .under(with_file("/etc/hosts", &hosts))
@@ -85,11 +93,16 @@ fn a_dynamically_linked_build_finds_its_server_in_a_directory_service() {
     if is_static {
         return;
     }
-    let (server, scratch) = (Server::start(), Scratch::new());
+    let server = Server::start();
+    let scratch = Scratch::new();
+
+    // Only this NSS module knows the name redis.test.
     scratch.compile_directory_service();
     let sources = scratch.write("nsswitch.conf", "hosts: directory\n");
 
-    let run = tasklock(&format!("redis://redis.test:{}", server.address().port()))
+    let host = Host::with_url(&format!("redis://redis.test:{}", server.address().port()));
+    let run = host
+        .tasklock("--name job --ttl 12s")
         .env("LD_LIBRARY_PATH", scratch.path())
         .under(with_file("/etc/nsswitch.conf", &sources));
 
@@ -97,16 +110,19 @@ fn a_dynamically_linked_build_finds_its_server_in_a_directory_service() {
 }
 
 #[test]
-fn a_cluster_that_is_no_cluster_is_refused_if_its_name_has_several_addresses() {
+fn a_standalone_server_in_a_cluster_url_is_refused_if_its_name_has_several_addresses() {
     needs!(LinuxHost);
     let rules = "job on nopass ~task_lock:* ~{task_lock:* &task_lock:* +@all -cluster";
     let (server, scratch) = (Server::with().user(rules).start(), Scratch::new());
     let url = format!("redis+cluster://job@redis.test:{}", server.address().port());
+
+    // One IPv4 and one IPv6 address count as one server. Two IPv4 addresses may be independent servers.
     for (other, code) in [("::1", 0), ("127.0.0.2", 78)] {
         let text = format!("127.0.0.1 redis.test\n{other} redis.test\n");
         let hosts = scratch.write("hosts", text);
-        let run = tasklock(&url)
-            .arg("true")
+        let host = Host::with_url(&url);
+        let run = host
+            .tasklock("--name job --ttl 12s true")
             .under(with_file("/etc/hosts", &hosts));
         run.run().expect_code(code);
     }
@@ -121,7 +137,10 @@ fn localhost_is_loopback_whatever_the_hosts_file_says() {
 
     for name in ["localhost", "LocalHost", "localhost."] {
         let url = server.url().replace("127.0.0.1", name);
-        let run = tasklock(&url).under(with_file("/etc/hosts", &hosts));
+        let host = Host::with_url(&url);
+        let run = host
+            .tasklock("--name job --ttl 12s")
+            .under(with_file("/etc/hosts", &hosts));
         run.arg("true").run().expect_code(0).expect_silent();
     }
 }

@@ -4,29 +4,27 @@ use std::collections::HashSet;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use serde_json::Value;
 use tasklock::config::url::TlsFiles;
 use tasklock::model::{Acquire, PauseRequest, Refresh, ReleaseReason, Skip};
-use tasklock::store::Location;
 
-use super::{BRIEF, KEY, STATE, at, start};
-use crate::run::listening::listeners;
+use crate::store::{LOCK_KEY, SHORT_TIMEOUT, STATE_KEY, read_record, write_record};
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::store::{
     Client, FAILED, PREFIX, QUEUE, SUCCEEDED, TIMEOUT, TRY, location, wait_for_wake, wakes_within,
 };
 use crate::support::tls::Certificates;
-use crate::support::wait_until;
+use crate::support::{Host, Redis, wait_until};
 
-const WAITERS: [&str; 3] = ["a", "b", "c"];
-
-/// A holder, and runs that wait for it.
-pub(super) fn busy<const N: usize>(at: &Location, waiters: [&str; N]) -> (Client, [Client; N]) {
-    let mut holder = Client::new(at, "holder");
+/// Returns a client that holds the lock, and clients that have joined the queue in this order.
+pub(super) fn holder_and_waiters<const N: usize>(
+    host: &Host,
+    waiters: [&str; N],
+) -> (Client, [Client; N]) {
+    let mut holder = host.client("holder");
     holder.acquire();
     let waiters = waiters.map(|who| {
-        let mut waiter = Client::new(at, who);
+        let mut waiter = host.client(who);
         waiter.queue();
         waiter
     });
@@ -35,16 +33,19 @@ pub(super) fn busy<const N: usize>(at: &Location, waiters: [&str; N]) -> (Client
 
 #[test]
 fn a_repeated_request_still_reports_the_crash() {
-    let (_server, at) = start();
-    let [mut crashing, mut next] = ["a", "b"].map(|who| {
-        let mut run = Client::new(&at, who);
+    let host = Host::new(Redis);
+    let [mut crashing, mut next] = ["crashing", "next"].map(|who| {
+        let mut run = host.client(who);
         run.claim.once_since = Some(Duration::from_hours(12));
         run
     });
-    crashing.claim.ttl = Some(BRIEF);
+    crashing.claim.ttl = Some(SHORT_TIMEOUT);
     crashing.acquire();
+
+    // The holder never renews its lease, so it counts as crashed.
     let granted = next.wait_for_grant();
-    assert_eq!(granted.after_crash.as_ref().unwrap().holder.who, "a");
+    assert_eq!(granted.after_crash.as_ref().unwrap().holder.who, "crashing");
+
     let repeated = next.request(TRY);
     let Acquire::Granted(repeated) = repeated else {
         panic!("{repeated:?}")
@@ -53,54 +54,65 @@ fn a_repeated_request_still_reports_the_crash() {
         (repeated.fence, repeated.slot),
         (granted.fence, granted.slot)
     );
-    assert_eq!(repeated.after_crash.unwrap().holder.who, "a");
+    assert_eq!(repeated.after_crash.unwrap().holder.who, "crashing");
 }
 
-/// With `-q`, only the run that finds the second crash sends a mail.
+/// With `-q`, only the run that finds the second crash causes an email.
 #[test]
-fn a_repeated_request_still_reports_the_crash_that_ends_the_attempts() {
-    let (_server, at) = start();
-    let [mut first, mut second, mut third, mut fourth] = ["a", "b", "c", "d"].map(|who| {
-        let mut run = Client::new(&at, who);
-        (run.claim.once_per, run.claim.once_attempts) = (Some(Duration::from_hours(1)), 2);
-        run.claim.ttl = Some(Duration::from_millis(40));
-        run
-    });
+fn a_repeated_request_still_reports_the_crash_that_used_up_the_attempts() {
+    let host = Host::new(Redis);
+    let [mut first, mut second, mut third, mut fourth] = ["first", "second", "third", "fourth"]
+        .map(|who| {
+            let mut run = host.client(who);
+            (run.claim.once_per, run.claim.once_attempts) = (Some(Duration::from_hours(1)), 2);
+            run.claim.ttl = Some(Duration::from_millis(40));
+            run
+        });
+
+    // Both attempts crash: their leases expire without a release.
     first.wait_for_grant();
     second.wait_for_grant();
-    let replies = [third.wait(), fourth.request(TRY), third.request(TRY)];
-    let skips = [
-        Skip::CrashedInPeriod(2),
-        Skip::FailedInPeriod(2),
-        Skip::CrashedInPeriod(2),
-    ];
-    assert_eq!(replies, skips.map(Acquire::Skipped));
+
+    let crashed = Acquire::Skipped(Skip::CrashedInPeriod(2));
+    assert_eq!(third.wait(), crashed);
+    assert_eq!(
+        fourth.request(TRY),
+        Acquire::Skipped(Skip::FailedInPeriod(2))
+    );
+    assert_eq!(third.request(TRY), crashed);
 }
 
 #[test]
-fn the_order_outlives_lost_data_and_a_restart() {
-    let (server, at) = start();
+fn waiters_keep_their_order_after_data_loss_or_a_restart() {
+    let host = Host::new(Redis);
     for restarts in [false, true] {
-        let (mut holder, []) = busy(&at, []);
-        let mut waiters = WAITERS.map(|who| {
-            // A server that lost its data learns how long each run has waited. On a busy machine, this
-            // comes late, so the difference has to be larger.
+        let mut holder = host.client("holder");
+        holder.acquire();
+        let mut waiters = ["first", "second", "third"].map(|who| {
+            // The order is rebuilt from how long each run says it has waited. The gaps have to be
+            // longer than any delay of those requests on a busy machine.
             thread::sleep(Duration::from_millis(300));
-            let mut waiter = Client::new(&at, who);
+            let mut waiter = host.client(who);
             waiter.queue();
             waiter
         });
-        match restarts {
-            true => server.restart(),
-            false => drop(server.command(&["FLUSHALL"])),
+
+        if restarts {
+            host.redis().restart();
+        } else {
+            host.redis().command(&["FLUSHALL"]);
         }
         assert_eq!(holder.refresh(), Refresh::Retaken);
+
+        // The waiters come back in reverse order.
         for waiter in waiters.iter_mut().rev() {
             waiter.queue();
         }
+
         for (index, waiter) in waiters.iter_mut().enumerate() {
             assert_eq!(waiter.queue().position, Some(index as u32 + 1));
         }
+
         for mut waiter in waiters {
             holder.finish(FAILED);
             waiter.wait_for_grant();
@@ -111,15 +123,16 @@ fn the_order_outlives_lost_data_and_a_restart() {
 }
 
 #[test]
-fn a_waiter_asks_when_the_lease_of_a_crashed_holder_ends() {
-    let (server, at) = start();
-    let mut crashed = Client::new(&at, "holder");
-    crashed.claim.ttl = Some(Duration::from_millis(1500));
+fn a_waiter_sleeps_until_the_lease_of_a_crashed_holder_expires() {
+    let host = Host::new(Redis);
+    let mut crashed = host.client("holder").ttl(Duration::from_millis(1500));
     crashed.acquire();
-    let mut waiter = Client::new(&at, "a");
+
+    let mut waiter = host.client("waiter");
     let retry_in = waiter.queue().retry_in;
     assert!(retry_in <= Duration::from_millis(1501), "{retry_in:?}");
-    let monitor = server.monitor();
+
+    let monitor = host.redis().monitor();
     waiter.wait_for_grant();
     let requests = monitor
         .names()
@@ -131,45 +144,53 @@ fn a_waiter_asks_when_the_lease_of_a_crashed_holder_ends() {
 
 #[test]
 fn a_request_that_a_frozen_server_reads_too_late_is_refused() {
-    let (server, at) = start();
-    let (mut holder, [mut waiter]) = busy(&at, ["a"]);
+    let host = Host::new(Redis);
+    let (mut holder, [mut waiter]) = holder_and_waiters(&host, ["waiter"]);
     holder.finish(FAILED);
-    let monitor = server.monitor();
-    server.freeze();
+    let monitor = host.redis().monitor();
+
+    host.redis().freeze();
     let brief = Duration::from_millis(100);
     assert!(waiter.store.acquire(&waiter.claim, QUEUE, brief).is_err());
-    server.thaw();
+    host.redis().thaw();
+
     wait_until!(monitor.names().contains(&"EVALSHA".to_owned()));
-    assert_eq!(server.text(&["GET", KEY]), None);
+    assert_eq!(host.redis().text(&["GET", LOCK_KEY]), None);
     waiter.wait_for_grant();
 }
 
 #[test]
-fn a_waiter_gets_the_lock_after_a_job_on_the_common_recipe() {
-    let (server, at) = start();
-    server.command(&["SET", KEY, "1", "NX", "PX", "1500"]);
-    let mut waiter = Client::new(&at, "a");
+fn a_waiter_gets_the_lock_when_a_plain_set_nx_lock_expires() {
+    let host = Host::new(Redis);
+    host.redis()
+        .command(&["SET", LOCK_KEY, "1", "NX", "PX", "1500"]);
+
+    let mut waiter = host.client("waiter");
     let queued = waiter.queue();
-    assert!(queued.held.unwrap().run().is_none() && queued.retry_in < Duration::from_millis(1502));
+    assert!(queued.held.unwrap().run().is_none());
+    assert!(queued.retry_in < Duration::from_millis(1502));
     waiter.wait_for_grant();
 }
 
 #[test]
 fn a_free_lock_is_kept_for_the_first_waiter_for_a_second() {
-    let (_server, at) = start();
-    let (mut holder, [mut frozen, mut next]) = busy(&at, ["frozen", "next"]);
+    let host = Host::new(Redis);
+    let (mut holder, [mut frozen, mut next]) = holder_and_waiters(&host, ["frozen", "next"]);
+
     holder.finish(FAILED);
     let freed_at = Instant::now();
     let reserved = Acquire::Skipped(Skip::WaiterAhead(frozen.claim.holder.clone()));
-    assert_eq!(Client::new(&at, "late").request(TRY), reserved);
+    assert_eq!(host.client("late").request(TRY), reserved);
+
     next.wait_for_grant();
     assert!(
         (1..5).contains(&freed_at.elapsed().as_secs()),
         "{:?}",
         freed_at.elapsed()
     );
-    // It did not lose its position for good.
-    let mut late = Client::new(&at, "late");
+
+    // The unresponsive waiter gets its position back with its next request.
+    let mut late = host.client("late");
     late.queue();
     assert_eq!(
         (frozen.queue().position, late.queue().position),
@@ -178,35 +199,36 @@ fn a_free_lock_is_kept_for_the_first_waiter_for_a_second() {
 }
 
 #[test]
-fn a_waiter_that_is_not_needed_wakes_the_next_for_a_free_slot() {
-    let (_server, at) = start();
-    let mut runs = ["a", "b", "done", "next"].map(|who| {
-        let mut run = Client::new(&at, who);
-        run.claim.slots = 2;
-        run
-    });
-    for run in &mut runs[1..3] {
+fn a_waiter_whose_job_is_already_done_wakes_the_next_waiter() {
+    let host = Host::new(Redis);
+    let [mut other, mut holder, mut done, mut next] =
+        ["other", "holder", "done", "next"].map(|who| host.client(who).slots(2));
+    for run in [&mut holder, &mut done] {
         run.claim.once_key = Some("monday".to_owned());
     }
-    let [mut a, mut b, mut done, mut next] = runs;
-    a.acquire();
-    b.acquire();
+    other.acquire();
+    holder.acquire();
     done.queue();
     next.queue();
-    b.finish(SUCCEEDED);
+
+    holder.finish(SUCCEEDED);
+
     assert_eq!(done.request(QUEUE), Acquire::Skipped(Skip::DoneForKey));
     wait_for_wake(&*next.store);
 }
 
 #[test]
 fn a_waiter_whose_connections_were_closed_keeps_its_position() {
-    let (server, at) = start();
-    let (mut holder, [mut first, mut second]) = busy(&at, ["a", "b"]);
+    let host = Host::new(Redis);
+    let (mut holder, [mut first, mut second]) = holder_and_waiters(&host, ["first", "second"]);
+
     for kind in ["pubsub", "normal"] {
-        server.command(&["CLIENT", "KILL", "TYPE", kind, "SKIPME", "yes"]);
+        host.redis()
+            .command(&["CLIENT", "KILL", "TYPE", kind, "SKIPME", "yes"]);
         assert_eq!(first.queue().position, Some(1));
         assert_eq!(second.queue().position, Some(2));
     }
+
     holder.finish(FAILED);
     wait_for_wake(&*first.store);
     first.wait_for_grant();
@@ -216,14 +238,19 @@ fn a_waiter_whose_connections_were_closed_keeps_its_position() {
 fn a_waiter_whose_reply_is_late_keeps_its_turn() {
     let server = Server::start();
     let proxy = Proxy::start(server.address());
-    let (mut holder, []) = busy(&at(&server.url()), []);
+    let mut holder = Host::with_url(&server.url()).client("holder");
+    holder.acquire();
     let [mut first, mut second] = [&proxy.url(), &server.url()].map(|url| {
-        let mut waiter = Client::new(&at(url), "a");
+        let mut waiter = Host::with_url(url).client("waiter");
         waiter.queue();
         waiter
     });
+
     proxy.set(Mode::SwallowReplies);
-    first.store.acquire(&first.claim, QUEUE, BRIEF).unwrap_err();
+    first
+        .store
+        .acquire(&first.claim, QUEUE, SHORT_TIMEOUT)
+        .unwrap_err();
 
     // Without its subscription, the waiter would be dropped after a second, like a killed waiter.
     assert!(first.store.wake_fd().is_some());
@@ -234,11 +261,12 @@ fn a_waiter_whose_reply_is_late_keeps_its_turn() {
 }
 
 #[test]
-fn the_pause_after_lost_data_is_short_and_replaces_no_other() {
+fn a_waiter_that_notices_data_loss_pauses_the_lock_for_two_seconds_unless_it_is_paused() {
     for is_paused in [false, true] {
-        let (server, at) = start();
-        let (mut holder, [mut first, mut second]) = busy(&at, ["a", "b"]);
-        server.command(&["FLUSHALL"]);
+        let host = Host::new(Redis);
+        let (mut holder, [mut first, mut second]) = holder_and_waiters(&host, ["first", "second"]);
+
+        host.redis().command(&["FLUSHALL"]);
         if is_paused {
             let pause = PauseRequest {
                 who: "root@adm".to_owned(),
@@ -251,7 +279,8 @@ fn the_pause_after_lost_data_is_short_and_replaces_no_other() {
                 .pause(&first.claim.name, &pause, TIMEOUT)
                 .unwrap();
         }
-        let pauses = [&mut first, &mut second].map(|it| it.queue().pause.unwrap());
+
+        let pauses = [&mut first, &mut second].map(|waiter| waiter.queue().pause.unwrap());
         assert_eq!(pauses[0], pauses[1], "the second waiter does not extend it");
         assert_eq!(
             pauses[0].who,
@@ -266,17 +295,19 @@ fn the_pause_after_lost_data_is_short_and_replaces_no_other() {
 }
 
 #[test]
-fn a_holder_listens_on_the_connection_of_its_refreshes() {
-    let (server, at) = start();
-    let (mut holder, [mut waiter]) = busy(&at, ["a"]);
-    assert_eq!(listeners(&server), 1);
+fn a_waiter_that_becomes_the_holder_renews_and_subscribes_on_one_connection() {
+    let host = Host::new(Redis);
+    let (mut holder, [mut waiter]) = holder_and_waiters(&host, ["waiter"]);
+    assert_eq!(host.redis().listeners(), 1);
+
     holder.finish(FAILED);
     waiter.wait_for_grant();
     waiter.renew();
     drop(holder);
-    // The one of the waiter, and the one that asks.
-    wait_until!(server.info("clients")["connected_clients"] == "2");
-    assert_eq!(listeners(&server), 1);
+
+    // The second connection is the test's own.
+    wait_until!(host.redis().info("clients")["connected_clients"] == "2");
+    assert_eq!(host.redis().listeners(), 1);
     waiter.finish(FAILED);
 }
 
@@ -288,29 +319,35 @@ fn a_waiter_is_woken_through_tls() {
         ca: Some(certificates.ca()),
         ..TlsFiles::default()
     };
-    let (mut holder, [mut waiter]) = busy(&location(&server.tls_url(), &files, PREFIX), ["a"]);
+    let store = location(&server.tls_url(), &files, PREFIX);
+    let [mut holder, mut waiter] = ["holder", "waiter"].map(|who| Client::new(&store, who));
+    holder.acquire();
+    waiter.queue();
     assert!(!wakes_within(&*waiter.store, Duration::ZERO));
+
     holder.finish(FAILED);
     wait_for_wake(&*waiter.store);
     waiter.wait_for_grant();
 }
 
 #[test]
-fn a_run_that_cannot_subscribe_waits_for_its_turn_by_asking() {
-    // The default of Redis 7, and a server that does not know the command.
+fn a_waiter_that_cannot_subscribe_polls_and_keeps_its_turn() {
+    // One server denies the user all channels, as Redis 7 does by default. The other lacks SUBSCRIBE.
     let user = "job on nopass resetchannels ~* +@all";
     let without_subscribe = Server::with()
         .user(user)
         .config("rename-command", "SUBSCRIBE \"\"");
     for server in [Server::with().user(user).start(), without_subscribe.start()] {
-        let at = at(&server.url().replace("//", "//job@"));
-        let mut holder = Client::new(&at, "a");
+        let host = Host::with_url(&server.url().replace("//", "//job@"));
+        let mut holder = host.client("holder");
         holder.acquire();
-        let mut waiter = Client::new(&at, "b");
+        let mut waiter = host.client("waiter");
         waiter.queue();
-        // Another waiter does not overtake it.
-        let mut late = Client::new(&super::at(&server.url()), "c");
+
+        // A waiter that logs in as the default user doesn't overtake it.
+        let mut late = Host::with_url(&server.url()).client("late");
         assert_eq!(late.queue().position, Some(2));
+
         holder.finish(FAILED);
         assert!(matches!(
             late.request(TRY),
@@ -323,12 +360,12 @@ fn a_run_that_cannot_subscribe_waits_for_its_turn_by_asking() {
 }
 
 /// Queues this many runs. They don't poll, so their records are extended to outlast a slow test.
-fn lasting_queue(server: &Server, at: &Location, waiters: usize) -> Vec<Client> {
+fn lasting_queue(server: &Server, host: &Host, waiters: usize) -> Vec<Client> {
     const EXTEND: &str = "local waiter = cjson.decode(redis.call('HGET', KEYS[1], ARGV[1]))
         waiter.expires = waiter.expires + 3600000
         redis.call('HSET', KEYS[1], ARGV[1], cjson.encode(waiter))";
 
-    let mut queue: Vec<Client> = (0..waiters).map(|_| Client::new(at, "a")).collect();
+    let mut queue: Vec<Client> = (0..waiters).map(|_| host.client("a")).collect();
     for waiter in &mut queue {
         waiter.queue();
         let id = &waiter.claim.holder.id;
@@ -339,11 +376,12 @@ fn lasting_queue(server: &Server, at: &Location, waiters: usize) -> Vec<Client> 
 
 /// What the clients send in a hand-over, and how many commands the scripts call.
 fn cost_of_a_hand_over(waiters: usize) -> (Vec<String>, usize) {
-    let (server, at) = start();
-    let mut holder = Client::new(&at, "holder");
+    let host = Host::new(Redis);
+    let mut holder = host.client("holder");
     holder.acquire();
-    let mut queue = lasting_queue(&server, &at, waiters);
-    let monitor = server.monitor();
+    let mut queue = lasting_queue(host.redis(), &host, waiters);
+
+    let monitor = host.redis().monitor();
     holder.finish(FAILED);
     wait_for_wake(&*queue[0].store);
     assert!(matches!(queue[0].request(QUEUE), Acquire::Granted(_)));
@@ -358,29 +396,37 @@ fn cost_of_a_hand_over(waiters: usize) -> (Vec<String>, usize) {
 #[test]
 fn a_hand_over_costs_the_same_however_many_wait() {
     let few = thread::spawn(|| cost_of_a_hand_over(10));
-    let many = cost_of_a_hand_over(50);
-    assert_eq!(many.0, ["EVALSHA", "EVALSHA"]);
-    assert_eq!(few.join().unwrap(), many);
+    let (requests, calls_in_scripts) = cost_of_a_hand_over(50);
+
+    // One request releases the lock, and one acquires it.
+    assert_eq!(requests, ["EVALSHA", "EVALSHA"]);
+    assert_eq!(few.join().unwrap(), (requests, calls_in_scripts));
 }
 
-/// What the scripts do for the last waiter when it asks again.
+/// How many arguments the scripts pass to Redis when the last waiter repeats its request.
 fn cost_of_waiting(waiters: usize) -> usize {
-    let (server, at) = start();
-    Client::new(&at, "holder").acquire();
-    let mut queue = lasting_queue(&server, &at, waiters);
-    let monitor = server.monitor();
+    let host = Host::new(Redis);
+    host.client("holder").acquire();
+    let mut queue = lasting_queue(host.redis(), &host, waiters);
+    let monitor = host.redis().monitor();
     queue[waiters - 1].queue();
     monitor.words_in_scripts()
 }
 
 #[test]
-fn a_waiter_costs_the_same_however_many_wait() {
+fn a_repeated_request_costs_the_same_with_10_and_100_waiters() {
     assert_eq!(cost_of_waiting(10), cost_of_waiting(100));
 }
 
-/// Puts waiters at the front of the queue whose records don't expire, however slowly the test runs. Unless they
-/// poll, they count as killed, because they have no subscription.
-fn fill_queue(server: &Server, count: usize, polls: bool) {
+enum FakeWaiters {
+    Polling,
+    /// A waiter that neither polls nor has a subscription counts as killed.
+    Killed,
+}
+
+/// Puts waiters at the front of the queue whose records don't expire, however slowly the test runs.
+fn fill_queue(server: &Server, count: usize, kind: FakeWaiters) {
+    let polls = matches!(kind, FakeWaiters::Polling);
     let record = format!(r#"{{"expires":9000000000000,"polls":{polls}}}"#);
     for position in 1..=count {
         let id = position.to_string();
@@ -390,37 +436,55 @@ fn fill_queue(server: &Server, count: usize, polls: bool) {
 }
 
 #[test]
-fn a_run_far_back_asks_seldom_and_needs_one_script_and_one_connection() {
-    let (server, at) = start();
-    let (mut holder, []) = busy(&at, []);
-    fill_queue(&server, 39, true);
-    let mut near = Client::new(&at, "a");
-    assert_eq!(near.queue().retry_in, Duration::from_secs(2));
-    drop(near);
-    wait_until!(listeners(&server) == 0);
-    fill_queue(&server, 200, true);
-    let monitor = server.monitor();
-    let clients = || -> Vec<u64> {
-        let list = server.text(&["CLIENT", "LIST"]).unwrap();
+fn the_fortieth_waiter_retries_every_two_seconds() {
+    let host = Host::new(Redis);
+    let mut holder = host.client("holder");
+    holder.acquire();
+    fill_queue(host.redis(), 39, FakeWaiters::Polling);
+
+    let queued = host.client("waiter").queue();
+
+    assert_eq!(queued.retry_in, Duration::from_secs(2));
+}
+
+#[test]
+fn a_waiter_far_back_rarely_retries_and_needs_one_script_and_one_connection() {
+    let host = Host::new(Redis);
+    let mut holder = host.client("holder");
+    holder.acquire();
+    fill_queue(host.redis(), 200, FakeWaiters::Polling);
+    let monitor = host.redis().monitor();
+    let connection_ids = || -> Vec<u64> {
+        let list = host.redis().text(&["CLIENT", "LIST"]).unwrap();
         let id = |line: &str| line.strip_prefix("id=")?.split(' ').next()?.parse().ok();
         list.lines().map(|line| id(line).unwrap()).collect()
     };
-    // Some of the others may just be closing.
-    let last = clients().into_iter().max().unwrap();
-    let mut far = [(); 5].map(|()| Client::new(&at, "a"));
-    let mut ask = || {
+
+    // Only newer connections are counted, because older ones may be just closing.
+    let newest_id = connection_ids().into_iter().max().unwrap();
+    let mut far = [(); 5].map(|()| host.client("a"));
+    let mut shortest_retry_delay = || {
         far.iter_mut()
             .map(|waiter| waiter.queue().retry_in)
             .min()
             .unwrap()
     };
-    assert!(ask() >= Duration::from_secs(10));
+
+    assert!(shortest_retry_delay() >= Duration::from_secs(10));
     assert_eq!(monitor.names(), ["EVALSHA", "SUBSCRIBE"].repeat(5));
+
     drop(monitor);
-    ask();
-    wait_until!(clients().into_iter().filter(|id| *id > last).count() == 5);
-    // After all others have been killed at once, one of the five notices that the first of them is frozen.
-    fill_queue(&server, 200, false);
+    shortest_retry_delay();
+    wait_until!(
+        connection_ids()
+            .into_iter()
+            .filter(|id| *id > newest_id)
+            .count()
+            == 5
+    );
+
+    // If all waiters ahead are killed and the first of the five doesn't react, the second gets the lock.
+    fill_queue(host.redis(), 200, FakeWaiters::Killed);
     holder.finish(FAILED);
     wait_for_wake(&*far[1].store);
     far[1].wait_for_grant();
@@ -430,9 +494,10 @@ fn a_run_far_back_asks_seldom_and_needs_one_script_and_one_connection() {
 fn runs_at_the_back_of_a_long_queue_spread_their_requests_over_a_fixed_cycle() {
     const CYCLE_MS: u64 = 45_000;
 
-    let (server, at) = start();
-    let (_holder, []) = busy(&at, []);
-    fill_queue(&server, 300, true);
+    let host = Host::new(Redis);
+    let mut holder = host.client("holder");
+    holder.acquire();
+    fill_queue(host.redis(), 300, FakeWaiters::Polling);
 
     let point_in_cycle = |waiter: &mut Client| {
         let queued = waiter.queue();
@@ -441,9 +506,10 @@ fn runs_at_the_back_of_a_long_queue_spread_their_requests_over_a_fixed_cycle() {
         (queued.now + retry_in) % CYCLE_MS
     };
 
+    // Each waiter sticks to its point in the cycle, and most waiters have different points.
     let mut points = HashSet::new();
     for _ in 0..30 {
-        let mut waiter = Client::new(&at, "a");
+        let mut waiter = host.client("waiter");
         let point = point_in_cycle(&mut waiter);
         assert_eq!(point_in_cycle(&mut waiter), point);
         points.insert(point);
@@ -453,38 +519,45 @@ fn runs_at_the_back_of_a_long_queue_spread_their_requests_over_a_fixed_cycle() {
 
 #[test]
 fn a_free_lock_costs_a_run_that_would_wait_one_command() {
-    let (server, at) = start();
-    server.command(&["CONFIG", "RESETSTAT"]);
-    let monitor = server.monitor();
+    let host = Host::new(Redis);
+    host.redis().command(&["CONFIG", "RESETSTAT"]);
+    let monitor = host.redis().monitor();
+
     assert!(matches!(
-        Client::new(&at, "a").request(QUEUE),
+        host.client("a").request(QUEUE),
         Acquire::Granted(_)
     ));
-    assert_eq!(monitor.names(), ["EVALSHA"]);
-    assert_eq!(server.info("stats")["total_connections_received"], "2");
-}
 
-fn with_slots(slots: u32, at: &Location, who: &str) -> Client {
-    let mut run = Client::new(at, who);
-    run.claim.slots = slots;
-    run
+    assert_eq!(monitor.names(), ["EVALSHA"]);
+
+    // The second connection is the monitor's.
+    assert_eq!(
+        host.redis().info("stats")["total_connections_received"],
+        "2"
+    );
 }
 
 #[test]
-fn a_full_lock_with_many_slots_is_free_at_once_when_a_run_ends() {
-    let (server, at) = start();
-    let one_of = |who| with_slots(25, &at, who);
-    let mut runs: Vec<Client> = (0..25).map(|_| one_of("a")).collect();
-    runs.iter_mut().for_each(|run| _ = run.acquire());
-    for (number, end) in [(7, FAILED), (12, ReleaseReason::Cancelled), (20, SUCCEEDED)] {
-        one_of("late").expect_skipped();
-        // A lost reply is repeated.
+fn a_slot_of_a_full_semaphore_is_available_as_soon_as_it_is_released() {
+    let host = Host::new(Redis);
+    let new_client = |who| host.client(who).slots(25);
+    let mut runs: Vec<Client> = (0..25).map(|_| new_client("a")).collect();
+    for run in &mut runs {
+        run.acquire();
+    }
+
+    // A new run gets the slot, whatever the reason for the release.
+    for (number, reason) in [(7, FAILED), (12, ReleaseReason::Cancelled), (20, SUCCEEDED)] {
+        new_client("late").expect_skipped();
+        // A holder that repeats its request gets its own slot again.
         assert_eq!(runs[number].acquire().slot, number as u32);
-        runs[number].finish(end);
-        runs[number] = one_of("next");
+        runs[number].finish(reason);
+        runs[number] = new_client("next");
         assert_eq!(runs[number].acquire().slot, number as u32);
     }
-    let mut waiters = [0; 4].map(|_| one_of("waiter"));
+
+    // Waiters get the freed slots in order.
+    let mut waiters = [0; 4].map(|_| new_client("waiter"));
     for (index, waiter) in waiters.iter_mut().enumerate() {
         let queued = waiter.queue();
         assert!(queued.position == Some(index as u32 + 1) && queued.held.is_some());
@@ -495,12 +568,12 @@ fn a_full_lock_with_many_slots_is_free_at_once_when_a_run_ends() {
         wait_for_wake(&*waiter.store);
         assert_eq!(waiter.acquire().slot, number as u32);
     }
-    // An earlier version releases a slot, and changes nothing else but the number of runs.
-    one_of("late").expect_skipped();
-    let record = server.text(&["HGET", STATE, "17"]).unwrap();
-    let mut slot: Value = serde_json::from_str(&record).unwrap();
+
+    // An earlier version releases slot 17, and changes nothing else but the number of runs.
+    new_client("late").expect_skipped();
+    let mut slot = read_record(host.redis(), "17");
     slot["ends"] = 0.into();
-    server.command(&["HSET", STATE, "17", &slot.to_string()]);
-    server.command(&["HINCRBY", STATE, "runs", "1"]);
-    assert_eq!(one_of("next").acquire().slot, 17);
+    write_record(host.redis(), "17", &slot.to_string());
+    host.redis().command(&["HINCRBY", STATE_KEY, "runs", "1"]);
+    assert_eq!(new_client("next").acquire().slot, 17);
 }

@@ -6,14 +6,14 @@ use rstest::rstest;
 use serde_json::Value;
 use tasklock::model::{Acquire, Refresh, Skip};
 
-use super::STATE;
+use crate::store::{STATE_KEY, write_record};
 use crate::support::store::{Client, SUCCEEDED, TRY, TTL};
 use crate::support::{Host, Redis, wait_until};
 
 /// Lets `holder` acquire the lock, and returns its slot's record with a lease that has expired since.
 fn acquire_and_take_snapshot(host: &Host, holder: &mut Client) -> String {
     let slot = holder.acquire().slot.to_string();
-    let record = host.redis().text(&["HGET", STATE, &slot]).unwrap();
+    let record = host.redis().text(&["HGET", STATE_KEY, &slot]).unwrap();
 
     let mut record: Value = serde_json::from_str(&record).unwrap();
     record["ends"] = record["since"].clone();
@@ -21,21 +21,19 @@ fn acquire_and_take_snapshot(host: &Host, holder: &mut Client) -> String {
 }
 
 /// Replaces all data with these records of slots 0, 1 and so on.
-fn restore(host: &Host, records: &[String]) {
+fn restore_slots(host: &Host, records: &[String]) {
     host.redis().command(&["FLUSHALL"]);
     for (slot, record) in records.iter().enumerate() {
-        host.redis()
-            .command(&["HSET", STATE, &slot.to_string(), record]);
+        write_record(host.redis(), &slot.to_string(), record);
     }
 }
 
 /// Makes the recovery pause outlast any delay of the test.
 fn prolong_pause(host: &Host) {
-    let pause = host.redis().text(&["HGET", STATE, "pause"]).unwrap();
+    let pause = host.redis().text(&["HGET", STATE_KEY, "pause"]).unwrap();
     let mut pause: Value = serde_json::from_str(&pause).unwrap();
     pause["until"] = (pause["until"].as_u64().unwrap() + 600_000).into();
-    host.redis()
-        .command(&["HSET", STATE, "pause", &pause.to_string()]);
+    write_record(host.redis(), "pause", &pause.to_string());
 }
 
 #[rstest]
@@ -43,17 +41,17 @@ fn a_waiter_puts_back_the_lease_that_a_snapshot_lacks(
     #[values(None, Some(TTL))] once_since: Option<Duration>,
 ) {
     let host = Host::new(Redis);
-    let [mut holder, mut waiter] = ["a", "b"].map(|who| host.client(who));
+    let [mut holder, mut waiter] = ["holder", "waiter"].map(|who| host.client(who));
     waiter.claim.once_since = once_since;
     let snapshot = acquire_and_take_snapshot(&host, &mut holder);
     waiter.queue();
 
-    restore(&host, &[snapshot]);
+    restore_slots(&host, &[snapshot]);
 
     assert!(holder.holds(&waiter.queue().held.unwrap()));
     host.tasklock("--name job true").run().expect_code(75);
     assert_eq!(
-        host.redis().text(&["HGET", STATE, "once"]),
+        host.redis().text(&["HGET", STATE_KEY, "once"]),
         None,
         "a failure was counted"
     );
@@ -63,16 +61,14 @@ fn a_waiter_puts_back_the_lease_that_a_snapshot_lacks(
 #[test]
 fn a_waiter_that_notices_a_snapshot_leaves_the_other_slots_to_their_holders() {
     let host = Host::new(Redis);
-    let [mut first, mut second, mut waiter] = ["a", "b", "c"].map(|who| {
-        let mut client = host.client(who);
-        client.claim.slots = 2;
-        client
-    });
+    let [mut first, mut second, mut waiter] =
+        ["first", "second", "waiter"].map(|who| host.client(who).slots(2));
     let snapshot = [&mut first, &mut second].map(|holder| acquire_and_take_snapshot(&host, holder));
     waiter.queue();
 
-    restore(&host, &snapshot);
+    restore_slots(&host, &snapshot);
 
+    // The waiter pauses the lock, which gives the holders time to come back.
     assert!(matches!(
         waiter.request(TRY),
         Acquire::Skipped(Skip::Paused { .. })
@@ -83,7 +79,7 @@ fn a_waiter_that_notices_a_snapshot_leaves_the_other_slots_to_their_holders() {
 #[test]
 fn a_lease_that_was_renewed_with_a_shorter_ttl_is_not_put_back() {
     let host = Host::new(Redis);
-    let [mut holder, mut waiter] = ["a", "b"].map(|who| host.client(who));
+    let [mut holder, mut waiter] = ["holder", "waiter"].map(|who| host.client(who));
     holder.acquire();
     waiter.queue();
 
@@ -97,13 +93,14 @@ fn a_lease_that_was_renewed_with_a_shorter_ttl_is_not_put_back() {
 #[test]
 fn the_recovery_pause_lets_the_next_step_of_the_holder_start() {
     let host = Host::new(Redis);
-    let [mut step, mut waiter] = ["a", "b"].map(|who| host.client(who));
+    let [mut step, mut waiter] = ["step", "waiter"].map(|who| host.client(who));
     step.claim.holder.step_of = Some("A".to_owned());
     step.claim.keep = TTL;
     step.acquire();
     waiter.queue();
 
-    restore(&host, &[]);
+    // The waiter notices the data loss, and pauses the lock until its holder is back.
+    host.redis().command(&["FLUSHALL"]);
     waiter.request(TRY);
     prolong_pause(&host);
     step.finish(SUCCEEDED);
@@ -116,6 +113,7 @@ fn the_recovery_pause_lets_the_next_step_of_the_holder_start() {
     step_of("B").expect_code(75);
     step_of("A").expect_code(0);
 
+    // A pause by a user makes no such exception.
     host.tasklock("pause job 5m").run().expect_code(0);
     step_of("A").expect_code(75);
 }

@@ -7,11 +7,10 @@ use std::time::{Duration, Instant};
 use tasklock::model::{Acquire, Skip};
 
 use super::names::swallow_connections;
-use super::{KEY, at};
+use crate::store::LOCK_KEY;
 use crate::support::port::free_port;
-use crate::support::redis::Server;
-use crate::support::store::{Client, FAILED, TRY, fake_server, reply_and_close};
-use crate::support::{Cmd, wait_until};
+use crate::support::store::{FAILED, TRY, fake_server, reply_and_close};
+use crate::support::{Host, Redis, wait_until};
 
 /// A server that answers its first connection with `first_reply` and closes it, if there is such a
 /// reply. It keeps all other connections open and never answers on them.
@@ -39,7 +38,8 @@ fn a_timeout_names_its_stage() {
         ),
         (silent, "no reply in time"),
     ] {
-        let run = Cmd::lock("job", &url).args(["--store-timeout", "1s", "true"]);
+        let host = Host::with_url(&url);
+        let run = host.tasklock("--name job --store-timeout 1s true");
         let message = format!("tasklock: cannot reach {url}: {reason} (nothing was run)");
         run.run().expect_code(69).expect_in_stderr(&message);
     }
@@ -50,6 +50,7 @@ fn looking_for_the_cause_of_a_failure_does_not_extend_the_timeout() {
     const TIMEOUT: Duration = Duration::from_millis(200);
     const LATE: Duration = Duration::from_millis(900);
 
+    // Each of these failures makes the client probe the server for a better message, and the probe stalls.
     for (scheme, first_reply) in [
         ("rediss:", None),
         ("redis:", Some(&b""[..])),
@@ -58,7 +59,7 @@ fn looking_for_the_cause_of_a_failure_does_not_extend_the_timeout() {
         // On a busy machine, any single attempt can be late.
         let ends_in_time = (0..5).any(|_| {
             let url = stalling_server(first_reply).replace("redis:", scheme);
-            let mut run = Client::new(&at(&url), "a");
+            let mut run = Host::with_url(&url).client("run");
             let started_at = Instant::now();
             run.store.acquire(&run.claim, TRY, TIMEOUT).unwrap_err();
             started_at.elapsed() < LATE
@@ -69,22 +70,23 @@ fn looking_for_the_cause_of_a_failure_does_not_extend_the_timeout() {
 
 /// The reply was lost at the start of an outage, or the run discarded it because the name had moved.
 #[test]
-fn a_grant_that_expires_while_its_run_keeps_trying_counts_for_nothing() {
-    let server = Server::start();
-    let at = at(&server.url());
+fn a_grant_that_expires_while_its_run_keeps_trying_is_not_a_crash() {
+    let host = Host::new(Redis);
     let [mut crashing, mut run, mut late] = ["crashing", "run", "late"].map(|who| {
-        let mut run = Client::new(&at, who);
-        run.claim.once_per = Some(Duration::from_hours(1));
-        run.claim.once_attempts = 2;
-        run
+        host.client(who)
+            .once_per(Duration::from_hours(1))
+            .once_attempts(2)
     });
-    let wait_for_expiry = || wait_until!(server.number(&["EXISTS", KEY]) == 0);
+    let wait_for_expiry = || wait_until!(host.redis().number(&["EXISTS", LOCK_KEY]) == 0);
+
+    // A holder causes one skip, shortens its lease by repeating its request, and crashes.
     crashing.acquire();
-    Client::new(&at, "skipped").expect_skipped();
+    host.client("skipped").expect_skipped();
     crashing.claim.ttl = Some(Duration::from_millis(40));
     crashing.acquire();
     run.claim.min_hold = Duration::from_hours(1);
 
+    // Two grants expire unused. They neither start the minimum hold nor hide the real crash.
     for ttl in [40, 40, 60_000] {
         wait_for_expiry();
         run.claim.ttl = Some(Duration::from_millis(ttl));
@@ -93,6 +95,7 @@ fn a_grant_that_expires_while_its_run_keeps_trying_counts_for_nothing() {
 
     assert_eq!(late.status().slots[0].skips, 1);
 
+    // Only the crash and this failure count as attempts.
     run.finish(FAILED);
     assert_eq!(late.status().failures_in_a_row, 2);
     assert_eq!(late.request(TRY), Acquire::Skipped(Skip::FailedInPeriod(2)));

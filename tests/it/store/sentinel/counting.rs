@@ -2,17 +2,19 @@
 
 use rstest::rstest;
 
-use super::KEY;
-use crate::run::{tasklock, wait_for_refresh};
-use crate::support::name_server::{Host, NameServer};
+use crate::store::LOCK_KEY;
+use crate::support::name_server::{HostWithDns, NameServer};
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::rights::needs;
 use crate::support::sentinel::{Fake, MASTER, Watched, url_of};
-use crate::support::{DONE, Job};
+use crate::support::{DONE, Host, Job};
 
 /// Three Sentinels that name these masters, behind a name that resolves to all three.
-fn behind_one_name(masters: [&Server; 3], name_server: &NameServer) -> ([Proxy; 3], String) {
+fn sentinels_behind_one_name(
+    masters: [&Server; 3],
+    name_server: &NameServer,
+) -> ([Proxy; 3], String) {
     let sentinels = Proxy::on_one_port(masters.map(|master| Fake::naming(master).address()));
     name_server.point_to_proxies(&sentinels);
 
@@ -27,15 +29,16 @@ fn behind_one_name(masters: [&Server; 3], name_server: &NameServer) -> ([Proxy; 
 fn each_address_of_a_name_has_a_vote() {
     needs!(LinuxHost, Root);
     let name_server = NameServer::start();
-    let host = Host::with_resolv_conf(&name_server.line());
-    let (old, new) = (Server::start(), Server::start());
+    let host = HostWithDns::with_resolv_conf(&name_server.line());
+    let old = Server::start();
+    let new = Server::start();
 
     for masters in [[&old, &new, &new], [&new, &old, &new], [&new, &new, &old]] {
-        let (_sentinels, url) = behind_one_name(masters, &name_server);
+        let (_sentinels, url) = sentinels_behind_one_name(masters, &name_server);
 
         let job = Job::start(host.tasklock(&url, "--name job"));
 
-        assert!(new.text(&["GET", KEY]).is_some());
+        assert!(new.text(&["GET", LOCK_KEY]).is_some());
         job.finish().expect_code(DONE);
     }
 }
@@ -44,9 +47,9 @@ fn each_address_of_a_name_has_a_vote() {
 fn a_job_that_is_cut_off_with_one_sentinel_is_stopped_even_if_the_name_drops_the_others() {
     needs!(LinuxHost, Root);
     let name_server = NameServer::start();
-    let host = Host::with_resolv_conf(&name_server.line());
+    let host = HostWithDns::with_resolv_conf(&name_server.line());
     let master = Server::start();
-    let (sentinels, url) = behind_one_name([&master; 3], &name_server);
+    let (sentinels, url) = sentinels_behind_one_name([&master; 3], &name_server);
     let job = Job::start(host.tasklock(&url, "--name job --ttl 6s"));
 
     name_server.point_to_proxies(&sentinels[..1]);
@@ -61,12 +64,16 @@ fn a_job_that_is_cut_off_with_one_sentinel_is_stopped_even_if_the_name_drops_the
 
 #[test]
 fn a_sentinel_that_is_listed_twice_votes_once() {
-    let (old, new) = (Server::start(), Server::start());
-    let (outdated, current) = (Fake::naming(&old), Fake::naming(&new));
+    let old = Server::start();
+    let new = Server::start();
+    let outdated = Fake::naming(&old);
+    let current = Fake::naming(&new);
     let url = url_of(&[outdated.address(), outdated.address(), current.address()]);
 
+    // The vote is a tie, however the duplicate is spelled.
     for spelling in ["127.0.0.1", "localhost", "[::ffff:127.0.0.1]"] {
-        let run = tasklock(&url.replacen("127.0.0.1", spelling, 1));
+        let host = Host::with_url(&url.replacen("127.0.0.1", spelling, 1));
+        let run = host.tasklock("--name job --ttl 12s");
         run.args(["--store-timeout", "1s", "true"])
             .run()
             .expect_code(69);
@@ -78,10 +85,11 @@ fn a_sentinel_that_is_listed_twice_votes_once() {
 fn sentinels_agree_on_a_master_that_they_spell_differently() {
     let master = Server::start();
     let sentinels = ["localhost", "127.0.0.1"].map(|host| Fake::naming_host(host, &master));
-    let job = Job::start(tasklock(&url_of(&sentinels.each_ref().map(Fake::address))));
+    let host = Host::with_url(&url_of(&sentinels.each_ref().map(Fake::address)));
+    let job = Job::start(host.tasklock("--name job --ttl 12s"));
 
-    wait_for_refresh(&master);
-    wait_for_refresh(&master);
+    master.wait_for_renewal();
+    master.wait_for_renewal();
 
     job.finish().expect_code(DONE).expect_silent();
 }
@@ -90,8 +98,10 @@ fn sentinels_agree_on_a_master_that_they_spell_differently() {
 fn a_sentinel_with_a_second_address_counts_once(#[values(false, true)] listens_on_both: bool) {
     needs!(LinuxHost, Root);
     let name_server = NameServer::start();
-    let host = Host::with_resolv_conf(&name_server.line());
+    let host = HostWithDns::with_resolv_conf(&name_server.line());
     let watched = Watched::start();
+
+    // The name first.test has two addresses, which both belong to the first Sentinel.
     let [first, alias, second, third] =
         Proxy::on_one_port([0, 0, 1, 2].map(|index| watched.sentinels[index].address()));
     name_server.point_to_proxies([&first, &alias]);
@@ -105,9 +115,11 @@ fn a_sentinel_with_a_second_address_counts_once(#[values(false, true)] listens_o
         .run()
         .expect_in_stdout("a failed master is detected after");
 
+    // Two of three Sentinels are a majority.
     third.set(Mode::BlackHole);
     host.tasklock(&url, "--name job true").run().expect_code(0);
 
+    // One is not, even with two addresses.
     second.refuse();
     host.tasklock(&url, "--name job true").run().expect_code(69);
 }
@@ -116,15 +128,16 @@ fn a_sentinel_with_a_second_address_counts_once(#[values(false, true)] listens_o
 fn a_new_sentinel_that_knows_no_others_is_no_majority_of_its_name() {
     needs!(LinuxHost, Root);
     let name_server = NameServer::start();
-    let host = Host::with_resolv_conf(&name_server.line());
+    let host = HostWithDns::with_resolv_conf(&name_server.line());
     let master = Server::start();
     let monitor = format!("monitor {MASTER} 127.0.0.1 {} 2", master.address().port());
     let sentinel = Server::with()
         .sentinel()
         .config("sentinel", &monitor)
         .start();
-    let (addresses, url) = behind_one_name([&master; 3], &name_server);
+    let (addresses, url) = sentinels_behind_one_name([&master; 3], &name_server);
 
+    // Only one of the name's three addresses answers, and it leads to the new Sentinel.
     addresses[0].lead_to(sentinel.address());
     for address in &addresses[1..] {
         address.refuse();

@@ -1,13 +1,9 @@
-//! The master that Sentinel names: real servers and Sentinels, and fakes for what real ones cannot be
-//! made to say.
+//! Sentinel. Fake Sentinels stand in where real ones cannot be made to give a certain answer.
 
-use std::time::Duration;
+use std::net::SocketAddr;
 
-use tasklock::store::Location;
-
-use crate::store::redis::at;
-use crate::support::redis::Server;
-use crate::support::sentinel::{Fake, url_of};
+use crate::support::redis::{Builder, Server};
+use crate::support::sentinel::{Fake, MASTER, url_of};
 use crate::support::wait_until;
 
 mod counting;
@@ -17,21 +13,23 @@ mod refusing;
 mod replicas;
 mod running;
 
-const KEY: &str = "task_lock:job";
+fn url_of_fakes(sentinels: &[&Fake]) -> String {
+    let addresses: Vec<_> = sentinels
+        .iter()
+        .map(|sentinel| sentinel.address())
+        .collect();
+    url_of(&addresses)
+}
 
-/// The timeout of requests that cannot succeed.
-const BRIEF: Duration = Duration::from_millis(1500);
-/// How late something may be on a busy machine.
-const SLACK: Duration = Duration::from_secs(10);
-
-fn named_by(fakes: &[&Fake]) -> Location {
-    let addresses: Vec<_> = fakes.iter().map(|fake| fake.address()).collect();
-    at(&url_of(&addresses))
+/// The configuration of a real Sentinel that monitors `master` on its own.
+pub(super) fn sentinel_monitoring(master: SocketAddr) -> Builder {
+    let monitor = format!("monitor {MASTER} 127.0.0.1 {} 1", master.port());
+    Server::with().sentinel().config("sentinel", &monitor)
 }
 
 /// A master, and a replica that has all of its data.
 #[track_caller]
-pub(super) fn pair() -> (Server, Server) {
+pub(super) fn master_and_replica() -> (Server, Server) {
     let master = Server::with()
         .config("repl-diskless-sync-delay", "0")
         .start();

@@ -1,28 +1,23 @@
-//! `--replicas`: a grant, each refresh and some results have to reach this many replicas.
+//! `--replicas`: a grant, each renewal and some results have to reach this many replicas.
 
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
-use tasklock::model::{Acquire, Claim, StoreErrorKind};
-use tasklock::store::Location;
+use tasklock::model::{Acquire, StoreErrorKind};
 
-use super::{BRIEF, KEY, SLACK, demote, named_by, pair, promote};
-use crate::run::{tasklock, wait_for_refresh};
-use crate::store::redis::at;
+use super::{demote, master_and_replica, promote, url_of_fakes};
+use crate::store::{BUSY_MACHINE_MARGIN, LOCK_KEY, SHORT_TIMEOUT};
 use crate::support::proxy::{Loss, Proxy};
 use crate::support::redis::Server;
 use crate::support::sentinel::{Fake, Watched, wait_for_copy};
-use crate::support::store::{Client, FAILED, SUCCEEDED, TIMEOUT, TRY, claim};
-use crate::support::{Cmd, DONE, Job, cluster, wait_until};
+use crate::support::store::{Client, FAILED, SUCCEEDED, TIMEOUT, TRY};
+use crate::support::{DONE, Host, Job, cluster, wait_until};
 
-fn replicated(at: &Location, replicas: u32) -> Client {
-    Client::with(
-        at,
-        Claim {
-            replicas,
-            ..claim("replicated", "a")
-        },
-    )
+/// The lock has its own name, because other tests use the shared Cluster too.
+fn client_with_replicas(url: &str, replicas: u32) -> Client {
+    let mut client = Host::with_url(url).client("run").lock("replicated");
+    client.claim.replicas = replicas;
+    client
 }
 
 /// How many commands the server has refused because of its ACL rules.
@@ -35,81 +30,97 @@ fn count_refusals(server: &Server) -> u32 {
 
 #[test]
 fn a_lock_that_too_few_replicas_have_is_given_back() {
-    let (master, replica) = pair();
+    let (master, _replica) = master_and_replica();
     let watched = Watched::start();
-    for (at, replicas) in [
-        (at(&master.url()), 1),
-        (at(&watched.url()), 2),
-        (at(&cluster::shared().url()), 1),
+
+    for (url, replicas) in [
+        (master.url(), 1),
+        (watched.url(), 2),
+        (cluster::shared().url(), 1),
     ] {
-        let mut run = replicated(&at, replicas);
+        let mut run = client_with_replicas(&url, replicas);
         run.acquire();
         run.renew();
         run.finish(FAILED);
-        let mut run = replicated(&at, replicas + 1);
-        let start = Instant::now();
-        let error = run.store.acquire(&run.claim, TRY, BRIEF).unwrap_err();
-        assert!(start.elapsed() < BRIEF + SLACK);
+
+        // This run requires one more replica than there is.
+        let mut run = client_with_replicas(&url, replicas + 1);
+        let started_at = Instant::now();
+        let error = run
+            .store
+            .acquire(&run.claim, TRY, SHORT_TIMEOUT)
+            .unwrap_err();
+        assert!(started_at.elapsed() < SHORT_TIMEOUT + BUSY_MACHINE_MARGIN);
         assert_eq!(error.kind, StoreErrorKind::NotReplicated, "{error}");
         let text = format!("{replicas} of {} replicas of redis://", replicas + 1);
         assert!(error.message.starts_with(&text), "{error}");
+
+        // The failed run's token has been released, and the lock is free.
         assert_eq!(run.request(TRY), Acquire::Refused);
-        let mut other = replicated(&at, 0);
+        let mut other = client_with_replicas(&url, 0);
         other.acquire();
         other.finish(FAILED);
     }
-    drop(replica);
 }
 
 #[test]
-fn a_refresh_that_too_few_replicas_have_is_repeated() {
-    let (master, replica) = pair();
-    let mut run = replicated(&at(&master.url()), 1);
+fn a_renewal_fails_as_an_outage_until_the_replica_is_back() {
+    let (master, replica) = master_and_replica();
+    let mut run = client_with_replicas(&master.url(), 1);
     run.acquire();
+
     replica.freeze();
-    let error = run.store.refresh(&run.claim, BRIEF).unwrap_err();
+    let error = run.store.refresh(&run.claim, SHORT_TIMEOUT).unwrap_err();
     assert_eq!(error.kind, StoreErrorKind::Unavailable, "{error}");
+
     replica.thaw();
     run.renew();
 }
 
 #[test]
-fn a_refresh_counts_without_replicas_while_the_sentinels_name_this_master() {
-    let (master, replica) = pair();
-    let fake = Fake::naming(&master);
-    let mut run = replicated(&named_by(&[&fake]), 1);
+fn a_renewal_counts_without_replicas_only_while_the_sentinels_name_this_master() {
+    let (master, replica) = master_and_replica();
+    let sentinel = Fake::naming(&master);
+    let mut run = client_with_replicas(&url_of_fakes(&[&sentinel]), 1);
     run.acquire();
-    // It may have been cut off before, and has to be confirmed after each refresh.
+
+    // The Sentinel confirms the master, which makes up for the missing replica.
     replica.freeze();
     run.renew();
     replica.thaw();
+
+    // After a failover, a renewal on the old master no longer counts.
     promote(&replica);
-    fake.name(&replica);
+    sentinel.name(&replica);
     let new_master = replica.monitor();
-    match run.store.refresh(&run.claim, BRIEF) {
+    match run.store.refresh(&run.claim, SHORT_TIMEOUT) {
         Err(error) => assert!(
             error.message.starts_with("0 of 1 replicas of redis://"),
             "{error}"
         ),
-        // After a second, it asks the Sentinels earlier, and repeats the request.
+        // If a second has passed, the client asks the Sentinel first, and renews on the new master.
         Ok(_) => assert!(new_master.names().iter().any(|name| name == "EVALSHA")),
     }
+
     demote(&master, &replica);
-    wait_until!(run.store.refresh(&run.claim, BRIEF).is_ok());
+    wait_until!(run.store.refresh(&run.claim, SHORT_TIMEOUT).is_ok());
 }
 
 #[test]
-fn a_job_that_has_lost_its_replica_goes_on_and_says_so_once() {
-    let (master, replica) = pair();
-    let fake = Fake::naming(&master);
-    let url = named_by(&[&fake]).to_string();
-    let mut job = Job::start(tasklock(&url).args(["--ttl", "6s", "--replicas", "1"]));
+fn a_job_that_has_lost_its_replica_keeps_running_and_warns_once() {
+    let (master, replica) = master_and_replica();
+    let sentinel = Fake::naming(&master);
+    let url = url_of_fakes(&[&sentinel]);
+    let host = Host::with_url(&url);
+    let mut job = Job::start(host.tasklock("--name job --ttl 6s --replicas 1"));
+
     replica.kill();
     job.running
         .wait_for_stderr("\"job\" is on fewer replicas than requested (0 of 1 replicas of ");
     for _ in 0..3 {
-        wait_for_refresh(&master);
+        master.wait_for_renewal();
     }
+
     let finished = job.finish();
     finished.expect_code(DONE);
     assert_eq!(finished.stderr.lines().count(), 1, "{finished}");
@@ -117,9 +128,9 @@ fn a_job_that_has_lost_its_replica_goes_on_and_says_so_once() {
 
 #[test]
 fn a_quiet_job_does_not_report_that_wait_was_briefly_refused() {
-    let (master, _replica) = pair();
-    let run = Cmd::lock("job", &master.url());
-    let job = Job::start(run.args(["--quiet", "--ttl", "10m", "--replicas", "1"]));
+    let (master, _replica) = master_and_replica();
+    let host = Host::with_url(&master.url());
+    let job = Job::start(host.tasklock("--name job --quiet --ttl 10m --replicas 1"));
 
     // SIGCONT makes the run refresh its lease at once. The run sends one request at a time, so the
     // second refresh shows that it has handled the error from the first.
@@ -138,32 +149,37 @@ fn a_quiet_job_does_not_report_that_wait_was_briefly_refused() {
 
 #[test]
 fn a_command_is_stopped_when_no_replica_has_its_lease() {
-    let (master, replica) = pair();
-    let run = tasklock(&master.url()).args(["--ttl", "6s", "--replicas", "1"]);
+    let (master, replica) = master_and_replica();
+    let host = Host::with_url(&master.url());
+    let run = host.tasklock("--name job --ttl 6s --replicas 1");
     let job = Job::start(run.clone());
+
     replica.freeze();
+
     let finished = job.wait();
     finished
         .expect_code(79)
         .expect_in_stderr("lost \"job\" after");
     assert!(
-        finished.elapsed < Duration::from_secs(6) + SLACK,
+        finished.elapsed < Duration::from_secs(6) + BUSY_MACHINE_MARGIN,
         "{finished}"
     );
+
     replica.thaw();
     Job::start(run).finish().expect_code(DONE);
 }
 
+/// WAIT only covers the writes of its own connection, so it would succeed at once on a new connection.
 #[test]
-fn wait_is_never_repeated_on_a_connection_that_has_written_nothing() {
-    let (master, replica) = pair();
+fn a_lost_reply_to_wait_does_not_turn_into_a_grant() {
+    let (master, replica) = master_and_replica();
     let proxy = Proxy::start(master.address());
-    let mut run = replicated(&at(&proxy.url()), 1);
+    let mut run = client_with_replicas(&proxy.url(), 1);
     replica.freeze();
 
     proxy.lose_reply_to("\r\nWAIT\r\n", Loss::Cut);
     for _ in 0..2 {
-        let result = run.store.acquire(&run.claim, TRY, BRIEF);
+        let result = run.store.acquire(&run.claim, TRY, SHORT_TIMEOUT);
         assert!(!matches!(result, Ok(Acquire::Granted(_))), "{result:?}");
     }
     proxy.wait_for_loss();
@@ -173,8 +189,8 @@ fn wait_is_never_repeated_on_a_connection_that_has_written_nothing() {
 fn replicas_are_counted_for_a_user_who_may_not_list_the_nodes() {
     let cluster = cluster::Cluster::with(|node| node.user("job on nopass ~* &* +@all -cluster"));
     let url = cluster.url().replace("://", "://job@");
-    let mut holder = replicated(&at(&url), 1);
-    let mut waiter = replicated(&at(&url), 1);
+    let mut holder = client_with_replicas(&url, 1);
+    let mut waiter = client_with_replicas(&url, 1);
     holder.acquire();
 
     // The waiter's next request is the first that is late enough to be followed by CLUSTER SLOTS.
@@ -188,20 +204,21 @@ fn replicas_are_counted_for_a_user_who_may_not_list_the_nodes() {
 
 #[test]
 fn a_result_that_later_runs_depend_on_follows_a_failover() {
-    let (master, replica) = pair();
-    let fake = Fake::naming(&master);
-    let url = named_by(&[&fake]).to_string();
-    let run = tasklock(&url).args(["--ttl", "1m", "--once-key", "v1"]);
+    let (master, replica) = master_and_replica();
+    let sentinel = Fake::naming(&master);
+    let url = url_of_fakes(&[&sentinel]);
+    let host = Host::with_url(&url);
+    let run = host.tasklock("--name job --ttl 1m --once-key v1");
     let job = Job::start(run.clone().args(["--replicas", "1"]));
-    wait_for_refresh(&master);
+    master.wait_for_renewal();
     wait_for_copy(&master, &replica);
 
     // The Sentinels name the new master only after the old one has recorded the result.
     promote(&replica);
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            wait_until!(master.text(&["GET", KEY]).is_none());
-            fake.name(&replica);
+            wait_until!(master.text(&["GET", LOCK_KEY]).is_none());
+            sentinel.name(&replica);
         });
         job.succeed();
     });
@@ -215,14 +232,15 @@ fn a_result_that_later_runs_depend_on_follows_a_failover() {
 #[test]
 fn a_result_is_accepted_with_a_warning_if_the_replica_is_down() {
     for has_sentinel in [true, false] {
-        let (master, replica) = pair();
-        let fake = Fake::naming(&master);
+        let (master, replica) = master_and_replica();
+        let sentinel = Fake::naming(&master);
         let url = if has_sentinel {
-            named_by(&[&fake]).to_string()
+            url_of_fakes(&[&sentinel])
         } else {
             master.url()
         };
-        let run = tasklock(&url).args(["--ttl", "5m", "--once-key", "v1"]);
+        let host = Host::with_url(&url);
+        let run = host.tasklock("--name job --ttl 5m --once-key v1");
         let job = Job::start(run.clone().args(["--replicas", "1"]));
 
         replica.kill();
@@ -235,8 +253,8 @@ fn a_result_is_accepted_with_a_warning_if_the_replica_is_down() {
 
 #[test]
 fn a_result_that_nothing_depends_on_does_not_wait_for_replicas() {
-    let (master, replica) = pair();
-    let mut run = replicated(&at(&master.url()), 1);
+    let (master, replica) = master_and_replica();
+    let mut run = client_with_replicas(&master.url(), 1);
     run.acquire();
 
     replica.freeze();
@@ -246,8 +264,12 @@ fn a_result_that_nothing_depends_on_does_not_wait_for_replicas() {
 
 #[test]
 fn a_step_that_lacks_a_replica_leaves_the_reservation_alone() {
-    let (master, replica) = pair();
-    let step = |pipeline| tasklock(&master.url()).args(["--step-of", pipeline]);
+    let (master, replica) = master_and_replica();
+    let host = Host::with_url(&master.url());
+    let step = |pipeline| {
+        host.tasklock("--name job --ttl 12s --step-of")
+            .arg(pipeline)
+    };
     let replicated_step = || step("first").args(["--replicas", "1", "true"]);
     replicated_step().run().expect_code(0);
 
