@@ -11,9 +11,9 @@ use crate::support::store::{Client, PREFIX, TRY, location};
 
 mod cluster;
 mod contract;
-mod following;
 mod kvrocks;
 mod local;
+mod reconnecting;
 mod records;
 mod redis;
 mod sentinel;

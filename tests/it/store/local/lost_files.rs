@@ -436,3 +436,20 @@ fn a_reader_that_has_lost_its_lock_keeps_no_writer_out() {
     expect_run_succeeds(&host, "job");
     reader.finish();
 }
+
+#[test]
+fn a_run_takes_its_lock_back_when_someone_deletes_the_files() {
+    let host = Host::new(LockFiles);
+    let mut holder = Job::start(host.tasklock("--name job"));
+
+    for file in ["job.lock", "job.tasklock"] {
+        fs::remove_file(host.locks.file(file)).unwrap();
+    }
+
+    holder
+        .running
+        .wait_for_stderr("tasklock: the lock file of \"job\" had been deleted; no other run");
+    expect_run_skipped(&host, "job", "is held by");
+    holder.succeed();
+    expect_run_succeeds(&host, "job");
+}

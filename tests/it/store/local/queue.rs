@@ -2,15 +2,15 @@
 
 use std::fs::{self, File};
 use std::path::PathBuf;
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use nix::sys::signal::Signal;
-use tasklock::model::{Acquire, Attempt, Release, ReleaseReason, Sequence, Skip};
+use tasklock::model::{Acquire, ReleaseReason, Sequence, Skip};
 
-use super::{SmallDisk, count_waiters, expect_run_succeeds, is_locked};
-use crate::support::process::{freeze, guard_of, send, stopped, thaw, wait_for_end};
-use crate::support::rights::{IS_PORTABLE, needs};
-use crate::support::store::{Client, FAILED, QUEUE, SUCCEEDED, TRY, wait_for_wake, wakes_within};
+use super::{SmallDisk, count_waiters, expect_run_succeeds};
+use crate::support::process::{freeze, thaw};
+use crate::support::rights::needs;
+use crate::support::store::{Client, QUEUE, SUCCEEDED, TRY, wait_for_wake, wakes_within};
 use crate::support::{Host, Job, LockFiles, wait_until};
 
 /// The files that exist only while runs are waiting for `job`.
@@ -234,45 +234,6 @@ fn a_suspended_writer_is_passed_over_and_gets_its_place_back() {
 }
 
 #[test]
-fn a_waiter_that_gets_the_file_from_flock_unlocks_it_if_it_cannot_start() {
-    let host = Host::new(LockFiles);
-    let flock = Job::start(host.command("flock").arg(host.locks.file("job.lock")));
-    let mut waiter = host.client("waiter");
-    waiter.queue();
-    host.tasklock("pause job 1h").run().expect_code(0);
-    waiter.queue();
-
-    // The kernel hands the file to the waiter, which may not start because of the pause.
-    flock.succeed();
-    if !IS_PORTABLE {
-        wait_for_wake(&*waiter.store);
-    }
-    waiter.queue();
-
-    wait_until!(!is_locked(&host, "job.lock"));
-}
-
-#[test]
-fn a_waiter_does_not_get_the_lock_through_a_file_that_was_replaced() {
-    let host = Host::new(LockFiles);
-    let [mut waiter, mut admin] = ["waiter", "admin"].map(|who| host.client(who));
-    let flock = || Job::start(host.command("flock").arg(host.locks.file("job.lock")));
-    let old_holder = flock();
-    waiter.queue();
-
-    // A forced unlock replaces the lock file, while the waiter is still blocked on the old file.
-    admin.force_unlock();
-    let new_holder = flock();
-
-    old_holder.succeed();
-    wait_for_wake(&*waiter.store);
-    assert!(waiter.queue().held.is_some());
-
-    new_holder.succeed();
-    waiter.wait_for_grant();
-}
-
-#[test]
 fn a_killed_waiter_delays_nobody_and_its_files_are_removed() {
     let host = Host::new(LockFiles);
     let holder = Job::start(host.tasklock("--name job"));
@@ -449,163 +410,4 @@ fn the_waiters_of_version_0_8_are_shown_while_they_live() {
     let state = host.locks.read("job.tasklock");
     assert!(!state.lines().last().unwrap().contains("queue"), "{state}");
     assert_eq!(queue_files(&host), [] as [PathBuf; 0]);
-}
-
-#[test]
-fn ctrl_z_never_suspends_a_run_that_has_the_state_file_locked() {
-    needs!(LinuxHost);
-    let host = Host::new(LockFiles);
-    // While slot 0 has a shared lock, each attempt of a waiter locks the state file. With 400 busy
-    // slots, the attempt lasts long enough for the test to hit it.
-    let slot_zero = File::create(host.locks.file("job.lock")).unwrap();
-    slot_zero.lock_shared().unwrap();
-    let other_slots: Vec<File> = (1..400)
-        .map(|slot| File::create(host.locks.file(&format!("job.lock.{slot}"))).unwrap())
-        .collect();
-    for file in &other_slots {
-        file.lock().unwrap();
-    }
-
-    // A process group without a parent in its session couldn't be suspended.
-    let shell = ["bash", "-c", "set -m; \"$@\" & echo $!; wait -f $!", "bash"];
-    let waiter = host
-        .tasklock("--name job --slots 400 --wait 1h true")
-        .under(shell)
-        .start_waiting();
-    wait_until!(waiter.stdout().ends_with('\n'));
-    let pid: i32 = waiter.stdout().trim().parse().unwrap();
-
-    for _ in 0..5 {
-        // `wait_until` would sleep through the attempts.
-        let started_at = Instant::now();
-        while !is_locked(&host, "job.tasklock") {
-            assert!(started_at.elapsed() < Duration::from_secs(60));
-        }
-        send(pid, Signal::SIGTSTP);
-        wait_until!(stopped(pid));
-
-        assert!(!is_locked(&host, "job.tasklock"));
-        thaw(pid);
-    }
-    send(pid, Signal::SIGKILL);
-}
-
-#[test]
-fn a_suspended_process_that_locks_the_state_file_is_named_and_waited_for() {
-    needs!(LinuxHost);
-    let host = Host::new(LockFiles);
-    let culprit = Job::start(host.command("flock").arg(host.locks.file("job.tasklock")));
-    let pid = culprit.running.pid();
-    freeze(pid);
-
-    let mut waiter = host
-        .tasklock("--name job --store-timeout 1s --wait 1h true")
-        .start();
-    let refused = host.tasklock("--name job --store-timeout 1s true").run();
-    refused
-        .expect_code(69)
-        .expect_in_stderr(&format!("locked: pid {pid} (flock) is suspended"));
-    waiter.wait_for_stderr("another process keeps");
-
-    thaw(pid);
-    culprit.succeed();
-    waiter.wait().expect_code(0);
-}
-
-/// A waiter that only polled would never get its turn among several users of flock(1).
-#[test]
-fn the_kernel_wakes_a_waiter_even_if_the_records_do_not_show_flock() {
-    needs!(Subreaper);
-    for is_after_crash in [false, true] {
-        let host = Host::new(LockFiles);
-        let mut waiter = host.client("waiter");
-
-        // The records show a crashed holder, or a reservation for the waiter's own pipeline.
-        if is_after_crash {
-            let crashed = Job::start(host.tasklock("--name job"));
-            let guard = guard_of(crashed.child).unwrap();
-            crashed.running.signal(Signal::SIGKILL);
-            wait_for_end(guard);
-        } else {
-            host.tasklock("--name job --step-of 1 true")
-                .run()
-                .expect_code(0);
-            waiter.claim.holder.step_of = Some("1".to_owned());
-        }
-        let flock = Job::start(host.command("flock").arg(host.locks.file("job.lock")));
-        waiter.queue();
-
-        flock.succeed();
-
-        wait_for_wake(&*waiter.store);
-        waiter.wait_for_grant();
-    }
-}
-
-/// A shared lock lets the run see the crash, but not take the file. The same happens if any other process locks
-/// the file between those two steps.
-#[test]
-fn a_crash_uses_up_an_attempt_even_if_another_program_locks_the_file_next() {
-    let hour = Some(Duration::from_hours(1));
-    for (once_per, once_since) in [(hour, None), (None, hour)] {
-        let host = Host::new(LockFiles);
-        let run = |who| {
-            let mut run = host.client(who);
-            run.claim.once_per = once_per;
-            run.claim.once_since = once_since;
-            run
-        };
-        let mut failing = run("failing");
-        failing.acquire();
-        failing.finish(FAILED);
-
-        // Dropping a client closes its lock file without a release, as a crash does.
-        let mut crashing = run("crashing");
-        crashing.wait_for_grant();
-        drop(crashing);
-        let file = File::open(host.locks.file("job.lock")).unwrap();
-        file.lock_shared().unwrap();
-        wait_until!(failing.status().held().count() == 0);
-        host.client("bystander").expect_skipped();
-
-        // Both attempts are used up. Only the first waiter reports the crash.
-        let after_a_wait = Attempt {
-            waits: true,
-            waited: Duration::from_mins(1),
-        };
-        for skip in [Skip::CrashedInPeriod(2), Skip::FailedInPeriod(2)] {
-            assert_eq!(run("waiter").request(after_a_wait), Acquire::Skipped(skip));
-        }
-    }
-}
-
-/// A run works out its start from the time that has passed, so each request gets a slightly different result.
-#[test]
-fn a_crash_from_before_a_run_started_does_not_use_up_that_runs_retry() {
-    let host = Host::new(LockFiles);
-    let run = |who| {
-        let mut run = host.client(who);
-        run.claim.once_since = Some(Duration::from_hours(1));
-        run
-    };
-    let mut crashing = run("crashing");
-    crashing.acquire();
-    let crashed_at = Instant::now();
-    drop(crashing);
-    wait_until!(crashed_at.elapsed() > Duration::from_millis(500));
-
-    // This run started well after the crash. Its failure is therefore the first that counts for it, and
-    // the reply is not `OutOfAttempts`.
-    let started_at = Instant::now() - Duration::from_millis(20);
-    let mut failing = run("failing");
-    failing.wait_for_grant();
-    let ReleaseReason::Ran(mut result) = FAILED else {
-        unreachable!("a failure has a result");
-    };
-    result.waited = started_at.elapsed();
-
-    assert_eq!(
-        failing.release(ReleaseReason::Ran(result)),
-        Release::Released
-    );
 }

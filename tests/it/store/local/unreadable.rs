@@ -200,17 +200,3 @@ fn a_lock_that_this_user_may_not_read_is_not_taken_for_free() {
     expect_run_skipped(&host, "job", "is held by");
     job.succeed();
 }
-
-#[test]
-fn a_dry_run_fails_if_its_user_may_not_stop_the_holder() {
-    needs!(LinuxHost, Root);
-    let host = Host::new(LockFiles);
-    chmod(host.locks.path(), 0o1777);
-    let job = Job::start(host.tasklock("--name job"));
-
-    let dry_run = host.tasklock("--name job --dry-run --wait 1m --replace running true");
-
-    let dry_run = dry_run.under(as_user(BOB)).run();
-    dry_run.expect_code(77).expect_in_stderr("cannot stop");
-    job.succeed();
-}

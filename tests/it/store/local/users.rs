@@ -2,7 +2,7 @@
 
 use std::fs::{self, File};
 use std::io::Write;
-use std::os::unix::fs::chown;
+use std::os::unix::fs::{MetadataExt, chown};
 use std::path::PathBuf;
 
 use nix::sys::signal::Signal;
@@ -16,7 +16,7 @@ use super::{
 };
 use crate::support::process::{freeze, thaw};
 use crate::support::rights::needs;
-use crate::support::{Job, wait_until};
+use crate::support::{Host, Job, LockFiles, wait_until};
 
 #[test]
 fn the_killed_waiters_of_another_user_do_not_upset_the_queue() {
@@ -225,4 +225,28 @@ fn a_reader_whose_record_was_lost_yields_only_to_a_trusted_user() {
         }
         writer.succeed();
     }
+}
+
+#[test]
+fn users_of_a_sticky_directory_exclude_each_other() {
+    needs!(LinuxHost, Root);
+    let host = Host::new(LockFiles);
+    chmod(host.locks.path(), 0o1777);
+
+    for (name, first_user, second_user) in [("a", BOB, ANN), ("b", ROOT, BOB), ("c", BOB, ROOT)] {
+        let run = host.tasklock("--name").arg(name);
+        let holder = Job::start(run.clone().under(as_user(first_user)));
+        let second = run.arg("true").under(as_user(second_user));
+
+        second.clone().run().expect_code(75).expect_in_stderr("pid");
+        holder.succeed();
+        second.run().expect_code(0).expect_silent();
+    }
+
+    // Each of the three locks has two files, and the directory has a marker of its last cleanup.
+    let files = host.locks.path().read_dir().unwrap();
+    let modes: Vec<u32> = files
+        .map(|file| file.unwrap().metadata().unwrap().mode() & 0o777)
+        .collect();
+    assert_eq!(modes, [0o666; 7]);
 }

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use tasklock::model::Acquire;
+use tasklock::model::{Acquire, Skip};
 
-use crate::store::LOCK_KEY;
-use crate::support::Host;
+use crate::store::{LOCK_KEY, STATE_KEY, read_record, write_record};
 use crate::support::clock::Clock;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::store::{FAILED, QUEUE, TTL};
+use crate::support::store::{FAILED, QUEUE, SUCCEEDED, TRY, TTL};
+use crate::support::{Host, Redis};
 
 const HOUR: i64 = 3600;
 
@@ -60,4 +60,52 @@ fn a_lease_and_a_minimum_hold_from_the_future_block_no_run_for_long() {
     assert!(lease_left <= TTL, "{lease_left:?}");
     assert!(server.number(&["PTTL", LOCK_KEY]) <= TTL.as_millis() as i64);
     host.client("run").lock("short").acquire();
+}
+
+#[test]
+fn a_success_or_attempt_in_the_far_future_does_not_count_for_once_per() {
+    let host = Host::new(Redis);
+
+    // These records were written while the clock was far ahead.
+    for once in [r#"{"succeeded":9e13}"#, r#"{"first":9e13,"attempts":2}"#] {
+        write_record(host.redis(), "once", once);
+        let hourly = || host.client("run").once_per(Duration::from_secs(3600));
+
+        let mut run = hourly();
+        run.acquire();
+        run.finish(SUCCEEDED);
+
+        assert!(
+            matches!(hourly().request(TRY), Acquire::Skipped(Skip::DoneInPeriod)),
+            "the period is done"
+        );
+    }
+}
+
+#[test]
+fn a_clock_that_is_set_back_during_a_run_breaks_no_record() {
+    let host = Host::new(Redis);
+    let mut run = host.client("run").once_per(Duration::from_secs(3600));
+    run.acquire();
+
+    // Moving the run's start a minute ahead has the same effect as setting the clock back.
+    let mut slot = read_record(host.redis(), "0");
+    let since = slot["since"].as_u64().unwrap() + 60_000;
+    slot["since"] = since.into();
+    write_record(host.redis(), "0", &slot.to_string());
+
+    run.finish(SUCCEEDED);
+
+    let run = &run.history()[0];
+    assert!(run.started < since && run.duration_ms == Some(0), "{run:?}");
+
+    // A success that is only a minute ahead still counts.
+    host.redis().command(&[
+        "HSET",
+        STATE_KEY,
+        "once",
+        &format!(r#"{{"succeeded":{since}}}"#),
+    ]);
+    let mut next = host.client("next").once_per(Duration::from_secs(3600));
+    assert_eq!(next.request(TRY), Acquire::Skipped(Skip::DoneInPeriod));
 }

@@ -2,12 +2,15 @@
 
 mod clock;
 mod connecting;
-mod housekeeping;
+mod data_loss;
+mod host_names;
+mod key_expiry;
 mod keys;
 mod killed_waiters;
 mod name_servers;
-mod names;
 mod queue;
+mod queue_cost;
 mod recovery;
-mod refusals;
+mod refused_commands;
+mod retries;
 mod timeouts;

@@ -4,13 +4,10 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use tasklock::model::{Acquire, Skip};
-
-use super::names::swallow_connections;
-use crate::store::LOCK_KEY;
+use super::host_names::swallow_connections;
+use crate::support::Host;
 use crate::support::port::free_port;
-use crate::support::store::{FAILED, TRY, fake_server, reply_and_close};
-use crate::support::{Host, Redis, wait_until};
+use crate::support::store::{TRY, fake_server, reply_and_close};
 
 /// A server that answers its first connection with `first_reply` and closes it, if there is such a
 /// reply. It keeps all other connections open and never answers on them.
@@ -66,37 +63,4 @@ fn looking_for_the_cause_of_a_failure_does_not_extend_the_timeout() {
         });
         assert!(ends_in_time, "{scheme} {first_reply:?}");
     }
-}
-
-/// The reply was lost at the start of an outage, or the run discarded it because the name had moved.
-#[test]
-fn a_grant_that_expires_while_its_run_keeps_trying_is_not_a_crash() {
-    let host = Host::new(Redis);
-    let [mut crashing, mut run, mut late] = ["crashing", "run", "late"].map(|who| {
-        host.client(who)
-            .once_per(Duration::from_hours(1))
-            .once_attempts(2)
-    });
-    let wait_for_expiry = || wait_until!(host.redis().number(&["EXISTS", LOCK_KEY]) == 0);
-
-    // A holder causes one skip, shortens its lease by repeating its request, and crashes.
-    crashing.acquire();
-    host.client("skipped").expect_skipped();
-    crashing.claim.ttl = Some(Duration::from_millis(40));
-    crashing.acquire();
-    run.claim.min_hold = Duration::from_hours(1);
-
-    // Two grants expire unused. They neither start the minimum hold nor hide the real crash.
-    for ttl in [40, 40, 60_000] {
-        wait_for_expiry();
-        run.claim.ttl = Some(Duration::from_millis(ttl));
-        assert_eq!(run.acquire().after_crash.unwrap().holder.who, "crashing");
-    }
-
-    assert_eq!(late.status().slots[0].skips, 1);
-
-    // Only the crash and this failure count as attempts.
-    run.finish(FAILED);
-    assert_eq!(late.status().failures_in_a_row, 2);
-    assert_eq!(late.request(TRY), Acquire::Skipped(Skip::FailedInPeriod(2)));
 }

@@ -6,12 +6,12 @@ use crate::support::redis::{Builder, Server};
 use crate::support::sentinel::{Fake, MASTER, url_of};
 use crate::support::wait_until;
 
-mod counting;
-mod finding;
-mod following;
-mod refusing;
+mod discovery;
+mod failover_jobs;
+mod failover_requests;
+mod misconfiguration;
+mod quorum;
 mod replicas;
-mod running;
 
 fn url_of_fakes(sentinels: &[&Fake]) -> String {
     let addresses: Vec<_> = sentinels

@@ -1,15 +1,19 @@
 //! From the nodes of the URL to the one that has the lock.
 
+use std::io::{Read, Write};
+use std::net::TcpListener;
+use std::thread;
 use std::time::Duration;
 
 use tasklock::config::url::TlsFiles;
 use tasklock::model::{StoreError, StoreErrorKind};
 
-use crate::store::acquire_error;
-use crate::support::cluster::{self, Cluster, url_of};
+use crate::store::{LOCK_KEY, acquire_error};
+use crate::support::cluster::{self, Cluster, slot_of, url_of};
 use crate::support::port::free_port;
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
+use crate::support::rights::needs;
 use crate::support::store::{Client, FAILED, PREFIX, TRY, fake_server, location, reply_and_close};
 use crate::support::tls::Certificates;
 use crate::support::{Host, wait_until};
@@ -200,4 +204,38 @@ fn every_node_gets_the_credentials_and_certificates_of_the_url() {
         let wrong = url_of([node]).replace("//", "//:wrong@");
         assert_eq!(acquire_error(&wrong).kind, StoreErrorKind::Denied);
     }
+}
+
+#[test]
+fn a_node_without_a_name_is_found_by_its_address() {
+    needs!(LinuxHost);
+    let cluster = cluster::shared();
+    let master = cluster.master_of(LOCK_KEY);
+    let (slot, port) = (slot_of(master, LOCK_KEY), master.address().port());
+
+    // A Cluster that prefers host names redirects to "?" if a node has none, and only CLUSTER SLOTS has
+    // the node's IP address. This fake node does the same, from an address where the master doesn't
+    // listen.
+    let node = TcpListener::bind("127.0.0.2:0").unwrap();
+    let url = format!("redis+cluster://{}", node.local_addr().unwrap());
+    thread::spawn(move || {
+        for mut stream in node.incoming().map_while(Result::ok) {
+            let mut request = [0; 10_000];
+            while let Ok(length @ 1..) = stream.read(&mut request) {
+                let reply = match String::from_utf8_lossy(&request[..length]).contains("SLOTS") {
+                    true => format!(
+                        "*1\r\n*3\r\n:0\r\n:16383\r\n*4\r\n$1\r\n?\r\n:{port}\r\n$2\r\nid\r\n\
+                         *2\r\n$2\r\nip\r\n$9\r\n127.0.0.1\r\n"
+                    ),
+                    false => format!("-MOVED {slot} ?:{port}\r\n"),
+                };
+                stream.write_all(reply.as_bytes()).unwrap();
+            }
+        }
+    });
+
+    let mut run = Host::with_url(&url).client("run");
+    run.acquire();
+    run.renew();
+    run.finish(FAILED);
 }

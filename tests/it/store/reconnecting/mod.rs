@@ -1,4 +1,4 @@
 //! A run follows its server when names and connections change without a sign.
 
-mod names;
-mod wakeups;
+mod dns_failover;
+mod subscriptions;

@@ -1,0 +1,208 @@
+//! What tasklock gives up to make room on a full disk, and what it keeps.
+
+use std::fs;
+
+use nix::sys::signal::Signal;
+use rstest::rstest;
+
+use super::{SmallDisk, expect_run_skipped, expect_run_succeeds, history_length};
+use crate::support::rights::needs;
+use crate::support::{Host, Job, LockFiles};
+
+#[test]
+fn making_room_spares_the_record_of_an_overtaken_pipeline() {
+    needs!(Root, Namespaces);
+    let host = Host::new(LockFiles);
+    let disk = SmallDisk::mount(&host);
+    let run = |args| host.tasklock(args).run();
+    run("--name prod --step-of old false").expect_code(1);
+    run("--name prod --step-of new --keep 0 true").expect_code(0);
+    run("--name idle --step-of finished --keep 0 true").expect_code(0);
+
+    disk.fill();
+    let other = run("--name other true");
+
+    other.expect_code(0).expect_in_stderr("history of \"idle\"");
+    run("--name prod --step-of old true").expect_code(79);
+}
+
+#[test]
+fn making_room_spares_the_record_of_an_unreported_crash() {
+    needs!(Root, Namespaces);
+    let host = Host::new(LockFiles);
+    let disk = SmallDisk::mount(&host);
+    let job = Job::start(host.tasklock("--name job"));
+    job.running.signal(Signal::SIGKILL);
+    host.wait_until_free("job");
+
+    disk.fill();
+    let other = host
+        .tasklock("--name other --store-timeout 100ms true")
+        .run();
+
+    other.expect_code(69);
+    let next = host.tasklock("--name job --notify");
+    next.args(["echo $TASKLOCK_EVENT >event", "true"])
+        .run()
+        .expect_code(0);
+    assert_eq!(host.work.wait_for_line("event"), "crashed");
+}
+
+#[test]
+fn saved_output_is_deleted_before_any_history() {
+    needs!(Root, Namespaces);
+    let host = Host::new(LockFiles);
+    let disk = SmallDisk::mount(&host);
+    host.tasklock("--name noisy --record-output")
+        .sh("echo oops; false")
+        .run()
+        .expect_code(1);
+    let output = host.locks.file("noisy.tasklock-failed");
+    assert!(output.exists());
+
+    // Five runs need a second page, but not a third.
+    for _ in 0..5 {
+        host.tasklock("--name job true").run().expect_code(0);
+        disk.fill();
+    }
+
+    assert!(!output.exists());
+    assert_eq!(history_length(&host, "job"), 5);
+}
+
+/// The length of the reason decides where in a page the state file ends.
+#[rstest]
+fn an_existing_lock_keeps_working_and_counting_its_failures(
+    #[values(50, 75, 100, 200)] length: usize,
+) {
+    needs!(Root, Namespaces);
+    let host = Host::new(LockFiles);
+    let disk = SmallDisk::mount(&host);
+    let reason = "x".repeat(length);
+
+    // The disk is kept full from the thirteenth run on, while new holder names make the state grow.
+    for number in 0..60 {
+        if number >= 12 {
+            disk.fill();
+        }
+        let args = format!("--name job --holder pod-{number} --reason {reason} false");
+        host.tasklock(&args).run().expect_code(1).expect_silent();
+    }
+
+    let stats = host.tasklock("stats --json job").run().json();
+    assert_eq!(stats["failures_in_a_row"], 60);
+}
+
+#[test]
+fn on_a_full_disk_known_locks_still_work_and_new_ones_are_refused() {
+    needs!(Root, Namespaces);
+    let host = Host::new(LockFiles);
+    let disk = SmallDisk::mount(&host);
+    disk.fill();
+
+    let new = host.tasklock("--name new --store-timeout 1s");
+    let run = new.sh("echo ran").run();
+    run.expect_code(69)
+        .expect_exact_stdout("")
+        .expect_in_stderr("new.tasklock: no space left on device");
+    let doctor = host.tasklock("doctor").run();
+    doctor
+        .expect_code(1)
+        .expect_in_stdout("no space is left in ");
+
+    // The lock "once" has run before the disk was full, and its states fit into the page that it has.
+    for _ in 0..20 {
+        expect_run_succeeds(&host, "once");
+    }
+}
+
+#[test]
+fn a_full_disk_costs_only_the_oldest_locks_their_records() {
+    needs!(Root, Namespaces);
+    let host = Host::new(LockFiles);
+    let _disk = SmallDisk::mount(&host);
+    let job = Job::start(host.tasklock("--name held"));
+
+    // Each state file takes a page, and the disk has 16.
+    let mut deleted = Vec::new();
+    for number in 0..20 {
+        let run = host.tasklock(&format!("--name job-{number} -q"));
+        let finished = run.arg("true").run();
+        finished.expect_code(0);
+
+        // A run that has warned also reports its job's result.
+        let lines = finished
+            .stderr
+            .lines()
+            .filter(|line| !line.contains(" succeeded after "));
+        deleted.extend(lines.map(str::to_owned));
+    }
+
+    for (number, line) in deleted.iter().enumerate() {
+        let name = format!(": deleted the history of \"job-{number}\", including the last ");
+        assert!(line.contains(&name), "{deleted:?}");
+    }
+    assert!((5..10).contains(&deleted.len()), "{deleted:?}");
+
+    // doctor's test lock deletes nothing.
+    let files = || fs::read_dir(host.locks.path()).unwrap().count();
+    let before = files();
+    let doctor = host.tasklock("doctor").run();
+    doctor
+        .expect_code(1)
+        .expect_in_stdout("no space is left in ");
+    assert_eq!(files(), before);
+
+    // The disk's oldest lock was spared because of its --once-key, and so was the held lock.
+    let done = host.tasklock("--name once --once-key v1");
+    done.sh("echo ran")
+        .run()
+        .expect_code(75)
+        .expect_exact_stdout("");
+
+    expect_run_skipped(&host, "held", "is held by");
+    job.succeed();
+    assert!(
+        host.locks.file("job-0.lock").exists(),
+        "flock(1) may wait for it"
+    );
+}
+
+#[test]
+fn on_a_full_disk_long_histories_are_shortened_first() {
+    needs!(Root, Namespaces);
+    let host = Host::new(LockFiles);
+    let disk = SmallDisk::mount(&host);
+    for name in ["short", "long"] {
+        expect_run_succeeds(&host, name);
+    }
+
+    // Repeating the state file gives the lock a history of 40 runs.
+    let run = host.locks.read("long.tasklock");
+    host.locks.write("long.tasklock", run.repeat(40));
+    disk.fill();
+
+    let new = host.tasklock("--name new true").run();
+    new.expect_code(0).expect_in_stderr("no space is left in ");
+    assert!(
+        new.stderr.ends_with(": shortened older histories\n"),
+        "{new}"
+    );
+
+    for (name, runs) in [("short", 1), ("long", 10), ("new", 1)] {
+        assert_eq!(history_length(&host, name), runs, "{name}");
+    }
+}
+
+#[test]
+fn a_file_size_limit_costs_no_other_lock_its_history() {
+    let host = Host::new(LockFiles);
+    expect_run_succeeds(&host, "other");
+
+    let limited = host
+        .shell("ulimit -f 0; exec tasklock --name job true")
+        .run();
+
+    assert_ne!(limited.code, Some(0), "{limited}");
+    assert!(host.locks.file("other.tasklock").exists());
+}

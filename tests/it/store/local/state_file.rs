@@ -1,0 +1,188 @@
+//! State files that are corrupt, forged, huge or locked by another process.
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt;
+use std::time::{Duration, Instant};
+
+use nix::sys::signal::Signal;
+
+use super::{expect_run_succeeds, is_locked};
+use crate::support::process::{freeze, send, stopped, thaw};
+use crate::support::rights::needs;
+use crate::support::store::SUCCEEDED;
+use crate::support::{Host, Job, LockFiles, wait_until};
+
+#[test]
+fn a_corrupt_state_file_blocks_only_its_own_lock_until_it_is_deleted() {
+    let host = Host::new(LockFiles);
+    for broken in [
+        "x",
+        "{\n  \"name\": \"job\"\n}\n",
+        "{\"name\":\"job\"}\nx\n",
+    ] {
+        let path = host.locks.write("job.tasklock", broken);
+        let run = host.tasklock("--name job echo ran").run();
+        run.expect_code(78).expect_exact_stdout("");
+        run.expect_in_stderr(&format!(
+            "{} is corrupt: fix its last line, or",
+            path.display()
+        ));
+        assert_eq!(host.locks.read("job.tasklock"), broken);
+    }
+
+    expect_run_succeeds(&host, "other");
+    let list = host.tasklock("list").run();
+    list.expect_code(0)
+        .expect_in_stderr("job.tasklock is corrupt");
+    assert!(list.stdout.contains("other"), "{list}");
+
+    fs::remove_file(host.locks.file("job.tasklock")).unwrap();
+    expect_run_succeeds(&host, "job");
+}
+
+#[test]
+fn what_others_write_into_the_state_file_does_not_stop_a_run() {
+    let host = Host::new(LockFiles);
+    let mut run = host.client("run");
+    run.acquire();
+    let forged =
+        "{\"name\":\"job\",\"slots\":{\"0\":{\"fence\":\"9999999999999999999\",\"stop\":\"x\"}}}\n";
+
+    for content in [forged, "broken"] {
+        host.locks.write("job.tasklock", content);
+        run.renew();
+    }
+
+    host.locks.write("job.tasklock", forged);
+    run.finish(SUCCEEDED);
+}
+
+#[test]
+fn a_huge_sparse_state_file_is_listed_within_a_gigabyte_of_memory() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+    let state = "\n{\"name\":\"job\",\"limit\":4294967295}\n";
+    for offset in [0, 1 << 40] {
+        let file = File::create(host.locks.file("job.tasklock")).unwrap();
+        file.write_all_at(state.as_bytes(), offset).unwrap();
+
+        let list = host.tasklock("list").under(["prlimit", "--as=1000000000"]);
+        list.run().expect_code(0);
+    }
+}
+
+/// Counts how often the threads of a process have gone to sleep. Threads that have exited don't count.
+fn count_context_switches(pid: i32) -> u32 {
+    let count_of = |thread: fs::DirEntry| -> Option<u32> {
+        let status = fs::read_to_string(thread.path().join("status")).ok()?;
+        let count = status
+            .lines()
+            .find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?;
+        count.trim().parse().ok()
+    };
+    let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else {
+        return 0;
+    };
+    threads.flatten().filter_map(count_of).sum()
+}
+
+/// Otherwise, hundreds of runs that start together keep each other from starting.
+#[test]
+fn a_run_that_waits_for_the_state_file_rarely_wakes() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+    expect_run_succeeds(&host, "job");
+    let state = File::open(host.locks.file("job.tasklock")).unwrap();
+    state.lock().unwrap();
+
+    let run = host.tasklock("--name job --store-timeout 1s true");
+    let mut run = run.start();
+    let mut wakes = 0;
+    wait_until!({
+        wakes = wakes.max(count_context_switches(run.pid()));
+        !run.is_running()
+    });
+
+    run.wait()
+        .expect_code(69)
+        .expect_in_stderr("another process keeps");
+    assert!(wakes < 300, "{wakes}");
+}
+
+#[test]
+fn trailing_zeros_from_a_host_crash_do_not_hide_the_state() {
+    let host = Host::new(LockFiles);
+    let run = || host.tasklock("--name job --once-key v1 echo ran").run();
+    run().expect_exact_stdout("ran\n");
+
+    // Extending a file pads it with zeros.
+    for size in [5000, 100 << 20] {
+        let state = File::options()
+            .write(true)
+            .open(host.locks.file("job.tasklock"))
+            .unwrap();
+        state.set_len(size).unwrap();
+        run().expect_code(75).expect_in_stderr("is done");
+    }
+}
+
+#[test]
+fn ctrl_z_never_suspends_a_run_that_has_the_state_file_locked() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+    // While slot 0 has a shared lock, each attempt of a waiter locks the state file. With 400 busy
+    // slots, the attempt lasts long enough for the test to hit it.
+    let slot_zero = File::create(host.locks.file("job.lock")).unwrap();
+    slot_zero.lock_shared().unwrap();
+    let other_slots: Vec<File> = (1..400)
+        .map(|slot| File::create(host.locks.file(&format!("job.lock.{slot}"))).unwrap())
+        .collect();
+    for file in &other_slots {
+        file.lock().unwrap();
+    }
+
+    // A process group without a parent in its session couldn't be suspended.
+    let shell = ["bash", "-c", "set -m; \"$@\" & echo $!; wait -f $!", "bash"];
+    let waiter = host
+        .tasklock("--name job --slots 400 --wait 1h true")
+        .under(shell)
+        .start_waiting();
+    wait_until!(waiter.stdout().ends_with('\n'));
+    let pid: i32 = waiter.stdout().trim().parse().unwrap();
+
+    for _ in 0..5 {
+        // `wait_until` would sleep through the attempts.
+        let started_at = Instant::now();
+        while !is_locked(&host, "job.tasklock") {
+            assert!(started_at.elapsed() < Duration::from_secs(60));
+        }
+        send(pid, Signal::SIGTSTP);
+        wait_until!(stopped(pid));
+
+        assert!(!is_locked(&host, "job.tasklock"));
+        thaw(pid);
+    }
+    send(pid, Signal::SIGKILL);
+}
+
+#[test]
+fn a_suspended_process_that_locks_the_state_file_is_named_and_waited_for() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+    let culprit = Job::start(host.command("flock").arg(host.locks.file("job.tasklock")));
+    let pid = culprit.running.pid();
+    freeze(pid);
+
+    let mut waiter = host
+        .tasklock("--name job --store-timeout 1s --wait 1h true")
+        .start();
+    let refused = host.tasklock("--name job --store-timeout 1s true").run();
+    refused
+        .expect_code(69)
+        .expect_in_stderr(&format!("locked: pid {pid} (flock) is suspended"));
+    waiter.wait_for_stderr("another process keeps");
+
+    thaw(pid);
+    culprit.succeed();
+    waiter.wait().expect_code(0);
+}

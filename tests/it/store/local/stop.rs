@@ -1,0 +1,172 @@
+//! Stopping a run that holds a lock file.
+
+use std::time::{Duration, Instant};
+
+use rstest::rstest;
+
+use super::{ANN, BOB, ROOT, as_user, chmod, host_with_lock_directory};
+use crate::support::process::{freeze, pid_one, thaw};
+use crate::support::rights::needs;
+use crate::support::{Host, Job, LockFiles, wait_until};
+
+#[rstest]
+#[case::request("--name job", "unlock --json job")]
+#[case::semaphore("--name job --slots 2", "unlock --json job")]
+#[case::forced("--name job", "unlock --force job")]
+fn a_stop_takes_effect_before_the_next_regular_check(
+    #[case] run_args: &str,
+    #[case] stop_args: &str,
+) {
+    let host = Host::new(LockFiles);
+
+    // A run checks its files once a second. One fast attempt is enough, because any attempt may be slow
+    // on a busy machine.
+    wait_until!({
+        let job = Job::start(host.tasklock(run_args));
+        let started_at = Instant::now();
+        host.tasklock(stop_args).run().expect_code(0);
+        job.wait().expect_code(79);
+        started_at.elapsed() < Duration::from_millis(500)
+    });
+}
+
+#[test]
+fn stop_waits_for_a_suspended_run_without_resuming_it() {
+    let host = Host::new(LockFiles);
+    let job = Job::start(host.tasklock("--name job"));
+    let pid = job.running.pid();
+    freeze(pid);
+
+    let mut unlock = host.tasklock("unlock job").start();
+    unlock.wait_for_stderr("waiting until \"job\" is released");
+    assert!(unlock.is_running());
+
+    thaw(pid);
+    unlock.wait().expect_code(0);
+    job.wait().expect_code(79);
+}
+
+#[test]
+fn a_job_that_cleans_up_after_a_stop_request_is_not_shown_as_killed() {
+    let host = Host::new(LockFiles);
+    let mut cleanup = host.work.gate("cleanup");
+    let script = "trap 'echo stopped; read _ <cleanup; exit 3' TERM
+        echo ready; while :; do sleep 0.02; done";
+    let mut job = host.tasklock("--name job").sh(script).start();
+    job.wait_for_stdout("ready");
+
+    host.tasklock("unlock --no-wait job").run().expect_code(0);
+    job.wait_for_stdout("stopped");
+
+    for (args, code) in [("status job", 75), ("list", 0), ("unlock --wait 0 job", 75)] {
+        let shown = host.tasklock(args).run();
+        shown.expect_code(code).expect_not_printed("killed");
+    }
+
+    assert!(job.is_running());
+    cleanup.open();
+    job.wait().expect_code(79);
+}
+
+#[rstest]
+#[case::stranger_stops_root(ROOT, ROOT, BOB, false)]
+#[case::stranger_stops_user(ROOT, ANN, BOB, false)]
+#[case::same_user(ROOT, ANN, ANN, true)]
+#[case::root(ROOT, ANN, ROOT, true)]
+#[case::directory_owner(BOB, ROOT, BOB, true)]
+fn only_its_user_root_and_the_directory_owner_can_stop_a_run(
+    #[case] directory_owner: u32,
+    #[case] running_user: u32,
+    #[case] stopping_user: u32,
+    #[case] may_stop: bool,
+) {
+    needs!(HiddenProcesses, Root, Namespaces);
+    let host = host_with_lock_directory(directory_owner, 0o1777);
+    // The holder runs in a container, so its recorded pid belongs to another process out here.
+    let in_container = pid_one().into_iter().chain(as_user(running_user));
+    let holder = Job::start(host.tasklock("--name job").under(in_container));
+    let status = host.tasklock("status job").run();
+    status.expect_code(75).expect_not_printed("killed");
+    let state_before = host.locks.read("job.tasklock");
+    let as_stopping_user = |args| host.tasklock(args).under(as_user(stopping_user)).run();
+
+    let unlock = as_stopping_user("unlock --json job");
+
+    if may_stop {
+        unlock.expect_code(0);
+        holder
+            .wait()
+            .expect_code(79)
+            .expect_in_stderr("asked this run to stop");
+    } else {
+        unlock
+            .expect_code(77)
+            .expect_in_stderr(": only its own user, root, and the owner");
+        assert_eq!(unlock.stderr.lines().count(), 1, "{unlock}");
+        as_stopping_user("unlock --force job").expect_code(77);
+        assert_eq!(host.locks.read("job.tasklock"), state_before);
+        holder.succeed().expect_silent();
+    }
+}
+
+#[test]
+fn the_user_of_a_rootless_container_can_stop_its_runs() {
+    needs!(HiddenProcesses, Root, Namespaces, RootlessContainers);
+    let host = Host::new(LockFiles);
+    chmod(host.locks.path(), 0o1777);
+    let user = as_user(BOB).into_iter();
+    let container = [
+        "unshare",
+        "--map-root-user",
+        "--pid",
+        "--fork",
+        "--kill-child",
+    ];
+    let container = user.chain(container.map(str::to_owned));
+    let holder = Job::start(host.tasklock("--name job").under(container));
+
+    let unlock = || host.tasklock("unlock job");
+    unlock().under(as_user(ANN)).run().expect_code(77);
+    unlock().under(as_user(BOB)).run().expect_code(0);
+    holder.wait().expect_code(79);
+}
+
+#[test]
+fn another_user_cannot_stop_a_run_of_root_by_tampering_with_its_files() {
+    needs!(LinuxHost, Root);
+    let host = Host::new(LockFiles);
+    chmod(host.locks.path(), 0o1777);
+    let shell_as_bob = |script: &str| {
+        let shell = host.shell(script).directory(host.locks.path());
+        shell.under(as_user(BOB)).run()
+    };
+    shell_as_bob("touch job.lock").expect_code(0);
+    let mut holder = host.client("holder");
+    holder.acquire();
+
+    // Bob replaces the lock file, and forges stop requests in root's name and in his own.
+    shell_as_bob("touch new; mv -f new job.lock").expect_code(0);
+    let forge = |uid| format!("ln -s '{} x' job.stop.0.{uid}", holder.claim.holder.id);
+    for uid in [ROOT, BOB] {
+        shell_as_bob(&forge(uid)).expect_code(0);
+    }
+    holder.renew();
+
+    // A hard link to root's state file makes the replacement look as if root had created it.
+    shell_as_bob("rm job.lock; ln job.tasklock job.lock").expect_code(0);
+    holder.renew();
+}
+
+#[test]
+fn a_dry_run_fails_if_its_user_may_not_stop_the_holder() {
+    needs!(LinuxHost, Root);
+    let host = Host::new(LockFiles);
+    chmod(host.locks.path(), 0o1777);
+    let job = Job::start(host.tasklock("--name job"));
+
+    let dry_run = host.tasklock("--name job --dry-run --wait 1m --replace running true");
+
+    let dry_run = dry_run.under(as_user(BOB)).run();
+    dry_run.expect_code(77).expect_in_stderr("cannot stop");
+    job.succeed();
+}
