@@ -16,10 +16,6 @@ use crate::support::{Host, Job, Redis, wait_for_some, wait_until};
 /// By default, a lease is renewed every ten seconds, so any faster reaction is due to listening.
 const BEFORE_NEXT_RENEWAL: Duration = Duration::from_secs(8);
 
-pub(crate) fn listeners(server: &Server) -> usize {
-    server.listeners()
-}
-
 #[rstest]
 fn a_stop_does_not_have_to_wait_for_the_next_renewal(
     #[values("--name job", "--name job --slots 2")] run: &str,

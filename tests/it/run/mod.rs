@@ -11,7 +11,7 @@ mod dry_run;
 mod environment;
 mod exclusion;
 mod lease_deadline;
-pub(crate) mod listening;
+mod listening;
 mod lost_lock;
 mod messages;
 mod notify;
@@ -39,15 +39,6 @@ const STATE_KEY: &str = "{task_lock:job}:state";
 
 /// Something that goes wrong with a server, or with the connection to it.
 type Mishap = fn(&Server, &Proxy);
-
-pub(crate) fn tasklock(url: &str) -> Cmd {
-    Cmd::lock("job", url).args(["--ttl", "12s"])
-}
-
-#[track_caller]
-pub(crate) fn wait_for_refresh(server: &Server) {
-    server.wait_for_renewal();
-}
 
 /// The messages of a run, without the two that follow up on a warning: the all-clear and the job's result.
 fn warnings(finished: &Finished) -> Vec<&str> {
