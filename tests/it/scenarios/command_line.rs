@@ -3,8 +3,8 @@
 use jiff::{SignedDuration, Timestamp};
 
 use super::history::{History, Run};
-use super::site::LOCK;
 use super::step::{Flag, Store};
+use super::store::LOCK;
 
 /// The ordinary users have the IDs after this one, which no account is likely to have.
 const USER_IDS: u32 = 61_000;

@@ -31,10 +31,10 @@ mod regressions;
 mod rules;
 mod search;
 mod shrink;
-mod site;
 mod stage;
 mod status;
 mod step;
+mod store;
 
 /// As many seeds as take about half a minute.
 const FIXED_SEEDS: u64 = 60;

@@ -15,9 +15,9 @@ use serde_json::Value;
 
 use super::command_line::{dry_run_script, launch_command, shell, start_script};
 use super::history::{DryRun, Exit, History, Job, Moment, Notification, Pace, PlayedStep, Run};
-use super::site::{LOCK, Site};
 use super::status::Status;
 use super::step::{Flag, Step, Store, Verb};
+use super::store::{LOCK, Site};
 use crate::support::{Cmd, Gate, Scratch, process, some_within, wait_until};
 
 /// The clock advances by at most this much between two observations. Time in which the driver gets no

@@ -1,6 +1,6 @@
 //! Hosts are upgraded one at a time, so earlier releases use the same locks for weeks.
 //!
-//! `version-1`, `release-0.7` and `release-0.8` contain records that releases 0.1, 0.7 and 0.8 have written,
+//! `release-0.1`, `release-0.7` and `release-0.8` contain records that releases 0.1, 0.7 and 0.8 have written,
 //! both as Redis commands and as lock files, together with what those releases printed about them.
 
 use std::fs;
@@ -13,15 +13,15 @@ use crate::support::redis::Server;
 use crate::support::store::{open, status};
 use crate::support::{Cmd, Finished, Scratch};
 
-mod beside;
-mod features_0_8;
-mod hosts;
+mod exclusion;
+mod history;
 mod interface;
-mod pausing;
+mod pause_and_replace;
 mod pipelines;
 mod records_0_7;
 mod records_0_8;
 mod sequences;
+mod versions;
 mod waiters;
 
 /// The program of version 1, which `tests/release-checks` builds.
@@ -51,7 +51,7 @@ struct Old {
     _locks: Option<Scratch>,
 }
 
-/// Reads a file that an earlier release has written, such as `version-1/redis.jsonl`.
+/// Reads a file that an earlier release has written, such as `release-0.1/redis.jsonl`.
 fn fixture(path: &str) -> String {
     fs::read_to_string(file(&format!("tests/it/upgrades/{path}"))).unwrap()
 }
@@ -137,7 +137,7 @@ fn expect_same_json(old: &Old, subcommand: &str, printed: &str) {
 
 #[test]
 fn the_histories_of_earlier_releases_are_complete() {
-    for directory in ["version-1", "release-0.7", "release-0.8"] {
+    for directory in ["release-0.1", "release-0.7", "release-0.8"] {
         for old in [redis(directory), local(directory)] {
             expect_same_json(&old, "history", &old.history);
 
@@ -151,7 +151,7 @@ fn the_histories_of_earlier_releases_are_complete() {
 
 #[test]
 fn the_failures_that_earlier_releases_have_recorded_count_as_failures_in_a_row() {
-    for old in [redis("version-1"), local("version-1")] {
+    for old in [redis("release-0.1"), local("release-0.1")] {
         let failures = || status(open(&old.url).admin(), "failing").failures_in_a_row;
         assert_eq!(failures(), 2);
 
@@ -165,7 +165,7 @@ fn the_failures_that_earlier_releases_have_recorded_count_as_failures_in_a_row()
 
 #[test]
 fn the_records_of_version_1_still_prevent_runs() {
-    for old in [redis("version-1"), local("version-1")] {
+    for old in [redis("release-0.1"), local("release-0.1")] {
         for (name, options, words) in [
             ("nightly", "--once-per 36600d", "is done"),
             ("failing", "--once-per 36600d", "failed 2 times"),
@@ -193,7 +193,7 @@ fn the_records_of_version_1_still_prevent_runs() {
 
 #[test]
 fn a_lock_that_version_1_has_acquired_is_held_until_its_token_releases_it() {
-    let old = redis("version-1");
+    let old = redis("release-0.1");
     for name in ["steps", "asked"] {
         old.run(name, "")
             .expect_code(75)

@@ -1,7 +1,7 @@
 //! `--step-of` on hosts with different versions. Releases before 0.7 can't run a step, but they have to
 //! respect the reservations of steps that run on other hosts.
 
-use super::beside::{Site, mix};
+use super::exclusion::{Site, mix};
 use super::{earlier_program, earlier_version};
 use crate::support::redis::Server;
 use crate::support::store::{Client, SUCCEEDED, claim, open, status};

@@ -6,7 +6,7 @@ use std::fs;
 use serde_json::Value;
 
 use super::earlier_version;
-use super::hosts::{Hosts, on_both_stores};
+use super::versions::{Hosts, on_both_stores};
 use crate::support::Scratch;
 
 /// The only fields that version 0.1 writes to a state file.

@@ -5,7 +5,7 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use super::earlier_version;
-use super::hosts::Hosts;
+use super::versions::Hosts;
 use crate::support::{Cmd, Job, Running, Scratch, wait_until};
 
 type Version = fn(&Hosts, &str) -> Cmd;

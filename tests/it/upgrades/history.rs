@@ -4,7 +4,7 @@
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use super::hosts::on_both_stores;
+use super::versions::on_both_stores;
 use super::{contains, earlier_version};
 use crate::support::{Cmd, Job, Running, Scratch};
 
