@@ -2,8 +2,8 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use super::history::{History, Run};
-use super::step::{Flag, Store};
+use super::history::{History, PlayedRun};
+use super::step::{Flag, StoreSetup};
 use super::store::LOCK;
 
 /// The ordinary users have the IDs after this one, which no account is likely to have.
@@ -11,9 +11,13 @@ const USER_IDS: u32 = 61_000;
 
 /// The script runs in the scenario's directory. It notes its process ID in the journal, and then
 /// becomes tasklock, or the job if the run uses `acquire --while`.
-pub(super) fn start_script(history: &History, run: &Run, program: &str, url: &str) -> String {
+pub(super) fn start_script(history: &History, run: &PlayedRun, program: &str, url: &str) -> String {
     let name = &run.name;
-    let (tasklock, options, job) = (tasklock(history, run, program), options(run, url), job(run));
+    let (tasklock, options, job) = (
+        program_with_environment(history, run, program),
+        options(run, url),
+        job(run),
+    );
 
     let command = if run.has(Flag::Script) {
         format!("{tasklock} acquire {LOCK} --while $$ {options} || exit\nexec {job}")
@@ -24,16 +28,25 @@ pub(super) fn start_script(history: &History, run: &Run, program: &str, url: &st
 }
 
 /// A script that makes a dry run. The last line of its log is the exit code.
-pub(super) fn dry_run_script(history: &History, run: &Run, program: &str, url: &str) -> String {
+pub(super) fn dry_run_script(
+    history: &History,
+    run: &PlayedRun,
+    program: &str,
+    url: &str,
+) -> String {
     let name = &run.name;
-    let (tasklock, options, job) = (tasklock(history, run, program), options(run, url), job(run));
+    let (tasklock, options, job) = (
+        program_with_environment(history, run, program),
+        options(run, url),
+        job(run),
+    );
 
     let command = format!("{tasklock} --dry-run --name {LOCK} {options} -- {job}");
     format!("exec 2>>{name}.dry-log 3<&-\n{command}\necho $? >&2\n")
 }
 
 /// A shell command that runs the start script, and notes the exit code in the journal.
-pub(super) fn launch_command(run: &Run) -> String {
+pub(super) fn launch_command(run: &PlayedRun) -> String {
     let name = &run.name;
     format!(
         "{} {name}.start; echo \"exit {name} $?\" >>journal",
@@ -42,7 +55,7 @@ pub(super) fn launch_command(run: &Run) -> String {
 }
 
 /// The command that starts a shell as the run's user.
-pub(super) fn shell(run: &Run) -> String {
+pub(super) fn shell(run: &PlayedRun) -> String {
     let Some(number) = run.options.number(Flag::User) else {
         return "sh".to_owned();
     };
@@ -50,20 +63,20 @@ pub(super) fn shell(run: &Run) -> String {
     format!("setpriv --reuid={id} --regid={id} --clear-groups sh")
 }
 
-fn tasklock(history: &History, run: &Run, program: &str) -> String {
+fn program_with_environment(history: &History, run: &PlayedRun, program: &str) -> String {
     let mut environment = "env".to_owned();
     if run.has(Flag::ClearedEnvironment) {
         environment += r#" -i "PATH=$PATH" "HOME=$HOME""#;
     }
 
     // `acquire --while` takes its ttl only from the environment or a configuration file.
-    if history.store == Store::RedisWithShortLeases {
+    if history.store == StoreSetup::RedisWithShortLeases {
         environment += &format!(" TASKLOCK_TTL={}", history.pace.short_lease().as_secs());
     }
     format!("{environment} '{program}'")
 }
 
-fn job(run: &Run) -> String {
+fn job(run: &PlayedRun) -> String {
     let manner = if run.has(Flag::Stubborn) {
         " stubborn"
     } else {
@@ -72,7 +85,7 @@ fn job(run: &Run) -> String {
     format!("sh job.sh {}{manner}", run.name)
 }
 
-fn options(run: &Run, url: &str) -> String {
+fn options(run: &PlayedRun, url: &str) -> String {
     let mut options = vec![format!(
         "--url '{url}' --holder {} --log-format json",
         run.name

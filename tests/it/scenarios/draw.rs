@@ -4,7 +4,7 @@
 //! what is possible at that moment.
 
 use super::history::History;
-use super::step::{Flag, Options, Step, Store, Verb};
+use super::step::{Flag, Options, Step, StoreSetup, Verb};
 use crate::support::rng::Rng;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -57,7 +57,7 @@ const MOST_LIVE_RUNS: usize = 5;
 
 pub(super) struct Draw {
     rng: Rng,
-    pub(super) store: Store,
+    pub(super) store: StoreSetup,
     features: Vec<Feature>,
     /// The mishaps that are still to come.
     mishaps: Vec<Verb>,
@@ -100,11 +100,11 @@ impl Draw {
             .into_iter()
             .all(|flag| features.contains(&Feature::Option(flag)));
         let store = if !is_redis {
-            Store::LockFiles
+            StoreSetup::LockFiles
         } else if mishaps.iter().copied().all(leaves_no_lease) && !may_kill_nested_run {
-            Store::Redis
+            StoreSetup::Redis
         } else {
-            Store::RedisWithShortLeases
+            StoreSetup::RedisWithShortLeases
         };
 
         Draw {

@@ -9,7 +9,7 @@ use std::ops::RangeBounds;
 use std::time::Duration;
 
 use super::status::Status;
-use super::step::{Flag, Options, Scenario, Step, Store, Verb};
+use super::step::{Flag, Options, Scenario, Step, StoreSetup, Verb};
 use crate::support::rights::Right;
 
 /// The steps after which the store may not know who holds the lock.
@@ -47,7 +47,7 @@ impl Pace {
         }
     }
 
-    /// The `--ttl` for [`Store::RedisWithShortLeases`].
+    /// The `--ttl` for [`StoreSetup::RedisWithShortLeases`].
     pub(super) fn short_lease(self) -> Duration {
         self.seconds(6)
     }
@@ -69,7 +69,7 @@ pub(super) struct PlayedStep {
     pub(super) result: Option<(i32, String)>,
 }
 
-pub(super) struct Job {
+pub(super) struct PlayedJob {
     pub(super) pid: i32,
     /// A script learns neither its slot nor its fencing token.
     pub(super) slot: Option<u32>,
@@ -101,7 +101,7 @@ pub(super) struct DryRun {
     pub(super) has_changed_store: bool,
 }
 
-pub(super) struct Run {
+pub(super) struct PlayedRun {
     pub(super) name: String,
     pub(super) options: Options,
     pub(super) launched: Moment,
@@ -109,7 +109,7 @@ pub(super) struct Run {
     /// The process of tasklock, or of a script.
     pub(super) pid: Option<i32>,
     pub(super) has_queued: bool,
-    pub(super) job: Option<Job>,
+    pub(super) job: Option<PlayedJob>,
     pub(super) exit: Option<Exit>,
     /// The `cause` of the message that says that the run was skipped.
     pub(super) skipped: Option<String>,
@@ -120,9 +120,9 @@ pub(super) struct Run {
     pub(super) messages: Vec<String>,
 }
 
-impl Run {
-    pub(super) fn new(step: &Step, launched: Moment) -> Run {
-        Run {
+impl PlayedRun {
+    pub(super) fn new(step: &Step, launched: Moment) -> PlayedRun {
+        PlayedRun {
             name: step.target.clone(),
             options: step.options.clone(),
             launched,
@@ -147,7 +147,7 @@ impl Run {
         self.has(Flag::Notify) || self.has(Flag::NotifyAll)
     }
 
-    pub(super) fn is(&self, other: &Run) -> bool {
+    pub(super) fn is(&self, other: &PlayedRun) -> bool {
         self.name == other.name
     }
 
@@ -167,7 +167,7 @@ impl Run {
         self.options.value(Flag::StepOf)
     }
 
-    pub(super) fn shares_pipeline_with(&self, other: &Run) -> bool {
+    pub(super) fn shares_pipeline_with(&self, other: &PlayedRun) -> bool {
         self.pipeline().is_some() && self.pipeline() == other.pipeline()
     }
 
@@ -200,7 +200,7 @@ impl Run {
     }
 
     /// Whether both jobs have started, and this one certainly got the lock first.
-    pub(super) fn started_before(&self, other: &Run) -> bool {
+    pub(super) fn started_before(&self, other: &PlayedRun) -> bool {
         let (Some(own), Some(others)) = (&self.job, &other.job) else {
             return false;
         };
@@ -215,11 +215,11 @@ impl Run {
 }
 
 pub(super) struct History {
-    pub(super) store: Store,
+    pub(super) store: StoreSetup,
     pub(super) pace: Pace,
     pub(super) now: Moment,
     pub(super) steps: Vec<PlayedStep>,
-    pub(super) runs: Vec<Run>,
+    pub(super) runs: Vec<PlayedRun>,
     /// What `status` said at the end of the previous round, when it agreed with the rules.
     pub(super) previous_status: Status,
     /// What the first run, dry run or subcommand that panicked has printed.
@@ -227,7 +227,7 @@ pub(super) struct History {
 }
 
 impl History {
-    pub(super) fn new(store: Store, pace: Pace) -> History {
+    pub(super) fn new(store: StoreSetup, pace: Pace) -> History {
         History {
             store,
             pace,
@@ -253,78 +253,78 @@ impl History {
         }
     }
 
-    pub(super) fn run(&self, name: &str) -> Option<&Run> {
+    pub(super) fn run(&self, name: &str) -> Option<&PlayedRun> {
         self.runs.iter().find(|run| run.name == name)
     }
 
-    pub(super) fn others<'a>(&'a self, run: &'a Run) -> impl Iterator<Item = &'a Run> {
+    pub(super) fn others<'a>(&'a self, run: &'a PlayedRun) -> impl Iterator<Item = &'a PlayedRun> {
         self.runs.iter().filter(|other| !other.is(run))
     }
 
-    pub(super) fn working(&self) -> impl Iterator<Item = &Run> {
+    pub(super) fn working(&self) -> impl Iterator<Item = &PlayedRun> {
         self.runs.iter().filter(|run| run.is_working())
     }
 
     /// The waiters, apart from the suspended ones.
-    pub(super) fn waiters(&self) -> impl Iterator<Item = &Run> {
-        let is_awake = |run: &&Run| run.is_waiting() && !self.is_suspended(run);
+    pub(super) fn waiters(&self) -> impl Iterator<Item = &PlayedRun> {
+        let is_awake = |run: &&PlayedRun| run.is_waiting() && !self.is_suspended(run);
         self.runs.iter().filter(is_awake)
     }
 
-    pub(super) fn parent(&self, run: &Run) -> Option<&Run> {
+    pub(super) fn parent(&self, run: &PlayedRun) -> Option<&PlayedRun> {
         self.run(run.options.value(Flag::Inside)?)
     }
 
-    pub(super) fn ancestors(&self, run: &Run) -> impl Iterator<Item = &Run> {
+    pub(super) fn ancestors(&self, run: &PlayedRun) -> impl Iterator<Item = &PlayedRun> {
         iter::successors(self.parent(run), |ancestor| self.parent(ancestor))
     }
 
-    pub(super) fn is_inside(&self, run: &Run, outer: &Run) -> bool {
+    pub(super) fn is_inside(&self, run: &PlayedRun, outer: &PlayedRun) -> bool {
         self.ancestors(run).any(|ancestor| ancestor.is(outer))
     }
 
     /// Whether the runs around `run` may hold every slot that it could get.
-    pub(super) fn waits_for_itself(&self, run: &Run) -> bool {
+    pub(super) fn waits_for_itself(&self, run: &PlayedRun) -> bool {
         self.ancestors(run).count() as u32 >= run.slots()
     }
 
     /// The number of the run's user, or `None` for the user who runs the tests.
-    pub(super) fn user(&self, run: &Run) -> Option<u32> {
+    pub(super) fn user(&self, run: &PlayedRun) -> Option<u32> {
         let outermost = self.ancestors(run).last().unwrap_or(run);
         outermost.options.number(Flag::User)
     }
 
     /// The exit code of a failing job. Nested jobs use other codes than the jobs around them, because an
     /// outer run doesn't report the exit code that an inner run has already reported.
-    pub(super) fn failure_code(&self, run: &Run) -> i32 {
+    pub(super) fn failure_code(&self, run: &PlayedRun) -> i32 {
         3 + self.ancestors(run).count() as i32
     }
 
     /// Whether one of `verbs` was done to `run`.
-    pub(super) fn was_told(&self, run: &Run, verbs: &[Verb]) -> bool {
+    pub(super) fn was_told(&self, run: &PlayedRun, verbs: &[Verb]) -> bool {
         let mut steps = self.steps.iter().map(|played| &played.step);
         steps.any(|step| step.target == run.name && verbs.contains(&step.verb))
     }
 
-    pub(super) fn was_told_to_finish(&self, run: &Run) -> bool {
+    pub(super) fn was_told_to_finish(&self, run: &PlayedRun) -> bool {
         self.was_told(run, &[Verb::Succeed, Verb::Fail, Verb::Release])
     }
 
-    pub(super) fn was_signalled(&self, run: &Run) -> bool {
+    pub(super) fn was_signalled(&self, run: &PlayedRun) -> bool {
         self.was_told(run, &[Verb::Terminate, Verb::Kill, Verb::Crash])
     }
 
     /// Whether the run, or a job that it is nested in, was signalled or stopped. A signal for a script
     /// doesn't reach the script's background jobs, and the scenarios start every nested run in the
     /// background.
-    pub(super) fn was_cancelled(&self, run: &Run) -> bool {
-        let is_cancelled = |outer: &Run| {
+    pub(super) fn was_cancelled(&self, run: &PlayedRun) -> bool {
+        let is_cancelled = |outer: &PlayedRun| {
             (self.was_signalled(outer) && !outer.has(Flag::Script)) || outer.lost.is_some()
         };
         self.was_signalled(run) || self.ancestors(run).any(is_cancelled)
     }
 
-    pub(super) fn is_suspended(&self, run: &Run) -> bool {
+    pub(super) fn is_suspended(&self, run: &PlayedRun) -> bool {
         self.last_of(&[Verb::Suspend, Verb::Continue], &run.name) == Some(Verb::Suspend)
     }
 
@@ -353,7 +353,7 @@ impl History {
         let seconds = |seconds| self.pace.seconds(seconds);
         let lease = self.pace.short_lease();
         let target = self.run(&played.step.target);
-        let had_started = |run: &Run| {
+        let had_started = |run: &PlayedRun| {
             run.start_round()
                 .is_some_and(|round| round < played.began.round)
         };
@@ -367,7 +367,7 @@ impl History {
             // A suspended waiter is passed over after five seconds, and the next one polls every two.
             Verb::Suspend => seconds(7),
             // A holder checks once a second, and waiters give it two seconds to take its lock back.
-            Verb::LoseData if self.store == Store::Redis => seconds(3),
+            Verb::LoseData if self.store == StoreSetup::Redis => seconds(3),
             Verb::DeleteLockFiles | Verb::DeleteStateFile | Verb::DeleteAllFiles => seconds(2),
             // A request may have been granted to a run that has given up.
             verb if OUTAGES.contains(&verb) => lease,
@@ -383,7 +383,7 @@ impl History {
             Verb::Stop | Verb::StopByForce | Verb::LoseData | Verb::RestoreSnapshot
         ) || step.options.value(Flag::Replace) == Some("running");
 
-        let is_at_risk = |run: &Run| {
+        let is_at_risk = |run: &PlayedRun| {
             let round = played.began.round;
             let was_alive =
                 run.launched.round <= round && run.exit_round().is_none_or(|exit| exit >= round);
@@ -403,10 +403,10 @@ impl History {
 
     /// Whether a data loss in Redis may have let `run` take a live holder's slot at `moment`. A run that
     /// was already waiting has to notice a snapshot, unless there are holders that it didn't watch.
-    pub(super) fn may_overtake_holder(&self, run: &Run, moment: Moment) -> bool {
+    pub(super) fn may_overtake_holder(&self, run: &PlayedRun, moment: Moment) -> bool {
         let snapshot = [Verb::RestoreSnapshot];
         let has_watched = self.happened(&snapshot, run.launched.round + 1..)
-            && self.runs.iter().all(Run::is_exclusive);
+            && self.runs.iter().all(PlayedRun::is_exclusive);
 
         self.was_affected_by(&[Verb::LoseData], moment, moment)
             || (self.was_affected_by(&snapshot, moment, moment) && !has_watched)
@@ -414,7 +414,7 @@ impl History {
 
     /// Whether `run` was launched in a round of its own, when no earlier mishap had an effect any more.
     /// It then found the lock as [`History::previous_status`] shows it.
-    pub(super) fn arrived_in_calm(&self, run: &Run) -> bool {
+    pub(super) fn arrived_in_calm(&self, run: &PlayedRun) -> bool {
         let is_over = |played: &PlayedStep| {
             played.began.round >= run.launched.round
                 || played.finished.time + self.aftermath(played) <= run.launched.time
@@ -450,7 +450,7 @@ impl History {
                 let is_over = |played: &PlayedStep| {
                     played.began.round < self.now.round && self.aftermath(played).is_zero()
                 };
-                self.store == Store::RedisWithShortLeases && self.steps.iter().all(is_over)
+                self.store == StoreSetup::RedisWithShortLeases && self.steps.iter().all(is_over)
             }
             (verb, _) if OUTAGES.contains(&verb) => self.store.is_redis(),
             (verb, _) if LOSSES.contains(&verb) => !self.store.is_redis(),
@@ -467,18 +467,18 @@ impl History {
         options.are_compatible() && has_parent && can_be_user
     }
 
-    pub(super) fn takes_orders(&self, run: &Run) -> bool {
+    pub(super) fn takes_orders(&self, run: &PlayedRun) -> bool {
         let is_doomed = self.was_cancelled(run) && !run.has(Flag::Stubborn);
         run.is_working() && !is_doomed && !self.was_told_to_finish(run)
     }
 
     /// A job waits for the runs that it has started, as a script should.
-    fn can_finish(&self, run: &Run) -> bool {
-        let is_busy = |inner: &Run| inner.exit.is_none() && self.is_inside(inner, run);
+    fn can_finish(&self, run: &PlayedRun) -> bool {
+        let is_busy = |inner: &PlayedRun| inner.exit.is_none() && self.is_inside(inner, run);
         self.takes_orders(run) && !self.runs.iter().any(is_busy)
     }
 
-    fn can_signal(&self, run: &Run, verb: Verb) -> bool {
+    fn can_signal(&self, run: &PlayedRun, verb: Verb) -> bool {
         let is_alive = run.pid.is_some() && run.exit.is_none();
         if !is_alive || self.was_signalled(run) || self.is_suspended(run) {
             return false;

@@ -4,11 +4,11 @@ use std::fmt::Write as _;
 use std::thread;
 use std::time::Duration;
 
-use super::history::{History, Notification, Pace, Run};
+use super::history::{History, Notification, Pace, PlayedRun};
 use super::rules::{self, Verdict, Violation};
 use super::stage::Stage;
 use super::status::Status;
-use super::step::{Flag, Options, Scenario, Step, Store, Verb};
+use super::step::{Flag, Options, Scenario, Step, StoreSetup, Verb};
 use crate::support::process;
 
 const FIRST_POLL: Duration = Duration::from_millis(2);
@@ -31,7 +31,7 @@ pub(super) struct Failure {
 /// scenario, so there is rarely more than one failure.
 pub(super) fn play(
     program: &str,
-    store: Store,
+    store: StoreSetup,
     pace: Pace,
     mut next_step: impl FnMut(&History) -> Option<Step>,
 ) -> Vec<Failure> {
@@ -182,7 +182,8 @@ fn deadline(history: &History, began: Duration) -> Duration {
     let mut patience = history.pace.seconds(3);
 
     // The lock is kept for a waiting step for five seconds, even if that step then gives up.
-    let is_waiting_step = |run: &Run| run.has(Flag::StepOf) && run.has_queued && run.job.is_none();
+    let is_waiting_step =
+        |run: &PlayedRun| run.has(Flag::StepOf) && run.has_queued && run.job.is_none();
     if history.runs.iter().any(is_waiting_step) {
         patience += Duration::from_secs(5);
     }
@@ -227,7 +228,7 @@ fn closing_step(history: &History) -> Option<Step> {
 
     // The last run also reports a crash that no other run has found.
     let mut options = Options::default().with(Flag::Wait, "");
-    if history.runs.iter().any(Run::has_hook) {
+    if history.runs.iter().any(PlayedRun::has_hook) {
         options = options.with(Flag::Notify, "");
     }
     steps.push(Step::run(LAST_RUN, options));

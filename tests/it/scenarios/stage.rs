@@ -14,10 +14,12 @@ use nix::sys::signal::Signal;
 use serde_json::Value;
 
 use super::command_line::{dry_run_script, launch_command, shell, start_script};
-use super::history::{DryRun, Exit, History, Job, Moment, Notification, Pace, PlayedStep, Run};
+use super::history::{
+    DryRun, Exit, History, Moment, Notification, Pace, PlayedJob, PlayedRun, PlayedStep,
+};
 use super::status::Status;
-use super::step::{Flag, Step, Store, Verb};
-use super::store::{LOCK, Site};
+use super::step::{Flag, Step, StoreSetup, Verb};
+use super::store::{LOCK, ScenarioStore};
 use crate::support::{Cmd, Gate, Scratch, process, some_within, wait_until};
 
 /// The clock advances by at most this much between two observations. Time in which the driver gets no
@@ -38,7 +40,7 @@ pub(super) struct Stage {
     /// Grows with everything that is observed.
     changes: usize,
     directory: Scratch,
-    site: Site,
+    store: ScenarioStore,
 }
 
 /// What the stage needs to control and watch one run.
@@ -51,7 +53,7 @@ struct Actor {
 }
 
 impl Stage {
-    pub(super) fn new(program: &str, store: Store, pace: Pace) -> Stage {
+    pub(super) fn new(program: &str, store: StoreSetup, pace: Pace) -> Stage {
         let directory = Scratch::new();
         set_mode(directory.path(), 0o755);
         set_mode(&directory.write("job.sh", include_str!("job.sh")), 0o644);
@@ -67,7 +69,7 @@ impl Stage {
             last_tick: Instant::now(),
             changes: 0,
             directory,
-            site: Site::start(store),
+            store: ScenarioStore::start(store),
         }
     }
 
@@ -91,7 +93,7 @@ impl Stage {
                 self.order(target, &format!("exit {code}"));
             }
             Verb::Release => {
-                let (program, url) = (&self.program, self.site.url_for_subcommands());
+                let (program, url) = (&self.program, self.store.url_for_subcommands());
                 let release = format!("'{program}' release {LOCK} --url '{url}' --exit-code 0");
                 let order = format!("echo finish {target} >>journal; {release}; exit");
                 self.order(target, &order);
@@ -116,22 +118,22 @@ impl Stage {
 
             Verb::LoseReply | Verb::DelayRequest => {
                 let index = self.history.steps.len() - 1;
-                self.traps.push((index, self.site.requests()));
-                self.site.harm(step.verb);
+                self.traps.push((index, self.store.requests()));
+                self.store.harm(step.verb);
             }
-            Verb::RestoreSnapshot => self.site.restore_snapshot(self.history.pace.short_lease()),
-            _ => self.site.harm(step.verb),
+            Verb::RestoreSnapshot => self.store.restore_snapshot(self.history.pace.short_lease()),
+            _ => self.store.harm(step.verb),
         }
     }
 
     /// Whether the last step is a subcommand that still runs, or a run that has no process yet.
     pub(super) fn is_acting(&self) -> bool {
-        let is_launching = |run: &Run| run.pid.is_none() && run.exit.is_none();
+        let is_launching = |run: &PlayedRun| run.pid.is_none() && run.exit.is_none();
         self.subcommand.is_some() || self.history.runs.iter().any(is_launching)
     }
 
     fn launch(&mut self, step: &Step) {
-        let mut run = Run::new(step, self.history.now);
+        let mut run = PlayedRun::new(step, self.history.now);
         let name = &step.target;
 
         let actor = Actor {
@@ -147,7 +149,7 @@ impl Stage {
             run.dry_run = Some(self.dry_run(&run));
         }
 
-        let url = self.site.url_for_runs();
+        let url = self.store.url_for_runs();
         let script = start_script(&self.history, &run, &self.program, &url);
         let script = self.directory.write(&format!("{name}.start"), script);
         set_mode(&script, 0o644);
@@ -157,16 +159,16 @@ impl Stage {
     }
 
     /// Makes a dry run, and waits for it.
-    fn dry_run(&mut self, run: &Run) -> DryRun {
+    fn dry_run(&mut self, run: &PlayedRun) -> DryRun {
         let name = &run.name;
-        let url = self.site.url_for_subcommands();
+        let url = self.store.url_for_subcommands();
         let script = dry_run_script(&self.history, run, &self.program, &url);
         set_mode(&self.directory.write(&format!("{name}.dry"), script), 0o644);
         let mut log = Tail::create(&self.directory, &format!("{name}.dry-log"));
 
         // Holders and waiters write to the store all the time.
         let is_idle = self.survivors().is_empty();
-        let before = is_idle.then(|| self.site.fingerprint());
+        let before = is_idle.then(|| self.store.fingerprint());
 
         self.start_for(run, &format!("{} {name}.dry", shell(run)));
         let mut dry_run = DryRun::default();
@@ -185,12 +187,12 @@ impl Stage {
             None
         });
 
-        dry_run.has_changed_store = before.is_some_and(|before| before != self.site.fingerprint());
+        dry_run.has_changed_store = before.is_some_and(|before| before != self.store.fingerprint());
         dry_run
     }
 
     /// Starts a shell command, inside the job of the run's parent if it has one.
-    fn start_for(&mut self, run: &Run, command: &str) {
+    fn start_for(&mut self, run: &PlayedRun, command: &str) {
         if let Some(parent) = run.options.value(Flag::Inside) {
             self.order(parent, &format!("({command}) &"));
         } else {
@@ -206,7 +208,7 @@ impl Stage {
 
     fn start_subcommand(&mut self, args: &[&str]) {
         let command = Cmd::new(&self.program).args(args);
-        let command = command.url(&self.site.url_for_subcommands());
+        let command = command.url(&self.store.url_for_subcommands());
         self.subcommand = Some(self.spawn(command, "subcommand.log"));
     }
 
@@ -218,7 +220,7 @@ impl Stage {
 
     /// Runs `tasklock status --json`. The error is whatever it printed instead of a status.
     pub(super) fn status(&mut self) -> Result<Status, String> {
-        let url = self.site.url_for_subcommands();
+        let url = self.store.url_for_subcommands();
         let output = Command::new(&self.program)
             .args(["status", LOCK, "--json", "--url", &url])
             .env_clear()
@@ -272,7 +274,7 @@ impl Stage {
 
     /// The nested runs that are gone along with the shell that would have noted their exit code.
     fn vanished_runs(&self) -> Vec<usize> {
-        let has_vanished = |run: &Run| {
+        let has_vanished = |run: &PlayedRun| {
             let Some(parent) = self.history.parent(run).filter(|_| run.exit.is_none()) else {
                 return false;
             };
@@ -301,7 +303,7 @@ impl Stage {
             }
             ["start", _, pid, parent, slot, fence] => {
                 actor.guard = parent.parse().ok().filter(|_| !run.has(Flag::Script));
-                run.job = Some(Job {
+                run.job = Some(PlayedJob {
                     pid: pid.parse().unwrap(),
                     slot: slot.parse().ok().filter(|_| !run.has(Flag::Script)),
                     fence: fence.parse().ok(),
@@ -375,7 +377,7 @@ impl Stage {
         for &(index, _) in &self.traps {
             self.history.steps[index].finished = self.history.now;
         }
-        let requests = self.site.requests();
+        let requests = self.store.requests();
         self.traps.retain(|&(_, before)| before == requests);
     }
 
@@ -403,7 +405,7 @@ impl Drop for Stage {
     }
 }
 
-fn read_message(run: &mut Run, line: String) {
+fn read_message(run: &mut PlayedRun, line: String) {
     let Ok(json) = serde_json::from_str::<Value>(&line) else {
         run.messages.push(line);
         return;

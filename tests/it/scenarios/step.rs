@@ -40,7 +40,7 @@ macro_rules! words {
 }
 
 words! {
-    Store {
+    StoreSetup {
         LockFiles = "lock-files",
         Redis = "redis",
         /// For mishaps after which the lock is only freed when a lease expires.
@@ -48,9 +48,9 @@ words! {
     }
 }
 
-impl Store {
+impl StoreSetup {
     pub(super) fn is_redis(self) -> bool {
-        self != Store::LockFiles
+        self != StoreSetup::LockFiles
     }
 }
 
@@ -264,7 +264,7 @@ impl fmt::Display for Step {
 
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct Scenario {
-    pub(super) store: Store,
+    pub(super) store: StoreSetup,
     pub(super) steps: Vec<Step>,
 }
 
@@ -275,7 +275,7 @@ impl Scenario {
         let mut lines = lines.filter(|line| !line.is_empty());
 
         let store = lines.next().and_then(|line| line.strip_prefix("on "));
-        let store = store.and_then(Store::from_word);
+        let store = store.and_then(StoreSetup::from_word);
         Scenario {
             store: store.expect("a scenario begins with a line such as \"on redis\""),
             steps: lines.map(Step::parse).collect(),

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::thread;
 use std::time::Duration;
 
-use super::step::{Store, Verb};
+use super::step::{StoreSetup, Verb};
 use crate::support::Scratch;
 use crate::support::proxy::{Loss, Proxy};
 use crate::support::redis::Server;
@@ -14,44 +14,44 @@ use crate::support::redis::Server;
 /// The name of the only lock in a scenario.
 pub(super) const LOCK: &str = "job";
 
-pub(super) enum Site {
+pub(super) enum ScenarioStore {
     LockFiles(Scratch),
     Redis { proxy: Proxy, server: Server },
 }
 
-impl Site {
-    pub(super) fn start(store: Store) -> Site {
+impl ScenarioStore {
+    pub(super) fn start(store: StoreSetup) -> ScenarioStore {
         if store.is_redis() {
             // With this setting, the server saves its data when it is shut down in an orderly way.
             let server = Server::with().config("save", "3600 1").start();
             let proxy = Proxy::start(server.address());
-            return Site::Redis { proxy, server };
+            return ScenarioStore::Redis { proxy, server };
         }
 
         // The directory is shared between users, like /run/lock.
         let directory = Scratch::new();
         fs::set_permissions(directory.path(), Permissions::from_mode(0o1777)).unwrap();
-        Site::LockFiles(directory)
+        ScenarioStore::LockFiles(directory)
     }
 
     pub(super) fn url_for_runs(&self) -> String {
         match self {
-            Site::LockFiles(_) => self.url_for_subcommands(),
-            Site::Redis { proxy, .. } => proxy.url(),
+            ScenarioStore::LockFiles(_) => self.url_for_subcommands(),
+            ScenarioStore::Redis { proxy, .. } => proxy.url(),
         }
     }
 
     /// Subcommands bypass the failing network, so that their effect is certain.
     pub(super) fn url_for_subcommands(&self) -> String {
         match self {
-            Site::LockFiles(directory) => format!("local:{}", directory.path().display()),
-            Site::Redis { server, .. } => server.url(),
+            ScenarioStore::LockFiles(directory) => format!("local:{}", directory.path().display()),
+            ScenarioStore::Redis { server, .. } => server.url(),
         }
     }
 
     /// How many requests the runs have sent to Redis.
     pub(super) fn requests(&self) -> usize {
-        let Site::Redis { proxy, .. } = self else {
+        let ScenarioStore::Redis { proxy, .. } = self else {
             return 0;
         };
         let requests = proxy.requests();
@@ -62,8 +62,8 @@ impl Site {
     /// A value that changes with every write to the store.
     pub(super) fn fingerprint(&self) -> BTreeMap<String, Vec<u8>> {
         let directory = match self {
-            Site::LockFiles(directory) => directory,
-            Site::Redis { server, .. } => {
+            ScenarioStore::LockFiles(directory) => directory,
+            ScenarioStore::Redis { server, .. } => {
                 let counter = "rdb_changes_since_last_save";
                 let changes = server.info("persistence").remove(counter).unwrap();
                 return BTreeMap::from([(counter.to_owned(), changes.into_bytes())]);
@@ -82,7 +82,7 @@ impl Site {
 
     /// Crashes Redis when its latest snapshot has reached `age`.
     pub(super) fn restore_snapshot(&self, age: Duration) {
-        let Site::Redis { server, .. } = self else {
+        let ScenarioStore::Redis { server, .. } = self else {
             panic!("lock files have no snapshots");
         };
         server.command(&["SAVE"]);
@@ -93,8 +93,8 @@ impl Site {
 
     pub(super) fn harm(&self, verb: Verb) {
         match self {
-            Site::LockFiles(directory) => delete_files(directory, verb),
-            Site::Redis { proxy, server } => match verb {
+            ScenarioStore::LockFiles(directory) => delete_files(directory, verb),
+            ScenarioStore::Redis { proxy, server } => match verb {
                 Verb::DropConnections => proxy.cut(),
                 Verb::LoseReply => proxy.lose_reply_to("eval", Loss::Silent),
                 Verb::DelayRequest => proxy.hold_request("eval"),

@@ -1,7 +1,7 @@
 //! Rule 1: no more jobs run than the lock allows.
 
 use super::Verdict;
-use crate::scenarios::history::{History, LOSSES, Run};
+use crate::scenarios::history::{History, LOSSES, PlayedRun};
 use crate::scenarios::step::{Flag, Verb};
 
 /// Two jobs never overlap without an excuse, however briefly.
@@ -18,7 +18,7 @@ pub(super) fn check_at_any_moment(history: &History) -> Verdict {
 pub(super) fn check(history: &History) -> Verdict {
     check_overlaps(history, "jobs overlap for too long", |_| true)?;
 
-    let is_new = |run: &&Run| run.start_round() == Some(history.now.round);
+    let is_new = |run: &&PlayedRun| run.start_round() == Some(history.now.round);
     for run in history.runs.iter().filter(is_new) {
         check_pause(history, run)?;
         check_reservation(history, run)?;
@@ -31,10 +31,10 @@ pub(super) fn check(history: &History) -> Verdict {
 fn check_overlaps(
     history: &History,
     symptom: &'static str,
-    has_no_excuse: impl Fn(&Run) -> bool,
+    has_no_excuse: impl Fn(&PlayedRun) -> bool,
 ) -> Verdict {
-    let accused: Vec<&Run> = history.working().filter(|run| has_no_excuse(run)).collect();
-    let started = |run: &Run| run.job.as_ref().unwrap().started.time;
+    let accused: Vec<&PlayedRun> = history.working().filter(|run| has_no_excuse(run)).collect();
+    let started = |run: &PlayedRun| run.job.as_ref().unwrap().started.time;
 
     for run in accused {
         let slot = run.job.as_ref().unwrap().slot;
@@ -42,8 +42,8 @@ fn check_overlaps(
             broken!(1, "a slot is out of range", "{} has {slot:?}", run.name);
         }
 
-        let is_earlier = |other: &&Run| other.is_working() && started(other) <= started(run);
-        let earlier: Vec<&Run> = history.others(run).filter(is_earlier).collect();
+        let is_earlier = |other: &&PlayedRun| other.is_working() && started(other) <= started(run);
+        let earlier: Vec<&PlayedRun> = history.others(run).filter(is_earlier).collect();
         if let Some(other) = earlier.iter().find(|other| conflict(history, run, other)) {
             broken!(1, symptom, "{} runs beside {}", run.name, other.name);
         }
@@ -59,16 +59,17 @@ fn check_overlaps(
 }
 
 /// Whether two runs that have both started can't have the lock together.
-fn conflict(history: &History, one: &Run, other: &Run) -> bool {
-    let shuts_out = |outer: &Run, run: &Run| outer.is_exclusive() && !history.is_inside(run, outer);
-    let slot = |run: &Run| run.job.as_ref().unwrap().slot;
+fn conflict(history: &History, one: &PlayedRun, other: &PlayedRun) -> bool {
+    let shuts_out =
+        |outer: &PlayedRun, run: &PlayedRun| outer.is_exclusive() && !history.is_inside(run, outer);
+    let slot = |run: &PlayedRun| run.job.as_ref().unwrap().slot;
 
     shuts_out(one, other)
         || shuts_out(other, one)
         || (slot(one).is_some() && slot(one) == slot(other))
 }
 
-fn check_pause(history: &History, run: &Run) -> Verdict {
+fn check_pause(history: &History, run: &PlayedRun) -> Verdict {
     let round = history.now.round;
     let may_have_ended =
         history.happened(&[Verb::Resume], round..) || history.happened(&LOSSES, round..);
@@ -79,13 +80,13 @@ fn check_pause(history: &History, run: &Run) -> Verdict {
     Ok(())
 }
 
-fn check_reservation(history: &History, run: &Run) -> Verdict {
+fn check_reservation(history: &History, run: &PlayedRun) -> Verdict {
     let Some(pipeline) = history.previous_status.reserved_for.as_deref() else {
         return Ok(());
     };
     let round = history.now.round;
 
-    let can_end_it = |other: &Run| {
+    let can_end_it = |other: &PlayedRun| {
         let is_active = other.exit_round().is_none_or(|exit| exit == round);
         is_active && (other.pipeline() == Some(pipeline) || other.replaces_holders())
     };
@@ -110,7 +111,7 @@ fn check_reservation(history: &History, run: &Run) -> Verdict {
     Ok(())
 }
 
-fn check_min_hold(history: &History, run: &Run) -> Verdict {
+fn check_min_hold(history: &History, run: &PlayedRun) -> Verdict {
     for earlier in history.others(run) {
         let has_finished_normally = history.was_told_to_finish(earlier)
             && !history.was_cancelled(earlier)
@@ -139,7 +140,7 @@ fn check_min_hold(history: &History, run: &Run) -> Verdict {
 }
 
 /// The `--once-*` options keep a job from running again after a success.
-fn check_repetition(history: &History, run: &Run) -> Verdict {
+fn check_repetition(history: &History, run: &PlayedRun) -> Verdict {
     for earlier in history.others(run) {
         let has_succeeded = earlier.exit_code() == Some(0) && !history.was_cancelled(earlier);
         let was_over = earlier.started_before(run)
@@ -158,7 +159,7 @@ fn check_repetition(history: &History, run: &Run) -> Verdict {
         let same_period =
             run.has(Flag::OnceSince) || (run.has(Flag::OncePer) && earlier.has(Flag::OncePer));
         let key = run.options.value(Flag::OnceKey);
-        let may_have_changed_key = |other: &Run| {
+        let may_have_changed_key = |other: &PlayedRun| {
             let has_other_key =
                 other.has(Flag::OnceKey) && other.options.value(Flag::OnceKey) != key;
             has_other_key && other.exit_round().is_none_or(|exit| exit >= since)

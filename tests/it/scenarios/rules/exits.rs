@@ -1,7 +1,7 @@
 //! Rule 8: nothing panics, and every exit code, skip and lost lock has a reason that the manual gives.
 
 use super::Verdict;
-use crate::scenarios::history::{Exit, History, OUTAGES, Run};
+use crate::scenarios::history::{Exit, History, OUTAGES, PlayedRun};
 use crate::scenarios::step::{Flag, Verb};
 
 /// How a shell reports death by SIGKILL and by SIGTERM.
@@ -71,7 +71,7 @@ fn symptom_of_code(code: i32) -> &'static str {
     }
 }
 
-fn is_right_code(history: &History, run: &Run, exit: Exit, code: i32) -> bool {
+fn is_right_code(history: &History, run: &PlayedRun, exit: Exit, code: i32) -> bool {
     let has_started = run.job.is_some();
     let is_cancelled = history.was_cancelled(run);
     let was_stopped_as_script = run.has(Flag::Script) && run.lost.is_some();
@@ -94,26 +94,26 @@ fn is_right_code(history: &History, run: &Run, exit: Exit, code: i32) -> bool {
     }
 }
 
-fn is_refused_as_late(run: &Run) -> bool {
+fn is_refused_as_late(run: &PlayedRun) -> bool {
     run.was_skipped_as("outdated") || run.was_skipped_as("overtaken")
 }
 
-fn may_have_lost_unnoticed(history: &History, run: &Run) -> bool {
+fn may_have_lost_unnoticed(history: &History, run: &PlayedRun) -> bool {
     let has_competition = history.steps_of_round(history.now.round).count() > 1;
     history.was_told(run, &[Verb::Release]) && has_competition
 }
 
 /// With lock files, an ordinary user can't stop the job of another user.
-fn may_not_stop_a_holder(history: &History, run: &Run) -> bool {
+fn may_not_stop_a_holder(history: &History, run: &PlayedRun) -> bool {
     let user = history.user(run);
-    let is_foreign = |other: &Run| other.job.is_some() && history.user(other) != user;
+    let is_foreign = |other: &PlayedRun| other.job.is_some() && history.user(other) != user;
     !history.store.is_redis()
         && run.replaces_holders()
         && user.is_some()
         && history.others(run).any(is_foreign)
 }
 
-fn check_loss(history: &History, run: &Run, cause: &str) -> Verdict {
+fn check_loss(history: &History, run: &PlayedRun, cause: &str) -> Verdict {
     let since = run.start_round().unwrap_or(history.now.round);
     let was_asked =
         run.replaced_by.is_some() || history.happened(&[Verb::Stop, Verb::StopByForce], since..);
@@ -141,11 +141,13 @@ fn check_loss(history: &History, run: &Run, cause: &str) -> Verdict {
     Ok(())
 }
 
-fn check_skip(history: &History, run: &Run, cause: &str) -> Verdict {
-    let any_other = |test: &dyn Fn(&Run) -> bool| history.others(run).any(test);
-    let may_have_started =
-        |other: &Run| other.job.is_some() || (other.exit.is_some() && other.skipped.is_none());
-    let may_have_succeeded = |other: &Run| history.was_told(other, &[Verb::Succeed, Verb::Release]);
+fn check_skip(history: &History, run: &PlayedRun, cause: &str) -> Verdict {
+    let any_other = |test: &dyn Fn(&PlayedRun) -> bool| history.others(run).any(test);
+    let may_have_started = |other: &PlayedRun| {
+        other.job.is_some() || (other.exit.is_some() && other.skipped.is_none())
+    };
+    let may_have_succeeded =
+        |other: &PlayedRun| history.was_told(other, &[Verb::Succeed, Verb::Release]);
 
     let has_reason = match cause {
         // Rule 2 checks that the lock was busy.
@@ -181,12 +183,12 @@ fn check_skip(history: &History, run: &Run, cause: &str) -> Verdict {
     Ok(())
 }
 
-fn has_same_key(run: &Run, other: &Run) -> bool {
+fn has_same_key(run: &PlayedRun, other: &PlayedRun) -> bool {
     run.options.value(Flag::OnceKey) == other.options.value(Flag::OnceKey)
 }
 
 /// A key is no longer done once another key has succeeded, or once a deployment of another key has begun.
-fn check_key_is_current(history: &History, run: &Run) -> Verdict {
+fn check_key_is_current(history: &History, run: &PlayedRun) -> Verdict {
     for other in history.others(run) {
         if !other.has(Flag::OnceKey) || has_same_key(run, other) {
             continue;
@@ -204,7 +206,7 @@ fn check_key_is_current(history: &History, run: &Run) -> Verdict {
             continue;
         };
 
-        let may_have_restored = |same: &Run| {
+        let may_have_restored = |same: &PlayedRun| {
             has_same_key(run, same)
                 && same.job.is_some()
                 && same.exit_round().is_none_or(|exit| exit >= changed_in)

@@ -3,7 +3,7 @@
 //! Most of this rule is checked when every run has exited, because a crash is reported by a later run.
 
 use super::Verdict;
-use crate::scenarios::history::{History, LOSSES, Notification, OUTAGES, Run};
+use crate::scenarios::history::{History, LOSSES, Notification, OUTAGES, PlayedRun};
 use crate::scenarios::step::{Flag, Verb};
 
 /// The events that only `--notify-all` gets.
@@ -31,7 +31,7 @@ pub(in crate::scenarios) fn check(history: &History) -> Verdict {
 /// A crash is reported when the next run gets the lock, because that run may crash too.
 pub(super) fn check_promptness(history: &History) -> Verdict {
     for run in history.runs.iter().filter(|run| run.is_exclusive()) {
-        let is_successor = |next: &Run| run.started_before(next) && !next.has(Flag::Inside);
+        let is_successor = |next: &PlayedRun| run.started_before(next) && !next.has(Flag::Inside);
         let is_overdue = history.working().any(is_successor) && must_be_reported(history, run);
         if is_overdue && !may_have_been_reported(history, run) {
             broken!(
@@ -45,7 +45,7 @@ pub(super) fn check_promptness(history: &History) -> Verdict {
     Ok(())
 }
 
-fn check_own_problem(history: &History, run: &Run) -> Verdict {
+fn check_own_problem(history: &History, run: &PlayedRun) -> Verdict {
     let name = &run.name;
     let is_own_problem = |sent: &&Notification| match sent.event.as_str() {
         // Versions up to 0.8 may mention a crash in the message about the run's own failure.
@@ -78,7 +78,7 @@ fn check_own_problem(history: &History, run: &Run) -> Verdict {
     Ok(())
 }
 
-fn problem_is_due(history: &History, run: &Run) -> Due {
+fn problem_is_due(history: &History, run: &PlayedRun) -> Due {
     let has_failed = run.exit_code() == Some(history.failure_code(run));
     let was_stopped = matches!(run.lost.as_deref(), Some("stop_requested" | "freed"));
     let has_lost_lock = run.lost.is_some() && !was_stopped;
@@ -104,7 +104,7 @@ fn problem_is_due(history: &History, run: &Run) -> Due {
     }
 }
 
-fn check_optional_events(history: &History, run: &Run) -> Verdict {
+fn check_optional_events(history: &History, run: &PlayedRun) -> Verdict {
     let name = &run.name;
     for event in OPTIONAL_EVENTS {
         let due = match event {
@@ -129,7 +129,7 @@ fn check_optional_events(history: &History, run: &Run) -> Verdict {
     Ok(())
 }
 
-fn termination_is_due(history: &History, run: &Run) -> Due {
+fn termination_is_due(history: &History, run: &PlayedRun) -> Due {
     if !history.was_cancelled(run) {
         return Due::No;
     }
@@ -147,28 +147,28 @@ fn termination_is_due(history: &History, run: &Run) -> Due {
 }
 
 /// A success ends a series of failures.
-fn recovery_is_due(history: &History, run: &Run) -> Due {
-    let is_last_step = |run: &Run| !run.has(Flag::StepOf) || run.has(Flag::Keep);
+fn recovery_is_due(history: &History, run: &PlayedRun) -> Due {
+    let is_last_step = |run: &PlayedRun| !run.has(Flag::StepOf) || run.has(Flag::Keep);
     if !history.was_told(run, &[Verb::Succeed]) || !is_last_step(run) {
         return Due::No;
     }
 
     // Only runs that exit in different rounds have a certain order.
-    let is_success = |run: &Run| run.exit_code() == Some(0) && !history.was_cancelled(run);
-    let may_come_between = |first: &Run, other: &Run| {
+    let is_success = |run: &PlayedRun| run.exit_code() == Some(0) && !history.was_cancelled(run);
+    let may_come_between = |first: &PlayedRun, other: &PlayedRun| {
         (first.exit_round()..=run.exit_round()).contains(&other.exit_round())
     };
-    let comes_between = |first: &Run, other: &Run| {
+    let comes_between = |first: &PlayedRun, other: &PlayedRun| {
         first.exit_round() < other.exit_round() && other.exit_round() < run.exit_round()
     };
     let erasures = [&[Verb::Forget][..], &LOSSES, &OUTAGES].concat();
     let is_undisturbed = !history.happened(&erasures, ..);
 
-    let is_open_failure = |failed: &Run| {
+    let is_open_failure = |failed: &PlayedRun| {
         let has_failed = failed.exit_code() == Some(history.failure_code(failed))
             && !history.was_cancelled(failed)
             && !failed.has(Flag::Script);
-        let may_end_it = |other: &Run| {
+        let may_end_it = |other: &PlayedRun| {
             history.was_told(other, &[Verb::Succeed, Verb::Release])
                 && may_come_between(failed, other)
         };
@@ -179,8 +179,8 @@ fn recovery_is_due(history: &History, run: &Run) -> Due {
     }
 
     // A crash can be recorded long after it happened.
-    let may_be_open_failure = |other: &Run| {
-        let ends_it = |success: &Run| {
+    let may_be_open_failure = |other: &PlayedRun| {
+        let ends_it = |success: &PlayedRun| {
             is_success(success)
                 && is_last_step(success)
                 && !success.has(Flag::Script)
@@ -197,14 +197,14 @@ fn recovery_is_due(history: &History, run: &Run) -> Due {
     }
 }
 
-fn check_crash(history: &History, run: &Run) -> Verdict {
+fn check_crash(history: &History, run: &PlayedRun) -> Verdict {
     let name = &run.name;
     let count = crash_reports(history)
         .filter(|report| names(report, run))
         .count();
 
     // A run that arrives before the holder has reconnected finds the expired lease of a snapshot.
-    let is_misled = |finder: &Run| {
+    let is_misled = |finder: &PlayedRun| {
         let job = finder.job.as_ref();
         let moment = job.map_or(finder.launched, |job| job.started);
         finder.notifications.iter().any(is_about_a_crash)
@@ -234,19 +234,19 @@ fn crash_reports(history: &History) -> impl Iterator<Item = &str> {
 }
 
 /// The message says "the previous run (NAME)", or "the previous run (NAME, started …)".
-fn names(report: &str, run: &Run) -> bool {
+fn names(report: &str, run: &PlayedRun) -> bool {
     let rest = report.split_once("previous run (").map(|(_, rest)| rest);
     rest.and_then(|rest| rest.split([',', ')']).next()) == Some(&run.name)
 }
 
-fn may_have_been_reported(history: &History, run: &Run) -> bool {
+fn may_have_been_reported(history: &History, run: &PlayedRun) -> bool {
     // A run that is skipped because the last attempt crashed doesn't say whose attempt that was.
     crash_reports(history).any(|report| names(report, run) || report.contains("no attempts left"))
         || was_found_with_another_crash(history, run)
 }
 
 /// A run that finds crashes in several slots sends one notification, which names only one of them.
-fn was_found_with_another_crash(history: &History, run: &Run) -> bool {
+fn was_found_with_another_crash(history: &History, run: &PlayedRun) -> bool {
     let Some(crashed_in) = run.exit_round() else {
         return false;
     };
@@ -276,7 +276,7 @@ fn may_have_killed_a_hook(history: &History) -> bool {
     })
 }
 
-fn may_have_crashed(history: &History, run: &Run) -> bool {
+fn may_have_crashed(history: &History, run: &PlayedRun) -> bool {
     let was_killed = history.was_told(run, &[Verb::Kill, Verb::Crash]);
     let was_cut_off =
         history.was_cancelled(run) && (run.has(Flag::Inside) || run.has(Flag::Script));
@@ -289,7 +289,7 @@ fn may_have_crashed(history: &History, run: &Run) -> bool {
     was_killed || was_cut_off || missed_its_grant
 }
 
-fn must_be_reported(history: &History, run: &Run) -> bool {
+fn must_be_reported(history: &History, run: &PlayedRun) -> bool {
     let was_killed = history.was_told(run, &[Verb::Kill, Verb::Crash]);
     let Some(since) = run
         .start_round()
@@ -302,7 +302,7 @@ fn must_be_reported(history: &History, run: &Run) -> bool {
     }
 
     // A run without a hook may have found the crash, or the records may be gone.
-    let is_deaf = |other: &Run| {
+    let is_deaf = |other: &PlayedRun| {
         !other.has_hook()
             && other
                 .exit_round()

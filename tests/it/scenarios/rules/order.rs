@@ -1,11 +1,11 @@
 //! Rule 3: waiters start in order. Rule 4: no lower `--sequence` starts after a higher one.
 
 use super::Verdict;
-use crate::scenarios::history::{History, LOSSES, Moment, OUTAGES, Run};
+use crate::scenarios::history::{History, LOSSES, Moment, OUTAGES, PlayedRun};
 use crate::scenarios::step::{Flag, Verb};
 
 pub(super) fn check(history: &History) -> Verdict {
-    let is_new = |run: &&Run| run.start_round() == Some(history.now.round);
+    let is_new = |run: &&PlayedRun| run.start_round() == Some(history.now.round);
     for run in history.runs.iter().filter(is_new) {
         for other in history.others(run) {
             check_sequence(history, run, other)?;
@@ -27,13 +27,18 @@ pub(super) fn check(history: &History) -> Verdict {
 }
 
 /// Whether `waiter` certainly has its turn before `run` at the moment `when`.
-pub(super) fn is_ahead(history: &History, waiter: &Run, run: &Run, when: Moment) -> bool {
+pub(super) fn is_ahead(
+    history: &History,
+    waiter: &PlayedRun,
+    run: &PlayedRun,
+    when: Moment,
+) -> bool {
     if !waiter.has_queued || waiter.launched.round >= run.launched.round {
         return false;
     }
 
     // Nested runs go first, and so do the steps of a pipeline that has had the lock.
-    let has_had_lock = |step: &Run| {
+    let has_had_lock = |step: &PlayedRun| {
         step.shares_pipeline_with(run) && (step.job.is_some() || history.was_signalled(step))
     };
     if run.has(Flag::Inside) || history.others(run).any(has_had_lock) {
@@ -47,7 +52,7 @@ pub(super) fn is_ahead(history: &History, waiter: &Run, run: &Run, when: Moment)
     !was_suspended && !since_arrival(&LOSSES) && !since_arrival(&OUTAGES)
 }
 
-fn check_sequence(history: &History, run: &Run, newer: &Run) -> Verdict {
+fn check_sequence(history: &History, run: &PlayedRun, newer: &PlayedRun) -> Verdict {
     if run.sequence().is_none() || newer.sequence() <= run.sequence() {
         return Ok(());
     }
@@ -74,9 +79,9 @@ fn check_sequence(history: &History, run: &Run, newer: &Run) -> Verdict {
 }
 
 /// A run that `--once-key` skips records its number, unless another run holds or reserves the lock.
-fn was_done_on_a_free_lock(history: &History, run: &Run) -> bool {
+fn was_done_on_a_free_lock(history: &History, run: &PlayedRun) -> bool {
     let round = run.launched.round;
-    let may_have_had_lock = |other: &Run| {
+    let may_have_had_lock = |other: &PlayedRun| {
         let was_gone = other.exit_round().is_some_and(|exit| exit < round);
         let keeps_lock =
             other.has(Flag::MinHold) || (other.has(Flag::StepOf) && !other.has(Flag::Keep));

@@ -1,7 +1,7 @@
 //! Rule 2: nobody waits or is skipped while the lock is free, and every process exits.
 
 use super::Verdict;
-use crate::scenarios::history::{History, LOSSES, Run};
+use crate::scenarios::history::{History, LOSSES, PlayedRun};
 use crate::scenarios::status::Status;
 use crate::scenarios::step::{Flag, Step, Verb};
 
@@ -40,13 +40,13 @@ pub(super) fn check_processes(history: &History) -> Verdict {
     Ok(())
 }
 
-fn must_end(history: &History, run: &Run) -> bool {
+fn must_end(history: &History, run: &PlayedRun) -> bool {
     let is_terminated = history.was_told(run, &[Verb::Terminate])
         && !(run.has(Flag::Stubborn) && run.job.is_some());
     let is_killed = history.was_told(run, &[Verb::Kill, Verb::Crash]);
 
     // The background jobs of a script that is killed keep running.
-    let is_gone = |outer: &Run| !outer.has(Flag::Script) && !outer.is_working();
+    let is_gone = |outer: &PlayedRun| !outer.has(Flag::Script) && !outer.is_working();
     let is_orphaned = history.ancestors(run).any(is_gone);
 
     let is_stopped = run.job.as_ref().is_some_and(|job| {
@@ -68,7 +68,7 @@ pub(super) fn check_waiters(history: &History, status: &Status) -> Verdict {
             continue;
         }
 
-        if history.ancestors(waiter).any(Run::is_working) {
+        if history.ancestors(waiter).any(PlayedRun::is_working) {
             broken!(2, "a nested run waits although it could start", "{name}");
         }
         broken!(2, "a run waits for a free lock", "{name}, with {status:?}");
@@ -101,13 +101,13 @@ pub(super) fn check_skips(history: &History, status: &Status) -> Verdict {
     Ok(())
 }
 
-fn is_blocked(history: &History, status: &Status, run: &Run) -> bool {
+fn is_blocked(history: &History, status: &Status, run: &PlayedRun) -> bool {
     if is_shut_out(history, status, run) {
         return true;
     }
 
     // A run that is nested in a holder goes before all waiters, which may be waiting for that holder.
-    if history.ancestors(run).any(Run::is_working) {
+    if history.ancestors(run).any(PlayedRun::is_working) {
         return false;
     }
     let has_reservation =
@@ -124,7 +124,7 @@ fn is_blocked(history: &History, status: &Status, run: &Run) -> bool {
 }
 
 /// Whether `run` couldn't start even if it were first in the queue.
-fn is_shut_out(history: &History, status: &Status, run: &Run) -> bool {
+fn is_shut_out(history: &History, status: &Status, run: &PlayedRun) -> bool {
     let is_reserved =
         status.reserved_for.is_some() && status.reserved_for.as_deref() != run.pipeline();
     if status.is_paused || is_reserved {
@@ -133,9 +133,9 @@ fn is_shut_out(history: &History, status: &Status, run: &Run) -> bool {
 
     // A run that only its own ancestors keep out has to exit instead of waiting. So does a run that only
     // minimum holds keep out, but a nested run may wait for the end of a minimum hold beside its parent.
-    let is_stranger = |holder: &Run| !history.is_inside(run, holder);
-    let may_share = !run.is_exclusive() && history.ancestors(run).any(Run::is_working);
-    let is_worth_waiting_for = |other: &Run| {
+    let is_stranger = |holder: &PlayedRun| !history.is_inside(run, holder);
+    let may_share = !run.is_exclusive() && history.ancestors(run).any(PlayedRun::is_working);
+    let is_worth_waiting_for = |other: &PlayedRun| {
         let holds_on = other.has(Flag::MinHold) && other.job.is_some();
         is_stranger(other) && (other.is_working() || (may_share && holds_on))
     };
@@ -143,13 +143,13 @@ fn is_shut_out(history: &History, status: &Status, run: &Run) -> bool {
         return false;
     }
 
-    let needs_all = |holder: &Run| holder.is_exclusive() && is_stranger(holder);
+    let needs_all = |holder: &PlayedRun| holder.is_exclusive() && is_stranger(holder);
     if run.is_exclusive() || history.working().any(needs_all) {
         return true;
     }
 
     // A script may have any slot, and a minimum hold keeps the slot of a job that has finished.
-    let occupies_slot = |holder: &&Run| {
+    let occupies_slot = |holder: &&PlayedRun| {
         let is_present = holder.is_working() || holder.has(Flag::MinHold);
         let slot = holder.job.as_ref().map(|job| job.slot);
         is_present && slot.is_some_and(|slot| slot.is_none_or(|slot| slot < run.slots()))

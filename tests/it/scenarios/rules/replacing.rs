@@ -1,7 +1,7 @@
 //! Rule 5: a run that displaces others then starts, and never displaces a newer run or its own pipeline.
 
 use super::Verdict;
-use crate::scenarios::history::{History, LOSSES, Run};
+use crate::scenarios::history::{History, LOSSES, PlayedRun};
 use crate::scenarios::status::Status;
 use crate::scenarios::step::{Flag, Verb};
 
@@ -39,15 +39,16 @@ pub(super) fn check(history: &History) -> Verdict {
 }
 
 /// Why `run` certainly must not displace `victim`.
-fn reason_to_spare(history: &History, run: &Run, victim: &Run) -> Option<&'static str> {
+fn reason_to_spare(history: &History, run: &PlayedRun, victim: &PlayedRun) -> Option<&'static str> {
     if run.is(victim) || history.is_inside(run, victim) {
         return Some("a run displaces itself");
     }
     if run.shares_pipeline_with(victim) {
         return Some("a run displaces its own pipeline");
     }
-    let is_older_step =
-        |step: &Run| step.shares_pipeline_with(victim) && step.launched.round <= run.launched.round;
+    let is_older_step = |step: &PlayedRun| {
+        step.shares_pipeline_with(victim) && step.launched.round <= run.launched.round
+    };
     // A holder can be stopped before its job has reported that it has started.
     let had_lock = victim.job.is_some() || victim.lost.is_some();
     let is_in_older_pipeline = had_lock && history.runs.iter().any(is_older_step);
@@ -68,14 +69,14 @@ fn reason_to_spare(history: &History, run: &Run, victim: &Run) -> Option<&'stati
         return Some("--replace waiting stops a holder");
     }
     let has_lock =
-        |step: &Run| step.shares_pipeline_with(victim) && held_throughout(history, step, run);
+        |step: &PlayedRun| step.shares_pipeline_with(victim) && held_throughout(history, step, run);
     let is_current = history.runs.iter().any(has_lock);
     is_current.then_some("--replace waiting cuts into the current pipeline")
 }
 
 /// Whether the store may have lost the `--sequence` number of `holder` while its job was running. The
 /// numbers then start afresh (guarantee 8).
-fn has_lost_sequence(history: &History, holder: &Run) -> bool {
+fn has_lost_sequence(history: &History, holder: &PlayedRun) -> bool {
     let until = holder.exit_round().unwrap_or(history.now.round);
     holder.start_round().is_some_and(|since| {
         history.happened(&[Verb::LoseData, Verb::DeleteAllFiles], since..=until)
@@ -83,7 +84,7 @@ fn has_lost_sequence(history: &History, holder: &Run) -> bool {
 }
 
 /// Whether `holder` had the lock for the whole round in which `run` arrived.
-fn held_throughout(history: &History, holder: &Run, run: &Run) -> bool {
+fn held_throughout(history: &History, holder: &PlayedRun, run: &PlayedRun) -> bool {
     let round = run.launched.round;
     let was_running = holder.job.as_ref().is_some_and(|job| {
         job.started.round < round && job.finished.is_none_or(|finished| finished.round > round)
@@ -92,7 +93,7 @@ fn held_throughout(history: &History, holder: &Run, run: &Run) -> bool {
 }
 
 /// Whether `run` exited without starting, for a reason that was there when it arrived.
-fn gave_up_predictably(history: &History, run: &Run) -> bool {
+fn gave_up_predictably(history: &History, run: &PlayedRun) -> bool {
     if run.job.is_some() || history.was_cancelled(run) || !history.arrived_in_calm(run) {
         return false;
     }
@@ -102,13 +103,13 @@ fn gave_up_predictably(history: &History, run: &Run) -> bool {
         return true;
     }
 
-    let is_foreign = |other: &Run| history.user(other) != history.user(run);
-    let can_be_reason = |other: &&Run| {
+    let is_foreign = |other: &PlayedRun| history.user(other) != history.user(run);
+    let can_be_reason = |other: &&PlayedRun| {
         let holds_on = run.was_skipped_as("min_hold") && other.has(Flag::MinHold);
         holds_on || (run.exit_code() == Some(77) && is_foreign(other))
     };
     let reasons = history.others(run).filter(can_be_reason);
-    let last_start = reasons.filter_map(Run::start_round).max();
+    let last_start = reasons.filter_map(PlayedRun::start_round).max();
 
     // A run with --slots may have counted on another slot.
     run.is_exclusive() && last_start.is_some_and(|start| start < run.launched.round)
@@ -150,8 +151,8 @@ pub(super) fn check_progress(history: &History, status: &Status) -> Verdict {
 }
 
 /// Whether something may keep `run` from starting, in which case it displaces nobody.
-fn may_hold_back(history: &History, status: &Status, run: &Run) -> bool {
-    let is_obstacle = |other: &Run| {
+fn may_hold_back(history: &History, status: &Status, run: &PlayedRun) -> bool {
+    let is_obstacle = |other: &PlayedRun| {
         let is_present = other.exit.is_none();
         let is_newer = run.sequence().is_some() && other.sequence() > run.sequence();
         let is_foreign = !history.store.is_redis() && history.user(other) != history.user(run);
@@ -160,7 +161,7 @@ fn may_hold_back(history: &History, status: &Status, run: &Run) -> bool {
 
     // A run that belongs to a holder displaces no waiter.
     let is_earlier_step =
-        |other: &Run| run.shares_pipeline_with(other) && other.start_round().is_some();
+        |other: &PlayedRun| run.shares_pipeline_with(other) && other.start_round().is_some();
     let belongs_to_holder = run.has(Flag::Inside) || history.others(run).any(is_earlier_step);
 
     status.is_paused || belongs_to_holder || history.others(run).any(is_obstacle)

@@ -1,7 +1,7 @@
 //! Rule 6: `status --json` agrees with reality.
 
 use super::Verdict;
-use crate::scenarios::history::{History, LOSSES, Run};
+use crate::scenarios::history::{History, LOSSES, PlayedRun};
 use crate::scenarios::status::Status;
 use crate::scenarios::step::{Flag, Verb};
 
@@ -13,11 +13,11 @@ pub(super) const CHECKS_OF_RUNS: [fn(&History, &Status) -> Verdict; 3] =
     [check_free, check_holders, check_waiters];
 
 fn check_free(history: &History, status: &Status) -> Verdict {
-    let most_slots = history.runs.iter().map(Run::slots).max().unwrap_or(1);
+    let most_slots = history.runs.iter().map(PlayedRun::slots).max().unwrap_or(1);
     let is_full = history.working().count() as u32 >= most_slots;
 
     // A semaphore counts as free for as long as it has a free slot.
-    let fills_lock = |run: &&Run| run.is_exclusive() || is_full;
+    let fills_lock = |run: &&PlayedRun| run.is_exclusive() || is_full;
     if let Some(run) = history
         .working()
         .find(fills_lock)
@@ -40,7 +40,7 @@ fn check_holders(history: &History, status: &Status) -> Verdict {
         }
     }
     for name in &status.holders {
-        if !history.run(name).is_some_and(Run::is_working) {
+        if !history.run(name).is_some_and(PlayedRun::is_working) {
             broken!(6, "status lists a holder that is gone", "{name}");
         }
     }
@@ -65,7 +65,7 @@ fn check_waiters(history: &History, status: &Status) -> Verdict {
     Ok(())
 }
 
-fn may_be_queued(history: &History, run: &Run) -> bool {
+fn may_be_queued(history: &History, run: &PlayedRun) -> bool {
     let Some(exit) = run.exit else {
         return run.is_waiting();
     };
@@ -80,7 +80,7 @@ pub(super) fn check_obstacles(history: &History, status: &Status) -> Verdict {
     check_pause(history, status)?;
     check_reservation(history, status)?;
 
-    let may_hold_on = |run: &Run| {
+    let may_hold_on = |run: &PlayedRun| {
         let may_have_started = run.job.is_some() || run.skipped.is_none();
         let was_ended = run
             .exit_round()
@@ -114,11 +114,11 @@ fn check_reservation(history: &History, status: &Status) -> Verdict {
             .iter()
             .filter(|run| run.job.is_some() && !run.has(Flag::Inside))
     };
-    let is_last = |run: &&Run| !outer_runs().any(|later| run.started_before(later));
-    let last_runs: Vec<&Run> = outer_runs().filter(is_last).collect();
+    let is_last = |run: &&PlayedRun| !outer_runs().any(|later| run.started_before(later));
+    let last_runs: Vec<&PlayedRun> = outer_runs().filter(is_last).collect();
 
     if let Some(pipeline) = status.reserved_for.as_deref() {
-        let is_step = |run: &Run| run.pipeline() == Some(pipeline);
+        let is_step = |run: &PlayedRun| run.pipeline() == Some(pipeline);
         // A step that is already waiting goes before other pipelines, whatever happened before it.
         let has_waiting_step = history
             .runs
@@ -150,7 +150,7 @@ fn check_reservation(history: &History, status: &Status) -> Verdict {
     Ok(())
 }
 
-fn may_reserve(history: &History, step: &Run) -> bool {
+fn may_reserve(history: &History, step: &PlayedRun) -> bool {
     let is_freed_later = history.steps.iter().any(|played| {
         let frees = match played.step.verb {
             Verb::Stop | Verb::StopByForce => true,
@@ -165,14 +165,14 @@ fn may_reserve(history: &History, step: &Run) -> bool {
     history.was_told(step, &[Verb::Succeed]) && !step.has(Flag::Keep) && !is_freed_later
 }
 
-fn must_reserve(history: &History, step: &Run) -> bool {
+fn must_reserve(history: &History, step: &PlayedRun) -> bool {
     let has_succeeded = step.exit_code() == Some(0) && !history.was_cancelled(step);
     if !step.has(Flag::StepOf) || step.has(Flag::Keep) || !has_succeeded {
         return false;
     }
 
     let since = step.exit_round().unwrap();
-    let may_have_ended_it = |run: &Run| {
+    let may_have_ended_it = |run: &PlayedRun| {
         let was_active = run.exit_round().is_none_or(|exit| exit >= since);
         let changed_nothing = run.was_skipped_as("held") || run.was_skipped_as("paused");
         was_active && !changed_nothing && (run.shares_pipeline_with(step) || run.replaces_holders())
