@@ -338,3 +338,40 @@ fn the_test_lock_of_one_host_appears_as_held_on_the_other() {
 
     wait_until!(run_bash(&host, &status).code == Some(75));
 }
+
+#[test]
+fn the_plugin_for_nagios_reports_an_outage_as_unknown() {
+    let host = Host::new(Redis);
+    host.work.program(
+        "check_tasklock",
+        block("docs/monitoring.md", "Nagios and Icinga"),
+    );
+    let check = || run_bash(&host, "./check_tasklock --max-age 26h backup");
+
+    // In Nagios, 0 means OK, 1 means WARNING, and 3 means UNKNOWN. So far, the job has never run.
+    check().expect_code(1);
+
+    run_bash(&host, "tasklock --name backup true").expect_code(0);
+    check().expect_code(0);
+
+    host.redis().kill();
+    check().expect_code(3);
+}
+
+#[test]
+fn the_statistics_have_the_columns_that_are_shown() {
+    let host = Host::new(Redis);
+    run_bash(&host, "tasklock --name import true");
+
+    let shown = block("docs/monitoring.md", "Statistics");
+    let mut lines = shown.lines();
+    let command = lines.next().unwrap().strip_prefix("$ ").unwrap();
+    let shown_header = lines.next().unwrap().split_whitespace();
+
+    let mut terminal = bash(&host, command).on_terminal();
+    terminal.wait();
+
+    let screen = terminal.screen();
+    let header = screen.lines().next().unwrap().split_whitespace();
+    assert!(header.eq(shown_header), "{screen}");
+}

@@ -40,7 +40,7 @@ fn redirect(recipe: &str, chat: &Chat) -> String {
 }
 
 /// A host whose configuration file is `config`, and whose script `send-alert` posts to `chat`.
-fn host(chat: &Chat, config: &str) -> Host {
+fn host_posting_to(chat: &Chat, config: &str) -> Host {
     let host = Host::new(Redis);
     host.work
         .program("send-alert", redirect(SLACK_SCRIPT, chat));
@@ -56,14 +56,16 @@ fn under_cron(host: &Host, chat: &Chat, command: &str) -> Cmd {
         .env("SSL_CERT_FILE", chat.ca())
 }
 
-fn configured(host: &Host, script: &str) -> Cmd {
+/// A script that uses the host's configuration file.
+fn with_hook(host: &Host, script: &str) -> Cmd {
     let config = host.work.file("config.toml");
     let script = bash(host, script).env("HOME", host.work.path());
     script.env("TASKLOCK_CONFIG", config)
 }
 
-fn fail_with_hostile_name(host: &Host) {
-    let run = configured(host, r#"tasklock --name "$NAME" --reason "$NAME" false"#);
+/// Runs a failing job whose name and reason are both [`HOSTILE_NAME`].
+fn fail_with_hostile_name_and_reason(host: &Host) {
+    let run = with_hook(host, r#"tasklock --name "$NAME" --reason "$NAME" false"#);
     let run = run.env("NAME", HOSTILE_NAME).run();
     run.expect_code(1).expect_exact_stdout("").expect_silent();
     assert!(!host.work.file("injected").exists());
@@ -75,7 +77,7 @@ fn a_failure_arrives_with_its_reason_although_the_service_refuses_and_hangs() {
         .try_into()
         .unwrap();
     let chat = Chat::https(&[Status(503), Hang]);
-    let host = host(&chat, &config);
+    let host = host_posting_to(&chat, &config);
     stub(
         &host,
         "backup.sh",
@@ -90,6 +92,8 @@ fn a_failure_arrives_with_its_reason_although_the_service_refuses_and_hangs() {
     .run();
 
     run.expect_code(3).expect_not_printed("hook");
+
+    // Apart from the host name, times and other numbers, the message is the one in the manual.
     let shown = adapt(&host, &shown).replace("web1", &tasklock::sys::host::name());
     let shapes = |text: &str| Vec::from_iter(text.lines().map(shape));
     assert_eq!(shapes(&chat.only_message().text()), shapes(&shown));
@@ -98,8 +102,10 @@ fn a_failure_arrives_with_its_reason_although_the_service_refuses_and_hangs() {
 #[test]
 fn the_daily_check_reports_a_hung_job_and_a_job_that_never_ran() {
     let chat = Chat::https(&[Disconnect, Status(429)]);
-    let host = host(&chat, &blocks("docs/monitoring.md", "Notifications")[0]);
+    let config = &blocks("docs/monitoring.md", "Notifications")[0];
+    let host = host_posting_to(&chat, config);
     let check = crontab_command(&block("docs/monitoring.md", "Will I be told about a hang?"));
+    // The check covers the locks `backup` and `import`.
     let hung = Job::start(host.tasklock("--name backup"));
 
     under_cron(&host, &chat, &check)
@@ -117,6 +123,7 @@ fn the_daily_check_reports_a_hung_job_and_a_job_that_never_ran() {
         "{text}"
     );
 
+    // Once both jobs have succeeded, the check sends nothing.
     hung.succeed();
     host.tasklock("--name import true").run().expect_code(0);
     under_cron(&host, &chat, &check)
@@ -133,9 +140,10 @@ fn an_email_has_the_message_as_its_subject_and_the_output_as_its_body() {
         "config.toml",
         block("docs/monitoring.md", "A command as the hook"),
     );
+    // The hook calls `mail -s SUBJECT`.
     stub(&host, "mail", r#"echo "$2" >subject; cat >body"#);
 
-    configured(
+    with_hook(
         &host,
         "tasklock --name job --record-output -c 'echo disk full >&2; exit 3'",
     )
@@ -147,10 +155,11 @@ fn an_email_has_the_message_as_its_subject_and_the_output_as_its_body() {
 }
 
 #[test]
-fn the_slack_script_sends_names_and_reasons_as_plain_text() {
+fn the_slack_script_of_0_9_sends_names_and_reasons_as_plain_text() {
     let chat = Chat::http(&BUSY);
-    let host = host(&chat, "notify = '/usr/local/bin/send-alert'");
-    fail_with_hostile_name(&host);
+    let host = host_posting_to(&chat, "notify = '/usr/local/bin/send-alert'");
+
+    fail_with_hostile_name_and_reason(&host);
 
     let Request { head, body, .. } = chat.only_message();
     assert!(head.starts_with("POST /services/"), "{head}");
@@ -170,10 +179,11 @@ fn the_slack_script_sends_names_and_reasons_as_plain_text() {
 }
 
 #[test]
-fn ntfy_gets_the_message_as_the_body() {
+fn the_ntfy_hook_of_0_9_sends_the_message_as_the_body() {
     let chat = Chat::http(&BUSY);
-    let host = host(&chat, NTFY_CONFIG);
-    fail_with_hostile_name(&host);
+    let host = host_posting_to(&chat, NTFY_CONFIG);
+
+    fail_with_hostile_name_and_reason(&host);
 
     let Request { head, body, .. } = chat.only_message();
     assert!(head.starts_with("POST /YOUR-TOPIC "), "{head}");
@@ -186,130 +196,121 @@ fn ntfy_gets_the_message_as_the_body() {
 #[test]
 fn the_test_message_arrives_and_leaves_no_record() {
     let chat = Chat::http(&[]);
-    let host = host(&chat, &blocks("docs/monitoring.md", "Notifications")[0]);
-    let test = block("docs/monitoring.md", "Send a test message");
-    configured(&host, &test).run().expect_code(0);
+    let config = &blocks("docs/monitoring.md", "Notifications")[0];
+    let host = host_posting_to(&chat, config);
+    let recipe = block("docs/monitoring.md", "Send a test message");
+
+    with_hook(&host, &recipe).run().expect_code(0);
 
     assert!(chat.only_message().body.contains("failed: exit 1"));
     run_bash(&host, "tasklock list").expect_in_stdout("no lock found");
 }
 
 #[test]
-fn a_hook_can_wait_for_the_third_failure() {
+fn the_threshold_hook_waits_for_the_third_failure_but_reports_an_outage_at_once() {
     let chat = Chat::http(&[]);
-    let host = host(&chat, &blocks("docs/monitoring.md", "Fewer messages")[0]);
+    let config = &blocks("docs/monitoring.md", "Fewer messages")[0];
+    let host = host_posting_to(&chat, config);
+
     for _ in 0..3 {
         assert!(chat.take_requests().is_empty());
-        configured(&host, "tasklock --name poll false")
+        with_hook(&host, "tasklock --name poll false")
             .run()
             .expect_silent();
     }
     chat.only_message();
 
     host.redis().kill();
-    configured(&host, "tasklock --name poll --store-timeout 0.1 true").run();
+    with_hook(&host, "tasklock --name poll --store-timeout 0.1 true").run();
     chat.only_message();
 }
 
 #[test]
-fn an_outage_causes_one_message_for_all_jobs() {
+fn the_throttling_hook_reports_an_outage_once_and_other_problems_every_time() {
     let chat = Chat::http(&[Status(200), Status(200), Status(403)]);
-    let host = host(&chat, &blocks("docs/monitoring.md", "Fewer messages")[1]);
+    let config = &blocks("docs/monitoring.md", "Fewer messages")[1];
+    let host = host_posting_to(&chat, config);
+
+    // Each failed job causes a message.
     for _ in 0..2 {
-        configured(&host, "tasklock --name job false")
+        with_hook(&host, "tasklock --name job false")
             .run()
             .expect_silent();
         chat.only_message();
     }
 
-    // The first message is refused, so it must not hold back the second.
+    // In an outage, the service refuses the message about job a. So job b reports, and job c doesn't.
     host.redis().kill();
     let jobs = "for job in a b c; do tasklock --name $job --store-timeout 0.1 true; done";
-    let outage = configured(&host, jobs).run();
+    let outage = with_hook(&host, jobs).run();
     assert_eq!(outage.stderr.matches("hook").count(), 1, "{outage}");
     assert!(chat.only_message().body.contains(r#"\"b\" on "#));
 
-    configured(&host, "tasklock --name job --url-file missing true").run();
+    // A configuration error is reported even during the outage.
+    with_hook(&host, "tasklock --name job --url-file missing true").run();
     chat.only_message();
+}
+
+/// Starts a crontab command as web1, web2 and web3, in this order, and waits until all three have exited.
+/// `job` stands in for `backup.sh`, and doesn't begin until all three runs have requested the lock.
+fn run_on_three_hosts(host: &Host, command: &Cmd, job: &str) {
+    stub(
+        host,
+        "backup.sh",
+        &format!("until [ -e go ]; do sleep 0.02; done\n{job}"),
+    );
+
+    let runs = ["root@web1", "root@web2", "root@web3"].map(|holder| {
+        let run = command.clone().env("TASKLOCK_HOLDER", holder).start();
+        let status = || host.tasklock("status backup").run().stdout;
+        wait_until!(status().contains(&format!("{holder} pid")));
+        run
+    });
+
+    let go = host.work.write("go", "");
+    for run in runs {
+        run.wait();
+    }
+    fs::remove_file(go).unwrap();
+}
+
+/// Removes from notifications how long the job took.
+fn without_durations(text: &str) -> String {
+    let mut text = text.to_owned();
+    for result in ["exit 3 after ", "succeeded after "] {
+        let mut parts = Vec::from_iter(text.split(result));
+        for part in &mut parts[1..] {
+            *part = part.trim_start_matches(|c: char| c.is_alphanumeric() || c == '.');
+        }
+        text = parts.join(result);
+    }
+    text
 }
 
 #[test]
 fn three_hosts_report_a_failure_a_final_failure_and_a_recovery() {
     let host = Host::new(Redis);
     let entry = crontab_commands(&blocks("README.md", "Cron")[1]).remove(0);
-    let hook = r#"echo "$TASKLOCK_EVENT/$TASKLOCK_RETRY $TASKLOCK_MESSAGE" >>sent"#;
+    let hook =
+        r#"echo "$TASKLOCK_EVENT/$TASKLOCK_RETRY" >>events; echo "$TASKLOCK_MESSAGE" >>sent"#;
+    let nightly = cron(&host, &entry).env("TASKLOCK_NOTIFY_ALL", hook);
 
-    // The job starts its work once all hosts are there.
-    let night = |job: &str| {
-        stub(
-            &host,
-            "backup.sh",
-            &format!("until [ -e go ]; do sleep 0.02; done\n{job}"),
-        );
-        let _ = fs::remove_file(host.work.file("go"));
-        let runs = ["web1", "web2", "web3"].map(|hostname| {
-            let run = cron(&host, &entry).directory(host.work.path());
-            let run = run.env("TASKLOCK_HOLDER", format!("root@{hostname}"));
-            let run = run.env("TASKLOCK_NOTIFY_ALL", hook).start();
-            wait_until!({
-                let status = run_bash(&host, "tasklock status backup").stdout;
-                let mut lines = status.lines();
-                lines.any(|line| line.contains(&format!("root@{hostname} pid")))
-            });
-            run
-        });
-        host.work.write("go", "");
-        for run in runs {
-            run.wait();
-        }
-    };
-    night("mkdir first || until [ -s sent ]; do sleep 0.02; done; exit 3");
-    night("exit 0");
+    // The retry waits for the first attempt's message, which keeps the messages in order.
+    let failing_job = "mkdir first || until [ -s sent ]; do sleep 0.02; done; exit 3";
+    run_on_three_hosts(&host, &nightly, failing_job);
+    run_on_three_hosts(&host, &nightly, "exit 0");
 
-    // Here, all hosts have the same name, and jobs take less time than in the manual.
-    let without_durations = |text: &str| {
-        let mut text = text.to_owned();
-        for verb in ["exit 3 after ", "succeeded after "] {
-            let mut parts = Vec::from_iter(text.split(verb));
-            for part in &mut parts[1..] {
-                *part = part.trim_start_matches(|c: char| c.is_alphanumeric() || c == '.');
-            }
-            text = parts.join(verb);
-        }
-        text
-    };
+    assert_eq!(
+        host.work.read("events"),
+        "failed/yes\nfailed/no\nrecovered/\n"
+    );
+
+    // All runs are on this machine, so the messages say "HOSTNAME (root@web1)" for the manual's "web1".
     let prefix = format!("{} (root@", tasklock::sys::host::name());
     let sent = host.work.read("sent").replace(&prefix, "").replace(')', "");
-
-    let shown = adapt(
-        &host,
-        &block("docs/monitoring.md", "Does anyone have to get up?"),
-    );
-    let expected = ["failed/yes", "failed/no", "recovered/"]
-        .iter()
-        .zip(shown.lines());
-    let expected = Vec::from_iter(expected.map(|(event, line)| format!("{event} {line}\n")));
+    let shown = block("docs/monitoring.md", "Does anyone have to get up?");
     assert_eq!(
-        without_durations(&sent),
-        without_durations(&expected.concat())
-    );
-}
-
-#[test]
-fn the_statistics_have_the_columns_that_are_shown() {
-    let host = Host::new(Redis);
-    run_bash(&host, "tasklock --name import true");
-
-    let shown = block("docs/monitoring.md", "Statistics");
-    let mut lines = shown.lines();
-    let command = lines.next().unwrap().strip_prefix("$ ").unwrap();
-    let mut terminal = bash(&host, command).on_terminal();
-    terminal.wait();
-
-    let screen = terminal.screen();
-    let header = screen.lines().next().unwrap().split_whitespace();
-    assert!(
-        header.eq(lines.next().unwrap().split_whitespace()),
-        "{screen}"
+        without_durations(sent.trim_end()),
+        without_durations(adapt(&host, &shown).trim_end())
     );
 }
