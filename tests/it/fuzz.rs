@@ -1,5 +1,6 @@
-//! Random input: arguments, configuration files, URLs, and replies of a server. Each gives a result
-//! or one clear line. `PROPTEST_CASES=100000` tries for longer.
+//! Random arguments, files, URLs and server replies give a result or a clear message.
+//!
+//! To try more cases, set `PROPTEST_CASES=100000`.
 
 use std::io::{Read, Write};
 use std::time::Duration;
@@ -10,12 +11,12 @@ use proptest::sample::select;
 use proptest::test_runner::{RngSeed, contextualize_config};
 use tasklock::cli;
 use tasklock::config::url::{self, TlsFiles};
-use tasklock::model::Detail;
+use tasklock::model::{Detail, Status, StoreError};
 use tasklock::store::LockAdmin;
 use tasklock::store::local::LocalStore;
 
 use crate::support::store::{PREFIX, fake_server};
-use crate::support::{Cmd, Scratch};
+use crate::support::{Cmd, Finished, Host, LockFiles, Scratch};
 
 /// A part of every password. It must not be printed.
 const SECRET: &str = "S3cr3t";
@@ -57,14 +58,14 @@ const VALUES: &[&str] = &[
 /// A URL in the wrong place must not be printed either.
 const URLS_WITH_PASSWORD: &[&str] = &["redis://:S3cr3t@127.0.0.1:1", "unix:///x?pass=S3cr3t"];
 
-/// One of these words, with some characters changed, removed or added.
-fn almost(words: &'static [&'static str]) -> impl Strategy<Value = String> {
+/// One of these samples, with some characters changed, removed or added.
+fn mutated(samples: &'static [&'static str]) -> impl Strategy<Value = String> {
     let changes = vec(
         (any::<prop::sample::Index>(), "[^/\0]{0,2}", 0..3usize),
         0..3,
     );
-    (select(words), changes).prop_map(|(word, changes)| {
-        let mut text: Vec<char> = word.chars().collect();
+    (select(samples), changes).prop_map(|(sample, changes)| {
+        let mut text: Vec<char> = sample.chars().collect();
         for (index, new, removed) in changes {
             let at = index.index(text.len() + 1);
             let end = (at + removed).min(text.len());
@@ -75,8 +76,7 @@ fn almost(words: &'static [&'static str]) -> impl Strategy<Value = String> {
 }
 
 /// A known exit code, and messages of one line each, without a password.
-fn expect_clean(run: Cmd) -> Result<(), TestCaseError> {
-    let finished = run.run();
+fn expect_known_code_and_clean_messages(finished: &Finished) -> Result<(), TestCaseError> {
     let known = [0, 1, 64, 69, 70, 75, 77, 78, 79, 124, 126, 127];
     prop_assert!(
         finished.code.is_some_and(|code| known.contains(&code)),
@@ -93,27 +93,26 @@ fn expect_clean(run: Cmd) -> Result<(), TestCaseError> {
     Ok(())
 }
 
+/// A subcommand or a run, followed by real options, mutated values and URLs in any order.
 fn arguments() -> impl Strategy<Value = Vec<String>> {
-    let mut words: Vec<String> = Vec::new();
-    let subcommands = cli::topics::SUBCOMMANDS
-        .iter()
-        .filter_map(|(name, ..)| cli::Syntax::subcommand(name));
-    for syntax in subcommands.chain([cli::Syntax::run()]) {
+    let subcommands = cli::topics::SUBCOMMANDS.iter().map(|(name, ..)| *name);
+
+    let mut options = Vec::new();
+    let syntaxes = subcommands.clone().filter_map(cli::Syntax::subcommand);
+    for syntax in syntaxes.chain([cli::Syntax::run()]) {
         for option in syntax.definition().get_arguments() {
-            words.extend(option.get_long().map(|name| format!("--{name}")));
-            words.extend(option.get_short().map(|name| format!("-{name}")));
+            options.extend(option.get_long().map(|name| format!("--{name}")));
+            options.extend(option.get_short().map(|name| format!("-{name}")));
         }
     }
     let url = select(URLS_WITH_PASSWORD).prop_map(str::to_owned);
-    let word = prop_oneof![4 => select(words), 4 => almost(VALUES), 1 => url];
-    let start: Vec<&str> = cli::topics::SUBCOMMANDS
-        .iter()
-        .map(|it| it.0)
-        .chain(["--name=a"; 5])
-        .collect();
-    (select(start), vec(word, 0..8)).prop_map(|(start, mut words)| {
-        words.insert(0, start.to_owned());
-        words
+    let arg = prop_oneof![4 => select(options), 4 => mutated(VALUES), 1 => url];
+
+    // A run is five times as likely as each subcommand.
+    let first_args: Vec<&str> = subcommands.chain(["--name=a"; 5]).collect();
+    (select(first_args), vec(arg, 0..8)).prop_map(|(first, mut args)| {
+        args.insert(0, first.to_owned());
+        args
     })
 }
 
@@ -143,7 +142,7 @@ const URLS: &[&str] = &[
     "redis+cluster://u:S3cr3t@h1:7000,[::1]:7001",
 ];
 
-/// What the scripts answer: the time and JSON.
+/// The JSON in the replies of the Lua scripts.
 const REPLIES: &[&str] = &[
     "{\"granted\":{\"slot\":0,\"token\":\"x\",\"fence\":\"7\",\"since\":1,\"ends\":9,\"ttl\":60000}}",
     "{\"held\":{\"slot\":0,\"ends\":99999999999999,\"holder\":{\"id\":\"1\",\"who\":\"\\u001b[2J\"}}}",
@@ -154,6 +153,21 @@ const REPLIES: &[&str] = &[
     "\"released\"",
     "[]",
 ];
+
+const STATE_WITH_THREE_SKIPS: &str = "{\"name\":\"a\",\"skips\":3,\"limit\":1}\n";
+
+/// The status of the lock `a`, if its state file has this content.
+fn status_from_state_file(content: &[u8]) -> Result<Status, StoreError> {
+    let locks = Scratch::new();
+    locks.write("a.tasklock", content);
+
+    let mut store = LocalStore::new(Some(locks.path().to_owned()), drop);
+    store.status(
+        &"a".parse().unwrap(),
+        Detail::Summary,
+        Duration::from_secs(1),
+    )
+}
 
 /// Most of the cases start the program. The environment can ask for more of them.
 fn config() -> ProptestConfig {
@@ -169,72 +183,85 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
-    fn any_arguments_give_a_result_or_a_clear_message(words in arguments()) {
-        let scratch = Scratch::new();
-        // PATH is useless, so that a random word cannot start a dangerous program.
-        let run = Cmd::tasklock().args(words).directory(scratch.path()).env("PATH", "/nonexistent");
-        let run = run.env("TASKLOCK_URL", format!("local:{}", scratch.path().display()));
-        expect_clean(run.env("TASKLOCK_STORE_TIMEOUT", "50ms"))?;
+    fn any_arguments_give_a_result_or_a_clear_message(args in arguments()) {
+        let host = Host::new(LockFiles);
+
+        // Nothing is on the PATH, so that a random argument can't start a dangerous program.
+        let command = host.tasklock("").args(args).env("PATH", "/nonexistent");
+        let finished = command.env("TASKLOCK_STORE_TIMEOUT", "50ms").run();
+
+        expect_known_code_and_clean_messages(&finished)?;
     }
 
     #[test]
-    fn any_configuration_file_gives_settings_or_a_clear_message(lines in vec(almost(CONFIG_LINES), 0..8)) {
+    fn any_configuration_file_gives_settings_or_a_clear_message(lines in vec(mutated(CONFIG_LINES), 0..8)) {
         let scratch = Scratch::new();
         let file = scratch.write("config.toml", lines.join("\n"));
-        expect_clean(Cmd::tasklock().args(["config", "job", "--config"]).arg(file))?;
+
+        let finished = Cmd::tasklock().args(["config", "job", "--config"]).arg(file).run();
+
+        expect_known_code_and_clean_messages(&finished)?;
     }
 
     #[test]
-    fn any_url_names_a_store_or_is_refused_without_its_password(url in almost(URLS)) {
+    fn any_url_names_a_store_or_is_refused_without_its_password(url in mutated(URLS)) {
         let text = match url::parse(&url, &TlsFiles::default(), PREFIX) {
             Ok(location) => location.to_string(),
             Err(error) => error.message,
         };
-        // Without @, it is a part of the host.
+
+        // If the mutation has removed the @, the former password is part of the host name.
         let has_password = url.contains('@') && text.contains(SECRET);
         prop_assert!(!has_password && !text.contains(char::is_control), "{text:?}");
     }
 
     #[test]
-    fn any_password_and_host_fit_into_a_url(
+    fn any_valid_url_is_shown_without_its_login_in_a_form_that_parses_again(
         scheme in select(vec!["redis", "redis+sentinel", "redis+cluster"]),
         login in "\\PC{0,9}",
         hosts in vec("[a-z0-9][a-z0-9.-]{0,9}(:[1-9][0-9]{0,3})?", 1..4),
     ) {
+        // Only Sentinel and Cluster URLs can list several hosts.
         let hosts = if scheme.contains('+') { hosts.join(",") } else { hosts[0].clone() };
         let path = if scheme.contains("sentinel") { "/master" } else { "" };
+        // The percent-encoded text serves as both the user name and the password.
         let login: String = format!("{login}{SECRET}").bytes().map(|byte| format!("%{byte:02X}")).collect();
         let url = format!("{scheme}://{login}:{login}@{hosts}{path}");
+
         let shown = |url: &str| url::parse(url, &TlsFiles::default(), PREFIX).unwrap().to_string();
         prop_assert!(!shown(&url).contains('@'));
         prop_assert_eq!(shown(&shown(&url)), shown(&url));
     }
 
     #[test]
-    fn what_a_crash_leaves_at_the_end_of_a_state_file_changes_nothing(
-        rest in vec(any::<u8>().prop_filter("a whole line", |byte| *byte != b'\n'), 0..50),
+    fn an_incomplete_last_line_of_a_state_file_is_ignored(
+        incomplete_line in vec(any::<u8>().prop_filter("a line break", |byte| *byte != b'\n'), 0..50),
+    ) {
+        let content = [STATE_WITH_THREE_SKIPS.as_bytes(), &incomplete_line].concat();
+
+        let status = status_from_state_file(&content);
+
+        prop_assert_eq!(status.unwrap().skips, 3);
+    }
+
+    #[test]
+    fn a_damaged_state_file_is_readable_or_gives_an_error_that_names_it(
         damage in vec((any::<prop::sample::Index>(), any::<u8>()), 1..5),
     ) {
-        let scratch = Scratch::new();
-        let line = "{\"name\":\"a\",\"skips\":3,\"limit\":1}\n";
-        let status = |content: &[u8]| {
-            scratch.write("a.tasklock", content);
-            let mut store = LocalStore::new(Some(scratch.path().to_owned()), drop);
-            store.status(&"a".parse().unwrap(), Detail::Summary, Duration::from_secs(1))
-        };
-        prop_assert_eq!(status(&[line.as_bytes(), &rest].concat()).unwrap().skips, 3);
-        let mut damaged = line.repeat(2).into_bytes();
-        for (index, byte) in damage {
-            let at = index.index(damaged.len());
-            damaged[at] = byte;
+        let mut content = STATE_WITH_THREE_SKIPS.repeat(2).into_bytes();
+        for (position, byte) in damage {
+            *position.get_mut(&mut content) = byte;
         }
-        if let Err(error) = status(&damaged) {
-            prop_assert!(error.message.contains("a.tasklock") && !error.message.contains(char::is_control));
+
+        if let Err(error) = status_from_state_file(&content) {
+            prop_assert!(error.message.contains("a.tasklock"));
+            prop_assert!(!error.message.contains(char::is_control));
         }
     }
 
     #[test]
-    fn any_reply_of_a_server_ends_in_a_result_or_a_clear_message(reply in almost(REPLIES)) {
+    fn any_reply_of_a_server_ends_in_a_result_or_a_clear_message(reply in mutated(REPLIES)) {
+        // The server answers every request like a Lua script: with an array of its time and some JSON.
         let reply = format!("*2\r\n:1\r\n${}\r\n{reply}\r\n", reply.len());
         let url = fake_server(move |mut stream| {
             while stream.read(&mut [0; 65536]).is_ok_and(|length| length > 0) {
@@ -242,7 +269,10 @@ proptest! {
                 let _ = stream.write_all(reply.as_bytes());
             }
         });
-        let run = Cmd::lock("a", &url).args(["--ttl", "1s", "--store-timeout", "20ms"]);
-        expect_clean(run.args(["--", "true"]))?;
+        let host = Host::with_url(&url);
+
+        let finished = host.tasklock("--name a --ttl 1s --store-timeout 20ms -- true").run();
+
+        expect_known_code_and_clean_messages(&finished)?;
     }
 }

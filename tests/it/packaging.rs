@@ -20,11 +20,11 @@ echo notices >target/third-party/crates.txt
 "#;
 
 /// Stands in for `gh release`, and keeps GitHub's state in files. Like GitHub, it creates a second
-/// draft for the same tag if asked to. The subcommand named in `$FAILING` gets a server error, and
+/// draft for the same tag if asked to. The subcommand named in `$GH_FAILS_AT` gets a server error, and
 /// `upload` makes `create` fail halfway.
 const GH: &str = r#"
 fail() { echo "$1" >&2; exit 1; }
-attempt() { [ "$1" != "${FAILING:-}" ] || fail "HTTP 502: Bad Gateway"; }
+attempt() { [ "$1" != "${GH_FAILS_AT:-}" ] || fail "HTTP 502: Bad Gateway"; }
 subcommand=$2
 shift 3
 attempt "$subcommand"
@@ -92,19 +92,16 @@ impl Repository {
         files
     }
 
-    /// Runs `packaging/release publish` with a single file in `dist/`.
-    fn publish(&self, name: &str, content: &str, failing_subcommand: Option<&str>) -> Finished {
-        let script = format!(
-            "rm -rf dist; mkdir dist; printf {content} >dist/{name}; packaging/release publish {TAG}"
-        );
-        self.script(&script)
-            .env("FAILING", failing_subcommand.unwrap_or_default())
-            .run()
+    /// `packaging/release publish`, with `content` in `dist/tarball` as the only file.
+    fn publish(&self, content: &str) -> Cmd {
+        self.script(&format!(
+            "mkdir -p dist; printf {content} >dist/tarball; packaging/release publish {TAG}"
+        ))
     }
 
     /// The state of each release on the stand-in for GitHub, one per line.
-    fn releases(&self) -> String {
-        fs::read_to_string(self.scratch.file("releases")).unwrap_or_default()
+    fn github_releases(&self) -> String {
+        self.scratch.read("releases")
     }
 
     fn stub(&self, name: &str, script: &str) {
@@ -139,6 +136,7 @@ fn each_target_gets_its_own_tarball_with_notices_and_a_checksum() {
         let checksums = format!("SHA256SUMS-{checksums_suffix}");
         let mut expected = vec![checksums.clone(), format!("{directory}.tar.gz")];
         if platform.ends_with("linux") {
+            // The stand-in for cargo names each package after the subcommand that builds it.
             expected.extend(["tasklock.deb", "tasklock.generate-rpm"].map(String::from));
         }
 
@@ -178,7 +176,7 @@ fn the_tag_has_to_match_the_version() {
                 .expect_in_stderr(&format!("Cargo.toml needs {TAG}\n"));
         }
     }
-    assert_eq!(repository.releases(), "");
+    assert_eq!(repository.github_releases(), "");
 }
 
 #[test]
@@ -189,17 +187,23 @@ fn a_release_is_published_once_however_often_its_job_is_rerun() {
     // there is no draft.
     for failing_subcommand in ["upload", "view", "delete", "upload"] {
         repository
-            .publish("linux", "first", Some(failing_subcommand))
+            .publish("first")
+            .env("GH_FAILS_AT", failing_subcommand)
+            .run()
             .expect_code(1)
             .expect_in_stderr("HTTP 502");
-        assert_eq!(repository.releases(), "draft\n", "{failing_subcommand}");
+        assert_eq!(
+            repository.github_releases(),
+            "draft\n",
+            "{failing_subcommand}"
+        );
     }
 
-    // A published release is never changed.
+    // The first attempt without an error publishes its file, and a later attempt changes nothing.
     for content in ["second", "third"] {
-        repository.publish("linux", content, None).expect_code(0);
-        assert_eq!(repository.releases(), "published\n");
-        assert_eq!(repository.scratch.read("assets/linux"), "second");
+        repository.publish(content).run().expect_code(0);
+        assert_eq!(repository.github_releases(), "published\n");
+        assert_eq!(repository.scratch.read("assets/tarball"), "second");
     }
 }
 
@@ -211,7 +215,7 @@ fn a_release_without_files_is_not_published() {
         .run(&format!("packaging/release publish {TAG}"))
         .expect_code(1)
         .expect_in_stderr("no files");
-    assert_eq!(repository.releases(), "");
+    assert_eq!(repository.github_releases(), "");
 }
 
 #[test]
@@ -225,6 +229,7 @@ fn cargo_binstall_finds_the_binary_for_each_target() {
         "x86_64-apple-darwin",
         "aarch64-apple-darwin",
     ] {
+        // Fill in the target's templates as cargo-binstall would, with `dist/` as the download page.
         let heading = format!("[package.metadata.binstall.overrides.{target}]");
         let (_, table) = manifest.split_once(&heading).unwrap();
         let expand = |key: &str| {
@@ -236,6 +241,8 @@ fn cargo_binstall_finds_the_binary_for_each_target() {
             expand("pkg-url").replace(&format!("{{ repo }}/releases/download/{TAG}"), "dist");
 
         repository.package(target);
+
+        // tar fails unless the tarball exists and contains the binary at that path.
         repository
             .run(&format!("tar -tf '{tarball}' '{}'", expand("bin-dir")))
             .expect_code(0);
@@ -245,22 +252,26 @@ fn cargo_binstall_finds_the_binary_for_each_target() {
 #[test]
 fn a_crate_without_a_license_file_needs_a_known_copyright_holder() {
     let repository = Repository::new();
+    // cargo-about reports one crate, whose license has a placeholder for the copyright holder.
     repository.stub("cargo", CARGO_ABOUT);
     repository.stub("cargo-about", "");
+
+    // The script also copies the standard library's licenses from the toolchain.
     repository.stub("rustc", "echo rust");
     let create_toolchain = "mkdir -p rust/share/doc/rust/licenses && cd rust/share/doc/rust && \
         touch COPYRIGHT-library.html licenses/{Apache-2.0,LLVM-exception,MIT,Unicode-3.0}.txt";
     repository.run(create_toolchain).expect_code(0);
-    let collect = |url: &str| {
+    let collect_for_crate_from = |url: &str| {
         let script = repository.script("packaging/collect-notices aarch64-apple-darwin notices");
         script.env("REPOSITORY", url).run()
     };
 
-    collect("https://github.com/madsmtm/objc2").expect_code(0);
+    // The script knows the author of this repository.
+    collect_for_crate_from("https://github.com/madsmtm/objc2").expect_code(0);
     let notices = repository.scratch.read("notices/crates.txt");
     assert!(notices.ends_with("Copyright Mads Marquart\n"), "{notices}");
 
-    collect("https://example.org/other")
+    collect_for_crate_from("https://example.org/other")
         .expect_code(1)
         .expect_in_stderr("without a copyright holder");
 }
