@@ -1,5 +1,7 @@
-//! Starts many runs at a time, and injects faults into them and their store. Two commands are never
-//! in one slot, fences grow, exit codes are right, and no process or lock is left behind.
+//! Injects random faults into many concurrent runs and their store.
+//!
+//! Two commands must never share a slot, fences must grow, exit codes must be right, and no process or lock
+//! may be left behind.
 //!
 //! The tests do this for a few seconds. `tests/release-checks torture` does it for longer.
 
@@ -9,10 +11,11 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use rstest::rstest;
 use tasklock::sys::Tick;
 
-use self::runs::Run;
-use self::store::Store;
+use self::runs::TorturedRun;
+use self::store::TorturedStore;
 use crate::support::rng::Rng;
 use crate::support::store::{open, status};
 use crate::support::{Cmd, Scratch, process, some_within, wait_until};
@@ -23,29 +26,29 @@ mod store;
 const NAMES: [&str; 12] = ["a", "b", "c", "d", "e", "f", "g", "h", "i", "j", "k", "l"];
 /// The lock with several slots.
 const SLOTTED: &str = "a";
-/// How many runs there are at a time.
+/// The number of concurrent runs.
 const CLIENTS: u64 = 32;
 const TTL_MAX: Duration = Duration::from_secs(4);
-/// From KILL to the end of a lease. A run that gets no CPU time for longer may miss the deadline.
+/// The time from SIGKILL until a lease expires. A run that gets no CPU time for longer may miss the deadline.
 const MARGIN: Duration = Duration::from_millis(100);
 
 /// What the threads of a round share.
 struct Round {
-    store: Store,
+    store: TorturedStore,
     scratch: Scratch,
-    runs: Mutex<Vec<Run>>,
+    runs: Mutex<Vec<TorturedRun>>,
     is_over: AtomicBool,
     grants: AtomicUsize,
     skips: AtomicUsize,
     /// How often each fault was injected.
-    harm: Mutex<BTreeMap<&'static str, usize>>,
+    faults: Mutex<BTreeMap<&'static str, usize>>,
     /// When the machine gave this process no CPU time, and for how long.
     gaps: Mutex<Vec<(Tick, Duration)>>,
     breaches: Mutex<Vec<String>>,
 }
 
-/// Injects faults for `length`, and prints how often. Fails if a promise was broken.
-fn torture(store: Store, seed: u64, length: Duration) {
+/// Runs jobs and injects faults for `length`, and returns a description of each broken promise.
+fn inject_faults(store: TorturedStore, seed: u64, length: Duration) -> Vec<String> {
     let name = store.name();
     let round = Round {
         store,
@@ -54,10 +57,11 @@ fn torture(store: Store, seed: u64, length: Duration) {
         is_over: AtomicBool::new(false),
         grants: AtomicUsize::new(0),
         skips: AtomicUsize::new(0),
-        harm: Mutex::default(),
+        faults: Mutex::default(),
         gaps: Mutex::default(),
         breaches: Mutex::default(),
     };
+
     thread::scope(|scope| {
         scope.spawn(|| round.watch_cpu());
         for client in 0..CLIENTS {
@@ -71,18 +75,20 @@ fn torture(store: Store, seed: u64, length: Duration) {
         harm_runs.join().unwrap();
         harm_store.join().unwrap();
     });
+
     round.check_slots();
     round.check_leftovers();
-    let (grants, skips) = (round.grants.into_inner(), round.skips.into_inner());
-    let harm = round.harm.into_inner().unwrap();
-    println!("{name}, seed {seed}: {grants} grants, {skips} skipped runs, {harm:?}");
-    let breaches = round.breaches.into_inner().unwrap();
-    assert!(
-        breaches.is_empty(),
-        "{name}, seed {seed}:\n{}",
-        breaches.join("\n")
-    );
-    assert!(grants > 0 && !harm.is_empty());
+
+    let grants = round.grants.into_inner();
+    let skips = round.skips.into_inner();
+    let faults = round.faults.into_inner().unwrap();
+    println!("{name}, seed {seed}: {grants} grants, {skips} skipped runs, {faults:?}");
+
+    let mut breaches = round.breaches.into_inner().unwrap();
+    if grants == 0 || faults.is_empty() {
+        breaches.push("the round had no job or no fault, so it shows nothing".to_owned());
+    }
+    breaches
 }
 
 impl Round {
@@ -90,14 +96,15 @@ impl Round {
         self.is_over.load(Ordering::Relaxed)
     }
 
-    fn breach(&self, text: String) {
+    fn report_breach(&self, text: String) {
         self.breaches.lock().unwrap().push(text);
     }
 
-    fn harmed(&self, how: &'static str) {
-        *self.harm.lock().unwrap().entry(how).or_default() += 1;
+    fn count_fault(&self, fault: &'static str) {
+        *self.faults.lock().unwrap().entry(fault).or_default() += 1;
     }
 
+    /// Records the moments in which the machine was too busy to run this process.
     fn watch_cpu(&self) {
         const PAUSE: Duration = Duration::from_millis(10);
         let mut last = Instant::now();
@@ -111,26 +118,28 @@ impl Round {
         }
     }
 
-    /// What the commands noticed, except what no lock can prevent.
+    /// Reports the overlaps and stale fences that `job.sh` has noticed, except those that no lock can prevent.
     fn check_slots(&self) {
         let runs = self.runs.lock().unwrap();
         let gaps = self.gaps.lock().unwrap();
         for line in self.scratch.read("breaches").lines() {
+            // A line has the time, the numbers of the two runs, and the kind of breach.
             let fields: Vec<&str> = line.split(' ').collect();
             let at = Tick(Duration::from_secs_f64(fields[0].parse().unwrap()));
             let number = |index: usize| fields[index].parse::<usize>().unwrap();
             let (run, other) = (&runs[number(1)], &runs[number(2)]);
+
             let had_no_cpu = gaps
                 .iter()
                 .any(|(gap, _)| *gap < at + MARGIN && at < *gap + TTL_MAX);
             if had_no_cpu
                 || [run, other]
                     .iter()
-                    .any(|it| it.may_outlive_lock(&self.store))
+                    .any(|run| run.may_outlive_lock(&self.store))
             {
                 continue;
             }
-            self.breach(format!(
+            self.report_breach(format!(
                 "{line}\n{run:?}{}\n{other:?}{}",
                 self.log(run),
                 self.log(other)
@@ -139,7 +148,7 @@ impl Round {
     }
 
     /// The messages of a run.
-    fn log(&self, run: &Run) -> String {
+    fn log(&self, run: &TorturedRun) -> String {
         format!("\n{}", self.scratch.read(&format!("log-{}", run.number)))
     }
 
@@ -150,7 +159,7 @@ impl Round {
             let last = Cmd::lock(name, &url).args(["--wait", "20s", "--slots", "3"]);
             let last = last.sh("true").run();
             if last.code != Some(0) {
-                self.breach(format!("{name} does not become free: {last}"));
+                self.report_breach(format!("{name} does not become free: {last}"));
             }
             let is_free = || {
                 let status = status(open(&url).admin(), name);
@@ -158,7 +167,7 @@ impl Round {
                 (is_empty && status.held().next().is_none()).then_some(())
             };
             if some_within(TTL_MAX * 2, is_free).is_none() {
-                self.breach(format!("{name}: {:?}", status(open(&url).admin(), name)));
+                self.report_breach(format!("{name}: {:?}", status(open(&url).admin(), name)));
             }
         }
         let home = format!("HOME={}", self.scratch.path().display());
@@ -171,35 +180,22 @@ fn from_environment(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }
 
-fn torture_for_a_while(start: fn(u64) -> Store) {
+#[rstest]
+#[case::lock_files(|_| TorturedStore::local())]
+#[case::redis(TorturedStore::redis_with_tls_for_even_seeds)]
+#[case::sentinel(|_| TorturedStore::sentinel())]
+#[case::cluster(|_| TorturedStore::cluster())]
+fn random_faults_cause_no_overlap_wrong_exit_code_or_leftover(
+    #[case] start_store: fn(u64) -> TorturedStore,
+) {
     let seconds = from_environment("TORTURE_SECONDS", 3);
-    let seed = from_environment("TORTURE_SEED", 1);
-    // A new store every 30 s, so that earlier faults do not affect all later runs.
-    for seed in seed..seed + seconds.div_ceil(30) {
-        torture(start(seed), seed, Duration::from_secs(seconds.min(30)));
+    let first_seed = from_environment("TORTURE_SEED", 1);
+
+    // Each round of 30 seconds gets a new store, so that a fault doesn't affect all later runs.
+    let round_length = Duration::from_secs(seconds.min(30));
+    for seed in first_seed..first_seed + seconds.div_ceil(30) {
+        let breaches = inject_faults(start_store(seed), seed, round_length);
+
+        assert!(breaches.is_empty(), "seed {seed}:\n{}", breaches.join("\n"));
     }
-}
-
-#[test]
-fn local() {
-    torture_for_a_while(|_| Store::local());
-}
-
-#[test]
-fn redis() {
-    // Every other round with TLS.
-    torture_for_a_while(|seed| match seed % 2 {
-        0 => Store::redis_with_tls(),
-        _ => Store::redis(),
-    });
-}
-
-#[test]
-fn sentinel() {
-    torture_for_a_while(|_| Store::sentinel());
-}
-
-#[test]
-fn cluster() {
-    torture_for_a_while(|_| Store::cluster());
 }

@@ -10,22 +10,22 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
 
-use super::store::Store;
+use super::store::TorturedStore;
 use super::{NAMES, Round, SLOTTED, TTL_MAX};
 use crate::support::rng::Rng;
 use crate::support::{Cmd, process};
-use crate::upgrades::version_1;
+use crate::upgrades::versions::{earlier_binary, earlier_release, has_earlier_binary};
 
 /// How the command starts other programs: see `job.sh`.
 const KINDS: [&str; 6] = ["plain", "plain", "stubborn", "forking", "daemon", "closing"];
 
 /// What is known of a run.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Run {
+pub(super) struct TorturedRun {
     pub(super) number: usize,
     kind: &'static str,
     code: i32,
-    /// While it runs. No other process gets this pid before it is None.
+    /// Set until the process is reaped, so it never names another process.
     pid: Option<i32>,
     /// tasklock or the command was stopped for a while.
     was_frozen: bool,
@@ -39,10 +39,10 @@ pub(super) struct Run {
     has_lost_command: bool,
 }
 
-impl Run {
+impl TorturedRun {
     /// No lock can prevent that a frozen host wakes up after its lease, or that a command leaves
     /// processes behind when only the command is killed.
-    pub(super) fn may_outlive_lock(&self, store: &Store) -> bool {
+    pub(super) fn may_outlive_lock(&self, store: &TorturedStore) -> bool {
         self.was_frozen && !store.is_local() || self.kind != "plain" && self.has_lost_command
     }
 }
@@ -52,26 +52,28 @@ impl Round {
     pub(super) fn run_jobs(&self, mut rng: Rng) {
         while !self.is_over() {
             let kind = *rng.pick(&KINDS);
-            let code = rng.below(60) as i32; // below the codes that mean something
-            // Both versions use the same locks. If 0.1 is killed, a job goes on that has closed the lock file.
-            let earlier = version_1().filter(|_| kind != "closing" && rng.one_in(2));
+            let code = rng.below(60) as i32; // tasklock's own codes start at 64.
+
+            // Half of the runs use the earlier release, if there is one. Jobs that close the lock file
+            // never do, because they would continue without the lock if version 0.1 is killed.
+            let uses_earlier = has_earlier_binary() && kind != "closing" && rng.one_in(2);
             let number = {
                 let mut runs = self.runs.lock().unwrap();
                 let number = runs.len();
-                let is = |release| earlier.as_ref().is_some_and(|it| it.contains(release));
-                let has_no_guard = is("/release-0.1.0/");
-                let has_old_tls = has_no_guard || is("/release-0.2.0/");
-                runs.push(Run {
+                let has_no_guard = uses_earlier && earlier_release() == (0, 1);
+                let has_old_tls = uses_earlier && earlier_release() <= (0, 2);
+                runs.push(TorturedRun {
                     number,
                     kind,
                     code,
                     has_no_guard,
                     has_old_tls,
-                    ..Run::default()
+                    ..TorturedRun::default()
                 });
                 number
             };
-            // Some outlast a lease that is not refreshed.
+
+            // Some jobs take longer than a lease, so they depend on its renewal.
             let lasts = if rng.one_in(20) {
                 rng.millis(500, 4000)
             } else {
@@ -79,7 +81,7 @@ impl Round {
             };
             let child = {
                 let run = self
-                    .tasklock(&mut rng, earlier)
+                    .random_command(&mut rng, uses_earlier.then(earlier_binary))
                     .env("RUN", number.to_string())
                     .env("KIND", kind)
                     .env("CODE", code.to_string())
@@ -95,7 +97,8 @@ impl Round {
         }
     }
 
-    fn tasklock(&self, rng: &mut Rng, earlier: Option<String>) -> Cmd {
+    /// A run of `job.sh` with a random lock, lease and wait.
+    fn random_command(&self, rng: &mut Rng, earlier: Option<String>) -> Cmd {
         let name = *rng.pick(&NAMES);
         let ttl = rng.millis(1000, TTL_MAX.as_millis() as usize);
         let run = if rng.one_in(2) {
@@ -126,7 +129,7 @@ impl Round {
         run.args(["--", "/bin/sh", "-c", include_str!("job.sh")])
     }
 
-    /// Until it is reaped under the lock, its pid belongs to no other process.
+    /// Waits for a run to exit, and reaps it with the mutex held, so that no signal hits a reused pid.
     fn wait(&self, number: usize, mut child: Child) -> ExitStatus {
         let pid = Pid::from_child(&child);
         while waitid(
@@ -149,6 +152,7 @@ impl Round {
             .fetch_add(usize::from(has_started), Ordering::Relaxed);
         self.skips
             .fetch_add(usize::from(status.code() == Some(75)), Ordering::Relaxed);
+
         let is_right = match (status.code(), status.signal()) {
             (Some(code), _) if code == run.code => progress == "started\nended\n",
             (Some(75), _) => !has_started,
@@ -159,23 +163,25 @@ impl Round {
             _ => false,
         };
         if !is_right {
-            self.breach(format!(
+            self.report_breach(format!(
                 "{status} after {progress:?}: {run:?}{}",
                 self.log(&run)
             ));
         }
     }
 
+    /// Freezes or signals random runs and their commands until the round is over.
     pub(super) fn harm_runs(&self, mut rng: Rng) {
         thread::scope(|scope| {
             while !self.is_over() {
                 thread::sleep(rng.millis(20, 300));
                 let mut runs = self.runs.lock().unwrap();
-                let mut living: Vec<&mut Run> =
+                let mut living: Vec<&mut TorturedRun> =
                     runs.iter_mut().filter(|run| run.pid.is_some()).collect();
                 if living.is_empty() {
                     continue;
                 }
+
                 let index = rng.below(living.len());
                 let run = &mut *living[index];
                 let tasklock = run.pid.unwrap();
@@ -184,6 +190,7 @@ impl Round {
                     .then(|| process::descendants(tasklock).first().copied())
                     .flatten();
                 let pid = to_command.unwrap_or(tasklock);
+
                 if rng.one_in(3) {
                     run.was_frozen = true;
                     process::send(pid, Signal::SIGSTOP);
@@ -195,7 +202,7 @@ impl Round {
                     };
                     let (number, started) = (run.number, process::start_time(pid));
                     scope.spawn(move || self.thaw(number, pid, started, pause));
-                    self.harmed("STOP");
+                    self.count_fault("STOP");
                 } else {
                     let signals = [
                         Signal::SIGKILL,
@@ -208,7 +215,7 @@ impl Round {
                     run.has_lost_command |=
                         signal == Signal::SIGKILL && (pid != tasklock || run.has_no_guard);
                     process::send(pid, signal);
-                    self.harmed(signal.as_str());
+                    self.count_fault(signal.as_str());
                 }
             }
         });

@@ -15,66 +15,76 @@ use crate::support::sentinel::{Watched, role};
 use crate::support::tls::Certificates;
 use crate::support::{Cmd, Scratch, some_within, wait_until};
 
-pub(super) enum Store {
+pub(super) enum TorturedStore {
     Local(Scratch),
-    /// With certificates, the network leads to the TLS port.
-    Redis(Box<(Server, Proxy, Option<Certificates>)>),
+    Redis(Box<ProxiedRedis>),
     Sentinel(Watched),
     Cluster(Cluster),
 }
 
-impl Store {
-    pub(super) fn local() -> Store {
-        Store::Local(Scratch::new())
+pub(super) struct ProxiedRedis {
+    server: Server,
+    /// The unreliable network. With certificates, it leads to the TLS port.
+    proxy: Proxy,
+    tls: Option<Certificates>,
+}
+
+impl TorturedStore {
+    pub(super) fn local() -> TorturedStore {
+        TorturedStore::Local(Scratch::new())
     }
 
-    pub(super) fn redis() -> Store {
-        let server = Server::with().persistent().start();
-        let proxy = Proxy::start(server.address());
-        Store::Redis(Box::new((server, proxy, None)))
+    pub(super) fn redis_with_tls_for_even_seeds(seed: u64) -> TorturedStore {
+        let tls = seed.is_multiple_of(2).then(Certificates::new);
+        let builder = Server::with().persistent();
+        let server = match &tls {
+            Some(certificates) => builder.tls(certificates, "no").start(),
+            None => builder.start(),
+        };
+        let address = if tls.is_some() {
+            server.tls_address()
+        } else {
+            server.address()
+        };
+
+        let proxy = Proxy::start(address);
+        TorturedStore::Redis(Box::new(ProxiedRedis { server, proxy, tls }))
     }
 
-    pub(super) fn redis_with_tls() -> Store {
-        let certificates = Certificates::new();
-        let server = Server::with().persistent().tls(&certificates, "no").start();
-        let proxy = Proxy::start(server.tls_address());
-        Store::Redis(Box::new((server, proxy, Some(certificates))))
+    pub(super) fn sentinel() -> TorturedStore {
+        TorturedStore::Sentinel(Watched::start())
     }
 
-    pub(super) fn sentinel() -> Store {
-        Store::Sentinel(Watched::start())
-    }
-
-    pub(super) fn cluster() -> Store {
-        Store::Cluster(Cluster::start())
+    pub(super) fn cluster() -> TorturedStore {
+        TorturedStore::Cluster(Cluster::start())
     }
 
     pub(super) fn name(&self) -> &'static str {
         match self {
-            Store::Local(_) => "local",
-            Store::Redis(_) => "redis",
-            Store::Sentinel(_) => "sentinel",
-            Store::Cluster(_) => "cluster",
+            TorturedStore::Local(_) => "local",
+            TorturedStore::Redis(_) => "redis",
+            TorturedStore::Sentinel(_) => "sentinel",
+            TorturedStore::Cluster(_) => "cluster",
         }
     }
 
     pub(super) fn url(&self) -> String {
         match self {
-            Store::Local(directory) => format!("local:{}", directory.path().display()),
-            Store::Redis(redis) => redis.0.url(),
-            Store::Sentinel(servers) => servers.url(),
-            Store::Cluster(cluster) => cluster.url(),
+            TorturedStore::Local(directory) => format!("local:{}", directory.path().display()),
+            TorturedStore::Redis(redis) => redis.server.url(),
+            TorturedStore::Sentinel(servers) => servers.url(),
+            TorturedStore::Cluster(cluster) => cluster.url(),
         }
     }
 
-    /// While the network fails, runs with [`Store::url`] can take over a lock.
+    /// A run that uses the unreliable network. While that fails, runs that connect directly can take its lock.
     pub(super) fn through_network(&self, name: &str) -> Cmd {
-        let Store::Redis(redis) = self else {
+        let TorturedStore::Redis(redis) = self else {
             return Cmd::lock(name, &self.url());
         };
-        match &redis.2 {
-            None => Cmd::lock(name, &redis.1.url()),
-            Some(tls) => Cmd::lock(name, &redis.1.tls_url())
+        match &redis.tls {
+            None => Cmd::lock(name, &redis.proxy.url()),
+            Some(tls) => Cmd::lock(name, &redis.proxy.tls_url())
                 .arg("--tls-ca")
                 .arg(tls.ca()),
         }
@@ -83,14 +93,14 @@ impl Store {
     /// How many replicas there are for each lock.
     pub(super) fn replicas(&self) -> &'static str {
         match self {
-            Store::Local(_) | Store::Redis(_) => "0",
-            Store::Sentinel(_) => "2",
-            Store::Cluster(_) => "1",
+            TorturedStore::Local(_) | TorturedStore::Redis(_) => "0",
+            TorturedStore::Sentinel(_) => "2",
+            TorturedStore::Cluster(_) => "1",
         }
     }
 
     pub(super) fn is_local(&self) -> bool {
-        matches!(self, Store::Local(_))
+        matches!(self, TorturedStore::Local(_))
     }
 
     /// Whether runs may lose their lock, or not reach the store.
@@ -104,13 +114,15 @@ impl Round {
         while !self.is_over() && !self.store.is_local() {
             thread::sleep(rng.millis(100, 1500));
             let name = *rng.pick(&NAMES);
-            let how = match &self.store {
-                Store::Local(_) => return,
-                Store::Redis(redis) => harm_redis(&redis.0, &redis.1, name, &mut rng),
-                Store::Sentinel(servers) => harm_sentinel(servers, name, &mut rng),
-                Store::Cluster(cluster) => harm_cluster(cluster, name, &mut rng),
+            let fault = match &self.store {
+                TorturedStore::Local(_) => return,
+                TorturedStore::Redis(redis) => {
+                    harm_redis(&redis.server, &redis.proxy, name, &mut rng)
+                }
+                TorturedStore::Sentinel(servers) => harm_sentinel(servers, name, &mut rng),
+                TorturedStore::Cluster(cluster) => harm_cluster(cluster, name, &mut rng),
             };
-            self.harmed(how);
+            self.count_fault(fault);
         }
     }
 }
@@ -160,12 +172,12 @@ fn harm_redis(server: &Server, proxy: &Proxy, name: &str, rng: &mut Rng) -> &'st
             proxy.cut();
             "cut connections"
         }
-        _ => annoy(server, name, rng),
+        _ => disturb_server(server, name, rng),
     }
 }
 
 /// Faults after which the server keeps working.
-fn annoy(server: &Server, name: &str, rng: &mut Rng) -> &'static str {
+fn disturb_server(server: &Server, name: &str, rng: &mut Rng) -> &'static str {
     match rng.below(3) {
         0 => {
             server.command(&["DEL", &format!("task_lock:{name}")]);
@@ -184,7 +196,7 @@ fn annoy(server: &Server, name: &str, rng: &mut Rng) -> &'static str {
 
 fn harm_sentinel(servers: &Watched, name: &str, rng: &mut Rng) -> &'static str {
     let master = servers.master();
-    let how = match rng.below(6) {
+    let fault = match rng.below(6) {
         0 => {
             servers.fail_over();
             "failover"
@@ -202,10 +214,10 @@ fn harm_sentinel(servers: &Watched, name: &str, rng: &mut Rng) -> &'static str {
             wait_until!(role(master) == "slave");
             "frozen master"
         }
-        _ => return annoy(master, name, rng),
+        _ => return disturb_server(master, name, rng),
     };
     servers.wait_until_whole();
-    how
+    fault
 }
 
 fn harm_cluster(cluster: &Cluster, name: &str, rng: &mut Rng) -> &'static str {
@@ -216,7 +228,7 @@ fn harm_cluster(cluster: &Cluster, name: &str, rng: &mut Rng) -> &'static str {
     } else {
         (pair.1, pair.0)
     };
-    let how = match rng.below(6) {
+    let fault = match rng.below(6) {
         0 => {
             // Refused while its master does not answer, and given up after five seconds.
             wait_until!({
@@ -237,9 +249,9 @@ fn harm_cluster(cluster: &Cluster, name: &str, rng: &mut Rng) -> &'static str {
             master.thaw();
             "frozen master"
         }
-        _ => return annoy(master, name, rng),
+        _ => return disturb_server(master, name, rng),
     };
     wait_until!(is_master(replica) && is_replica(master));
     cluster.wait_until_whole();
-    how
+    fault
 }

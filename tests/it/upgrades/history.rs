@@ -1,201 +1,284 @@
-//! The features of version 0.8 beside earlier releases, most of which don't have them. Neither version may lose
-//! the other's records, apart from the exceptions in `docs/upgrading.md`.
+//! The history, statistics, saved output and notifications of a lock that two versions share.
 
 use nix::sys::signal::Signal;
-use serde_json::Value;
+use rstest::rstest;
 
-use super::versions::on_both_stores;
-use super::{contains, earlier_version};
-use crate::support::{Cmd, Job, Running, Scratch};
+use super::versions::Version::{Current, Earlier};
+use super::versions::{Version, earlier_release, earlier_tasklock};
+use crate::support::{Host, Job, LockFiles, Redis, Store};
 
-fn start_waiting(run: Cmd) -> Running {
-    let mut waiter = run.start();
-    waiter.wait_for_stderr("waiting for");
-    waiter
+#[rstest]
+#[ignore = "needs an earlier release: tests/release-checks"]
+fn both_versions_read_the_same_history_whichever_recorded_it(
+    #[values(LockFiles, Redis)] store: Store,
+    #[values(Earlier, Current)] version: Version,
+) {
+    let host = Host::new(store);
+
+    // Record a failed start, a timeout, a killed command, a crash, a success and a stopped job.
+    version
+        .command(&host, "--name job /no/such/program")
+        .run()
+        .expect_code(127);
+    version
+        .command(&host, "--name job --max-runtime 0.1 sleep 1000")
+        .run()
+        .expect_code(124);
+    version.command(&host, "--name job").sh("kill -9 $$").run();
+    let crashed = Job::start(version.command(&host, "--name job --ttl 4s"));
+    crashed.running.signal(Signal::SIGKILL);
+    crashed.wait();
+    version
+        .command(&host, "--name job --wait 1m true")
+        .run()
+        .expect_code(0);
+    let stopped = Job::start(version.command(&host, "--name job --ttl 6s"));
+    version.command(&host, "unlock job").run().expect_code(0);
+    stopped.wait().expect_code(79);
+
+    // The other version uses these records, and a holder's record, without a warning.
+    version
+        .other()
+        .command(&host, "--name job true")
+        .run()
+        .expect_code(0);
+    let _holder = Job::start(version.command(&host, "--name job --reason nightly"));
+    version
+        .other()
+        .command(&host, "list")
+        .run()
+        .expect_code(0)
+        .expect_silent();
+    version
+        .other()
+        .command(&host, "status job")
+        .run()
+        .expect_code(75)
+        .expect_silent();
+
+    let outcomes_and_fences = |reader: Version| -> Vec<_> {
+        let history = reader.command(&host, "history --json job").run();
+        let history = history.expect_code(0).expect_silent().json();
+        let runs = history["runs"].as_array().unwrap().iter();
+        runs.map(|run| (run["outcome"].clone(), run["fence"].clone()))
+            .collect()
+    };
+    let runs = outcomes_and_fences(Current);
+    assert_eq!(runs.len(), 7, "{runs:?}");
+    assert_eq!(outcomes_and_fences(Earlier), runs);
 }
 
-#[test]
+#[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
-fn the_new_features_leave_the_records_of_an_earlier_version_intact() {
-    on_both_stores(|hosts| {
-        let migrate = || hosts.earlier("--name job --once-key v1 -- true").run();
-        let first_run = || {
-            let history = hosts.earlier("history --json job").run();
-            let history: Value = serde_json::from_str(&history.expect_silent().stdout).unwrap();
-            history["runs"][0].clone()
-        };
-        migrate().expect_code(0);
-        let recorded = first_run();
-        assert_eq!(recorded["outcome"], "ran");
+fn min_hosts_counts_the_hosts_of_both_versions(
+    #[values(LockFiles, Redis)] store: Store,
+    #[values(Earlier, Current)] version: Version,
+) {
+    let host = Host::new(store);
 
-        for (args, code) in [
-            ("--name job --sequence 5 --step-of 4711 -- true", 0),
-            ("--name job -- true", 75),
-            ("release job --step-of 4711", 0),
-            ("--name job --sequence 4 -- true", 79),
-            ("--name job --notify true -- false", 1),
-            ("stats job", 0),
-        ] {
-            hosts.current(args).run().expect_code(code);
-        }
+    version
+        .command(&host, "--name job --holder root@web1 true")
+        .run()
+        .expect_code(0);
+    version
+        .other()
+        .command(&host, "--name job --holder root@web2 true")
+        .run()
+        .expect_code(0);
 
-        assert_eq!(first_run(), recorded);
-        migrate().expect_code(75);
-
-        // The earlier version must not mistake any new file or key for a lock.
-        let list = hosts.earlier("list --json").run();
-        list.expect_code(0).expect_silent();
-        assert_eq!(list.stdout.lines().count(), 1, "{list}");
-    });
+    host.tasklock("status --max-age 1h --min-hosts 2 job")
+        .run()
+        .expect_code(0);
+    host.tasklock("status --max-age 1h --min-hosts 3 job")
+        .run()
+        .expect_code(1);
 }
 
-#[test]
+#[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
-fn releasing_a_reservation_lets_an_earlier_version_run() {
-    on_both_stores(|hosts| {
-        let step = "--name job --step-of 4711 --keep 1h -- true";
-        let has_steps = earlier_version() >= (0, 7);
-        if has_steps {
-            hosts.earlier(step).run().expect_code(0);
-        } else {
-            hosts.current(step).run().expect_code(0);
-        }
-        hosts.earlier("--name job -- true").run().expect_code(75);
+fn failures_in_a_row_include_the_runs_of_both_versions(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let failures_in_a_row = || host.client("observer").status().failures_in_a_row;
 
-        let release = hosts.current("release job --step-of 4711").run();
-        release.expect_code(0);
-        if !hosts.earlier_keeps_unknown_fields() {
-            // The skipped run has turned the reservation into a minimum hold.
-            hosts.current("--name job -- true").run().expect_code(75);
-            hosts.current("stop --force job").run().expect_code(0);
-        }
+    for (version, failures) in [(Current, 1), (Earlier, 2), (Earlier, 3), (Current, 4)] {
+        version
+            .command(&host, "--name job false")
+            .run()
+            .expect_code(1);
+        assert_eq!(failures_in_a_row(), failures);
+    }
 
-        hosts.earlier("--name job -- true").run().expect_code(0);
-    });
+    earlier_tasklock(&host, "--name job true")
+        .run()
+        .expect_code(0);
+    assert_eq!(failures_in_a_row(), 0);
 }
 
-#[test]
+#[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
-fn a_finished_pipeline_can_roll_back_after_a_run_of_an_earlier_version() {
-    on_both_stores(|hosts| {
-        let step = |keep| {
-            let args = format!("--name job --step-of 4711 --keep {keep} -- true");
-            hosts.current(&args).run()
-        };
-        step("0").expect_code(0);
+fn either_version_shows_the_output_that_the_other_has_saved(
+    #[values(LockFiles, Redis)] store: Store,
+    #[values(Earlier, Current)] version: Version,
+) {
+    let host = Host::new(store);
+    if earlier_release() < (0, 9) {
+        earlier_tasklock(&host, "--name job --record-output true")
+            .run()
+            .expect_code(64);
+        return;
+    }
 
-        // This rollback stays unfinished. Only the record of the first finish keeps the pipeline from
-        // being refused as overtaken.
-        step("1h").expect_code(0);
-        let release = hosts.current("release job --step-of 4711").run();
-        release.expect_code(0);
-        hosts.earlier("--name job -- true").run().expect_code(0);
+    version
+        .command(&host, "--name job --record-output")
+        .sh("echo disk full >&2; exit 3")
+        .run()
+        .expect_code(3);
 
-        step("0").expect_code(0);
-    });
+    version
+        .other()
+        .command(&host, "logs job")
+        .run()
+        .expect_code(0)
+        .expect_in_stdout("disk full");
 }
 
-#[test]
+#[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
-fn waiters_keep_their_order_when_an_earlier_version_updates_the_lock() {
-    on_both_stores(|hosts| {
-        let log = Scratch::new();
-        let holder = Job::start(hosts.earlier("--name job"));
-        let waiters = [1, 2, 3].map(|number| {
-            let run = hosts.current("--name job --wait 1h").directory(log.path());
-            start_waiting(run.sh(&format!("echo {number} >> log")))
-        });
+fn newer_options_leave_the_records_of_an_earlier_version_intact(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let migrate = || earlier_tasklock(&host, "--name job --once-key v1 -- true").run();
+    let first_run = || {
+        let history = earlier_tasklock(&host, "history --json job").run();
+        history.expect_silent().json()["runs"][0].clone()
+    };
+    migrate().expect_code(0);
+    let recorded = first_run();
+    assert_eq!(recorded["outcome"], "ran");
 
-        hosts.earlier("--name job -- true").run().expect_code(75);
-        holder.succeed();
+    for (args, code) in [
+        ("--name job --sequence 5 --step-of 4711 -- true", 0),
+        ("--name job -- true", 75),
+        ("release job --step-of 4711", 0),
+        ("--name job --sequence 4 -- true", 79),
+        ("--name job --notify true -- false", 1),
+        ("--name job --record-output -- cat /no/such/file", 1),
+        ("stats job", 0),
+    ] {
+        host.tasklock(args).run().expect_code(code);
+    }
 
-        for waiter in waiters {
-            waiter.wait().expect_code(0);
-        }
-        let log = log.read("log");
-        let mut order: Vec<_> = log.lines().collect();
-        if !hosts.earlier_keeps_unknown_fields() {
-            // The queue was dropped, so all waiters run, but in any order.
-            order.sort_unstable();
-        }
-        assert_eq!(order, ["1", "2", "3"]);
-    });
+    assert_eq!(first_run(), recorded);
+    migrate().expect_code(75);
+
+    // The earlier version must not mistake any new file or key for a lock.
+    let list = earlier_tasklock(&host, "list --json").run();
+    list.expect_code(0).expect_silent();
+    assert_eq!(list.stdout.lines().count(), 1, "{list}");
 }
 
-#[test]
+#[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
-fn the_hook_reports_the_crashes_and_failures_of_an_earlier_version() {
-    on_both_stores(|hosts| {
-        let work = Scratch::new();
-        let run_with_hook = |command| {
-            let run = hosts.current("--name job --wait 1m --notify");
-            let run = run.args(["echo $TASKLOCK_FAILURES >> failures", command]);
-            run.directory(work.path()).run()
-        };
+fn the_hook_reports_the_crashes_and_failures_of_an_earlier_version(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let run_with_hook = |command| {
+        let run = host.tasklock("--name job --wait 1m --notify");
+        let run = run.args(["echo $TASKLOCK_FAILURES >> failures", command]);
+        run.run()
+    };
 
-        let crashed = Job::start(hosts.earlier("--name job --ttl 4s"));
-        crashed.running.signal(Signal::SIGKILL);
-        crashed.wait();
-        run_with_hook("true").expect_code(0);
-        assert_eq!(work.read("failures"), "1\n");
+    let crashed = Job::start(earlier_tasklock(&host, "--name job --ttl 4s"));
+    crashed.running.signal(Signal::SIGKILL);
+    crashed.wait();
+    run_with_hook("true").expect_code(0);
+    assert_eq!(host.work.read("failures"), "1\n");
 
-        hosts.earlier("--name job -- false").run().expect_code(1);
-        run_with_hook("false").expect_code(1);
-        assert_eq!(work.read("failures"), "1\n2\n");
-    });
+    earlier_tasklock(&host, "--name job -- false")
+        .run()
+        .expect_code(1);
+    run_with_hook("false").expect_code(1);
+    assert_eq!(host.work.read("failures"), "1\n2\n");
 }
 
-#[test]
+#[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
-fn the_statistics_and_the_history_cover_the_runs_of_both_versions() {
-    on_both_stores(|hosts| {
-        let holder = Job::start(hosts.earlier("--name job"));
-        let waiter = start_waiting(hosts.current("--name job --wait 1h -- true"));
-        hosts.earlier("--name job -- true").run().expect_code(75);
-        holder.succeed();
-        waiter.wait().expect_code(0);
-        let waited = hosts.json("history --json job")["runs"][1]["waited_ms"].clone();
-        assert!(waited.as_u64().is_some_and(|ms| ms > 0), "{waited}");
+fn the_statistics_and_the_history_cover_the_runs_of_both_versions(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let holder = Job::start(earlier_tasklock(&host, "--name job"));
+    let waiter = host
+        .tasklock("--name job --wait 1h -- true")
+        .start_waiting();
+    earlier_tasklock(&host, "--name job -- true")
+        .run()
+        .expect_code(75);
+    holder.succeed();
+    waiter.wait().expect_code(0);
+    let waited = host
+        .tasklock("history --json job")
+        .run()
+        .expect_silent()
+        .json()["runs"][1]["waited_ms"]
+        .clone();
+    assert!(waited.as_u64().is_some_and(|ms| ms > 0), "{waited}");
 
-        hosts.earlier("--name job -- false").run().expect_code(1);
+    earlier_tasklock(&host, "--name job -- false")
+        .run()
+        .expect_code(1);
 
-        let history = hosts.json("history --json job");
-        let waits = [0, 1, 2].map(|run| history["runs"][run]["waited_ms"].clone());
-        assert_eq!(waits[1], waited);
-        let earlier_records_waits = earlier_version() >= (0, 8);
-        for wait in [&waits[0], &waits[2]] {
-            assert_eq!(wait.is_null(), !earlier_records_waits, "{history}");
-        }
+    // Only the second of the three runs was the current version's.
+    let history = host
+        .tasklock("history --json job")
+        .run()
+        .expect_silent()
+        .json();
+    let waits = [0, 1, 2].map(|run| history["runs"][run]["waited_ms"].clone());
+    assert_eq!(waits[1], waited);
+    let earlier_records_waits = earlier_release() >= (0, 8);
+    for wait in [&waits[0], &waits[2]] {
+        assert_eq!(wait.is_null(), !earlier_records_waits, "{history}");
+    }
 
-        let stats = hosts.json("stats --json job");
-        let expected = serde_json::json!({
-            "runs": 3,
-            "failures": 1,
-            "skips": 1,
-            "max_waited_ms": waited,
-        });
-        assert!(contains(&stats, &expected), "{stats}");
-    });
+    let stats = host
+        .tasklock("stats --json job")
+        .run()
+        .expect_silent()
+        .json();
+    assert_eq!(stats["runs"], 3);
+    assert_eq!(stats["failures"], 1);
+    assert_eq!(stats["skips"], 1);
+    assert_eq!(stats["max_waited_ms"], waited);
 }
 
-#[test]
+#[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
-fn a_run_of_an_earlier_version_keeps_the_reason_why_another_host_was_skipped() {
-    on_both_stores(|hosts| {
-        for (args, code) in [
-            ("--name job --step-of 4711 --keep 1h -- true", 0),
-            ("--name job --holder root@web1 -- true", 75),
-            ("release job --step-of 4711", 0),
-        ] {
-            hosts.current(args).run().expect_code(code);
-        }
+fn a_run_of_an_earlier_version_keeps_the_reason_why_another_host_was_skipped(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    for (args, code) in [
+        ("--name job --step-of 4711 --keep 1h -- true", 0),
+        ("--name job --holder root@web1 -- true", 75),
+        ("release job --step-of 4711", 0),
+    ] {
+        host.tasklock(args).run().expect_code(code);
+    }
 
-        let other_host = hosts.earlier("--name job --holder root@web2 -- true");
-        other_host.run().expect_code(0);
+    let other_host = earlier_tasklock(&host, "--name job --holder root@web2 -- true");
+    other_host.run().expect_code(0);
 
-        let status = hosts.json("status --json job");
-        let participants = status["participants"].as_array().unwrap();
-        let skipped = participants.iter().find(|host| host["who"] == "root@web1");
-        assert_eq!(skipped.unwrap()["reserved_for"], "4711", "{status}");
-    });
+    let status = host
+        .tasklock("status --json job")
+        .run()
+        .expect_silent()
+        .json();
+    let participants = status["participants"].as_array().unwrap();
+    let skipped = participants
+        .iter()
+        .find(|entry| entry["who"] == "root@web1");
+    assert_eq!(skipped.unwrap()["reserved_for"], "4711", "{status}");
 }

@@ -2,7 +2,7 @@
 //! the fields of JSON, metrics, and the codes of messages.
 //!
 //! Scripts, alerts and dashboards use these names. `interface/names.txt` lists them as this test found them in
-//! 0.8.0, which has all names of the releases before it. With `--nocapture`, the test prints the names that
+//! 0.9.0, which has all names of the releases before it. With `--nocapture`, the test prints the names that
 //! are not listed yet, which belong in the file once they are released. `interface/lines.txt` has what
 //! command lines do.
 
@@ -17,17 +17,16 @@ use tasklock::cli::topics::{ALIASES, SUBCOMMANDS};
 use tasklock::model::{Detail, Holder, RunOutcome, Skip};
 
 use crate::docs::man;
-use crate::support::redis::Server;
 use crate::support::store::{TIMEOUT, open};
-use crate::support::{Cmd, Finished, Job, Scratch, process};
+use crate::support::{Cmd, Finished, Host, Job, Redis, process};
 
 mod lines;
 
-const NAMES: &str = include_str!("interface/names.txt");
+const RELEASED_NAMES: &str = include_str!("interface/names.txt");
 
-/// Version 1 can read no other outcome, so a new one does not compile here: put what is new into a
+/// Version 0.1 can read no other outcome, so a new one does not compile here: put what is new into a
 /// field of its own.
-fn word(outcome: RunOutcome) -> &'static str {
+fn stored_name(outcome: RunOutcome) -> &'static str {
     match outcome {
         RunOutcome::Exit(_) => "exit",
         RunOutcome::Signal(_) => "signal",
@@ -41,45 +40,53 @@ fn word(outcome: RunOutcome) -> &'static str {
 }
 
 #[test]
-fn nothing_that_earlier_releases_offer_is_gone() {
-    let mut site = Site::new();
-    site.name_options();
-    site.end_in_every_way();
-    site.run_pipeline();
-    site.look();
-    site.deploy_out_of_order();
-    site.notify();
-    let found = site.found;
+fn every_released_name_still_exists_and_there_is_no_new_outcome() {
+    // Use every feature, and collect the names that the program accepts or prints.
+    let mut collector = NameCollector::new();
+    collector.add_settings_and_events();
+    collector.add_single_runs();
+    collector.add_competing_runs();
+    collector.add_pipelines();
+    collector.add_scripting();
+    collector.add_monitoring();
+    collector.add_sequences();
+    collector.add_hooks();
+    collector.add_logs_and_dry_runs();
+    let found = collector.found;
 
     for name in &found.0 {
-        if !NAMES.lines().any(|listed| listed == name) {
+        if !RELEASED_NAMES.lines().any(|listed| listed == name) {
             println!("not listed: {name}");
         }
     }
 
-    let gone: Vec<_> = NAMES.lines().filter(|line| !found.has(line)).collect();
+    let gone: Vec<_> = RELEASED_NAMES
+        .lines()
+        .filter(|name| !found.has(name))
+        .collect();
     assert!(gone.is_empty(), "gone or renamed:\n{}", gone.join("\n"));
 
-    let outcome = |line: &str| {
-        line.split_once(" outcome ")
-            .map(|(_, word)| word.to_owned())
-    };
-    let known: BTreeSet<_> = NAMES.lines().filter_map(outcome).collect();
-    let is_new = |line: &&String| outcome(line).is_some_and(|word| !known.contains(&word));
-    let new: Vec<_> = found.0.iter().filter(is_new).collect();
-    assert!(
-        new.is_empty(),
-        "version 1 does not know {new:?}: use a new field"
-    );
+    let released_outcomes: BTreeSet<_> = RELEASED_NAMES.lines().filter_map(outcome_in).collect();
+    for outcome in found.0.iter().filter_map(|name| outcome_in(name)) {
+        assert!(
+            released_outcomes.contains(outcome),
+            "version 0.1 can't read the outcome {outcome}: use a new field"
+        );
+    }
 }
 
-/// One line for each name.
+/// The outcome in a name such as `report outcome "ran"`.
+fn outcome_in(name: &str) -> Option<&str> {
+    name.split_once(" outcome ").map(|(_, outcome)| outcome)
+}
+
+/// Names in the format of `names.txt`.
 #[derive(Default)]
 struct Names(BTreeSet<String>);
 
-struct Site {
-    server: Server,
-    work: Scratch,
+/// Runs tasklock, and collects the names that appear.
+struct NameCollector {
+    host: Host,
     found: Names,
 }
 
@@ -90,15 +97,13 @@ impl Names {
 
     /// Whether a name of another release is still there. What was null may have a value now.
     fn has(&self, line: &str) -> bool {
-        let is_value = |it: &String| {
-            [": ", "."]
-                .iter()
-                .any(|end| it.starts_with(&format!("{line}{end}")))
+        let is_value = |name: &String| {
+            name.starts_with(&format!("{line}: ")) || name.starts_with(&format!("{line}."))
         };
         self.0.contains(line) || self.0.iter().any(is_value)
     }
 
-    /// The fields of a JSON object, with their types, and the words that programs compare.
+    /// The fields of a JSON object, with their types, and the values that programs compare.
     fn add_json(&mut self, path: &str, value: &Value) {
         let kind = match value {
             Value::Object(fields) => {
@@ -110,7 +115,7 @@ impl Names {
                         name
                     };
                     self.add_json(&format!("{path}.{name}"), value);
-                    let is_word = ["outcome", "cause", "check", "level"].contains(&name);
+                    let is_word = ["outcome", "cause", "check", "level", "verdict"].contains(&name);
                     if let (true, Some(word)) = (is_word, value.as_str()) {
                         let object = path.split('.').next().unwrap();
                         self.add(format!("{object} {name} \"{word}\""));
@@ -120,9 +125,10 @@ impl Names {
             }
             Value::Array(values) => {
                 self.add(format!("{path}[]"));
-                return values
-                    .iter()
-                    .for_each(|value| self.add_json(&format!("{path}[]"), value));
+                for value in values {
+                    self.add_json(&format!("{path}[]"), value);
+                }
+                return;
             }
             Value::Null => return self.add(path),
             Value::Bool(_) => "bool",
@@ -133,11 +139,10 @@ impl Names {
     }
 }
 
-impl Site {
-    fn new() -> Site {
-        Site {
-            server: Server::start(),
-            work: Scratch::new(),
+impl NameCollector {
+    fn new() -> NameCollector {
+        NameCollector {
+            host: Host::new(Redis),
             found: Names::default(),
         }
     }
@@ -146,7 +151,7 @@ impl Site {
         self.found.add(line);
     }
 
-    fn name_options(&mut self) {
+    fn add_settings_and_events(&mut self) {
         self.add_options("tasklock", Syntax::run().definition());
         for (name, ..) in SUBCOMMANDS {
             self.add_options(name, Syntax::subcommand(name).unwrap().definition());
@@ -189,34 +194,30 @@ impl Site {
         }
     }
 
-    /// A run that reports everything.
-    fn run(&self, name: &str, words: &str) -> Cmd {
-        let run = Cmd::lock(name, &self.server.url());
-        let run = run.args([
-            "--log-format",
-            "json",
-            "-vv",
-            "--holder",
-            "pod-7",
-            "--reason",
-            "r",
-        ]);
-        run.arg("--report")
-            .arg(self.work.file("report"))
-            .args(words.split_whitespace())
+    /// A run that logs every message as JSON, and writes a report.
+    fn verbose_run(&self, lock: &str, args: &str) -> Cmd {
+        let reporting = "--log-format json -vv --holder pod-7 --reason r --report report";
+
+        // If `args` has a second `--url`, the run also logs the warning `url_ignored`.
+        let url = &self.host.url;
+        self.host
+            .tasklock(&format!("--name {lock} --url {url} {reporting} {args}"))
     }
 
     /// Adds how a run ended, its report, and its messages.
-    fn note(&mut self, finished: &Finished) {
-        let report: Value = serde_json::from_str(&self.work.read("report")).unwrap();
+    fn add_finished(&mut self, finished: &Finished) {
+        let report: Value = serde_json::from_str(&self.host.work.read("report")).unwrap();
         let outcome = report["outcome"].as_str().unwrap();
         match finished.code {
             Some(code) => self.add(format!("exit code {code} after \"{outcome}\"")),
             None => self.add(format!("ended by a signal after \"{outcome}\"")),
         }
         self.found.add_json("report", &report);
-        for line in finished.stderr.lines() {
-            let message: Value = serde_json::from_str(line).unwrap();
+        self.add_messages(finished);
+    }
+
+    fn add_messages(&mut self, finished: &Finished) {
+        for message in finished.log_events() {
             self.found.add_json(
                 &format!("message {}", message["event"].as_str().unwrap()),
                 &message,
@@ -224,13 +225,14 @@ impl Site {
         }
     }
 
-    fn end(&mut self, run: Cmd) {
+    fn run_and_add(&mut self, run: Cmd) {
         let finished = run.run();
-        self.note(&finished);
+        self.add_finished(&finished);
     }
 
-    fn end_in_every_way(&mut self) {
-        for words in [
+    /// Adds every way in which a run can finish while no other run is active.
+    fn add_single_runs(&mut self) {
+        for args in [
             "true",
             "/no/such/program",
             "/",
@@ -249,79 +251,81 @@ impl Site {
             "--url redis://127.0.0.1:1 --store-timeout 0.1 --on-unavailable skip true",
             "--url redis://127.0.0.1:1 --store-timeout 0.1 --on-unavailable run true",
         ] {
-            self.end(self.run("job", words));
+            self.run_and_add(self.verbose_run("job", args));
         }
-        self.end(self.run("job", "").sh("kill $$"));
-        self.end(
-            self.run("job", "")
+        self.run_and_add(self.verbose_run("job", "").sh("kill $$"));
+        self.run_and_add(
+            self.verbose_run("job", "")
                 .env("TASKLOCK_CONFIG", "/no/such/file")
                 .arg("true"),
         );
+    }
 
-        let mut holder = Job::start(self.run("job", ""));
+    /// Adds runs that are skipped, interrupted, stopped or replaced, or that find a crash.
+    fn add_competing_runs(&mut self) {
+        let mut holder = Job::start(self.verbose_run("job", ""));
         holder.running.wait_for_stderr("renewed");
-        self.end(self.run("job", "true"));
-        self.end(self.run("job", "--wait 0.1 true"));
-        let mut waiter = self.run("job", "--wait 10m true").start();
-        waiter.wait_for_stderr("waiting for");
+        self.run_and_add(self.verbose_run("job", "true"));
+        self.run_and_add(self.verbose_run("job", "--wait 0.1 true"));
+        let waiter = self.verbose_run("job", "--wait 10m true").start_waiting();
         waiter.signal(Signal::SIGTERM);
-        self.note(&waiter.wait());
-        self.note(&holder.succeed());
-        // The lock is free, but only for a moment.
+        self.add_finished(&waiter.wait());
+        self.add_finished(&holder.succeed());
+
+        // A lock is free with a waiter ahead too briefly for a run to hit that moment.
         let reserved = Skip::WaiterAhead(Holder::default());
         self.add(format!("report cause \"{}\"", reserved.cause()));
 
-        let lost = Job::start(self.run("lost", "--ttl 12s"));
-        self.subcommand("unlock --json lost");
-        self.note(&lost.wait());
-        let replaced = Job::start(self.run("newest", "--ttl 12s"));
-        let newest = Job::start(self.run("newest", "--wait 10m --replace running"));
-        self.note(&replaced.wait());
-        self.note(&newest.succeed());
-        let crashed = Job::start(self.run("job", "--ttl 6s"));
+        let lost = Job::start(self.verbose_run("lost", "--ttl 12s"));
+        self.add_subcommand("unlock --json lost");
+        self.add_finished(&lost.wait());
+        let replaced = Job::start(self.verbose_run("newest", "--ttl 12s"));
+        let newest = Job::start(self.verbose_run("newest", "--wait 10m --replace running"));
+        self.add_finished(&replaced.wait());
+        self.add_finished(&newest.succeed());
+        let crashed = Job::start(self.verbose_run("job", "--ttl 6s"));
         crashed.running.signal(Signal::SIGKILL);
         crashed.wait();
-        self.end(self.run("job", "--wait 10m true"));
+        self.run_and_add(self.verbose_run("job", "--wait 10m true"));
     }
 
     /// Adds the names that belong to `--step-of`, and leaves the lock `deploy` reserved.
-    fn run_pipeline(&mut self) {
-        self.end(self.run("deploy", "--step-of old --keep 1ms true"));
-        let step = Job::start(self.run("deploy", "--step-of new --keep 1h --wait 10m"));
-        self.subcommand("status --json deploy");
-        self.note(&step.succeed());
+    fn add_pipelines(&mut self) {
+        self.run_and_add(self.verbose_run("deploy", "--step-of old --keep 1ms true"));
+        let step = Job::start(self.verbose_run("deploy", "--step-of new --keep 1h --wait 10m"));
+        self.add_subcommand("status --json deploy");
+        self.add_finished(&step.succeed());
 
         // The first run finds the lock reserved, and the second one has been overtaken.
-        self.end(self.run("deploy", "true"));
-        self.end(self.run("deploy", "--step-of old true"));
-        self.subcommand("status --json deploy");
-        self.subcommand("history --json deploy");
+        self.run_and_add(self.verbose_run("deploy", "true"));
+        self.run_and_add(self.verbose_run("deploy", "--step-of old true"));
+        self.add_subcommand("status --json deploy");
+        self.add_subcommand("history --json deploy");
     }
 
     /// Adds the names that belong to `--sequence` and `release --step-of`.
-    fn deploy_out_of_order(&mut self) {
-        self.end(self.run("shop", "--sequence shop:5 --step-of 5 true"));
-        self.end(self.run("shop", "true"));
-        self.subcommand("status --json shop");
-        self.subcommand("release --step-of 5 shop");
-        self.end(self.run("shop", "--sequence shop:4 true"));
-        self.subcommand("status --json shop");
-        self.subcommand("list --json shop");
+    fn add_sequences(&mut self) {
+        self.run_and_add(self.verbose_run("shop", "--sequence shop:5 --step-of 5 true"));
+        self.run_and_add(self.verbose_run("shop", "true"));
+        self.add_subcommand("status --json shop");
+        self.add_subcommand("release --step-of 5 shop");
+        self.run_and_add(self.verbose_run("shop", "--sequence shop:4 true"));
+        self.add_subcommand("status --json shop");
+        self.add_subcommand("list --json shop");
     }
 
     /// Adds the names that belong to `--notify`.
-    fn notify(&mut self) {
-        let run = |hook: &str| {
-            let run = self.run("hooked", "--notify").arg(hook);
-            run.directory(self.work.path())
-        };
-        let with_hook = run("env > hook").sh("env > command; false");
-        let with_failing_hook = run("false").arg("false");
-        self.end(with_hook);
-        self.end(with_failing_hook);
+    fn add_hooks(&mut self) {
+        let with_hook = self
+            .verbose_run("hooked", "--notify")
+            .arg("env > hook")
+            .sh("env > command; false");
+        let with_failing_hook = self.verbose_run("hooked", "--notify false -- false");
+        self.run_and_add(with_hook);
+        self.run_and_add(with_failing_hook);
 
         for process in ["command", "hook"] {
-            for line in self.work.read(process).lines() {
+            for line in self.host.work.read(process).lines() {
                 if let Some((name, _)) = line.split_once('=')
                     && name.starts_with("TASKLOCK_")
                 {
@@ -331,13 +335,31 @@ impl Site {
         }
     }
 
+    /// Adds the names that belong to `--record-output`, `--notify-all` and `--dry-run`.
+    fn add_logs_and_dry_runs(&mut self) {
+        for script in ["echo disk full >&2; exit 3", "true"] {
+            let run = self
+                .host
+                .tasklock("--name logged --record-output --notify-all");
+            run.arg("cat > notification").sh(script).run();
+
+            let notification = serde_json::from_str(&self.host.work.read("notification")).unwrap();
+            self.found.add_json("notification", &notification);
+        }
+
+        let _holder = Job::start(self.host.tasklock("--name logged"));
+        self.add_subcommand("logs --json logged");
+
+        for args in ["--name free", "--name logged", "--name logged --wait 1m"] {
+            let args = format!("{args} --dry-run --log-format json true");
+            self.add_messages(&self.host.tasklock(&args).run());
+        }
+    }
+
     /// Adds the exit code of a subcommand, and what it prints if that is JSON.
-    fn subcommand(&mut self, words: &str) -> String {
-        let run = Cmd::tasklock()
-            .args(words.split(' '))
-            .env("TASKLOCK_URL", self.server.url());
-        let finished = run.run();
-        let name = words.split(' ').next().unwrap();
+    fn add_subcommand(&mut self, args: &str) -> String {
+        let finished = self.host.tasklock(args).run();
+        let name = args.split(' ').next().unwrap();
         self.add(format!("exit code {} of {name}", finished.code.unwrap()));
         for line in finished.stdout.lines().filter(|line| line.starts_with('{')) {
             self.found
@@ -346,8 +368,9 @@ impl Site {
         finished.stdout
     }
 
-    fn look(&mut self) {
-        let variables = self.run("job", "--slots 2 env").run().stdout;
+    /// Adds the command's environment variables, and the subcommands that use a token.
+    fn add_scripting(&mut self) {
+        let variables = self.verbose_run("job", "--slots 2 env").run().stdout;
         for line in variables
             .lines()
             .filter(|line| line.starts_with("TASKLOCK_"))
@@ -358,28 +381,31 @@ impl Site {
             ));
         }
 
-        let variables = self.subcommand("acquire --ttl 1h --format env release");
+        let variables = self.add_subcommand("acquire --ttl 1h --format env release");
         for line in variables.lines() {
             self.add(format!(
                 "acquire --format env {}",
                 line.split('=').next().unwrap()
             ));
         }
-        self.subcommand("release --token 12345678 release");
-        self.subcommand("acquire --ttl 1h --json --token 12345678 job");
-        self.subcommand("acquire --ttl 1h --json --token 23456789 job");
-        self.subcommand("refresh --token 12345678 job");
-        self.subcommand("check --token 12345678 job");
-        self.subcommand("check --token 23456789 job");
-        self.subcommand("release --token 12345678 job");
+        self.add_subcommand("release --token 12345678 release");
+        self.add_subcommand("acquire --ttl 1h --json --token 12345678 job");
+        self.add_subcommand("acquire --ttl 1h --json --token 23456789 job");
+        self.add_subcommand("refresh --token 12345678 job");
+        self.add_subcommand("check --token 12345678 job");
+        self.add_subcommand("check --token 23456789 job");
+        self.add_subcommand("release --token 12345678 job");
+    }
 
-        let holder = Job::start(self.run("job", "--min-hold 1h"));
-        let mut waiter = self.run("job", "--wait 10m true").start();
-        waiter.wait_for_stderr("waiting for");
-        process::freeze(holder.running.pid()); // It would end at once.
-        self.subcommand("unlock --wait 0 job");
-        self.subcommand("pause --reason r lost 1h");
-        for words in [
+    /// Adds what the subcommands print about the runs so far, and about a holder with a waiter.
+    fn add_monitoring(&mut self) {
+        let holder = Job::start(self.verbose_run("job", "--min-hold 1h"));
+        let _waiter = self.verbose_run("job", "--wait 10m true").start_waiting();
+        // While the holder is frozen, the request to stop it remains visible.
+        process::freeze(holder.running.pid());
+        self.add_subcommand("unlock --wait 0 job");
+        self.add_subcommand("pause --reason r lost 1h");
+        for args in [
             "status --json job short lost",
             "status --max-age 1h job",
             "status --max-age 1ms job",
@@ -391,19 +417,19 @@ impl Site {
             "config --json job",
             "doctor --json",
         ] {
-            self.subcommand(words);
+            self.add_subcommand(args);
         }
         for name in ["job", "lost", "release"] {
-            for run in open(&self.server.url())
+            for run in open(&self.host.url)
                 .admin()
                 .status(&name.parse().unwrap(), Detail::Full, TIMEOUT)
                 .unwrap()
                 .runs
             {
-                self.add(format!("recorded outcome \"{}\"", word(run.outcome)));
+                self.add(format!("recorded outcome \"{}\"", stored_name(run.outcome)));
             }
         }
-        let metrics = self.subcommand("list --format prometheus");
+        let metrics = self.add_subcommand("list --format prometheus");
         for metric in metrics.lines().filter(|line| !line.starts_with('#')) {
             self.add(format!("metric {}", metric.split('"').next().unwrap()));
         }

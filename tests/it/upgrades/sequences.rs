@@ -1,13 +1,12 @@
-//! Releases before 0.8 don't know `--sequence`, but no release may erase the numbers, because an outdated
-//! deployment could then run.
+//! No earlier release may erase the numbers of `--sequence`, because an outdated build could then deploy.
 
 use std::fs;
 
+use rstest::rstest;
 use serde_json::Value;
 
-use super::earlier_version;
-use super::versions::{Hosts, on_both_stores};
-use crate::support::Scratch;
+use super::versions::{earlier_release, earlier_tasklock};
+use crate::support::{Host, Job, LockFiles, Redis, Scratch, Store};
 
 /// The only fields that version 0.1 writes to a state file.
 const FIELDS_OF_0_1: [&str; 7] = [
@@ -19,13 +18,6 @@ const FIELDS_OF_0_1: [&str; 7] = [
     "skips",
     "ended",
 ];
-
-/// Runs the build with this number, and checks its exit code.
-#[track_caller]
-fn deploy(hosts: &Hosts, build: u32, code: i32) {
-    let args = format!("--name job --sequence shop:{build} -- true");
-    hosts.current(&args).run().expect_code(code);
-}
 
 /// Compacts the state file of the lock `job` as version 0.1 would.
 fn rewrite_like_0_1(locks: &Scratch) {
@@ -39,94 +31,151 @@ fn rewrite_like_0_1(locks: &Scratch) {
 
 #[test]
 fn the_numbers_survive_a_state_file_that_was_rewritten_without_them() {
-    let locks = Scratch::new();
-    let hosts = Hosts::in_directory(&locks);
+    let host = Host::new(LockFiles);
+    let deploy = |build: u32| {
+        host.tasklock(&format!("--name job --sequence shop:{build} true"))
+            .run()
+    };
 
-    // It takes several builds to make the backup go through both appending and compaction.
+    // The numbers have a backup file. It takes several builds until that file is compacted.
     for build in 8..14 {
-        deploy(&hosts, build, 0);
-        rewrite_like_0_1(&locks);
+        deploy(build).expect_code(0);
+        rewrite_like_0_1(&host.locks);
 
-        let status = hosts.json("status --json job");
+        let status = host
+            .tasklock("status --json job")
+            .run()
+            .expect_silent()
+            .json();
         assert_eq!(status["sequences"][0]["number"], build);
-        deploy(&hosts, build - 1, 79);
+        deploy(build - 1).expect_code(79);
     }
-    assert!(locks.read("job.tasklock-sequences").lines().count() <= 3);
+    assert!(host.locks.read("job.tasklock-sequences").lines().count() <= 3);
 }
 
 #[test]
 fn the_numbers_survive_a_deleted_state_file_until_the_lock_is_forgotten() {
-    let locks = Scratch::new();
-    let hosts = Hosts::in_directory(&locks);
-    deploy(&hosts, 5, 0);
+    let host = Host::new(LockFiles);
+    host.tasklock("--name job --sequence shop:5 true")
+        .run()
+        .expect_code(0);
 
-    fs::remove_file(locks.file("job.tasklock")).unwrap();
-    assert_eq!(hosts.json("list --json")["sequences"][0]["number"], 5);
-    deploy(&hosts, 4, 79);
+    fs::remove_file(host.locks.file("job.tasklock")).unwrap();
+    assert_eq!(
+        host.tasklock("list --json").run().expect_silent().json()["sequences"][0]["number"],
+        5
+    );
+    host.tasklock("--name job --sequence shop:4 true")
+        .run()
+        .expect_code(79);
 
-    hosts.current("forget job").run().expect_code(0);
-    assert!(!locks.file("job.tasklock-sequences").exists());
-    deploy(&hosts, 4, 0);
+    host.tasklock("forget job").run().expect_code(0);
+    assert!(!host.locks.file("job.tasklock-sequences").exists());
+    host.tasklock("--name job --sequence shop:4 true")
+        .run()
+        .expect_code(0);
 }
 
 #[test]
-fn a_lock_without_numbers_has_no_backup() {
-    let locks = Scratch::new();
-    let hosts = Hosts::in_directory(&locks);
+fn a_lock_without_numbers_has_no_backup_file_for_them() {
+    let host = Host::new(LockFiles);
 
-    hosts.current("--name job -- true").run().expect_code(0);
+    host.tasklock("--name job -- true").run().expect_code(0);
 
-    assert!(!locks.file("job.tasklock-sequences").exists());
+    assert!(!host.locks.file("job.tasklock-sequences").exists());
 }
 
-#[test]
+#[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
-fn an_outdated_build_is_refused_after_many_runs_of_an_earlier_version() {
-    on_both_stores(|hosts| {
-        deploy(hosts, 5, 0);
+fn an_outdated_build_is_refused_after_many_runs_of_an_earlier_version(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    host.tasklock("--name job --sequence shop:5 true")
+        .run()
+        .expect_code(0);
 
-        // This many runs replace the whole history, and make the earlier version compact a state file.
-        for _ in 0..110 {
-            hosts.earlier("--name job -- true").run().expect_code(0);
-        }
+    // This many runs replace the whole history, and make the earlier version compact a state file.
+    for _ in 0..110 {
+        earlier_tasklock(&host, "--name job -- true")
+            .run()
+            .expect_code(0);
+    }
 
-        deploy(hosts, 4, 79);
-        deploy(hosts, 6, 0);
-    });
+    host.tasklock("--name job --sequence shop:4 true")
+        .run()
+        .expect_code(79);
+    host.tasklock("--name job --sequence shop:6 true")
+        .run()
+        .expect_code(0);
 }
 
-#[test]
+#[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
-fn forget_in_a_version_before_0_8_deletes_the_numbers_only_in_redis() {
-    on_both_stores(|hosts| {
-        deploy(hosts, 5, 0);
+fn forget_in_a_version_before_0_8_deletes_the_numbers_only_in_redis(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    host.tasklock("--name job --sequence shop:5 true")
+        .run()
+        .expect_code(0);
 
-        let has_forget = earlier_version() >= (0, 2);
-        let forget = hosts.earlier("forget job").run();
-        forget.expect_code(if has_forget { 0 } else { 64 });
+    // Version 0.1 has no `forget`, and versions before 0.8 overlook the numbers' backup file.
+    let has_forget = earlier_release() >= (0, 2);
+    let forget = earlier_tasklock(&host, "forget job").run();
+    forget.expect_code(if has_forget { 0 } else { 64 });
 
-        let knows_backup = earlier_version() >= (0, 8);
-        let is_forgotten = has_forget && (hosts.is_redis() || knows_backup);
-        deploy(hosts, 4, if is_forgotten { 0 } else { 79 });
-    });
+    let knows_backup = earlier_release() >= (0, 8);
+    let is_forgotten = has_forget && (store == Redis || knows_backup);
+    host.tasklock("--name job --sequence shop:4 true")
+        .run()
+        .expect_code(if is_forgotten { 0 } else { 79 });
 }
 
-#[test]
+#[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
-fn either_version_refuses_a_build_that_the_other_has_outdated() {
-    on_both_stores(|hosts| {
-        let deploy_with_earlier = |build: u32| {
-            let args = format!("--name job --sequence shop:{build} -- true");
-            hosts.earlier(&args).run()
-        };
-        deploy(hosts, 5, 0);
+fn either_version_refuses_a_build_that_the_other_has_outdated(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    host.tasklock("--name job --sequence shop:5 true")
+        .run()
+        .expect_code(0);
 
-        if earlier_version() < (0, 8) {
-            deploy_with_earlier(4).expect_code(64);
-            return;
-        }
-        deploy_with_earlier(4).expect_code(79);
-        deploy_with_earlier(7).expect_code(0);
-        deploy(hosts, 6, 79);
-    });
+    if earlier_release() < (0, 8) {
+        earlier_tasklock(&host, "--name job --sequence shop:4 true")
+            .run()
+            .expect_code(64);
+        return;
+    }
+    earlier_tasklock(&host, "--name job --sequence shop:4 true")
+        .run()
+        .expect_code(79);
+    earlier_tasklock(&host, "--name job --sequence shop:7 true")
+        .run()
+        .expect_code(0);
+    host.tasklock("--name job --sequence shop:6 true")
+        .run()
+        .expect_code(79);
+}
+
+#[rstest]
+#[ignore = "needs an earlier release: tests/release-checks"]
+fn an_earlier_version_keeps_a_large_number_exactly(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let sequences = || host.client("observer").status().sequences;
+    let build = Job::start(host.tasklock("--name job --sequence shop:99999999999999"));
+    let recorded = sequences();
+    assert_eq!(recorded.len(), 1);
+
+    // Both a skipped run and a successful run update the lock's records.
+    earlier_tasklock(&host, "--name job true")
+        .run()
+        .expect_code(75);
+    build.succeed();
+    earlier_tasklock(&host, "--name job true")
+        .run()
+        .expect_code(0);
+
+    assert_eq!(sequences(), recorded);
 }

@@ -1,58 +1,62 @@
-//! A host with this version and a host with an earlier release, for tests in which the two versions play
-//! different parts.
+//! Runs either this version or the earlier release whose binary is named in `EARLIER_TASKLOCK`.
 
-use serde_json::Value;
+use std::env;
+use std::sync::OnceLock;
 
-use super::{earlier_program, earlier_version};
-use crate::support::redis::Server;
-use crate::support::{Cmd, Scratch};
+use crate::support::{Cmd, Host, Redis, Store};
 
-/// Two hosts that share a store.
-pub(super) struct Hosts {
-    url: String,
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Version {
+    Earlier,
+    Current,
 }
 
-impl Hosts {
-    pub(super) fn in_directory(locks: &Scratch) -> Hosts {
-        Hosts {
-            url: format!("local:{}", locks.path().display()),
+impl Version {
+    /// Like [`Host::tasklock`], with this version's binary.
+    pub(super) fn command(self, host: &Host, args: &str) -> Cmd {
+        match self {
+            Version::Earlier => earlier_tasklock(host, args),
+            Version::Current => host.tasklock(args),
         }
     }
 
-    pub(super) fn current(&self, args: &str) -> Cmd {
-        Cmd::tasklock()
-            .args(args.split(' '))
-            .env("TASKLOCK_URL", &self.url)
-    }
-
-    pub(super) fn earlier(&self, args: &str) -> Cmd {
-        self.current(args).with_binary(&earlier_program())
-    }
-
-    /// Returns the JSON that a subcommand of this version prints.
-    pub(super) fn json(&self, args: &str) -> Value {
-        let finished = self.current(args).run();
-        serde_json::from_str(&finished.expect_silent().stdout).unwrap()
-    }
-
-    pub(super) fn is_redis(&self) -> bool {
-        self.url.starts_with("redis")
-    }
-
-    /// Whether the earlier release preserves the fields that it doesn't know. Only version 0.1 doesn't,
-    /// and only in a state file.
-    pub(super) fn earlier_keeps_unknown_fields(&self) -> bool {
-        self.is_redis() || earlier_version() > (0, 1)
+    pub(super) fn other(self) -> Version {
+        match self {
+            Version::Earlier => Version::Current,
+            Version::Current => Version::Earlier,
+        }
     }
 }
 
-/// Runs `test` once with Redis and once with lock files.
-pub(super) fn on_both_stores(test: impl Fn(&Hosts)) {
-    let server = Server::start();
-    let locks = Scratch::new();
+/// Like [`Host::tasklock`], with the earlier release's binary.
+pub(super) fn earlier_tasklock(host: &Host, args: &str) -> Cmd {
+    host.tasklock(args).with_binary(&earlier_binary())
+}
 
-    for hosts in [Hosts { url: server.url() }, Hosts::in_directory(&locks)] {
-        println!("on {}", hosts.url);
-        test(&hosts);
-    }
+pub(crate) fn has_earlier_binary() -> bool {
+    env::var_os("EARLIER_TASKLOCK").is_some()
+}
+
+pub(crate) fn earlier_binary() -> String {
+    env::var("EARLIER_TASKLOCK").expect("EARLIER_TASKLOCK has to name an earlier release's binary")
+}
+
+/// The major and minor version of the earlier release.
+pub(crate) fn earlier_release() -> (u32, u32) {
+    static RELEASE: OnceLock<(u32, u32)> = OnceLock::new();
+    *RELEASE.get_or_init(|| {
+        let printed = Cmd::new(&earlier_binary()).arg("--version").run();
+        parse_release(printed.stdout.trim_start_matches("tasklock "))
+    })
+}
+
+/// The major and minor version as numbers, because as text, "0.10.0" sorts before "0.9.0".
+pub(super) fn parse_release(version: &str) -> (u32, u32) {
+    let mut numbers = version.split('.').map(|number| number.parse().unwrap());
+    (numbers.next().unwrap(), numbers.next().unwrap())
+}
+
+/// Version 0.1 drops the fields that it doesn't know from a state file.
+pub(super) fn earlier_release_keeps_unknown_fields(store: Store) -> bool {
+    store == Redis || earlier_release() > (0, 1)
 }

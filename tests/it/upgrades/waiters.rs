@@ -1,100 +1,191 @@
-//! Waiters of two versions for one lock file. Version 0.8 has a queue of its own, and the versions before
-//! it have none.
+//! Waiters of two versions for one lock.
+//!
+//! All versions share the queue in Redis. With lock files, version 0.8 has a queue of its own, and the
+//! versions before it have none.
+
+use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
+use rstest::rstest;
 use serde_json::Value;
 
-use super::earlier_version;
-use super::versions::Hosts;
-use crate::support::{Cmd, Job, Running, Scratch, wait_until};
-
-type Version = fn(&Hosts, &str) -> Cmd;
-
-const VERSIONS: [Version; 2] = [Hosts::earlier, Hosts::current];
-
-fn start_waiting(run: Cmd) -> Running {
-    let mut waiter = run.start();
-    waiter.wait_for_stderr("waiting for");
-    waiter
-}
+use super::versions::Version::{Current, Earlier};
+use super::versions::{
+    Version, earlier_release, earlier_release_keeps_unknown_fields, earlier_tasklock,
+};
+use crate::support::process::freeze;
+use crate::support::{Host, Job, LockFiles, Redis, Store, wait_until};
 
 fn earlier_release_has_queue() -> bool {
-    earlier_version() >= (0, 8)
+    earlier_release() >= (0, 8)
 }
 
-#[test]
+#[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
-fn the_waiters_of_both_versions_run_one_by_one_and_each_queue_keeps_its_order() {
-    for holder_version in VERSIONS {
-        let (locks, work) = (Scratch::new(), Scratch::new());
-        let hosts = Hosts::in_directory(&locks);
-        let holder = Job::start(holder_version(&hosts, "--name job"));
+fn a_holder_excludes_the_other_version_and_hands_over_to_the_waiters_of_both(
+    #[values(LockFiles, Redis)] store: Store,
+    #[values(Earlier, Current)] version: Version,
+) {
+    let host = Host::new(store);
+    let holder = Job::start(version.command(&host, "--name job"));
+    version
+        .other()
+        .command(&host, "--name job true")
+        .run()
+        .expect_code(75)
+        .expect_in_stderr("held by ");
+    let arrivals = [(1, version.other()), (2, version), (3, version.other())];
+    let waiters = arrivals.map(|(position, version)| {
+        version
+            .command(&host, "--name job --wait 10m")
+            .sh(&format!("echo {position} >> log"))
+            .start_waiting()
+    });
 
-        let mut waiters = Vec::new();
-        for number in 1..=3 {
-            for (version, label) in VERSIONS.into_iter().zip(["earlier", "current"]) {
-                // mkdir fails if another job is running.
-                let script = format!("mkdir busy && echo {label} {number} >> log && rmdir busy");
-                let run = version(&hosts, "--name job --wait 1h").directory(work.path());
-                waiters.push(start_waiting(run.sh(&script)));
-            }
-        }
-        holder.succeed();
+    holder.succeed();
 
-        for waiter in waiters {
-            waiter.wait().expect_code(0);
-        }
-        let log = work.read("log");
-        let order = |label| -> Vec<_> {
-            let lines = log.lines();
-            lines.filter_map(|line| line.strip_prefix(label)).collect()
-        };
-        assert_eq!(order("current "), ["1", "2", "3"], "{log}");
-        if earlier_release_has_queue() {
-            assert_eq!(order("earlier "), ["1", "2", "3"], "{log}");
-        }
+    for waiter in waiters {
+        waiter.wait().expect_code(0);
+    }
+    // Only Redis has one queue for all versions.
+    if store == Redis {
+        assert_eq!(host.work.read("log"), "1\n2\n3\n");
     }
 }
 
-#[test]
+#[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
-fn a_killed_waiter_of_either_version_blocks_nobody() {
-    for killed_version in VERSIONS {
-        for next_version in VERSIONS {
-            let locks = Scratch::new();
-            let hosts = Hosts::in_directory(&locks);
-            let holder = Job::start(hosts.current("--name job"));
-            let killed = start_waiting(killed_version(&hosts, "--name job --wait 1h -- true"));
-            let next = start_waiting(next_version(&hosts, "--name job --wait 1h -- true"));
+fn a_frozen_waiter_in_redis_delays_the_next_waiter_only_briefly(
+    #[values(Earlier, Current)] holder_version: Version,
+    #[values(Earlier, Current)] frozen_version: Version,
+    #[values(Earlier, Current)] next_version: Version,
+) {
+    let host = Host::new(Redis);
+    let holder = Job::start(holder_version.command(&host, "--name job"));
+    let frozen = frozen_version
+        .command(&host, "--name job --wait 10m true")
+        .start_waiting();
+    let next = next_version
+        .command(&host, "--name job --wait 10m true")
+        .start_waiting();
 
-            killed.signal(Signal::SIGKILL);
-            killed.wait();
-            holder.succeed();
+    freeze(frozen.pid());
+    holder.succeed();
+    let released_at = Instant::now();
 
-            next.wait().expect_code(0);
-            for version in VERSIONS {
-                version(&hosts, "--name job -- true").run().expect_code(0);
-            }
+    // If the frozen waiter got the lock, the delay would be a whole lease of 60 seconds.
+    next.wait().expect_code(0);
+    let delay = released_at.elapsed();
+    assert!(delay < Duration::from_secs(10), "{delay:?}");
+}
+
+#[rstest]
+#[ignore = "needs an earlier release: tests/release-checks"]
+fn waiters_for_a_lock_file_run_one_by_one_and_each_version_keeps_its_order(
+    #[values(Earlier, Current)] holder_version: Version,
+) {
+    let host = Host::new(LockFiles);
+    let holder = Job::start(holder_version.command(&host, "--name job"));
+    let mut waiters = Vec::new();
+    for position in 1..=3 {
+        for (version, log) in [(Earlier, "earlier.log"), (Current, "current.log")] {
+            // mkdir fails if another job is running.
+            let script = format!("mkdir busy && echo {position} >> {log} && rmdir busy");
+            let waiter = version.command(&host, "--name job --wait 1h").sh(&script);
+            waiters.push(waiter.start_waiting());
         }
     }
+
+    holder.succeed();
+
+    for waiter in waiters {
+        waiter.wait().expect_code(0);
+    }
+    assert_eq!(host.work.read("current.log"), "1\n2\n3\n");
+    if earlier_release_has_queue() {
+        assert_eq!(host.work.read("earlier.log"), "1\n2\n3\n");
+    }
+}
+
+#[rstest]
+#[ignore = "needs an earlier release: tests/release-checks"]
+fn a_killed_waiter_for_a_lock_file_blocks_nobody(
+    #[values(Earlier, Current)] killed_version: Version,
+    #[values(Earlier, Current)] next_version: Version,
+) {
+    let host = Host::new(LockFiles);
+    let holder = Job::start(host.tasklock("--name job"));
+    let killed = killed_version
+        .command(&host, "--name job --wait 1h true")
+        .start_waiting();
+    let next = next_version
+        .command(&host, "--name job --wait 1h true")
+        .start_waiting();
+
+    killed.signal(Signal::SIGKILL);
+    killed.wait();
+    holder.succeed();
+
+    next.wait().expect_code(0);
+    earlier_tasklock(&host, "--name job true")
+        .run()
+        .expect_code(0);
+    host.tasklock("--name job true").run().expect_code(0);
+}
+
+#[rstest]
+#[ignore = "needs an earlier release: tests/release-checks"]
+fn waiters_keep_their_order_when_an_earlier_version_updates_the_lock(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let holder = Job::start(earlier_tasklock(&host, "--name job"));
+    let waiters = [1, 2, 3].map(|number| {
+        let run = host.tasklock("--name job --wait 1h");
+        run.sh(&format!("echo {number} >> log")).start_waiting()
+    });
+
+    earlier_tasklock(&host, "--name job -- true")
+        .run()
+        .expect_code(75);
+    holder.succeed();
+
+    for waiter in waiters {
+        waiter.wait().expect_code(0);
+    }
+    let log = host.work.read("log");
+    let mut order: Vec<_> = log.lines().collect();
+    if !earlier_release_keeps_unknown_fields(store) {
+        // The queue was dropped, so all waiters run, but in any order.
+        order.sort_unstable();
+    }
+    assert_eq!(order, ["1", "2", "3"]);
 }
 
 #[test]
 #[ignore = "needs an earlier release: tests/release-checks"]
-fn status_shows_the_waiters_of_version_0_8_until_they_are_gone() {
+fn status_shows_a_waiter_of_an_earlier_version_until_it_is_killed() {
     if !earlier_release_has_queue() {
         return;
     }
-    let locks = Scratch::new();
-    let hosts = Hosts::in_directory(&locks);
-    let waiting = || -> Value { hosts.json("status --json job")["waiting"].clone() };
+    let host = Host::new(LockFiles);
+    let waiting = || -> Value {
+        host.tasklock("status --json job")
+            .run()
+            .expect_silent()
+            .json()["waiting"]
+            .clone()
+    };
 
-    let _holder = Job::start(hosts.current("--name job"));
-    let earlier = start_waiting(hosts.earlier("--name job --holder old@web1 --wait 1h -- true"));
-    let _current = start_waiting(hosts.current("--name job --wait 1h -- true"));
+    let _holder = Job::start(host.tasklock("--name job"));
+    let earlier =
+        earlier_tasklock(&host, "--name job --holder old@web1 --wait 1h -- true").start_waiting();
+    let _current = host
+        .tasklock("--name job --wait 1h -- true")
+        .start_waiting();
 
     wait_until!(waiting() == 2);
-    let status = hosts.current("status job").run();
+    let status = host.tasklock("status job").run();
     status.expect_in_stdout("old@web1");
 
     earlier.signal(Signal::SIGKILL);

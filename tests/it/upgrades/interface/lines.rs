@@ -1,23 +1,22 @@
 //! Command lines that people have written for earlier releases, and what they do.
 //!
 //! A line of `lines.txt` has the first release with this result, the exit code, what is printed, and the command.
-//! `silent` matters most: cron sends a mail for every output. The lines of a paragraph run in this order on a new
+//! `silent` matters most, because cron emails any output. The lines of a paragraph run in this order on a new
 //! store: in Redis and in lock files, unless the title names one of them.
-//! How a background job was killed, the shell says only now and then: `wait $! 2>/dev/null` hides that.
+//! The shell only sometimes reports that a background job was killed, so `wait $! 2>/dev/null` hides that report.
 
 use std::os::unix::fs::symlink;
 use std::sync::Mutex;
 use std::time::Duration;
-use std::{env, fs, iter, thread};
+use std::{fs, thread};
 
 use serde_json::Value;
 use tasklock::cli::Syntax;
 
 use super::Names;
-use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::{Cmd, Finished, OwnLock, Scratch, TASKLOCK};
-use crate::upgrades::version_1;
+use crate::support::{Finished, Host, LockFiles, OwnLock, Redis, Store, TASKLOCK};
+use crate::upgrades::versions::{earlier_binary, earlier_release, parse_release};
 
 const LINES: &str = include_str!("lines.txt");
 
@@ -35,42 +34,24 @@ held() {
 }
 "#;
 
-/// A store, and the program that people call there.
-struct Host {
-    work: Scratch,
-    url: String,
-    _server: Option<Server>,
+/// A host with the scripts that the command lines use, and with a link to `binary`.
+fn host_with_binary(binary: &str, store: Store) -> Host {
+    let host = Host::new(store);
+    host.work.program("backup.sh", "#!/bin/sh\necho done\n");
+    host.work.program("fails.sh", "#!/bin/sh\nexit 3\n");
+    symlink(binary, host.work.file("tasklock")).unwrap();
+    // One line expects a relative lock directory to be refused even though it exists.
+    fs::create_dir(host.work.file("locks")).unwrap();
+    host
 }
 
-impl Host {
-    fn new(program: &str, is_redis: bool) -> Host {
-        let work = Scratch::new();
-        work.program("backup.sh", "#!/bin/sh\necho done\n");
-        work.program("fails.sh", "#!/bin/sh\nexit 3\n");
-        symlink(program, work.file("tasklock")).unwrap();
-        fs::create_dir(work.file("locks")).unwrap();
-        let server = is_redis.then(Server::start);
-        let local = || format!("local:{}", work.file("locks").display());
-        let url = server.as_ref().map_or_else(local, Server::url);
-        Host {
-            work,
-            url,
-            _server: server,
-        }
-    }
-
-    fn run(&self, line: &str) -> Finished {
-        let path = env::var("PATH").unwrap();
-        let shell = Cmd::new("sh").args(["-c", &format!("{SHELL}{line}")]);
-        let shell = shell.env("PATH", format!("{}:{path}", self.work.path().display()));
-        shell
-            .env("TASKLOCK_URL", &self.url)
-            .directory(self.work.path())
-            .run()
-    }
+/// Runs a command line, in which `tasklock` is the host's link.
+fn run_line(host: &Host, command: &str) -> Finished {
+    host.shell(&format!("PATH=$PWD:$PATH{SHELL}{command}"))
+        .run()
 }
 
-/// `75 silent`
+/// The exit code and the streams that have output, such as `75 silent`.
 fn result(finished: &Finished) -> String {
     let printed = match (finished.stdout.is_empty(), finished.stderr.is_empty()) {
         (true, true) => "silent",
@@ -83,22 +64,22 @@ fn result(finished: &Finished) -> String {
 
 /// Whether the last `tasklock` in this line should run a command.
 fn is_run(line: &str) -> bool {
-    let words: Vec<_> = line
+    let args: Vec<_> = line
         .rsplit("tasklock ")
         .next()
         .unwrap()
         .split([' ', ';'])
         .collect();
-    let is_subcommand = |word: &&str| Syntax::subcommand(word).is_some();
-    let has_name = words.iter().any(|word| word.starts_with("--name"));
-    !words
+    let is_subcommand = |arg: &&str| Syntax::subcommand(arg).is_some();
+    let has_name = args.iter().any(|arg| arg.starts_with("--name"));
+    !args
         .iter()
         .take(if has_name { 1 } else { usize::MAX })
         .any(is_subcommand)
 }
 
 /// Whether the messages say if a command was run. Someone who reads only them has to know.
-fn is_clear(line: &str, finished: &Finished) -> bool {
+fn says_if_nothing_was_run(line: &str, finished: &Finished) -> bool {
     let has_failed = [64, 69, 70, 71, 77, 78, 126, 127].contains(&finished.code.unwrap());
     let has_message = finished.stderr.contains("tasklock: ") || finished.stderr.starts_with('{');
     let is_expected = has_failed && has_message && is_run(line);
@@ -121,96 +102,111 @@ fn names(finished: &Finished) -> Names {
     names
 }
 
-/// Runs the lines that this release knows, and reports those that do something else than in `lines.txt`. With an
-/// earlier program, also those where it does or that it ends earlier, and fields and metrics that only it has.
-fn compare(earlier: Option<&str>) {
-    let programs = [Some(TASKLOCK), earlier];
-    let programs: Vec<_> = programs.into_iter().flatten().collect();
-    let version = Cmd::new(programs.last().unwrap())
-        .arg("--version")
-        .run()
-        .stdout;
-    let version = version.trim().trim_start_matches("tasklock ");
-    let run = &|title: &str, lines: &str, is_redis: bool| {
-        let hosts: Vec<_> = programs
-            .iter()
-            .map(|program| Host::new(program, is_redis))
-            .collect();
-        let (mut differences, mut ended) = (Vec::new(), Vec::new());
-        for line in lines.lines() {
-            let (since, rest) = line.split_once(' ').unwrap();
-            let (expected, command) = rest.split_once("  ").unwrap();
-            if earlier.is_some() && since > version {
-                continue;
-            }
-            let mut note = |text: String| differences.push(format!("{title}\n{line}\n{text}"));
-            let here: Vec<_> = hosts.iter().map(|host| host.run(command)).collect();
-            for (program, finished) in programs.iter().zip(&here) {
-                if result(finished) != expected {
-                    note(format!("{program}: {finished}"));
-                }
-            }
-            if !is_clear(command, &here[0]) {
-                note(format!(
-                    "it does not say whether a command was run: {}",
-                    here[0]
-                ));
-            }
-            if let [new, earlier] = &here[..]
-                && new.elapsed > earlier.elapsed + Duration::from_secs(2)
-            {
-                note(format!(
-                    "it ends later: {:?}, not {:?}",
-                    new.elapsed, earlier.elapsed
-                ));
-            }
-            let new = names(&here[0]);
-            let earlier = here.iter().skip(1).flat_map(|finished| names(finished).0);
-            let gone: Vec<_> = earlier.filter(|name| !new.has(name)).collect();
-            if !gone.is_empty() {
-                note(format!("gone: {gone:?}"));
-            }
-            // Until then, their locks are held.
-            ended.extend(here);
+/// A line of `lines.txt`.
+struct RecordedLine<'a> {
+    first_release: (u32, u32),
+    result: &'a str,
+    command: &'a str,
+}
+
+impl RecordedLine<'_> {
+    fn parse(line: &str) -> RecordedLine<'_> {
+        let (version, rest) = line.split_once(' ').unwrap();
+        let (result, command) = rest.split_once("  ").unwrap();
+        RecordedLine {
+            first_release: parse_release(version),
+            result,
+            command,
         }
-        differences
-    };
-    let mut jobs = Vec::new();
-    let own = OwnLock::new("lines");
-    let all = LINES.trim_end().replace("a-$$", &format!("{}-$$", own.0));
-    for paragraph in all.split("\n\n") {
-        let (title, lines) = paragraph.split_once('\n').unwrap();
-        let kinds = [(true, "(lock files)"), (false, "(Redis)")].into_iter();
-        let kinds = kinds.filter(|(_, other)| !title.contains(other));
-        jobs.extend(kinds.map(|(is_redis, _)| (title, lines, is_redis)));
     }
-    // On a busy machine, more servers that start at a time would not reply.
-    let jobs = Mutex::new(jobs.into_iter());
-    let work = || {
-        let jobs = iter::from_fn(|| jobs.lock().unwrap().next());
-        jobs.flat_map(|(title, lines, is_redis)| run(title, lines, is_redis))
-            .collect::<Vec<_>>()
-    };
-    let differences: Vec<_> = thread::scope(|scope| {
-        let threads = [(); 6].map(|()| scope.spawn(work));
-        threads
-            .into_iter()
-            .flat_map(|it| it.join().unwrap())
-            .collect()
+
+    /// Runs the line with the current version, and expects the recorded result.
+    fn check_on(&self, host: &Host) -> Finished {
+        let command = self.command;
+        let finished = run_line(host, command);
+
+        assert_eq!(result(&finished), self.result, "{command} on {}", host.url);
+        assert!(says_if_nothing_was_run(command, &finished), "{command}");
+        finished
+    }
+}
+
+/// Calls `check` with each paragraph of `lines.txt`, once for each store that the paragraph applies to.
+fn for_each_paragraph(check: impl Fn(&[RecordedLine<'_>], Store) + Sync) {
+    // The lock `a-$$` is in the user's default lock directory, so its files have to be deleted.
+    let own_lock = OwnLock::new("lines");
+    let text = LINES.replace("a-$$", &format!("{}-$$", own_lock.0));
+
+    let mut pending = Vec::new();
+    for paragraph in text.trim_end().split("\n\n") {
+        let (title, lines) = paragraph.split_once('\n').unwrap();
+        if !title.contains("(lock files)") {
+            pending.push((lines, Redis));
+        }
+        if !title.contains("(Redis)") {
+            pending.push((lines, LockFiles));
+        }
+    }
+
+    let pending = Mutex::new(pending.into_iter());
+    let next_paragraph = || pending.lock().unwrap().next();
+    thread::scope(|scope| {
+        // If more servers started concurrently, they wouldn't reply on a busy machine.
+        for _ in 0..6 {
+            scope.spawn(|| {
+                while let Some((lines, store)) = next_paragraph() {
+                    let lines: Vec<_> = lines.lines().map(RecordedLine::parse).collect();
+                    check(&lines, store);
+                }
+            });
+        }
     });
-    assert!(differences.is_empty(), "{}", differences.join("\n"));
 }
 
 #[test]
-fn command_lines_for_earlier_releases_do_the_same() {
+fn every_released_command_line_keeps_its_exit_code_and_output_streams() {
     needs!(LinuxHost);
-    compare(None);
+
+    for_each_paragraph(|lines, store| {
+        let host = host_with_binary(TASKLOCK, store);
+
+        // Dropping a result would kill the holders that its line has started for later lines.
+        let mut results = Vec::new();
+        for line in lines {
+            results.push(line.check_on(&host));
+        }
+    });
 }
 
 #[test]
 #[ignore = "needs an earlier release: tests/release-checks"]
-fn an_earlier_release_does_the_same_beside_this_one() {
-    compare(Some(
-        &version_1().expect("TASKLOCK_VERSION_1 does not name an earlier program"),
-    ));
+fn every_command_line_has_the_result_and_the_fields_that_an_earlier_release_gives_it() {
+    for_each_paragraph(|lines, store| {
+        let current_host = host_with_binary(TASKLOCK, store);
+        let earlier_host = host_with_binary(&earlier_binary(), store);
+
+        // Dropping a result would kill the holders that its line has started for later lines.
+        let mut results = Vec::new();
+        for line in lines {
+            if line.first_release > earlier_release() {
+                continue;
+            }
+            let command = line.command;
+
+            let current = line.check_on(&current_host);
+            let earlier = run_line(&earlier_host, command);
+
+            assert_eq!(result(&earlier), line.result, "earlier release: {command}");
+            let delay = current.elapsed.saturating_sub(earlier.elapsed);
+            assert!(
+                delay <= Duration::from_secs(2),
+                "{command} exits {delay:?} later"
+            );
+            let current_names = names(&current);
+            for name in names(&earlier).0 {
+                assert!(current_names.has(&name), "{command} lacks {name}");
+            }
+            results.extend([current, earlier]);
+        }
+    });
 }

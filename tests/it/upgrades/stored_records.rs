@@ -1,0 +1,336 @@
+//! Records that earlier releases have stored keep their meaning.
+//!
+//! Each directory `release-*` has what that release wrote, as Redis commands and as lock files, and what its
+//! subcommands printed about each lock. The locks are named after their state. Periods and reservations
+//! last about 100 years, so that they still apply. The files differ from the originals as follows:
+//!
+//! - JSON fields that change with the time of the request were removed.
+//! - The pauses of 0.7, which last at most 30 days, were extended by 100 years.
+//! - Releases 0.7 and 0.8 couldn't see who was waiting for a lock file. In their output, `waiting` is 0
+//!   instead of null, and killed waiters are `interrupted` instead of `waiting`.
+//! - The named pipes of the killed waiters for the lock `abandoned` are missing, because Git can't store them.
+
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+
+use rstest::rstest;
+use serde_json::Value;
+
+use crate::docs::file;
+use crate::support::{Host, Job, LockFiles, Redis, Store};
+
+fn fixture(release: &str, name: &str) -> PathBuf {
+    file(&format!("tests/it/upgrades/release-{release}/{name}"))
+}
+
+/// A host whose store has the records that `release` has written.
+fn host_with_records_of(release: &str, store: Store) -> Host {
+    let host = Host::new(store);
+
+    if store == Redis {
+        let commands = fs::read_to_string(fixture(release, "redis.jsonl")).unwrap();
+        for line in commands.lines() {
+            let command: Vec<String> = serde_json::from_str(line).unwrap();
+            let command: Vec<&str> = command.iter().map(String::as_str).collect();
+            host.redis().command(&command);
+        }
+    } else {
+        // The copies get the current time. Otherwise the cleanup would delete them in an old checkout.
+        for entry in fs::read_dir(fixture(release, "locks")).unwrap() {
+            let original = entry.unwrap().path();
+            let name = original.file_name().unwrap().to_str().unwrap();
+            let copy = host.locks.write(name, fs::read(&original).unwrap());
+
+            // Saved output is private, but Git doesn't store permissions.
+            if name.ends_with(".tasklock-failed") {
+                fs::set_permissions(copy, Permissions::from_mode(0o600)).unwrap();
+            }
+        }
+    }
+    host
+}
+
+/// What `SUBCOMMAND --json` of `release` printed about each lock.
+fn json_printed_by(release: &str, store: Store, subcommand: &str) -> Vec<Value> {
+    let prefix = if store == Redis { "redis" } else { "local" };
+    let path = fixture(release, &format!("{prefix}-{subcommand}.jsonl"));
+    let printed = fs::read_to_string(path).unwrap();
+    assert!(!printed.is_empty());
+
+    printed
+        .lines()
+        .map(|line| serde_json::from_str(line).unwrap())
+        .collect()
+}
+
+/// Whether `new` has everything that `old` has. It may have more fields.
+fn is_superset(new: &Value, old: &Value) -> bool {
+    match (new, old) {
+        (Value::Object(new), Value::Object(old)) => old
+            .iter()
+            .all(|(name, old)| new.get(name).is_some_and(|new| is_superset(new, old))),
+        (Value::Array(new), Value::Array(old)) => {
+            new.len() == old.len() && new.iter().zip(old).all(|(new, old)| is_superset(new, old))
+        }
+        _ => new == old,
+    }
+}
+
+#[rstest]
+#[case::release_0_1("0.1", &["history"])]
+#[case::release_0_7("0.7", &["history", "status"])]
+#[case::release_0_8("0.8", &["history", "status", "stats"])]
+#[case::release_0_9("0.9", &["history", "status", "stats", "logs"])]
+fn subcommands_print_everything_that_the_release_printed_about_its_records(
+    #[case] release: &str,
+    #[case] subcommands: &[&str],
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = host_with_records_of(release, store);
+
+    for subcommand in subcommands {
+        for expected in json_printed_by(release, store, subcommand) {
+            let lock = expected["name"].as_str().unwrap();
+            let shown = host.tasklock(subcommand).args(["--json", lock]).run();
+
+            // `status` exits with 75 for a lock that isn't free.
+            let code = if expected["free"] == false { 75 } else { 0 };
+            shown.expect_code(code).expect_silent();
+            assert!(is_superset(&shown.json(), &expected), "expected {expected}");
+        }
+    }
+
+    let locks = json_printed_by(release, store, "history").len();
+    let list = host.tasklock("list --json").run();
+    list.expect_code(0).expect_silent();
+    assert_eq!(list.stdout.lines().count(), locks, "{list}");
+}
+
+#[rstest]
+#[case::release_0_1("0.1", 2)]
+#[case::release_0_8("0.8", 3)]
+#[case::release_0_9("0.9", 2)]
+fn a_new_failure_adds_to_the_recorded_failures_in_a_row(
+    #[case] release: &str,
+    #[case] recorded_failures: u32,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = host_with_records_of(release, store);
+    let stats = || host.tasklock("stats --json failing").run().json();
+    assert_eq!(stats()["failures_in_a_row"], recorded_failures);
+
+    host.tasklock("--name failing false").run().expect_code(1);
+
+    assert_eq!(stats()["failures_in_a_row"], recorded_failures + 1);
+}
+
+#[rstest]
+fn the_schedules_of_0_1_still_skip_runs(#[values(LockFiles, Redis)] store: Store) {
+    let host = host_with_records_of("0.1", store);
+
+    for (args, message) in [
+        ("--name nightly --once-per 36600d", "is done"),
+        ("--name failing --once-per 36600d", "failed 2 times"),
+        ("--name release --once-key 1.4", "is done"),
+        // This lock has a minimum hold.
+        ("--name short", "stays locked"),
+    ] {
+        host.tasklock(args)
+            .sh("echo ran")
+            .run()
+            .expect_code(75)
+            .expect_exact_stdout("")
+            .expect_in_stderr(message);
+    }
+
+    host.tasklock("--name release --once-key 1.5 true")
+        .run()
+        .expect_code(0);
+}
+
+#[rstest]
+fn the_next_fence_is_larger_than_the_last_fence_of_0_1(#[values(LockFiles, Redis)] store: Store) {
+    let host = host_with_records_of("0.1", store);
+    let histories = json_printed_by("0.1", store, "history");
+    let backup = histories.iter().find(|lock| lock["name"] == "backup");
+    let last_run = backup.unwrap()["runs"].as_array().unwrap().last().unwrap();
+
+    let next_run = Job::start(host.tasklock("--name backup"));
+
+    assert!(next_run.fence > last_run["fence"].as_u64().unwrap());
+}
+
+#[test]
+fn the_locks_that_0_1_has_acquired_are_still_held() {
+    let host = host_with_records_of("0.1", Redis);
+
+    for (args, message) in [
+        ("--name steps true", "held by root@ci pid "),
+        ("--name asked true", "held by root@ci pid "),
+        ("--name pool --slots 2 true", "all 2 slots"),
+    ] {
+        host.tasklock(args)
+            .run()
+            .expect_code(75)
+            .expect_in_stderr(message);
+    }
+
+    host.tasklock("--name pool --slots 3 true")
+        .run()
+        .expect_code(0);
+    host.tasklock("status asked")
+        .run()
+        .expect_in_stdout("asked to stop by root@adm");
+}
+
+#[test]
+fn a_token_of_0_1_still_renews_and_releases_its_lock() {
+    let host = host_with_records_of("0.1", Redis);
+
+    for args in [
+        "check --token 12345678 steps",
+        "refresh --token 12345678 steps",
+        "release --token 12345678 steps",
+        "--name steps true",
+        // Version 0.1 has already released this lock, but both a step and a trap may do so.
+        "release --token 12345678 backup",
+    ] {
+        host.tasklock(args).run().expect_code(0);
+    }
+}
+
+#[rstest]
+fn the_reservations_pauses_and_schedules_of_0_7_still_refuse_runs(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = host_with_records_of("0.7", store);
+
+    for (args, code, cause) in [
+        ("--name reserved", 75, "held"),
+        ("--name reserved --step-of 4712", 75, "held"),
+        ("--name overtaken --step-of 4711", 79, "overtaken"),
+        ("--name paused", 75, "paused"),
+        ("--name nightly --once-per 36500d", 75, "done_in_period"),
+        ("--name failing --once-per 36500d", 75, "failed_in_period"),
+        ("--name release --once-key 1.4", 75, "done_for_key"),
+    ] {
+        let refused = host
+            .tasklock(&format!("{args} --report /dev/stdout true"))
+            .run();
+        assert_eq!(refused.expect_code(code).json()["cause"], cause);
+    }
+}
+
+#[rstest]
+fn the_records_of_0_7_admit_the_runs_that_are_due(#[values(LockFiles, Redis)] store: Store) {
+    let host = host_with_records_of("0.7", store);
+    host.tasklock("resume paused").run().expect_code(0);
+
+    for args in [
+        // The last step of pipeline 4711 frees the lock for the next run.
+        "--name reserved --step-of 4711 --keep 0",
+        "--name reserved",
+        // Pipeline 4712 is the one that overtook 4711.
+        "--name overtaken --step-of 4712",
+        "--name paused",
+        "--name resumed",
+        "--name release --once-key 1.5",
+        "--name stopped --wait 1m",
+        "--name killed",
+    ] {
+        host.tasklock(args)
+            .sh("echo ran")
+            .run()
+            .expect_code(0)
+            .expect_exact_stdout("ran\n");
+    }
+}
+
+#[rstest]
+fn the_records_of_0_8_refuse_outdated_builds_and_other_pipelines(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = host_with_records_of("0.8", store);
+
+    // The recorded sequence numbers are 7 and shop:42, and the recorded pipeline is 4711.
+    for (args, code) in [
+        ("--name ordered --sequence 6", 79),
+        ("--name ordered --sequence shop:41", 79),
+        ("--name ordered --sequence 7", 0),
+        ("--name ordered --sequence shop:43", 0),
+        ("--name reserved", 75),
+        ("--name reserved --step-of 4712", 75),
+        ("--name reserved --step-of 4711 --keep 0", 0),
+        ("--name cancelled --step-of 4711", 79),
+        ("--name finished --step-of 4711 --keep 0", 0),
+        ("--name abandoned --wait 1m", 0),
+    ] {
+        host.tasklock(args).arg("true").run().expect_code(code);
+    }
+}
+
+#[test]
+fn a_run_removes_the_killed_waiters_of_0_8_from_the_state_file() {
+    let host = host_with_records_of("0.8", LockFiles);
+    let queue_length = || {
+        let state_file = host.locks.read("abandoned.tasklock");
+        let state: Value = serde_json::from_str(state_file.lines().last().unwrap()).unwrap();
+        state["queue"].as_object().map_or(0, |queue| queue.len())
+    };
+    assert_eq!(queue_length(), 2);
+
+    host.tasklock("--name abandoned true").run().expect_code(0);
+
+    assert_eq!(queue_length(), 0);
+}
+
+#[rstest]
+fn the_records_of_0_9_refuse_repeated_jobs_and_outdated_builds(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = host_with_records_of("0.9", store);
+
+    // The lock `reserved` is reserved for pipeline 4711, whose sequence number is shop:42.
+    for (args, code) in [
+        ("--name nightly --once-per 36500d", 75),
+        ("--name reserved", 75),
+        ("--name reserved --step-of 4711 --keep 0", 0),
+        ("--name reserved --sequence shop:41", 79),
+        ("--name reserved --sequence shop:43", 0),
+        ("--name abandoned --wait 1m", 0),
+    ] {
+        host.tasklock(args).arg("true").run().expect_code(code);
+    }
+}
+
+#[rstest]
+fn a_success_is_reported_as_a_recovery_unless_0_9_has_already_seen_one(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = host_with_records_of("0.9", store);
+    let hook = "echo $TASKLOCK_NAME: $TASKLOCK_EVENT >> events";
+
+    for lock in ["failing", "recovered"] {
+        host.tasklock("--name")
+            .args([lock, "--notify-all", hook, "true"])
+            .run()
+            .expect_code(0);
+    }
+
+    assert_eq!(host.work.read("events"), "failing: recovered\n");
+}
+
+#[rstest]
+fn a_new_failure_replaces_the_output_that_0_9_has_saved(#[values(LockFiles, Redis)] store: Store) {
+    let host = host_with_records_of("0.9", store);
+    let logs = || host.tasklock("logs --json failing").run().json();
+    assert_eq!(logs()["failed"]["output"], "attempt 2\ndisk full: café");
+
+    host.tasklock("--name failing --record-output")
+        .sh("echo no route >&2; exit 3")
+        .run()
+        .expect_code(3);
+
+    assert_eq!(logs()["failed"]["output"], "no route");
+}
