@@ -123,6 +123,7 @@ fn tls_config(certificates: &Certificates) -> Arc<ServerConfig> {
     let certificate = CertificateDer::from_pem_file(&files.cert).unwrap();
     let key = PrivateKeyDer::from_pem_file(&files.key).unwrap();
 
+    #[expect(deprecated, reason = "ring has no post-quantum algorithms")]
     let builder = ServerConfig::builder().with_no_client_auth();
     Arc::new(builder.with_single_cert(vec![certificate], key).unwrap())
 }

@@ -97,7 +97,6 @@ impl Host {
         let command = Cmd::new(program)
             .directory(self.work.path())
             .env("PATH", path)
-            .env("T", TASKLOCK)
             .env("TASKLOCK_URL", &self.url);
         match &self.key_prefix {
             Some(prefix) => command.env("TASKLOCK_KEY_PREFIX", prefix),
@@ -142,12 +141,5 @@ impl Host {
             let status = self.tasklock("status --json").arg(lock).run();
             (status.json()["waiting"] == count).then_some(())
         });
-    }
-}
-
-pub(crate) fn on_both_stores(test: impl Fn(&Host)) {
-    for host in [Host::new(Store::LockFiles), Host::new(Store::Redis)] {
-        println!("store: {}", host.url);
-        test(&host);
     }
 }
