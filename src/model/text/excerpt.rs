@@ -8,6 +8,7 @@ use std::cmp::Reverse;
 use serde::{Deserialize, Serialize};
 
 use super::printable::is_printable;
+use super::shell::before_killed_command;
 use crate::model::{Token, redact};
 
 /// The most that is saved of a single line, so that one line can't push out all the others.
@@ -193,9 +194,12 @@ fn last_state(line: &str) -> String {
 
 /// Hides the passwords in URLs, the values in `secrets`, and the text of `-c`.
 fn mask_secrets(line: &str, secrets: &[String]) -> String {
-    let mut line = match before_shell_text(line) {
-        Some(location) => format!("{location}`…'"),
-        None => shorten(line, SEARCHED_BYTES),
+    let mut line = if let Some(location) = before_shell_text(line) {
+        format!("{location}`…'")
+    } else if let Some(status) = before_killed_command(line) {
+        format!("{status} …")
+    } else {
+        shorten(line, SEARCHED_BYTES)
     };
 
     // The known values come first, because one of them may be a URL that the next step would alter.

@@ -34,21 +34,34 @@ pub fn first_program(text: &str) -> Option<&str> {
     (is_plain && !is_shell_word(program)).then_some(program)
 }
 
-/// The parts of the shell command `text` that may contain a password, in the forms in which a shell
-/// repeats them: fish prints a whole line after an error, and bash prints a single command, with
-/// single spaces, if that command is killed.
-///
-/// A lone program name is left out, so that the program's own messages stay readable.
-pub fn repeatable_parts(text: &str) -> Vec<String> {
+/// The lines of the shell command `text` that may contain a password. A shell may repeat them, as fish
+/// does after any error. A lone program name is left out, so that its own messages stay readable.
+pub fn lines_with_arguments(text: &str) -> Vec<String> {
     let lines = text.lines().map(|line| line.trim().to_owned());
-    let commands = text
-        .split(['\n', ';', '|', '&', '<', '>', '(', ')'])
-        .map(|command| Vec::from_iter(command.split_whitespace()).join(" "));
-
-    let parts = lines.chain(commands);
-    parts
-        .filter(|part| part.contains([' ', '\t', '=']))
+    lines
+        .filter(|line| line.contains([' ', '\t', '=']))
         .collect()
+}
+
+/// If a command of `-c` is killed, bash repeats it as in `bash: line 1: PID Killed   COMMAND`, and each
+/// further command of a pipeline as in `PID Done   | COMMAND`. If `line` has one of those forms, this
+/// returns the part before the command.
+pub fn before_killed_command(line: &str) -> Option<&str> {
+    const STATUS_WIDTH: usize = 24;
+
+    let parts = Vec::from_iter(line.splitn(3, ": "));
+    let report = match parts[..] {
+        [shell, _, report] if matches!(shell.rsplit('/').next(), Some("bash" | "sh")) => report,
+        _ if line.starts_with("     ") && line.contains("| ") => line,
+        _ => return None,
+    };
+
+    let (pid, rest) = report.trim_start().split_once(' ')?;
+    if pid.parse::<u32>().is_err() || !rest.starts_with(char::is_alphabetic) {
+        return None;
+    }
+    let command = rest.get(STATUS_WIDTH..)?;
+    line.strip_suffix(command).map(str::trim_end)
 }
 
 fn is_plain_assignment(word: &str) -> bool {

@@ -89,7 +89,7 @@ fn capture(args: &RunArgs, plan: &Plan, settings: &Settings) -> Option<Capture> 
 /// and may therefore print.
 fn secrets(args: &RunArgs, plan: &Plan, settings: &Settings) -> Vec<String> {
     let shell_text = args.shell_text().unwrap_or_default().to_string_lossy();
-    let mut secrets = shell::repeatable_parts(&shell_text);
+    let mut secrets = shell::lines_with_arguments(&shell_text);
 
     secrets.extend(env::var("TASKLOCK_TOKEN"));
     secrets.push(plan.claim.token.as_str().to_owned());

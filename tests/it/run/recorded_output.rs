@@ -132,12 +132,22 @@ fn saved_output_leaves_half_of_a_small_disk_to_the_locks() {
 }
 
 #[test]
-fn the_command_that_bash_repeats_after_it_was_killed_is_masked() {
+fn a_message_that_the_text_of_c_prints_stays_readable() {
+    let host = Host::new(LockFiles);
+
+    let logs = logs_after(&host, r#"-c 'echo "failed (disk is full)"; exit 1'"#);
+
+    logs.expect_in_stdout("failed (disk is full)");
+}
+
+#[rstest]
+#[case::assignment("PASSWORD=hunter2  ./dump db >out && gzip out")]
+#[case::in_a_loop("for db in a; do ./dump -p'a&hunter2' $db 1>out; done")]
+#[case::in_a_pipeline("true -phunter2 | ./dump -phunter2")]
+fn the_command_that_bash_repeats_after_it_was_killed_is_masked(#[case] text: &str) {
     let host = Host::new(LockFiles);
     host.work.program("dump", "#!/bin/sh\nkill -KILL $$");
-    let job = host
-        .tasklock("--name job --record-output -c")
-        .arg("PASSWORD=hunter2  ./dump db >out && gzip out");
+    let job = host.tasklock("--name job --record-output -c").arg(text);
 
     job.env("SHELL", "/bin/bash")
         .run()
