@@ -16,7 +16,7 @@ pub fn explain(program: &OsStr, error: ExecError) -> Failure {
     // Keep the secret in `PASSWORD=secret command` or `'command -psecret'` out of the error message.
     let shown = match (
         redact::hide_assigned_value(&typed),
-        typed.split_once(char::is_whitespace),
+        typed.trim().split_once(char::is_whitespace),
     ) {
         (Some(assignment), _) => assignment,
         (None, Some((first_word, _))) if !Path::new(program).exists() => {

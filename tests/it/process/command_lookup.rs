@@ -36,6 +36,7 @@ fn a_command_that_is_not_found_exits_with_127_and_a_hint() {
             "without the quotes, \"./script\" is the command",
         ),
         ("db -psecret", "cannot run \"db …\": no such file"),
+        ("/bin/true\r", "cannot run /bin/true\\r"),
         ("run”", "the word has ” (U+201D) instead of \""),
         ("echo a | tr a b", "it needs a shell: use -c '…'"),
         ("cd", "cannot run cd: it needs a shell: use -c 'cd …'"),
