@@ -36,7 +36,7 @@ impl Tokens {
             for word in text.as_ref().split(is_separator) {
                 // A mistyped option can have its value attached, as in `--token-VALUE`.
                 let is_option = word.starts_with('-');
-                for part in word.split(|c: char| is_option && !c.is_alphanumeric()) {
+                for part in word.split(|c: char| is_option && !c.is_ascii_hexdigit()) {
                     if Token::looks_generated(part) {
                         tokens.add(part);
                     }

@@ -83,7 +83,7 @@ fn config_shows_a_name_that_looks_like_a_token_only_if_it_has_a_section() {
 
 #[rstest]
 fn a_token_that_is_attached_to_a_mistyped_option_is_hidden(
-    #[values("--token-", "--token:", "--")] option: &str,
+    #[values("--token", "--token-", "--token:", "--")] option: &str,
 ) {
     let host = Host::new(LockFiles);
 
