@@ -112,7 +112,7 @@ fn starts_with_host(hook: &str) -> bool {
         && start
             .chars()
             .all(|c| c.is_alphanumeric() || ".:-".contains(c));
-    is_host_name && !Path::new(start).exists()
+    is_host_name && !hook.contains(' ') && !Path::new(start).exists()
 }
 
 /// [`Uri`] accepts an empty host, and ignores a port that isn't a 16-bit number.
