@@ -27,6 +27,8 @@ fn make_holder_scan_children(script: &Running) {
     }
 }
 
+/// `acquire --while` leaves the lock to a background process, the holder. If the script fails, the
+/// holder terminates the steps that it has seen running before it releases the lock.
 #[test]
 fn a_step_is_stopped_if_a_trap_exits_in_the_middle_of_it() {
     needs!(LinuxHost);
@@ -46,6 +48,8 @@ fn a_step_is_stopped_if_a_trap_exits_in_the_middle_of_it() {
     assert!(!alive(step));
 }
 
+/// `acquire --while` leaves the lock to a background process, the holder, which polls the script's
+/// children. An orphan that it never saw as a child may be unfinished work or an intended service.
 #[rstest]
 fn a_step_that_the_holder_has_never_seen_keeps_the_lock_but_gets_no_signal(
     #[values(LockFiles, Redis)] store: Store,
@@ -80,6 +84,8 @@ fn a_step_that_the_holder_has_never_seen_keeps_the_lock_but_gets_no_signal(
         .expect_exact_stdout("finished\n");
 }
 
+/// `acquire --while` tries the lock in a child process, and the kernel discards a child's exit status
+/// if the parent ignores SIGCHLD.
 #[test]
 fn a_held_lock_is_reported_even_if_sigchld_is_ignored() {
     let host = Host::new(LockFiles);
@@ -121,8 +127,9 @@ fn a_process_that_reuses_the_watched_pid_does_not_keep_the_lock() {
     script.wait().expect_code(0);
 }
 
-/// Without a pidfd, the holder can't learn the script's exit status, so the service looks just like a
-/// step of a script that was killed.
+/// `acquire --while` leaves the lock to a background process, the holder. Without a pidfd, the holder
+/// can't learn the script's exit status, so the service looks just like a step of a script that was
+/// killed. As a compromise, the holder waits for `--kill-after` and sends no signal.
 #[test]
 fn a_service_from_the_last_moment_of_a_script_keeps_the_lock_only_for_kill_after() {
     needs!(LinuxHost);
@@ -151,7 +158,9 @@ fn a_service_from_the_last_moment_of_a_script_keeps_the_lock_only_for_kill_after
     assert!(alive(service));
 }
 
-/// An ignored SIGINT normally shows that a process was started with `&`, and a handler hides that.
+/// When a script exits, the background holder of `acquire --while` has to tell unfinished steps from
+/// services. An ignored SIGINT normally shows that a process was started with `&`, but a handler hides
+/// that. The holder then goes by the service's own session, or by the script's success.
 #[rstest]
 #[case::daemon_of_a_killed_script("setsid", "kill -KILL $$")]
 #[case::child_of_a_successful_script("", "exit 0")]
@@ -180,6 +189,8 @@ fn a_service_that_handles_sigint_outlives_its_script(
     assert!(alive(service));
 }
 
+/// `acquire --while` leaves the lock to a background process, the holder, which has to run to release
+/// it.
 #[test]
 fn release_resumes_a_suspended_holder() {
     let host = Host::new(LockFiles);

@@ -6,8 +6,8 @@ use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGQUIT, SIGTERM};
 use rstest::rstest;
 
 use super::fixtures::{
-    SCRIPT_WITH_SURVIVING_STEP, expect_lock_held_until_step_finishes, let_job_finish,
-    logged_signals, queue_next_run, wait_for_logged_signals,
+    SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS, expect_lock_held_then_let_step_finish,
+    let_job_finish, logged_signals, queue_next_run, wait_for_logged_signals,
 };
 use crate::support::process::alive;
 use crate::support::{Host, LockFiles, Redis, Store, wait_until};
@@ -16,6 +16,8 @@ use crate::support::{Host, LockFiles, Redis, Store, wait_until};
 const START_SERVICE_AND_EXIT_143: &str = "sh -c 'echo $$ > pid; exec sleep 1000' > /dev/null 2>&1 &
     until [ -s pid ]; do sleep 0.02; done; exit 143";
 
+/// A command that exits by itself may have left processes running on purpose: here, a daemon and a
+/// `sleep`.
 #[test]
 fn background_processes_survive_an_ordinary_failure() {
     let host = Host::new(LockFiles);
@@ -31,6 +33,8 @@ fn background_processes_survive_an_ordinary_failure() {
     host.expect_free("job");
 }
 
+/// A cancellation spares processes in their own session (setsid). nohup protects against SIGHUP, but
+/// not against SIGTERM.
 #[rstest]
 #[case::setsid_survives_an_exit("setsid", None, true)]
 #[case::setsid_survives_sigterm("setsid", Some(SIGTERM), true)]
@@ -68,6 +72,8 @@ fn a_daemon_does_not_keep_the_lock(
     assert_eq!(alive(daemon), survives);
 }
 
+/// The command exits with 0 despite the signal. tasklock then spares background processes that ignore
+/// SIGHUP, as they do under nohup.
 #[rstest]
 fn a_service_survives_a_signal_that_the_command_survives(
     #[values(SIGINT, SIGHUP, SIGQUIT)] signal: Signal,
@@ -88,12 +94,15 @@ fn a_service_survives_a_signal_that_the_command_survives(
     assert!(alive(service));
 }
 
+/// Exit code 124 only suggests a cancellation, so tasklock waits up to `--kill-after` for the remaining
+/// processes, and doesn't signal them.
 #[rstest]
 fn a_step_that_outlives_timeout_keeps_the_lock_and_gets_no_second_signal(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    host.work.write("script", SCRIPT_WITH_SURVIVING_STEP);
+    host.work
+        .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
     let run = host
         .tasklock("--name job --kill-after 20s")
         .sh("timeout 2 sh script")
@@ -104,17 +113,20 @@ fn a_step_that_outlives_timeout_keeps_the_lock_and_gets_no_second_signal(
     // After two seconds, timeout(1) sends SIGTERM and exits with 124.
     wait_for_logged_signals(&host, 1);
 
-    expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+    expect_lock_held_then_let_step_finish(&host, run.pid(), next_run);
     run.wait().expect_code(124);
     assert_eq!(logged_signals(&host), ["TERM"]);
 }
 
+/// tasklock sees only exit code 143 (128 + SIGTERM), which doesn't prove a cancellation. It therefore
+/// waits up to `--kill-after` for the remaining processes, and doesn't signal them.
 #[rstest]
 fn a_step_whose_script_the_command_has_killed_keeps_the_lock_and_gets_no_signal(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    host.work.write("script", SCRIPT_WITH_SURVIVING_STEP);
+    host.work
+        .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
     let command =
         "sh script & until [ -s pid ]; do sleep 0.02; done; kill $!; echo killed; wait $!";
 
@@ -125,11 +137,13 @@ fn a_step_whose_script_the_command_has_killed_keeps_the_lock_and_gets_no_signal(
     run.wait_for_stdout("killed");
 
     let next_run = queue_next_run(&host);
-    expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+    expect_lock_held_then_let_step_finish(&host, run.pid(), next_run);
     run.wait().expect_code(143);
     assert_eq!(host.work.read("signals"), "");
 }
 
+/// Exit code 143 (128 + SIGTERM) only suggests a cancellation, so a remaining process may be unfinished
+/// work or an intended service.
 #[rstest]
 fn after_exit_143_a_service_delays_the_release_by_kill_after_and_survives(
     #[values(LockFiles, Redis)] store: Store,
@@ -148,6 +162,8 @@ fn after_exit_143_a_service_delays_the_release_by_kill_after_and_survives(
     assert!(alive(service));
 }
 
+/// Exit code 143 (128 + SIGTERM) suggests a cancellation, so tasklock waits up to `--kill-after` for
+/// remaining processes, unless they have a session of their own.
 #[rstest]
 fn after_exit_143_a_daemon_does_not_delay_the_release(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -164,6 +180,8 @@ fn after_exit_143_a_daemon_does_not_delay_the_release(#[values(LockFiles, Redis)
     assert!(alive(daemon));
 }
 
+/// Exit code 143 (128 + SIGTERM) suggests a cancellation, so tasklock waits up to `--kill-after` in
+/// case the service is unfinished work. `unlock` is another name for `stop`.
 #[rstest]
 #[case::sigterm(Some(SIGTERM))]
 #[case::sigint(Some(SIGINT))]

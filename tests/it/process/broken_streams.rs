@@ -74,7 +74,8 @@ fn the_command_dies_from_sigpipe_when_its_reader_exits() {
         .expect_exact_stdout("y\n");
 }
 
-/// A pager at its first page stops reading like this, and so does a terminal after Ctrl-S.
+/// `cat` fills a pipe that nobody reads, like a pager at its first page. tasklock's own messages go to
+/// that pipe too, and must not keep it from killing the job and exiting with 124 (timed out).
 #[test]
 fn a_full_pipe_on_stderr_does_not_delay_max_runtime() {
     let host = Host::new(LockFiles);
@@ -91,6 +92,8 @@ fn a_full_pipe_on_stderr_does_not_delay_max_runtime() {
     host.expect_free("job");
 }
 
+/// `cat` fills a pipe that nobody reads. The debug log (`-vv`) goes to that pipe too, and must not
+/// block tasklock.
 #[test]
 fn a_full_pipe_on_stderr_does_not_delay_a_signal() {
     let host = Host::new(LockFiles);

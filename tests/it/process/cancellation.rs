@@ -7,9 +7,9 @@ use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGTERM};
 use rstest::rstest;
 
 use super::fixtures::{
-    NO_PROCESSES, SCRIPT_WITH_SURVIVING_STEP, command_above, expect_ctrl_z_and_fg_to_reach,
-    expect_lock_held_until_step_finishes, find_named, let_job_finish, logged_signals,
-    queue_next_run, tasklock_above, wait_for_logged_signals,
+    NO_PROCESSES, SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS, command_of_job_containing,
+    expect_ctrl_z_and_fg_to_reach, expect_lock_held_then_let_step_finish, find_named,
+    let_job_finish, logged_signals, queue_next_run, tasklock_supervising, wait_for_logged_signals,
 };
 use super::pid_one::first_process;
 use crate::support::process::{
@@ -26,6 +26,8 @@ enum SendTo {
     Command,
 }
 
+/// A signal can kill a script while its current step, a child process, keeps working. The next run must
+/// not overlap with that step.
 #[rstest]
 #[case::plain("-- sh script")]
 #[case::foreground("--foreground -- sh script")]
@@ -37,7 +39,8 @@ fn the_lock_is_held_until_the_step_of_a_cancelled_script_has_finished(#[case] ar
         for receiver in [SendTo::Tasklock, SendTo::ProcessGroup, SendTo::Command] {
             println!("{signal} to {receiver:?}");
             let host = Host::new(LockFiles);
-            host.work.write("script", SCRIPT_WITH_SURVIVING_STEP);
+            host.work
+                .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
             let run = host
                 .shell(&format!("exec tasklock --name job {args}"))
                 .start();
@@ -47,15 +50,17 @@ fn the_lock_is_held_until_the_step_of_a_cancelled_script_has_finished(#[case] ar
             match receiver {
                 SendTo::Tasklock => run.signal(signal),
                 SendTo::ProcessGroup => run.signal_group(signal),
-                SendTo::Command => send(command_above(step), signal),
+                SendTo::Command => send(command_of_job_containing(step), signal),
             }
 
-            expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+            expect_lock_held_then_let_step_finish(&host, run.pid(), next_run);
             run.wait();
         }
     }
 }
 
+/// tasklock doesn't wait for daemons, which it recognizes by their own session. This step has its own
+/// session too, but the job was waiting for it, so it is unfinished work.
 #[rstest]
 #[case::as_the_command("exec setsid --wait sh script")]
 #[case::in_a_script("setsid --wait sh script; true")]
@@ -65,17 +70,20 @@ fn a_foreground_step_in_another_session_keeps_the_lock(
     #[values(SIGTERM, SIGINT, SIGHUP)] signal: Signal,
 ) {
     let host = Host::new(store);
-    host.work.write("script", SCRIPT_WITH_SURVIVING_STEP);
+    host.work
+        .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
     let run = host.tasklock("--name job").sh(command).start();
     host.work.wait_for_pid("pid");
     let next_run = queue_next_run(&host);
 
     run.signal(signal);
 
-    expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+    expect_lock_held_then_let_step_finish(&host, run.pid(), next_run);
     run.wait();
 }
 
+/// A command that dies from any signal counts as cancelled, so tasklock terminates its remaining
+/// processes and waits for them.
 #[rstest]
 fn the_step_of_a_script_that_is_killed_directly_gets_sigterm_and_keeps_the_lock(
     #[values(LockFiles, Redis)] store: Store,
@@ -84,15 +92,17 @@ fn the_step_of_a_script_that_is_killed_directly_gets_sigterm_and_keeps_the_lock(
     let host = Host::new(store);
     let run = host
         .tasklock("--name job")
-        .sh(&format!("ulimit -c 0; {SCRIPT_WITH_SURVIVING_STEP}"))
+        .sh(&format!(
+            "ulimit -c 0; {SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS}"
+        ))
         .start();
     let step = host.work.wait_for_pid("pid");
     let next_run = queue_next_run(&host);
 
-    send(command_above(step), signal);
+    send(command_of_job_containing(step), signal);
 
     wait_for_logged_signals(&host, 1);
-    expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+    expect_lock_held_then_let_step_finish(&host, run.pid(), next_run);
     run.wait();
     assert_eq!(logged_signals(&host), ["TERM"]);
 }
@@ -101,19 +111,20 @@ fn the_step_of_a_script_that_is_killed_directly_gets_sigterm_and_keeps_the_lock(
 #[rstest]
 fn a_step_under_timeout_gets_sigterm_once(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
-    host.work.write("script", SCRIPT_WITH_SURVIVING_STEP);
+    host.work
+        .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
     let run = host
         .tasklock("--name job")
         .sh("timeout 20 sh script; true")
         .start();
-    let command = command_above(host.work.wait_for_pid("pid"));
+    let command = command_of_job_containing(host.work.wait_for_pid("pid"));
     let next_run = queue_next_run(&host);
 
     run.signal(SIGTERM);
     wait_for_end(command);
 
     wait_for_logged_signals(&host, 1);
-    expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+    expect_lock_held_then_let_step_finish(&host, run.pid(), next_run);
     run.wait();
     assert_eq!(logged_signals(&host), ["TERM"]);
 }
@@ -126,19 +137,20 @@ fn a_step_that_outlives_su_gets_sigterm_and_keeps_the_lock(
     needs!(LinuxHost, Root);
     let host = Host::new(store);
     fs::set_permissions(host.work.path(), Permissions::from_mode(0o777)).unwrap();
-    host.work.program("script", SCRIPT_WITH_SURVIVING_STEP);
+    host.work
+        .program("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
     let run = host
         .tasklock("--name job -- su -m nobody -s /bin/sh -c")
         .arg("sh script; true")
         .start();
-    let su = command_above(host.work.wait_for_pid("pid"));
+    let su = command_of_job_containing(host.work.wait_for_pid("pid"));
     let next_run = queue_next_run(&host);
 
     run.signal(SIGTERM);
     wait_for_end(su);
 
     wait_for_logged_signals(&host, 1);
-    expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+    expect_lock_held_then_let_step_finish(&host, run.pid(), next_run);
     run.wait();
     assert_eq!(logged_signals(&host), ["TERM"]);
 }
@@ -146,8 +158,8 @@ fn a_step_that_outlives_su_gets_sigterm_and_keeps_the_lock(
 #[rstest]
 fn a_suspended_step_is_resumed_so_that_it_can_clean_up(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
-    // Without a subreaper, the shell's exit orphans its process group. If that happens before
-    // tasklock has resumed the subshell, the kernel resumes it with SIGHUP.
+    // In the portable build (for macOS), the shell's exit orphans its process group. If that happens
+    // before tasklock has resumed the subshell, the kernel resumes it with SIGHUP.
     let signals = if IS_PORTABLE { "TERM HUP" } else { "TERM" };
     let script = format!(
         "(trap 'echo cleaned up; exit' {signals}; sh -c 'echo $PPID' > pid
@@ -171,24 +183,26 @@ fn a_step_that_ignores_sigterm_keeps_the_lock(#[values(LockFiles, Redis)] store:
         until [ -e end ]; do sleep 0.02; done; echo finished > done";
     host.work.write("step", step);
     let run = host.tasklock("--name job").sh("sh step; true").start();
-    let command = command_above(host.work.wait_for_pid("pid"));
+    let command = command_of_job_containing(host.work.wait_for_pid("pid"));
     let next_run = queue_next_run(&host);
 
     run.signal(SIGTERM);
     wait_for_end(command);
 
-    expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+    expect_lock_held_then_let_step_finish(&host, run.pid(), next_run);
     run.wait().expect_signal(SIGTERM).expect_silent();
 }
 
+/// The first SIGTERM kills the script and leaves its step (a child process) running. tasklock forwards
+/// later signals to the step, and finally dies from the signal that killed the script.
 #[rstest]
 fn a_leftover_step_gets_each_further_signal_once(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let run = host
         .tasklock("--name job")
-        .sh(SCRIPT_WITH_SURVIVING_STEP)
+        .sh(SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS)
         .start();
-    let command = command_above(host.work.wait_for_pid("pid"));
+    let command = command_of_job_containing(host.work.wait_for_pid("pid"));
     let next_run = queue_next_run(&host);
     run.signal(SIGTERM);
     wait_for_end(command);
@@ -199,11 +213,14 @@ fn a_leftover_step_gets_each_further_signal_once(#[values(LockFiles, Redis)] sto
     run.signal(SIGTERM);
     wait_for_logged_signals(&host, 3);
 
-    expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+    expect_lock_held_then_let_step_finish(&host, run.pid(), next_run);
     run.wait().expect_signal(SIGTERM);
     assert_eq!(logged_signals(&host), ["TERM", "INT", "TERM"]);
 }
 
+/// `--kill-after` leads to SIGKILL only if tasklock itself stops the job, not after a forwarded signal.
+/// If the step has outlived its script (a leftover), tasklock merely warns once that it is still
+/// running.
 #[rstest]
 #[case::of_the_command("exec sh step", false)]
 #[case::of_a_leftover_step("sh step; true", true)]
@@ -229,7 +246,7 @@ fn a_cleanup_may_start_programs_and_outlast_kill_after(
         run.wait_for_stderr("is still running");
     }
 
-    expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+    expect_lock_held_then_let_step_finish(&host, run.pid(), next_run);
     let finished = run.wait();
     if is_leftover {
         finished.expect_signal(SIGTERM);
@@ -237,15 +254,18 @@ fn a_cleanup_may_start_programs_and_outlast_kill_after(
     }
 }
 
+/// At a terminal, the job shares its process group with `cat`, so tasklock must not signal the whole
+/// group.
 #[rstest]
 fn sigterm_at_a_terminal_reaches_the_step_but_not_the_rest_of_the_pipeline(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    host.work.write("script", SCRIPT_WITH_SURVIVING_STEP);
+    host.work
+        .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
     let mut terminal = Terminal::bash_on(&host);
     terminal.type_line("tasklock --name job -- sh script | cat");
-    let tasklock = tasklock_above(host.work.wait_for_pid("pid"));
+    let tasklock = tasklock_supervising(host.work.wait_for_pid("pid"));
     let cat = wait_for_some!(find_named(descendants(terminal.pid()), "cat"));
     let next_run = queue_next_run(&host);
 
@@ -253,7 +273,7 @@ fn sigterm_at_a_terminal_reaches_the_step_but_not_the_rest_of_the_pipeline(
 
     wait_for_logged_signals(&host, 1);
     assert!(alive(cat));
-    expect_lock_held_until_step_finishes(&host, tasklock, next_run);
+    expect_lock_held_then_let_step_finish(&host, tasklock, next_run);
     // A pipeline has the exit code of its last command, so cat wasn't killed later either.
     assert_eq!(terminal.wait_for_exit_code(), 0);
     assert_eq!(logged_signals(&host), ["TERM"]);
@@ -264,10 +284,11 @@ fn ctrl_c_kills_the_rest_of_the_pipeline_while_the_step_keeps_the_lock(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    host.work.write("script", SCRIPT_WITH_SURVIVING_STEP);
+    host.work
+        .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
     let mut terminal = Terminal::bash_on(&host);
     terminal.type_line("tasklock --name job -- sh script | cat");
-    let tasklock = tasklock_above(host.work.wait_for_pid("pid"));
+    let tasklock = tasklock_supervising(host.work.wait_for_pid("pid"));
     let cat = wait_for_some!(find_named(descendants(terminal.pid()), "cat"));
     let next_run = queue_next_run(&host);
 
@@ -275,11 +296,13 @@ fn ctrl_c_kills_the_rest_of_the_pipeline_while_the_step_keeps_the_lock(
 
     wait_for_logged_signals(&host, 1);
     wait_for_end(cat);
-    expect_lock_held_until_step_finishes(&host, tasklock, next_run);
+    expect_lock_held_then_let_step_finish(&host, tasklock, next_run);
     terminal.wait_for_prompt();
     assert_eq!(logged_signals(&host), ["INT"]);
 }
 
+/// SIGTERM kills the script but not its step, which tasklock then waits for. After a forwarded signal,
+/// `--kill-after` kills nothing, and only sets the time of the warning that the step is still running.
 #[test]
 fn a_leftover_step_can_be_suspended_and_resumed() {
     let host = Host::new(LockFiles);
@@ -290,7 +313,7 @@ fn a_leftover_step_can_be_suspended_and_resumed() {
     let mut terminal = Terminal::bash_on(&host);
     terminal.type_line("tasklock --name job --kill-after 10ms -- sh script");
     let step = host.work.wait_for_pid("pid");
-    let tasklock = tasklock_above(step);
+    let tasklock = tasklock_supervising(step);
     send(tasklock, SIGTERM);
     terminal.wait_for("is still running");
 
@@ -303,21 +326,23 @@ fn a_leftover_step_can_be_suspended_and_resumed() {
 }
 
 /// A process that a script starts with `&` ignores SIGINT, and a shell can't trap an ignored signal.
+/// Ctrl-C therefore kills only the command, and tasklock has to terminate the rest of the job.
 #[rstest]
 fn after_ctrl_c_a_background_step_gets_sigterm_and_keeps_the_lock(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    host.work.write("background", SCRIPT_WITH_SURVIVING_STEP);
+    host.work
+        .write("background", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
     let mut terminal = Terminal::bash_on(&host);
     terminal.type_line("tasklock --name job -- sh -c 'sh background & wait'");
-    let tasklock = tasklock_above(host.work.wait_for_pid("pid"));
+    let tasklock = tasklock_supervising(host.work.wait_for_pid("pid"));
     let next_run = queue_next_run(&host);
 
     terminal.type_keys(CTRL_C);
 
     wait_for_logged_signals(&host, 1);
-    expect_lock_held_until_step_finishes(&host, tasklock, next_run);
+    expect_lock_held_then_let_step_finish(&host, tasklock, next_run);
     assert_eq!(terminal.wait_for_exit_code(), 130);
     assert_eq!(logged_signals(&host), ["TERM"]);
 }
@@ -328,11 +353,11 @@ fn ctrl_c_is_forwarded_to_a_leftover_step_in_another_process_group() {
     let host = Host::new(LockFiles);
     host.work.write(
         "script",
-        format!("trap : INT; {SCRIPT_WITH_SURVIVING_STEP}"),
+        format!("trap : INT; {SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS}"),
     );
     let mut terminal = Terminal::bash_on(&host);
     terminal.type_line("tasklock --name job -- sh -c 'timeout 20 sh script; true'");
-    let command = command_above(host.work.wait_for_pid("pid"));
+    let command = command_of_job_containing(host.work.wait_for_pid("pid"));
     // The command's death makes the step a leftover, which gets SIGTERM.
     send(command, SIGKILL);
     wait_for_logged_signals(&host, 1);
@@ -351,27 +376,30 @@ fn a_calling_script_in_the_same_process_group_gets_no_signal(
     #[values("", "--foreground")] options: &str,
 ) {
     let host = Host::new(store);
-    host.work.write("script", SCRIPT_WITH_SURVIVING_STEP);
+    host.work
+        .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
     let caller = format!(
         "sleep 1000 & echo $! > bystander
         tasklock --name job {options} -- sh script; echo $?"
     );
     let caller = host.shell(&caller).start();
-    let command = command_above(host.work.wait_for_pid("pid"));
-    let tasklock = tasklock_above(command);
+    let command = command_of_job_containing(host.work.wait_for_pid("pid"));
+    let tasklock = tasklock_supervising(command);
     assert_eq!(group(tasklock), Some(caller.pid()));
     let next_run = queue_next_run(&host);
 
     send(tasklock, SIGTERM);
     wait_for_end(command);
 
-    expect_lock_held_until_step_finishes(&host, tasklock, next_run);
+    expect_lock_held_then_let_step_finish(&host, tasklock, next_run);
     let finished = caller.wait();
     finished.expect_exact_stdout("143\n");
     assert!(alive(host.work.wait_for_pid("bystander")));
     assert_eq!(logged_signals(&host), ["TERM"]);
 }
 
+/// If PID 1 exited together with the script, the kernel would kill the step in the middle of its work.
+/// PID 1 can't kill itself with the script's signal, so it exits with 128 plus the signal's number.
 #[rstest]
 fn as_pid_one_the_lock_is_held_until_the_step_has_finished(
     #[values(LockFiles, Redis)] store: Store,
@@ -381,7 +409,7 @@ fn as_pid_one_the_lock_is_held_until_the_step_has_finished(
     let host = Host::new(store);
     let container = host
         .tasklock("--name job")
-        .sh(SCRIPT_WITH_SURVIVING_STEP)
+        .sh(SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS)
         .under(process::pid_one())
         .start();
     host.work.wait_for_pid("pid");
@@ -390,16 +418,16 @@ fn as_pid_one_the_lock_is_held_until_the_step_has_finished(
 
     send(tasklock, signal);
 
-    expect_lock_held_until_step_finishes(&host, tasklock, next_run);
+    expect_lock_held_then_let_step_finish(&host, tasklock, next_run);
     container.wait().expect_code(128 + signal as i32);
 }
 
 /// Starts `run` with a script and cancels it. Returns the run and the pid of the step that it still waits for.
 #[track_caller]
-fn cancel_with_leftover_step(host: &Host, run: Cmd) -> (Running, i32) {
-    let run = run.sh(SCRIPT_WITH_SURVIVING_STEP).start();
+fn start_and_cancel_script_whose_step_survives(host: &Host, run: Cmd) -> (Running, i32) {
+    let run = run.sh(SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS).start();
     let step = host.work.wait_for_pid("pid");
-    let command = command_above(step);
+    let command = command_of_job_containing(step);
 
     run.signal(SIGTERM);
     wait_for_end(command);
@@ -407,11 +435,13 @@ fn cancel_with_leftover_step(host: &Host, run: Cmd) -> (Running, i32) {
     (run, step)
 }
 
+/// A step that outlives its cancelled script keeps the lock, but the time limit (exit code 124) still
+/// applies.
 #[rstest]
 fn max_runtime_kills_a_leftover_step(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let run = host.tasklock("--name job --max-runtime 3s --kill-after 100ms");
-    let (run, step) = cancel_with_leftover_step(&host, run);
+    let (run, step) = start_and_cancel_script_whose_step_survives(&host, run);
 
     let finished = run.wait();
 
@@ -422,11 +452,13 @@ fn max_runtime_kills_a_leftover_step(#[values(LockFiles, Redis)] store: Store) {
     host.expect_free("job");
 }
 
+/// A step that outlives its cancelled script keeps the lock, and `--kill-after` only triggers a
+/// warning. `unlock`, another name for `stop`, does kill the step, and the stopped run exits with 79.
 #[rstest]
 fn unlock_kills_a_leftover_step(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let run = host.tasklock("--name job --ttl 6s --kill-after 100ms");
-    let (mut run, step) = cancel_with_leftover_step(&host, run);
+    let (mut run, step) = start_and_cancel_script_whose_step_survives(&host, run);
     run.wait_for_stderr("is still running");
 
     host.tasklock("unlock job").run();
@@ -444,7 +476,8 @@ fn killing_tasklock_kills_a_leftover_step_before_the_next_run_starts(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    let (run, step) = cancel_with_leftover_step(&host, host.tasklock("--name job --ttl 4s"));
+    let (run, step) =
+        start_and_cancel_script_whose_step_survives(&host, host.tasklock("--name job --ttl 4s"));
     let step_is_dead = format!("! {}", alive_in_shell(step));
     let next_run = host
         .tasklock("--name job --wait 10m")
@@ -458,7 +491,9 @@ fn killing_tasklock_kills_a_leftover_step_before_the_next_run_starts(
     run.wait().expect_signal(SIGKILL);
 }
 
-/// zsh answers SIGHUP with an ordinary exit, and the slow EXIT trap makes it look as if it had carried on.
+/// zsh answers SIGHUP by running its EXIT trap and exiting with 1 in the middle of its step. The trap
+/// takes more than the second within which tasklock attributes an exit to SIGHUP, but the lock must
+/// still wait for the step.
 #[test]
 fn the_step_of_a_zsh_script_keeps_the_lock_after_a_hangup() {
     let host = Host::new(LockFiles);
@@ -487,7 +522,7 @@ fn the_debug_log_follows_a_signal_from_its_arrival_to_the_release() {
     let host = Host::new(LockFiles);
     let mut run = host
         .tasklock("--name job -vv")
-        .sh(SCRIPT_WITH_SURVIVING_STEP)
+        .sh(SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS)
         .start();
     let step = host.work.wait_for_pid("pid");
     let guard = helpers_of(run.pid())[0];

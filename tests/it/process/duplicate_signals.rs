@@ -7,16 +7,16 @@ use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGKILL, SIGQUIT, SIGTERM, 
 use rstest::rstest;
 
 use super::fixtures::{
-    AS_NOBODY, DUPLICATE_WINDOW, LOG_SIGNALS, let_job_finish, logged_signals, open_to_all_users,
-    wait_for_logged_signals,
+    AS_NOBODY, DUPLICATE_WINDOW, WRITE_PID_AND_KEEP_LOGGING_SIGNALS, let_job_finish,
+    logged_signals, open_to_all_users, wait_for_logged_signals,
 };
 use crate::support::process::{self, Cgroup, descendants, guard_of, send};
 use crate::support::rights::needs;
 use crate::support::{Host, LockFiles, Running, wait_until};
 
-/// Like [`LOG_SIGNALS`], but also logs two signals that arrive together, for which a shell would run its
-/// trap only once.
-const LOG_SIGNALS_IN_PYTHON: &str = "import os, signal
+/// Like [`WRITE_PID_AND_KEEP_LOGGING_SIGNALS`], but also logs two signals that arrive together, for
+/// which a shell would run its trap only once.
+const WRITE_PID_AND_KEEP_LOGGING_SIGNALS_PY: &str = "import os, signal
 reader, writer = os.pipe()
 os.set_blocking(writer, False)
 signal.set_wakeup_fd(writer)
@@ -45,7 +45,7 @@ fn signal_as_systemd(host: &Host, pids: &[i32], signal: Signal) -> Running {
 }
 
 /// tasklock, its guard, and the job's processes, with each parent before its children.
-fn processes_from_the_top(run: &Running) -> Vec<i32> {
+fn run_processes_parents_first(run: &Running) -> Vec<i32> {
     let job = descendants(run.pid());
     let guard = guard_of(job[0]).unwrap();
     [vec![run.pid(), guard], job].concat()
@@ -71,7 +71,7 @@ fn a_signal_from_timeout_reaches_the_command_once() {
         let host = Host::new(LockFiles);
         let timeout = host
             .tasklock("--name job")
-            .sh(LOG_SIGNALS)
+            .sh(WRITE_PID_AND_KEEP_LOGGING_SIGNALS)
             .under(["timeout", "1000"])
             .start();
         host.work.wait_for_pid("pid");
@@ -85,7 +85,8 @@ fn a_signal_from_timeout_reaches_the_command_once() {
     }
 }
 
-/// systemd stops a service by signalling each of its processes, and so does pm2.
+/// systemd stops a service by signalling each of its processes, and so does pm2. tasklock recognizes
+/// systemd as the sender, and doesn't forward a signal that the program already has.
 #[rstest]
 #[case::sigterm(&["python3", "log.py"], SIGTERM)]
 #[case::sigint(&["python3", "log.py"], SIGINT)]
@@ -101,10 +102,11 @@ fn a_signal_from_systemd_to_each_process_reaches_the_program_once(
     needs!(SignalSender);
     expect_within_three_attempts(&[signal.as_str(), "SIGQUIT"], || {
         let host = Host::new(LockFiles);
-        host.work.write("log.py", LOG_SIGNALS_IN_PYTHON);
+        host.work
+            .write("log.py", WRITE_PID_AND_KEEP_LOGGING_SIGNALS_PY);
         let run = host.tasklock("--name job --").args(command).start();
         let program = host.work.wait_for_pid("pid");
-        let mut receivers = processes_from_the_top(&run);
+        let mut receivers = run_processes_parents_first(&run);
         assert_eq!(receivers.last(), Some(&program));
         if children_first {
             receivers.reverse();
@@ -121,6 +123,7 @@ fn a_signal_from_systemd_to_each_process_reaches_the_program_once(
     });
 }
 
+/// tasklock normally doesn't forward a signal that systemd sends to each process of a service. But
 /// systemd signals only the service's cgroup, which su(1) and `systemd-run --scope` leave.
 #[rstest]
 #[case::as_the_command("exec sh leave-cgroup")]
@@ -129,14 +132,15 @@ fn a_signal_from_systemd_is_forwarded_to_a_program_in_another_cgroup(#[case] scr
     needs!(Cgroups);
     let host = Host::new(LockFiles);
     let cgroup = Cgroup::new().unwrap();
-    host.work.write("log.py", LOG_SIGNALS_IN_PYTHON);
+    host.work
+        .write("log.py", WRITE_PID_AND_KEEP_LOGGING_SIGNALS_PY);
     host.work.write(
         "leave-cgroup",
         format!("{}; exec python3 log.py", cgroup.enter()),
     );
     let run = host.tasklock("--name job").sh(script).start();
     let program = host.work.wait_for_pid("pid");
-    let mut receivers = processes_from_the_top(&run);
+    let mut receivers = run_processes_parents_first(&run);
     receivers.retain(|&pid| pid != program);
 
     let _systemd = signal_as_systemd(&host, &receivers, SIGTERM);
@@ -149,7 +153,8 @@ fn a_signal_from_systemd_is_forwarded_to_a_program_in_another_cgroup(#[case] scr
     run.wait();
 }
 
-/// With `hidepid` or `ProtectProc`, other users can't read the name of PID 1.
+/// systemd signals each process of a service, so tasklock must not forward the signal too. It has to
+/// recognize systemd even if `hidepid` or `ProtectProc` hides the name of PID 1.
 #[test]
 fn a_signal_from_a_hidden_systemd_reaches_the_command_once() {
     needs!(SignalSender, Root, Namespaces);
@@ -165,7 +170,8 @@ fn a_signal_from_a_hidden_systemd_reaches_the_command_once() {
     expect_within_three_attempts(&["SIGTERM"], || {
         let host = Host::new(LockFiles);
         open_to_all_users(&host);
-        host.work.write("log.py", LOG_SIGNALS_IN_PYTHON);
+        host.work
+            .write("log.py", WRITE_PID_AND_KEEP_LOGGING_SIGNALS_PY);
 
         let _systemd = host.shell(&fake_systemd).under(process::pid_one()).start();
 
@@ -175,7 +181,8 @@ fn a_signal_from_a_hidden_systemd_reaches_the_command_once() {
     });
 }
 
-/// A script that looks for the command with `pgrep -P` finds the guard instead.
+/// A script that looks for the command with `pgrep -P` finds the guard instead. A signal to either
+/// process is forwarded, so tasklock has to drop the duplicate.
 #[rstest]
 #[case::together("kill $GUARD $RUN")]
 #[case::guard_first("kill $GUARD; kill $RUN")]
@@ -185,7 +192,10 @@ fn a_signal_from_a_hidden_systemd_reaches_the_command_once() {
 fn a_signal_to_both_tasklock_and_its_guard_reaches_the_command_once(#[case] kill: &str) {
     expect_within_three_attempts(&["TERM"], || {
         let host = Host::new(LockFiles);
-        let run = host.tasklock("--name job").sh(LOG_SIGNALS).start();
+        let run = host
+            .tasklock("--name job")
+            .sh(WRITE_PID_AND_KEEP_LOGGING_SIGNALS)
+            .start();
         let guard = guard_of(host.work.wait_for_pid("pid")).unwrap();
 
         host.shell(kill)
@@ -202,10 +212,15 @@ fn a_signal_to_both_tasklock_and_its_guard_reaches_the_command_once(#[case] kill
     });
 }
 
+/// tasklock drops a signal that is repeated within 250 ms as a duplicate. A dropped signal must not
+/// restart that period.
 #[test]
 fn a_signal_that_is_repeated_without_pause_is_not_dropped_forever() {
     let host = Host::new(LockFiles);
-    let run = host.tasklock("--name job").sh(LOG_SIGNALS).start();
+    let run = host
+        .tasklock("--name job")
+        .sh(WRITE_PID_AND_KEEP_LOGGING_SIGNALS)
+        .start();
     host.work.wait_for_pid("pid");
 
     wait_until!({

@@ -72,6 +72,7 @@ fn a_command_that_handles_a_signal_decides_the_exit_code(#[values(0, 9)] code: i
     host.expect_free("job");
 }
 
+/// tasklock kills itself with the signal that killed its command, and SIGQUIT normally dumps core.
 #[test]
 fn tasklock_dumps_no_core_when_its_command_dies_from_sigquit() {
     let host = Host::new(LockFiles);

@@ -17,7 +17,7 @@ use crate::support::{Host, Running, wait_until};
 /// because a shell that is blocked in `read` may delay its traps.
 ///
 /// The numbers are Linux's. On macOS, 37 doesn't exist and 30 is SIGUSR1, so the names come last.
-pub(super) const LOG_SIGNALS: &str = "
+pub(super) const WRITE_PID_AND_KEEP_LOGGING_SIGNALS: &str = "
     exec 2> /dev/null # The shell would report that its sleep was killed.
     for s in 23 29 30 37 HUP INT QUIT TERM USR1 USR2 ALRM WINCH CONT; do trap \"echo $s >> signals\" $s; done
     echo $$ > pid
@@ -25,7 +25,7 @@ pub(super) const LOG_SIGNALS: &str = "
 
 /// A script that dies from a signal, while its current step only logs the signal. The step is a
 /// subshell that writes its pid to `pid`, works until [`let_job_finish`], and then writes `done`.
-pub(super) const SCRIPT_WITH_SURVIVING_STEP: &str = "(
+pub(super) const SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS: &str = "(
     trap 'echo HUP >> signals' HUP; trap 'echo INT >> signals' INT; trap 'echo TERM >> signals' TERM
     exec 2> /dev/null; sh -c 'echo $PPID' > pid
     until [ -e end ]; do sleep 0.02; done; echo finished >> done
@@ -69,7 +69,7 @@ pub(super) fn queue_next_run(host: &Host) -> Running {
 /// Expects that both `tasklock` and the run from [`queue_next_run`] keep waiting. Then lets the step
 /// finish, and expects that the next run sees the step's result.
 #[track_caller]
-pub(super) fn expect_lock_held_until_step_finishes(
+pub(super) fn expect_lock_held_then_let_step_finish(
     host: &Host,
     tasklock: i32,
     mut next_run: Running,
@@ -101,7 +101,7 @@ pub(super) fn without_system_call(host: &Host, call: &str) -> [String; 2] {
 
 /// The command of the job that `pid` belongs to: `pid` itself, or one of its ancestors.
 #[track_caller]
-pub(super) fn command_above(mut pid: i32) -> i32 {
+pub(super) fn command_of_job_containing(mut pid: i32) -> i32 {
     while guard_of(pid).is_none() {
         pid = parent(pid).expect("the process belongs to no job");
     }
@@ -110,8 +110,8 @@ pub(super) fn command_above(mut pid: i32) -> i32 {
 
 /// The tasklock that runs the job that `pid` belongs to.
 #[track_caller]
-pub(super) fn tasklock_above(pid: i32) -> i32 {
-    parent(command_above(pid)).unwrap()
+pub(super) fn tasklock_supervising(pid: i32) -> i32 {
+    parent(command_of_job_containing(pid)).unwrap()
 }
 
 pub(super) fn find_named(pids: Vec<i32>, name: &str) -> Option<i32> {

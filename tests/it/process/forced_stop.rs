@@ -53,6 +53,7 @@ fn a_lost_lock_kills_the_whole_process_tree(#[values(LockFiles, Redis)] store: S
     assert_eq!(finished.survivors(), NO_PROCESSES);
 }
 
+/// `unlock` is another name for `stop`. A stopped run exits with 79, whatever its command's exit code.
 #[test]
 fn a_command_that_handles_sigterm_has_time_to_clean_up() {
     let host = Host::new(LockFiles);
@@ -72,6 +73,7 @@ fn a_command_that_handles_sigterm_has_time_to_clean_up() {
     run.wait().expect_code(79).expect_in_stdout("finished");
 }
 
+/// `unlock` is another name for `stop`. A stopped run exits with 79, whatever its command's exit code.
 #[test]
 fn the_stop_signal_can_be_chosen() {
     let host = Host::new(LockFiles);
@@ -85,6 +87,8 @@ fn the_stop_signal_can_be_chosen() {
     run.wait().expect_code(79).expect_exact_stdout("INT\n");
 }
 
+/// `unlock --force` takes the lock away. A suspended command can't run its SIGTERM handler until it is
+/// resumed.
 #[rstest]
 #[case::that_handles_sigterm("echo cleaned up; exit 0", "cleaned up\n")]
 #[case::that_ignores_sigterm("", "")]
@@ -129,6 +133,8 @@ fn a_command_that_forks_all_the_time_is_killed() {
     );
 }
 
+/// `unlock --force` takes the lock away, so tasklock stops the job, including its daemons, and exits
+/// with 79.
 #[test]
 fn a_hundred_descendants_are_killed() {
     let host = Host::new(LockFiles);
@@ -162,6 +168,8 @@ fn children_that_tasklock_inherited_through_exec_are_not_killed() {
     assert!(start_time(inherited_child).is_some());
 }
 
+/// `unlock` is another name for `stop`: tasklock sends SIGTERM, follows up with SIGKILL after
+/// `--kill-after`, and exits with 79.
 #[test]
 fn a_signal_during_a_stop_is_forwarded_and_does_not_shorten_kill_after() {
     let host = Host::new(LockFiles);
@@ -182,6 +190,8 @@ fn a_signal_during_a_stop_is_forwarded_and_does_not_shorten_kill_after() {
     assert!(finished.elapsed >= Duration::from_secs(2), "{finished}");
 }
 
+/// Before tasklock forwards SIGTERM, it inspects the streams of the job's processes to find loggers
+/// such as `tee`. That inspection must not block.
 #[test]
 fn a_job_is_stopped_even_if_its_input_is_on_a_file_server_that_hangs() {
     needs!(LinuxHost, Root, Namespaces, Fuse);

@@ -38,6 +38,7 @@ fn a_signal_to_the_guard_reaches_the_command() {
     run.wait().expect_code(7);
 }
 
+/// The command's parent is the guard, and a signal to the guard is forwarded like a signal to tasklock.
 #[test]
 fn a_signal_from_the_command_to_its_parent_comes_back_to_the_command() {
     let host = Host::new(LockFiles);
@@ -81,6 +82,8 @@ fn the_command_dies_even_if_tasklock_and_the_guard_are_killed_at_once() {
     job.wait().expect_signal(SIGKILL);
 }
 
+/// A run starts its guard before it has the lock. It replaces a guard that has died, and resumes one
+/// that is suspended.
 #[rstest]
 fn a_signal_to_the_guard_during_the_wait_does_not_affect_the_job(
     #[values(SIGKILL, SIGSTOP, SIGTERM)] signal: Signal,
@@ -137,6 +140,7 @@ fn the_guard_is_silent_when_it_kills_the_job() {
     run.wait().expect_signal(SIGKILL).expect_silent();
 }
 
+/// The guard is the command's parent, so it collects the exit status and passes it on to tasklock.
 #[test]
 fn the_exit_code_is_known_even_if_the_guard_reaped_the_command_long_before() {
     let host = Host::new(LockFiles);
@@ -155,6 +159,7 @@ fn the_exit_code_is_known_even_if_the_guard_reaped_the_command_long_before() {
     run.wait().expect_code(7);
 }
 
+/// The guard exists to kill a job that would otherwise run without its lock, which this option allows.
 #[test]
 fn there_is_no_guard_with_on_lost_continue() {
     let host = Host::new(LockFiles);
@@ -180,7 +185,8 @@ fn as_pid_one_tasklock_starts_the_command_without_a_guard() {
     finished.expect_code(0).expect_exact_stdout("1\n");
 }
 
-/// cpulimit(1) suspends and resumes all processes of a job.
+/// cpulimit(1) suspends and resumes all processes of a job. tasklock must not mistake that for the
+/// guard's death, after which it would kill the whole job.
 #[test]
 fn a_daemon_survives_the_run_even_if_the_guard_was_suspended() {
     let host = Host::new(LockFiles);
@@ -200,6 +206,8 @@ fn a_daemon_survives_the_run_even_if_the_guard_was_suspended() {
     assert_eq!(finished.survivors().len(), 1);
 }
 
+/// tasklock looks up the job's processes in /proc. The pids in another namespace's /proc would lead it
+/// to unrelated processes.
 #[test]
 fn no_bystander_is_killed_if_proc_belongs_to_another_pid_namespace() {
     needs!(Namespaces);
@@ -219,6 +227,8 @@ fn no_bystander_is_killed_if_proc_belongs_to_another_pid_namespace() {
     finished.expect_exact_stdout("exit 124\nbystander is alive\n");
 }
 
+/// Once tasklock is killed, the guard kills the job and keeps trying to free the lock. Those retries
+/// must not hold up a shutdown.
 #[test]
 fn sigterm_makes_the_guard_give_up_freeing_the_lock_on_a_dead_server() {
     let host = Host::new(Redis);

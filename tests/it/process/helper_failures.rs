@@ -4,7 +4,8 @@ use nix::sys::signal::Signal::{self, SIGKILL, SIGSTOP, SIGTERM, SIGWINCH};
 use rstest::rstest;
 
 use super::fixtures::{
-    LOG_SIGNALS, find_named, let_job_finish, logged_signals, wait_for_logged_signals,
+    WRITE_PID_AND_KEEP_LOGGING_SIGNALS, find_named, let_job_finish, logged_signals,
+    wait_for_logged_signals,
 };
 use crate::support::process::{alive, has_ended, helpers_of, send};
 use crate::support::rights::needs;
@@ -40,6 +41,7 @@ fn a_guard_that_dies_during_the_wait_is_replaced(#[values(LockFiles, Redis)] sto
     assert!(!alive(step));
 }
 
+/// The helpers are the guard and the process that captures the output. tasklock resumes them itself.
 #[test]
 fn a_suspended_helper_does_not_hang_the_run() {
     let host = Host::new(LockFiles);
@@ -61,6 +63,7 @@ fn a_suspended_helper_does_not_hang_the_run() {
     host.expect_free("job");
 }
 
+/// The helper `lock-output` would have captured the output, and hidden it because the job succeeds.
 #[test]
 fn output_is_passed_through_if_the_output_reader_dies_during_the_wait() {
     let host = Host::new(LockFiles);
@@ -78,6 +81,8 @@ fn output_is_passed_through_if_the_output_reader_dies_during_the_wait() {
     run.wait().expect_code(0).expect_in_stderr("progress");
 }
 
+/// `--record-last-line` captures the output in a helper named `lock-output`. Its death causes a warning
+/// even with `-q`, and the job carries on.
 #[test]
 fn an_output_reader_that_dies_during_the_job_is_reported() {
     let host = Host::new(LockFiles);
@@ -96,7 +101,10 @@ fn a_signal_is_forwarded_even_if_the_witness_is_dead_or_suspended(
     #[values(SIGKILL, SIGSTOP)] signal: Signal,
 ) {
     let host = Host::new(LockFiles);
-    let mut terminal = host.tasklock("--name job").sh(LOG_SIGNALS).on_terminal();
+    let mut terminal = host
+        .tasklock("--name job")
+        .sh(WRITE_PID_AND_KEEP_LOGGING_SIGNALS)
+        .on_terminal();
     host.work.wait_for_pid("pid");
     // Only the witness has exactly this name, because the guard's name has a suffix.
     let witness = wait_for_helper(terminal.pid(), "lock-guard");
@@ -110,6 +118,7 @@ fn a_signal_is_forwarded_even_if_the_witness_is_dead_or_suspended(
     assert_eq!(logged_signals(&host), ["TERM"]);
 }
 
+/// tasklock can no longer supervise the job, so it exits with 71 (system error).
 #[rstest]
 fn an_error_in_the_event_loop_kills_the_job_unless_it_may_run_without_the_lock(
     #[values(LockFiles, Redis)] store: Store,
@@ -142,6 +151,7 @@ fn an_error_in_the_event_loop_kills_the_job_unless_it_may_run_without_the_lock(
     assert_eq!(alive(daemon), on_lost == "continue", "{finished}");
 }
 
+/// The guard starts the command after the lock has been acquired, so the lease is already running.
 #[test]
 fn the_lease_is_renewed_while_the_guard_hangs() {
     needs!(LinuxHost, Subreaper);

@@ -19,6 +19,8 @@ fn timerfd_info(pid: i32) -> Option<String> {
         .find(|info| info.contains("clockid:"))
 }
 
+/// A lease keeps expiring in Redis while the host sleeps, so the timer that stops the job has to count
+/// that time.
 #[test]
 fn the_deadline_timer_uses_a_clock_that_counts_suspend() {
     needs!(SuspendTimer, LinuxHost);

@@ -140,7 +140,7 @@ fn the_command_inherits_only_the_descriptors_of_the_caller_and_the_lock_file(
 ) {
     needs!(LinuxHost);
     let host = Host::new(store);
-    // In portable mode, the command also gets the descriptor that marks its descendants.
+    // In the portable build (for macOS), the command also gets a descriptor that marks its descendants.
     let extra_descriptors = usize::from(store == LockFiles) + usize::from(IS_PORTABLE);
 
     for redirections in ["", "7< /dev/null 9> /dev/null"] {
@@ -183,6 +183,7 @@ fn the_command_inherits_the_standard_streams() {
     assert_eq!(finished.stderr, "warning\n");
 }
 
+/// The command's parent is the guard, which was started before the wait and so missed the `renice`.
 #[test]
 fn the_command_inherits_a_renice_during_the_wait() {
     let host = Host::new(LockFiles);

@@ -4,8 +4,8 @@ use nix::sys::signal::Signal::{SIGCONT, SIGKILL, SIGTSTP};
 use rstest::rstest;
 
 use super::fixtures::{
-    LOG_SIGNALS, command_above, expect_ctrl_z_and_fg_to_reach, let_job_finish, pending_signals,
-    signal_mask, tasklock_above, wait_for_signal_delivery,
+    WRITE_PID_AND_KEEP_LOGGING_SIGNALS, command_of_job_containing, expect_ctrl_z_and_fg_to_reach,
+    let_job_finish, pending_signals, signal_mask, tasklock_supervising, wait_for_signal_delivery,
 };
 use crate::support::process::{
     self, alive, freeze, group, helpers_of, send, stopped, thaw, wait_for_end,
@@ -22,7 +22,7 @@ fn a_job_can_be_suspended_and_resumed_and_then_reads_from_the_terminal() {
     let mut terminal = Terminal::bash_on(&host);
     terminal.type_line("tasklock --name job -- sh script");
     let command = host.work.wait_for_pid("pid");
-    let tasklock = tasklock_above(command);
+    let tasklock = tasklock_supervising(command);
     assert_eq!(group(command), group(tasklock));
 
     expect_ctrl_z_and_fg_to_reach(&mut terminal, &[tasklock, command]);
@@ -39,7 +39,7 @@ fn the_command_is_resumed_if_only_tasklock_gets_sigcont() {
     let mut terminal = Terminal::bash_on(&host);
     terminal.type_line("tasklock --name job -- sh script");
     let command = host.work.wait_for_pid("pid");
-    let tasklock = tasklock_above(command);
+    let tasklock = tasklock_supervising(command);
     terminal.suspend_with_ctrl_z();
     wait_until!(stopped(tasklock) && stopped(command));
 
@@ -72,16 +72,18 @@ fn an_interactive_shell_under_the_lock_can_be_suspended_and_resumed() {
     host.expect_free("job");
 }
 
-/// cpulimit(1) throttles a process in this way.
+/// cpulimit(1) throttles a process with SIGSTOP and SIGCONT. If tasklock suspended itself too, as it
+/// does after Ctrl-Z, nobody would resume it.
 #[test]
 fn tasklock_keeps_running_while_only_its_command_gets_sigstop() {
     needs!(LinuxHost);
     let host = Host::new(LockFiles);
-    host.work.write("script", LOG_SIGNALS);
+    host.work
+        .write("script", WRITE_PID_AND_KEEP_LOGGING_SIGNALS);
     let mut terminal = Terminal::bash_on(&host);
     terminal.type_line("tasklock --name job -- sh script");
     let command = host.work.wait_for_pid("pid");
-    let tasklock = tasklock_above(command);
+    let tasklock = tasklock_supervising(command);
 
     for _ in 0..3 {
         freeze(command);
@@ -96,7 +98,8 @@ fn tasklock_keeps_running_while_only_its_command_gets_sigstop() {
     assert_eq!(terminal.wait_for_exit_code(), 0);
 }
 
-/// timeout(1) leaves the process group that the terminal signals.
+/// timeout(1) leaves the process group that the terminal signals. tasklock forwards Ctrl-C, but doesn't
+/// suspend itself while the command is running, because nothing would renew the lease.
 #[test]
 fn a_command_in_its_own_process_group_can_be_interrupted_but_not_suspended() {
     needs!(LinuxHost);
@@ -106,7 +109,7 @@ fn a_command_in_its_own_process_group_can_be_interrupted_but_not_suspended() {
         "tasklock --name job -vv -- timeout 1000 sh -c 'echo $$ > pid; exec sleep 1000'",
     );
     let step = host.work.wait_for_pid("pid");
-    let tasklock = tasklock_above(step);
+    let tasklock = tasklock_supervising(step);
     assert_ne!(group(step), group(tasklock));
 
     // Wait for the log message, because Ctrl-C could otherwise overtake Ctrl-Z.
@@ -134,7 +137,11 @@ fn ctrl_z_also_suspends_a_step_in_another_process_group(
 
     expect_ctrl_z_and_fg_to_reach(
         &mut terminal,
-        &[tasklock_above(step), command_above(step), step],
+        &[
+            tasklock_supervising(step),
+            command_of_job_containing(step),
+            step,
+        ],
     );
 
     send(step, SIGKILL);
@@ -142,8 +149,8 @@ fn ctrl_z_also_suspends_a_step_in_another_process_group(
 }
 
 #[rstest]
-#[case::sent_to_tasklock(tasklock_above)]
-#[case::sent_to_the_command(command_above)]
+#[case::sent_to_tasklock(tasklock_supervising)]
+#[case::sent_to_the_command(command_of_job_containing)]
 fn fg_resumes_a_step_in_another_process_group_after_sigtstp(#[case] find_receiver: fn(i32) -> i32) {
     let host = Host::new(LockFiles);
     // timeout(1) starts a process group of its own, which `fg` doesn't signal.
@@ -207,6 +214,8 @@ fn ctrl_z_during_the_start_is_ignored_if_no_shell_could_resume_the_run() {
     terminal.wait_for("got hello");
 }
 
+/// After Ctrl-Z, tasklock suspends the step itself. `fg` doesn't reach another session, so tasklock
+/// also has to resume the step.
 #[test]
 fn a_step_in_another_session_does_not_stay_suspended_if_the_command_dies() {
     let host = Host::new(LockFiles);
@@ -218,7 +227,7 @@ fn a_step_in_another_session_does_not_stay_suspended_if_the_command_dies() {
     terminal.suspend_with_ctrl_z();
     wait_until!(stopped(step));
 
-    send(command_above(step), SIGKILL);
+    send(command_of_job_containing(step), SIGKILL);
     terminal.shell("fg");
 
     wait_until!(!stopped(step));
@@ -234,7 +243,7 @@ fn a_command_that_answers_ctrl_z_with_sigstop_suspends_the_run() {
     let mut terminal = Terminal::bash_on(&host);
     terminal.type_line("tasklock --name job -- sh script");
     let command = host.work.wait_for_pid("pid");
-    let tasklock = tasklock_above(command);
+    let tasklock = tasklock_supervising(command);
 
     expect_ctrl_z_and_fg_to_reach(&mut terminal, &[tasklock, command]);
 
@@ -267,7 +276,7 @@ fn a_background_job_that_reads_from_the_terminal_is_suspended_until_fg() {
 
     terminal.shell("tasklock --name job -- sh script &");
     let command = host.work.wait_for_pid("pid");
-    let tasklock = tasklock_above(command);
+    let tasklock = tasklock_supervising(command);
     wait_until!(stopped(command) && stopped(tasklock));
 
     terminal.type_line("fg");
@@ -277,7 +286,8 @@ fn a_background_job_that_reads_from_the_terminal_is_suspended_until_fg() {
     terminal.wait_for_prompt();
 }
 
-/// Sidekiq, for example, takes SIGTSTP as a request to finish its current tasks.
+/// Sidekiq, for example, takes SIGTSTP as a request to finish its current tasks. The process must not
+/// keep working, because a suspended tasklock can't renew its lease.
 #[test]
 fn a_process_that_handles_ctrl_z_is_suspended_anyway() {
     needs!(LinuxHost);
@@ -288,7 +298,7 @@ fn a_process_that_handles_ctrl_z_is_suspended_anyway() {
     let mut terminal = Terminal::bash_on(&host);
     terminal.type_line("tasklock --name job -- sh script");
     let worker = host.work.wait_for_pid("pid");
-    let tasklock = tasklock_above(worker);
+    let tasklock = tasklock_supervising(worker);
 
     for _ in 0..3 {
         terminal.suspend_with_ctrl_z();
@@ -303,6 +313,8 @@ fn a_process_that_handles_ctrl_z_is_suspended_anyway() {
     assert_eq!(terminal.wait_for_exit_code(), 9);
 }
 
+/// The step's SIGSTOP comes after the SIGCONT from `fg`, so the job would hang unless tasklock resumed
+/// it again.
 #[test]
 fn a_step_that_suspends_itself_only_after_fg_is_resumed() {
     let host = Host::new(LockFiles);
@@ -322,6 +334,8 @@ fn a_step_that_suspends_itself_only_after_fg_is_resumed() {
     assert_eq!(terminal.wait_for_exit_code(), 9);
 }
 
+/// Ctrl-Z suspends the job's daemons too. Here, `fg` comes after `--kill-after` has passed, so tasklock
+/// exits at once, but it must resume the daemon first.
 #[test]
 fn a_daemon_is_resumed_even_if_the_run_is_over_by_then() {
     let host = Host::new(LockFiles);

@@ -3,8 +3,8 @@
 use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
 
 use super::fixtures::{
-    NO_PROCESSES, SCRIPT_WITH_SURVIVING_STEP, command_above, expect_lock_held_until_step_finishes,
-    queue_next_run, without_system_call,
+    NO_PROCESSES, SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS, command_of_job_containing,
+    expect_lock_held_then_let_step_finish, queue_next_run, without_system_call,
 };
 use crate::support::process::wait_for_end;
 use crate::support::rights::{IS_PORTABLE, needs};
@@ -25,6 +25,7 @@ fn binary_without_proc_children(host: &Host) -> String {
     host.work.file("tasklock").display().to_string()
 }
 
+/// Some kernels don't list a process's children in /proc, so the guard has to find them another way.
 #[test]
 fn without_proc_children_no_process_outlives_a_killed_tasklock() {
     needs!(LinuxHost);
@@ -42,6 +43,8 @@ fn without_proc_children_no_process_outlives_a_killed_tasklock() {
     wait_until!(finished.survivors().is_empty());
 }
 
+/// Some kernels don't list a process's children in /proc. tasklock still has to find the step that has
+/// outlived its script.
 #[test]
 fn without_proc_children_the_step_of_a_cancelled_script_keeps_the_lock() {
     needs!(LinuxHost);
@@ -49,18 +52,20 @@ fn without_proc_children_the_step_of_a_cancelled_script_keeps_the_lock() {
     let run = host
         .tasklock("--name job")
         .with_binary(&binary_without_proc_children(&host))
-        .sh(SCRIPT_WITH_SURVIVING_STEP)
+        .sh(SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS)
         .start();
-    let command = command_above(host.work.wait_for_pid("pid"));
+    let command = command_of_job_containing(host.work.wait_for_pid("pid"));
     let next_run = queue_next_run(&host);
 
     run.signal(SIGTERM);
     wait_for_end(command);
 
-    expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+    expect_lock_held_then_let_step_finish(&host, run.pid(), next_run);
     run.wait();
 }
 
+/// Some kernels don't list a process's children in /proc. `unlock` is another name for `stop`, and a
+/// stopped run exits with 79.
 #[test]
 fn without_proc_children_unlock_stops_all_descendants() {
     needs!(LinuxHost);
@@ -82,7 +87,7 @@ fn without_proc_children_unlock_stops_all_descendants() {
 #[test]
 fn a_kernel_without_timerfd_is_reported_as_too_old() {
     needs!(LinuxHost);
-    // Portable mode doesn't use a timerfd.
+    // The portable build (for macOS) doesn't use a timerfd.
     if IS_PORTABLE {
         return;
     }
@@ -96,6 +101,8 @@ fn a_kernel_without_timerfd_is_reported_as_too_old() {
     finished.expect_error(71, KERNEL_TOO_OLD);
 }
 
+/// tasklock calls setpgid(2) to give the command its own process group. Exit code 71 means a system
+/// error, whereas 126 or 127 would blame the command.
 #[test]
 fn a_failing_setpgid_is_a_system_error_and_not_blamed_on_the_command() {
     needs!(LinuxHost);
@@ -124,6 +131,7 @@ fn a_kernel_without_getrandom_is_too_old_only_for_a_static_build() {
         .under(without_system_call(&host, "getrandom"))
         .run();
 
+    // tests/release-checks sets this environment variable to test the static binary.
     let is_static = option_env!("PROGRAM_UNDER_TEST").is_some();
     if is_static {
         finished.expect_error(71, KERNEL_TOO_OLD);

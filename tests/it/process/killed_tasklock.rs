@@ -63,6 +63,8 @@ fn no_process_of_the_job_outlives_tasklock_however_it_was_started(
     }
 }
 
+/// The guard frees the lock long before the lease would expire. With `--once-since`, waiting runs give
+/// up after two failures, so the third run shows that both crashes were counted.
 #[test]
 fn a_killed_run_frees_its_lock_in_redis_and_counts_as_crashed() {
     let host = Host::new(Redis);
@@ -88,7 +90,8 @@ fn a_killed_run_frees_its_lock_in_redis_and_counts_as_crashed() {
     assert_eq!(history.stdout.matches("no result").count(), 2, "{history}");
 }
 
-/// CI runners cancel a step in this way.
+/// CI runners cancel a step in this way. `--foreground` keeps the command in tasklock's process group,
+/// but the guard has left that group, and survives to free the lock.
 #[test]
 fn the_lock_is_freed_if_the_whole_process_group_is_killed() {
     let host = Host::new(Redis);
@@ -119,7 +122,8 @@ fn the_lock_is_freed_if_the_command_dies_faster_than_tasklock() {
     host.tasklock("--name job -- true").run().expect_code(0);
 }
 
-/// No signal from outside can come earlier than one that the command sends as its first act.
+/// The guard has to leave tasklock's process group before the command starts, or it would be killed
+/// too. `--foreground` keeps the command in that group, so `kill -9 0` is the earliest signal possible.
 #[test]
 fn the_lock_is_freed_if_the_command_kills_the_process_group_at_once() {
     let host = Host::new(Redis);

@@ -6,8 +6,9 @@ use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGTERM};
 use rstest::rstest;
 
 use super::fixtures::{
-    LOG_SIGNALS, NO_PROCESSES, SCRIPT_WITH_SURVIVING_STEP, expect_lock_held_until_step_finishes,
-    let_job_finish, logged_signals, queue_next_run, wait_for_logged_signals,
+    NO_PROCESSES, SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS, WRITE_PID_AND_KEEP_LOGGING_SIGNALS,
+    expect_lock_held_then_let_step_finish, let_job_finish, logged_signals, queue_next_run,
+    wait_for_logged_signals,
 };
 use crate::support::process::{alive, wait_for_end};
 use crate::support::rights::Right;
@@ -15,8 +16,8 @@ use crate::support::{Cmd, Host, LockFiles, Redis, Running, Store, wait_until};
 
 /// Starts `run` with a bash script, and waits for the first line in the file `log`.
 ///
-/// The script can call `deploy`, which writes "new" to the file `site` and hangs. After a signal, `deploy`
-/// prints a line, writes "old" to `site`, prints "rolled back" and exits with 1.
+/// The script can call `deploy_and_roll_back_on_signal`, which writes "new" to the file `site` and hangs.
+/// After a signal, it prints a line, writes "old" to `site`, prints "rolled back" and exits with 1.
 #[track_caller]
 fn start_deployment(host: &Host, run: Cmd, script: &str) -> Running {
     host.work
@@ -26,7 +27,7 @@ fn start_deployment(host: &Host, run: Cmd, script: &str) -> Running {
     run
 }
 
-const DEFINE_DEPLOY: &str = "deploy() {
+const DEFINE_DEPLOY: &str = "deploy_and_roll_back_on_signal() {
     trap 'echo rolling back; echo old > site; echo rolled back; exit 1' HUP INT TERM
     echo new > site; echo deploying; while :; do sleep 0.05; done
 }";
@@ -41,13 +42,14 @@ fn expect_rollback_with_complete_log(host: &Host, run: Running) {
     host.expect_free("job");
 }
 
+/// tasklock must spare `tee`, or the rollback would die from SIGPIPE as soon as it prints.
 #[rstest]
 fn a_deployment_that_logs_through_tee_rolls_back_after_a_signal(
     #[values(LockFiles, Redis)] store: Store,
     #[values(SIGTERM, SIGINT, SIGHUP)] signal: Signal,
 ) {
     let host = Host::new(store);
-    let script = "exec > >(tee -a log) 2>&1; deploy";
+    let script = "exec > >(tee -a log) 2>&1; deploy_and_roll_back_on_signal";
     let run = start_deployment(&host, host.tasklock("--name job"), script);
 
     run.signal(signal);
@@ -55,12 +57,14 @@ fn a_deployment_that_logs_through_tee_rolls_back_after_a_signal(
     expect_rollback_with_complete_log(&host, run);
 }
 
+/// `unlock`, another name for `stop`, makes tasklock send SIGTERM. It must spare `tee`, or the rollback
+/// would die from SIGPIPE as soon as it prints.
 #[rstest]
 fn a_deployment_that_logs_through_tee_rolls_back_after_unlock(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    let script = "exec > >(tee -a log) 2>&1; deploy";
+    let script = "exec > >(tee -a log) 2>&1; deploy_and_roll_back_on_signal";
     let run = start_deployment(&host, host.tasklock("--name job --ttl 6s"), script);
 
     host.tasklock("unlock job").run().expect_code(0);
@@ -68,12 +72,14 @@ fn a_deployment_that_logs_through_tee_rolls_back_after_unlock(
     expect_rollback_with_complete_log(&host, run);
 }
 
+/// `--replace running` makes the holder send SIGTERM to its job. The holder must spare `tee`, or the
+/// rollback would die from SIGPIPE as soon as it prints.
 #[rstest]
 fn a_deployment_that_logs_through_tee_rolls_back_before_its_replacement_starts(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    let script = "exec > >(tee -a log) 2>&1; deploy";
+    let script = "exec > >(tee -a log) 2>&1; deploy_and_roll_back_on_signal";
     let run = start_deployment(&host, host.tasklock("--name job --ttl 6s"), script);
 
     let replacement = host
@@ -85,22 +91,28 @@ fn a_deployment_that_logs_through_tee_rolls_back_before_its_replacement_starts(
     expect_rollback_with_complete_log(&host, run);
 }
 
+/// tasklock must spare whichever process writes the log, or the rollback would die from SIGPIPE as soon
+/// as it prints.
 #[rstest]
-#[case::only_stdout("exec > >(tee -a log); deploy")]
-#[case::filter("exec > >(sed -u 's/^/web3 /' | tee -a log) 2>&1; deploy")]
+#[case::only_stdout("exec > >(tee -a log); deploy_and_roll_back_on_signal")]
+#[case::filter("exec > >(sed -u 's/^/web3 /' | tee -a log) 2>&1; deploy_and_roll_back_on_signal")]
 #[case::shell_loop(
-    "exec > >(while read -r line; do echo \"$(date) $line\"; done >> log) 2>&1; deploy"
+    "exec > >(while read -r line; do echo \"$(date) $line\"; done >> log) 2>&1; deploy_and_roll_back_on_signal"
 )]
-#[case::pipeline("deploy 2>&1 | tee -a log")]
-#[case::subshell("{ :; (deploy) 2>&1; } | sed -u 's/^/web3 /' | tee -a log")]
-#[case::coprocess("coproc cat >> log; exec >&\"${COPROC[1]}\" 2>&1; deploy")]
-#[case::fifo("mkfifo pipe; tee -a log < pipe & exec > pipe 2>&1; deploy")]
+#[case::pipeline("deploy_and_roll_back_on_signal 2>&1 | tee -a log")]
+#[case::subshell(
+    "{ :; (deploy_and_roll_back_on_signal) 2>&1; } | sed -u 's/^/web3 /' | tee -a log"
+)]
+#[case::coprocess(
+    "coproc cat >> log; exec >&\"${COPROC[1]}\" 2>&1; deploy_and_roll_back_on_signal"
+)]
+#[case::fifo("mkfifo pipe; tee -a log < pipe & exec > pipe 2>&1; deploy_and_roll_back_on_signal")]
 fn a_deployment_rolls_back_however_it_logs(
     #[values(LockFiles, Redis)] store: Store,
     #[case] script: &str,
 ) {
     let host = Host::new(store);
-    // Portable mode recognizes only anonymous pipes.
+    // The portable build (for macOS) recognizes only anonymous pipes.
     if script.starts_with("mkfifo") && !Right::OpenFilesOfOthers.is_given() {
         return;
     }
@@ -111,12 +123,14 @@ fn a_deployment_rolls_back_however_it_logs(
     expect_rollback_with_complete_log(&host, run);
 }
 
+/// A logger is spared so that the cleanup can print. Once nothing else is left, it gets only a moment
+/// to finish, not the whole of `--kill-after`.
 #[rstest]
 fn a_logger_that_keeps_running_after_its_input_has_closed_is_terminated(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    let script = "exec > >(cat >> log; exec sleep 1000) 2>&1; deploy";
+    let script = "exec > >(cat >> log; exec sleep 1000) 2>&1; deploy_and_roll_back_on_signal";
     let run = start_deployment(&host, host.tasklock("--name job --kill-after 20s"), script);
 
     let sent_at = Instant::now();
@@ -130,13 +144,15 @@ fn a_logger_that_keeps_running_after_its_input_has_closed_is_terminated(
     host.expect_free("job");
 }
 
-/// By its pipes alone, the loop can't be told from a logger.
+/// By its pipes alone, the loop looks like a logger such as `tee`, which tasklock spares at first. That
+/// wrong guess may delay the step's SIGTERM, but must not release the lock early.
 #[rstest]
 fn a_loop_that_reads_from_a_pipe_keeps_the_lock_until_its_step_has_finished(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    host.work.write("script", SCRIPT_WITH_SURVIVING_STEP);
+    host.work
+        .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
     let pipeline = "{ echo web1; sleep 1000; } 2>&1 | while read -r host; do sh script; done";
     let run = host.tasklock("--name job -- bash -c").arg(pipeline).start();
     host.work.wait_for_pid("pid");
@@ -145,15 +161,19 @@ fn a_loop_that_reads_from_a_pipe_keeps_the_lock_until_its_step_has_finished(
     run.signal(SIGTERM);
 
     wait_for_logged_signals(&host, 1);
-    expect_lock_held_until_step_finishes(&host, run.pid(), next_run);
+    expect_lock_held_then_let_step_finish(&host, run.pid(), next_run);
     run.wait().expect_signal(SIGTERM);
     assert_eq!(logged_signals(&host), ["TERM"]);
 }
 
+/// A logger is spared at first so that the cleanup can print, but it must not outlive a timeout (exit
+/// code 124).
 #[rstest]
 fn max_runtime_kills_a_logger_that_keeps_running(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
-    let script = format!("{DEFINE_DEPLOY}\nexec > >(cat >> log; exec sleep 1000) 2>&1; deploy");
+    let script = format!(
+        "{DEFINE_DEPLOY}\nexec > >(cat >> log; exec sleep 1000) 2>&1; deploy_and_roll_back_on_signal"
+    );
 
     let finished = host
         .tasklock("--name job --max-runtime 1s --kill-after 1s -- bash -c")
@@ -165,6 +185,8 @@ fn max_runtime_kills_a_logger_that_keeps_running(#[values(LockFiles, Redis)] sto
     assert_eq!(finished.survivors(), NO_PROCESSES);
 }
 
+/// A cancellation spares daemons. It has to spare their loggers too, or a daemon would die from SIGPIPE
+/// when it prints.
 #[rstest]
 #[case::tee("tee -a log")]
 #[case::filter_and_tee("sed -u 's/^/web3 /' | tee -a log")]
@@ -177,7 +199,8 @@ fn the_logger_of_a_daemon_survives_a_cancelled_job(
         "daemon",
         "echo $$ > pid; until [ -e end ]; do sleep 0.02; done; echo served",
     );
-    let script = format!("exec > >({logger}) 2>&1; setsid sh daemon & deploy");
+    let script =
+        format!("exec > >({logger}) 2>&1; setsid sh daemon & deploy_and_roll_back_on_signal");
     let run = start_deployment(&host, host.tasklock("--name job"), &script);
     let daemon = host.work.wait_for_pid("pid");
 
@@ -194,7 +217,8 @@ fn the_logger_of_a_daemon_survives_a_cancelled_job(
     wait_until!(host.work.read("log").ends_with("served\n"));
 }
 
-/// `pg_dump | psql` must not commit the first half of a dump.
+/// tasklock spares loggers such as `tee`, but must not mistake this consumer for one. Otherwise
+/// `pg_dump | psql` would commit the first half of a dump.
 #[test]
 fn the_consumer_in_a_data_pipeline_is_terminated_with_its_producer() {
     let host = Host::new(LockFiles);
@@ -209,7 +233,8 @@ fn the_consumer_in_a_data_pipeline_is_terminated_with_its_producer() {
     assert!(!host.work.file("commit").exists());
 }
 
-/// An ssh connection that is kept for later use is such a daemon.
+/// tasklock spares a logger that a daemon, such as a persistent ssh connection, still writes to. This
+/// loop reads from such a pipe too, but it does the job's work, and must not outlive the lock.
 #[test]
 fn a_loop_is_terminated_even_if_a_daemon_keeps_its_input_open() {
     let host = Host::new(LockFiles);
@@ -226,6 +251,8 @@ fn a_loop_is_terminated_even_if_a_daemon_keeps_its_input_open() {
     assert!(!alive(loop_shell), "{finished}");
 }
 
+/// SIGHUP may only mean "reload". A job that carries on and succeeds wasn't cancelled, so its
+/// background processes are left alone.
 #[test]
 fn a_background_logger_survives_if_the_job_carries_on_after_a_signal() {
     let host = Host::new(LockFiles);
@@ -263,12 +290,15 @@ fn a_second_signal_reaches_a_loop_that_a_trap_is_waiting_for() {
     host.expect_free("job");
 }
 
+/// SIGTERM kills the outer script, while its step carries on. tasklock spares `tee` for as long as a
+/// process can write to it, so the step's last line reaches the log.
 #[test]
 fn a_logger_that_is_still_in_use_survives_repeated_signals() {
     let host = Host::new(LockFiles);
     // While a trap redirects the step's output, nothing would be connected to tee, and a repeated SIGTERM
     // would stop it. The sleep in the background stays connected.
-    let step = format!("sleep 1000 & {LOG_SIGNALS}; kill $!; echo rolled back");
+    let step =
+        format!("sleep 1000 & {WRITE_PID_AND_KEEP_LOGGING_SIGNALS}; kill $!; echo rolled back");
     host.work.write("step", step);
     let run = host
         .tasklock("--name job -- bash -c")

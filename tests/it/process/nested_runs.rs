@@ -3,7 +3,7 @@
 use nix::sys::signal::Signal::SIGKILL;
 use rstest::rstest;
 
-use super::fixtures::tasklock_above;
+use super::fixtures::tasklock_supervising;
 use crate::support::process::{alive, alive_in_shell, freeze, guard_of, has_ended, is_reaped};
 use crate::support::redis::Server;
 use crate::support::rights::needs;
@@ -59,6 +59,8 @@ fn an_inner_lock_is_not_free_before_its_job_is_dead(#[values(LockFiles, Redis)] 
     waiter.wait().expect_code(0);
 }
 
+/// When the outer guard kills the job, it resumes the inner guard and gives it time to free the inner
+/// lock.
 #[test]
 fn a_suspended_inner_guard_still_frees_its_lock() {
     let host = Host::new(Redis);
@@ -66,7 +68,7 @@ fn a_suspended_inner_guard_still_frees_its_lock() {
     let outer = host.tasklock("--name outer --ttl 10m").sh(script).start();
     let inner_command = host.work.wait_for_pid("pid");
     // Freeze the inner tasklock first, because it would resume its guard.
-    freeze(tasklock_above(inner_command));
+    freeze(tasklock_supervising(inner_command));
     freeze(guard_of(inner_command).unwrap());
 
     outer.signal(SIGKILL);
@@ -76,6 +78,7 @@ fn a_suspended_inner_guard_still_frees_its_lock() {
         .expect_code(0);
 }
 
+/// The outer guard gives the inner guard only a limited time to free the inner lock, and then kills it.
 #[test]
 fn an_outage_of_the_inner_store_does_not_keep_the_outer_lock() {
     let host = Host::new(LockFiles);
@@ -96,6 +99,8 @@ fn an_outage_of_the_inner_store_does_not_keep_the_outer_lock() {
     assert!(has_ended(inner_guard));
 }
 
+/// Each script nests three holders of a lock that has at most two slots. The innermost run would wait
+/// forever for its own ancestors, so it exits with 64 (usage error).
 #[rstest]
 fn a_run_fails_if_its_ancestors_hold_all_slots(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -108,7 +113,7 @@ fn a_run_fails_if_its_ancestors_hold_all_slots(#[values(LockFiles, Redis)] store
         format!("{take_slot} {take_slot} {take_slot} echo ran"),
         format!("{take_slot} {take_slot} {run} --slots 2 -- echo ran"),
         format!("{run} -- {take_slot} {take_slot} echo ran"),
-        // Like `env -i`, sudo(8) drops TASKLOCK_CHAIN.
+        // Like `env -i`, sudo(8) drops TASKLOCK_CHAIN, which lists the enclosing runs.
         format!("{take_slot} {take_slot} env -i {take_slot} echo ran"),
         format!("{run} -- env -i {take_slot} {take_slot} echo ran"),
         format!("{run} -- {take_slot} env -i {take_slot} echo ran"),
@@ -126,6 +131,7 @@ fn a_run_fails_if_its_ancestors_hold_all_slots(#[values(LockFiles, Redis)] store
     }
 }
 
+/// Both slots are taken, but only one by the nested run's ancestor, so waiting is no deadlock.
 #[rstest]
 fn a_nested_run_waits_for_a_slot_that_an_unrelated_run_holds(
     #[values(LockFiles, Redis)] store: Store,
@@ -145,7 +151,9 @@ fn a_nested_run_waits_for_a_slot_that_an_unrelated_run_holds(
     outer.wait().expect_code(0).expect_exact_stdout("ran\n");
 }
 
-/// Exit code 143 suggests a cancellation, so the run waits for the leftover process, but not for the daemon.
+/// Exit code 143 suggests a cancellation, so the run waits for the leftover process, but not for the
+/// daemon. If both request the same lock, the leftover would therefore deadlock and is refused, while
+/// the daemon can wait its turn.
 #[test]
 fn after_the_command_has_exited_only_its_leftovers_count_as_nested() {
     needs!(Subreaper);

@@ -4,7 +4,7 @@ use nix::sys::signal::Signal::{self, SIGKILL, SIGTERM, SIGTSTP};
 use rstest::rstest;
 
 use super::fixtures::{
-    AS_NOBODY, expect_ctrl_z_and_fg_to_reach, install_fake_sudo, tasklock_above,
+    AS_NOBODY, expect_ctrl_z_and_fg_to_reach, install_fake_sudo, tasklock_supervising,
     wait_for_signal_delivery,
 };
 use crate::support::process::{alive, freeze, guard_of, has_ended, send, stopped};
@@ -12,6 +12,8 @@ use crate::support::pty::Terminal;
 use crate::support::rights::needs;
 use crate::support::{Host, LockFiles, Redis, Store, wait_until};
 
+/// tasklock runs as nobody, so it can't kill a command that has become root when `--max-runtime` is up
+/// (exit code 124).
 #[test]
 fn a_process_that_cannot_be_killed_is_reported_and_keeps_the_lock() {
     needs!(LinuxHost, Root, SetuidPrograms);
@@ -35,6 +37,9 @@ fn a_process_that_cannot_be_killed_is_reported_and_keeps_the_lock() {
     host.expect_free("job");
 }
 
+/// tasklock runs as nobody, so it can't signal a process that has become root. The run finally dies
+/// from the same signal as its command: the test's SIGKILL if the command is that process, and
+/// otherwise the forwarded SIGTERM.
 #[rstest]
 #[case::to_the_command("exec", SIGKILL)]
 #[case::to_a_child_of_the_command("", SIGTERM)]
@@ -69,7 +74,8 @@ fn a_signal_that_cannot_be_delivered_is_reported_at_once(
     assert_eq!(finished.stderr.lines().count(), 1, "{finished}");
 }
 
-/// With `hidepid`, /proc doesn't show the processes of other users.
+/// With `hidepid`, /proc doesn't show the processes of other users. tasklock then depends on the guard,
+/// the command's parent, to report that the command is suspended.
 #[test]
 fn a_command_that_proc_hides_can_be_suspended_and_resumed() {
     needs!(Root, SetuidPrograms, Namespaces);
@@ -84,7 +90,7 @@ fn a_command_that_proc_hides_can_be_suspended_and_resumed() {
     let mut terminal = Terminal::bash_on(&host);
     terminal.type_line("unshare -m sh script");
     let command = host.work.wait_for_pid("pid");
-    let tasklock = tasklock_above(command);
+    let tasklock = tasklock_supervising(command);
 
     // Suspend the command while tasklock is frozen, so that the guard's report is outdated after `fg`.
     freeze(tasklock);
@@ -118,7 +124,7 @@ fn a_guard_that_cannot_kill_the_job_keeps_the_lock_but_closes_its_pipes(
     let root_process = host.work.wait_for_pid("pid");
     let guard = guard_of(root_process).unwrap();
 
-    send(tasklock_above(root_process), SIGKILL);
+    send(tasklock_supervising(root_process), SIGKILL);
 
     pipeline.wait_for_stdout("pipe closed");
     assert!(alive(root_process));

@@ -5,14 +5,16 @@ use nix::sys::signal::Signal::{
 };
 use rstest::rstest;
 
-use super::fixtures::{command_above, let_job_finish};
+use super::fixtures::{command_of_job_containing, let_job_finish};
 use crate::support::process::{alive, send};
 use crate::support::{Host, LockFiles, Redis, Store};
 
 /// Prints "terminating" for each SIGTERM, and keeps working until the file `end` exists.
-const WORKER_THAT_SURVIVES_SIGTERM: &str = "trap 'echo terminating' TERM; echo $$ > pid
+const WORKER_THAT_ONLY_PRINTS_ON_SIGTERM: &str = "trap 'echo terminating' TERM; echo $$ > pid
     until [ -e end ]; do sleep 0.02; done";
 
+/// After a cancellation, the remaining worker gets SIGTERM and keeps the lock until it exits. SIGINT
+/// and SIGQUIT cause no notification, because they come from a person at a keyboard.
 #[rstest]
 #[case::sigint_exit_0(SIGINT, 0, "")]
 #[case::sigint_exit_1(SIGINT, 1, "")]
@@ -27,7 +29,8 @@ fn a_trap_that_exits_cancels_the_job(
     #[case] notified_events: &str,
 ) {
     let host = Host::new(store);
-    host.work.write("worker", WORKER_THAT_SURVIVES_SIGTERM);
+    host.work
+        .write("worker", WORKER_THAT_ONLY_PRINTS_ON_SIGTERM);
     let script = format!("ulimit -c 0; trap 'exit {code}' HUP INT QUIT TERM; sh worker & wait");
     let mut run = host
         .tasklock("--name job --once-key v1 --notify-all")
@@ -50,10 +53,13 @@ fn a_trap_that_exits_cancels_the_job(
         .expect_exact_stdout("ran\n");
 }
 
+/// A job that outlives SIGHUP or SIGQUIT by a second can still succeed, but SIGINT always cancels it.
+/// The remaining worker therefore gets SIGTERM, and keeps the lock until it exits.
 #[test]
 fn a_slow_trap_that_exits_with_0_after_sigint_keeps_the_lock_for_its_worker() {
     let host = Host::new(LockFiles);
-    host.work.write("worker", WORKER_THAT_SURVIVES_SIGTERM);
+    host.work
+        .write("worker", WORKER_THAT_ONLY_PRINTS_ON_SIGTERM);
     let script = "trap 'sleep 1.1; exit 0' INT; sh worker & wait";
     let mut run = host.tasklock("--name job").sh(script).start();
     host.work.wait_for_pid("pid");
@@ -66,18 +72,21 @@ fn a_slow_trap_that_exits_with_0_after_sigint_keeps_the_lock_for_its_worker() {
     run.wait().expect_code(0);
 }
 
+/// If the command dies from any signal, its remaining processes get SIGTERM and keep the lock until
+/// they exit.
 #[rstest]
 fn a_script_that_crashes_keeps_the_lock_for_its_step_and_has_failed(
     #[values(SIGSEGV, SIGABRT, SIGPIPE)] signal: Signal,
 ) {
     let host = Host::new(LockFiles);
-    host.work.write("worker", WORKER_THAT_SURVIVES_SIGTERM);
+    host.work
+        .write("worker", WORKER_THAT_ONLY_PRINTS_ON_SIGTERM);
     let mut run = host
         .tasklock("--name job --notify-all")
         .arg("echo $TASKLOCK_EVENT >> events")
         .sh("ulimit -c 0; sh worker; true")
         .start();
-    let script = command_above(host.work.wait_for_pid("pid"));
+    let script = command_of_job_containing(host.work.wait_for_pid("pid"));
 
     send(script, signal);
 
@@ -88,16 +97,19 @@ fn a_script_that_crashes_keeps_the_lock_for_its_step_and_has_failed(
     assert_eq!(host.work.read("events"), "failed\n");
 }
 
+/// The outcome is decided when the script dies, so a later SIGTERM doesn't turn the event `failed` into
+/// `terminated`. The worker gets one SIGTERM because of the crash, and then the forwarded one.
 #[test]
 fn sigterm_during_the_wait_for_leftovers_does_not_hide_a_crash() {
     let host = Host::new(LockFiles);
-    host.work.write("worker", WORKER_THAT_SURVIVES_SIGTERM);
+    host.work
+        .write("worker", WORKER_THAT_ONLY_PRINTS_ON_SIGTERM);
     let mut run = host
         .tasklock("--name job --notify-all")
         .arg("echo $TASKLOCK_EVENT >> events")
         .sh("sh worker; true")
         .start();
-    let script = command_above(host.work.wait_for_pid("pid"));
+    let script = command_of_job_containing(host.work.wait_for_pid("pid"));
     send(script, SIGKILL);
     run.wait_for_stdout("terminating");
 
@@ -109,6 +121,8 @@ fn sigterm_during_the_wait_for_leftovers_does_not_hide_a_crash() {
     assert_eq!(host.work.read("events"), "failed\n");
 }
 
+/// SIGHUP and SIGQUIT may only request a reload or a thread dump, so the job can still succeed. SIGINT
+/// always cancels the job, without a notification, and spares only services under nohup or setsid.
 #[rstest]
 #[case::sighup(SIGHUP, "", true)]
 #[case::sigquit(SIGQUIT, "", true)]
@@ -120,7 +134,8 @@ fn a_job_that_carries_on_after_a_signal_keeps_its_services(
     #[case] counts_as_done: bool,
 ) {
     let host = Host::new(LockFiles);
-    host.work.write("worker", WORKER_THAT_SURVIVES_SIGTERM);
+    host.work
+        .write("worker", WORKER_THAT_ONLY_PRINTS_ON_SIGTERM);
     // A job has carried on if it outlives the signal by a second.
     let script = format!(
         "ulimit -c 0; trap 'signalled=1' HUP INT QUIT; {launcher} sh worker &

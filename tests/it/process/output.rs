@@ -126,6 +126,8 @@ fn the_output_is_complete_however_the_script_writes_it(
     assert_eq!(output, expected);
 }
 
+/// The harness sends the two streams to different files. Standard output is then probably data, as in
+/// `pg_dump > file`, so only standard error is hidden.
 #[test]
 fn stdout_is_passed_through_if_it_goes_elsewhere_than_stderr() {
     let host = Host::new(LockFiles);
@@ -217,6 +219,8 @@ fn unread_output_blocks_neither_the_job_nor_the_release_nor_sigterm() {
     run.wait().expect_signal(SIGTERM);
 }
 
+/// The job leaves a background service that still has the captured output open. What the service has
+/// printed so far ("begun") is shown only if the job fails.
 #[rstest]
 fn a_service_can_keep_printing_and_cron_does_not_wait_for_it(#[values(0, 3)] code: i32) {
     let host = Host::new(LockFiles);
@@ -248,6 +252,8 @@ fn a_service_can_keep_printing_and_cron_does_not_wait_for_it(#[values(0, 3)] cod
     wait_for_end(reader);
 }
 
+/// A separate helper process holds the captured output, and prints it if tasklock dies. With
+/// `--on-lost continue`, the job outlives tasklock, so its later output appears too.
 #[rstest]
 #[case::job_is_killed_too("stop", "before\n")]
 #[case::job_continues("continue", "before\nafter\n")]
@@ -301,6 +307,8 @@ fn what_a_service_prints_after_a_failure_is_neither_shown_nor_recorded() {
         .expect_in_stdout(r#""last_line":"disk full""#);
 }
 
+/// Only the history hides the password. The job's own output is unchanged, although
+/// `--output-on-failure` puts a message from tasklock in front of it.
 #[rstest]
 #[case::recorded("--record-last-line", "1\n", r#""no redis://u:…@h""#)]
 #[case::both(
@@ -348,6 +356,8 @@ fn record_last_line_keeps_the_streams_apart_and_records_nothing_after_a_success(
         .expect_in_stdout("\"last_line\":null");
 }
 
+/// The output passes through a helper process. If that helper stopped reading after a write error,
+/// `head` would die from SIGPIPE.
 #[test]
 fn a_full_disk_does_not_kill_a_command_whose_output_is_recorded() {
     needs!(LinuxHost);

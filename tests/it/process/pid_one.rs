@@ -82,6 +82,7 @@ fn an_orphan_that_ignores_sigterm_does_not_keep_the_container_beyond_max_runtime
     wait_until!(finished.survivors().is_empty());
 }
 
+/// tasklock normally leaves daemons alone, but the kernel kills them without warning when PID 1 exits.
 #[test]
 fn a_daemon_gets_sigterm_and_time_to_clean_up_before_the_container_exits() {
     needs!(Namespaces);
@@ -101,6 +102,8 @@ fn a_daemon_gets_sigterm_and_time_to_clean_up_before_the_container_exits() {
     assert_eq!(host.work.read("done"), "cleaned up\n");
 }
 
+/// The kernel kills all processes of a container when its PID 1 exits, which would lose the log's last
+/// line.
 #[test]
 fn a_slow_logger_can_finish_before_the_container_exits() {
     needs!(Namespaces);
@@ -118,6 +121,8 @@ fn a_slow_logger_can_finish_before_the_container_exits() {
     assert_eq!(host.work.read("log"), "last\n");
 }
 
+/// Before tasklock exits as PID 1, it sends SIGTERM to the remaining processes and waits for them.
+/// Without a limit on that wait, this test would hang.
 #[test]
 fn a_leftover_that_ignores_sigterm_keeps_the_container_only_for_kill_after() {
     needs!(Namespaces);

@@ -24,6 +24,7 @@ fn limit_of_two_processes() -> Vec<String> {
     wrapper.split(' ').map(str::to_owned).collect()
 }
 
+/// The job lowers tasklock's process limit, which counts threads too, after the lock has been acquired.
 #[rstest]
 fn a_run_that_can_start_no_more_threads_keeps_renewing_its_lease(
     #[values(false, true)] uses_sentinel: bool,
@@ -31,6 +32,7 @@ fn a_run_that_can_start_no_more_threads_keeps_renewing_its_lease(
     needs!(LinuxHost, Root);
     let server = Server::start();
     let monitor = server.monitor();
+    // Each fake Sentinel reports `server` as the master.
     let sentinels = [(); 3].map(|()| Fake::naming(&server).address());
     let url = if uses_sentinel {
         url_of(&sentinels)
@@ -73,6 +75,7 @@ fn a_run_that_can_start_no_process_exits_with_71() {
         .expect_in_stderr("tasklock: cannot start a process for true: ");
 }
 
+/// The limit counts threads too, and has room only for tasklock and the command.
 #[test]
 fn the_command_runs_without_helpers_if_the_process_limit_has_no_room_for_them() {
     needs!(LinuxHost, Root);
@@ -99,6 +102,8 @@ fn the_command_runs_without_helpers_if_the_process_limit_has_no_room_for_them() 
     }
 }
 
+/// tasklock normally looks up the server's name in a separate thread, which counts towards the process
+/// limit.
 #[test]
 fn a_host_name_is_looked_up_even_if_there_is_no_room_for_a_thread() {
     needs!(Root, Namespaces);

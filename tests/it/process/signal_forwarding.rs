@@ -9,8 +9,8 @@ use nix::sys::signal::Signal::{
 use rstest::rstest;
 
 use super::fixtures::{
-    DUPLICATE_WINDOW, LOG_SIGNALS, let_job_finish, logged_signals, request_count,
-    wait_for_logged_signals, wait_for_signal_delivery,
+    DUPLICATE_WINDOW, WRITE_PID_AND_KEEP_LOGGING_SIGNALS, let_job_finish, logged_signals,
+    request_count, wait_for_logged_signals, wait_for_signal_delivery,
 };
 use super::pid_one::first_process;
 use crate::support::process::{self, freeze, group, send, stopped, thaw};
@@ -20,7 +20,10 @@ use crate::support::{Cmd, Host, LockFiles, Redis, Running, wait_until};
 #[test]
 fn each_signal_to_tasklock_or_its_process_group_reaches_the_command_once() {
     let host = Host::new(LockFiles);
-    let run = host.tasklock("--name job").sh(LOG_SIGNALS).start();
+    let run = host
+        .tasklock("--name job")
+        .sh(WRITE_PID_AND_KEEP_LOGGING_SIGNALS)
+        .start();
     let command = host.work.wait_for_pid("pid");
     assert_eq!(
         group(command),
@@ -48,7 +51,7 @@ fn with_foreground_the_command_shares_the_process_group_and_still_gets_signals()
     let host = Host::new(LockFiles);
     let run = host
         .tasklock("--name job --foreground")
-        .sh(LOG_SIGNALS)
+        .sh(WRITE_PID_AND_KEEP_LOGGING_SIGNALS)
         .start();
     let command = host.work.wait_for_pid("pid");
     assert_eq!(group(command), Some(run.pid()));
@@ -61,6 +64,8 @@ fn with_foreground_the_command_shares_the_process_group_and_still_gets_signals()
     assert_eq!(logged_signals(&host), ["TERM"]);
 }
 
+/// The lease may have expired while tasklock was suspended, so tasklock doesn't wait for the next
+/// regular renewal.
 #[test]
 fn a_resumed_run_renews_its_lease_at_once_and_forwards_sigcont() {
     let host = Host::new(Redis);
@@ -68,7 +73,7 @@ fn a_resumed_run_renews_its_lease_at_once_and_forwards_sigcont() {
     // The first renewal is due after a second, and the second only after ten.
     let mut run = host
         .tasklock("--name job --ttl 600s -vv")
-        .sh(LOG_SIGNALS)
+        .sh(WRITE_PID_AND_KEEP_LOGGING_SIGNALS)
         .start();
     host.work.wait_for_pid("pid");
     run.wait_for_stderr("renewed");
@@ -88,7 +93,10 @@ fn a_resumed_run_renews_its_lease_at_once_and_forwards_sigcont() {
 fn the_lease_is_renewed_while_only_the_command_is_suspended() {
     let host = Host::new(Redis);
     let monitor = host.redis().monitor();
-    let run = host.tasklock("--name job --ttl 6s").sh(LOG_SIGNALS).start();
+    let run = host
+        .tasklock("--name job --ttl 6s")
+        .sh(WRITE_PID_AND_KEEP_LOGGING_SIGNALS)
+        .start();
     let command = host.work.wait_for_pid("pid");
 
     freeze(command);
@@ -97,6 +105,7 @@ fn the_lease_is_renewed_while_only_the_command_is_suspended() {
     wait_until!(request_count(&monitor) >= before + 3);
     assert!(stopped(command) && !stopped(run.pid()));
 
+    // The command logs the SIGCONT that resumes it.
     thaw(command);
     wait_for_logged_signals(&host, 1);
     let_job_finish(&host);
@@ -137,7 +146,7 @@ fn rare_signals_are_forwarded_too(#[values(false, true)] is_pid_one: bool) {
     };
     let run = host
         .tasklock("--name job")
-        .sh(LOG_SIGNALS)
+        .sh(WRITE_PID_AND_KEEP_LOGGING_SIGNALS)
         .under(wrapper)
         .start();
     host.work.wait_for_pid("pid");
@@ -147,7 +156,8 @@ fn rare_signals_are_forwarded_too(#[values(false, true)] is_pid_one: bool) {
         run.pid()
     };
 
-    // The numbers are SIGURG, SIGIO, SIGPWR and SIGRTMIN+3. Portable mode has no real-time signals.
+    // The numbers are SIGURG, SIGIO, SIGPWR and SIGRTMIN+3.
+    // The portable build (for macOS) has no real-time signals.
     let mut signals = vec!["WINCH", "23", "29", "30"];
     if !IS_PORTABLE {
         signals.push("37");
@@ -168,7 +178,10 @@ fn rare_signals_are_forwarded_too(#[values(false, true)] is_pid_one: bool) {
 fn signals_about_tasklock_itself_are_neither_forwarded_nor_fatal() {
     needs!(LinuxHost);
     let host = Host::new(LockFiles);
-    let run = host.tasklock("--name job").sh(LOG_SIGNALS).start();
+    let run = host
+        .tasklock("--name job")
+        .sh(WRITE_PID_AND_KEEP_LOGGING_SIGNALS)
+        .start();
     host.work.wait_for_pid("pid");
 
     for signal in [SIGCHLD, SIGPIPE, SIGXFSZ, SIGXCPU] {
@@ -182,12 +195,14 @@ fn signals_about_tasklock_itself_are_neither_forwarded_nor_fatal() {
     assert_eq!(host.work.read("signals"), "");
 }
 
+/// SIGKILL follows only if tasklock itself stops the job. Otherwise, the signal's sender decides how
+/// long to wait.
 #[test]
 fn kill_after_does_not_apply_to_a_forwarded_signal() {
     let host = Host::new(LockFiles);
     let mut run = host
         .tasklock("--name job --kill-after 10ms")
-        .sh(LOG_SIGNALS)
+        .sh(WRITE_PID_AND_KEEP_LOGGING_SIGNALS)
         .start();
     let command = host.work.wait_for_pid("pid");
 

@@ -10,7 +10,9 @@ use super::fixtures::{let_job_finish, logged_signals};
 use crate::support::process::{self, alive};
 use crate::support::{Host, LockFiles, Redis, Scratch, Store, wait_until};
 
-/// Celery lets its workers finish a task, and terraform needs its providers.
+/// A program that handles SIGTERM is expected to stop its own children: Celery, for example, lets its
+/// workers finish a task. The same goes for `unlock` (another name for `stop`), after which the run
+/// exits with 79.
 #[rstest]
 #[case::as_the_command("exec $PROGRAM", 3)]
 #[case::in_a_script("trap 'exit 7' TERM; $PROGRAM; exit 1", 7)]

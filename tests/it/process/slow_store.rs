@@ -72,6 +72,8 @@ fn only_a_terminating_signal_cancels_a_run_that_waits_for_the_store() {
     }
 }
 
+/// A run that finds its job already done requests the lock's status, so that its message can say who
+/// did the job.
 #[test]
 fn a_signal_cancels_a_skipped_run_while_it_looks_up_who_did_the_job() {
     let (_server, proxy, host) = redis_behind_a_proxy();
@@ -108,6 +110,7 @@ fn the_command_does_not_start_if_the_lock_is_granted_right_after_a_signal() {
     }
 }
 
+/// A cancelled run sends a release, in case its unanswered request for the lock is still granted.
 #[test]
 fn a_cancelled_run_leaves_no_lock_if_the_server_runs_its_requests_late() {
     let (server, proxy, host) = redis_behind_a_proxy();
@@ -119,13 +122,15 @@ fn a_cancelled_run_leaves_no_lock_if_the_server_runs_its_requests_late() {
     proxy.wait_for_requests(1);
 
     cancel_and_expect_prompt_exit(run, SIGTERM);
-    let sent = proxy.requests().len();
+    let requests_sent = proxy.requests().len();
     server.thaw();
 
-    wait_until!(request_count(&monitor) == sent);
+    wait_until!(request_count(&monitor) == requests_sent);
     assert!(!has_lock_key(&server));
 }
 
+/// A cancelled run sends a release on a second connection. The release leaves a marker in Redis, which
+/// bars the delayed request from taking the lock.
 #[test]
 fn a_cancelled_run_leaves_no_lock_if_its_release_overtakes_its_request() {
     let (server, proxy, host) = redis_behind_a_proxy();
@@ -157,6 +162,8 @@ fn a_cancelled_run_releases_a_lock_whose_grant_it_never_received() {
     wait_until!(!has_lock_key(&server));
 }
 
+/// The run gets the lock by repeating a request that is stuck in the proxy. Its release leaves a marker
+/// in Redis, which bars the original request from taking a lock that nobody would release.
 #[test]
 fn a_request_that_arrives_after_its_run_has_finished_does_not_take_the_lock() {
     let (server, proxy, host) = redis_behind_a_proxy();
@@ -172,6 +179,8 @@ fn a_request_that_arrives_after_its_run_has_finished_does_not_take_the_lock() {
     assert!(!has_lock_key(&server));
 }
 
+/// The run repeats a request that is stuck in the proxy, and finds the lock held. If the original
+/// request took the lock later, nobody would release it.
 #[test]
 fn a_request_that_arrives_after_its_run_was_skipped_does_not_take_the_lock() {
     let (server, proxy, host) = redis_behind_a_proxy();
@@ -187,6 +196,8 @@ fn a_request_that_arrives_after_its_run_was_skipped_does_not_take_the_lock() {
     assert!(!has_lock_key(&server));
 }
 
+/// The store counts a lock's skipped runs. Each of these two runs must add one, however many requests
+/// it sends.
 #[test]
 fn a_skipped_run_is_counted_once_however_slow_the_network_is() {
     let (server, proxy, host) = redis_behind_a_proxy();

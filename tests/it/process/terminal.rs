@@ -6,18 +6,23 @@ use nix::sys::signal::Signal::{SIGCONT, SIGHUP, SIGINT, SIGKILL, SIGSTOP, SIGTER
 use rstest::rstest;
 
 use super::fixtures::{
-    LOG_SIGNALS, let_job_finish, logged_signals, tasklock_above, wait_for_logged_signals,
+    WRITE_PID_AND_KEEP_LOGGING_SIGNALS, let_job_finish, logged_signals, tasklock_supervising,
+    wait_for_logged_signals,
 };
 use crate::support::process::{alive, group, helpers_of, send, wait_for_end};
 use crate::support::pty::{CTRL_BACKSLASH, CTRL_C, Terminal};
 use crate::support::{Host, LockFiles};
 
+/// The terminal signals both tasklock and the command, so forwarding the signal would duplicate it.
 #[rstest]
 #[case::ctrl_c(CTRL_C, "INT")]
 #[case::ctrl_backslash(CTRL_BACKSLASH, "QUIT")]
 fn each_signal_from_the_keyboard_reaches_the_command_once(#[case] key: &str, #[case] signal: &str) {
     let host = Host::new(LockFiles);
-    let mut terminal = host.tasklock("--name job").sh(LOG_SIGNALS).on_terminal();
+    let mut terminal = host
+        .tasklock("--name job")
+        .sh(WRITE_PID_AND_KEEP_LOGGING_SIGNALS)
+        .on_terminal();
     host.work.wait_for_pid("pid");
 
     for count in 1..=20 {
@@ -30,6 +35,8 @@ fn each_signal_from_the_keyboard_reaches_the_command_once(#[case] key: &str, #[c
     assert_eq!(logged_signals(&host), [signal; 20]);
 }
 
+/// bash aborts a loop only if its child has died from SIGINT, so tasklock must not merely exit with
+/// 130.
 #[rstest]
 fn ctrl_c_aborts_a_shell_loop_around_tasklock(#[values("bash", "sh")] shell: &str) {
     let host = Host::new(LockFiles);
@@ -95,7 +102,7 @@ fn a_hangup_reaches_the_command_through_an_interactive_shell() {
     let mut terminal = Terminal::bash_on(&host);
     terminal.type_line("tasklock --name job -- sh script");
     let command = host.work.wait_for_pid("pid");
-    let tasklock = tasklock_above(command);
+    let tasklock = tasklock_supervising(command);
 
     terminal.hang_up();
 
@@ -109,7 +116,10 @@ fn a_hangup_reaches_the_command_through_an_interactive_shell() {
 #[test]
 fn a_signal_to_tasklock_alone_reaches_the_command_once() {
     let host = Host::new(LockFiles);
-    let mut terminal = host.tasklock("--name job").sh(LOG_SIGNALS).on_terminal();
+    let mut terminal = host
+        .tasklock("--name job")
+        .sh(WRITE_PID_AND_KEEP_LOGGING_SIGNALS)
+        .on_terminal();
     let tasklock = terminal.pid();
     host.work.wait_for_pid("pid");
 
@@ -123,11 +133,15 @@ fn a_signal_to_tasklock_alone_reaches_the_command_once() {
     assert_eq!(logged_signals(&host), ["TERM", "INT", "USR1"]);
 }
 
-/// CI agents cancel a step in this way.
+/// CI agents cancel a step in this way. At a terminal, the command is in tasklock's process group and
+/// gets the signal directly, so tasklock must not forward it.
 #[test]
 fn a_signal_to_the_whole_process_group_reaches_the_command_once() {
     let host = Host::new(LockFiles);
-    let mut terminal = host.tasklock("--name job").sh(LOG_SIGNALS).on_terminal();
+    let mut terminal = host
+        .tasklock("--name job")
+        .sh(WRITE_PID_AND_KEEP_LOGGING_SIGNALS)
+        .on_terminal();
     let tasklock = terminal.pid();
     let process_group = -tasklock;
     host.work.wait_for_pid("pid");
@@ -165,6 +179,8 @@ fn sigterm_reaches_the_children_of_the_command_but_no_daemon() {
     send(daemon, SIGKILL);
 }
 
+/// Only the terminal's foreground process group can read from /dev/tty, as a password prompt does even
+/// if all streams are redirected.
 #[test]
 fn a_command_with_redirected_streams_stays_in_the_process_group_of_tasklock() {
     let host = Host::new(LockFiles);
@@ -176,16 +192,21 @@ fn a_command_with_redirected_streams_stays_in_the_process_group_of_tasklock() {
     terminal.type_line("tasklock --name job -- sh script < /dev/null > /dev/null 2>&1");
 
     let command = host.work.wait_for_pid("pid");
-    let tasklock = tasklock_above(command);
+    let tasklock = tasklock_supervising(command);
     assert_eq!(group(command), Some(tasklock));
     gate.open();
     assert_eq!(terminal.wait_for_exit_code(), 4);
 }
 
+/// The terminal sends SIGWINCH to both tasklock and the command, so forwarding the signal would
+/// duplicate it.
 #[test]
 fn each_window_resize_reaches_the_command_once() {
     let host = Host::new(LockFiles);
-    let mut terminal = host.tasklock("--name job").sh(LOG_SIGNALS).on_terminal();
+    let mut terminal = host
+        .tasklock("--name job")
+        .sh(WRITE_PID_AND_KEEP_LOGGING_SIGNALS)
+        .on_terminal();
     host.work.wait_for_pid("pid");
 
     for (index, columns) in (101..=105).enumerate() {
