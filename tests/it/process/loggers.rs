@@ -11,7 +11,7 @@ use super::fixtures::{
     wait_for_logged_signals,
 };
 use crate::support::process::{alive, wait_for_end};
-use crate::support::rights::Right;
+use crate::support::rights::needs;
 use crate::support::{Cmd, Host, LockFiles, Redis, Running, Store, wait_until};
 
 /// Starts `run` with a bash script, and waits for the first line in the file `log`.
@@ -113,8 +113,8 @@ fn a_deployment_rolls_back_however_it_logs(
 ) {
     let host = Host::new(store);
     // The portable build (for macOS) recognizes only anonymous pipes.
-    if script.starts_with("mkfifo") && !Right::OpenFilesOfOthers.is_given() {
-        return;
+    if script.starts_with("mkfifo") {
+        needs!(OpenFilesOfOthers);
     }
     let run = start_deployment(&host, host.tasklock("--name job"), script);
 
