@@ -2,7 +2,8 @@
 //!
 //! A seed gives the steps (`draw`). The driver (`play`) has them carried out (`stage`), and waits after
 //! each step until what it has seen (`history`) agrees with the `rules`. If it never does, the scenario
-//! is replayed and shortened (`shrink`), and printed as text (`step`) that [`assert_holds`] accepts.
+//! is replayed and shortened (`shrink`), and printed as text (`step`) that
+//! [`play_and_expect_no_broken_rule`] accepts.
 //!
 //! The README.md in this folder explains how to run the scenarios.
 
@@ -90,7 +91,7 @@ fn number_from_environment(name: &str) -> Option<u64> {
 
 /// Plays a scenario in the form that a failure prints, and panics if it breaks a rule.
 #[track_caller]
-fn assert_holds(text: &str) {
+fn play_and_expect_no_broken_rule(text: &str) {
     needs!(Subreaper);
     let program = Program::new();
     let scenario = Scenario::parse(text);
@@ -107,6 +108,10 @@ fn assert_holds(text: &str) {
     assert!(descriptions.is_empty(), "{}", descriptions.join("\n"));
 }
 
+/// Each seed gives a short scenario of real tasklock processes on one lock, with mishaps such as
+/// `kill -9` or a Redis restart. After each step, the rules in `rules/mod.rs` must hold: for example,
+/// no more jobs run than the lock allows. Any violation that `known-failures.txt` doesn't list fails
+/// the test.
 #[test]
 fn random_scenarios_keep_the_rules() {
     needs!(Subreaper);
@@ -137,8 +142,11 @@ fn random_scenarios_keep_the_rules() {
     );
 }
 
+/// A debugging aid that replays the steps that a failed random scenario has printed, such as
+/// `on redis; run a; crash a; run b`. It fails if they break a rule in `rules/mod.rs`, such as mutual
+/// exclusion.
 #[test]
 #[ignore = "plays the steps in SCENARIO_STEPS"]
 fn given_steps_keep_the_rules() {
-    assert_holds(&env::var("SCENARIO_STEPS").expect("SCENARIO_STEPS isn't set"));
+    play_and_expect_no_broken_rule(&env::var("SCENARIO_STEPS").expect("SCENARIO_STEPS isn't set"));
 }

@@ -14,10 +14,10 @@ use crate::support::TASKLOCK;
 use crate::support::rights::needs;
 
 /// A replacement that keeps the argument, and prints what a panic would print.
-const PANIC: &str = "$arg; echo panicked >&2";
+const PRINT_PANIC: &str = "$arg; echo panicked >&2";
 
 /// A tasklock that gets `replacement` for each argument that matches the shell pattern.
-fn misreading(pattern: &str, replacement: &str) -> Program {
+fn tasklock_that_misreads(pattern: &str, replacement: &str) -> Program {
     Program::with_content(format!(
         r#"#!/bin/sh
         for arg; do
@@ -29,6 +29,10 @@ fn misreading(pattern: &str, replacement: &str) -> Program {
     ))
 }
 
+/// Shows that each of the nine checks in `rules/mod.rs` can fail. A row gives the rule's number, an
+/// argument, what a faulty tasklock reads instead, and steps that must then break that rule. For
+/// example, reading `--slots=2` as `--slots=3` lets three jobs run, which breaks rule 1 (mutual
+/// exclusion).
 #[test]
 fn each_rule_notices_a_fault() {
     needs!(Subreaper);
@@ -49,7 +53,7 @@ fn each_rule_notices_a_fault() {
     thread::scope(|scope| {
         for (rule, pattern, replacement, steps) in cases {
             scope.spawn(move || {
-                let program = misreading(pattern, replacement);
+                let program = tasklock_that_misreads(pattern, replacement);
                 let scenario = Scenario::parse(&format!("on redis; {steps}"));
 
                 let failure = replay(&program.path, &scenario, Pace::Slow).pop();
@@ -61,19 +65,22 @@ fn each_rule_notices_a_fault() {
     });
 }
 
+/// A scenario's failure normally counts only if `confirm` can reproduce it, but one overlap or panic is
+/// proof enough. Here a faulty tasklock causes the failure, and `confirm` gets the correct program,
+/// with which the failure can't recur.
 #[rstest]
 #[case::an_overlap("--slots=1", "--url=local:$HOME", "jobs overlap")]
-#[case::a_panic_in_a_run("--slots=1", PANIC, "tasklock panics")]
-#[case::a_panic_in_a_dry_run("--dry-run", PANIC, "tasklock panics")]
-#[case::a_panic_in_status("status", PANIC, "tasklock panics")]
-#[case::a_panic_in_a_subcommand("pause", PANIC, "tasklock panics")]
+#[case::a_panic_in_a_run("--slots=1", PRINT_PANIC, "tasklock panics")]
+#[case::a_panic_in_a_dry_run("--dry-run", PRINT_PANIC, "tasklock panics")]
+#[case::a_panic_in_status("status", PRINT_PANIC, "tasklock panics")]
+#[case::a_panic_in_a_subcommand("pause", PRINT_PANIC, "tasklock panics")]
 fn a_conclusive_failure_counts_even_if_no_replay_repeats_it(
     #[case] pattern: &str,
     #[case] replacement: &str,
     #[case] symptom: &str,
 ) {
     needs!(Subreaper);
-    let faulty = misreading(pattern, replacement);
+    let faulty = tasklock_that_misreads(pattern, replacement);
     let scenario = Scenario::parse("on lock-files; run a after-dry-run; run b --slots=1; pause");
     let failure = replay(&faulty.path, &scenario, Pace::Slow).pop();
 
@@ -85,10 +92,13 @@ fn a_conclusive_failure_counts_even_if_no_replay_repeats_it(
     );
 }
 
+/// The faulty tasklock reads `--slots=1` as `--slots=2`, so run `c` takes a second slot that it
+/// shouldn't have. The shrinker must remove every step and option that this failure doesn't need. The
+/// failure's kind names the store, the symptom and the remaining options.
 #[test]
 fn a_failure_is_shrunk_to_steps_that_can_be_pasted() {
     needs!(Subreaper);
-    let program = misreading("--slots=1", "--slots=2");
+    let program = tasklock_that_misreads("--slots=1", "--slots=2");
     let scenario = Scenario::parse(
         "on lock-files
         run a --sequence=1

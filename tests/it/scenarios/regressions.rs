@@ -1,10 +1,16 @@
 //! Scenarios that once broke a rule, as the shrinker printed them.
+//!
+//! `run a` starts a tasklock process called `a`, whose job runs until a later step finishes it. `step.rs`
+//! explains the other words. The rules in `rules/mod.rs` check the results that the comments describe.
 
-use super::assert_holds;
+use super::play_and_expect_no_broken_rule;
 
+/// Run `a` holds the lock. A reply from Redis is lost, so `b` repeats its request and finds itself in
+/// the queue. `b` must stop `a` and start, without mistaking its own entry for an older waiter to
+/// replace.
 #[test]
 fn a_run_whose_request_is_repeated_does_not_replace_itself() {
-    assert_holds(
+    play_and_expect_no_broken_rule(
         "on redis-with-short-leases
         run a
         lose-reply
@@ -12,9 +18,12 @@ fn a_run_whose_request_is_repeated_does_not_replace_itself() {
     );
 }
 
+/// The job of `a` starts `b`, whose job starts `c` without tasklock's environment variables, as sudo
+/// would. `a` and `b` hold the only two slots that `c` may use. `c` must still recognize them as its
+/// ancestors and exit, because waiting would be a deadlock.
 #[test]
 fn a_reader_without_its_environment_does_not_wait_for_two_ancestors() {
-    assert_holds(
+    play_and_expect_no_broken_rule(
         "on redis
         run a
         run b --slots=3 inside=a
@@ -22,9 +31,12 @@ fn a_reader_without_its_environment_does_not_wait_for_two_ancestors() {
     );
 }
 
+/// Run `a` holds the lock. Build 4 (`b`) is next in the queue, and build 3 (`c`) may not run after a
+/// higher number. Since `c` has no chance to start, it must leave `a` running and `b` waiting, despite
+/// `--replace`.
 #[test]
 fn a_run_stops_nobody_if_a_higher_sequence_waits_ahead() {
-    assert_holds(
+    play_and_expect_no_broken_rule(
         "on lock-files
         run a
         run b --wait --sequence=4
@@ -32,9 +44,11 @@ fn a_run_stops_nobody_if_a_higher_sequence_waits_ahead() {
     );
 }
 
+/// `--once-per` allows two attempts. `tasklock stop` stops the first (`a`), and `b` starts the second.
+/// `c` must replace `b` and start, instead of stopping `b` and then being skipped for lack of attempts.
 #[test]
-fn a_run_stops_nobody_if_that_would_use_up_the_last_attempt() {
-    assert_holds(
+fn a_run_that_replaces_the_last_attempt_of_a_period_gets_to_start() {
+    play_and_expect_no_broken_rule(
         "on redis
         run a --once-per
         run b --wait --once-per
@@ -43,9 +57,11 @@ fn a_run_stops_nobody_if_that_would_use_up_the_last_attempt() {
     );
 }
 
+/// The lock file of `a` is deleted, and `b` arrives at once (`&`), before `a` can restore it. `b` must
+/// be refused because of its lower build number, and `a` must keep running.
 #[test]
 fn a_refused_run_does_not_stop_a_holder_whose_lock_file_was_deleted() {
-    assert_holds(
+    play_and_expect_no_broken_rule(
         "on lock-files
         run a --sequence=3
         delete-lock-files &
@@ -53,9 +69,12 @@ fn a_refused_run_does_not_stop_a_holder_whose_lock_file_was_deleted() {
     );
 }
 
+/// Run `b` takes the lock after `a` has crashed. The lock file and the state file are then deleted, and
+/// `d` arrives at once (`&`), before `b` can restore them. `d` must be skipped, and `b` must keep
+/// running.
 #[test]
 fn the_first_holder_after_a_crash_keeps_its_lock_when_all_files_are_deleted() {
-    assert_holds(
+    play_and_expect_no_broken_rule(
         "on lock-files
         run a
         crash a
@@ -65,9 +84,11 @@ fn the_first_holder_after_a_crash_keeps_its_lock_when_all_files_are_deleted() {
     );
 }
 
+/// The script `b` takes the lock with `tasklock acquire --while`, starts `g` in the background, and
+/// gets SIGTERM. `b` must exit, but `g` holds a slot of its own, so it may keep running.
 #[test]
 fn a_background_run_outlives_its_script_under_its_own_slot() {
-    assert_holds(
+    play_and_expect_no_broken_rule(
         "on lock-files
         run b script
         run g --slots=2 inside=b
@@ -75,9 +96,12 @@ fn a_background_run_outlives_its_script_under_its_own_slot() {
     );
 }
 
+/// Run `d` takes over from `b`. Its job ignores SIGTERM (`stubborn`) and starts the nested run `f`.
+/// `tasklock stop` therefore leads to SIGKILL, which also kills the helper that would free the slot of
+/// `f`. Both jobs must be gone, and `stop` must return once that slot's lease has expired.
 #[test]
 fn stop_returns_when_the_lease_of_a_killed_nested_run_has_expired() {
-    assert_holds(
+    play_and_expect_no_broken_rule(
         "on redis-with-short-leases
         run b
         run d --wait stubborn
@@ -87,9 +111,12 @@ fn stop_returns_when_the_lease_of_a_killed_nested_run_has_expired() {
     );
 }
 
+/// Two holders die without a result: the tasklock of `b` gets SIGKILL, and `a` loses all its processes,
+/// as in a host crash. The run `last` finds both crashes, and must report them. One notification that
+/// names either run is enough.
 #[test]
 fn crashes_that_are_found_together_share_a_notification() {
-    assert_holds(
+    play_and_expect_no_broken_rule(
         "on lock-files
         run a --slots=3 --notify
         run b --slots=2
@@ -100,9 +127,11 @@ fn crashes_that_are_found_together_share_a_notification() {
     );
 }
 
+/// Build 2 (`d`) normally may neither replace nor follow build 3 (`b`). Deleting the lock's files loses
+/// the recorded number, so `d` is allowed to stop `b` and start. The two jobs still mustn't overlap.
 #[test]
 fn sequence_numbers_start_afresh_when_all_files_are_deleted() {
-    assert_holds(
+    play_and_expect_no_broken_rule(
         "on lock-files
         run b --sequence=3
         delete-all-files
@@ -110,9 +139,12 @@ fn sequence_numbers_start_afresh_when_all_files_are_deleted() {
     );
 }
 
+/// Redis restarts from an old snapshot, in which the lease of `a` has expired although its job is still
+/// running. The three waiters must keep waiting, so that `a` can take its lock back and no jobs
+/// overlap.
 #[test]
 fn waiters_leave_the_lock_to_its_holder_after_a_restart_from_a_snapshot() {
-    assert_holds(
+    play_and_expect_no_broken_rule(
         "on redis-with-short-leases
         run a
         run b --wait
