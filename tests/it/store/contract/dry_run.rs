@@ -6,6 +6,8 @@ use rstest::rstest;
 
 use crate::support::{Host, Job, LockFiles, NO_SERVER, Redis, RedisCluster, Store};
 
+/// A dry run exits with 75 if the run would wait or be skipped, even where `--ok-if-done` or `-E 0`
+/// makes the real run exit with 0. Both exit with 79 if a higher `--sequence` number has already run.
 #[rstest]
 fn a_dry_run_gives_the_verdict_of_the_real_run(
     #[values(LockFiles, Redis, RedisCluster)] store: Store,
@@ -67,6 +69,8 @@ fn a_dry_run_says_whom_it_would_replace_and_replaces_nobody(
     waiter.wait().expect_code(0);
 }
 
+/// A nested run that needs the whole lock would wait for its own parent, which is a usage error (64).
+/// With `--slots`, it may run beside its parent.
 #[rstest]
 fn a_nested_dry_run_finds_the_deadlock(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -116,6 +120,7 @@ fn a_dry_run_creates_no_file_and_runs_no_hook_even_after_an_error() {
             .run();
 
         dry_run.expect_code(code).expect_in_stderr(message);
+        // This is the password in the URL `NO_SERVER`.
         dry_run.expect_not_printed("secret");
         for directory in [host.work.path(), host.locks.path()] {
             assert_eq!(fs::read_dir(directory).unwrap().count(), 0, "{dry_run}");
@@ -123,6 +128,8 @@ fn a_dry_run_creates_no_file_and_runs_no_hook_even_after_an_error() {
     }
 }
 
+/// A forgotten setting would silently keep every job from running. So the environment variable is
+/// ignored, and the configuration key is an error (78).
 #[test]
 fn only_the_command_line_of_a_run_can_make_it_a_dry_run() {
     let host = Host::new(LockFiles);

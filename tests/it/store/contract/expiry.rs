@@ -13,6 +13,8 @@ fn records_will_expire(host: &Host) -> bool {
     ttl > 0
 }
 
+/// The Redis key with an unused lock's records has an expiry, so that abandoned locks don't pile up.
+/// Here, a run that has already released the lock sends more requests, which have no effect.
 #[test]
 fn requests_that_change_nothing_leave_the_expiry_in_place() {
     let host = Host::new(Redis);
@@ -29,6 +31,8 @@ fn requests_that_change_nothing_leave_the_expiry_in_place() {
     assert!(records_will_expire(&host));
 }
 
+/// The Redis key with a lock's records has an expiry unless the lock is held. The frozen server runs
+/// the waiter's script (`EVALSHA`) after the waiter's timeout, and mustn't make that key permanent.
 #[test]
 fn a_request_that_arrives_after_its_timeout_leaves_the_expiry_in_place() {
     let host = Host::new(Redis);
@@ -47,6 +51,8 @@ fn a_request_that_arrives_after_its_timeout_leaves_the_expiry_in_place() {
     assert!(records_will_expire(&host));
 }
 
+/// The Redis key with a lock's records has an expiry unless a tasklock run holds the lock. Here the
+/// holder is another program, which wouldn't restore that expiry when it releases the lock.
 #[test]
 fn the_records_expire_while_runs_wait_for_a_plain_set_nx_lock() {
     let host = Host::new(Redis);
@@ -59,6 +65,8 @@ fn the_records_expire_while_runs_wait_for_a_plain_set_nx_lock() {
     assert!(records_will_expire(&host));
 }
 
+/// `tasklock forget --host` marks a participant (a `user@host`) as retired. If that creates the Redis
+/// key with the lock's records, the key needs an expiry like that of any unused lock.
 #[test]
 fn retiring_a_participant_of_an_unknown_lock_leaves_no_permanent_key() {
     let host = Host::new(Redis);
@@ -71,6 +79,7 @@ fn retiring_a_participant_of_an_unknown_lock_leaves_no_permanent_key() {
     assert!(records_will_expire(&host));
 }
 
+/// The Redis key with a lock's records, such as its history, has an expiry only while no slot is held.
 #[test]
 fn the_records_expire_only_once_the_last_slot_is_freed_by_force() {
     let host = Host::new(Redis);
@@ -87,6 +96,8 @@ fn the_records_expire_only_once_the_last_slot_is_freed_by_force() {
     assert!(records_will_expire(&host));
 }
 
+/// An unused lock's records normally expire. The highest `--sequence` number has to stay, because an
+/// older build could otherwise run again.
 #[test]
 fn the_records_of_a_lock_with_a_sequence_never_expire() {
     let host = Host::new(Redis);

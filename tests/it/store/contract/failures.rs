@@ -18,6 +18,7 @@ fn failures_are_counted_beyond_the_history_until_a_run_succeeds(
         let mut run = host.client("a");
         run.wait_for_grant();
         run.finish(outcome);
+        // The store's reply to the release says how many runs in a row have failed.
         run.store.series_length()
     };
 
@@ -52,10 +53,13 @@ fn a_crash_counts_as_a_failure_and_only_one_run_learns_of_it(
         assert_eq!(second.acquire().after_crash, None);
     }
 
+    // The series of failures now consists of "failing", "crashing" and "first".
     first.finish(FAILED);
     assert_eq!(first.store.series_length(), Some(3));
 }
 
+/// The crash uses the period's only attempt. The skipped run is the first to notice, and its reply
+/// tells it to report the crash. The next holder mustn't send a second notification.
 #[rstest]
 fn the_next_holder_learns_that_a_skipped_run_has_already_reported_the_crash(
     #[values(LockFiles, Redis)] store: Store,

@@ -7,6 +7,8 @@ use super::HOUR;
 use crate::support::store::{FAILED, SUCCEEDED, TRY, list};
 use crate::support::{Host, LockFiles, Redis, RedisCluster, Store};
 
+/// `tasklock forget` deletes the history, the done key and period, and the minimum hold. The fencing
+/// token must keep growing, or a database would reject the next run's writes as stale.
 #[rstest]
 fn only_the_fence_of_a_forgotten_lock_remains(
     #[values(LockFiles, Redis, RedisCluster)] store: Store,

@@ -42,6 +42,7 @@ fn a_finished_run_is_recorded_with_its_holder_times_and_outcome(
     assert!(recorded.duration_ms.unwrap() < MINUTE_MS);
 }
 
+/// A run cancels its grant if it no longer wants the lock when it gets it, for example after Ctrl-C.
 #[rstest]
 fn every_outcome_is_recorded_in_order_but_a_cancelled_grant_is_not(
     #[values(LockFiles, Redis)] store: Store,

@@ -51,6 +51,7 @@ fn a_skipped_run_learns_who_holds_the_lock(#[values(LockFiles, Redis, RedisClust
     holder.renew();
 }
 
+/// A run repeats its request if the reply is lost, and mustn't be locked out by its own first request.
 #[rstest]
 fn a_repeated_request_is_granted_again_with_the_same_fence(
     #[values(LockFiles, Redis, RedisCluster)] store: Store,
@@ -220,6 +221,8 @@ fn the_details_of_a_holder_are_stored_unchanged(
     assert_eq!(other.history()[0].holder, details);
 }
 
+/// Each run identifies its requests with a random token. Granting a request that arrives after the
+/// run's release would leave the lock with a run that has already exited.
 #[rstest]
 fn a_released_token_is_never_granted_again(#[values(Redis, RedisCluster)] store: Store) {
     let host = Host::new(store);

@@ -29,6 +29,7 @@ fn every_lock_is_listed_with_its_status(#[values(LockFiles, Redis, RedisCluster)
     let mut runs = names.map(|lock| host.client("a").lock(lock).slots(2).holding());
 
     // Each lock gets a finished run, a skip or a waiter.
+    // The second run has no --slots, so one held slot keeps it out.
     let mut waiters = Vec::new();
     for (index, run) in runs.iter_mut().enumerate() {
         let mut second = host.client("b").lock(names[index]);

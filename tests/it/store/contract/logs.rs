@@ -107,6 +107,8 @@ fn a_successful_run_deletes_its_saved_output(#[values(LockFiles, Redis)] store: 
     assert_eq!(saved.unwrap(), Default::default());
 }
 
+/// `--output-on-failure` makes tasklock record standard output as well as standard error. "…" stands
+/// for the dropped lines and for each secret.
 #[rstest]
 fn the_last_16_kb_of_output_are_saved_without_secrets_and_shown_as_plain_text(
     #[values(LockFiles, Redis)] store: Store,
@@ -186,6 +188,8 @@ fn a_failure_in_any_slot_is_saved(#[values(LockFiles, Redis)] store: Store) {
         .expect_in_stdout("== running on other in slot 0 for ");
 }
 
+/// A store keeps two outputs for a lock: that of a running job (`live`) and that of the latest failure.
+/// Each row makes a change on behalf of a numbered run, and says whose outputs are stored afterwards.
 #[rstest]
 fn the_output_of_an_older_run_never_replaces_that_of_a_newer_run(
     #[values(LockFiles, Redis)] store: Store,
@@ -236,6 +240,8 @@ fn the_output_of_an_older_run_never_replaces_that_of_a_newer_run(
     }
 }
 
+/// A running job uploads its output, and deletes it after a success. Leftover output normally means a
+/// crash and becomes the latest failure, but these two runs are on record as successes.
 #[rstest]
 fn output_that_a_successful_run_failed_to_delete_does_not_replace_the_last_failure(
     #[values(Redis, RedisCluster)] store: Store,

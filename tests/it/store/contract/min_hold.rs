@@ -98,6 +98,8 @@ fn a_run_whose_command_never_started_leaves_no_minimum_hold(
     }
 }
 
+/// A release with `NOT_STARTED` normally leaves no minimum hold, but it can't cancel the minimum hold
+/// of a run that has already finished. Neither can a stop request.
 #[rstest]
 fn only_a_forced_unlock_cancels_a_minimum_hold(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -162,6 +164,8 @@ fn a_minimum_hold_blocks_only_its_own_slot(#[values(LockFiles, Redis)] store: St
     assert!(remaining <= 5 * MINUTE, "{remaining:?}");
 }
 
+/// Skips during a minimum hold are counted (`blocked`) in the history entry of the run that set it.
+/// They stay there after a forced unlock has cancelled the minimum hold, and after the next run.
 #[rstest]
 fn the_history_shows_who_was_skipped_by_a_minimum_hold(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);

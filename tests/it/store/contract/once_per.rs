@@ -85,6 +85,7 @@ fn a_period_counts_from_the_start_of_a_run_not_from_its_grant_or_release(
     assert_eq!(hourly("e").skip_reason(), Some(Skip::DoneInPeriod));
 }
 
+/// A period allows two attempts. All five runs get the lock, because only the two failures count.
 #[rstest]
 fn a_run_whose_command_never_started_uses_no_attempt(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -103,6 +104,8 @@ fn a_run_whose_command_never_started_uses_no_attempt(#[values(LockFiles, Redis)]
     assert_eq!(hourly("b").skip_reason(), Some(Skip::FailedInPeriod(2)));
 }
 
+/// A run repeats its request if the reply is lost. A period allows two attempts, so one is left for
+/// `b`.
 #[rstest]
 fn a_repeated_request_uses_only_one_attempt(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -116,6 +119,8 @@ fn a_repeated_request_uses_only_one_attempt(#[values(LockFiles, Redis)] store: S
     assert_eq!(host.client("b").once_per(HOUR).skip_reason(), None);
 }
 
+/// `--once-per` and `--once-key` ignore the failures and successes of runs that have no `--once-*`
+/// option.
 #[rstest]
 fn ordinary_runs_count_neither_for_a_period_nor_for_a_key(
     #[values(LockFiles, Redis)] store: Store,
@@ -208,6 +213,8 @@ fn attempts_that_are_still_running_do_not_count_as_failures(
     assert_eq!(hourly("late").skip_reason(), Some(Skip::FailedInPeriod(3)));
 }
 
+/// The reply to a release says if the period has no attempts left. Here, the crash and the failure use
+/// one attempt each.
 #[rstest]
 fn a_crash_in_another_slot_counts_as_a_failure(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);

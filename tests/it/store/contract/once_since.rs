@@ -75,6 +75,7 @@ fn the_second_failure_skips_the_waiters_but_not_a_later_run(
     assert_eq!(nightly("e").skip_reason(), Some(Skip::DoneInPeriod));
 }
 
+/// A crashed run can't report its own failure, so the store tells the next holder in `after_crash`.
 #[rstest]
 fn a_crash_is_reported_once(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -89,6 +90,8 @@ fn a_crash_is_reported_once(#[values(LockFiles, Redis)] store: Store) {
     assert_eq!(nightly("later").acquire().after_crash, None);
 }
 
+/// The waiters give up after two failed attempts. Only the first of them gets `CrashedInPeriod`, so
+/// that the crash causes one notification.
 #[rstest]
 fn a_second_crash_skips_the_waiters_and_is_reported_to_one_of_them(
     #[values(LockFiles, Redis)] store: Store,
@@ -122,6 +125,7 @@ fn a_crash_is_reported_to_the_next_holder_even_if_another_waiter_notices_it_firs
     let mut next = nightly("next").waiting();
     let mut last = nightly("last");
 
+    // `last` repeats its request until it sees that the lease has expired, but `next` is ahead of it.
     wait_until!(last.queue().held.is_none());
 
     let grant = next.wait_for_grant();

@@ -36,6 +36,8 @@ fn participants_by_name(host: &Host, subcommand: &str) -> Vec<Value> {
     participants
 }
 
+/// A participant is a `user@host` (set here with `--holder`) that has requested the lock. Its `cause`
+/// says why it was skipped, and is null if it got the lock.
 #[rstest]
 fn each_participant_is_shown_with_the_result_of_its_last_request(
     #[values(LockFiles, Redis)] store: Store,
@@ -251,6 +253,7 @@ fn a_run_that_is_killed_while_it_waits_is_shown_as_interrupted(
     let delayed = host
         .tasklock("-q --name job --holder web3 --jitter 30d -- true")
         .start();
+    // This run sleeps for its random --jitter delay. Wait until it has installed its signal handler.
     wait_until!(catches(delayed.pid(), Signal::SIGTERM));
 
     for run in [waiter, delayed] {
@@ -294,6 +297,8 @@ fn status_quotes_names_with_commas_and_shortens_long_names(
     status.expect_in_stdout(&("x".repeat(59) + "…"));
 }
 
+/// The store records when each participant (a `user@host`) last tried to run the job. This run started
+/// an hour ago, and gives the lock back unused, as it would after Ctrl-C.
 #[rstest]
 fn a_run_that_cancels_its_grant_is_recorded_with_its_start_time(
     #[values(LockFiles, Redis)] store: Store,
@@ -312,6 +317,8 @@ fn a_run_that_cancels_its_grant_is_recorded_with_its_start_time(
     assert!(status.ago(status.participants[0].at) >= HOUR);
 }
 
+/// A participant is a `user@host` that has requested the lock, and `--min-hosts` counts their hosts. A
+/// participant's `cause` says why it hasn't run, and becomes null when it gets the lock.
 #[rstest]
 fn a_waiter_counts_as_a_participant(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -333,6 +340,8 @@ fn a_waiter_counts_as_a_participant(#[values(LockFiles, Redis)] store: Store) {
     assert_eq!(web2()["cause"], Value::Null);
 }
 
+/// A participant is a `user@host` that has requested the lock. When there are too many to keep, the
+/// store prefers the regular ones, which have requested it on three different days.
 #[rstest]
 fn many_one_off_participants_do_not_evict_a_regular_participant(
     #[values(LockFiles, Redis)] store: Store,

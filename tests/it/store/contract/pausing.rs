@@ -12,7 +12,7 @@ use crate::support::{Host, Job, LockFiles, Redis, RedisCluster, Store, wait_unti
 
 /// Runs tasklock as if `user` had called it through sudo, expects success, and returns its output.
 #[track_caller]
-fn run_as(host: &Host, user: &str, args: &str) -> String {
+fn run_as_user(host: &Host, user: &str, args: &str) -> String {
     let finished = host.tasklock(args).env("SUDO_USER", user).run();
     finished.expect_code(0);
     finished.stdout
@@ -53,6 +53,8 @@ fn a_paused_lock_skips_every_run_and_says_why(
     host.tasklock("--name job -- true").run().expect_code(0);
 }
 
+/// The holder runs on until `unlock` stops it (exit code 79). The lock is then unused, but neither the
+/// waiter nor a new run may start before `resume`.
 #[rstest]
 fn a_pause_leaves_the_holder_running_but_lets_no_run_follow_it(
     #[values(LockFiles, Redis, RedisCluster)] store: Store,
@@ -182,10 +184,10 @@ fn the_longer_of_two_users_pauses_is_in_effect(
 ) {
     let host = Host::new(store);
     host.tasklock("--name job -- true").run().expect_code(0);
-    run_as(&host, "ann", "pause job 2h --reason upgrade");
+    run_as_user(&host, "ann", "pause job 2h --reason upgrade");
 
     for args in ["pause job 1s", "pause * 1s"] {
-        let shorter = run_as(&host, "bob", args);
+        let shorter = run_as_user(&host, "bob", args);
         assert!(shorter.starts_with("job: paused by ann@"), "{shorter}");
         assert!(
             shorter.ends_with("; that pause outlasts yours and remains in effect\n"),
@@ -193,19 +195,19 @@ fn the_longer_of_two_users_pauses_is_in_effect(
         );
     }
 
-    let longer = run_as(&host, "bob", "pause job 3h");
+    let longer = run_as_user(&host, "bob", "pause job 3h");
     assert!(longer.starts_with("job: paused by bob@"), "{longer}");
     assert!(longer.contains("; was paused by ann@"), "{longer}");
 
     // When one user shortens their pause, the other user's pause applies again.
-    let shortened = run_as(&host, "bob", "pause job 1h");
+    let shortened = run_as_user(&host, "bob", "pause job 1h");
     assert!(shortened.starts_with("job: paused by ann@"), "{shortened}");
-    let shortened = run_as(&host, "ann", "pause job 2s");
+    let shortened = run_as_user(&host, "ann", "pause job 2s");
     assert!(shortened.starts_with("job: paused by bob@"), "{shortened}");
 
     // Resuming lifts both pauses.
-    run_as(&host, "ann", "pause job 4h");
-    let resumed = run_as(&host, "ann", "resume job");
+    run_as_user(&host, "ann", "pause job 4h");
+    let resumed = run_as_user(&host, "ann", "resume job");
     assert!(
         resumed.starts_with("job: free; was paused by ann@"),
         "{resumed}"
@@ -214,16 +216,18 @@ fn the_longer_of_two_users_pauses_is_in_effect(
     host.tasklock("--name job -- true").run().expect_code(0);
 }
 
+/// Each user has their own pause, and the longest is in effect. Bob's pause must still be on record
+/// when Ann shortens hers.
 #[rstest]
 fn a_third_pause_does_not_displace_a_longer_pause(
     #[values(LockFiles, Redis, RedisCluster)] store: Store,
 ) {
     let host = Host::new(store);
-    run_as(&host, "ann", "pause job 3h");
-    run_as(&host, "bob", "pause job 2h");
-    run_as(&host, "cleo", "pause job 1h");
+    run_as_user(&host, "ann", "pause job 3h");
+    run_as_user(&host, "bob", "pause job 2h");
+    run_as_user(&host, "cleo", "pause job 1h");
 
-    let shortened = run_as(&host, "ann", "pause job 1m");
+    let shortened = run_as_user(&host, "ann", "pause job 1m");
 
     assert!(shortened.starts_with("job: paused by bob@"), "{shortened}");
 }
@@ -248,6 +252,7 @@ fn a_pause_that_expires_while_it_is_being_set_leaves_other_pauses_in_place(
     }
 }
 
+/// `status --max-age` exits with 1 because the job has no recent success, and its message says why.
 #[rstest]
 fn max_age_blames_a_missed_run_on_the_pause_even_after_resume(
     #[values(LockFiles, Redis, RedisCluster)] store: Store,
@@ -255,19 +260,21 @@ fn max_age_blames_a_missed_run_on_the_pause_even_after_resume(
     let host = Host::new(store);
     let check = || host.tasklock("status -q --max-age 1h job").run();
 
-    run_as(&host, "ann", "pause job 1h --reason upgrade");
+    run_as_user(&host, "ann", "pause job 1h --reason upgrade");
     host.tasklock("-q --name job --holder web1 -- true")
         .run()
         .expect_code(75)
         .expect_silent();
     check().expect_code(1).expect_in_stdout(", paused by ann@");
 
-    run_as(&host, "ann", "resume job");
+    run_as_user(&host, "ann", "resume job");
     check()
         .expect_code(1)
         .expect_in_stdout(", skipped (paused by ann@");
 }
 
+/// `pause --wait` waits for running jobs to finish before maintenance. With a mistyped name, it would
+/// succeed while the real job still runs, so it reports a usage error (64) instead.
 #[rstest]
 fn pause_with_wait_rejects_names_that_are_probably_mistyped(
     #[values(LockFiles, Redis, RedisCluster)] store: Store,
@@ -353,6 +360,7 @@ fn a_pause_covers_all_slots(#[values(LockFiles, Redis, RedisCluster)] store: Sto
 
     holder.succeed();
     run().expect_code(75).expect_in_stderr("paused");
+    // `status` exits with 75 too if no run could start.
     host.tasklock("status job").run().expect_code(75);
 }
 
@@ -397,6 +405,7 @@ fn status_list_history_and_doctor_show_a_pause(
         .run()
         .expect_code(0);
 
+    // The final 1 is the first digit of a Unix timestamp.
     let metric = "tasklock_paused_until_timestamp_seconds{name=\"job\"} 1";
     for (args, code, text) in [
         ("status job", 75, "job: paused by "),
@@ -422,6 +431,7 @@ fn status_list_history_and_doctor_show_a_pause(
     assert!(!listed.expect_code(0).stdout.contains("job"), "{listed}");
 }
 
+/// While both a pause and a minimum hold apply, a skipped run reports the minimum hold.
 #[rstest]
 fn a_minimum_hold_survives_pause_and_resume(
     #[values(LockFiles, Redis, RedisCluster)] store: Store,

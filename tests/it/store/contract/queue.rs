@@ -266,6 +266,8 @@ fn status_shows_the_waiters_in_order(#[values(LockFiles, Redis, RedisCluster)] s
     assert_eq!(holder.status().waiting, Some(2));
 }
 
+/// The network may deliver a request after the release with which its run left the queue. That request
+/// mustn't queue or grant anything, because the run has exited.
 #[rstest]
 fn a_late_request_from_a_waiter_that_gave_up_is_refused(
     #[values(Redis, RedisCluster)] store: Store,

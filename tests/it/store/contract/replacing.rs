@@ -90,6 +90,8 @@ fn replace_running_also_stops_the_holder_and_tells_it_why(
     newest.wait().expect_code(0).expect_exact_stdout("ran\n");
 }
 
+/// `--replace running` stops only as many holders as it takes to free a slot. A stopped run exits with
+/// 79.
 #[rstest]
 fn with_slots_only_the_oldest_holder_is_stopped_and_only_if_no_slot_is_free(
     #[values(LockFiles, Redis)] store: Store,
@@ -108,6 +110,8 @@ fn with_slots_only_the_oldest_holder_is_stopped_and_only_if_no_slot_is_free(
     second.succeed();
 }
 
+/// With `--replace running`, each run stops the older holder (exit code 79), and makes older waiters
+/// give up (75).
 #[rstest]
 fn of_ten_overlapping_deployments_only_the_newest_finishes(
     #[values(LockFiles, Redis)] store: Store,
@@ -177,6 +181,8 @@ fn a_holder_always_learns_which_run_replaces_it_even_if_two_runs_race(
     );
 }
 
+/// `--replace running` holds back while a minimum hold would keep the newer run out, and then stops the
+/// holder, which exits with 79.
 #[rstest]
 fn a_holder_is_stopped_once_its_minimum_hold_has_expired(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -190,6 +196,8 @@ fn a_holder_is_stopped_once_its_minimum_hold_has_expired(#[values(LockFiles, Red
     holder.wait().expect_code(79);
 }
 
+/// A run with `--replace` replaces nobody while a minimum hold is in its way. Its next request
+/// (`retry_in`) must therefore be due by the time the minimum hold expires.
 #[rstest]
 fn a_replacing_run_retries_as_soon_as_a_minimum_hold_expires(
     #[values(LockFiles, Redis)] store: Store,
@@ -227,6 +235,8 @@ fn a_replaced_run_leaves_its_attempt_to_the_newer_run(#[values(LockFiles, Redis)
     holder.succeed();
 }
 
+/// `--replace running` replaces the holder's whole pipeline. The later step gets the lock first, as
+/// waiting steps of that pipeline do, but is then stopped and exits with 79.
 #[rstest]
 fn a_step_of_an_older_pipeline_is_replaced_even_if_it_arrives_after_the_newer_run(
     #[values(LockFiles, Redis)] store: Store,
@@ -246,6 +256,8 @@ fn a_step_of_an_older_pipeline_is_replaced_even_if_it_arrives_after_the_newer_ru
     later_step.wait().expect_code(79);
 }
 
+/// These builds would time out before the pause expires, but `resume` lifts it early. The newest build
+/// then runs, and the builds that it replaces exit with 75.
 #[rstest]
 fn an_early_resume_starts_the_newest_run_that_is_still_waiting(
     #[values("waiting", "running")] mode: &str,
@@ -277,6 +289,9 @@ fn an_early_resume_starts_the_newest_run_that_is_still_waiting(
     older.wait().expect_code(0);
 }
 
+/// Both waiters would time out before the pause expires. In that case, `--replace` spares an older
+/// waiter only if that waiter can wait for longer. The first step has reserved the lock for its
+/// pipeline, and `pause --wait` treats a reserved lock as busy.
 #[rstest]
 fn during_a_pause_a_waiting_step_is_replaced_if_it_would_time_out_first(
     #[values(LockFiles, Redis)] store: Store,

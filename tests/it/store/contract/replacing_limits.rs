@@ -10,6 +10,7 @@ use super::{HOUR, MINUTE};
 use crate::support::store::SUCCEEDED;
 use crate::support::{Host, Job, LockFiles, Redis, Store};
 
+/// `--replace running` stops the holder (exit code 79) only when the newer run can start in its place.
 #[rstest]
 fn the_holder_of_a_paused_lock_is_not_stopped_until_resume(
     #[values(LockFiles, Redis)] store: Store,
@@ -47,6 +48,8 @@ fn a_nested_run_reports_a_deadlock_instead_of_replacing_its_parent(
         .expect_in_stderr("deadlock");
 }
 
+/// A nested run can't get its parent's lock, so it exits with 64 and must leave the waiter alone.
+/// Without the environment variable `TASKLOCK_CHAIN`, it has to recognize its parent in the store.
 #[rstest]
 fn a_deadlocked_nested_run_replaces_no_waiter_even_without_tasklock_chain(
     #[values(LockFiles, Redis)] store: Store,
@@ -96,6 +99,8 @@ fn a_run_that_will_time_out_before_it_can_start_replaces_nobody(
     holder.succeed();
 }
 
+/// `--replace` goes by when a run started, not by when its request arrives. The holder is a pipeline
+/// step, whose success leaves the lock reserved for the next step.
 #[rstest]
 fn a_delayed_request_replaces_no_newer_holder_waiter_or_reservation(
     #[values(LockFiles, Redis)] store: Store,
@@ -132,6 +137,9 @@ fn a_step_replaces_no_step_of_its_own_pipeline(#[values(LockFiles, Redis)] store
     third.wait().expect_code(0);
 }
 
+/// Both modes make the outsider give up (75). `--replace waiting` spares the pipeline's waiting step,
+/// so that no deployment is left half done. `--replace running` replaces that step too, and stops the
+/// running step (79).
 #[rstest]
 fn only_replace_running_interrupts_the_pipeline_that_holds_the_lock(
     #[values("waiting", "running")] mode: &str,
@@ -161,6 +169,8 @@ fn only_replace_running_interrupts_the_pipeline_that_holds_the_lock(
     newer.wait().expect_code(0);
 }
 
+/// `--replace` affects only older runs. A nested run and a later pipeline step belong to the holder,
+/// which is older than the waiter.
 #[rstest]
 fn neither_a_nested_run_nor_the_next_step_of_the_holder_replaces_a_waiter(
     #[values(LockFiles, Redis)] store: Store,
@@ -188,6 +198,8 @@ fn neither_a_nested_run_nor_the_next_step_of_the_holder_replaces_a_waiter(
     waiter.wait().expect_code(0);
 }
 
+/// `--replace running` stops either all the holders in its way or none, because stopping only some
+/// would waste their work. The writer has no `--slots`, so it needs the whole lock.
 #[rstest]
 fn no_holder_is_stopped_if_another_holder_would_still_keep_the_run_out(
     #[values(LockFiles, Redis)] store: Store,

@@ -28,6 +28,8 @@ fn end_reservation(host: &Host, pipeline: &str) -> EndReservation {
         .unwrap()
 }
 
+/// A successful step's release reserves the lock for its pipeline. If the reply is lost, the step sends
+/// the release again.
 #[rstest]
 fn a_repeated_release_keeps_the_reservation(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -41,6 +43,8 @@ fn a_repeated_release_keeps_the_reservation(#[values(LockFiles, Redis)] store: S
     }
 }
 
+/// A pipeline is overtaken if another run gets the lock between its steps. Its retried step can't run,
+/// so that step's `--replace waiting` mustn't make the waiter give up.
 #[rstest]
 fn an_overtaken_step_replaces_no_waiter(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -59,6 +63,7 @@ fn an_overtaken_step_replaces_no_waiter(#[values(LockFiles, Redis)] store: Store
     waiter.expect_still_waiting();
 }
 
+/// Pipeline 1 keeps the lock reserved between its two steps, while four other pipelines queue up.
 #[rstest]
 fn waiters_keep_their_order_behind_a_reservation(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -96,6 +101,7 @@ fn only_the_last_step_of_a_pipeline_counts_as_a_success(#[values(LockFiles, Redi
     assert_eq!(skip, Some(Skip::DoneInPeriod));
 }
 
+/// Only the earlier steps have `--once-per`, but the job counts as done when the last step succeeds.
 #[rstest]
 fn a_period_is_done_once_the_pipeline_of_its_step_has_finished(
     #[values(LockFiles, Redis)] store: Store,
@@ -112,6 +118,9 @@ fn a_period_is_done_once_the_pipeline_of_its_step_has_finished(
     assert_eq!(skip, Some(Skip::DoneInPeriod));
 }
 
+/// A pipeline carries on after `--once-key` has skipped a step. Like a successful step, the skipped
+/// step therefore extends its pipeline's reservation to `--keep`, or frees the lock if it is the last
+/// step.
 #[rstest]
 fn a_step_that_is_skipped_as_done_still_applies_its_keep_to_the_reservation(
     #[values(LockFiles, Redis)] store: Store,
@@ -140,6 +149,8 @@ fn a_step_that_is_skipped_as_done_still_applies_its_keep_to_the_reservation(
     assert_eq!(host.client("observer").status().last_success, None);
 }
 
+/// After a last or failed step, the lock is kept only to give a waiting step of that pipeline its turn.
+/// If `--once-key` then skips the waiting step, the lock is freed despite that step's `--keep`.
 #[rstest]
 fn a_waiting_step_that_is_done_reserves_nothing_for_a_finished_or_failed_pipeline(
     #[values(LockFiles, Redis)] store: Store,
@@ -160,6 +171,7 @@ fn a_waiting_step_that_is_done_reserves_nothing_for_a_finished_or_failed_pipelin
     assert!(waiter.status().is_free());
 }
 
+/// Once a pipeline has the lock, its waiting steps go before all other waiters, even earlier ones.
 #[rstest]
 #[case::killed(Client::kill)]
 #[case::unlocked_by_force(|mut step: Client| drop(step.force_unlock()))]
@@ -191,7 +203,9 @@ fn waiting_steps_go_first_even_if_the_running_step_is_aborted(
     outsider.finish(SUCCEEDED);
 }
 
-/// This test leaves out Redis, which would drop a waiter that doesn't repeat its request when woken.
+/// When a step finishes, the lock is reserved for its pipeline if another of its steps is still
+/// waiting. This test leaves out Redis, which would drop a waiter that doesn't repeat its request when
+/// woken.
 #[test]
 fn a_step_keeps_its_turn_when_another_step_stops_waiting() {
     let host = Host::new(LockFiles);
@@ -210,7 +224,9 @@ fn a_step_keeps_its_turn_when_another_step_stops_waiting() {
     assert_eq!(slot.reserved_for.as_deref(), Some("4711"));
 }
 
-/// This test leaves out Redis, which would drop a waiter that doesn't repeat its request when woken.
+/// When a step finishes, the lock is reserved for its pipeline if another of its steps is waiting, even
+/// if that step joined the queue before the pipeline had the lock. This test leaves out Redis, which
+/// would drop a waiter that doesn't repeat its request when woken.
 #[test]
 fn a_step_that_waited_behind_another_run_keeps_its_turn() {
     let host = Host::new(LockFiles);
@@ -230,6 +246,8 @@ fn a_step_that_waited_behind_another_run_keeps_its_turn() {
     assert_eq!(slot.reserved_for.as_deref(), Some("4711"));
 }
 
+/// A successful step reserves the lock for its pipeline. `tasklock release --step-of PIPELINE` ends
+/// that reservation, which doesn't count as a success of the job.
 #[rstest]
 fn a_reservation_can_be_released_only_by_its_pipeline_and_only_between_steps(
     #[values(LockFiles, Redis)] store: Store,
@@ -255,6 +273,8 @@ fn a_reservation_can_be_released_only_by_its_pipeline_and_only_between_steps(
     assert_eq!(waiter.status().last_success, None);
 }
 
+/// A pipeline is cancelled by ending its reservation before its last step. Once another pipeline has
+/// run, continuing would overwrite a newer deployment.
 #[rstest]
 fn a_cancelled_pipeline_can_continue_only_until_another_run_starts(
     #[values(LockFiles, Redis)] store: Store,
@@ -274,6 +294,8 @@ fn a_cancelled_pipeline_can_continue_only_until_another_run_starts(
     );
 }
 
+/// A rollback reruns a step of an old pipeline. Such a step is refused as overtaken only if its
+/// pipeline never finished, and a failed or cancelled rollback doesn't undo that finish.
 #[rstest]
 fn a_finished_pipeline_can_be_rolled_back_to_again_and_again(
     #[values(LockFiles, Redis)] store: Store,
@@ -290,6 +312,8 @@ fn a_finished_pipeline_can_be_rolled_back_to_again_and_again(
     }
 }
 
+/// The store records the last request of each participant (a `user@host`), so that `status` can explain
+/// why it was skipped.
 #[rstest]
 fn a_skip_names_the_pipeline_that_the_lock_is_reserved_for(
     #[values(LockFiles, Redis)] store: Store,
@@ -305,6 +329,8 @@ fn a_skip_names_the_pipeline_that_the_lock_is_reserved_for(
     assert_eq!(skipped.reserved_for.as_deref(), Some("4711"));
 }
 
+/// The next step is granted the reserved lock, but gives it back without running its command. The
+/// reservation then continues with its original expiry time.
 #[rstest]
 fn a_cancelled_grant_restores_the_reservation(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -321,6 +347,8 @@ fn a_cancelled_grant_restores_the_reservation(#[values(LockFiles, Redis)] store:
     last_step(&host, "1").acquire();
 }
 
+/// A run with `--slots` that a step's command starts may hold a slot beside that step. The next step
+/// has no `--slots`, so it needs every slot to be free.
 #[rstest]
 fn the_next_step_waits_for_a_run_that_was_nested_in_the_previous_step(
     #[values(LockFiles, Redis)] store: Store,

@@ -11,7 +11,7 @@ use crate::support::store::{Client, FAILED, QUEUE, SUCCEEDED, TRY};
 use crate::support::{Host, LockFiles, Redis, RedisCluster, Store, wait_until};
 
 /// A run with this `--sequence`, which is also its holder name.
-fn build(host: &Host, sequence: &str) -> Client {
+fn build_with_sequence(host: &Host, sequence: &str) -> Client {
     host.client(sequence).sequence(sequence)
 }
 
@@ -24,18 +24,20 @@ fn expect_outdated_by(sequence: &str, reply: Acquire) {
     assert_eq!(newer.holder.who, sequence);
 }
 
+/// A run with `--sequence [SOURCE:]N` is refused as outdated if a higher N of its source has had the
+/// lock. `status` shows each source's highest number, and why the run was skipped.
 #[rstest]
 fn only_a_lower_number_of_the_same_source_is_outdated(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let highest = "shop:99999999999999";
     // A build counts even if it fails.
-    build(&host, highest).run_job(FAILED);
+    build_with_sequence(&host, highest).run_job(FAILED);
 
     host.client("no sequence").run_job(SUCCEEDED);
     for sequence in [highest, "blog:1", "0"] {
-        build(&host, sequence).run_job(SUCCEEDED);
+        build_with_sequence(&host, sequence).run_job(SUCCEEDED);
     }
-    let mut lower = build(&host, "shop:99999999999998");
+    let mut lower = build_with_sequence(&host, "shop:99999999999998");
     expect_outdated_by(highest, lower.request(TRY));
 
     let status = lower.status_with(Detail::Full);
@@ -55,12 +57,13 @@ fn only_a_lower_number_of_the_same_source_is_outdated(#[values(LockFiles, Redis)
     assert_eq!(skipped.by.as_deref(), Some(highest));
 }
 
+/// A build is outdated as soon as a build with a higher `--sequence` number gets the lock.
 #[rstest]
 fn a_waiter_gives_up_once_it_is_outdated(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
-    let mut holder = build(&host, "99").holding();
-    let mut newer = build(&host, "101").waiting();
-    let mut older = build(&host, "100").waiting();
+    let mut holder = build_with_sequence(&host, "99").holding();
+    let mut newer = build_with_sequence(&host, "101").waiting();
+    let mut older = build_with_sequence(&host, "100").waiting();
 
     holder.finish(SUCCEEDED);
     newer.wait_for_grant();
@@ -68,29 +71,33 @@ fn a_waiter_gives_up_once_it_is_outdated(#[values(LockFiles, Redis)] store: Stor
     expect_outdated_by("101", older.request(QUEUE));
 }
 
+/// Build 100 may not run after build 101, so its `--replace running` must neither stop the holder nor
+/// make the waiter give up.
 #[rstest]
 fn an_outdated_run_replaces_nobody(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
-    let mut holder = build(&host, "101").holding();
+    let mut holder = build_with_sequence(&host, "101").holding();
     let mut waiter = host.client("waiter").waiting();
 
-    let mut outdated = build(&host, "100").replace(Replace::Running);
+    let mut outdated = build_with_sequence(&host, "100").replace(Replace::Running);
     expect_outdated_by("101", outdated.first_attempt(Duration::ZERO));
 
     holder.renew();
     waiter.expect_still_waiting();
 }
 
+/// `--replace waiting` makes earlier waiters give up, unless their `--sequence SOURCE:N` shows that
+/// they are newer builds. Numbers from different sources can't be compared.
 #[rstest]
 fn replace_spares_only_waiters_with_a_higher_number_of_the_same_source(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
     let _holder = host.client("holder").holding();
-    let mut higher = build(&host, "a:101").waiting();
-    let mut equal = build(&host, "a:100").waiting();
-    let mut other_source = build(&host, "b:500").waiting();
-    let mut replacing = build(&host, "a:100").replace(Replace::Waiting);
+    let mut higher = build_with_sequence(&host, "a:101").waiting();
+    let mut equal = build_with_sequence(&host, "a:100").waiting();
+    let mut other_source = build_with_sequence(&host, "b:500").waiting();
+    let mut replacing = build_with_sequence(&host, "a:100").replace(Replace::Waiting);
 
     // A run replaces only waiters that are certainly older. That takes a prompt reply, so retry.
     wait_until!({
@@ -103,6 +110,8 @@ fn replace_spares_only_waiters_with_a_higher_number_of_the_same_source(
     assert_eq!(equal.request(QUEUE), Acquire::Skipped(replaced));
 }
 
+/// For `--sequence SOURCE:N`, the store remembers the highest N of up to `SOURCES_MAX` sources, and
+/// refuses lower numbers as outdated.
 #[rstest]
 fn the_most_recently_used_sources_are_kept_until_the_lock_is_forgotten(
     #[values(LockFiles, Redis)] store: Store,
@@ -110,52 +119,71 @@ fn the_most_recently_used_sources_are_kept_until_the_lock_is_forgotten(
     let host = Host::new(store);
     let mut admin = host.client("admin");
     for sequence in ["reused:5", "oldest:5", "reused:5"] {
-        build(&host, sequence).run_job(SUCCEEDED);
+        build_with_sequence(&host, sequence).run_job(SUCCEEDED);
         admin.wait_for_clock_tick();
     }
 
     // These sources exceed the limit by one.
     for source in 1..SOURCES_MAX {
-        build(&host, &format!("{source}:5")).run_job(SUCCEEDED);
+        build_with_sequence(&host, &format!("{source}:5")).run_job(SUCCEEDED);
     }
 
     let sources = admin.status().sequences;
     assert_eq!(sources.len(), SOURCES_MAX);
     assert!(sources.iter().all(|granted| granted.source != "oldest"));
-    expect_outdated_by("reused:5", build(&host, "reused:4").request(TRY));
+    expect_outdated_by(
+        "reused:5",
+        build_with_sequence(&host, "reused:4").request(TRY),
+    );
 
     admin.forget();
-    build(&host, "reused:4").run_job(SUCCEEDED);
+    build_with_sequence(&host, "reused:4").run_job(SUCCEEDED);
 }
 
+/// Build 101 reverts to the content that is already deployed, so `--once-key` skips it. Its number must
+/// still count, or the late build 100 would deploy the change that was reverted.
 #[rstest]
 fn a_build_that_is_skipped_as_done_still_outdates_older_builds(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    build(&host, "99").once_key("good").run_job(SUCCEEDED);
+    build_with_sequence(&host, "99")
+        .once_key("good")
+        .run_job(SUCCEEDED);
 
-    let revert = build(&host, "101").once_key("good").request(TRY);
-    let older = build(&host, "100").once_key("broken").request(TRY);
+    let revert = build_with_sequence(&host, "101")
+        .once_key("good")
+        .request(TRY);
+    let older = build_with_sequence(&host, "100")
+        .once_key("broken")
+        .request(TRY);
 
     assert_eq!(revert, Acquire::Skipped(Skip::DoneForKey));
     expect_outdated_by("101", older);
 }
 
+/// A build that `--once-key` skips normally still records its number, which locks out lower numbers. It
+/// doesn't while a pipeline holds or reserves the lock, because that would leave a deployment half
+/// done.
 #[rstest]
 fn a_skipped_build_does_not_outdate_a_pipeline_that_is_under_way(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    build(&host, "99").once_key("good").run_job(SUCCEEDED);
-    let newer_build = || build(&host, "101").once_key("good");
+    build_with_sequence(&host, "99")
+        .once_key("good")
+        .run_job(SUCCEEDED);
+    let newer_build = || build_with_sequence(&host, "101").once_key("good");
 
-    let mut first_step = build(&host, "100").step_of("deploy").keep(HOUR).holding();
+    let mut first_step = build_with_sequence(&host, "100")
+        .step_of("deploy")
+        .keep(HOUR)
+        .holding();
     assert_eq!(newer_build().skip_reason(), Some(Skip::DoneForKey));
     first_step.finish(SUCCEEDED);
     assert_eq!(newer_build().skip_reason(), Some(Skip::DoneForKey));
 
-    let mut last_step = build(&host, "100").step_of("deploy");
+    let mut last_step = build_with_sequence(&host, "100").step_of("deploy");
     last_step.acquire();
 }
 
@@ -181,17 +209,20 @@ fn a_deployment_with_another_key_makes_the_previous_key_due_again(
     assert_eq!(is_good_key_due(), is_deployment);
 }
 
+/// A script may call `tasklock acquire` again with the token of the lock that it holds. A lower
+/// `--sequence` number is then refused, and a higher number becomes the one that later runs must reach.
 #[rstest]
 fn the_sequence_of_a_repeated_acquire_is_checked_and_recorded(
     #[values(Redis, RedisCluster)] store: Store,
 ) {
     let host = Host::new(store);
-    let mut holder = build(&host, "5");
+    let mut holder = build_with_sequence(&host, "5");
     let fence = holder.acquire().fence;
-    let with_same_token = |sequence| build(&host, sequence).token(&holder.claim.token);
+    let with_same_token =
+        |sequence| build_with_sequence(&host, sequence).token(&holder.claim.token);
 
     expect_outdated_by("5", with_same_token("3").request(TRY));
     assert_eq!(with_same_token("9").acquire().fence, fence);
 
-    expect_outdated_by("9", build(&host, "7").request(TRY));
+    expect_outdated_by("9", build_with_sequence(&host, "7").request(TRY));
 }

@@ -48,12 +48,16 @@ fn each_slot_is_renewed_and_released_independently(#[values(LockFiles, Redis)] s
     // A repeated request keeps its slot, although a lower slot is free now.
     assert_eq!(second.acquire(), grants[1]);
     second.renew();
+
+    // A lock counts as free if any of its slots is.
     let status = first.status();
     assert!(status.is_free());
     assert_eq!(status.held().map(|held| held.slot).collect::<Vec<_>>(), [1]);
     second.finish(FAILED);
 }
 
+/// The writer has no `--slots`, so it needs every slot to be free. In the history, `blocked` counts the
+/// runs that were skipped because of a holder.
 #[rstest]
 fn a_skip_is_recorded_at_the_run_that_caused_it(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -86,6 +90,7 @@ fn fences_grow_in_each_slot(#[values(LockFiles, Redis)] store: Store) {
     }
 }
 
+/// A run with `--slots N` may take slots 0 to N-1, whatever limit the other runs have.
 #[rstest]
 fn a_run_uses_only_the_slots_below_its_own_limit(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -122,6 +127,8 @@ fn a_run_without_slots_excludes_all_runs_except_those_nested_in_it(
     host.client("writer").acquire();
 }
 
+/// A writer (a run without `--slots`) needs every slot to be free. It could wait forever if new readers
+/// (runs with `--slots`) kept taking the free slots.
 #[rstest]
 fn a_waiting_writer_keeps_new_readers_out(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -139,6 +146,8 @@ fn a_waiting_writer_keeps_new_readers_out(#[values(LockFiles, Redis)] store: Sto
     writer.wait_for_grant();
 }
 
+/// A writer (a run without `--slots`) needs every slot to be free, so it can never start inside the
+/// command of a reader, which holds a slot.
 #[rstest]
 fn a_writer_nested_in_a_reader_is_told_that_its_parent_holds_the_lock(
     #[values(LockFiles, Redis)] store: Store,
@@ -184,6 +193,8 @@ fn the_slot_of_a_crashed_holder_is_granted_again_with_a_larger_fence(
     assert!(grant.fence > old_fence);
 }
 
+/// A writer (a run without `--slots`) needs every slot to be free. When it repeats its request, as
+/// after a lost reply, the records of the released slots mustn't keep it out.
 #[rstest]
 fn a_writer_can_repeat_its_request_right_after_readers_have_finished(
     #[values(LockFiles, Redis)] store: Store,
@@ -200,6 +211,8 @@ fn a_writer_can_repeat_its_request_right_after_readers_have_finished(
     assert_eq!(writer.acquire(), grant);
 }
 
+/// A writer (a run without `--slots`) needs every slot to be free, even if the readers disagree about
+/// how many slots there are.
 #[rstest]
 fn a_writer_is_kept_out_by_a_slot_beyond_the_limit_of_the_latest_run(
     #[values(LockFiles, Redis)] store: Store,
@@ -217,6 +230,9 @@ fn a_writer_is_kept_out_by_a_slot_beyond_the_limit_of_the_latest_run(
     assert!(readers[2].holds(&slot));
 }
 
+/// The writer has no `--slots`, so it waits for the outer reader's slot. If the nested reader queued
+/// behind the writer, all three would deadlock. A nested run normally learns of its parent from
+/// `TASKLOCK_CHAIN`, which sudo removes.
 #[rstest]
 #[case::in_a_run("tasklock --name job --slots 9 -- sh inner.sh")]
 #[case::as_under_sudo("tasklock --name job --slots 9 -- env -u TASKLOCK_CHAIN sh inner.sh")]
@@ -247,6 +263,9 @@ fn a_nested_reader_goes_before_a_waiting_writer(
     }
 }
 
+/// A writer (a run without `--slots`) holds the whole lock, but its own command may start a reader (a
+/// run with `--slots`). The exit code comes from `tasklock status`, which exits with 75 for a held
+/// lock.
 #[rstest]
 fn a_writer_still_holds_the_lock_after_its_nested_reader_has_finished(
     #[values(LockFiles, Redis)] store: Store,

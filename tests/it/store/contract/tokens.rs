@@ -12,6 +12,8 @@ use crate::support::{Host, Redis, RedisCluster, Store};
 /// What `tasklock release` reports.
 const RELEASED: ReleaseReason = ReleaseReason::ran(RunOutcome::Released, Duration::ZERO);
 
+/// A script may retry `tasklock acquire` with the same `--token`. The network may then deliver the
+/// first call's cancellation again, after the second call has got the lock.
 #[rstest]
 fn a_late_cancellation_does_not_free_the_lock_of_the_next_run_with_that_token(
     #[values(Redis, RedisCluster)] store: Store,
@@ -29,6 +31,8 @@ fn a_late_cancellation_does_not_free_the_lock_of_the_next_run_with_that_token(
     next.finish(RELEASED);
 }
 
+/// A script that holds the lock calls `tasklock acquire` again with its token, and that call is
+/// interrupted. Only the second call is cancelled, whether or not its request had reached Redis.
 #[rstest]
 fn cancelling_a_repeated_acquire_refuses_its_late_request_but_keeps_the_lock(
     #[values(Redis, RedisCluster)] store: Store,
@@ -48,6 +52,8 @@ fn cancelling_a_repeated_acquire_refuses_its_late_request_but_keeps_the_lock(
     }
 }
 
+/// `tasklock refresh` and `tasklock release` are separate processes that know the token from
+/// `tasklock acquire`, but not the slot.
 #[rstest]
 fn a_token_is_enough_to_renew_and_release_the_right_slot(
     #[values(Redis, RedisCluster)] store: Store,
@@ -65,6 +71,7 @@ fn a_token_is_enough_to_renew_and_release_the_right_slot(
     assert_eq!(process_with(&second).release(RELEASED), Release::Released);
 }
 
+/// A token identifies a holder to `tasklock refresh` and `tasklock release`.
 #[rstest]
 fn a_token_that_holds_nothing_learns_whether_the_lock_is_free_or_taken(
     #[values(Redis, RedisCluster)] store: Store,
@@ -90,6 +97,7 @@ fn a_token_that_holds_nothing_learns_whether_the_lock_is_free_or_taken(
     assert_eq!(reply, Release::Lost(Loss::Freed));
 }
 
+/// Any process that has the holder's token can lengthen or shorten the lease.
 #[rstest]
 fn a_refresh_or_a_repeated_acquire_sets_a_new_ttl(#[values(Redis, RedisCluster)] store: Store) {
     let host = Host::new(store);
@@ -107,6 +115,8 @@ fn a_refresh_or_a_repeated_acquire_sets_a_new_ttl(#[values(Redis, RedisCluster)]
     assert!((2 * MINUTE..=HOUR).contains(&lease_left()));
 }
 
+/// A script that holds the lock through the token from `tasklock acquire` might ignore `tasklock stop`.
+/// Its lease can't be extended, so the lock becomes free regardless.
 #[rstest]
 fn after_a_stop_request_a_token_can_release_its_lock_but_not_extend_it(
     #[values(Redis, RedisCluster)] store: Store,
@@ -124,6 +134,8 @@ fn after_a_stop_request_a_token_can_release_its_lock_but_not_extend_it(
     assert_eq!(extending.release(FAILED), Release::Released);
 }
 
+/// Repeating a request with a holder's token normally succeeds. But a request without `--slots` is for
+/// the whole lock, and each of these tokens holds only one slot.
 #[rstest]
 fn a_token_cannot_turn_one_slot_into_the_whole_lock(#[values(Redis, RedisCluster)] store: Store) {
     let host = Host::new(store);

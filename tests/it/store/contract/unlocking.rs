@@ -40,6 +40,7 @@ fn a_holder_that_is_asked_to_stop_keeps_the_lock_until_it_releases_it(
     assert_eq!(host.client("late").expect_skipped().stop_requested_by, None);
 }
 
+/// Redis notifies the holder, so that it can react without waiting for its next scheduled renewal.
 #[rstest]
 fn a_holder_is_woken_by_a_stop_request_and_by_a_forced_unlock(
     #[values(true, false)] has_waited: bool,

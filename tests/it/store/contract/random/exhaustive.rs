@@ -28,6 +28,9 @@ fn check_every_sequence_of_three(options: &[Vec<Choice>]) {
     });
 }
 
+/// Each row holds the options of one run. For every sequence of up to three such runs, Redis and lock
+/// files must give the same replies, and follow the rules in `docs/design.md`. For example, a lower
+/// `--sequence` never starts after a higher one, and `--replace` affects only older runs.
 #[test]
 fn all_short_sequences_of_deployments_follow_the_rules() {
     check_every_sequence_of_three(&[
@@ -44,6 +47,10 @@ fn all_short_sequences_of_deployments_follow_the_rules() {
     ]);
 }
 
+/// Each row holds the options of one run. Readers (with `Slots`) share the lock, writers need all of
+/// it, and `Nested(0)` is started by the first run's command. For every sequence of up to three such
+/// runs, Redis and lock files must give the same replies, and follow the rules in `docs/design.md`,
+/// such as serving waiters in order.
 #[test]
 fn all_short_sequences_of_readers_and_writers_follow_the_rules() {
     check_every_sequence_of_three(&[

@@ -122,6 +122,8 @@ fn try_all<T: Clone + Debug>(length: usize, steps: &[T], test: impl Fn(&[T]) -> 
     }
 }
 
+/// Sends 64 random sequences of requests (runs, crashes, pauses and so on) to both stores. Their
+/// replies and records must be equal, and must follow the rules in `docs/design.md`.
 #[test]
 fn redis_and_lock_files_have_the_same_rules() {
     in_own_process(|clock, server| {
