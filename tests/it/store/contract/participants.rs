@@ -294,7 +294,9 @@ fn status_quotes_names_with_commas_and_shortens_long_names(
     let status = host.tasklock("status job").run();
 
     status.expect_in_stdout("\"Doe, Jane\"");
+    // The long name is cut to 60 columns, including the ellipsis.
     status.expect_in_stdout(&("x".repeat(59) + "…"));
+    status.expect_not_printed(&"x".repeat(60));
 }
 
 /// The store records when each participant (a `user@host`) last tried to run the job. This run started
