@@ -28,6 +28,8 @@ fn read_state_file(host: &Host) -> Value {
     serde_json::from_str(host.locks.read("job.tasklock").lines().last().unwrap()).unwrap()
 }
 
+/// A slot's record is the JSON object in Redis that describes its holder. If the record is damaged,
+/// the holder writes it again with its next renewal, so that the job isn't stopped.
 #[rstest]
 fn a_holder_keeps_its_slot_and_repairs_a_corrupt_record(#[values(0, 1)] slot: usize) {
     let host = Host::new(Redis);
@@ -131,6 +133,8 @@ fn a_huge_reason_or_server_error_is_truncated_in_messages() {
     }
 }
 
+/// A lock has one `participant:` field for each user and host that has requested it. Runs prune
+/// these fields, so there are normally nowhere near 10,000.
 #[test]
 fn a_record_with_far_too_many_fields_hides_no_lock() {
     let host = Host::new(Redis);
@@ -192,6 +196,8 @@ fn a_corrupt_history_entry_hides_only_itself() {
     }
 }
 
+/// Exit code 1 comes from `false`, and shows that the command ran. The `once` record is deleted
+/// after each run, because otherwise the failures would use up the attempts of `--once-per`.
 #[test]
 fn a_corrupt_counter_or_once_record_stops_neither_a_run_nor_a_list() {
     let host = Host::new(Redis);
@@ -219,6 +225,9 @@ fn field_of_a_later_version() -> Value {
     json!({"text": "[]", "flag": true, "nested": {"time": 1_797_738_150_507_u64}})
 }
 
+/// A later version may add fields to the holder's record ("0") and to the record of the `--once-*`
+/// options. This version has to keep those fields when a stop request, a renewal or a release
+/// rewrites the records.
 #[test]
 fn unknown_fields_survive_updates_in_redis() {
     let later = field_of_a_later_version();
@@ -262,6 +271,8 @@ fn unknown_fields_survive_updates_of_a_state_file() {
     assert_eq!(state["once"]["later"], later);
 }
 
+/// A version that changes the stored format incompatibly sets `minimum_reader`. This version reads
+/// only format 1.
 #[rstest]
 fn records_that_need_a_later_version_stop_only_new_runs_of_their_lock(
     #[values(LockFiles, Redis)] store: Store,
@@ -358,6 +369,8 @@ fn a_state_file_with_unknown_or_missing_parts_keeps_its_once_key_and_stays_usabl
     }
 }
 
+/// The oversized fields include the holder's own record ("0"). That record counts as missing, so
+/// the next renewal writes it again and replies `Retaken`.
 #[test]
 fn oversized_records_in_redis_are_ignored() {
     let host = Host::new(Redis);

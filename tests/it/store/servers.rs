@@ -137,6 +137,7 @@ fn a_server_works_without_optional_commands(#[case] disabled: &[&str], #[case] f
     endpoint.expect_subcommand("doctor", (0, finding));
 }
 
+/// Runs need these commands, but listing an empty store doesn't.
 #[rstest]
 #[case::eval(&["EVAL", "EVALSHA"], "cannot store locks: ERR unknown command")]
 #[case::persist(&["PERSIST"], "cannot store locks: ERR")]
@@ -176,6 +177,8 @@ fn a_single_node_cluster_works_through_a_tunnel() {
     endpoint.expect_subcommand("doctor", (0, "the URL names one server"));
 }
 
+/// Like twemproxy, this proxy closes the connection after any command that isn't a script. Runs
+/// need only scripts, but `list` has to scan the keys.
 #[test]
 fn a_proxy_that_only_passes_scripts_allows_runs_but_no_list() {
     let server = healthy_server().start();
@@ -198,6 +201,7 @@ fn a_plain_url_that_names_a_sentinel_is_refused() {
     endpoint.expect_all_commands_fail(78, "is a Sentinel: use redis+sentinel://");
 }
 
+/// `doctor` exits with 1 only because this master has no replica to fail over to.
 #[test]
 fn sentinels_may_have_their_own_password() {
     let master = healthy_server().password("one").start();
@@ -231,6 +235,8 @@ fn a_node_that_is_down_is_named() {
     }
 }
 
+/// A TLS server also closes the connection of a client that doesn't use TLS, so the two causes look
+/// alike.
 #[test]
 fn a_proxy_without_its_server_is_not_taken_for_tls() {
     let server = healthy_server().start();
@@ -257,6 +263,8 @@ fn valkey_works_and_doctor_names_it() {
     endpoint.expect_subcommand("doctor", (0, "Valkey "));
 }
 
+/// A user without Pub/Sub channels can still lock, because runs then poll. `doctor` warns about it
+/// and exits with 1.
 #[rstest]
 #[case::all_permissions("~* &* +@all", 0, "")]
 #[case::default_of_redis_7("resetchannels ~* +@all", 1, "refused: publish, subscribe")]
@@ -369,6 +377,8 @@ fn tls_server(files: &Scratch, certificate: &str) -> Builder {
         .config("tls-auth-clients", "no")
 }
 
+/// A certificate is pinned if `--tls-ca` names that very certificate instead of its CA.
+/// "host-in-cn" is signed by the CA, and has the server's address as its common name.
 #[rstest]
 #[case::self_signed("self-signed", "self-signed.crt")]
 #[case::host_as_common_name("host-in-cn", "ca.crt")]
@@ -412,6 +422,8 @@ fn tls_insecure_accepts_an_x509_v1_certificate_and_doctor_warns() {
     endpoint.expect_subcommand("doctor", (1, "--tls-insecure accepts any certificate"));
 }
 
+/// The client presents `v1.crt`, which is an X.509 v1 certificate. It trusts the server by naming
+/// the server's own certificate, `no-host.crt`, in `--tls-ca`.
 #[test]
 fn a_client_certificate_may_be_x509_v1() {
     let files = openssl_certificates();

@@ -34,6 +34,8 @@ fn every_node_leads_to_the_lock() {
     }
 }
 
+/// "some" and "other" are the names of two locks. Requests to a Cluster can be repeated until
+/// `--store-timeout`, which must not happen on a healthy Cluster.
 #[test]
 fn several_locks_are_forgotten_without_waiting_for_the_timeout() {
     let host = Host::with_url(&cluster::shared().url());
@@ -103,12 +105,14 @@ fn a_redirection_that_names_only_a_port_leads_to_the_same_host() {
 
 /// A user with and without the CLUSTER command. The second entry is what the documented rules allow in
 /// Redis 6.2.
-const COMMAND_RULES: [&str; 3] = ["+@all", "+@all -cluster +cluster|slots", "+@all -cluster"];
+const CLUSTER_PERMISSIONS: [&str; 3] = ["+@all", "+@all -cluster +cluster|slots", "+@all -cluster"];
 const USER_RULES: &str = "job on nopass resetchannels ~task_lock:* ~{task_lock:* &task_lock:*";
 
+/// Independent servers would each grant the same lock. tasklock has to recognize them even if ACL
+/// rules deny its user some or all of the CLUSTER command.
 #[test]
 fn independent_servers_in_a_cluster_url_are_refused_whatever_the_user_may_do() {
-    for commands in COMMAND_RULES {
+    for commands in CLUSTER_PERMISSIONS {
         let user = format!("{USER_RULES} {commands}");
         let servers = [(); 2].map(|()| Server::with().user(&user).start());
         let expect_refused = |url: &str| {
@@ -137,11 +141,14 @@ fn independent_servers_in_a_cluster_url_are_refused_whatever_the_user_may_do() {
     }
 }
 
+/// tasklock refuses standalone servers in a Cluster URL. That check must not reject a real Cluster
+/// if ACL rules deny the user some or all of the CLUSTER command, whichever slot of a semaphore the
+/// run holds.
 #[test]
 fn a_real_cluster_is_accepted_whatever_the_user_may_do() {
     let cluster = cluster::shared();
 
-    for commands in COMMAND_RULES {
+    for commands in CLUSTER_PERMISSIONS {
         let set_user = format!("ACL SETUSER {USER_RULES} {commands}");
         for node in &cluster.nodes {
             node.command(&set_user.split(' ').collect::<Vec<_>>());
@@ -162,7 +169,8 @@ fn a_real_cluster_is_accepted_whatever_the_user_may_do() {
     }
 }
 
-/// Valkey 9.1 calculates the slot of a key without a Cluster, too. Here, PFCOUNT replies in place of CLUSTER.
+/// Valkey 9.1 answers CLUSTER KEYSLOT even without a Cluster, so a reply proves nothing. The test
+/// imitates that by renaming PFCOUNT, which replies 0 for unknown keys, to CLUSTER.
 #[test]
 fn independent_servers_are_refused_even_if_they_know_the_slots_of_keys() {
     let server = || Server::with().config("rename-command", "CLUSTER \"\"");

@@ -127,6 +127,8 @@ fn output_is_recorded_after_the_only_node_of_the_url_has_failed() {
     logs.expect_in_stdout("disk full");
 }
 
+/// While their master is down, both clients try the other nodes. A denial is normally a permanent
+/// error, but here the clients have to keep trying until the replica has taken over.
 #[test]
 fn nodes_that_deny_access_stop_neither_a_holder_nor_a_waiter_during_a_failover() {
     let cluster = Cluster::start();
@@ -160,6 +162,8 @@ fn nodes_that_deny_access_stop_neither_a_holder_nor_a_waiter_during_a_failover()
     waiter.wait_for_grant();
 }
 
+/// The first list of nodes includes `stranger`, and the second doesn't. When the master fails, the
+/// run must try only the nodes of the latest list.
 #[test]
 fn a_node_that_has_left_the_cluster_is_not_asked_again() {
     let cluster = Cluster::start();

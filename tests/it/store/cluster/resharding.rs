@@ -116,6 +116,8 @@ fn a_lock_can_be_released_during_a_migration() {
     hosts[0].client("next").acquire();
 }
 
+/// During a migration, Redis refuses a script if only some of its keys are on the node. The lock
+/// key exists only while slot 0 is held, so the holder of slot 1 has to renew without that key.
 #[test]
 fn the_second_slot_of_a_semaphore_can_be_renewed_during_a_migration() {
     let cluster = Cluster::start();
@@ -133,6 +135,8 @@ fn the_second_slot_of_a_semaphore_can_be_renewed_during_a_migration() {
     second.renew();
 }
 
+/// A holder hears of stop requests through a Pub/Sub subscription, which has to follow the lock to
+/// its new node.
 #[test]
 fn a_stop_request_wakes_a_holder_that_renewed_while_its_lock_moved() {
     let cluster = Cluster::start();

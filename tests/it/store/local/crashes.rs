@@ -11,6 +11,8 @@ use crate::support::process::{alive, send, wait_for_end};
 use crate::support::store::FAILED;
 use crate::support::{Host, LockFiles, wait_until};
 
+/// With `--on-lost continue`, the job's processes survive when tasklock is killed. They have
+/// inherited the lock file, so they keep the lock held.
 #[test]
 fn the_leftovers_of_a_killed_run_hold_its_lock_until_they_exit() {
     let host = Host::new(LockFiles);
@@ -49,8 +51,9 @@ fn the_leftovers_of_a_killed_run_hold_its_lock_until_they_exit() {
     expect_run_succeeds(&host, "job");
 }
 
-/// A shared lock lets the run see the crash, but not take the file. The same happens if any other process locks
-/// the file between those two steps.
+/// `--once-per` and `--once-since` allow two attempts, and here one fails and one crashes. The
+/// test's shared lock lets the bystander see the crash but not take the file, as if another program
+/// had locked the file between those two steps. The crash must be counted anyway.
 #[test]
 fn a_crash_uses_up_an_attempt_even_if_another_program_locks_the_file_next() {
     let hour = Some(Duration::from_hours(1));
@@ -86,7 +89,9 @@ fn a_crash_uses_up_an_attempt_even_if_another_program_locks_the_file_next() {
     }
 }
 
-/// A run works out its start from the time that has passed, so each request gets a slightly different result.
+/// With `--once-since`, a run gives up after two failures since its own start. The store works out
+/// that start from the time that the run has `waited`, which varies slightly between requests. That
+/// must not make an earlier crash count.
 #[test]
 fn a_crash_from_before_a_run_started_does_not_use_up_that_runs_retry() {
     let host = Host::new(LockFiles);

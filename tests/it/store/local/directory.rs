@@ -191,6 +191,8 @@ fn state_files_last_100_days_or_as_long_as_a_once_option_or_a_holder_needs_them(
     job.succeed();
 }
 
+/// The saved output goes into a file that is named after the lock, so "." and ".." must not be
+/// treated as paths.
 #[test]
 fn the_output_of_a_lock_that_is_named_like_a_directory_is_saved() {
     let host = Host::new(LockFiles);

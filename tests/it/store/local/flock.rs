@@ -30,6 +30,9 @@ fn a_run_and_flock_exclude_each_other(#[case] name: &str, #[case] file: &str) {
     waiter.wait().expect_code(0);
 }
 
+/// A waiter behind flock(1) blocks in flock(2), except in the portable build (as on macOS), which
+/// polls and gets no wakeup. A waiter that kept the file during a pause would block other users of
+/// flock(1).
 #[test]
 fn a_waiter_that_gets_the_file_from_flock_unlocks_it_if_it_cannot_start() {
     let host = Host::new(LockFiles);
@@ -69,7 +72,9 @@ fn a_waiter_does_not_get_the_lock_through_a_file_that_was_replaced() {
     waiter.wait_for_grant();
 }
 
-/// A waiter that only polled would never get its turn among several users of flock(1).
+/// flock(1) wakes nobody, so a waiter behind it has to block in flock(2), even if the state file
+/// still names an earlier run. A waiter that only polled would never get its turn among several
+/// users of flock(1).
 #[test]
 fn the_kernel_wakes_a_waiter_even_if_the_records_do_not_show_flock() {
     needs!(Subreaper);

@@ -9,6 +9,9 @@ use super::{SmallDisk, expect_run_skipped, expect_run_succeeds, history_length};
 use crate::support::rights::needs;
 use crate::support::{Host, Job, LockFiles};
 
+/// On a full disk, a run deletes the records of idle locks. Pipeline "old" is unfinished, and "new"
+/// has held its lock since, so further steps of "old" must be refused with 79. The records of
+/// "prod" are needed for that, whereas `--keep 0` has finished the only pipeline of "idle".
 #[test]
 fn making_room_spares_the_record_of_an_overtaken_pipeline() {
     needs!(Root, Namespaces);
@@ -26,6 +29,8 @@ fn making_room_spares_the_record_of_an_overtaken_pipeline() {
     run("--name prod --step-of old true").expect_code(79);
 }
 
+/// On a full disk, a run deletes the records of idle locks, but not a crash that the lock's next
+/// run has yet to report. "other" therefore finds no room, and exits with 69.
 #[test]
 fn making_room_spares_the_record_of_an_unreported_crash() {
     needs!(Root, Namespaces);
@@ -48,6 +53,8 @@ fn making_room_spares_the_record_of_an_unreported_crash() {
     assert_eq!(host.work.wait_for_line("event"), "crashed");
 }
 
+/// When the state file of "job" has to grow on a full disk, tasklock makes room by deleting another
+/// lock's saved output.
 #[test]
 fn saved_output_is_deleted_before_any_history() {
     needs!(Root, Namespaces);
@@ -70,7 +77,9 @@ fn saved_output_is_deleted_before_any_history() {
     assert_eq!(history_length(&host, "job"), 5);
 }
 
-/// The length of the reason decides where in a page the state file ends.
+/// On a full disk, tasklock shortens a lock's history to make room, which must not reset the count
+/// of failures. The length of `--reason` varies where in a disk page the state file ends, and so
+/// which write runs out of space.
 #[rstest]
 fn an_existing_lock_keeps_working_and_counting_its_failures(
     #[values(50, 75, 100, 200)] length: usize,
@@ -93,6 +102,8 @@ fn an_existing_lock_keeps_working_and_counting_its_failures(
     assert_eq!(stats["failures_in_a_row"], 60);
 }
 
+/// The disk starts out with the records of one lock, "once". They can't be deleted to make room,
+/// because they include a `--once-key`.
 #[test]
 fn on_a_full_disk_known_locks_still_work_and_new_ones_are_refused() {
     needs!(Root, Namespaces);
@@ -116,6 +127,8 @@ fn on_a_full_disk_known_locks_still_work_and_new_ones_are_refused() {
     }
 }
 
+/// A run that finds the disk full deletes the state file of the oldest idle lock, and warns. The
+/// disk starts out with a success of the lock "once" with `--once-key v1`.
 #[test]
 fn a_full_disk_costs_only_the_oldest_locks_their_records() {
     needs!(Root, Namespaces);
@@ -168,6 +181,7 @@ fn a_full_disk_costs_only_the_oldest_locks_their_records() {
     );
 }
 
+/// To make room, tasklock cuts histories down to ten runs before it deletes any lock's state file.
 #[test]
 fn on_a_full_disk_long_histories_are_shortened_first() {
     needs!(Root, Namespaces);
@@ -194,6 +208,8 @@ fn on_a_full_disk_long_histories_are_shortened_first() {
     }
 }
 
+/// On a full disk, a run deletes other locks' state files to make room. A write that fails because
+/// of `ulimit -f` must not cause that, since more room wouldn't help.
 #[test]
 fn a_file_size_limit_costs_no_other_lock_its_history() {
     let host = Host::new(LockFiles);

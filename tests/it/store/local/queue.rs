@@ -52,6 +52,8 @@ fn every_freed_slot_wakes_the_next_waiter() {
     }
 }
 
+/// The writer has no `--slots`, so it waits for every slot, including that of `outer`. Since
+/// `outer` waits for its nested run, that run has to jump the queue to avoid a deadlock.
 #[test]
 fn a_nested_waiter_is_woken_even_behind_a_writer() {
     let host = Host::new(LockFiles);
@@ -92,6 +94,9 @@ fn a_waiter_that_cannot_start_is_not_woken_again_and_again() {
     }
 }
 
+/// A waiter locks the state file only if it has something to change, so that a long queue doesn't
+/// slow down other runs. The test keeps that file locked, so any request that needed the lock would
+/// fail.
 #[test]
 fn waiters_keep_waiting_without_locking_the_state_file() {
     let host = Host::new(LockFiles);
@@ -187,6 +192,8 @@ fn a_long_queue_leaves_the_state_file_and_most_tickets_small() {
     });
 }
 
+/// The disk has 16 pages, so it would be full if each of the 20 waiters wrote its details to a
+/// file.
 #[test]
 fn waiters_do_not_use_up_a_small_disk() {
     needs!(Root, Namespaces);
@@ -279,6 +286,9 @@ fn waiters_keep_their_order_if_the_files_of_the_queue_are_deleted_or_damaged() {
     }
 }
 
+/// A waiting step goes to the front of the queue if its pipeline (`--step-of`) has held the lock
+/// during its wait. The pause only keeps both waiters from starting, so that the test can see their
+/// order.
 #[test]
 fn the_next_step_of_a_pipeline_returns_to_the_front_after_the_queue_file_is_lost() {
     let host = Host::new(LockFiles);
@@ -317,6 +327,8 @@ fn a_hard_link_in_place_of_the_queue_file_or_the_cleanup_marker_is_not_overwritt
     assert_eq!(host.locks.read("precious"), "content");
 }
 
+/// The last request shows that `first` is still at the front: the free lock is kept for it, so a
+/// run without `--wait` is skipped.
 #[test]
 fn a_waiter_that_leaves_moves_the_others_up() {
     let host = Host::new(LockFiles);
@@ -336,6 +348,8 @@ fn a_waiter_that_leaves_moves_the_others_up() {
     assert_eq!(holder.request(TRY), Acquire::Skipped(skip));
 }
 
+/// `--min-hosts 2` is met only if the waiter's host counts too. `forget` refuses a lock that has a
+/// waiter, and the pause keeps that waiter from starting once the holder has finished.
 #[test]
 fn waiters_show_up_in_every_subcommand() {
     let host = Host::new(LockFiles);
@@ -364,7 +378,8 @@ fn waiters_show_up_in_every_subcommand() {
     waiter.wait().expect_code(0);
 }
 
-/// With this number, an older build can tell that it must not replace the waiter.
+/// `--sequence` is a CI build number. A run with `--replace` reads it from the status, so that an
+/// older build doesn't replace a newer build that is waiting.
 #[test]
 fn the_status_includes_the_sequence_number_of_a_waiter() {
     let host = Host::new(LockFiles);

@@ -34,6 +34,9 @@ fn expect_lock_freed_despite<T>(run: Cmd, host: &Host, obstruct: impl FnOnce() -
     run
 }
 
+/// The job leaves a daemon behind, which has inherited the lock file. tasklock therefore has to
+/// unlock that file explicitly, even if it can't record the result. The closure runs just before
+/// the job exits.
 #[test]
 fn the_lock_is_freed_if_another_process_keeps_the_state_file_locked() {
     let host = Host::new(LockFiles);
@@ -48,6 +51,9 @@ fn the_lock_is_freed_if_another_process_keeps_the_state_file_locked() {
     expect_run_succeeds(&host, "job");
 }
 
+/// The job leaves a daemon behind, which has inherited the lock file, so tasklock has to unlock
+/// that file even if it can't record the result. The closure runs just before the job exits. The
+/// run is Bob's because root can write to any file.
 #[test]
 fn the_lock_is_freed_if_the_state_file_is_no_longer_writable() {
     needs!(LinuxHost, Root);

@@ -40,6 +40,8 @@ fn a_corrupt_state_file_blocks_only_its_own_lock_until_it_is_deleted() {
     expect_run_succeeds(&host, "job");
 }
 
+/// In a shared directory, anyone can write to the state file. A holder therefore ignores a record
+/// that claims a later grant and a stop request. `renew` and `finish` panic if the lock is lost.
 #[test]
 fn what_others_write_into_the_state_file_does_not_stop_a_run() {
     let host = Host::new(LockFiles);
@@ -57,6 +59,8 @@ fn what_others_write_into_the_state_file_does_not_stop_a_run() {
     run.finish(SUCCEEDED);
 }
 
+/// `list` must allocate memory neither for the four billion slots that `limit` claims, nor for a
+/// terabyte of zeros before the last line.
 #[test]
 fn a_huge_sparse_state_file_is_listed_within_a_gigabyte_of_memory() {
     needs!(LinuxHost);
@@ -86,7 +90,8 @@ fn count_context_switches(pid: i32) -> u32 {
     threads.flatten().filter_map(count_of).sum()
 }
 
-/// Otherwise, hundreds of runs that start together keep each other from starting.
+/// If runs polled a locked state file rapidly, hundreds of runs that start together would keep each
+/// other from starting.
 #[test]
 fn a_run_that_waits_for_the_state_file_rarely_wakes() {
     needs!(LinuxHost);
@@ -126,6 +131,8 @@ fn trailing_zeros_from_a_host_crash_do_not_hide_the_state() {
     }
 }
 
+/// A run that was suspended with the state file locked would block all other runs of that lock, so
+/// tasklock delays SIGTSTP until it has unlocked the file.
 #[test]
 fn ctrl_z_never_suspends_a_run_that_has_the_state_file_locked() {
     needs!(LinuxHost);

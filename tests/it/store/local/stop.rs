@@ -46,6 +46,8 @@ fn stop_waits_for_a_suspended_run_without_resuming_it() {
     job.wait().expect_code(79);
 }
 
+/// "killed" describes a lock that is only held by the leftover processes of a killed tasklock. This
+/// job is just slow to stop, because its SIGTERM handler blocks until the test opens the gate.
 #[test]
 fn a_job_that_cleans_up_after_a_stop_request_is_not_shown_as_killed() {
     let host = Host::new(LockFiles);
@@ -131,6 +133,9 @@ fn the_user_of_a_rootless_container_can_stop_its_runs() {
     holder.wait().expect_code(79);
 }
 
+/// `stop` creates a symbolic link, and `stop --force` replaces the lock file. A holder obeys only
+/// if the new file belongs to its own user, root or the directory's owner. `renew` panics if the
+/// holder was stopped.
 #[test]
 fn another_user_cannot_stop_a_run_of_root_by_tampering_with_its_files() {
     needs!(LinuxHost, Root);
@@ -157,6 +162,8 @@ fn another_user_cannot_stop_a_run_of_root_by_tampering_with_its_files() {
     holder.renew();
 }
 
+/// `--replace running` would stop the holder, but the holder belongs to root. The dry run predicts
+/// that Bob would be denied (77).
 #[test]
 fn a_dry_run_fails_if_its_user_may_not_stop_the_holder() {
     needs!(LinuxHost, Root);

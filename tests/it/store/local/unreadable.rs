@@ -52,7 +52,7 @@ fn stop_link(host: &Host) -> PathBuf {
 }
 
 /// Gives `job` a history of 100 runs, in a state file so long that the next write compacts it.
-fn fill_history(host: &Host) {
+fn write_history_of_100_runs(host: &Host) {
     expect_run_succeeds(host, "job");
     let one_run = host.locks.read("job.tasklock");
     host.locks.write("job.tasklock", one_run.repeat(200));
@@ -95,7 +95,7 @@ fn a_state_file_that_cannot_be_examined_is_an_outage() {
 fn a_history_that_cannot_be_read_is_not_shown_as_empty() {
     needs!(LinuxHost);
     let host = Host::new(LockFiles);
-    fill_history(&host);
+    write_history_of_100_runs(&host);
     let fault = IoFault::new("read", &host.locks.file("job.tasklock"));
     fault.start();
 
@@ -105,11 +105,14 @@ fn a_history_that_cannot_be_read_is_not_shown_as_empty() {
     }
 }
 
+/// The state file is so long that the run would compact it. Only reads of the file's start fail, so
+/// the run can read the current state from the last line, but compacting would lose the earlier
+/// runs. A history shows at most 100 runs.
 #[test]
 fn a_history_that_cannot_be_read_is_not_overwritten() {
     needs!(LinuxHost);
     let host = Host::new(LockFiles);
-    fill_history(&host);
+    write_history_of_100_runs(&host);
     let fault = IoFault::new("read", &host.locks.file("job.tasklock"));
     fault.start();
 

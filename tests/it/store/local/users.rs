@@ -7,7 +7,7 @@ use std::path::PathBuf;
 
 use nix::sys::signal::Signal;
 
-use super::lost_files::{recreate_directory, suspended_reader};
+use super::lost_files::{replace_with_empty_directory, suspended_reader_in_slot_2};
 use super::queue::queue_files;
 use super::unreadable::IoFault;
 use super::{
@@ -63,6 +63,9 @@ fn the_killed_waiters_of_another_user_do_not_upset_the_queue() {
     assert!(queue_files(&host).len() <= 1, "{:?}", queue_files(&host));
 }
 
+/// Files that root creates are given to the directory's owner. `--wait` and `--sequence` make root
+/// create the queue's files and the backup of the sequence numbers too, and Ann has to be able to
+/// use them all.
 #[test]
 fn runs_of_root_do_not_lock_out_the_owner_of_the_directory() {
     needs!(LinuxHost, Root);
@@ -84,6 +87,8 @@ fn runs_of_root_do_not_lock_out_the_owner_of_the_directory() {
     }
 }
 
+/// The file is an error (77) if `doctor` is asked about that lock, and a warning (1) if it checks
+/// the whole directory.
 #[test]
 fn doctor_finds_a_state_file_that_the_user_cannot_write() {
     needs!(LinuxHost, Root);
@@ -107,6 +112,8 @@ fn doctor_finds_a_state_file_that_the_user_cannot_write() {
     doctor("doctor other").expect_code(0);
 }
 
+/// State files expire after 100 days, but in a sticky directory users can only delete their own.
+/// `.tasklock-cleaned` lists the users who have cleaned up, and starts afresh when it is a day old.
 #[test]
 fn every_user_deletes_their_own_old_state_files_once_a_day() {
     needs!(LinuxHost, Root);
@@ -138,6 +145,9 @@ fn every_user_deletes_their_own_old_state_files_once_a_day() {
     }
 }
 
+/// A run that can't write its state shortens other locks' histories, but only its own user's files
+/// count towards a quota. The run is root's, and still exits with 69 because the simulated quota
+/// stays full.
 #[test]
 fn a_user_whose_quota_is_full_leaves_the_files_of_other_users_alone() {
     needs!(LinuxHost, Root);
@@ -166,6 +176,8 @@ fn a_user_whose_quota_is_full_leaves_the_files_of_other_users_alone() {
     assert_eq!(host.locks.read("other.tasklock"), histories[1]);
 }
 
+/// A holder also locks a byte of the directory, so Bob's run sees Ann's even without the lock file.
+/// Once resumed, Ann's run restores the file and says that it keeps the lock.
 #[test]
 fn another_user_does_not_get_in_through_a_deleted_lock_file() {
     needs!(LinuxHost, Root);
@@ -184,6 +196,8 @@ fn another_user_does_not_get_in_through_a_deleted_lock_file() {
     holder.succeed();
 }
 
+/// Bob isn't allowed to stop Ann's job, so her run only warns when his flock(1) gets in through a
+/// new lock file.
 #[test]
 fn a_holder_warns_if_another_user_locks_a_new_file_and_locks_that_file_afterwards() {
     needs!(LinuxHost, Root);
@@ -205,14 +219,17 @@ fn a_holder_warns_if_another_user_locks_a_new_file_and_locks_that_file_afterward
     holder.succeed();
 }
 
-/// Ann's run trusts her own files, but Bob could have forged his in order to stop her job.
+/// A reader (`--slots`) normally stops with 79 if a writer (no `--slots`) got in while its files
+/// were gone. Ann's run trusts her own files, but Bob could have forged his in order to stop her
+/// job.
 #[test]
 fn a_reader_whose_record_was_lost_yields_only_to_a_trusted_user() {
     needs!(LinuxHost, HiddenProcesses, Root);
     for writer_uid in [ANN, BOB] {
         let host = host_with_lock_directory(ROOT, 0o1777);
-        let mut reader = suspended_reader(&host, host.tasklock("--name job").under(as_user(ANN)));
-        recreate_directory(&host);
+        let mut reader =
+            suspended_reader_in_slot_2(&host, host.tasklock("--name job").under(as_user(ANN)));
+        replace_with_empty_directory(&host);
         let writer = Job::start(host.tasklock("--name job").under(as_user(writer_uid)));
 
         thaw(reader.running.pid());

@@ -70,6 +70,9 @@ impl ResolvingHost {
     }
 }
 
+/// DNS moves the server's name to the promoted replica, while the old master stays up. The holder
+/// and the waiting run (the standby) must both switch, so that both end up in the new server's
+/// history.
 #[test]
 fn a_holder_and_its_standby_follow_the_name() {
     needs!(LinuxHost, Root);
@@ -105,6 +108,9 @@ fn a_holder_and_its_standby_follow_the_name() {
     });
 }
 
+/// Each host has its own name server. The holder's host learns of the new master first, and the
+/// holder then renews on both servers, so the waiting run never finds the lock free on the old
+/// server.
 #[test]
 fn a_standby_that_learns_of_the_move_late_never_starts_on_the_old_server() {
     needs!(LinuxHost, Root);
@@ -190,6 +196,8 @@ fn answers_that_rotate_through_the_addresses_of_one_server_are_harmless() {
     standby.wait().expect_code(0);
 }
 
+/// When the new server rejects the old password, the holder reads `--url-file` again. It also keeps
+/// renewing on the old server, for the sake of hosts that still use that server.
 #[test]
 fn a_holder_follows_the_name_with_a_password_that_has_changed() {
     needs!(LinuxHost, Root);
@@ -231,6 +239,8 @@ fn a_holder_follows_the_name_with_a_password_that_has_changed() {
     job.finish().expect_code(DONE).expect_silent();
 }
 
+/// A stale DNS answer can lead the holder back to the old master. The holder has to renew on both
+/// servers then, because other hosts would find the lock free on the new master.
 #[test]
 fn a_holder_keeps_renewing_on_the_new_master_if_the_name_points_back_to_the_old_one() {
     needs!(LinuxHost, Root);
@@ -285,6 +295,8 @@ fn a_standby_does_not_fall_back_on_the_old_server_while_the_new_one_is_silent() 
     assert_eq!(servers.runs_on_new_server(), 2);
 }
 
+/// The new server is never promoted, so it can't grant locks. The waiting run has to stay with the
+/// old server, whose history then shows both the killed holder and that run.
 #[test]
 fn a_standby_takes_over_on_the_master_while_the_name_lists_only_a_replica() {
     needs!(LinuxHost, Root);
@@ -306,6 +318,8 @@ fn a_standby_takes_over_on_the_master_while_the_name_lists_only_a_replica() {
     assert_eq!(history.len(), 2, "{history:?}");
 }
 
+/// A run that lasts a while checks whether its server is part of a Cluster. This user may not run
+/// CLUSTER, and an entry in the ACL log would be an alarm about a healthy setup.
 #[test]
 fn looking_for_a_cluster_leaves_no_denial_in_the_log_of_a_standalone_server() {
     let server = Server::with()
@@ -326,6 +340,9 @@ fn looking_for_a_cluster_leaves_no_denial_in_the_log_of_a_standalone_server() {
     );
 }
 
+/// Both runs start on the old server, and then only the waiter's name server learns of the new
+/// master. With `--ttl 1h`, the waiter's next regular lookup is ten minutes away, yet it must
+/// acquire the lock on the new server.
 #[test]
 fn a_waiter_looks_up_the_name_again_before_it_takes_a_released_lock() {
     needs!(LinuxHost, Root);
@@ -344,6 +361,8 @@ fn a_waiter_looks_up_the_name_again_before_it_takes_a_released_lock() {
     wait_until!(servers.new.text(&["GET", "task_lock:job"]).is_some());
 }
 
+/// A rejected login makes the holder read `--url-file` again. Here the new server doesn't know the
+/// user, and the file now has a wrong password, so the holder must remember the first password.
 #[test]
 fn a_login_that_the_new_address_rejects_does_not_replace_a_password_that_works() {
     needs!(LinuxHost, Root);
@@ -372,6 +391,9 @@ fn a_login_that_the_new_address_rejects_does_not_replace_a_password_that_works()
     job.finish().expect_code(DONE);
 }
 
+/// The lock looks free on the new server, but the waiter has seen a holder and gives it time to
+/// follow. When the holder arrives, it reports that its lock had "vanished", and takes the lock
+/// back.
 #[test]
 fn a_waiter_that_reaches_an_empty_server_first_waits_for_the_holder() {
     needs!(LinuxHost, Root);
@@ -396,6 +418,8 @@ fn a_waiter_that_reaches_an_empty_server_first_waits_for_the_holder() {
     standby.wait().expect_code(0);
 }
 
+/// The name moves just before the release, and only the host `current` learns of that. The success
+/// has to reach both servers, or one of the two hosts would repeat the job.
 #[test]
 fn a_job_that_succeeds_just_after_a_move_is_done_on_both_servers() {
     needs!(LinuxHost, Root);
@@ -429,6 +453,8 @@ fn a_job_that_succeeds_just_after_a_move_is_done_on_both_servers() {
     }
 }
 
+/// A waiter that moves to a server without the lock gives the holder time to follow. That time must
+/// not start again whenever DNS returns another address, because this holder never comes.
 #[test]
 fn a_rotating_name_does_not_keep_a_waiter_waiting_for_a_dead_holder() {
     needs!(LinuxHost, Root);
@@ -455,6 +481,9 @@ fn a_rotating_name_does_not_keep_a_waiter_waiting_for_a_dead_holder() {
     standby.wait().expect_code(0);
 }
 
+/// Before a release, a run looks up its server's name again. SIGTERM leaves the run little time to
+/// finish, and the slow lookup must not use it all up. The history entry shows that the release
+/// arrived.
 #[test]
 fn a_silent_name_server_leaves_time_for_the_release_after_a_signal() {
     needs!(LinuxHost, Root);

@@ -52,6 +52,9 @@ fn a_waiter_replaces_a_dead_subscription_and_keeps_its_turn() {
     }
 }
 
+/// A holder hears of stop requests through a Pub/Sub subscription. The proxy silently drops the
+/// holder's connection, and the holder must subscribe on the new connection even though the renewal
+/// has little time left.
 #[test]
 fn a_holder_subscribes_again_after_a_slow_reconnect() {
     let server = Server::start();
@@ -79,6 +82,8 @@ fn a_holder_subscribes_again_after_a_slow_reconnect() {
     assert!(matches!(holder.refresh(), Refresh::StopRequested(_)));
 }
 
+/// After data loss, the lock looks free although the job is still running. `stop` has to wait until
+/// the holder has taken its lock back, and then repeat its request.
 #[test]
 fn stop_does_not_report_success_for_a_job_that_the_server_has_forgotten() {
     let server = Server::start();
@@ -145,6 +150,9 @@ fn joining_the_queue_takes_no_more_than_five_replies() {
     assert!(matches!(reply, Ok(Acquire::Queued(_))), "{reply:?}");
 }
 
+/// After a failover, two runs may each have the lock from a different master. The later grant
+/// normally wins, because the earlier record may be stale. A subscription proves that the earlier
+/// holder is alive, so it keeps the lock.
 #[test]
 fn a_later_grant_from_another_master_does_not_evict_a_subscribed_holder() {
     for has_finished in [false, true] {

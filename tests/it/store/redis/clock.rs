@@ -13,6 +13,8 @@ use crate::support::{Host, Redis};
 
 const HOUR: i64 = 3600;
 
+/// The queue is ordered by arrival time on the server's clock. That clock is an hour ahead when
+/// `first` arrives and correct when `second` arrives, so `second` seems to be earlier.
 #[test]
 fn setting_the_clock_back_neither_blocks_the_lock_nor_reorders_the_queue() {
     needs!(LinuxHost);
@@ -37,6 +39,9 @@ fn setting_the_clock_back_neither_blocks_the_lock_nor_reorders_the_queue() {
     second.wait_for_grant();
 }
 
+/// Both are recorded while the server's clock is an hour ahead. Once the clock is correct, they
+/// would last an hour too long, so the lease is cut to one TTL and the minimum hold no longer
+/// applies.
 #[test]
 fn a_lease_and_a_minimum_hold_from_the_future_block_no_run_for_long() {
     needs!(LinuxHost);

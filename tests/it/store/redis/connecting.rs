@@ -29,6 +29,8 @@ fn a_connection_that_was_closed_while_idle_is_replaced() {
     run.finish(FAILED);
 }
 
+/// After `proxy.forget()`, the open connections pass no data but aren't closed either. Each later
+/// step panics unless its client notices that and reconnects.
 #[test]
 fn connections_that_a_firewall_has_dropped_are_replaced() {
     let server = Server::start();
@@ -45,6 +47,8 @@ fn connections_that_a_firewall_has_dropped_are_replaced() {
     waiter.wait_for_grant();
 }
 
+/// After a timeout, the client has to open a second connection, because the late reply may still
+/// arrive on the first.
 #[test]
 fn a_late_reply_is_not_taken_for_the_next_one() {
     let server = Server::start();
@@ -127,6 +131,8 @@ fn a_reply_that_trickles_in_does_not_extend_the_timeout() {
     assert!(error.message.ends_with("no reply in time"), "{error}");
 }
 
+/// An outage is retried, but this refusal lasts until somebody configures the server, so it counts
+/// as denied access.
 #[test]
 fn a_server_in_protected_mode_is_no_outage() {
     let server = fake_server(|stream| {

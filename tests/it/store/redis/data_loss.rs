@@ -24,6 +24,8 @@ fn a_success_is_recorded_even_if_the_server_has_lost_the_lock() {
     assert_eq!(next.request(TRY), Acquire::Skipped(Skip::DoneForKey));
 }
 
+/// The lock stays lost even after the other run has released it (`Loss::Freed`), because the two
+/// jobs have overlapped.
 #[test]
 fn a_holder_loses_its_lock_if_another_run_acquires_it_after_data_loss() {
     let host = Host::new(Redis);
@@ -79,6 +81,8 @@ fn a_holder_retakes_its_lock_from_an_earlier_holder_in_a_restored_snapshot() {
     run.finish(FAILED);
 }
 
+/// A snapshot lacks the latest renewals. The test imitates that by making the recorded lease end at
+/// its start, and by deleting the key that would have expired with it.
 #[test]
 fn a_holder_retakes_its_lock_if_a_snapshot_shows_its_lease_as_expired() {
     let host = Host::new(Redis);
@@ -94,6 +98,9 @@ fn a_holder_retakes_its_lock_if_a_snapshot_shows_its_lease_as_expired() {
     run.finish(FAILED);
 }
 
+/// With `--replicas 1`, a run cancels a grant that no replica has confirmed. Restoring the snapshot
+/// stands for a failover to a server that has missed both the first holder's release and that
+/// grant.
 #[test]
 fn a_grant_that_no_replica_received_does_not_free_the_lock_after_a_failover() {
     let host = Host::new(Redis);
@@ -116,6 +123,9 @@ fn a_grant_that_no_replica_received_does_not_free_the_lock_after_a_failover() {
     holder.renew();
 }
 
+/// Earlier versions look only at the slots that the fields `top` and `limit` cover, so they would
+/// overlook the holder without them. The "writer" has no `--slots`, so it needs every slot to be
+/// free.
 #[test]
 fn a_retaken_slot_restores_the_fields_that_earlier_versions_read_but_does_not_need_them() {
     let host = Host::new(Redis);
@@ -136,6 +146,9 @@ fn a_retaken_slot_restores_the_fields_that_earlier_versions_read_but_does_not_ne
     assert!(second.status().is_held());
 }
 
+/// Readers share the lock with `--slots`, whereas a writer has no `--slots` and excludes everyone.
+/// The writer's restored record is older than the readers' grants, so the readers take their slots
+/// back instead of stopping.
 #[test]
 fn readers_survive_a_snapshot_that_shows_an_earlier_writer() {
     let host = Host::new(Redis);
@@ -156,6 +169,9 @@ fn readers_survive_a_snapshot_that_shows_an_earlier_writer() {
     assert_eq!(first.refresh(), Refresh::Retaken);
 }
 
+/// Runs with the same `--step-of` form a pipeline, and `--keep` reserves the lock between them. The
+/// restored snapshot knows only the first step. The second step must still keep its lock, and the
+/// third must get the lock next.
 #[rstest]
 fn a_pipeline_survives_a_snapshot_from_before_its_current_step(
     #[values(false, true)] is_between_steps: bool,

@@ -86,6 +86,8 @@ fn a_server_that_is_slow_to_accept_is_reached_although_its_other_address_is_dead
     run.wait().expect_code(0).expect_silent();
 }
 
+/// A static build can't load the C library's name service (NSS) modules, so this test doesn't apply
+/// to it.
 #[test]
 fn a_dynamically_linked_build_finds_its_server_in_a_directory_service() {
     needs!(LinuxHost);
@@ -109,6 +111,8 @@ fn a_dynamically_linked_build_finds_its_server_in_a_directory_service() {
     run.sh("exit 7").run().expect_code(7).expect_silent();
 }
 
+/// Independent servers would each grant the same lock, so tasklock exits with 78 if the URL may
+/// name several. A single server is safe, and this user may not run CLUSTER to find out more.
 #[test]
 fn a_standalone_server_in_a_cluster_url_is_refused_if_its_name_has_several_addresses() {
     needs!(LinuxHost);

@@ -93,6 +93,9 @@ fn run_command(host: &Host, args: &str, situation: Situation) -> Option<i32> {
     command.run().code
 }
 
+/// Runs each subcommand against a lock in this situation, and compares the TTL of every key with
+/// `docs/formats.md`. A request that only reads, deletes or shrinks records must also give the same
+/// exit code on a full server.
 #[rstest]
 fn every_request_leaves_the_documented_expiries_even_if_the_server_is_out_of_memory(
     #[values(
@@ -124,6 +127,8 @@ fn every_request_leaves_the_documented_expiries_even_if_the_server_is_out_of_mem
     }
 }
 
+/// A lock is abandoned if its lease expired without a release. `status` normally gives the records
+/// of such a lock an expiry, and must not fail if it isn't allowed to write.
 #[test]
 fn a_user_that_may_only_read_gets_the_status_of_an_abandoned_lock() {
     let reader = "reader on nopass ~* +@read +@connection +eval +evalsha +time";

@@ -9,6 +9,8 @@ use crate::store::{LOCK_KEY, SHORT_TIMEOUT, STATE_KEY, read_record, write_record
 use crate::support::store::{Client, FAILED, SUCCEEDED, TRY, TTL, list};
 use crate::support::{Host, Redis, wait_until};
 
+/// Another program overwrites the lock key, and then deletes it. The displaced holder needs up to
+/// two seconds to kill its command, so other runs stay out for up to three.
 #[test]
 fn a_holder_displaced_by_a_plain_set_nx_lock_gets_a_short_lease_to_stop_its_job() {
     let host = Host::new(Redis);
@@ -23,6 +25,8 @@ fn a_holder_displaced_by_a_plain_set_nx_lock_gets_a_short_lease_to_stop_its_job(
     assert!(run.holds(&held) && held.lease_left().unwrap() <= Duration::from_secs(3));
 }
 
+/// Another program takes the lock key with `SET NX`. That key stands for slot 0 only, so the
+/// program displaces `run`, while `other` keeps slot 1.
 #[test]
 fn a_displaced_holder_does_not_release_the_plain_set_nx_lock_that_took_its_key() {
     let host = Host::new(Redis);
@@ -100,6 +104,8 @@ fn records_last_100_days_or_400_with_once_per_or_forever_with_once_key() {
     assert_eq!(state_ttl(), -1);
 }
 
+/// A release leaves a marker key for the run's token, which keeps a delayed request of that run
+/// from acquiring the lock again.
 #[test]
 fn a_released_token_is_remembered_for_longer_if_a_request_may_still_arrive() {
     let host = Host::new(Redis);
@@ -135,6 +141,8 @@ fn a_released_token_is_remembered_for_longer_if_a_request_may_still_arrive() {
     assert!(marker_ttl(&run) > 3500);
 }
 
+/// Any string key with the prefix `task_lock:` counts as a lock, even if another program set it.
+/// Keys of other types or with other prefixes don't.
 #[test]
 fn every_lock_is_listed_once_and_keys_of_other_programs_are_not() {
     let host = Host::new(Redis);

@@ -65,6 +65,8 @@ fn killed_waiters_share_one_grace_period() {
     assert!(waiter.status().held().any(|slot| slot.holder.who == "live"));
 }
 
+/// The requests of the two live waiters remove the 900 killed waiters before, between and behind
+/// them.
 #[test]
 fn killed_waiters_leave_the_queue_while_the_lock_stays_held() {
     let host = Host::new(Redis);
@@ -91,6 +93,8 @@ fn killed_waiters_leave_the_queue_while_the_lock_stays_held() {
     );
 }
 
+/// A waiter's requests remove killed waiters from the queue. Each request removes at most 500,
+/// because Redis serves nobody else while a script runs.
 #[test]
 fn one_request_drops_a_limited_number_of_killed_waiters() {
     let host = Host::new(Redis);
@@ -109,6 +113,8 @@ fn one_request_drops_a_limited_number_of_killed_waiters() {
     });
 }
 
+/// A waiter without a Pub/Sub subscription was either killed or is reconnecting, so it gets a grace
+/// period of one second before a later run may pass it.
 #[test]
 fn a_waiter_that_is_reconnecting_keeps_its_turn() {
     // On a busy machine, the grace period may be over before the second request.
@@ -126,6 +132,8 @@ fn a_waiter_that_is_reconnecting_keeps_its_turn() {
     });
 }
 
+/// A free lock is kept for the first waiter in the queue, so a run without `--wait` is skipped.
+/// That must not happen for the sake of waiters that were killed.
 #[test]
 fn a_run_that_does_not_wait_is_skipped_only_for_a_live_waiter() {
     let host = Host::new(Redis);

@@ -39,6 +39,9 @@ fn sentinel_url_by_name(master: &Server) -> String {
     format!("redis+sentinel://{}/{MASTER}", hosts.join(","))
 }
 
+/// The URLs lead to a single server, to Sentinels, and to a Cluster node that redirects by host
+/// name. `refresh` exits with 79 (lock lost) because its token holds no lock, which shows that it
+/// reached the server too.
 #[test]
 fn runs_and_subcommands_wait_for_a_slow_name_server() {
     needs!(LinuxHost, Root);
@@ -76,6 +79,8 @@ fn runs_and_subcommands_wait_for_a_slow_name_server() {
     }
 }
 
+/// If the time spent on the first lookup counted against the lease, the job would lose its lock as
+/// soon as it started.
 #[test]
 fn a_name_server_that_is_down_does_not_shorten_the_lease() {
     needs!(LinuxHost, Root);

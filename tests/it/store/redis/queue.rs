@@ -90,6 +90,8 @@ fn a_waiter_sleeps_until_the_lease_of_a_crashed_holder_expires() {
     assert!(requests <= 2, "{requests}");
 }
 
+/// A waiter's request says when the waiter stops waiting for the reply. The server must not grant
+/// the lock after that time, because the run may have exited.
 #[test]
 fn a_request_that_a_frozen_server_reads_too_late_is_refused() {
     let host = Host::new(Redis);
@@ -107,6 +109,8 @@ fn a_request_that_a_frozen_server_reads_too_late_is_refused() {
     waiter.wait_for_grant();
 }
 
+/// The key belongs to another program, so the reply names no run, and nobody will wake the waiter.
+/// The waiter is therefore told to retry when the key expires.
 #[test]
 fn a_waiter_gets_the_lock_when_a_plain_set_nx_lock_expires() {
     let host = Host::new(Redis);
@@ -120,6 +124,8 @@ fn a_waiter_gets_the_lock_when_a_plain_set_nx_lock_expires() {
     waiter.wait_for_grant();
 }
 
+/// `frozen` is first in the queue, but sends no request after the release. It is passed over after
+/// a second, so that a stuck waiter can't block the lock.
 #[test]
 fn a_free_lock_is_kept_for_the_first_waiter_for_a_second() {
     let host = Host::new(Redis);
@@ -146,6 +152,8 @@ fn a_free_lock_is_kept_for_the_first_waiter_for_a_second() {
     );
 }
 
+/// A release wakes only the first waiter. If that waiter is skipped because of its `--once-key`, it
+/// has to pass the wakeup on, or the free slot would stay unused until the next waiter retries.
 #[test]
 fn a_waiter_whose_job_is_already_done_wakes_the_next_waiter() {
     let host = Host::new(Redis);
@@ -208,6 +216,9 @@ fn a_waiter_whose_reply_is_late_keeps_its_turn() {
     first.wait_for_grant();
 }
 
+/// After data loss, the lock looks free although its job is still running. A waiter that has seen
+/// the holder therefore pauses the lock, which gives the holder time to take it back. A user's
+/// pause is left as it is.
 #[test]
 fn a_waiter_that_notices_data_loss_pauses_the_lock_for_two_seconds_unless_it_is_paused() {
     for is_paused in [false, true] {
@@ -242,6 +253,8 @@ fn a_waiter_that_notices_data_loss_pauses_the_lock_for_two_seconds_unless_it_is_
     }
 }
 
+/// A waiter has one connection for requests and one for Pub/Sub wakeups. A holder stays subscribed
+/// so that it hears of stop requests, but needs only one connection.
 #[test]
 fn a_waiter_that_becomes_the_holder_renews_and_subscribes_on_one_connection() {
     let host = Host::new(Redis);

@@ -44,6 +44,8 @@ fn cost_of_a_hand_over(waiters: usize) -> (Vec<String>, usize) {
     (names.collect(), monitor.in_scripts().len())
 }
 
+/// A handover is a release followed by the first waiter's grant. This compares the Redis commands
+/// for queues of 10 and 50 waiters.
 #[test]
 fn a_hand_over_costs_the_same_however_many_wait() {
     let few = thread::spawn(|| cost_of_a_hand_over(10));
@@ -55,7 +57,7 @@ fn a_hand_over_costs_the_same_however_many_wait() {
 }
 
 /// How many arguments the scripts pass to Redis when the last waiter repeats its request.
-fn cost_of_waiting(waiters: usize) -> usize {
+fn redis_arguments_per_repeated_request(waiters: usize) -> usize {
     let host = Host::new(Redis);
     host.client("holder").acquire();
     let mut queue = lasting_queue(host.redis(), &host, waiters);
@@ -66,7 +68,10 @@ fn cost_of_waiting(waiters: usize) -> usize {
 
 #[test]
 fn a_repeated_request_costs_the_same_with_10_and_100_waiters() {
-    assert_eq!(cost_of_waiting(10), cost_of_waiting(100));
+    assert_eq!(
+        redis_arguments_per_repeated_request(10),
+        redis_arguments_per_repeated_request(100)
+    );
 }
 
 enum FakeWaiters {
@@ -86,6 +91,8 @@ fn fill_queue(server: &Server, count: usize, kind: FakeWaiters) {
     }
 }
 
+/// The first 40 waiters repeat their requests every two seconds. Waiters further back sleep longer,
+/// to limit the load on the server.
 #[test]
 fn the_fortieth_waiter_retries_every_two_seconds() {
     let host = Host::new(Redis);
@@ -98,6 +105,8 @@ fn the_fortieth_waiter_retries_every_two_seconds() {
     assert_eq!(queued.retry_in, Duration::from_secs(2));
 }
 
+/// Five waiters join behind 200 others. To spare the server, such a waiter sleeps for at least ten
+/// seconds between requests, and meanwhile keeps only its subscription open.
 #[test]
 fn a_waiter_far_back_rarely_retries_and_needs_one_script_and_one_connection() {
     let host = Host::new(Redis);
@@ -141,6 +150,8 @@ fn a_waiter_far_back_rarely_retries_and_needs_one_script_and_one_connection() {
     far[1].wait_for_grant();
 }
 
+/// Each of these waiters retries at a point in a 45-second cycle that is derived from its random
+/// ID. Otherwise, runs that started together would all send their requests together.
 #[test]
 fn runs_at_the_back_of_a_long_queue_spread_their_requests_over_a_fixed_cycle() {
     const CYCLE_MS: u64 = 45_000;

@@ -11,7 +11,7 @@ use crate::support::store::{Client, SUCCEEDED, TRY, TTL};
 use crate::support::{Host, Redis, wait_until};
 
 /// Lets `holder` acquire the lock, and returns its slot's record with a lease that has expired since.
-fn acquire_and_take_snapshot(host: &Host, holder: &mut Client) -> String {
+fn acquire_and_copy_as_expired(host: &Host, holder: &mut Client) -> String {
     let slot = holder.acquire().slot.to_string();
     let record = host.redis().text(&["HGET", STATE_KEY, &slot]).unwrap();
 
@@ -36,6 +36,9 @@ fn prolong_pause(host: &Host) {
     write_record(host.redis(), "pause", &pause.to_string());
 }
 
+/// Redis goes back to a snapshot in which the holder's lease has expired. The waiter has seen a
+/// later expiry, so it restores the lease instead of taking the lock. Nor may it count a crash as a
+/// failed attempt of `--once-since`.
 #[rstest]
 fn a_waiter_puts_back_the_lease_that_a_snapshot_lacks(
     #[values(None, Some(TTL))] once_since: Option<Duration>,
@@ -43,7 +46,7 @@ fn a_waiter_puts_back_the_lease_that_a_snapshot_lacks(
     let host = Host::new(Redis);
     let [mut holder, mut waiter] = ["holder", "waiter"].map(|who| host.client(who));
     waiter.claim.once_since = once_since;
-    let snapshot = acquire_and_take_snapshot(&host, &mut holder);
+    let snapshot = acquire_and_copy_as_expired(&host, &mut holder);
     waiter.queue();
 
     restore_slots(&host, &[snapshot]);
@@ -58,12 +61,15 @@ fn a_waiter_puts_back_the_lease_that_a_snapshot_lacks(
     assert_eq!(holder.refresh(), Refresh::Retaken);
 }
 
+/// Redis goes back to a snapshot in which both leases have expired, although both jobs are still
+/// running. The waiter has seen only one holder, but must not take the other holder's slot either.
 #[test]
 fn a_waiter_that_notices_a_snapshot_leaves_the_other_slots_to_their_holders() {
     let host = Host::new(Redis);
     let [mut first, mut second, mut waiter] =
         ["first", "second", "waiter"].map(|who| host.client(who).slots(2));
-    let snapshot = [&mut first, &mut second].map(|holder| acquire_and_take_snapshot(&host, holder));
+    let snapshot =
+        [&mut first, &mut second].map(|holder| acquire_and_copy_as_expired(&host, holder));
     waiter.queue();
 
     restore_slots(&host, &snapshot);
@@ -76,6 +82,9 @@ fn a_waiter_that_notices_a_snapshot_leaves_the_other_slots_to_their_holders() {
     assert_eq!(second.refresh(), Refresh::Retaken);
 }
 
+/// If a lease ends earlier than a waiter was told, Redis may have lost renewals, and the waiter
+/// restores the lease. Here the holder shortened the lease itself and let it expire, so the waiter
+/// gets the lock and reports a crash.
 #[test]
 fn a_lease_that_was_renewed_with_a_shorter_ttl_is_not_put_back() {
     let host = Host::new(Redis);
@@ -90,6 +99,8 @@ fn a_lease_that_was_renewed_with_a_shorter_ttl_is_not_put_back() {
     assert!(waiter.acquire().after_crash.is_some());
 }
 
+/// When a step of pipeline A succeeds, `--keep` reserves the lock for A's next step. The pause
+/// after data loss only protects the holder, so it doesn't apply to the holder's own pipeline.
 #[test]
 fn the_recovery_pause_lets_the_next_step_of_the_holder_start() {
     let host = Host::new(Redis);

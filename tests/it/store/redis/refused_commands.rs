@@ -18,6 +18,8 @@ const OUTAGES: [&str; 4] = [
     "-ERR max number of clients reached",
 ];
 
+/// Subcommands that list locks send CLUSTER SLOTS to find any other nodes. Servers word their
+/// refusals differently, and none of these may be retried as if it were an outage.
 #[test]
 fn any_refusal_of_cluster_slots_means_that_there_is_no_cluster() {
     let server = Server::start();
@@ -78,6 +80,8 @@ fn a_waiter_polls_after_any_refusal_of_subscribe() {
     waiter.wait().expect_code(0);
 }
 
+/// In an outage, `--on-unavailable run` starts the command without a lock. This error is permanent,
+/// so tasklock exits with 78 instead.
 #[test]
 fn a_command_that_scripts_may_not_call_is_not_an_outage() {
     let server = Server::start();

@@ -8,6 +8,7 @@ use crate::store::{LOCK_KEY, SHORT_TIMEOUT};
 use crate::support::store::{FAILED, TIMEOUT, TRY};
 use crate::support::{Host, Redis, wait_until};
 
+/// A run repeats its release if the reply was lost, so both releases must get the same reply.
 #[test]
 fn a_repeated_release_still_reports_that_all_attempts_have_failed() {
     let host = Host::new(Redis);
@@ -22,7 +23,8 @@ fn a_repeated_release_still_reports_that_all_attempts_have_failed() {
     }
 }
 
-/// The kernel still sends what tasklock has written.
+/// The kernel still delivers a renewal that tasklock wrote just before it was killed. That renewal
+/// must not undo the guard's work, or the lock would stay held for another TTL.
 #[test]
 fn a_renewal_that_arrives_after_its_run_was_killed_does_not_retake_the_lock() {
     let host = Host::new(Redis);
@@ -36,6 +38,8 @@ fn a_renewal_that_arrives_after_its_run_was_killed_does_not_retake_the_lock() {
     host.client("other").acquire();
 }
 
+/// A run repeats its request if the reply was lost. It must get the same grant again, including the
+/// news that the previous holder crashed.
 #[test]
 fn a_repeated_request_still_reports_the_crash() {
     let host = Host::new(Redis);
@@ -62,7 +66,9 @@ fn a_repeated_request_still_reports_the_crash() {
     assert_eq!(repeated.after_crash.unwrap().holder.who, "crashing");
 }
 
-/// With `-q`, only the run that finds the second crash causes an email.
+/// Only the run that discovers the last crash gets `CrashedInPeriod` and reports it, while later
+/// runs get `FailedInPeriod`. If that run repeats its request after a lost reply, it must get the
+/// same reply. Otherwise, with `-q`, nobody would hear of the crash.
 #[test]
 fn a_repeated_request_still_reports_the_crash_that_used_up_the_attempts() {
     let host = Host::new(Redis);
@@ -87,7 +93,9 @@ fn a_repeated_request_still_reports_the_crash_that_used_up_the_attempts() {
     assert_eq!(third.request(TRY), crashed);
 }
 
-/// The reply was lost at the start of an outage, or the run discarded it because the name had moved.
+/// A run may never use a grant, because the reply was lost in an outage or came from a server that
+/// DNS no longer points to. If the same run requests the lock again, its job can't have started, so
+/// the expired lease is not a crash.
 #[test]
 fn a_grant_that_expires_while_its_run_keeps_trying_is_not_a_crash() {
     let host = Host::new(Redis);

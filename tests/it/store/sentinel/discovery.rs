@@ -13,6 +13,7 @@ use crate::support::sentinel::{Fake, url_of};
 use crate::support::store::FAILED;
 use crate::support::{DONE, Host, Job};
 
+/// The two working Sentinels are a majority, so the run doesn't wait for the third to time out.
 #[test]
 fn a_frozen_or_dead_sentinel_costs_no_time() {
     let server = Server::start();
@@ -80,6 +81,8 @@ fn one_sentinel_of_three_is_not_enough_if_the_others_do_not_answer() {
     assert_eq!(old.number(&["DBSIZE"]), 0);
 }
 
+/// A renewal counts only if two of the three Sentinels name the same master. A Sentinel that
+/// refuses connections still counts towards the three, because it may be alive behind a firewall.
 #[test]
 fn sentinels_that_refuse_connections_do_not_vote() {
     let old = Server::start();
@@ -163,6 +166,7 @@ fn a_sentinel_may_have_the_password_of_the_master_or_none() {
     }
 }
 
+/// One script acquires the lock and one releases it. Using Sentinel adds no command on the master.
 #[test]
 fn a_short_run_sends_no_more_to_the_master_than_to_a_single_server() {
     let server = Server::start();

@@ -63,6 +63,9 @@ fn a_run_that_begins_while_there_is_no_master_waits_for_one() {
         .expect_silent();
 }
 
+/// The job can still reach the old master, but its renewals count only while a majority of the
+/// Sentinels confirm that master. It therefore stops (79) before its lease expires on the new
+/// master.
 #[test]
 fn a_job_that_is_cut_off_from_its_sentinels_stops_before_the_next_run_starts() {
     let watched = Watched::start();

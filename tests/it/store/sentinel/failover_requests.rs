@@ -13,6 +13,8 @@ use crate::support::sentinel::{Fake, Watched, wait_for_copy};
 use crate::support::store::FAILED;
 use crate::support::{Host, wait_until};
 
+/// The fence (fencing token) is a number that increases with every grant, so an unchanged fence
+/// shows that the original grant has survived.
 #[test]
 fn a_lock_keeps_its_fence_through_failovers() {
     let watched = Watched::start();

@@ -25,6 +25,8 @@ fn sentinels_behind_one_name(
     )
 }
 
+/// The URL has one host name, which resolves to three Sentinels. The two that name `new` as the
+/// master win, in whichever order the addresses come.
 #[test]
 fn each_address_of_a_name_has_a_vote() {
     needs!(LinuxHost, Root);
@@ -43,6 +45,9 @@ fn each_address_of_a_name_has_a_vote() {
     }
 }
 
+/// The URL's host name resolves to three Sentinels, and a renewal needs a majority. The total stays
+/// at three when DNS drops two of them, because otherwise the minority side of a partition would
+/// become a majority.
 #[test]
 fn a_job_that_is_cut_off_with_one_sentinel_is_stopped_even_if_the_name_drops_the_others() {
     needs!(LinuxHost, Root);
@@ -124,6 +129,9 @@ fn a_sentinel_with_a_second_address_counts_once(#[values(false, true)] listens_o
     host.tasklock(&url, "--name job true").run().expect_code(69);
 }
 
+/// tasklock normally believes Sentinels that report how many of them there are. A new Sentinel
+/// hasn't met the others yet, so the name's three addresses still count as three voters, and one
+/// vote is too few.
 #[test]
 fn a_new_sentinel_that_knows_no_others_is_no_majority_of_its_name() {
     needs!(LinuxHost, Root);

@@ -14,7 +14,7 @@ use crate::support::store::{Client, FAILED, SUCCEEDED, TIMEOUT, TRY};
 use crate::support::{DONE, Host, Job, cluster, wait_until};
 
 /// The lock has its own name, because other tests use the shared Cluster too.
-fn client_with_replicas(url: &str, replicas: u32) -> Client {
+fn client_requiring_replicas(url: &str, replicas: u32) -> Client {
     let mut client = Host::with_url(url).client("run").lock("replicated");
     client.claim.replicas = replicas;
     client
@@ -28,6 +28,8 @@ fn count_refusals(server: &Server) -> u32 {
     }
 }
 
+/// With `--replicas N`, a grant counts only once N replicas have it. Each URL is paired with the
+/// number of replicas that its master has.
 #[test]
 fn a_lock_that_too_few_replicas_have_is_given_back() {
     let (master, _replica) = master_and_replica();
@@ -38,13 +40,13 @@ fn a_lock_that_too_few_replicas_have_is_given_back() {
         (watched.url(), 2),
         (cluster::shared().url(), 1),
     ] {
-        let mut run = client_with_replicas(&url, replicas);
+        let mut run = client_requiring_replicas(&url, replicas);
         run.acquire();
         run.renew();
         run.finish(FAILED);
 
         // This run requires one more replica than there is.
-        let mut run = client_with_replicas(&url, replicas + 1);
+        let mut run = client_requiring_replicas(&url, replicas + 1);
         let started_at = Instant::now();
         let error = run
             .store
@@ -57,7 +59,7 @@ fn a_lock_that_too_few_replicas_have_is_given_back() {
 
         // The failed run's token has been released, and the lock is free.
         assert_eq!(run.request(TRY), Acquire::Refused);
-        let mut other = client_with_replicas(&url, 0);
+        let mut other = client_requiring_replicas(&url, 0);
         other.acquire();
         other.finish(FAILED);
     }
@@ -66,7 +68,7 @@ fn a_lock_that_too_few_replicas_have_is_given_back() {
 #[test]
 fn a_renewal_fails_as_an_outage_until_the_replica_is_back() {
     let (master, replica) = master_and_replica();
-    let mut run = client_with_replicas(&master.url(), 1);
+    let mut run = client_requiring_replicas(&master.url(), 1);
     run.acquire();
 
     replica.freeze();
@@ -81,7 +83,7 @@ fn a_renewal_fails_as_an_outage_until_the_replica_is_back() {
 fn a_renewal_counts_without_replicas_only_while_the_sentinels_name_this_master() {
     let (master, replica) = master_and_replica();
     let sentinel = Fake::naming(&master);
-    let mut run = client_with_replicas(&url_of_fakes(&[&sentinel]), 1);
+    let mut run = client_requiring_replicas(&url_of_fakes(&[&sentinel]), 1);
     run.acquire();
 
     // The Sentinel confirms the master, which makes up for the missing replica.
@@ -126,6 +128,8 @@ fn a_job_that_has_lost_its_replica_keeps_running_and_warns_once() {
     assert_eq!(finished.stderr.lines().count(), 1, "{finished}");
 }
 
+/// With `--replicas`, each renewal is followed by the Redis command WAIT. A failure that passes
+/// long before the lease is at risk isn't worth a message under `--quiet`.
 #[test]
 fn a_quiet_job_does_not_report_that_wait_was_briefly_refused() {
     let (master, _replica) = master_and_replica();
@@ -174,7 +178,7 @@ fn a_command_is_stopped_when_no_replica_has_its_lease() {
 fn a_lost_reply_to_wait_does_not_turn_into_a_grant() {
     let (master, replica) = master_and_replica();
     let proxy = Proxy::start(master.address());
-    let mut run = client_with_replicas(&proxy.url(), 1);
+    let mut run = client_requiring_replicas(&proxy.url(), 1);
     replica.freeze();
 
     proxy.lose_reply_to("\r\nWAIT\r\n", Loss::Cut);
@@ -185,12 +189,14 @@ fn a_lost_reply_to_wait_does_not_turn_into_a_grant() {
     proxy.wait_for_loss();
 }
 
+/// The server refuses CLUSTER SLOTS, which a run sends once it is a second old. That refusal must
+/// not disturb the WAIT command with which `--replicas 1` confirms the grant and the renewal.
 #[test]
 fn replicas_are_counted_for_a_user_who_may_not_list_the_nodes() {
     let cluster = cluster::Cluster::with(|node| node.user("job on nopass ~* &* +@all -cluster"));
     let url = cluster.url().replace("://", "://job@");
-    let mut holder = client_with_replicas(&url, 1);
-    let mut waiter = client_with_replicas(&url, 1);
+    let mut holder = client_requiring_replicas(&url, 1);
+    let mut waiter = client_requiring_replicas(&url, 1);
     holder.acquire();
 
     // The waiter's next request is the first that is late enough to be followed by CLUSTER SLOTS.
@@ -202,6 +208,9 @@ fn replicas_are_counted_for_a_user_who_may_not_list_the_nodes() {
     waiter.renew();
 }
 
+/// With `--replicas`, a success for `--once-key` has to reach a replica too. The old master has
+/// lost its replica, so the run repeats its release on the new master. Otherwise, the job would run
+/// again there.
 #[test]
 fn a_result_that_later_runs_depend_on_follows_a_failover() {
     let (master, replica) = master_and_replica();
@@ -251,10 +260,13 @@ fn a_result_is_accepted_with_a_warning_if_the_replica_is_down() {
     }
 }
 
+/// With `--replicas`, a release waits for replicas only if later runs depend on its result, as with
+/// `--once-key`. This run has no such option, so its release succeeds although the replica is
+/// frozen.
 #[test]
 fn a_result_that_nothing_depends_on_does_not_wait_for_replicas() {
     let (master, replica) = master_and_replica();
-    let mut run = client_with_replicas(&master.url(), 1);
+    let mut run = client_requiring_replicas(&master.url(), 1);
     run.acquire();
 
     replica.freeze();
@@ -262,6 +274,9 @@ fn a_result_that_nothing_depends_on_does_not_wait_for_replicas() {
     run.store.release(&run.claim, &SUCCEEDED, TIMEOUT).unwrap();
 }
 
+/// A successful `--step-of` run reserves the lock for its pipeline's next step. A step that gives
+/// its grant back because no replica confirmed it (69) must keep that reservation, so another
+/// pipeline is still skipped (75).
 #[test]
 fn a_step_that_lacks_a_replica_leaves_the_reservation_alone() {
     let (master, replica) = master_and_replica();
