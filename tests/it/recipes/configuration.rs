@@ -6,6 +6,7 @@ use crate::recipes::manual::{block, blocks, exact_blocks};
 use crate::recipes::shell::{adapt, crontab_command, log_lines, stub, with_config};
 use crate::support::{Host, Redis};
 
+/// The example sets `ttl = "2m"` and `output-on-failure = true`.
 #[test]
 fn keys_at_the_top_of_a_file_apply_to_every_lock() {
     let host = Host::new(Redis);
@@ -25,6 +26,8 @@ fn keys_at_the_top_of_a_file_apply_to_every_lock() {
     }
 }
 
+/// The section sets `once-since`, `quiet` and `output-on-failure` for the backup. The manual run
+/// overrides the schedule with `--once-per 0`.
 #[test]
 fn a_section_shortens_the_crontab_entry_and_can_be_overridden_for_a_manual_run() {
     let host = Host::new(Redis);
@@ -79,6 +82,7 @@ fn the_url_can_be_in_a_file_of_its_own() {
     assert_eq!(report["store"], host.url);
 }
 
+/// The example sets `url = "local:/run/lock"`. flock exits with 42 if `backup.lock` is locked.
 #[test]
 fn flock_sees_the_locks_in_a_shared_directory() {
     let host = Host::new(Redis);

@@ -8,10 +8,12 @@ use rstest::rstest;
 
 use super::install::serve_release;
 use crate::recipes::shell::{bash, cron, crontab_command, hold, log_lines, run_bash, stub};
-use crate::recipes::transcript::{expect_terminal_output, shape};
+use crate::recipes::transcript::{expect_terminal_transcript, shape};
 use crate::support::redis::Server;
 use crate::support::{Host, Job, LockFiles, Redis, wait_until};
 
+/// The entry pipes `pg_dump` through gzip into a new file, and only a success renames that to
+/// `shop.gz`.
 #[test]
 fn a_dump_that_fails_is_skipped_or_is_terminated_leaves_the_last_good_dump() {
     let host = Host::new(Redis);
@@ -38,6 +40,8 @@ fn a_dump_that_fails_is_skipped_or_is_terminated_leaves_the_last_good_dump() {
     assert_eq!(saved_dump(), "good\n");
 }
 
+/// The entry is `tasklock --ok-if-done --once-since … backup.sh && curl URL`. Each run stands for a
+/// host.
 #[test]
 fn with_ok_if_done_every_host_pings_after_the_backup_and_none_before() {
     let host = Host::new(Redis);
@@ -74,6 +78,8 @@ fn host_with_fortnightly_job() -> (Host, String) {
     )
 }
 
+/// The entry only calls tasklock if the week's number modulo 2 is `= 0`, so it needs no record of
+/// earlier weeks. Two hosts run it each week, and the job logs `$WEEK`.
 #[rstest]
 #[case::even_weeks("= 0", "0\n2\n4\n")]
 #[case::odd_weeks("= 1", "1\n3\n5\n")]
@@ -95,6 +101,7 @@ fn a_job_runs_once_every_two_weeks_even_if_redis_loses_its_data(
     assert_eq!(host.work.read("log"), weeks);
 }
 
+/// The entry runs the job `invoices` in even weeks, with `--wait 6h`. The job logs one line.
 #[test]
 fn a_job_for_every_two_weeks_waits_out_a_pause() {
     let (host, entry) = host_with_fortnightly_job();
@@ -108,6 +115,8 @@ fn a_job_for_every_two_weeks_waits_out_a_pause() {
     assert_eq!(log_lines(&host), 1);
 }
 
+/// The entry only calls tasklock if `psql` prints "f". The second such run is skipped by
+/// `--once-since`.
 #[test]
 fn only_the_primary_database_runs_the_backup() {
     let host = Host::new(Redis);
@@ -126,6 +135,7 @@ fn only_the_primary_database_runs_the_backup() {
 }
 
 /// The recipe reads the report with jq.
+/// It runs `import.sh`, which doesn't exist at first.
 #[test]
 fn a_report_tells_a_skipped_run_from_a_command_that_exits_with_75() {
     let host = Host::new(Redis);
@@ -140,6 +150,8 @@ fn a_report_tells_a_skipped_run_from_a_command_that_exits_with_75() {
     run_bash(&host, script).expect_exact_stdout("the import was skipped: held\n");
 }
 
+/// The recipe takes one of two slots of the lock `gpu`, and copies its number to
+/// `CUDA_VISIBLE_DEVICES`. It then runs `train.sh` under the lock `model`, which has no slots.
 #[test]
 fn a_command_with_two_locks_knows_its_outer_slot() {
     let host = Host::new(Redis);
@@ -160,6 +172,7 @@ fn a_command_with_two_locks_knows_its_outer_slot() {
     second.wait().expect_code(0);
 }
 
+/// When `train.sh` exits, the recipe sends SIGTERM to its process group, and waits for that group.
 #[test]
 fn a_gpu_slot_stays_taken_until_the_leftovers_of_a_crashed_job_have_exited() {
     let host = Host::new(Redis);
@@ -227,6 +240,8 @@ fn a_trap_passes_sigterm_on_to_a_background_job(#[values("bash", "dash")] shell:
     assert!(finished.survivors().is_empty(), "{finished}");
 }
 
+/// The recipe downloads the tarball for `uname -m`. In this release, each binary prints its
+/// architecture.
 #[test]
 fn the_download_commands_install_a_release_only_if_its_checksum_matches() {
     let host = Host::new(LockFiles);
@@ -256,6 +271,7 @@ fn the_download_commands_install_a_release_only_if_its_checksum_matches() {
     assert!(!installed.exists());
 }
 
+/// `shape` replaces numbers and times with "#", and the holder with "user@host".
 #[test]
 fn a_second_run_names_the_holder_when_it_is_skipped_or_waits() {
     let host = Host::new(LockFiles);
@@ -285,6 +301,7 @@ fn a_second_run_names_the_holder_when_it_is_skipped_or_waits() {
     );
 }
 
+/// The transcript of `tasklock history backup` shows two successes, the holder and the skipped run.
 #[test]
 fn history_shows_a_stuck_backup_and_stop_makes_way_for_a_new_one() {
     let host = Host::new(Redis);
@@ -300,7 +317,7 @@ fn history_shows_a_stuck_backup_and_stop_makes_way_for_a_new_one() {
     let mut stuck = backup_on("web3").start();
     stuck.wait_for_stdout("up\n");
     backup_on("web4").run().expect_code(75);
-    expect_terminal_output(&host, include_str!("earlier_manuals/history.txt"));
+    expect_terminal_transcript(&host, include_str!("earlier_manuals/history.txt"));
 
     let repair = run_bash(
         &host,

@@ -29,6 +29,7 @@ fn the_backup_runs_at_every_stage_of_the_migration() {
     }
 }
 
+/// The second recipe runs while the first holds its lock. A held lock makes `flock -n` exit with 1.
 #[test]
 fn flock_and_tasklock_exclude_each_other() {
     let host = Host::new(Redis);
@@ -38,6 +39,8 @@ fn flock_and_tasklock_exclude_each_other() {
     run_nested(&host, &tasklock, &flock).expect_code(1);
 }
 
+/// The second command runs while the first holds its lock. Both begin with `flock -n` on the old lock
+/// file, which exits with 1 if that file is locked.
 #[test]
 fn a_job_that_takes_both_locks_and_an_unconverted_job_exclude_each_other() {
     let host = Host::new(Redis);
@@ -57,6 +60,7 @@ fn converted_entry() -> String {
     crontab_command(&converted)
 }
 
+/// The entry has `--output-on-failure --max-runtime 2h`.
 #[test]
 fn the_converted_entry_stops_a_hung_job_and_emails_its_output() {
     let host = Host::new(Redis);
@@ -68,6 +72,7 @@ fn the_converted_entry_stops_a_hung_job_and_emails_its_output() {
     assert!(email.ends_with("\n1\n"), "{email}");
 }
 
+/// The entry has `--url local:/run/lock --name backup`, so it uses the same file as flock.
 #[test]
 fn the_converted_entry_is_skipped_while_flock_holds_the_old_lock_file() {
     let host = Host::new(Redis);

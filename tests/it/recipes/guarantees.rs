@@ -7,6 +7,7 @@ use crate::recipes::manual::exact_blocks;
 use crate::recipes::shell::{run_bash, stub};
 use crate::support::{Cmd, Host, Redis};
 
+/// The recipe updates the row unless it has a higher fence, and prints 1 if the write was accepted.
 #[test]
 fn the_database_accepts_a_repeated_fencing_token_but_not_an_older_one() {
     let [update, _] = exact_blocks("docs/guarantees.md", "The fencing token");
@@ -29,6 +30,8 @@ fn host_with_check_script() -> Host {
     host
 }
 
+/// `check.sh` calls `tasklock check`, which exits with 79 unless `TASKLOCK_TOKEN` is the holder's
+/// token.
 #[test]
 fn the_check_passes_only_for_the_holder() {
     let host = host_with_check_script();
@@ -41,6 +44,7 @@ fn the_check_passes_only_for_the_holder() {
     .expect_code(79);
 }
 
+/// `check.sh` calls `tasklock check --store-timeout 30s`. The default timeout is five seconds.
 #[test]
 fn the_check_waits_out_an_outage_that_exceeds_the_default_timeout() {
     let host = host_with_check_script();

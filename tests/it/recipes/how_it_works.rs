@@ -9,6 +9,7 @@ use crate::docs::text;
 use crate::recipes::shell::run_bash;
 use crate::support::{Host, Redis};
 
+/// The cleanup has to fit into the lease, so a long `--kill-after` without `--ttl` is a usage error.
 #[test]
 fn a_longer_cleanup_needs_both_options_that_the_guides_name() {
     let host = Host::new(Redis);

@@ -12,6 +12,7 @@ use crate::recipes::manual::block;
 use crate::recipes::shell::{bash, cron_email, run_bash, stub};
 use crate::support::{Cmd, Finished, Host, LockFiles, Running, Scratch, wait_for_some};
 
+/// The recipe copies cargo's binary to /usr/bin, because cron's `PATH` lacks ~/.cargo/bin.
 #[test]
 fn cron_finds_tasklock_after_an_installation_from_source() {
     let host = Host::new(LockFiles);
@@ -140,6 +141,9 @@ fn run_ci_job(host: &Host, shell: &str, script: &str) -> Finished {
         .run()
 }
 
+/// The job sources the script, calls tasklock and prints "finished". Each binary in this release
+/// prints its architecture. GitHub adds the directories in the file `github-path` to the next step's
+/// `PATH`.
 #[rstest]
 #[case("x86_64", "bash")]
 #[case("aarch64", "sh")]

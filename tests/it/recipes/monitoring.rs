@@ -7,7 +7,7 @@ use serde_json::json;
 use crate::docs::text;
 use crate::recipes::manual::{block, blocks, exact_blocks, table_rows};
 use crate::recipes::shell::{bash, cron, crontab_command, hold, run_bash, stub};
-use crate::recipes::transcript::{expect_output, shape};
+use crate::recipes::transcript::{expect_transcript, shape};
 use crate::support::{Cmd, Host, Job, OwnLock, Redis, Running, process, wait_until};
 
 /// The backup of the page's examples, as cron would start it on `hostname`.
@@ -24,7 +24,7 @@ fn start_hung_backup(host: &Host, options: &str) -> Running {
     backup
 }
 
-fn host_with_two_backups() -> Host {
+fn host_after_two_successful_backups() -> Host {
     let host = Host::new(Redis);
     stub(&host, "backup.sh", "exit 0");
     backup_on(&host, "web4", "").run().expect_code(0);
@@ -32,11 +32,13 @@ fn host_with_two_backups() -> Host {
     host
 }
 
+/// Two hosts have just run the backup. The second transcript uses `--min-hosts 3`, so the test plants
+/// the record of a third host, which last requested the lock two days ago.
 #[test]
 fn the_checks_report_a_recent_success_and_a_missing_host_as_shown() {
-    let host = host_with_two_backups();
+    let host = host_after_two_successful_backups();
     let [recent_success, missing_host, _] = exact_blocks("docs/monitoring.md", "Alerts");
-    expect_output(&host, &recent_success);
+    expect_transcript(&host, &recent_success);
 
     let two_days_ago = (Timestamp::now() - 48.hours()).as_millisecond();
     let last_seen = json!({"who": "root@web2", "at": two_days_ago}).to_string();
@@ -46,9 +48,10 @@ fn the_checks_report_a_recent_success_and_a_missing_host_as_shown() {
         "participant:root@web2",
         &last_seen,
     ]);
-    expect_output(&host, &missing_host);
+    expect_transcript(&host, &missing_host);
 }
 
+/// The transcript shows that `status --min-hosts 2 app` is satisfied by a holder and a waiter.
 #[test]
 fn the_check_reports_a_daemon_with_a_standby_as_shown() {
     let host = Host::new(Redis);
@@ -63,17 +66,17 @@ fn the_check_reports_a_daemon_with_a_standby_as_shown() {
     active.wait_for_stdout("up\n");
     let _standby = app.env("TASKLOCK_HOLDER", "root@web4").start_waiting();
 
-    expect_output(&host, &transcript);
+    expect_transcript(&host, &transcript);
 }
 
 #[test]
 fn status_describes_a_stuck_job_as_shown_and_stop_lets_the_waiter_start() {
-    let host = host_with_two_backups();
+    let host = host_after_two_successful_backups();
     let stuck = start_hung_backup(&host, "");
     backup_on(&host, "web1", "").run().expect_code(75);
     let mut waiter = backup_on(&host, "web4", "--wait forever").start_waiting();
 
-    expect_output(&host, &block("docs/monitoring.md", "Skipped or stuck"));
+    expect_transcript(&host, &block("docs/monitoring.md", "Skipped or stuck"));
 
     host.tasklock("stop backup").run().expect_code(0);
     stuck
@@ -130,6 +133,7 @@ fn the_chart_matches_the_expected_output_of_the_history_tests() {
     }
 }
 
+/// Each mishap returns the messages that it has caused. `shape` masks numbers, times and hosts.
 #[test]
 fn tasklock_prints_every_message_that_the_page_explains() {
     let mishaps = [
@@ -272,7 +276,7 @@ fn wrong_urls(host: &Host) -> String {
 
 #[test]
 fn logs_shows_the_failure_and_the_running_job() {
-    let host = host_with_two_backups();
+    let host = host_after_two_successful_backups();
     stub(
         &host,
         "backup.sh",
@@ -290,12 +294,12 @@ fn logs_shows_the_failure_and_the_running_job() {
     let _running = backup_on(&host, "web2", "--record-output 2>&1").start();
     wait_until!(host.tasklock("logs backup").run().stdout.contains("orders"));
 
-    expect_output(&host, &block("docs/monitoring.md", "Why did it fail?"));
+    expect_transcript(&host, &block("docs/monitoring.md", "Why did it fail?"));
 }
 
 #[test]
 fn cron_writes_the_metrics_for_prometheus() {
-    let host = host_with_two_backups();
+    let host = host_after_two_successful_backups();
     let entry = crontab_command(&blocks("docs/monitoring.md", "Prometheus")[0]);
 
     cron(&host, &entry).run().expect_code(0).expect_silent();
@@ -307,6 +311,7 @@ fn cron_writes_the_metrics_for_prometheus() {
     );
 }
 
+/// The recipe is `tasklock pause --wait 30m --reason "kernel upgrade" '*' 2h && reboot`.
 #[test]
 fn the_reboot_waits_for_running_jobs_and_new_runs_are_skipped() {
     let host = Host::new(Redis);
@@ -329,6 +334,8 @@ fn the_reboot_waits_for_running_jobs_and_new_runs_are_skipped() {
         .expect_in_stderr("kernel upgrade");
 }
 
+/// The first command holds a lock for a minute. The second is `status`, which exits with 75 for a
+/// held lock.
 #[test]
 fn the_test_lock_of_one_host_appears_as_held_on_the_other() {
     let host = Host::new(Redis);

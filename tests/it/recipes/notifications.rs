@@ -154,6 +154,8 @@ fn an_email_has_the_message_as_its_subject_and_the_output_as_its_body() {
     assert_eq!(host.work.read("body"), "disk full\n");
 }
 
+/// The lock's name and the reason are the same text, so it appears twice. The service refuses the
+/// first two requests, which the script has to retry.
 #[test]
 fn the_slack_script_of_0_9_sends_names_and_reasons_as_plain_text() {
     let chat = Chat::http(&BUSY);
@@ -193,6 +195,7 @@ fn the_ntfy_hook_of_0_9_sends_the_message_as_the_body() {
     );
 }
 
+/// The recipe runs `false` under a test lock, and then deletes that lock's records with `forget`.
 #[test]
 fn the_test_message_arrives_and_leaves_no_record() {
     let chat = Chat::http(&[]);
@@ -225,6 +228,7 @@ fn the_threshold_hook_waits_for_the_third_failure_but_reports_an_outage_at_once(
     chat.only_message();
 }
 
+/// After it has delivered a message about an outage, the hook drops such messages for 15 minutes.
 #[test]
 fn the_throttling_hook_reports_an_outage_once_and_other_problems_every_time() {
     let chat = Chat::http(&[Status(200), Status(200), Status(403)]);
@@ -287,6 +291,8 @@ fn without_durations(text: &str) -> String {
     text
 }
 
+/// The entry is the nightly backup, which gets two attempts. `TASKLOCK_RETRY` says whether a waiting
+/// host will try again, and is empty after a success.
 #[test]
 fn three_hosts_report_a_failure_a_final_failure_and_a_recovery() {
     let host = Host::new(Redis);

@@ -23,6 +23,7 @@ fn an_environment_with_another_key_prefix_has_its_own_locks() {
     staging.expect_code(0).expect_in_stdout("backup  free");
 }
 
+/// The recipe is `tasklock forget 'deploy-*'`.
 #[test]
 fn forget_deletes_only_the_records_of_the_matching_locks() {
     let host = Host::new(Redis);
@@ -44,6 +45,8 @@ fn forget_deletes_only_the_records_of_the_matching_locks() {
     run_once("backup").expect_code(75);
 }
 
+/// The recipe pauses all locks on the old server, with the reason "Redis has moved", and waits for
+/// their holders. Replication copies both that pause and the record that v1 is done.
 #[rstest]
 fn a_move_waits_for_running_jobs_and_closes_the_old_server(
     #[values(false, true)] keeps_records: bool,

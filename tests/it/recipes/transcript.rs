@@ -5,13 +5,13 @@ use crate::support::Host;
 
 /// Runs a transcript's command, and expects output of the same [`shape`] as in the transcript.
 #[track_caller]
-pub(super) fn expect_output(host: &Host, transcript: &str) {
+pub(super) fn expect_transcript(host: &Host, transcript: &str) {
     compare_output(host, transcript, |command| run_bash(host, command).stdout);
 }
 
-/// Like [`expect_output`], for a command whose output is different in a pipe.
+/// Like [`expect_transcript`], for a command whose output is different in a pipe.
 #[track_caller]
-pub(super) fn expect_terminal_output(host: &Host, transcript: &str) {
+pub(super) fn expect_terminal_transcript(host: &Host, transcript: &str) {
     compare_output(host, transcript, |command| {
         let script = format!("stty cols 200; {command}; echo finished");
         let screen = bash(host, &script).on_terminal().wait_for("finished");

@@ -70,6 +70,8 @@ fn expect_holder_and_waiter_survive(
     holder
 }
 
+/// tasklock reads its files again when Redis rejects the password. `order` says whether the files or
+/// the server get the new password first.
 #[rstest]
 fn a_holder_and_a_waiter_survive_a_new_password(
     #[values("--url-file url", "--config config.toml")] option: &str,
@@ -91,6 +93,8 @@ fn a_holder_and_a_waiter_survive_a_new_password(
     }
 }
 
+/// The server requires client certificates. `order` says whether the client's files or the server
+/// move to the new CA first.
 #[rstest]
 fn a_holder_and_a_waiter_survive_certificates_from_a_new_ca(
     #[values(Order::FilesFirst, Order::ServerFirst)] order: Order,

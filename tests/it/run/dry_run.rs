@@ -36,7 +36,7 @@ fn a_script_gets_the_exit_code_of_the_real_run(
 #[case::no_permission("chmod 555 locks")]
 #[case::no_lock_file("tasklock --name job true; rm locks/job.lock; chmod 555 locks")]
 #[case::read_only("mount -t tmpfs -o ro tmpfs locks")]
-fn an_unwritable_lock_directory_gives_the_error_of_the_real_run(#[case] setup: &str) {
+fn an_unwritable_lock_directory_gives_the_exit_code_of_the_real_run(#[case] setup: &str) {
     needs!(Root, Namespaces);
 
     // setpriv takes away root's right to ignore file permissions.

@@ -7,6 +7,8 @@ use rstest::rstest;
 
 use crate::support::{Host, LockFiles, Redis, Store};
 
+/// Values from an outer run must not reach the command. The fence is the growing fencing token, the
+/// token identifies the holder, and the chain lists the locks of this run and any outer runs.
 #[rstest]
 fn the_command_gets_its_own_name_fence_token_and_slot(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);

@@ -66,6 +66,8 @@ fn a_run_excludes_a_plain_set_nx_lock_until_it_finishes() {
     assert!(try_set_nx(host.redis()));
 }
 
+/// After a successful step, `--step-of` keeps the lock reserved for the pipeline's next step, here
+/// for two seconds. Pausing and resuming the lock must not end that reservation early.
 #[test]
 fn a_reservation_excludes_a_plain_set_nx_lock_even_after_a_pause() {
     let host = Host::new(Redis);
@@ -103,6 +105,7 @@ fn names_key_prefixes_and_databases_separate_locks() {
     }
 }
 
+/// The guard is the helper process that would normally free the lock of a killed tasklock.
 #[test]
 fn the_lease_expires_if_tasklock_and_its_guard_are_killed() {
     let host = Host::new(Redis);

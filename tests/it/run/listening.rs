@@ -16,6 +16,7 @@ use crate::support::{Host, Job, Redis, wait_for_some, wait_until};
 /// By default, a lease is renewed every ten seconds, so any faster reaction is due to listening.
 const BEFORE_NEXT_RENEWAL: Duration = Duration::from_secs(8);
 
+/// A holder subscribes to a Pub/Sub channel, on which `stop` wakes it. A stopped run exits with 79.
 #[rstest]
 fn a_stop_does_not_have_to_wait_for_the_next_renewal(
     #[values("--name job", "--name job --slots 2")] run: &str,
@@ -36,6 +37,8 @@ fn a_stop_does_not_have_to_wait_for_the_next_renewal(
     assert!(requested_at.elapsed() < BEFORE_NEXT_RENEWAL);
 }
 
+/// A holder listens on a Pub/Sub channel, so that `stop` reaches it before its next renewal. The
+/// restart also deletes the lock, which the holder takes back with a warning.
 #[test]
 fn a_holder_that_was_disconnected_listens_again_at_once() {
     let host = Host::new(Redis);
@@ -69,6 +72,8 @@ fn a_holder_that_was_disconnected_listens_again_at_once() {
         .expect_in_stderr("the key of \"job\" had vanished");
 }
 
+/// A holder listens for stop requests on a Pub/Sub channel, and has to subscribe again on each new
+/// connection. `listeners` counts the runs that are subscribed.
 #[test]
 fn a_holder_listens_again_after_a_timeout_has_made_it_reconnect() {
     let host = Host::new(Redis);
@@ -88,6 +93,8 @@ fn a_holder_listens_again_after_a_timeout_has_made_it_reconnect() {
     job.exit_with(7).expect_code(7).expect_silent();
 }
 
+/// To hear of a stop request at once, a holder switches to RESP3 with HELLO and then sends SUBSCRIBE.
+/// That is optional, because the next renewal would also reveal the request.
 #[rstest]
 #[case::acl_forbids_hello("no-hello:secret@", Mode::Pass, "HELLO")]
 #[case::acl_forbids_channels("no-channels:secret@", Mode::Pass, "SUBSCRIBE")]
@@ -126,6 +133,7 @@ fn script_calls(server: &Server) -> u64 {
     statistic.split(['=', ',']).nth(1).unwrap().parse().unwrap()
 }
 
+/// A message on a holder's Pub/Sub channel makes it renew its lease, to see whether it has to stop.
 #[test]
 fn a_flood_of_messages_causes_few_renewals() {
     let host = Host::new(Redis);
@@ -147,6 +155,8 @@ fn a_flood_of_messages_causes_few_renewals() {
     job.exit_with(7).expect_code(7).expect_silent();
 }
 
+/// A Pub/Sub message tells a holder that its lock has changed, and a reply that arrives with it may
+/// predate the change. `renew` and `refresh` both renew the lease, but `refresh` returns the result.
 #[test]
 fn a_message_that_arrives_with_a_reply_causes_another_renewal() {
     let script_reply = |json: &str| format!("*2\r\n:1\r\n${}\r\n{json}\r\n", json.len());
@@ -177,6 +187,8 @@ fn a_message_that_arrives_with_a_reply_causes_another_renewal() {
     assert_eq!(second_renewal, Refresh::StopRequested(Holder::default()));
 }
 
+/// The restart deletes all locks and Pub/Sub subscriptions. One renewal has to restore both, with
+/// about one new connection for each holder.
 #[test]
 fn after_a_restart_500_holders_retake_their_locks_and_listen_with_few_reconnections() {
     const HOLDERS: usize = 500;

@@ -5,6 +5,7 @@ use rstest::rstest;
 use crate::support::rights::Right;
 use crate::support::{Cmd, Host, Job, LockFiles, NO_SERVER, OwnLock, process};
 
+/// Without a URL, tasklock falls back to lock files, which don't exclude other hosts.
 #[test]
 fn a_run_without_a_url_warns_even_with_quiet() {
     // These runs use the default lock directory, so they need a unique name.

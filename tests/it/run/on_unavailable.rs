@@ -8,6 +8,8 @@ use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::{Host, Job, NO_SERVER, Redis, wait_until};
 
+/// `--on-unavailable run` starts the command without the lock, so the command must not see an outer
+/// run's values and take them for its own.
 #[test]
 fn run_starts_the_command_without_a_fence_token_or_slot() {
     let url = format!("redis://127.0.0.1:{}", free_port());
@@ -42,6 +44,7 @@ fn run_does_not_report_the_runtime_of_the_command_as_waiting_time() {
     );
 }
 
+/// `--on-unavailable run` starts the command without the lock. Such a `Job` has the fence 0.
 #[test]
 fn run_gives_up_an_unconfirmed_lock_and_leaves_the_next_holder_alone() {
     let host = Host::new(Redis);
@@ -72,6 +75,7 @@ fn skip_exits_with_the_code_of_a_skipped_run(#[case] option: &str, #[case] code:
         .expect_error(code, "tasklock: skipped: cannot reach ");
 }
 
+/// A missing password is a mistake in the setup (77), not an outage. Skipping would hide it forever.
 #[test]
 fn skip_does_not_apply_to_a_missing_password() {
     let host = Host::with_server(Server::with().password("s3cret").start());

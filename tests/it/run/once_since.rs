@@ -130,6 +130,8 @@ fn a_second_run_in_the_same_period_is_skipped(#[values(LockFiles, Redis)] store:
         .expect_silent();
 }
 
+/// The final 0 sets the server's clock back three days. A success that is now in the future must not
+/// keep the job from running.
 #[test]
 fn a_job_runs_once_each_day_and_again_after_the_clock_was_set_back() {
     needs!(LinuxHost);

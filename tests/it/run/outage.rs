@@ -34,6 +34,8 @@ fn in_parallel(mishaps: &[(&str, Mishap)], test: fn(Mishap)) {
     });
 }
 
+/// The proxy stands in for the fixed address of a managed service. The job may warn once about the
+/// failover, but has to keep its lock and its exit code.
 #[test]
 fn a_job_follows_a_failover_behind_an_unchanged_address() {
     let replicate = |replica: &Server, primary: &Server| {
@@ -222,6 +224,8 @@ fn evict_lock_key(server: &Server) {
     panic!("the lock was not evicted");
 }
 
+/// A waiter that finds that Redis has lost its data pauses the lock briefly instead of taking it,
+/// because the holders' jobs may still be running.
 #[rstest]
 fn waiters_give_the_holders_time_to_take_back_a_lock_that_the_server_has_lost(
     #[values(1, 2)] slots: usize,
@@ -257,6 +261,8 @@ fn waiters_give_the_holders_time_to_take_back_a_lock_that_the_server_has_lost(
     }
 }
 
+/// The holder and the waiter both listen on Pub/Sub channels. The waiter must let the holder take its
+/// lock back, so the waiter's command only starts once the holder's command has exited.
 #[test]
 fn a_waiter_wakes_a_holder_whose_lock_was_deleted() {
     let host = Host::new(Redis);

@@ -6,7 +6,7 @@ use crate::support::rights::needs;
 use crate::support::{Finished, Host, LockFiles, Redis, Store};
 
 /// Runs a failing `command` with both streams in one file, as cron does, and then `tasklock logs`.
-fn logs_after(host: &Host, command: &str) -> Finished {
+fn logs_after_recording(host: &Host, command: &str) -> Finished {
     let script = format!("! tasklock --name job --record-output {command} >output 2>&1");
     host.shell(&script).run().expect_code(0);
     host.tasklock("logs job").run()
@@ -21,7 +21,7 @@ fn last_line_in_history(host: &Host) -> String {
 fn an_error_is_kept_if_buffered_output_follows_it(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
 
-    let logs = logs_after(
+    let logs = logs_after_recording(
         &host,
         "-- sh -c 'echo ERROR: database is gone; seq 9000; exit 1'",
     );
@@ -32,6 +32,7 @@ fn an_error_is_kept_if_buffered_output_follows_it(#[values(LockFiles, Redis)] st
     assert!(logs.stdout.ends_with("\n9000\n"), "{logs}");
 }
 
+/// The log follows a header that ends in "==", and "…" marks what was left out.
 #[test]
 fn a_long_line_keeps_both_ends_and_its_neighbours() {
     let host = Host::new(LockFiles);
@@ -41,13 +42,15 @@ fn a_long_line_keeps_both_ends_and_its_neighbours() {
         format!("uploading\nrejected: {body}: too large\ngiving up\n"),
     );
 
-    let logs = logs_after(&host, "-- sh -c 'cat text; exit 1'");
+    let logs = logs_after_recording(&host, "-- sh -c 'cat text; exit 1'");
 
     logs.expect_in_stdout("==\nuploading\nrejected: xx");
     logs.expect_in_stdout("xx…xx");
     logs.expect_in_stdout("xx: too large\ngiving up\n");
 }
 
+/// The `-c` text may contain a password. The run's own stderr is unchanged, but the recorded copy,
+/// which other hosts can read, must not have it.
 #[rstest]
 #[case::one_line("db -phunter2 )")]
 #[case::second_line("true\ndb -phunter2 )")]
@@ -99,6 +102,8 @@ fn the_history_says_why_a_command_was_not_started(
     assert!(!last_line_in_history(&host).contains("hunter2"));
 }
 
+/// `--record-output` replaces the job's streams with its own, which another user has to be able to
+/// reopen. In the output of `tasklock logs`, "==" ends the header.
 #[test]
 fn a_job_that_drops_root_can_open_its_standard_streams() {
     needs!(Root, LinuxHost);
@@ -106,11 +111,12 @@ fn a_job_that_drops_root_can_open_its_standard_streams() {
     let drop_root = "setpriv --reuid=65534 --regid=65530 --clear-groups";
     let script = "echo one >/dev/stdout; echo two >/dev/stderr; exit 1";
 
-    let logs = logs_after(&host, &format!("-- {drop_root} sh -c '{script}'"));
+    let logs = logs_after_recording(&host, &format!("-- {drop_root} sh -c '{script}'"));
 
     logs.expect_in_stdout("==\none\ntwo\n");
 }
 
+/// The output of a failed job is saved beside the lock files, in a file whose name ends in `-failed`.
 #[test]
 fn saved_output_leaves_half_of_a_small_disk_to_the_locks() {
     needs!(Root, Namespaces);
@@ -135,11 +141,13 @@ fn saved_output_leaves_half_of_a_small_disk_to_the_locks() {
 fn a_message_that_the_text_of_c_prints_stays_readable() {
     let host = Host::new(LockFiles);
 
-    let logs = logs_after(&host, r#"-c 'echo "failed (disk is full)"; exit 1'"#);
+    let logs = logs_after_recording(&host, r#"-c 'echo "failed (disk is full)"; exit 1'"#);
 
     logs.expect_in_stdout("failed (disk is full)");
 }
 
+/// bash's "Killed" message quotes the command. Only the recorded copy is masked, not the run's
+/// stderr.
 #[rstest]
 #[case::assignment("PASSWORD=hunter2  ./dump db >out && gzip out")]
 #[case::in_a_loop("for db in a; do ./dump -p'a&hunter2' $db 1>out; done")]

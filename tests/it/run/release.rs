@@ -28,6 +28,8 @@ fn a_release_whose_reply_is_lost_is_retried(#[values(Loss::Silent, Loss::Cut)] l
     expect_released(host.redis());
 }
 
+/// Each successful `--step-of` run reserves the lock for the next step of pipeline 4711. A request
+/// that is repeated after a lost reply must not undo that reservation.
 #[rstest]
 #[case::acquire(&ACQUIRE)]
 #[case::release(&RELEASE)]

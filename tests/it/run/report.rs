@@ -92,6 +92,7 @@ fn a_timeout_is_reported_with_the_signal_and_the_duration() {
     assert!(report["held_ms"].as_u64().unwrap() >= 200);
 }
 
+/// `-E` sets the exit code of a skipped run. The report names the store without the URL's password.
 #[test]
 fn an_unreachable_store_is_the_outcome_or_the_cause_of_a_skip() {
     let host = Host::with_url(NO_SERVER);

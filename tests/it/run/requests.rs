@@ -25,6 +25,7 @@ fn record_requests(server: &Server, login: &str, command: Cmd) -> (Finished, Vec
     (finished, names)
 }
 
+/// One Lua script tries to acquire the lock, and the other releases it.
 #[test]
 fn a_run_sends_two_scripts_and_a_skipped_run_sends_one() {
     let server = Server::with().password("s3cret").start();
@@ -47,6 +48,8 @@ fn a_run_sends_two_scripts_and_a_skipped_run_sends_one() {
     holder.succeed();
 }
 
+/// The round trips are the TCP handshake, AUTH together with SELECT, acquiring and releasing. TLS
+/// adds its own handshake.
 #[test]
 fn a_run_takes_one_connection_and_four_round_trips_or_five_with_tls() {
     let certificates = Certificates::new();
@@ -102,6 +105,7 @@ fn no_script_is_sent_after_a_failed_login_or_select(
     assert!(host.redis().info("keyspace").is_empty());
 }
 
+/// `acquire --token` takes a lock without running a command, and `refresh` renews its lease.
 #[test]
 fn refresh_with_a_token_sends_one_request() {
     let host = Host::new(Redis);

@@ -9,7 +9,7 @@ use crate::support::{Host, Job, LockFiles, Redis, Store, process};
 
 const WILL_RETRY: &str = "; another host is waiting and will retry\n";
 const NOBODY_RETRIES: &str = "; no other host is waiting to retry\n";
-const NIGHTLY: &str = "--name job --once-since 00:00 --wait 10m --print-failure";
+const ONCE_SINCE_WITH_WAIT: &str = "--name job --once-since 00:00 --wait 10m --print-failure";
 
 /// A waiter only counts as a retry if it runs the same program, which for a `Job` is /bin/sh.
 #[rstest]
@@ -23,8 +23,9 @@ fn a_failed_run_says_whether_a_waiter_will_retry(
     #[case] message: &str,
 ) {
     let host = Host::new(Redis);
-    let first = Job::start(host.tasklock(&format!("{NIGHTLY} --holder a@web1 {options}")));
-    let waiter = host.tasklock(&format!("{NIGHTLY} --holder a@web2"));
+    let first =
+        Job::start(host.tasklock(&format!("{ONCE_SINCE_WITH_WAIT} --holder a@web1 {options}")));
+    let waiter = host.tasklock(&format!("{ONCE_SINCE_WITH_WAIT} --holder a@web2"));
     let waiter = waiter.args(waiting_command).start_waiting();
 
     let failed = first.exit_with(7);
@@ -34,6 +35,7 @@ fn a_failed_run_says_whether_a_waiter_will_retry(
 }
 
 /// By the time that the release is repeated, the waiter may have left the queue and started its job.
+/// A waiter only counts as a retry if it runs the same program, which for a `Job` is /bin/sh.
 #[rstest]
 #[case::retry_is_running("", &["/bin/sh", "-c", "exec sleep 1000"], WILL_RETRY)]
 #[case::retry_has_finished("", &["/bin/sh", "-c", "exit 0"], WILL_RETRY)]
@@ -46,9 +48,11 @@ fn a_failed_run_says_whether_a_waiter_will_retry_even_if_its_release_is_repeated
 ) {
     let host = Host::new(Redis);
     let proxy = Proxy::start(host.redis().address());
-    let first = host.tasklock(&format!("{NIGHTLY} --ttl 12s --holder a@web1 {options}"));
+    let first = host.tasklock(&format!(
+        "{ONCE_SINCE_WITH_WAIT} --ttl 12s --holder a@web1 {options}"
+    ));
     let first = Job::start(first.url(&proxy.url()));
-    let waiter = host.tasklock(&format!("{NIGHTLY} --ttl 12s --holder a@web2"));
+    let waiter = host.tasklock(&format!("{ONCE_SINCE_WITH_WAIT} --ttl 12s --holder a@web2"));
     let waiter = waiter.args(waiting_command).start_waiting();
     if options.contains("--min-hold") {
         // Otherwise the waiter would give up before the release is repeated.
@@ -61,10 +65,14 @@ fn a_failed_run_says_whether_a_waiter_will_retry_even_if_its_release_is_repeated
     assert!(failed.stderr.ends_with(message));
 }
 
+/// A failed `--once-since` run ends its message by saying whether a waiter will retry the job.
 #[test]
 fn a_retry_is_announced_at_once_even_if_another_job_is_ahead_in_the_queue() {
     let host = Host::new(Redis);
-    let nightly_as = |holder| host.tasklock(NIGHTLY).args(["--holder", holder]);
+    let nightly_as = |holder| {
+        host.tasklock(ONCE_SINCE_WITH_WAIT)
+            .args(["--holder", holder])
+    };
     let mut gate = host.work.gate("gate");
     let first = Job::start(nightly_as("a@web1"));
     // This waiter is no retry, because it runs another program. It blocks until the gate opens.
@@ -85,7 +93,10 @@ fn a_retry_is_announced_at_once_even_if_another_job_is_ahead_in_the_queue() {
 #[test]
 fn a_waiter_that_arrived_after_the_first_failure_retries_after_the_second() {
     let host = Host::new(Redis);
-    let nightly_as = |holder| host.tasklock(NIGHTLY).args(["--holder", holder]);
+    let nightly_as = |holder| {
+        host.tasklock(ONCE_SINCE_WITH_WAIT)
+            .args(["--holder", holder])
+    };
     let mut gate = host.work.gate("gate");
     let first = Job::start(nightly_as("a@web1"));
     let mut second = nightly_as("a@web2")
@@ -103,6 +114,7 @@ fn a_waiter_that_arrived_after_the_first_failure_retries_after_the_second() {
     third.wait().expect_code(0);
 }
 
+/// `--once-per` allows two attempts, so the third run would be skipped if these runs counted.
 #[rstest]
 fn a_command_that_cannot_start_uses_no_attempt_and_starts_no_minimum_hold(
     #[values(LockFiles, Redis)] store: Store,

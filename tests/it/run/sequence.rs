@@ -6,6 +6,8 @@ use serde_json::{Value, json};
 use super::expect_no_lock_files;
 use crate::support::{Host, Job, LockFiles, Redis, Store};
 
+/// A run is outdated (79) once a higher `--sequence` number has had the lock, even if that run
+/// failed.
 #[rstest]
 fn an_outdated_run_says_who_ran_the_higher_number(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -28,6 +30,8 @@ fn an_outdated_run_says_who_ran_the_higher_number(#[values(LockFiles, Redis)] st
     shown.expect_in_stdout("skipped (outdated by ci@new): root@web3");
 }
 
+/// `--sequence SOURCE:N` refuses to run (79) once a higher N has had the lock, even if that run
+/// failed.
 #[rstest]
 fn only_a_lower_number_from_the_same_source_is_outdated(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -50,6 +54,8 @@ fn only_a_lower_number_from_the_same_source_is_outdated(#[values(LockFiles, Redi
         .expect_code(79);
 }
 
+/// A run is outdated (79) once a higher `--sequence` number has had the lock. Otherwise
+/// `--replace running` would ask the holder to stop.
 #[rstest]
 fn an_outdated_run_neither_waits_nor_replaces(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -68,6 +74,7 @@ fn an_outdated_run_neither_waits_nor_replaces(#[values(LockFiles, Redis)] store:
     newer.succeed();
 }
 
+/// Build 101 is first in the queue. Once it has the lock, build 100 is outdated and exits with 79.
 #[rstest]
 fn a_waiter_gives_up_when_it_becomes_outdated(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -85,6 +92,8 @@ fn a_waiter_gives_up_when_it_becomes_outdated(#[values(LockFiles, Redis)] store:
     older.wait().expect_code(79).expect_exact_stdout("");
 }
 
+/// `acquire --while $$` holds the lock until the shell exits. Like a run, it exits with 79 if a
+/// higher `--sequence` number has had the lock.
 #[rstest]
 fn acquire_records_and_checks_the_number(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -104,6 +113,7 @@ fn acquire_records_and_checks_the_number(#[values(LockFiles, Redis)] store: Stor
         .expect_code(79);
 }
 
+/// The value of `--sequence` is `[SOURCE:]N`, where N has at most 14 digits.
 #[rstest]
 fn status_shows_the_highest_number_of_each_source(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -130,6 +140,7 @@ fn status_shows_the_highest_number_of_each_source(#[values(LockFiles, Redis)] st
     assert!(sequences[1]["started_at"].is_string());
 }
 
+/// The value is `[SOURCE:]N` with at most 14 digits, and usually comes from a CI service's variables.
 #[test]
 fn a_malformed_sequence_hints_at_an_unset_variable() {
     let host = Host::new(LockFiles);
@@ -144,6 +155,7 @@ fn a_malformed_sequence_hints_at_an_unset_variable() {
     }
 }
 
+/// Without the store, a run can't tell whether a higher build number has already been deployed.
 #[test]
 fn a_sequence_cannot_be_combined_with_running_without_the_store() {
     let host = Host::new(LockFiles);
@@ -157,6 +169,7 @@ fn a_sequence_cannot_be_combined_with_running_without_the_store() {
 }
 
 /// Otherwise a rollback job or a nested run would inherit a number that isn't meant for it.
+/// After 101, a run of `job` that picked up the number 100 would exit with 79 as outdated.
 #[test]
 fn a_sequence_comes_only_from_the_command_line() {
     let host = Host::new(LockFiles);

@@ -5,6 +5,8 @@ use serde_json::Value;
 
 use crate::support::{Host, Job, LockFiles, Redis, Store, wait_until};
 
+/// A successful `--step-of ID` run leaves the lock reserved for that pipeline's next step. `release`
+/// needs the ID to cancel the reservation (otherwise 79), and can't record a result for it (64).
 #[rstest]
 fn release_frees_only_the_reservation_of_its_pipeline(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -43,6 +45,8 @@ fn release_frees_only_the_reservation_of_its_pipeline(#[values(LockFiles, Redis)
     assert_eq!(status["last_success_at"], Value::Null);
 }
 
+/// `release --step-of ID` only cancels the reservation that a successful step leaves for the next
+/// step. If that pipeline has neither a reservation nor a running step, there is nothing to do.
 #[rstest]
 fn release_does_not_interrupt_a_running_step(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -58,6 +62,8 @@ fn release_does_not_interrupt_a_running_step(#[values(LockFiles, Redis)] store: 
     assert_eq!(status["holders"][0]["reserved_for"], "1");
 }
 
+/// A successful step reserves the lock for its pipeline's next step, until `release` cancels that. If
+/// another run has had the lock since, the next step runs nothing and exits with 79.
 #[rstest]
 fn a_released_pipeline_cannot_deploy_over_a_newer_run(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -79,6 +85,7 @@ fn a_released_pipeline_cannot_deploy_over_a_newer_run(#[values(LockFiles, Redis)
 }
 
 /// `--keep 0` marks the last step of a pipeline. A rollback runs a step of pipeline 1 again.
+/// A step of an unfinished pipeline would exit with 79 after another pipeline has had the lock.
 #[rstest]
 fn a_finished_pipeline_can_be_rolled_back_to_repeatedly(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -98,6 +105,8 @@ fn a_finished_pipeline_can_be_rolled_back_to_repeatedly(#[values(LockFiles, Redi
     }
 }
 
+/// `pause --wait` blocks new runs at once, and then waits until the lock is free. After a successful
+/// `--step-of` run, the lock isn't free, but reserved for the pipeline's next step.
 #[rstest]
 fn a_pause_waits_for_a_reservation(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -116,6 +125,8 @@ fn a_pause_waits_for_a_reservation(#[values(LockFiles, Redis)] store: Store) {
     pause.wait().expect_code(0);
 }
 
+/// A successful `--step-of` run leaves the lock reserved for the pipeline's next step. In the JSON,
+/// `participants` says what became of each host's latest request for the lock.
 #[rstest]
 fn status_names_the_reservation_that_caused_a_skip(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);

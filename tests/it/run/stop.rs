@@ -8,6 +8,7 @@ use super::{expect_released, expect_skipped};
 use crate::support::proxy::{Loss, Proxy};
 use crate::support::{Host, Job, Redis, process, script};
 
+/// `unlock` is another name for `stop`. With `--force`, it doesn't wait for the holder to exit.
 #[test]
 fn force_frees_the_lock_at_once_and_the_old_holder_leaves_the_new_holder_alone() {
     let host = Host::new(Redis);
@@ -30,6 +31,8 @@ fn force_frees_the_lock_at_once_and_the_old_holder_leaves_the_new_holder_alone()
     new.exit_with(7).expect_code(7).expect_silent();
 }
 
+/// `unlock` is another name for `stop`. A holder takes back a lock that has merely vanished, but not
+/// a lock that was freed by force.
 #[test]
 fn force_stops_the_holder_even_if_nobody_else_takes_the_lock() {
     let host = Host::new(Redis);

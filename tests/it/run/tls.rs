@@ -82,6 +82,8 @@ fn an_invalid_server_certificate_is_rejected_with_the_reason(
     expect_released(host.redis());
 }
 
+/// "localhost" must not count as the issuer's name, or as bytes inside another attribute. A rejected
+/// certificate gives exit code 78.
 #[test]
 fn without_alt_names_only_the_common_name_of_the_subject_can_name_the_server() {
     // The DER encoding of the attribute "CN=localhost".
@@ -103,6 +105,7 @@ fn without_alt_names_only_the_common_name_of_the_subject_can_name_the_server() {
     }
 }
 
+/// The server's certificate names its host only in the common name. A rejected certificate gives 78.
 #[test]
 fn a_common_name_has_to_satisfy_the_name_constraints_of_every_ca() {
     let domain = |name: &str| vec![GeneralSubtree::DnsName(name.to_owned())];
@@ -138,6 +141,8 @@ fn a_common_name_has_to_satisfy_the_name_constraints_of_every_ca() {
     }
 }
 
+/// tasklock checks that `--tls-key` belongs to `--tls-cert`. A search for the public key anywhere in
+/// the certificate's bytes would accept this pair.
 #[test]
 fn a_client_key_that_only_appears_in_an_extension_of_the_certificate_does_not_match() {
     const EXAMPLE_OID: &[u64] = &[1, 3, 6, 1, 4, 1, 32473, 1];

@@ -22,6 +22,7 @@ fn with_url_file(command: Cmd) -> Cmd {
     command.under(["env", "-u", "TASKLOCK_URL", "TASKLOCK_URL_FILE=url"])
 }
 
+/// The token is a Redis password in the URL file. Issuing a new token revokes the old token.
 #[test]
 fn a_run_that_has_never_logged_in_tries_the_new_token() {
     let host = Host::new(Redis);
@@ -40,6 +41,7 @@ fn a_run_that_has_never_logged_in_tries_the_new_token() {
     run.wait().expect_code(0);
 }
 
+/// The token is a Redis password in the URL file. Issuing a new token revokes the old token.
 #[test]
 fn the_guard_of_a_killed_run_releases_the_lock_with_the_new_token() {
     let host = Host::new(Redis);
@@ -54,6 +56,8 @@ fn the_guard_of_a_killed_run_releases_the_lock_with_the_new_token() {
     wait_until!(host.redis().number(&["EXISTS", LOCK_KEY]) == 0);
 }
 
+/// The token is a Redis password in the URL file, and issuing a new token revokes the old token.
+/// `acquire --while $$` holds the lock for the shell, and `release` would fail if it had been lost.
 #[test]
 fn a_script_keeps_its_lock_across_a_new_token() {
     let host = Host::new(Redis);
@@ -72,6 +76,8 @@ fn a_script_keeps_its_lock_across_a_new_token() {
     assert_eq!(host.redis().number(&["EXISTS", LOCK_KEY]), 0);
 }
 
+/// The URL is only in the file that `TASKLOCK_URL_FILE=url` names. `tasklock check` needs that URL to
+/// confirm that the surrounding run holds its lock.
 #[test]
 fn the_command_finds_a_relative_url_file_from_another_directory() {
     let host = Host::new(Redis);
@@ -84,6 +90,8 @@ fn the_command_finds_a_relative_url_file_from_another_directory() {
     run.expect_code(0).expect_silent();
 }
 
+/// The token is a Redis password in the URL file, and issuing a new token revokes the old token.
+/// `pause --wait` needs Redis until the job has finished.
 #[test]
 fn a_waiting_subcommand_tries_the_new_token() {
     let host = Host::new(Redis);

@@ -75,7 +75,7 @@ impl ReplicatedRedis {
     }
 
     /// tasklock, with the URL from the configuration file.
-    pub(super) fn as_redis_user(&self, args: &str) -> Cmd {
+    pub(super) fn tasklock(&self, args: &str) -> Cmd {
         Cmd::tasklock()
             .args(args.split(' '))
             .env("TASKLOCK_CONFIG", self.host.work.file("config.toml"))
@@ -83,7 +83,7 @@ impl ReplicatedRedis {
 
     /// Starts a job that holds the lock `backup`.
     pub(super) fn start_job(&self) -> Job {
-        Job::start(self.as_redis_user("--name backup"))
+        Job::start(self.tasklock("--name backup"))
     }
 
     pub(super) fn master(&self) -> &Server {
@@ -164,7 +164,7 @@ impl ReplicatedRedis {
         let before = lease();
         process::send(job.running.pid(), Signal::SIGCONT);
         wait_until!(lease() != before);
-        self.as_redis_user("status backup").run().expect_code(75);
+        self.tasklock("status backup").run().expect_code(75);
     }
 
     /// Expects that nothing is lost when the master crashes and restarts, or when the replica takes over.

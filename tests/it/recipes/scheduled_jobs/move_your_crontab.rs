@@ -51,6 +51,8 @@ fn host_with_programs() -> Host {
     host
 }
 
+/// The entries come from the guide's before-and-after table, and each run stands for a host. Their
+/// programs write their arguments to `log`. One entry only runs if the file `primary` exists.
 #[test]
 fn each_converted_entry_does_on_two_hosts_exactly_what_the_original_did_on_one() {
     let emails_and_files = |command: &str, runs: usize| {
@@ -76,6 +78,8 @@ fn each_converted_entry_does_on_two_hosts_exactly_what_the_original_did_on_one()
     }
 }
 
+/// The entries come from the guide's before-and-after table. Their programs write their arguments to
+/// `log`. One entry only runs if the file `primary` exists.
 #[test]
 fn two_real_cron_daemons_run_each_converted_entry_once_with_the_original_arguments() {
     needs!(Root, Namespaces);
@@ -98,6 +102,8 @@ fn two_real_cron_daemons_run_each_converted_entry_once_with_the_original_argumen
     }
 }
 
+/// The entry is `test -e /srv/primary && tasklock … -c 'report'`, and `report` prints two lines. If
+/// the first run took the lock, `--min-hold` would skip the second.
 #[test]
 fn a_host_that_fails_the_condition_leaves_the_job_to_the_host_that_meets_it() {
     let host = host_with_programs();
@@ -108,6 +114,8 @@ fn a_host_that_fails_the_condition_leaves_the_job_to_the_host_that_meets_it() {
     assert_eq!(cron_email(&host, &entry), "output\nerror\n");
 }
 
+/// Both entries append to `poll.log`. The converted entry has `--min-hold 4m`, which skips its second
+/// run.
 #[test]
 fn the_first_example_logs_the_job_once_and_sends_no_email() {
     let host = Host::new(Redis);
@@ -123,6 +131,7 @@ fn the_first_example_logs_the_job_once_and_sends_no_email() {
     }
 }
 
+/// The entry ends in `-c 'cd /srv/app && ./poll' >>/var/log/poll.log 2>&1`.
 #[test]
 fn output_that_is_redirected_outside_the_quotes_is_both_logged_and_recorded() {
     let host = Host::new(Redis);
@@ -139,6 +148,7 @@ fn output_that_is_redirected_outside_the_quotes_is_both_logged_and_recorded() {
         .expect_in_stdout("disk full");
 }
 
+/// The entry runs every 300 seconds with `--min-hold 4m`. The runs at 90 and 390 are the late host's.
 #[test]
 fn a_host_that_is_90_seconds_late_does_not_repeat_the_job() {
     needs!(LinuxHost);
@@ -154,6 +164,8 @@ fn a_host_that_is_90_seconds_late_does_not_repeat_the_job() {
     assert_eq!(host.work.read("poll.log"), "polled\n".repeat(3));
 }
 
+/// The converted entry has `pg_dump shop | gzip >/srv/shop.gz` inside its quotes, so the run that
+/// `--min-hold` skips doesn't truncate the file.
 #[test]
 fn a_skipped_run_leaves_the_output_of_a_pipe_intact() {
     let host = Host::new(Redis);
@@ -171,6 +183,7 @@ fn a_skipped_run_leaves_the_output_of_a_pipe_intact() {
     }
 }
 
+/// Both entries pipe `pg_dump` into gzip, which succeeds.
 #[test]
 fn a_failure_at_the_start_of_a_pipe_counts_only_with_pipefail() {
     let host = Host::new(Redis);
@@ -196,6 +209,7 @@ fn an_entry_with_a_local_url_runs_while_another_host_holds_the_lock_in_redis() {
     assert_eq!(host.work.read("poll.log"), "polled\n");
 }
 
+/// The recipe has `--min-hold 4m`, so the lock is still held after the real run.
 #[test]
 fn a_dry_run_names_the_server_and_leaves_the_job_to_the_real_run() {
     let host = Host::new(Redis);

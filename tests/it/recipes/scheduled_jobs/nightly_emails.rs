@@ -183,6 +183,9 @@ fn expect_text(email: &str, expected: &str) {
     assert_eq!(rest, "", "the email is:\n{email}instead of:\n{expected}");
 }
 
+/// Three hosts run the nightly backup at 02:00 on a simulated clock. Each function plays one night,
+/// and asserts the text of cron's emails. The order matters, because the emails refer to earlier
+/// nights.
 #[test]
 fn cron_emails_explain_each_mishap_and_a_good_night_sends_none() {
     needs!(LinuxHost);

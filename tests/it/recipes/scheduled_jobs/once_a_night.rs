@@ -21,6 +21,7 @@ pub(super) fn nightly_entries() -> [String; 2] {
     crontab_commands(&crontab).try_into().unwrap()
 }
 
+/// The entry has `-q --output-on-failure --once-since 01:00 --wait 6h`. Each run stands for a host.
 #[test]
 fn a_standby_retries_a_failed_backup_and_the_other_hosts_skip_it() {
     let host = Host::new(Redis);
@@ -52,6 +53,8 @@ fn a_standby_retries_a_failed_backup_and_the_other_hosts_skip_it() {
     assert_eq!(log_lines(&host), 2);
 }
 
+/// The entry has `--output-on-failure`. Each case uses its output in a way that makes it hard to
+/// capture.
 #[rstest]
 #[case::slow_logger("exec > >(sleep 0.1; tee -a log) 2>&1; echo 1; echo 2 >&2", "1\n2\n")]
 #[case::reopened_stderr("echo 1; echo 2 > /dev/stderr; echo 3", "1\n2\n3\n")]
@@ -91,6 +94,8 @@ fn the_morning_check_prints_a_warning_only_if_no_backup_has_succeeded() {
     assert_eq!(cron_email(&host, &check), "");
 }
 
+/// With `--once-since`, only waiting runs give up after two failures. A run that starts later tries
+/// again.
 #[test]
 fn a_backup_that_is_scheduled_every_half_hour_is_retried_until_it_succeeds() {
     let host = Host::new(Redis);
@@ -133,6 +138,7 @@ fn max_runtime_lets_a_standby_take_over_from_a_hung_backup() {
     standby.wait().expect_code(0);
 }
 
+/// The recipe runs the backup with `--once-per 0` instead of its usual option.
 #[rstest]
 #[case::once_since("--once-since 01:00")]
 #[case::once_per("--once-per 1h")]
@@ -186,6 +192,8 @@ fn host_with_ping(curl_code: i32) -> (Host, String) {
     )
 }
 
+/// The entry calls curl under the lock after `backup.sh` has succeeded. The stub for curl writes to
+/// `log`.
 #[test]
 fn no_ping_is_sent_by_a_dry_run_a_failed_backup_or_a_skipped_run() {
     let (host, backup) = host_with_ping(0);
@@ -203,6 +211,8 @@ fn no_ping_is_sent_by_a_dry_run_a_failed_backup_or_a_skipped_run() {
     assert_eq!(host.work.read("log"), "");
 }
 
+/// The entry runs `backup.sh && { curl URL || true; }` with `--once-since`. The stub for curl logs
+/// the URL.
 #[rstest]
 fn the_backup_and_its_ping_happen_once_even_if_the_ping_fails(#[values(0, 22)] curl_code: i32) {
     let (host, backup) = host_with_ping(curl_code);

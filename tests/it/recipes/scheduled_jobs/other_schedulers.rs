@@ -13,6 +13,8 @@ use crate::recipes::shell::{
 use crate::support::rights::needs;
 use crate::support::{Host, Redis, wait_until};
 
+/// The entry runs `php artisan schedule:run` with `--min-hold 30m`, and has the minute in the lock's
+/// name.
 #[test]
 fn each_minute_of_a_framework_scheduler_runs_once_despite_a_slow_task() {
     needs!(LinuxHost);
@@ -45,7 +47,7 @@ fn each_minute_of_a_framework_scheduler_runs_once_despite_a_slow_task() {
 /// How Debian's crontab runs the daily scripts.
 const RUN_PARTS: &str = "run-parts --report cron.daily";
 
-fn host_with_daily_script(wait: &str) -> Host {
+fn host_with_daily_script_waiting(wait: &str) -> Host {
     let host = Host::new(Redis);
     let script = block("docs/scheduled-jobs.md", "`/etc/cron.daily`").replace("6h", wait);
     fs::create_dir(host.work.file("cron.daily")).unwrap();
@@ -54,10 +56,11 @@ fn host_with_daily_script(wait: &str) -> Host {
     host
 }
 
+/// The recipe is the script `cron.daily/zz-backup`, which has `--output-on-failure`.
 #[test]
 fn cron_daily_emails_the_output_of_a_failed_backup() {
     needs!(LinuxHost);
-    let host = host_with_daily_script("6h");
+    let host = host_with_daily_script_waiting("6h");
     stub(&host, "backup.sh", "echo 1; echo 2 >&2; echo 3; exit 3");
 
     let email = cron_email(&host, RUN_PARTS);
@@ -69,10 +72,11 @@ fn cron_daily_emails_the_output_of_a_failed_backup() {
     assert!(email.contains("\n1\n2\n3\nrun-parts: "), "{email}");
 }
 
+/// The script has `-q --ok-if-done --once-since 00:00 --wait 6h`. Each run stands for a host.
 #[test]
 fn cron_daily_retries_on_a_second_host_and_is_silent_on_a_third() {
     needs!(LinuxHost);
-    let host = host_with_daily_script("6h");
+    let host = host_with_daily_script_waiting("6h");
     let mut exit_code = host.work.gate("gate");
     stub(
         &host,
@@ -96,7 +100,7 @@ fn cron_daily_retries_on_a_second_host_and_is_silent_on_a_third() {
 #[test]
 fn cron_daily_sends_an_email_if_a_host_gives_up_waiting() {
     needs!(LinuxHost);
-    let host = host_with_daily_script("100ms");
+    let host = host_with_daily_script_waiting("100ms");
     stub(&host, "backup.sh", "exit 0");
     let _hung_backup = hold(&host, "backup");
 
@@ -108,6 +112,7 @@ fn cron_daily_sends_an_email_if_a_host_gives_up_waiting() {
     );
 }
 
+/// The service uses `--ok-if-done`. `SuccessExitStatus=75` would also hide a wait that has timed out.
 #[test]
 fn the_systemd_service_succeeds_only_once_the_backup_is_done() {
     let host = Host::new(Redis);
@@ -155,6 +160,8 @@ fn the_systemd_units_are_valid_and_email_the_journal_after_a_failure() {
     run_bash(&host, &command).expect_exact_stdout("root: backup failed on web3\nlog of backup\n");
 }
 
+/// The pod's command has `--ok-if-done`, `--once-since` and `--wait 6h`. The short TTL lets the lease
+/// of the killed pod expire soon.
 #[test]
 fn a_kubernetes_pod_succeeds_only_once_the_backup_is_done() {
     let host = Host::new(Redis);
@@ -185,6 +192,7 @@ fn a_kubernetes_pod_succeeds_only_once_the_backup_is_done() {
         .expect_exact_stdout("");
 }
 
+/// The task's arguments include `--ok-if-done` and `--once-since`.
 #[test]
 fn a_second_nomad_task_succeeds_without_repeating_the_backup() {
     let host = Host::new(Redis);

@@ -41,6 +41,8 @@ fn expect_hook_ignored(host: &Host, config: &str, reason: &str) {
     expect_no_notification(host);
 }
 
+/// The file sets a hook for all locks, which is the hook that the `expect_*` calls observe. The
+/// sections and an empty `--notify=` override it.
 #[rstest]
 fn a_lock_can_have_its_own_hook_or_none(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -78,8 +80,10 @@ fn quotes_in_tasklock_notify_are_left_to_the_shell() {
     assert!(host.work.file("two words").exists());
 }
 
+/// The number of failures in a row is empty, because it comes from the store, which this run never
+/// opens.
 #[test]
-fn a_mistake_in_the_other_settings_is_reported() {
+fn a_configuration_error_is_reported_to_the_hook_in_the_same_file() {
     let host = Host::new(LockFiles);
     // This setting conflicts with the lock files.
     write_config_with_hook(&host, "require-redis = true");
@@ -87,11 +91,12 @@ fn a_mistake_in_the_other_settings_is_reported() {
     let run = host.tasklock("--name job --config etc/config.toml true");
     run.run().expect_code(78);
 
-    let sent = expect_one_notification(&host, "could not start: ");
-    assert_eq!(sent["outcome"], "failed");
-    assert_eq!(sent["TASKLOCK_FAILURES"], "");
+    let notification = expect_one_notification(&host, "could not start: ");
+    assert_eq!(notification["outcome"], "failed");
+    assert_eq!(notification["TASKLOCK_FAILURES"], "");
 }
 
+/// A hook is a shell command, so anyone who can change the file could run code as the job's user.
 #[test]
 fn a_file_that_other_users_can_change_cannot_set_a_hook() {
     let host = Host::new(LockFiles);
@@ -122,6 +127,8 @@ fn a_file_that_other_users_can_change_cannot_set_a_hook() {
     expect_one_notification(&host, "failed");
 }
 
+/// A hook is ignored if other users could replace its configuration file, because it runs as the
+/// job's user. Here, both paths lead through the world-writable directory `shared`.
 #[test]
 fn no_spelling_of_a_path_hides_a_directory_that_others_can_write() {
     needs!(LinuxHost);
@@ -140,6 +147,7 @@ fn no_spelling_of_a_path_hides_a_directory_that_others_can_write() {
     expect_hook_ignored(&host, &through_descriptors, "other users can write to ");
 }
 
+/// A hook is a shell command, so the other user could run code as root.
 #[test]
 fn a_file_directory_or_symlink_of_another_user_cannot_set_a_hook() {
     needs!(Root);
@@ -157,6 +165,7 @@ fn a_file_directory_or_symlink_of_another_user_cannot_set_a_hook() {
     expect_hook_ignored(&host, "etc/config.toml", "belongs to another user");
 }
 
+/// A hook is only accepted from a file that other users can't change. A pipe has to pass that check.
 #[test]
 fn a_hook_can_come_through_a_pipe() {
     let host = Host::new(LockFiles);
@@ -169,6 +178,7 @@ fn a_hook_can_come_through_a_pipe() {
     expect_one_notification(&host, "failed");
 }
 
+/// A hook often contains a secret URL. In this test, both hooks contain "secret-webhook".
 #[rstest]
 fn config_and_doctor_mention_a_hook_without_showing_or_running_it(
     #[values(LockFiles, Redis)] store: Store,
@@ -255,6 +265,9 @@ fn a_cron_job_takes_the_hook_from_the_daemon_along_with_the_url(
     assert_eq!(take_notifications(&host).len(), notifications);
 }
 
+/// Either name overrides the other: an option beats a lock's section, which beats the top of the
+/// file. Both names in one place are an error, and the file's hook is told about an error in the
+/// file.
 #[rstest]
 #[case::alone("notify-all = HOOK", "", 0, 1)]
 #[case::lock_widens("notify = HOOK\nlock.job.notify-all = HOOK", "", 0, 1)]
@@ -286,6 +299,8 @@ fn notify_and_notify_all_are_one_setting(
     assert_eq!(host.work.read("calls").lines().count(), hook_calls);
 }
 
+/// `doctor` prints a command that sends a test message by failing on purpose. That failure must not
+/// reach the real lock's history or report.
 #[test]
 fn the_command_that_doctor_suggests_tests_the_hook_of_a_lock_and_leaves_no_record() {
     let host = Host::new(LockFiles);
@@ -298,8 +313,8 @@ fn the_command_that_doctor_suggests_tests_the_hook_of_a_lock_and_leaves_no_recor
 
     host.shell(advice.lines().next().unwrap()).run();
 
-    let sent = expect_one_notification(&host, "notify-test");
-    assert_eq!(sent["name"], "-a b");
+    let notification = expect_one_notification(&host, "notify-test");
+    assert_eq!(notification["name"], "-a b");
     host.tasklock("list")
         .run()
         .expect_code(0)

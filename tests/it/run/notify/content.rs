@@ -8,6 +8,7 @@ use crate::support::chat::Chat;
 use crate::support::redis::Server;
 use crate::support::{Host, LockFiles, Redis, Store};
 
+/// Arguments may be secret. With `--notify-all`, the success after a failure is reported too.
 #[test]
 fn a_message_names_the_program_without_its_arguments() {
     let host = Host::new(LockFiles);
@@ -21,6 +22,7 @@ fn a_message_names_the_program_without_its_arguments() {
     assert_eq!(recovery["event"], "recovered");
 }
 
+/// The next run reports a crash. The crashed run's program was /bin/sh, whereas this run's is `true`.
 #[test]
 fn a_crash_is_reported_with_the_program_that_crashed() {
     let host = Host::new(LockFiles);
@@ -33,6 +35,7 @@ fn a_crash_is_reported_with_the_program_that_crashed() {
     expect_one_notification(&host, "had crashed, command: /bin/sh");
 }
 
+/// Output may be confidential, so only `--record-output` lets it reach a chat.
 #[rstest]
 #[case::recorded_failure("--record-output", 3, true)]
 #[case::not_recorded("--output-on-failure --record-last-line", 3, false)]
@@ -58,6 +61,8 @@ fn a_url_gets_only_the_recorded_output_of_a_failure(
     assert_eq!(text.contains("tasklock logs job"), has_output, "{text}");
 }
 
+/// A hook may forward its JSON input or `TASKLOCK_MESSAGE` to a chat, so neither has the job's
+/// output.
 #[test]
 fn a_command_hook_gets_the_output_only_in_tasklock_output() {
     let host = Host::new(LockFiles);
@@ -113,6 +118,7 @@ fn a_message_fits_into_a_chat_and_pings_nobody(#[values("x", "@<", "語")] fille
     assert!(text.ends_with("\ndisk full"), "{text}");
 }
 
+/// The webhook's path is /services/s3cret, which has to be masked even without the rest of the URL.
 #[rstest]
 fn the_url_is_masked_if_the_job_prints_it(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);

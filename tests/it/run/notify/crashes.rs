@@ -13,8 +13,10 @@ use crate::support::rights::needs;
 use crate::support::{Host, Job, LockFiles, Redis, Store, process};
 
 /// Writes the hook's pid to `hook-pid`, and keeps the hook running until the file `go` exists.
-const WAIT_FOR_GO: &str = "echo $$ >hook-pid; until [ -e go ]; do sleep 0.02; done";
+const WRITE_PID_AND_WAIT_FOR_GO: &str = "echo $$ >hook-pid; until [ -e go ]; do sleep 0.02; done";
 
+/// A killed tasklock can't notify anyone, so the next run reports the crash as soon as it has the
+/// lock. `TASKLOCK_FAILURES` is the number of failures in a row.
 #[rstest]
 fn a_job_that_crashes_every_time_is_reported_every_time(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -24,13 +26,13 @@ fn a_job_that_crashes_every_time_is_reported_every_time(#[values(LockFiles, Redi
     for failures in ["1", "2", "3"] {
         let job = Job::start(with_notify(&host, "--name job --holder root@web3"));
         wait_for_notification(&host);
-        let sent = expect_one_notification(&host, "found that the previous run (root@web3");
-        assert_eq!(sent["event"], "crashed");
-        assert_eq!(sent["outcome"], "crashed");
-        assert_eq!(sent["TASKLOCK_FAILURES"], failures);
+        let notification = expect_one_notification(&host, "found that the previous run (root@web3");
+        assert_eq!(notification["event"], "crashed");
+        assert_eq!(notification["outcome"], "crashed");
+        assert_eq!(notification["TASKLOCK_FAILURES"], failures);
 
         // With Redis, a crash can't be told from a lost connection.
-        let text = sent["text"].as_str().unwrap();
+        let text = notification["text"].as_str().unwrap();
         let is_unsure =
             text.ends_with("had crashed or lost contact with the store, command: /bin/sh");
         assert_eq!(is_unsure, store == Redis, "{text}");
@@ -40,13 +42,14 @@ fn a_job_that_crashes_every_time_is_reported_every_time(#[values(LockFiles, Redi
     }
 }
 
+/// The run that finds a crash starts the hook alongside its own job.
 #[rstest]
 fn the_hook_for_a_crash_delays_neither_the_start_nor_the_release(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
     leave_crashed_run(&host, "job");
-    let hook = format!("env >environment; {WAIT_FOR_GO}; {RECORDING_HOOK}");
+    let hook = format!("env >environment; {WRITE_PID_AND_WAIT_FOR_GO}; {RECORDING_HOOK}");
     let run = host.tasklock("--name job").args(["--notify", &hook]);
     let mut run = run.sh("echo $TASKLOCK_TOKEN >token").start();
 
@@ -58,8 +61,8 @@ fn the_hook_for_a_crash_delays_neither_the_start_nor_the_release(
 
     host.work.write("go", "");
     run.wait().expect_code(0).expect_silent();
-    let sent = expect_one_notification(&host, "had crashed");
-    assert_eq!(sent["TASKLOCK_FAILURES"], "1");
+    let notification = expect_one_notification(&host, "had crashed");
+    assert_eq!(notification["TASKLOCK_FAILURES"], "1");
 
     // The hook isn't part of the job, so it gets no access to the lock.
     let environment = host.work.read("environment");
@@ -75,7 +78,9 @@ fn the_hook_for_a_crash_shares_neither_signals_nor_descriptors_with_the_job(
     needs!(LinuxHost);
     let host = Host::new(LockFiles);
     leave_crashed_run(&host, "job");
-    let hook = format!("(sleep 600 & echo $! >orphan-pid); ls -l /proc/$$/fd >fds; {WAIT_FOR_GO}");
+    let hook = format!(
+        "(sleep 600 & echo $! >orphan-pid); ls -l /proc/$$/fd >fds; {WRITE_PID_AND_WAIT_FOR_GO}"
+    );
     let args = format!("--name job --output-on-failure --on-lost {on_lost}");
     let job = Job::start(host.tasklock(&args).args(["--notify", &hook]));
     let hook_pid = host.work.wait_for_pid("hook-pid");
@@ -115,16 +120,17 @@ fn a_crash_is_reported_again_after_the_job_if_the_hook_failed(
         .args(["--notify", &hook, "true"]);
     run.run().expect_code(0).expect_in_stderr("exited with 22");
 
-    let sent = expect_one_notification(&host, "; it found that the previous run");
-    assert_eq!(sent["event"], "crashed");
-    assert_eq!(sent["TASKLOCK_FAILURES"], "1");
+    let notification = expect_one_notification(&host, "; it found that the previous run");
+    assert_eq!(notification["event"], "crashed");
+    assert_eq!(notification["TASKLOCK_FAILURES"], "1");
 }
 
+/// The next run reports a crash. Here, that run is killed too while its hook is still running.
 #[test]
 fn a_crash_is_reported_even_if_tasklock_is_killed_meanwhile() {
     let host = Host::new(LockFiles);
     leave_crashed_run(&host, "job");
-    let hook = format!("{WAIT_FOR_GO}; {RECORDING_HOOK}");
+    let hook = format!("{WRITE_PID_AND_WAIT_FOR_GO}; {RECORDING_HOOK}");
     let job = Job::start(host.tasklock("--name job").args(["--notify", &hook]));
     host.work.wait_for_pid("hook-pid");
 
@@ -136,13 +142,14 @@ fn a_crash_is_reported_even_if_tasklock_is_killed_meanwhile() {
     expect_one_notification(&host, "had crashed");
 }
 
+/// If the hook that reports a crash fails, tasklock normally calls it again after the job.
 #[test]
 fn a_hook_that_ctrl_c_has_killed_is_not_started_again() {
     let host = Host::new(LockFiles);
     leave_crashed_run(&host, "job");
 
     // The hook's first call blocks. Another call would create the file `second`.
-    let hook = format!("mkdir first || exec touch second; {WAIT_FOR_GO}");
+    let hook = format!("mkdir first || exec touch second; {WRITE_PID_AND_WAIT_FOR_GO}");
     let run = host.tasklock("--name job --report report");
     let run = run.args(["--notify", &hook, "true"]).start();
     host.work.wait_for_pid("hook-pid");
@@ -165,24 +172,27 @@ fn only_one_of_many_waiters_reports_a_crash(#[values(LockFiles, Redis)] store: S
         waiter.wait().expect_code(0);
     }
 
-    let sent = expect_one_notification(&host, "the previous run (root@web3");
-    assert_eq!(sent["TASKLOCK_FAILURES"], "1");
+    let notification = expect_one_notification(&host, "the previous run (root@web3");
+    assert_eq!(notification["TASKLOCK_FAILURES"], "1");
 }
 
+/// A run reports the previous run's crash, and then its own failure as the second failure in a row.
 #[rstest]
 fn a_crash_and_a_failure_are_two_incidents(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     leave_crashed_run(&host, "job");
     with_notify(&host, "--name job false").run().expect_code(1);
 
-    let sent = take_notifications(&host);
+    let notifications = take_notifications(&host);
     let events = Vec::from_iter(
-        sent.iter()
-            .map(|sent| [&sent["event"], &sent["TASKLOCK_FAILURES"]]),
+        notifications
+            .iter()
+            .map(|notification| [&notification["event"], &notification["TASKLOCK_FAILURES"]]),
     );
     assert_eq!(events, [["crashed", "1"], ["failed", "2"]]);
 }
 
+/// The first skipped run reports the crash. The two later runs must not report it again.
 #[rstest]
 fn a_crash_that_uses_up_the_attempts_is_reported_once(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -198,6 +208,6 @@ fn a_crash_that_uses_up_the_attempts_is_reported_once(#[values(LockFiles, Redis)
     }
     with_notify(&host, "--name job true").run().expect_code(0);
 
-    let sent = expect_one_notification(&host, "no attempts left");
-    assert_eq!(sent["TASKLOCK_FAILURES"], "2");
+    let notification = expect_one_notification(&host, "no attempts left");
+    assert_eq!(notification["TASKLOCK_FAILURES"], "2");
 }

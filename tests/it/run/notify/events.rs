@@ -28,13 +28,19 @@ fn the_environment_and_the_json_name_the_event_and_the_retry(
         let hook = format!("{RECORDING_HOOK}; echo $TASKLOCK_EVENT/$TASKLOCK_RETRY >variables");
         host.tasklock(args).env("TASKLOCK_NOTIFY", hook).run();
 
-        let sent = expect_one_notification(&host, "");
-        assert_eq!(sent["event"], event, "{args}");
-        assert_eq!(sent["retry"].as_str().unwrap_or(""), retry, "{args}");
+        let notification = expect_one_notification(&host, "");
+        assert_eq!(notification["event"], event, "{args}");
+        assert_eq!(
+            notification["retry"].as_str().unwrap_or(""),
+            retry,
+            "{args}"
+        );
         assert_eq!(host.work.read("variables"), format!("{event}/{retry}\n"));
     }
 }
 
+/// The failure and the crash make two failures in a row. The next run reports the crash, and then its
+/// own recovery, for which `TASKLOCK_FAILURES` is the length of the series that has ended.
 #[rstest]
 fn only_the_success_that_ends_a_series_of_failures_is_a_recovery(
     #[values(LockFiles, Redis)] store: Store,
@@ -48,10 +54,11 @@ fn only_the_success_that_ends_a_series_of_failures_is_a_recovery(
     with_notify_all(&host, "--name job true")
         .run()
         .expect_code(0);
-    let sent = take_notifications(&host);
+    let notifications = take_notifications(&host);
     let events = Vec::from_iter(
-        sent.iter()
-            .map(|sent| json!([sent["event"], sent["TASKLOCK_FAILURES"]])),
+        notifications
+            .iter()
+            .map(|notification| json!([notification["event"], notification["TASKLOCK_FAILURES"]])),
     );
     assert_eq!(events, [json!(["crashed", "2"]), json!(["recovered", "2"])]);
 
@@ -59,6 +66,9 @@ fn only_the_success_that_ends_a_series_of_failures_is_a_recovery(
     expect_no_notification(&host);
 }
 
+/// A run that is stopped on purpose (exit code 79, or Ctrl-C) is neither a success nor a failure. Nor
+/// is an `acquire` without a recorded exit code, or a successful `--step-of` step other than the
+/// last.
 #[rstest]
 fn stopped_runs_and_unfinished_pipelines_neither_raise_nor_reset_the_failure_count(
     #[values(LockFiles, Redis)] store: Store,
@@ -99,8 +109,8 @@ fn stopped_runs_and_unfinished_pipelines_neither_raise_nor_reset_the_failure_cou
     let step = "--name job --step-of 2";
     with_notify_all(&host, &format!("{step} true")).run();
     with_notify_all(&host, &format!("{step} --keep 0 false")).run();
-    let sent = expect_one_notification(&host, "failed");
-    assert_eq!(sent["TASKLOCK_FAILURES"], "2");
+    let notification = expect_one_notification(&host, "failed");
+    assert_eq!(notification["TASKLOCK_FAILURES"], "2");
 
     with_notify_all(&host, "--name job true").run();
     expect_one_notification(&host, "following 2 failures");
@@ -117,12 +127,14 @@ fn notify_all_reports_and_counts_a_termination_by_a_signal(
         job.running.signal(signal);
         job.wait().expect_signal(signal);
 
-        let sent = expect_one_notification(&host, &format!("was terminated by {signal} after "));
-        assert_eq!(sent["event"], "terminated");
-        assert_eq!(sent["TASKLOCK_FAILURES"], failures);
+        let notification =
+            expect_one_notification(&host, &format!("was terminated by {signal} after "));
+        assert_eq!(notification["event"], "terminated");
+        assert_eq!(notification["TASKLOCK_FAILURES"], failures);
     }
 }
 
+/// The field `retry` of a notification says whether a waiting run will try the failed work again.
 #[rstest]
 fn only_a_waiter_with_the_same_key_counts_as_a_retry(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -134,8 +146,8 @@ fn only_a_waiter_with_the_same_key_counts_as_a_retry(#[values(LockFiles, Redis)]
 
         job.exit_with(7);
 
-        let sent = expect_one_notification(&host, "failed");
-        assert_eq!(sent["retry"], retry, "{key}");
+        let notification = expect_one_notification(&host, "failed");
+        assert_eq!(notification["retry"], retry, "{key}");
         waiter.wait().expect_code(0);
     }
 }

@@ -76,6 +76,8 @@ fn a_hook_that_hangs_is_killed_after_30_seconds() {
     wait_until!(run.survivors().is_empty());
 }
 
+/// The hook ignores SIGTERM, and writes its child's pid to `started`. The run keeps the job's exit
+/// code.
 #[test]
 fn a_signal_stops_a_hanging_hook_and_its_children() {
     for signal in [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP] {
@@ -124,6 +126,8 @@ fn a_hook_may_leave_its_work_to_the_background() {
     host.expect_free("job");
 }
 
+/// As a container's first process, tasklock adopts all orphans, and only gets the signals that it
+/// handles. The hanging hook writes `started` once it is running.
 #[test]
 fn as_pid_one_tasklock_waits_for_the_hook_and_still_obeys_signals() {
     needs!(Namespaces);

@@ -38,8 +38,12 @@ fn a_failure_is_reported_by_the_innermost_run_that_has_a_hook(
         ("tasklock --name b false; exit 9", &["b", "a"]),
     ] {
         with_notify(&host, "--name a").sh(script).run();
-        let sent = take_notifications(&host);
-        let names = Vec::from_iter(sent.iter().map(|sent| sent["name"].as_str().unwrap()));
+        let notifications = take_notifications(&host);
+        let names = Vec::from_iter(
+            notifications
+                .iter()
+                .map(|notification| notification["name"].as_str().unwrap()),
+        );
         assert_eq!(names, reporters, "{script}");
     }
 }
@@ -56,10 +60,11 @@ fn a_timeout_of_the_outer_run_is_only_reported_by_that_run(
         .run()
         .expect_code(124);
 
-    let sent = expect_one_notification(&host, "timed out");
-    assert_eq!(sent["name"], "a");
+    let notification = expect_one_notification(&host, "timed out");
+    assert_eq!(notification["name"], "a");
 }
 
+/// The outer runs only pass on the inner run's 75 (skipped) or 79 (stopped), which is no failure.
 #[rstest]
 fn a_nested_run_that_is_skipped_or_stopped_is_not_reported(
     #[values(LockFiles, Redis)] store: Store,
@@ -85,10 +90,12 @@ fn each_nested_lock_reports_its_own_crash_and_recovery(#[values(LockFiles, Redis
     let run = with_notify_all(&host, "--name a").sh("exec tasklock --name b true");
     run.run().expect_code(0);
 
-    let sent = take_notifications(&host);
+    let notifications = take_notifications(&host);
     for name in ["a", "b"] {
-        let own = sent.iter().filter(|sent| sent["name"] == name);
-        let events = Vec::from_iter(own.map(|sent| &sent["event"]));
+        let own = notifications
+            .iter()
+            .filter(|notification| notification["name"] == name);
+        let events = Vec::from_iter(own.map(|notification| &notification["event"]));
         assert_eq!(events, ["crashed", "recovered"], "{name}");
     }
 }
@@ -146,6 +153,7 @@ fn an_unrelated_file_in_tasklock_notified_is_not_written_to() {
     assert_eq!(host.work.read("unrelated"), "");
 }
 
+/// `--notify` reports failures, whereas `--notify-all` also reports a job that SIGTERM has cut short.
 #[test]
 fn a_termination_that_a_script_passes_on_is_no_failure() {
     let host = Host::new(LockFiles);
@@ -162,8 +170,8 @@ fn a_termination_that_a_script_passes_on_is_no_failure() {
     expect_no_notification(&host);
 
     with_notify_all(&host, "--name a").sh(script).run();
-    let sent = expect_one_notification(&host, "was terminated");
-    assert_eq!(sent["name"], "a");
+    let notification = expect_one_notification(&host, "was terminated");
+    assert_eq!(notification["name"], "a");
 }
 
 #[rstest]
@@ -183,10 +191,11 @@ fn the_outer_run_reports_that_its_job_has_no_attempts_left(
     expect_no_notification(&host);
 
     run().expect_code(75);
-    let sent = expect_one_notification(&host, "gave up after 2 attempts");
-    assert_eq!(sent["name"], "a");
+    let notification = expect_one_notification(&host, "gave up after 2 attempts");
+    assert_eq!(notification["name"], "a");
 }
 
+/// `--notify-all` reports a job that SIGTERM has cut short, but not a deliberate `tasklock stop`.
 #[rstest]
 fn only_the_outer_run_reports_a_sigterm_and_neither_reports_a_stop(
     #[values(LockFiles, Redis)] store: Store,
@@ -197,8 +206,8 @@ fn only_the_outer_run_reports_a_sigterm_and_neither_reports_a_stop(
     let job = Job::start(nested.clone());
     job.running.signal(Signal::SIGTERM);
     job.wait();
-    let sent = expect_one_notification(&host, "was terminated");
-    assert_eq!(sent["name"], "outer");
+    let notification = expect_one_notification(&host, "was terminated");
+    assert_eq!(notification["name"], "outer");
 
     // The outer run stops the inner run with SIGTERM.
     let job = Job::start(nested);

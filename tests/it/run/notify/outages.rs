@@ -20,8 +20,8 @@ fn an_expired_lease_is_reported_by_its_holder_and_not_again_as_a_crash() {
     process::thaw(job.running.pid());
 
     job.wait().expect_code(79);
-    let sent = expect_one_notification(&host, "lost its lock after ");
-    assert_eq!(sent["TASKLOCK_FAILURES"], "1");
+    let notification = expect_one_notification(&host, "lost its lock after ");
+    assert_eq!(notification["TASKLOCK_FAILURES"], "1");
 
     with_notify(&host, "--name job true").run().expect_code(0);
     expect_no_notification(&host);
@@ -38,6 +38,7 @@ fn a_lock_that_another_program_has_taken_is_reported() {
     expect_one_notification(&host, "lost its lock after ");
 }
 
+/// The number of failures in a row is kept in Redis, so it is unknown while Redis is down.
 #[test]
 fn a_lock_that_is_lost_in_an_outage_is_reported_without_a_count() {
     let host = Host::new(Redis);
@@ -46,10 +47,12 @@ fn a_lock_that_is_lost_in_an_outage_is_reported_without_a_count() {
     host.redis().kill();
 
     job.wait().expect_code(79);
-    let sent = expect_one_notification(&host, "lost its lock after ");
-    assert_eq!(sent["TASKLOCK_FAILURES"], "");
+    let notification = expect_one_notification(&host, "lost its lock after ");
+    assert_eq!(notification["TASKLOCK_FAILURES"], "");
 }
 
+/// The URL's password is "secret". The number of failures in a row is empty, because the store keeps
+/// it.
 #[rstest]
 #[case::fail("fail", 69, "did not run: cannot reach")]
 #[case::skip("skip", 75, "did not run: cannot reach")]
@@ -64,12 +67,16 @@ fn an_unreachable_store_is_reported_without_a_count_or_the_password(
 
     with_notify(&host, &args).run().expect_code(code);
 
-    let sent = expect_one_notification(&host, text);
-    assert_eq!(sent["event"], "unavailable");
-    assert_eq!(sent["TASKLOCK_FAILURES"], "");
-    assert!(!sent.to_string().contains("secret"), "{sent}");
+    let notification = expect_one_notification(&host, text);
+    assert_eq!(notification["event"], "unavailable");
+    assert_eq!(notification["TASKLOCK_FAILURES"], "");
+    assert!(
+        !notification.to_string().contains("secret"),
+        "{notification}"
+    );
 }
 
+/// The number of failures in a row is empty, because the run can't read it from the store.
 #[test]
 fn a_wrong_password_is_reported_as_a_misconfiguration() {
     let server = Server::with().password("right").start();
@@ -79,12 +86,17 @@ fn a_wrong_password_is_reported_as_a_misconfiguration() {
         .run()
         .expect_code(77);
 
-    let sent = expect_one_notification(&host, "did not run: ");
-    assert_eq!(sent["event"], "misconfigured");
-    assert_eq!(sent["TASKLOCK_FAILURES"], "");
-    assert!(!sent.to_string().contains("secret"), "{sent}");
+    let notification = expect_one_notification(&host, "did not run: ");
+    assert_eq!(notification["event"], "misconfigured");
+    assert_eq!(notification["TASKLOCK_FAILURES"], "");
+    assert!(
+        !notification.to_string().contains("secret"),
+        "{notification}"
+    );
 }
 
+/// The pause keeps both runs waiting. The number of failures in a row is empty, because the frozen
+/// store keeps it.
 #[test]
 fn of_two_waiters_only_the_one_with_notify_all_reports_a_long_outage() {
     let host = Host::new(Redis);
@@ -100,9 +112,9 @@ fn of_two_waiters_only_the_one_with_notify_all_reports_a_long_outage() {
         waiter.wait().expect_code(0);
     }
 
-    let sent = expect_one_notification(&host, "is waiting for the store: ");
-    assert_eq!(sent["event"], "outage");
-    assert_eq!(sent["TASKLOCK_FAILURES"], "");
+    let notification = expect_one_notification(&host, "is waiting for the store: ");
+    assert_eq!(notification["event"], "outage");
+    assert_eq!(notification["TASKLOCK_FAILURES"], "");
 }
 
 #[test]
@@ -119,7 +131,7 @@ fn only_notify_all_reports_a_success_that_could_not_be_recorded() {
         job.succeed();
     }
 
-    let sent = expect_one_notification(&host, "; it could not record that in the store");
-    assert_eq!(sent["name"], "b");
-    assert_eq!(sent["event"], "outage");
+    let notification = expect_one_notification(&host, "; it could not record that in the store");
+    assert_eq!(notification["name"], "b");
+    assert_eq!(notification["event"], "outage");
 }

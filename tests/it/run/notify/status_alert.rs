@@ -8,6 +8,8 @@ use super::{
 };
 use crate::support::{Host, Job, LockFiles, Redis, Store};
 
+/// The worst lock has gone longest without a success, and provides the field `name`. A check isn't a
+/// run, so it has no failure count and leaves no record of the lock "never".
 #[rstest]
 fn one_message_names_the_late_locks_worst_first(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -24,22 +26,25 @@ fn one_message_names_the_late_locks_worst_first(#[values(LockFiles, Redis)] stor
         .expect_code(1)
         .expect_in_stdout("WARNING: hung")
         .expect_silent();
-    let sent = expect_one_notification(&host, "\"never\" is overdue (no success is recorded)");
-    let parts = Vec::from_iter(sent["text"].as_str().unwrap().split("; "));
+    let notification =
+        expect_one_notification(&host, "\"never\" is overdue (no success is recorded)");
+    let parts = Vec::from_iter(notification["text"].as_str().unwrap().split("; "));
     assert!(
         parts[1].starts_with("\"old\"") && parts[1].contains("paused by"),
-        "{sent}"
+        "{notification}"
     );
     assert!(
         parts[2].starts_with("\"hung\"") && parts[2].contains("held by"),
-        "{sent}"
+        "{notification}"
     );
-    assert_eq!(sent["event"], "overdue");
-    assert_eq!(sent["name"], "never");
-    assert_eq!(sent["TASKLOCK_FAILURES"], "");
+    assert_eq!(notification["event"], "overdue");
+    assert_eq!(notification["name"], "never");
+    assert_eq!(notification["TASKLOCK_FAILURES"], "");
     host.tasklock("list").run().expect_not_printed("never");
 }
 
+/// `--alert` takes no value and needs a check such as `--max-age`. Otherwise it is a usage error
+/// (64).
 #[rstest]
 #[case::healthy("--alert --max-age 1h job", 0, 0)]
 #[case::without_alert("--max-age 1h never", 1, 0)]
@@ -70,8 +75,8 @@ fn a_check_that_cannot_read_the_locks_says_why() {
     };
 
     check("--url-file missing").expect_code(78);
-    let sent = expect_one_notification(&host, "missing");
-    assert_eq!(sent["event"], "misconfigured");
+    let notification = expect_one_notification(&host, "missing");
+    assert_eq!(notification["event"], "misconfigured");
 
     check(&format!(
         "--url {}",
@@ -85,10 +90,11 @@ fn a_check_that_cannot_read_the_locks_says_why() {
 
     host.redis().kill();
     check("--store-timeout 0.1").expect_code(69);
-    let sent = expect_one_notification(&host, "cannot reach");
-    assert_eq!(sent["event"], "unavailable");
+    let notification = expect_one_notification(&host, "cannot reach");
+    assert_eq!(notification["event"], "unavailable");
 }
 
+/// One alert can cover several locks, so it ignores the `notify` setting in a lock's section.
 #[test]
 fn the_hook_has_to_be_set_for_all_locks() {
     let host = Host::new(LockFiles);
@@ -122,8 +128,8 @@ fn a_message_about_many_locks_counts_those_that_it_leaves_out() {
         .run()
         .expect_code(1);
 
-    let sent = expect_one_notification(&host, "is overdue");
-    let text = sent["text"].as_str().unwrap();
+    let notification = expect_one_notification(&host, "is overdue");
+    let text = notification["text"].as_str().unwrap();
 
     // The text has to stay below the 2,000 characters that some chat services accept.
     let left_out = 300 - text.matches("job-").count();

@@ -20,9 +20,12 @@ fn each_failure_is_reported_and_counted_until_the_next_success(
     ] {
         let run = with_notify(&host, &format!("--name job {args}")).run();
         run.expect_code(code);
-        let sent = expect_one_notification(&host, fragment);
-        assert_eq!(sent["TASKLOCK_FAILURES"], failures, "{sent}");
-        assert_eq!(sent["success"], false);
+        let notification = expect_one_notification(&host, fragment);
+        assert_eq!(
+            notification["TASKLOCK_FAILURES"], failures,
+            "{notification}"
+        );
+        assert_eq!(notification["success"], false);
     }
 
     with_notify(&host, "--name job true").run().expect_code(0);
@@ -30,8 +33,8 @@ fn each_failure_is_reported_and_counted_until_the_next_success(
 
     let killed = with_notify(&host, "--name job").sh("kill -KILL $$").run();
     killed.expect_signal(Signal::SIGKILL).expect_silent();
-    let sent = expect_one_notification(&host, "killed by KILL");
-    assert_eq!(sent["TASKLOCK_FAILURES"], "1");
+    let notification = expect_one_notification(&host, "killed by KILL");
+    assert_eq!(notification["TASKLOCK_FAILURES"], "1");
 }
 
 #[rstest]
@@ -50,6 +53,7 @@ fn an_exit_code_in_success_codes_is_a_success_and_is_not_reported(
     }
 }
 
+/// Only a run with a command uses the hook. The subcommand `acquire` doesn't, even if Redis is down.
 #[rstest]
 fn skips_usage_errors_and_errors_of_acquire_are_not_reported(
     #[values(LockFiles, Redis)] store: Store,

@@ -12,7 +12,7 @@ use crate::support::chat::Reply::{Disconnect, Hang, RetryAfter, Status};
 use crate::support::chat::{Chat, Reply};
 use crate::support::{Cmd, Host, Job, LockFiles};
 
-fn failing_job_posting_to(host: &Host, url: &str) -> Cmd {
+fn job_exiting_3_with_webhook(host: &Host, url: &str) -> Cmd {
     host.tasklock("-q --name job")
         .env("TASKLOCK_NOTIFY", url)
         .sh("exit 3")
@@ -24,7 +24,7 @@ fn the_body_is_the_text_and_nothing_else() {
     let chat = Chat::http(&[]);
     let url = chat.url() + "?tpl=yes&m={{.text}}";
 
-    failing_job_posting_to(&host, &url)
+    job_exiting_3_with_webhook(&host, &url)
         .run()
         .expect_code(3)
         .expect_silent();
@@ -56,7 +56,7 @@ fn a_message_is_repeated_until_it_is_accepted(#[case] replies: &[Reply]) {
     let host = Host::new(LockFiles);
     let chat = Chat::http(replies);
 
-    failing_job_posting_to(&host, &chat.url())
+    job_exiting_3_with_webhook(&host, &chat.url())
         .run()
         .expect_code(3)
         .expect_silent();
@@ -64,6 +64,8 @@ fn a_message_is_repeated_until_it_is_accepted(#[case] replies: &[Reply]) {
     assert_eq!(chat.take_requests().len(), replies.len());
 }
 
+/// tasklock follows no redirect, sends at most four requests, and doesn't wait an hour for a retry.
+/// The run keeps the job's exit code, 3, and doesn't print the URL's path, which contains "s3cret".
 #[rstest]
 #[case::not_found(&[Status(404)], 404)]
 #[case::redirect(&[Status(302)], 302)]
@@ -73,7 +75,7 @@ fn a_refusal_gives_one_line_with_the_status(#[case] replies: &[Reply], #[case] s
     let host = Host::new(LockFiles);
     let chat = Chat::http(replies);
 
-    let run = failing_job_posting_to(&host, &chat.url()).run();
+    let run = job_exiting_3_with_webhook(&host, &chat.url()).run();
 
     run.expect_error(
         3,
@@ -87,7 +89,7 @@ fn a_refusal_gives_one_line_with_the_status(#[case] replies: &[Reply], #[case] s
 fn a_signal_cancels_a_request_that_hangs() {
     let host = Host::new(LockFiles);
     let chat = Chat::http(&[Hang; 4]);
-    let run = failing_job_posting_to(&host, &chat.url()).start();
+    let run = job_exiting_3_with_webhook(&host, &chat.url()).start();
     chat.wait_for_request();
 
     run.signal(Signal::SIGINT);
@@ -109,6 +111,7 @@ fn a_crash_is_posted_while_the_next_job_runs() {
     assert!(chat.take_requests().is_empty());
 }
 
+/// The chat server has a private CA. `TASKLOCK_TLS_CA` only applies to Redis, so it doesn't help.
 #[rstest]
 #[case::system_cas("")]
 #[case::built_in_cas("SSL_CERT_FILE=/dev/null")]
@@ -142,20 +145,21 @@ fn the_proxy_variables_choose_the_route(
     let chat = Chat::http(&[]);
     let proxy = Chat::http(&[]);
 
-    let run = failing_job_posting_to(&host, &chat.url()).env(variable, &proxy.origin);
+    let run = job_exiting_3_with_webhook(&host, &chat.url()).env(variable, &proxy.origin);
     run.env("no_proxy", no_proxy).run().expect_silent();
 
     let recipient = if is_proxied { proxy } else { chat };
     recipient.only_message();
 }
 
+/// The path of the webhook's URL contains "s3cret".
 #[test]
 fn a_proxy_for_https_learns_only_the_host() {
     let host = Host::new(LockFiles);
     let chat = Chat::https(&[]);
     let proxy = Chat::http(&[Hang]);
 
-    let _run = failing_job_posting_to(&host, &chat.url())
+    let _run = job_exiting_3_with_webhook(&host, &chat.url())
         .env("HTTPS_PROXY", &proxy.origin)
         .start();
 
@@ -171,7 +175,7 @@ fn an_unusable_proxy_is_reported_and_not_bypassed() {
     let host = Host::new(LockFiles);
     let chat = Chat::http(&[]);
 
-    let run = failing_job_posting_to(&host, &chat.url())
+    let run = job_exiting_3_with_webhook(&host, &chat.url())
         .env("all_proxy", chat.origin.replace("http", "socks5"))
         .run();
 
@@ -179,6 +183,8 @@ fn an_unusable_proxy_is_reported_and_not_bypassed() {
     assert!(chat.take_requests().is_empty());
 }
 
+/// Commands that check the setup fail because of the URL. The real run exits with 1 because `false`
+/// ran.
 #[rstest]
 fn a_malformed_url_is_reported_but_does_not_keep_the_job_from_running(
     #[values(
@@ -210,6 +216,7 @@ fn a_malformed_url_is_reported_but_does_not_keep_the_job_from_running(
     }
 }
 
+/// The path of the webhook's URL contains "s3cret".
 #[test]
 fn inspecting_the_setup_neither_shows_the_url_nor_sends_anything() {
     let host = Host::new(LockFiles);

@@ -41,6 +41,7 @@ fn a_signal_cancels_the_wait_and_nothing_is_run(#[values(LockFiles, Redis)] stor
         .expect_exact_stdout("ran\n");
 }
 
+/// `--jitter` delays a run by up to the given time before it requests the lock.
 #[rstest]
 fn a_signal_cancels_the_jitter_and_nothing_is_run(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -79,6 +80,8 @@ fn a_run_is_skipped_when_its_wait_is_over(#[values(LockFiles, Redis)] store: Sto
     holder.succeed();
 }
 
+/// `-q` normally hides a skip. But if a run with both `--wait` and a `--once-*` option gives up
+/// because of a pause, no host has done the job, and the pause may have been forgotten.
 #[rstest]
 fn quiet_still_reports_that_a_pause_has_kept_a_waiting_once_job_from_running(
     #[values(LockFiles, Redis)] store: Store,
@@ -104,7 +107,7 @@ fn quiet_still_reports_that_a_pause_has_kept_a_waiting_once_job_from_running(
             .expect_in_stderr("; \"tasklock resume job\" ends the pause\n");
     }
 
-    // The message takes both options.
+    // With only one of the two options, the skip stays silent.
     skip_quietly("--wait 300ms").expect_silent();
     skip_quietly("--once-key a").expect_silent();
 }

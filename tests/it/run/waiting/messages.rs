@@ -135,6 +135,7 @@ fn a_terminal_shows_one_status_line_that_is_updated_and_finally_erased(
     }
 }
 
+/// In the foreground, a waiter keeps erasing and redrawing its status line.
 #[test]
 fn a_waiter_in_the_background_does_not_erase_what_the_user_types() {
     let host = Host::new(LockFiles);
@@ -174,6 +175,7 @@ fn a_quiet_waiter_shows_nothing_on_a_terminal_or_in_a_log(
         .expect_silent();
 }
 
+/// `--jitter` delays a run by up to the given time before it requests the lock.
 #[test]
 fn a_terminal_shows_when_the_jitter_is_over_until_ctrl_c_erases_the_line() {
     let host = Host::new(LockFiles);
