@@ -159,6 +159,8 @@ fn each_target_gets_its_own_tarball_with_notices_and_a_checksum() {
     }
 }
 
+/// The tag has to be exactly `v` and the version in Cargo.toml, so even the bare version is
+/// refused.
 #[test]
 fn the_tag_has_to_match_the_version() {
     let repository = Repository::new();
@@ -179,6 +181,8 @@ fn the_tag_has_to_match_the_version() {
     assert_eq!(repository.github_releases(), "");
 }
 
+/// `publish` runs the release script on one file with the given content. A stand-in for GitHub's
+/// `gh` fails at the step in `GH_FAILS_AT`, and lists one line for each release.
 #[test]
 fn a_release_is_published_once_however_often_its_job_is_rerun() {
     let repository = Repository::new();

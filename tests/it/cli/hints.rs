@@ -5,6 +5,8 @@ use rstest::rstest;
 use crate::support::pty::Terminal;
 use crate::support::{Host, Job, LockFiles, Redis, Store, TASKLOCK};
 
+/// `run` is the optional name for running a command, and `ls` is short for `list`. A stopped run
+/// exits with 79.
 #[rstest]
 fn run_ls_and_stop_are_subcommands(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -54,6 +56,8 @@ fn a_missing_program_with_the_name_of_a_subcommand_gets_a_hint() {
         .expect_not_printed("did you mean");
 }
 
+/// `--ttl soon` is invalid. Without a new `--report` file, a script could read an earlier run's
+/// success.
 #[test]
 fn run_writes_its_report_after_a_usage_error() {
     let host = Host::new(LockFiles);
@@ -107,6 +111,8 @@ fn a_wrong_guess_leads_to_the_right_command() {
     }
 }
 
+/// `release` only frees the caller's own lock, and otherwise exits with 79. Tokens exist only in
+/// Redis.
 #[rstest]
 fn releasing_the_lock_of_another_job_points_to_stop(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -140,6 +146,7 @@ fn a_waiter_in_redis_shows_its_position() {
     second.wait_for("; position 2 in the queue");
 }
 
+/// Ctrl-Z (`\x1a`) suspends tasklock, which then can't renew its lease. A lock file doesn't expire.
 #[rstest]
 fn ctrl_z_says_when_the_lease_expires_if_there_is_one(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);

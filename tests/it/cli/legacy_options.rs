@@ -4,6 +4,7 @@ use rstest::rstest;
 
 use crate::support::{Host, Job, LockFiles, Redis, Store};
 
+/// The manual doesn't describe these forms, but scripts for earlier releases may contain them.
 #[rstest]
 fn a_legacy_option_is_accepted_silently(
     #[values("--once-attempts 5 --once-per 1h", "--history 0", "--wait infinity")] options: &str,
@@ -31,6 +32,8 @@ fn a_report_can_go_to_a_file_descriptor() {
     );
 }
 
+/// The manual doesn't describe these settings, but files for earlier releases may contain them.
+/// `report = 'fd:1'` writes the run's JSON report to standard output.
 #[test]
 fn legacy_keys_are_accepted_but_not_advertised_by_config() {
     let host = Host::new(LockFiles);
@@ -53,6 +56,7 @@ fn legacy_keys_are_accepted_but_not_advertised_by_config() {
         .expect_not_printed("lost-exit-code");
 }
 
+/// `unlock` is another name for `stop`, and `--lost-exit-code` replaces the 79 of a stopped run.
 #[test]
 fn unlock_no_wait_stops_a_run_which_exits_with_its_lost_exit_code() {
     let host = Host::new(LockFiles);

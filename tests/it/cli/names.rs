@@ -4,6 +4,7 @@ use rstest::rstest;
 
 use crate::support::{Host, Job, LockFiles};
 
+/// `status` exits with 75 for a held lock, and a stopped run exits with 79.
 #[rstest]
 fn a_name_is_never_taken_for_an_option(#[values("-x", "--force", "--help", "--")] name: &str) {
     let host = Host::new(LockFiles);
@@ -17,6 +18,8 @@ fn a_name_is_never_taken_for_an_option(#[values("-x", "--force", "--help", "--")
     job.wait().expect_code(79);
 }
 
+/// `stop` takes one lock, as an operand or with `--name`. A second name must neither replace the
+/// first nor turn into the option `--force`.
 #[rstest]
 fn stop_refuses_a_second_name(#[values("h --name=--force", "--name g --name h")] names: &str) {
     let host = Host::new(LockFiles);
@@ -28,6 +31,8 @@ fn stop_refuses_a_second_name(#[values("h --name=--force", "--name g --name h")]
     job.succeed();
 }
 
+/// A subcommand treats `--name NAME` like the operand NAME. The last operand of `pause` is the
+/// duration.
 #[test]
 fn names_and_operands_can_be_mixed_and_keep_their_order() {
     let host = Host::new(LockFiles);

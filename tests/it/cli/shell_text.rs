@@ -21,6 +21,8 @@ fn a_skipped_run_does_no_part_of_the_text(#[values(LockFiles, Redis)] store: Sto
     holder.succeed();
 }
 
+/// `--command` (`-c`) uses `$SHELL`. It falls back to /bin/sh for service accounts, whose shell
+/// runs no commands.
 #[rstest]
 #[case(Some("/bin/bash"), "/bin/bash\n")]
 #[case(None, "/bin/sh\n")]
@@ -37,6 +39,8 @@ fn the_text_runs_in_the_users_shell(#[case] shell: Option<&str>, #[case] expecte
     run.run().expect_code(0).expect_exact_stdout(expected);
 }
 
+/// Arguments and assignments may be secret. If finding the program in the text of `-c` would take a
+/// real shell parser, the history names the shell instead.
 #[test]
 fn the_history_shows_the_program_but_no_argument_or_assignment() {
     for (text, shown) in [
@@ -65,6 +69,8 @@ fn the_history_shows_the_program_but_no_argument_or_assignment() {
     }
 }
 
+/// Without `-c`, the whole text is taken for a program's name. What follows a space may be a secret
+/// argument, so it is recorded only if such a program exists.
 #[rstest]
 #[case("./db -psecret", "./db")]
 #[case("./my job", "./my job")]
@@ -91,6 +97,7 @@ fn a_run_needs_exactly_one_command(#[case] args: &[&str], #[case] message: &str)
     run.expect_error(64, message).expect_not_printed("secret");
 }
 
+/// Unlike other options, `--command` (`-c`) has no configuration key or environment variable.
 #[test]
 fn only_the_command_line_can_give_the_text() {
     let host = Host::new(LockFiles);

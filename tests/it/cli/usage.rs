@@ -212,6 +212,8 @@ const MISTAKES: &[(&str, &str)] = &[
     ),
 ];
 
+/// `MISTAKES` pairs a command line with a part of its usage error, such as "did you mean --ttl?".
+/// Some of the command lines contain the password "secret".
 #[test]
 fn every_mistake_is_answered_with_what_would_be_right() {
     for (args, message) in MISTAKES {
@@ -222,6 +224,8 @@ fn every_mistake_is_answered_with_what_would_be_right() {
     }
 }
 
+/// Word processors turn `--` into an en dash (`–`), so tasklock refuses one where an option could
+/// stand.
 #[test]
 fn an_en_dash_may_start_a_value_or_an_argument_after_the_double_hyphen() {
     let host = Host::new(LockFiles);
@@ -271,6 +275,7 @@ fn an_empty_or_overlong_identifier_is_refused(#[case] options: &str, #[case] mes
     }
 }
 
+/// Names and keys may have 200 characters, and `ü` takes two bytes.
 #[test]
 fn the_length_limit_counts_characters_rather_than_bytes() {
     let host = Host::new(LockFiles);
@@ -282,7 +287,8 @@ fn the_length_limit_counts_characters_rather_than_bytes() {
         .expect_silent();
 }
 
-/// That is what `$RUN_ID-$ATTEMPT` becomes if the CI service sets neither environment variable.
+/// `--step-of` takes a pipeline's ID. `$RUN_ID-$ATTEMPT` becomes `-` if neither environment
+/// variable is set, and all pipelines would then share one ID.
 #[test]
 fn a_lone_hyphen_is_refused_as_an_id() {
     let host = Host::new(LockFiles);
@@ -344,6 +350,7 @@ fn expect_no_lock_files(host: &Host) {
     assert_eq!(fs::read_dir(host.locks.path()).unwrap().count(), 0);
 }
 
+/// The host already sets `TASKLOCK_URL`, with which `TASKLOCK_URL_FILE` conflicts.
 #[rstest]
 #[case("TASKLOCK_TTL", "abc", " \"abc\": not a duration")]
 #[case("TASKLOCK_STORE_TIMEOUT", "0", " \"0\": must be more than zero")]

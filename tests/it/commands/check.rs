@@ -4,6 +4,8 @@ use rstest::rstest;
 
 use crate::support::{Host, LockFiles, NO_SERVER, Redis, Store};
 
+/// `check` exits with 0 if its caller holds the lock. It finds the lock through the environment
+/// that a run gives its command, even in a nested run.
 #[rstest]
 fn check_needs_no_arguments_in_the_command_of_a_run(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -17,6 +19,7 @@ fn check_needs_no_arguments_in_the_command_of_a_run(#[values(LockFiles, Redis)] 
         .expect_exact_stdout("");
 }
 
+/// `stop --force` takes the lock away, and 79 is the exit code for a lost lock.
 #[rstest]
 fn check_fails_once_the_run_has_lost_its_lock(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -31,6 +34,8 @@ fn check_fails_once_the_run_has_lost_its_lock(#[values(LockFiles, Redis)] store:
     run.expect_exact_stdout("79\n");
 }
 
+/// `--on-unavailable run` starts the command without a lock if Redis can't be reached. The run
+/// passes on the exit code of `check`, 79.
 #[test]
 fn check_fails_in_a_run_that_started_without_the_lock() {
     let host = Host::with_url(NO_SERVER);
@@ -44,6 +49,8 @@ fn check_fails_in_a_run_that_started_without_the_lock() {
         .expect_in_stderr("this run does not hold \"job\"");
 }
 
+/// `release` fails with a usage error (64), and the final `check` confirms that the lock is still
+/// held.
 #[test]
 fn a_command_cannot_release_the_lock_of_its_own_run() {
     let host = Host::new(Redis);
@@ -60,6 +67,8 @@ fn a_command_cannot_release_the_lock_of_its_own_run() {
     );
 }
 
+/// The run times its renewals by its own TTL, so a shorter lease would expire under the job.
+/// `refresh` succeeds, but leaves the hour in place.
 #[test]
 fn a_command_cannot_shorten_the_lease_of_its_own_run() {
     let host = Host::new(Redis);

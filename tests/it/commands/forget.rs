@@ -2,13 +2,13 @@
 
 use rstest::rstest;
 
-use super::record_run;
+use super::run_job_exiting_with;
 use crate::support::{Host, LockFiles, Redis, Store};
 
 #[rstest]
 fn an_unknown_name_is_no_error_and_gets_a_suggestion(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
-    record_run(&host, "backup", 0);
+    run_job_exiting_with(&host, "backup", 0);
 
     let forget = host.tasklock("forget bakcup nosuch").run();
 
@@ -23,8 +23,8 @@ fn no_confirmation_is_needed_at_a_terminal_but_yes_is_accepted(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    record_run(&host, "job-1", 0);
-    record_run(&host, "job-2", 0);
+    run_job_exiting_with(&host, "job-1", 0);
+    run_job_exiting_with(&host, "job-2", 0);
 
     let mut terminal = host.tasklock("forget job-*").on_terminal();
     terminal.wait_for("job-1: forgotten\r\njob-2: forgotten\r\n");
@@ -34,6 +34,7 @@ fn no_confirmation_is_needed_at_a_terminal_but_yes_is_accepted(
     host.tasklock("forget -y nosuch*").run().expect_code(0);
 }
 
+/// `forget` deletes a lock's records, including the success that makes `--once-key` skip the job.
 #[rstest]
 fn forget_says_which_jobs_can_now_run_again(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);

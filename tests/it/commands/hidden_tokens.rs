@@ -12,6 +12,8 @@ fn run_with_token(command: Cmd, token: &str) -> Finished {
     command.env("TASKLOCK_TOKEN", token).run()
 }
 
+/// tasklock prints `…` in place of the secret in `TASKLOCK_TOKEN`. Doing so in a number would make
+/// the JSON invalid.
 #[test]
 fn a_token_is_hidden_in_json_text_but_not_in_a_number() {
     let host = Host::new(LockFiles);
@@ -24,6 +26,8 @@ fn a_token_is_hidden_in_json_text_but_not_in_a_number() {
     assert_eq!(status["last_run"]["holder"]["who"], "ci-…");
 }
 
+/// tasklock prints `…` in place of the secret in `TASKLOCK_TOKEN`, but only in values. Programs
+/// depend on field names and keywords, even if a token happens to be the same word.
 #[rstest]
 #[case("history --json job", "started_at")]
 #[case("list --json", "last_run")]
@@ -40,6 +44,8 @@ fn a_token_that_matches_a_key_changes_nothing(#[case] args: &str, #[case] key: &
     output.expect_in_stdout(key).expect_not_printed("…");
 }
 
+/// The secret in `TASKLOCK_TOKEN` is replaced with `…` in values only. Here, `child_exit` is the
+/// token, the lock's name and a JSON key.
 #[test]
 fn a_report_and_the_hooks_input_keep_their_keys() {
     let host = Host::new(LockFiles);
@@ -54,6 +60,7 @@ fn a_report_and_the_hooks_input_keep_their_keys() {
     }
 }
 
+/// An MD5 sum looks like a generated token, which tasklock hides if it is given as a lock name.
 #[rstest]
 fn a_checksum_within_a_name_is_shown(
     #[values("config", "status", "history")] subcommand: &str,
@@ -67,6 +74,8 @@ fn a_checksum_within_a_name_is_shown(
     assert_eq!(output.json()["name"], name);
 }
 
+/// An MD5 sum looks like a generated token, which is secret and printed as `…`. A section in the
+/// configuration file shows that it really is a lock name.
 #[test]
 fn config_shows_a_name_that_looks_like_a_token_only_if_it_has_a_section() {
     let host = Host::new(LockFiles);
@@ -81,6 +90,8 @@ fn config_shows_a_name_that_looks_like_a_token_only_if_it_has_a_section() {
     assert_eq!(with_section.json()["name"], MD5_SUM);
 }
 
+/// tasklock recognizes a generated token by its 32 hexadecimal digits, so an MD5 sum can stand in
+/// for one.
 #[rstest]
 fn a_token_that_is_attached_to_a_mistyped_option_is_hidden(
     #[values("--token", "--token-", "--token:", "--")] option: &str,

@@ -17,7 +17,7 @@ use tasklock::output::style::Screen;
 use tasklock::output::width::width;
 use tasklock::output::{describe, lock_table};
 
-use super::record_run;
+use super::run_job_exiting_with;
 use crate::support::{Finished, Host, Job, LockFiles, Redis, Store};
 
 #[track_caller]
@@ -28,11 +28,13 @@ fn expect_max_width(output: &Finished, columns: usize) {
     );
 }
 
+/// The important parts are the lock's name, the holder, its program (`sh`) and reason, and the last
+/// outcome.
 #[rstest]
 fn narrow_tables_show_the_start_of_everything_important(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
-    record_run(&host, "a-lock-with-a-name-that-is-much-too-long", 3);
-    record_run(&host, "import", 0);
+    run_job_exiting_with(&host, "a-lock-with-a-name-that-is-much-too-long", 3);
+    run_job_exiting_with(&host, "import", 0);
     let _job = Job::start(
         host.tasklock("--name import --holder gitlab-runner@ci-7 --reason")
             .arg("pipeline 4711"),
@@ -63,7 +65,7 @@ fn narrow_tables_show_the_start_of_everything_important(#[values(LockFiles, Redi
 #[rstest]
 fn a_list_of_40_columns_still_shows_the_holder(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
-    record_run(&host, "db-1", 0);
+    run_job_exiting_with(&host, "db-1", 0);
     let _job = Job::start(host.tasklock("--name db-2 --holder pod-7"));
 
     let list = host.tasklock("list").env("COLUMNS", "40").run();
@@ -75,7 +77,7 @@ fn a_list_of_40_columns_still_shows_the_holder(#[values(LockFiles, Redis)] store
 #[rstest]
 fn a_reason_with_emoji_is_shortened_to_fit(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
-    record_run(&host, "job", 0);
+    run_job_exiting_with(&host, "job", 0);
     let reason = "⬆️ ⬆️ ⬆️ Bump dependencies and tidy the build scripts for the release";
     let _job = Job::start(host.tasklock("--name job --reason").arg(reason));
 
@@ -88,7 +90,7 @@ fn a_reason_with_emoji_is_shortened_to_fit(#[values(LockFiles, Redis)] store: St
 #[rstest]
 fn a_chart_survives_extreme_widths_and_periods(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
-    record_run(&host, "job", 1);
+    run_job_exiting_with(&host, "job", 1);
 
     for (columns, since) in [(u64::MAX, "1h"), (0, "0.0000001")] {
         host.tasklock("history --format chart --since")
@@ -100,6 +102,8 @@ fn a_chart_survives_extreme_widths_and_periods(#[values(LockFiles, Redis)] store
     }
 }
 
+/// Tools such as awk count fields, so an empty cell needs a dash. The expected columns are TOOK,
+/// OUTCOME, BY, SKIPPED (the runs that this run has `blocked`) and WAITED.
 #[rstest]
 #[case::no_skips_or_wait(Some(1000), None, 0, None, "1s ok ci@web1 - -")]
 #[case::no_duration_or_skips(None, Some(2000), 0, None, "- ok ci@web1 - 2s")]
@@ -130,10 +134,12 @@ fn in_a_pipe_dashes_keep_the_columns_of_the_history_in_position(
     assert_eq!(after_date_and_time.join(" "), expected);
 }
 
+/// Scripts select columns by position, so SKIPPED and WAITED stay even though no run was skipped or
+/// has waited.
 #[rstest]
 fn in_a_pipe_the_history_keeps_even_its_empty_columns(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
-    record_run(&host, "job", 0);
+    run_job_exiting_with(&host, "job", 0);
 
     for (args, titles) in [
         ("history job", "STARTED TOOK OUTCOME BY SKIPPED WAITED"),
@@ -263,6 +269,7 @@ proptest! {
         ..ProptestConfig::default()
     }))]
 
+    /// Rendering never panics or prints a control character, and tables fit the screen's width.
     #[test]
     fn any_records_can_be_shown_on_any_screen(
         locks in vec(lock(), 1..3),

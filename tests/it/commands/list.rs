@@ -2,14 +2,14 @@
 
 use rstest::rstest;
 
-use super::record_run;
+use super::run_job_exiting_with;
 use crate::support::{Host, Job, LockFiles, Redis, Store};
 
 #[rstest]
 fn list_shows_matching_locks_with_the_held_ones_first(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     for lock in ["db-2", "db-1", "web"] {
-        record_run(&host, lock, 0);
+        run_job_exiting_with(&host, lock, 0);
     }
     let _job = Job::start(host.tasklock("--name db-3"));
 
@@ -56,7 +56,7 @@ fn list_and_status_agree_in_json(#[values(LockFiles, Redis)] store: Store) {
 #[test]
 fn listing_an_exact_name_does_not_scan_the_keys() {
     let host = Host::new(Redis);
-    record_run(&host, "job", 0);
+    run_job_exiting_with(&host, "job", 0);
 
     host.tasklock("list job")
         .run()
@@ -75,8 +75,8 @@ fn metrics_are_escaped_and_grouped_as_prometheus_requires(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    record_run(&host, "quo\"te\\", 3);
-    record_run(&host, "a", 0);
+    run_job_exiting_with(&host, "quo\"te\\", 3);
+    run_job_exiting_with(&host, "a", 0);
     let _job = Job::start(host.tasklock("--name a"));
 
     let metrics = host.tasklock("list --format prometheus").run();

@@ -4,13 +4,13 @@ use std::io::{Read, Write};
 
 use rstest::rstest;
 
-use super::record_run;
+use super::run_job_exiting_with;
 use crate::support::rights::needs;
 use crate::support::store::fake_server;
 use crate::support::{Cmd, Host, Redis};
 
 /// Copies the lock `job` to `job-1`, `job-2` and so on, until there are `total` locks.
-fn copy_lock(host: &Host, total: usize) {
+fn add_numbered_copies_of_job(host: &Host, total: usize) {
     for number in 1..total {
         let copy = format!("{{task_lock:job-{number}}}:state");
         host.redis()
@@ -18,17 +18,19 @@ fn copy_lock(host: &Host, total: usize) {
     }
 }
 
+/// Each batch takes one Redis request. Batches are smaller if each lock's hosts or runs are needed
+/// too. Comparing two totals cancels out the requests that don't depend on the number of locks.
 #[rstest]
 #[case::summaries("list --json", 100)]
 #[case::with_hosts("list", 10)]
 #[case::with_runs("history", 10)]
 fn locks_are_read_in_batches(#[case] args: &str, #[case] batch_size: usize) {
     let host = Host::new(Redis);
-    record_run(&host, "job", 0);
+    run_job_exiting_with(&host, "job", 0);
     // The first use of a script takes an extra request, which loads it.
     host.tasklock("status job").run().expect_code(0);
     let requests_for = |lock_count| {
-        copy_lock(&host, lock_count);
+        add_numbered_copies_of_job(&host, lock_count);
         let monitor = host.redis().monitor();
         host.tasklock(args).run().expect_code(0);
         monitor.names().len()
@@ -43,8 +45,8 @@ fn locks_are_read_in_batches(#[case] args: &str, #[case] batch_size: usize) {
 #[test]
 fn all_unknown_names_share_one_search_for_similar_names() {
     let host = Host::new(Redis);
-    record_run(&host, "job", 0);
-    copy_lock(&host, 10);
+    run_job_exiting_with(&host, "job", 0);
+    add_numbered_copies_of_job(&host, 10);
 
     for subcommand in ["status", "status --max-age 1h", "forget", "resume"] {
         let monitor = host.redis().monitor();
@@ -60,6 +62,8 @@ fn all_unknown_names_share_one_search_for_similar_names() {
     }
 }
 
+/// A full history has 100 runs. `ulimit -d` makes tasklock fail if it loads all 40,000 at once.
+/// Both formats print a line for each lock, and the chart adds an axis.
 #[test]
 fn the_full_history_of_400_locks_is_shown_with_14_mb_of_memory() {
     needs!(LinuxHost);
@@ -77,14 +81,15 @@ fn the_full_history_of_400_locks_is_shown_with_14_mb_of_memory() {
             .count()
     };
 
-    copy_lock(&host, 10);
+    add_numbered_copies_of_job(&host, 10);
     assert_eq!(lines_of_history("json"), 10);
 
-    copy_lock(&host, 400);
+    add_numbered_copies_of_job(&host, 400);
     assert_eq!(lines_of_history("json"), 400);
     assert!(lines_of_history("chart") > 400);
 }
 
+/// A SCAN cursor is an unsigned 64-bit number, which `list` has to send back unchanged.
 #[test]
 fn a_scan_continues_at_the_largest_cursor() {
     // Both pages of this server's SCAN are empty. The first returns the cursor u64::MAX, and only

@@ -2,7 +2,7 @@
 
 use rstest::rstest;
 
-use super::{json_lines, record_run};
+use super::{json_lines, run_job_exiting_with};
 use crate::support::{Cmd, Host, Redis};
 
 /// Acquires a lock, and returns its token.
@@ -27,6 +27,8 @@ fn expect_hidden(command: Cmd, token: &str) {
     }
 }
 
+/// A token is the secret that releases a lock, and `release $token` is an easy mistake. The error
+/// message would normally quote the lock's name.
 #[test]
 fn the_subcommands_that_take_a_token_hide_it_in_the_place_of_a_name() {
     let host = Host::new(Redis);
@@ -50,6 +52,8 @@ fn the_subcommands_that_take_a_token_hide_it_in_the_place_of_a_name() {
     }
 }
 
+/// A token is the secret that releases a lock. `acquire` generates a random token unless `--token`
+/// chooses one.
 #[test]
 fn the_other_subcommands_hide_a_token_in_the_place_of_a_name() {
     let host = Host::new(Redis);
@@ -92,13 +96,15 @@ fn the_other_subcommands_hide_a_token_in_the_place_of_a_name() {
     }
 }
 
+/// The test names a second lock after the secret token of `job`. That name is shown like any other,
+/// unless `TASKLOCK_TOKEN` says that it is a secret.
 #[rstest]
 fn the_name_of_an_existing_lock_is_hidden_only_if_it_is_the_current_token(
     #[values("job", "job --token 1234567890")] acquire_args: &str,
 ) {
     let host = Host::new(Redis);
     let token = acquire_token(&host, acquire_args);
-    record_run(&host, &token, 0);
+    run_job_exiting_with(&host, &token, 0);
 
     host.tasklock("status --json")
         .arg(&token)

@@ -25,7 +25,7 @@ use crate::support::{Finished, Host};
 
 /// Adds a run with this exit code to the history of `lock`.
 #[track_caller]
-fn record_run(host: &Host, lock: &str, exit_code: i32) {
+fn run_job_exiting_with(host: &Host, lock: &str, exit_code: i32) {
     let run = host
         .tasklock("--name")
         .arg(lock)
@@ -34,7 +34,7 @@ fn record_run(host: &Host, lock: &str, exit_code: i32) {
 }
 
 /// Marks a lock as one that only a later version of tasklock can read.
-fn make_unreadable(host: &Host, lock: &str) {
+fn mark_as_unreadable_format(host: &Host, lock: &str) {
     if let Some(server) = &host.server {
         let key = format!("{{task_lock:{lock}}}:state");
         server.command(&["HSET", &key, "minimum_reader", "2"]);

@@ -2,7 +2,7 @@
 
 use rstest::rstest;
 
-use super::record_run;
+use super::run_job_exiting_with;
 use crate::support::rights::needs;
 use crate::support::{Host, Job, LockFiles, Redis, Store};
 
@@ -32,10 +32,11 @@ fn control_characters_in_a_holder_or_reason_are_never_printed(
     }
 }
 
+/// U+202E would make a terminal show the rest of the line backwards.
 #[rstest]
 fn a_right_to_left_override_in_a_name_is_not_printed(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
-    record_run(&host, "a\u{202e}b", 0);
+    run_job_exiting_with(&host, "a\u{202e}b", 0);
 
     let forget = host.tasklock("forget a\u{202e}b").run();
 
@@ -43,11 +44,12 @@ fn a_right_to_left_override_in_a_name_is_not_printed(#[values(LockFiles, Redis)]
     assert!(forget.stdout.ends_with(": forgotten\n"), "{forget}");
 }
 
+/// A reader such as `head` may stop early on purpose. 71 is the exit code for a system error.
 #[test]
 fn a_closed_pipe_is_no_error_but_a_full_disk_is() {
     needs!(LinuxHost);
     let host = Host::new(LockFiles);
-    record_run(&host, "job", 0);
+    run_job_exiting_with(&host, "job", 0);
 
     for args in [
         "status job",

@@ -2,15 +2,17 @@
 
 use rstest::rstest;
 
-use super::{make_unreadable, record_run};
+use super::{mark_as_unreadable_format, run_job_exiting_with};
 use crate::support::{Host, Job, LockFiles, Redis, Store};
 
+/// `status` exits with 0 if the locks are free, and with 75 if any is held. With `--max-age`, it
+/// exits with 1 if any has no recent success.
 #[rstest]
 fn a_pattern_is_free_if_all_matching_locks_are(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
-    record_run(&host, "backup-db", 0);
-    record_run(&host, "backup-web", 3);
-    record_run(&host, "import", 0);
+    run_job_exiting_with(&host, "backup-db", 0);
+    run_job_exiting_with(&host, "backup-web", 3);
+    run_job_exiting_with(&host, "import", 0);
 
     let status = host.tasklock("status backup-*").run();
     status
@@ -40,6 +42,8 @@ fn a_pattern_is_free_if_all_matching_locks_are(#[values(LockFiles, Redis)] store
         .expect_exact_stdout("WARNING: backup-web: no success is recorded, last run: exit 3\n");
 }
 
+/// Plain `status` asks whether the locks are free. `--max-age` asks for a recent success, and has
+/// to warn so that a typo doesn't silence the monitoring.
 #[rstest]
 fn a_pattern_without_a_match_is_free_but_has_no_success(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -63,15 +67,16 @@ fn a_pattern_without_a_match_is_free_but_has_no_success(#[values(LockFiles, Redi
         .expect_exact_stdout("WARNING: bakup-*: no lock found\n");
 }
 
-/// `&& reboot` may follow either command.
+/// A script may follow either command with `&& reboot`, so neither may exit with 0 while a job
+/// could be running.
 #[rstest]
 fn a_pattern_is_not_free_if_one_of_its_locks_cannot_be_read(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    record_run(&host, "backup-db", 0);
-    record_run(&host, "backup-web", 0);
-    make_unreadable(&host, "backup-web");
+    run_job_exiting_with(&host, "backup-db", 0);
+    run_job_exiting_with(&host, "backup-web", 0);
+    mark_as_unreadable_format(&host, "backup-web");
 
     for args in ["status -q backup-*", "pause --wait 1m * 1h"] {
         host.tasklock(args)
@@ -87,7 +92,7 @@ fn a_lock_named_like_a_pattern_does_not_hide_the_other_matches(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    record_run(&host, "x*", 0);
+    run_job_exiting_with(&host, "x*", 0);
     let _job = Job::start(host.tasklock("--name xy"));
 
     host.tasklock("status -q x*").run().expect_code(75);
@@ -102,12 +107,13 @@ fn a_lock_named_like_a_pattern_does_not_hide_the_other_matches(
     host.tasklock("resume x*").run().expect_code(0);
 }
 
+/// Otherwise, there would be no way to stop or forget the lock `x*` without affecting `xy`.
 #[rstest]
 fn stop_and_forget_take_a_pattern_literally_if_a_lock_has_that_name(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    record_run(&host, "x*", 0);
+    run_job_exiting_with(&host, "x*", 0);
     let other = Job::start(host.tasklock("--name xy"));
 
     host.tasklock("stop x*")
@@ -126,12 +132,13 @@ fn stop_and_forget_take_a_pattern_literally_if_a_lock_has_that_name(
         .expect_exact_stdout("xy: forgotten\n");
 }
 
-/// Otherwise, each of a thousand locks would wait for the whole timeout.
+/// Otherwise, each of a thousand locks would wait for the whole timeout. `expect_error` accepts
+/// only a single message, which shows that no other lock was tried.
 #[test]
 fn during_an_outage_a_change_to_many_locks_gives_up_after_the_first() {
     let host = Host::new(Redis);
     for lock in ["job-1", "job-2", "job-3"] {
-        record_run(&host, lock, 0);
+        run_job_exiting_with(&host, lock, 0);
     }
     let _job = Job::start(host.tasklock("--name job-4 --ttl 1m"));
     // The server has no replica, so it refuses writes from now on.

@@ -8,6 +8,8 @@ use rstest::rstest;
 use crate::support::rights::needs;
 use crate::support::{Host, LockFiles, Redis, Store, TASKLOCK};
 
+/// `release` normally records a success. `status --max-age` exits with 1 if there is no recent
+/// success.
 #[test]
 fn releasing_an_expired_lease_records_no_success() {
     let host = Host::new(Redis);
@@ -30,6 +32,8 @@ fn releasing_an_expired_lease_records_no_success() {
         .expect_in_stdout("no success is recorded, last run: lost the lock");
 }
 
+/// `release` reads the name and the token from the environment variables that `acquire` has
+/// printed. `status --max-age` exits with 1 if there is no recent success.
 #[rstest]
 #[case::success(0, " ok ", 0)]
 #[case::failure(3, " exit 3 ", 1)]
@@ -76,6 +80,7 @@ fn exit_code_sets_the_outcome_for_a_script(#[values(LockFiles, Redis)] store: St
     }
 }
 
+/// `acquire --while $$` frees the lock when the script exits, but can't see the script's exit code.
 #[rstest]
 fn a_script_that_exits_without_release_has_no_result(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -89,6 +94,8 @@ fn a_script_that_exits_without_release_has_no_result(#[values(LockFiles, Redis)]
         .expect_in_stdout("last run: no result");
 }
 
+/// `status --max-age` exits with 0 if there is a recent success. But holding a lock with `acquire`,
+/// for example during maintenance, doesn't mean that its scheduled job is done.
 #[rstest]
 fn a_release_counts_as_a_success_for_max_age_but_not_for_once_since(
     #[values("", "--exit-code 0")] option: &str,
@@ -111,6 +118,8 @@ fn a_release_counts_as_a_success_for_max_age_but_not_for_once_since(
         .expect_exact_stdout("ran\n");
 }
 
+/// A script that was asked to stop (`check` exits with 79) may have left its work unfinished.
+/// `status --max-age` exits with 1 if there is no recent success.
 #[rstest]
 #[case::without_exit_code("", "stopped by ", 1)]
 #[case::with_exit_code("--exit-code 0", "ok ", 0)]
@@ -138,6 +147,8 @@ fn after_a_stop_request_only_an_explicit_exit_code_records_a_success(
     host.tasklock("history job").run().expect_in_stdout(outcome);
 }
 
+/// `release` passes the exit code to the helper process that holds the lock for `acquire --while`,
+/// which records it once Redis is back.
 #[test]
 fn the_outcome_of_a_script_is_recorded_despite_an_outage_longer_than_the_store_timeout() {
     let host = Host::new(Redis);
@@ -163,6 +174,7 @@ fn the_outcome_of_a_script_is_recorded_despite_an_outage_longer_than_the_store_t
         .expect_in_stdout("last run: ok");
 }
 
+/// The script acquires the lock as root, and then tries to release it as the user nobody.
 #[test]
 fn only_the_user_of_a_script_can_release_its_lock() {
     needs!(LinuxHost, Root);

@@ -6,7 +6,7 @@ use std::time::Duration;
 use rstest::rstest;
 use serde_json::Value;
 
-use super::{json_lines, record_run};
+use super::{json_lines, run_job_exiting_with};
 use crate::support::store::SUCCEEDED;
 use crate::support::{Host, Job, LockFiles, Redis, Store};
 
@@ -24,8 +24,8 @@ fn names_in_stats(host: &Host, args: &str) -> Vec<Value> {
 }
 
 /// Records three runs and one skip. The last run has waited for at least [`WAIT_MS`].
-fn record_runs_with_a_skip_and_a_wait(host: &Host, lock: &str) {
-    record_run(host, lock, 0);
+fn record_three_runs_with_a_skip_and_a_wait(host: &Host, lock: &str) {
+    run_job_exiting_with(host, lock, 0);
     let holder = Job::start(host.tasklock("--name").arg(lock));
     host.tasklock(&format!("--name {lock} true"))
         .run()
@@ -39,6 +39,8 @@ fn record_runs_with_a_skip_and_a_wait(host: &Host, lock: &str) {
     waiter.wait().expect_code(0);
 }
 
+/// Without `--sort`, the locks are listed by name. A command that can't be started counts as a
+/// failure.
 #[rstest]
 fn each_lock_is_summed_up_and_sort_puts_the_worst_first(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -46,7 +48,7 @@ fn each_lock_is_summed_up_and_sort_puts_the_worst_first(#[values(LockFiles, Redi
         host.tasklock("--name flaky").arg(command).run();
     }
     host.tasklock("--name slow sleep 1.5").run();
-    record_runs_with_a_skip_and_a_wait(&host, "queued");
+    record_three_runs_with_a_skip_and_a_wait(&host, "queued");
 
     let [flaky, queued, slow]: [Value; 3] = stats_as_json(&host, "").try_into().unwrap();
 
@@ -87,7 +89,7 @@ fn names_and_patterns_select_each_lock_once_and_a_typo_is_reported(
 ) {
     let host = Host::new(store);
     for lock in ["flaky", "other", "slow"] {
-        record_run(&host, lock, 0);
+        run_job_exiting_with(&host, lock, 0);
     }
 
     assert_eq!(names_in_stats(&host, "slow s* fl?ky"), ["flaky", "slow"]);
@@ -101,7 +103,7 @@ fn names_and_patterns_select_each_lock_once_and_a_typo_is_reported(
 #[rstest]
 fn a_lock_without_runs_in_the_period_is_still_listed(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
-    record_run(&host, "job", 0);
+    run_job_exiting_with(&host, "job", 0);
     sleep(Duration::from_millis(10));
 
     let locks = stats_as_json(&host, "--since 1ms job");
@@ -111,6 +113,8 @@ fn a_lock_without_runs_in_the_period_is_still_listed(#[values(LockFiles, Redis)]
     assert_eq!(locks[0]["median_ms"], Value::Null);
 }
 
+/// The last column, PERIOD, says how much time the statistics cover. Once older runs have been
+/// dropped, it must not claim the whole seven days.
 #[rstest]
 fn the_period_is_shorter_than_requested_if_the_history_is_full(
     #[values(LockFiles, Redis)] store: Store,
@@ -120,7 +124,7 @@ fn the_period_is_shorter_than_requested_if_the_history_is_full(
         let table = host.tasklock("stats --since 7d").run();
         table.stdout.split_whitespace().last().unwrap().to_owned()
     };
-    record_run(&host, "job", 0);
+    run_job_exiting_with(&host, "job", 0);
     assert_eq!(period_column(), "7d");
 
     // The history keeps 100 runs.
@@ -135,6 +139,7 @@ fn the_period_is_shorter_than_requested_if_the_history_is_full(
     assert!(!period.contains('d'), "{period} is still counted in days");
 }
 
+/// The sparkline has one character for each run: `✗` for a failure, and `▇` for the longest run.
 #[rstest]
 fn a_terminal_gets_a_sparkline_of_durations_that_marks_failures(
     #[values(LockFiles, Redis)] store: Store,
@@ -172,7 +177,7 @@ fn the_history_and_the_metrics_show_how_long_a_run_waited(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    record_runs_with_a_skip_and_a_wait(&host, "job");
+    record_three_runs_with_a_skip_and_a_wait(&host, "job");
 
     host.tasklock("history job")
         .run()
@@ -194,9 +199,9 @@ fn the_history_and_the_metrics_show_how_long_a_run_waited(
 #[rstest]
 fn the_metrics_count_failures_in_a_row(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
-    record_run(&host, "healthy", 0);
-    record_run(&host, "failing", 1);
-    record_run(&host, "failing", 1);
+    run_job_exiting_with(&host, "healthy", 0);
+    run_job_exiting_with(&host, "failing", 1);
+    run_job_exiting_with(&host, "failing", 1);
 
     let metrics = host.tasklock("list --format prometheus").run();
 

@@ -5,10 +5,11 @@ use std::fs::File;
 use nix::sys::signal::Signal;
 use rstest::rstest;
 
-use super::record_run;
+use super::run_job_exiting_with;
 use crate::support::process::{freeze, thaw};
 use crate::support::{Host, Job, LockFiles, Redis, Store};
 
+/// `unlock` is another name for `stop`. A run that was stopped exits with 79.
 #[rstest]
 fn stop_waits_until_the_holder_has_released_the_lock(
     #[values("stop", "unlock")] subcommand: &str,
@@ -83,6 +84,8 @@ fn stop_succeeds_even_if_a_waiter_takes_over_before_it_sees_the_lock_free(
         .expect_in_stderr("asked this run to stop");
 }
 
+/// `stop` stores a request for the holder, and then waits for the release. It exits with 75 if the
+/// lock is still held.
 #[test]
 fn the_request_remains_if_the_wait_times_out_or_is_interrupted() {
     let host = Host::new(Redis);
@@ -108,6 +111,8 @@ fn the_request_remains_if_the_wait_times_out_or_is_interrupted() {
     assert!(unresponsive.running.is_running());
 }
 
+/// A declined `stop` exits with 75, because the lock is still held. After a forced release, the
+/// next holder's fencing token still has to be larger.
 #[rstest]
 fn at_a_terminal_force_frees_the_lock_only_after_confirmation(
     #[values(LockFiles, Redis)] store: Store,
@@ -147,6 +152,7 @@ fn yes_skips_the_confirmation(#[values(LockFiles, Redis)] store: Store) {
     assert!(!terminal.screen().contains("[y/N]"));
 }
 
+/// The user has agreed to stop the holder that the question named, and no other.
 #[rstest]
 fn a_run_that_takes_the_lock_during_the_confirmation_is_spared(
     #[values(LockFiles, Redis)] store: Store,
@@ -165,6 +171,8 @@ fn a_run_that_takes_the_lock_during_the_confirmation_is_spared(
     second.succeed();
 }
 
+/// The test itself is the other program, with a plain `SET NX` lock or a file lock. `status` and
+/// `stop` exit with 75 while the lock is held.
 #[rstest]
 fn only_force_frees_a_lock_that_another_program_holds(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -195,6 +203,8 @@ fn only_force_frees_a_lock_that_another_program_holds(#[values(LockFiles, Redis)
     host.expect_free("job");
 }
 
+/// `--force` frees the lock at once, which would cut a job's cleanup short. After `acquire --ttl`,
+/// which hands out a token, there may be no process left to react to a stop request.
 #[test]
 fn force_is_suggested_for_a_token_but_not_for_a_job_that_may_be_cleaning_up() {
     let host = Host::new(Redis);
@@ -208,6 +218,7 @@ fn force_is_suggested_for_a_token_but_not_for_a_job_that_may_be_cleaning_up() {
     token.expect_code(75).expect_in_stderr("use --force");
 }
 
+/// Plain `stop` succeeds because no job is running, but it leaves the minimum hold in place.
 #[rstest]
 fn force_is_suggested_for_a_minimum_hold_and_ends_it(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -223,12 +234,13 @@ fn force_is_suggested_for_a_minimum_hold_and_ends_it(#[values(LockFiles, Redis)]
     run("--name job true").expect_code(0);
 }
 
+/// Without a terminal to ask at, `stop` needs `-y`. It ignores `job-0`, which matches but is free.
 #[rstest]
 fn stopping_by_pattern_needs_confirmation_and_affects_only_matching_holders(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    record_run(&host, "job-0", 0);
+    run_job_exiting_with(&host, "job-0", 0);
     let matching =
         ["job-1", "job-2"].map(|lock| Job::start(host.tasklock("--ttl 6s --name").arg(lock)));
     let other = Job::start(host.tasklock("--name other"));
@@ -264,6 +276,8 @@ fn stopping_by_pattern_needs_confirmation_and_affects_only_matching_holders(
     other.succeed();
 }
 
+/// `job-1` is a plain `SET NX` lock, whose holder can't be asked to stop. `stop` exits with 75
+/// because that lock stays held, and the stopped run exits with 79.
 #[test]
 fn the_other_matches_are_stopped_even_if_one_holder_cannot_be() {
     let host = Host::new(Redis);

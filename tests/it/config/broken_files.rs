@@ -20,6 +20,8 @@ fn notification_with_config(host: &Host, text: impl AsRef<[u8]>, mode: u32) -> S
     host.work.read("sent")
 }
 
+/// A mistake in the file keeps jobs from running, which is just when a notification is needed. So a
+/// `notify` command above the mistake is still run, and gets the error message.
 #[test]
 fn a_broken_file_still_supplies_its_hook() {
     let host = Host::new(LockFiles);
@@ -48,6 +50,8 @@ fn a_broken_file_still_supplies_its_hook() {
     );
 }
 
+/// A broken file's `notify` command normally reports the mistake. After a syntax error, the command
+/// may be cut short or belong to another section. An empty result means that it wasn't run.
 #[test]
 fn a_hook_in_or_after_a_line_with_a_syntax_error_is_not_run() {
     let host = Host::new(LockFiles);
@@ -67,6 +71,8 @@ fn a_hook_in_or_after_a_line_with_a_syntax_error_is_not_run() {
     }
 }
 
+/// 78 is a configuration error. `doctor` without a lock name only warns (1), and other locks aren't
+/// affected.
 #[rstest]
 fn config_and_doctor_refuse_the_sections_that_runs_refuse(
     #[values(LockFiles, Redis)] store: Store,
@@ -99,6 +105,8 @@ fn config_and_doctor_refuse_the_sections_that_runs_refuse(
     }
 }
 
+/// `replace` displaces older runs while this run waits for the lock, so it needs a wait. A run
+/// reports that as a usage error (64), and the subcommands as a configuration error (78).
 #[rstest]
 fn replace_without_wait_is_refused_only_if_its_lock_is_named(#[values("", "wait = 0")] wait: &str) {
     let host = Host::new(LockFiles);
@@ -123,7 +131,7 @@ fn replace_without_wait_is_refused_only_if_its_lock_is_named(#[values("", "wait 
     }
 }
 
-/// Each job's command line may add `--wait`.
+/// `replace` needs a wait, but each job's command line may add `--wait`.
 #[test]
 fn replace_without_wait_is_accepted_at_the_top_level() {
     let files = ConfigFiles::with_user_file("replace = 'waiting'\n[lock.job]\nttl = '1m'");
@@ -143,6 +151,8 @@ fn config_with_modes(host: &Host, text: &str, file_mode: u32, directory_mode: u3
     config
 }
 
+/// `report` names a file that each run overwrites, so anyone who can edit the setting could destroy
+/// the user's files. The configuration file is in a subdirectory beside `precious`.
 #[rstest]
 #[case::file(0o646, 0o755, "(chmod o-w 'DIR/config.toml')")]
 #[case::directory(0o644, 0o757, "(chmod o-w 'DIR')")]
@@ -174,6 +184,8 @@ fn report_is_ignored_in_a_file_that_everyone_can_change(
     assert_eq!(host.work.read("precious"), "keep this");
 }
 
+/// `report` names a file that each run overwrites, so it is ignored if everyone can edit the
+/// setting. Its path is relative to the configuration file, which is in a subdirectory.
 #[rstest]
 #[case::group_writable(0o664, 0o775)]
 #[case::sticky_directory(0o644, 0o1777)]
@@ -198,6 +210,7 @@ fn report_applies_in_a_file_that_not_everyone_can_change(
     assert!(host.work.read("report").contains("\"outcome\""));
 }
 
+/// `notify` runs a shell command, so tasklock ignores it if other users could have written it.
 #[test]
 fn a_hook_in_a_group_writable_file_gets_a_warning() {
     let host = Host::new(LockFiles);

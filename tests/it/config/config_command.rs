@@ -56,6 +56,8 @@ fn the_output_is_a_configuration_file_with_the_same_settings_but_no_password() {
     }
 }
 
+/// A bare number means seconds, so this TTL was probably meant as milliseconds. `TASKLOCK_TOKEN` is
+/// a real environment variable, and gets no warning.
 #[test]
 fn settings_that_were_probably_not_meant_are_pointed_out() {
     let files = ConfigFiles::with_user_file("url = 'redis://h'\nttl = 60000");
@@ -81,7 +83,8 @@ fn settings_that_were_probably_not_meant_are_pointed_out() {
     assert_eq!(run.stdout.matches("# warning").count(), 4, "{run}");
 }
 
-/// A mistyped name in `[lock.NAME]` cannot be an error.
+/// Any name is valid in `[lock.NAME]`, so this output is how a user notices a typo such as
+/// `bakcup`.
 #[test]
 fn the_sections_are_listed_and_the_one_that_applies_is_named() {
     needs!(LinuxHost);
@@ -141,7 +144,8 @@ fn without_a_name_every_section_is_checked() {
         .expect_silent();
 }
 
-/// Lock files have no lease that the grace period has to fit into.
+/// Lock files have no lease that the grace period has to fit into. Without a `url`, tasklock uses
+/// lock files.
 #[test]
 fn a_kill_after_longer_than_the_ttl_is_refused_only_for_redis() {
     let files = ConfigFiles::with_user_file("[lock.a]\nkill-after = '1h'");
@@ -193,7 +197,7 @@ fn a_section_that_requires_redis_but_selects_lock_files_gets_a_warning() {
 
 /// Finds doctor's line with this `level` and `text`, and returns the next line, which has the advice.
 #[track_caller]
-fn expect_finding<'a>(doctor: &'a Finished, level: &str, text: &str) -> &'a str {
+fn expect_finding_and_get_advice<'a>(doctor: &'a Finished, level: &str, text: &str) -> &'a str {
     let mut lines = doctor.stdout.lines();
     let is_found = lines.any(|line| line.starts_with(level) && line.contains(text));
     assert!(is_found, "no {level} {text:?}: {doctor}");
@@ -209,7 +213,7 @@ fn doctor_warns_about_an_unused_section_only_if_its_name_looks_like_a_typo() {
         .write("config.toml", "[lock.backup]\n[lock.import]");
     let doctor = host.tasklock("doctor --config config.toml").run();
     doctor.expect_code(0);
-    expect_finding(
+    expect_finding_and_get_advice(
         &doctor,
         "ok",
         "[lock.import]: no run of this lock is recorded",
@@ -219,7 +223,7 @@ fn doctor_warns_about_an_unused_section_only_if_its_name_looks_like_a_typo() {
         .write("config.toml", "[lock.bakup]\nmax-runtime = '1h'");
     let doctor = host.tasklock("doctor --config config.toml").run();
     doctor.expect_code(1);
-    let advice = expect_finding(
+    let advice = expect_finding_and_get_advice(
         &doctor,
         "warning",
         "[lock.bakup]: no run of this lock is recorded",
@@ -237,7 +241,7 @@ fn doctor_warns_about_an_unreadable_system_file() {
     let doctor = files.tasklock_with_etc("doctor").run();
 
     doctor.expect_code(1);
-    let advice = expect_finding(
+    let advice = expect_finding_and_get_advice(
         &doctor,
         "warning",
         "so its settings do not apply to your runs",

@@ -19,6 +19,9 @@ fn cron_job_output(entrypoint: &str, user: &str, job: &str) -> String {
     container.output()
 }
 
+/// cron doesn't pass the container's environment on, so its jobs would fall back to lock files.
+/// tasklock therefore reads the settings that select the store from the environment of cron or PID
+/// 1.
 #[rstest]
 #[case::cron_as_pid_1("exec cron -f", "cron")]
 #[case::like_service_cron_start("env -i /usr/sbin/cron -f; exit", "pid 1")]
@@ -46,7 +49,8 @@ fn a_cron_job_takes_the_store_but_not_the_ttl_from_its_container(
     }
 }
 
-/// The command has to find the same lock, even if it detaches from cron.
+/// cron doesn't pass its environment on, so tasklock reads these settings from cron's process. It
+/// exports them, because a nested tasklock has to find the same lock even if it detaches from cron.
 #[test]
 fn the_command_of_a_cron_job_inherits_the_store_and_time_zone_but_not_the_ttl() {
     needs!(Root, Namespaces);
@@ -59,6 +63,8 @@ fn the_command_of_a_cron_job_inherits_the_store_and_time_zone_but_not_the_ttl() 
     assert_eq!(output, "local:/run p: Asia/Tokyo\n");
 }
 
+/// tasklock reads `TASKLOCK_URL` from the environment of the container's cron only as a last
+/// resort.
 #[test]
 fn an_option_variable_or_file_wins_over_the_store_of_the_container() {
     needs!(Root, Namespaces);
@@ -76,7 +82,8 @@ fn an_option_variable_or_file_wins_over_the_store_of_the_container() {
     assert_eq!(stores, ["local:/option", "local:/variable", "local:/file"]);
 }
 
-/// Otherwise, a manual run in the morning could count for the next night's `--once-since`.
+/// cron doesn't pass `TZ` on, so tasklock reads it from cron's process. Otherwise, cron and
+/// `--once-since` would disagree about the time of day.
 #[test]
 fn a_cron_job_uses_the_time_zone_of_cron_unless_it_sets_tz() {
     needs!(Root, Namespaces);
@@ -100,6 +107,8 @@ fn a_cron_job_uses_the_time_zone_of_cron_unless_it_sets_tz() {
     assert_ne!(in_tokyo, in_utc);
 }
 
+/// cron doesn't pass `TASKLOCK_URL` on, and only root can read it from cron's process. The job of
+/// another user falls back to lock files.
 #[test]
 fn a_job_that_may_not_read_cron_s_environment_runs_with_a_warning() {
     needs!(Root, Namespaces);
@@ -120,6 +129,8 @@ fn a_job_that_may_not_read_cron_s_environment_runs_with_a_warning() {
     assert!(warning.contains("; cron drops TASKLOCK_URL; "), "{warning}");
 }
 
+/// The parent has a `TASKLOCK_URL` with the password "secret", but clears the environment. The run
+/// falls back to lock files, and chooses its hint by the parent's name.
 #[rstest]
 #[case::sudo("sudo", "sudo drops TASKLOCK_URL without --preserve-env=TASKLOCK_URL")]
 #[case::su("su", "su drops TASKLOCK_URL")]
@@ -149,7 +160,8 @@ fn a_url_that_the_parent_process_dropped_is_not_used_but_gets_a_hint(
         .expect_not_printed("secret");
 }
 
-/// A user who may run tasklock as root must not choose its settings.
+/// tasklock normally takes a missing URL from the environment of the cron that started it. A user
+/// who may run tasklock as root must not be able to choose root's store that way.
 #[test]
 fn root_ignores_the_environment_of_a_user_s_program_that_is_called_cron() {
     needs!(LinuxHost, Root, SetuidPrograms);

@@ -191,6 +191,8 @@ fn expect_accepted_or_refused(run: &Finished, expected: Expected, case: &str) {
     };
 }
 
+/// `save` encodes the text as an editor might: in UTF-8 or UTF-16, with a byte-order mark, or with
+/// other line endings.
 #[test]
 fn text_files_are_read_in_every_unicode_encoding() {
     let host = Host::new(LockFiles);
@@ -228,6 +230,7 @@ fn a_file_in_latin_1_is_refused(#[values("--config", "--url-file")] option: &str
     config.expect_error(78, "file is not valid UTF-8: save it in that encoding");
 }
 
+/// Each table pairs a file's text with `Ok`, or with a fragment of the expected error message.
 #[rstest]
 #[case::url_files("--url-file", URL_FILES)]
 #[case::configuration_files("--config", CONFIGURATIONS)]
@@ -249,7 +252,8 @@ fn unusual_content_is_accepted_or_refused_with_the_file_s_name(
     }
 }
 
-/// `docker run --env-file` keeps quotes and spaces.
+/// `docker run --env-file` keeps quotes and spaces. Removing the quotes from a key prefix would
+/// select other locks than those of hosts that keep the quotes.
 #[test]
 fn environment_variables_are_unquoted_except_for_the_key_prefix() {
     let host = Host::new(Redis);
@@ -300,6 +304,8 @@ fn an_error_names_both_the_invalid_file_and_the_line_that_refers_to_it(
     run.expect_error(78, &message).expect_not_printed("hunter2");
 }
 
+/// Each case changes the PEM files as an editor or copy and paste might. It has an expectation for
+/// the CA, the certificate and the key: `Ok`, or a fragment of the error message.
 #[test]
 fn copied_certificates_and_keys_work_or_are_refused_with_the_reason() {
     let certificates = Certificates::new();
@@ -338,6 +344,7 @@ fn copied_certificates_and_keys_work_or_are_refused_with_the_reason() {
     }
 }
 
+/// `TASKLOCK_STORE_TIMEOUT` also limits how long tasklock waits for a FIFO.
 #[test]
 fn huge_files_and_fifos_without_a_writer_are_refused() {
     let host = Host::with_url("rediss://127.0.0.1:1");
@@ -363,6 +370,7 @@ fn huge_files_and_fifos_without_a_writer_are_refused() {
     }
 }
 
+/// `TASKLOCK_STORE_TIMEOUT` also limits how long tasklock waits for a FIFO.
 #[test]
 fn a_fifo_whose_writer_never_finishes_is_refused() {
     let host = Host::new(LockFiles);

@@ -10,6 +10,8 @@ use super::{ConfigFiles, Settings, set_mode, write_private};
 use crate::support::rights::needs;
 use crate::support::{Cmd, Host, LockFiles, Scratch, TASKLOCK};
 
+/// tasklock finds the user's file even in cron's minimal environment. `TASKLOCK_SLOT` is only set
+/// for a lock with `slots`, so the 0 shows that the file was read.
 #[test]
 fn a_crontab_entry_needs_nothing_but_the_name() {
     let files = ConfigFiles::new();
@@ -66,6 +68,8 @@ fn a_missing_user_file_is_no_error(#[case] create_home: &str) {
     run.expect_code(0).expect_silent();
 }
 
+/// A file is "named" by `TASKLOCK_CONFIG` or `--config`. A setting without a value is shown as
+/// `null`.
 #[test]
 fn a_named_file_replaces_the_user_file_but_not_the_system_file() {
     needs!(LinuxHost);
@@ -136,6 +140,8 @@ fn relative_paths_still_work_for_a_nested_tasklock_in_another_directory() {
         .expect_in_stdout(&format!("# store: {url}\n"));
 }
 
+/// `sudo` may keep the caller's HOME, whose file must not choose root's settings. Naming the file
+/// in `TASKLOCK_CONFIG` or `--config` says that it is trusted.
 #[test]
 fn another_user_s_file_is_refused_unless_it_is_named() {
     needs!(Root); // Only root can give a file away.
@@ -154,7 +160,8 @@ fn another_user_s_file_is_refused_unless_it_is_named() {
     assert_eq!(Settings::shown_by(named).value("ttl"), "4m");
 }
 
-/// The file may have a password that is meant for some users only.
+/// The file may name the store, so ignoring it could put the lock in the wrong place. But it may
+/// also have a password that is meant for some users only, and the others can bring their own URL.
 #[test]
 fn an_unreadable_system_file_is_an_error_unless_the_store_is_set_elsewhere() {
     needs!(LinuxHost);

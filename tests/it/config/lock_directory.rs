@@ -5,8 +5,9 @@ use rstest::rstest;
 use crate::support::rights::needs;
 use crate::support::{Cmd, TASKLOCK};
 
-/// systemd 258 creates /run/lock for root only, or not at all. A service with `PrivateTmp=yes` and a
-/// cron job see the same /run, but not the same /tmp.
+/// systemd 258 creates /run/lock for root only, or not at all. A service with `PrivateTmp=yes` and
+/// a cron job see the same /run, but not the same /tmp. So the default lock directory is never in
+/// /tmp, and the service's run is skipped (75).
 #[rstest]
 #[case::root_without_run_lock(0, "", "/run")]
 #[case::root(0, "mkdir -m 755 /run/lock", "/run/lock")]

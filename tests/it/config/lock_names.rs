@@ -81,7 +81,9 @@ fn a_mistyped_name_gets_a_suggestion_and_creates_no_lock(#[values(LockFiles, Red
     assert_eq!(list.stdout.lines().count(), 2, "{list}");
 }
 
-/// People who replace a flock command copy the name of its file.
+/// People who replace a flock command copy the name of its file. But tasklock adds `.lock` to a
+/// name, so it would lock another file. Repeating the warning would make cron send an email for
+/// every run.
 #[test]
 fn only_the_first_run_that_is_named_after_a_lock_file_gets_a_warning() {
     let host = Host::new(LockFiles);

@@ -102,6 +102,8 @@ const MISTAKES: &[(&str, &str)] = &[
     ("redis://:hunter2@host", ":1: key with no value"),
 ];
 
+/// `MISTAKES` pairs a file's text with a part of its message, such as `:1: unknown key tttl`. Some
+/// of the files contain the password "hunter2".
 #[test]
 fn every_mistake_is_reported_with_file_and_line() {
     for (text, fragment) in MISTAKES {
@@ -130,6 +132,7 @@ fn a_mistake_is_reported_in_the_format_that_the_file_asks_for() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 50, rng_seed: RngSeed::Fixed(1), ..ProptestConfig::default() })]
 
+    /// The only control character in an error message is its final newline.
     #[test]
     fn any_file_is_accepted_or_refused_in_one_printable_line(
         bytes in vec(any::<u8>(), 0..50),

@@ -113,6 +113,8 @@ proptest! {
         ..ProptestConfig::default()
     }))]
 
+    /// Gives each option a URL with a password: as an argument, in the environment and in a file.
+    /// The password must not reach the output, the report, the `notify` hook or the store.
     #[test]
     fn no_option_variable_or_key_reveals_a_password(urls in proptest::collection::vec(url(), 199)) {
         let mut urls = urls.iter().cycle();
@@ -147,6 +149,8 @@ proptest! {
     }
 }
 
+/// tasklock refuses a world-readable configuration file that has a password, even in a comment. The
+/// first five lines only have a `:` before an `@`, or a parameter that ends in `pass`.
 #[test]
 fn a_url_that_only_resembles_one_with_a_password_may_be_public() {
     let host = Host::new(LockFiles);
@@ -178,6 +182,8 @@ fn a_url_that_only_resembles_one_with_a_password_may_be_public() {
     }
 }
 
+/// A reason is free text that others see in notifications, the history and pauses. Only the
+/// password in its second link is replaced.
 #[rstest]
 fn a_reason_keeps_its_links_without_their_credentials(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -202,6 +208,8 @@ fn a_reason_keeps_its_links_without_their_credentials(#[values(LockFiles, Redis)
     pause.expect_in_stdout(&shown);
 }
 
+/// The hook saves its input and environment in `seen-by-hook`, and `TASKLOCK_MESSAGE` shows that it
+/// ran. The last row misspells the environment variable on purpose.
 #[test]
 fn the_hook_gets_no_variable_with_a_password_even_if_the_url_is_invalid() {
     let server = Server::start();
@@ -226,6 +234,8 @@ fn the_hook_gets_no_variable_with_a_password_even_if_the_url_is_invalid() {
     }
 }
 
+/// A store URL is refused as a name or key, because its password would be recorded. These values
+/// have `pass=` and `:…@`, but no password.
 #[test]
 fn a_name_that_only_resembles_a_store_url_works() {
     let host = Host::new(LockFiles);
@@ -233,6 +243,7 @@ fn a_name_that_only_resembles_a_store_url_works() {
     host.tasklock(args).run().expect_code(0);
 }
 
+/// The first word that `acquire` prints is the secret token that releases the lock.
 #[test]
 fn a_token_in_the_place_of_another_value_is_not_printed() {
     let host = Host::new(Redis);

@@ -53,7 +53,8 @@ fn a_url_with_only_a_user_name_may_be_world_readable() {
     files.tasklock("config job").run().expect_code(0);
 }
 
-/// Docker and Kubernetes mount secrets like this, and `chmod` would not work.
+/// tasklock normally refuses a world-readable file with a password. But Docker and Kubernetes mount
+/// secrets like this, and `chmod` would not work.
 #[test]
 fn a_secret_on_a_read_only_mount_may_be_world_readable() {
     needs!(Namespaces);
@@ -74,7 +75,8 @@ fn a_secret_on_a_read_only_mount_may_be_world_readable() {
         .expect_not_printed("hunter2");
 }
 
-/// The user who runs tasklock can't change the mode of such a file.
+/// tasklock normally refuses a world-readable file with a password, and suggests `chmod`. That
+/// advice is of no use for a file that another user owns, so `doctor` only adds a note.
 #[test]
 fn a_public_secret_that_a_sidecar_wrote_is_accepted() {
     needs!(Root); // Only root can give a file away.
@@ -102,6 +104,8 @@ fn a_public_secret_that_a_sidecar_wrote_is_accepted() {
     assert!(!doctor.stdout.contains("chmod"), "{doctor}");
 }
 
+/// A file with a password is refused (78) only if other users can really reach it. A new `Scratch`
+/// directory is private to its owner.
 #[test]
 fn a_file_in_a_private_directory_is_not_public() {
     let private = Scratch::new();
@@ -127,7 +131,8 @@ fn a_file_in_a_private_directory_is_not_public() {
     }
 }
 
-/// Earlier releases accepted these files, so runs still do.
+/// A world-readable file with a password is normally refused. Earlier releases accepted these kinds
+/// of secret, so they only get advice from `doctor` and `config`.
 #[test]
 fn doctor_reports_the_public_secrets_that_do_not_stop_a_run() {
     let directory = Scratch::new();

@@ -11,6 +11,8 @@ fn bash(script: &str) -> Cmd {
     Cmd::new("bash").args(["-c", &script])
 }
 
+/// A pipe can be read only once, so its settings would be lost if the search for a URL read it
+/// again.
 #[test]
 fn a_configuration_without_a_url_applies() {
     for script in [
@@ -24,7 +26,9 @@ fn a_configuration_without_a_url_applies() {
     }
 }
 
-/// Lock files have no lease, so only they allow a `--kill-after` that is longer than the ttl.
+/// A pipe can be read only once, so the URL has to be remembered. This `kill-after` exceeds the
+/// TTL, which only lock files allow, so a subcommand that had lost the `local:` URL could refuse
+/// it.
 #[test]
 fn subcommands_that_check_the_settings_again_see_the_same_url() {
     let locks = Scratch::new();
@@ -37,6 +41,8 @@ fn subcommands_that_check_the_settings_again_see_the_same_url() {
     }
 }
 
+/// A pipe can be read only once, so both options have to share what was read. The server requires a
+/// client certificate.
 #[test]
 fn one_pipe_can_hold_the_certificate_and_its_key() {
     let certificates = Certificates::new();
@@ -52,7 +58,8 @@ fn one_pipe_can_hold_the_certificate_and_its_key() {
         .expect_code(0);
 }
 
-/// The command finds the pipe empty, but must still see the same lock.
+/// The outer tasklock has drained the pipe, so it passes the URL and the key prefix on in the
+/// environment. `check` succeeds only if it finds the same lock.
 #[test]
 fn the_command_inherits_the_store_settings() {
     let server = Server::start();
@@ -63,6 +70,8 @@ fn the_command_inherits_the_store_settings() {
     run.expect_code(0).expect_silent();
 }
 
+/// Store settings from a pipe are normally passed on in the command's environment, because a nested
+/// tasklock can't read the pipe again.
 #[test]
 fn the_command_does_not_inherit_a_password() {
     let server = Server::with().password("hunter2").start();
@@ -76,6 +85,8 @@ fn the_command_does_not_inherit_a_password() {
         .expect_not_printed("hunter2");
 }
 
+/// If Redis rejects the password, tasklock reads its settings again. The pipe is empty by then, so
+/// tasklock has to remember which URL file it named.
 #[test]
 fn a_refused_login_reloads_the_files_and_keeps_what_the_pipe_said() {
     let server = Server::with().password("first").start();

@@ -45,6 +45,8 @@ fn expect_hidden(finished: &Finished, secret: &str, case: &str) {
     }
 }
 
+/// Passes intact and damaged copies of secret files to every option that takes a file. A parser's
+/// error message must not quote the content.
 #[test]
 fn no_file_is_quoted_whatever_is_wrong_with_it() {
     let certificates = Certificates::new();
@@ -112,6 +114,7 @@ fn a_key_in_the_place_of_its_file_is_hidden() {
     }
 }
 
+/// A token is the secret that releases a lock, so a usage error (64) must not quote it.
 #[test]
 fn a_token_in_the_wrong_place_is_hidden() {
     let host = Host::new(LockFiles);

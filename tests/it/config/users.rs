@@ -21,7 +21,9 @@ fn expect_holder(tasklock: Cmd, user: &str) {
     run.expect_in_stdout(&format!("held by {user}@"));
 }
 
-/// systemd starts root's services without HOME.
+/// systemd starts root's services without HOME. tasklock then takes the home directory, which has
+/// the configuration file, from /etc/passwd. Another user's entry must not get in the way, even if
+/// it isn't UTF-8.
 #[rstest]
 #[case::ascii(b"rene:x:77:77::/x:\n")]
 #[case::latin_1(b"rene:x:77:77:Ren\xe9:/x:\n")]
@@ -68,6 +70,8 @@ fn a_user_from_a_directory_service_has_a_name_and_a_configuration() {
     expect_holder(tasklock, "alice");
 }
 
+/// Containers often run under a UID that /etc/passwd lacks. The holder of a lock still needs a
+/// name.
 #[test]
 fn an_unknown_user_is_named_after_the_environment_or_else_the_uid() {
     needs!(LinuxHost);

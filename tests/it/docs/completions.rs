@@ -121,6 +121,8 @@ fn a_dash_completes_to_every_option_in_the_help(#[case] shell: &str, #[case] set
     }
 }
 
+/// `TYPED_AND_COMPLETED` pairs a partial command line with what TAB should make of it, both for
+/// tasklock's own arguments and for the command that it runs.
 #[test]
 fn fish_completes_options_and_the_command() {
     let lines = TYPED_AND_COMPLETED.map(|(typed, _)| format!("'{typed}'"));
@@ -145,6 +147,8 @@ fn fish_offers_subcommands_at_first_and_options_after_a_name() {
     assert_eq!(candidates, [subcommands, run_options]);
 }
 
+/// Types each partial command line at a terminal, presses TAB, and compares the result. The cases
+/// cover tasklock's own arguments and the command that it runs.
 #[test]
 fn bash_completes_options_and_the_command() {
     needs!(LinuxHost);
@@ -155,6 +159,8 @@ fn bash_completes_options_and_the_command() {
     );
 }
 
+/// Each case has a typed line and what TAB makes of it. `zz-fruit-stand` is a program in the
+/// shell's working directory.
 #[test]
 fn bash_completes_options_and_files_without_the_bash_completion_package() {
     let setup = BASH_SETUP.replace(". /usr/share/bash-completion/bash_completion", "");
@@ -170,6 +176,8 @@ fn bash_completes_options_and_files_without_the_bash_completion_package() {
     expect_tab_completes(&["bash", "--norc", "--noprofile", "-i"], &setup, &cases);
 }
 
+/// Types each partial command line at a terminal, presses TAB, and compares the result. The cases
+/// cover tasklock's own arguments and the command that it runs.
 #[test]
 fn zsh_completes_options_and_the_command() {
     expect_tab_completes(&["zsh", "-f", "-i"], ZSH_SETUP, &TYPED_AND_COMPLETED);

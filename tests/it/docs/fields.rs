@@ -105,6 +105,8 @@ fn sample_outputs() -> Vec<(&'static str, Value)> {
     samples
 }
 
+/// Compares docs/json-and-metrics.md with real output in which every optional field occurs. A field
+/// is identified by its section of the page and its name.
 #[test]
 fn the_tables_list_exactly_the_json_fields_that_are_printed() {
     let mut page = documented_fields();

@@ -40,6 +40,7 @@ const PAGES: [(&str, Format); 3] = [
     ("docs/reference.md", markdown::FORMAT),
 ];
 
+/// These pages have sections that are generated from the option definitions in `src/cli`.
 #[test]
 fn the_man_pages_and_the_reference_are_up_to_date() {
     for (path, format) in PAGES {

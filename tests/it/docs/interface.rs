@@ -41,6 +41,7 @@ fn long_options_in(text: &str) -> impl Iterator<Item = &str> {
         .filter(|word| word.starts_with("--") && !word.ends_with('-'))
 }
 
+/// `Code` has tasklock's own exit codes, and the manual's table is generated from `EXIT_CODES`.
 #[test]
 fn every_exit_code_is_documented() {
     let documented = EXIT_CODES.map(|(code, _)| code);
@@ -48,6 +49,7 @@ fn every_exit_code_is_documented() {
     assert_eq!(Vec::from_iter(Code::iter()), documented);
 }
 
+/// The manual's table of these environment variables is generated from `SET_FOR_COMMAND`.
 #[test]
 fn the_environment_variables_that_a_command_gets_are_documented() {
     let host = Host::new(LockFiles);

@@ -37,6 +37,7 @@ fn grep(pattern: &str, path: &str) -> Vec<(String, String)> {
         .collect()
 }
 
+/// The table in CONTRIBUTING.md lists each top-level module with the modules that it may use.
 #[test]
 fn each_module_uses_only_the_modules_that_the_table_allows() {
     let layers = documented_layers();
@@ -114,6 +115,8 @@ fn the_model_and_the_stores_do_not_log() {
     }
 }
 
+/// The supervisor makes a run's decisions without I/O, so that tests can drive it with any events
+/// and times. `Tick::now` reads the clock.
 #[test]
 fn the_supervisor_uses_only_plain_data_and_neither_logs_nor_reads_the_clock() {
     let uses = grep(r"crate::\w+|tracing|Tick::now", "src/run/supervisor");

@@ -180,6 +180,9 @@ fn from_environment(name: &str, default: u64) -> u64 {
     std::env::var(name).map_or(default, |text| text.parse().unwrap())
 }
 
+/// Many runs compete for a few locks while they are frozen or killed, and while Redis restarts,
+/// fails over or loses replies. A breach is an overlap, a stale fencing token, a wrong exit code or
+/// a lock that stays held.
 #[rstest]
 #[case::lock_files(|_| TorturedStore::local())]
 #[case::redis(TorturedStore::redis_with_tls_for_even_seeds)]

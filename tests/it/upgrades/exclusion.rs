@@ -83,6 +83,8 @@ fn either_version_can_stop_a_job_of_the_other(
     }
 }
 
+/// `acquire --ttl` holds the lock for whoever has the token. `check` exits with 79 once the token
+/// no longer holds it.
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn a_token_from_one_version_is_valid_in_the_other(#[values(Earlier, Current)] version: Version) {

@@ -68,6 +68,8 @@ fn both_versions_read_the_same_history_whichever_recorded_it(
     assert_eq!(outcomes_and_fences(Earlier), runs);
 }
 
+/// `status --min-hosts N` exits with 1 if fewer than N hosts have tried the lock within
+/// `--max-age`.
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn min_hosts_counts_the_hosts_of_both_versions(
@@ -114,6 +116,7 @@ fn failures_in_a_row_include_the_runs_of_both_versions(#[values(LockFiles, Redis
     assert_eq!(failures_in_a_row(), 0);
 }
 
+/// Releases before 0.9 lack `--record-output`, and refuse it with a usage error (64).
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn either_version_shows_the_output_that_the_other_has_saved(
@@ -142,6 +145,9 @@ fn either_version_shows_the_output_that_the_other_has_saved(
         .expect_in_stdout("disk full");
 }
 
+/// The current version stores everything that the earlier release may not know: a reservation
+/// (which skips a run with 75), a sequence number (which refuses a lower one with 79), and saved
+/// output.
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn newer_options_leave_the_records_of_an_earlier_version_intact(
@@ -178,6 +184,8 @@ fn newer_options_leave_the_records_of_an_earlier_version_intact(
     assert_eq!(list.stdout.lines().count(), 1, "{list}");
 }
 
+/// A crashed run can't notify anyone, so the next run calls its own `--notify` hook, even if it
+/// succeeds. `TASKLOCK_FAILURES` counts the failures in a row.
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn the_hook_reports_the_crashes_and_failures_of_an_earlier_version(
@@ -254,6 +262,8 @@ fn the_statistics_and_the_history_cover_the_runs_of_both_versions(
     assert_eq!(stats["max_waited_ms"], waited);
 }
 
+/// web1 is skipped because the lock is reserved for pipeline 4711. `participants` lists the hosts
+/// that have tried the lock, and the earlier version must keep web1's entry when it adds web2.
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn a_run_of_an_earlier_version_keeps_the_reason_why_another_host_was_skipped(

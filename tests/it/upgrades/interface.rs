@@ -39,6 +39,9 @@ fn stored_name(outcome: RunOutcome) -> &'static str {
     }
 }
 
+/// Scripts and dashboards depend on the names in `interface/names.txt`: options, environment
+/// variables, configuration keys, exit codes, JSON fields and metrics. An outcome says how a run
+/// finished.
 #[test]
 fn every_released_name_still_exists_and_there_is_no_new_outcome() {
     // Use every feature, and collect the names that the program accepts or prints.

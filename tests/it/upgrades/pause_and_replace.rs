@@ -3,6 +3,8 @@
 use super::versions::earlier_tasklock;
 use crate::support::{Host, Job, Redis};
 
+/// A pause blocks new runs. It occupies the lock's Redis key, so it also blocks programs that know
+/// nothing about pauses.
 #[test]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn a_pause_keeps_out_an_earlier_version_and_a_plain_set_nx_lock() {
@@ -32,6 +34,8 @@ fn a_pause_keeps_out_an_earlier_version_and_a_plain_set_nx_lock() {
     assert!(set_nx_succeeds());
 }
 
+/// A pause blocks new runs for a time. The earlier version must not erase it when its stopped job
+/// (exit code 79) releases the lock.
 #[test]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn a_pause_outlives_a_job_of_an_earlier_version_and_still_expires() {
@@ -52,6 +56,7 @@ fn a_pause_outlives_a_job_of_an_earlier_version_and_still_expires() {
         .expect_code(0);
 }
 
+/// `--replace running` stops the holder, which exits with 79, and displaces the waiters.
 #[test]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn replace_running_displaces_the_holder_and_the_waiter_of_an_earlier_version() {

@@ -12,9 +12,11 @@ fn earlier_release_has_steps() -> bool {
     earlier_release() >= (0, 7)
 }
 
+/// `--step-of` reserves the lock between the steps of a pipeline. A release that lacks the option
+/// has to fail with a usage error (64), because ignoring it would leave the pipeline unprotected.
 #[test]
 #[ignore = "needs an earlier release: tests/release-checks"]
-fn a_release_without_steps_refuses_a_step_instead_of_running_it_unreserved() {
+fn an_earlier_release_runs_a_step_only_if_it_supports_step_of() {
     let host = Host::new(LockFiles);
 
     let step = earlier_tasklock(&host, "--name job --step-of 4711 -- echo ran").run();
@@ -26,6 +28,8 @@ fn a_release_without_steps_refuses_a_step_instead_of_running_it_unreserved() {
     }
 }
 
+/// `--step-of ID --keep 1h` reserves the lock for that pipeline's next step, and the last step
+/// frees it with `--keep 0`.
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn either_version_continues_the_pipeline_of_the_other(
@@ -63,6 +67,8 @@ fn either_version_continues_the_pipeline_of_the_other(
     next_pipeline.wait().expect_code(0);
 }
 
+/// A pipeline (`--step-of ID`) is overtaken if another run gets the lock between its steps. Its
+/// next step exits with 79, because it could undo the newer work.
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn both_versions_refuse_the_next_step_of_an_overtaken_pipeline(
@@ -99,6 +105,8 @@ fn both_versions_refuse_the_next_step_of_an_overtaken_pipeline(
     }
 }
 
+/// `--step-of` names a run's pipeline. The step of `old` arrives second, but passes the step of
+/// `new` so that the two pipelines don't interleave.
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn a_waiting_step_of_the_holders_pipeline_goes_first_across_versions(
@@ -127,6 +135,9 @@ fn a_waiting_step_of_the_holders_pipeline_goes_first_across_versions(
     assert_eq!(host.work.read("log"), "old\nnew\n");
 }
 
+/// `--step-of ID --keep 1h` reserves the lock for that pipeline's next step, and the last step
+/// frees it with `--keep 0`. A release without steps sees the reservation as another program's
+/// lock.
 #[test]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn an_earlier_version_waits_for_the_last_step_in_redis() {
@@ -154,6 +165,8 @@ fn an_earlier_version_waits_for_the_last_step_in_redis() {
     assert_eq!(history.stdout.matches("  ok ").count(), 3, "{history}");
 }
 
+/// `--keep 2s` reserves the lock for the pipeline's next step. Once another run has had the lock,
+/// that step is refused with 79.
 #[test]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn an_earlier_version_overtakes_a_pipeline_whose_reservation_expires_in_redis() {
@@ -171,6 +184,8 @@ fn an_earlier_version_overtakes_a_pipeline_whose_reservation_expires_in_redis() 
     host.tasklock(step).run().expect_code(79);
 }
 
+/// `--step-of ID --keep 1h` reserves the lock for that pipeline's next step, and the last step
+/// frees it with `--keep 0`.
 #[test]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn an_earlier_version_cannot_take_a_reserved_lock_file_until_the_last_step() {
@@ -204,6 +219,8 @@ fn an_earlier_version_cannot_take_a_reserved_lock_file_until_the_last_step() {
         .expect_code(0);
 }
 
+/// `--step-of ID --keep 1h` reserves the lock for the pipeline's next step, and
+/// `release --step-of ID` cancels that. Version 0.1 drops the ID when it rewrites a state file.
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn releasing_a_reservation_lets_an_earlier_version_run(#[values(LockFiles, Redis)] store: Store) {
@@ -231,6 +248,9 @@ fn releasing_a_reservation_lets_an_earlier_version_run(#[values(LockFiles, Redis
         .expect_code(0);
 }
 
+/// A step is refused as overtaken if another run has had the lock since the pipeline's previous
+/// step. A pipeline that has once finished (`--keep 0`) is exempt, so that it can be rerun as a
+/// rollback.
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn a_finished_pipeline_can_roll_back_after_a_run_of_an_earlier_version(

@@ -29,6 +29,8 @@ fn rewrite_like_0_1(locks: &Scratch) {
     locks.write("job.tasklock", format!("{state}\n"));
 }
 
+/// `--sequence` records the highest build number, and refuses a lower one with exit code 79.
+/// Version 0.1 drops that number when it rewrites the state file.
 #[test]
 fn the_numbers_survive_a_state_file_that_was_rewritten_without_them() {
     let host = Host::new(LockFiles);
@@ -53,6 +55,8 @@ fn the_numbers_survive_a_state_file_that_was_rewritten_without_them() {
     assert!(host.locks.read("job.tasklock-sequences").lines().count() <= 3);
 }
 
+/// `--sequence` records the highest build number, and refuses a lower one with exit code 79.
+/// `job.tasklock-sequences` is a backup of that number.
 #[test]
 fn the_numbers_survive_a_deleted_state_file_until_the_lock_is_forgotten() {
     let host = Host::new(LockFiles);
@@ -76,6 +80,7 @@ fn the_numbers_survive_a_deleted_state_file_until_the_lock_is_forgotten() {
         .expect_code(0);
 }
 
+/// The file backs up the build numbers of `--sequence`, which this run doesn't use.
 #[test]
 fn a_lock_without_numbers_has_no_backup_file_for_them() {
     let host = Host::new(LockFiles);
@@ -85,6 +90,7 @@ fn a_lock_without_numbers_has_no_backup_file_for_them() {
     assert!(!host.locks.file("job.tasklock-sequences").exists());
 }
 
+/// `--sequence` records the highest build number, and refuses a lower one with exit code 79.
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn an_outdated_build_is_refused_after_many_runs_of_an_earlier_version(
@@ -110,6 +116,8 @@ fn an_outdated_build_is_refused_after_many_runs_of_an_earlier_version(
         .expect_code(0);
 }
 
+/// `--sequence` records the highest build number, and refuses a lower one with exit code 79. So
+/// build 4 runs only if `forget` has deleted the 5.
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn forget_in_a_version_before_0_8_deletes_the_numbers_only_in_redis(
@@ -132,6 +140,8 @@ fn forget_in_a_version_before_0_8_deletes_the_numbers_only_in_redis(
         .expect_code(if is_forgotten { 0 } else { 79 });
 }
 
+/// `--sequence` records the highest build number, and refuses a lower one with exit code 79.
+/// Releases before 0.8 lack the option (64).
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn either_version_refuses_a_build_that_the_other_has_outdated(
@@ -159,6 +169,8 @@ fn either_version_refuses_a_build_that_the_other_has_outdated(
         .expect_code(79);
 }
 
+/// This is the largest build number that `--sequence` accepts. An earlier version must not round it
+/// when it rewrites the lock's records.
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn an_earlier_version_keeps_a_large_number_exactly(#[values(LockFiles, Redis)] store: Store) {

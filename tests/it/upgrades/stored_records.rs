@@ -77,6 +77,8 @@ fn is_superset(new: &Value, old: &Value) -> bool {
     }
 }
 
+/// The fixtures have the records that each release stored, and the JSON that it printed about them.
+/// The current version may only add fields.
 #[rstest]
 #[case::release_0_1("0.1", &["history"])]
 #[case::release_0_7("0.7", &["history", "status"])]
@@ -107,6 +109,7 @@ fn subcommands_print_everything_that_the_release_printed_about_its_records(
     assert_eq!(list.stdout.lines().count(), locks, "{list}");
 }
 
+/// In each release's fixture, the last `recorded_failures` runs of the lock `failing` have failed.
 #[rstest]
 #[case::release_0_1("0.1", 2)]
 #[case::release_0_8("0.8", 3)]
@@ -125,6 +128,8 @@ fn a_new_failure_adds_to_the_recorded_failures_in_a_row(
     assert_eq!(stats()["failures_in_a_row"], recorded_failures + 1);
 }
 
+/// In the fixture, `nightly` has succeeded, `failing` has failed twice, and `release` is done for
+/// the key 1.4. The periods last 100 years, so that they still apply.
 #[rstest]
 fn the_schedules_of_0_1_still_skip_runs(#[values(LockFiles, Redis)] store: Store) {
     let host = host_with_records_of("0.1", store);
@@ -161,6 +166,8 @@ fn the_next_fence_is_larger_than_the_last_fence_of_0_1(#[values(LockFiles, Redis
     assert!(next_run.fence > last_run["fence"].as_u64().unwrap());
 }
 
+/// In the fixture, root@ci holds `steps` and `asked`, and `asked` has a stop request. Two slots of
+/// the semaphore `pool` are taken, so only a run that allows a third gets in.
 #[test]
 fn the_locks_that_0_1_has_acquired_are_still_held() {
     let host = host_with_records_of("0.1", Redis);
@@ -184,6 +191,7 @@ fn the_locks_that_0_1_has_acquired_are_still_held() {
         .expect_in_stdout("asked to stop by root@adm");
 }
 
+/// In the fixture, `acquire --token 12345678` holds the lock `steps`.
 #[test]
 fn a_token_of_0_1_still_renews_and_releases_its_lock() {
     let host = host_with_records_of("0.1", Redis);
@@ -200,6 +208,9 @@ fn a_token_of_0_1_still_renews_and_releases_its_lock() {
     }
 }
 
+/// The fixture's locks are named after their state. Pipeline 4711 has reserved `reserved` for its
+/// next step, and has lost `overtaken` to a newer pipeline. The periods last 100 years, so that
+/// they still apply.
 #[rstest]
 fn the_reservations_pauses_and_schedules_of_0_7_still_refuse_runs(
     #[values(LockFiles, Redis)] store: Store,
@@ -222,6 +233,8 @@ fn the_reservations_pauses_and_schedules_of_0_7_still_refuse_runs(
     }
 }
 
+/// The fixture's locks are named after the state in which 0.7 left them. `reserved` is kept for the
+/// next step of pipeline 4711, and `release` is done for the key 1.4.
 #[rstest]
 fn the_records_of_0_7_admit_the_runs_that_are_due(#[values(LockFiles, Redis)] store: Store) {
     let host = host_with_records_of("0.7", store);
@@ -247,6 +260,9 @@ fn the_records_of_0_7_admit_the_runs_that_are_due(#[values(LockFiles, Redis)] st
     }
 }
 
+/// The fixture's locks are named after the state in which 0.8 left them. A lock that is reserved
+/// for a pipeline skips other runs (75). A lower build number or an overtaken pipeline is refused
+/// with 79.
 #[rstest]
 fn the_records_of_0_8_refuse_outdated_builds_and_other_pipelines(
     #[values(LockFiles, Redis)] store: Store,
@@ -270,6 +286,8 @@ fn the_records_of_0_8_refuse_outdated_builds_and_other_pipelines(
     }
 }
 
+/// In the fixture, two runs were killed while they waited for the lock `abandoned`. The last line
+/// of a state file is the current state.
 #[test]
 fn a_run_removes_the_killed_waiters_of_0_8_from_the_state_file() {
     let host = host_with_records_of("0.8", LockFiles);
@@ -285,6 +303,9 @@ fn a_run_removes_the_killed_waiters_of_0_8_from_the_state_file() {
     assert_eq!(queue_length(), 0);
 }
 
+/// In the fixture, `nightly` is done for 100 years, and `abandoned` was left behind by a killed
+/// run. `--keep 0` ends a pipeline's reservation, and `--sequence` refuses a lower build number
+/// with 79.
 #[rstest]
 fn the_records_of_0_9_refuse_repeated_jobs_and_outdated_builds(
     #[values(LockFiles, Redis)] store: Store,
@@ -304,6 +325,8 @@ fn the_records_of_0_9_refuse_repeated_jobs_and_outdated_builds(
     }
 }
 
+/// `--notify-all` also reports the first success after a failure. In the fixture, the last run of
+/// `failing` has failed, whereas `recovered` has already succeeded again.
 #[rstest]
 fn a_success_is_reported_as_a_recovery_unless_0_9_has_already_seen_one(
     #[values(LockFiles, Redis)] store: Store,

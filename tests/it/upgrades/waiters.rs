@@ -79,6 +79,8 @@ fn a_frozen_waiter_in_redis_delays_the_next_waiter_only_briefly(
     assert!(delay < Duration::from_secs(10), "{delay:?}");
 }
 
+/// With lock files, versions may not share a queue, and releases before 0.8 have none. So the order
+/// is only checked within each version.
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn waiters_for_a_lock_file_run_one_by_one_and_each_version_keeps_its_order(
@@ -133,6 +135,8 @@ fn a_killed_waiter_for_a_lock_file_blocks_nobody(
     host.tasklock("--name job true").run().expect_code(0);
 }
 
+/// The earlier version rewrites the lock's records when it skips a run and when it releases the
+/// lock. With lock files, version 0.1 drops the queue in doing so.
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn waiters_keep_their_order_when_an_earlier_version_updates_the_lock(

@@ -8,6 +8,8 @@ use crate::support::process::{has_ended, pid_one};
 use crate::support::rights::needs;
 use crate::support::{Cmd, Host, LockFiles, Redis, Store};
 
+/// When a script is killed, `acquire --while` stops its orphans, which PID 1 adopts. In a
+/// container, PID 1 also has children of its own, which must be left alone.
 #[rstest]
 fn the_children_of_pid_1_are_not_mistaken_for_orphans_of_the_script(
     #[values(LockFiles, Redis)] store: Store,
@@ -26,7 +28,8 @@ fn the_children_of_pid_1_are_not_mistaken_for_orphans_of_the_script(
         .expect_in_stdout("job: free");
 }
 
-/// In a GitHub Actions job with `container:`, the steps aren't children of PID 1.
+/// In a GitHub Actions job with `container:`, the steps aren't children of PID 1. `--while 1`
+/// therefore holds the lock for the whole container. `check` exits with 79 once it is lost.
 #[test]
 fn a_lock_for_pid_1_covers_every_step_in_the_container() {
     needs!(HiddenProcesses, Root, Namespaces);
@@ -51,7 +54,8 @@ fn a_lock_for_pid_1_covers_every_step_in_the_container() {
     step("tasklock check job").run().expect_code(79);
 }
 
-/// The kernel protects PID 1 from signals that it doesn't handle.
+/// The kernel protects PID 1 from signals that it doesn't handle. tasklock can't stop this script,
+/// so releasing the lock would let two jobs overlap.
 #[rstest]
 fn the_lock_stays_held_if_the_script_is_pid_1_and_survives_sigkill(
     #[values(LockFiles, Redis)] store: Store,
@@ -68,6 +72,8 @@ fn the_lock_stays_held_if_the_script_is_pid_1_and_survives_sigkill(
     host.tasklock("--name job true").run().expect_code(75);
 }
 
+/// The PIDs in such a /proc name other processes, so tasklock would watch the wrong one. 71 is the
+/// exit code for a system error.
 #[test]
 fn while_is_refused_if_proc_belongs_to_another_pid_namespace() {
     needs!(HiddenProcesses, Namespaces);

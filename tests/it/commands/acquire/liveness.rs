@@ -36,6 +36,8 @@ fn open_to_all(directory: &Scratch) {
     fs::set_permissions(directory.path(), Permissions::from_mode(0o777)).unwrap();
 }
 
+/// `acquire --while` watches the script through /proc. Both scripts could be mistaken for dead
+/// there: one has a name that is cut off within a character, and the other is shown as a zombie.
 #[rstest]
 #[case::name_that_is_not_utf8_in_proc(TRUNCATED_NAME, "echo ready; while :; do sleep 0.1; done")]
 #[case::main_thread_has_exited("threads.sh", EXIT_MAIN_THREAD)]
@@ -54,6 +56,8 @@ fn the_lock_is_held_until_the_process_has_really_exited(
     host.wait_until_free("job");
 }
 
+/// Without a token, `check` and `release` look for the holder among their ancestors in /proc. The
+/// kernel cuts the inner script's name off within a character, so its entry isn't valid UTF-8.
 #[test]
 fn a_script_whose_name_proc_truncates_can_release_the_lock_of_its_parent() {
     let host = Host::new(LockFiles);
@@ -92,6 +96,8 @@ fn a_process_that_proc_hides_keeps_its_lock() {
     host.tasklock("--name job true").run().expect_code(75);
 }
 
+/// `acquire --while PID` leaves a helper process that releases the lock when PID exits. Threads
+/// count towards the process limit, so here the helper has to manage without them.
 #[test]
 fn the_lock_is_released_even_if_no_thread_can_be_started() {
     needs!(LinuxHost, Root);

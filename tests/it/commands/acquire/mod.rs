@@ -9,7 +9,7 @@ mod tokens;
 use crate::support::{Cmd, Host, Running, process};
 
 /// The final `:` keeps bash from replacing itself with `sleep`.
-const HOLD_UNTIL_KILLED: &str =
+const ACQUIRE_JOB_AND_SLEEP: &str =
     "tasklock acquire job --while $$ || exit; echo ready; sleep 1000; :";
 
 fn bash(host: &Host, script: &str) -> Cmd {

@@ -8,10 +8,12 @@ use std::time::Duration;
 use nix::sys::signal::Signal;
 use rstest::rstest;
 
-use super::{HOLD_UNTIL_KILLED, bash, helper_pid, start_until_ready};
+use super::{ACQUIRE_JOB_AND_SLEEP, bash, helper_pid, start_until_ready};
 use crate::support::rights::needs;
 use crate::support::{Host, LockFiles, Redis, Store, process, wait_until};
 
+/// `acquire --while $$` leaves a helper process, `lock-holder`, that holds the lock for the script.
+/// Each step fails with its own exit code. `status --max-age` checks that a success was recorded.
 #[rstest]
 fn a_script_can_check_renew_and_release_its_lock_without_a_token(
     #[values(LockFiles, Redis)] store: Store,
@@ -47,6 +49,8 @@ fn release_works_as_the_last_command_of_bash(#[values(LockFiles, Redis)] store: 
     script.expect_code(0).expect_silent();
 }
 
+/// If a script exits normally, `acquire --while` releases the lock and leaves the script's
+/// background processes running.
 #[rstest]
 fn services_that_a_script_starts_outlive_its_lock(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
@@ -68,6 +72,8 @@ fn services_that_a_script_starts_outlive_its_lock(#[values(LockFiles, Redis)] st
     }
 }
 
+/// `acquire --while $$` leaves a helper process that holds the lock. It inherits the script's file
+/// descriptors, and has to close them.
 #[rstest]
 fn the_helper_keeps_no_pipe_or_file_lock_of_the_script_open(
     #[values(LockFiles, Redis)] store: Store,
@@ -89,12 +95,14 @@ fn the_helper_keeps_no_pipe_or_file_lock_of_the_script_open(
     assert!(script.elapsed < Duration::from_secs(30), "{script}");
 }
 
+/// The helper process holds the lock for `acquire --while`. It must not keep a file system busy or
+/// a pipe open, and must survive a signal to the script's process group.
 #[test]
 fn the_helper_leaves_the_directory_streams_and_process_group_of_the_script() {
     needs!(LinuxHost);
     let host = Host::new(Redis);
 
-    let script = start_until_ready(bash(&host, HOLD_UNTIL_KILLED));
+    let script = start_until_ready(bash(&host, ACQUIRE_JOB_AND_SLEEP));
 
     let helper = helper_pid(&script);
     let target = |link: &str| fs::read_link(format!("/proc/{helper}/{link}")).unwrap();
@@ -105,10 +113,12 @@ fn the_helper_leaves_the_directory_streams_and_process_group_of_the_script() {
     assert_eq!(process::group(helper), Some(helper));
 }
 
+/// The helper process renews the lease for `acquire --while`. Without it, the lock stays held until
+/// the lease expires, so `status` exits with 75.
 #[test]
 fn killing_the_helper_neither_frees_the_lock_at_once_nor_stops_the_script() {
     let host = Host::new(Redis);
-    let mut script = start_until_ready(bash(&host, HOLD_UNTIL_KILLED));
+    let mut script = start_until_ready(bash(&host, ACQUIRE_JOB_AND_SLEEP));
 
     process::send(helper_pid(&script), Signal::SIGKILL);
 
@@ -119,6 +129,8 @@ fn killing_the_helper_neither_frees_the_lock_at_once_nor_stops_the_script() {
     assert!(script.is_running());
 }
 
+/// The helper process of `acquire --while` reports the lost lock long after `acquire` has exited.
+/// It shares the log with the script, and neither may overwrite the other's lines.
 #[rstest]
 #[case::file(">log")]
 #[case::appended_file(">>log")]
@@ -151,6 +163,8 @@ fn the_helper_s_messages_appear_in_order_in_the_script_s_log(
     assert!(log.starts_with("ready\ntasklock: lost \"job\""), "{log}");
 }
 
+/// A holder takes its lock back if Redis has forgotten it, so `check` must not report a loss in the
+/// meantime. The test has both kinds of holder: a script with `acquire --while`, and a run.
 #[test]
 fn check_succeeds_right_after_redis_restarts_without_its_data() {
     let host = Host::new(Redis);
@@ -177,6 +191,8 @@ fn check_succeeds_right_after_redis_restarts_without_its_data() {
     run.wait().expect_code(0);
 }
 
+/// `acquire --while $$` holds the lock until the script exits, so the script would wait for itself.
+/// That is a usage error (64).
 #[rstest]
 fn requesting_the_script_s_own_lock_is_reported_as_a_deadlock(
     #[values(LockFiles, Redis)] store: Store,
@@ -195,10 +211,12 @@ fn requesting_the_script_s_own_lock_is_reported_as_a_deadlock(
         .expect_in_stderr("deadlock: a parent tasklock or script already holds");
 }
 
+/// `acquire --while` starts a helper process to hold the lock. If the helper outlived a cancelled
+/// wait, it would later take a lock that nobody wants.
 #[rstest]
 fn a_signal_cancels_the_wait_and_leaves_no_helper_behind(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
-    let _holder = start_until_ready(bash(&host, HOLD_UNTIL_KILLED));
+    let _holder = start_until_ready(bash(&host, ACQUIRE_JOB_AND_SLEEP));
     let test_pid = std::process::id();
 
     for signal in [Signal::SIGTERM, Signal::SIGINT, Signal::SIGKILL] {
@@ -216,7 +234,7 @@ fn a_signal_cancels_the_wait_and_leaves_no_helper_behind(#[values(LockFiles, Red
 #[rstest]
 fn killing_a_waiting_script_leaves_no_process_behind(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
-    let _holder = start_until_ready(bash(&host, HOLD_UNTIL_KILLED));
+    let _holder = start_until_ready(bash(&host, ACQUIRE_JOB_AND_SLEEP));
     let script = host
         .shell("tasklock acquire job --while $$ --wait forever; exit")
         .start_waiting();
@@ -233,7 +251,7 @@ fn acquire_keeps_waiting_after_the_thread_that_started_it_has_exited(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    let _holder = start_until_ready(bash(&host, HOLD_UNTIL_KILLED));
+    let _holder = start_until_ready(bash(&host, ACQUIRE_JOB_AND_SLEEP));
     let runner = "import os, subprocess, threading, time
 def start() -> None:
     global step
@@ -255,6 +273,8 @@ step.wait()";
         .expect_exact_stdout("waiting\n");
 }
 
+/// `--while PID` holds the lock as long as that process lives. It can't be combined with `--ttl` or
+/// `--token`, which hold the lock without a process.
 #[test]
 fn an_invalid_use_of_while_is_refused_in_one_line() {
     let host = Host::new(Redis);

@@ -6,10 +6,12 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::Signal;
 use rstest::rstest;
 
-use super::{HOLD_UNTIL_KILLED, bash, helper_pid, start_until_ready};
+use super::{ACQUIRE_JOB_AND_SLEEP, bash, helper_pid, start_until_ready};
 use crate::support::process::has_ended;
 use crate::support::{Host, LockFiles, Redis, Store, process, wait_until};
 
+/// `acquire --while $$` leaves a helper process that holds the lock for the script. If the script
+/// is killed, the helper has to stop its children, which would otherwise go on without the lock.
 #[rstest]
 #[case::bash("bash", "sleep 1000")]
 #[case::child_that_ignores_sigquit("sh", "bash -c 'sleep 1000; exit'")]
@@ -40,6 +42,8 @@ fn a_killed_script_loses_its_children_and_its_lock_within_a_second(
     wait_until!(time_from_kill_to_release() < Duration::from_secs(1));
 }
 
+/// `acquire --while $$` holds the lock for the script, and stops the script like any other job if
+/// the lease can't be renewed.
 #[test]
 fn during_an_outage_a_script_that_ignores_sigterm_is_killed_before_the_next_run() {
     let host = Host::new(Redis);
@@ -61,6 +65,7 @@ fn during_an_outage_a_script_that_ignores_sigterm_is_killed_before_the_next_run(
     wait_until!(script.survivors().is_empty());
 }
 
+/// The script holds the lock `job` with `acquire --while $$`, and sleeps.
 #[rstest]
 #[case::stop("stop job", "asked this run to stop; stopping pid ")]
 #[case::replace(
@@ -73,7 +78,7 @@ fn a_stop_request_sends_sigterm_to_the_script(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    let script = start_until_ready(bash(&host, HOLD_UNTIL_KILLED));
+    let script = start_until_ready(bash(&host, ACQUIRE_JOB_AND_SLEEP));
 
     host.tasklock(request).run().expect_code(0);
 
@@ -83,6 +88,8 @@ fn a_stop_request_sends_sigterm_to_the_script(
         .expect_in_stderr(message);
 }
 
+/// `acquire --while $$` leaves a helper process that holds the lock. On `stop`, it sends SIGTERM to
+/// the script and its children. "clean" has to be printed by the time the lock is free.
 #[rstest]
 #[case::without_traps("")]
 #[case::release_on_exit("trap 'exit 143' TERM; trap 'tasklock release job --exit-code $?' EXIT")]
@@ -125,6 +132,8 @@ fn max_runtime_stops_the_script(#[values(LockFiles, Redis)] store: Store) {
         .expect_in_stdout("last run: timed out");
 }
 
+/// `stop --force` takes the lock away. The script carries on, and both `check` and `release` tell
+/// it with exit code 79 that the lock is lost.
 #[rstest]
 fn with_on_lost_continue_a_lost_lock_is_only_reported(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);

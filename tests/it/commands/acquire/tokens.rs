@@ -9,6 +9,8 @@ use crate::support::proxy::{Loss, Mode, Proxy};
 use crate::support::rights::needs;
 use crate::support::{Host, Redis, wait_until};
 
+/// `acquire --ttl` prints a token and a fencing token, and exits while the lock stays held. Exit
+/// code 79 means that the token doesn't hold the lock.
 #[test]
 fn a_token_carries_the_lock_from_step_to_step() {
     let host = Host::new(Redis);
@@ -33,6 +35,8 @@ fn a_token_carries_the_lock_from_step_to_step() {
     step("--name job true").expect_code(0);
 }
 
+/// `acquire` exits at once, so it records its caller as the holder. The subshell of `$(…)` exits
+/// too, which makes its PID useless. `status` exits with 75 for a held lock.
 #[rstest]
 #[case::sh_file(&["sh", "-e", "./deploy.sh"], "./deploy.sh")]
 #[case::bash_file(&["bash", "-e", "./deploy.sh"], "./deploy.sh")]
@@ -82,6 +86,8 @@ fn format_env_refuses_a_name_that_needs_quotes() {
     }
 }
 
+/// 79 means that the token doesn't hold the lock. `-E 3` replaces the exit code 75 of a skipped
+/// request.
 #[test]
 fn another_token_is_refused_and_told_who_holds_the_lock() {
     let host = Host::new(Redis);
@@ -128,6 +134,8 @@ fn a_token_can_repeat_acquire_until_it_is_released() {
     }
 }
 
+/// A released token can't be used again, but a skipped request or an expired wait must not use it
+/// up.
 #[test]
 fn a_token_can_be_tried_again_until_it_gets_the_lock() {
     let host = Host::new(Redis);
@@ -152,6 +160,8 @@ fn a_token_can_be_tried_again_until_it_gets_the_lock() {
     host.tasklock(acquire).run().expect_code(0);
 }
 
+/// A failed `acquire` undoes its own grant. If it only repeats an earlier `acquire`, the script may
+/// still be relying on the lock.
 #[test]
 fn a_failed_acquire_frees_the_lock_only_if_the_token_did_not_hold_it_before() {
     let host = Host::new(Redis);
@@ -174,6 +184,8 @@ fn a_failed_acquire_frees_the_lock_only_if_the_token_did_not_hold_it_before() {
     host.expect_free("job");
 }
 
+/// A token that has released its lock can't acquire it again. That doesn't apply if the release was
+/// refused (79) because the token didn't hold the lock.
 #[test]
 fn a_release_before_acquire_does_not_use_up_the_token() {
     let host = Host::new(Redis);
@@ -200,6 +212,8 @@ fn a_release_before_acquire_does_not_use_up_the_token() {
         .expect_code(0);
 }
 
+/// Nothing renews the lease of `acquire --ttl` by itself. 79 means that the token has lost the
+/// lock.
 #[test]
 fn an_expired_lease_can_be_neither_renewed_nor_released() {
     let host = Host::new(Redis);
@@ -217,6 +231,8 @@ fn an_expired_lease_can_be_neither_renewed_nor_released() {
         .expect_code(79);
 }
 
+/// `stop` can't signal the holder of a token, which learns of the request through exit code 79. The
+/// lock stays held, so `stop --wait 0` exits with 75, until `--force` takes it away.
 #[test]
 fn a_stop_request_fails_refresh_and_check_and_force_also_fails_release() {
     let host = Host::new(Redis);
@@ -236,6 +252,8 @@ fn a_stop_request_fails_refresh_and_check_and_force_also_fails_release() {
     }
 }
 
+/// Without the token, the caller could never release the lock. Discarding the output is a usage
+/// error (64), and a failed write is a system error (71).
 #[test]
 fn a_lock_whose_token_cannot_be_printed_is_released() {
     needs!(LinuxHost);
@@ -308,6 +326,8 @@ fn a_request_whose_reply_is_lost_is_repeated() {
     }
 }
 
+/// 64 is a usage error, 69 an unreachable store, 78 a configuration error, and 79 a lock that the
+/// caller doesn't hold. Tokens need Redis, because a lock file needs a process that keeps it open.
 #[test]
 fn an_impossible_request_is_refused_in_one_line() {
     let host = Host::new(Redis);

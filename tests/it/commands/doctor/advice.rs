@@ -37,6 +37,8 @@ fn follow(advice: &str, server: &Server) {
     }
 }
 
+/// The server fails both checks at first. It restarts with only the settings that the advice has
+/// made permanent. A server `in_container` has no configuration file that it could rewrite.
 #[rstest]
 fn the_advice_on_a_setting_outlasts_a_crash_and_loses_no_data(
     #[values("persistence", "eviction")] check: &str,
@@ -62,6 +64,8 @@ fn the_advice_on_a_setting_outlasts_a_crash_and_loses_no_data(
     assert_eq!(after.advice, "");
 }
 
+/// The advice creates the user `tasklock`. It is followed literally, so the password is the
+/// placeholder `PASSWORD`. The restart shows that the new user is permanent.
 #[test]
 fn a_user_who_may_not_count_subscribers_is_advised_to_use_one_who_may() {
     let server = Server::with()

@@ -10,6 +10,7 @@ use crate::support::cluster::Cluster;
 use crate::support::redis::Server;
 use crate::support::tls::Certificates;
 
+/// A lock may be on any node, so `doctor` has to check more than the node in the URL.
 #[test]
 fn an_untrusted_certificate_on_any_node_of_a_cluster_is_an_error() {
     let certificates = Certificates::new();
@@ -39,6 +40,8 @@ fn an_untrusted_certificate_on_any_node_of_a_cluster_is_an_error() {
     }
 }
 
+/// `doctor` warns, and exits with 1, if the time left is under both two weeks and a fifth of the
+/// lifetime. The rule applies to the server's certificate and to the client's.
 #[rstest]
 #[case::overdue(90, 13, true)]
 #[case::in_time(90, 15, false)]
@@ -70,6 +73,8 @@ fn a_certificate_near_the_end_of_its_lifetime_is_a_warning(
     }
 }
 
+/// The serial number precedes the validity period, so a search for the first date would find it.
+/// The certificate really expires in 36 hours.
 #[test]
 fn a_serial_number_that_looks_like_a_date_does_not_hide_the_expiry() {
     let certificates = Certificates::changed(|params| {

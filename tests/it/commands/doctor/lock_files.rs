@@ -6,6 +6,7 @@ use super::{doctor, finding};
 use crate::support::rights::needs;
 use crate::support::{Host, LockFiles};
 
+/// `doctor` takes a trial lock in the lock directory, and has to delete its files afterwards.
 #[test]
 fn the_directory_has_to_exist_and_is_left_empty() {
     let host = Host::new(LockFiles);

@@ -8,6 +8,7 @@ use crate::support::cluster::Cluster;
 use crate::support::redis::Server;
 use crate::support::{Host, Job};
 
+/// The ACL rule for the user `tasklock` is read from docs/redis.md, and gets the password "secret".
 #[test]
 fn the_documented_acl_user_passes_doctor_and_can_run_wait_and_stop() {
     let server = Server::with().persistent().user(&user("secret")).start();
@@ -70,6 +71,7 @@ fn eviction_is_unknown_to_a_user_without_info() {
     finding(&doctor(&url, "--json"), "eviction").expect_level("ok");
 }
 
+/// `doctor NAME` checks access to that lock, and exits with 77 if it is denied.
 #[test]
 fn a_user_who_is_limited_to_one_lock_passes_only_for_that_lock() {
     let only_lock_a = "job on nopass resetchannels ~task_lock:a ~{task_lock:a}:* &task_lock:a:* \

@@ -30,6 +30,8 @@ fn the_default_ttl_outlasts_the_failover_of_a_cluster() {
     finding(&report, "failover").expect_level("ok");
 }
 
+/// A job has to ride out the failover before tasklock stops it, so a longer `kill-after` needs a
+/// longer TTL. `Watched` is a master with two replicas and three Sentinels.
 #[test]
 fn a_ttl_too_short_for_a_failover_is_a_warning_that_suggests_a_sufficient_ttl() {
     let watched = Watched::start();
@@ -59,6 +61,7 @@ fn a_ttl_too_short_for_a_failover_is_a_warning_that_suggests_a_sufficient_ttl() 
     }
 }
 
+/// Redis doesn't replicate ACL users, so runs would be locked out once this replica is promoted.
 #[test]
 fn a_replica_that_rejects_the_user_is_a_warning() {
     let rule = "job on nopass ~* &* +@all";
@@ -97,6 +100,8 @@ fn a_replica_that_awaits_its_first_sync_does_not_count_as_connected() {
     assert_eq!(finding(&report, "replicas").text, "0 connected");
 }
 
+/// With `replicas = 1`, a run starts only after a replica has confirmed its lock. `doctor` tries
+/// that in its `reach` check, and exits with 69 as the run would.
 #[test]
 fn a_frozen_replica_is_an_error_if_the_lock_requires_a_replica() {
     needs!(LinuxHost);
@@ -122,6 +127,8 @@ fn a_frozen_replica_is_an_error_if_the_lock_requires_a_replica() {
     );
 }
 
+/// Runs that reach different servers don't exclude each other. The proxy sends new connections to
+/// its servers in turn. 78 means a configuration error, and 69 an unavailable store.
 #[test]
 fn a_load_balancer_that_does_not_always_lead_to_one_primary_is_an_error() {
     let primary = Server::with().persistent().start();
@@ -167,6 +174,8 @@ fn a_load_balancer_that_does_not_always_lead_to_one_primary_is_an_error() {
     );
 }
 
+/// tasklock counts each address in the URL as one Sentinel. That count is misleading if an address
+/// is repeated, or belongs to a load balancer in front of all three Sentinels.
 #[test]
 fn the_sentinels_in_the_url_have_to_give_a_real_majority() {
     let watched = Watched::start();
@@ -206,6 +215,7 @@ fn a_sentinel_that_is_down_is_a_warning() {
     assert!(failover.text.starts_with(&expected), "{failover:?}");
 }
 
+/// `doctor` judges persistence and eviction by the master. A warning would make it exit with 1.
 #[test]
 fn a_replica_that_saves_nothing_and_evicts_keys_is_no_warning() {
     let master = Server::with().persistent().start();

@@ -20,6 +20,7 @@ fn a_healthy_server_has_no_warnings_and_is_left_as_it_was() {
     assert_eq!(server.number(&["DBSIZE"]), 0);
 }
 
+/// The test's server starts without persistence. `doctor` exits with 1 for a warning.
 #[test]
 fn a_server_that_saves_nothing_is_a_warning_but_snapshots_are_enough() {
     let host = Host::new(Redis);
@@ -39,6 +40,8 @@ fn a_server_that_saves_nothing_is_a_warning_but_snapshots_are_enough() {
     assert!(persistence.text.starts_with("snapshots"), "{persistence:?}");
 }
 
+/// A `volatile-*` policy evicts only keys with an expiry time, which can't cost a running job its
+/// lock.
 #[test]
 fn a_policy_that_can_evict_any_key_is_a_warning() {
     let server = Server::with().config("maxmemory", "100mb").start();
@@ -102,7 +105,8 @@ fn a_server_that_a_run_cannot_use_is_an_error_with_the_exit_code_of_the_run() {
     }
 }
 
-/// The default ttl leaves no room for this grace period, but SIGKILL doesn't need one.
+/// The default TTL of 60 seconds is too short for a `kill-after` of 45 seconds, which is a
+/// configuration error (78). If the first signal is already SIGKILL, `kill-after` doesn't matter.
 #[rstest]
 #[case::invalid("kill-after = 45", 78)]
 #[case::valid("signal = 'KILL'\nkill-after = '45s'", 0)]
@@ -136,6 +140,7 @@ fn a_server_whose_clock_is_an_hour_ahead_is_a_warning() {
     assert!(skew.advice.contains("NTP"), "{skew:?}");
 }
 
+/// `doctor` tests the store by acquiring, renewing and releasing a lock of its own.
 #[rstest]
 fn the_trial_lock_of_a_killed_doctor_is_not_listed_and_expires(
     #[values(Signal::SIGINT, Signal::SIGKILL)] signal: Signal,
@@ -161,6 +166,8 @@ fn the_trial_lock_of_a_killed_doctor_is_not_listed_and_expires(
     }
 }
 
+/// A missing or made-up ("novel") value gives the level `unknown`. The other rows have values that
+/// `doctor` does know, such as `eviction`, which Dragonfly reports in cache mode.
 #[test]
 fn a_value_that_doctor_does_not_understand_is_not_ok() {
     let server = Server::with().persistent().start();
@@ -200,6 +207,8 @@ fn a_value_that_doctor_does_not_understand_is_not_ok() {
     }
 }
 
+/// A managed service may block a command with an error other than Redis's own. The level `unknown`
+/// is no warning, so `doctor` still exits with 0.
 #[test]
 fn a_check_that_the_server_refuses_in_its_own_words_is_unknown() {
     let server = Server::start();

@@ -6,7 +6,7 @@ mod overview;
 use rstest::rstest;
 use serde_json::Value;
 
-use super::record_run;
+use super::run_job_exiting_with;
 use crate::support::{Host, Job, LockFiles, Redis, Store, wait_until};
 
 #[rstest]
@@ -42,7 +42,7 @@ fn skipped_runs_are_shown_beside_the_run_that_blocked_them(
     // A waiter that gives up may exit before the store has recorded the skip.
     wait_until!(host.tasklock("status --json job").run().json()["skips"] == 2);
     blocker.succeed();
-    record_run(&host, "job", 3);
+    run_job_exiting_with(&host, "job", 3);
 
     // `blocked` counts the skips during a run, and `skips` counts those before it.
     let history = host.tasklock("history --json job").run().json();
@@ -68,8 +68,8 @@ fn skipped_runs_are_shown_beside_the_run_that_blocked_them(
 #[rstest]
 fn limit_hides_older_runs_but_not_the_state_of_the_lock(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
-    record_run(&host, "job", 0);
-    record_run(&host, "job", 3);
+    run_job_exiting_with(&host, "job", 0);
+    run_job_exiting_with(&host, "job", 3);
 
     let no_runs = host.tasklock("history --limit 0 job").run();
     let one_run = host.tasklock("history --limit 1 job").run();
@@ -86,7 +86,7 @@ fn limit_hides_older_runs_but_not_the_state_of_the_lock(#[values(LockFiles, Redi
 fn the_runs_of_several_locks_are_sorted_by_their_start(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     for lock in ["job-2", "import", "job-1"] {
-        record_run(&host, lock, 0);
+        run_job_exiting_with(&host, lock, 0);
     }
 
     for (args, expected) in [

@@ -22,6 +22,8 @@ fn a_missing_command_is_recorded_as_not_started(#[values(LockFiles, Redis)] stor
         .expect_in_stdout("  typo: not started on ");
 }
 
+/// Only the second run keeps a line, because the first lacks the option and the third succeeds. A
+/// line of mere decoration, such as `╵`, doesn't count as the last line.
 #[rstest]
 fn record_last_line_keeps_the_error_of_a_failed_run_without_colors_or_passwords(
     #[values(LockFiles, Redis)] store: Store,
@@ -68,6 +70,8 @@ fn the_last_line_is_truncated_to_200_characters(#[values(LockFiles, Redis)] stor
     assert_eq!(status["last_run"]["last_line"], "é".repeat(200));
 }
 
+/// A line of dots says nothing, and "start" is too far back to explain the failure. So no line is
+/// recorded.
 #[rstest]
 fn a_line_followed_by_megabytes_of_progress_dots_is_not_the_last_line(
     #[values(LockFiles, Redis)] store: Store,
@@ -129,6 +133,8 @@ fn an_exit_code_in_success_codes_marks_the_job_as_done(#[values(LockFiles, Redis
     }
 }
 
+/// Every job exits with a code that would normally count as a success. The final `--once-since` run
+/// would be skipped if a success had been recorded.
 #[rstest]
 #[case::sigterm("", "kill -TERM $PID", 143, 143, "exit 143")]
 #[case::sigint("", "kill -INT $PID", 130, 130, "exit 130")]

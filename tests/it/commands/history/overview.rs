@@ -90,7 +90,8 @@ fn chart_without_times(host: &Host, columns: usize) -> String {
     rows
 }
 
-/// To update the expected charts, run this test with `CHART=write`.
+/// Compares the chart of a prepared history and one running job with the files `chart-*.txt`. To
+/// update those files, run this test with `CHART=write`.
 #[test]
 fn the_chart_has_a_row_for_each_lock_and_fits_the_terminal() {
     let host = host_after_a_busy_night();
@@ -111,6 +112,7 @@ fn the_chart_has_a_row_for_each_lock_and_fits_the_terminal() {
     }
 }
 
+/// The prepared history has a failed import on web4. `\x1b[31m` switches the terminal to red.
 #[rstest]
 #[case::by_default("TERM=xterm tasklock history", true)]
 #[case::dumb_terminal("TERM=dumb tasklock history", false)]
@@ -129,6 +131,8 @@ fn a_failure_is_red_at_a_terminal_unless_colors_are_off(
     assert_eq!(screen.contains("\x1b[31m"), is_red, "{screen}");
 }
 
+/// The prepared history has 100 runs of `poll` and five other runs in the last ten hours. The
+/// columns after the start time are NAME, TOOK, OUTCOME, BY, SKIPPED and WAITED.
 #[test]
 fn a_pipe_gets_a_line_for_each_run() {
     let host = host_after_a_busy_night();

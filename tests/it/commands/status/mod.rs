@@ -4,7 +4,7 @@ mod monitoring;
 
 use rstest::rstest;
 
-use super::record_run;
+use super::run_job_exiting_with;
 use crate::support::{Cmd, Host, Job, LockFiles, Redis, Store};
 
 #[rstest]
@@ -18,12 +18,13 @@ fn an_unknown_lock_is_free(#[values(LockFiles, Redis)] store: Store) {
     );
 }
 
+/// `status` exits with 75 if any of its locks is held.
 #[rstest]
 fn status_shows_the_holder_the_queue_the_last_run_and_skips(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    record_run(&host, "job", 3);
+    run_job_exiting_with(&host, "job", 3);
     let job = Job::start(host.tasklock("--name job --reason nightly"));
     host.tasklock("--name job -q true").run().expect_code(75);
     let _waiters = ["pod-7", "pod-8"].map(|pod| {
@@ -95,11 +96,13 @@ fn times_are_local_for_every_form_of_tz() {
     }
 }
 
+/// A failed last run is printed, but changes the exit code only with `--max-age`. A held lock is
+/// normal, and shows only in the exit code 75.
 #[rstest]
 fn a_quiet_status_prints_only_what_is_wrong(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
-    record_run(&host, "good", 0);
-    record_run(&host, "bad", 3);
+    run_job_exiting_with(&host, "good", 0);
+    run_job_exiting_with(&host, "bad", 3);
 
     for args in ["status -q good", "status -q --max-age 12h good"] {
         host.tasklock(args)
@@ -129,11 +132,12 @@ fn a_quiet_status_prints_only_what_is_wrong(#[values(LockFiles, Redis)] store: S
         .expect_exact_stdout("");
 }
 
-/// The environment variable is meant for runs.
+/// `TASKLOCK_QUIET` is meant for runs. With `-q`, `status` would print nothing about this healthy
+/// lock.
 #[rstest]
 fn quiet_in_the_environment_does_not_silence_status(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
-    record_run(&host, "job", 0);
+    run_job_exiting_with(&host, "job", 0);
 
     let status = host.tasklock("status job").env("TASKLOCK_QUIET", "1").run();
 

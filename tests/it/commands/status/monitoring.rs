@@ -2,7 +2,7 @@
 
 use rstest::rstest;
 
-use crate::commands::{json_lines, make_unreadable, record_run};
+use crate::commands::{json_lines, mark_as_unreadable_format, run_job_exiting_with};
 use crate::support::{Finished, Host, Job, LockFiles, Redis, Store};
 
 #[rstest]
@@ -16,8 +16,8 @@ fn max_age_warns_if_the_last_success_is_missing_or_too_old(
         .expect_exact_stdout("WARNING: job: no success is recorded\n");
 
     // Neither a later failure nor a current holder hides the success.
-    record_run(&host, "job", 0);
-    record_run(&host, "job", 3);
+    run_job_exiting_with(&host, "job", 0);
+    run_job_exiting_with(&host, "job", 3);
     let _job = Job::start(host.tasklock("--name job"));
 
     let recent = host.tasklock("status --max-age 26h job").run();
@@ -37,6 +37,8 @@ fn max_age_warns_if_the_last_success_is_missing_or_too_old(
     );
 }
 
+/// `--min-hosts` counts the hosts that hold or wait for the lock, by the part of `--holder` after
+/// the `@`. With `-q`, only a warning is printed.
 #[test]
 fn min_hosts_warns_unless_a_daemon_has_a_leader_and_a_standby() {
     let host = Host::new(Redis);
@@ -79,6 +81,7 @@ fn min_hosts_warns_unless_a_daemon_has_a_leader_and_a_standby() {
     expect_status(1, "WARNING: app: paused by ").expect_in_stdout(", missing: app@web1 (");
 }
 
+/// With `--max-age`, `status` acts as a Nagios plugin, whose verdict is read from standard output.
 #[test]
 fn an_outage_is_reported_as_unknown_on_standard_output() {
     let host = Host::new(Redis);
@@ -110,9 +113,9 @@ fn verdicts(probe: &Finished) -> Vec<String> {
 fn the_worst_result_comes_first(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     for (lock, exit_code) in [("a", 0), ("b", 3), ("c", 0), ("unreadable", 0)] {
-        record_run(&host, lock, exit_code);
+        run_job_exiting_with(&host, lock, exit_code);
     }
-    make_unreadable(&host, "unreadable");
+    mark_as_unreadable_format(&host, "unreadable");
 
     for (names, code, expected) in [
         ("c a", 0, &["OK: c", "OK: a"][..]),
@@ -135,12 +138,14 @@ fn the_worst_result_comes_first(#[values(LockFiles, Redis)] store: Store) {
     }
 }
 
+/// The text output for Nagios would put `b|c` first, because it has no success, and replace its
+/// `|`.
 #[rstest]
 fn json_keeps_the_order_of_the_arguments_and_the_exact_names(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    record_run(&host, "a", 0);
+    run_job_exiting_with(&host, "a", 0);
 
     let status = host.tasklock("status --max-age 26h --json a b|c").run();
 
@@ -149,13 +154,14 @@ fn json_keeps_the_order_of_the_arguments_and_the_exact_names(
     assert_eq!(names, ["a", "b|c"]);
 }
 
-/// Nagios and Icinga take whatever follows a `|` for performance data.
+/// Nagios and Icinga take whatever follows a `|` for performance data. `--max-age` and
+/// `--min-hosts` select the output for them, in which `¦` stands for `|`.
 #[rstest]
 fn vertical_bars_are_replaced_only_in_plugin_output(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let _job = Job::start(host.tasklock("--name db|web --holder ann|bob --reason dump|gzip"));
-    record_run(&host, "new|er", 0);
-    make_unreadable(&host, "new|er");
+    run_job_exiting_with(&host, "new|er", 0);
+    mark_as_unreadable_format(&host, "new|er");
 
     for (args, fragments) in [
         (

@@ -87,7 +87,7 @@ fn says_if_nothing_was_run(line: &str, finished: &Finished) -> bool {
 }
 
 /// The fields and metrics in an output.
-fn names(finished: &Finished) -> Names {
+fn fields_and_metrics(finished: &Finished) -> Names {
     let mut names = Names::default();
     for line in finished.stdout.lines().chain(finished.stderr.lines()) {
         match serde_json::from_str::<Value>(line) {
@@ -121,7 +121,7 @@ impl RecordedLine<'_> {
     }
 
     /// Runs the line with the current version, and expects the recorded result.
-    fn check_on(&self, host: &Host) -> Finished {
+    fn expect_recorded_result_on(&self, host: &Host) -> Finished {
         let command = self.command;
         let finished = run_line(host, command);
 
@@ -163,6 +163,8 @@ fn for_each_paragraph(check: impl Fn(&[RecordedLine<'_>], Store) + Sync) {
     });
 }
 
+/// `lines.txt` records command lines, each with its exit code and the streams that it prints to.
+/// The lines of a paragraph run in order on one store.
 #[test]
 fn every_released_command_line_keeps_its_exit_code_and_output_streams() {
     needs!(LinuxHost);
@@ -173,11 +175,13 @@ fn every_released_command_line_keeps_its_exit_code_and_output_streams() {
         // Dropping a result would kill the holders that its line has started for later lines.
         let mut results = Vec::new();
         for line in lines {
-            results.push(line.check_on(&host));
+            results.push(line.expect_recorded_result_on(&host));
         }
     });
 }
 
+/// Runs the command lines in `lines.txt` with both versions. A result is the exit code and the
+/// streams that have output. The current version may add JSON fields and metrics, but not drop any.
 #[test]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn every_command_line_has_the_result_and_the_fields_that_an_earlier_release_gives_it() {
@@ -193,7 +197,7 @@ fn every_command_line_has_the_result_and_the_fields_that_an_earlier_release_give
             }
             let command = line.command;
 
-            let current = line.check_on(&current_host);
+            let current = line.expect_recorded_result_on(&current_host);
             let earlier = run_line(&earlier_host, command);
 
             assert_eq!(result(&earlier), line.result, "earlier release: {command}");
@@ -202,8 +206,8 @@ fn every_command_line_has_the_result_and_the_fields_that_an_earlier_release_give
                 delay <= Duration::from_secs(2),
                 "{command} exits {delay:?} later"
             );
-            let current_names = names(&current);
-            for name in names(&earlier).0 {
+            let current_names = fields_and_metrics(&current);
+            for name in fields_and_metrics(&earlier).0 {
                 assert!(current_names.has(&name), "{command} lacks {name}");
             }
             results.extend([current, earlier]);
