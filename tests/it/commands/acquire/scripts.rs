@@ -278,38 +278,54 @@ step.wait()";
 #[test]
 fn an_invalid_use_of_while_is_refused_in_one_line() {
     let host = Host::new(Redis);
-    // PID 1 is off limits to ordinary users. Root may watch any process, but none has PID 0.
-    let forbidden_pid = if nix::unistd::Uid::effective().is_root() {
-        "0"
-    } else {
-        "1"
-    };
 
-    for (args, code, message) in [
-        (
-            "acquire job --while 999999999",
-            64,
-            "there is no such process",
-        ),
-        (
-            &*format!("acquire job --while {forbidden_pid}"),
-            64,
-            "process",
-        ),
-        ("acquire job --while=-1", 64, "--while"),
-        ("acquire job --while", 64, "--while"),
-        ("acquire job --while x", 64, "--while"),
-        ("acquire job --while 1 --ttl 5m", 64, "--while"),
-        ("acquire job --while 1 --token 12345678", 64, "--while"),
-        ("acquire job --ttl 5m --max-runtime 1h", 64, "--max-runtime"),
-        ("release job", 79, "tasklock acquire job --while $$"),
+    for (options, message) in [
+        ("--while 999999999", "there is no such process"),
+        ("--while 0", "expected a process ID"),
+        ("--while=-1", "--while -1: expected a process ID"),
+        ("--while", "--while needs a value"),
+        ("--while x", "--while \"x\": not a whole number"),
+        ("--while 1 --ttl 5m", "cannot be used with --ttl"),
+        ("--while 1 --token 12345678", "cannot be used with --token"),
     ] {
-        host.tasklock(args).run().expect_error(code, message);
+        host.tasklock(&format!("acquire job {options}"))
+            .run()
+            .expect_error(64, message);
     }
 
+    // tasklock has to be able to stop the process, and only root may signal PID 1.
+    if !nix::unistd::Uid::effective().is_root() {
+        host.tasklock("acquire job --while 1")
+            .run()
+            .expect_error(64, "that process belongs to another user");
+    }
+
+    // After `exec`, `$$` is tasklock itself, so no script is left to hold the lock for.
     host.shell("exec tasklock acquire job --while $$")
         .run()
         .expect_code(64)
         .expect_in_stderr("remove exec");
+    host.expect_free("job");
+}
+
+/// With `--ttl` instead of `--while`, there is no process that tasklock could stop at the time limit.
+#[test]
+fn max_runtime_is_refused_without_while() {
+    let host = Host::new(Redis);
+
+    let acquire = host.tasklock("acquire job --ttl 5m --max-runtime 1h").run();
+
+    acquire.expect_error(64, "--max-runtime");
+    host.expect_free("job");
+}
+
+/// Exit code 79 means that the caller doesn't hold the lock.
+#[test]
+fn a_release_without_acquire_says_how_to_acquire_the_lock() {
+    let host = Host::new(Redis);
+
+    let release = host.tasklock("release job").run();
+
+    release.expect_error(79, "tasklock acquire job --while $$");
     host.expect_free("job");
 }
