@@ -303,8 +303,8 @@ fn a_run_removes_the_killed_waiters_of_0_8_from_the_state_file() {
     assert_eq!(queue_length(), 0);
 }
 
-/// In the fixture, `nightly` is done for 100 years, and `abandoned` was left behind by a killed
-/// run. `--keep 0` ends a pipeline's reservation, and `--sequence` refuses a lower build number
+/// In the fixture, `nightly` is done for 100 years, and `abandoned` has the record of a killed
+/// waiter. `--keep 0` ends a pipeline's reservation, and `--sequence` refuses a lower build number
 /// with 79.
 #[rstest]
 fn the_records_of_0_9_refuse_repeated_jobs_and_outdated_builds(
