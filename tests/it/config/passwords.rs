@@ -10,7 +10,7 @@ use tasklock::cli::options::{self, RunOption};
 
 use super::{set_mode, write_private};
 use crate::support::redis::Server;
-use crate::support::{Cmd, Host, LockFiles, Redis, Store};
+use crate::support::{Cmd, Host, LockFiles, Redis, Scratch, Store};
 
 /// Every password starts and ends with these, so that a leak of either end is noticed.
 const ENDS: [&str; 2] = ["Zq7x", "Wk9v"];
@@ -153,8 +153,8 @@ proptest! {
 /// first five lines only have a `:` before an `@`, or a parameter that ends in `pass`.
 #[test]
 fn a_url_that_only_resembles_one_with_a_password_may_be_public() {
-    let host = Host::new(LockFiles);
-    set_mode(host.work.path(), 0o755);
+    let mut host = Host::new(LockFiles);
+    host.work = Scratch::world_readable();
     let run_with_public_config = |line: &str| {
         set_mode(&host.work.write("config.toml", line), 0o644);
         host.tasklock("--config config.toml --name job true").run()

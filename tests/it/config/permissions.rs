@@ -16,8 +16,7 @@ use crate::support::{Cmd, Host, LockFiles, Scratch};
 fn a_world_readable_file_with_a_password_is_refused(
     #[values("redis://:hunter2@h", "unix:///nonexistent?pass=hunter2")] url: &str,
 ) {
-    let files = ConfigFiles::new();
-    set_mode(files.home.path(), 0o755);
+    let files = ConfigFiles::with_home(Scratch::world_readable());
     let user_file = files.write_user_file(format!("[lock.other]\nurl = '{url}'"));
     let url_file = write_private(&files.home.file("url"), url);
 
@@ -46,8 +45,8 @@ fn a_world_readable_file_with_a_password_is_refused(
 
 #[test]
 fn a_url_with_only_a_user_name_may_be_world_readable() {
-    let files = ConfigFiles::with_user_file("url = 'redis://job@h'");
-    set_mode(files.home.path(), 0o755);
+    let files = ConfigFiles::with_home(Scratch::world_readable());
+    files.write_user_file("url = 'redis://job@h'");
     set_mode(&files.user_file(), 0o644);
 
     files.tasklock("config job").run().expect_code(0);
@@ -58,8 +57,8 @@ fn a_url_with_only_a_user_name_may_be_world_readable() {
 #[test]
 fn a_secret_on_a_read_only_mount_may_be_world_readable() {
     needs!(Namespaces);
-    let host = Host::new(LockFiles);
-    set_mode(host.work.path(), 0o755);
+    let mut host = Host::new(LockFiles);
+    host.work = Scratch::world_readable();
     set_mode(&host.work.write("url", "redis://:hunter2@h"), 0o444);
     let on_read_only_mount = "mount --bind $PWD $PWD && mount -o remount,ro,bind $PWD &&
         tasklock config --url-file $PWD/url";
@@ -109,8 +108,7 @@ fn a_public_secret_that_a_sidecar_wrote_is_accepted() {
 #[test]
 fn a_file_in_a_private_directory_is_not_public() {
     let private = Scratch::new();
-    let public = Scratch::new();
-    set_mode(public.path(), 0o755);
+    let public = Scratch::world_readable();
     fs::create_dir(private.file("below")).unwrap();
     let hidden = write_private(&private.file("below/url"), "redis://:hunter2@h");
     let exposed = write_private(&public.file("url"), "redis://:hunter2@h");
@@ -135,8 +133,7 @@ fn a_file_in_a_private_directory_is_not_public() {
 /// of secret, so they only get advice from `doctor` and `config`.
 #[test]
 fn doctor_reports_the_public_secrets_that_do_not_stop_a_run() {
-    let directory = Scratch::new();
-    set_mode(directory.path(), 0o755);
+    let directory = Scratch::world_readable();
     let certificates = Certificates::new();
     let key = fs::read_to_string(&certificates.client().key).unwrap();
     let socket = "unix:///nonexistent?password=hunter2";
