@@ -7,7 +7,7 @@ use super::fixtures::{
     expect_lock_held_then_let_step_finish, queue_next_run, without_system_call,
 };
 use crate::support::process::wait_for_end;
-use crate::support::rights::{IS_PORTABLE, needs};
+use crate::support::rights::needs;
 use crate::support::{Host, LockFiles, TASKLOCK, wait_until};
 
 const KERNEL_TOO_OLD: &str = "this kernel is too old: tasklock needs Linux 3.17 or later";
@@ -86,11 +86,7 @@ fn without_proc_children_unlock_stops_all_descendants() {
 
 #[test]
 fn a_kernel_without_timerfd_is_reported_as_too_old() {
-    needs!(LinuxHost);
-    // The portable build (for macOS) doesn't use a timerfd.
-    if IS_PORTABLE {
-        return;
-    }
+    needs!(LinuxHost, SuspendTimer);
     let host = Host::new(LockFiles);
 
     let finished = host
