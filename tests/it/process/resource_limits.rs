@@ -85,7 +85,8 @@ fn the_command_runs_without_helpers_if_the_process_limit_has_no_room_for_them() 
     for (options, messages) in [
         ("", vec![no_guard]),
         ("--output-on-failure", vec![no_guard, "failed: exit 7"]),
-        // This run wants no guard, so the store's thread is what fills the limit.
+        // This job may outlive its lock, so it needs no guard. tasklock makes room for the command by
+        // giving up the thread that talks to Redis, which needs no warning.
         ("--on-lost continue", vec![]),
     ] {
         let finished = host

@@ -101,6 +101,7 @@ fn a_failure_arrives_with_its_reason_although_the_service_refuses_and_hangs() {
 
 #[test]
 fn the_daily_check_reports_a_hung_job_and_a_job_that_never_ran() {
+    // The chat server accepts the message only at the third attempt.
     let chat = Chat::https(&[Disconnect, Status(429)]);
     let config = &blocks("docs/monitoring.md", "Notifications")[0];
     let host = host_posting_to(&chat, config);

@@ -296,12 +296,17 @@ fn a_run_that_never_gets_a_reply_releases_the_lock_that_it_may_have_acquired() {
 
     // On a very busy machine, the run may have no time left to send the release, so try a few times.
     for _ in 0..5 {
+        // A new fencing token shows that Redis has granted the lock, which needs the scripts cached.
+        host.tasklock("--name job true").run().expect_code(0);
+        let earlier_fence = host.redis().first_slot().fence;
+
         let run = host
             .tasklock("--name job --ttl 60s --store-timeout 1s")
             .url(&proxy.url());
         expect_not_run(run, 69, "no reply in time");
 
-        if some_within(Duration::from_secs(2), || is_free().then_some(())).is_some() {
+        let is_released = || host.redis().first_slot().fence > earlier_fence && is_free();
+        if some_within(Duration::from_secs(2), || is_released().then_some(())).is_some() {
             return;
         }
         host.redis().command(&["FLUSHALL"]);

@@ -128,7 +128,7 @@ fn server_without(commands: &[&str]) -> Server {
 #[rstest]
 #[case::nothing_disabled(&[], "all commands that tasklock uses are allowed")]
 #[case::subscribe(&["SUBSCRIBE"], "stopping a run takes longer")]
-#[case::wait(&["WAIT"], "")]
+#[case::wait_which_only_replicas_needs(&["WAIT"], "all commands that tasklock uses are allowed")]
 fn a_server_works_without_optional_commands(#[case] disabled: &[&str], #[case] finding: &str) {
     let server = server_without(disabled);
     let endpoint = Endpoint::new(&server.url());

@@ -66,7 +66,8 @@ fn a_waiter_does_not_get_the_lock_through_a_file_that_was_replaced() {
 
     old_holder.succeed();
     wait_for_wake(&*waiter.store);
-    assert!(waiter.queue().held.is_some());
+    let blocked_by = waiter.queue().held;
+    assert!(blocked_by.is_some());
 
     new_holder.succeed();
     waiter.wait_for_grant();

@@ -22,10 +22,10 @@ fn a_connection_that_was_closed_while_idle_is_replaced() {
     let mut run = host.client("run");
     run.acquire();
 
-    let close = ["CLIENT", "KILL", "TYPE", "normal", "SKIPME", "yes"];
-    server.command(&close);
+    let close = ["CLIENT", "KILL", "USER", "default"];
+    assert!(server.number(&close) > 0);
     run.renew();
-    server.command(&close);
+    assert!(server.number(&close) > 0);
     run.finish(FAILED);
 }
 
