@@ -22,12 +22,10 @@ const TIMED_OUT: i32 = 124;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Ending {
     pub cleanup: Cleanup,
-    /// The signal to tasklock that has cut the job short. Such a job isn't done, even if it has
-    /// exited with 0, and the hook doesn't report it as `failed`.
-    pub interrupted_by: Option<Signal>,
-    /// Whether `--success-codes` applies. An interruption rules that out, unless the only evidence
-    /// is its timing, on which tasklock's exit code must not depend.
-    pub allows_success_codes: bool,
+    /// A signal to tasklock that always cancels a job, or that the exit status names.
+    evident_signal: Option<Signal>,
+    /// A signal to tasklock that arrived just before the exit, and so may have caused it.
+    recent_signal: Option<Signal>,
 }
 
 /// What happens to the processes that the main process has left behind, other than daemons.
@@ -56,8 +54,8 @@ impl Ending {
         let Some(status) = status else {
             return Ending {
                 cleanup: Cleanup::TERMINATE_ALL,
-                interrupted_by: None,
-                allows_success_codes: false,
+                evident_signal: None,
+                recent_signal: None,
             };
         };
         let killed_by = status.signal().map(Signal::from_number);
@@ -93,15 +91,34 @@ impl Ending {
 
         Ending {
             cleanup,
-            interrupted_by,
-            allows_success_codes: evident.is_none(),
+            evident_signal: evident,
+            recent_signal: recent,
         }
+    }
+
+    /// Whether `--success-codes` applies. This ignores the timing, on which tasklock's exit code must
+    /// not depend.
+    pub fn allows_success_codes(self) -> bool {
+        self.evident_signal.is_none()
+    }
+
+    /// The signal to tasklock that has cut the job short. Such a job isn't done, even if its exit
+    /// code `means_success`, and the hook doesn't report it as `failed`.
+    ///
+    /// The timing is enough to doubt a success, but not to excuse a failure, because a server that
+    /// can't reload its configuration also exits right after SIGHUP.
+    pub fn interrupted_by(self, means_success: bool) -> Option<Signal> {
+        self.evident_signal
+            .or(self.recent_signal.filter(|_| means_success))
     }
 
     /// Whether a person has stopped the job, so that nobody needs to be told. SIGINT and SIGQUIT come
     /// from a keyboard, whereas SIGTERM may just as well come from a deadline.
-    pub fn is_deliberate(self) -> bool {
-        matches!(self.interrupted_by, Some(Signal::INT | Signal::QUIT))
+    pub fn is_deliberate(self, means_success: bool) -> bool {
+        matches!(
+            self.interrupted_by(means_success),
+            Some(Signal::INT | Signal::QUIT)
+        )
     }
 }
 
@@ -152,7 +169,7 @@ mod tests {
         ] {
             let ending = after(&[], SOON, status);
             assert_eq!(ending.cleanup, cleanup, "{status}");
-            assert_eq!(ending.interrupted_by, None, "{status}");
+            assert_eq!(ending.interrupted_by(status.success()), None, "{status}");
         }
     }
 
@@ -164,17 +181,17 @@ mod tests {
             (Signal::INT, LATER, exited(0), ALL_BUT_NOHUP, true),
             (Signal::INT, LATER, exited(1), ALL, true),
             (Signal::HUP, SOON, exited(0), ALL_BUT_NOHUP, true),
-            (Signal::HUP, SOON, exited(2), ALL_BUT_NOHUP, true),
+            (Signal::HUP, SOON, exited(2), ALL_BUT_NOHUP, false),
             (Signal::HUP, SOON, killed(Signal::SEGV), ALL, false),
             (Signal::HUP, LATER, exited(0), LeaveRunning, false),
             (Signal::HUP, LATER, exited(2), WaitBriefly, false),
             (Signal::HUP, LATER, exited(129), ALL_BUT_NOHUP, true),
-            (Signal::QUIT, SOON, exited(1), ALL, true),
+            (Signal::QUIT, SOON, exited(1), ALL, false),
             (Signal::QUIT, LATER, exited(0), LeaveRunning, false),
         ] {
             let ending = after(&[signal], delay, status);
             assert_eq!(
-                (ending.cleanup, ending.interrupted_by),
+                (ending.cleanup, ending.interrupted_by(status.success())),
                 (cleanup, is_interrupted.then_some(signal)),
                 "{status}, {delay:?} after {signal}"
             );
@@ -185,15 +202,15 @@ mod tests {
     fn a_ci_runner_that_follows_sigint_with_sigterm_has_stopped_the_job_on_purpose() {
         let ending = after(&[Signal::INT, Signal::TERM], LATER, exited(0));
 
-        assert!(ending.is_deliberate());
+        assert!(ending.is_deliberate(true));
         assert_eq!(ending.cleanup, ALL);
     }
 
     #[test]
     fn success_codes_do_not_depend_on_timing() {
         for delay in [SOON, LATER] {
-            assert!(after(&[Signal::HUP], delay, exited(24)).allows_success_codes);
-            assert!(!after(&[Signal::INT], delay, exited(24)).allows_success_codes);
+            assert!(after(&[Signal::HUP], delay, exited(24)).allows_success_codes());
+            assert!(!after(&[Signal::INT], delay, exited(24)).allows_success_codes());
         }
     }
 }

@@ -158,15 +158,14 @@ impl Command {
 
     /// The run's outcome, once the command has exited, failed to start, or proved unkillable.
     pub fn outcome(&self, lock: &Lock, cx: &Context) -> Outcome {
-        let success_codes = &cx.plan().command.success_codes;
         let outcome = match self.status {
             Status::NotStarted(ref failure) => return Outcome::Failed(failure.clone()),
             _ if lock.loss().is_some() => RunOutcome::Lost,
             _ if self.has_timed_out => RunOutcome::Timeout,
             // A command that is still running has survived SIGKILL, and has no exit status.
             Status::Running | Status::Withheld => RunOutcome::Lost,
-            Status::Exited(RunOutcome::Exit(code), ending)
-                if success_codes.contains(&code) && ending.allows_success_codes =>
+            Status::Exited(_, ending)
+                if self.has_success_code(cx) && ending.allows_success_codes() =>
             {
                 RunOutcome::Exit(0)
             }
@@ -177,7 +176,7 @@ impl Command {
 
     /// The outcome for the lock's history.
     fn recorded_outcome(&self, lock: &Lock, cx: &Context) -> RunOutcome {
-        match (self.outcome(lock, cx), self.interrupted_by()) {
+        match (self.outcome(lock, cx), self.interrupted_by(cx)) {
             // A command that exits with 0 because it was told to stop hasn't necessarily done its
             // work, so that must not be recorded as a success.
             (Outcome::Ran(RunOutcome::Exit(0)), Some(signal)) => {
@@ -191,7 +190,9 @@ impl Command {
     fn assessment(&self, lock: &Lock, cx: &Context) -> Assessment {
         let was_stopped = match lock.loss() {
             Some(cause) => matches!(cause, LossCause::StopRequested(_)),
-            None => self.ending().is_some_and(Ending::is_deliberate),
+            None => self
+                .ending()
+                .is_some_and(|ending| ending.is_deliberate(self.has_success_code(cx))),
         };
         let circumstances = Circumstances {
             has_next_step: !cx.plan().claim.completes_job(),
@@ -233,7 +234,7 @@ impl Command {
             ran_for: self.ran_for(cx.now()),
             command_status: self.exit_status(),
             assessment: Some(self.assessment(lock, cx)),
-            interrupted_by: self.interrupted_by(),
+            interrupted_by: self.interrupted_by(cx),
             loss: lock.loss().cloned(),
             release: None,
             has_open_problem: cx.has_open_problem() && !is_outcome_known,
@@ -254,7 +255,15 @@ impl Command {
         }
     }
 
-    fn interrupted_by(&self) -> Option<Signal> {
-        self.ending()?.interrupted_by
+    /// Whether the command has exited with 0, or with one of the `--success-codes`.
+    fn has_success_code(&self, cx: &Context) -> bool {
+        let Some(RunOutcome::Exit(code)) = self.exit_status() else {
+            return false;
+        };
+        code == 0 || cx.plan().command.success_codes.contains(&code)
+    }
+
+    fn interrupted_by(&self, cx: &Context) -> Option<Signal> {
+        self.ending()?.interrupted_by(self.has_success_code(cx))
     }
 }

@@ -134,6 +134,23 @@ fn notify_all_reports_and_counts_a_termination_by_a_signal(
     }
 }
 
+/// For example, a server is told to reload, and exits because its new configuration is invalid.
+#[rstest]
+fn a_failure_right_after_a_signal_that_need_not_stop_the_job_is_reported(
+    #[values(Signal::SIGHUP, Signal::SIGQUIT)] signal: Signal,
+) {
+    let host = Host::new(LockFiles);
+    let server = "trap 'exit 2' HUP QUIT; ulimit -c 0; echo ready; while :; do sleep 0.02; done";
+    let mut run = with_notify(&host, "--name job").sh(server).start();
+    run.wait_for_stdout("ready");
+
+    run.signal(signal);
+
+    run.wait().expect_code(2);
+    let notification = expect_one_notification(&host, "failed: exit 2");
+    assert_eq!(notification["event"], "failed");
+}
+
 /// The field `retry` of a notification says whether a waiting run will try the failed work again.
 #[rstest]
 fn only_a_waiter_with_the_same_key_counts_as_a_retry(#[values(LockFiles, Redis)] store: Store) {
