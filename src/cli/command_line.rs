@@ -66,7 +66,12 @@ impl CommandLine {
         run
     }
 
-    fn with_syntax(syntax: Syntax, args: Vec<OsString>) -> CommandLine {
+    fn with_syntax(syntax: Syntax, mut args: Vec<OsString>) -> CommandLine {
+        // In `pause backup --reason upgrade 2h`, clap would take the operand before the option for the time.
+        if syntax.subcommand_name() == Some("pause") {
+            gather_operands(&syntax.scan(&args), &mut args);
+        }
+
         let scan = syntax.scan(&args);
         CommandLine {
             parsed: refuse_common_mistakes(&syntax, &scan).and_then(|()| syntax.parse(&args)),
@@ -181,6 +186,18 @@ fn possible_subcommand(scan: &Scan) -> Option<usize> {
     let first = scan.operands().first()?;
     let is_run = scan.has(NAME.key) || first.follows_double_dash || scan.has_unknown_option();
     (!is_run).then_some(first.position)
+}
+
+/// Moves the operands in front of any options that stand between them.
+fn gather_operands(scan: &Scan, args: &mut [OsString]) {
+    let operands = scan.operands();
+    for (index, operand) in operands.iter().enumerate() {
+        // After `--`, an operand may look like an option.
+        if !operand.follows_double_dash {
+            let new_position = operands[0].position + index;
+            args[new_position..=operand.position].rotate_right(1);
+        }
+    }
 }
 
 /// Returns an error if the operand at `position` looks like a mistyped subcommand.

@@ -48,3 +48,18 @@ fn names_and_operands_can_be_mixed_and_keep_their_order() {
     let names = Vec::from_iter(paused.map(|(name, _)| name));
     assert_eq!(names, ["c", "a", "b"], "{status}");
 }
+
+#[rstest]
+#[case("pause a --name b 2h")]
+#[case("pause a b --reason upgrade 2h")]
+#[case("pause a --reason upgrade b -q 2h")]
+fn options_can_stand_between_the_names_and_the_time_of_a_pause(#[case] args: &str) {
+    let host = Host::new(LockFiles);
+
+    host.tasklock(args).run().expect_code(0);
+
+    let status = host.tasklock("status a b").run();
+    status
+        .expect_in_stdout("a: paused")
+        .expect_in_stdout("b: paused");
+}
