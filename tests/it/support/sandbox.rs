@@ -12,6 +12,7 @@ use std::process::Command;
 
 use rstest::rstest;
 
+use super::redis::Server;
 use super::rights::needs;
 use super::{Cmd, Scratch};
 
@@ -54,4 +55,40 @@ fn other_users_cannot_reach_the_files_of_a_killed_test(#[case] wrapper: &str) {
         .under(as_other_user)
         .run()
         .expect_exact_stdout("./outside\n");
+}
+
+/// Without the network namespace, other users can connect to root's servers.
+#[test]
+fn a_client_cannot_make_a_server_write_files_or_load_code() {
+    let server = Server::start();
+    if server.info("server")["redis_version"].starts_with("6.") {
+        return; // The next test covers this version.
+    }
+
+    for (command, refusal) in [
+        (&["CONFIG", "SET", "dir", "."][..], "protected config"),
+        (&["MODULE", "LOAD", "missing.so"], "not allowed"),
+        (&["DEBUG", "SLEEP", "0"], "not allowed"),
+    ] {
+        let error = server.try_command(command).unwrap_err();
+        assert!(error.contains(refusal), "{error}");
+    }
+}
+
+#[test]
+fn root_does_not_start_redis_6_where_other_users_could_reach_it() {
+    needs!(Root);
+    let scratch = Scratch::new();
+    scratch.program("redis-server", "#!/bin/sh\necho Redis server v=6.2.14\n");
+
+    let test_with_a_server = Cmd::new(env::current_exe().unwrap().to_str().unwrap())
+        .arg("a_client_cannot_make_a_server_write_files_or_load_code")
+        .env("TESTS_SANDBOX", "directory")
+        .env("TMPDIR", scratch.path())
+        .env("REDIS_SERVER", scratch.file("redis-server"));
+
+    test_with_a_server
+        .run()
+        .expect_code(101)
+        .expect_in_stdout("other users could become root through Redis 6");
 }
