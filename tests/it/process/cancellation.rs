@@ -11,7 +11,6 @@ use super::fixtures::{
     expect_ctrl_z_and_fg_to_reach, expect_lock_held_then_let_step_finish, find_named,
     let_job_finish, logged_signals, queue_next_run, tasklock_supervising, wait_for_logged_signals,
 };
-use super::pid_one::first_process;
 use crate::support::process::{
     self, alive, alive_in_shell, descendants, freeze, group, helpers_of, send, wait_for_end,
 };
@@ -413,7 +412,7 @@ fn as_pid_one_the_lock_is_held_until_the_step_has_finished(
         .under(process::pid_one())
         .start();
     host.work.wait_for_pid("pid");
-    let tasklock = first_process(&container);
+    let tasklock = container.pid_of_container_init();
     let next_run = queue_next_run(&host);
 
     send(tasklock, signal);

@@ -31,7 +31,7 @@ mod nested_runs;
 mod other_users;
 mod outcomes;
 mod output;
-pub(crate) mod pid_one;
+mod pid_one;
 mod resource_limits;
 mod signal_forwarding;
 mod signal_receivers;

@@ -1,13 +1,8 @@
 //! tasklock as PID 1 of a container.
 
-use crate::support::process::{self, descendants, is_reaped};
+use crate::support::process::{self, is_reaped};
 use crate::support::rights::needs;
-use crate::support::{Host, Job, LockFiles, Running, wait_for_some, wait_until};
-
-/// The pid that the container's PID 1 has outside the container.
-pub(crate) fn first_process(container: &Running) -> i32 {
-    wait_for_some!(descendants(container.pid()).first().copied())
-}
+use crate::support::{Host, Job, LockFiles, wait_until};
 
 /// PID 1 can't kill itself with the command's signal.
 #[test]

@@ -12,7 +12,6 @@ use super::fixtures::{
     DUPLICATE_WINDOW, WRITE_PID_AND_KEEP_LOGGING_SIGNALS, let_job_finish, logged_signals,
     request_count, wait_for_logged_signals, wait_for_signal_delivery,
 };
-use super::pid_one::first_process;
 use crate::support::process::{self, freeze, group, send, stopped, thaw};
 use crate::support::rights::{IS_PORTABLE, needs};
 use crate::support::{Cmd, Host, LockFiles, Redis, Running, wait_until};
@@ -151,7 +150,7 @@ fn rare_signals_are_forwarded_too(#[values(false, true)] is_pid_one: bool) {
         .start();
     host.work.wait_for_pid("pid");
     let tasklock = if is_pid_one {
-        first_process(&run)
+        run.pid_of_container_init()
     } else {
         run.pid()
     };

@@ -28,7 +28,7 @@ fn a_stop_does_not_have_to_wait_for_the_next_renewal(
     let server = Server::with().user(rule).start();
     let host = Host::with_url(&format!("redis://tasklock:secret@{}", server.address()));
     let job = Job::start(host.tasklock(run));
-    wait_until!(server.listeners() == 1);
+    wait_until!(server.subscriber_count() == 1);
 
     let requested_at = Instant::now();
     host.tasklock(stop).run().expect_code(0);
@@ -58,7 +58,7 @@ fn a_holder_that_was_disconnected_listens_again_at_once() {
         let disconnected_at = Instant::now();
         disconnect(host.redis(), &proxy);
 
-        wait_until!(proxy.connections() > old_connections && host.redis().listeners() == 1);
+        wait_until!(proxy.connections() > old_connections && host.redis().subscriber_count() == 1);
         // After SUBSCRIBE, the holder renews its lease in case it has missed a message.
         wait_until!(proxy.requests().last().unwrap()[0] == "EVALSHA");
         assert!(disconnected_at.elapsed() < BEFORE_NEXT_RENEWAL, "{cause}");
@@ -80,7 +80,7 @@ fn a_holder_listens_again_after_a_timeout_has_made_it_reconnect() {
     let server = host.redis();
     let proxy = Proxy::start(server.address());
     let job = Job::start(host.tasklock("--name job --ttl 12s").url(&proxy.url()));
-    wait_until!(server.listeners() == 1);
+    wait_until!(server.subscriber_count() == 1);
     server.wait_for_renewal();
     let old_connections = proxy.connections();
 
@@ -89,7 +89,7 @@ fn a_holder_listens_again_after_a_timeout_has_made_it_reconnect() {
     server.thaw();
 
     server.wait_for_renewal();
-    wait_until!(server.listeners() == 1);
+    wait_until!(server.subscriber_count() == 1);
     job.exit_with(7).expect_code(7).expect_silent();
 }
 
@@ -205,7 +205,7 @@ fn after_a_restart_500_holders_retake_their_locks_and_listen_with_few_reconnecti
         holder.renew(); // The first renewal starts to listen.
         holders.push(holder);
     }
-    assert_eq!(host.redis().listeners(), HOLDERS);
+    assert_eq!(host.redis().subscriber_count(), HOLDERS);
 
     host.redis().restart();
     // Each holder renews its lease, as a run does when its connection breaks.
@@ -219,7 +219,7 @@ fn after_a_restart_500_holders_retake_their_locks_and_listen_with_few_reconnecti
         }
     });
 
-    assert_eq!(host.redis().listeners(), HOLDERS);
+    assert_eq!(host.redis().subscriber_count(), HOLDERS);
     let connections: usize = host.redis().info("stats")["total_connections_received"]
         .parse()
         .unwrap();

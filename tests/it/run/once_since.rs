@@ -105,13 +105,12 @@ fn hours_ago(hours: i64) -> String {
         .to_string()
 }
 
-#[rstest]
-fn a_second_run_in_the_same_period_is_skipped(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
-    let since = format!("{} UTC", hours_ago(12));
+/// Runs a backup with `--once-since TIME` three times, and expects only the first run to start.
+#[track_caller]
+fn expect_one_backup_and_then_skips(host: &Host, since: &str) {
     let backup = || {
         host.tasklock("--name backup --holder root@web3 --once-since")
-            .arg(&since)
+            .arg(since)
     };
 
     backup()
@@ -130,6 +129,13 @@ fn a_second_run_in_the_same_period_is_skipped(#[values(LockFiles, Redis)] store:
         .expect_silent();
 }
 
+#[rstest]
+fn a_second_run_in_the_same_period_is_skipped(#[values(LockFiles, Redis)] store: Store) {
+    let since = format!("{} UTC", hours_ago(12));
+
+    expect_one_backup_and_then_skips(&Host::new(store), &since);
+}
+
 /// The final 0 sets the server's clock back three days. A success that is now in the future must not
 /// keep the job from running.
 #[test]
@@ -139,27 +145,10 @@ fn a_job_runs_once_each_day_and_again_after_the_clock_was_set_back() {
     let host = Host::with_server(Server::with().preload(clock.library()).start());
     // A fixed time would be flaky, because a run in the two minutes before it counts for the next day too.
     let since = format!("{} UTC", hours_ago(12));
-    let backup = || {
-        host.tasklock("--name backup --holder root@web3 --once-since")
-            .arg(&since)
-    };
 
     for days_ahead in [0, 1, 2, 3, 0] {
         clock.shift(days_ahead * DAY_SECONDS);
-
-        backup()
-            .sh("echo ran")
-            .run()
-            .expect_code(0)
-            .expect_exact_stdout("ran\n");
-        expect_skipped(backup())
-            .expect_in_stderr("is done: root@web3 did it at ")
-            .expect_in_stderr(" ago)\n");
-        backup()
-            .args(["-q", "false"])
-            .run()
-            .expect_code(75)
-            .expect_silent();
+        expect_one_backup_and_then_skips(&host, &since);
     }
 }
 

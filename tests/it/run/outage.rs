@@ -273,7 +273,7 @@ fn a_waiter_wakes_a_holder_whose_lock_was_deleted() {
         .sh(&fail_if_holder_is_alive)
         .start();
     host.wait_for_waiters("job", 1);
-    wait_until!(host.redis().listeners() == 2);
+    wait_until!(host.redis().subscriber_count() == 2);
 
     // By itself, the holder would only notice at its next renewal, ten seconds later.
     host.redis().wait_for_renewal();

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::rights::IS_PORTABLE;
 use super::scratch::Scratch;
-use super::{process, some_within};
+use super::{process, some_within, wait_for_some};
 
 /// A run that takes longer counts as hung.
 pub(super) const WATCHDOG: Duration = Duration::from_secs(120);
@@ -90,6 +90,12 @@ impl Running {
     /// The program, or the one that [`Cmd::under`](super::cmd::Cmd::under) named.
     pub(crate) fn pid(&self) -> i32 {
         self.child.0.id() as i32
+    }
+
+    /// For a run under [`process::pid_one`], the pid that its PID 1 has outside the container.
+    #[track_caller]
+    pub(crate) fn pid_of_container_init(&self) -> i32 {
+        wait_for_some!(process::descendants(self.pid()).first().copied())
     }
 
     pub(crate) fn signal(&self, signal: Signal) {

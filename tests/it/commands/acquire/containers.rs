@@ -3,7 +3,6 @@
 use rstest::rstest;
 
 use super::{bash, start_until_ready};
-use crate::process::pid_one::first_process;
 use crate::support::process::{has_ended, pid_one};
 use crate::support::rights::needs;
 use crate::support::{Cmd, Host, LockFiles, Redis, Store};
@@ -35,7 +34,7 @@ fn a_lock_for_pid_1_covers_every_step_in_the_container() {
     needs!(HiddenProcesses, Root, Namespaces);
     let host = Host::new(Redis);
     let container = Cmd::new("sleep").arg("1000").under(pid_one()).start();
-    let init = first_process(&container);
+    let init = container.pid_of_container_init();
     let enter_container = format!("nsenter --target {init} --pid --mount --");
     let step = |script| host.shell(script).under(enter_container.split(' '));
 

@@ -3,7 +3,7 @@
 use rstest::rstest;
 
 use super::{doctor, expect_all_ok, finding, url_with_login};
-use crate::recipes::advice::user;
+use crate::recipes::advice::recommended_user;
 use crate::support::cluster::Cluster;
 use crate::support::redis::Server;
 use crate::support::{Host, Job};
@@ -11,7 +11,10 @@ use crate::support::{Host, Job};
 /// The ACL rule for the user `tasklock` is read from docs/redis.md, and gets the password "secret".
 #[test]
 fn the_documented_acl_user_passes_doctor_and_can_run_wait_and_stop() {
-    let server = Server::with().persistent().user(&user("secret")).start();
+    let server = Server::with()
+        .persistent()
+        .user(&recommended_user("secret"))
+        .start();
     let host = Host::with_url(&url_with_login(&server.url(), "tasklock:secret"));
 
     expect_all_ok(&host.tasklock("doctor").run());

@@ -151,7 +151,7 @@ fn a_stop_request_wakes_a_holder_that_renewed_while_its_lock_moved() {
     migrate_keys(source, target, &[LOCK_KEY, STATE_KEY]);
     holder.renew();
     finish_migration(&cluster, source, target);
-    assert_ne!(target.listeners(), 0);
+    assert_ne!(target.subscriber_count(), 0);
 
     host.client("other").request_stop();
     wait_for_wake(&*holder.store);

@@ -122,7 +122,7 @@ fn a_waiter_that_is_reconnecting_keeps_its_turn() {
         let host = Host::new(Redis);
         let (mut holder, [mut waiter]) = holder_and_waiters(&host, ["waiter"]);
         host.redis().command(&["CLIENT", "KILL", "TYPE", "pubsub"]);
-        wait_until!(host.redis().listeners() == 0);
+        wait_until!(host.redis().subscriber_count() == 0);
 
         holder.finish(FAILED);
 

@@ -259,7 +259,7 @@ fn a_waiter_that_notices_data_loss_pauses_the_lock_for_two_seconds_unless_it_is_
 fn a_waiter_that_becomes_the_holder_renews_and_subscribes_on_one_connection() {
     let host = Host::new(Redis);
     let (mut holder, [mut waiter]) = holder_and_waiters(&host, ["waiter"]);
-    assert_eq!(host.redis().listeners(), 1);
+    assert_eq!(host.redis().subscriber_count(), 1);
 
     holder.finish(FAILED);
     waiter.wait_for_grant();
@@ -268,7 +268,7 @@ fn a_waiter_that_becomes_the_holder_renews_and_subscribes_on_one_connection() {
 
     // The second connection is the test's own.
     wait_until!(host.redis().info("clients")["connected_clients"] == "2");
-    assert_eq!(host.redis().listeners(), 1);
+    assert_eq!(host.redis().subscriber_count(), 1);
     waiter.finish(FAILED);
 }
 

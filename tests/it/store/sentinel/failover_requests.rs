@@ -31,7 +31,7 @@ fn a_lock_keeps_its_fence_through_failovers() {
         // The holder subscribes on the new master, so that stop requests reach it.
         wait_until!({
             run.renew();
-            watched.master().listeners() == 1
+            watched.master().subscriber_count() == 1
         });
         watched.wait_until_whole();
     }

@@ -33,7 +33,7 @@ impl Server {
 
     /// The number of runs that are listening for messages.
     #[track_caller]
-    pub(crate) fn listeners(&self) -> usize {
+    pub(crate) fn subscriber_count(&self) -> usize {
         self.channels().len()
     }
 }
