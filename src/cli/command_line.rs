@@ -5,7 +5,7 @@
 use std::ffi::{OsStr, OsString};
 
 use super::options::{self, COMMAND, DRY_RUN, NAME, RawValues, RunOption, TOKEN, URL, ValueKind};
-use super::scan::Scan;
+use super::scan::{Operand, Scan};
 use super::syntax::Parsed;
 use super::time_of_day::Span;
 use super::{Command, Syntax, UsageError, guess, help, name_option, usage};
@@ -69,7 +69,7 @@ impl CommandLine {
     fn with_syntax(syntax: Syntax, mut args: Vec<OsString>) -> CommandLine {
         // In `pause backup --reason upgrade 2h`, clap would take the operand before the option for the time.
         if syntax.subcommand_name() == Some("pause") {
-            gather_operands(&syntax.scan(&args), &mut args);
+            gather_names_and_time(&syntax.scan(&args), &mut args);
         }
 
         let scan = syntax.scan(&args);
@@ -188,16 +188,25 @@ fn possible_subcommand(scan: &Scan) -> Option<usize> {
     (!is_run).then_some(first.position)
 }
 
-/// Moves the operands in front of any options that stand between them.
-fn gather_operands(scan: &Scan, args: &mut [OsString]) {
+/// Moves the operands of `pause` in front of any options that stand between them.
+fn gather_names_and_time(scan: &Scan, args: &mut [OsString]) {
+    // Whatever follows the time is a mistake, such as an unquoted reason, and stays for clap to report.
     let operands = scan.operands();
-    for (index, operand) in operands.iter().enumerate() {
+    let Some(time_index) = operands.iter().position(is_time) else {
+        return;
+    };
+
+    for (index, operand) in operands[..=time_index].iter().enumerate() {
         // After `--`, an operand may look like an option.
         if !operand.follows_double_dash {
             let new_position = operands[0].position + index;
             args[new_position..=operand.position].rotate_right(1);
         }
     }
+}
+
+fn is_time(operand: &Operand) -> bool {
+    operand.value.to_string_lossy().parse::<Span>().is_ok()
 }
 
 /// Returns an error if the operand at `position` looks like a mistyped subcommand.
@@ -241,7 +250,7 @@ fn refuse_common_mistakes(syntax: &Syntax, scan: &Scan) -> Result<(), UsageError
 fn lacks_pause_time(scan: &Scan) -> bool {
     match (scan.has(name_option::ID), scan.operands()) {
         (true, []) => true,
-        (false, [operand]) => operand.value.to_string_lossy().parse::<Span>().is_err(),
+        (false, [operand]) => !is_time(operand),
         _ => false,
     }
 }

@@ -52,7 +52,7 @@ fn names_and_operands_can_be_mixed_and_keep_their_order() {
 #[rstest]
 #[case("pause a --name b 2h")]
 #[case("pause a b --reason upgrade 2h")]
-#[case("pause a --reason upgrade b -q 2h")]
+#[case("pause a --reason upgrade b 2h")]
 fn options_can_stand_between_the_names_and_the_time_of_a_pause(#[case] args: &str) {
     let host = Host::new(LockFiles);
 
@@ -62,4 +62,14 @@ fn options_can_stand_between_the_names_and_the_time_of_a_pause(#[case] args: &st
     status
         .expect_in_stdout("a: paused")
         .expect_in_stdout("b: paused");
+}
+
+#[test]
+fn an_unquoted_reason_after_the_time_pauses_nothing() {
+    let host = Host::new(LockFiles);
+
+    let pause = host.tasklock("pause a 2h --reason back in 5m").run();
+
+    pause.expect_code(64);
+    host.expect_free("a");
 }
