@@ -318,10 +318,18 @@ fn url_parameters_of_other_clients_are_refused(#[case] query: &str, #[case] advi
 
 #[test]
 fn a_cluster_url_with_a_database_is_refused() {
-    let node = cluster::shared().nodes[0].address();
-    let endpoint = Endpoint::new(&format!("redis+cluster://{node}/1"));
+    let cluster = cluster::shared();
+    let node = &cluster.nodes[0];
+    let endpoint = Endpoint::new(&format!("redis+cluster://{}/1", node.address()));
 
-    endpoint.expect_all_commands_fail(78, "has only database 0: use redis+cluster://");
+    // Since Valkey 9, a Cluster can be configured to have more databases.
+    let refusal = node.try_command(&["SELECT", "1"]).unwrap_err();
+    let message = if refusal.contains("out of range") {
+        "DB index is out of range"
+    } else {
+        "has only database 0: use redis+cluster://"
+    };
+    endpoint.expect_all_commands_fail(78, message);
 }
 
 #[rstest]
