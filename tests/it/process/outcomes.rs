@@ -14,13 +14,16 @@ const WORKER_THAT_ONLY_PRINTS_ON_SIGTERM: &str = "trap 'echo terminating' TERM; 
     until [ -e end ]; do sleep 0.02; done";
 
 /// After a cancellation, the remaining worker gets SIGTERM and keeps the lock until it exits. SIGINT
-/// and SIGQUIT cause no notification, because they come from a person at a keyboard.
+/// and SIGQUIT cause no notification, because they come from a person at a keyboard. After SIGHUP or
+/// SIGQUIT, which need not stop a job, an error code that doesn't name the signal is still a failure.
 #[rstest]
 #[case::sigint_exit_0(SIGINT, 0, "")]
 #[case::sigint_exit_1(SIGINT, 1, "")]
-#[case::sigquit_exit_1(SIGQUIT, 1, "")]
+#[case::sigquit_exit_0(SIGQUIT, 0, "")]
+#[case::sigquit_exit_1(SIGQUIT, 1, "failed\n")]
 #[case::sighup_exit_0(SIGHUP, 0, "terminated\n")]
-#[case::sighup_exit_2(SIGHUP, 2, "terminated\n")]
+#[case::sighup_exit_2(SIGHUP, 2, "failed\n")]
+#[case::sighup_exit_129(SIGHUP, 129, "terminated\n")]
 #[case::sigterm_exit_0(SIGTERM, 0, "terminated\n")]
 fn a_trap_that_exits_cancels_the_job(
     #[values(LockFiles, Redis)] store: Store,
