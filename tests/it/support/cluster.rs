@@ -18,6 +18,10 @@ const MASTERS: u16 = 3;
 /// a second later.
 const NODE_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long a node keeps the votes of an election. If it is promoted again within this time, Redis 7.0
+/// reuses those votes with their outdated epoch, and the previous master takes the slots back.
+pub(crate) const VOTE_LIFETIME: Duration = NODE_TIMEOUT.saturating_mul(2);
+
 /// The default of Redis.
 const DEFAULT_NODE_TIMEOUT: Duration = Duration::from_secs(15);
 

@@ -3,11 +3,13 @@
 //! Nothing here makes a store forget a grant, because no lock survives that: servers keep their
 //! data, and where a replica may take over, each run waits until all replicas have its lock.
 
+use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use super::{NAMES, Round};
-use crate::support::cluster::{Cluster, is_master, is_replica};
+use crate::support::cluster::{Cluster, VOTE_LIFETIME, is_master, is_replica};
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::rng::Rng;
@@ -111,6 +113,7 @@ impl TorturedStore {
 
 impl Round {
     pub(super) fn harm_store(&self, mut rng: Rng) {
+        let mut promotions = HashMap::new();
         while !self.is_over() && !self.store.is_local() {
             thread::sleep(rng.millis(100, 1500));
             let name = *rng.pick(&NAMES);
@@ -120,7 +123,9 @@ impl Round {
                     harm_redis(&redis.server, &redis.proxy, name, &mut rng)
                 }
                 TorturedStore::Sentinel(servers) => harm_sentinel(servers, name, &mut rng),
-                TorturedStore::Cluster(cluster) => harm_cluster(cluster, name, &mut rng),
+                TorturedStore::Cluster(cluster) => {
+                    harm_cluster(cluster, &mut promotions, name, &mut rng)
+                }
             };
             self.count_fault(fault);
         }
@@ -220,7 +225,13 @@ fn harm_sentinel(servers: &Watched, name: &str, rng: &mut Rng) -> &'static str {
     fault
 }
 
-fn harm_cluster(cluster: &Cluster, name: &str, rng: &mut Rng) -> &'static str {
+/// `promotions` records when each node last became a master.
+fn harm_cluster(
+    cluster: &Cluster,
+    promotions: &mut HashMap<SocketAddr, Instant>,
+    name: &str,
+    rng: &mut Rng,
+) -> &'static str {
     let key = format!("task_lock:{name}");
     let pair = (cluster.master_of(&key), cluster.replica_of(&key));
     let (master, replica) = if is_master(pair.0) {
@@ -228,6 +239,10 @@ fn harm_cluster(cluster: &Cluster, name: &str, rng: &mut Rng) -> &'static str {
     } else {
         (pair.1, pair.0)
     };
+    if let Some(promoted_at) = promotions.get(&replica.address()) {
+        wait_until!(promoted_at.elapsed() > VOTE_LIFETIME);
+    }
+
     let fault = match rng.below(6) {
         0 => {
             // Refused while its master does not answer, and given up after five seconds.
@@ -252,6 +267,7 @@ fn harm_cluster(cluster: &Cluster, name: &str, rng: &mut Rng) -> &'static str {
         _ => return disturb_server(master, name, rng),
     };
     wait_until!(is_master(replica) && is_replica(master));
+    promotions.insert(replica.address(), Instant::now());
     cluster.wait_until_whole();
     fault
 }
