@@ -1,6 +1,7 @@
 #!/bin/sh
 # The command of each run. It locks a file of its slot, so the kernel says whether the last command
-# or one of its descendants still lives. The file contains the largest fence so far, and who locked it.
+# or one of its descendants still lives. The file contains the latest fence and its run, and a second
+# file names the run that has locked it.
 file="$DIR/slot-$TASKLOCK_NAME-${TASKLOCK_SLOT:-0}"
 breach() {
     # The time has to come from the clock that tasklock uses.
@@ -12,10 +13,15 @@ breach() {
     echo "$now $RUN ${other:-0} $1" >> "$DIR/breaches"
 }
 exec 9>> "$file"
+# The test may freeze this shell at any point, but not its subshell. Otherwise a job could stay frozen
+# between these two steps, and an overlap with it would be blamed on the previous run.
+if ! (flock -n 9 && echo "$RUN" > "$file.holder"); then
+    read -r other < "$file.holder"
+    breach overlap
+fi
 read -r fence other < "$file"
-if flock -n 9; then holder=$RUN; else holder=$other; breach overlap; fi
 [ "$TASKLOCK_FENCE" -gt "${fence:-0}" ] || breach fence
-echo "$TASKLOCK_FENCE $holder" > "$file"
+echo "$TASKLOCK_FENCE $RUN" > "$file"
 echo started >> "$DIR/run-$RUN"
 [ "$KIND" = plain ] || trap '' TERM INT HUP
 case $KIND in
