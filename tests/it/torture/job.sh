@@ -1,7 +1,7 @@
 #!/bin/sh
 # The command of each run. It locks a file of its slot, so the kernel says whether the last command
-# or one of its descendants still lives. The file contains the latest fence and its run, and a second
-# file names the run that has locked it.
+# or one of its descendants still lives. The file contains the latest fencing token and the number of
+# the run that wrote it. "$file.holder" contains the number of the run that last locked the file.
 file="$DIR/slot-$TASKLOCK_NAME-${TASKLOCK_SLOT:-0}"
 breach() {
     # The time has to come from the clock that tasklock uses.
@@ -13,8 +13,8 @@ breach() {
     echo "$now $RUN ${other:-0} $1" >> "$DIR/breaches"
 }
 exec 9>> "$file"
-# The test may freeze this shell at any point, but not its subshell. Otherwise a job could stay frozen
-# between these two steps, and an overlap with it would be blamed on the previous run.
+# Lock the file and record the holder in a subshell, which keeps running if the test freezes this shell.
+# If a job were frozen between the two steps, an overlap with that job would be blamed on the previous run.
 if ! (flock -n 9 && echo "$RUN" > "$file.holder"); then
     read -r other < "$file.holder"
     breach overlap
