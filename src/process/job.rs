@@ -29,8 +29,11 @@ use super::table::scan::{OutOfTime, describe};
 use super::table::snapshot::Snapshot;
 use super::tracking::command::{Change, Command};
 use super::tracking::script::Script;
-use crate::model::{EventCode, JobEvent, Leftover, Reach};
-use crate::sys::{Delivery, Pid, SendError, Sender, Signal, SignalInbox, Tick, process_table};
+use crate::model::{EventCode, JobEvent, Leftover, MainProcess, Reach};
+use crate::sys::{
+    Delivery, Pid, SendError, Sender, Signal, SignalInbox, Tick, inherited_ignored_signals,
+    process_table,
+};
 
 /// How often to check whether the job's processes have stopped after Ctrl-Z.
 const SUSPENSION_INTERVAL: Duration = Duration::from_millis(10);
@@ -82,10 +85,12 @@ impl Job {
     /// Takes over a command that is waiting at its gate. The first poll lets it start.
     pub(super) fn of_command(
         command: Command,
+        kind: MainProcess,
         terminal: Option<Terminal>,
         witness: Option<Witness>,
     ) -> Job {
-        let shutdown = Shutdown::new(command.pid(), Pid::current().session());
+        let session = Pid::current().session();
+        let shutdown = Shutdown::new(command.pid(), kind, session, inherited_ignored_signals());
         Job {
             arrivals: Arrivals::new(terminal.is_some(), witness),
             terminal,
@@ -94,7 +99,14 @@ impl Job {
     }
 
     pub fn of_script(script: Script) -> Job {
-        let shutdown = Shutdown::new(script.pid(), script.session());
+        // We have inherited our ignored signals from the script.
+        let ignored = inherited_ignored_signals();
+        let shutdown = Shutdown::new(
+            script.pid(),
+            MainProcess::Program,
+            script.session(),
+            ignored,
+        );
         Job::new(Main::Script(script), shutdown)
     }
 

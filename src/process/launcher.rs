@@ -32,7 +32,7 @@ use super::job::Job;
 use super::program::spawn_failure;
 use super::signals::terminal::Terminal;
 use super::tracking::command::{Command, OtherChildren};
-use crate::model::{EventCode, Failure, printable};
+use crate::model::{EventCode, Failure, MainProcess, printable};
 use crate::sys::orphans::Marker;
 use crate::sys::process_control::{self, Scheduling};
 use crate::sys::spawn::{
@@ -59,6 +59,7 @@ pub trait StoreAccess {
 /// Owns the helper processes until the command's process exists. Dropping the launcher kills them.
 pub struct Launcher {
     program: Program,
+    kind: MainProcess,
     grouping: Grouping,
     run_id: String,
     marker: Marker,
@@ -112,6 +113,7 @@ impl Launcher {
     /// because a process limit leaves no room for tasklock's helpers.
     pub fn new(
         program: Program,
+        kind: MainProcess,
         grouping: Grouping,
         run_id: &str,
         capture: Option<Capture>,
@@ -119,6 +121,7 @@ impl Launcher {
     ) -> Launcher {
         let mut launcher = Launcher {
             program,
+            kind,
             grouping,
             run_id: run_id.to_owned(),
             marker: Marker::new(nesting::CHAIN, run_id),
@@ -348,7 +351,7 @@ impl Launcher {
         let name = self.program.args.first().cloned().unwrap_or_default();
         let marker = self.marker.clone();
         let command = Command::new(pid, name, gate, self.guard.take(), others, marker);
-        Job::of_command(command, terminal, self.witness.take())
+        Job::of_command(command, self.kind, terminal, self.witness.take())
     }
 
     fn log_start(&self, pid: Pid) {

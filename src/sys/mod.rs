@@ -44,7 +44,9 @@ pub use self::os::{answer_lookup, clock, orphans, process_control, scratch_file}
 pub use self::pid::Pid;
 pub use self::signal::final_wait;
 pub use self::signal::inbox::{Delivery, Sender, SignalInbox};
-pub use self::signal::inherited::{die_by, ignore_self_inflicted_signals, restore_signals};
+pub use self::signal::inherited::{
+    die_by, ignore_self_inflicted_signals, inherited_ignored_signals, restore_signals,
+};
 pub use self::signal::suspension;
 pub use self::signal::{SendError, Signal, SignalSet};
 pub use self::tick::Tick;

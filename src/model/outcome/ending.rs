@@ -13,7 +13,7 @@ use std::time::Duration;
 use crate::sys::{Signal, Tick};
 
 /// A process that exits within this time of a signal is assumed to exit because of that signal.
-const TIME_TO_REACT: Duration = Duration::from_secs(1);
+pub const TIME_TO_REACT: Duration = Duration::from_secs(1);
 
 /// The exit code that timeout(1) returns when its command times out.
 const TIMED_OUT: i32 = 124;
@@ -37,19 +37,39 @@ pub enum Cleanup {
     /// no signal.
     WaitBriefly,
     /// The job was *cancelled*, so they get SIGTERM, and the lock waits until they have exited.
-    Terminate { spares_nohup: bool },
+    Terminate {
+        spares_nohup: bool,
+        /// Whether to spare what the command started after it had survived the signal.
+        spares_later_work: bool,
+    },
 }
 
 impl Cleanup {
     pub const TERMINATE_ALL: Cleanup = Cleanup::Terminate {
         spares_nohup: false,
+        spares_later_work: false,
     };
+}
+
+/// What the main process of a job is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MainProcess {
+    /// The program or script that the user named.
+    Program,
+    /// The shell that tasklock started for `-c`. It stands in for the user's program, so if it reports
+    /// that a signal has killed its child, the job has died from that signal.
+    OwnShell,
 }
 
 impl Ending {
     /// Judges a main process that has exited just `now`. `received` lists the termination signals
     /// that tasklock has received, oldest first.
-    pub fn of(status: Option<ExitStatus>, received: &[(Signal, Tick)], now: Tick) -> Ending {
+    pub fn of(
+        main: MainProcess,
+        status: Option<ExitStatus>,
+        received: &[(Signal, Tick)],
+        now: Tick,
+    ) -> Ending {
         // If the status is unknown, assume what keeps the lock the longest.
         let Some(status) = status else {
             return Ending {
@@ -58,8 +78,12 @@ impl Ending {
                 recent_signal: None,
             };
         };
-        let killed_by = status.signal().map(Signal::from_number);
-        let reported = killed_by.or_else(|| signal_in_exit_code(status));
+        let fatal_signal = status.signal().map(Signal::from_number);
+        let reported = fatal_signal.or_else(|| signal_in_exit_code(status));
+        let killed_by = match main {
+            MainProcess::Program => fatal_signal,
+            MainProcess::OwnShell => reported,
+        };
 
         let signals = || received.iter().map(|&(signal, _)| signal);
         let evident = signals().find(|&signal| {
@@ -82,6 +106,7 @@ impl Ending {
             // job that has succeeded in spite of a signal.
             Some(signal) => Cleanup::Terminate {
                 spares_nohup: signal == Signal::HUP || status.success(),
+                spares_later_work: reported.is_none(),
             },
             // For example, zsh answers SIGHUP by running its exit trap, however long that takes, and
             // then exits with 1 in the middle of its step.
@@ -135,9 +160,18 @@ mod tests {
     use super::*;
 
     const ALL: Cleanup = Cleanup::TERMINATE_ALL;
-    const ALL_BUT_NOHUP: Cleanup = Cleanup::Terminate { spares_nohup: true };
+    const ALL_BUT_NOHUP: Cleanup = terminate(true, false);
+    const EARLIER_WORK: Cleanup = terminate(false, true);
+    const EARLIER_WORK_BUT_NOHUP: Cleanup = terminate(true, true);
     const SOON: Duration = Duration::from_millis(999);
     const LATER: Duration = Duration::from_secs(1);
+
+    const fn terminate(spares_nohup: bool, spares_later_work: bool) -> Cleanup {
+        Cleanup::Terminate {
+            spares_nohup,
+            spares_later_work,
+        }
+    }
 
     fn exited(code: i32) -> ExitStatus {
         ExitStatus::from_raw(code << 8)
@@ -150,7 +184,12 @@ mod tests {
     fn after(signals: &[Signal], delay: Duration, status: ExitStatus) -> Ending {
         let received_at = Tick(Duration::from_secs(1000));
         let received = Vec::from_iter(signals.iter().map(|&signal| (signal, received_at)));
-        Ending::of(Some(status), &received, received_at + delay)
+        Ending::of(
+            MainProcess::Program,
+            Some(status),
+            &received,
+            received_at + delay,
+        )
     }
 
     #[test]
@@ -177,16 +216,17 @@ mod tests {
     fn after_a_signal_the_status_and_the_delay_decide() {
         for (signal, delay, status, cleanup, is_interrupted) in [
             (Signal::TERM, LATER, exited(0), ALL, true),
-            (Signal::INT, SOON, exited(0), ALL_BUT_NOHUP, true),
-            (Signal::INT, LATER, exited(0), ALL_BUT_NOHUP, true),
-            (Signal::INT, LATER, exited(1), ALL, true),
-            (Signal::HUP, SOON, exited(0), ALL_BUT_NOHUP, true),
-            (Signal::HUP, SOON, exited(2), ALL_BUT_NOHUP, false),
+            (Signal::INT, SOON, exited(0), EARLIER_WORK_BUT_NOHUP, true),
+            (Signal::INT, LATER, exited(0), EARLIER_WORK_BUT_NOHUP, true),
+            (Signal::INT, LATER, exited(1), EARLIER_WORK, true),
+            (Signal::INT, LATER, exited(130), ALL, true),
+            (Signal::HUP, SOON, exited(0), EARLIER_WORK_BUT_NOHUP, true),
+            (Signal::HUP, SOON, exited(2), EARLIER_WORK_BUT_NOHUP, false),
             (Signal::HUP, SOON, killed(Signal::SEGV), ALL, false),
             (Signal::HUP, LATER, exited(0), LeaveRunning, false),
             (Signal::HUP, LATER, exited(2), WaitBriefly, false),
             (Signal::HUP, LATER, exited(129), ALL_BUT_NOHUP, true),
-            (Signal::QUIT, SOON, exited(1), ALL, false),
+            (Signal::QUIT, SOON, exited(1), EARLIER_WORK, false),
             (Signal::QUIT, LATER, exited(0), LeaveRunning, false),
         ] {
             let ending = after(&[signal], delay, status);

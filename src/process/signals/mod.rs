@@ -6,11 +6,13 @@
 //! |---|---|
 //! | `arrivals.rs` | whether the job has already received a signal that reached tasklock |
 //! | `shutdown.rs` | when a signal is due, and what happens to the processes that the command leaves behind |
+//! | `later_work.rs` | which of those processes were started after the command had survived a signal |
 //! | `terminal.rs` | how Ctrl-Z and `fg` suspend and resume the job |
 //! | `container.rs` | how the rest of a container is stopped if tasklock is its PID 1 |
 
 pub mod arrivals;
 pub mod container;
+mod later_work;
 pub mod receivers;
 pub mod shutdown;
 pub mod terminal;

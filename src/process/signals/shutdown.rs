@@ -31,11 +31,12 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
+use super::later_work::LaterWork;
 use super::receivers::{is_known_logger, is_started_with_ampersand, log_readers, receivers};
-use crate::model::{Cleanup, Ending, Leftover};
+use crate::model::{Cleanup, Ending, Leftover, MainProcess};
 use crate::process::table::snapshot::{Process, Snapshot};
 use crate::sys::process_table::State;
-use crate::sys::{Pid, Signal, Tick};
+use crate::sys::{Pid, Signal, SignalSet, Tick};
 
 /// How long we watch whether a signal kills a process. If the process is still alive after that, we
 /// assume that it is handling the signal.
@@ -75,6 +76,11 @@ pub struct Decision {
 #[derive(Debug)]
 pub struct Shutdown {
     main: Pid,
+    kind: MainProcess,
+    /// Whether the main process itself ignores SIGHUP, as under `nohup tasklock`. Its children inherit
+    /// that, so ignoring SIGHUP then doesn't mark a process as a service.
+    is_under_nohup: bool,
+    later_work: LaterWork,
     stop: Stop,
     /// How the main process has exited, if it has.
     ending: Option<Ending>,
@@ -106,10 +112,13 @@ struct Watch {
 }
 
 impl Shutdown {
-    /// `session` is the session that the job started in.
-    pub fn new(main: Pid, session: Option<Pid>) -> Shutdown {
+    /// The job started in `session`, and with the `ignored` signals.
+    pub fn new(main: Pid, kind: MainProcess, session: Option<Pid>, ignored: SignalSet) -> Shutdown {
         Shutdown {
             main,
+            kind,
+            is_under_nohup: ignored.contains(Signal::HUP),
+            later_work: LaterWork::default(),
             stop: Stop::NotRequested,
             ending: None,
             received: Vec::new(),
@@ -147,6 +156,9 @@ impl Shutdown {
     /// Records that tasklock has received a termination signal, which may explain the job's exit.
     pub fn signal_received(&mut self, signal: Signal, now: Tick) {
         self.received.push((signal, now));
+        if self.ending.is_none() {
+            self.later_work.signal_received(now);
+        }
     }
 
     /// Records a signal that tells the job to exit. The next decision passes it on to the processes
@@ -169,7 +181,7 @@ impl Shutdown {
     pub fn main_exited(&mut self, status: Option<ExitStatus>, now: Tick) -> Ending {
         *self
             .ending
-            .get_or_insert_with(|| Ending::of(status, &self.received, now))
+            .get_or_insert_with(|| Ending::of(self.kind, status, &self.received, now))
     }
 
     /// Records that the main process is a script that has exited with a known `status`. Unless the
@@ -184,24 +196,32 @@ impl Shutdown {
 
     /// Whether there is anything to decide. A job that runs and exits undisturbed is never scanned.
     pub fn needs_snapshot(&self) -> bool {
-        let may_have_leftovers = match self.cleanup() {
-            None => false,
+        let has_open_question = match self.cleanup() {
+            None => self.later_work.next_snapshot().is_some(),
             Some(Cleanup::LeaveRunning) => !self.log_readers.is_empty(),
             Some(Cleanup::WaitBriefly | Cleanup::Terminate { .. }) => true,
         };
-        may_have_leftovers || !self.requests.is_empty() || !self.dependents.is_empty()
+        has_open_question || !self.requests.is_empty() || !self.dependents.is_empty()
     }
 
     /// When to decide again. Also do so whenever the main process or an orphan exits.
     pub fn next_decision(&self, now: Tick) -> Option<Tick> {
         if self.dependents.is_empty() {
-            self.flush_until
+            self.flush_until.or(self.later_work.next_snapshot())
         } else {
             Some(now + WATCH_INTERVAL)
         }
     }
 
     pub fn decide(&mut self, processes: &Snapshot, now: Tick) -> Decision {
+        if self.ending.is_some() {
+            self.later_work.main_exited(processes);
+        } else {
+            self.later_work.observe(processes, now);
+            let main = processes.get(self.main);
+            self.is_under_nohup |= main.is_some_and(|main| main.ignores(Signal::HUP));
+        }
+
         let mut signals = self.follow_watches(processes, now);
         for (signal, recipients) in mem::take(&mut self.requests) {
             signals.extend(self.pass_on(signal, recipients, processes, now));
@@ -438,11 +458,21 @@ impl Shutdown {
         let mut roots = self.orphans(processes);
         match self.cleanup() {
             Some(Cleanup::LeaveRunning) => roots.retain(|&pid| self.is_spared_reader(pid)),
-            Some(Cleanup::Terminate { spares_nohup: true }) => roots.retain(|&pid| {
-                let orphan = processes.get(pid);
-                orphan.is_some_and(|orphan| !orphan.ignores(Signal::HUP))
-            }),
-            _ => {}
+            Some(Cleanup::Terminate {
+                spares_nohup,
+                spares_later_work,
+            }) => {
+                if spares_nohup && !self.is_under_nohup {
+                    roots.retain(|&pid| {
+                        let orphan = processes.get(pid);
+                        orphan.is_some_and(|orphan| !orphan.ignores(Signal::HUP))
+                    });
+                }
+                if spares_later_work {
+                    roots.retain(|&pid| !self.later_work.contains(pid));
+                }
+            }
+            Some(Cleanup::WaitBriefly) | None => {}
         }
         roots
     }

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::cli::RunArgs;
 use crate::config::Settings;
-use crate::model::{Claim, Grant, OnLost, Plan, shell};
+use crate::model::{Claim, Grant, MainProcess, OnLost, Plan, shell};
 use crate::output::{log, tokens};
 use crate::process::nesting::CHAIN;
 use crate::process::{Capture, Grouping, Launcher, StoreAccess, Visibility};
@@ -30,9 +30,15 @@ pub fn prepare(session: &Session, args: &RunArgs, settings: &Settings) -> Launch
         dies_with_parent: plan.command.on_lost == OnLost::Stop,
     };
 
+    let kind = match args.shell_text() {
+        Some(_) => MainProcess::OwnShell,
+        None => MainProcess::Program,
+    };
+
     let run_id = &plan.claim.holder.id;
     Launcher::new(
         program,
+        kind,
         grouping(args, plan),
         run_id,
         capture(args, plan, settings),

@@ -57,6 +57,11 @@ pub(super) fn inherited() -> Inherited {
     INHERITED.get().copied().unwrap_or_default()
 }
 
+/// The signals that were ignored when tasklock started, and that the command therefore ignores too.
+pub fn inherited_ignored_signals() -> SignalSet {
+    inherited().ignored
+}
+
 /// Returns the set of signals that an inbox catches.
 pub(super) fn caught_signals() -> SignalSet {
     let ignored = inherited().ignored;

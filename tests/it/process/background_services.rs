@@ -94,6 +94,53 @@ fn a_service_survives_a_signal_that_the_command_survives(
     assert!(alive(service));
 }
 
+/// If the command itself ignores SIGHUP, all of its workers inherit that, so they aren't services.
+#[rstest]
+#[case::around_tasklock("nohup tasklock --name job -- sh command")]
+#[case::around_the_command("tasklock --name job -- nohup sh command")]
+fn nohup_for_the_whole_job_does_not_spare_its_workers(#[case] command_line: &str) {
+    let host = Host::new(LockFiles);
+    host.work
+        .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
+    host.work
+        .write("command", "trap 'exit 0' INT; sh script & wait");
+    let run = host.shell(&format!("exec {command_line}")).start();
+    host.work.wait_for_pid("pid");
+    let next_run = queue_next_run(&host);
+
+    run.signal(SIGINT);
+
+    expect_lock_held_then_let_step_finish(&host, run.pid(), next_run);
+    run.wait().expect_code(0);
+}
+
+/// Like a REPL, the command goes on after SIGINT. It has survived the signal after one second. Exit
+/// code 130 says that the signal has ended the command after all.
+#[rstest]
+#[case::success(0, true)]
+#[case::failure(1, true)]
+#[case::cancellation(130, false)]
+fn a_signal_that_the_command_has_survived_only_cancels_earlier_work(
+    #[case] code: i32,
+    #[case] later_work_survives: bool,
+) {
+    let host = Host::new(LockFiles);
+    let script = format!(
+        "trap 'is_signalled=1' INT; sleep 1000 & echo $! > earlier
+        until [ -n \"$is_signalled\" ]; do sleep 0.02; done
+        sleep 4; sleep 1000 & echo $! > later; exit {code}"
+    );
+    let run = host.tasklock("--name job").sh(&script).start();
+    let earlier_work = host.work.wait_for_pid("earlier");
+
+    run.signal(SIGINT);
+
+    let finished = run.wait();
+    finished.expect_code(code);
+    assert!(!alive(earlier_work));
+    assert_eq!(alive(host.work.wait_for_pid("later")), later_work_survives);
+}
+
 /// Exit code 124 only suggests a cancellation, so tasklock waits up to `--kill-after` for the remaining
 /// processes, and doesn't signal them.
 #[rstest]

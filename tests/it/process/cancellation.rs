@@ -106,6 +106,25 @@ fn the_step_of_a_script_that_is_killed_directly_gets_sigterm_and_keeps_the_lock(
     assert_eq!(logged_signals(&host), ["TERM"]);
 }
 
+/// The shell of `-c` outlives the script, and turns its death into exit code 137.
+#[test]
+fn the_step_of_a_script_that_is_killed_under_c_gets_sigterm_and_keeps_the_lock() {
+    let host = Host::new(LockFiles);
+    host.work
+        .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
+    let run = host.tasklock("--name job --kill-after 10ms -c");
+    let run = run.arg("sh script; exit $?").start();
+    let step = host.work.wait_for_pid("pid");
+    let next_run = queue_next_run(&host);
+
+    send(process::parent(step).unwrap(), SIGKILL);
+
+    wait_for_logged_signals(&host, 1);
+    expect_lock_held_then_let_step_finish(&host, run.pid(), next_run);
+    run.wait().expect_code(137);
+    assert_eq!(logged_signals(&host), ["TERM"]);
+}
+
 /// timeout(1) passes the signal on to its whole process group, so tasklock must not send another.
 #[rstest]
 fn a_step_under_timeout_gets_sigterm_once(#[values(LockFiles, Redis)] store: Store) {

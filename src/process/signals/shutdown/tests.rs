@@ -7,7 +7,6 @@ use proptest::prelude::*;
 use proptest::sample::{Index, select};
 
 use super::*;
-use crate::sys::SignalSet;
 use crate::sys::process_table::PipeId;
 
 const SESSION: i32 = 2;
@@ -114,7 +113,12 @@ struct World {
 impl World {
     fn new(tree: Vec<Spawn>) -> World {
         let mut world = World {
-            shutdown: Shutdown::new(pid(MAIN), Some(pid(SESSION))),
+            shutdown: Shutdown::new(
+                pid(MAIN),
+                MainProcess::Program,
+                Some(pid(SESSION)),
+                SignalSet::default(),
+            ),
             now: Tick(Duration::from_secs(1000)),
             living: Vec::new(),
             next_pid: MAIN,
