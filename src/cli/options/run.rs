@@ -221,8 +221,8 @@ options! {
         /// unreachable store and wrong settings. Add --record-output to include the job's last lines.
         ///
         /// Nothing is sent for a success, an ordinary skip, or a stop that someone asked for. The next
-        /// run reports a crash as soon as it gets the lock, and everything else is reported after the
-        /// release. Pass an empty string to turn off a hook that is set elsewhere.
+        /// run reports a crash as soon as it gets the lock. A failure is reported after the release, or
+        /// after --kill-after if leftover processes keep the lock. Pass an empty string to turn off a hook that is set elsewhere.
         ///
         /// A URL gets a JSON object whose only field is `text`, with less than 1,900 bytes. tasklock
         /// tries up to four times after a connection error or status 429 or 5xx, and follows no

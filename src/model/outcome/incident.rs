@@ -168,6 +168,11 @@ impl Incident {
         }
     }
 
+    /// Whether the incident says how the command has ended, of which a run reports at most one.
+    pub fn is_about_command(&self) -> bool {
+        matches!(self, Incident::CommandFailed(_) | Incident::Terminated(_))
+    }
+
     /// Whether the run `run_id` lost its lock because someone ran `tasklock stop --force`.
     ///
     /// The run gets the same reply from the store as it would if Redis had lost its data. To tell

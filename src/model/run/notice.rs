@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use super::lease::Expiry;
-use crate::model::{Fence, LossCause, Queued, Slot, StoreError};
+use crate::model::{Fence, LossCause, Queued, Slot, StoreError, Summary};
 use crate::sys::{Pid, Signal, Tick};
 
 /// Something that happened during a run.
@@ -82,6 +82,8 @@ pub enum Notice {
     /// The command was cancelled a while ago, but one of its processes still hasn't exited.
     Leftover {
         pid: Option<Pid>,
+        /// How the run would turn out if that process exited now.
+        summary: Box<Summary>,
     },
     /// The command may have been cancelled, so the lock is kept for a process that it left behind.
     Lingering {

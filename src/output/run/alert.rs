@@ -20,6 +20,19 @@ pub struct Facts<'a> {
     pub summary: Option<&'a Summary>,
     /// How long ago the last crashed run in the history started, if the history was read.
     pub crash_age: Option<Duration>,
+    /// The process that keeps the lock although the command has exited, as in `pid 4121`.
+    pub leftover: Option<String>,
+}
+
+impl<'a> Facts<'a> {
+    pub fn of(plan: &'a Plan, summary: Option<&'a Summary>) -> Facts<'a> {
+        Facts {
+            plan,
+            summary,
+            crash_age: None,
+            leftover: None,
+        }
+    }
 }
 
 /// Describes a run's incidents, as in `"backup" on web3 failed: exit 3 after 12m, command: backup.sh`.
@@ -41,14 +54,18 @@ pub fn for_run(incidents: &[Incident], facts: &Facts<'_>) -> String {
 
     let claim = &facts.plan.claim;
     let retry = facts.summary.and_then(|summary| summary.retry(facts.plan));
+    let leftover = facts.leftover.as_ref();
+    let leftover =
+        leftover.map(|process| format!("; {process} is still running and keeps the lock"));
     format!(
-        "\"{}\" on {} {}{}{}{}",
+        "\"{}\" on {} {}{}{}{}{}",
         escape(claim.name.as_str()),
         host_and_holder(&claim.holder.who),
         clauses.join("; it "),
         program(incidents, facts.plan),
         describe::because(claim.holder.reason.as_deref()),
-        retry.map(next_attempt).unwrap_or_default()
+        retry.map(next_attempt).unwrap_or_default(),
+        leftover.unwrap_or_default()
     )
 }
 

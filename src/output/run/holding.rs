@@ -226,7 +226,7 @@ fn describe_reaction(reaction: Reaction, pid: Option<Pid>) -> String {
 
 /// Names a process in a message. `None` stands for an unidentified process that the command left
 /// running when it exited.
-fn describe_process(pid: Option<Pid>) -> String {
+pub fn describe_process(pid: Option<Pid>) -> String {
     match pid {
         Some(pid) => format!("pid {pid}"),
         None => "what the command left behind".to_owned(),

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use tracing::{debug, info, warn};
 
+pub use self::holding::describe_process;
 pub use self::waiting::WaitDisplay;
 use self::waiting::WaitLog;
 use super::log::ALWAYS;
@@ -116,7 +117,7 @@ impl RunLog {
                 reaction,
             } => holding::timed_out(name, limit, pid, reaction),
             Notice::Unkillable { pid } => holding::unkillable(name, pid),
-            Notice::Leftover { pid } => holding::leftover(name, pid),
+            Notice::Leftover { pid, .. } => holding::leftover(name, pid),
             Notice::Lingering { pid, limit } => holding::lingering(name, pid, limit),
 
             Notice::Released { held_for } => info!(

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! tasklock
-//! ├── lock-notify       runs the hook for a crash or an outage beside the run (messenger.rs)
+//! ├── lock-notify       runs the hook for what can't wait until the end of the run (messenger.rs)
 //! ├── lock-guard:ID     kills everything below it if tasklock is killed       (guard/)
 //! │   └── the command
 //! │       └── …

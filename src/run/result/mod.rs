@@ -31,6 +31,21 @@ pub struct FinishedRun<'a> {
     pub output: Excerpt,
 }
 
+impl<'a> FinishedRun<'a> {
+    /// A run of which nothing is known beyond its `summary`.
+    pub fn new(plan: &'a Plan, started_at: Timestamp, summary: Summary) -> FinishedRun<'a> {
+        FinishedRun {
+            plan,
+            started_at,
+            summary,
+            done_by: None,
+            command_pid: None,
+            series_length: None,
+            output: Excerpt::default(),
+        }
+    }
+}
+
 /// Looks up the success that has made a run unnecessary. Returns `None` for any other kind of `skip`.
 pub(super) fn find_done_by(
     skip: &Skip,

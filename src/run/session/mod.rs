@@ -155,24 +155,25 @@ impl Session {
     }
 
     /// Starts the command with the extra environment `variables`, and supervises it. `grant` is the
-    /// value that [`Session::acquire`] returned.
+    /// value that [`Session::acquire`] returned. Each notice is passed to `observe`, which must not block.
     pub fn run_command(
         &mut self,
         mut launcher: Launcher,
         grant: Option<&Grant>,
         variables: &[Variable],
+        observe: impl FnMut(&Notice),
     ) -> Result<Summary> {
         let slot = grant.and_then(|grant| serde_json::to_value(HeldSlot::new(grant.slot)).ok());
         launcher.begin(variables.to_vec(), self.worker.lock_file(), slot);
 
         self.stage = Stage::Launching(Box::new(launcher));
-        self.drive_to_end(Vec::new())
+        self.drive_to_end(Vec::new(), observe)
     }
 
     /// Supervises a job that is already running until it finishes, and then releases the lock.
     pub fn supervise(&mut self, job: Result<Job, Failure>) -> Result<Summary> {
         let started = self.adopt(job);
-        self.drive_to_end(vec![started])
+        self.drive_to_end(vec![started], |_| {})
     }
 
     fn adopt(&mut self, job: Result<Job, Failure>) -> Event {
@@ -184,8 +185,12 @@ impl Session {
         }))
     }
 
-    fn drive_to_end(&mut self, events: Vec<Event>) -> Result<Summary> {
-        let error = match self.drive(events, |_| {}) {
+    fn drive_to_end(
+        &mut self,
+        events: Vec<Event>,
+        observe: impl FnMut(&Notice),
+    ) -> Result<Summary> {
+        let error = match self.drive(events, observe) {
             Ok(Break(summary)) => return Ok(summary),
             Ok(Continue(_)) => anyhow!("the command was started twice"),
             Err(error) => error,

@@ -107,6 +107,7 @@ impl Running {
             self.leftovers = Leftovers::Reported;
             cx.notify_problem(Notice::Leftover {
                 pid: self.command.pid(),
+                summary: Box::new(self.command.summary(&self.lock, cx)),
             });
         }
         Phase::Running(self)

@@ -1,10 +1,13 @@
-//! Reads what a notification needs from the lock's history.
+//! Reads what a notification needs from the store.
 
 use std::time::Duration;
 
+use super::notification::Notification;
 use crate::cli::options::HookSetting;
 use crate::config::Settings;
-use crate::model::{Assessment, Claim, Detail, Incident, Status, failures_in_a_row};
+use crate::model::{
+    Assessment, Claim, Detail, Excerpt, HookEvent, Incident, Status, failures_in_a_row,
+};
 use crate::run::result::FinishedRun;
 
 /// The longest that a request to the store may delay a notification.
@@ -36,7 +39,46 @@ pub(super) fn read_status_if_needed(
     read_status(&run.plan.claim, settings)
 }
 
-pub(super) fn read_status(claim: &Claim, settings: &Settings) -> Option<Status> {
+/// Adds what the store knows to a message that is sent while the run is under way.
+pub(super) fn complete_early_message(
+    notification: &mut Notification,
+    claim: &Claim,
+    settings: &Settings,
+) {
+    if notification.event == HookEvent::Outage {
+        return;
+    }
+    let Some(status) = read_status(claim, settings) else {
+        return;
+    };
+
+    if notification.event == HookEvent::Crashed {
+        notification.failures = Some(failures_up_to_last_crash(&status));
+    } else {
+        // The history won't have this run's failure until the lock is released.
+        notification.failures = Some(status.failures_in_a_row.saturating_add(1));
+        notification.output = read_live_output(claim, &status, settings).unwrap_or_default();
+    }
+}
+
+/// The output that the run of `claim` has uploaded so far.
+fn read_live_output(claim: &Claim, status: &Status, settings: &Settings) -> Option<Excerpt> {
+    let fence = status.slot_of(&claim.token)?.fence;
+
+    let mut store = settings.location.open(|_| {});
+    let timeout = settings.store_timeout.min(STORE_TIMEOUT_MAX);
+    let live = store
+        .admin()
+        .saved_output(&claim.name, timeout)
+        .ok()?
+        .live?;
+    (live.fence == fence).then_some(Excerpt {
+        text: live.text,
+        is_cut: live.is_cut,
+    })
+}
+
+fn read_status(claim: &Claim, settings: &Settings) -> Option<Status> {
     // The run itself has already shown the store's warnings.
     let mut store = settings.location.open(|_| {});
     let timeout = settings.store_timeout.min(STORE_TIMEOUT_MAX);
@@ -70,7 +112,7 @@ pub(super) fn count_failures(run: &FinishedRun<'_>, status: Option<&Status>) -> 
 }
 
 /// The number of failures in a row at the time of the crash. A quick job may have finished since.
-pub(super) fn failures_up_to_last_crash(status: &Status) -> u32 {
+fn failures_up_to_last_crash(status: &Status) -> u32 {
     let newest_first = status.runs.iter().rev();
     let from_crash = newest_first.skip_while(|run| run.assessment() != Assessment::Crash);
     failures_in_a_row(from_crash).max(1)

@@ -3,10 +3,11 @@
 //! Every incident gives one message, and a healthy system gives none. Where we can't have both, a
 //! duplicate is better than silence.
 //!
-//! Most messages are sent after the lock has been released, but two can't wait that long. A job that
+//! Most messages are sent after the lock has been released, but three can't wait that long. A job that
 //! crashes every time never reaches its end, and neither does a standby that has taken over, so the
 //! crash of the previous run is reported as soon as the lock is granted. Likewise, a waiter reports
-//! an outage while it lasts. A [`Messenger`] delivers these *early* messages beside the run.
+//! an outage while it lasts, and a failure is reported if the job's leftover processes refuse to exit.
+//! A [`Messenger`] delivers these *early* messages beside the run.
 //! If a run finds crashes in several slots, its message names only one of them.
 //!
 //! | File | What it does |
@@ -15,7 +16,7 @@
 //! | this file | decides when a run sends a message |
 //! | `check.rs` | sends the message of `status --alert` |
 //! | `nested.rs` | keeps nested runs from reporting the same incident |
-//! | `history.rs` | counts the failures in a row |
+//! | `history.rs` | reads what a message needs from the store, such as the failures in a row |
 //! | `notification.rs` | builds a message |
 //! | `delivery.rs` | passes a message to the hook |
 //! | `webhook/` | posts a message if the hook is a URL |
@@ -45,22 +46,25 @@ use crate::cli::options::HookSetting;
 use crate::config::{Layers, Setting, Settings};
 use crate::exit::{Code, Exit, NothingRun};
 use crate::model::{
-    EventCode, Failure, Grant, HookEvent, Incident, Notice, Plan, RunOutcome, Subscription, redact,
+    EventCode, Failure, Grant, HookEvent, Incident, Notice, Plan, RunOutcome, Subscription,
+    Summary, redact,
 };
 use crate::output::log;
 use crate::output::run::alert::{self, Facts};
+use crate::output::run::describe_process;
 use crate::process::messenger::Messenger;
 use crate::sys::spawn::Variable;
-use crate::sys::{Signal, Tick};
+use crate::sys::{Pid, Signal, Tick};
 
 /// Sends the notifications of a run that has a hook.
 pub(crate) struct Notifier<'a> {
     hook: HookSetting<'a>,
     plan: &'a Plan,
+    args: &'a RunArgs,
     settings: &'a Settings,
     started_at: Timestamp,
     waiting_since: Tick,
-    /// `None` if the messenger couldn't be started, or is no longer needed.
+    /// `None` if the messenger couldn't be started.
     messenger: Option<Messenger<Notification>>,
     /// The incidents that were passed to the messenger, oldest first.
     early_incidents: Vec<Incident>,
@@ -81,18 +85,16 @@ impl<'a> Notifier<'a> {
     ) -> Option<Notifier<'a>> {
         let hook = args.options.output.hook().filter(|_| !is_in_hook())?;
 
-        // The messenger counts the failures itself, so that the request can't delay the job.
+        // The messenger reads the store itself, so that the requests can't delay the job.
         let messenger = Messenger::spawn(|mut notification: Notification| {
-            if notification.event == HookEvent::Crashed {
-                let status = history::read_status(&plan.claim, settings);
-                notification.failures = status.as_ref().map(history::failures_up_to_last_crash);
-            }
+            history::complete_early_message(&mut notification, &plan.claim, settings);
             deliver(&notification, hook.command, &settings.exports)
         });
 
         Some(Notifier {
             hook,
             plan,
+            args,
             settings,
             started_at,
             waiting_since: Tick::now(),
@@ -103,15 +105,19 @@ impl<'a> Notifier<'a> {
         })
     }
 
-    /// Reports each long outage once. Call this for each notice while the run waits for the lock.
+    /// Reports what can't wait for the end of the run. Call this for each notice.
     pub(crate) fn observe(&mut self, notice: &Notice) {
-        if let Notice::WaitingForStore { error, outage } = notice
-            && outage.is_long
-            && self.outage_since != Some(outage.since)
-            && self.hook.subscription.includes(HookEvent::Outage)
-        {
-            self.outage_since = Some(outage.since);
-            self.report_early(Incident::WaitingForStore(error.clone()), None);
+        match notice {
+            Notice::WaitingForStore { error, outage }
+                if outage.is_long
+                    && self.outage_since != Some(outage.since)
+                    && self.hook.subscription.includes(HookEvent::Outage) =>
+            {
+                self.outage_since = Some(outage.since);
+                self.report_before_command(Incident::WaitingForStore(error.clone()), None);
+            }
+            Notice::Leftover { pid, summary } => self.report_stuck_job(summary, *pid),
+            _ => {}
         }
     }
 
@@ -119,17 +125,12 @@ impl<'a> Notifier<'a> {
     /// command's environment.
     pub(crate) fn before_command(&mut self, grant: Option<&Grant>) -> Option<Variable> {
         if let Some(crash) = grant.and_then(Grant::unreported_crash) {
-            self.report_early(crash, grant);
-        }
-
-        // An idle messenger would only use up a process that the job may need.
-        if self.early_incidents.is_empty() {
-            self.messenger = None;
+            self.report_before_command(crash, grant);
         }
         self.nested.as_ref().map(NestedRuns::variable)
     }
 
-    fn report_early(&mut self, incident: Incident, grant: Option<&Grant>) {
+    fn report_before_command(&mut self, incident: Incident, grant: Option<&Grant>) {
         let name = self.plan.claim.name.as_str();
         let waited = Tick::now().since(self.waiting_since);
         let fence = grant.map(|grant| grant.fence.0);
@@ -138,40 +139,71 @@ impl<'a> Notifier<'a> {
             report = report.with_outcome(RunOutcome::Vanished.json_name());
         }
 
-        let facts = Facts {
-            plan: self.plan,
-            summary: None,
-            crash_age: None,
+        self.send_early(incident, &Facts::of(self.plan, None), &report);
+    }
+
+    /// Reports a failed job whose `leftover` process keeps the lock, possibly for good.
+    fn report_stuck_job(&mut self, summary: &Summary, leftover: Option<Pid>) {
+        let Some(incident) = summary
+            .incidents(None)
+            .into_iter()
+            .find(Incident::is_about_command)
+        else {
+            return;
         };
-        let notification = Notification::of_run(slice::from_ref(&incident), &facts, &report);
+        if !self.is_for_hook(&incident, summary) {
+            return;
+        }
+
+        let run = FinishedRun::new(self.plan, self.started_at, summary.clone());
+        let facts = Facts {
+            leftover: Some(describe_process(leftover)),
+            ..Facts::of(self.plan, Some(summary))
+        };
+        self.send_early(
+            incident,
+            &facts,
+            &Report::new(&run, self.args, self.settings),
+        );
+    }
+
+    fn send_early(&mut self, incident: Incident, facts: &Facts<'_>, report: &Report<'_>) {
+        let notification = Notification::of_run(slice::from_ref(&incident), facts, report);
         if let (Some(messenger), Some(notification)) = (&mut self.messenger, notification) {
             messenger.send(&notification);
         }
         self.early_incidents.push(incident);
     }
 
-    /// Waits for the hooks that are still running, and logs how each has fared. Returns the crash if
-    /// it has to be reported again. An outage isn't repeated, because it is either over or has ended
-    /// the run.
+    /// Whether this run's hook has to hear of `incident`.
+    fn is_for_hook(&self, incident: &Incident, summary: &Summary) -> bool {
+        self.hook.subscription.includes(incident.event())
+            && !nested::is_left_to_enclosing_run(incident, summary)
+    }
+
+    /// Waits for the hooks that are still running, and logs how each has fared. Then corrects the
+    /// run's final `incidents`, which lose a failure that has been reported, and gain a crash that has
+    /// to be reported again. An outage isn't repeated, because it is either over or has ended the run.
     ///
     /// `interrupted_by` is the signal that has ended the job, if any.
-    fn finish_early(&mut self, interrupted_by: Option<Signal>) -> Option<Incident> {
+    fn finish_early(&mut self, incidents: &mut Vec<Incident>, interrupted_by: Option<Signal>) {
         let results = match self.messenger.take() {
             Some(messenger) => messenger.finish(interrupted_by),
             None => Vec::new(),
         };
 
         let mut results = results.into_iter();
-        let mut unreported_crash = None;
         for incident in self.early_incidents.drain(..) {
             let result = results.next();
             let is_unwanted = matches!(&result, Some(Err(failure)) if failure.is_deliberate);
-            let is_delivered = result.is_some_and(log_result);
-            if !is_delivered && !is_unwanted && incident.event() == HookEvent::Crashed {
-                unreported_crash = Some(incident);
+            let is_settled = result.is_some_and(log_result) || is_unwanted;
+
+            if is_settled && incident.is_about_command() {
+                incidents.retain(|incident| !incident.is_about_command());
+            } else if !is_settled && incident.event() == HookEvent::Crashed {
+                incidents.push(incident);
             }
         }
-        unreported_crash
     }
 }
 
@@ -198,7 +230,7 @@ pub(crate) fn after_run(
     };
 
     // Wait for the earlier messages, so that a recovery can't arrive before its crash.
-    incidents.extend(notifier.finish_early(run.summary.interrupted_by));
+    notifier.finish_early(&mut incidents, run.summary.interrupted_by);
 
     let hook = notifier.hook;
     let claim = &run.plan.claim;
@@ -208,22 +240,18 @@ pub(crate) fn after_run(
     }
 
     let mut unreported = incidents.clone();
-    if let Some(nested) = notifier.nested {
+    if let Some(nested) = notifier.nested.take() {
         nested.remove_handled(&mut unreported, run);
     }
     let terminated_by = nested::terminated_by(&unreported);
 
     for list in [&mut incidents, &mut unreported] {
-        list.retain(|incident| {
-            hook.subscription.includes(incident.event())
-                && !nested::is_left_to_enclosing_run(incident, &run.summary)
-        });
+        list.retain(|incident| notifier.is_for_hook(incident, &run.summary));
     }
 
     let facts = Facts {
-        plan: run.plan,
-        summary: Some(&run.summary),
         crash_age: status.as_ref().and_then(history::last_crash_age),
+        ..Facts::of(run.plan, Some(&run.summary))
     };
     let report = Report::new(run, args, settings);
     if let Some(mut notification) = Notification::of_run(&unreported, &facts, &report) {

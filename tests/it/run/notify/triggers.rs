@@ -5,7 +5,7 @@ use rstest::rstest;
 use serde_json::Value;
 
 use super::{expect_no_notification, expect_one_notification, take_notifications, with_notify};
-use crate::support::{Host, Job, LockFiles, NO_SERVER, Redis, Store};
+use crate::support::{Host, Job, LockFiles, NO_SERVER, Redis, Store, wait_until};
 
 #[rstest]
 fn each_failure_is_reported_and_counted_until_the_next_success(
@@ -113,5 +113,48 @@ fn ctrl_c_is_not_reported_even_if_the_command_handles_it() {
     terminal.type_keys("\x03");
 
     assert_eq!(terminal.wait().code(), Some(1));
+    expect_no_notification(&host);
+}
+
+/// The worker ignores the SIGTERM that the crash of its script earns it. It could keep the lock for good,
+/// so the failure can't wait for the release. The job's output is uploaded every ten seconds.
+#[rstest]
+fn a_crash_is_reported_once_while_its_leftovers_keep_the_lock(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    host.work.write(
+        "worker",
+        "trap '' TERM; echo $$ >pid; until [ -e end ]; do sleep 0.02; done",
+    );
+    let hook = format!(
+        "printenv TASKLOCK_OUTPUT >output; {}",
+        super::RECORDING_HOOK
+    );
+    let run = host
+        .tasklock("--name job --kill-after 10ms --record-output --notify")
+        .arg(hook);
+    let run = run.sh("echo out of memory >&2; sh worker & until [ -e crash ]; do sleep 0.02; done; kill -9 $$").start();
+    let worker = host.work.wait_for_pid("pid");
+    wait_until!(
+        host.tasklock("logs job")
+            .run()
+            .stdout
+            .contains("out of memory")
+    );
+
+    host.work.write("crash", "");
+
+    super::wait_for_notification(&host);
+    let notification = expect_one_notification(&host, "failed: killed by KILL");
+    let text = notification["text"].as_str().unwrap();
+    assert!(text.contains(&format!("pid {worker}")), "{text}");
+    assert_eq!(notification["event"], "failed");
+    assert_eq!(notification["TASKLOCK_FAILURES"], "1");
+    assert_eq!(host.work.read("output"), "out of memory\n");
+    host.expect_held("job");
+
+    host.work.write("end", "");
+    run.wait().expect_signal(Signal::SIGKILL);
     expect_no_notification(&host);
 }
