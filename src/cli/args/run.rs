@@ -77,11 +77,13 @@ impl RunArgs {
 }
 
 /// The shell for `-c`. sudo and systemd set SHELL to the user's login shell, which for a service
-/// account is a program that refuses to run anything.
+/// account is a program that runs nothing.
 fn user_shell() -> OsString {
+    const NOT_SHELLS: [&str; 3] = ["nologin", "false", "true"];
+
     let shell = env::var_os("SHELL").unwrap_or_default();
     match Path::new(&shell).file_name() {
-        Some(name) if name != "nologin" && name != "false" => shell,
+        Some(name) if !NOT_SHELLS.map(OsStr::new).contains(&name) => shell,
         _ => "/bin/sh".into(),
     }
 }

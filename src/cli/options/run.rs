@@ -174,7 +174,7 @@ options! {
         ///
         /// Put the whole job in quotes, as in `-c './dump | gzip >db.gz'`, so that its pipes,
         /// redirections and `&&` happen under the lock. TEXT runs in `$SHELL`, or in `/bin/sh` if
-        /// SHELL is unset, empty, `nologin` or `false`.
+        /// SHELL is unset, empty, `nologin`, `false` or `true`.
         #[option(COMMAND = "command", parser = values::shell_text(),
             value_name = "TEXT", short = 'c', kind = ShellCommand, common)]
         pub(in crate::cli) shell_text: Option<OsString>,

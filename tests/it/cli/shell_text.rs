@@ -29,6 +29,7 @@ fn a_skipped_run_does_no_part_of_the_text(#[values(LockFiles, Redis)] store: Sto
 #[case(Some(""), "/bin/sh\n")]
 #[case(Some("/usr/sbin/nologin"), "/bin/sh\n")]
 #[case(Some("/bin/false"), "/bin/sh\n")]
+#[case(Some("/bin/true"), "/bin/sh\n")]
 fn the_text_runs_in_the_users_shell(#[case] shell: Option<&str>, #[case] expected: &str) {
     let host = Host::new(LockFiles);
     let mut run = host.tasklock("--name job --command").arg("echo $0");
