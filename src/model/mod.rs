@@ -58,4 +58,4 @@ pub use self::run::lease;
 pub use self::run::notice::{Notice, Outage, Reaction, ReleaseFailure, Repeat};
 pub use self::run::plan::{CommandPolicy, OnLost, OnUnavailable, Plan, Wait};
 pub use self::text::excerpt::{Excerpt, last_line};
-pub use self::text::{duration, pasted, printable, redact, shell};
+pub use self::text::{duration, pasted, printable, redact, secret_values, shell};

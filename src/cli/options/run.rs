@@ -283,7 +283,8 @@ options! {
         /// Save the end of the output for tasklock logs
         ///
         /// tasklock saves about 16 KB after a failure, and every 10 seconds during the job.
-        /// Everyone with access to Redis can read it, and tasklock can't mask every secret.
+        /// Everyone with access to Redis can read it, and tasklock masks only the secrets that it
+        /// can recognize, such as the value of PGPASSWORD.
         ///
         /// This option implies --record-last-line. Standard output is saved only if it goes to the
         /// same place as standard error, and nothing is saved at a terminal.

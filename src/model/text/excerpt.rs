@@ -3,13 +3,11 @@
 //! Each line is first reduced to what a terminal would show, then masked, and only then shortened,
 //! because a secret can't be recognized once a colour code or a cut has split it.
 
-use std::cmp::Reverse;
-
 use serde::{Deserialize, Serialize};
 
 use super::printable::is_printable;
 use super::shell::before_killed_command;
-use crate::model::{Token, redact};
+use crate::model::redact;
 
 /// The most that is saved of a single line, so that one line can't push out all the others.
 const LINE_BYTES: usize = 2000;
@@ -111,12 +109,15 @@ impl Excerpt {
 
 /// Returns the last line of `output` that contains a letter or digit, masked as in an [`Excerpt`].
 pub fn last_line(output: &[u8], secrets: &[String]) -> Option<String> {
-    // Split on `\r` too, because progress bars end each update with a bare `\r`.
-    let line = String::from_utf8_lossy(output)
-        .rsplit(['\n', '\r'])
-        .map(without_control_codes)
-        .find(|line| line.contains(char::is_alphanumeric) && before_shell_text(line).is_none())?;
-    Some(shorten(&mask_secrets(line.trim(), secrets), LINE_BYTES))
+    let output = String::from_utf8_lossy(output);
+    let lines = output.rsplit('\n').map(last_state);
+
+    // Trim only after masking, because bash's report of a killed pipeline is recognized by its indent.
+    let line = lines
+        .filter(|line| before_shell_text(line).is_none())
+        .map(|line| mask_secrets(&line, secrets))
+        .find(|line| line.contains(char::is_alphanumeric))?;
+    Some(shorten(line.trim(), LINE_BYTES))
 }
 
 /// Whether `line` has a word such as `ERROR`, `OSError` or `level=fatal`, or names a common cause of
@@ -194,7 +195,7 @@ fn last_state(line: &str) -> String {
 
 /// Hides the passwords in URLs, the values in `secrets`, and the text of `-c`.
 fn mask_secrets(line: &str, secrets: &[String]) -> String {
-    let mut line = if let Some(location) = before_shell_text(line) {
+    let line = if let Some(location) = before_shell_text(line) {
         format!("{location}`…'")
     } else if let Some(status) = before_killed_command(line) {
         format!("{status} …")
@@ -202,16 +203,7 @@ fn mask_secrets(line: &str, secrets: &[String]) -> String {
         shorten(line, SEARCHED_BYTES)
     };
 
-    // The known values come first, because one of them may be a URL that the next step would alter.
-    // A value can contain another value, so the longest go first.
-    let mut secrets = Vec::from_iter(secrets);
-    secrets.sort_by_key(|secret| Reverse(secret.len()));
-    for secret in secrets {
-        if secret.len() >= Token::MIN_LENGTH {
-            line = line.replace(secret, "…");
-        }
-    }
-    let line = redact::hide_passwords(&line);
+    let line = redact::hide_passwords_and_values(&line, secrets);
 
     // A nested run has a token of its own, which `env` or `set -x` shows in this form.
     match line.split_once(TOKEN_ASSIGNMENT) {

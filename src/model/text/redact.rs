@@ -33,7 +33,7 @@ pub fn hide_credentials(text: &str) -> String {
     } else {
         cut_after(text, &[TOKEN_MARKER])
     };
-    hide_in_urls(&text, InDoubt::KeepLink)
+    hide(&text, secrets_in_urls(&text, InDoubt::KeepLink))
 }
 
 fn cut_after(text: &str, markers: &[&str]) -> String {
@@ -59,7 +59,17 @@ pub fn hide_assigned_value(arg: &str) -> Option<String> {
 /// Hides the credentials of every URL in `text`, as in `redis://user:…@host` or
 /// `https://host/?token=…`, and keeps the rest.
 pub fn hide_passwords(text: &str) -> String {
-    hide_in_urls(text, InDoubt::Hide)
+    hide_passwords_and_values(text, &[])
+}
+
+/// Like [`hide_passwords`], but also hides every occurrence of the known secrets in `values`.
+pub fn hide_passwords_and_values(text: &str, values: &[String]) -> String {
+    let mut secrets = secrets_in_urls(text, InDoubt::Hide);
+    for value in values.iter().filter(|value| !value.is_empty()) {
+        let matches = text.match_indices(value.as_str());
+        secrets.extend(matches.map(|(start, _)| start..start + value.len()));
+    }
+    hide(text, secrets)
 }
 
 /// What to do with `https://a:1/b@c`, which has either a port or a password with a slash in it.
@@ -69,9 +79,7 @@ enum InDoubt {
     Hide,
 }
 
-fn hide_in_urls(text: &str, in_doubt: InDoubt) -> String {
-    // Every search needs the original text, because one kind of secret can contain what looks like
-    // the start of another kind.
+fn secrets_in_urls(text: &str, in_doubt: InDoubt) -> Vec<Range<usize>> {
     let mut secrets = secrets_in_logins(text, in_doubt);
     secrets.extend(secrets_in_oracle_logins(text));
     let mut offset = 0;
@@ -81,12 +89,18 @@ fn hide_in_urls(text: &str, in_doubt: InDoubt) -> String {
         }
         offset += word.len();
     }
+    secrets
+}
+
+/// Replaces the `secrets`, which may overlap, with ellipses. Every search has to run on the original
+/// `text`, because one kind of secret can contain what looks like the start of another kind.
+fn hide(text: &str, mut secrets: Vec<Range<usize>>) -> String {
     secrets.sort_by_key(|secret| secret.start);
 
     let mut hidden = String::new();
     let mut position = 0;
     for secret in secrets {
-        if secret.start > position {
+        if secret.start > position || hidden.is_empty() {
             hidden += &text[position..secret.start];
             hidden.push('…');
         }
@@ -278,7 +292,7 @@ fn secrets_in_options(word: &str) -> Vec<Range<usize>> {
     for (&start, end) in starts.iter().zip(ends) {
         let part = &word[start..end];
         match part.split_once('=') {
-            Some((name, _)) if is_secret_option(&name[1..]) => {
+            Some((name, _)) if is_secret_name(&name[1..]) => {
                 is_in_secret = true;
                 secrets.push(start + name.len() + 1..end);
             }
@@ -291,9 +305,10 @@ fn secrets_in_options(word: &str) -> Vec<Range<usize>> {
     secrets
 }
 
-fn is_secret_option(name: &str) -> bool {
+/// Whether `name`, which belongs to an option in a URL or to a variable, suggests a secret.
+pub(super) fn is_secret_name(name: &str) -> bool {
     // These only count as whole words, so that `bypass` and `issueKey` stay readable.
-    const WORDS: &[&str] = &["pass", "dbpass", "pwd", "auth", "sig", "key"];
+    const WORDS: &[&str] = &["pass", "dbpass", "sshpass", "pwd", "auth", "sig", "key"];
     const ENDINGS: &[&str] = &[
         "password",
         "passwd",
@@ -306,6 +321,7 @@ fn is_secret_option(name: &str) -> bool {
         "accountkey",
         "privatekey",
         "secretkey",
+        "secret_key_base",
     ];
 
     let name = name.to_ascii_lowercase();

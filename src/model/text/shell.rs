@@ -71,7 +71,9 @@ fn is_plain_assignment(word: &str) -> bool {
 
     let is_name = name.starts_with(|c: char| !c.is_ascii_digit())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-    is_name && is_plain_value(value)
+
+    // An empty value may be a stray space, which would make the real value look like the program.
+    is_name && !value.is_empty() && is_plain_value(value)
 }
 
 /// Whether `value` certainly ends at the next space, as `$PATH:/opt/bin` does.

@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::cli::RunArgs;
 use crate::config::Settings;
-use crate::model::{Claim, Grant, MainProcess, OnLost, Plan, shell};
+use crate::model::{Claim, Grant, MainProcess, OnLost, Plan, Token, secret_values, shell};
 use crate::output::{log, tokens};
 use crate::process::nesting::CHAIN;
 use crate::process::{Capture, Grouping, Launcher, StoreAccess, Visibility};
@@ -97,13 +97,25 @@ fn secrets(args: &RunArgs, plan: &Plan, settings: &Settings) -> Vec<String> {
     let shell_text = args.shell_text().unwrap_or_default().to_string_lossy();
     let mut secrets = shell::lines_with_arguments(&shell_text);
 
-    secrets.extend(env::var("TASKLOCK_TOKEN"));
     secrets.push(plan.claim.token.as_str().to_owned());
 
     for hook in settings.all_hooks() {
         if let Ok(Some(webhook)) = Webhook::parse(hook) {
             secrets.extend(webhook.secrets());
         }
+    }
+    // A very short line or query is no secret, and masking it would garble the output.
+    secrets.retain(|secret| secret.len() >= Token::MIN_LENGTH);
+
+    for (name, value) in env::vars_os() {
+        secrets.extend(secret_values::of_variable(
+            &name.to_string_lossy(),
+            &value.to_string_lossy(),
+        ));
+    }
+    // An argument may be a shell command too, as in `sh -c TEXT`.
+    for arg in args.argv() {
+        secrets.extend(secret_values::assigned_in(&arg.to_string_lossy()));
     }
     secrets
 }

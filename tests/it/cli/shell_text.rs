@@ -50,6 +50,7 @@ fn the_history_shows_the_program_but_no_argument_or_assignment() {
         ("./poll; : redis://:secret@localhost", "./poll"),
         ("cd . && KEY=secret PATH=$PATH:/opt ./poll", "./poll"),
         ("KEY=secret", "/bin/sh"),
+        ("KEY= secret ./poll || :", "/bin/sh"),
         ("KEY='a secret b' ./poll", "/bin/sh"),
         ("KEY=a\\ secret ./poll", "/bin/sh"),
         ("KEY=a\rsecret ./poll", "/bin/sh"),

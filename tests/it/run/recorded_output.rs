@@ -164,6 +164,7 @@ fn the_command_that_bash_repeats_after_it_was_killed_is_masked(#[case] text: &st
     let logs = host.tasklock("logs job").run();
     logs.expect_in_stdout("Killed")
         .expect_not_printed("hunter2");
+    assert!(!last_line_in_history(&host).contains("hunter2"));
 }
 
 #[test]
@@ -181,4 +182,77 @@ fn the_webhook_of_another_lock_is_masked() {
 
     let logs = host.tasklock("logs job").run();
     logs.expect_in_stdout("notify = '…'");
+}
+
+#[rstest]
+#[case::password("PGPASSWORD", "hunter2", "+ : … end")]
+#[case::token("GITHUB_TOKEN", "ghp_hunter2", "+ : … end")]
+#[case::key("aws_secret_access_key", "hunter2/x", "+ : … end")]
+#[case::pwd("MYSQL_PWD", "hunter2", "+ : … end")]
+#[case::quote("REDISCLI_AUTH", "it's hunter2", "+ : '…' end")]
+#[case::several_lines("SSH_KEY", "hunter2 one\nhunter2 two", "+ : '…\n…' end")]
+#[case::too_short("USE_TOKEN", "true", "+ : true end")]
+#[case::ordinary_name("MONKEY", "production", "+ : production end")]
+fn the_value_of_a_secret_environment_variable_is_masked(
+    #[case] name: &str,
+    #[case] value: &str,
+    #[case] recorded: &str,
+) {
+    let host = Host::new(LockFiles);
+    let job = host
+        .tasklock("--name job --record-output --notify")
+        .arg("printenv TASKLOCK_OUTPUT >sent");
+    let script = format!("pwd >&2; set -x; : \"${name}\" end; {{ exit 1; }} 2>/dev/null");
+
+    let run = job
+        .args(["bash", "-c", &script])
+        .env(name, value)
+        .env("PWD", host.work.path())
+        .run();
+
+    assert!(!run.stderr.contains('…'), "{run}");
+    let logs = host.tasklock("logs job").run();
+    logs.expect_in_stdout(recorded)
+        .expect_in_stdout(host.work.path().to_str().unwrap());
+    assert!(host.work.read("sent").contains(recorded));
+    assert!(!last_line_in_history(&host).contains("hunter2"));
+}
+
+#[rstest]
+#[case::plain("PGPASSWORD=hunter2 ./job")]
+#[case::exported("cd . && export PGPASSWORD=hunter2; ./job")]
+#[case::quoted(r#"PGPASSWORD='a hunter2;'"\$\x"\ y ./job"#)]
+#[case::stray_space("PGPASSWORD= hunter2 ./job")]
+fn a_secret_that_the_text_of_c_assigns_is_masked(#[case] text: &str) {
+    let host = Host::new(LockFiles);
+    host.work.program(
+        "job",
+        "#!/bin/sh\nprintf 'login %s refused\\n' \"$PGPASSWORD\" >&2; exit 1",
+    );
+
+    let run = host
+        .tasklock("--name job --record-output -c")
+        .arg(text)
+        .run();
+
+    run.expect_in_stderr("hunter2");
+    for subcommand in ["logs job", "history job", "history --json job"] {
+        let shown = host.tasklock(subcommand).run();
+        shown.expect_in_stdout(" …").expect_not_printed("hunter2");
+    }
+}
+
+#[test]
+fn masking_a_value_does_not_keep_a_password_in_a_url_from_being_recognized() {
+    let host = Host::new(LockFiles);
+    let job = host
+        .tasklock("--name job --record-output")
+        .env("DB_PASSWORD", "password");
+
+    job.sh("echo 'https://h/?password=hunter2' >&2; exit 1")
+        .run();
+
+    host.tasklock("logs job")
+        .run()
+        .expect_in_stdout("https://h/?…=…");
 }
