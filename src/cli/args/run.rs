@@ -49,6 +49,12 @@ impl RunArgs {
         self.options.launch.shell_text.as_deref()
     }
 
+    /// Whether the text of `-c` runs several commands.
+    pub fn is_compound(&self) -> bool {
+        self.shell_text()
+            .is_some_and(|text| !shell::is_single_command(&text.to_string_lossy()))
+    }
+
     /// The program that `status` and the history show for this run.
     pub fn shown_program(&self) -> OsString {
         let Some(text) = self.shell_text() else {

@@ -48,6 +48,9 @@ pub struct CommandPolicy {
     pub success_codes: Vec<u8>,
     /// Whether the job is a script under `acquire --while`, rather than our own command.
     pub is_script: bool,
+    /// Whether `-c` runs several commands, so that the exit status may not be that of the program that
+    /// the lock's holder is named after.
+    pub is_compound: bool,
 }
 
 impl Default for CommandPolicy {
@@ -58,6 +61,7 @@ impl Default for CommandPolicy {
             on_lost: OnLost::Stop,
             success_codes: Vec::new(),
             is_script: false,
+            is_compound: false,
         }
     }
 }

@@ -17,6 +17,25 @@ pub fn is_shell_word(word: &str) -> bool {
 /// which may be a password. Quotes, backslashes and substitutions make it hard to tell where a word
 /// ends, so this function returns `None` as soon as it meets one.
 pub fn first_program(text: &str) -> Option<&str> {
+    let remaining = after_preamble(text);
+    let program = remaining.first()?.split([';', '|', '&']).next()?;
+    let is_plain = !program.is_empty() && program.chars().all(is_path_character);
+    (is_plain && !is_shell_word(program)).then_some(program)
+}
+
+/// Whether the shell command `text` runs nothing after its first program, so that its exit status is
+/// that program's. An operator in quotes counts too, which errs on the side of `false`.
+pub fn is_single_command(text: &str) -> bool {
+    let command = after_preamble(text).join(" ");
+    let without_redirections = command.replace(">&", "").replace("&>", "");
+    !without_redirections
+        .trim_end_matches(';')
+        .contains([';', '|', '&'])
+        && !text.trim().contains('\n')
+}
+
+/// The words of `text`, from the first that is neither an assignment nor part of `cd DIR &&`.
+fn after_preamble(text: &str) -> Vec<&str> {
     let words = text.split([' ', '\t', '\n']);
     let words = Vec::from_iter(words.filter(|word| !word.is_empty()));
 
@@ -25,13 +44,9 @@ pub fn first_program(text: &str) -> Option<&str> {
         remaining = match remaining {
             ["cd", directory, "&&", rest @ ..] if is_plain_value(directory) => rest,
             [word, rest @ ..] if is_plain_assignment(word) => rest,
-            _ => break,
+            _ => return remaining.to_vec(),
         };
     }
-
-    let program = remaining.first()?.split([';', '|', '&']).next()?;
-    let is_plain = !program.is_empty() && program.chars().all(is_path_character);
-    (is_plain && !is_shell_word(program)).then_some(program)
 }
 
 /// The lines of the shell command `text` that may contain a password. A shell may repeat them, as fish

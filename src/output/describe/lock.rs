@@ -50,7 +50,7 @@ pub fn details(name: &LockName, lock: &Status) -> String {
     lines.extend(queue_lines(lock));
     lines.extend(history_lines(lock));
     lines.extend(sequence_lines(lock));
-    lines.extend(absences(lock));
+    lines.extend(absences(lock, 0));
     lines.join("\n  ")
 }
 

@@ -18,14 +18,16 @@ const MAX_NAMES: usize = 10;
 const SAME_TIME_MS: u64 = 60_000;
 
 /// Explains why participants didn't run. Participants with the same explanation share a line, as in
-/// `skipped (already done): root@web1, root@web2 (02:00:01)`.
-pub fn absences(lock: &Status) -> Vec<String> {
+/// `skipped (already done): root@web1, root@web2 (02:00:01)`. Requests from before the time
+/// `refused_since` are left out.
+pub fn absences(lock: &Status, refused_since: u64) -> Vec<String> {
     let attendance = Attendance::of(lock);
 
     let mut groups: Vec<(String, Vec<&Participant>)> = Vec::new();
     for (participant, absence) in attendance.absences() {
         let explanation = match absence {
             Absence::Missing => "no longer seen".to_owned(),
+            Absence::Refused(_) if participant.at < refused_since => continue,
             Absence::Refused(refusal) => refused(participant, &refusal),
         };
         match groups.iter_mut().find(|(known, _)| *known == explanation) {

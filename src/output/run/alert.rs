@@ -111,13 +111,15 @@ fn check_heading() -> String {
     format!("check on {} failed: ", escape(&host::name()))
 }
 
-/// Names the program that the message is about, because several jobs can share a lock.
+/// Names the program that the message is about, because several jobs can share a lock. If `-c` runs
+/// several commands, we don't know which of them to blame, so none is named.
 fn program(incidents: &[Incident], plan: &Plan) -> String {
     let holder = match incidents {
         [Incident::PreviousRunCrashed(slot)] => &slot.holder,
         _ => &plan.claim.holder,
     };
-    if holder.command.is_empty() {
+    let is_unknown = plan.command.is_compound && holder.command == plan.claim.holder.command;
+    if holder.command.is_empty() || is_unknown {
         return String::new();
     }
     format!(", command: {}", escape(&holder.command))

@@ -34,7 +34,10 @@ pub fn for_command(args: &RunArgs, settings: &Settings) -> Result<Plan> {
     Ok(Plan {
         delay,
         on_unavailable: args.options.locking.on_unavailable,
-        command: command_policy(&args.options.child),
+        command: CommandPolicy {
+            is_compound: args.is_compound(),
+            ..command_policy(&args.options.child)
+        },
         // Check for a controlling terminal instead of using isatty(3), because Ctrl-C reaches the
         // command even if its standard streams are redirected.
         shares_terminal: Tty::open().is_some(),
@@ -92,6 +95,7 @@ pub fn command_policy(args: &ChildArgs) -> CommandPolicy {
         on_lost: args.on_lost,
         success_codes: args.success_codes.clone(),
         is_script: false,
+        is_compound: false,
     }
 }
 

@@ -7,6 +7,7 @@ use tasklock::config::url::TlsFiles;
 use tasklock::model::random_id;
 use tasklock::store::Location;
 
+use super::clock::Clock;
 use super::redis::Server;
 use super::store::{Client, PREFIX, location};
 use super::{Cmd, Scratch, TASKLOCK, cluster, wait_for};
@@ -32,6 +33,7 @@ pub(crate) struct Host {
     pub(crate) locks: Scratch,
     pub(crate) server: Option<Server>,
     key_prefix: Option<String>,
+    clock: Option<Clock>,
 }
 
 impl Host {
@@ -46,6 +48,7 @@ impl Host {
                     locks,
                     server: None,
                     key_prefix: None,
+                    clock: None,
                 }
             }
             Store::Redis => Host::with_server(Server::start()),
@@ -54,6 +57,24 @@ impl Host {
                 ..Host::with_url(&cluster::shared().url())
             },
         }
+    }
+
+    /// A host whose programs and store follow [`Host::clock`]. This needs the right `SettableClock`.
+    pub(crate) fn with_clock(store: Store) -> Host {
+        let clock = Clock::for_all_programs();
+        let host = match store {
+            Store::Redis => Host::with_server(Server::with().preload(clock.library()).start()),
+            _ => Host::new(store),
+        };
+        Host {
+            clock: Some(clock),
+            ..host
+        }
+    }
+
+    #[track_caller]
+    pub(crate) fn clock(&self) -> &Clock {
+        self.clock.as_ref().expect("the host has the real clock")
     }
 
     /// A host that uses a server with special settings.
@@ -94,10 +115,13 @@ impl Host {
         let binaries = Path::new(TASKLOCK).parent().unwrap().display();
         let path = format!("{binaries}:{}", env::var("PATH").unwrap());
 
-        let command = Cmd::new(program)
+        let mut command = Cmd::new(program)
             .directory(self.work.path())
             .env("PATH", path)
             .env("TASKLOCK_URL", &self.url);
+        if let Some(clock) = &self.clock {
+            command = command.env("LD_PRELOAD", clock.library());
+        }
         match &self.key_prefix {
             Some(prefix) => command.env("TASKLOCK_KEY_PREFIX", prefix),
             None => command,

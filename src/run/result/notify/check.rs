@@ -5,18 +5,25 @@
 
 use super::delivery::is_in_hook;
 use super::notification::Notification;
-use super::{send, validate};
+use super::{nested, send, validate};
 use crate::config::{Layers, Settings};
+use crate::exit::Code;
 use crate::model::{Failure, FailureKind, HookEvent, redact};
 use crate::output::nagios::Check;
 use crate::output::run::alert;
 use crate::run::result::report::Report;
 
-/// Sends one message about the `failed` checks, which must be sorted worst first.
+/// Sends one message about the `failed` checks, which must be sorted worst first. `code` is what
+/// tasklock is about to exit with.
 ///
 /// This fails without a usable hook even if all is well, so that the user finds out before the
 /// first alert is lost.
-pub fn report(failed: &[Check<'_>], event: HookEvent, settings: &Settings) -> Result<(), Failure> {
+pub fn report(
+    failed: &[Check<'_>],
+    event: HookEvent,
+    code: Code,
+    settings: &Settings,
+) -> Result<(), Failure> {
     if is_in_hook() {
         return Ok(());
     }
@@ -28,7 +35,9 @@ pub fn report(failed: &[Check<'_>], event: HookEvent, settings: &Settings) -> Re
     if let Some(worst) = failed.first() {
         let report = Report::of_check(worst.name.shown(), Some(settings));
         let notification = Notification::without_run(event, &alert::for_checks(failed), &report);
-        send(&notification, &hook.value, &settings.exports);
+        if send(&notification, &hook.value, &settings.exports) {
+            nested::tell_enclosing_run(code.into(), None, &[]);
+        }
     }
     Ok(())
 }
@@ -47,5 +56,7 @@ pub fn after_error(failure: &Failure, layers: &Layers) {
     let text = alert::for_check_error(failure);
     let report = Report::of_check(&name, None);
     let notification = Notification::without_run(HookEvent::Misconfigured, &text, &report);
-    send(&notification, &hook.value, &[]);
+    if send(&notification, &hook.value, &[]) {
+        nested::tell_enclosing_run(Code::of(&failure.clone().into()).into(), None, &[]);
+    }
 }

@@ -16,12 +16,12 @@
 use std::env;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
 use crate::exit::{Code, Exit};
-use crate::model::{Incident, Retry, RunOutcome, Summary};
+use crate::model::{Incident, Plan, Retry, RunOutcome, Summary};
 use crate::run::result::FinishedRun;
 use crate::sys::scratch_file::{self, SharedFile};
 use crate::sys::spawn::Variable;
@@ -88,9 +88,10 @@ impl NestedRuns {
     pub fn remove_handled(self, incidents: &mut Vec<Incident>, run: &FinishedRun<'_>) {
         let notes = read_notes(self.notes.file());
         let command = run.command_pid.map(Pid::get);
-        let is_command_nested_run = notes
-            .iter()
-            .any(|note| matches!(note, Note::ExitOf { pid, .. } if Some(*pid) == command));
+        let is_command_nested_run = only_runs_tasklock(run.plan)
+            || notes
+                .iter()
+                .any(|note| matches!(note, Note::ExitOf { pid, .. } if Some(*pid) == command));
 
         // A script may tolerate a nested run's failure, and later fail with the same exit code for
         // a reason of its own. So a matching status only counts if there is no script in between,
@@ -128,6 +129,11 @@ impl NestedRuns {
             _ => note_about(incident).is_none_or(|note| !notes.contains(&note)),
         });
     }
+}
+
+/// Whether the job is one tasklock command. With `-c`, the shell in between only passes its status on.
+fn only_runs_tasklock(plan: &Plan) -> bool {
+    !plan.command.is_compound && Path::new(&plan.claim.holder.command).ends_with("tasklock")
 }
 
 /// Whether an enclosing run is going to report `incident`.

@@ -217,3 +217,26 @@ fn the_hook_receives_no_secret() {
         assert!(!received.contains(host.work.read("token").trim()));
     }
 }
+
+#[test]
+fn the_program_of_c_is_only_named_if_no_other_can_have_failed() {
+    let host = Host::new(LockFiles);
+    host.work.program("poll", "#!/bin/sh\nexit 3");
+
+    for (text, is_named) in [
+        ("./poll", true),
+        ("cd . && LEVEL=1 ./poll --all >>log 2>&1;", true),
+        ("sleep 0; ./poll", false),
+        ("sleep 0 && ./poll", false),
+        ("sleep 0\n./poll", false),
+        ("echo | ./poll", false),
+    ] {
+        with_notify(&host, "--name job -c")
+            .arg(text)
+            .run()
+            .expect_code(3);
+
+        let message = expect_one_notification(&host, "failed: exit 3")["text"].to_string();
+        assert_eq!(message.contains("command: "), is_named, "{message}");
+    }
+}

@@ -6,6 +6,7 @@ use super::{
     RECORDING_HOOK, expect_no_notification, expect_one_notification, take_notifications,
     with_notify, with_notify_all,
 };
+use crate::support::rights::needs;
 use crate::support::{Host, Job, LockFiles, Redis, Store};
 
 /// The worst lock has gone longest without a success, and provides the field `name`. A check isn't a
@@ -137,4 +138,39 @@ fn a_message_about_many_locks_counts_those_that_it_leaves_out() {
         text.len() < 1900 && text.ends_with(&format!("; and {left_out} more")),
         "{text}"
     );
+}
+
+/// Cron has stopped starting the job, so the skip that went with its last success explains nothing.
+#[test]
+fn a_skip_is_only_mentioned_if_it_can_explain_the_delay() {
+    needs!(SettableClock);
+    let host = Host::with_clock(LockFiles);
+    let tasklock = |args: &str| with_notify(&host, args).run();
+    let alert = || {
+        tasklock("status --alert --max-age 26h job").expect_code(1);
+        expect_one_notification(&host, "is overdue")["text"].to_string()
+    };
+    tasklock("--name job --holder web1 --min-hold 30d true").expect_code(0);
+    tasklock("--name job --holder web2 true").expect_code(75);
+
+    host.clock().shift(27 * 3600);
+    assert!(!alert().contains("skipped"));
+
+    tasklock("--name job --holder web2 true").expect_code(75);
+    assert!(alert().contains("skipped (--min-hold of the last run): web2"));
+}
+
+#[rstest]
+#[case::directly("--", &["tasklock", "status", "--alert", "--max-age", "1h", "job"])]
+#[case::through_the_shell("-c", &["tasklock status --alert --max-age 1h job >/dev/null"])]
+fn a_check_inside_a_run_sends_one_message(#[case] option: &str, #[case] command: &[&str]) {
+    let host = Host::new(LockFiles);
+
+    with_notify(&host, "--name check")
+        .arg(option)
+        .args(command)
+        .run()
+        .expect_code(1);
+
+    expect_one_notification(&host, "\"job\" is overdue");
 }
