@@ -184,6 +184,9 @@ impl Draw {
                 choices.extend(live_runs.iter().map(|name| (Step::new(verb, name), weight)));
             } else if !history.runs.is_empty() {
                 choices.push((Step::new(verb, ""), 1 + 2 * live_runs.len()));
+                if verb == Verb::LoseData {
+                    choices.extend(live_runs.iter().map(|name| (Step::new(verb, name), 2)));
+                }
             }
         }
         choices

@@ -6,7 +6,7 @@
 
 use std::iter;
 use std::ops::RangeBounds;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::status::Status;
 use super::step::{Flag, Options, Scenario, Step, StoreSetup, Verb};
@@ -63,6 +63,8 @@ pub(super) struct Moment {
 pub(super) struct PlayedStep {
     pub(super) step: Step,
     pub(super) began: Moment,
+    /// When the step began, on the clock that Redis reads.
+    pub(super) wall_clock: SystemTime,
     /// When a subcommand exited, or when a trap in the network caught its request.
     pub(super) finished: Moment,
     /// The exit code and the messages of a subcommand.
@@ -408,8 +410,32 @@ impl History {
         let has_watched = self.happened(&snapshot, run.launched.round + 1..)
             && self.runs.iter().all(PlayedRun::is_exclusive);
 
-        self.was_affected_by(&[Verb::LoseData], moment, moment)
+        (self.was_affected_by(&[Verb::LoseData], moment, moment)
+            && !self.has_ignored_recovery_pause(run))
             || (self.was_affected_by(&snapshot, moment, moment) && !has_watched)
+    }
+
+    /// Whether the waiter `run` got the lock within two seconds of a data loss, which the recovery pause
+    /// has to prevent. The pause is only certain if nothing else is going on, because a newcomer can't
+    /// know of the loss, and its grant hides the loss from the waiters.
+    fn has_ignored_recovery_pause(&self, run: &PlayedRun) -> bool {
+        let Some((last, earlier)) = self.steps.split_last() else {
+            return false;
+        };
+        let is_calm = |played: &PlayedStep| {
+            played.began.round < last.began.round
+                && self.aftermath(played).is_zero()
+                && !played.step.options.has(Flag::Inside)
+        };
+
+        // A fencing token is the time of the grant in microseconds.
+        let fence = run.job.as_ref().and_then(|job| job.fence);
+        let granted_at = fence.map(|fence| UNIX_EPOCH + Duration::from_micros(fence));
+        let pause = last.wall_clock..last.wall_clock + Duration::from_secs(2);
+
+        last.step.verb == Verb::LoseData
+            && earlier.iter().all(is_calm)
+            && granted_at.is_some_and(|time| pause.contains(&time))
     }
 
     /// Whether `run` was launched in a round of its own, when no earlier mishap had an effect any more.
@@ -442,6 +468,7 @@ impl History {
                 is_at_rest && is_plain && run.is_waiting() && !self.is_suspended(run)
             }
             (Verb::Continue, Some(run)) => run.exit.is_none() && self.is_suspended(run),
+            (Verb::LoseData, Some(run)) => self.store.is_redis() && run.is_working(),
             (Verb::DelayRequest, _) => self.store.is_redis() && !is_delaying,
             (Verb::DeliverRequest, _) => is_delaying,
             (Verb::ReleasePipeline, _) => true,

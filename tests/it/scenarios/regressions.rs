@@ -153,3 +153,16 @@ fn waiters_leave_the_lock_to_its_holder_after_a_restart_from_a_snapshot() {
         restore-snapshot",
     );
 }
+
+/// Redis restarts empty. The holder `a` takes its slot back before the waiter `c` reconnects, and `b`
+/// comes last. `c` must leave the second slot to `b`.
+#[test]
+fn a_waiter_leaves_a_slot_to_a_holder_that_is_slow_to_reconnect() {
+    play_and_expect_no_broken_rule(
+        "on redis
+        run a --slots=2
+        run b --slots=2
+        run c --wait --slots=2
+        lose-data b",
+    );
+}

@@ -8,7 +8,7 @@ use std::io::Read;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use nix::sys::signal::Signal;
 use serde_json::Value;
@@ -78,6 +78,7 @@ impl Stage {
         self.history.steps.push(PlayedStep {
             step: step.clone(),
             began: self.history.now,
+            wall_clock: SystemTime::now(),
             finished: self.history.now,
             result: None,
         });
@@ -121,8 +122,35 @@ impl Stage {
                 self.traps.push((index, self.store.requests()));
                 self.store.harm(step.verb);
             }
+            Verb::LoseData if !target.is_empty() => self.lose_data_with_straggler(target),
             Verb::RestoreSnapshot => self.store.restore_snapshot(self.history.pace.short_lease()),
             _ => self.store.harm(step.verb),
+        }
+    }
+
+    /// Freezes the runs to fix the order in which they reconnect, which is otherwise left to chance.
+    fn lose_data_with_straggler(&self, straggler: &str) {
+        let mut runs = Vec::from_iter(self.history.runs.iter().filter(|run| {
+            run.exit.is_none() && !run.has(Flag::Script) && !self.history.is_suspended(run)
+        }));
+        runs.sort_by_key(|run| run.name == straggler);
+        let pids = Vec::from_iter(runs.iter().filter_map(|run| run.pid));
+
+        for &pid in &pids {
+            process::send(pid, Signal::SIGSTOP);
+        }
+        self.store.harm(Verb::LoseData);
+
+        // A holder may take a second to notice. Once the recovery pause has begun, there is less time.
+        let mut patience = Duration::from_secs(2);
+        for pid in pids {
+            let requests = self.store.requests();
+            process::send(pid, Signal::SIGCONT);
+
+            // The new server has to be sent the script first, so it takes two requests to have an effect.
+            let has_reconnected = || (self.store.requests() >= requests + 2).then_some(());
+            some_within(patience, has_reconnected);
+            patience = Duration::from_millis(300);
         }
     }
 

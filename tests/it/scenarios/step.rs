@@ -89,7 +89,8 @@ words! {
         DeliverRequest = "deliver-request",
         /// Restarts Redis with its data.
         Restart = "restart",
-        /// Restarts Redis without its data.
+        /// Restarts Redis without its data. If the step names a run, the other runs reconnect one by
+        /// one, oldest first, and the named run comes last.
         LoseData = "lose-data",
         /// Saves a snapshot, waits until the leases in it have expired, and restarts Redis from it.
         RestoreSnapshot = "restore-snapshot",

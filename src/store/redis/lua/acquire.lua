@@ -69,12 +69,8 @@
 --- @include "lib/pipeline"
 --- @include "lib/sequence"
 --- @include "lib/replace"
+--- @include "lib/recovery"
 
---- How long to pause the lock after the server loses its data, so that the holder can take the lock back.
-local RECOVERY_PAUSE = 2000
---- The `who` and `reason` that tell that pause from a user's.
-local RECOVERY_WHO = 'tasklock'
-local RECOVERY_REASON = 'Redis has lost its data'
 --- Once the queue is this long, a run may join it before subscribing to its wake-up channel, because its
 --- turn is still far off.
 local LONG_QUEUE = 200
@@ -353,20 +349,6 @@ local function mark_lost_holder(keys, seen, now)
   local fence = format_fence(tonumber(seen.fence) - 1)
   save_slot(keys, {slot = seen.slot, fence = fence, ends = 0}, now)
   restore_step(keys, seen.holder, fence)
-end
-
---- Pauses the lock briefly after the server has lost data. Also wakes the run that held the slot `seen`, so
---- that it can take the slot back. Returns the pause.
-local function pause_for_recovery(keys, seen, now)
-  local pause = {
-    since = now,
-    ['until'] = now + RECOVERY_PAUSE,
-    who = RECOVERY_WHO,
-    reason = RECOVERY_REASON,
-  }
-  redis.call('HSET', keys.state, 'pause', cjson.encode(pause))
-  wake(keys, seen.holder.id)
-  return pause
 end
 
 --- Builds the `granted` result for the holder of `slot`.
@@ -648,7 +630,10 @@ local function main()
   end
 
   if obstacle.has_lost_holder then mark_lost_holder(keys, request.seen, now) end
-  if obstacle.has_lost_data then obstacle.pause = pause_for_recovery(keys, request.seen, now) end
+  if obstacle.has_lost_data then
+    obstacle.pause = pause_for_recovery(keys, now)
+    wake(keys, request.seen.holder.id)
+  end
   if obstacle.pause then sync_lock_key(keys, obstacle.pause, survey.by_number[0], now) end
 
   local must_subscribe_first = request.mode == 'look' and redis.call('ZCARD', keys.queue) < LONG_QUEUE

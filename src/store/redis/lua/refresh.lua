@@ -23,6 +23,7 @@
 --- @include "lib/lock"
 --- @include "lib/own_slot"
 --- @include "lib/pipeline"
+--- @include "lib/recovery"
 
 --- How long a command may keep running after its lock is lost. tasklock kills the command within two
 --- seconds, and the third second is a safety margin.
@@ -96,6 +97,7 @@ local function main()
     mark_stale_holders(keys, slot, now)
     restore_summary(keys, slot, now)
     restore_step(keys, slot.holder, slot.fence)
+    protect_other_holders(keys, slot, now)
   end
 
   if requester then return reply(keys, now, {stop_requested = requester}) end

@@ -41,6 +41,7 @@
 --- @include "lib/queue"
 --- @include "lib/once"
 --- @include "lib/pipeline"
+--- @include "lib/recovery"
 
 --- How many milliseconds a released token is barred from acquiring the lock again. The token is barred for
 --- longer if an acquire request went unanswered, because that request may still be in flight.
@@ -283,7 +284,10 @@ local function main()
   record_giving_up(keys, request, slot, {pause = lock.pause, occupied = occupied}, now)
   if keys.released then bar_token(keys, request, mark, slot, is_late) end
 
-  if was_forgotten then restore_step(keys, slot.holder, slot.fence) end
+  if was_forgotten then
+    restore_step(keys, slot.holder, slot.fence)
+    protect_other_holders(keys, slot, now)
+  end
   if slot then
     record_result(keys, request, lock, slot.successor ~= nil, now)
     slot = free_slot(keys, request, lock, slot, now)

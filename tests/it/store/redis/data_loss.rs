@@ -142,6 +142,8 @@ fn a_retaken_slot_restores_the_fields_that_earlier_versions_read_but_does_not_ne
         // Version 0.8 takes a slot back without these fields.
         host.redis().command(&["HDEL", STATE_KEY, field]);
     }
+    // The recovery pause would keep the writer out anyway.
+    host.redis().command(&["HDEL", STATE_KEY, "pause"]);
     assert!(second.holds(&host.client("writer").expect_skipped()));
     assert!(second.status().is_held());
 }

@@ -82,6 +82,34 @@ fn a_waiter_that_notices_a_snapshot_leaves_the_other_slots_to_their_holders() {
     assert_eq!(second.refresh(), Refresh::Retaken);
 }
 
+/// The waiter watches only the first slot. Once its holder has renewed or released that slot, the waiter
+/// can't tell that the second slot only looks free.
+#[rstest]
+fn a_holder_that_notices_the_loss_first_leaves_the_other_slots_to_their_holders(
+    #[values(false, true)] releases: bool,
+) {
+    let host = Host::new(Redis);
+    let [mut first, mut second, mut waiter] =
+        ["first", "second", "waiter"].map(|who| host.client(who).slots(2));
+    first.acquire();
+    second.acquire();
+    waiter.queue();
+
+    host.redis().command(&["FLUSHALL"]);
+    if releases {
+        first.finish(SUCCEEDED);
+    } else {
+        assert_eq!(first.refresh(), Refresh::Retaken);
+    }
+
+    prolong_pause(&host);
+    assert!(matches!(
+        waiter.request(TRY),
+        Acquire::Skipped(Skip::Paused { .. })
+    ));
+    assert_eq!(second.refresh(), Refresh::Retaken);
+}
+
 /// If a lease ends earlier than a waiter was told, Redis may have lost renewals, and the waiter
 /// restores the lease. Here the holder shortened the lease itself and let it expire, so the waiter
 /// gets the lock and reports a crash.

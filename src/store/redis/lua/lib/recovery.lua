@@ -1,0 +1,29 @@
+-- The recovery pause, which gives the holders time to take their slots back after the server has lost data.
+-- Whoever first notices the loss starts the pause.
+
+--- @include "records"
+--- @include "lock"
+
+local RECOVERY_PAUSE = 2000
+--- The `who` and `reason` that tell this pause from a user's.
+local RECOVERY_WHO = 'tasklock'
+local RECOVERY_REASON = 'Redis has lost its data'
+
+--- Starts the recovery pause and returns it.
+local function pause_for_recovery(keys, now)
+  local pause = {
+    since = now,
+    ['until'] = now + RECOVERY_PAUSE,
+    who = RECOVERY_WHO,
+    reason = RECOVERY_REASON,
+  }
+  redis.call('HSET', keys.state, 'pause', cjson.encode(pause))
+  return pause
+end
+
+--- Starts the recovery pause for the other holders of a semaphore when a holder restores its `slot`. A waiter
+--- watches only one slot, so once that slot is back, the waiter can no longer notice the loss.
+local function protect_other_holders(keys, slot, now)
+  local is_shared = (natural(slot.slots) or 1) > 1
+  if is_shared and not read_lock(keys, now).pause then pause_for_recovery(keys, now) end
+end
