@@ -13,13 +13,17 @@ use crate::config::Settings;
 use crate::model::{Detail, EventCode, LockName, Locks, Status, StoreError};
 use crate::output::store_warning::log_store_warning;
 use crate::output::{spelling, tokens};
-use crate::store::{self, Listed, Location, LockAdmin, LockClient};
+use crate::store::{self, Listed, Listing, Location, LockAdmin, LockClient, Sample};
 use crate::sys::Tick;
 
 /// The pattern that matches every lock.
 pub const ALL_LOCKS: &str = "*";
 
 const RETRY_DELAY: Duration = Duration::from_millis(100);
+
+/// The time limits of [`Client::sample`].
+const TIME_TO_FIND: Duration = Duration::from_millis(500);
+const TIME_TO_READ: Duration = Duration::from_secs(2);
 
 /// Locks that are read from the store as the iterator advances. An error means that the listing
 /// can't continue.
@@ -38,8 +42,7 @@ pub enum Unreadable {
 pub struct Client {
     store: Box<dyn LockClient>,
     timeout: Duration,
-    /// The names of all locks. They are fetched on first use and then kept, because listing them
-    /// means reading every lock.
+    /// The names to suggest. They are fetched on first use and then kept, because listing them is slow.
     known_names: Option<Vec<LockName>>,
 }
 
@@ -136,21 +139,31 @@ impl Client {
         unreadable: Unreadable,
     ) -> store::Result<LockStream<'_>> {
         let listing = self.store.admin().list(pattern, detail, self.timeout)?;
-        let locks = listing.filter_map(move |listed| match listed {
-            Ok(Listed::Lock(name, lock)) => Some(Ok((name, lock))),
-            Ok(Listed::Unreadable(error)) if unreadable == Unreadable::LeaveOut => {
-                error!(event = EventCode::NotListed.as_str(), "{error}");
-                None
-            }
-            Ok(Listed::Unreadable(error)) | Err(error) => Some(Err(error)),
-        });
-        Ok(Box::new(locks))
+        Ok(readable(listing, unreadable))
     }
 
-    /// Returns the summaries of all locks that can be read.
-    pub fn all(&mut self) -> store::Result<Locks> {
-        self.list(ALL_LOCKS, Detail::Summary, Unreadable::LeaveOut)?
-            .collect()
+    /// Returns the summaries of as many locks as can be found and read in a short time. Use this for
+    /// anything that is optional, such as a suggestion.
+    pub fn sample(&mut self) -> store::Result<Sample<Locks>> {
+        let found = self
+            .store
+            .admin()
+            .sample(Tick::now() + TIME_TO_FIND, self.timeout)?;
+        let deadline = Tick::now() + TIME_TO_READ;
+
+        let mut sample = Sample {
+            locks: Locks::new(),
+            is_complete: found.is_complete,
+        };
+        for lock in readable(found.locks, Unreadable::LeaveOut) {
+            if Tick::now() >= deadline {
+                sample.is_complete = false;
+                break;
+            }
+            let (name, lock) = lock?;
+            sample.locks.insert(name, lock);
+        }
+        Ok(sample)
     }
 
     /// If the store has no record of `lock`, returns the existing name that the user probably
@@ -164,14 +177,30 @@ impl Client {
         spelling::closest(name.as_str(), others.map(LockName::as_str))
     }
 
-    /// Returns the names of all locks, or an empty list if listing them fails (for example, because
+    /// Returns the names of a sample of the locks, or an empty list if listing them fails (for example, because
     /// the Redis user isn't allowed to run `SCAN`). The names are only used for suggestions, so a
     /// failure isn't reported or retried.
     fn known_names(&mut self) -> &[LockName] {
         let names = match self.known_names.take() {
             Some(names) => names,
-            None => self.all().unwrap_or_default().into_keys().collect(),
+            None => self
+                .sample()
+                .unwrap_or_default()
+                .locks
+                .into_keys()
+                .collect(),
         };
         self.known_names.insert(names)
     }
+}
+
+fn readable(listing: Listing<'_>, unreadable: Unreadable) -> LockStream<'_> {
+    Box::new(listing.filter_map(move |listed| match listed {
+        Ok(Listed::Lock(name, lock)) => Some(Ok((name, lock))),
+        Ok(Listed::Unreadable(error)) if unreadable == Unreadable::LeaveOut => {
+            error!(event = EventCode::NotListed.as_str(), "{error}");
+            None
+        }
+        Ok(Listed::Unreadable(error)) | Err(error) => Some(Err(error)),
+    }))
 }

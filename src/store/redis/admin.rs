@@ -16,7 +16,8 @@ use crate::model::{
     Acquire, Attempt, Claim, Detail, EndReservation, Forget, Holder, LockName, OutputChange,
     Participant, Pause, PauseRequest, Replacement, SavedOutputs, Skip, Slot, Status,
 };
-use crate::store::{Listing, LockAdmin, Result};
+use crate::store::{Listing, LockAdmin, Result, Sample};
+use crate::sys::Tick;
 
 impl LockAdmin for RedisStore {
     fn status(&mut self, name: &LockName, detail: Detail, timeout: Duration) -> Result<Status> {
@@ -24,7 +25,15 @@ impl LockAdmin for RedisStore {
     }
 
     fn list(&mut self, pattern: &str, detail: Detail, timeout: Duration) -> Result<Listing<'_>> {
-        Ok(Box::new(Locks::find(self, pattern, detail, timeout)?))
+        Ok(Box::new(Locks::find(self, pattern, detail, None, timeout)?))
+    }
+
+    fn sample(&mut self, deadline: Tick, timeout: Duration) -> Result<Sample<Listing<'_>>> {
+        let locks = Locks::find(self, "*", Detail::Summary, Some(deadline), timeout)?;
+        Ok(Sample {
+            is_complete: locks.is_complete(),
+            locks: Box::new(locks),
+        })
     }
 
     fn preview(

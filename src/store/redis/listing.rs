@@ -14,7 +14,8 @@ use super::request::{self, ScriptRequest};
 use super::script::Delivery;
 use super::store::{RedisStore, retry_until_resolved};
 use crate::model::{Detail, LockName, Status, StoreErrorKind};
-use crate::store::{self, Listed};
+use crate::store::{self, Listed, Sample};
+use crate::sys::Tick;
 
 /// How many locks to read in one request. Redis serves no other client while a script is running,
 /// so batches are smaller when we read more than each lock's summary.
@@ -44,6 +45,7 @@ pub struct Locks<'a> {
     timeout: Duration,
     batch_size: usize,
     masters: Vec<Route>,
+    is_complete: bool,
     /// The locks that haven't been read yet, each with the index of its server in `masters`.
     unread: btree_map::IntoIter<LockName, usize>,
     /// The locks in the current batch that haven't been yielded yet. A status of `None` means that
@@ -52,15 +54,21 @@ pub struct Locks<'a> {
 }
 
 impl<'a> Locks<'a> {
-    /// Scans all masters for the names of the locks that match `pattern`.
+    /// Scans all masters for the names of the locks that match `pattern`, and stops at the `deadline` if
+    /// there is one.
     pub fn find(
         store: &'a mut RedisStore,
         pattern: &str,
         detail: Detail,
+        deadline: Option<Tick>,
         timeout: Duration,
     ) -> Result<Locks<'a>> {
         let pattern = WildMatch::new(pattern);
-        let Scan { masters, locks } = Scan::run(store, &pattern, timeout)?;
+        let Scan {
+            masters,
+            locks,
+            is_complete,
+        } = Scan::run(store, &pattern, deadline, timeout)?;
 
         // In a Cluster, all keys of a request must be in the same hash slot, which rules out
         // batches.
@@ -78,9 +86,15 @@ impl<'a> Locks<'a> {
             timeout,
             batch_size,
             masters,
+            is_complete,
             unread: locks.into_iter(),
             batch: VecDeque::new(),
         })
+    }
+
+    /// Whether the scan has covered every key.
+    pub fn is_complete(&self) -> bool {
+        self.is_complete
     }
 
     /// Reads the next few locks into `self.batch`, which stays empty if no locks are left.
@@ -159,32 +173,47 @@ struct Scan {
     masters: Vec<Route>,
     /// For each lock, the index of its server in `masters`.
     locks: BTreeMap<LockName, usize>,
+    is_complete: bool,
 }
 
 impl Scan {
-    fn run(store: &mut RedisStore, pattern: &WildMatch, timeout: Duration) -> Result<Scan> {
+    fn run(
+        store: &mut RedisStore,
+        pattern: &WildMatch,
+        deadline: Option<Tick>,
+        timeout: Duration,
+    ) -> Result<Scan> {
         let masters =
             retry_until_resolved(timeout, |deadline| store.route_mut().masters(deadline))?;
         let mut masters: Vec<_> = masters.into_iter().map(Route::pinned).collect();
 
         let mut locks = BTreeMap::new();
+        let mut is_complete = true;
         for (index, master) in masters.iter_mut().enumerate() {
-            for name in scan_server(master, store.keyspace(), timeout)? {
+            let sample = scan_server(master, store.keyspace(), deadline, timeout)?;
+            is_complete &= sample.is_complete;
+            for name in sample.locks {
                 if pattern.matches(name.as_str()) {
                     locks.insert(name, index);
                 }
             }
         }
-        Ok(Scan { masters, locks })
+        Ok(Scan {
+            masters,
+            locks,
+            is_complete,
+        })
     }
 }
 
-/// The names of all locks on one server. A name may be repeated, because a lock has several keys.
+/// The names of the locks on one server. A name may be repeated, because a lock has several keys. The
+/// first page of keys is read even after the `deadline`.
 fn scan_server(
     server: &mut Route,
     keyspace: &Keyspace,
+    deadline: Option<Tick>,
     timeout: Duration,
-) -> Result<Vec<LockName>> {
+) -> Result<Sample<Vec<LockName>>> {
     let pattern = keyspace.scan_pattern();
 
     let mut names = Vec::new();
@@ -195,8 +224,12 @@ fn scan_server(
         })?;
         names.extend(keys.iter().filter_map(|key| keyspace.lock_of(key)));
 
-        if next_cursor == 0 {
-            return Ok(names);
+        let is_complete = next_cursor == 0;
+        if is_complete || deadline.is_some_and(|deadline| Tick::now() >= deadline) {
+            return Ok(Sample {
+                locks: names,
+                is_complete,
+            });
         }
         cursor = next_cursor;
     }

@@ -66,6 +66,17 @@ impl Info {
             .count()
     }
 
+    /// The number of keys in a database, from a field such as `db0:keys=5,expires=0`.
+    pub fn key_count(&self, database: i64) -> Option<u64> {
+        let fields = self.get(&format!("db{database}"))?;
+        fields
+            .strip_prefix("keys=")?
+            .split(',')
+            .next()?
+            .parse()
+            .ok()
+    }
+
     fn parse(text: &str) -> Info {
         let fields = text.lines().filter_map(|line| line.split_once(':'));
         Info(

@@ -1,10 +1,13 @@
 //! How many requests and how much memory the subcommands need if there are many locks.
 
 use std::io::{Read, Write};
+use std::time::Duration;
 
 use rstest::rstest;
 
 use super::run_job_exiting_with;
+use crate::support::proxy::{Mode, Proxy};
+use crate::support::redis::Server;
 use crate::support::rights::needs;
 use crate::support::store::fake_server;
 use crate::support::{Cmd, Host, Redis};
@@ -112,4 +115,30 @@ fn a_scan_continues_at_the_largest_cursor() {
         .run()
         .expect_code(0)
         .expect_silent();
+}
+
+/// A whole scan of 150,000 keys takes 150 requests. The proxy delays each by 20 ms, as a distant server does.
+#[test]
+fn only_a_listing_scans_all_keys_of_a_crowded_database() {
+    let server = Server::start();
+    let fill = "for key = 1, 150000 do redis.call('SET', key, '') end";
+    server.command(&["EVAL", fill, "0"]);
+    let proxy = Proxy::start(server.address());
+    proxy.set(Mode::Delay(Duration::from_millis(20)));
+    let host = Host::with_url(&proxy.url());
+    host.tasklock("--name job true").run().expect_code(0);
+    let scans = || {
+        let requests = proxy.requests();
+        requests.iter().filter(|words| words[0] == "SCAN").count()
+    };
+
+    host.tasklock("status typo").run().expect_code(0);
+    let doctor = host.tasklock("doctor").run();
+
+    assert!(scans() < 60, "{}", scans());
+    doctor
+        .expect_in_stdout("the database has 1500")
+        .expect_in_stdout("tasklock pause --wait");
+    doctor.expect_in_stdout("no time to check");
+    host.tasklock("list").run().expect_in_stdout("job");
 }

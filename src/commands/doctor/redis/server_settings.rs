@@ -168,3 +168,23 @@ pub fn clock(servers: &Servers) -> store::Result<Finding> {
                   leases early";
     Ok(Finding::warning(text, advice))
 }
+
+/// Notes a database with so many keys that finding the locks among them is slow.
+pub fn crowding(servers: &Servers, database: i64) -> Option<Finding> {
+    /// Scanning this many keys takes 100 round trips.
+    const MANY_KEYS: u64 = 100_000;
+
+    let infos = servers
+        .masters()
+        .filter_map(|master| master.info.as_ref().ok());
+    let keys: u64 = infos.filter_map(|info| info.key_count(database)).sum();
+
+    let text =
+        format!("the database has {keys} keys, which slow down list and patterns, but not runs");
+    let advice = see(
+        "to move the locks to a database or server of their own without running a job twice, first run \
+         \"tasklock pause --wait 1h '*' 30d\", and only then change the URL on every host",
+        "How do I move to another Redis server?",
+    );
+    (keys >= MANY_KEYS).then(|| Finding::new(Level::Note, text, advice))
+}

@@ -83,6 +83,14 @@ impl Target {
         self.first_server.topology()
     }
 
+    /// The number of the database that holds the locks.
+    pub fn database(&self) -> i64 {
+        match &self.master {
+            Some(master) => master.login.database,
+            None => self.first_server.login().database,
+        }
+    }
+
     /// Gives `server` this target's login and TLS settings. They may have been
     /// reloaded since we learned of the server.
     pub(super) fn apply_settings(&self, server: &Server) -> Server {
@@ -133,10 +141,7 @@ impl fmt::Display for Target {
             write!(f, "/{}", master.name)?;
         }
 
-        let database = match &self.master {
-            Some(master) => master.login.database,
-            None => self.first_server.login().database,
-        };
+        let database = self.database();
         if database != 0 {
             write!(f, "/{database}")?;
         }
