@@ -6,6 +6,7 @@ use std::ffi::OsString;
 use super::setting::{RawSetting, Source};
 use crate::cli::options::{self, RunOption, ValueKind};
 use crate::model::pasted::unquote;
+use crate::sys::spawn::Variable;
 use crate::sys::{Pid, cron};
 
 /// Reads the environment variable of `option`. Returns `None` if it counts as unset.
@@ -36,6 +37,21 @@ fn to_setting(
     Some(RawSetting::new(option, value, source))
 }
 
+/// The environment variables that tell a hook how to reach its service.
+const NETWORK_VARIABLES: [&str; 11] = [
+    "http_proxy",
+    "HTTP_PROXY",
+    "https_proxy",
+    "HTTPS_PROXY",
+    "all_proxy",
+    "ALL_PROXY",
+    "no_proxy",
+    "NO_PROXY",
+    "SSL_CERT_FILE",
+    "SSL_CERT_DIR",
+    "CURL_CA_BUNDLE",
+];
+
 /// The environment of the cron daemon that started us. Users often set TASKLOCK_URL on a container
 /// that runs cron and expect the jobs to see it, but cron doesn't pass its environment on.
 #[derive(Clone, Debug)]
@@ -54,9 +70,7 @@ impl CronEnvironment {
     pub(super) fn variables(&self) -> Vec<RawSetting> {
         let mut settings = Vec::new();
 
-        // `service cron start` clears the daemon's environment, but PID 1 still has the container's
-        // variables.
-        for (pid, process) in [(self.daemon, "cron"), (Pid::INIT, "pid 1")] {
+        for (pid, process) in self.processes() {
             for option in options::for_store().chain([&options::NOTIFY, &options::NOTIFY_ALL]) {
                 if let Some(value) = cron::variable_of(pid, &option.variable()) {
                     settings.extend(to_setting(option, value, Source::VariableOf { process }));
@@ -64,6 +78,30 @@ impl CronEnvironment {
             }
         }
         settings
+    }
+
+    /// The proxy and CA settings of the process that has the name `source` in [`Source::VariableOf`],
+    /// except for those that we have ourselves.
+    pub(super) fn network_variables(&self, source: &str) -> Vec<Variable> {
+        let mut processes = self.processes().into_iter();
+        let Some((pid, _)) = processes.find(|&(_, process)| process == source) else {
+            return Vec::new();
+        };
+
+        let is_own = |name: &str| {
+            [name.to_ascii_lowercase(), name.to_ascii_uppercase()]
+                .iter()
+                .any(|name| env::var_os(name).is_some())
+        };
+        let missing = NETWORK_VARIABLES.into_iter().filter(|name| !is_own(name));
+        missing
+            .filter_map(|name| Some((name.to_owned(), Some(cron::variable_of(pid, name)?))))
+            .collect()
+    }
+
+    /// `service cron start` clears the daemon's environment, but PID 1 still has the container's variables.
+    fn processes(&self) -> [(Pid, &'static str); 2] {
+        [(self.daemon, "cron"), (Pid::INIT, "pid 1")]
     }
 
     /// The daemon's TZ, which is the time zone in which it schedules its jobs.

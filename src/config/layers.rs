@@ -17,6 +17,7 @@ use crate::cli::{CommandLine, legacy};
 use crate::model::duration::parse_duration;
 use crate::model::{EventCode, Failure};
 use crate::output::log::{ALWAYS, LogFormat};
+use crate::sys::spawn::Variable;
 
 /// The settings of each source, before they are merged.
 ///
@@ -174,6 +175,18 @@ impl Layers {
     pub fn hook(&self, lock: Option<&str>) -> Option<&RawSetting> {
         let hook = self.winner(&options::NOTIFY, lock)?;
         (!hook.value.is_empty()).then_some(hook)
+    }
+
+    /// The environment variables that a hook needs in addition to ours. A hook that comes from the
+    /// environment of a container has to use that container's proxy and CAs too.
+    pub fn hook_variables(&self) -> Vec<Variable> {
+        let mut variables = self.variables.iter();
+        let hook = variables.find(|setting| setting.option().choice() == options::NOTIFY.choice());
+
+        match (&self.cron, hook.map(|hook| &hook.origin.source)) {
+            (Some(cron), Some(Source::VariableOf { process })) => cron.network_variables(process),
+            _ => Vec::new(),
+        }
     }
 
     /// Every hook that is set for `lock`, including those that another source overrides.

@@ -218,6 +218,11 @@ impl Settings {
         self.layers.hook(lock)
     }
 
+    /// The changes to make to a hook's environment.
+    pub fn hook_variables(&self) -> Vec<Variable> {
+        [self.exports.clone(), self.layers.hook_variables()].concat()
+    }
+
     /// The hooks of all locks and from all sources, whether or not they apply. The values are secrets.
     pub fn all_hooks(&self) -> BTreeSet<&OsStr> {
         let locks = self.locks_with_section().map(Some).chain([None]);

@@ -20,3 +20,15 @@ pub fn quote(arg: &str) -> String {
         arg
     }
 }
+
+/// Builds `tasklock SUBCOMMAND NAME` for a chat message. An empty pair of quotes, which the shell
+/// removes, keeps a name such as `backup@here` from pinging anyone.
+pub fn command_for_chat(subcommand: &str, name: &str) -> String {
+    let end_of_options = if name.starts_with('-') { "-- " } else { "" };
+
+    let mut quoted = quote(name);
+    for special in ["@", "<", "`"] {
+        quoted = quoted.replace(special, &format!("{special}''"));
+    }
+    format!("tasklock {subcommand} {end_of_options}{quoted}")
+}

@@ -1,10 +1,13 @@
 //! Gets the local hostname, resolves hostnames to addresses, and loads the host's trusted
 //! certificates.
 
-use std::io;
+use std::ffi::OsStr;
 use std::net::SocketAddr;
+use std::path::Path;
+use std::{env, io};
 
 use rustls::pki_types::CertificateDer;
+use rustls_native_certs::load_certs_from_paths;
 
 use super::os::lookup;
 
@@ -31,4 +34,17 @@ pub fn look_up(name: &str) -> io::Result<Vec<SocketAddr>> {
 /// override the system's list.
 pub fn trusted_certificates() -> Vec<CertificateDer<'static>> {
     lookup::certificates()
+}
+
+/// Returns the certificates that these values of `SSL_CERT_FILE` and `SSL_CERT_DIR` stand for. Files that
+/// can't be read are left out.
+pub fn certificates_in(
+    file: Option<&OsStr>,
+    directories: Option<&OsStr>,
+) -> Vec<CertificateDer<'static>> {
+    let mut certificates = load_certs_from_paths(file.map(Path::new), None).certs;
+    for directory in directories.into_iter().flat_map(env::split_paths) {
+        certificates.extend(load_certs_from_paths(None, Some(&directory)).certs);
+    }
+    certificates
 }

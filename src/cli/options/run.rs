@@ -225,10 +225,10 @@ options! {
         /// after --kill-after if leftover processes keep the lock. Pass an empty string to turn off a hook that is set elsewhere.
         ///
         /// A URL gets a JSON object whose only field is `text`, with less than 1,900 bytes. tasklock
-        /// tries up to four times after a connection error or status 429 or 5xx, and follows no
-        /// redirects. It uses the system's certificate authorities, never the store's TLS options,
-        /// and the HTTP proxy in `https_proxy`, `http_proxy` or `all_proxy` unless `no_proxy` lists
-        /// the host or its domain.
+        /// keeps trying after a connection error or status 429 or 5xx, and follows no redirects. It
+        /// trusts the system's certificates, never the store's TLS options, and uses the HTTP proxy in
+        /// `https_proxy`, `http_proxy` or `all_proxy` unless `no_proxy` lists the host, its domain or a
+        /// CIDR range with its address.
         ///
         /// A command's standard input is the JSON of --report, plus the fields `event`, `retry` and
         /// `text`, and its environment has variables such as TASKLOCK_MESSAGE. Its output is

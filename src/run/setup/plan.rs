@@ -1,6 +1,5 @@
 //! Turns arguments and settings into the [`Plan`] that the supervisor follows.
 
-use std::io;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -24,7 +23,7 @@ const CI_REMINDER_INTERVAL: Duration = Duration::from_mins(5);
 pub fn for_command(args: &RunArgs, settings: &Settings) -> Result<Plan> {
     let timing = settings.validate_run(&args.options)?;
     let claim = claim(args)?;
-    let delay = random_delay(args.options.schedule.jitter)?;
+    let delay = random::duration_up_to(args.options.schedule.jitter)?;
 
     let mut plan = for_lock(claim, timing, &args.options.wait, settings);
     if let Some(limit) = &mut plan.claim.wait_limit {
@@ -128,10 +127,4 @@ fn claim(args: &RunArgs) -> Result<Claim> {
             args.options.locking.ttl,
         )
     })
-}
-
-/// A uniformly distributed duration between zero and `longest`.
-fn random_delay(longest: Duration) -> io::Result<Duration> {
-    let fraction = random::number()? as f64 / u64::MAX as f64;
-    Ok(longest.mul_f64(fraction))
 }

@@ -8,16 +8,18 @@ use crate::docs::text;
 pub(super) fn all_blocks(page: &str) -> Vec<(String, String)> {
     let mut found: Vec<(String, String)> = Vec::new();
     let mut heading = String::new();
-    let mut is_in_block = false;
+    let mut open_fence = None;
 
     for line in text(page).lines() {
-        if line.starts_with("```") {
-            is_in_block = !is_in_block;
-            if is_in_block {
-                found.push((heading.clone(), String::new()));
-            }
-        } else if is_in_block {
+        // A block with a longer fence can contain a shorter fence.
+        let fence = line.len() - line.trim_start_matches('`').len();
+        if open_fence == Some(fence) {
+            open_fence = None;
+        } else if open_fence.is_some() {
             found.last_mut().unwrap().1 += &format!("{line}\n");
+        } else if fence >= 3 {
+            open_fence = Some(fence);
+            found.push((heading.clone(), String::new()));
         } else if line.starts_with('#') {
             heading = line.trim_start_matches(['#', ' ']).to_owned();
         }

@@ -1,14 +1,17 @@
 //! The hooks in the monitoring guide, which post to a mock of the service.
 
-use std::fs;
+use std::net::TcpStream;
+use std::{env, fs};
 
+use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
 use crate::recipes::manual::{block, blocks};
 use crate::recipes::shell::{adapt, bash, cron, crontab_command, crontab_commands, run_bash, stub};
 use crate::recipes::transcript::shape;
-use crate::support::chat::Reply::{Disconnect, Hang, Status};
+use crate::support::chat::Reply::{Disconnect, Status};
 use crate::support::chat::{Chat, Reply, Request};
+use crate::support::port::free_port;
 use crate::support::{Cmd, Host, Job, Redis, wait_until};
 
 /// A name that would ping a channel, start a shell command, or make curl read a file.
@@ -34,6 +37,8 @@ notify = 'curl -fsS -m 8 --retry 3 --retry-connrefused --retry-max-time 20 --dat
 fn redirect(recipe: &str, chat: &Chat) -> String {
     let recipe = recipe
         .replace("https://hooks.slack.com", "<origin>")
+        .replace("https://teams.example.com", "<origin>")
+        .replace("https://gotify.example.com", "<origin>")
         .replace("https://ntfy.sh", "<origin>");
     assert!(!recipe.contains("://"), "{recipe}");
     recipe.replace("<origin>", &chat.origin)
@@ -72,11 +77,11 @@ fn fail_with_hostile_name_and_reason(host: &Host) {
 }
 
 #[test]
-fn a_failure_arrives_with_its_reason_although_the_service_refuses_and_hangs() {
+fn a_failure_arrives_with_its_reason_although_the_service_refuses_and_disconnects() {
     let [config, shown] = blocks("docs/monitoring.md", "Notifications")
         .try_into()
         .unwrap();
-    let chat = Chat::https(&[Status(503), Hang]);
+    let chat = Chat::https(&[Status(503), Disconnect]);
     let host = host_posting_to(&chat, &config);
     stub(
         &host,
@@ -153,6 +158,90 @@ fn an_email_has_the_message_as_its_subject_and_the_output_as_its_body() {
 
     assert!(host.work.read("subject").contains(" failed: exit 3 "));
     assert_eq!(host.work.read("body"), "disk full\n");
+}
+
+#[test]
+fn the_hook_for_teams_sends_the_message_as_plain_text_in_an_adaptive_card() {
+    let chat = Chat::http(&BUSY);
+    let host = host_posting_to(&chat, &blocks("docs/monitoring.md", "Teams and Gotify")[0]);
+
+    fail_with_hostile_name_and_reason(&host);
+
+    let message: Value = serde_json::from_str(&chat.only_message().body).unwrap();
+    let attachment = &message["attachments"][0];
+    assert_eq!(message["type"], "message");
+    assert_eq!(
+        attachment["contentType"],
+        "application/vnd.microsoft.card.adaptive"
+    );
+    let text = attachment["content"]["body"][0]["inlines"][0]["text"]
+        .as_str()
+        .unwrap();
+    assert!(
+        text.starts_with(&format!("\"{HOSTILE_NAME}\" on ")),
+        "{message}"
+    );
+}
+
+#[test]
+fn the_hook_for_gotify_sends_the_message_as_a_form_field() {
+    let chat = Chat::http(&BUSY);
+    let host = host_posting_to(&chat, &blocks("docs/monitoring.md", "Teams and Gotify")[1]);
+
+    fail_with_hostile_name_and_reason(&host);
+
+    let Request { head, body, .. } = chat.only_message();
+    assert!(head.starts_with("POST /message?token=TOKEN "), "{head}");
+    assert!(!body.contains('&'), "{body}");
+    let body = body.replace('+', " ");
+    let form = percent_decode_str(&body).decode_utf8().unwrap();
+    assert!(
+        form.starts_with(&format!("message=\"{HOSTILE_NAME}\" on ")),
+        "{form}"
+    );
+}
+
+/// The topic is also a directory in the job's output.
+#[test]
+#[ignore = "needs ntfy; see tests/release-checks"]
+fn the_setup_of_the_readme_delivers_a_failure_with_its_output_to_a_real_ntfy() {
+    let host = Host::new(Redis);
+    let address = format!("127.0.0.1:{}", free_port());
+    let ntfy = host.command(&env::var("NTFY").expect("NTFY must name the server program"));
+    let _server = ntfy.args(["serve", "--listen-http", &address]).start();
+    wait_until!(TcpStream::connect(&address).is_ok());
+
+    let topic = format!("http://{address}/backups");
+    let config = blocks("README.md", "Notifications").remove(0);
+    let config = config.replace(
+        "https://hooks.slack.com/services/T000/B000/XXXX",
+        &format!("{topic}?tpl=yes&m={{{{.text}}}}"),
+    );
+    assert!(config.contains(&topic), "{config}");
+    host.work.write("config.toml", config);
+    stub(
+        &host,
+        "backup.sh",
+        "echo 'cannot write <&> /var/backups/db.sql' >&2; exit 3",
+    );
+
+    let run = with_hook(
+        &host,
+        "tasklock -q --name backup -c /usr/local/bin/backup.sh",
+    )
+    .run();
+
+    run.expect_code(3).expect_not_printed("hook");
+    let received = run_bash(&host, &format!("curl -fsS '{topic}/json?poll=1'")).json();
+    let message = received["message"]
+        .as_str()
+        .unwrap()
+        .replace('\u{200b}', "");
+    assert!(message.contains(" failed: exit 3 "), "{message}");
+    assert!(
+        message.ends_with("\n```\ncannot write <&> /var/backups/db.sql\n```"),
+        "{message}"
+    );
 }
 
 /// The lock's name and the reason are the same text, so it appears twice. The service refuses the

@@ -6,6 +6,7 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
+use std::time::{Duration, Instant};
 
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -21,6 +22,8 @@ pub(crate) enum Reply {
     Status(u16),
     /// Status 429, with this many seconds in `Retry-After`.
     RetryAfter(u32),
+    /// Status 200, after this time.
+    AcceptAfter(Duration),
     Disconnect,
     /// Says nothing until the client gives up.
     Hang,
@@ -52,15 +55,35 @@ pub(crate) struct Chat {
 impl Chat {
     /// A service that gives these `replies` first, and then accepts every request.
     pub(crate) fn http(replies: &[Reply]) -> Chat {
-        Chat::start(replies.to_vec(), None)
+        Chat::start(in_order(replies), None)
     }
 
     /// Like [`Chat::http`], but clients have to trust [`Chat::ca`].
     pub(crate) fn https(replies: &[Reply]) -> Chat {
-        Chat::start(replies.to_vec(), Some(Certificates::new()))
+        Chat::start(in_order(replies), Some(Certificates::new()))
     }
 
-    fn start(replies: Vec<Reply>, certificates: Option<Certificates>) -> Chat {
+    pub(crate) fn with_certificates(certificates: Certificates) -> Chat {
+        Chat::start(in_order(&[]), Some(certificates))
+    }
+
+    /// A service that accepts one message a second, and gives the `refusal` in between.
+    pub(crate) fn rate_limited(refusal: Reply) -> Chat {
+        let mut busy_until = Instant::now();
+        let next_reply = move || {
+            if Instant::now() < busy_until {
+                return refusal;
+            }
+            busy_until = Instant::now() + Duration::from_secs(1);
+            Reply::Status(200)
+        };
+        Chat::start(next_reply, None)
+    }
+
+    fn start(
+        mut next_reply: impl FnMut() -> Reply + Send + 'static,
+        certificates: Option<Certificates>,
+    ) -> Chat {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let port = listener.local_addr().unwrap().port();
         let tls = certificates.as_ref().map(tls_config);
@@ -68,8 +91,8 @@ impl Chat {
         let (sender, requests) = mpsc::channel();
 
         thread::spawn(move || {
-            for (index, socket) in listener.incoming().map(Result::unwrap).enumerate() {
-                let reply = replies.get(index).copied().unwrap_or(Reply::Status(200));
+            for socket in listener.incoming().map(Result::unwrap) {
+                let reply = next_reply();
 
                 // A client may hang up at any point, for example if it distrusts the certificate.
                 let _ = match &tls {
@@ -108,14 +131,30 @@ impl Chat {
         self.requests.recv_timeout(PATIENCE).unwrap()
     }
 
+    /// The requests that were accepted since the last call.
+    pub(crate) fn take_messages(&self) -> Vec<Request> {
+        let mut requests = self.take_requests();
+        requests.retain(|request| {
+            matches!(
+                request.reply,
+                Reply::Status(200..300) | Reply::AcceptAfter(_)
+            )
+        });
+        requests
+    }
+
     /// The only request that was accepted since the last call.
     #[track_caller]
     pub(crate) fn only_message(&self) -> Request {
-        let mut requests = self.take_requests();
-        requests.retain(|request| matches!(request.reply, Reply::Status(200..300)));
+        let mut requests = self.take_messages();
         assert_eq!(requests.len(), 1, "{requests:?}");
         requests.remove(0)
     }
+}
+
+fn in_order(replies: &[Reply]) -> impl FnMut() -> Reply + use<> {
+    let mut replies = Vec::from(replies).into_iter();
+    move || replies.next().unwrap_or(Reply::Status(200))
 }
 
 fn tls_config(certificates: &Certificates) -> Arc<ServerConfig> {
@@ -140,6 +179,10 @@ fn serve(
     let (status, header) = match reply {
         Reply::Status(status) => (status, "Location: /elsewhere".to_owned()),
         Reply::RetryAfter(seconds) => (429, format!("Retry-After: {seconds}")),
+        Reply::AcceptAfter(delay) => {
+            thread::sleep(delay);
+            (200, "Server: mock".to_owned())
+        }
         Reply::Disconnect => return Ok(()),
         Reply::Hang => return stream.read_exact(&mut [0]),
     };

@@ -35,7 +35,7 @@ pub fn report(
     if let Some(worst) = failed.first() {
         let report = Report::of_check(worst.name.shown(), Some(settings));
         let notification = Notification::without_run(event, &alert::for_checks(failed), &report);
-        if send(&notification, &hook.value, &settings.exports) {
+        if send(&notification, &hook.value, &settings.hook_variables()) {
             nested::tell_enclosing_run(code.into(), None, &[]);
         }
     }
@@ -56,7 +56,7 @@ pub fn after_error(failure: &Failure, layers: &Layers) {
     let text = alert::for_check_error(failure);
     let report = Report::of_check(&name, None);
     let notification = Notification::without_run(HookEvent::Misconfigured, &text, &report);
-    if send(&notification, &hook.value, &[]) {
+    if send(&notification, &hook.value, &layers.hook_variables()) {
         nested::tell_enclosing_run(Code::of(&failure.clone().into()).into(), None, &[]);
     }
 }

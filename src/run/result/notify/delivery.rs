@@ -34,7 +34,7 @@ pub(super) fn is_in_hook() -> bool {
 }
 
 /// Posts to `hook` if it is a URL, and otherwise runs it as a shell command.
-/// `exports` holds the store's settings as environment variables.
+/// `exports` holds the environment variables with the store's settings and the way to the network.
 pub(super) fn deliver(
     notification: &Notification,
     hook: &OsStr,
@@ -43,7 +43,7 @@ pub(super) fn deliver(
     let webhook =
         Webhook::parse(hook).map_err(|error| HookError::MalformedUrl(error.to_string()))?;
     if let Some(webhook) = webhook {
-        return webhook.post(notification);
+        return webhook.post(notification, exports);
     }
 
     let command = Hook {

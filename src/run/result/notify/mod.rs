@@ -88,7 +88,7 @@ impl<'a> Notifier<'a> {
         // The messenger reads the store itself, so that the requests can't delay the job.
         let messenger = Messenger::spawn(|mut notification: Notification| {
             history::complete_early_message(&mut notification, &plan.claim, settings);
-            deliver(&notification, hook.command, &settings.exports)
+            deliver(&notification, hook.command, &settings.hook_variables())
         });
 
         Some(Notifier {
@@ -257,7 +257,7 @@ pub(crate) fn after_run(
     if let Some(mut notification) = Notification::of_run(&unreported, &facts, &report) {
         notification.failures = history::count_failures(run, status.as_ref());
         notification.output = run.output.clone();
-        if !send(&notification, hook.command, &settings.exports) {
+        if !send(&notification, hook.command, &settings.hook_variables()) {
             // Nobody has been notified, so give an enclosing run's hook the chance to do it.
             return;
         }
@@ -294,7 +294,7 @@ pub fn after_error(error: &anyhow::Error, layers: &Layers) {
     let name = redact::hide_secrets(name);
     let text = alert::for_error(&name, &failure);
     let notification = Notification::without_run(event, &text, &Report::without_run(&name));
-    if send(&notification, &hook.value, &[]) {
+    if send(&notification, &hook.value, &layers.hook_variables()) {
         nested::tell_enclosing_run(code.into(), None, &[]);
     }
 }

@@ -117,7 +117,7 @@ impl Tls {
         self.is_insecure
     }
 
-    pub(super) fn start_session(&self, host: &str) -> Result<ClientConnection, Error> {
+    pub fn start_session(&self, host: &str) -> Result<ClientConnection, Error> {
         let name = ServerName::try_from(host.to_owned())
             .map_err(|_| Error::General("the host name is not valid".to_owned()))?;
         ClientConnection::new(Arc::clone(&self.config), name)

@@ -6,7 +6,7 @@
 //! Start with [`Error`]. `rejection.rs` words a server's error replies, and `tls.rs` failed handshakes.
 
 mod rejection;
-mod tls;
+pub mod tls;
 
 pub use self::rejection::Rejection;
 use super::client::{Address, Server, Topology};

@@ -8,16 +8,27 @@ use rustls::{AlertDescription, CertificateError};
 use crate::model::duration::show_duration;
 use crate::store::redis::client::{Server, Topology};
 
-/// Suggests pinning the server's certificate. A certificate listed directly in `--tls-ca` is
-/// accepted even if no CA has signed it or its host name doesn't match.
-const PIN_ADVICE: &str = "set --tls-ca to a copy of this certificate";
+/// How the user can make a certificate trusted.
+pub struct TlsAdvice {
+    pub trust_ca: &'static str,
+    /// A pinned certificate is accepted even if no CA has signed it or its host name doesn't match.
+    pub pin: &'static str,
+}
+
+const STORE_ADVICE: TlsAdvice = TlsAdvice {
+    trust_ca: "set --tls-ca to the certificate of the CA that signed it",
+    pin: "set --tls-ca to a copy of this certificate",
+};
 
 /// The message for a failed handshake with `server`.
 pub fn describe(server: &Server, error: &rustls::Error) -> String {
     use rustls::Error::{AlertReceived, InvalidCertificate, InvalidMessage, PeerIncompatible};
 
     match error {
-        InvalidCertificate(defect) => format!("cannot trust {server}: {}", describe_defect(defect)),
+        InvalidCertificate(defect) => format!(
+            "cannot trust {server}: {}",
+            describe_certificate_defect(defect, &STORE_ADVICE)
+        ),
         InvalidMessage(_) => format!(
             "{server} does not use TLS ({})",
             suggest_other_scheme(server)
@@ -61,10 +72,11 @@ pub fn suggest_other_scheme(server: &Server) -> String {
     }
 }
 
-fn describe_defect(defect: &CertificateError) -> String {
+/// Says in plain words what is wrong with a server's certificate.
+pub fn describe_certificate_defect(defect: &CertificateError, advice: &TlsAdvice) -> String {
     use CertificateError::{
-        ExpiredContext, InvalidPurposeContext, NotValidForNameContext, NotValidYetContext, Other,
-        UnknownIssuer,
+        BadSignature, ExpiredContext, InvalidPurposeContext, NotValidForNameContext,
+        NotValidYetContext, Other, UnknownIssuer,
     };
 
     match defect {
@@ -76,20 +88,25 @@ fn describe_defect(defect: &CertificateError) -> String {
             let wait = show_time_between(time, not_before);
             format!("its certificate only becomes valid in {wait} (is this host's clock right?)")
         }
-        UnknownIssuer => "its certificate is not signed by a trusted CA (set --tls-ca to the \
-                          certificate of the CA that signed it)"
-            .to_owned(),
+        UnknownIssuer => format!(
+            "its certificate is not signed by a trusted CA ({})",
+            advice.trust_ca
+        ),
+        BadSignature => format!(
+            "its certificate has a signature that no trusted CA has made ({})",
+            advice.trust_ca
+        ),
         NotValidForNameContext {
             expected,
             presented,
-        } => describe_wrong_name(&expected.to_str(), presented),
+        } => describe_wrong_name(&expected.to_str(), presented, advice.pin),
         InvalidPurposeContext { .. } => {
             "its certificate is not for servers (sign one with extendedKeyUsage=serverAuth)"
                 .to_owned()
         }
         // rustls has no variants for these webpki errors, so we have to match them by name.
         Other(other) => match other.to_string().as_str() {
-            "CaUsedAsEndEntity" => format!("its certificate is self-signed ({PIN_ADVICE})"),
+            "CaUsedAsEndEntity" => format!("its certificate is self-signed ({})", advice.pin),
             "UnsupportedCertVersion" => {
                 "its certificate uses the old X.509 v1 format: reissue it as v3".to_owned()
             }
@@ -99,7 +116,7 @@ fn describe_defect(defect: &CertificateError) -> String {
     }
 }
 
-fn describe_wrong_name(expected: &str, presented: &[String]) -> String {
+fn describe_wrong_name(expected: &str, presented: &[String], pin_advice: &str) -> String {
     let names: Vec<&str> = presented.iter().map(|name| bare_name(name)).collect();
     let actual = if names.is_empty() {
         "names no host".to_owned()
@@ -108,7 +125,7 @@ fn describe_wrong_name(expected: &str, presented: &[String]) -> String {
     };
 
     format!(
-        "its certificate is not valid for name {expected}: it {actual} ({PIN_ADVICE}, or sign one \
+        "its certificate is not valid for name {expected}: it {actual} ({pin_advice}, or sign one \
          with subjectAltName=DNS:HOST or IP:ADDRESS)"
     )
 }

@@ -57,7 +57,7 @@ fn a_url_gets_only_the_recorded_output_of_a_failure(
         .expect_code(code);
 
     let text = chat.only_message().text();
-    assert_eq!(text.ends_with("\ndisk full"), has_output, "{text}");
+    assert_eq!(text.ends_with("\ndisk full\n```"), has_output, "{text}");
     assert_eq!(text.contains("tasklock logs job"), has_output, "{text}");
 }
 
@@ -115,7 +115,79 @@ fn a_message_fits_into_a_chat_and_pings_nobody(#[values("x", "@<", "語")] fille
         "{text}"
     );
     assert!(!text.contains("<!") && !text.contains("@e"), "{text}");
-    assert!(text.ends_with("\ndisk full"), "{text}");
+    assert!(text.ends_with("\ndisk full\n```"), "{text}");
+}
+
+#[test]
+fn the_output_cannot_close_its_code_block() {
+    let host = Host::new(LockFiles);
+    let chat = Chat::http(&[]);
+    host.work.write("log", "```\n__init__.py\n`````\n");
+
+    let run = host
+        .tasklock("--name job --reason ``` --record-output --notify")
+        .arg(chat.url());
+    run.sh("cat log >&2; exit 3").run();
+
+    let text = chat.only_message().text();
+    let [_, output, ""] = Vec::from_iter(text.split("```"))[..] else {
+        panic!("expected one code block at the end: {text}");
+    };
+    assert_eq!(
+        output.replace('\u{200b}', ""),
+        "\n```\n__init__.py\n`````\n"
+    );
+}
+
+/// A name with Markdown in it has to be in a code block.
+#[rstest]
+#[case("nightly_backup", false)]
+#[case("backup@here", false)]
+#[case("-a <!channel>", false)]
+#[case("__init__", true)]
+#[case("it's ```@all", true)]
+fn the_suggested_command_works_when_it_is_pasted(#[case] name: &str, #[case] is_fenced: bool) {
+    let host = Host::new(LockFiles);
+    let chat = Chat::http(&[]);
+    let run = host
+        .tasklock("--record-output --notify")
+        .args([chat.url(), format!("--name={name}")]);
+    run.sh("echo disk full >&2; exit 3").run();
+
+    let text = chat.only_message().text();
+
+    let (_, rest) = text.split_once("run:").unwrap();
+    let (suggestion, _) = rest.split_once("):\n").unwrap();
+    assert_eq!(suggestion.contains("```"), is_fenced, "{text}");
+    assert!(
+        !["@here", "@all", "<!"]
+            .iter()
+            .any(|mention| text.contains(mention)),
+        "{text}"
+    );
+    host.shell(&suggestion.replace("```", ""))
+        .run()
+        .expect_in_stdout("disk full");
+}
+
+#[test]
+fn a_topic_is_only_masked_as_part_of_its_url() {
+    let host = Host::new(LockFiles);
+    let chat = Chat::http(&[]);
+    let url = format!("{}/backups?tpl=yes&m={{{{.text}}}}", chat.origin);
+    let paths = "/var/backups/db.sql /backups/db.sql /backups";
+    host.work.write(
+        "log",
+        format!("{paths}\n{url}\nurl: /backups?tpl\n{}/backups", chat.origin),
+    );
+
+    let run = host
+        .tasklock("--name job --record-output --notify")
+        .arg(url);
+    run.sh("cat log >&2; exit 3").run();
+
+    let logs = host.tasklock("logs job").run();
+    logs.expect_in_stdout(&format!("{paths}\n…\nurl: …tpl\nhttp://…\n"));
 }
 
 /// The webhook's path is /services/s3cret, which has to be masked even without the rest of the URL.

@@ -1,15 +1,19 @@
 //! A URL as the hook.
 
 use std::fs::{self, Permissions};
+use std::ops::Range;
 use std::os::unix::fs::PermissionsExt;
+use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use rstest::rstest;
 use serde_json::json;
 
 use super::leave_crashed_run;
-use crate::support::chat::Reply::{Disconnect, Hang, RetryAfter, Status};
+use crate::support::chat::Reply::{AcceptAfter, Disconnect, Hang, RetryAfter, Status};
 use crate::support::chat::{Chat, Reply};
+use crate::support::rights::needs;
+use crate::support::tls::Certificates;
 use crate::support::{Cmd, Host, Job, LockFiles};
 
 fn job_exiting_3_with_webhook(host: &Host, url: &str) -> Cmd {
@@ -51,6 +55,8 @@ fn the_body_is_the_text_and_nothing_else() {
 #[case::any_success(&[Status(204)])]
 #[case::server_error(&[Status(503), Status(200)])]
 #[case::rate_limit(&[Status(429), Status(200)])]
+#[case::long_retry_after(&[RetryAfter(3600), Status(200)])]
+#[case::slow_answer(&[AcceptAfter(Duration::from_secs(10))])]
 #[case::connection_error(&[Disconnect, Status(200)])]
 fn a_message_is_repeated_until_it_is_accepted(#[case] replies: &[Reply]) {
     let host = Host::new(LockFiles);
@@ -64,13 +70,54 @@ fn a_message_is_repeated_until_it_is_accepted(#[case] replies: &[Reply]) {
     assert_eq!(chat.take_requests().len(), replies.len());
 }
 
-/// tasklock follows no redirect, sends at most four requests, and doesn't wait an hour for a retry.
-/// The run keeps the job's exit code, 3, and doesn't print the URL's path, which contains "s3cret".
+/// Discord's `Retry-After` is in milliseconds.
+#[rstest]
+#[case::seconds(RetryAfter(1))]
+#[case::milliseconds(RetryAfter(1000))]
+fn twelve_jobs_that_fail_together_all_get_through_a_rate_limit(#[case] refusal: Reply) {
+    let host = Host::new(LockFiles);
+    let chat = Chat::rate_limited(refusal);
+
+    let jobs = (0..12).map(|number| {
+        host.tasklock(&format!(
+            "--name job-{number} --notify {} false",
+            chat.url()
+        ))
+    });
+    for run in Vec::from_iter(jobs.map(Cmd::start)) {
+        run.wait().expect_code(1).expect_silent();
+    }
+
+    assert_eq!(chat.take_messages().len(), 12);
+}
+
+/// A server that fails may have posted the message, so it gets far fewer copies than a busy server.
+#[rstest]
+#[case::busy(429, 15..60)]
+#[case::broken(500, 4..8)]
+fn a_server_that_keeps_refusing_is_tried_until_the_deadline(
+    #[case] status: u16,
+    #[case] requests: Range<usize>,
+) {
+    let host = Host::new(LockFiles);
+    let chat = Chat::http(&[Status(status); 100]);
+
+    let run = job_exiting_3_with_webhook(&host, &chat.url()).run();
+
+    run.expect_error(
+        3,
+        &format!("could not post to localhost: HTTP status {status}"),
+    );
+    assert!(run.elapsed > Duration::from_secs(25), "{run}");
+    let count = chat.take_requests().len();
+    assert!(requests.contains(&count), "{count}");
+}
+
+/// tasklock follows no redirect. The run keeps the job's exit code, 3, and doesn't print the URL's
+/// path, which contains "s3cret".
 #[rstest]
 #[case::not_found(&[Status(404)], 404)]
 #[case::redirect(&[Status(302)], 302)]
-#[case::always_busy(&[RetryAfter(0); 4], 429)]
-#[case::busy_for_too_long(&[RetryAfter(3600)], 429)]
 fn a_refusal_gives_one_line_with_the_status(#[case] replies: &[Reply], #[case] status: u16) {
     let host = Host::new(LockFiles);
     let chat = Chat::http(replies);
@@ -126,8 +173,88 @@ fn a_server_that_the_system_does_not_trust_gets_nothing(#[case] setting: &str) {
     ));
     let run = run.env("CA", chat.ca()).run();
 
-    run.expect_in_stderr("could not post to localhost: invalid peer certificate");
+    run.expect_in_stderr(
+        "could not post to localhost: its certificate is not signed by a trusted CA",
+    );
     assert!(chat.take_requests().is_empty());
+}
+
+#[test]
+fn a_self_signed_certificate_is_accepted_only_if_the_host_trusts_it() {
+    let host = Host::new(LockFiles);
+    let chat = Chat::with_certificates(Certificates::self_signed());
+    let job = job_exiting_3_with_webhook(&host, &chat.url());
+
+    let untrusted = job.clone().run();
+    untrusted.expect_error(3, "its certificate is self-signed (add a copy to");
+    assert!(chat.take_requests().is_empty());
+
+    job.env("SSL_CERT_FILE", chat.ca()).run().expect_silent();
+    chat.only_message();
+}
+
+#[test]
+fn an_expired_certificate_is_refused_in_plain_words() {
+    let host = Host::new(LockFiles);
+    let chat = Chat::with_certificates(Certificates::expired());
+
+    let run = job_exiting_3_with_webhook(&host, &chat.url())
+        .env("SSL_CERT_FILE", chat.ca())
+        .run();
+
+    run.expect_error(3, "its certificate expired ");
+}
+
+/// Like cron, the shell keeps the container's environment, and starts the job without it.
+#[rstest]
+#[case::proxy_for_a_url("TASKLOCK_NOTIFY=http://127.0.0.1:1/x http_proxy=$HTTP")]
+#[case::proxy_for_a_command("TASKLOCK_NOTIFY='curl -d x http://127.0.0.1:1/x' http_proxy=$HTTP")]
+#[case::certificate("TASKLOCK_NOTIFY=$HTTPS SSL_CERT_FILE=$CA")]
+fn a_hook_from_the_cron_process_uses_that_process_s_proxy_and_certificates(
+    #[case] environment: &str,
+) {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+    let (proxy, chat) = (Chat::http(&[]), Chat::https(&[]));
+    host.work.program("cron", fs::read("/bin/sh").unwrap());
+    let job = r#"env -i HOME="$HOME" PATH="$PATH" tasklock --name job sh -c 'env; false'; exit"#;
+
+    let container = host
+        .shell(&format!(r#"{environment} ./cron -c "$JOB""#))
+        .env("JOB", job);
+    let run = container
+        .env("HTTP", &proxy.origin)
+        .env("HTTPS", chat.url())
+        .env("CA", chat.ca())
+        .run();
+
+    run.expect_code(1)
+        .expect_silent()
+        .expect_not_printed("http_proxy");
+    assert_eq!(proxy.take_messages().len() + chat.take_messages().len(), 1);
+}
+
+/// The proxy stands in for Slack, so nothing leaves this host.
+#[test]
+fn only_slack_gets_html_entities() {
+    let host = Host::new(LockFiles);
+    let proxy = Chat::http(&[]);
+
+    for (server, expected) in [
+        ("hooks.slack.com", "a &amp;&amp; &lt;!channel&gt;"),
+        ("slack.com.test", "a && <\u{200b}!channel>"),
+    ] {
+        let run = host.tasklock(&format!(
+            "--name job --record-output --notify http://{server}/x"
+        ));
+        let run = run
+            .args(["--reason", "a && <!channel>"])
+            .env("http_proxy", &proxy.origin);
+        run.sh("echo 'a && <!channel>' >&2; exit 3").run();
+
+        let text = proxy.only_message().text();
+        assert_eq!(text.matches(expected).count(), 2, "{text}");
+    }
 }
 
 #[rstest]
@@ -136,6 +263,7 @@ fn a_server_that_the_system_does_not_trust_gets_nothing(#[case] setting: &str) {
 #[case("https_proxy", "", false)]
 #[case("http_proxy", "other.test, localhost", false)]
 #[case("http_proxy", "*", false)]
+#[case("http_proxy", "127.0.0.0/8", true)] // The host is a name.
 fn the_proxy_variables_choose_the_route(
     #[case] variable: &str,
     #[case] no_proxy: &str,
@@ -150,6 +278,19 @@ fn the_proxy_variables_choose_the_route(
 
     let recipient = if is_proxied { proxy } else { chat };
     recipient.only_message();
+}
+
+#[test]
+fn no_proxy_may_contain_a_cidr_range() {
+    let host = Host::new(LockFiles);
+    let (chat, proxy) = (Chat::http(&[]), Chat::http(&[]));
+
+    let run = job_exiting_3_with_webhook(&host, &chat.url().replace("localhost", "127.0.0.1"));
+    run.env("http_proxy", &proxy.origin)
+        .env("no_proxy", "10.0.0.0/8, 127.0.0.0/8")
+        .run();
+
+    chat.only_message();
 }
 
 /// The path of the webhook's URL contains "s3cret".
@@ -193,6 +334,9 @@ fn a_malformed_url_is_reported_but_does_not_keep_the_job_from_running(
         "htps://localhost/s3cret",
         "127.0.0.1/s3cret",
         "'https://localhost/s3cret'",
+        "“https://localhost/s3cret”",
+        "„localhost.test/s3cret“",
+        "ntfy+h2://localhost/s3cret",
         "https://localhost:99999/s3cret",
         "https://localhost/a s3cret"
     )]

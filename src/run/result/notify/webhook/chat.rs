@@ -1,4 +1,7 @@
 //! Turns a notification into the text of a chat message.
+//!
+//! Chat services render Markdown and ping people, so a job's output can't be sent as it is. It goes
+//! into a code block, and zero-width spaces break up whatever could close that block or ping someone.
 
 use crate::model::Excerpt;
 use crate::output::shell;
@@ -11,47 +14,117 @@ const MAX_BYTES: usize = 1_899;
 const MIN_OUTPUT_BYTES: usize = 600;
 
 const ELLIPSIS: &str = "…";
+const FENCE: &str = "```";
+const ZERO_WIDTH_SPACE: char = '\u{200b}';
 
-pub(super) fn text(notification: &Notification) -> String {
+/// How a service wants `&`, `<` and `>`.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Escaping {
+    /// Slack requires HTML entities.
+    Entities,
+    /// Other services, such as ntfy, would show those entities.
+    None,
+}
+
+impl Escaping {
+    pub(super) fn for_host(host: &str) -> Escaping {
+        let host = host.to_ascii_lowercase();
+        if host.ends_with(".slack.com") || host.ends_with(".slack-gov.com") {
+            Escaping::Entities
+        } else {
+            Escaping::None
+        }
+    }
+}
+
+pub(super) fn text(notification: &Notification, escaping: Escaping) -> String {
     let Notification {
         name, text, output, ..
     } = notification;
     if output.text.is_empty() {
-        return shorten(without_mentions(text), MAX_BYTES);
+        return shorten(text, MAX_BYTES, escaping);
     }
 
-    let end_of_options = if name.starts_with('-') { "-- " } else { "" };
-    let name = shell::quote(name);
-    let heading =
-        format!("{text}\nLast output (for more, run: tasklock logs {end_of_options}{name}):");
-    let heading = shorten(without_mentions(&heading), MAX_BYTES - MIN_OUTPUT_BYTES) + "\n";
+    let heading = format!(
+        "\nLast output (for more, run:{}):\n",
+        logs_command(name, escaping)
+    );
+    let room = (MAX_BYTES - MIN_OUTPUT_BYTES).saturating_sub(heading.len());
+    let start = shorten(text, room, escaping) + &heading + FENCE + "\n";
+    let end = format!("\n{FENCE}");
 
-    let lines = last_lines(output, MAX_BYTES - heading.len());
-    heading + &lines
+    let room = MAX_BYTES.saturating_sub(start.len() + end.len());
+    start + &last_lines(output, room, escaping) + &end
 }
 
-fn last_lines(output: &Excerpt, max_bytes: usize) -> String {
-    // The zero-width spaces take room too, so ask for less until the result fits.
+/// The command that shows more output, with the white space that it needs around it.
+fn logs_command(name: &str, escaping: Escaping) -> String {
+    /// A name with hundreds of bytes would leave no room for the reason.
+    const MAX_COMMAND_BYTES: usize = 600;
+
+    let mut command = defuse(&shell::command_for_chat("logs", name), escaping);
+    if command.len() > MAX_COMMAND_BYTES {
+        command = "tasklock logs NAME".to_owned();
+    }
+
+    // Markdown would swallow these characters. An underscore inside a word is safe.
+    let mut words = name.split(|c: char| !c.is_alphanumeric() && c != '_');
+    let has_markup = name.contains(['*', '~', '`', '\\', '[', '\''])
+        || words.any(|word| word.starts_with('_') || word.ends_with('_'));
+    if has_markup {
+        format!("\n{FENCE}\n{command}\n{FENCE}\n")
+    } else {
+        format!(" {command}")
+    }
+}
+
+fn last_lines(output: &Excerpt, max_bytes: usize, escaping: Escaping) -> String {
+    fit(max_bytes, |room| defuse(&output.last_lines(room), escaping))
+}
+
+fn shorten(text: &str, max_bytes: usize, escaping: Escaping) -> String {
+    fit(max_bytes, |room| {
+        if text.len() <= room {
+            return defuse(text, escaping);
+        }
+        let end = text.floor_char_boundary(room.saturating_sub(ELLIPSIS.len()));
+        defuse(&text[..end], escaping) + ELLIPSIS
+    })
+}
+
+/// Defusing a text makes it longer, so this offers `render` less and less room until the result fits.
+fn fit(max_bytes: usize, render: impl Fn(usize) -> String) -> String {
     let mut room = max_bytes;
     loop {
-        let lines = without_mentions(&output.last_lines(room));
-        if lines.len() <= max_bytes {
-            return lines;
+        let text = render(room);
+        if text.len() <= max_bytes || room == 0 {
+            return text;
         }
         room = room * 3 / 4;
     }
 }
 
-/// Breaks up `@everyone` and `<!channel>` with a zero-width space, so that they ping nobody. Escaping
-/// them would take a different syntax for each service.
-fn without_mentions(text: &str) -> String {
-    text.replace('@', "@\u{200b}").replace('<', "<\u{200b}")
-}
+/// Keeps `text` from pinging anyone, as `@everyone` and `<!channel>` would, and from opening or closing
+/// a code block.
+fn defuse(text: &str, escaping: Escaping) -> String {
+    let mut defused = String::new();
+    let mut characters = text.chars().peekable();
 
-fn shorten(mut text: String, max_bytes: usize) -> String {
-    if text.len() > max_bytes {
-        text.truncate(text.floor_char_boundary(max_bytes - ELLIPSIS.len()));
-        text += ELLIPSIS;
+    while let Some(character) = characters.next() {
+        match (character, escaping) {
+            ('&', Escaping::Entities) => defused += "&amp;",
+            ('<', Escaping::Entities) => defused += "&lt;",
+            ('>', Escaping::Entities) => defused += "&gt;",
+            _ => defused.push(character),
+        }
+
+        // No mention starts with a quote, which is what `shell::command_for_chat` relies on.
+        let next = characters.peek().copied();
+        let is_mention = (character == '@' || (character == '<' && escaping == Escaping::None))
+            && next != Some('\'');
+        if is_mention || (character == '`' && next == Some('`')) {
+            defused.push(ZERO_WIDTH_SPACE);
+        }
     }
-    text
+    defused
 }

@@ -1,28 +1,40 @@
-//! Posts JSON to a URL, and tries again if the server is busy or unreachable.
+//! Posts JSON to a URL, and tries again until the deadline if the server is busy or unreachable.
 
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
-use std::{env, io, thread};
+use std::{io, thread};
 
+use ureq::Agent;
 use ureq::config::Config;
 use ureq::http::header::RETRY_AFTER;
 use ureq::http::uri::Scheme;
 use ureq::http::{StatusCode, Uri};
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use ureq::unversioned::resolver::{ResolvedSocketAddrs, Resolver};
-use ureq::unversioned::transport::{DefaultConnector, NextTimeout};
-use ureq::{Agent, Proxy, ProxyProtocol};
+use ureq::unversioned::transport::{ConnectProxyConnector, Connector, NextTimeout, TcpConnector};
 
+use super::environment::Environment;
+use super::proxy::{self, InvalidProxy};
+use super::tls::TlsConnector;
 use crate::model::printable;
-use crate::process::hook::TIME_LIMIT;
-use crate::sys::{Tick, host};
+use crate::store::redis::{Tls, TlsAdvice, TlsSetupError, Trust, describe_certificate_defect};
+use crate::sys::{Tick, host, random};
 
-/// Three attempts that time out fit into a hook's time limit, along with the pauses between them.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(8);
+/// Only connecting has a time limit of its own. Once a request has been sent, we wait for the answer,
+/// because a slow server has probably posted the message and would post it again.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 
-/// The seconds to wait before each further attempt, unless the server says how long.
-const PAUSES: [u64; 3] = [1, 2, 4];
+/// The time that the last attempt gets for its answer.
+const LAST_ATTEMPT: Duration = Duration::from_secs(3);
+
+const SHORTEST_PAUSE: Duration = Duration::from_millis(500);
+
+/// Jobs often fail in the same second, and must not retry in step.
+const JITTER: Duration = Duration::from_secs(1);
+
+const TLS_ADVICE: TlsAdvice = TlsAdvice {
+    trust_ca: "add the CA that signed it to this host's trusted certificates, or to SSL_CERT_FILE",
+    pin: "add a copy to this host's trusted certificates, or to SSL_CERT_FILE",
+};
 
 /// Why a request has failed. The message leaves out the response's body, which may repeat the URL.
 #[derive(Debug, thiserror::Error)]
@@ -34,35 +46,49 @@ pub(super) enum PostError {
     },
     #[error("{}", describe(.0))]
     Connection(ureq::Error),
-    #[error("{0} is not the URL of an HTTP proxy")]
-    InvalidProxy(&'static str),
+    #[error(transparent)]
+    Proxy(#[from] InvalidProxy),
+    #[error(transparent)]
+    Tls(#[from] TlsSetupError),
 }
 
-pub(super) fn post(url: &Uri, body: &str) -> Result<(), PostError> {
-    let last_start = Tick::now() + (TIME_LIMIT - ATTEMPT_TIMEOUT);
-    let agent = agent(url)?;
+pub(super) fn post(
+    url: &Uri,
+    body: &str,
+    environment: &Environment,
+    deadline: Tick,
+) -> Result<(), PostError> {
+    let agent = agent(url, environment)?;
+    let mut backoff = SHORTEST_PAUSE;
 
-    for seconds in PAUSES {
-        let Err(error) = post_once(&agent, url, body) else {
+    loop {
+        let Err(error) = post_once(&agent, url, body, deadline) else {
             return Ok(());
         };
-        let pause = match error {
-            PostError::Refused {
-                retry_after: Some(pause),
-                ..
-            } => pause,
-            _ => Duration::from_secs(seconds),
-        };
-        if !error.is_transient() || pause >= last_start.since(Tick::now()) {
+        let time_left = (deadline - LAST_ATTEMPT).since(Tick::now());
+        if !error.is_transient() || time_left.is_zero() {
             return Err(error);
         }
-        thread::sleep(pause);
+
+        // A busy server may have room any second. After any other error, we back off, because the server
+        // may have posted the message before it failed.
+        let pause = if let Some(pause) = error.pause_while_busy(time_left) {
+            pause
+        } else {
+            backoff *= 2;
+            backoff
+        };
+        let jitter = random::duration_up_to(JITTER).unwrap_or_default();
+        thread::sleep(time_left.min(pause + jitter));
     }
-    post_once(&agent, url, body)
 }
 
-fn post_once(agent: &Agent, url: &Uri, body: &str) -> Result<(), PostError> {
+fn post_once(agent: &Agent, url: &Uri, body: &str, deadline: Tick) -> Result<(), PostError> {
     let request = agent.post(url).content_type("application/json");
+    let request = request
+        .config()
+        .timeout_global(Some(deadline.since(Tick::now())))
+        .build();
     let response = request.send(body).map_err(PostError::Connection)?;
     if response.status().is_success() {
         return Ok(());
@@ -87,102 +113,63 @@ impl PostError {
                 error.kind() != io::ErrorKind::InvalidData
             }
             PostError::Connection(_) => true,
-            PostError::InvalidProxy(_) => false,
+            PostError::Proxy(_) | PostError::Tls(_) => false,
         }
+    }
+
+    /// How long to wait if the server has said that it is busy, or `None` after any other error.
+    fn pause_while_busy(&self, time_left: Duration) -> Option<Duration> {
+        let PostError::Refused {
+            status: StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE,
+            retry_after,
+        } = self
+        else {
+            return None;
+        };
+
+        // Retry-After is only a hint. If it would use up our time, it may be Discord's, in milliseconds.
+        let hint = retry_after.filter(|&hint| hint <= time_left / 2);
+        Some(hint.unwrap_or_default().max(SHORTEST_PAUSE))
     }
 }
 
 fn describe(error: &ureq::Error) -> String {
     match error {
-        ureq::Error::Io(error) => printable::escape(&printable::io_error(error)),
+        ureq::Error::Io(error) => match error.get_ref().and_then(|cause| cause.downcast_ref()) {
+            Some(rustls::Error::InvalidCertificate(defect)) => {
+                printable::escape(&describe_certificate_defect(defect, &TLS_ADVICE))
+            }
+            Some(rustls::Error::InvalidMessage(_)) => "the server does not use TLS".to_owned(),
+            _ => printable::escape(&printable::io_error(error)),
+        },
         ureq::Error::Timeout(_) => "timed out".to_owned(),
         ureq::Error::HostNotFound
         | ureq::Error::ConnectionFailed
         | ureq::Error::ConnectProxyFailed(_)
-        | ureq::Error::Tls(_)
-        | ureq::Error::Rustls(_) => error.to_string(),
+        | ureq::Error::Tls(_) => error.to_string(),
         // The other errors may quote the URL or the response.
         _ => "no valid HTTP response".to_owned(),
     }
 }
 
-fn agent(url: &Uri) -> Result<Agent, PostError> {
-    #[expect(deprecated, reason = "ring has no post-quantum algorithms")]
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let tls = TlsConfig::builder()
-        .unversioned_rustls_crypto_provider(provider)
-        .root_certs(certificate_authorities())
-        .build();
-
+fn agent(url: &Uri, environment: &Environment) -> Result<Agent, PostError> {
     // A redirect could turn the POST into a GET that succeeds without delivering anything.
     let config = Agent::config_builder()
         .max_redirects(0)
         .http_status_as_error(false)
-        .timeout_global(Some(ATTEMPT_TIMEOUT))
+        .timeout_connect(Some(CONNECT_TIMEOUT))
         .user_agent(concat!("tasklock/", env!("CARGO_PKG_VERSION")))
-        .proxy(proxy_for(url)?)
-        .tls_config(tls)
+        .proxy(proxy::choose(bare_host(url), is_https(url), environment)?)
         .build();
-    Ok(Agent::with_parts(
-        config,
-        DefaultConnector::new(),
-        HostResolver,
-    ))
-}
 
-/// The system's CAs, or the built-in CAs if the system has none, as in an empty container.
-fn certificate_authorities() -> RootCerts {
-    let trusted = host::trusted_certificates();
-    if trusted.is_empty() {
-        return RootCerts::WebPki;
-    }
-    RootCerts::from(
-        trusted
-            .iter()
-            .map(|der| Certificate::from_der(der).to_owned()),
-    )
-}
+    // Without any CA, as in an empty container, `Trust::System` falls back on the built-in CAs.
+    let certificates = environment.trusted_certificates();
+    let tls = Tls::new(Trust::Custom(certificates), None, &[])
+        .or_else(|_| Tls::new(Trust::System(Vec::new()), None, &[]))?;
 
-/// Chooses the proxy by the URL's scheme. Left to itself, ureq would use `http_proxy` for HTTPS too,
-/// and would connect directly if it didn't understand the variable.
-fn proxy_for(url: &Uri) -> Result<Option<Proxy>, PostError> {
-    let names = if is_https(url) {
-        ["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"]
-    } else {
-        ["http_proxy", "HTTP_PROXY", "all_proxy", "ALL_PROXY"]
-    };
-    let Some((name, value)) = first_variable(&names) else {
-        return Ok(None);
-    };
-    if is_exempt_from_proxy(bare_host(url)) {
-        return Ok(None);
-    }
-
-    match Proxy::new(&value) {
-        Ok(proxy) if matches!(proxy.protocol(), ProxyProtocol::Http | ProxyProtocol::Https) => {
-            Ok(Some(proxy))
-        }
-        _ => Err(PostError::InvalidProxy(name)),
-    }
-}
-
-/// Whether `no_proxy` lists `host` or one of its parent domains.
-fn is_exempt_from_proxy(host: &str) -> bool {
-    let (_, list) = first_variable(&["no_proxy", "NO_PROXY"]).unwrap_or_default();
-    let host = format!(".{}", host.to_ascii_lowercase());
-
-    list.split(',').map(str::trim).any(|entry| {
-        let domain = entry.trim_start_matches(['*', '.']).to_ascii_lowercase();
-        entry == "*" || (!domain.is_empty() && host.ends_with(&format!(".{domain}")))
-    })
-}
-
-/// The name and value of the first of these environment variables that isn't empty.
-fn first_variable(names: &[&'static str]) -> Option<(&'static str, String)> {
-    names.iter().find_map(|&name| {
-        let value = env::var(name).ok().filter(|value| !value.is_empty())?;
-        Some((name, value))
-    })
+    let connector = ConnectProxyConnector::default();
+    let connector = ().chain(connector).chain(TcpConnector::default()).chain(TlsConnector(tls));
+    Ok(Agent::with_parts(config, connector, HostResolver))
 }
 
 fn is_https(url: &Uri) -> bool {
@@ -190,7 +177,7 @@ fn is_https(url: &Uri) -> bool {
 }
 
 /// The host without the brackets of an IPv6 address.
-fn bare_host(url: &Uri) -> &str {
+pub(super) fn bare_host(url: &Uri) -> &str {
     url.host().unwrap_or_default().trim_matches(['[', ']'])
 }
 

@@ -4,20 +4,27 @@
 //! the text, and `http.rs` makes the request.
 
 mod chat;
+mod environment;
 mod http;
+mod proxy;
+mod tls;
 
 use std::ffi::OsStr;
 use std::os::fd::AsFd;
 use std::path::Path;
+use std::time::Duration;
 
 use serde_json::json;
 use ureq::http::Uri;
 
+use self::chat::Escaping;
+use self::environment::Environment;
 use super::notification::Notification;
 use crate::process::hook::{HookError, TIME_LIMIT};
 use crate::sys::final_wait::FinalWait;
 use crate::sys::mailbox::Mailbox;
-use crate::sys::thread;
+use crate::sys::spawn::Variable;
+use crate::sys::{Tick, thread};
 
 /// This type has no `Debug` or `Display`, so that its URL can't be printed by accident.
 pub struct Webhook {
@@ -60,30 +67,62 @@ impl Webhook {
         self.url.host().unwrap_or_default()
     }
 
-    /// The strings to mask in a job's recorded output. The path and the query also count by
-    /// themselves, because an HTTP client's log shows them apart from the host.
+    /// The strings to mask in a job's recorded output. An HTTP client's log shows the path and the query
+    /// apart from the host, so they also count by themselves, except for a path such as the ntfy topic
+    /// `/backups`, which may just as well be a directory.
     pub fn secrets(&self) -> Vec<String> {
+        /// A single segment of this length is an ID, unless a query shows that it is a topic.
+        const ID_LENGTH: usize = 20;
+
         let path = self.url.path();
-        let mut secrets = vec![self.url.to_string(), path.to_owned()];
-        secrets.extend(self.url.query().map(str::to_owned));
+        let query = self.url.query();
+        let authority = self
+            .url
+            .authority()
+            .map_or("", |authority| authority.as_str());
+        let has_several_segments = path.trim_matches('/').contains('/');
+
+        let mut secrets = vec![self.url.to_string()];
+        secrets.extend(query.map(str::to_owned));
+        if has_several_segments || (query.is_none() && path.len() > ID_LENGTH) {
+            secrets.push(path.to_owned());
+        } else if path != "/" {
+            secrets.extend([
+                format!("{authority}{path}"),
+                format!("POST {path}"),
+                format!("{path}?"),
+            ]);
+        }
 
         // PHP's JSON escapes slashes.
-        secrets.push(path.replace('/', r"\/"));
-        secrets
+        let escaped = Vec::from_iter(secrets.iter().map(|secret| secret.replace('/', r"\/")));
+        [secrets, escaped].concat()
     }
 
-    /// Posts `notification`, and waits for the result as for a hook that is a command.
-    pub(super) fn post(&self, notification: &Notification) -> Result<(), HookError> {
+    /// Posts `notification`, and waits for the result as for a hook that is a command. `variables` are
+    /// the changes that such a hook's environment would have.
+    pub(super) fn post(
+        &self,
+        notification: &Notification,
+        variables: &[Variable],
+    ) -> Result<(), HookError> {
         // Google Chat rejects a message with any field that it doesn't know.
-        let body = json!({ "text": chat::text(notification) }).to_string();
+        let text = chat::text(notification, Escaping::for_host(self.host()));
+        let body = json!({ "text": text }).to_string();
+        let environment = Environment(variables.to_vec());
+
+        // Let the request time out first, because it can give a better reason.
+        let deadline = Tick::now() + (TIME_LIMIT - Duration::from_millis(500));
 
         // The request gets a thread, because neither a signal nor a timeout can end a name lookup.
         let mut wait = FinalWait::begin(Some(TIME_LIMIT)).map_err(HookError::NotRun)?;
         let results = Mailbox::new().map_err(HookError::NotRun)?;
         let sender = results.sender();
         let url = self.url.clone();
-        thread::spawn("webhook", move || sender.send(http::post(&url, &body)))
-            .map_err(HookError::NotRun)?;
+        thread::spawn("webhook", move || {
+            sender.send(http::post(&url, &body, &environment, deadline))
+        })
+        .map_err(HookError::NotRun)?;
 
         let result = wait.until(&[results.as_fd()], || results.take())?;
         result.map_err(|error| HookError::NotPosted {
@@ -96,8 +135,10 @@ impl Webhook {
 /// Whether `hook` starts with a scheme or a host name, which no command does. A mistyped or quoted URL
 /// counts too, because the shell would repeat it in an error message.
 fn looks_like_url(hook: &str) -> bool {
-    let unquoted = hook.trim_start_matches(['"', '\'', '<']);
-    let after_scheme = unquoted.trim_start_matches(|c: char| c.is_ascii_alphabetic());
+    // Quotes and brackets come in many forms, so skip everything that can't start a scheme or a path.
+    let unquoted = hook.trim_start_matches(|c: char| !c.is_alphanumeric() && !"./~$".contains(c));
+    let after_scheme =
+        unquoted.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || "+-.".contains(c));
     after_scheme.starts_with(":/") || unquoted.starts_with("https//") || starts_with_host(unquoted)
 }
 
