@@ -13,6 +13,9 @@ use crate::model::LockName;
 /// The clap id of a subcommand's `--name`. The id `name` belongs to the operand.
 pub(super) const ID: &str = "name_option";
 
+/// The clap id of `status --late`, with which `status` needs no name.
+const LATE: &str = "late";
+
 /// The operand for which `--name` can stand in, if the subcommand has one.
 pub(super) fn operand(subcommand: &clap::Command) -> Option<&Arg> {
     let mut operands = subcommand.get_positionals();
@@ -32,7 +35,11 @@ pub(super) fn declare(subcommand: clap::Command) -> clap::Command {
 
     let has_later_operand = subcommand.get_positionals().count() > 1;
     let subcommand = subcommand.allow_missing_positional(has_later_operand);
+    let has_late_check = subcommand.get_arguments().any(|arg| arg.get_id() == LATE);
     subcommand.arg(option).mut_args(|arg| {
+        if arg.get_id() == NAME.key && has_late_check {
+            return arg.required_unless_present_any([ID, LATE]);
+        }
         if arg.get_id() != NAME.key || !arg.is_required_set() {
             return arg;
         }
@@ -72,7 +79,7 @@ pub(super) fn apply(command: &mut Command, values: &[&OsStr]) {
         return;
     };
     match command {
-        Command::Status(args) => args.locks.names = names,
+        Command::Status(args) => args.names = names,
         Command::History(args) => args.names = names,
         Command::Stats(args) => args.patterns = names,
         Command::Pause(args) => args.locks.names = names,

@@ -67,8 +67,12 @@ fn parse_hours_and_minutes(text: &str) -> Option<civil::Time> {
     civil::Time::new(hour.parse().ok()?, minute.parse().ok()?, 0, 0).ok()
 }
 
-fn find_zone(name: &str) -> Result<TimeZone, InvalidTime> {
+pub(super) fn find_zone(name: &str) -> Result<TimeZone, InvalidTime> {
     time_zone::named(name).ok_or_else(|| InvalidTime::UnknownNamedZone(name.to_owned()))
+}
+
+pub(super) fn local_zone() -> Result<TimeZone, InvalidTime> {
+    time_zone::local().map_err(|UnknownZone(name)| InvalidTime::UnknownLocalZone(name))
 }
 
 impl TimeOfDay {
@@ -76,9 +80,7 @@ impl TimeOfDay {
     pub fn zone(&self) -> Result<TimeZone, InvalidTime> {
         match &self.named_zone {
             Some(zone) => Ok(zone.clone()),
-            None => {
-                time_zone::local().map_err(|UnknownZone(name)| InvalidTime::UnknownLocalZone(name))
-            }
+            None => local_zone(),
         }
     }
 

@@ -92,13 +92,17 @@ pub const STATUS: Topic = Topic {
     summary: "Show who holds a lock and how its last run went",
     description: &[
         "`status` exits with 0 if all the locks are free, and with 75 if any is held, reserved, \
-         paused or in its minimum hold. With --max-age or --min-hosts, it is a monitoring check \
-         instead, and exits with 1 if the check fails.",
+         paused or in its minimum hold. With --late, --max-age or --min-hosts, it is a monitoring \
+         check instead, and exits with 1 if the check fails.",
     ],
     examples: &[
         Example {
             purpose: "See who holds a lock",
             command: "tasklock status backup",
+        },
+        Example {
+            purpose: "Send a message if any job with a schedule is late",
+            command: "tasklock status --late --alert",
         },
         Example {
             purpose: "Warn if the backup hasn't succeeded in the last 26 hours",
@@ -114,8 +118,8 @@ pub const STATUS: Topic = Topic {
 pub const LIST: Topic = Topic {
     summary: "List all locks in the store",
     description: &[
-        "The table shows each lock's state, holder, waiters and last run, with the held locks \
-         first. `ls` is another name for `list`.",
+        "The table shows each lock's state, holder, waiters and last run, and when a job with \
+         a --schedule is due. The held locks come first. `ls` is another name for `list`.",
     ],
     examples: &[
         Example {
@@ -239,8 +243,8 @@ pub const RESUME: Topic = Topic {
 pub const FORGET: Topic = Topic {
     summary: "Delete the records of locks that are no longer in use",
     description: &[
-        "`forget` deletes a lock's history, --sequence numbers and past successes, so a job that \
-         is done can run again. A pause remains. If the lock has a holder or a waiter, `forget` \
+        "`forget` deletes a lock's history, schedule, --sequence numbers and past successes, so a job \
+         that is done can run again. A pause remains. If the lock has a holder or a waiter, `forget` \
          deletes nothing and exits with 75.",
     ],
     examples: &[

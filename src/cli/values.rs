@@ -10,6 +10,7 @@ use clap::builder::{
 
 use super::legacy;
 use super::time_of_day::{InvalidTime, Span};
+use crate::model::cron::InvalidCron;
 use crate::model::duration::{InvalidDuration, parse_duration};
 use crate::model::redact;
 use crate::sys::Tick;
@@ -27,6 +28,8 @@ pub enum InvalidValue {
     Duration(#[from] InvalidDuration),
     #[error("{0}")]
     Time(#[from] InvalidTime),
+    #[error("{0}")]
+    Cron(#[from] InvalidCron),
     #[error("{0}, or \"forever\"")]
     WaitLimit(InvalidDuration),
     #[error("must be more than zero")]

@@ -71,7 +71,12 @@ impl CronEnvironment {
         let mut settings = Vec::new();
 
         for (pid, process) in self.processes() {
-            for option in options::for_store().chain([&options::NOTIFY, &options::NOTIFY_ALL]) {
+            let for_hook = [
+                &options::NOTIFY,
+                &options::NOTIFY_ALL,
+                &options::NOTIFY_INTERVAL,
+            ];
+            for option in options::for_store().chain(for_hook) {
                 if let Some(value) = cron::variable_of(pid, &option.variable()) {
                     settings.extend(to_setting(option, value, Source::VariableOf { process }));
                 }

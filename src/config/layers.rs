@@ -96,12 +96,13 @@ impl Layers {
             return;
         };
 
-        // A hook that the job has of its own comes first, and so does `notify = false`.
-        let has_hook = self.winner(&options::NOTIFY, self.lock_name()).is_some();
+        // A hook or an interval that the job has of its own comes first, and so does `notify = false`.
+        let mut own_choices = vec![&options::NOTIFY, &options::NOTIFY_INTERVAL];
+        own_choices.retain(|option| self.winner(option, self.lock_name()).is_some());
 
         for fallback in cron.variables() {
             let choice = fallback.option().choice();
-            if has_hook && *choice == options::NOTIFY {
+            if own_choices.contains(&choice) {
                 continue;
             }
 
@@ -175,6 +176,17 @@ impl Layers {
     pub fn hook(&self, lock: Option<&str>) -> Option<&RawSetting> {
         let hook = self.winner(&options::NOTIFY, lock)?;
         (!hook.value.is_empty()).then_some(hook)
+    }
+
+    /// The `--notify-interval` for `lock`. Like the hook, it has to work whatever else is wrong.
+    pub fn notify_interval(&self, lock: Option<&str>) -> Duration {
+        /// An invalid value makes every job fail, and its author didn't want a message from each.
+        const IF_INVALID: Duration = Duration::from_hours(1);
+
+        let Some(interval) = self.winner(&options::NOTIFY_INTERVAL, lock) else {
+            return Duration::ZERO;
+        };
+        parse_duration(&interval.value.to_string_lossy()).unwrap_or(IF_INVALID)
     }
 
     /// The environment variables that a hook needs in addition to ours. A hook that comes from the

@@ -218,6 +218,11 @@ impl Settings {
         self.layers.hook(lock)
     }
 
+    /// How long repeats are held back for `lock`, which may be `None` as for [`Settings::hook`].
+    pub fn notify_interval(&self, lock: Option<&str>) -> Duration {
+        self.layers.notify_interval(lock)
+    }
+
     /// The changes to make to a hook's environment.
     pub fn hook_variables(&self) -> Vec<Variable> {
         [self.exports.clone(), self.layers.hook_variables()].concat()

@@ -57,8 +57,15 @@ pub(super) fn validate(
     let timing = timing(options, merged, store)?;
     check_on_unavailable(options, merged)?;
 
-    // This fails if the time of day needs a time zone that this host doesn't have.
+    // These fail if they need a time zone that this host doesn't have.
     options.schedule.once_since(Timestamp::now())?;
+    let schedule = options.schedule.schedule()?;
+
+    // A file may set `late-after` for the jobs that have a schedule in their crontab entries.
+    let late_after = merged.origin(&options::LATE_AFTER);
+    if schedule.is_none() && late_after.is_some_and(|origin| origin.is_command_line()) {
+        return Err(Failure::usage("--late-after needs --schedule"));
+    }
 
     check_replace(&options.wait, merged, purpose)?;
     Ok(timing)

@@ -5,10 +5,10 @@
 //!
 //! | Folder | What is in it |
 //! |---|---|
-//! | `lock/` | a lock's name, slots, holders and pause |
+//! | `lock/` | a lock's name, slots, holders, pause and schedule |
 //! | `request/` | a run's claim, and the store's replies |
 //! | `run/` | a run in progress: its plan, events, notices and lease |
-//! | `outcome/` | how a run turned out, and what counts as a failure |
+//! | `outcome/` | how a run turned out, what counts as a failure, and what has been reported |
 //! | `history/` | past runs and their statistics |
 //! | `text/` | durations, masking of secrets, excerpts of output |
 //!
@@ -39,6 +39,7 @@ pub use self::lock::holder::{GrantedSequence, Holder, Waiter};
 pub use self::lock::name::LockName;
 pub use self::lock::participant::Participant;
 pub use self::lock::pause::{Pause, PauseRequest};
+pub use self::lock::schedule::{Due, Schedule};
 pub use self::lock::sequence::{InvalidSequence, Sequence};
 pub use self::lock::slot::{Slot, SlotState};
 pub use self::lock::status::{Detail, Locks, Status};
@@ -46,6 +47,7 @@ pub use self::lock::token::{Fence, Token, random_id};
 pub use self::outcome::assessment::{Assessment, Circumstances, failures_in_a_row};
 pub use self::outcome::ending::{Cleanup, Ending, MainProcess, TIME_TO_REACT};
 pub use self::outcome::incident::{HookEvent, Incident, Retry, Subscription};
+pub use self::outcome::reported::{CLAIM_TIME, Reported, Reporter};
 pub use self::outcome::summary::{LossCause, Outcome, Summary};
 pub use self::outcome::verdict::{Displaced, Verdict};
 pub use self::request::claim::{Attempt, Claim, ReleaseReason, Replace, Replacement, RunResult};
@@ -58,4 +60,4 @@ pub use self::run::lease;
 pub use self::run::notice::{Notice, Outage, Reaction, ReleaseFailure, Repeat};
 pub use self::run::plan::{CommandPolicy, OnLost, OnUnavailable, Plan, Wait};
 pub use self::text::excerpt::{Excerpt, last_line};
-pub use self::text::{duration, pasted, printable, redact, secret_values, shell};
+pub use self::text::{cron, duration, pasted, printable, redact, secret_values, shell};

@@ -1,12 +1,12 @@
 //! The table that `tasklock list` prints, with one row for each lock.
 
 use crate::model::duration::show_age;
-use crate::model::{LockName, Locks, Slot, Status};
+use crate::model::{Due, LockName, Locks, Slot, Status};
 use crate::output::describe;
 use crate::output::style::{Screen, Styled, Tone};
 use crate::output::table::{self, Column, Row};
 
-const COLUMNS: [Column; 9] = [
+const COLUMNS: [Column; 10] = [
     Column::new("NAME"),
     Column::new("STATE"),
     Column::new("SINCE"),
@@ -15,6 +15,7 @@ const COLUMNS: [Column; 9] = [
     Column::optional("WAITING"),
     Column::optional("SKIPPED"),
     Column::new("LAST RUN"),
+    Column::fixed("DUE"),
     Column::new("MISSING"),
 ];
 
@@ -40,6 +41,7 @@ fn row(name: &LockName, lock: &Status) -> Row<{ COLUMNS.len() }> {
         count(lock.waiting.unwrap_or(0)),
         count(lock.skips),
         last_run(lock),
+        due(lock),
         Styled::new(describe::missing_hosts(lock), Tone::Bad),
     ];
     Row { cells, note: None }
@@ -98,4 +100,11 @@ fn last_run(lock: &Status) -> Styled {
     let outcome = describe::outcome_briefly(run);
     let age = show_age(lock.ago(run.ended()));
     Styled::new(format!("{outcome} {age} ago"), Tone::of(run.assessment()))
+}
+
+fn due(lock: &Status) -> Styled {
+    match Due::of(lock) {
+        Some(due) if due.is_late => Styled::new(describe::due_briefly(lock, due), Tone::Bad),
+        due => Styled::optional(due.map(|due| describe::due_briefly(lock, due))),
+    }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::tokens::without_tokens;
-use crate::model::{LockName, Locks, Status};
+use crate::model::{Due, LockName, Locks, Status};
 
 /// A gauge that has at most one sample for each lock.
 struct Metric {
@@ -71,6 +71,16 @@ const METRICS: &[Metric] = &[
         name: "tasklock_last_success_timestamp_seconds",
         help: "When the last successful run finished.",
         value: |lock| lock.last_success.map(seconds),
+    },
+    Metric {
+        name: "tasklock_due_timestamp_seconds",
+        help: "When the scheduled job is next due.",
+        value: |lock| Some(seconds(Due::of(lock)?.at)),
+    },
+    Metric {
+        name: "tasklock_late",
+        help: "Whether the scheduled job is late.",
+        value: |lock| Some(f64::from(Due::of(lock)?.is_late)),
     },
 ];
 

@@ -20,6 +20,8 @@ pub enum Level {
 pub struct Check<'a> {
     pub name: &'a LockName,
     pub level: Level,
+    /// What an alert says about the lock if the check has failed, as in `is overdue`.
+    pub verdict: &'static str,
     /// A single line of text. It is printed without further escaping, so the caller must already
     /// have escaped any untrusted text in it.
     pub description: String,

@@ -24,6 +24,17 @@ pub fn clock_time_in(delay: Duration) -> String {
     show_time(&local_now().saturating_add(delay))
 }
 
+/// Formats milliseconds since 1970 as [`clock_time`] does, without adjusting them to this host's clock.
+/// A job that is due at 07:00:00 then shows as that.
+pub fn store_time(millis: u64) -> String {
+    let time = Timestamp::UNIX_EPOCH.checked_add(Duration::from_millis(millis));
+    show_time(
+        &time
+            .unwrap_or(Timestamp::MAX)
+            .to_zoned_datetime(local_now().time_zone().clone()),
+    )
+}
+
 fn show_time(time: &ZonedDateTime) -> String {
     let is_today = time.date() == local_now().date();
     let format = if is_today { TIME } else { DATE_AND_TIME };

@@ -1,11 +1,13 @@
-//! Finds the local time zone, and looks up time zones by name.
+//! Finds the local time zone, looks up time zones by name, and describes a time zone to other hosts.
 
+use std::collections::BTreeMap;
 use std::env;
 use std::fs::File;
 use std::io::Read;
 use std::path::{Component, Path, PathBuf};
-use std::sync::LazyLock;
+use std::sync::{LazyLock, Mutex};
 
+use jiff::fmt::temporal::DateTimePrinter;
 use jiff::tz::{self, TimeZone};
 
 use super::cron;
@@ -25,6 +27,69 @@ static LOCAL: LazyLock<Result<TimeZone, UnknownZone>> = LazyLock::new(find_local
 /// A value of `TZ` for which this host has no time zone data.
 #[derive(Clone, Debug)]
 pub struct UnknownZone(pub String);
+
+/// A time zone in terms that mean the same on another host, unlike `/etc/localtime`. The rule is for
+/// a zone without a name, and for a host without the time zone database.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct PortableZone {
+    /// An IANA name such as `Europe/Berlin`.
+    pub name: Option<String>,
+    /// A POSIX rule such as `CET-1CEST,M3.5.0,M10.5.0/3`.
+    pub rule: Option<String>,
+}
+
+impl PortableZone {
+    /// Describes a `zone` that came from this module.
+    pub fn of(zone: &TimeZone) -> PortableZone {
+        let (name, rule) = match zone.iana_name() {
+            Some("UTC") => (Some("UTC".to_owned()), Some("UTC0".to_owned())),
+            // A zone that we have read from a file is named after the file's path.
+            Some(path) if path.starts_with('/') => {
+                (name_of_file(Path::new(path)), rule_in_file(Path::new(path)))
+            }
+            Some(name) => (
+                Some(name.to_owned()),
+                database_path(name).and_then(|path| rule_in_file(&path)),
+            ),
+            None => (None, DateTimePrinter::new().time_zone_to_string(zone).ok()),
+        };
+        PortableZone { name, rule }
+    }
+
+    /// Returns `None` if there is no rule, and this host doesn't know the name.
+    pub fn resolve(self) -> Option<TimeZone> {
+        // A listing has thousands of locks, but only a few zones.
+        static RESOLVED: Mutex<BTreeMap<PortableZone, Option<TimeZone>>> =
+            Mutex::new(BTreeMap::new());
+
+        let mut resolved = RESOLVED.lock().ok()?;
+        resolved
+            .entry(self)
+            .or_insert_with_key(PortableZone::look_up)
+            .clone()
+    }
+
+    fn look_up(&self) -> Option<TimeZone> {
+        let Some(rule) = &self.rule else {
+            return named(self.name.as_ref()?);
+        };
+
+        // The name can mislead. If a host's /etc/localtime is mounted into a container, it lands on the
+        // file that the container's own link points to, which is usually Etc/UTC.
+        let path = self.name.as_deref().and_then(database_path);
+        match path.filter(|path| rule_in_file(path).as_ref() == Some(rule)) {
+            Some(path) => from_file(&path),
+            None => TimeZone::posix(rule).ok(),
+        }
+    }
+}
+
+/// The name of the zone in the database that `path` is, or links to.
+fn name_of_file(path: &Path) -> Option<String> {
+    let path = path.canonicalize().ok()?;
+    let (_, name) = path.to_str()?.rsplit_once("/zoneinfo/")?;
+    Some(name.to_owned())
+}
 
 /// Returns the local time zone, taken from the first of these that is set: our own `TZ`, the cron
 /// daemon's `TZ`, or the host's configuration.
@@ -54,6 +119,10 @@ pub fn named(name: &str) -> Option<TimeZone> {
 /// Opens a zone's file directly, as the C library does. jiff finds only the files in its index of
 /// the database, which leaves out everything behind a symlinked directory.
 fn from_database_file(name: &str) -> Option<TimeZone> {
+    from_file(&database_path(name)?)
+}
+
+fn database_path(name: &str) -> Option<PathBuf> {
     let mut components = Path::new(name).components();
     if !components.all(|component| matches!(component, Component::Normal(_))) {
         return None;
@@ -61,7 +130,7 @@ fn from_database_file(name: &str) -> Option<TimeZone> {
 
     let database = env::var_os("TZDIR").filter(|directory| !directory.is_empty());
     let database = database.map_or(PathBuf::from(DEFAULT_DATABASE), PathBuf::from);
-    from_file(&database.join(name))
+    Some(database.join(name))
 }
 
 /// Looks up a name such as `posix/Asia/Tokyo` or `right/UTC`. jiff doesn't index the `posix` and
@@ -111,13 +180,28 @@ fn parse_tz(value: &str) -> Result<TimeZone, UnknownZone> {
 }
 
 fn from_file(path: &Path) -> Option<TimeZone> {
+    TimeZone::tzif(&path.to_string_lossy(), &read_zone_file(path)?).ok()
+}
+
+/// The POSIX rule on the last line of a zone file, which says how the zone behaves from now on.
+fn rule_in_file(path: &Path) -> Option<String> {
+    let data = read_zone_file(path)?;
+    let last_line = data
+        .strip_suffix(b"\n")?
+        .rsplit(|&byte| byte == b'\n')
+        .next()?;
+    let rule = str::from_utf8(last_line).ok()?;
+    TimeZone::posix(rule).is_ok().then(|| rule.to_owned())
+}
+
+fn read_zone_file(path: &Path) -> Option<Vec<u8>> {
     // Zone files have a few kilobytes. The limit protects us from a path such as /dev/zero.
     const MAX_BYTES: u64 = 1 << 20;
 
     let mut data = Vec::new();
     let file = File::open(path).ok()?;
     file.take(MAX_BYTES).read_to_end(&mut data).ok()?;
-    TimeZone::tzif(&path.to_string_lossy(), &data).ok()
+    Some(data)
 }
 
 fn from_posix_rule(rule: &str) -> Option<TimeZone> {

@@ -6,7 +6,6 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
 
-use super::LockArgs;
 use crate::cli::time_of_day::Span;
 use crate::cli::values;
 use crate::model::LockName;
@@ -15,8 +14,21 @@ use crate::output::style::ColorMode;
 /// The arguments of `tasklock status`.
 #[derive(Clone, Debug, Args)]
 pub struct StatusArgs {
-    #[command(flatten)]
-    pub locks: LockArgs,
+    /// Lock names, or patterns such as 'backup-*'
+    ///
+    /// Only --late works without a name.
+    #[arg(id = "name", value_name = "NAME")]
+    pub names: Vec<LockName>,
+
+    /// Warn if a job with a --schedule is late
+    ///
+    /// `status` checks the named locks, or else every lock that has a schedule. It says when each
+    /// late job was due and why it is late, and exits with 1.
+    ///
+    /// The output is as with --max-age. A named lock without a schedule fails the check, and so does
+    /// a pattern or a store without any.
+    #[arg(long, conflicts_with_all = ["max_age", "min_hosts"])]
+    pub late: bool,
 
     /// Warn if the last success is older than DUR
     ///
@@ -38,17 +50,18 @@ pub struct StatusArgs {
 
     /// Send a notification if the check fails
     ///
-    /// A failed --max-age or --min-hosts check sends one message to the hook in TASKLOCK_NOTIFY, or
+    /// A failed --late, --max-age or --min-hosts check sends one message to the hook in TASKLOCK_NOTIFY, or
     /// in the top-level `notify` of a configuration file. Without a hook, `status` exits with 78.
     ///
     /// The event is `overdue`, or `unavailable` or `misconfigured` if the locks couldn't be read.
+    /// With `notify-interval`, --late leaves out the jobs that any host has reported within the
+    /// interval and since their last success. The other checks aren't held back.
     #[arg(long)]
     pub alert: bool,
 
     /// Show only the locks that have a problem
     ///
-    /// A problem is a warning from --max-age or --min-hosts or, without those options, a failed
-    /// last run.
+    /// A problem is a warning from a check or, without a check, a failed last run or a late job.
     #[arg(id = "only_problems", short = 'q', long = "quiet")]
     pub quiet: bool,
 

@@ -15,10 +15,11 @@ use super::declaration::Writers::{NotEveryone, OnlyUserAndRoot};
 use super::declaration::options;
 use super::shared::SLOTS;
 use crate::cli::time_of_day::{self, TimeOfDay};
+use crate::cli::timetable::Timetable;
 use crate::cli::values;
 use crate::model::Subscription;
 use crate::model::duration::parse_duration;
-use crate::model::{Failure, OnUnavailable};
+use crate::model::{Failure, OnUnavailable, Schedule};
 
 options! {
     /// The options that decide how long a run keeps its lock, and whether it can do without one.
@@ -137,6 +138,30 @@ options! {
         #[option(JITTER = "jitter", parser = parse_duration,
             value_name = "DUR", default = "0", files = Anywhere)]
         pub jitter: Duration,
+
+        /// Say when the job is due, for status --late
+        ///
+        /// WHEN is the crontab entry's five fields in quotes, as in `'0 7 * * 1-5'`, a shortcut such as
+        /// `@daily`, or a period such as `5m`. It doesn't affect locking, and starts nothing.
+        ///
+        /// Fields and shortcuts are in the local time zone, unless a zone follows, as in
+        /// `'@daily Europe/Berlin'`. A period counts from the end of the last success. Every request
+        /// with this option stores the schedule with the lock, and only `tasklock forget` removes it.
+        #[option(SCHEDULE = "schedule", parser = Timetable::from_str,
+            value_name = "WHEN", files = OneLock, common)]
+        timetable: Option<Timetable>,
+
+        /// How long a due job may take to succeed
+        ///
+        /// A job with --schedule is late if it hasn't succeeded within DUR of being due, including its
+        /// own duration. It stays late until it succeeds.
+        ///
+        /// A skip because the work is already done counts as a success. With five fields, a success
+        /// also covers a due time in the next two minutes, because clocks differ. A new job is due at
+        /// its first request. A paused job isn't late, and DUR starts afresh when the pause ends.
+        #[option(LATE_AFTER = "late-after", parser = values::nonzero_duration,
+            value_name = "DUR", default = "90m", files = Anywhere)]
+        late_after: Duration,
     }
 }
 
@@ -158,6 +183,18 @@ impl ScheduleArgs {
             .zone()
             .map_err(|error| Failure::config(error.to_string()))?;
         Ok(Some(time_of_day::once_since(time, now, &zone)))
+    }
+
+    /// The `--schedule` and `--late-after` for the store. Like [`ScheduleArgs::once_since`], this fails
+    /// if the local time zone is needed but unknown.
+    pub fn schedule(&self) -> Result<Option<Schedule>, Failure> {
+        let schedule = self
+            .timetable
+            .as_ref()
+            .map(|timetable| timetable.to_schedule(self.late_after));
+        schedule
+            .transpose()
+            .map_err(|error| Failure::config(error.to_string()))
     }
 
     /// Whether `--once-per`, `--once-since` or `--once-key` is in effect.
@@ -253,6 +290,22 @@ options! {
             value_name = "HOOK", kind = ShellCommand, files = Anywhere, environment,
             writers = OnlyUserAndRoot, alternative_to = &NOTIFY, conflicts_with = &NOTIFY)]
         notify_all: Option<OsString>,
+
+        /// Don't report the same problem again within DUR
+        ///
+        /// A problem is reported at once, and its repeats are held back, on whichever host they happen.
+        /// Choose less than a day, such as 12h. By default, or with 0, every occurrence is reported.
+        ///
+        /// The same problem means the same hook, lock, program, incident, exit code and TASKLOCK_RETRY.
+        /// A success doesn't reset the interval, but a `recovered` message and `tasklock forget` do.
+        ///
+        /// A problem that isn't about one lock, such as an unreachable store or a broken configuration
+        /// file, counts once for each host and user. It is over once no run there has met it for 30
+        /// minutes. If a hook fails, or if tasklock can't remember a message, the next occurrence is
+        /// sent. A run that finds another run sending the same problem waits for the result.
+        #[option(NOTIFY_INTERVAL = "notify-interval", parser = parse_duration,
+            value_name = "DUR", default = "0", files = Anywhere, environment)]
+        _notify_interval: Duration,
 
         /// Print a message if the command fails
         ///

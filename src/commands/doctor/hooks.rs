@@ -86,6 +86,10 @@ fn test_command(lock: Option<&str>, settings: &Settings) -> String {
         command += &format!(" --config {}", shell::quote(&config.value));
     }
 
+    if !settings.notify_interval(lock).is_zero() {
+        command += " --notify-interval 0";
+    }
+
     // A failed run of the real lock would use up one of its attempts, or be skipped. A missing URL
     // file reaches the hook without touching the store.
     match lock {

@@ -7,6 +7,7 @@ pub mod holder;
 pub mod name;
 pub mod participant;
 pub mod pause;
+pub mod schedule;
 pub mod sequence;
 pub mod slot;
 pub mod status;

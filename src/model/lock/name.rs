@@ -13,7 +13,7 @@ const MAX_CHARS: usize = 200;
 /// control character (DEL), so it can't occur in a name that a user has chosen.
 const REHEARSAL_MARK: char = '\u{7f}';
 
-/// A lock name that has passed validation, or that [`LockName::rehearsal`] has generated.
+/// A lock name that has passed validation, or that tasklock has made up for its own use.
 #[derive(Clone, Debug)]
 pub struct LockName {
     name: String,
@@ -56,6 +56,12 @@ impl LockName {
             "{real}{REHEARSAL_MARK}{}",
             random_id()?
         )))
+    }
+
+    /// The name under which a store remembers the reported problems that belong to no single lock. No
+    /// user can choose a name with braces, so no version of tasklock lists it.
+    pub fn for_alerts() -> LockName {
+        LockName::new("{alerts}".to_owned())
     }
 
     /// The part that [`LockName::rehearsal`] added to the real name, as it appears in messages.

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::model::{
-    GrantedSequence, LockName, Participant, PastRun, Pause, Sequence, SkipTally, Slot, Token,
-    Waiter,
+    GrantedSequence, LockName, Participant, PastRun, Pause, Schedule, Sequence, SkipTally, Slot,
+    Token, Waiter,
 };
 
 /// Snapshots of several locks, sorted by name.
@@ -66,6 +66,7 @@ pub struct Status {
     pub skip_tally: SkipTally,
     /// The most recent pause, even if it is over. Use [`Status::paused`] for the current pause.
     pub pause: Option<Pause>,
+    pub schedule: Option<Schedule>,
     /// Everyone who has tried to acquire the lock. This is empty with [`Detail::Summary`].
     pub participants: Vec<Participant>,
 }
@@ -93,6 +94,7 @@ impl Status {
         !self.runs.is_empty()
             || self.last_success.is_some()
             || self.skips > 0
+            || self.schedule.is_some()
             || !self.sequences.is_empty()
             || !self.waiters.is_empty()
             || self.paused().is_some()

@@ -46,7 +46,7 @@ pub enum HookEvent {
     Terminated,
     Outage,
     Recovered,
-    /// A check has failed. Only `status --alert` sends this, whatever the hook's [`Subscription`].
+    /// A check has failed. Only `status --alert` sends this.
     Overdue,
 }
 
@@ -61,7 +61,13 @@ pub enum Subscription {
 
 impl Subscription {
     pub fn includes(self, event: HookEvent) -> bool {
-        self == Subscription::Everything || event <= HookEvent::Crashed
+        use HookEvent::{
+            Crashed, Failed, Misconfigured, Outage, Overdue, Recovered, Terminated, Unavailable,
+        };
+        match event {
+            Misconfigured | Failed | Unavailable | Crashed | Overdue => true,
+            Terminated | Outage | Recovered => self == Subscription::Everything,
+        }
     }
 }
 

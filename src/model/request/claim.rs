@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::model::limits::ATTEMPTS_MAX;
 use crate::model::record::{is_default, record};
-use crate::model::{Holder, LockName, RunOutcome, Sequence, Token};
+use crate::model::{Holder, LockName, RunOutcome, Schedule, Sequence, Token};
 use crate::sys::Tick;
 
 /// The lock that a run wants, and on what terms. A run sends its claim with every request.
@@ -31,6 +31,8 @@ pub struct Claim {
     pub once_since: Option<Duration>,
     /// Skip this run if the last successful run had the same key (`--once-key`).
     pub once_key: Option<String>,
+    /// When the job is due (`--schedule`). The store only records this.
+    pub schedule: Option<Schedule>,
     /// Skip this run if a later build has already been granted the lock (`--sequence`).
     pub sequence: Option<Sequence>,
     /// Which older runs have to make way for this run, if any (`--replace`).
@@ -67,6 +69,7 @@ impl Claim {
             once_attempts: ATTEMPTS_MAX,
             once_since: None,
             once_key: None,
+            schedule: None,
             sequence: None,
             replace: None,
             wait_limit: None,

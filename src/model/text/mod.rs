@@ -2,8 +2,9 @@
 //!
 //! Start with `printable.rs`, which makes untrusted text safe to show. `redact.rs` masks secrets,
 //! `secret_values.rs` finds those of a job, and `excerpt.rs` shortens a command's output. `duration.rs`,
-//! `shell.rs` and `pasted/` interpret what the user has typed.
+//! `cron.rs`, `shell.rs` and `pasted/` interpret what the user has typed.
 
+pub mod cron;
 pub mod duration;
 pub mod excerpt;
 pub mod pasted;

@@ -3,6 +3,7 @@
 use std::iter;
 use std::time::Duration;
 
+use super::schedule::schedule_line;
 use super::{absences, held, outcome, paused, started_by, took};
 use crate::model::duration::show_duration;
 use crate::model::printable::escape;
@@ -42,13 +43,14 @@ fn occupancy(lock: &Status) -> String {
 }
 
 /// Describes the lock in full. The first line has its name and state. Indented lines follow for its
-/// slots, its waiters, its last run, its `--sequence` numbers, and any hosts that were skipped or
-/// have stopped requesting it.
+/// slots, its waiters, its last run, its schedule, its `--sequence` numbers, and any hosts that were
+/// skipped or have stopped requesting it.
 pub fn details(name: &LockName, lock: &Status) -> String {
     let mut lines = vec![format!("{name}: {}", state(lock))];
     lines.extend(slot_lines(lock));
     lines.extend(queue_lines(lock));
     lines.extend(history_lines(lock));
+    lines.extend(schedule_line(lock));
     lines.extend(sequence_lines(lock));
     lines.extend(absences(lock, 0));
     lines.join("\n  ")

@@ -8,21 +8,26 @@ use serde::Serialize;
 use super::run::{HolderView, PastRunView};
 use crate::model::attendance::Attendance;
 use crate::model::duration::millis;
-use crate::model::{GrantedSequence, LockName, PastRun, Pause, Refusal, Slot, Status, Waiter};
+use crate::model::{
+    Due, GrantedSequence, LockName, PastRun, Pause, Refusal, Schedule, Slot, Status, Waiter,
+};
 use crate::output::time::utc_time;
 
 /// The current state of a lock, as `status`, `list` and `unlock` print it.
 #[derive(Debug, Serialize)]
 pub struct LockView<'a> {
+    due_at: Option<String>,
     free: bool,
     holders: Vec<SlotView<'a>>,
     last_run: Option<PastRunView<'a>>,
     last_success_at: Option<String>,
+    late: Option<bool>,
     min_hold_left_ms: Option<u64>,
     name: &'a str,
     #[serde(skip_serializing_if = "Option::is_none")]
     participants: Option<Vec<ParticipantView>>,
     pause: Option<PauseView<'a>>,
+    schedule: Option<String>,
     sequences: Vec<SequenceView<'a>>,
     /// How many runs have been skipped since the lock was last acquired.
     skips: u32,
@@ -37,15 +42,19 @@ impl<'a> LockView<'a> {
     /// Builds a view without the `participants` field, because not every subcommand fetches that
     /// data from the store.
     pub fn new(name: &'a LockName, lock: &'a Status) -> Self {
+        let due = Due::of(lock);
         LockView {
+            due_at: due.and_then(|due| utc_time(due.at)),
             free: lock.is_free(),
             holders: lock.held().map(SlotView::new).collect(),
             last_run: lock.last_run().map(PastRunView::new),
             last_success_at: lock.last_success.and_then(utc_time),
+            late: due.map(|due| due.is_late),
             min_hold_left_ms: lock.min_hold_left().map(millis),
             name: name.shown(),
             participants: None,
             pause: lock.paused().map(PauseView::new),
+            schedule: lock.schedule.as_ref().map(Schedule::text),
             sequences: lock.sequences.iter().map(SequenceView::new).collect(),
             skips: lock.skips,
             // A lock that has never been used has no recorded limit.

@@ -9,7 +9,7 @@ use crate::model::lease::Expiry;
 use crate::model::printable::escape;
 use crate::model::{Assessment, Failure, Incident, Plan, Retry, RunOutcome, Summary};
 use crate::output::describe;
-use crate::output::nagios::{Check, Level};
+use crate::output::nagios::Check;
 use crate::output::time::clock_time;
 use crate::sys::host;
 
@@ -77,7 +77,7 @@ pub fn for_error(name: &str, failure: &Failure) -> String {
 
 /// Describes the `failed` checks of `status --alert`, as in `check on web3 failed: "backup" is overdue
 /// (last success: …)`.
-pub fn for_checks(failed: &[Check<'_>]) -> String {
+pub fn for_checks(failed: &[&Check<'_>]) -> String {
     // The message has to fit into a chat, so it first drops the details, and then the names.
     const BYTES_WITH_DETAILS: usize = 1_000;
     const BYTES_WITH_NAMES: usize = 1_600;
@@ -92,11 +92,7 @@ pub fn for_checks(failed: &[Check<'_>]) -> String {
         let separator = if index == 0 { "" } else { "; " };
         text += &format!("{separator}\"{}\"", check.name);
         if text.len() <= BYTES_WITH_DETAILS {
-            let verdict = match check.level {
-                Level::Unknown => "could not be read",
-                _ => "is overdue",
-            };
-            text += &format!(" {verdict} ({})", check.description);
+            text += &format!(" {} ({})", check.verdict, check.description);
         }
     }
     text
@@ -105,6 +101,21 @@ pub fn for_checks(failed: &[Check<'_>]) -> String {
 /// Describes why `status --alert` couldn't check anything.
 pub fn for_check_error(failure: &Failure) -> String {
     check_heading() + &escape(&failure.message)
+}
+
+/// A clause for a message that stands for the repeats that `--notify-interval` has held back.
+pub fn failures_in_a_row(count: u32) -> String {
+    format!("; failures in a row: {count}")
+}
+
+/// A clause that explains the silence that is going to follow a message.
+pub fn repeats_held_back(interval: Duration, is_for_host: bool) -> String {
+    let interval = show_duration(interval);
+    if is_for_host {
+        format!("; repeats are held back for all jobs on this host, for up to {interval}")
+    } else {
+        format!("; repeats are held back for {interval}")
+    }
 }
 
 fn check_heading() -> String {

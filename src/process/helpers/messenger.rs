@@ -18,7 +18,7 @@ use crate::sys::{Signal, SignalInbox, Tick, fork, process_control};
 /// How long the messenger may take for one message, in addition to the hook's time limit.
 const OVERHEAD: Duration = Duration::from_secs(5);
 
-type HookResult = Result<(), HookFailure>;
+type HookResult<Answer> = Result<Answer, HookFailure>;
 
 /// What tasklock learns of a [`HookError`] in the messenger.
 #[derive(Debug, Serialize, Deserialize, thiserror::Error)]
@@ -38,15 +38,25 @@ impl From<HookError> for HookFailure {
     }
 }
 
-pub struct Messenger<Message> {
-    helper: Helper<Message, HookResult>,
+pub struct Messenger<Message, Answer> {
+    helper: Helper<Message, HookResult<Answer>>,
+    time_per_message: Duration,
     sent: u32,
 }
 
-impl<Message: Serialize + DeserializeOwned> Messenger<Message> {
+impl<Message, Answer> Messenger<Message, Answer>
+where
+    Message: Serialize + DeserializeOwned,
+    Answer: Serialize + DeserializeOwned,
+{
     /// Forks a messenger that calls `deliver` for each message, one after the other. Call this
     /// before forking any other helper, because the messenger would keep that helper's channel open.
-    pub fn spawn(deliver: impl Fn(Message) -> Result<(), HookError>) -> Option<Self> {
+    ///
+    /// `longest_wait` is how long `deliver` may wait before it starts a hook.
+    pub fn spawn(
+        longest_wait: Duration,
+        deliver: impl Fn(Message) -> Result<Answer, HookError>,
+    ) -> Option<Self> {
         let helper = Helper::spawn("lock-notify", |channel| {
             // Keep out of the way of Ctrl-C and Ctrl-Z, which are meant for the job. If that fails,
             // a message may be cut short, and is then repeated.
@@ -61,6 +71,7 @@ impl<Message: Serialize + DeserializeOwned> Messenger<Message> {
         });
         Some(Messenger {
             helper: helper.ok()?,
+            time_per_message: longest_wait + hook::TIME_LIMIT + OVERHEAD,
             sent: 0,
         })
     }
@@ -77,7 +88,7 @@ impl<Message: Serialize + DeserializeOwned> Messenger<Message> {
     ///
     /// Signals are passed on to the messenger, so they limit a hook's time as they do for any hook.
     /// That includes `earlier_signal`, which tasklock has received already, unless it was Ctrl-C.
-    pub fn finish(self, earlier_signal: Option<Signal>) -> Vec<HookResult> {
+    pub fn finish(self, earlier_signal: Option<Signal>) -> Vec<HookResult<Answer>> {
         let mut results = Vec::new();
         if self.sent == 0 {
             return results;
@@ -87,7 +98,7 @@ impl<Message: Serialize + DeserializeOwned> Messenger<Message> {
         };
 
         let channel = self.helper.channel();
-        let deadline = Tick::now() + (hook::TIME_LIMIT + OVERHEAD) * self.sent;
+        let deadline = Tick::now() + self.time_per_message * self.sent;
         let mut signal = earlier_signal.filter(|&signal| allows_grace(signal));
 
         while results.len() < self.sent as usize {

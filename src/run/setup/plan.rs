@@ -121,6 +121,7 @@ fn claim(args: &RunArgs) -> Result<Claim> {
         once_attempts: args.options.once_attempts(),
         once_since: schedule.once_since(Timestamp::now())?,
         once_key: schedule.once_key.clone(),
+        schedule: schedule.schedule()?,
         ..Claim::new(
             args.name.clone(),
             Token::random()?,

@@ -119,6 +119,7 @@ impl Decider<'_, '_> {
 
         let ruling = self.state.judge(candidate, vacancy, waiter_ahead, now);
         self.state.record_crashes(candidate, &ruling, now);
+        self.state.record_schedule(claim, &ruling, now);
         Ok(match (ruling, slot) {
             (Ruling::Start, Some(slot)) => self.grant(slot, now),
             (Ruling::Start, None) => self.wait(None, now),

@@ -14,7 +14,7 @@ use super::stop::{StopKind, stop};
 use super::{LocalStore, now, output, preview, stop_request};
 use crate::model::{
     Attempt, Claim, Detail, EndReservation, Forget, Holder, LockName, OutputChange, Participant,
-    PauseRequest, Replacement, SavedOutputs, Skip, Slot, Status, StoreErrorKind, Waiter,
+    PauseRequest, Replacement, Reported, SavedOutputs, Skip, Slot, Status, StoreErrorKind, Waiter,
 };
 use crate::store::{self, Listed, Listing, LockAdmin};
 
@@ -68,6 +68,22 @@ impl LockAdmin for LocalStore {
         _timeout: Duration,
     ) -> store::Result<()> {
         Ok(output::change(&self.files(name)?.state_path(), change)?)
+    }
+
+    fn change_reported(
+        &mut self,
+        name: &LockName,
+        change: &mut dyn FnMut(&mut Reported, u64),
+        timeout: Duration,
+    ) -> store::Result<()> {
+        let (_, mut state_file) = self.open(name, timeout)?;
+        let stored = state_file.state().reported.clone();
+
+        change(&mut state_file.state_mut().reported, now());
+        if state_file.state().reported != stored {
+            self.save(&mut state_file)?;
+        }
+        Ok(())
     }
 
     fn pause(

@@ -8,13 +8,13 @@ use serde::de::IgnoredAny;
 
 use super::error;
 use super::listing::{Locks, read_status};
-use super::request::{self, ChangePause, ScriptRequest, Stop};
+use super::request::{self, ChangePause, ScriptRequest, Stop, SwapReported, SwapResult};
 use super::script::Delivery;
 use super::store::RedisStore;
 use crate::model::duration::millis;
 use crate::model::{
     Acquire, Attempt, Claim, Detail, EndReservation, Forget, Holder, LockName, OutputChange,
-    Participant, Pause, PauseRequest, Replacement, SavedOutputs, Skip, Slot, Status,
+    Participant, Pause, PauseRequest, Replacement, Reported, SavedOutputs, Skip, Slot, Status,
 };
 use crate::store::{Listing, LockAdmin, Result, Sample};
 use crate::sys::Tick;
@@ -72,6 +72,34 @@ impl LockAdmin for RedisStore {
         let request = request::Output::change(change);
         self.send(name, &request, Delivery::Digest, Instant::now() + timeout)?;
         Ok(())
+    }
+
+    fn change_reported(
+        &mut self,
+        name: &LockName,
+        change: &mut dyn FnMut(&mut Reported, u64),
+        timeout: Duration,
+    ) -> Result<()> {
+        // Each further round means that another host has made its change, so the loop ends.
+        let mut request = SwapReported::default();
+        loop {
+            let mut reply = self.send_patiently(name, &request, timeout)?;
+            let SwapResult::Current(digest) = reply.next_json(name)? else {
+                return Ok(());
+            };
+
+            // A record that is missing or damaged can't be decoded.
+            let stored: Reported = reply.next_json(name).unwrap_or_default();
+            let mut changed = stored.clone();
+            change(&mut changed, reply.now());
+            if changed == stored {
+                return Ok(());
+            }
+            request = SwapReported {
+                seen: Some(digest),
+                replacement: serde_json::to_string(&changed).ok(),
+            };
+        }
     }
 
     fn pause(&mut self, name: &LockName, request: &PauseRequest, timeout: Duration) -> Result<()> {

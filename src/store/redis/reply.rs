@@ -74,7 +74,8 @@ impl ScriptReply {
             failures_in_a_row,
             sequences,
             skip_tally,
-        ] = <[Value; 12]>::try_from(fields).ok()?;
+            schedule,
+        ] = <[Value; 13]>::try_from(fields).ok()?;
 
         let mut sequences: Vec<GrantedSequence> = records(sequences);
         sequences.sort_by(|a, b| a.source.cmp(&b.source));
@@ -88,6 +89,7 @@ impl ScriptReply {
             skip_tally: record(skip_tally).unwrap_or_default(),
             last_success: number(&last_success),
             pause: record(pause),
+            schedule: record(schedule),
             waiting: number(&waiting),
             waiters: records(waiters),
             runs: records(runs),

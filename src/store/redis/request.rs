@@ -2,14 +2,14 @@
 //!
 //! Durations are in milliseconds, and times are milliseconds since 1970 on the server's clock.
 
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::keys::LockKeys;
 use super::script::{self, Script};
 use crate::model::duration::millis;
 use crate::model::{
     Attempt, Claim, Detail, Fence, Holder, OutputChange, Participant, Pause, Replace, Replacement,
-    RunOutcome, Sequence, Slot,
+    RunOutcome, Schedule, Sequence, Slot,
 };
 
 /// The argument of one of the Lua scripts.
@@ -47,6 +47,7 @@ pub struct Run<'a> {
     once_attempts: u32,
     once_since: Option<u64>,
     once_key: Option<&'a str>,
+    schedule: Option<&'a Schedule>,
     sequence: Option<&'a Sequence>,
     replace: Option<Replace>,
     wait_limit: Option<u64>,
@@ -75,6 +76,7 @@ impl<'a> Run<'a> {
             once_attempts: claim.once_attempts,
             once_since: claim.once_since.map(millis),
             once_key: claim.once_key.as_deref(),
+            schedule: claim.schedule.as_ref(),
             sequence: claim.sequence.as_ref(),
             replace: claim.replace,
             wait_limit: claim.wait_limit.map(millis),
@@ -371,6 +373,31 @@ impl ScriptRequest for Retire {
 
     fn keys(&self, lock: &LockKeys) -> Vec<String> {
         lock.minimal(None)
+    }
+}
+
+/// Reads the record of reported problems, or replaces the version that has the digest `seen`.
+#[derive(Default, Serialize)]
+pub struct SwapReported {
+    pub seen: Option<String>,
+    pub replacement: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SwapResult {
+    Replaced,
+    /// The digest of the stored record, which wasn't replaced.
+    Current(String),
+}
+
+impl ScriptRequest for SwapReported {
+    fn script(&self) -> &'static Script {
+        &script::REPORTED
+    }
+
+    fn keys(&self, lock: &LockKeys) -> Vec<String> {
+        vec![lock.state(), lock.state()]
     }
 }
 

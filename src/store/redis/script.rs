@@ -22,6 +22,7 @@ pub static OUTPUT: Script = script!("output.lua");
 pub static PAUSE: Script = script!("pause.lua");
 pub static REFRESH: Script = script!("refresh.lua");
 pub static RELEASE: Script = script!("release.lua");
+pub static REPORTED: Script = script!("reported.lua");
 pub static RETIRE: Script = script!("retire.lua");
 pub static STATUS: Script = script!("status.lua");
 pub static STOP: Script = script!("stop.lua");

@@ -5,7 +5,7 @@ use nix::sys::signal::Signal;
 use serde_json::json;
 
 use crate::docs::text;
-use crate::recipes::manual::{block, blocks, exact_blocks, table_rows};
+use crate::recipes::manual::{block, blocks, exact_blocks, table_rows, yaml};
 use crate::recipes::shell::{bash, cron, crontab_command, hold, run_bash, stub};
 use crate::recipes::transcript::{expect_transcript, shape};
 use crate::support::{Cmd, Host, Job, OwnLock, Redis, Running, process, wait_until};
@@ -32,13 +32,12 @@ fn host_after_two_successful_backups() -> Host {
     host
 }
 
-/// Two hosts have just run the backup. The second transcript uses `--min-hosts 3`, so the test plants
+/// Two hosts have just run the backup. The transcript uses `--min-hosts 3`, so the test plants
 /// the record of a third host, which last requested the lock two days ago.
 #[test]
-fn the_checks_report_a_recent_success_and_a_missing_host_as_shown() {
+fn the_check_reports_a_missing_host_as_shown() {
     let host = host_after_two_successful_backups();
-    let [recent_success, missing_host, _] = exact_blocks("docs/monitoring.md", "Alerts");
-    expect_transcript(&host, &recent_success);
+    let [missing_host, _] = exact_blocks("docs/monitoring.md", "Alerts");
 
     let two_days_ago = (Timestamp::now() - 48.hours()).as_millisecond();
     let last_seen = json!({"who": "root@web2", "at": two_days_ago}).to_string();
@@ -55,7 +54,7 @@ fn the_checks_report_a_recent_success_and_a_missing_host_as_shown() {
 #[test]
 fn the_check_reports_a_daemon_with_a_standby_as_shown() {
     let host = Host::new(Redis);
-    let [_, _, transcript] = exact_blocks("docs/monitoring.md", "Alerts");
+    let [_, transcript] = exact_blocks("docs/monitoring.md", "Alerts");
     stub(&host, "app", "echo up; exec sleep 600");
     let app = bash(
         &host,
@@ -300,8 +299,11 @@ fn logs_shows_the_failure_and_the_running_job() {
 #[test]
 fn cron_writes_the_metrics_for_prometheus() {
     let host = host_after_two_successful_backups();
-    let entry = crontab_command(&blocks("docs/monitoring.md", "Prometheus")[0]);
+    let [crontab, rules] = exact_blocks("docs/monitoring.md", "Prometheus");
+    let late_job = "--name late --schedule 1h --late-after 1ms false";
+    host.tasklock(late_job).run().expect_code(1);
 
+    let entry = crontab_command(&crontab);
     cron(&host, &entry).run().expect_code(0).expect_silent();
 
     let metrics = host.work.read("locks.prom");
@@ -309,6 +311,11 @@ fn cron_writes_the_metrics_for_prometheus() {
         metrics.contains("tasklock_held{name=\"backup\"} 0\n"),
         "{metrics}"
     );
+
+    let rules = yaml(&rules);
+    let condition = rules["groups"][0]["rules"][0]["expr"].as_str().unwrap();
+    let firing = condition.replace(" == ", "{name=\"late\"} ");
+    assert!(metrics.lines().any(|sample| sample == firing), "{metrics}");
 }
 
 /// The recipe is `tasklock pause --wait 30m --reason "kernel upgrade" '*' 2h && reboot`.

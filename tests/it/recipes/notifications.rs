@@ -6,12 +6,13 @@ use std::{env, fs};
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
-use crate::recipes::manual::{block, blocks};
+use crate::recipes::manual::{block, blocks, exact_blocks};
 use crate::recipes::shell::{adapt, bash, cron, crontab_command, crontab_commands, run_bash, stub};
-use crate::recipes::transcript::shape;
+use crate::recipes::transcript::{expect_transcript, shape};
 use crate::support::chat::Reply::{Disconnect, Status};
 use crate::support::chat::{Chat, Reply, Request};
 use crate::support::port::free_port;
+use crate::support::rights::needs;
 use crate::support::{Cmd, Host, Job, Redis, wait_until};
 
 /// A name that would ping a channel, start a shell command, or make curl read a file.
@@ -105,12 +106,12 @@ fn a_failure_arrives_with_its_reason_although_the_service_refuses_and_disconnect
 }
 
 #[test]
-fn the_daily_check_reports_a_hung_job_and_a_job_that_never_ran() {
+fn the_daily_check_of_0_10_reports_a_hung_job_and_a_job_that_never_ran() {
     // The chat server accepts the message only at the third attempt.
     let chat = Chat::https(&[Disconnect, Status(429)]);
     let config = &blocks("docs/monitoring.md", "Notifications")[0];
     let host = host_posting_to(&chat, config);
-    let check = crontab_command(&block("docs/monitoring.md", "Will I be told about a hang?"));
+    let check = crontab_command(include_str!("earlier_manuals/daily-alert.crontab"));
     // The check covers the locks `backup` and `import`.
     let hung = Job::start(host.tasklock("--name backup"));
 
@@ -137,6 +138,67 @@ fn the_daily_check_reports_a_hung_job_and_a_job_that_never_ran() {
         .expect_code(0)
         .expect_exact_stdout("");
     assert!(chat.take_requests().is_empty());
+}
+
+/// Each run stands for a host. The clock starts on a Monday.
+#[test]
+fn the_recommended_setup_reports_a_failing_job_and_a_removed_entry_once_each() {
+    needs!(SettableClock);
+    let chat = Chat::http(&[]);
+    let host = Host::with_clock(Redis);
+    let config = redirect(&blocks("docs/monitoring.md", "Notifications")[0], &chat);
+    host.work.write("config.toml", config);
+    let [crontab, transcript] = exact_blocks("docs/monitoring.md", "Is anything late?");
+    let [poll, report, check] = crontab_commands(&crontab).try_into().unwrap();
+    let messages_at = |time: &str, entries: &[&String]| {
+        host.clock().set(&format!("2019-01-07T{time}Z"));
+        for entry in entries.repeat(3) {
+            let run = cron(&host, entry).env("TZ", "UTC");
+            run.env("TASKLOCK_CONFIG", host.work.file("config.toml"))
+                .run();
+        }
+        Vec::from_iter(chat.take_messages().iter().map(Request::text))
+    };
+    fs::create_dir(host.work.file("app")).unwrap();
+    stub(&host, "app/poll", "exit 0");
+    stub(&host, "app/report", "echo no data >&2; exit 3");
+
+    let [failed] = messages_at("07:00", &[&poll, &report, &check])
+        .try_into()
+        .unwrap();
+    assert!(
+        failed.contains("exit 3") && failed.contains("no data"),
+        "{failed}"
+    );
+    assert!(messages_at("08:15", &[&poll, &check]).is_empty());
+
+    let [late] = messages_at("08:45", &[&poll, &check]).try_into().unwrap();
+    assert!(late.contains("\"report\" is overdue"), "{late}");
+    expect_transcript(&host, &transcript);
+
+    let [removed] = messages_at("10:30", &[&check]).try_into().unwrap();
+    assert!(removed.contains("tasklock forget poll"), "{removed}");
+    assert!(!removed.contains("report"), "{removed}");
+    assert!(messages_at("10:45", &[&check]).is_empty());
+}
+
+#[test]
+fn the_section_of_a_lock_turns_off_its_alerts() {
+    let chat = Chat::http(&[]);
+    let config = blocks("docs/monitoring.md", "Notifications").remove(0)
+        + &block(
+            "docs/monitoring.md",
+            "How do I turn off the alerts of one job?",
+        );
+    let host = host_posting_to(&chat, &config);
+
+    with_hook(
+        &host,
+        "tasklock --name poll false; tasklock --name sync false",
+    )
+    .run();
+
+    assert!(chat.only_message().text().starts_with("\"sync\""));
 }
 
 #[test]
@@ -212,8 +274,7 @@ fn the_setup_of_the_readme_delivers_a_failure_with_its_output_to_a_real_ntfy() {
     wait_until!(TcpStream::connect(&address).is_ok());
 
     let topic = format!("http://{address}/backups");
-    let config = blocks("README.md", "Notifications").remove(0);
-    let config = config.replace(
+    let config = block("README.md", "Notifications").replace(
         "https://hooks.slack.com/services/T000/B000/XXXX",
         &format!("{topic}?tpl=yes&m={{{{.text}}}}"),
     );
@@ -300,10 +361,9 @@ fn the_test_message_arrives_and_leaves_no_record() {
 }
 
 #[test]
-fn the_threshold_hook_waits_for_the_third_failure_but_reports_an_outage_at_once() {
+fn the_threshold_hook_of_0_10_waits_for_the_third_failure_but_reports_an_outage_at_once() {
     let chat = Chat::http(&[]);
-    let config = &blocks("docs/monitoring.md", "Fewer messages")[0];
-    let host = host_posting_to(&chat, config);
+    let host = host_posting_to(&chat, include_str!("earlier_manuals/threshold.toml"));
 
     for _ in 0..3 {
         assert!(chat.take_requests().is_empty());
@@ -320,10 +380,9 @@ fn the_threshold_hook_waits_for_the_third_failure_but_reports_an_outage_at_once(
 
 /// After it has delivered a message about an outage, the hook drops such messages for 15 minutes.
 #[test]
-fn the_throttling_hook_reports_an_outage_once_and_other_problems_every_time() {
+fn the_throttling_hook_of_0_10_reports_an_outage_once_and_other_problems_every_time() {
     let chat = Chat::http(&[Status(200), Status(200), Status(403)]);
-    let config = &blocks("docs/monitoring.md", "Fewer messages")[1];
-    let host = host_posting_to(&chat, config);
+    let host = host_posting_to(&chat, include_str!("earlier_manuals/throttle.toml"));
 
     // Each failed job causes a message.
     for _ in 0..2 {
@@ -386,7 +445,7 @@ fn without_durations(text: &str) -> String {
 #[test]
 fn three_hosts_report_a_failure_a_final_failure_and_a_recovery() {
     let host = Host::new(Redis);
-    let entry = crontab_commands(&blocks("README.md", "Cron")[1]).remove(0);
+    let entry = crontab_command(&block("docs/scheduled-jobs.md", "Once a night"));
     let hook =
         r#"echo "$TASKLOCK_EVENT/$TASKLOCK_RETRY" >>events; echo "$TASKLOCK_MESSAGE" >>sent"#;
     let nightly = cron(&host, &entry).env("TASKLOCK_NOTIFY_ALL", hook);

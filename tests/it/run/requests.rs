@@ -26,11 +26,14 @@ fn record_requests(server: &Server, login: &str, command: Cmd) -> (Finished, Vec
 }
 
 /// One Lua script tries to acquire the lock, and the other releases it.
-#[test]
-fn a_run_sends_two_scripts_and_a_skipped_run_sends_one() {
+#[rstest]
+fn a_run_sends_two_scripts_and_a_skipped_run_sends_one(
+    #[values("", "--schedule @daily --notify true --notify-interval 12h")] options: &str,
+) {
     let server = Server::with().password("s3cret").start();
     let host = Host::with_url(&format!("redis://:s3cret@{}", server.address()));
-    let run = || record_requests(&server, ":s3cret@", host.tasklock("--name job echo ran"));
+    let args = format!("--name job {options} echo ran");
+    let run = || record_requests(&server, ":s3cret@", host.tasklock(&args));
 
     // A busy machine can cause extra requests, so repeat each run until the count is right.
     wait_until!({

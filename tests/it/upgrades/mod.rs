@@ -8,6 +8,7 @@ mod history;
 mod interface;
 mod pause_and_replace;
 mod pipelines;
+mod schedules;
 mod sequences;
 mod stored_records;
 pub(crate) mod versions;

@@ -1,15 +1,21 @@
-//! Passes a notification to the hook.
+//! Passes a notification to the hook, unless it is a repeat.
 
+use std::collections::HashSet;
 use std::env;
 use std::ffi::{OsStr, OsString};
 use std::io::{self, IsTerminal};
 
+use serde::{Deserialize, Serialize};
 use tracing::{Level, enabled};
 
 use super::nested;
 use super::notification::Notification;
+use super::problem::{Problem, Scope};
+use super::repeats::Memory;
 use super::webhook::Webhook;
 use crate::config::secret_variables;
+use crate::model::HookEvent;
+use crate::output::run::alert;
 use crate::process::hook::{Hook, HookError, HookOutput};
 use crate::sys::spawn::Variable;
 
@@ -33,26 +39,85 @@ pub(super) fn is_in_hook() -> bool {
     env::var_os(MESSAGE).is_some() && env::var_os(FAILURES).is_some()
 }
 
-/// Posts to `hook` if it is a URL, and otherwise runs it as a shell command.
-/// `exports` holds the environment variables with the store's settings and the way to the network.
-pub(super) fn deliver(
-    notification: &Notification,
-    hook: &OsStr,
-    exports: &[Variable],
-) -> Result<(), HookError> {
-    let webhook =
-        Webhook::parse(hook).map_err(|error| HookError::MalformedUrl(error.to_string()))?;
-    if let Some(webhook) = webhook {
-        return webhook.post(notification, exports);
+/// What has become of a notification that didn't fail.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub(super) enum Delivery {
+    Sent,
+    /// The hook has already been told of every problem in it.
+    HeldBack,
+}
+
+/// A hook, and what it takes to notify it.
+pub(super) struct Recipient<'a> {
+    pub hook: &'a OsStr,
+    /// The environment variables with the store's settings and the way to the network.
+    pub exports: Vec<Variable>,
+    /// `None` without `--notify-interval`.
+    pub memory: Option<Memory>,
+}
+
+impl Recipient<'_> {
+    /// Sends `notification` unless all of its problems are repeats.
+    pub(super) fn notify(&self, notification: Notification) -> Result<Delivery, HookError> {
+        let problems = notification.problems.clone();
+        self.notify_of_news(&problems, |_| notification)
     }
 
-    let command = Hook {
-        command: hook,
-        input: &notification.json,
-        variables: &variables(notification, exports),
-        output: hook_output(),
-    };
-    command.run()
+    /// Like [`Recipient::notify`], but has `compose` build the message, given the positions of those
+    /// `problems` that are repeats. A message without problems is never held back.
+    ///
+    /// The caller must not have a signal inbox open.
+    pub(super) fn notify_of_news(
+        &self,
+        problems: &[Problem],
+        compose: impl FnOnce(&HashSet<usize>) -> Notification,
+    ) -> Result<Delivery, HookError> {
+        let Some(memory) = &self.memory else {
+            return self.deliver(&compose(&HashSet::new()));
+        };
+        let claims = memory.claim(problems);
+        if !problems.is_empty() && claims.repeats.len() == problems.len() {
+            return Ok(Delivery::HeldBack);
+        }
+
+        let mut notification = compose(&claims.repeats);
+        let is_recovery = notification.event == HookEvent::Recovered;
+        if let Some(failures) = notification
+            .failures
+            .filter(|&count| count > 0 && !is_recovery)
+        {
+            notification.text += &alert::failures_in_a_row(failures);
+        }
+        if let Some(&scope) = claims.scopes.first() {
+            notification.text += &alert::repeats_held_back(memory.interval, scope == Scope::Host);
+        }
+
+        let result = self.deliver(&notification);
+        memory.settle(&claims, result.is_ok());
+        if is_recovery && result.is_ok() {
+            memory.reset();
+        }
+        result
+    }
+
+    /// Posts to the hook if it is a URL, and otherwise runs it as a shell command.
+    fn deliver(&self, notification: &Notification) -> Result<Delivery, HookError> {
+        let webhook = Webhook::parse(self.hook)
+            .map_err(|error| HookError::MalformedUrl(error.to_string()))?;
+
+        if let Some(webhook) = webhook {
+            webhook.post(notification, &self.exports)?;
+        } else {
+            let command = Hook {
+                command: self.hook,
+                input: &notification.json(),
+                variables: &variables(notification, &self.exports),
+                output: hook_output(),
+            };
+            command.run()?;
+        }
+        Ok(Delivery::Sent)
+    }
 }
 
 /// The changes to make to the hook's environment, in order. A value of `None` unsets a variable.

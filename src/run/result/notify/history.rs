@@ -11,7 +11,7 @@ use crate::model::{
 use crate::run::result::FinishedRun;
 
 /// The longest that a request to the store may delay a notification.
-const STORE_TIMEOUT_MAX: Duration = Duration::from_secs(2);
+pub(super) const STORE_TIMEOUT_MAX: Duration = Duration::from_secs(2);
 
 /// Fetches the lock's status if a notification needs the number of consecutive failures and we
 /// don't have it yet. That number normally comes in the reply to the release, so it may be missing

@@ -18,6 +18,7 @@
 //! | `nested.rs` | keeps nested runs from reporting the same incident |
 //! | `history.rs` | reads what a message needs from the store, such as the failures in a row |
 //! | `notification.rs` | builds a message |
+//! | `problem.rs`, `repeats.rs` | tell whether a message is a repeat, for `--notify-interval` |
 //! | `delivery.rs` | passes a message to the hook |
 //! | `webhook/` | posts a message if the hook is a URL |
 
@@ -26,18 +27,22 @@ mod delivery;
 mod history;
 mod nested;
 mod notification;
+mod problem;
+mod repeats;
 mod webhook;
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::fmt::Display;
 use std::slice;
 
 use jiff::Timestamp;
 use tracing::{error, info};
 
-use self::delivery::{deliver, is_in_hook};
+use self::delivery::{Delivery, Recipient, is_in_hook};
 use self::nested::NestedRuns;
 use self::notification::Notification;
+pub use self::problem::Problem;
+use self::repeats::Memory;
 pub use self::webhook::Webhook;
 use super::FinishedRun;
 use super::report::Report;
@@ -52,6 +57,7 @@ use crate::model::{
 use crate::output::log;
 use crate::output::run::alert::{self, Facts};
 use crate::output::run::describe_process;
+use crate::process::hook::HookError;
 use crate::process::messenger::Messenger;
 use crate::sys::spawn::Variable;
 use crate::sys::{Pid, Signal, Tick};
@@ -65,7 +71,7 @@ pub(crate) struct Notifier<'a> {
     started_at: Timestamp,
     waiting_since: Tick,
     /// `None` if the messenger couldn't be started.
-    messenger: Option<Messenger<Notification>>,
+    messenger: Option<Messenger<Notification, Delivery>>,
     /// The incidents that were passed to the messenger, oldest first.
     early_incidents: Vec<Incident>,
     /// When the last reported outage began.
@@ -86,10 +92,11 @@ impl<'a> Notifier<'a> {
         let hook = args.options.output.hook().filter(|_| !is_in_hook())?;
 
         // The messenger reads the store itself, so that the requests can't delay the job.
-        let messenger = Messenger::spawn(|mut notification: Notification| {
-            history::complete_early_message(&mut notification, &plan.claim, settings);
-            deliver(&notification, hook.command, &settings.hook_variables())
-        });
+        let messenger =
+            Messenger::spawn(repeats::LONGEST_WAIT, |mut notification: Notification| {
+                history::complete_early_message(&mut notification, &plan.claim, settings);
+                recipient_for_run(hook, plan, settings).notify(notification)
+            });
 
         Some(Notifier {
             hook,
@@ -168,7 +175,12 @@ impl<'a> Notifier<'a> {
     }
 
     fn send_early(&mut self, incident: Incident, facts: &Facts<'_>, report: &Report<'_>) {
-        let notification = Notification::of_run(slice::from_ref(&incident), facts, report);
+        let notification = Notification::of_run(
+            slice::from_ref(&incident),
+            facts,
+            report,
+            &self.settings.location,
+        );
         if let (Some(messenger), Some(notification)) = (&mut self.messenger, notification) {
             messenger.send(&notification);
         }
@@ -254,10 +266,12 @@ pub(crate) fn after_run(
         ..Facts::of(run.plan, Some(&run.summary))
     };
     let report = Report::new(run, args, settings);
-    if let Some(mut notification) = Notification::of_run(&unreported, &facts, &report) {
+    if let Some(mut notification) =
+        Notification::of_run(&unreported, &facts, &report, &settings.location)
+    {
         notification.failures = history::count_failures(run, status.as_ref());
         notification.output = run.output.clone();
-        if !send(&notification, hook.command, &settings.hook_variables()) {
+        if !send(|| recipient_for_run(hook, run.plan, settings).notify(notification)) {
             // Nobody has been notified, so give an enclosing run's hook the chance to do it.
             return;
         }
@@ -277,7 +291,7 @@ pub fn after_error(error: &anyhow::Error, layers: &Layers) {
     let Some(name) = layers.lock_name() else {
         return;
     };
-    let Some(hook) = layers.hook(Some(name)) else {
+    let Some(recipient) = recipient_without_store(Some(name), layers) else {
         return;
     };
 
@@ -293,10 +307,39 @@ pub fn after_error(error: &anyhow::Error, layers: &Layers) {
 
     let name = redact::hide_secrets(name);
     let text = alert::for_error(&name, &failure);
-    let notification = Notification::without_run(event, &text, &Report::without_run(&name));
-    if send(&notification, &hook.value, &layers.hook_variables()) {
+    let mut notification = Notification::without_run(event, &text, &Report::without_run(&name));
+
+    // A mistake in the settings is the same problem for every job that meets it.
+    let identity = if event == HookEvent::Misconfigured {
+        &failure.message
+    } else {
+        &text
+    };
+    notification.problems.push(Problem::of_error(identity));
+
+    if send(|| recipient.notify(notification)) {
         nested::tell_enclosing_run(code.into(), None, &[]);
     }
+}
+
+fn recipient_for_run<'a>(hook: HookSetting<'a>, plan: &Plan, settings: &Settings) -> Recipient<'a> {
+    let name = &plan.claim.name;
+    let memory = Memory::new(hook.command, settings.notify_interval(Some(name.as_str())));
+    Recipient {
+        hook: hook.command,
+        exports: settings.hook_variables(),
+        memory: memory.map(|memory| memory.in_store(name.clone(), settings)),
+    }
+}
+
+/// The hook for `lock` if the settings are too broken to name a store.
+fn recipient_without_store<'a>(lock: Option<&str>, layers: &'a Layers) -> Option<Recipient<'a>> {
+    let hook = &layers.hook(lock)?.value;
+    Some(Recipient {
+        hook,
+        exports: layers.hook_variables(),
+        memory: Memory::new(hook, layers.notify_interval(lock)),
+    })
 }
 
 /// Fails if `hook` is a malformed URL. A real run doesn't check this beforehand, because a broken
@@ -311,19 +354,23 @@ pub fn validate(hook: &Setting<OsString>) -> Result<(), Failure> {
     }
 }
 
-/// Delivers `notification` from this process, and returns whether that has worked.
-fn send(notification: &Notification, hook: &OsStr, exports: &[Variable]) -> bool {
+/// Calls `notify` in this process, and returns whether the hook now knows of the problem.
+fn send(notify: impl FnOnce() -> Result<Delivery, HookError>) -> bool {
     // tasklock's own messages should appear before anything that the hook prints.
     log::finish();
-    log_result(deliver(notification, hook, exports))
+    log_result(notify())
 }
 
-/// Logs how a hook has fared, and returns whether it succeeded.
-fn log_result(result: Result<(), impl Display>) -> bool {
+/// Logs how a hook has fared, and returns false if it failed.
+fn log_result(result: Result<Delivery, impl Display>) -> bool {
     match &result {
-        Ok(()) => info!(
+        Ok(Delivery::Sent) => info!(
             event = EventCode::Notified.as_str(),
             "the --notify hook has succeeded"
+        ),
+        Ok(Delivery::HeldBack) => info!(
+            event = EventCode::NotifyHeldBack.as_str(),
+            "not running the --notify hook: this problem has already been reported (--notify-interval)"
         ),
         Err(error) => error!(
             event = EventCode::NotifyFailed.as_str(),

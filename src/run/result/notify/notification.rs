@@ -2,11 +2,13 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::problem::Problem;
 use crate::model::{Excerpt, HookEvent, Incident, Retry, redact};
 use crate::output::json;
 use crate::output::run::alert::{self, Facts};
 use crate::output::tokens::Tokens;
 use crate::run::result::report::Report;
+use crate::store::Location;
 
 /// One message for the hook. This is plain data, so that it can be passed to the messenger process.
 #[derive(Serialize, Deserialize)]
@@ -17,8 +19,10 @@ pub(super) struct Notification {
     pub text: String,
     /// The value of `TASKLOCK_RETRY`.
     pub retry: Option<String>,
-    /// The line for the hook's standard input.
-    pub json: String,
+    /// The JSON for the hook's standard input, except for `text`, which may still grow.
+    fields: String,
+    /// What `--notify-interval` goes by.
+    pub problems: Vec<Problem>,
     /// The length of the current or just ended series of failures, or `None` if the store wasn't
     /// reached.
     pub failures: Option<u32>,
@@ -33,7 +37,6 @@ struct Input<'a> {
     report: &'a Report<'a>,
     event: HookEvent,
     retry: Option<&'static str>,
-    text: &'a str,
 }
 
 impl Notification {
@@ -42,18 +45,27 @@ impl Notification {
         incidents: &[Incident],
         facts: &Facts<'_>,
         report: &Report<'_>,
+        store: &Location,
     ) -> Option<Notification> {
         let retry = facts.summary.and_then(|summary| summary.retry(facts.plan));
         let input = Input {
             report,
             event: incidents.iter().map(Incident::event).min()?,
             retry: retry.map(retry_name),
-            text: &alert::for_run(incidents, facts),
         };
-        Some(Notification::new(
-            &input,
-            &Tokens::of(&facts.plan.claim.token),
-        ))
+
+        let claim = &facts.plan.claim;
+        let problems = incidents
+            .iter()
+            .filter_map(|incident| Problem::of_incident(incident, claim, input.retry, store));
+        Some(Notification {
+            problems: problems.collect(),
+            ..Notification::new(
+                &input,
+                &alert::for_run(incidents, facts),
+                &Tokens::of(&claim.token),
+            )
+        })
     }
 
     /// Describes a problem that was found without requesting a lock.
@@ -62,22 +74,29 @@ impl Notification {
             report,
             event,
             retry: None,
-            text,
         };
-        Notification::new(&input, &Tokens::default())
+        Notification::new(&input, text, &Tokens::default())
     }
 
-    fn new(input: &Input<'_>, tokens: &Tokens) -> Notification {
+    /// The line for the hook's standard input, whose last field is `text`.
+    pub(super) fn json(&self) -> String {
+        let fields = self.fields.strip_suffix('}').unwrap_or_default();
+        let text = json::to_line_with(&self.text, str::to_owned).unwrap_or_default();
+        format!("{fields},\"text\":{text}}}\n")
+    }
+
+    fn new(input: &Input<'_>, text: &str, tokens: &Tokens) -> Notification {
         // Serialization can't fail, because every map in a report has string keys.
-        let json =
+        let fields =
             json::to_line_with(input, |text| without_secrets(text, tokens)).unwrap_or_default();
 
         Notification {
             name: without_secrets(input.report.name(), tokens),
             event: input.event,
-            text: without_secrets(input.text, tokens),
+            text: without_secrets(text, tokens),
             retry: input.retry.map(str::to_owned),
-            json: json + "\n",
+            fields,
+            problems: Vec::new(),
             failures: None,
             output: Excerpt::default(),
         }

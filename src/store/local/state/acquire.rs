@@ -219,6 +219,23 @@ impl State {
         }
     }
 
+    /// Stores the run's `--schedule`, if it has one, whatever the `ruling`.
+    pub fn record_schedule(&mut self, claim: &Claim, ruling: &Ruling, now: u64) {
+        let Some(requested) = &claim.schedule else {
+            return;
+        };
+
+        let mut schedule = requested.replacing(self.schedule.take(), now);
+        if matches!(
+            ruling,
+            Ruling::GiveUp(Skip::DoneInPeriod | Skip::DoneForKey)
+        ) {
+            schedule.done_at = Some(now);
+        }
+        self.schedule = Some(schedule);
+        self.once.is_scheduled = true;
+    }
+
     /// Handles a pipeline step that was skipped because its work is already done. The pipeline's
     /// reservation is extended or ended, just as if the step had succeeded. A handover is never
     /// extended, because the pipeline had finished or failed, and the lock was only being kept for

@@ -35,6 +35,10 @@ record! {
         pub failed_before: u64,
         #[serde(skip_serializing_if = "is_default")]
         pub pending: Option<PendingSuccess>,
+        /// The lock has a `--schedule`. This makes every version keep the lock's records for as long as
+        /// those of `--once-since`.
+        #[serde(rename = "scheduled", skip_serializing_if = "is_default")]
+        pub is_scheduled: bool,
     }
 }
 

@@ -27,6 +27,7 @@ impl State {
             skips: self.skips,
             skip_tally: self.skip_tally,
             pause: self.pause.or(self.last_pause),
+            schedule: self.schedule,
             participants: self.participants.into_values().collect(),
             ..Status::default()
         }

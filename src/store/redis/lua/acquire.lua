@@ -23,6 +23,7 @@
 --   awaits_holder  Whether the holder of `seen` may still be on its way from another server.
 --   ancestors      The ids of the runs that this run is nested in. Optional.
 --   is_preview     Reply as usual, but change nothing and never queue the run. A grant has no details.
+--   schedule       The run's --schedule, which is only recorded. Optional.
 --   in_cluster     For a Cluster URL, how many servers the URL names.
 --   slots, min_hold, keep, sequence, replace, once_per, once_attempts, once_since, once_key
 --                  The command-line options of the same names.
@@ -70,6 +71,7 @@
 --- @include "lib/sequence"
 --- @include "lib/replace"
 --- @include "lib/recovery"
+--- @include "lib/schedule"
 
 --- Once the queue is this long, a run may join it before subscribing to its wake-up channel, because its
 --- turn is still far off.
@@ -174,6 +176,11 @@ local function reason_to_give_up(keys, request, lock, survey, vacancy, now)
   return nil
 end
 
+--- Whether a `reason` from `reason_to_give_up` says that the work is already done.
+local function means_done(reason)
+  return reason == 'done_in_period' or reason == 'done_for_key'
+end
+
 --- Whether the server has forgotten the holder that this run saw in its previous reply. Fencing tokens only
 --- increase, so a stored token that is lower than that holder's means that data was lost.
 local function has_lost_holder(keys, request, now)
@@ -270,7 +277,7 @@ end
 --- account, but it can't write. `reason` is its result, which may be nil.
 local function record_crashes(keys, request, lock, survey, reason, now)
   if reason == 'outdated' or reason == 'replaced' then return end
-  if reason == 'done_in_period' or reason == 'done_for_key' then return end
+  if means_done(reason) then return end
 
   local is_out_of_attempts = reason == 'failed_in_period'
   if not is_out_of_attempts and not request.once_since then return end
@@ -327,8 +334,7 @@ local function give_up(keys, request, lock, survey, vacancy, reason, detail, now
   end
 
   local slot_zero = survey.by_number[0]
-  local is_done = reason == 'done_in_period' or reason == 'done_for_key'
-  if is_done and is_reserved_for(slot_zero, request.holder.step_of, now) then
+  if means_done(reason) and is_reserved_for(slot_zero, request.holder.step_of, now) then
     pass_reservation_on(keys, request, lock, slot_zero, now)
   end
 
@@ -620,6 +626,7 @@ local function main()
 
   save_repairs(keys, survey.repairs, now)
   record_crashes(keys, request, lock, survey, reason, now)
+  if request.schedule then record_schedule(keys, lock, request.schedule, means_done(reason), now) end
   if reason then
     return finish(keys, now, give_up(keys, request, lock, survey, vacancy, reason, detail, now))
   end

@@ -12,7 +12,7 @@
 -- "newer" if only a later version of tasklock may use the lock. Otherwise it is this array, in which
 -- records are JSON:
 --   {limit, skips, success, pause, number of waiters, {waiters}, {runs}, {slots}, {participants},
---    failures in a row, {sequences}, skip tally}
+--    failures in a row, {sequences}, skip tally, schedule}
 
 --- @include "lib/limits"
 --- @include "lib/records"
@@ -104,9 +104,10 @@ end
 
 --- Returns the entry for one lock, and how many records were read for it.
 local function read_status(keys, request, now)
-  local limit, skips, success, pause, run_count, minimum_reader, last_pause, sequences_text, tally = unpack(
+  local limit, skips, success, pause, run_count, minimum_reader, last_pause, sequences_text, tally, schedule = unpack(
     redis.call('HMGET', keys.state,
-      'limit', 'skips', 'success', 'pause', 'runs', 'minimum_reader', 'last_pause', 'sequences', 'skip_tally'))
+      'limit', 'skips', 'success', 'pause', 'runs', 'minimum_reader', 'last_pause', 'sequences', 'skip_tally',
+      'schedule'))
   if needs_newer_version(minimum_reader) then return 'newer', 1 end
 
   local waiters, waiter_count = read_waiters(keys, now)
@@ -129,7 +130,7 @@ local function read_status(keys, request, now)
 
   local entry = {
     limit, skips, success, pause or last_pause, waiter_count, waiters, runs, slots, participants, failures, sequences,
-    tally,
+    tally, schedule,
   }
   return entry, 1 + #waiters + #runs + #slots + #participants + #sequences
 end

@@ -1,5 +1,6 @@
 //! `tasklock status`.
 
+mod late;
 mod monitoring;
 
 use rstest::rstest;

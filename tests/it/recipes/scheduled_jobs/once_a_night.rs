@@ -7,25 +7,24 @@ use rstest::rstest;
 use tasklock::cli::time_of_day::once_since;
 
 use crate::docs::text;
-use crate::recipes::manual::block;
+use crate::recipes::manual::{block, exact_blocks};
 use crate::recipes::shell::{
-    cron, cron_email, crontab_command, crontab_commands, hold, log_lines, run_bash, stub,
+    bash, cron, cron_email, crontab_command, hold, log_lines, run_bash, stub,
 };
-use crate::support::{Host, Redis, wait_until};
+use crate::support::{Host, Job, Redis, wait_until};
 
 const PAGE: &str = "docs/scheduled-jobs.md";
 
-/// The commands of the backup at 02:00, and of the check at 09:00.
-pub(super) fn nightly_entries() -> [String; 2] {
-    let crontab = block("docs/scheduled-jobs.md", "Once a night");
-    crontab_commands(&crontab).try_into().unwrap()
+/// The command of the backup at 02:00.
+pub(super) fn nightly_entry() -> String {
+    crontab_command(&block("docs/scheduled-jobs.md", "Once a night"))
 }
 
 /// The entry has `-q --output-on-failure --once-since 01:00 --wait 6h`. Each run stands for a host.
 #[test]
 fn a_standby_retries_a_failed_backup_and_the_other_hosts_skip_it() {
     let host = Host::new(Redis);
-    let [backup, _] = nightly_entries();
+    let backup = nightly_entry();
     let mut exit_code = host.work.gate("gate");
     stub(
         &host,
@@ -62,7 +61,7 @@ fn a_standby_retries_a_failed_backup_and_the_other_hosts_skip_it() {
 #[case::background_service("echo 1; sleep 1000 &", "1\n")]
 fn cron_emails_the_output_only_if_the_backup_fails(#[case] script: &str, #[case] output: &str) {
     let host = Host::new(Redis);
-    let [backup, _] = nightly_entries();
+    let backup = nightly_entry();
     let email_after_exit = |code: i32| {
         host.work
             .program("backup.sh", format!("#!/bin/bash\n{script}\nexit {code}"));
@@ -81,9 +80,9 @@ fn cron_emails_the_output_only_if_the_backup_fails(#[case] script: &str, #[case]
 }
 
 #[test]
-fn the_morning_check_prints_a_warning_only_if_no_backup_has_succeeded() {
+fn the_morning_check_of_0_10_prints_a_warning_only_if_no_backup_has_succeeded() {
     let host = Host::new(Redis);
-    let [_, check] = nightly_entries();
+    let check = crontab_command(include_str!("../earlier_manuals/daily-check.crontab"));
 
     cron(&host, &check)
         .run()
@@ -100,7 +99,7 @@ fn the_morning_check_prints_a_warning_only_if_no_backup_has_succeeded() {
 fn a_backup_that_is_scheduled_every_half_hour_is_retried_until_it_succeeds() {
     let host = Host::new(Redis);
     assert!(text(PAGE).contains("(`*/30 1-8 * * *`) and leave out `--wait`"));
-    let backup = nightly_entries()[0].replace("--wait 6h ", "");
+    let backup = nightly_entry().replace("--wait 6h ", "");
 
     stub(&host, "backup.sh", "exit 3");
     for _ in 0..3 {
@@ -119,7 +118,7 @@ fn a_backup_that_is_scheduled_every_half_hour_is_retried_until_it_succeeds() {
 fn max_runtime_lets_a_standby_take_over_from_a_hung_backup() {
     let host = Host::new(Redis);
     assert!(text(PAGE).contains("add `--max-runtime 2h`, which stops the job"));
-    let backup = nightly_entries()[0].replace(" -- ", " --max-runtime 1s -- ");
+    let backup = nightly_entry().replace(" -- ", " --max-runtime 1s -- ");
     let hangs_the_first_time = "mkdir hung 2>/dev/null && exec sleep 600; exit 0";
     stub(&host, "backup.sh", hangs_the_first_time);
 
@@ -175,6 +174,26 @@ fn the_suggested_command_lets_a_skipped_job_run_again(
     run_bash(&host, remedy).expect_code(0);
 
     backup().expect_code(0);
+}
+
+#[test]
+fn a_renamed_job_no_longer_runs_under_its_old_name_and_is_not_reported_as_late() {
+    let host = Host::new(Redis);
+    let [pause, forget] = exact_blocks("docs/scheduled-jobs.md", "Rename or retire a job");
+    let running = Job::start(host.tasklock("--name backup --schedule 1s --late-after 1ms"));
+
+    let mut pausing = bash(&host, &pause).start();
+    pausing.wait_for_stdout("paused by");
+    running.finish();
+    pausing.wait().expect_code(0);
+
+    let renamed = host.tasklock("--name dump --schedule @daily true").run();
+    renamed.expect_code(0);
+    run_bash(&host, &forget).expect_code(0);
+
+    host.tasklock("--name backup true").run().expect_code(75);
+    let check = host.tasklock("status --late").run();
+    check.expect_code(0).expect_not_printed("backup");
 }
 
 /// A host whose `curl` logs its URL and exits with `curl_code`, and the entry that sends a ping.

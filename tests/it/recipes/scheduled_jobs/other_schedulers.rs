@@ -2,16 +2,17 @@
 
 use std::fs;
 
+use jiff::Timestamp;
 use nix::sys::signal::Signal;
 
 use super::host_with_clock;
-use crate::recipes::manual::{block, exact_blocks, yaml};
+use crate::recipes::manual::{block, exact_blocks, table_rows, yaml};
 use crate::recipes::shell::{
     adapt, bash, cron, cron_email, crontab_command, exec_start, hold, kill_all, log_lines,
     run_bash, stub, verify_units,
 };
 use crate::support::rights::needs;
-use crate::support::{Host, Redis, wait_until};
+use crate::support::{Host, LockFiles, Redis, wait_until};
 
 /// The entry runs `php artisan schedule:run` with `--min-hold 30m`, and has the minute in the lock's
 /// name.
@@ -158,6 +159,29 @@ fn the_systemd_units_are_valid_and_email_the_journal_after_a_failure() {
         .replace("%i", "backup")
         .replace("%H", "web3");
     run_bash(&host, &command).expect_exact_stdout("root: backup failed on web3\nlog of backup\n");
+}
+
+/// The clock is on a Saturday, and both programs say when the job is due next.
+#[test]
+fn each_translated_timer_is_due_when_systemd_would_start_it() {
+    needs!(SettableClock);
+
+    for row in table_rows("docs/scheduled-jobs.md", "| `OnCalendar` | `--schedule` |") {
+        let host = Host::with_clock(LockFiles);
+        host.clock().set("2019-01-05T12:00Z");
+        let run = |script: &str| bash(&host, script).env("TZ", "UTC").run();
+        let [timer, schedule] = [&row[0], &row[1]].map(|cell| cell.trim_matches('`'));
+
+        run(&format!("tasklock --name job --schedule {schedule} true")).expect_code(0);
+        let due_at = run("tasklock status --json job").json()["due_at"].clone();
+        let due_at: Timestamp = due_at.as_str().unwrap().parse().unwrap();
+
+        let systemd = run(&format!("systemd-analyze calendar '{timer}'"));
+        if systemd.code == Some(127) {
+            return println!("NOT TESTED: systemd-analyze is not installed");
+        }
+        systemd.expect_in_stdout(&due_at.strftime("%F %T UTC").to_string());
+    }
 }
 
 /// The pod's command has `--ok-if-done`, `--once-since` and `--wait 6h`. The short TTL lets the lease

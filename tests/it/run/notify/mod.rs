@@ -15,6 +15,7 @@ mod hook_process;
 mod late_signal;
 mod nested;
 mod outages;
+mod repeats;
 mod status_alert;
 mod triggers;
 mod webhook;

@@ -7,6 +7,7 @@
 --   pending                The latest step with --once-per whose pipeline hasn't finished yet, with the
 --                          fields `step_of` and `started`.
 --   reported_by            The id of the run that reported the last crash.
+--   scheduled              The lock has a --schedule; see schedule.lua.
 
 --- @include "limits"
 --- @include "slot"

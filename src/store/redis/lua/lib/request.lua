@@ -16,6 +16,8 @@
 --               success_started    when that run started
 --               once               the results for --once-per, --once-since and --once-key
 --               pause, last_pause  the current pause, and the last pause that a user lifted
+--               schedule           when the job is due
+--               reported           the problems whose repeats --notify-interval holds back
 --               replaced_by        the latest run with --replace
 --               steps              for each unfinished pipeline, its latest step's fencing token
 --               finished           for each finished pipeline, its last step's fencing token

@@ -1,0 +1,207 @@
+//! `tasklock status` as a check for a monitoring system. `--alert` sends a failed check to the hook.
+
+use anyhow::Result;
+
+use super::{Lookup, store_error};
+use crate::cli::StatusArgs;
+use crate::commands::NO_LOCK_FOUND;
+use crate::commands::client::Client;
+use crate::config::Settings;
+use crate::exit::Code;
+use crate::model::attendance::Attendance;
+use crate::model::duration::millis;
+use crate::model::{Due, Failure, LockName, Status};
+use crate::output::describe;
+use crate::output::json::LockView;
+use crate::output::nagios::{self, Check, Level};
+use crate::output::stdout::{print_json, print_lines};
+use crate::output::tokens::Tokens;
+use crate::run::result::notify::{self, Problem};
+
+const OVERDUE: &str = "is overdue";
+const UNCHECKED: &str = "could not be checked";
+
+/// Checks each lock and prints the results in the format of a Nagios plugin. Lookup errors are
+/// printed too, because monitoring systems show only standard output.
+pub(super) fn print(
+    args: &StatusArgs,
+    lookups: &[(LockName, Lookup)],
+    client: &mut Client,
+) -> Result<Code> {
+    let mut code = Code::Ok;
+    let mut checks = Vec::new();
+    for (name, lookup) in lookups {
+        let mut check = check(args, name, lookup);
+        if check.level != Level::Ok {
+            code = Code::Warning;
+        } else if args.quiet {
+            continue;
+        }
+
+        if let Lookup::Lock(lock) = lookup {
+            if args.json {
+                print_json(&LockView::with_participants(name, lock))?;
+            } else {
+                check.description += &describe::suggestion(client.similar_name(name, lock));
+            }
+        }
+        checks.push(check);
+    }
+
+    if !args.json {
+        print_lines(nagios::render(checks))?;
+    }
+    Ok(code)
+}
+
+/// Sends the failed checks to the hook, worst first.
+pub(super) fn alert(
+    args: &StatusArgs,
+    lookups: &[(LockName, Lookup)],
+    settings: &Settings,
+) -> Result<(), Failure> {
+    let mut by_urgency = Vec::from_iter(lookups);
+    by_urgency.sort_by_key(|(_, lookup)| Urgency::of(args, lookup));
+
+    let mut failed = Vec::new();
+    let mut problems = Vec::new();
+    for (name, lookup) in by_urgency {
+        let check = check(args, name, lookup);
+        if check.level == Level::Ok {
+            continue;
+        }
+        failed.push(check);
+
+        // People run the other checks as often as they want to be reminded.
+        if args.late {
+            problems.push(problem(name, lookup, settings));
+        }
+    }
+    notify::check::report(&failed, &problems, store_error(lookups), settings)
+}
+
+/// Identifies the reason why a lock has failed `--late`.
+fn problem(name: &LockName, lookup: &Lookup, settings: &Settings) -> Problem {
+    let due = match lookup {
+        Lookup::Unreadable(error) => return Problem::of_store(error, &settings.location, name),
+        Lookup::Lock(lock) => Due::of(lock),
+        Lookup::NoMatch => None,
+    };
+    match due {
+        Some(due) => Problem::late(name, due),
+        None => Problem::unscheduled(name, &settings.location),
+    }
+}
+
+/// The order of the locks in an alert.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Urgency {
+    Unreadable,
+    NeverSucceeded,
+    LastSucceededAt(u64),
+    /// A daemon is running, so at most its standby is missing.
+    Running,
+}
+
+impl Urgency {
+    fn of(args: &StatusArgs, lookup: &Lookup) -> Urgency {
+        match lookup {
+            Lookup::Unreadable(_) => Urgency::Unreadable,
+            Lookup::NoMatch => Urgency::NeverSucceeded,
+            Lookup::Lock(lock) if args.max_age.is_none() && !args.late && lock.is_held() => {
+                Urgency::Running
+            }
+            Lookup::Lock(lock) => lock
+                .last_success
+                .map_or(Urgency::NeverSucceeded, Urgency::LastSucceededAt),
+        }
+    }
+}
+
+fn check<'a>(args: &StatusArgs, name: &'a LockName, lookup: &Lookup) -> Check<'a> {
+    let (level, verdict, description) = match lookup {
+        Lookup::Lock(lock) if args.late => check_schedule(name, lock),
+        Lookup::Lock(lock) => {
+            let (level, description) = check_lock(args, lock);
+            (level, OVERDUE, description)
+        }
+        Lookup::NoMatch if args.late => (
+            Level::Warning,
+            UNCHECKED,
+            "no lock has a --schedule".to_owned(),
+        ),
+        Lookup::NoMatch => (Level::Warning, OVERDUE, NO_LOCK_FOUND.to_owned()),
+        Lookup::Unreadable(error) => {
+            let tokens = Tokens::probably_in([name.as_str()]);
+            (
+                Level::Unknown,
+                "could not be read",
+                tokens.hide(&error.message),
+            )
+        }
+    };
+    Check {
+        name,
+        level,
+        verdict,
+        description,
+    }
+}
+
+/// Checks one lock for `--late`. Returns the level, the verdict and the description.
+fn check_schedule(name: &LockName, lock: &Status) -> (Level, &'static str, String) {
+    let Some(due) = Due::of(lock) else {
+        let reason = match lock.schedule {
+            Some(_) => "this host cannot read its schedule or its time zone",
+            None => "no run with a --schedule is recorded",
+        };
+        return (Level::Warning, UNCHECKED, reason.to_owned());
+    };
+
+    let mut parts = vec![describe::due(lock, due)];
+    if due.is_late {
+        parts.push(describe::why_late(name, lock, due));
+    }
+    parts.extend(lock.paused().map(|pause| describe::paused(pause, lock.now)));
+
+    let level = if due.is_late {
+        Level::Warning
+    } else {
+        Level::Ok
+    };
+    (level, OVERDUE, parts.join(", "))
+}
+
+/// Checks one lock against `--max-age` and `--min-hosts`, and describes the result.
+fn check_lock(args: &StatusArgs, lock: &Status) -> (Level, String) {
+    let (is_healthy, summary) = match args.max_age {
+        Some(max_age) => {
+            let is_recent = lock.last_success.is_some_and(|at| lock.ago(at) <= max_age);
+            (is_recent, describe::health(lock))
+        }
+        // Without `--max-age`, we are checking a daemon. A daemon never finishes, so it counts as
+        // healthy if it currently holds the lock.
+        None => (lock.is_held(), describe::state(lock)),
+    };
+
+    if let Some(min_hosts) = args.min_hosts
+        && let Some(shortfall) = Attendance::of(lock).shortfall(min_hosts as usize, args.max_age)
+    {
+        let shortfall = describe::shortfall(lock, &shortfall, args.max_age);
+        return (Level::Warning, format!("{summary}, {shortfall}"));
+    }
+    if is_healthy {
+        return (Level::Ok, summary);
+    }
+
+    // List the hosts that are missing or didn't get the lock, because that often explains why the
+    // job hasn't run. However, a success is routinely accompanied by skips on the other hosts. The
+    // success was meant to last for about `--max-age`, so only a skip in the second half of that time
+    // can belong to a run that is missing.
+    let success_and_age = lock.last_success.zip(args.max_age);
+    let missed_since = success_and_age.map_or(0, |(at, max_age)| at + millis(max_age) / 2);
+
+    let mut parts = vec![summary];
+    parts.extend(describe::absences(lock, missed_since));
+    (Level::Warning, parts.join(", "))
+}

@@ -1,0 +1,159 @@
+//! `tasklock status`: shows who holds a lock, who is waiting for it, and how the last run finished.
+//!
+//! With `--late`, `--max-age` or `--min-hosts`, it acts as a check for a monitoring system instead. That
+//! part is in `check.rs`.
+
+mod check;
+
+use anyhow::Result;
+use tracing::warn;
+
+use crate::cli::StatusArgs;
+use crate::commands::NO_LOCK_FOUND;
+use crate::commands::client::{ALL_LOCKS, Client, Unreadable};
+use crate::config::Settings;
+use crate::exit::Code;
+use crate::model::{Detail, Due, EventCode, Failure, LockName, Status, StoreError};
+use crate::output::json::LockView;
+use crate::output::stdout::{print, print_json};
+use crate::output::{describe, tokens};
+use crate::run::result::notify::Webhook;
+
+/// The result of looking up a lock name. A pattern yields one result for each matching lock.
+enum Lookup {
+    Lock(Box<Status>),
+    /// The pattern matches no lock, or with `--late`, none that has a schedule.
+    NoMatch,
+    Unreadable(StoreError),
+}
+
+pub fn run(args: &StatusArgs, settings: &Settings) -> Result<Code> {
+    let is_check = args.late || args.max_age.is_some() || args.min_hosts.is_some();
+    if args.alert {
+        validate_alert(args, is_check)?;
+    }
+
+    let mut client = Client::open(settings);
+    let lookups = if args.names.is_empty() {
+        look_up(&[ALL_LOCKS.parse()?], args, &mut client)
+    } else {
+        look_up(&args.names, args, &mut client)
+    };
+    let printed = if is_check {
+        check::print(args, &lookups, &mut client)
+    } else {
+        print_details(args, &lookups, &mut client)
+    };
+
+    // The alert has to go out even if printing has failed, as it does on a full disk.
+    if args.alert {
+        check::alert(args, &lookups, settings)?;
+    }
+    let code = printed?;
+
+    match store_error(&lookups) {
+        Some(error) => Err(error.clone().into()),
+        None => Ok(code),
+    }
+}
+
+fn validate_alert(args: &StatusArgs, is_check: bool) -> Result<(), Failure> {
+    if !is_check {
+        return Err(Failure::usage(
+            "--alert needs --late, --max-age or --min-hosts",
+        ));
+    }
+
+    // In `--alert URL`, the secret URL would be taken for a lock name, and printed.
+    let is_url = |name: &LockName| matches!(Webhook::parse(name.as_str().as_ref()), Ok(Some(_)));
+    if args.names.iter().any(is_url) {
+        return Err(Failure::usage(
+            "--alert takes no URL: set TASKLOCK_NOTIFY, or notify in a configuration file",
+        ));
+    }
+    Ok(())
+}
+
+/// [`look_up`] stops at the first error, so only the last entry can be an error.
+fn store_error(lookups: &[(LockName, Lookup)]) -> Option<&StoreError> {
+    match lookups.last()? {
+        (_, Lookup::Unreadable(error)) => Some(error),
+        _ => None,
+    }
+}
+
+/// Reads the locks in command-line order. Stops at the first error, because during an outage each
+/// remaining name would wait for the full timeout.
+fn look_up(names: &[LockName], args: &StatusArgs, client: &mut Client) -> Vec<(LockName, Lookup)> {
+    // Counting hosts also requires the history, because hosts that run tasklock older than 0.4
+    // aren't recorded anywhere else.
+    let detail = match (args.max_age, args.min_hosts) {
+        (Some(max_age), Some(_)) => Detail::Recent(max_age),
+        _ => Detail::Participants,
+    };
+
+    let mut lookups = Vec::new();
+    for name in names {
+        let mut found = client.find(name, detail, Unreadable::Fail);
+        if let Ok(locks) = &mut found
+            && args.late
+            && name.is_pattern()
+        {
+            locks.retain(|_, lock| lock.schedule.is_some());
+        }
+
+        match found {
+            Ok(locks) if locks.is_empty() => lookups.push((name.clone(), Lookup::NoMatch)),
+            Ok(locks) => {
+                for (name, lock) in locks {
+                    lookups.push((name, Lookup::Lock(Box::new(lock))));
+                }
+            }
+            Err(error) => {
+                lookups.push((tokens::conceal(name), Lookup::Unreadable(error)));
+                break;
+            }
+        }
+    }
+    lookups
+}
+
+/// Describes each lock. The exit code says whether all of them are free.
+fn print_details(
+    args: &StatusArgs,
+    lookups: &[(LockName, Lookup)],
+    client: &mut Client,
+) -> Result<Code> {
+    let mut code = Code::Ok;
+    for (name, lookup) in lookups {
+        let lock = match lookup {
+            Lookup::Lock(lock) => lock,
+            Lookup::NoMatch if !args.quiet && !args.json => {
+                warn!(
+                    event = EventCode::NotFound.as_str(),
+                    "{name}: {NO_LOCK_FOUND}"
+                );
+                continue;
+            }
+            Lookup::NoMatch | Lookup::Unreadable(_) => continue,
+        };
+        if !lock.is_free() {
+            code = Code::Skipped;
+        }
+
+        // A held lock is nothing unusual, so `--quiet` doesn't show it for that reason.
+        let has_failed = lock.last_run().is_some_and(|run| !run.outcome.is_success());
+        let is_late = Due::of(lock).is_some_and(|due| due.is_late);
+        if args.quiet && !has_failed && !is_late {
+            continue;
+        }
+
+        if args.json {
+            print_json(&LockView::with_participants(name, lock))?;
+        } else {
+            let suggestion = describe::suggestion(client.similar_name(name, lock));
+            print(&(describe::details(name, lock) + &suggestion))?;
+        }
+    }
+    Ok(code)
+}

@@ -1,0 +1,167 @@
+//! When a job is due (`--schedule`), and whether it is late. Start with [`Due::judge`].
+//!
+//! A schedule never affects locking. Times are milliseconds since 1970 on the store's clock, so the
+//! clock and the time zone of the host that checks don't matter.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+
+use super::slot::starts_in_future;
+use crate::model::Status;
+use crate::model::cron::Cron;
+use crate::model::duration::{millis, show_duration};
+use crate::model::limits::CLOCKS_DIFFER_MAX;
+use crate::model::record::{is_default, record};
+use crate::sys::time_zone::PortableZone;
+
+record! {
+    /// The schedule of the latest request that had one. It has either `cron` or `period`.
+    pub struct Schedule {
+        /// Five fields, or a shortcut such as `@daily`.
+        #[serde(skip_serializing_if = "is_default")]
+        pub cron: Option<String>,
+        /// The IANA name of the time zone of `cron`, if the requesting host knew it.
+        #[serde(skip_serializing_if = "is_default")]
+        pub zone: Option<String>,
+        /// The POSIX rule of that time zone, as in `CET-1CEST,M3.5.0,M10.5.0/3`.
+        #[serde(skip_serializing_if = "is_default")]
+        pub zone_rule: Option<String>,
+        /// How many milliseconds after a success the job is due again.
+        #[serde(skip_serializing_if = "is_default")]
+        pub period: Option<u64>,
+        /// `--late-after` in milliseconds.
+        pub late_after: u64,
+        /// When the lock was first requested with a schedule. The store fills this in.
+        pub since: u64,
+        /// When such a request was last skipped because the work was done. The store fills this in.
+        #[serde(skip_serializing_if = "is_default")]
+        pub done_at: Option<u64>,
+    }
+}
+
+impl Schedule {
+    /// The record to store for a request with this schedule. The Lua counterpart is `lib/schedule.lua`.
+    ///
+    /// A new schedule keeps the times of the `stored` one. Otherwise, two crontab entries that share a
+    /// lock would keep restarting its clock, and it would never be late.
+    pub fn replacing(&self, stored: Option<Schedule>, now: u64) -> Schedule {
+        let stored = stored.unwrap_or_default();
+        let is_new = stored.since == 0 || starts_in_future(stored.since, now);
+        Schedule {
+            since: if is_new { now } else { stored.since },
+            done_at: stored.done_at,
+            unknown: stored.unknown,
+            ..self.clone()
+        }
+    }
+
+    /// The schedule as a value for `--schedule`, as in `0 7 * * 1-5 Europe/Berlin`.
+    pub fn text(&self) -> String {
+        match (&self.cron, self.zone.as_ref().or(self.zone_rule.as_ref())) {
+            (Some(cron), Some(zone)) => format!("{cron} {zone}"),
+            (Some(cron), None) => cron.clone(),
+            (None, _) => show_duration(Duration::from_millis(self.period.unwrap_or_default())),
+        }
+    }
+
+    /// Returns `None` if the record is damaged, or if this host can't make sense of its time zone.
+    fn rhythm(&self) -> Option<Rhythm> {
+        let Some(cron) = &self.cron else {
+            return self.period.map(Rhythm::Period);
+        };
+        let zone = PortableZone {
+            name: self.zone.clone(),
+            rule: self.zone_rule.clone(),
+        };
+        Some(Rhythm::Cron(cron.parse().ok()?, zone.resolve()?))
+    }
+}
+
+/// A schedule in the form in which it can be evaluated.
+enum Rhythm {
+    Cron(Cron, TimeZone),
+    Period(u64),
+}
+
+impl Rhythm {
+    /// When the job is due again if it was done at `time`.
+    fn next_after(&self, time: u64) -> Option<u64> {
+        match self {
+            Rhythm::Period(period) => Some(time.saturating_add(*period)),
+            Rhythm::Cron(cron, zone) => {
+                // A host whose clock is ahead runs the job just before it is due on the store's clock.
+                let time = time.checked_add(millis(CLOCKS_DIFFER_MAX))?;
+                let time = Timestamp::from_millisecond(time.try_into().ok()?).ok()?;
+                cron.next_after(time, zone)?
+                    .as_millisecond()
+                    .try_into()
+                    .ok()
+            }
+        }
+    }
+}
+
+/// Where a scheduled job stands.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Due {
+    /// The first due time that no success has settled. It is in the past while the job is pending.
+    pub at: u64,
+    /// When the job was last done, or else when it was first requested. This is the same for as long
+    /// as the job is late.
+    pub counted_from: u64,
+    pub is_late: bool,
+    /// Whether even the requests for the lock are late, as when the crontab entry is gone.
+    pub is_abandoned: bool,
+}
+
+impl Due {
+    /// Returns `None` if the lock has no schedule that this host can read.
+    pub fn of(lock: &Status) -> Option<Due> {
+        let schedule = lock.schedule.as_ref()?;
+        Due::judge(lock, schedule, &schedule.rhythm()?)
+    }
+
+    /// A job is late if it hasn't succeeded within `late_after` of being due. A run in progress is no
+    /// excuse, because it may be hanging.
+    fn judge(lock: &Status, schedule: &Schedule, rhythm: &Rhythm) -> Option<Due> {
+        // A time in the future means that the clock was wrong.
+        let is_plausible = |time: &u64| !starts_in_future(*time, lock.now);
+        let done_at = [lock.last_success, schedule.done_at]
+            .into_iter()
+            .flatten()
+            .filter(is_plausible)
+            .max();
+
+        // Nothing is due before the first request, and a job that was never done is due right then.
+        let next = match done_at {
+            Some(done_at) => rhythm.next_after(done_at)?,
+            None => 0,
+        };
+        let at = next.max(schedule.since);
+
+        // A pause that is in effect ends in the future, so a paused job isn't late.
+        let pause = lock
+            .pause
+            .as_ref()
+            .filter(|pause| is_plausible(&pause.since));
+        let pause_end = pause.map_or(0, |pause| pause.until);
+        let is_late = lock.now > at.max(pause_end).saturating_add(schedule.late_after);
+
+        let counted_from = done_at.unwrap_or_default().max(schedule.since);
+        let last_run_at = lock.last_run().map_or(0, |run| run.ended());
+        let active_at = counted_from.max(last_run_at).max(lock.skip_tally.last);
+        let is_abandoned = lock.now
+            > rhythm
+                .next_after(active_at)?
+                .saturating_add(schedule.late_after);
+
+        Some(Due {
+            at,
+            counted_from,
+            is_late,
+            is_abandoned,
+        })
+    }
+}

@@ -1,0 +1,148 @@
+//! The five time fields of a crontab entry, with the meaning that Vixie cron gives them.
+
+use std::str::FromStr;
+
+use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+
+const SHORTCUTS: [(&str, &str); 7] = [
+    ("@hourly", "0 * * * *"),
+    ("@daily", "0 0 * * *"),
+    ("@midnight", "0 0 * * *"),
+    ("@weekly", "0 0 * * 0"),
+    ("@monthly", "0 0 1 * *"),
+    ("@yearly", "0 0 1 1 *"),
+    ("@annually", "0 0 1 1 *"),
+];
+
+/// The name of each field, and its values in words.
+const FIELDS: [(&str, &str); 5] = [
+    ("minute", "0 to 59"),
+    ("hour", "0 to 23"),
+    ("day of the month", "1 to 31"),
+    ("month", "1 to 12, or jan to dec"),
+    ("day of the week", "0 to 7, or sun to sat"),
+];
+
+#[derive(Debug, thiserror::Error)]
+pub enum InvalidCron {
+    #[error("the shortcuts are @hourly, @daily, @weekly, @monthly and @yearly")]
+    Shortcut,
+    #[error(
+        "expected five fields in quotes, as in '0 7 * * 1-5', a shortcut such as @daily, or a period such as 5m"
+    )]
+    FieldCount,
+    #[error("the {name} is invalid: use {values}, with *, lists, ranges and steps")]
+    Field {
+        name: &'static str,
+        values: &'static str,
+    },
+    #[error("the day of the month never occurs in that month")]
+    NeverDue,
+}
+
+pub struct Cron(croner::Cron);
+
+impl FromStr for Cron {
+    type Err = InvalidCron;
+
+    fn from_str(text: &str) -> Result<Cron, InvalidCron> {
+        if text.starts_with('@') {
+            let mut shortcuts = SHORTCUTS.into_iter();
+            let (_, fields) = shortcuts
+                .find(|(name, _)| *name == text)
+                .ok_or(InvalidCron::Shortcut)?;
+            return fields.parse();
+        }
+
+        let fields = Vec::from_iter(text.split_whitespace());
+        let fields: [&str; 5] = fields.try_into().map_err(|_| InvalidCron::FieldCount)?;
+        parse(fields).map(Cron).ok_or_else(|| blame_field(fields))
+    }
+}
+
+impl Cron {
+    /// The first time after `time` at which cron starts the job, if its clock is in `zone`.
+    pub fn next_after(&self, time: Timestamp, zone: &TimeZone) -> Option<Timestamp> {
+        let is_inclusive = false;
+        let next = self
+            .0
+            .find_next_occurrence(&time.to_zoned_datetime(zone.clone()), is_inclusive);
+        Some(next.ok()?.timestamp())
+    }
+
+    /// Fails if the job would never be started, as on February 30.
+    pub fn ensure_is_ever_due(&self) -> Result<(), InvalidCron> {
+        let next = self.next_after(Timestamp::UNIX_EPOCH, &TimeZone::UTC);
+        next.map(drop).ok_or(InvalidCron::NeverDue)
+    }
+}
+
+fn parse(fields: [&str; 5]) -> Option<croner::Cron> {
+    if !fields.into_iter().all(has_cron_syntax) {
+        return None;
+    }
+
+    // Cron requires both day fields to match if either starts with `*`, and otherwise only one.
+    let [_, _, day_of_month, _, day_of_week] = fields;
+    let needs_both_days = day_of_month.starts_with('*') || day_of_week.starts_with('*');
+
+    let parser = CronParser::builder()
+        .seconds(Seconds::Disallowed)
+        .year(Year::Disallowed)
+        .dom_and_dow(needs_both_days)
+        .sloppy_ranges(true)
+        .fixed_time_rule(FixedTimeRule::NoWildcard)
+        .build();
+    parser.parse(&fields.join(" ")).ok()
+}
+
+/// Rules out croner's extensions, such as `L` and `5#2`, with which cron wouldn't accept the entry.
+fn has_cron_syntax(field: &str) -> bool {
+    field.split([',', '-', '/']).all(|value| {
+        let is_name = value.len() == 3 && value.bytes().all(|byte| byte.is_ascii_alphabetic());
+        let is_number = !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_digit());
+        value == "*" || is_name || is_number
+    })
+}
+
+/// croner's errors don't say which field is wrong, so this tries each field by itself.
+fn blame_field(fields: [&str; 5]) -> InvalidCron {
+    for (index, (name, values)) in FIELDS.into_iter().enumerate() {
+        let mut alone = ["*"; 5];
+        alone[index] = fields[index];
+        if parse(alone).is_none() {
+            return InvalidCron::Field { name, values };
+        }
+    }
+    InvalidCron::FieldCount
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The search starts on Tuesday, January 1, 2030.
+    #[test]
+    fn the_fields_mean_what_they_mean_to_cron() {
+        for (fields, next) in [
+            ("@weekly", "01-06T00:00"),
+            ("0 0 * * 7", "01-06T00:00"),
+            ("0 0 * * 6-7", "01-05T00:00"),
+            ("05 07 * FEB mon-fri", "02-01T07:05"),
+            ("5-55/10 * * * *", "01-01T00:05"),
+            // A step may exceed its field.
+            ("*/60 */24 * * *", "01-02T00:00"),
+            ("*/90 * * * *", "01-01T01:00"),
+            // Either day is enough, unless one of the fields starts with a star.
+            ("0 0 15 * fri", "01-04T00:00"),
+            ("0 0 */2 * fri", "01-11T00:00"),
+            ("0 0 30 2 mon", "02-04T00:00"),
+        ] {
+            let cron: Cron = fields.parse().unwrap();
+            let found = cron.next_after("2030-01-01T00:00Z".parse().unwrap(), &TimeZone::UTC);
+            assert_eq!(found, format!("2030-{next}Z").parse().ok(), "{fields}");
+        }
+    }
+}

@@ -1,0 +1,79 @@
+//! Describes when a scheduled job is due, and why it is late.
+
+use std::time::Duration;
+
+use super::{absences, held, outcome};
+use crate::model::duration::{millis, show_age, show_duration};
+use crate::model::limits::CLOCKS_DIFFER_MAX;
+use crate::model::printable::escape;
+use crate::model::{Due, LockName, Status};
+use crate::output::shell;
+use crate::output::time::store_time;
+
+/// Says when the job is due, as in `due 07:00:00 (in 2h)` or `due 07:00:00 (5m ago)`.
+pub fn due(lock: &Status, due: Due) -> String {
+    match time_until(lock, due) {
+        Some(left) => format!("due {} (in {})", store_time(due.at), show_duration(left)),
+        None => format!(
+            "due {} ({} ago)",
+            store_time(due.at),
+            show_duration(lock.ago(due.at))
+        ),
+    }
+}
+
+/// Like [`due`], for a narrow column: `in 2h`, `5m ago` or `late 3h`.
+pub fn due_briefly(lock: &Status, due: Due) -> String {
+    let age = show_age(lock.ago(due.at));
+    match time_until(lock, due) {
+        Some(left) => format!("in {}", show_age(left)),
+        None if due.is_late => format!("late {age}"),
+        None => format!("{age} ago"),
+    }
+}
+
+/// The line for `tasklock status`, as in `schedule: 5m, late: due 07:00:00 (3h ago)`.
+pub(super) fn schedule_line(lock: &Status) -> Option<String> {
+    let text = format!("schedule: {}", escape(&lock.schedule.as_ref()?.text()));
+    Some(match Due::of(lock) {
+        Some(state) if state.is_late => format!("{text}, late: {}", due(lock, state)),
+        Some(state) => format!("{text}, {}", due(lock, state)),
+        None => text,
+    })
+}
+
+/// Says why the job `name` is late.
+pub fn why_late(name: &LockName, lock: &Status, due: Due) -> String {
+    if let Some(slot) = lock.held().next() {
+        let verdict = if slot.run().is_some() {
+            "it is still running: "
+        } else {
+            ""
+        };
+        return format!("{verdict}{}", held(slot));
+    }
+
+    if !due.is_abandoned {
+        let since = due.at.saturating_sub(millis(CLOCKS_DIFFER_MAX));
+        if let Some(run) = lock.last_run().filter(|run| run.ended() >= since) {
+            let verb = if run.assessment().is_failure() {
+                "failed"
+            } else {
+                "did not complete it"
+            };
+            return format!("its last run {verb}: {}", outcome(run));
+        }
+
+        let skips = absences(lock, since);
+        if !skips.is_empty() {
+            return skips.join(", ");
+        }
+    }
+
+    let forget = shell::command_for_chat("forget", name.shown());
+    format!("nothing has started it, so check its crontab entry, or retire it with: {forget}")
+}
+
+fn time_until(lock: &Status, due: Due) -> Option<Duration> {
+    due.at.checked_sub(lock.now).map(Duration::from_millis)
+}

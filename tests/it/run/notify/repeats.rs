@@ -1,0 +1,474 @@
+//! `--notify-interval`: each problem is reported once.
+//!
+//! The interval is 12 hours, and the tests set the clock to times on January 7, 2019.
+
+use std::fs;
+
+use nix::sys::signal::Signal;
+use rstest::rstest;
+
+use super::{
+    RECORDING_HOOK, crash, expect_no_notification, expect_one_notification, take_notifications,
+};
+use crate::recipes::advice::recommended_user;
+use crate::support::cluster::Cluster;
+use crate::support::redis::Server;
+use crate::support::rights::needs;
+use crate::support::{Cmd, Host, Job, LockFiles, Redis, RedisCluster, Store, wait_until};
+
+/// A hook that records the message only if there is no file `broken`.
+fn breakable_hook() -> String {
+    format!("[ ! -e broken ] && {RECORDING_HOOK}")
+}
+
+/// Like [`Host::tasklock`], with the recording hook and the interval.
+fn with_interval(host: &Host, args: &str) -> Cmd {
+    host.tasklock(args)
+        .env("TASKLOCK_NOTIFY", RECORDING_HOOK)
+        .env("TASKLOCK_NOTIFY_INTERVAL", "12h")
+}
+
+/// Like [`with_interval`], on a `machine` with its own default lock directory.
+fn on_machine(host: &Host, machine: &str, args: &str) -> Cmd {
+    fs::create_dir_all(host.work.file(machine)).unwrap();
+
+    let mount = format!("mount --bind {machine} /run/lock && exec \"$@\"");
+    with_interval(host, args)
+        .env("TASKLOCK_STORE_TIMEOUT", "0.2")
+        .under(["unshare", "--mount", "sh", "-c", &mount, "sh"])
+}
+
+fn set_time(host: &Host, time: &str) {
+    host.clock().set(&format!("2019-01-07T{time}Z"));
+}
+
+fn take_events(host: &Host) -> Vec<String> {
+    let sent = take_notifications(host);
+    Vec::from_iter(sent.iter().map(|message| {
+        let event = message["event"].as_str().unwrap();
+        event.to_owned()
+    }))
+}
+
+#[rstest]
+fn a_job_that_keeps_failing_is_reported_once_in_each_interval_and_once_as_late(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    let mut messages = Vec::new();
+
+    for (time, code) in [
+        ("09:00", 1),
+        ("09:05", 0),
+        ("10:55", 0),
+        ("11:00", 1),
+        ("12:29", 1),
+        ("12:31", 1),
+        ("12:45", 1),
+        ("20:59", 1),
+        ("21:01", 1),
+        ("21:05", 1),
+    ] {
+        set_time(&host, time);
+        let poll = with_interval(&host, "--name poll --schedule 5m");
+        let poll = poll.sh(&format!("exit {code}")).run();
+        poll.expect_code(code).expect_silent();
+        with_interval(&host, "status --late --alert").run();
+
+        for event in take_events(&host) {
+            messages.push(format!("{time} {event}"));
+        }
+    }
+
+    assert_eq!(messages, ["09:00 failed", "12:31 overdue", "21:01 failed"]);
+}
+
+#[rstest]
+fn a_message_counts_the_failures_and_announces_the_silence(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    host.tasklock("--name job false").run().expect_code(1);
+
+    with_interval(&host, "--name job false").run();
+    expect_one_notification(
+        &host,
+        "; failures in a row: 2; repeats are held back for 12h",
+    );
+
+    let repeat = with_interval(&host, "-v --name job false").run();
+    repeat.expect_code(1).expect_in_stderr("already");
+    expect_no_notification(&host);
+}
+
+#[rstest]
+fn a_different_failure_gets_through(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    host.work.program("one", "#!/bin/sh\nexit $1");
+    host.work.program("two", "#!/bin/sh\nexit $1");
+
+    for args in [
+        "--name job ./one 1",
+        "--name job ./one 2",
+        "--name job ./two 1",
+        "--name job ./missing",
+        "--name job --max-runtime 0.1 sleep 1000",
+        "--name other ./one 1",
+    ] {
+        for expected in [1, 0] {
+            with_interval(&host, args).run();
+            assert_eq!(take_notifications(&host).len(), expected, "{args}");
+        }
+    }
+
+    let other_hook = with_interval(&host, "--name job ./one 1");
+    let other_hook = other_hook.env("TASKLOCK_NOTIFY", breakable_hook());
+    other_hook.run().expect_code(1);
+    expect_one_notification(&host, "exit 1");
+}
+
+#[rstest]
+fn a_job_that_keeps_crashing_is_reported_once(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+
+    for _ in 0..3 {
+        let job = Job::start(with_interval(&host, "--name job"));
+        crash(&host, "job", job);
+    }
+
+    assert_eq!(take_events(&host), ["crashed"]);
+}
+
+#[rstest]
+fn giving_up_follows_a_retry_every_night(#[values(LockFiles, Redis)] store: Store) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    let backup = || with_interval(&host, "--name backup --once-since 01:00 --wait 6h");
+
+    for night in ["2019-01-07T02:00Z", "2019-01-08T02:00Z"] {
+        host.clock().set(night);
+        let web1 = Job::start(backup());
+        let web2 = backup().sh("until [ -e go ]; do sleep 0.02; done; exit 7");
+        let web2 = web2.start_waiting();
+
+        web1.finish();
+        expect_one_notification(&host, "will retry");
+        let go = host.work.write("go", "");
+        web2.wait();
+        expect_one_notification(&host, "gave up");
+        fs::remove_file(go).unwrap();
+    }
+}
+
+#[rstest]
+fn the_next_occurrence_is_sent_if_the_hook_has_failed(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let job = with_interval(&host, "--name job false").env("TASKLOCK_NOTIFY", breakable_hook());
+
+    let broken = host.work.write("broken", "");
+    job.clone().run().expect_in_stderr("hook");
+    fs::remove_file(broken).unwrap();
+
+    job.run().expect_silent();
+    expect_one_notification(&host, "failures in a row: 2");
+}
+
+#[rstest]
+fn the_next_occurrence_is_sent_if_the_sender_has_died(#[values(LockFiles, Redis)] store: Store) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    let hook = format!("mkdir first 2>&- && echo >sending && exec sleep 1000; {RECORDING_HOOK}");
+    let job = with_interval(&host, "--name job false").env("TASKLOCK_NOTIFY", hook);
+
+    set_time(&host, "09:00");
+    let sender = job.clone().start();
+    host.work.wait_for_line("sending");
+    sender.signal(Signal::SIGKILL);
+    drop(sender);
+
+    set_time(&host, "09:01");
+    job.run().expect_code(1);
+    expect_one_notification(&host, "exit 1");
+}
+
+#[rstest]
+fn only_a_recovery_message_and_forget_reset_the_interval(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let run = |command: &str| {
+        let run = host.tasklock("--name job --notify-interval 12h --notify-all");
+        run.args([&breakable_hook(), command]).run();
+    };
+
+    for command in ["false", "false", "true", "false"] {
+        run(command);
+    }
+    assert_eq!(take_events(&host), ["failed", "recovered", "failed"]);
+
+    // Nobody has been told of this recovery.
+    let broken = host.work.write("broken", "");
+    run("true");
+    fs::remove_file(broken).unwrap();
+    run("false");
+    expect_no_notification(&host);
+
+    host.tasklock("forget job").run().expect_code(0);
+    run("false");
+    assert_eq!(take_events(&host), ["failed"]);
+}
+
+#[test]
+fn the_section_of_a_lock_can_turn_the_interval_off() {
+    let host = Host::new(LockFiles);
+    let config = format!(
+        "notify = '{RECORDING_HOOK}'\nnotify-interval = '12h'\n[lock.loud]\nnotify-interval = 0"
+    );
+    host.work.write("config.toml", config);
+
+    for (lock, messages) in [("quiet", 1), ("loud", 2)] {
+        for _ in 0..2 {
+            let args = format!("--config config.toml --name {lock} false");
+            host.tasklock(&args).run().expect_code(1).expect_silent();
+        }
+        assert_eq!(take_notifications(&host).len(), messages, "{lock}");
+    }
+}
+
+/// Like cron, the shell keeps the container's environment, and starts the jobs without it.
+#[test]
+fn a_cron_job_takes_the_interval_from_the_cron_process_like_the_hook() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+    host.work.program("cron", fs::read("/bin/sh").unwrap());
+    let job = r#"env -i HOME="$HOME" PATH="$PATH" tasklock --name job false"#;
+
+    host.command("./cron")
+        .args(["-c", &format!("{job}; {job}; exit")])
+        .env("TASKLOCK_NOTIFY", RECORDING_HOOK)
+        .env("TASKLOCK_NOTIFY_INTERVAL", "12h")
+        .run();
+
+    expect_one_notification(&host, "repeats are held back for 12h");
+}
+
+/// Makes `count` jobs late.
+fn add_late_jobs(host: &Host, count: usize) {
+    for number in 0..count {
+        let args = format!("--name job-{number} --schedule 1h --late-after 1ms false");
+        host.tasklock(&args).run().expect_code(1);
+    }
+}
+
+#[rstest]
+fn three_simultaneous_checks_send_one_message_even_if_the_first_hook_fails(
+    #[values("true", "! mkdir first 2>&-")] hook_works: &str,
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    add_late_jobs(&host, 12);
+    let hook = format!("{hook_works} && {RECORDING_HOOK}");
+    let check = with_interval(&host, "status --late --alert").env("TASKLOCK_NOTIFY", hook);
+
+    for check in [(); 3].map(|()| check.clone().start()) {
+        check.wait().expect_code(1);
+    }
+
+    let message = expect_one_notification(&host, "its last run failed");
+    let text = message["text"].as_str().unwrap();
+    assert_eq!(text.matches("is overdue").count(), 12, "{text}");
+    host.tasklock("list").run().expect_not_printed("alerts");
+}
+
+#[rstest]
+fn a_late_job_is_reported_again_after_a_success_or_after_the_interval(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    let succeed_at = |time, name: &str| {
+        set_time(&host, time);
+        let args = format!("--name {name} --schedule 5m true");
+        host.tasklock(&args).run().expect_code(0);
+    };
+    let reported_at = |time| {
+        set_time(&host, time);
+        let check = with_interval(&host, "status --late --alert").run();
+        check.expect_code(1).expect_silent();
+
+        let sent = format!("{:?}", take_notifications(&host));
+        let mut names = vec!["poll", "sync"];
+        names.retain(|name| sent.contains(name));
+        names
+    };
+    succeed_at("00:00", "poll");
+    succeed_at("00:00", "sync");
+
+    assert_eq!(reported_at("02:00"), ["poll", "sync"]);
+    assert_eq!(reported_at("02:15"), [""; 0]);
+    succeed_at("02:20", "poll");
+    assert_eq!(reported_at("04:20"), ["poll"]);
+    assert_eq!(reported_at("14:01"), ["sync"]);
+}
+
+#[test]
+fn the_other_checks_are_not_held_back() {
+    let host = Host::new(LockFiles);
+
+    for _ in 0..2 {
+        with_interval(&host, "status --alert --max-age 1h job").run();
+        expect_one_notification(&host, "is overdue");
+    }
+}
+
+#[test]
+fn the_recommended_redis_user_can_store_schedules_and_hold_back_repeats() {
+    let server = Server::with().user(&recommended_user("s3cret")).start();
+    let host = Host::with_url(&server.url().replace("//", "//tasklock:s3cret@"));
+    add_late_jobs(&host, 1);
+
+    for args in ["--name job false", "status --late --alert"].repeat(2) {
+        let run = with_interval(&host, args).run();
+        run.expect_code(1).expect_silent();
+    }
+
+    assert_eq!(take_events(&host), ["failed", "overdue"]);
+}
+
+#[test]
+fn an_outage_is_reported_once_by_each_host_until_it_has_been_over_for_30_minutes() {
+    needs!(Root, Namespaces, SettableClock);
+    let host = Host::with_clock(LockFiles);
+    let messages_at = |time| {
+        set_time(&host, time);
+        let mut runs = Vec::new();
+        for machine in ["web1", "web2"] {
+            for args in ["--name a true", "--name b true", "status --late --alert"] {
+                let run = on_machine(&host, machine, args);
+                runs.push(run.env("TASKLOCK_URL", "redis://127.0.0.1:1").start());
+            }
+        }
+        for run in runs {
+            run.wait().expect_code(69);
+        }
+        take_events(&host)
+    };
+
+    assert_eq!(messages_at("09:02"), ["unavailable"; 2]);
+    assert_eq!(messages_at("09:05"), [""; 0]);
+
+    assert_eq!(messages_at("11:02"), ["unavailable"; 2]);
+    assert_eq!(messages_at("11:30"), [""; 0]);
+    assert_eq!(messages_at("11:58"), [""; 0]);
+}
+
+#[test]
+fn a_job_that_runs_without_its_lock_is_another_problem_than_a_job_that_does_not_run() {
+    needs!(Root, Namespaces);
+    let host = Host::new(Redis);
+    host.redis().kill();
+
+    for args in ["--name a true", "--name b --on-unavailable run true"].repeat(2) {
+        on_machine(&host, "web1", args).run();
+    }
+
+    assert_eq!(take_events(&host), ["unavailable"; 2]);
+}
+
+#[test]
+fn the_jobs_on_healthy_shards_do_not_end_the_outage_of_another_shard() {
+    needs!(Root, Namespaces);
+    let cluster = Cluster::with(|node| node.config("cluster-require-full-coverage", "no"));
+    let host = Host::with_url(&cluster.url());
+    let broken_shard = cluster.master_of("task_lock:job");
+    let is_elsewhere = |name: &String| {
+        let shard = cluster.master_of(&format!("task_lock:{name}"));
+        shard.address() != broken_shard.address()
+    };
+    let healthy = (0..)
+        .map(|number| format!("job-{number}"))
+        .find(is_elsewhere);
+    cluster.replica_of("task_lock:job").kill();
+    broken_shard.kill();
+
+    for _ in 0..2 {
+        let failed = on_machine(&host, "web1", "--name job true").run();
+        failed.expect_code(69);
+        let args = format!(
+            "--name {} --store-timeout 5 true",
+            healthy.as_ref().unwrap()
+        );
+        on_machine(&host, "web1", &args).run().expect_code(0);
+    }
+
+    assert_eq!(take_events(&host), ["unavailable"]);
+}
+
+#[rstest]
+#[case::refused_login("url = 'redis://nobody:wrong@ADDRESS'")]
+#[case::syntax_error("url = 'redis://ADDRESS")]
+#[case::unknown_key("urll = 'redis://ADDRESS'")]
+fn a_mistake_in_the_configuration_is_reported_once_whichever_job_meets_it(#[case] mistake: &str) {
+    needs!(Root, Namespaces);
+    let host = Host::new(Redis);
+    let mistake = mistake.replace("ADDRESS", &host.redis().address().to_string());
+    let config = format!("notify-interval = '12h'\n{mistake}\n");
+    host.work.write("config.toml", config);
+
+    for args in ["--name a true", "--name b true", "status --late --alert"] {
+        on_machine(&host, "web1", args)
+            .env("TASKLOCK_CONFIG", "config.toml")
+            .env("TASKLOCK_URL", "")
+            .env("TASKLOCK_NOTIFY_INTERVAL", "")
+            .run();
+    }
+
+    let message = expect_one_notification(&host, "held back for all jobs on this host");
+    assert_eq!(message["event"], "misconfigured");
+}
+
+#[rstest]
+fn a_misspelled_lock_is_reported_once_by_each_host_and_gets_no_record(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(Root, Namespaces);
+    let host = Host::new(store);
+
+    for machine in ["web1", "web2"].repeat(2) {
+        let check = on_machine(&host, machine, "status --late --alert typo").run();
+        check.expect_code(1);
+    }
+
+    assert_eq!(take_events(&host), ["overdue"; 2]);
+    host.tasklock("list")
+        .run()
+        .expect_in_stdout("no lock found");
+}
+
+#[test]
+fn a_host_that_cannot_remember_sends_every_message() {
+    needs!(Root, Namespaces);
+    let host = Host::new(Redis);
+    host.redis().kill();
+
+    // A file takes the place of the user's default lock directory.
+    fs::create_dir(host.work.file("web1")).unwrap();
+    host.work.write("web1/tasklock-0", "");
+
+    for _ in 0..2 {
+        on_machine(&host, "web1", "--name job true").run();
+        let message = expect_one_notification(&host, "cannot reach");
+        assert!(!message.to_string().contains("held back"), "{message}");
+    }
+}
+
+/// The job had started, so its failure is a problem of its own, which the store can't remember.
+#[test]
+fn a_failure_during_an_outage_is_sent() {
+    let host = Host::new(Redis);
+    let job = Job::start(with_interval(&host, "--name job --store-timeout 0.2"));
+    host.redis().kill();
+
+    job.finish();
+
+    wait_until!(host.work.read("sent").contains("exit 7"));
+}
