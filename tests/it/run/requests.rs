@@ -1,5 +1,7 @@
 //! How many requests and connections a run costs the server.
 
+use std::io::Read;
+use std::net::TcpListener;
 use std::time::Duration;
 
 use rstest::rstest;
@@ -8,7 +10,7 @@ use super::expect_not_run;
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::tls::Certificates;
-use crate::support::{Cmd, Finished, Host, Job, Redis, wait_until};
+use crate::support::{Cmd, Finished, Host, Job, Redis, wait_for_some, wait_until};
 
 /// Runs `command` through a proxy to `server`, and returns the names of the Redis commands that it sent.
 fn record_requests(server: &Server, login: &str, command: Cmd) -> (Finished, Vec<String>) {
@@ -84,6 +86,28 @@ fn a_run_takes_one_connection_and_four_round_trips_or_five_with_tls() {
         let fewest = (0..4).map(|_| measure()).min();
         assert_eq!(fewest, Some((1, round_trips)), "{scheme}");
     }
+}
+
+/// The client's first message has a key for only one key exchange algorithm. A server that insists on
+/// another algorithm asks for a new key, which takes a round trip. OpenSSL 3.5 does that for P-384.
+#[test]
+fn the_tls_handshake_starts_with_an_x25519_key() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    listener.set_nonblocking(true).unwrap();
+    let url = format!("rediss://{}", listener.local_addr().unwrap());
+    let _run = Cmd::lock("job", &url)
+        .args(["--wait", "1h", "true"])
+        .start();
+
+    let (mut client, _) = wait_for_some!(listener.accept().ok());
+    client.set_nonblocking(false).unwrap();
+    let mut client_hello = [0; 4096];
+    let length = client.read(&mut client_hello).unwrap();
+
+    // The extension key_share (51), its length, the length of its list, and the group X25519 (29).
+    let x25519_key_share = [0, 51, 0, 38, 0, 36, 0, 29];
+    let mut windows = client_hello[..length].windows(x25519_key_share.len());
+    assert!(windows.any(|bytes| bytes == x25519_key_share));
 }
 
 #[rstest]

@@ -128,7 +128,14 @@ impl Tls {
 /// algorithms, but it makes the binary 14% larger and takes a minute longer to build.
 #[expect(deprecated, reason = "ring has no post-quantum algorithms")]
 fn provider() -> Arc<CryptoProvider> {
-    Arc::new(ring::default_provider())
+    use ring::kx_group::{SECP256R1, SECP384R1, X25519};
+
+    // The handshake starts with a key for the first group. With the provider's own first choice, P-384,
+    // OpenSSL 3.5 asks for an X25519 key instead, which costs every connection a round trip.
+    Arc::new(CryptoProvider {
+        kx_groups: vec![X25519, SECP256R1, SECP384R1],
+        ..ring::default_provider()
+    })
 }
 
 fn root_store(authorities: Vec<CertificateDer<'static>>) -> RootCertStore {
