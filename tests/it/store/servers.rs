@@ -1,10 +1,16 @@
 //! Servers, users, URLs and certificates as people have them, and what the main commands do with each.
 
+use std::fs;
 use std::path::Path;
 
 use rstest::rstest;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject;
+use x509_cert::der::Decode;
+use x509_cert::{Certificate, Version};
 
 use super::sentinel::sentinel_monitoring;
+use crate::docs::file;
 use crate::support::cluster::{self, Cluster};
 use crate::support::port::free_port;
 use crate::support::proxy::{Mode, Proxy};
@@ -354,25 +360,28 @@ fn a_mistake_in_the_password_is_explained(
     endpoint.expect_all_commands_fail(code, advice);
 }
 
-/// Creates a CA and four server certificates, none of which has a subject alternative name.
-const OPENSSL: &str = "
-new() { name=$1; shift; openssl req -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -keyout $name.key \"$@\"; }
-new self-signed -x509 -subj /CN=redis -out self-signed.crt
-new ca -x509 -subj /CN=authority -out ca.crt
-new v1 -subj /CN=redis -out v1.csr
-new no-host -subj /CN=redis -out no-host.csr
-sign() { openssl x509 -req -CA ca.crt -CAkey ca.key -CAcreateserial \"$@\"; }
-sign -in v1.csr -out v1.crt
-echo keyUsage=digitalSignature >extensions
-sign -in no-host.csr -out no-host.crt -extfile extensions
-new host-in-cn -subj /CN=127.0.0.1 -out host-in-cn.csr
-sign -in host-in-cn.csr -out host-in-cn.crt -extfile extensions";
-
-fn openssl_certificates() -> Scratch {
+/// A private copy of the files in `certificates`, which `certificates/generate` describes.
+fn fixed_certificates() -> Scratch {
     let files = Scratch::new();
-    let script = Cmd::new("sh").args(["-ec", OPENSSL]);
-    script.directory(files.path()).run().expect_code(0);
+    for entry in fs::read_dir(file("tests/it/store/certificates")).unwrap() {
+        let entry = entry.unwrap();
+        fs::copy(entry.path(), files.path().join(entry.file_name())).unwrap();
+    }
     files
+}
+
+/// Two of the tests below would also pass with a version 3 certificate, and then show nothing.
+#[rstest]
+#[case("v1.crt", Version::V1)]
+#[case("self-signed.crt", Version::V3)]
+#[case("no-host.crt", Version::V3)]
+#[case("host-in-cn.crt", Version::V3)]
+fn a_fixed_certificate_has_the_intended_x509_version(#[case] name: &str, #[case] version: Version) {
+    let der = CertificateDer::from_pem_file(fixed_certificates().file(name)).unwrap();
+
+    let certificate = Certificate::from_der(&der).unwrap();
+
+    assert_eq!(certificate.tbs_certificate().version(), version);
 }
 
 fn tls_server(files: &Scratch, certificate: &str) -> Builder {
@@ -395,7 +404,7 @@ fn a_certificate_is_accepted_if_it_is_pinned_or_issued_for_the_host(
     #[case] certificate: &str,
     #[case] trusted: &str,
 ) {
-    let files = openssl_certificates();
+    let files = fixed_certificates();
     let server = tls_server(&files, certificate).start();
     let endpoint = Endpoint::new(&server.tls_url()).with_file("--tls-ca", &files.file(trusted));
 
@@ -413,7 +422,7 @@ fn a_certificate_that_cannot_be_verified_is_refused_with_the_reason(
     #[case] certificate: &str,
     #[case] reason: &str,
 ) {
-    let files = openssl_certificates();
+    let files = fixed_certificates();
     let server = tls_server(&files, certificate).start();
     let endpoint = Endpoint::new(&server.tls_url()).with_file("--tls-ca", &files.file("ca.crt"));
 
@@ -422,7 +431,7 @@ fn a_certificate_that_cannot_be_verified_is_refused_with_the_reason(
 
 #[test]
 fn tls_insecure_accepts_an_x509_v1_certificate_and_doctor_warns() {
-    let files = openssl_certificates();
+    let files = fixed_certificates();
     let server = tls_server(&files, "v1").start();
     let endpoint = Endpoint::new(&server.tls_url()).with_flag("--tls-insecure");
 
@@ -434,7 +443,7 @@ fn tls_insecure_accepts_an_x509_v1_certificate_and_doctor_warns() {
 /// the server's own certificate, `no-host.crt`, in `--tls-ca`.
 #[test]
 fn a_client_certificate_may_be_x509_v1() {
-    let files = openssl_certificates();
+    let files = fixed_certificates();
     let server = tls_server(&files, "no-host")
         .config("tls-auth-clients", "yes")
         .config("tls-ca-cert-file", files.file("ca.crt").to_str().unwrap())
@@ -461,7 +470,7 @@ fn all_cluster_nodes_may_share_a_certificate_for_the_host_in_the_url() {
 
 #[test]
 fn a_server_with_only_obsolete_ciphers_is_refused() {
-    let files = openssl_certificates();
+    let files = fixed_certificates();
     let server = tls_server(&files, "self-signed")
         .config("tls-protocols", "TLSv1.2")
         .config("tls-ciphers", "AES128-SHA")
