@@ -149,14 +149,24 @@ fn a_url_that_the_parent_process_dropped_is_not_used_but_gets_a_hint(
     let clear_environment = "#!/bin/sh\nenv -i HOME=\"$HOME\" PATH=\"$PATH\" \"$@\"\nexit $?\n";
     let parent = host.work.program(parent_name, clear_environment);
 
+    // tasklock looks at all of its ancestors, and sudo or su may have started the tests. So the parent
+    // waits at a gate until it has become an orphan, and `cat` waits for the run to finish.
+    let gate = host.work.gate("gate");
+    let as_orphan = r#"{
+        ({ read -r _ <"$GATE"; "$@" || echo "exit code $?"; } &)
+        echo >"$GATE"
+    } | cat"#;
+
     let run = host
         .tasklock("--name")
         .args([&lock.0, "true"])
-        .under([parent.to_str().unwrap()])
+        .env("GATE", gate.path())
+        .under(["sh", "-c", as_orphan, "sh", parent.to_str().unwrap()])
         .run();
 
     run.expect_warning("no Redis is configured: ")
         .expect_in_stderr(hint)
+        .expect_exact_stdout("")
         .expect_not_printed("secret");
 }
 
