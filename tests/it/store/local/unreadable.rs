@@ -71,6 +71,7 @@ fn a_job_keeps_running_while_its_lock_file_cannot_be_examined() {
         job.running.wait_for_stderr(IO_ERROR);
 
         let status = host.tasklock("status job").run();
+        status.expect_code(75).expect_in_stdout("job: held by ");
         assert!(!status.stdout.contains("killed"), "{call}: {status}");
         job.succeed();
         expect_run_succeeds(&host, "job");
