@@ -5,7 +5,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::{Child, ExitStatus};
 use std::sync::atomic::Ordering;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use rustix::process::{Pid, WaitId, WaitIdOptions, waitid};
@@ -23,12 +23,13 @@ const KINDS: [&str; 6] = ["plain", "plain", "stubborn", "forking", "daemon", "cl
 #[derive(Clone, Debug, Default)]
 pub(super) struct TorturedRun {
     pub(super) number: usize,
+    lock: &'static str,
     kind: &'static str,
     code: i32,
     /// Set until the process is reaped, so it never names another process.
     pid: Option<i32>,
-    /// tasklock or the command was stopped for a while.
-    was_frozen: bool,
+    /// If tasklock or the command was stopped for a while, when the last of those freezes ends.
+    frozen_until: Option<Instant>,
     /// The signals that tasklock or the command was sent.
     signals: Vec<i32>,
     /// 0.1 has no guard: if it is killed, only its command dies with it.
@@ -40,10 +41,14 @@ pub(super) struct TorturedRun {
 }
 
 impl TorturedRun {
+    fn was_frozen(&self) -> bool {
+        self.frozen_until.is_some()
+    }
+
     /// No lock can prevent that a frozen host wakes up after its lease, or that a command leaves
     /// processes behind when only the command is killed.
     pub(super) fn may_outlive_lock(&self, store: &TorturedStore) -> bool {
-        self.was_frozen && !store.is_local() || self.kind != "plain" && self.has_lost_command
+        self.was_frozen() && !store.is_local() || self.kind != "plain" && self.has_lost_command
     }
 }
 
@@ -51,6 +56,7 @@ impl Round {
     /// Runs one job after the other.
     pub(super) fn run_jobs(&self, mut rng: Rng) {
         while !self.is_over() {
+            let lock = *rng.pick(&NAMES);
             let kind = *rng.pick(&KINDS);
             let code = rng.below(60) as i32; // tasklock's own codes start at 64.
 
@@ -64,6 +70,7 @@ impl Round {
                 let has_old_tls = uses_earlier && earlier_release() <= (0, 2);
                 runs.push(TorturedRun {
                     number,
+                    lock,
                     kind,
                     code,
                     has_no_guard,
@@ -79,9 +86,10 @@ impl Round {
             } else {
                 rng.millis(1, 30)
             };
+            let started_at = Instant::now();
             let child = {
                 let run = self
-                    .random_command(&mut rng, uses_earlier.then(earlier_binary))
+                    .random_command(&mut rng, lock, uses_earlier.then(earlier_binary))
                     .env("RUN", number.to_string())
                     .env("KIND", kind)
                     .env("CODE", code.to_string())
@@ -93,13 +101,12 @@ impl Round {
                 child
             };
             let status = self.wait(number, child);
-            self.check_exit(number, status);
+            self.check_exit(number, started_at, status);
         }
     }
 
-    /// A run of `job.sh` with a random lock, lease and wait.
-    fn random_command(&self, rng: &mut Rng, earlier: Option<String>) -> Cmd {
-        let name = *rng.pick(&NAMES);
+    /// A run of `job.sh` on the lock `name`, with a random lease and wait.
+    fn random_command(&self, rng: &mut Rng, name: &str, earlier: Option<String>) -> Cmd {
         let ttl = rng.millis(1000, TTL_MAX.as_millis() as usize);
         let run = if rng.one_in(2) {
             Cmd::lock(name, &self.store.url())
@@ -144,7 +151,7 @@ impl Round {
     }
 
     /// The exit code has to say what happened.
-    fn check_exit(&self, number: usize, status: ExitStatus) {
+    fn check_exit(&self, number: usize, started_at: Instant, status: ExitStatus) {
         let run = self.runs.lock().unwrap()[number].clone();
         let progress = self.scratch.read(&format!("run-{number}"));
         let has_started = progress.contains("started");
@@ -156,9 +163,10 @@ impl Round {
         let is_right = match (status.code(), status.signal()) {
             (Some(code), _) if code == run.code => progress == "started\nended\n",
             (Some(75), _) => !has_started,
-            (Some(69), _) => !has_started && self.store.can_fail(),
+            (Some(69), _) if self.store.can_fail() => !has_started,
+            (Some(69), _) => !has_started && self.was_blocked_by_frozen_run(&run, started_at),
             (Some(78), _) => !has_started && self.store.can_fail() && run.has_old_tls,
-            (Some(79), _) => run.was_frozen || self.store.can_fail(),
+            (Some(79), _) => run.was_frozen() || self.store.can_fail(),
             (_, Some(signal)) => run.signals.contains(&signal),
             _ => false,
         };
@@ -168,6 +176,17 @@ impl Round {
                 self.log(&run)
             ));
         }
+    }
+
+    /// A run that is frozen while it has the state file locked makes that lock unavailable to the other runs.
+    /// Their message usually says that the process "is suspended", but they can't always identify the process.
+    fn was_blocked_by_frozen_run(&self, run: &TorturedRun, started_at: Instant) -> bool {
+        let runs = self.runs.lock().unwrap();
+        let was_lock_frozen = runs
+            .iter()
+            .any(|other| other.lock == run.lock && other.frozen_until > Some(started_at));
+
+        was_lock_frozen && self.log(run).contains("another process keeps")
     }
 
     /// Freezes or signals random runs and their commands until the round is over.
@@ -192,7 +211,6 @@ impl Round {
                 let pid = to_command.unwrap_or(tasklock);
 
                 if rng.one_in(3) {
-                    run.was_frozen = true;
                     process::send(pid, Signal::SIGSTOP);
                     let long = rng.one_in(2);
                     let pause = if long {
@@ -200,6 +218,7 @@ impl Round {
                     } else {
                         rng.millis(30, 400)
                     };
+                    run.frozen_until = run.frozen_until.max(Some(Instant::now() + pause));
                     let (number, started) = (run.number, process::start_time(pid));
                     scope.spawn(move || self.thaw(number, pid, started, pause));
                     self.count_fault("STOP");
