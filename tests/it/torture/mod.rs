@@ -88,6 +88,9 @@ fn inject_faults(store: TorturedStore, seed: u64, length: Duration) -> Vec<Strin
     if grants == 0 || faults.is_empty() {
         breaches.push("the round had no job or no fault, so it shows nothing".to_owned());
     }
+    if !breaches.is_empty() {
+        print!("{}", round.store.server_logs());
+    }
     breaches
 }
 

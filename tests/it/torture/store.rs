@@ -92,6 +92,22 @@ impl TorturedStore {
         }
     }
 
+    /// The whole log of each server, because a breach may have happened at any time in the round.
+    pub(super) fn server_logs(&self) -> String {
+        let servers: Vec<&Server> = match self {
+            TorturedStore::Local(_) => Vec::new(),
+            TorturedStore::Redis(redis) => vec![&redis.server],
+            TorturedStore::Sentinel(watched) => {
+                watched.servers.iter().chain(&watched.sentinels).collect()
+            }
+            TorturedStore::Cluster(cluster) => cluster.nodes.iter().collect(),
+        };
+
+        let with_heading =
+            |server: &Server| format!("--- server at {}\n{}", server.address(), server.log());
+        servers.into_iter().map(with_heading).collect()
+    }
+
     /// How many replicas there are for each lock.
     pub(super) fn replicas(&self) -> &'static str {
         match self {
