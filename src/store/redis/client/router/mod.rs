@@ -18,6 +18,8 @@
 //! | a network error on a connection that was already open | The address gets a new connection. |
 //! | any other error | The round goes on without that address. |
 //!
+//! If no server accepts the request, `verdict.rs` chooses the error. `tests` has an example of each rule.
+//!
 //! If a server refused our settings in a trial or a failed round, they are reloaded once. With
 //! Sentinel or a Cluster, rounds are repeated until the deadline, because a failover takes seconds.
 //!
@@ -38,7 +40,7 @@ use std::time::{Duration, Instant};
 use socket2::SockAddr;
 
 pub use self::verdict::progress;
-use self::verdict::{Failure, Standing};
+use self::verdict::{Failure, Relevance};
 use super::resolver::{Answer, Freshness};
 use super::server::{Address, Endpoint, Server, Topology};
 use super::target::Target;
@@ -154,8 +156,8 @@ pub struct Router {
     /// When the Sentinels last elected `members`. `None` means that we must ask them first.
     voted_at: Option<Instant>,
     /// The server that accepted the last successful request.
-    home: Option<Server>,
-    /// The address at which `home` accepted that request, unless the address has failed since.
+    last_working: Option<Server>,
+    /// The address at which that server accepted the request, unless the address has failed since.
     in_use: Option<SockAddr>,
     /// The address that [`Router::leave_address`] gave up, until another address is in use.
     left: Option<SockAddr>,
@@ -261,7 +263,7 @@ impl Router {
             members: Vec::new(),
             discover_at: may_have_nodes.then_some(now + FIRST_DISCOVERY_AFTER),
             voted_at: None,
-            home: None,
+            last_working: None,
             in_use: None,
             left: None,
             is_shaken: true,
@@ -317,7 +319,12 @@ impl Router {
 
     fn start_round(&mut self) {
         let mut servers: Vec<&Server> = Vec::new();
-        for server in self.home.iter().chain(&self.seeds).chain(&self.members) {
+        for server in self
+            .last_working
+            .iter()
+            .chain(&self.seeds)
+            .chain(&self.members)
+        {
             if !servers.iter().any(|known| known.is_same_as(server)) {
                 servers.push(server);
             }
@@ -378,7 +385,7 @@ impl Router {
 
         // The open connection keeps working with an old password, so the round wouldn't fail.
         let is_refusal = |failure: &Failure| {
-            failure.standing == Standing::Inconclusive && is_about_settings(&failure.error)
+            failure.relevance == Relevance::Inconclusive && is_about_settings(&failure.error)
         };
         if !self.request.has_reloaded && self.round.failures.iter().any(is_refusal) {
             self.request.has_reloaded = true;
@@ -465,9 +472,12 @@ impl Router {
         };
         self.voted_at = Some(started_at);
 
-        let is_same = self.members.iter().any(|master| self.is_home(master));
+        let is_same = self
+            .members
+            .iter()
+            .any(|master| self.is_last_working(master));
         if !is_same {
-            self.home = None;
+            self.last_working = None;
             self.in_use = None;
         }
 
@@ -539,7 +549,7 @@ impl Router {
             let count = addresses.len();
             addresses.retain(|address| failure.address.as_ref() != Some(address));
             if is_redirection && addresses.len() < count {
-                failure.standing = Standing::Named;
+                failure.relevance = Relevance::RedirectionTarget;
             }
         }
         if is_redirection && addresses.is_empty() {
@@ -582,7 +592,7 @@ impl Router {
                     server: visit.server.clone(),
                     address: None,
                     error,
-                    standing: Standing::Inconclusive,
+                    relevance: Relevance::Inconclusive,
                 });
                 visit.addresses = None;
                 return self.round.visits.push_front(visit);
@@ -658,26 +668,26 @@ impl Router {
             self.discover_at = Some(now);
         }
 
-        self.home = Some(visit.server.clone());
+        self.last_working = Some(visit.server.clone());
         self.request.server = visit.server.clone();
         self.request.is_migrating = visit.is_asking();
     }
 
     fn record_failure(&mut self, visit: &Visit, address: Option<&SockAddr>, error: Error) {
-        let standing = match visit.reason {
-            Reason::Trial { .. } => Standing::Inconclusive,
-            Reason::Redirection { .. } => Standing::Named,
-            Reason::Known if self.is_home(&visit.server) => Standing::Home,
-            Reason::Known => Standing::Bystander,
+        let relevance = match visit.reason {
+            Reason::Trial { .. } => Relevance::Inconclusive,
+            Reason::Redirection { .. } => Relevance::RedirectionTarget,
+            Reason::Known if self.is_last_working(&visit.server) => Relevance::LastWorkingServer,
+            Reason::Known => Relevance::OtherServer,
         };
 
-        self.is_shaken |= standing != Standing::Inconclusive;
+        self.is_shaken |= relevance != Relevance::Inconclusive;
         self.round.was_refused |= is_about_settings(&error);
         self.round.failures.push(Failure {
             server: visit.server.clone(),
             address: address.cloned(),
             error,
-            standing,
+            relevance,
         });
     }
 
@@ -718,14 +728,16 @@ impl Router {
         }
     }
 
-    fn is_home(&self, server: &Server) -> bool {
-        self.home
+    fn is_last_working(&self, server: &Server) -> bool {
+        self.last_working
             .as_ref()
-            .is_some_and(|home| home.is_same_as(server))
+            .is_some_and(|last| last.is_same_as(server))
     }
 
     fn address_in_use_of(&self, server: &Server) -> Option<&SockAddr> {
-        self.in_use.as_ref().filter(|_| self.is_home(server))
+        self.in_use
+            .as_ref()
+            .filter(|_| self.is_last_working(server))
     }
 }
 

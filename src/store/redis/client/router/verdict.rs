@@ -11,55 +11,74 @@ use crate::model::StoreErrorKind;
 use crate::store::redis::client::Server;
 use crate::store::redis::error::{Error, NetworkError};
 
+/// A failed attempt to look up a server, or to send it the request.
 pub struct Failure {
     pub server: Server,
     /// The address that needn't be tried again in this round, if any.
     pub address: Option<SockAddr>,
     pub error: Error,
-    pub standing: Standing,
+    pub relevance: Relevance,
 }
 
-/// How much a failure says about the lock's own server, from least to most.
+/// How much a failure says about the server that has the lock, ordered from least to most.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Standing {
-    /// A trial failed, or an idle connection was dead.
+pub enum Relevance {
+    /// The server may be healthy, because all that failed was an idle connection, or a new address
+    /// that we tried while the old address still worked.
     Inconclusive,
-    /// The server is in the URL or in the Cluster, but we don't know that it has the lock.
-    Bystander,
-    /// The server accepted our last successful request.
-    Home,
-    /// A node has redirected us to the server in this round.
-    Named,
+    /// The server is in the URL or in the Cluster, but nothing suggests that it has the lock.
+    OtherServer,
+    /// The server accepted our last successful request, so it had the lock at that time.
+    LastWorkingServer,
+    /// Another Cluster node has just told us that this server has the lock.
+    RedirectionTarget,
 }
 
-/// Returns `None` only if there are no failures.
+/// Chooses the failure to report from all failures of a round, or returns `None` if there are none.
+///
+/// 1. Only the failures of the servers that are most likely to have the lock count. For example, if
+///    a node redirects us to a server that rejects our password, it doesn't matter that a third node
+///    is down.
+/// 2. If those failures are all permanent, or all transient, one of them is reported.
+/// 3. If there are both kinds, the transient error is reported, so that the request is repeated.
+///    Otherwise one misconfigured node could end a run while the lock's own node is failing over. The
+///    exception is when our settings are evidently wrong: at least two servers have refused us, and
+///    no server has shown that it accepts the settings.
 pub fn choose(failures: &[Failure]) -> Option<&Failure> {
-    let lowest_standing = match failures.iter().map(|failure| failure.standing).max()? {
-        // The lock may have moved away from its home, so the other servers count as well.
-        Standing::Home => Standing::Bystander,
-        standing => standing,
-    };
-    let relevant = failures
-        .iter()
-        .filter(|failure| failure.standing >= lowest_standing);
+    let (transient, permanent): (Vec<&Failure>, Vec<&Failure>) =
+        furthest_per_server(most_relevant(failures))
+            .into_iter()
+            .partition(|failure| failure.error.kind().is_transient());
 
-    let (transient, permanent): (Vec<&Failure>, Vec<&Failure>) = furthest_per_server(relevant)
-        .into_iter()
-        .partition(|failure| failure.error.kind().is_transient());
-
-    // A node that refuses us may be the only one, and may have nothing to do with the lock. Believe
-    // it only if a second node agrees, and no server has shown that our settings work.
-    let have_settings_worked = transient
-        .iter()
-        .any(|failure| failure.standing == Standing::Home || failure.error.is_reply());
-    if transient.is_empty() || (permanent.len() > 1 && !have_settings_worked) {
+    // An error reply such as LOADING shows that the server has let us log in.
+    let have_settings_worked = transient.iter().any(|failure| {
+        failure.relevance == Relevance::LastWorkingServer || failure.error.is_reply()
+    });
+    let are_settings_wrong = permanent.len() > 1 && !have_settings_worked;
+    if transient.is_empty() || are_settings_wrong {
         return permanent.first().copied();
     }
 
     // If we report a pending lookup, the caller waits for it, and that server may yet accept us.
-    transient
-        .into_iter()
-        .min_by_key(|failure| failure.error.kind() != StoreErrorKind::Resolving)
+    let pending_lookup = transient
+        .iter()
+        .find(|failure| failure.error.kind() == StoreErrorKind::Resolving);
+    pending_lookup.or(transient.first()).copied()
+}
+
+/// Keeps the failures of the servers that are most likely to have the lock.
+fn most_relevant(failures: &[Failure]) -> impl Iterator<Item = &Failure> {
+    let highest = failures.iter().map(|failure| failure.relevance).max();
+    let required = match highest {
+        // The lock may have moved since the last request, so the other servers count as well.
+        Some(Relevance::LastWorkingServer) => Relevance::OtherServer,
+        Some(relevance) => relevance,
+        None => Relevance::Inconclusive,
+    };
+
+    failures
+        .iter()
+        .filter(move |failure| failure.relevance >= required)
 }
 
 /// Keeps the failure that got furthest for each server. Many servers listen on only one of their
