@@ -1,162 +1,264 @@
-//! Runs the router against a simulated network, and compares its attempts with a table.
+//! Runs the router against a simulated network. A test changes the network, sends a request, and
+//! checks the list of things that the router did for that request.
+
+mod cluster;
+mod one_server;
+mod sentinel;
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
 
+use self::Action::*;
+use self::Behaviour::*;
 use super::*;
+use crate::model::StoreErrorKind::{Bug, Denied, Resolving, Unavailable, UnknownError};
 use crate::store::redis::client::{Login, Master};
 use crate::store::redis::error::{LookupError, NetworkError, Rejection};
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Servers have one-letter names, and addresses are digits.
+/// Something that the router does for a request.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Action {
+    /// Opens a new connection to this address, in order to send the request.
+    ConnectTo(&'static str),
+    /// Sends the request on the open connection to this address.
+    Reuse(&'static str),
+    AskSentinels,
+    ReloadSettings,
+    /// Pauses before another round. The simulation of the request ends here.
+    TryAgainLater,
+    Succeed,
+    Fail(StoreErrorKind),
+}
+
+/// What the server at an address does with a request.
+#[derive(Clone, Copy, PartialEq)]
+enum Behaviour {
+    Works,
+    IsDown,
+    NeverReplies,
+    RejectsPassword,
+    IsReplica,
+    /// Replies with a transient error, as a server does while it loads its data.
+    IsBusy,
+    RepliesWithUnknownError,
+    FailsInScript,
+    RedirectsTo(&'static str),
+}
+
+/// A router and the network around it.
+///
+/// Addresses are words, such as "old" and "new". Until a test says otherwise, the host name "a"
+/// resolves to one address that is also called "a", and every address works.
 struct World {
     router: Router,
     now: Instant,
     is_connected: bool,
-    /// What each name resolves to, how each address behaves, and what the Sentinels elect.
-    facts: HashMap<String, String>,
-    lookups: u64,
+    /// Whether the open connection is dead, which the router only learns by using it.
+    is_connection_dropped: bool,
+    behaviours: HashMap<String, Behaviour>,
+    /// The addresses of each host name, or `None` while its lookup is pending.
+    dns: HashMap<String, Option<Vec<SockAddr>>>,
+    /// The number of the latest lookup.
+    lookup: u64,
+    /// The host names under which the Sentinels report the master. Empty if they disagree.
+    elected: Vec<Server>,
+    /// Whether reloading the settings gives a password that every server accepts.
+    has_new_password: bool,
 }
 
-fn server(name: &str, topology: Topology) -> Server {
-    let host = name.to_owned();
-    Server::new(
-        Address::Tcp { host, port: 1 },
-        topology,
-        Login::default(),
-        None,
-    )
+fn server(host: &str, topology: Topology) -> Server {
+    let host = host.to_owned();
+    let address = Address::Tcp { host, port: 6379 };
+    Server::new(address, topology, Login::default(), None)
 }
 
-fn servers(names: &str) -> Vec<Server> {
-    let names = names.chars().map(String::from);
-    names.map(|name| server(&name, Topology::Cluster)).collect()
+fn nodes(hosts: &[&str]) -> Vec<Server> {
+    let node = |host: &&str| server(host, Topology::Cluster);
+    hosts.iter().map(node).collect()
 }
 
-fn name_of(server: &Server) -> String {
-    server.address().to_string().replace(":1", "")
+/// The router only compares addresses, so a socket path can stand in for an IP address.
+fn address(word: &str) -> SockAddr {
+    SockAddr::unix(word).unwrap()
 }
 
-fn address(digit: char) -> SockAddr {
-    SocketAddr::from(([10, 0, 0, digit as u8], 1)).into()
-}
-
-fn digit_of(address: &SockAddr) -> String {
-    char::from(address.as_socket_ipv4().unwrap().ip().octets()[3]).to_string()
+fn word_for(address: &SockAddr) -> &'static str {
+    address.as_pathname().unwrap().display().to_string().leak()
 }
 
 impl World {
-    /// `url` is `single a`, `cluster abc` or `sentinel s`.
-    fn new(url: &str) -> World {
-        let (scheme, names) = url.split_once(' ').unwrap();
-        let topology = match scheme {
-            "cluster" => Topology::Cluster,
-            "sentinel" => Topology::Sentinel,
-            _ => Topology::Standalone,
-        };
-        let master = (topology == Topology::Sentinel).then(|| Master {
+    fn with_plain_url(host: &str) -> World {
+        let server = server(host, Topology::Standalone);
+        World::new(&Target::new(server, Vec::new(), None))
+    }
+
+    fn with_cluster_url(hosts: &[&str]) -> World {
+        let first = server(hosts[0], Topology::Cluster);
+        World::new(&Target::new(first, nodes(&hosts[1..]), None))
+    }
+
+    fn with_sentinel_url() -> World {
+        let sentinel = server("sentinel", Topology::Sentinel);
+        let master = Master {
             name: "master".to_owned(),
             login: Login::default(),
-        });
-        let target = Target::new(server(&names[..1], topology), servers(&names[1..]), master);
+        };
+        World::new(&Target::new(sentinel, Vec::new(), Some(master)))
+    }
 
+    fn new(target: &Target) -> World {
         let now = Instant::now();
-        let mut world = World {
-            router: Router::new(&target, now),
+        World {
+            router: Router::new(target, now),
             now,
             is_connected: false,
-            facts: HashMap::new(),
-            lookups: 0,
-        };
-        world.change("a=1 b=2 c=3 d=4 e=5");
-        world
-    }
-
-    /// `a=12` gives a name its addresses, `1=down` sets how an address behaves, and `vote=ab` sets
-    /// the spellings that the Sentinels elect. The other words are events.
-    fn change(&mut self, changes: &str) {
-        for change in changes.split_whitespace() {
-            match change.split_once('=') {
-                Some(("nodes", names)) => self.router.discovered(Ok(servers(names)), self.now),
-                Some((key, value)) => {
-                    self.lookups += u64::from(key.len() == 1 && key >= "a");
-                    self.facts.insert(key.to_owned(), value.to_owned());
-                }
-                None if change == "later" => self.now += Duration::from_secs(10),
-                None if change == "leave" => self.router.leave_address(),
-                None => {}
-            }
+            is_connection_dropped: false,
+            behaviours: HashMap::new(),
+            dns: HashMap::new(),
+            lookup: 0,
+            elected: Vec::new(),
+            has_new_password: false,
         }
     }
 
-    /// Makes the `changes` and sends a request. Returns the addresses that were tried, in order,
-    /// followed by the result. `+` marks the open connection.
-    fn request(&mut self, changes: &str) -> String {
-        self.change(changes);
-        let has = |word| changes.split_whitespace().any(|change| change == word);
-        let purpose = match (has("read"), has("optional")) {
-            (true, _) => Purpose::Read,
-            (_, true) => Purpose::Optional,
-            _ => Purpose::Write,
-        };
-        let started_at = self.now;
-        self.router.begin(purpose, started_at + TIMEOUT);
+    fn set(&mut self, address: &str, behaviour: Behaviour) {
+        self.behaviours.insert(address.to_owned(), behaviour);
+    }
 
-        let mut trace = Vec::new();
-        loop {
+    /// Completes a new lookup of `host`.
+    fn resolve(&mut self, host: &str, addresses: &[&str]) {
+        let addresses = addresses.iter().copied().map(address).collect();
+        self.dns.insert(host.to_owned(), Some(addresses));
+        self.lookup += 1;
+    }
+
+    fn leave_lookup_pending(&mut self, host: &str) {
+        self.dns.insert(host.to_owned(), None);
+    }
+
+    fn discover_nodes(&mut self, hosts: &[&str]) {
+        self.router.discovered(Ok(nodes(hosts)), self.now);
+    }
+
+    fn elect_master(&mut self, spellings: &[&str]) {
+        self.elected = nodes(spellings);
+    }
+
+    fn let_sentinels_disagree(&mut self) {
+        self.elected.clear();
+    }
+
+    fn let_vote_expire(&mut self) {
+        self.now += VOTE_LIFETIME;
+    }
+
+    fn drop_connection(&mut self) {
+        self.is_connection_dropped = true;
+    }
+
+    fn write(&mut self) -> Vec<Action> {
+        self.request(Purpose::Write)
+    }
+
+    fn read(&mut self) -> Vec<Action> {
+        self.request(Purpose::Read)
+    }
+
+    /// Carries out the router's steps for one request, as `Route` does on a real network.
+    fn request(&mut self, purpose: Purpose) -> Vec<Action> {
+        let deadline = self.now + TIMEOUT;
+        self.router.begin(purpose, deadline);
+
+        let mut actions = Vec::new();
+        let last_action = loop {
             match self.router.next(self.now, self.is_connected) {
                 Step::Vote { .. } => {
-                    trace.push("vote".to_owned());
-                    let spellings =
-                        Some(servers(&self.facts["vote"])).filter(|list| !list.is_empty());
-                    let result = spellings.ok_or(Error::SentinelsDisagree);
-                    self.is_connected &= self.router.voted(result, self.now);
+                    actions.push(AskSentinels);
+                    self.vote();
                 }
                 Step::LookUp(server, _) => self.router.looked_up(self.look_up(server), self.now),
-                Step::Send(attempt) => trace.push(self.attempt(&attempt, has("cut"))),
+                Step::Send(attempt) => actions.push(self.send(&attempt)),
                 Step::Reload { .. } => {
-                    trace.push("reload".to_owned());
-                    if has("rotated") {
-                        self.facts.retain(|_, behaviour| behaviour != "denies");
-                        self.router.reloaded();
-                    }
+                    actions.push(ReloadSettings);
+                    self.reload();
                 }
-                Step::Pause(_) => {
-                    trace.push("again".to_owned());
-                    break;
-                }
-                Step::Finish(result) => {
-                    trace.push(
-                        result.map_or_else(|error| format!("{:?}", error.kind()), |()| "ok".into()),
-                    );
-                    break;
-                }
+                Step::Pause(_) => break TryAgainLater,
+                Step::Finish(Ok(())) => break Succeed,
+                Step::Finish(Err(error)) => break Fail(error.kind()),
             }
+        };
+
+        assert!(self.now <= deadline);
+        actions.push(last_action);
+        actions
+    }
+
+    fn vote(&mut self) {
+        let result = if self.elected.is_empty() {
+            Err(Error::SentinelsDisagree)
+        } else {
+            Ok(self.elected.clone())
+        };
+        self.is_connected &= self.router.voted(result, self.now);
+    }
+
+    fn reload(&mut self) {
+        if self.has_new_password {
+            self.behaviours
+                .retain(|_, behaviour| *behaviour != RejectsPassword);
+            self.router.reloaded();
         }
-        assert!(self.now <= started_at + TIMEOUT);
-        trace.join(" ")
     }
 
     fn look_up(&self, server: Server) -> Result<Answer> {
-        match self.facts[&name_of(&server)].as_str() {
-            "pending" => Err(Error::Lookup {
-                server: Box::new(server),
-                cause: LookupError::Pending,
-            }),
-            digits => Ok(Answer {
-                addresses: digits.chars().map(address).collect(),
-                lookup: self.lookups,
-            }),
-        }
+        let Address::Tcp { host, .. } = server.address() else {
+            panic!("only a host name can be looked up");
+        };
+        let addresses = match self.dns.get(host) {
+            None => vec![address(host)],
+            Some(Some(addresses)) => addresses.clone(),
+            Some(None) => {
+                return Err(Error::Lookup {
+                    server: Box::new(server),
+                    cause: LookupError::Pending,
+                });
+            }
+        };
+
+        Ok(Answer {
+            addresses,
+            lookup: self.lookup,
+        })
     }
 
-    fn attempt(&mut self, attempt: &Attempt, is_cut: bool) -> String {
+    /// Sends the request to the attempt's first address.
+    fn send(&mut self, attempt: &Attempt) -> Action {
         let endpoint = Endpoint {
             server: attempt.server.clone(),
             address: attempt.addresses[0].clone(),
         };
-        let digit = digit_of(&endpoint.address);
+        let address = word_for(&endpoint.address);
+
+        let response = self.respond(attempt, address);
+        let is_usable = !matches!(response, Response::Stale(_) | Response::Failed(_));
+        self.router.attempted(&endpoint.address, response, self.now);
+
+        if is_usable && self.router.is_in_use(&endpoint) {
+            self.is_connected = true;
+            self.is_connection_dropped = false;
+        } else if attempt.reuses_connection {
+            self.is_connected = false;
+        }
+
+        if attempt.reuses_connection {
+            Reuse(address)
+        } else {
+            ConnectTo(address)
+        }
+    }
+
+    fn respond(&mut self, attempt: &Attempt, address: &str) -> Response {
         let unreachable = |cause| Error::Unreachable {
             server: Box::new(attempt.server.clone()),
             cause,
@@ -167,128 +269,29 @@ impl World {
             reply: String::new(),
         };
 
-        let behaviour = self.facts.get(&digit).map_or("ok", String::as_str);
-        let is_dead = is_cut || matches!(behaviour, "down" | "silent");
-        let response = match behaviour {
-            _ if attempt.reuses_connection && is_dead => {
-                Response::Stale(unreachable(NetworkError::Closed))
-            }
-            "ok" => Response::Accepted,
-            "down" => Response::Failed(unreachable(NetworkError::Refused)),
-            "silent" => {
+        let behaviour = self.behaviours.get(address).copied().unwrap_or(Works);
+        let is_dead = self.is_connection_dropped || matches!(behaviour, IsDown | NeverReplies);
+        if attempt.reuses_connection && is_dead {
+            return Response::Stale(unreachable(NetworkError::Closed));
+        }
+
+        match behaviour {
+            Works => Response::Accepted,
+            IsDown => Response::Failed(unreachable(NetworkError::Refused)),
+            NeverReplies => {
                 self.now = attempt.deadline;
                 Response::Failed(unreachable(NetworkError::ReplyTimeout))
             }
-            "denies" => Response::Failed(rejected(Rejection::WrongCredentials)),
-            "replica" => Response::Rejected(rejected(Rejection::Replica)),
-            "busy" => Response::Rejected(rejected(Rejection::Outage)),
-            "odd" => Response::Rejected(rejected(Rejection::Unknown)),
-            "bug" => Response::Rejected(rejected(Rejection::ScriptFailed)),
-            redirection => Response::Redirected {
-                node: servers(redirection.strip_prefix('>').unwrap()).remove(0),
+            RejectsPassword => Response::Failed(rejected(Rejection::WrongCredentials)),
+            IsReplica => Response::Rejected(rejected(Rejection::Replica)),
+            IsBusy => Response::Rejected(rejected(Rejection::Outage)),
+            RepliesWithUnknownError => Response::Rejected(rejected(Rejection::Unknown)),
+            FailsInScript => Response::Rejected(rejected(Rejection::ScriptFailed)),
+            RedirectsTo(host) => Response::Redirected {
+                node: server(host, Topology::Cluster),
                 is_asking: false,
                 error: rejected(Rejection::Unknown),
             },
-        };
-
-        let is_usable = !matches!(response, Response::Stale(_) | Response::Failed(_));
-        self.router.attempted(&endpoint.address, response, self.now);
-        if is_usable && self.router.is_in_use(&endpoint) {
-            self.is_connected = true;
-        } else if attempt.reuses_connection {
-            self.is_connected = false;
-        }
-
-        let mark = if attempt.reuses_connection { "+" } else { "" };
-        format!("{digit}{mark}")
-    }
-}
-
-/// What is tested, the URL, and for each request the changes before it and the expected trace.
-type Case = (
-    &'static str,
-    &'static str,
-    &'static [(&'static str, &'static str)],
-);
-
-#[track_caller]
-fn check(cases: &[Case]) {
-    for (case, url, requests) in cases {
-        let mut world = World::new(url);
-        for (changes, expected) in *requests {
-            assert_eq!(world.request(changes), *expected, "{case}: {changes}");
         }
     }
-}
-
-#[test]
-#[rustfmt::skip]
-fn a_name_is_followed_only_to_a_writable_master() {
-    check(&[
-        ("the connection is kept", "single a", &[("", "1 ok"), ("a=21", "1+ ok")]),
-        ("a dead connection is replaced", "single a", &[("", "1 ok"), ("cut", "1+ 1 ok")]),
-        ("the name moves", "single a", &[("", "1 ok"), ("a=2", "2 ok"), ("", "2+ ok")]),
-        ("a read proves nothing", "single a", &[("", "1 ok"), ("a=2 read", "1+ ok"), ("", "2 ok")]),
-        ("one trial per lookup", "single a", &[
-            ("", "1 ok"), ("a=2 2=replica", "2 1+ ok"), ("", "1+ ok"), ("a=2 2=ok", "2 ok"),
-        ]),
-        ("a failed trial leaves time", "single a", &[("", "1 ok"), ("a=23 2=silent 3=denies", "2 3 reload 1+ ok")]),
-        ("a trial with a new password", "single a", &[("", "1 ok"), ("a=2 2=denies rotated", "2 reload 2 ok")]),
-        ("an address that was left", "single a", &[("", "1 ok"), ("a=2 2=down leave", "2 Unavailable")]),
-        ("a trial's error is no verdict", "single a", &[
-            ("", "1 ok"), ("a=2 2=bug 1=busy", "2 1+ Unavailable"),
-        ]),
-        ("a reconnect prefers the name", "single a", &[("", "1 ok"), ("a=2 cut read", "1+ 2 ok")]),
-        ("a failed address that the name lacks is dropped", "single a", &[
-            ("", "1 ok"), ("a=2 1=down 2=down", "2 1+ 1 Unavailable"), ("1=ok", "2 Unavailable"),
-        ]),
-        ("a replica's sibling is tried", "single a", &[("a=12", "1 ok"), ("1=replica", "1+ 2 ok")]),
-        ("a silent address goes last", "single a", &[("a=12 1=silent", "1 Unavailable"), ("", "2 ok")]),
-        ("the furthest error is reported", "single a", &[("a=12 1=down 2=denies", "1 2 reload Denied")]),
-        ("a failed script is final", "single a", &[("a=12 1=bug", "1 Bug")]),
-        ("an optional command may be rejected", "single a", &[
-            ("a=12 1=odd optional", "1 UnknownError"), ("1=ok", "1+ ok"),
-        ]),
-    ]);
-}
-
-#[test]
-#[rustfmt::skip]
-fn one_bad_node_never_ends_a_request() {
-    check(&[
-        ("a redirection", "cluster ab", &[("1=>c", "1 3 ok"), ("", "3+ ok")]),
-        ("any error", "cluster abcde", &[("1=denies 2=odd 3=down d=pending", "1 2 3 5 ok")]),
-        ("a loop", "cluster ab", &[("1=>a", "1 1 1 1 1 1 2 ok")]),
-        ("a stale redirection", "cluster ab", &[("1=>c 3=down 2=>d", "1 3 2 4 ok")]),
-        ("a refusal during a failover", "cluster ab", &[("1=denies 2=>c 3=down", "1 2 3 reload again")]),
-        ("one refusal", "cluster ab", &[("1=down 2=denies", "1 2 reload again")]),
-        ("two refusals", "cluster abc", &[("1=down 2=denies 3=denies", "1 2 3 reload Denied")]),
-        ("two refusals of settings that have worked", "cluster abc", &[
-            ("", "1 ok"), ("1=down 2=denies 3=denies", "1+ 1 2 3 reload again"),
-        ]),
-        ("the lock's own node refuses", "cluster ab", &[("1=down 2=>c 3=denies", "1 2 3 reload Denied")]),
-        ("two witnesses suffice", "cluster abcd", &[("1=down 2=>a 3=>a 4=>a", "1 2 3 again")]),
-        ("a pending lookup", "cluster ab", &[("1=down b=pending", "1 Resolving")]),
-        ("a silent node goes last", "cluster ab", &[("1=silent 2=busy", "1 2 again"), ("2=ok", "2 ok")]),
-        ("a plain URL", "single a", &[("", "1 ok"), ("nodes=ab 1=down", "1+ 1 2 ok")]),
-        ("a Cluster of one", "single a", &[("", "1 ok"), ("nodes=b 1=down", "1+ 1 Unavailable")]),
-        ("nodes that have left", "cluster a", &[
-            ("nodes=abc", "1 ok"), ("nodes=ad 1=down 4=busy", "1+ 1 4 again"),
-        ]),
-    ]);
-}
-
-#[test]
-#[rustfmt::skip]
-fn a_reply_only_counts_under_a_valid_vote() {
-    check(&[
-        ("a recent vote", "sentinel s", &[("vote=a", "vote 1 ok"), ("vote=b", "1+ ok")]),
-        ("an old vote", "sentinel s", &[("vote=a", "vote 1 ok"), ("later", "1+ vote ok")]),
-        ("a failover", "sentinel s", &[("vote=a", "vote 1 ok"), ("later vote=b", "1+ vote 2 ok")]),
-        ("no majority", "sentinel s", &[("vote=a", "vote 1 ok"), ("later vote=", "1+ vote again")]),
-        ("a failure", "sentinel s", &[("vote=a 1=down", "vote 1 again"), ("vote=b", "vote 2 ok")]),
-        ("two spellings", "sentinel s", &[("vote=a", "vote 1 ok"), ("later b=1 vote=ba", "1+ vote ok")]),
-        ("each spelling gets a handshake", "sentinel s", &[("b=1 vote=ab 1=denies", "vote 1 1 reload Denied")]),
-        ("no redirection", "sentinel s", &[("vote=a 1=>b", "vote 1 again")]),
-    ]);
 }
