@@ -27,5 +27,15 @@ jobs:
           sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: sudo env PATH="$PATH" RUSTUP_HOME="$(rustup show home)" TESTS_REQUIRE_RIGHTS=1 tests/run --test it
 
+  minimum-rust:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/install-rust
+        with:
+          version: "1.91" # rust-version in Cargo.toml
+      - run: tests/release-checks minimum-rust
+
   macos:
     uses: ./.github/workflows/test-macos.yml

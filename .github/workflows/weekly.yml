@@ -1,0 +1,36 @@
+# The checks that are too slow for every push, or that can start to fail while the code stays the same.
+# To repeat a job locally, run tests/release-checks with the job's part.
+name: weekly
+on:
+  schedule:
+    - cron: "23 3 * * 1"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  check:
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [scenarios, random, torture, advisories, debian]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/install-rust
+      - run: tests/release-checks ${{ matrix.part }}
+
+  # Some of the planted bugs are only caught by tests that need root.
+  bugs:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v7
+      - uses: ./.github/actions/install-rust
+      - name: Let other users run the binary and create rootless containers
+        run: |
+          chmod o+x "$HOME"
+          sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - run: sudo env PATH="$PATH" RUSTUP_HOME="$(rustup show home)" tests/release-checks bugs
