@@ -5,7 +5,7 @@ use nix::sys::signal::Signal;
 use serde_json::json;
 
 use crate::docs::text;
-use crate::recipes::manual::{block, blocks, exact_blocks, table_rows, yaml};
+use crate::recipes::manual::{block, exact_blocks, table_rows, yaml};
 use crate::recipes::shell::{bash, cron, crontab_command, hold, run_bash, stub};
 use crate::recipes::transcript::{expect_transcript, shape};
 use crate::support::{Cmd, Host, Job, OwnLock, Redis, Running, process, wait_until};
