@@ -126,7 +126,7 @@ fn a_signal_that_the_command_has_survived_only_cancels_earlier_work(
 ) {
     let host = Host::new(LockFiles);
     let script = format!(
-        "trap 'is_signalled=1' INT; sleep 1000 & echo $! > earlier
+        "trap 'is_signalled=1' INT; sh -c 'echo $$ > earlier; exec sleep 1000' &
         until [ -n \"$is_signalled\" ]; do sleep 0.02; done
         sleep 4; sleep 1000 & echo $! > later; exit {code}"
     );

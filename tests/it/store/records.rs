@@ -60,6 +60,9 @@ fn a_holder_keeps_its_slot_and_repairs_a_corrupt_record(#[values(0, 1)] slot: us
 
         first.finish(SUCCEEDED);
         second.finish(SUCCEEDED);
+        // An unreadable record counts as lost data, which pauses a semaphore for two seconds.
+        host.tasklock("resume job").run();
+
         let history = late.history();
         assert!(!history.is_empty(), "{record}");
         assert!(
