@@ -6,7 +6,7 @@ use rstest::rstest;
 
 use super::{doctor, finding, url_with_login};
 use crate::support::redis::{Builder, Server};
-use crate::support::wait_until;
+use crate::support::{Host, Redis, wait_until};
 
 /// Carries out the steps of `advice`, which are separated by semicolons and quote what to type.
 #[track_caller]
@@ -81,4 +81,27 @@ fn a_user_who_may_not_count_subscribers_is_advised_to_use_one_who_may() {
 
     let after = finding(&doctor_as("tasklock:PASSWORD"), "permissions");
     assert_eq!(after.text, "all commands that tasklock uses are allowed");
+}
+
+/// The advice on persistence has over 300 characters, and the advice on the pause ends with a command.
+#[test]
+fn a_narrow_terminal_splits_neither_a_word_nor_a_command() {
+    let host = Host::new(Redis);
+    let pause = host.tasklock("pause a-job-with-quite-a-long-name 1h");
+    pause.run().expect_code(0);
+
+    let terminal = host.shell("stty cols 80; tasklock doctor; echo finished");
+    let screen = terminal.on_terminal().wait_for("finished");
+
+    assert!(screen.lines().all(|line| line.len() <= 80), "{screen}");
+    for command in [
+        "\"CONFIG SET appendonly yes\"",
+        "# tasklock resume a-job-with-quite-a-long-name",
+    ] {
+        assert!(screen.contains(command), "{screen}");
+    }
+
+    let words = Vec::from_iter(screen.split_whitespace().filter(|word| *word != "#"));
+    let advice = finding(&doctor(&host.url, "--json"), "persistence").advice;
+    assert!(words.join(" ").contains(&advice), "{screen}");
 }
