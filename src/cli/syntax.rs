@@ -18,7 +18,7 @@ const WITHOUT_STORE: [&str; 2] = ["completions", "man"];
 const RUN_USAGE: &str = "\
 tasklock [OPTIONS] --name NAME [--] COMMAND [ARG]...
        tasklock [OPTIONS] --name NAME -c TEXT
-       tasklock status|list|history|logs|stats|stop|config|doctor|... [--help]
+       tasklock status|list|history|logs|stop|pause|config|doctor|... [--help]
        tasklock --version";
 
 /// The options and operands accepted by one form of the command line: either a subcommand, or a
