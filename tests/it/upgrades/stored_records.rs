@@ -84,6 +84,7 @@ fn is_superset(new: &Value, old: &Value) -> bool {
 #[case::release_0_7("0.7", &["history", "status"])]
 #[case::release_0_8("0.8", &["history", "status", "stats"])]
 #[case::release_0_9("0.9", &["history", "status", "stats", "logs"])]
+#[case::release_0_10("0.10", &["history", "status", "stats", "logs"])]
 fn subcommands_print_everything_that_the_release_printed_about_its_records(
     #[case] release: &str,
     #[case] subcommands: &[&str],
@@ -114,6 +115,7 @@ fn subcommands_print_everything_that_the_release_printed_about_its_records(
 #[case::release_0_1("0.1", 2)]
 #[case::release_0_8("0.8", 3)]
 #[case::release_0_9("0.9", 2)]
+#[case::release_0_10("0.10", 2)]
 fn a_new_failure_adds_to_the_recorded_failures_in_a_row(
     #[case] release: &str,
     #[case] recorded_failures: u32,
@@ -356,4 +358,22 @@ fn a_new_failure_replaces_the_output_that_0_9_has_saved(#[values(LockFiles, Redi
         .expect_code(3);
 
     assert_eq!(logs()["failed"]["output"], "no route");
+}
+
+/// In the fixture, `nightly` is done for 100 years, and `failing` has never succeeded.
+#[rstest]
+fn a_lock_of_0_10_can_get_a_schedule(#[values(LockFiles, Redis)] store: Store) {
+    let host = host_with_records_of("0.10", store);
+    let run = |args: &str| {
+        let run = host.tasklock(&format!("--schedule 1h --late-after 1ms {args}"));
+        run.run()
+    };
+
+    run("--name nightly --once-per 36500d true").expect_code(75);
+    run("--name failing false").expect_code(1);
+
+    host.tasklock("status --late")
+        .run()
+        .expect_in_stdout("OK: nightly")
+        .expect_in_stdout("WARNING: failing");
 }
