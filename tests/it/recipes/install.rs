@@ -10,7 +10,7 @@ use crate::docs::{documents, file, text};
 use crate::packaging::Repository;
 use crate::recipes::manual::block;
 use crate::recipes::shell::{bash, cron_email, run_bash, stub};
-use crate::support::{Cmd, Finished, Host, LockFiles, Running, Scratch, wait_for_some};
+use crate::support::{Cmd, Finished, Host, LockFiles, Redis, Running, Scratch, wait_for_some};
 
 /// The recipe copies cargo's binary to /usr/bin, because cron's `PATH` lacks ~/.cargo/bin.
 #[test]
@@ -195,4 +195,32 @@ fn the_download_script_fails_the_job_if_it_cannot_install_tasklock() {
     // The server accepts connections, but doesn't reply.
     server.signal(Signal::SIGSTOP);
     expect_failure(&script.replace("-m 60 --retry 3", "-m 1"), &cannot_install);
+}
+
+/// `sudo` only prints its command, because the recipe would remove this machine's files.
+#[test]
+fn uninstalling_leaves_no_lasting_key_in_redis() {
+    let host = Host::new(Redis);
+    stub(&host, "sudo", "echo \"$1\"");
+    for args in [
+        "--name release --once-key v1 --sequence 7 true",
+        "--name late --schedule 1h --late-after 1ms --record-output ls missing",
+        "status --late --alert",
+    ] {
+        let run = host.tasklock(args).env("TASKLOCK_NOTIFY", "true");
+        run.env("TASKLOCK_NOTIFY_INTERVAL", "12h").run();
+    }
+
+    let uninstall = run_bash(&host, &block("docs/install.md", "Uninstall"));
+
+    uninstall.expect_code(0).expect_in_stdout("rm\n");
+    let lasting_keys = "local count = 0
+        for _, key in ipairs(redis.call('KEYS', '*')) do
+            if redis.call('TTL', key) < 0 then count = count + 1 end
+        end
+        return count";
+    assert_eq!(host.redis().number(&["EVAL", lasting_keys, "0"]), 0);
+    host.tasklock("list")
+        .run()
+        .expect_in_stdout("no lock found");
 }
