@@ -230,6 +230,7 @@ impl Place {
 
         Queued {
             held,
+            watched: None,
             pause: state.paused(now).cloned(),
             now,
             position: position.map(|position| position as u32),

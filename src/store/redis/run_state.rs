@@ -182,7 +182,7 @@ impl RunState {
             }
 
             // The new server may know no holder at all, or only an earlier holder.
-            let holder = reply.held().filter(|slot| slot.run().is_some());
+            let holder = reply.watched().filter(|slot| slot.run().is_some());
             let fence = |slot: &Slot| slot.fence.0;
             let is_behind = holder.map(fence) < self.blocking_slot.as_ref().map(fence);
             if !is_behind || !self.awaits_holder() {

@@ -49,8 +49,8 @@
 --                                           runs and steps with a reservation skip the queue.
 --
 -- Other replies:
---   queued(position, ask_in, held, pause, now)  Sent instead of 11, 12 or 14 if the run joins the queue.
---   granted(fence, slot, after_crash)           The run holds the slot.
+--   queued(position, ask_in, held, watched, pause, now)  Sent instead of 11, 12 or 14 if the run joins the queue.
+--   granted(fence, slot, after_crash)                    The run holds the slot.
 --
 -- A token that already holds a slot is granted that slot again, right after check 4; see `is_repeated`.
 
@@ -581,6 +581,7 @@ local function enqueue(keys, request, survey, obstacle, now, micros)
       position = position,
       ask_in = ask_in,
       held = obstacle.occupied,
+      watched = survey.watched ~= obstacle.occupied and survey.watched or nil,
       pause = obstacle.pause,
       now = now,
     },

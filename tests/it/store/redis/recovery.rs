@@ -79,11 +79,31 @@ fn a_waiter_that_notices_a_snapshot_leaves_the_other_slots_to_their_holders() {
         waiter.request(TRY),
         Acquire::Skipped(Skip::Paused { .. })
     ));
+    assert_eq!(first.refresh(), Refresh::Retaken);
+}
+
+/// The snapshot was taken between the two grants, so the first holder notices nothing.
+#[test]
+fn a_waiter_notices_a_snapshot_that_lacks_only_the_newest_holder() {
+    let host = Host::new(Redis);
+    let [mut first, mut second, mut waiter] =
+        ["first", "second", "waiter"].map(|who| host.client(who).slots(2));
+    first.acquire();
+    let snapshot = host.redis().text(&["HGET", STATE_KEY, "0"]).unwrap();
+    second.acquire();
+    waiter.queue();
+
+    restore_slots(&host, &[snapshot]);
+
+    assert!(matches!(
+        waiter.request(TRY),
+        Acquire::Skipped(Skip::Paused { .. })
+    ));
     assert_eq!(second.refresh(), Refresh::Retaken);
 }
 
-/// The waiter watches only the first slot. Once its holder has renewed or released that slot, the waiter
-/// can't tell that the second slot only looks free.
+/// The waiter watches only the second slot. Once its holder has renewed or released that slot, the waiter
+/// can't tell that the first slot only looks free.
 #[rstest]
 fn a_holder_that_notices_the_loss_first_leaves_the_other_slots_to_their_holders(
     #[values(false, true)] releases: bool,
@@ -97,9 +117,9 @@ fn a_holder_that_notices_the_loss_first_leaves_the_other_slots_to_their_holders(
 
     host.redis().command(&["FLUSHALL"]);
     if releases {
-        first.finish(SUCCEEDED);
+        second.finish(SUCCEEDED);
     } else {
-        assert_eq!(first.refresh(), Refresh::Retaken);
+        assert_eq!(second.refresh(), Refresh::Retaken);
     }
 
     prolong_pause(&host);
@@ -107,7 +127,7 @@ fn a_holder_that_notices_the_loss_first_leaves_the_other_slots_to_their_holders(
         waiter.request(TRY),
         Acquire::Skipped(Skip::Paused { .. })
     ));
-    assert_eq!(second.refresh(), Refresh::Retaken);
+    assert_eq!(first.refresh(), Refresh::Retaken);
 }
 
 /// If a lease ends earlier than a waiter was told, Redis may have lost renewals, and the waiter
