@@ -27,16 +27,38 @@ pub fn of_variable(name: &str, value: &str) -> Vec<String> {
     secrets
 }
 
-/// The strings to mask for the assignments in the shell command `text`.
-pub fn assigned_in(text: &str) -> Vec<String> {
+/// The strings to mask for the assignments in a command's `args`. `environment` looks up a variable.
+pub fn assigned_in(args: &[String], environment: impl Fn(&str) -> Option<String>) -> Vec<String> {
     let mut secrets = Vec::new();
-    for (index, _) in text.match_indices('=') {
-        let is_name_character = |c: char| c.is_ascii_alphanumeric() || c == '_';
-        let name = text[..index].rsplit(|c| !is_name_character(c)).next();
 
-        // After a stray space, the shell takes the secret for a program, and names it in an error.
-        let value = first_word(text[index + 1..].trim_start_matches([' ', '\t']));
-        secrets.extend(of_variable(name.unwrap_or_default(), &value));
+    for (position, arg) in args.iter().enumerate() {
+        for (index, _) in arg.match_indices('=') {
+            let (before, after) = (&arg[..index], &arg[index + 1..]);
+            let is_name_character = |c: char| c.is_ascii_alphanumeric() || "_-".contains(c);
+            let name = before.rsplit(|c| !is_name_character(c)).next();
+            let name = name.unwrap_or_default();
+
+            // The argument may be a shell command, as in `sh -c TEXT`. After a stray space, the shell
+            // takes the secret for a program, and names it in an error.
+            let word = first_word(after.trim_start_matches([' ', '\t']));
+            let variable = word.strip_prefix('$');
+            let expanded = variable.and_then(|name| environment(name.trim_matches(['{', '}'])));
+            let mut values = Vec::from_iter(expanded.as_deref());
+            values.push(&word);
+
+            // It may also be a single assignment, as for env(1), whose value no shell has split.
+            if name == before && after.is_empty() {
+                values.extend(args.get(position + 1).map(String::as_str));
+            } else if name == before {
+                values.push(after);
+            }
+
+            // Without its hyphens, `--api-key` is still a secret's name, but `--sort-key` isn't.
+            let name = name.replace('-', "");
+            for value in values {
+                secrets.extend(of_variable(&name, value));
+            }
+        }
     }
     secrets
 }

@@ -113,10 +113,14 @@ fn secrets(args: &RunArgs, plan: &Plan, settings: &Settings) -> Vec<String> {
             &value.to_string_lossy(),
         ));
     }
-    // An argument may be a shell command too, as in `sh -c TEXT`.
-    for arg in args.argv() {
-        secrets.extend(secret_values::assigned_in(&arg.to_string_lossy()));
-    }
+    let argv = Vec::from_iter(
+        args.argv()
+            .iter()
+            .map(|arg| arg.to_string_lossy().into_owned()),
+    );
+    secrets.extend(secret_values::assigned_in(&argv, |name| {
+        env::var(name).ok()
+    }));
     secrets
 }
 

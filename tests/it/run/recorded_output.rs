@@ -223,6 +223,8 @@ fn the_value_of_a_secret_environment_variable_is_masked(
 #[case::exported("cd . && export PGPASSWORD=hunter2; ./job")]
 #[case::quoted(r#"PGPASSWORD='a hunter2;'"\$\x"\ y ./job"#)]
 #[case::stray_space("PGPASSWORD= hunter2 ./job")]
+#[case::from_a_variable("PGPASSWORD=$DB_PW ./job")]
+#[case::from_a_variable_in_braces(r#"PGPASSWORD="${DB_PW}" ./job"#)]
 fn a_secret_that_the_text_of_c_assigns_is_masked(#[case] text: &str) {
     let host = Host::new(LockFiles);
     host.work.program(
@@ -233,6 +235,7 @@ fn a_secret_that_the_text_of_c_assigns_is_masked(#[case] text: &str) {
     let run = host
         .tasklock("--name job --record-output -c")
         .arg(text)
+        .env("DB_PW", "hunter2")
         .run();
 
     run.expect_in_stderr("hunter2");
@@ -240,6 +243,23 @@ fn a_secret_that_the_text_of_c_assigns_is_masked(#[case] text: &str) {
         let shown = host.tasklock(subcommand).run();
         shown.expect_in_stdout(" …").expect_not_printed("hunter2");
     }
+}
+
+/// No shell reads these arguments, so a value doesn't end at a space or at `&`.
+#[rstest]
+#[case::assignment(&["PGPASSWORD=k9(X &hunter2"], "PGPASSWORD=…")]
+#[case::stray_space(&["PGPASSWORD=", "hunter2"], "PGPASSWORD= …")]
+#[case::secret_option(&["--api-key=hunter2"], "--api-key=…")]
+#[case::ordinary_option(&["--sort-key=created_at"], "--sort-key=created_at")]
+fn a_secret_in_an_argument_is_masked_whole(#[case] args: &[&str], #[case] recorded: &str) {
+    let host = Host::new(LockFiles);
+    let job = host.tasklock("--name job --record-output");
+
+    let job = job.sh("echo \"args: $*\" >&2; exit 1").arg("sh");
+    job.args(args).run().expect_code(1);
+
+    let logs = host.tasklock("logs job").run();
+    logs.expect_in_stdout(&format!("args: {recorded}\n"));
 }
 
 #[test]
