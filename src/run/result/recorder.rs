@@ -32,8 +32,8 @@ pub struct Recorder {
 
 /// The main thread's handle to the thread that uploads.
 struct Uploader {
-    /// Dropping this tells the thread to exit.
-    stop: Sender<()>,
+    /// A message asks for an upload, and dropping this tells the thread to exit.
+    requests: Sender<()>,
     /// Gets a message before the first upload, and is disconnected when the thread exits.
     activity: Receiver<()>,
 }
@@ -63,14 +63,21 @@ impl Recorder {
             return;
         }
 
-        let (stop, stopped) = mpsc::channel();
+        let (requests, requested) = mpsc::channel();
         let (active, activity) = mpsc::channel();
         let destination = self.destination.clone();
-        let upload = move || destination.upload_regularly(&source, &stopped, active);
+        let upload = move || destination.upload_regularly(&source, &requested, active);
 
         match sys::thread::spawn("recorder", upload) {
-            Ok(_) => self.uploader = Some(Uploader { stop, activity }),
+            Ok(_) => self.uploader = Some(Uploader { requests, activity }),
             Err(error) => log_error(&error),
+        }
+    }
+
+    /// Uploads any new output without waiting for the next interval. This doesn't block.
+    pub fn upload_now(&self) {
+        if let Some(uploader) = &self.uploader {
+            let _ = uploader.requests.send(());
         }
     }
 
@@ -108,10 +115,10 @@ impl Recorder {
 
     /// Returns whether the run may have a live record.
     fn stop_uploads(&mut self) -> bool {
-        let Some(Uploader { stop, activity }) = self.uploader.take() else {
+        let Some(Uploader { requests, activity }) = self.uploader.take() else {
             return false;
         };
-        drop(stop);
+        drop(requests);
 
         // Wait for the thread to exit, so that an upload doesn't arrive after the run's result.
         let deadline = Tick::now() + FINISH_TIME / 2;
@@ -133,11 +140,11 @@ struct Destination {
 }
 
 impl Destination {
-    fn upload_regularly(&self, source: &TailSource, stopped: &Receiver<()>, active: Sender<()>) {
+    fn upload_regularly(&self, source: &TailSource, requests: &Receiver<()>, active: Sender<()>) {
         let mut uploaded_bytes = 0;
         let mut has_announced = false;
 
-        while stopped.recv_timeout(UPLOAD_INTERVAL) == Err(RecvTimeoutError::Timeout) {
+        while requests.recv_timeout(UPLOAD_INTERVAL) != Err(RecvTimeoutError::Disconnected) {
             let Some(tail) = source.read() else { return };
             let total_bytes = tail.total_bytes;
             if total_bytes == uploaded_bytes {

@@ -226,6 +226,13 @@ impl Session {
                 {
                     self.last_line = why_not_started(failure).map(str::to_owned);
                 }
+                // If the leftovers keep the lock, the notification quotes the uploaded output.
+                if let Event::Job(JobEvent::Exited { leftover, .. }) = &event
+                    && leftover.is_some()
+                    && let Some(recorder) = &self.recorder
+                {
+                    recorder.upload_now();
+                }
                 self.actions
                     .extend(self.supervisor.handle(Tick::now(), event));
             }

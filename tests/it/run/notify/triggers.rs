@@ -5,7 +5,7 @@ use rstest::rstest;
 use serde_json::Value;
 
 use super::{expect_no_notification, expect_one_notification, take_notifications, with_notify};
-use crate::support::{Host, Job, LockFiles, NO_SERVER, Redis, Store, wait_until};
+use crate::support::{Host, Job, LockFiles, NO_SERVER, Redis, Store};
 
 #[rstest]
 fn each_failure_is_reported_and_counted_until_the_next_success(
@@ -117,7 +117,7 @@ fn ctrl_c_is_not_reported_even_if_the_command_handles_it() {
 }
 
 /// The worker ignores the SIGTERM that the crash of its script earns it. It could keep the lock for good,
-/// so the failure can't wait for the release. The job's output is uploaded every ten seconds.
+/// so the failure can't wait for the release.
 #[rstest]
 fn a_crash_is_reported_once_while_its_leftovers_keep_the_lock(
     #[values(LockFiles, Redis)] store: Store,
@@ -132,16 +132,10 @@ fn a_crash_is_reported_once_while_its_leftovers_keep_the_lock(
         super::RECORDING_HOOK
     );
     let run = host
-        .tasklock("--name job --kill-after 10ms --record-output --notify")
+        .tasklock("--name job --kill-after 2s --record-output --notify")
         .arg(hook);
     let run = run.sh("echo out of memory >&2; sh worker & until [ -e crash ]; do sleep 0.02; done; kill -9 $$").start();
     let worker = host.work.wait_for_pid("pid");
-    wait_until!(
-        host.tasklock("logs job")
-            .run()
-            .stdout
-            .contains("out of memory")
-    );
 
     host.work.write("crash", "");
 
