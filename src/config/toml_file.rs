@@ -84,8 +84,8 @@ struct Parser<'a> {
     /// The offset of each newline. A generated file can have thousands of keys, so recounting the
     /// lines for each key would be too slow.
     newlines: Vec<usize>,
-    /// The first line that isn't valid TOML. What the parser recovers from there on is a guess.
-    first_invalid_line: Option<usize>,
+    /// The lines that aren't valid TOML. What the parser recovers from the first of them on is a guess.
+    invalid_lines: Vec<usize>,
     mistake: Option<Failure>,
 }
 
@@ -96,7 +96,7 @@ impl<'a> Parser<'a> {
             path,
             text,
             newlines,
-            first_invalid_line: None,
+            invalid_lines: Vec::new(),
             mistake: None,
         }
     }
@@ -105,7 +105,7 @@ impl<'a> Parser<'a> {
         let offsets = errors
             .iter()
             .map(|error| error.span().map_or(0, |span| span.start));
-        self.first_invalid_line = offsets.min().map(|offset| self.line_number(offset));
+        self.invalid_lines = offsets.map(|offset| self.line_number(offset)).collect();
         self.mistake = errors.first().map(|error| self.syntax_error(error));
     }
 
@@ -180,7 +180,9 @@ impl<'a> Parser<'a> {
         value: &Spanned<DeValue<'_>>,
         needed: FileScope,
     ) -> Option<RawSetting> {
-        let option = self.note(self.option(key, value.get_ref()))?;
+        // A misspelled key keeps every job from running, and that still has to be reported, and only once.
+        let exact = self.note(self.option(key, value.get_ref()));
+        let option = exact.or_else(|| similar_key(key.get_ref()).filter(is_about_notifications))?;
         if needed == FileScope::Anywhere && option.file_scope == FileScope::OneLock {
             let problem = format!(
                 "{} can only be set for a single lock: move it to [lock.NAME]",
@@ -189,11 +191,19 @@ impl<'a> Parser<'a> {
             return self.note(Err(self.error(key, problem)));
         }
 
-        // Never run a command that is only a guess. It could be cut short, or belong to another lock.
+        // Never run a command that is only a guess. It could be cut short, or belong to another lock. At
+        // worst, a URL from a valid line leads to the wrong channel.
+        let first_line = self.line_number(key.span().start);
         let last_line = self.line_number(value.span().end.saturating_sub(1));
-        let is_guess = self
-            .first_invalid_line
-            .is_some_and(|line| line <= last_line);
+        let has_error_from = |start| {
+            let mut lines = self.invalid_lines.iter();
+            lines.any(|line| (start..=last_line).contains(line))
+        };
+        let is_guess = if is_web_url(value.get_ref()) {
+            has_error_from(first_line)
+        } else {
+            exact.is_none() || has_error_from(1)
+        };
         if is_guess && option.kind == ValueKind::ShellCommand {
             return None;
         }
@@ -213,9 +223,8 @@ impl<'a> Parser<'a> {
         }
 
         let mut problem = format!("unknown key {}", printable::user_value(name));
-        let known = options::keys().map(|option| option.key);
-        if let Some(similar) = spelling::closest(&name.to_lowercase(), known) {
-            problem += &format!(": did you mean {similar}?");
+        if let Some(similar) = similar_key(name) {
+            problem += &format!(": did you mean {}?", similar.key);
         }
         Err(self.error(key, problem))
     }
@@ -282,6 +291,21 @@ impl<'a> Parser<'a> {
     fn line_number(&self, offset: usize) -> usize {
         self.newlines.partition_point(|newline| *newline < offset) + 1
     }
+}
+
+/// The option that the unknown key `name` was probably meant to set.
+fn similar_key(name: &str) -> Option<&'static RunOption> {
+    let known = options::keys().map(|option| option.key);
+    options::find(spelling::closest(&name.to_lowercase(), known)?)
+}
+
+fn is_about_notifications(option: &&'static RunOption) -> bool {
+    [&options::NOTIFY, &options::NOTIFY_INTERVAL].contains(&option.choice())
+}
+
+fn is_web_url(value: &DeValue<'_>) -> bool {
+    let text = value.as_str().unwrap_or_default();
+    text.starts_with("https://") || text.starts_with("http://")
 }
 
 /// Formats a value the way it would appear on the command line. Returns `None` for a type of value

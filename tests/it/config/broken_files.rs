@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use rstest::rstest;
 
 use super::{ConfigFiles, set_mode, write_private};
+use crate::support::chat::Chat;
 use crate::support::{Host, LockFiles, Redis, Store};
 
 const NOTIFY_LINE: &str = "notify = 'echo \"$TASKLOCK_MESSAGE\" >sent'";
@@ -61,6 +62,7 @@ fn a_hook_in_or_after_a_line_with_a_syntax_error_is_not_run() {
         b"notify = \"echo cut >sent \"short\"\"",
         b"notify = \"\"\"\necho x >sent\n\\q\"\"\"",
         b"notify = 'echo caf\xe9 >sent'",
+        b"notfy = 'echo x >sent'",
     ] {
         assert_eq!(
             notification_with_config(&host, text, 0o600),
@@ -69,6 +71,23 @@ fn a_hook_in_or_after_a_line_with_a_syntax_error_is_not_run() {
             text.escape_ascii()
         );
     }
+}
+
+/// Unlike a command, a URL can do no harm if it was meant for another lock.
+#[rstest]
+#[case::below_a_syntax_error("url = 'local:\nnotify = 'URL'", 1)]
+#[case::misspelled_key("notfy = 'URL'", 1)]
+#[case::syntax_error_in_its_line("notify = 'URL'x'", 0)]
+fn a_broken_file_supplies_a_webhook_whose_own_line_is_valid_toml(
+    #[case] text: &str,
+    #[case] messages: usize,
+) {
+    let host = Host::new(LockFiles);
+    let chat = Chat::http(&[]);
+
+    notification_with_config(&host, text.replace("URL", &chat.url()), 0o600);
+
+    assert_eq!(chat.take_messages().len(), messages);
 }
 
 /// 78 is a configuration error. `doctor` without a lock name only warns (1), and other locks aren't
