@@ -82,14 +82,13 @@ pub(super) fn alert(
 
 /// Identifies the reason why a lock has failed `--late`.
 fn problem(name: &LockName, lookup: &Lookup, settings: &Settings) -> Problem {
-    let due = match lookup {
-        Lookup::Unreadable(error) => return Problem::of_store(error, &settings.location, name),
-        Lookup::Lock(lock) => Due::of(lock),
-        Lookup::NoMatch => None,
-    };
-    match due {
-        Some(due) => Problem::late(name, due),
-        None => Problem::unscheduled(name, &settings.location),
+    match lookup {
+        Lookup::Unreadable(error) => Problem::of_store(error, &settings.location, name),
+        Lookup::NoMatch => Problem::no_schedules(name),
+        Lookup::Lock(lock) => match Due::of(lock) {
+            Some(due) => Problem::late(name, due),
+            None => Problem::unscheduled(name, &settings.location),
+        },
     }
 }
 
@@ -128,7 +127,7 @@ fn check<'a>(args: &StatusArgs, name: &'a LockName, lookup: &Lookup) -> Check<'a
         Lookup::NoMatch if args.late => (
             Level::Warning,
             UNCHECKED,
-            "no lock has a --schedule".to_owned(),
+            "no job with a --schedule has run yet, or the store has lost its data".to_owned(),
         ),
         Lookup::NoMatch => (Level::Warning, OVERDUE, NO_LOCK_FOUND.to_owned()),
         Lookup::Unreadable(error) => {

@@ -54,7 +54,12 @@ pub fn why_late(name: &LockName, lock: &Status, due: Due) -> String {
     }
 
     if !due.is_abandoned {
-        let since = due.at.saturating_sub(millis(CLOCKS_DIFFER_MAX));
+        // With a short period, the allowance for the clocks would reach back to the last success.
+        let after_success = lock.last_success.map_or(0, |time| time + 1);
+        let since = due
+            .at
+            .saturating_sub(millis(CLOCKS_DIFFER_MAX))
+            .max(after_success);
         if let Some(run) = lock.last_run().filter(|run| run.ended() >= since) {
             let verb = if run.assessment().is_failure() {
                 "failed"
@@ -70,8 +75,9 @@ pub fn why_late(name: &LockName, lock: &Status, due: Due) -> String {
         }
     }
 
+    // A run that can't reach the store leaves no trace there.
     let forget = shell::command_for_chat("forget", name.shown());
-    format!("nothing has started it, so check its crontab entry, or retire it with: {forget}")
+    format!("nothing has started it, or the store was unreachable; if it is retired, run: {forget}")
 }
 
 fn time_until(lock: &Status, due: Due) -> Option<Duration> {

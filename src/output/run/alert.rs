@@ -76,13 +76,14 @@ pub fn for_error(name: &str, failure: &Failure) -> String {
 }
 
 /// Describes the `failed` checks of `status --alert`, as in `check on web3 failed: "backup" is overdue
-/// (last success: …)`.
-pub fn for_checks(failed: &[&Check<'_>]) -> String {
+/// (last success: …)`. If any details are left out, the text suggests the `command` that shows them.
+pub fn for_checks(failed: &[&Check<'_>], command: Option<&str>) -> String {
     // The message has to fit into a chat, so it first drops the details, and then the names.
     const BYTES_WITH_DETAILS: usize = 1_000;
     const BYTES_WITH_NAMES: usize = 1_600;
 
     let mut text = check_heading();
+    let mut has_all_details = true;
     for (index, check) in failed.iter().enumerate() {
         if text.len() > BYTES_WITH_NAMES {
             text += &format!("; and {} more", failed.len() - index);
@@ -93,7 +94,13 @@ pub fn for_checks(failed: &[&Check<'_>]) -> String {
         text += &format!("{separator}\"{}\"", check.name);
         if text.len() <= BYTES_WITH_DETAILS {
             text += &format!(" {} ({})", check.verdict, check.description);
+        } else {
+            has_all_details = false;
         }
+    }
+
+    if !has_all_details && let Some(command) = command {
+        text += &format!("; for all reasons, run: {command}");
     }
     text
 }
@@ -112,7 +119,7 @@ pub fn failures_in_a_row(count: u32) -> String {
 pub fn repeats_held_back(interval: Duration, is_for_host: bool) -> String {
     let interval = show_duration(interval);
     if is_for_host {
-        format!("; repeats are held back for all jobs on this host, for up to {interval}")
+        format!("; this host holds back repeats of this problem for up to {interval}")
     } else {
         format!("; repeats are held back for {interval}")
     }

@@ -200,7 +200,9 @@ pub(super) fn describe_cause(cause: &LossCause) -> String {
         LossCause::StopRequested(user) => {
             format!("{} asked this run to stop", printable::escape(&user.who))
         }
-        LossCause::NotRefreshed => "the lease cannot be renewed and is about to expire".to_owned(),
+        LossCause::NotRefreshed => {
+            "the lease cannot be renewed in Redis and is about to expire".to_owned()
+        }
         LossCause::Asleep => {
             "tasklock or the host was suspended until after the lease had expired".to_owned()
         }

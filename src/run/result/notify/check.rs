@@ -17,7 +17,7 @@ use crate::output::run::alert;
 use crate::run::result::report::Report;
 
 /// Sends one message about the `failed` checks, which must be sorted worst first. `problems` has an
-/// entry for each of them, or is empty if repeats aren't to be held back. `store_error` is the reason
+/// entry for each of them, or is empty unless the check is `--late`. `store_error` is the reason
 /// if a lock couldn't be read.
 ///
 /// This fails without a usable hook even if all is well, so that the user finds out before the
@@ -52,6 +52,7 @@ pub fn report(
             .filter(|(position, _)| !repeats.contains(position));
         describe(
             &Vec::from_iter(news.map(|(_, check)| check)),
+            (!problems.is_empty()).then_some("tasklock status --late"),
             store_error,
             settings,
         )
@@ -66,6 +67,7 @@ pub fn report(
 
 fn describe(
     failed: &[&Check<'_>],
+    command: Option<&str>,
     store_error: Option<&StoreError>,
     settings: &Settings,
 ) -> Notification {
@@ -78,7 +80,7 @@ fn describe(
     let worst = failed.first().map_or("", |check| check.name.shown());
     Notification::without_run(
         event,
-        &alert::for_checks(failed),
+        &alert::for_checks(failed, command),
         &Report::of_check(worst, Some(settings)),
     )
 }

@@ -91,7 +91,12 @@ impl Problem {
         )
     }
 
-    /// `status --late` has found no schedule for a name or pattern.
+    /// No lock that matches `pattern` has a schedule, as in a new setup.
+    pub fn no_schedules(pattern: &LockName) -> Problem {
+        Problem::new(Scope::Store, ["no schedules", pattern.as_str()])
+    }
+
+    /// A lock that the check names has no schedule that this host can read.
     pub fn unscheduled(name: &LockName, store: &Location) -> Problem {
         Problem::of_host(["unscheduled", &store.to_string(), name.as_str()])
     }

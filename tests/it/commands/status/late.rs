@@ -173,6 +173,20 @@ fn a_period_counts_from_the_end_of_the_last_success(#[values(LockFiles, Redis)] 
     expect_late_after(&host, "01-07T11:35");
 }
 
+#[test]
+fn the_last_success_is_never_the_reason_why_a_job_is_late() {
+    needs!(SettableClock);
+    let host = Host::with_clock(LockFiles);
+    run_at(&host, "01-07T09:00", "1m", "true").expect_code(0);
+    host.tasklock("pause job 1h").run().expect_code(0);
+
+    run_at(&host, "01-07T09:59:50", "1m", "true").expect_code(75);
+
+    host.clock().set("2019-01-07T11:30:20Z");
+    let check = host.tasklock("status --late").run();
+    check.expect_code(1).expect_not_printed("its last run");
+}
+
 /// Otherwise two crontab entries that share a lock would hide each other's failures.
 #[rstest]
 fn another_schedule_does_not_restart_the_clock(#[values(LockFiles, Redis)] store: Store) {
@@ -310,7 +324,7 @@ fn the_check_fails_if_there_is_no_schedule_to_check(#[values(LockFiles, Redis)] 
 
     check("")
         .expect_code(1)
-        .expect_in_stdout("no lock has a --schedule");
+        .expect_in_stdout("no job with a --schedule has run yet");
 
     let run = host.tasklock("--name job --schedule 1h true").run();
     run.expect_code(0);

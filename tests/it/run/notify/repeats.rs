@@ -404,14 +404,15 @@ fn the_jobs_on_healthy_shards_do_not_end_the_outage_of_another_shard() {
 }
 
 #[rstest]
-#[case::refused_login("url = 'redis://nobody:wrong@ADDRESS'")]
-#[case::syntax_error("url = 'redis://ADDRESS")]
-#[case::unknown_key("urll = 'redis://ADDRESS'")]
-fn a_mistake_in_the_configuration_is_reported_once_whichever_job_meets_it(#[case] mistake: &str) {
+#[case::refused_login("url = 'redis://nobody:wrong@ADDRESS'\nnotify-interval = '12h'")]
+#[case::syntax_error("url = 'redis://ADDRESS\nnotify-interval = '12h'")]
+#[case::unknown_key("urll = 'redis://ADDRESS'\nnotify-interval = '12h'")]
+#[case::misspelled_interval("notify_interval = '12h'")]
+#[case::invalid_interval("notify-interval = '12 hours!'")]
+fn a_mistake_in_the_configuration_is_reported_once_whichever_job_meets_it(#[case] config: &str) {
     needs!(Root, Namespaces);
     let host = Host::new(Redis);
-    let mistake = mistake.replace("ADDRESS", &host.redis().address().to_string());
-    let config = format!("notify-interval = '12h'\n{mistake}\n");
+    let config = config.replace("ADDRESS", &host.redis().address().to_string());
     host.work.write("config.toml", config);
 
     for args in ["--name a true", "--name b true", "status --late --alert"] {
@@ -422,7 +423,7 @@ fn a_mistake_in_the_configuration_is_reported_once_whichever_job_meets_it(#[case
             .run();
     }
 
-    let message = expect_one_notification(&host, "held back for all jobs on this host");
+    let message = expect_one_notification(&host, "this host holds back repeats");
     assert_eq!(message["event"], "misconfigured");
 }
 
@@ -444,6 +445,32 @@ fn a_misspelled_lock_is_reported_once_by_each_host_and_gets_no_record(
         .expect_in_stdout("no lock found");
 }
 
+/// The hosts of a new setup can't tell it from a store that has lost its data.
+#[rstest]
+fn a_store_without_any_schedule_is_reported_once_for_all_hosts(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(Root, Namespaces);
+    let host = Host::new(store);
+
+    for machine in ["web1", "web2"] {
+        let check = on_machine(&host, machine, "status --late --alert").run();
+        check.expect_code(1);
+    }
+
+    expect_one_notification(&host, "no job with a --schedule has run yet");
+}
+
+#[test]
+fn a_message_that_is_too_long_for_all_reasons_says_where_to_find_them() {
+    let host = Host::new(LockFiles);
+    add_late_jobs(&host, 20);
+
+    with_interval(&host, "status --late --alert").run();
+
+    expect_one_notification(&host, "; for all reasons, run: tasklock status --late;");
+}
+
 #[test]
 fn a_host_that_cannot_remember_sends_every_message() {
     needs!(Root, Namespaces);
@@ -457,7 +484,7 @@ fn a_host_that_cannot_remember_sends_every_message() {
     for _ in 0..2 {
         on_machine(&host, "web1", "--name job true").run();
         let message = expect_one_notification(&host, "cannot reach");
-        assert!(!message.to_string().contains("held back"), "{message}");
+        assert!(!message.to_string().contains("repeats"), "{message}");
     }
 }
 
