@@ -102,9 +102,11 @@ impl<'a> Parser<'a> {
     }
 
     fn note_syntax_errors(&mut self, errors: &[toml::de::Error]) {
+        // The error about a string that is never closed lies beyond the last line.
+        let last_byte = self.text.len().saturating_sub(1);
         let offsets = errors
             .iter()
-            .map(|error| error.span().map_or(0, |span| span.start));
+            .map(|error| error.span().map_or(0, |span| span.start.min(last_byte)));
         self.invalid_lines = offsets.map(|offset| self.line_number(offset)).collect();
         self.mistake = errors.first().map(|error| self.syntax_error(error));
     }

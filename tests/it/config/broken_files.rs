@@ -63,6 +63,7 @@ fn a_hook_in_or_after_a_line_with_a_syntax_error_is_not_run() {
         b"notify = \"\"\"\necho x >sent\n\\q\"\"\"",
         b"notify = 'echo caf\xe9 >sent'",
         b"notfy = 'echo x >sent'",
+        b"notify = '''\necho x >sent\n",
     ] {
         assert_eq!(
             notification_with_config(&host, text, 0o600),
