@@ -139,6 +139,7 @@ fn check<'a>(args: &StatusArgs, name: &'a LockName, lookup: &Lookup) -> Check<'a
             )
         }
     };
+
     Check {
         name,
         level,

@@ -33,34 +33,41 @@ pub fn assigned_in(args: &[String], environment: impl Fn(&str) -> Option<String>
 
     for (position, arg) in args.iter().enumerate() {
         for (index, _) in arg.match_indices('=') {
-            let (before, after) = (&arg[..index], &arg[index + 1..]);
-            let is_name_character = |c: char| c.is_ascii_alphanumeric() || "_-".contains(c);
-            let name = before.rsplit(|c| !is_name_character(c)).next();
-            let name = name.unwrap_or_default();
+            let before = &arg[..index];
+            let after = &arg[index + 1..];
 
             // The argument may be a shell command, as in `sh -c TEXT`. After a stray space, the shell
             // takes the secret for a program, and names it in an error.
             let word = first_word(after.trim_start_matches([' ', '\t']));
-            let variable = word.strip_prefix('$');
-            let expanded = variable.and_then(|name| environment(name.trim_matches(['{', '}'])));
+            let expanded = referenced_variable(&word).and_then(&environment);
             let mut values = Vec::from_iter(expanded.as_deref());
             values.push(&word);
 
-            // It may also be a single assignment, as for env(1), whose value no shell has split.
-            if name == before && after.is_empty() {
+            // The argument may also be a single assignment, as for env(1), which no shell has split.
+            let is_first_word = !before.contains(char::is_whitespace);
+            if is_first_word && after.is_empty() {
                 values.extend(args.get(position + 1).map(String::as_str));
-            } else if name == before {
+            } else if is_first_word {
                 values.push(after);
             }
 
-            // Without its hyphens, `--api-key` is still a secret's name, but `--sort-key` isn't.
-            let name = name.replace('-', "");
+            let name = before.rsplit(is_outside_name).next().unwrap_or_default();
             for value in values {
-                secrets.extend(of_variable(&name, value));
+                secrets.extend(of_variable(name, value));
             }
         }
     }
     secrets
+}
+
+/// The name in a `word` such as `$NAME` or `${NAME:?}`.
+fn referenced_variable(word: &str) -> Option<&str> {
+    let reference = word.strip_prefix('$')?.trim_start_matches('{');
+    reference.split(is_outside_name).next()
+}
+
+fn is_outside_name(character: char) -> bool {
+    !character.is_ascii_alphanumeric() && character != '_'
 }
 
 /// The first word of `text`, with its quotes and backslashes removed as by a shell. Nothing is expanded.

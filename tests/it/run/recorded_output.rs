@@ -224,7 +224,7 @@ fn the_value_of_a_secret_environment_variable_is_masked(
 #[case::quoted(r#"PGPASSWORD='a hunter2;'"\$\x"\ y ./job"#)]
 #[case::stray_space("PGPASSWORD= hunter2 ./job")]
 #[case::from_a_variable("PGPASSWORD=$DB_PW ./job")]
-#[case::from_a_variable_in_braces(r#"PGPASSWORD="${DB_PW}" ./job"#)]
+#[case::from_a_variable_in_braces(r#"PGPASSWORD="${DB_PW:?is missing}" ./job"#)]
 fn a_secret_that_the_text_of_c_assigns_is_masked(#[case] text: &str) {
     let host = Host::new(LockFiles);
     host.work.program(
@@ -249,8 +249,9 @@ fn a_secret_that_the_text_of_c_assigns_is_masked(#[case] text: &str) {
 #[rstest]
 #[case::assignment(&["PGPASSWORD=k9(X &hunter2"], "PGPASSWORD=…")]
 #[case::stray_space(&["PGPASSWORD=", "hunter2"], "PGPASSWORD= …")]
-#[case::secret_option(&["--api-key=hunter2"], "--api-key=…")]
-#[case::ordinary_option(&["--sort-key=created_at"], "--sort-key=created_at")]
+#[case::secret_option(&["--encryption-key=hunter2"], "--encryption-key=…")]
+#[case::inside_an_option(&["--env=PGPASSWORD=k9(hunter2"], "--env=PGPASSWORD=…")]
+#[case::ordinary_option(&["--sort=created_at"], "--sort=created_at")]
 fn a_secret_in_an_argument_is_masked_whole(#[case] args: &[&str], #[case] recorded: &str) {
     let host = Host::new(LockFiles);
     let job = host.tasklock("--name job --record-output");
