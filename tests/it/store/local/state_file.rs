@@ -2,6 +2,7 @@
 
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt;
+use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
@@ -112,6 +113,26 @@ fn a_run_that_waits_for_the_state_file_rarely_wakes() {
         .expect_code(69)
         .expect_in_stderr("another process keeps");
     assert!(wakes < 300, "{wakes}");
+}
+
+/// A shared lock on the lock file may only be a check by `tasklock status`, so a run retries for half a
+/// second before it skips. The wait for the state file must not use up that time.
+#[test]
+fn a_run_that_waited_for_the_state_file_still_retries_a_briefly_locked_slot() {
+    let host = Host::new(LockFiles);
+    expect_run_succeeds(&host, "job");
+    let slot = File::open(host.locks.file("job.lock")).unwrap();
+    slot.lock_shared().unwrap();
+    let state = File::open(host.locks.file("job.tasklock")).unwrap();
+    state.lock().unwrap();
+
+    let run = host.tasklock("--name job --store-timeout 1m true").start();
+    thread::sleep(Duration::from_secs(1));
+    let unlocked_at = Instant::now();
+    state.unlock().unwrap();
+
+    run.wait().expect_code(75);
+    assert!(unlocked_at.elapsed() >= Duration::from_millis(500));
 }
 
 #[test]
