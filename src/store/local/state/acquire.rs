@@ -138,8 +138,15 @@ impl State {
             return Some(Skip::DoneForKey);
         }
 
+        // `--once-since` counts the failures since the run started, and a delayed attempt must not
+        // hide any.
+        let counts_from = match claim.once_since {
+            Some(_) => started_at.min(candidate.first_started_at),
+            None => started_at,
+        };
         let once = self.with_crashes(candidate.crashed_by(now), now);
-        if let Some(attempts) = once.exhausted_attempts(claim, self.running(now), started_at, now) {
+        if let Some(attempts) = once.exhausted_attempts(claim, self.running(now), counts_from, now)
+        {
             let has_new_crash = self.new_crashes(now).next().is_some();
             return Some(if has_new_crash {
                 Skip::CrashedInPeriod(attempts)

@@ -162,7 +162,10 @@ local function reason_to_give_up(keys, request, lock, survey, vacancy, now)
   local unfinished = survey.running
   if survey.unused then unfinished = unfinished + 1 end
   local once = with_crashes(lock.once, survey.crashed)
-  local attempts = exhausted_attempts(request, once, unfinished, started_at, now)
+  -- --once-since counts the failures since the run started, and a delayed request must not hide any.
+  local counts_from = started_at
+  if request.once_since then counts_from = math.min(request.came or started_at, started_at) end
+  local attempts = exhausted_attempts(request, once, unfinished, counts_from, now)
   if attempts then return 'failed_in_period', attempts end
 
   local pipeline = request.holder.step_of

@@ -75,6 +75,26 @@ fn the_second_failure_skips_the_waiters_but_not_a_later_run(
     assert_eq!(nightly("e").skip_reason(), Some(Skip::DoneInPeriod));
 }
 
+/// The store derives a run's start from each request, so a delayed request makes the run look newer.
+#[rstest]
+fn a_delayed_request_does_not_give_a_waiter_a_third_attempt(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let nightly = |who| host.client(who).once_since_ago(HOUR);
+    let mut first = nightly("a").holding();
+    let mut waiters = Vec::from(["b", "c"].map(|who| nightly(who).waiting()));
+    first.wait_for_clock_tick();
+
+    first.finish(FAILED);
+    let (mut second, _) = next_to_leave_queue(&mut waiters);
+    second.finish(FAILED);
+
+    // `QUEUE` says that the run has only just started.
+    let reply = waiters[0].request(QUEUE);
+    assert_eq!(reply, Acquire::Skipped(Skip::FailedInPeriod(2)));
+}
+
 /// A crashed run can't report its own failure, so the store tells the next holder in `after_crash`.
 #[rstest]
 fn a_crash_is_reported_once(#[values(LockFiles, Redis)] store: Store) {
