@@ -333,7 +333,10 @@ impl History {
     /// Which of `verbs` was most recently done to `target`.
     pub(super) fn last_of(&self, verbs: &[Verb], target: &str) -> Option<Verb> {
         let mut steps = self.steps.iter().map(|played| &played.step);
-        let last = steps.rfind(|step| step.target == target && verbs.contains(&step.verb));
+        // A data loss hits everything. Its target only says which run reconnects last.
+        let last = steps.rfind(|step| {
+            (step.target == target || step.verb == Verb::LoseData) && verbs.contains(&step.verb)
+        });
         last.map(|step| step.verb)
     }
 

@@ -166,3 +166,8 @@ fn a_waiter_leaves_a_slot_to_a_holder_that_is_slow_to_reconnect() {
         lose-data b",
     );
 }
+
+#[test]
+fn a_data_loss_with_a_slow_holder_may_erase_a_pause() {
+    play_and_expect_no_broken_rule("on redis; run a; pause; lose-data a");
+}
