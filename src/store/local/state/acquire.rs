@@ -138,8 +138,9 @@ impl State {
             return Some(Skip::DoneForKey);
         }
 
-        // `--once-since` counts the failures since the run started, and a delayed attempt must not
-        // hide any.
+        // `--once-since` counts the failures since the run started. A delayed attempt makes
+        // `started_at` too late, and a clock that was set back makes `first_started_at` too late, so
+        // use the earlier of the two.
         let counts_from = match claim.once_since {
             Some(_) => started_at.min(candidate.first_started_at),
             None => started_at,

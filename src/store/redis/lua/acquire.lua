@@ -162,7 +162,9 @@ local function reason_to_give_up(keys, request, lock, survey, vacancy, now)
   local unfinished = survey.running
   if survey.unused then unfinished = unfinished + 1 end
   local once = with_crashes(lock.once, survey.crashed)
-  -- --once-since counts the failures since the run started, and a delayed request must not hide any.
+
+  -- --once-since counts the failures since the run started. A delayed request makes `started_at` too late,
+  -- and a clock that was set back makes `came` too late, so use the earlier of the two.
   local counts_from = started_at
   if request.once_since then counts_from = math.min(request.came or started_at, started_at) end
   local attempts = exhausted_attempts(request, once, unfinished, counts_from, now)
@@ -579,12 +581,16 @@ local function enqueue(keys, request, survey, obstacle, now, micros)
     ask_in = math.min(ask_in, survey.next_end - now + 1)
   end
 
+  -- The run watches the slot in `held`, unless the reply names another one.
+  local watched
+  if survey.watched ~= obstacle.occupied then watched = survey.watched end
+
   return {
     queued = {
       position = position,
       ask_in = ask_in,
       held = obstacle.occupied,
-      watched = survey.watched ~= obstacle.occupied and survey.watched or nil,
+      watched = watched,
       pause = obstacle.pause,
       now = now,
     },
