@@ -31,14 +31,6 @@ impl Acquire {
         }
     }
 
-    /// The occupied slot that the run has to watch for a data loss, if any.
-    pub fn watched(&self) -> Option<&Slot> {
-        match self {
-            Acquire::Queued(queued) if queued.watched.is_some() => queued.watched.as_deref(),
-            _ => self.held(),
-        }
-    }
-
     /// The occupied slot that keeps the run from starting, if any.
     pub fn held(&self) -> Option<&Slot> {
         match self {
@@ -68,8 +60,6 @@ pub struct Queued {
     /// The slot that the run is waiting for. There is none while the lock is being handed over to
     /// another waiter, or if the lock is paused but free.
     pub held: Option<Slot>,
-    /// The slot to watch for a data loss in Redis, if that isn't `held`.
-    pub watched: Option<Box<Slot>>,
     pub pause: Option<Pause>,
     pub now: u64,
     /// The run's place in the queue, counted from 1, if the store knows it.

@@ -230,7 +230,6 @@ impl Place {
 
         Queued {
             held,
-            watched: None,
             pause: state.paused(now).cloned(),
             now,
             position: position.map(|position| position as u32),

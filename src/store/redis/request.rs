@@ -100,6 +100,8 @@ pub struct Acquire<'a> {
     /// The time at which the run will stop waiting for the reply. The script won't grant the lock
     /// after that time.
     pub expires: Option<u64>,
+    /// The time of the previous reply, if that reply queued the run.
+    pub last_queued: Option<u64>,
     /// The slot that blocked the run's previous attempt to acquire the lock.
     #[serde(rename = "seen")]
     pub blocking_slot: Option<&'a Slot>,
@@ -152,6 +154,7 @@ impl<'a> Preview<'a> {
             waited: millis(attempt.waited),
             queued: 0,
             expires: None,
+            last_queued: None,
             blocking_slot: None,
             awaits_holder: false,
             cluster_size,

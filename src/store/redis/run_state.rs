@@ -39,6 +39,9 @@ pub struct RunState {
     /// When the run began waiting for the lock, which is when it first subscribed to its Pub/Sub
     /// channel.
     waiting_since: Option<Instant>,
+    /// The time of the last reply, if that reply queued the run. The server stores this time too, so
+    /// a server that has only an earlier time has lost data.
+    last_queued: Option<u64>,
     /// The slot that the run holds, as of the last reply.
     own_slot: Option<Slot>,
     /// The slot that blocked the last acquire request, if another run was holding it.
@@ -108,6 +111,7 @@ impl RunState {
 
         // A name that keeps rotating must not keep the run waiting for a holder that is dead.
         self.holder_due_at = self.holder_due_at.or(due_at);
+        self.last_queued = None;
     }
 
     fn awaits_holder(&self) -> bool {
@@ -151,6 +155,7 @@ impl RunState {
             waited: millis(waited),
             queued,
             expires,
+            last_queued: self.last_queued,
             blocking_slot: self.blocking_slot.as_ref(),
             awaits_holder: self.awaits_holder(),
             cluster_size,
@@ -181,8 +186,10 @@ impl RunState {
                 self.is_start_exact = round_trip < PROMPT_REPLY;
             }
 
+            self.last_queued = matches!(reply, Acquire::Queued(_)).then_some(clock.reading);
+
             // The new server may know no holder at all, or only an earlier holder.
-            let holder = reply.watched().filter(|slot| slot.run().is_some());
+            let holder = reply.held().filter(|slot| slot.run().is_some());
             let fence = |slot: &Slot| slot.fence.0;
             let is_behind = holder.map(fence) < self.blocking_slot.as_ref().map(fence);
             if !is_behind || !self.awaits_holder() {

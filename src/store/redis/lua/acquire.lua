@@ -19,6 +19,7 @@
 --   came           When the run started, as computed from its first reply. The first request omits it.
 --   queued         How long ago the run joined the queue, or 0 if it hasn't.
 --   expires        When the run stops waiting for this reply. Optional.
+--   last_queued    The time of the previous reply, if that reply was `queued`.
 --   seen           The occupied slot that the previous reply reported. Optional.
 --   awaits_holder  Whether the holder of `seen` may still be on its way from another server.
 --   ancestors      The ids of the runs that this run is nested in. Optional.
@@ -49,8 +50,8 @@
 --                                           runs and steps with a reservation skip the queue.
 --
 -- Other replies:
---   queued(position, ask_in, held, watched, pause, now)  Sent instead of 11, 12 or 14 if the run joins the queue.
---   granted(fence, slot, after_crash)                    The run holds the slot.
+--   queued(position, ask_in, held, pause, now)  Sent instead of 11, 12 or 14 if the run joins the queue.
+--   granted(fence, slot, after_crash)           The run holds the slot.
 --
 -- A token that already holds a slot is granted that slot again, right after check 4; see `is_repeated`.
 
@@ -200,6 +201,12 @@ local function has_lost_holder(keys, request, now)
   return tonumber(stored.fence) < tonumber(seen.fence) - 1
 end
 
+--- Whether the server has forgotten this waiter's previous request. It may then also have forgotten a grant
+--- that the waiter has never seen.
+local function has_lost_request(request, lock)
+  return request.last_queued ~= nil and lock.last_queued < request.last_queued
+end
+
 --- Whether the run has to leave the available slot to the waiter at the front of the queue.
 local function must_yield_to(waiter, request, vacancy)
   if not vacancy.is_reserved then return true end
@@ -209,10 +216,12 @@ local function must_yield_to(waiter, request, vacancy)
 end
 
 --- Returns the pause that applies to the run, or nil. A recovery pause keeps the lock for its holder, so it
---- doesn't apply to a pipeline that already has its reservation back.
+--- doesn't apply to a pipeline whose step has reserved the lock since. An older reservation may come from a
+--- snapshot that lacks the pipeline's running step.
 local function applicable_pause(pause, vacancy)
   local is_recovery = pause and pause.who == RECOVERY_WHO and pause.reason == RECOVERY_REASON and not pause.other
-  if is_recovery and vacancy and vacancy.is_reserved then return nil end
+  local is_reserved = vacancy and vacancy.is_reserved
+  if is_recovery and is_reserved and (vacancy.slot.since or 0) >= pause.since then return nil end
   return pause
 end
 
@@ -231,7 +240,7 @@ local function find_obstacle(keys, request, lock, survey, vacancy, now)
   if obstacle.pause or not vacancy then return obstacle end
 
   obstacle.has_lost_holder = has_lost_holder(keys, request, now)
-  obstacle.has_lost_data = obstacle.has_lost_holder or survey.restored ~= nil
+  obstacle.has_lost_data = obstacle.has_lost_holder or survey.restored ~= nil or has_lost_request(request, lock)
   if obstacle.has_lost_data then return obstacle end
 
   obstacle.is_outside_cluster = is_outside_cluster(keys, request.in_cluster)
@@ -535,7 +544,7 @@ local function retry_interval(id, position, first_waiter, now)
 end
 
 --- Queues the run or renews its record, and returns the result.
-local function enqueue(keys, request, survey, obstacle, now, micros)
+local function enqueue(keys, request, lock, survey, obstacle, now, micros)
   local id = request.holder.id
 
   local search_front_in
@@ -572,6 +581,9 @@ local function enqueue(keys, request, survey, obstacle, now, micros)
   redis.call('PEXPIRE', keys.queue, QUEUE_EXPIRY)
   redis.call('PEXPIRE', keys.waiters, QUEUE_EXPIRY)
 
+  -- The stored time must never decrease, or a clock that was set back would look like a data loss.
+  if now > lock.last_queued then redis.call('HSET', keys.state, 'last_queued', now) end
+
   ask_in = math.min(ask_in, search_front_in or NEVER, search_behind_in or NEVER)
 
   -- Nothing wakes the first waiter when a pause or a lease expires, so schedule its retry for that moment.
@@ -581,16 +593,11 @@ local function enqueue(keys, request, survey, obstacle, now, micros)
     ask_in = math.min(ask_in, survey.next_end - now + 1)
   end
 
-  -- The run watches the slot in `held`, unless the reply names another one.
-  local watched
-  if survey.watched ~= obstacle.occupied then watched = survey.watched end
-
   return {
     queued = {
       position = position,
       ask_in = ask_in,
       held = obstacle.occupied,
-      watched = watched,
       pause = obstacle.pause,
       now = now,
     },
@@ -649,7 +656,7 @@ local function main()
   if obstacle.has_lost_holder then mark_lost_holder(keys, request.seen, now) end
   if obstacle.has_lost_data then
     obstacle.pause = pause_for_recovery(keys, now)
-    wake(keys, request.seen.holder.id)
+    if request.seen then wake(keys, request.seen.holder.id) end
   end
   if obstacle.pause then sync_lock_key(keys, obstacle.pause, survey.by_number[0], now) end
 
@@ -657,7 +664,7 @@ local function main()
   if request.mode == 'try' or must_subscribe_first then
     return finish(keys, now, skip(keys, request, obstacle, now))
   end
-  return finish(keys, now, enqueue(keys, request, survey, obstacle, now, micros))
+  return finish(keys, now, enqueue(keys, request, lock, survey, obstacle, now, micros))
 end
 
 return main()

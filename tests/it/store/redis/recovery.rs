@@ -6,7 +6,7 @@ use rstest::rstest;
 use serde_json::Value;
 use tasklock::model::{Acquire, Refresh, Skip};
 
-use crate::store::{STATE_KEY, write_record};
+use crate::store::{LOCK_KEY, STATE_KEY, write_record};
 use crate::support::store::{Client, SUCCEEDED, TRY, TTL};
 use crate::support::{Host, Redis, wait_until};
 
@@ -34,6 +34,14 @@ fn prolong_pause(host: &Host) {
     let mut pause: Value = serde_json::from_str(&pause).unwrap();
     pause["until"] = (pause["until"].as_u64().unwrap() + 600_000).into();
     write_record(host.redis(), "pause", &pause.to_string());
+}
+
+/// Requests the lock, and expects that it is paused.
+#[track_caller]
+fn expect_pause(client: &mut Client) {
+    let reply = client.request(TRY);
+    let is_paused = matches!(reply, Acquire::Skipped(Skip::Paused { .. }));
+    assert!(is_paused, "{reply:?}");
 }
 
 /// Redis goes back to a snapshot in which the holder's lease has expired. The waiter has seen a
@@ -75,59 +83,84 @@ fn a_waiter_that_notices_a_snapshot_leaves_the_other_slots_to_their_holders() {
     restore_slots(&host, &snapshot);
 
     // The waiter pauses the lock, which gives the holders time to come back.
-    assert!(matches!(
-        waiter.request(TRY),
-        Acquire::Skipped(Skip::Paused { .. })
-    ));
+    expect_pause(&mut waiter);
     assert_eq!(first.refresh(), Refresh::Retaken);
 }
 
-/// The snapshot was taken between the two grants, so the first holder notices nothing.
-#[test]
-fn a_waiter_notices_a_snapshot_that_lacks_only_the_newest_holder() {
+/// Only one slot looks free in the snapshot, so the other slot's holder notices nothing.
+#[rstest]
+fn a_waiter_notices_a_snapshot_that_lacks_only_one_holder(#[values(0, 1)] lacking: usize) {
     let host = Host::new(Redis);
-    let [mut first, mut second, mut waiter] =
-        ["first", "second", "waiter"].map(|who| host.client(who).slots(2));
-    first.acquire();
-    let snapshot = host.redis().text(&["HGET", STATE_KEY, "0"]).unwrap();
-    second.acquire();
-    waiter.queue();
+    let mut holders = ["first", "second"].map(|who| host.client(who).slots(2).holding());
+    let mut snapshot =
+        ["0", "1"].map(|slot| host.redis().text(&["HGET", STATE_KEY, slot]).unwrap());
+    snapshot[lacking] = r#"{"fence":"1","ends":0}"#.to_owned();
+    let mut waiter = host.client("waiter").slots(2).waiting();
 
-    restore_slots(&host, &[snapshot]);
+    restore_slots(&host, &snapshot);
 
-    assert!(matches!(
-        waiter.request(TRY),
-        Acquire::Skipped(Skip::Paused { .. })
-    ));
-    assert_eq!(second.refresh(), Refresh::Retaken);
+    expect_pause(&mut waiter);
+    assert_eq!(holders[lacking].refresh(), Refresh::Retaken);
 }
 
-/// The waiter watches only the second slot. Once its holder has renewed or released that slot, the waiter
-/// can't tell that the first slot only looks free.
+/// The lock has no holder at the second waiter's last request, and that waiter isn't woken when the
+/// first waiter gets the lock.
+#[rstest]
+fn a_waiter_notices_the_loss_of_a_holder_that_it_has_never_seen(
+    #[values(false, true)] is_reserved: bool,
+    #[values(false, true)] has_snapshot: bool,
+) {
+    let host = Host::new(Redis);
+    let mut clients = ["holder", "first", "second"].map(|who| host.client(who));
+    if is_reserved {
+        for client in &mut clients {
+            client.claim.holder.step_of = Some("A".to_owned());
+        }
+    }
+    let [mut holder, mut first, mut second] = clients;
+
+    holder.acquire();
+    first.queue();
+    second.queue();
+    holder.finish(SUCCEEDED);
+    if has_snapshot {
+        host.redis().command(&["COPY", STATE_KEY, "snapshot"]);
+    }
+
+    second.wait_for_clock_tick();
+    assert_eq!(second.queue().held.is_some(), is_reserved);
+    first.wait_for_grant();
+
+    host.redis().command(&["DEL", LOCK_KEY, STATE_KEY]);
+    host.redis().command(&["COPY", "snapshot", STATE_KEY]);
+
+    expect_pause(&mut second);
+    prolong_pause(&host);
+    expect_pause(&mut second);
+    assert_eq!(first.refresh(), Refresh::Retaken);
+}
+
+/// A run that wasn't waiting can't tell that the second slot only looks free.
 #[rstest]
 fn a_holder_that_notices_the_loss_first_leaves_the_other_slots_to_their_holders(
     #[values(false, true)] releases: bool,
 ) {
     let host = Host::new(Redis);
-    let [mut first, mut second, mut waiter] =
-        ["first", "second", "waiter"].map(|who| host.client(who).slots(2));
+    let [mut first, mut second, mut newcomer] =
+        ["first", "second", "newcomer"].map(|who| host.client(who).slots(2));
     first.acquire();
     second.acquire();
-    waiter.queue();
 
     host.redis().command(&["FLUSHALL"]);
     if releases {
-        second.finish(SUCCEEDED);
+        first.finish(SUCCEEDED);
     } else {
-        assert_eq!(second.refresh(), Refresh::Retaken);
+        assert_eq!(first.refresh(), Refresh::Retaken);
     }
 
     prolong_pause(&host);
-    assert!(matches!(
-        waiter.request(TRY),
-        Acquire::Skipped(Skip::Paused { .. })
-    ));
-    assert_eq!(first.refresh(), Refresh::Retaken);
+    expect_pause(&mut newcomer);
+    assert_eq!(second.refresh(), Refresh::Retaken);
 }
 
 /// If a lease ends earlier than a waiter was told, Redis may have lost renewals, and the waiter

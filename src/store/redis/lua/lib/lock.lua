@@ -36,10 +36,10 @@ end
 
 --- Reads the lock-wide fields of the state hash, which request.lua describes.
 local function read_lock(keys, now)
-  local once, skips, limit, top, runs, success_started, minimum_reader, pause, replaced_by, sequences = unpack(
-    redis.call('HMGET', keys.state,
+  local once, skips, limit, top, runs, success_started, minimum_reader, pause, replaced_by, sequences, last_queued =
+    unpack(redis.call('HMGET', keys.state,
       'once', 'skips', 'limit', 'top', 'runs', 'success_started', 'minimum_reader', 'pause', 'replaced_by',
-      'sequences'))
+      'sequences', 'last_queued'))
 
   -- Delete an oversized record, because fetching it for every request would block the server.
   if once and #once > RECORD_MAX_BYTES then redis.call('HDEL', keys.state, 'once') end
@@ -55,6 +55,7 @@ local function read_lock(keys, now)
     is_newer = needs_newer_version(minimum_reader),
     pause = decode_pause(pause, now),
     replaced_by = decode(replaced_by),
+    last_queued = natural(last_queued) or 0,
     -- Only runs with --sequence need to decode this record.
     sequences_text = sequences,
   }

@@ -21,8 +21,8 @@ local function pause_for_recovery(keys, now)
   return pause
 end
 
---- Starts the recovery pause for the other holders of a semaphore when a holder restores its `slot`. A waiter
---- watches only one slot, so once that slot is back, the waiter can no longer notice the loss.
+--- Starts the recovery pause for the other holders of a semaphore when a holder restores its `slot`. A run that
+--- wasn't already waiting can't notice the loss, and would take their slots.
 local function protect_other_holders(keys, slot, now)
   local is_shared = (natural(slot.slots) or 1) > 1
   if is_shared and not read_lock(keys, now).pause then pause_for_recovery(keys, now) end

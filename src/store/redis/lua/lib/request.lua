@@ -18,6 +18,7 @@
 --               pause, last_pause  the current pause, and the last pause that a user lifted
 --               schedule           when the job is due
 --               reported           the problems whose repeats --notify-interval holds back
+--               last_queued        when a waiter last joined the queue or renewed its place
 --               replaced_by        the latest run with --replace
 --               steps              for each unfinished pipeline, its latest step's fencing token
 --               finished           for each finished pipeline, its last step's fencing token

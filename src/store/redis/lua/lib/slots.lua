@@ -64,20 +64,12 @@ local function is_unused_grant(request, slot, now)
   return slot_state(slot, now) == 'crashed' and slot.holder.id == request.holder.id
 end
 
---- Whether a waiter should watch `slot` instead of `watched`. A semaphore's waiter would take any slot that
---- looks free, so it watches the newest grant, which is the first that a restored snapshot lacks.
-local function is_better_to_watch(slot, watched, needs_all)
-  local is_shared = (natural(watched.slots) or 1) > 1
-  return not needs_all and is_shared and tonumber(slot.fence) > tonumber(watched.fence)
-end
-
 --- Reads and reconciles the slots, without writing anything. Returns a table with these fields:
 ---
 ---   by_number  Slot 0 and every other slot that has a record, by slot number.
 ---   own        The slot that the request's token holds.
 ---   unused     The slot of an earlier grant to this run, if that grant has expired; see `is_unused_grant`.
 ---   occupied   An occupied slot that is in the run's way.
----   watched    The occupied slot that a waiter watches for a data loss; see `is_better_to_watch`.
 ---   min_hold   The slot whose minimum hold is in the run's way.
 ---   crashed    An array of the slots whose holders crashed.
 ---   repairs    An array of the slots whose records have to be saved again.
@@ -128,7 +120,6 @@ local function survey_slots(keys, request, now)
       -- detect the deadlock.
       local is_deadlock = needs_all and is_nested_in(request, slot.holder)
       if is_deadlock or not survey.occupied then survey.occupied = slot end
-      if survey.occupied == slot or is_better_to_watch(slot, survey.watched, needs_all) then survey.watched = slot end
     elseif is_relevant and available_at > now and decides_min_hold(slot, survey.min_hold, needs_all) then
       survey.min_hold = slot
     end
