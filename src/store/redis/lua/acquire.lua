@@ -42,8 +42,7 @@
 --    9. skipped: overtaken(holder)          Another run held the lock between two steps of this pipeline.
 --   10. skipped: min_hold(ms)               A minimum hold blocks the run, and no holder does. Runs never
 --                                           wait for a minimum hold. A paused lock can give this reply too.
---   11. skipped: paused(pause, held, now)   The lock was paused by a user, or because Redis lost data. A
---                                           new data loss is only detected once a slot is found free.
+--   11. skipped: paused(pause, held, now)   The lock was paused by a user, or because Redis lost data.
 --   12. skipped: held(slot)                 No slot is available.
 --   13. error ERR                           The URL is a Cluster URL, but this is a standalone server.
 --   14. skipped: waiter_ahead(holder)       A slot is available, but it is another waiter's turn. Nested
@@ -229,7 +228,7 @@ end
 ---
 ---   pause               The pause that is in effect.
 ---   occupied            An occupied slot. It only blocks the run if no other slot is available.
----   has_lost_data       The slot may only look available, so the holders need time to restore their records.
+---   has_lost_data       The holders need time to restore their records.
 ---   has_lost_holder     The lost data includes the grant of the holder that the run has seen.
 ---   is_outside_cluster  The URL is a Cluster URL, but this is a standalone server.
 ---   queue_front         The result of `find_first`, if the run had to look at the queue.
@@ -237,7 +236,14 @@ end
 ---   is_clear            Nothing is in the way.
 local function find_obstacle(keys, request, lock, survey, vacancy, now)
   local obstacle = {pause = applicable_pause(lock.pause, vacancy), occupied = survey.occupied}
-  if obstacle.pause or not vacancy then return obstacle end
+  if obstacle.pause then return obstacle end
+
+  if not vacancy then
+    -- The holder in the way may come from a snapshot, and renewing the run's place would hide the loss from the
+    -- other waiters. A reservation is left alone, because a pause would skip the pipeline's next step.
+    obstacle.has_lost_data = survey.running > 0 and has_lost_request(request, lock)
+    return obstacle
+  end
 
   obstacle.has_lost_holder = has_lost_holder(keys, request, now)
   obstacle.has_lost_data = obstacle.has_lost_holder or survey.restored ~= nil or has_lost_request(request, lock)

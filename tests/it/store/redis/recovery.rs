@@ -103,6 +103,24 @@ fn a_waiter_notices_a_snapshot_that_lacks_only_one_holder(#[values(0, 1)] lackin
     assert_eq!(holders[lacking].refresh(), Refresh::Retaken);
 }
 
+/// The waiter without `--slots` finds the lock busy either way. If it only renewed its place, the
+/// other waiter would find no trace of the loss.
+#[test]
+fn a_waiter_notices_a_loss_even_if_the_snapshot_shows_a_holder_in_its_way() {
+    let host = Host::new(Redis);
+    let [_first, mut second] = ["first", "second"].map(|who| host.client(who).slots(2).holding());
+    let snapshot = host.redis().text(&["HGET", STATE_KEY, "0"]).unwrap();
+    let mut waiter = host.client("waiter").slots(2).waiting();
+    let mut exclusive = host.client("exclusive").waiting();
+
+    restore_slots(&host, &[snapshot]);
+
+    assert!(exclusive.queue().pause.is_some());
+    prolong_pause(&host);
+    expect_pause(&mut waiter);
+    assert_eq!(second.refresh(), Refresh::Retaken);
+}
+
 /// The lock has no holder at the second waiter's last request, and that waiter isn't woken when the
 /// first waiter gets the lock.
 #[rstest]
