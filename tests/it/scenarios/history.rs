@@ -320,8 +320,18 @@ impl History {
     /// doesn't reach the script's background jobs, and the scenarios start every nested run in the
     /// background.
     pub(super) fn was_cancelled(&self, run: &PlayedRun) -> bool {
+        // A stubborn job survives SIGTERM, which doesn't reach the runs that the job starts later.
+        let has_survived = |outer: &PlayedRun| {
+            self.steps.iter().any(|played| {
+                let is_earlier = played.began.round < run.launched.round;
+                is_earlier
+                    && played.step.verb == Verb::Terminate
+                    && played.step.target == outer.name
+            })
+        };
         let is_cancelled = |outer: &PlayedRun| {
-            (self.was_signalled(outer) && !outer.has(Flag::Script)) || outer.lost.is_some()
+            let is_reached = !outer.has(Flag::Script) && !has_survived(outer);
+            (self.was_signalled(outer) && is_reached) || outer.lost.is_some()
         };
         self.was_signalled(run) || self.ancestors(run).any(is_cancelled)
     }
@@ -490,7 +500,15 @@ impl History {
 
     fn allows_run(&self, options: &Options) -> bool {
         let has_parent = match options.value(Flag::Inside) {
-            Some(name) => self.run(name).is_some_and(|run| self.takes_orders(run)),
+            Some(name) => {
+                // A signal that is still on its way might or might not reach the nested run.
+                let mut round = self
+                    .steps_of_round(self.now.round)
+                    .map(|played| &played.step);
+                let is_signalled =
+                    round.any(|step| step.verb == Verb::Terminate && step.target == name);
+                !is_signalled && self.run(name).is_some_and(|run| self.takes_orders(run))
+            }
             None => true,
         };
         let can_be_user = !options.has(Flag::User) || Right::Root.is_given();

@@ -171,3 +171,14 @@ fn a_waiter_leaves_a_slot_to_a_holder_that_is_slow_to_reconnect() {
 fn a_data_loss_with_a_slow_holder_may_erase_a_pause() {
     play_and_expect_no_broken_rule("on redis; run a; pause; lose-data a");
 }
+
+/// The job of `a` ignores SIGTERM and only then starts `b`, so `b` gets no signal and can succeed.
+#[test]
+fn a_run_that_is_started_after_an_ignored_signal_is_not_cancelled() {
+    play_and_expect_no_broken_rule(
+        "on redis
+        run a stubborn
+        terminate a
+        run b --slots=3 inside=a",
+    );
+}
