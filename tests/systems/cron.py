@@ -1,4 +1,4 @@
-"""README.md, Cron, and docs/scheduled-jobs.md, /etc/cron.daily: two hosts, whose users see only mails."""
+"""docs/scheduled-jobs.md, Once a night and /etc/cron.daily: two hosts, whose users see only mails."""
 
 import itertools
 import pathlib
@@ -47,9 +47,10 @@ class Hosts(Recipe):
 
 class Cron(Hosts):
     def start(self) -> str:
-        """Let the nightly entry of the README start the job, although it is not 02:00."""
+        """Let the nightly entry start the job, although it is not 02:00."""
         name = next(self.names)
-        line = re.search(r"^0 2 \* \* \* (.*\n)", blocks("README.md", "Cron")[1], re.MULTILINE)[1]
+        crontab = blocks("docs/scheduled-jobs.md", "Once a night")[0]
+        line = re.search(r"^0 2 \* \* \* (.*\n)", crontab, re.MULTILINE)[1]
         self.hosts[name].write("/etc/crontab", f"SHELL=/srv/shell\n@reboot root {line}")
         for file in [f"/srv/started-{name}", f"/srv/mail-{name}", self.hosts[name].root / "run/crond.reboot"]:
             pathlib.Path(file).unlink(missing_ok=True)
