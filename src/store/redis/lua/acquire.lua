@@ -215,8 +215,8 @@ local function must_yield_to(waiter, request, vacancy)
 end
 
 --- Returns the pause that applies to the run, or nil. A recovery pause keeps the lock for its holder, so it
---- doesn't apply to a pipeline whose step has reserved the lock since. An older reservation may come from a
---- snapshot that lacks the pipeline's running step.
+--- doesn't apply to a pipeline that reserved the lock after the pause began. An older reservation may come from
+--- a snapshot that lacks the pipeline's running step.
 local function applicable_pause(pause, vacancy)
   local is_recovery = pause and pause.who == RECOVERY_WHO and pause.reason == RECOVERY_REASON and not pause.other
   local is_reserved = vacancy and vacancy.is_reserved
