@@ -71,7 +71,11 @@ pub(super) fn find_zone(name: &str) -> Result<TimeZone, InvalidTime> {
     time_zone::named(name).ok_or_else(|| InvalidTime::UnknownNamedZone(name.to_owned()))
 }
 
-pub(super) fn local_zone() -> Result<TimeZone, InvalidTime> {
+pub(super) fn scheduler_zone() -> Result<TimeZone, InvalidTime> {
+    time_zone::of_scheduler().map_or_else(local_zone, Ok)
+}
+
+fn local_zone() -> Result<TimeZone, InvalidTime> {
     time_zone::local().map_err(|UnknownZone(name)| InvalidTime::UnknownLocalZone(name))
 }
 

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use jiff::tz::TimeZone;
 
-use super::time_of_day::{InvalidTime, find_zone, local_zone};
+use super::time_of_day::{InvalidTime, find_zone, scheduler_zone};
 use super::values::{self, InvalidValue};
 use crate::model::Schedule;
-use crate::model::cron::{Cron, InvalidCron};
+use crate::model::cron::{self, Cron, InvalidCron};
 use crate::model::duration::{millis, parse_duration};
 use crate::model::pasted::trim;
 use crate::sys::time_zone::PortableZone;
@@ -41,7 +41,7 @@ impl FromStr for Timetable {
             _ => return Err(InvalidCron::FieldCount.into()),
         };
 
-        let fields = fields.join(" ");
+        let fields = cron::normalize(&fields.join(" "));
         fields.parse::<Cron>()?.ensure_is_ever_due()?;
         Ok(Timetable::Cron(fields, zone))
     }
@@ -58,7 +58,7 @@ impl Timetable {
         match self {
             Timetable::Period(period) => schedule.period = Some(millis(*period)),
             Timetable::Cron(fields, named_zone) => {
-                let zone = PortableZone::of(&named_zone.clone().map_or_else(local_zone, Ok)?);
+                let zone = PortableZone::of(&named_zone.clone().map_or_else(scheduler_zone, Ok)?);
                 schedule.cron = Some(fields.clone());
                 schedule.zone = zone.name;
                 schedule.zone_rule = zone.rule;

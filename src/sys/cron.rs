@@ -4,9 +4,12 @@
 //! environment. Without the URL, each container would fall back to its own local lock files, and
 //! they would all run the job. So we read the variable from the daemon instead.
 
+mod zone;
+
 use std::ffi::OsString;
 use std::os::unix::fs::MetadataExt;
 
+pub(super) use self::zone::{ZoneSetting, zone_setting};
 use super::{Pid, process_table, user};
 
 const SETUID_OR_SETGID: u32 = 0o6000;

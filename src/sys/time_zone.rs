@@ -10,7 +10,7 @@ use std::sync::{LazyLock, Mutex};
 use jiff::fmt::temporal::DateTimePrinter;
 use jiff::tz::{self, TimeZone};
 
-use super::cron;
+use super::cron::{self, ZoneSetting};
 
 /// The file that holds the host's time zone.
 const HOST_ZONE: &str = "/etc/localtime";
@@ -98,6 +98,16 @@ fn name_of_file(path: &Path) -> Option<String> {
 /// `TZ` values that date(1) accepts.
 pub fn local() -> Result<TimeZone, UnknownZone> {
     LOCAL.clone()
+}
+
+/// Returns the time zone in which the cron daemon that started us reads its crontab, or `None` if
+/// there is no better guess than the [`local`] zone.
+pub fn of_scheduler() -> Option<TimeZone> {
+    Some(match cron::zone_setting()? {
+        ZoneSetting::Host => host_zone(),
+        // If there is no data for the zone, cron falls back on UTC.
+        ZoneSetting::Value(value) => parse_tz(&value.to_string_lossy()).unwrap_or(TimeZone::UTC),
+    })
 }
 
 /// Looks up a name such as `Europe/Berlin` in the time zone database. `TZDIR` overrides the

@@ -25,6 +25,12 @@ const FIELDS: [(&str, &str); 5] = [
     ("day of the week", "0 to 7, or sun to sat"),
 ];
 
+const FULL_NAMES: &str = "january february march april may june july august september october \
+    november december monday tuesday wednesday thursday friday saturday sunday";
+
+/// What can stand between two values.
+const SEPARATORS: [char; 4] = [' ', ',', '-', '/'];
+
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidCron {
     #[error("the shortcuts are @hourly, @daily, @weekly, @monthly and @yearly")]
@@ -79,6 +85,26 @@ impl Cron {
     }
 }
 
+/// Replaces `?` with `*`, and abbreviates names such as `Monday`. Some schedulers accept those
+/// spellings, but version 0.11 couldn't read them in a stored schedule.
+pub fn normalize(fields: &str) -> String {
+    let mut normalized = String::new();
+    for piece in fields.split_inclusive(SEPARATORS) {
+        let (value, separator) = piece.split_at(piece.trim_end_matches(SEPARATORS).len());
+        let is_full_name = FULL_NAMES
+            .split(' ')
+            .any(|name| name.eq_ignore_ascii_case(value));
+
+        match value {
+            "?" => normalized.push('*'),
+            _ if is_full_name => normalized.extend(value.chars().take(3)),
+            _ => normalized.push_str(value),
+        }
+        normalized.push_str(separator);
+    }
+    normalized
+}
+
 fn parse(fields: [&str; 5]) -> Option<croner::Cron> {
     if !fields.into_iter().all(has_cron_syntax) {
         return None;
@@ -100,7 +126,7 @@ fn parse(fields: [&str; 5]) -> Option<croner::Cron> {
 
 /// Rules out croner's extensions, such as `L` and `5#2`, with which cron wouldn't accept the entry.
 fn has_cron_syntax(field: &str) -> bool {
-    field.split([',', '-', '/']).all(|value| {
+    field.split(SEPARATORS).all(|value| {
         let is_name = value.len() == 3 && value.bytes().all(|byte| byte.is_ascii_alphabetic());
         let is_number = !value.is_empty() && value.bytes().all(|byte| byte.is_ascii_digit());
         value == "*" || is_name || is_number

@@ -273,6 +273,24 @@ fn a_schedule_never_keeps_a_job_from_running(#[values(LockFiles, Redis)] store: 
     }
 }
 
+/// Version 0.11 can only read the stored spelling.
+#[rstest]
+#[case("0 7 ? * Monday-FRIDAY UTC", "0 7 * * Mon-FRI UTC")]
+#[case("0 7 1 january,may,September ? UTC", "0 7 1 jan,may,Sep * UTC")]
+fn question_marks_and_full_names_are_stored_in_the_spelling_of_cron(
+    #[case] schedule: &str,
+    #[case] stored: &str,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+
+    let run = host.tasklock("--name job --schedule").arg(schedule);
+
+    run.arg("true").run().expect_code(0).expect_silent();
+    assert_eq!(status_of_job(&host)["schedule"], stored);
+    host.tasklock("status --late").run().expect_code(0);
+}
+
 /// Other locks expire after 100 days.
 #[rstest]
 fn the_schedule_of_a_yearly_job_outlasts_the_year(#[values(LockFiles, Redis)] store: Store) {
@@ -295,7 +313,9 @@ fn the_schedule_of_a_yearly_job_outlasts_the_year(#[values(LockFiles, Redis)] st
 #[case("0 24 * * *", "the hour is invalid")]
 #[case("0 0 L * *", "the day of the month is invalid")]
 #[case("0 0 1 13 *", "the month is invalid")]
-#[case("0 0 * * Monday", "the day of the week is invalid")]
+#[case("0 0 * * Mondays", "the day of the week is invalid")]
+#[case("0 0 * Monday *", "the month is invalid")]
+#[case("0 0 1? * *", "the day of the month is invalid")]
 #[case("*/0 * * * *", "the minute is invalid")]
 #[case("0 0 30 2 *", "the day of the month never occurs")]
 #[case("0 7 * *", "expected five fields")]

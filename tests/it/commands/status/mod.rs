@@ -2,6 +2,7 @@
 
 mod late;
 mod monitoring;
+mod scheduler_zone;
 
 use rstest::rstest;
 

@@ -1,0 +1,101 @@
+//! The time zone in which the five fields of `--schedule` are read.
+
+use std::fs;
+
+use rstest::rstest;
+
+use crate::support::container::Container;
+use crate::support::rights::needs;
+use crate::support::{Host, LockFiles, Redis, Store, TASKLOCK};
+
+/// Runs `entry` under a shell that is named after the `daemon` and has Berlin's time zone. Returns the
+/// schedule of the lock `job`.
+fn schedule_under(host: &Host, daemon: &str, entry: &str) -> serde_json::Value {
+    host.work.program(daemon, fs::read("/bin/sh").unwrap());
+
+    // The final `exit` keeps the shell alive as the parent.
+    let run = host.shell(&format!("TZ=Europe/Berlin ./{daemon} -c '{entry}; exit'"));
+    run.run().expect_code(0).expect_silent();
+
+    host.tasklock("status --json job").run().json()["schedule"].take()
+}
+
+#[rstest]
+#[case("cron", "TZ=Asia/Tokyo", "Europe/Berlin")]
+#[case("cron", "TZ=Mars/Olympus", "Europe/Berlin")]
+#[case("cron", "CRON_TZ=Asia/Tokyo", "Europe/Berlin")]
+#[case("crond", "TZ=Asia/Tokyo CRON_TZ=", "Europe/Berlin")]
+#[case("crond", "TZ=UTC CRON_TZ=Asia/Tokyo", "Asia/Tokyo")]
+#[case("supercronic", "TZ=Asia/Tokyo", "Europe/Berlin")]
+#[case("supercronic-linux-amd64", "CRON_TZ=Asia/Tokyo", "Asia/Tokyo")]
+#[case("other", "TZ=Asia/Tokyo CRON_TZ=UTC", "Asia/Tokyo")]
+fn the_fields_are_read_in_the_zone_in_which_the_daemon_reads_them(
+    #[case] daemon: &str,
+    #[case] variables: &str,
+    #[case] zone: &str,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(LinuxHost);
+    let entry = format!("{variables} tasklock --name job --schedule @daily true");
+
+    let schedule = schedule_under(&Host::new(store), daemon, &entry);
+
+    assert_eq!(schedule, format!("@daily {zone}"));
+}
+
+#[test]
+fn an_explicit_zone_wins() {
+    needs!(LinuxHost);
+    let entry = "CRON_TZ=Asia/Tokyo tasklock --name job --schedule \"@daily UTC\" true";
+
+    assert_eq!(
+        schedule_under(&Host::new(LockFiles), "crond", entry),
+        "@daily UTC"
+    );
+}
+
+#[test]
+fn a_script_called_cron_is_not_the_daemon() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+    let script = "#!/bin/sh\ntasklock --name job --schedule @daily true; exit";
+    host.work.program("cron", script);
+
+    let schedule = schedule_under(&host, "crond", "TZ=Asia/Tokyo ./cron");
+
+    assert_eq!(schedule, "@daily Europe/Berlin");
+}
+
+/// Debian's cron really starts these jobs, under the name that the case gives it.
+#[rstest]
+#[case::root_reads_the_daemons_zone("exec cron -f", "root", "Europe/Berlin")]
+#[case::another_user_relies_on_the_jobs_zone("exec cron -f", "nobody", "Asia/Tokyo")]
+#[case::another_user_recognizes_cronie(
+    "cp /usr/sbin/cron /run/crond; exec /run/crond -f",
+    "nobody",
+    "Africa/Cairo"
+)]
+#[case::busybox_ignores_cron_tz(
+    "cp /usr/sbin/cron /run/busybox; ln -s busybox /run/crond; exec /run/crond -f",
+    "root",
+    "Europe/Berlin"
+)]
+fn the_zone_in_a_container_depends_on_what_the_job_can_see(
+    #[case] start_cron: &str,
+    #[case] user: &str,
+    #[case] zone: &str,
+) {
+    needs!(Root, Namespaces);
+    let container = Container::new();
+    let job = format!(
+        "export TZ=Asia/Tokyo CRON_TZ=Africa/Cairo TASKLOCK_URL=local:/run/locks; \
+         {TASKLOCK} --name job --schedule @daily true; {TASKLOCK} status job"
+    );
+    container.start_job(user, &job);
+
+    let entrypoint = format!("mkdir -m 1777 /run/locks; export TZ=Europe/Berlin; {start_cron}");
+    let _cron = container.run(&entrypoint).start();
+
+    let output = container.output();
+    assert!(output.contains(&format!("@daily {zone},")), "{output}");
+}
