@@ -44,29 +44,30 @@ impl CommandLine {
             return CommandLine::new(&[rest, &["--help".into()]].concat());
         }
 
-        let scan = Syntax::run().scan(args);
+        let run_syntax = Syntax::run();
+        let scan = run_syntax.scan(args);
         let Some(position) = possible_subcommand(&scan) else {
-            return CommandLine::with_syntax(Syntax::run(), args.to_vec());
+            return CommandLine::with_syntax(run_syntax, args.to_vec());
         };
 
         // The options on both sides of a subcommand belong to it, as in `--url URL list --held`.
         let mut others = args.to_vec();
         let word = others.remove(position);
         if word == RUN {
-            return CommandLine::with_syntax(Syntax::run(), others);
+            return CommandLine::with_syntax(run_syntax, others);
         }
         if let Some(syntax) = Syntax::subcommand(&word) {
             return CommandLine::with_syntax(syntax, others);
         }
 
-        let mut run = CommandLine::with_syntax(Syntax::run(), args.to_vec());
+        let mut run = CommandLine::with_syntax(run_syntax, args.to_vec());
         if let Some(error) = mistyped_subcommand(args, position) {
             run.parsed = Err(error);
         }
         run
     }
 
-    fn with_syntax(syntax: Syntax, mut args: Vec<OsString>) -> CommandLine {
+    fn with_syntax(mut syntax: Syntax, mut args: Vec<OsString>) -> CommandLine {
         // In `pause backup --reason upgrade 2h`, clap would take the operand before the option for the time.
         if syntax.subcommand_name() == Some("pause") {
             gather_names_and_time(&syntax.scan(&args), &mut args);
@@ -214,15 +215,15 @@ fn mistyped_subcommand(args: &[OsString], position: usize) -> Option<UsageError>
     let word = args[position]
         .to_str()
         .filter(|word| guess::is_word(word))?;
-    let suggestion = guess::subcommand(word);
+    let hint = guess::subcommand(word);
 
     // If the word resembles no subcommand, assume it's a program when it follows options or is
     // followed by `--name`.
     let has_late_name = args.iter().any(|arg| usage::is_option(arg, "--name"));
-    if suggestion.is_none() && (position > 0 || has_late_name) {
+    if hint.is_none() && (position > 0 || has_late_name) {
         return None;
     }
-    Some(usage::unknown_subcommand(word, suggestion))
+    Some(usage::unknown_subcommand(word, hint))
 }
 
 /// Reports the mistakes that clap would overlook, or would explain in a misleading way.

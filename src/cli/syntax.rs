@@ -2,7 +2,7 @@
 //! is an invocation without a subcommand: `tasklock --name NAME COMMAND`.
 
 use std::ffi::{OsStr, OsString};
-use std::sync::{Arc, LazyLock};
+use std::sync::LazyLock;
 
 use clap::{ArgAction, ArgMatches, Args, FromArgMatches, Subcommand};
 
@@ -26,16 +26,18 @@ tasklock [OPTIONS] --name NAME [--] COMMAND [ARG]...
 ///
 /// The syntax of a run doesn't include the subcommands, because the first operand of a run is the
 /// program to execute: `tasklock --name x status` runs a program called `status`.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub struct Syntax {
-    definition: Arc<clap::Command>,
+    /// The definition plus the options that the help leaves out: clap's own, such as `--help`, and
+    /// the `--name` of a subcommand. Building or cloning it takes a noticeable part of a short run.
+    parser: clap::Command,
     kind: Kind,
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Debug)]
 enum Kind {
     Run,
-    Subcommand,
+    Subcommand { definition: Box<clap::Command> },
 }
 
 /// Valid arguments, both as typed values and as the user wrote them.
@@ -48,19 +50,7 @@ pub(super) struct Parsed {
 impl Syntax {
     /// The syntax of `tasklock --name NAME COMMAND`.
     pub fn run() -> Syntax {
-        // Startup needs this definition several times, and it is too large to build that often.
-        static DEFINITION: LazyLock<Arc<clap::Command>> = LazyLock::new(|| {
-            let definition = RunArgs::augment_args(program())
-                .version(env!("CARGO_PKG_VERSION"))
-                .about(topics::RUN.summary)
-                .override_usage(RUN_USAGE);
-            Arc::new(definition)
-        });
-
-        Syntax {
-            definition: Arc::clone(&DEFINITION),
-            kind: Kind::Run,
-        }
+        Syntax::new(run_definition(), Kind::Run)
     }
 
     /// The syntax of the subcommand with this name or alias, if there is such a subcommand.
@@ -73,63 +63,84 @@ impl Syntax {
 
         let definition = subcommands().find_subcommand(name)?.clone();
         let bin_name = format!("tasklock {}", definition.get_name());
-        Some(Syntax {
-            definition: Arc::new(with_conventions(definition).bin_name(bin_name)),
-            kind: Kind::Subcommand,
-        })
+        let definition = Box::new(with_conventions(definition).bin_name(bin_name));
+        let parser = name_option::declare(clap::Command::clone(&definition));
+        Some(Syntax::new(parser, Kind::Subcommand { definition }))
+    }
+
+    fn new(mut parser: clap::Command, kind: Kind) -> Syntax {
+        parser.build();
+        Syntax { parser, kind }
     }
 
     /// clap's definition, from which the help and the documentation are generated.
     pub fn definition(&self) -> &clap::Command {
-        &self.definition
+        // An ordinary run never gets here, so it doesn't pay for this second copy.
+        static RUN: LazyLock<clap::Command> = LazyLock::new(run_definition);
+
+        match &self.kind {
+            Kind::Run => &RUN,
+            Kind::Subcommand { definition } => definition,
+        }
     }
 
     pub fn is_run(&self) -> bool {
-        self.kind == Kind::Run
+        matches!(self.kind, Kind::Run)
     }
 
     /// The name of the subcommand, or `None` for `tasklock --name NAME COMMAND`.
     pub fn subcommand_name(&self) -> Option<&str> {
         match self.kind {
             Kind::Run => None,
-            Kind::Subcommand => Some(self.definition.get_name()),
+            Kind::Subcommand { .. } => Some(self.parser.get_name()),
         }
     }
 
     pub fn uses_store(&self) -> bool {
-        !WITHOUT_STORE.contains(&self.definition.get_name())
+        !WITHOUT_STORE.contains(&self.parser.get_name())
     }
 
     /// The options whose `TASKLOCK_*` environment variables are read.
     pub fn variables(&self) -> impl Iterator<Item = &'static RunOption> {
-        let mut groups = self.definition.get_groups();
+        let mut groups = self.parser.get_groups();
         let acts_on_own_lock = groups.any(|group| group.get_id() == OWN_LOCK);
         let name_and_token = acts_on_own_lock.then_some([&options::NAME, &options::TOKEN]);
         options::with_variable().chain(name_and_token.into_iter().flatten())
     }
 
     /// Parses `args`, which don't include the name of the subcommand.
-    pub(super) fn parse(&self, args: &[OsString]) -> Result<Parsed, UsageError> {
-        let explain = |error| UsageError::new(&error, &self.parser(), args);
-        let Some(name) = self.subcommand_name() else {
-            let raw = self.parser().try_get_matches_from(args).map_err(explain)?;
-            let typed = Command::Run(RunArgs::from_arg_matches(&raw).map_err(explain)?);
-            return Ok(Parsed { typed, raw });
-        };
+    pub(super) fn parse(&mut self, args: &[OsString]) -> Result<Parsed, UsageError> {
+        match self.kind {
+            Kind::Run => self.parse_run(args),
+            Kind::Subcommand { .. } => self.parse_subcommand(args),
+        }
+    }
+
+    fn parse_run(&mut self, args: &[OsString]) -> Result<Parsed, UsageError> {
+        let matches = self.parser.try_get_matches_from_mut(args);
+
+        let explain = |error| UsageError::new(&error, &self.parser, args);
+        let raw = matches.map_err(explain)?;
+        let typed = Command::Run(RunArgs::from_arg_matches(&raw).map_err(explain)?);
+        Ok(Parsed { typed, raw })
+    }
+
+    fn parse_subcommand(&self, args: &[OsString]) -> Result<Parsed, UsageError> {
+        let explain = |error| UsageError::new(&error, &self.parser, args);
 
         // `Command::from_arg_matches` needs the subcommand's name to pick the enum variant.
-        let name_and_args = [&[name.into()], args].concat();
+        let name_and_args = [&[self.parser.get_name().into()], args].concat();
         let mut matches = program()
-            .subcommand(self.parser())
+            .subcommand(self.parser.clone())
             .try_get_matches_from(name_and_args)
             .map_err(explain)?;
         let mut typed = Command::from_arg_matches(&matches).map_err(explain)?;
         let (_name, raw) = matches.remove_subcommand().unwrap_or_default();
 
-        if let Some(operand) = name_option::operand(&self.definition) {
+        if let Some(operand) = name_option::operand(self.definition()) {
             let names = name_option::values(&raw, operand.get_id().as_str());
             if let (ArgAction::Set, [_, extra, ..]) = (operand.get_action(), &names[..]) {
-                return Err(usage::extra_name(extra, &self.definition));
+                return Err(usage::extra_name(extra, self.definition()));
             }
             name_option::apply(&mut typed, &names);
         }
@@ -137,16 +148,15 @@ impl Syntax {
     }
 
     pub(super) fn scan(&self, args: &[OsString]) -> Scan {
-        Scan::new(&self.parser(), args)
+        Scan::new(&self.parser, args)
     }
+}
 
-    /// The definition plus the options that the help leaves out: clap's own, such as `--help`, and
-    /// the `--name` of a subcommand.
-    fn parser(&self) -> clap::Command {
-        let mut parser = name_option::declare(self.definition().clone());
-        parser.build();
-        parser
-    }
+fn run_definition() -> clap::Command {
+    RunArgs::augment_args(program())
+        .version(env!("CARGO_PKG_VERSION"))
+        .about(topics::RUN.summary)
+        .override_usage(RUN_USAGE)
 }
 
 /// The top-level clap definition with all the subcommands. It leaves out the options for running a
