@@ -215,7 +215,7 @@ fn mistyped_subcommand(args: &[OsString], position: usize) -> Option<UsageError>
     let word = args[position]
         .to_str()
         .filter(|word| guess::is_word(word))?;
-    let hint = guess::subcommand(word);
+    let hint = guess::subcommand_hint(word);
 
     // If the word resembles no subcommand, assume it's a program when it follows options or is
     // followed by `--name`.

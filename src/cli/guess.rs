@@ -1,32 +1,154 @@
-//! Works out which subcommand someone meant when they typed one that doesn't exist.
+//! Works out what someone meant when they typed a subcommand or an option that doesn't exist.
 
+use clap::Arg;
+
+use self::Equivalent::{Advice, Subcommand};
+use self::Scope::{In, WithOption};
 use super::topics::{ALIASES, SUBCOMMANDS};
 use crate::output::spelling::closest;
 
+/// What tasklock has in place of another tool's subcommand.
+enum Equivalent {
+    Subcommand(&'static str),
+    Advice(&'static str),
+}
+
 /// Subcommand names from other tools, each paired with its tasklock equivalent.
-const SYNONYMS: [(&str, &str); 10] = [
-    ("kill", "stop"),
-    ("cancel", "stop"),
-    ("abort", "stop"),
-    ("log", "logs"),
-    ("tail", "logs"),
-    ("ps", "list"),
-    ("exec", "run"),
-    ("lock", "acquire"),
-    ("unpause", "resume"),
-    ("statistics", "stats"),
+const FOREIGN_SUBCOMMANDS: &[(&str, Equivalent)] = &[
+    ("kill", Subcommand("stop")),
+    ("cancel", Subcommand("stop")),
+    ("abort", Subcommand("stop")),
+    ("log", Subcommand("logs")),
+    ("tail", Subcommand("logs")),
+    ("ps", Subcommand("list")),
+    ("exec", Subcommand("run")),
+    ("lock", Subcommand("acquire")),
+    ("unpause", Subcommand("resume")),
+    ("statistics", Subcommand("stats")),
+    (
+        "who",
+        Advice("tasklock list --held shows who holds each lock"),
+    ),
+    (
+        "wait",
+        Advice("to wait for a lock, use tasklock --name NAME --wait 10m COMMAND"),
+    ),
 ];
 
-/// Returns the subcommand that the user probably meant, if `word` is a synonym or a typo.
-pub(super) fn subcommand(word: &str) -> Option<&'static str> {
-    let word = word.to_lowercase();
-    if let Some((_, subcommand)) = SYNONYMS.iter().find(|(synonym, _)| *synonym == word) {
-        return Some(subcommand);
-    }
+/// An option that people know from other tools.
+struct ForeignOption {
+    names: &'static [&'static str],
+    scope: Scope,
+    hint: &'static str,
+}
 
+/// The command lines on which a hint can be followed.
+enum Scope {
+    /// A run or any subcommand, provided that it has this long option.
+    WithOption(&'static str),
+    /// These subcommands.
+    In(&'static [&'static str]),
+}
+
+/// The first entry that applies is used.
+const FOREIGN_OPTIONS: &[ForeignOption] = &[
+    ForeignOption {
+        names: &["--timeout"],
+        scope: WithOption("max-runtime"),
+        hint: "--max-runtime limits the command, and --wait the wait for the lock",
+    },
+    ForeignOption {
+        names: &["--skip-exit-code"],
+        scope: WithOption("conflict-exit-code"),
+        hint: "--conflict-exit-code N sets the exit code of a skipped run",
+    },
+    ForeignOption {
+        names: &["--message", "-m"],
+        scope: WithOption("reason"),
+        hint: "--reason TEXT tells others why the lock is taken",
+    },
+    ForeignOption {
+        names: &["--max"],
+        scope: WithOption("slots"),
+        hint: "--slots N limits the number of parallel runs, and --max-runtime their duration",
+    },
+    ForeignOption {
+        names: &["--password"],
+        scope: WithOption("url"),
+        hint: "put the password in the URL, as in TASKLOCK_URL=redis://:PASSWORD@HOST",
+    },
+    ForeignOption {
+        names: &["--retry", "--retries"],
+        scope: WithOption("command"),
+        hint: "--wait DUR waits for the lock, and -c 'job || { sleep 30; job; }' retries a job",
+    },
+    ForeignOption {
+        names: &["--retry", "--retries"],
+        scope: In(&["acquire"]),
+        hint: "--wait DUR waits for the lock",
+    },
+    ForeignOption {
+        names: &["-o", "--output", "--format"],
+        scope: WithOption("json"),
+        hint: "for JSON, use --json",
+    },
+    ForeignOption {
+        names: &["-o", "--output", "--format"],
+        scope: WithOption("report"),
+        hint: "for JSON, use --report FILE in a run, or --json after a subcommand",
+    },
+    ForeignOption {
+        names: &["--watch"],
+        scope: In(&["status", "list", "history", "stats"]),
+        hint: "repeat the command with watch, as in: watch tasklock list",
+    },
+    ForeignOption {
+        names: &["-f", "--follow", "--watch"],
+        scope: In(&["logs"]),
+        hint: "to follow the output, run: watch tasklock logs NAME",
+    },
+];
+
+impl Scope {
+    fn includes(&self, definition: &clap::Command) -> bool {
+        match self {
+            WithOption(name) => documented_options(definition).any(|option| option == *name),
+            In(subcommands) => subcommands.contains(&definition.get_name()),
+        }
+    }
+}
+
+/// Says what to use instead of `word`, if it is another tool's subcommand or a typo.
+pub(super) fn subcommand_hint(word: &str) -> Option<String> {
+    let word = word.to_lowercase();
     let names = SUBCOMMANDS.iter().map(|(name, _)| *name);
     let aliases = ALIASES.iter().map(|(alias, _)| *alias);
-    closest(&word, names.chain(aliases))
+
+    let subcommand = match FOREIGN_SUBCOMMANDS.iter().find(|(name, _)| *name == word) {
+        Some((_, Advice(advice))) => return Some((*advice).to_owned()),
+        Some((_, Subcommand(subcommand))) => *subcommand,
+        None => closest(&word, names.chain(aliases))?,
+    };
+    Some(format!("did you mean tasklock {subcommand}?"))
+}
+
+/// Says what to use instead of `typed`, if it is another tool's option or a typo.
+pub(super) fn option_hint(typed: &str, definition: &clap::Command) -> Option<String> {
+    let foreign = FOREIGN_OPTIONS
+        .iter()
+        .find(|option| option.names.contains(&typed) && option.scope.includes(definition));
+    if let Some(foreign) = foreign {
+        return Some(foreign.hint.to_owned());
+    }
+
+    let similar = closest(typed.strip_prefix("--")?, documented_options(definition))?;
+    Some(format!("did you mean --{similar}?"))
+}
+
+/// The long options that a hint may name. Nobody could look up what a hidden option does.
+fn documented_options(definition: &clap::Command) -> impl Iterator<Item = &str> {
+    let documented = definition.get_arguments().filter(|arg| !arg.is_hide_set());
+    documented.filter_map(Arg::get_long)
 }
 
 /// Whether `arg` is a plain word, and so could be a subcommand. Returns false for paths and for

@@ -5,10 +5,10 @@
 
 use std::ffi::{OsStr, OsString};
 
-use clap::Arg;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-use super::options::{MAX_RUNTIME, TOKEN};
+use super::guess;
+use super::options::TOKEN;
 use super::problem::{Problem, context, invalid_byte, join_list, problem};
 use super::scan::Operand;
 use crate::model::Failure;
@@ -16,7 +16,6 @@ use crate::model::pasted::{
     describe as describe_typographic_character, plain as replace_typography,
 };
 use crate::model::printable::user_value;
-use crate::output::spelling::closest;
 
 /// A mistake in the arguments.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -168,11 +167,8 @@ pub(super) fn missing_pause_time() -> UsageError {
     }
 }
 
-pub(super) fn unknown_subcommand(word: &str, suggestion: Option<&str>) -> UsageError {
-    let hint = match suggestion {
-        Some(subcommand) => format!("did you mean tasklock {subcommand}?"),
-        None => "see tasklock --help".to_owned(),
-    };
+pub(super) fn unknown_subcommand(word: &str, hint: Option<String>) -> UsageError {
+    let hint = hint.unwrap_or_else(|| "see tasklock --help".to_owned());
     UsageError::UnknownSubcommand {
         word: user_value(word),
         hint,
@@ -218,18 +214,7 @@ fn unknown_option_hint(argument: &str, definition: &clap::Command) -> String {
         return format!("it has {character}");
     }
 
-    // Other tools use this name for either kind of time limit.
-    let has = |key| definition.get_arguments().any(|arg| arg.get_id() == key);
-    if argument == "--timeout" && has(MAX_RUNTIME.key) {
-        return "--max-runtime limits the command, and --wait the wait for the lock".to_owned();
-    }
-
-    let options = definition.get_arguments().filter_map(Arg::get_long);
-    let typed = argument.strip_prefix("--");
-    match typed.and_then(|typed| closest(typed, options)) {
-        Some(option) => format!("did you mean --{option}?"),
-        None => see_help(definition),
-    }
+    guess::option_hint(argument, definition).unwrap_or_else(|| see_help(definition))
 }
 
 fn see_help(definition: &clap::Command) -> String {

@@ -1,6 +1,7 @@
 //! The commands that people guess, and the hints that they get along the way.
 
 use rstest::rstest;
+use tasklock::cli::Syntax;
 
 use crate::support::pty::Terminal;
 use crate::support::{Host, Job, LockFiles, Redis, Store, TASKLOCK};
@@ -111,6 +112,57 @@ fn a_wrong_guess_leads_to_the_right_command() {
     }
 }
 
+#[test]
+fn a_habit_from_another_tool_gets_one_line_that_names_our_way() {
+    let host = Host::new(LockFiles);
+    for (args, fragment) in [
+        ("--name a --skip-exit-code 0 true", "--conflict-exit-code N"),
+        ("--name a --message hi true", "--reason TEXT"),
+        ("pause a 1h -m hi", "--reason TEXT"),
+        ("--name a --max 3 true", "--slots N"),
+        ("--name a --password secret true", "redis://:PASSWORD@HOST"),
+        ("list --password=secret", "redis://:PASSWORD@HOST"),
+        ("--name a --retry 3 true", "-c 'job || { sleep 30; job; }'"),
+        ("--name a --retries=3 true", "--wait DUR"),
+        ("acquire a --retry 3", "(--wait DUR waits for the lock)"),
+        ("status a -o json", "use --json"),
+        ("list -ojson", "use --json"),
+        ("--name a -o json true", "--report FILE"),
+        ("status a --watch", "watch tasklock list"),
+        ("logs -f a", "watch tasklock logs NAME"),
+        ("who a", "tasklock list --held"),
+        ("wait a", "--name NAME --wait 10m COMMAND"),
+        // These subcommands would refuse the advice.
+        ("status a --message hi", "(see tasklock status --help)"),
+        ("resume a -o json", "(see tasklock resume --help)"),
+        ("stop a -f", "(see tasklock stop --help)"),
+    ] {
+        host.tasklock(args)
+            .run()
+            .expect_error(64, fragment)
+            .expect_not_printed("secret");
+    }
+}
+
+#[test]
+fn a_typo_leads_to_an_option_unless_that_option_is_hidden() {
+    let host = Host::new(LockFiles);
+
+    for subcommand in ["run", "history"] {
+        let syntax = Syntax::subcommand(subcommand).unwrap_or_else(Syntax::run);
+        for option in syntax.definition().get_arguments() {
+            let Some(name) = option.get_long() else {
+                continue;
+            };
+
+            let typo = host.tasklock(&format!("{subcommand} --{name}x")).run();
+
+            let is_suggested = typo.stderr.contains(&format!("did you mean --{name}?"));
+            assert_eq!(is_suggested, !option.is_hide_set(), "{typo}");
+        }
+    }
+}
+
 /// `release` only frees the caller's own lock, and otherwise exits with 79. Tokens exist only in
 /// Redis.
 #[rstest]
@@ -143,6 +195,9 @@ fn a_waiter_in_redis_shows_its_position() {
     let mut first = waiter().start();
     first.wait_for_stderr("; position 1 in the queue");
     let mut second = waiter().env("TERM", "xterm").on_terminal();
+    second.resize(24, 80);
+    second.wait_for("(#2, ");
+    second.resize(24, 200);
     second.wait_for("; position 2 in the queue");
 }
 
