@@ -3,8 +3,9 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use super::{held, host, paused_and_held};
+use super::{held, holder, host, paused_and_held};
 use crate::model::duration::{show_age, show_duration};
+use crate::model::printable::{escape, width};
 use crate::model::{Holder, LockName, Queued};
 
 /// Says what keeps a waiter from getting the lock.
@@ -16,9 +17,67 @@ pub fn queued(queue: &Queued) -> String {
     }
 }
 
-/// The progress line that a waiter shows at a terminal, as in
+/// Like [`queued`], but only says who and why, as in `held by root@web3 (nightly)`.
+fn queued_briefly(queue: &Queued) -> String {
+    let (who, reason) = match (&queue.pause, &queue.held) {
+        (Some(pause), _) => (format!("paused by {}", escape(&pause.who)), &pause.reason),
+        (None, Some(slot)) => {
+            let state = if slot.reserved_for.is_some() {
+                "reserved"
+            } else {
+                "held"
+            };
+            (format!("{state} by {}", holder(slot)), &slot.holder.reason)
+        }
+        (None, None) => return queued(queue),
+    };
+
+    match reason {
+        Some(reason) => format!("{who} ({})", escape(reason)),
+        None => who,
+    }
+}
+
+/// The progress line that a waiter shows at a terminal. If the details don't fit into `columns`, they
+/// make way for the holder and the reason, as in
+/// `waiting for "backup" (#3, 9m48s left): held by root@web3 (nightly)`.
+pub fn wait(
+    name: &LockName,
+    queue: &Queued,
+    waited: Duration,
+    left: Option<Duration>,
+    columns: usize,
+) -> String {
+    let detailed = wait_in_detail(name, queue, waited, left);
+    if width(&detailed) <= columns {
+        return detailed;
+    }
+
+    let time = match left {
+        Some(left) => format!("{} left", show_duration(left)),
+        None => format!("{} so far", show_age(waited)),
+    };
+    let progress = match queue.position {
+        Some(position) => format!("#{position}, {time}"),
+        None => time,
+    };
+    let obstacle = queued_briefly(queue);
+
+    let with_name = format!("waiting for \"{name}\" ({progress}): {obstacle}");
+    if width(&with_name) <= columns {
+        return with_name;
+    }
+    format!("waiting ({progress}): {obstacle}")
+}
+
+/// Returns a line such as
 /// `waiting for "backup": 12s so far, 9m48s left; position 3 in the queue; held by …`.
-pub fn wait(name: &LockName, queue: &Queued, waited: Duration, left: Option<Duration>) -> String {
+fn wait_in_detail(
+    name: &LockName,
+    queue: &Queued,
+    waited: Duration,
+    left: Option<Duration>,
+) -> String {
     let mut text = format!("waiting for \"{name}\": {} so far", show_age(waited));
     if let Some(left) = left {
         text += &format!(", {} left", show_duration(left));
@@ -70,7 +129,7 @@ mod tests {
             };
             let waited = Duration::from_secs(12);
             let left = Duration::from_secs(588);
-            wait(&"backup".parse().unwrap(), &queued, waited, Some(left))
+            wait(&"backup".parse().unwrap(), &queued, waited, Some(left), 200)
         };
         let start = "waiting for \"backup\": 12s so far, 9m48s left; ";
         let held = line(1, Some(Slot::default()));

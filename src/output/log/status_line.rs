@@ -21,9 +21,13 @@ pub fn show(text: &str) {
         return;
     }
 
+    stderr::write_status_line(&cut(text, columns(), '…'));
+}
+
+/// How wide the status line may be.
+pub fn columns() -> usize {
     // Leave the last column empty, because some terminals wrap as soon as it is written to.
-    let columns = terminal_width(io::stderr()) - 1;
-    stderr::write_status_line(&cut(text, columns, '…'));
+    terminal_width(io::stderr()) - 1
 }
 
 /// Erases the status line, unless tasklock has been moved to the background.

@@ -69,6 +69,7 @@ impl WaitLog {
             queued,
             now.since(queued_at),
             time_left,
+            status_line::columns(),
         ));
     }
 

@@ -135,6 +135,33 @@ fn a_terminal_shows_one_status_line_that_is_updated_and_finally_erased(
     }
 }
 
+#[rstest]
+fn a_terminal_of_80_columns_shows_who_is_in_the_way_and_why(
+    #[values(LockFiles, Redis)] store: Store,
+    #[values("db", "deploy-production-eu-west")] lock: &str,
+) {
+    let host = Host::new(store);
+    let expect_shown = |text| {
+        let waiter = host.tasklock(&format!("--name {lock} --wait 30m true"));
+        let mut terminal = waiter.env("TERM", "xterm").on_terminal();
+        terminal.resize(24, 80);
+        terminal.wait_for(text);
+        terminal.type_keys(CTRL_C);
+        terminal.wait();
+    };
+
+    let step = format!("--name {lock} --step-of 1 --holder gitlab-runner@ci-7 --reason");
+    let holder = Job::start(host.tasklock(&step).arg("pipeline 4711"));
+    expect_shown(" left): held by gitlab-runner@ci-7 (pipeline 4711)");
+
+    holder.succeed();
+    expect_shown(" left): reserved by gitlab-runner@ci-7 (pipeline 4711)");
+
+    let pause = host.tasklock(&format!("pause {lock} 1h"));
+    pause.run().expect_code(0);
+    expect_shown(" left): paused by ");
+}
+
 /// In the foreground, a waiter keeps erasing and redrawing its status line.
 #[test]
 fn a_waiter_in_the_background_does_not_erase_what_the_user_types() {
