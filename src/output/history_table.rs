@@ -3,7 +3,6 @@
 //! At a terminal, a column appears only if it has something to show. In a pipe, scripts pick fields
 //! by their position, so the columns don't depend on the runs and no cell is blank.
 
-use std::mem;
 use std::time::Duration;
 
 use crate::model::duration::show_duration;
@@ -17,13 +16,14 @@ use crate::output::time::date_time;
 /// Waits shorter than this are left blank, because they are just the latency of the request.
 const MIN_SHOWN_WAIT: Duration = Duration::from_millis(500);
 
-const TERMINAL_COLUMNS: [Column; 7] = [
+const TERMINAL_COLUMNS: [Column; 8] = [
     Column::fixed("STARTED"),
     Column::new("NAME"),
     Column::optional("WAITED"),
     Column::new("TOOK"),
     Column::new("OUTCOME"),
     Column::new("BY"),
+    Column::new("REASON"),
     Column::optional("SKIPPED"),
 ];
 
@@ -88,18 +88,22 @@ impl Timeline {
     }
 }
 
-fn render(mut rows: Vec<HistoryRow>, screen: Screen) -> impl Iterator<Item = String> {
+fn render(rows: Vec<HistoryRow>, screen: Screen) -> Box<dyn Iterator<Item = String>> {
     if screen.is_terminal() {
-        return table::render(&TERMINAL_COLUMNS, rows, screen);
+        return Box::new(table::render(&TERMINAL_COLUMNS, rows, screen));
     }
 
-    for row in &mut rows {
-        let [started, name, waited, took, outcome, by, skipped] = mem::take(&mut row.cells);
-        let [took, outcome, by, skipped, waited] =
-            [took, outcome, by, skipped, waited].map(or_dash);
-        row.cells = [started, name, took, outcome, by, skipped, waited];
+    let rows = rows.into_iter().map(for_pipe).collect();
+    Box::new(table::render(&PIPE_COLUMNS, rows, screen))
+}
+
+fn for_pipe(row: HistoryRow) -> Row<{ PIPE_COLUMNS.len() }> {
+    let [started, name, waited, took, outcome, by, _reason, skipped] = row.cells;
+    let [took, outcome, by, skipped, waited] = [took, outcome, by, skipped, waited].map(or_dash);
+    Row {
+        cells: [started, name, took, outcome, by, skipped, waited],
+        note: row.note,
     }
-    table::render(&PIPE_COLUMNS, rows, screen)
 }
 
 fn or_dash(cell: Styled) -> Styled {
@@ -120,6 +124,8 @@ struct Entry {
     outcome: Styled,
     /// Who started the run or the pause.
     by: String,
+    /// The run's `--reason`. The outcome of a pause or a reservation already includes the reason.
+    reason: Option<String>,
     /// How many other runs were skipped because this run held the lock, and who was skipped last.
     skipped: Option<String>,
     /// The last line that a failed command printed.
@@ -140,6 +146,7 @@ impl Entry {
             took: run.duration_ms.map(Duration::from_millis),
             outcome: Styled::new(describe::outcome(run), Tone::of(run.assessment())),
             by: describe::started_by(&run.holder),
+            reason: run.holder.reason.clone(),
             skipped,
             last_line: describe::last_line(run),
         }
@@ -147,9 +154,9 @@ impl Entry {
 
     /// The entry for a slot that is currently held, or reserved for a pipeline's next step.
     fn current(slot: &Slot) -> Entry {
-        let state = match describe::reservation(slot) {
-            Some(reservation) => format!("reserved {reservation}"),
-            None => "running".to_owned(),
+        let (state, reason) = match describe::reservation(slot) {
+            Some(reservation) => (format!("reserved {reservation}"), None),
+            None => ("running".to_owned(), slot.holder.reason.clone()),
         };
 
         Entry {
@@ -158,6 +165,7 @@ impl Entry {
             took: slot.age(),
             outcome: Styled::new(state, Tone::Running),
             by: describe::started_by(&slot.holder),
+            reason,
             ..Entry::default()
         }
     }
@@ -181,6 +189,7 @@ impl Entry {
             Styled::optional(self.took.map(show_duration)),
             self.outcome,
             Styled::plain(self.by),
+            Styled::optional(self.reason.as_deref().map(escape)),
             Styled::optional(self.skipped),
         ];
         Row {

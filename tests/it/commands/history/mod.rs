@@ -108,3 +108,25 @@ fn the_runs_of_several_locks_are_sorted_by_their_start(#[values(LockFiles, Redis
         .expect_code(0)
         .expect_exact_stdout("no lock found\n");
 }
+
+#[rstest]
+fn the_reason_is_shown_at_a_terminal_but_not_in_a_pipe(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    for reason in ["rollback", "deployment"] {
+        let run = host.tasklock(&format!("--name job --reason {reason} true"));
+        run.run().expect_code(0);
+    }
+
+    for args in ["history job", "history --format table"] {
+        let mut terminal = host.tasklock(args).on_terminal();
+        for text in ["REASON", "  rollback", "  deployment"] {
+            terminal.wait_for(text);
+        }
+
+        let piped = host.tasklock(args).run();
+        piped
+            .expect_code(0)
+            .expect_not_printed("REASON")
+            .expect_not_printed("rollback");
+    }
+}
