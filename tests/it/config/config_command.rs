@@ -248,3 +248,44 @@ fn doctor_warns_about_an_unreadable_system_file() {
     );
     assert!(advice.contains("chmod 640"), "{advice}");
 }
+
+#[test]
+fn a_section_with_a_wildcard_is_said_not_to_be_a_pattern() {
+    let files = ConfigFiles::with_user_file("[lock.\"deploy-*\"]\nwait = 5\n[lock.db]\nwait = 5");
+
+    for args in ["config", "config deploy-web", "doctor"] {
+        files
+            .tasklock(args)
+            .url(&files.local_url())
+            .run()
+            .expect_code(0)
+            .expect_in_stdout("[lock.\"deploy-*\"] is not a pattern")
+            .expect_not_printed("[lock.db] is not");
+    }
+}
+
+#[test]
+fn redis_url_is_mentioned_only_if_it_is_set_and_no_store_is_configured() {
+    let files = ConfigFiles::new();
+    let url = "redis://:hunter2@127.0.0.1:1";
+
+    for args in [
+        "config",
+        "doctor",
+        "--name job --dry-run true",
+        "--name job --require-redis true",
+    ] {
+        let with_variable = files.tasklock(args).env("REDIS_URL", url);
+
+        let finished = with_variable.clone().run();
+        let output = format!("{}{}", finished.stdout, finished.stderr);
+        assert!(output.contains("does not read REDIS_URL"), "{finished}");
+        finished
+            .expect_not_printed("hunter2")
+            .expect_not_printed("127.0.0.1");
+
+        let with_store = with_variable.env("TASKLOCK_URL", files.local_url());
+        with_store.run().expect_not_printed("REDIS_URL");
+        files.tasklock(args).run().expect_not_printed("REDIS_URL");
+    }
+}
