@@ -262,7 +262,7 @@ pub const FORGET: Topic = Topic {
 pub const ACQUIRE: Topic = Topic {
     summary: "Acquire a lock for the rest of a script",
     description: &[
-        "Give either --while, to hold the lock while a script runs, or --ttl, to get a secret \
+        "Give --while to hold the lock while a script runs, or only --ttl to get a secret \
          token for `refresh`, `check` and `release`. `acquire` exits with 75 if it can't get the \
          lock. Options that stop a command, such as --max-runtime, require --while.",
     ],

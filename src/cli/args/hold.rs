@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum, value_parser};
 
 use crate::cli::options::{
-    CONFLICT_EXIT_CODE, ChildArgs, InvalidOption, LogArgs, NAME, RawValues, TOKEN, WaitArgs,
+    CONFLICT_EXIT_CODE, ChildArgs, InvalidOption, LogArgs, NAME, RawValues, TOKEN, TTL, WaitArgs,
 };
 use crate::cli::values;
 use crate::model::{LockName, Token};
@@ -19,7 +19,7 @@ pub(in crate::cli) const OWN_LOCK: &str = "own_lock";
 /// The clap id of `--while`.
 const PROCESS: &str = "process";
 
-/// The clap id of `--ttl`. The `ttl` setting is meant for runs, so it must not apply here.
+/// The clap id of `refresh --ttl`. The `ttl` setting is meant for runs, so it must not apply here.
 const LEASE: &str = "lease";
 
 /// The arguments of `tasklock acquire`.
@@ -33,13 +33,15 @@ pub struct AcquireArgs {
     /// In a shell script, pass `$$`. A background process named `lock-holder` keeps the lock, and
     /// stops the script if the lock is lost.
     #[arg(id = PROCESS, long = "while", value_name = "PID")]
-    #[arg(conflicts_with_all = [LEASE, TOKEN.key, "format", "json"])]
+    #[arg(conflicts_with_all = [TOKEN.key, "format", "json"])]
     pub process: Option<i32>,
 
     /// Hold the lock for DUR and print a token
     ///
-    /// The lock expires unless you renew it with `tasklock refresh`. This option requires Redis.
-    #[arg(id = LEASE, long = "ttl", value_name = "DUR", value_parser = values::at_least_a_second)]
+    /// The lock expires unless you renew it with `tasklock refresh`. A token requires Redis, and
+    /// its ttl has to be on the command line. With --while there is no token, and DUR only says how
+    /// long a crashed host keeps the lock.
+    #[arg(id = TTL.key, long = "ttl", value_name = "DUR", value_parser = values::at_least_a_second)]
     #[arg(required_unless_present = PROCESS)]
     pub ttl: Option<Duration>,
 
@@ -85,7 +87,7 @@ pub struct AcquireArgs {
 
 impl AcquireArgs {
     /// The ids of the options that `acquire -h` shows, apart from those that it shares with a run.
-    pub(in crate::cli) const COMMON: [&str; 2] = [PROCESS, LEASE];
+    pub(in crate::cli) const COMMON: [&str; 2] = [PROCESS, TTL.key];
 
     /// Takes the options that `acquire` shares with a run from `values`.
     pub(in crate::cli) fn read_settings(

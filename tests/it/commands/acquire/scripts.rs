@@ -273,8 +273,8 @@ step.wait()";
         .expect_exact_stdout("waiting\n");
 }
 
-/// `--while PID` holds the lock as long as that process lives. It can't be combined with `--ttl` or
-/// `--token`, which hold the lock without a process.
+/// `--while PID` holds the lock as long as that process lives. It can't be combined with
+/// `--token`, which holds the lock without a process.
 #[test]
 fn an_invalid_use_of_while_is_refused_in_one_line() {
     let host = Host::new(Redis);
@@ -285,7 +285,6 @@ fn an_invalid_use_of_while_is_refused_in_one_line() {
         ("--while=-1", "--while -1: expected a process ID"),
         ("--while", "--while needs a value"),
         ("--while x", "--while \"x\": not a whole number"),
-        ("--while 1 --ttl 5m", "cannot be used with --ttl"),
         ("--while 1 --token 12345678", "cannot be used with --token"),
     ] {
         host.tasklock(&format!("acquire job {options}"))
@@ -306,6 +305,31 @@ fn an_invalid_use_of_while_is_refused_in_one_line() {
         .expect_code(64)
         .expect_in_stderr("remove exec");
     host.expect_free("job");
+}
+
+#[rstest]
+fn the_ttl_that_a_long_kill_after_asks_for_is_accepted(#[values("30s", "5m")] kill_after: &str) {
+    let host = Host::new(Redis);
+    let acquire = format!("tasklock acquire job --while $$ --kill-after {kill_after}");
+    let refused = host.shell(&format!("{acquire}; exit $?")).run();
+    refused.expect_error(64, "use a ttl of at least ");
+    let ttl = refused.stderr.split_whitespace().last().unwrap();
+
+    let script = host.shell(&format!(
+        "{acquire} --ttl {ttl} && tasklock release job; exit $?"
+    ));
+
+    script.run().expect_code(0).expect_exact_stdout("");
+    host.expect_free("job");
+}
+
+#[test]
+fn a_configured_ttl_does_not_request_a_token() {
+    let host = Host::new(Redis);
+
+    let acquire = host.tasklock("acquire job").env("TASKLOCK_TTL", "5m").run();
+
+    acquire.expect_error(64, "missing --while PID or --ttl DUR");
 }
 
 /// With `--ttl` instead of `--while`, there is no process that tasklock could stop at the time limit.
