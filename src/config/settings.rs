@@ -218,14 +218,9 @@ impl Settings {
         self.layers.hook(lock)
     }
 
-    /// How long repeats are held back for `lock`, which may be `None` as for [`Settings::hook`].
-    pub fn notify_interval(&self, lock: Option<&str>) -> Duration {
-        self.layers.notify_interval(lock)
-    }
-
-    /// The changes to make to a hook's environment.
-    pub fn hook_variables(&self) -> Vec<Variable> {
-        [self.exports.clone(), self.layers.hook_variables()].concat()
+    /// The sources that these settings were resolved from.
+    pub fn layers(&self) -> &Layers {
+        &self.layers
     }
 
     /// The hooks of all locks and from all sources, whether or not they apply. The values are secrets.

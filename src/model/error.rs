@@ -59,6 +59,8 @@ pub struct StoreError {
     pub kind: StoreErrorKind,
     /// What went wrong, and with which server or file. It never contains a secret.
     pub message: String,
+    /// Whether the cause lies in the records of the requested lock, so that other locks still work.
+    pub is_about_one_lock: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -134,6 +136,7 @@ impl StoreError {
         StoreError {
             kind,
             message: message.into(),
+            is_about_one_lock: false,
         }
     }
 
@@ -147,7 +150,10 @@ impl StoreError {
             "the records of \"{name}\" are from a later version of tasklock, which this one cannot \
              read: upgrade tasklock on this host"
         );
-        StoreError::new(StoreErrorKind::Misconfigured, message)
+        StoreError {
+            is_about_one_lock: true,
+            ..StoreError::new(StoreErrorKind::Misconfigured, message)
+        }
     }
 
     /// See [`StoreErrorKind::is_transient`].

@@ -11,6 +11,8 @@
 use std::cmp::Reverse;
 use std::env;
 
+use serde::{Deserialize, Serialize};
+
 use crate::model::{LockName, Token};
 
 /// The shortest token prefix that we hide when a message has truncated the token. Shorter prefixes
@@ -18,7 +20,7 @@ use crate::model::{LockName, Token};
 const MIN_FRAGMENT_LENGTH: usize = 4;
 
 /// The tokens to hide in some output. The value of `TASKLOCK_TOKEN` is always one of them.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 pub struct Tokens(Vec<String>);
 
 impl Tokens {

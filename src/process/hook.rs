@@ -74,7 +74,7 @@ impl From<WaitError> for HookError {
 }
 
 impl Hook<'_> {
-    /// Runs the hook and waits for it. The caller must not have a signal inbox open.
+    /// Runs the hook and waits for it.
     ///
     /// If the hook finishes in time, anything that it has left in the background keeps running.
     pub fn run(&self) -> Result<(), HookError> {

@@ -8,8 +8,8 @@ use std::io;
 use anyhow::Result;
 
 use super::acquire::applicant::{Applicant, Prospect};
+use super::result::find_done_by;
 use super::result::report::ReportFile;
-use super::result::{find_done_by, notify};
 use super::setup::plan;
 use crate::cli::RunArgs;
 use crate::config::{Settings, names};
@@ -20,7 +20,7 @@ use crate::model::{
 use crate::output::run::dry_run::{Setup, log_setup, log_verdict, warn_about_truncation};
 use crate::output::store_warning::log_store_warning;
 use crate::sys::descriptor::is_truncated_file;
-use crate::{process, store};
+use crate::{notify, process, store};
 
 pub fn run(args: &RunArgs, settings: &Settings) -> Result<Exit> {
     // This comes first, because with `2>&1` the file is empty only until our first message.

@@ -11,8 +11,8 @@ use super::{Finding, Level, Report};
 use crate::cli::options;
 use crate::config::{Setting, Settings, Source};
 use crate::model::{LockName, printable};
+use crate::notify::Webhook;
 use crate::output::shell;
-use crate::run::result::notify::Webhook;
 
 /// Checks the hook for `lock`. If no lock was named, checks every hook.
 pub(super) fn check(lock: Option<&LockName>, settings: &Settings, report: &mut Report) {
@@ -86,7 +86,7 @@ fn test_command(lock: Option<&str>, settings: &Settings) -> String {
         command += &format!(" --config {}", shell::quote(&config.value));
     }
 
-    if !settings.notify_interval(lock).is_zero() {
+    if !settings.layers().notify_interval(lock).is_zero() {
         command += " --notify-interval 0";
     }
 

@@ -1,22 +1,20 @@
-//! `tasklock status` as a check for a monitoring system. `--alert` sends a failed check to the hook.
+//! `tasklock status` as a check for a monitoring system.
 
 use anyhow::Result;
 
-use super::{Lookup, store_error};
+use super::Lookup;
 use crate::cli::StatusArgs;
 use crate::commands::NO_LOCK_FOUND;
 use crate::commands::client::Client;
-use crate::config::Settings;
 use crate::exit::Code;
 use crate::model::attendance::Attendance;
 use crate::model::duration::millis;
-use crate::model::{Due, Failure, LockName, Status};
+use crate::model::{Due, LockName, Status};
 use crate::output::describe;
 use crate::output::json::LockView;
 use crate::output::nagios::{self, Check, Level};
 use crate::output::stdout::{print_json, print_lines};
 use crate::output::tokens::Tokens;
-use crate::run::result::notify::{self, Problem};
 
 const OVERDUE: &str = "is overdue";
 const UNCHECKED: &str = "could not be checked";
@@ -54,70 +52,7 @@ pub(super) fn print(
     Ok(code)
 }
 
-/// Sends the failed checks to the hook, worst first.
-pub(super) fn alert(
-    args: &StatusArgs,
-    lookups: &[(LockName, Lookup)],
-    settings: &Settings,
-) -> Result<(), Failure> {
-    let mut by_urgency = Vec::from_iter(lookups);
-    by_urgency.sort_by_key(|(_, lookup)| Urgency::of(args, lookup));
-
-    let mut failed = Vec::new();
-    let mut problems = Vec::new();
-    for (name, lookup) in by_urgency {
-        let check = check(args, name, lookup);
-        if check.level == Level::Ok {
-            continue;
-        }
-        failed.push(check);
-
-        // People run the other checks as often as they want to be reminded.
-        if args.late {
-            problems.push(problem(name, lookup, settings));
-        }
-    }
-    notify::check::report(&failed, &problems, store_error(lookups), settings)
-}
-
-/// Identifies the reason why a lock has failed `--late`.
-fn problem(name: &LockName, lookup: &Lookup, settings: &Settings) -> Problem {
-    match lookup {
-        Lookup::Unreadable(error) => Problem::of_store(error, &settings.location, name),
-        Lookup::NoMatch => Problem::no_schedules(name),
-        Lookup::Lock(lock) => match Due::of(lock) {
-            Some(due) => Problem::late(name, due),
-            None => Problem::unscheduled(name, &settings.location),
-        },
-    }
-}
-
-/// The order of the locks in an alert.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Urgency {
-    Unreadable,
-    NeverSucceeded,
-    LastSucceededAt(u64),
-    /// A daemon is running, so at most its standby is missing.
-    Running,
-}
-
-impl Urgency {
-    fn of(args: &StatusArgs, lookup: &Lookup) -> Urgency {
-        match lookup {
-            Lookup::Unreadable(_) => Urgency::Unreadable,
-            Lookup::NoMatch => Urgency::NeverSucceeded,
-            Lookup::Lock(lock) if args.max_age.is_none() && !args.late && lock.is_held() => {
-                Urgency::Running
-            }
-            Lookup::Lock(lock) => lock
-                .last_success
-                .map_or(Urgency::NeverSucceeded, Urgency::LastSucceededAt),
-        }
-    }
-}
-
-fn check<'a>(args: &StatusArgs, name: &'a LockName, lookup: &Lookup) -> Check<'a> {
+pub(super) fn check<'a>(args: &StatusArgs, name: &'a LockName, lookup: &Lookup) -> Check<'a> {
     let (level, verdict, description) = match lookup {
         Lookup::Lock(lock) if args.late => check_schedule(name, lock),
         Lookup::Lock(lock) => {

@@ -1,8 +1,9 @@
 //! `tasklock status`: shows who holds a lock, who is waiting for it, and how the last run finished.
 //!
 //! With `--late`, `--max-age` or `--min-hosts`, it acts as a check for a monitoring system instead. That
-//! part is in `check.rs`.
+//! part is in `check.rs`, and `alert.rs` sends its result to the hook.
 
+pub mod alert;
 mod check;
 
 use anyhow::Result;
@@ -14,13 +15,13 @@ use crate::commands::client::{ALL_LOCKS, Client, Unreadable};
 use crate::config::Settings;
 use crate::exit::Code;
 use crate::model::{Detail, Due, EventCode, Failure, LockName, Status, StoreError};
+use crate::notify::Webhook;
 use crate::output::json::LockView;
 use crate::output::stdout::{print, print_json};
 use crate::output::{describe, tokens};
-use crate::run::result::notify::Webhook;
 
 /// The result of looking up a lock name. A pattern yields one result for each matching lock.
-enum Lookup {
+pub enum Lookup {
     Lock(Box<Status>),
     /// The pattern matches no lock, or with `--late`, none that has a schedule.
     NoMatch,
@@ -47,7 +48,7 @@ pub fn run(args: &StatusArgs, settings: &Settings) -> Result<Code> {
 
     // The alert has to go out even if printing has failed, as it does on a full disk.
     if args.alert {
-        check::alert(args, &lookups, settings)?;
+        alert::send(args, &lookups, settings)?;
     }
     let code = printed?;
 

@@ -9,6 +9,7 @@
 mod lock;
 mod logs;
 mod masking;
+mod report;
 mod run;
 mod statistics;
 
@@ -18,6 +19,7 @@ use serde_json::{Serializer, Value};
 pub use self::lock::{HistoryView, LockView};
 pub use self::logs::LogsView;
 use self::masking::MaskingFormatter;
+pub use self::report::Report;
 pub use self::run::PastRunView;
 pub use self::statistics::StatisticsView;
 use super::tokens::without_tokens;

@@ -84,7 +84,7 @@ where
     }
 
     /// Waits for the hooks, and returns their results in order. Results are missing at the end if
-    /// the messenger has died. The caller must not have a [`SignalInbox`] open.
+    /// the messenger has died.
     ///
     /// Signals are passed on to the messenger, so they limit a hook's time as they do for any hook.
     /// That includes `earlier_signal`, which tasklock has received already, unless it was Ctrl-C.

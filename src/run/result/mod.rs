@@ -1,9 +1,9 @@
-//! Passes on a run's result: to a file (`report.rs`), to the hook (`notify/`), and to the store, which
+//! Passes on a run's result: to a file (`report.rs`), to the hook (`notifier/`), and to the store, which
 //! keeps the command's output (`recorder.rs`).
 //!
 //! Start with [`FinishedRun`]. What counts as a failure is decided in `src/model/outcome`.
 
-pub mod notify;
+pub(super) mod notifier;
 pub(super) mod recorder;
 pub mod report;
 

@@ -6,151 +6,60 @@ use std::os::fd::RawFd;
 use std::path::Path;
 use std::time::Duration;
 
-use jiff::Timestamp;
-use serde::Serialize;
 use tracing::error;
 
 use super::FinishedRun;
 use crate::cli::RunArgs;
 use crate::config::{Layers, Settings};
 use crate::model::duration::millis;
-use crate::model::{
-    EventCode, Failure, Holder, LossCause, Outcome, RunOutcome, Slot, printable, redact,
-};
-use crate::output::json::{self, PastRunView};
+use crate::model::{EventCode, Failure, LossCause, Outcome, RunOutcome, Slot, printable, redact};
+use crate::output::json::{self, Report};
 use crate::output::tokens::Tokens;
 use crate::sys::descriptor::duplicate;
 use crate::sys::file::check_writable;
 use crate::sys::poll;
 
-/// The report's JSON object. Unless noted otherwise, a field that doesn't apply is null.
-#[derive(Debug, Default, Serialize)]
-pub(crate) struct Report<'a> {
-    name: &'a str,
-    outcome: Option<&'static str>,
-    /// Whether the command succeeded, taking `--success-codes` into account. A command that was
-    /// interrupted hasn't succeeded, even if it exited with 0.
-    success: bool,
-    /// Why the run was skipped, or why it lost the lock.
-    cause: Option<String>,
-    child_exit: Option<u8>,
-    child_signal: Option<i32>,
-    /// The fencing token, if the lock was granted.
-    fence: Option<u64>,
-    /// The slot that the run held, if it used `--slots`.
-    slot: Option<u32>,
-    /// The run that was holding the lock, if this run was skipped.
-    holder: Option<&'a Holder>,
-    /// The newer run that stopped this run. The field is omitted if there is no such run.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    replaced_by: Option<&'a Holder>,
-    /// The earlier run that already did the job, if this run was skipped for that reason.
-    /// Otherwise, the field is omitted.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    done_by: Option<PastRunView<'a>>,
-    waited_ms: u64,
-    held_ms: u64,
-    started_at: String,
-    /// The store's URL, without credentials. It is empty if the run failed during setup.
-    store: String,
-}
+pub(crate) fn of_run(run: &FinishedRun<'_>, args: &RunArgs, settings: &Settings) -> Report {
+    let summary = &run.summary;
+    let grant = summary.grant.as_ref();
+    let loss = summary.loss.as_ref();
 
-impl<'a> Report<'a> {
-    pub(crate) fn new(run: &'a FinishedRun<'_>, args: &RunArgs, settings: &Settings) -> Report<'a> {
-        let summary = &run.summary;
-        let grant = summary.grant.as_ref();
-        let loss = summary.loss.as_ref();
+    let cause = match &summary.outcome {
+        Outcome::Skipped(skip) => Some(skip.cause().to_string()),
+        _ => loss.map(|cause| cause.json_name().to_owned()),
+    };
+    let holder = match &summary.outcome {
+        Outcome::Skipped(skip) => skip.held().and_then(Slot::run),
+        _ => None,
+    };
+    let slot = match grant {
+        Some(grant) if args.options.wait.slots.is_some() => Some(grant.slot),
+        _ => None,
+    };
+    let held_for = if grant.is_some() {
+        summary.ran_for
+    } else {
+        Duration::ZERO
+    };
 
-        let cause = match &summary.outcome {
-            Outcome::Skipped(skip) => Some(skip.cause().to_string()),
-            _ => loss.map(|cause| cause.json_name().to_owned()),
-        };
-        let holder = match &summary.outcome {
-            Outcome::Skipped(skip) => skip.held().and_then(Slot::run),
-            _ => None,
-        };
-        let slot = match grant {
-            Some(grant) if args.options.wait.slots.is_some() => Some(grant.slot),
-            _ => None,
-        };
-        let held_for = if grant.is_some() {
-            summary.ran_for
-        } else {
-            Duration::ZERO
-        };
-
-        Report {
-            name: run.plan.claim.name.as_str(),
-            outcome: summary.outcome.json_name(),
-            success: summary.outcome.is_success() && summary.interrupted_by.is_none(),
-            cause,
-            child_exit: summary.command_status.and_then(RunOutcome::code),
-            child_signal: summary.command_status.and_then(RunOutcome::signal),
-            fence: grant.map(|grant| grant.fence.0),
-            slot,
-            holder,
-            replaced_by: loss.and_then(LossCause::replaced_by),
-            done_by: run
-                .done_by
-                .as_ref()
-                .map(|success| PastRunView::new(&success.run)),
-            waited_ms: millis(summary.waited),
-            held_ms: millis(held_for),
-            started_at: rfc_3339(run.started_at),
-            store: settings.location.to_string(),
-        }
-    }
-
-    /// The report for a run that failed before it could request the lock `name`.
-    pub(crate) fn without_run(name: &'a str) -> Report<'a> {
-        Report {
-            name,
-            outcome: RunOutcome::NotStarted.json_name(),
-            started_at: rfc_3339(Timestamp::now()),
-            ..Report::default()
-        }
-    }
-
-    /// What a hook gets from `status --alert`, so that its input always has the same fields.
-    /// `settings` is `None` if they are invalid.
-    pub(crate) fn of_check(name: &'a str, settings: Option<&Settings>) -> Report<'a> {
-        let store = settings.map(|settings| settings.location.to_string());
-        Report {
-            outcome: None,
-            store: store.unwrap_or_default(),
-            ..Report::without_run(name)
-        }
-    }
-
-    /// The report for a run that hasn't finished yet.
-    pub(crate) fn under_way(
-        name: &'a str,
-        started_at: Timestamp,
-        waited: Duration,
-        fence: Option<u64>,
-        settings: &Settings,
-    ) -> Report<'a> {
-        Report {
-            name,
-            fence,
-            waited_ms: millis(waited),
-            started_at: rfc_3339(started_at),
-            store: settings.location.to_string(),
-            ..Report::default()
-        }
-    }
-
-    pub(crate) fn name(&self) -> &str {
-        self.name
-    }
-
-    pub(crate) fn with_outcome(self, outcome: Option<&'static str>) -> Report<'a> {
-        Report { outcome, ..self }
-    }
-
-    /// The report as a line of JSON, with any tokens hidden.
-    fn to_line(&self) -> serde_json::Result<String> {
-        Ok(json::to_line(self)? + "\n")
+    Report {
+        outcome: summary.outcome.json_name().map(str::to_owned),
+        success: summary.outcome.is_success() && summary.interrupted_by.is_none(),
+        cause,
+        child_exit: summary.command_status.and_then(RunOutcome::code),
+        child_signal: summary.command_status.and_then(RunOutcome::signal),
+        fence: grant.map(|grant| grant.fence.0),
+        slot,
+        holder: holder.cloned(),
+        replaced_by: loss.and_then(LossCause::replaced_by).cloned(),
+        done_by: run.done_by.as_ref().map(|success| success.run.clone()),
+        waited_ms: millis(summary.waited),
+        held_ms: millis(held_for),
+        ..Report::new(
+            run.plan.claim.name.as_str(),
+            run.started_at,
+            settings.location.to_string(),
+        )
     }
 }
 
@@ -169,12 +78,7 @@ pub fn write_failed(layers: &Layers, tokens: &Tokens) {
     // The mistake may be a secret in the place of the name.
     let name = layers.raw_lock_name().unwrap_or_default().to_string_lossy();
     let name = tokens.hide(&redact::hide_secrets(&name));
-    file.write(&Report::without_run(&name));
-}
-
-/// Formats a time in UTC, with milliseconds.
-fn rfc_3339(time: Timestamp) -> String {
-    format!("{time:.3}")
+    file.write(&Report::not_started(&name));
 }
 
 /// The report's destination. It is opened before the command starts, so that a bad path is caught
@@ -232,7 +136,7 @@ impl ReportFile {
     }
 
     /// Writes the report. An error is logged, but doesn't change the run's exit code.
-    pub(crate) fn write(self, report: &Report<'_>) {
+    pub(crate) fn write(self, report: &Report) {
         if let Err(error) = self.try_write(report) {
             let error = printable::io_error(&error);
             error!(
@@ -242,11 +146,12 @@ impl ReportFile {
         }
     }
 
-    fn try_write(mut self, report: &Report<'_>) -> io::Result<()> {
+    fn try_write(mut self, report: &Report) -> io::Result<()> {
         if self.needs_truncation {
             self.file.set_len(0)?;
         }
-        self.file.write_all(report.to_line()?.as_bytes())
+        self.file
+            .write_all((json::to_line(report)? + "\n").as_bytes())
     }
 }
 

@@ -86,7 +86,10 @@ impl Error {
 
 impl From<Error> for StoreError {
     fn from(error: Error) -> StoreError {
-        StoreError::new(error.kind(), error.to_string())
+        StoreError {
+            is_about_one_lock: matches!(error, Error::NeedsUpgrade { .. }),
+            ..StoreError::new(error.kind(), error.to_string())
+        }
     }
 }
 

@@ -30,8 +30,7 @@ pub struct FinalWait {
 }
 
 impl FinalWait {
-    /// Starts catching signals. A process can have only one [`SignalInbox`], so the caller must not
-    /// have one open.
+    /// Starts catching signals.
     pub fn begin(time_limit: Option<Duration>) -> io::Result<FinalWait> {
         Ok(FinalWait {
             signals: SignalInbox::open()?,

@@ -56,7 +56,15 @@ impl SignalInbox {
     /// Starts catching signals, so that they no longer terminate or stop the process.
     ///
     /// Signals that were ignored when tasklock started stay ignored, as nohup(1) expects.
+    ///
+    /// Fails with [`io::ErrorKind::ResourceBusy`] if another inbox is open, because that inbox would
+    /// never receive a signal again.
     pub fn open() -> io::Result<SignalInbox> {
+        if HANDLER_FD.load(Ordering::Relaxed) >= 0 {
+            let message = "cannot open a second signal inbox";
+            return Err(io::Error::new(io::ErrorKind::ResourceBusy, message));
+        }
+
         let inbox = SignalInbox::open_after_fork()?;
         inbox.caught.block();
         for signal in inbox.caught.iter() {
@@ -220,4 +228,18 @@ fn read_delivery(mut socket: &UnixStream) -> Option<Delivery> {
         sender: os::sender_of(&info),
         value: os::attached_value(&info),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_second_inbox_is_refused() {
+        // This constructor leaves the signal handlers of the test process alone.
+        let _first = SignalInbox::open_after_fork().unwrap();
+
+        let error = SignalInbox::open().err().unwrap();
+        assert_eq!(error.kind(), io::ErrorKind::ResourceBusy);
+    }
 }

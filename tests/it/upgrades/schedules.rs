@@ -1,8 +1,10 @@
-//! `--schedule` and `--notify-interval`, beside runs of an earlier release that knows neither.
+//! `--schedule` and `--notify-interval`, beside runs of an earlier release.
 
 use rstest::rstest;
 
-use super::versions::{earlier_release_keeps_unknown_fields, earlier_tasklock};
+use super::versions::{
+    Version, earlier_release, earlier_release_keeps_unknown_fields, earlier_tasklock,
+};
 use crate::support::{Host, LockFiles, Redis, Store};
 
 #[rstest]
@@ -37,4 +39,37 @@ fn an_earlier_version_keeps_the_schedule_and_the_reported_problems(
     earlier("--name job true").expect_code(0);
     let check = host.tasklock("status --late").run();
     check.expect_code(0).expect_in_stdout("OK: job");
+}
+
+#[rstest]
+#[ignore = "needs an earlier release: tests/release-checks"]
+fn a_problem_that_one_version_has_reported_is_held_back_by_the_other(
+    #[values(Version::Earlier, Version::Current)] first: Version,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    if earlier_release() < (0, 11) {
+        return;
+    }
+    let host = Host::new(store);
+    let hook = format!("echo $TASKLOCK_EVENT >>{:?}", host.work.file("events"));
+
+    for version in [first, first.other(), first] {
+        for args in [
+            "--name job --schedule 1h --late-after 1ms false",
+            "--name job --record-output ls missing",
+            "--name job ./missing",
+            "--name job --url redis://127.0.0.1:1 --store-timeout 0.2 true",
+            "--name job --url-file missing true",
+            "status --late --alert",
+        ] {
+            version
+                .command(&host, args)
+                .env("TASKLOCK_NOTIFY", &hook)
+                .env("TASKLOCK_NOTIFY_INTERVAL", "12h")
+                .run();
+        }
+
+        let expected = "failed\nfailed\nfailed\nunavailable\nmisconfigured\noverdue\n";
+        assert_eq!(host.work.read("events"), expected, "{version:?}");
+    }
 }

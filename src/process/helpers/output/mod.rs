@@ -147,7 +147,7 @@ impl Output {
     /// prints the held-back output, so this call blocks for as long as writing to stderr blocks.
     /// Returns the final tail, if it was wanted.
     ///
-    /// This is a [`FinalWait`], so the caller must not have a signal inbox open.
+    /// This is a [`FinalWait`].
     pub fn finish(self, has_failed: bool) -> Result<Option<Tail>, WaitError> {
         let request = if has_failed {
             Request::FinishAfterFailure

@@ -189,7 +189,13 @@ impl Error {
 
 impl From<Error> for StoreError {
     fn from(error: Error) -> StoreError {
-        StoreError::new(error.kind(), error.to_string())
+        StoreError {
+            is_about_one_lock: matches!(
+                error.without_referrer(),
+                Error::NeedsUpgrade(_) | Error::ForeignKeys { .. }
+            ),
+            ..StoreError::new(error.kind(), error.to_string())
+        }
     }
 }
 

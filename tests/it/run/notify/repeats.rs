@@ -192,6 +192,63 @@ fn the_next_occurrence_is_sent_if_the_sender_has_died(#[values(LockFiles, Redis)
     expect_one_notification(&host, "exit 1");
 }
 
+#[test]
+fn a_run_waits_for_another_sender_on_one_connection_and_does_not_vouch_for_it() {
+    let host = Host::new(Redis);
+    let job = with_interval(&host, "-v --name job false")
+        .env("TASKLOCK_NOTIFY", "echo >sending; exec sleep 1000");
+    let mut redis = redis::Client::open(host.redis().url())
+        .unwrap()
+        .get_connection()
+        .unwrap();
+    let mut count = |field: &str| -> u32 {
+        let info: redis::InfoDict = redis::cmd("INFO").arg("all").query(&mut redis).unwrap();
+        let value: String = info.get(field).unwrap();
+        value
+            .trim_start_matches("calls=")
+            .split(',')
+            .next()
+            .unwrap()
+            .parse()
+            .unwrap()
+    };
+
+    let _sender = job.clone().start();
+    host.work.wait_for_line("sending");
+    let connections = count("total_connections_received");
+    let requests = count("cmdstat_evalsha");
+
+    let waiter = job.start();
+    wait_until!(count("cmdstat_evalsha") >= requests + 10);
+    waiter.signal(Signal::SIGINT);
+
+    // The run itself has a connection, and may have another for Pub/Sub.
+    assert!(count("total_connections_received") <= connections + 3);
+    waiter
+        .wait()
+        .expect_in_stderr("still trying to send")
+        .expect_not_printed("already been reported");
+}
+
+#[test]
+fn a_message_is_remembered_even_if_redis_closes_the_connection_during_the_hook() {
+    let host = Host::new(Redis);
+    let hook = format!("{RECORDING_HOOK}; until [ -e go ]; do sleep 0.02; done");
+    let job = with_interval(&host, "-v --name job false").env("TASKLOCK_NOTIFY", hook);
+    let mut redis = redis::Client::open(host.redis().url()).unwrap();
+
+    let sender = job.clone().start();
+    host.work.wait_for_line("sent");
+    redis::cmd("CLIENT")
+        .arg(&["KILL", "TYPE", "normal"])
+        .exec(&mut redis)
+        .unwrap();
+    host.work.write("go", "");
+    sender.wait().expect_code(1);
+
+    job.run().expect_in_stderr("already been reported");
+}
+
 #[rstest]
 fn only_a_recovery_message_and_forget_reset_the_interval(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);

@@ -2,16 +2,13 @@
 
 use std::time::Duration;
 
-use super::notification::Notification;
 use crate::cli::options::HookSetting;
 use crate::config::Settings;
 use crate::model::{
     Assessment, Claim, Detail, Excerpt, HookEvent, Incident, Status, failures_in_a_row,
 };
+use crate::notify::{Notification, STORE_TIMEOUT_MAX};
 use crate::run::result::FinishedRun;
-
-/// The longest that a request to the store may delay a notification.
-pub(super) const STORE_TIMEOUT_MAX: Duration = Duration::from_secs(2);
 
 /// Fetches the lock's status if a notification needs the number of consecutive failures and we
 /// don't have it yet. That number normally comes in the reply to the release, so it may be missing

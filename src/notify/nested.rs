@@ -4,11 +4,6 @@
 //! run also fails if the inner run is merely skipped or stopped. The outer run can't tell these
 //! cases apart by the exit code, so the inner run leaves a note saying what it has already handled.
 //!
-//! A crash and a recovery are never left out. Each belongs to the history of one lock, and a hook may
-//! route or count its messages by the lock's name. An inner run that fails or is skipped counts as a
-//! failure of the outer lock too, so the outer lock can recover without an earlier alarm. Conversely,
-//! nobody hears of a termination if the outer run has only `--notify`, or if its script carries on.
-//!
 //! A run with a hook collects those notes in a temporary file, and passes the file's
 //! path to its command in [`VARIABLE`]. If a note can't be delivered, for example because the
 //! nested run belongs to another user, the worst that can happen is a duplicate notification.
@@ -16,13 +11,12 @@
 use std::env;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::exit::{Code, Exit};
-use crate::model::{Incident, Plan, Retry, RunOutcome, Summary};
-use crate::run::result::FinishedRun;
+use crate::exit::Exit;
+use crate::model::Incident;
 use crate::sys::scratch_file::{self, SharedFile};
 use crate::sys::spawn::Variable;
 use crate::sys::{Pid, Signal, file};
@@ -36,7 +30,7 @@ const FILE_NAME: &str = "tasklock-notified";
 /// `Exit`, `Loss` and `Outage` too.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Note {
+pub enum Note {
     /// A nested run exited with this status, and has either reported why or had nothing to report.
     Exit(ShellStatus),
     /// The nested run with this PID has written an `Exit` note. If a signal has terminated its job,
@@ -54,7 +48,7 @@ enum Note {
 /// An exit status as a shell reports it: the exit code, or 128 plus the number of a fatal signal.
 /// Statuses are compared in this form because there may be a shell script between the two runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct ShellStatus(i32);
+pub struct ShellStatus(i32);
 
 impl From<Exit> for ShellStatus {
     fn from(exit: Exit) -> ShellStatus {
@@ -83,79 +77,9 @@ impl NestedRuns {
         (VARIABLE.to_owned(), Some(self.notes.path().into()))
     }
 
-    /// Removes the incidents that a nested run has dealt with, and takes over a termination that a
-    /// nested run has left to us.
-    pub fn remove_handled(self, incidents: &mut Vec<Incident>, run: &FinishedRun<'_>) {
-        let notes = read_notes(self.notes.file());
-        let command = run.command_pid.map(Pid::get);
-        let is_command_nested_run = only_runs_tasklock(run.plan)
-            || notes
-                .iter()
-                .any(|note| matches!(note, Note::ExitOf { pid, .. } if Some(*pid) == command));
-
-        // A script may tolerate a nested run's failure, and later fail with the same exit code for
-        // a reason of its own. So a matching status only counts if there is no script in between,
-        // or if it is one of the two codes that hardly any other program uses.
-        let status = run.summary.command_status.map(Exit::from);
-        let is_status_passed_on = status.is_some_and(|status| {
-            let is_distinctive = status == Code::Skipped.into() || status == Code::Lost.into();
-            (is_distinctive || is_command_nested_run) && notes.contains(&Note::Exit(status.into()))
-        });
-
-        // A script also passes a termination on if it exits with the code that stands for the signal.
-        let terminated_by = notes.iter().find_map(|note| match *note {
-            Note::ExitOf { pid, terminated_by } => {
-                let signal = Signal::from_number(terminated_by?);
-                let is_signals_code =
-                    status.map(ShellStatus::from) == Some(Exit::Signal(signal).into());
-                (Some(pid) == command || is_signals_code).then_some(signal)
-            }
-            _ => None,
-        });
-
-        // The nested run can't have told anybody that our job won't be tried again.
-        let has_given_up = matches!(run.summary.retry(run.plan), Some(Retry::OutOfAttempts(_)));
-
-        incidents.retain_mut(|incident| match incident {
-            Incident::CommandFailed(RunOutcome::Timeout) => true,
-            Incident::CommandFailed(_) => match terminated_by {
-                Some(signal) => {
-                    *incident = Incident::Terminated(signal);
-                    true
-                }
-                None => !is_status_passed_on || has_given_up,
-            },
-            Incident::LockLost(_) => !(is_status_passed_on && notes.contains(&Note::Loss)),
-            _ => note_about(incident).is_none_or(|note| !notes.contains(&note)),
-        });
+    pub fn into_notes(self) -> Vec<Note> {
+        read_notes(self.notes.file())
     }
-}
-
-/// Whether the job is one tasklock command. With `-c`, the shell in between only passes its status on.
-fn only_runs_tasklock(plan: &Plan) -> bool {
-    !plan.command.is_compound && Path::new(&plan.claim.holder.command).ends_with("tasklock")
-}
-
-/// Whether an enclosing run is going to report `incident`.
-///
-/// An enclosing run stops its command with SIGTERM, so only that run knows what a termination means.
-/// In an outage, the inner and the outer run both lose their locks. If the outer run notices first,
-/// the inner run ends up both cancelled and without its lock.
-pub fn is_left_to_enclosing_run(incident: &Incident, summary: &Summary) -> bool {
-    let may_be_its_doing = match incident {
-        Incident::Terminated(_) => true,
-        Incident::LockLost(_) => summary.interrupted_by.is_some(),
-        _ => false,
-    };
-    may_be_its_doing && enclosing_path().is_some()
-}
-
-/// The signal that has terminated the job, according to `incidents`.
-pub fn terminated_by(incidents: &[Incident]) -> Option<Signal> {
-    incidents.iter().find_map(|incident| match incident {
-        Incident::Terminated(signal) => Some(*signal),
-        _ => None,
-    })
 }
 
 /// Tells the nearest enclosing run that has a hook not to report this run's `exit` status or the
@@ -178,7 +102,13 @@ pub fn tell_enclosing_run(exit: Exit, terminated_by: Option<Signal>, reported: &
     }
 }
 
-fn note_about(incident: &Incident) -> Option<Note> {
+/// Whether this process is nested in a run that has a hook.
+pub fn has_enclosing_run() -> bool {
+    enclosing_path().is_some()
+}
+
+/// The note that a run leaves after it has reported `incident`.
+pub fn note_about(incident: &Incident) -> Option<Note> {
     match incident {
         Incident::LockLost(_) => Some(Note::Loss),
         Incident::StoreFailed(_) | Incident::RanUnlocked | Incident::SuccessNotRecorded => {

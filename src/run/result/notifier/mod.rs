@@ -1,7 +1,4 @@
-//! `--notify` and `--notify-all`: run a hook when something has happened that a person should know.
-//!
-//! Every incident gives one message, and a healthy system gives none. Where we can't have both, a
-//! duplicate is better than silence.
+//! Decides when a run notifies its hook.
 //!
 //! Most messages are sent after the lock has been released, but three can't wait that long. A job that
 //! crashes every time never reaches its end, and neither does a standby that has taken over, so the
@@ -14,50 +11,28 @@
 //! |---|---|
 //! | `model/outcome/incident.rs` | decides what a run has to report |
 //! | this file | decides when a run sends a message |
-//! | `check.rs` | sends the message of `status --alert` |
-//! | `nested.rs` | keeps nested runs from reporting the same incident |
+//! | `duplicates.rs` | keeps nested runs from reporting the same incident |
 //! | `history.rs` | reads what a message needs from the store, such as the failures in a row |
-//! | `notification.rs` | builds a message |
-//! | `problem.rs`, `repeats.rs` | tell whether a message is a repeat, for `--notify-interval` |
-//! | `delivery.rs` | passes a message to the hook |
-//! | `webhook/` | posts a message if the hook is a URL |
 
-pub mod check;
-mod delivery;
+mod duplicates;
 mod history;
-mod nested;
-mod notification;
-mod problem;
-mod repeats;
-mod webhook;
 
-use std::ffi::OsString;
-use std::fmt::Display;
 use std::slice;
 
 use jiff::Timestamp;
-use tracing::{error, info};
 
-use self::delivery::{Delivery, Recipient, is_in_hook};
-use self::nested::NestedRuns;
-use self::notification::Notification;
-pub use self::problem::Problem;
-use self::repeats::Memory;
-pub use self::webhook::Webhook;
-use super::FinishedRun;
-use super::report::Report;
+use super::{FinishedRun, report};
 use crate::cli::RunArgs;
 use crate::cli::options::HookSetting;
-use crate::config::{Layers, Setting, Settings};
-use crate::exit::{Code, Exit, NothingRun};
-use crate::model::{
-    EventCode, Failure, Grant, HookEvent, Incident, Notice, Plan, RunOutcome, Subscription,
-    Summary, redact,
-};
-use crate::output::log;
-use crate::output::run::alert::{self, Facts};
+use crate::config::Settings;
+use crate::exit::Exit;
+use crate::model::duration::millis;
+use crate::model::{Grant, HookEvent, Incident, Notice, Plan, RunOutcome, Subscription, Summary};
+use crate::notify::nested::{self, NestedRuns};
+use crate::notify::{Dispatch, LONGEST_WAIT, Notification, Recipient, log_result};
+use crate::output::json::Report;
+use crate::output::run::alert::Facts;
 use crate::output::run::describe_process;
-use crate::process::hook::HookError;
 use crate::process::messenger::Messenger;
 use crate::sys::spawn::Variable;
 use crate::sys::{Pid, Signal, Tick};
@@ -65,13 +40,14 @@ use crate::sys::{Pid, Signal, Tick};
 /// Sends the notifications of a run that has a hook.
 pub(crate) struct Notifier<'a> {
     hook: HookSetting<'a>,
+    recipient: Recipient<'a>,
     plan: &'a Plan,
     args: &'a RunArgs,
     settings: &'a Settings,
     started_at: Timestamp,
     waiting_since: Tick,
     /// `None` if the messenger couldn't be started.
-    messenger: Option<Messenger<Notification, Delivery>>,
+    messenger: Option<Messenger<Notification, Dispatch>>,
     /// The incidents that were passed to the messenger, oldest first.
     early_incidents: Vec<Incident>,
     /// When the last reported outage began.
@@ -89,17 +65,20 @@ impl<'a> Notifier<'a> {
         args: &'a RunArgs,
         settings: &'a Settings,
     ) -> Option<Notifier<'a>> {
-        let hook = args.options.output.hook().filter(|_| !is_in_hook())?;
+        let hook = args.options.output.hook()?;
+        let name = &plan.claim.name;
+        let recipient = Recipient::find(settings.layers(), Some(name.as_str()))?
+            .with_store(settings, name.clone());
 
         // The messenger reads the store itself, so that the requests can't delay the job.
-        let messenger =
-            Messenger::spawn(repeats::LONGEST_WAIT, |mut notification: Notification| {
-                history::complete_early_message(&mut notification, &plan.claim, settings);
-                recipient_for_run(hook, plan, settings).notify(notification)
-            });
+        let messenger = Messenger::spawn(LONGEST_WAIT, |mut notification: Notification| {
+            history::complete_early_message(&mut notification, &plan.claim, settings);
+            recipient.dispatch(&notification)
+        });
 
         Some(Notifier {
             hook,
+            recipient,
             plan,
             args,
             settings,
@@ -139,14 +118,16 @@ impl<'a> Notifier<'a> {
 
     fn report_before_command(&mut self, incident: Incident, grant: Option<&Grant>) {
         let name = self.plan.claim.name.as_str();
-        let waited = Tick::now().since(self.waiting_since);
-        let fence = grant.map(|grant| grant.fence.0);
-        let mut report = Report::under_way(name, self.started_at, waited, fence, self.settings);
+        let mut report = Report {
+            fence: grant.map(|grant| grant.fence.0),
+            waited_ms: millis(Tick::now().since(self.waiting_since)),
+            ..Report::new(name, self.started_at, self.settings.location.to_string())
+        };
         if incident.event() == HookEvent::Crashed {
-            report = report.with_outcome(RunOutcome::Vanished.json_name());
+            report.outcome = RunOutcome::Vanished.json_name().map(str::to_owned);
         }
 
-        self.send_early(incident, &Facts::of(self.plan, None), &report);
+        self.send_early(incident, &Facts::of(self.plan, None), report);
     }
 
     /// Reports a failed job whose `leftover` process keeps the lock, possibly for good.
@@ -170,11 +151,11 @@ impl<'a> Notifier<'a> {
         self.send_early(
             incident,
             &facts,
-            &Report::new(&run, self.args, self.settings),
+            report::of_run(&run, self.args, self.settings),
         );
     }
 
-    fn send_early(&mut self, incident: Incident, facts: &Facts<'_>, report: &Report<'_>) {
+    fn send_early(&mut self, incident: Incident, facts: &Facts<'_>, report: Report) {
         let notification = Notification::of_run(
             slice::from_ref(&incident),
             facts,
@@ -190,7 +171,7 @@ impl<'a> Notifier<'a> {
     /// Whether this run's hook has to hear of `incident`.
     fn is_for_hook(&self, incident: &Incident, summary: &Summary) -> bool {
         self.hook.subscription.includes(incident.event())
-            && !nested::is_left_to_enclosing_run(incident, summary)
+            && !duplicates::is_left_to_enclosing_run(incident, summary)
     }
 
     /// Waits for the hooks that are still running, and logs how each has fared. Then corrects the
@@ -221,8 +202,6 @@ impl<'a> Notifier<'a> {
 
 /// Reports the incidents of a finished run, except those that a nested or enclosing run reports.
 /// `exit` is the status that tasklock is about to exit with.
-///
-/// The caller must have closed its signal inbox, because running the hook opens a new one.
 pub(crate) fn after_run(
     notifier: Option<Notifier<'_>>,
     run: &FinishedRun<'_>,
@@ -236,7 +215,7 @@ pub(crate) fn after_run(
         // run not to treat our exit status as a failure.
         let is_problem = |incident: &Incident| Subscription::Problems.includes(incident.event());
         if !incidents.iter().any(is_problem) {
-            nested::tell_enclosing_run(exit, nested::terminated_by(&incidents), &[]);
+            nested::tell_enclosing_run(exit, duplicates::terminated_by(&incidents), &[]);
         }
         return;
     };
@@ -253,9 +232,9 @@ pub(crate) fn after_run(
 
     let mut unreported = incidents.clone();
     if let Some(nested) = notifier.nested.take() {
-        nested.remove_handled(&mut unreported, run);
+        duplicates::remove_handled(&nested.into_notes(), &mut unreported, run);
     }
-    let terminated_by = nested::terminated_by(&unreported);
+    let terminated_by = duplicates::terminated_by(&unreported);
 
     for list in [&mut incidents, &mut unreported] {
         list.retain(|incident| notifier.is_for_hook(incident, &run.summary));
@@ -265,117 +244,16 @@ pub(crate) fn after_run(
         crash_age: status.as_ref().and_then(history::last_crash_age),
         ..Facts::of(run.plan, Some(&run.summary))
     };
-    let report = Report::new(run, args, settings);
+    let report = report::of_run(run, args, settings);
     if let Some(mut notification) =
-        Notification::of_run(&unreported, &facts, &report, &settings.location)
+        Notification::of_run(&unreported, &facts, report, &settings.location)
     {
         notification.failures = history::count_failures(run, status.as_ref());
         notification.output = run.output.clone();
-        if !send(|| recipient_for_run(hook, run.plan, settings).notify(notification)) {
+        if !notifier.recipient.send(&notification) {
             // Nobody has been notified, so give an enclosing run's hook the chance to do it.
             return;
         }
     }
     nested::tell_enclosing_run(exit, terminated_by, &incidents);
-}
-
-/// Runs the hook after `error` has aborted a run, for example because the `--url-file` is missing.
-///
-/// Usage errors don't trigger the hook, because they are usually typos that the user sees right
-/// away.
-pub fn after_error(error: &anyhow::Error, layers: &Layers) {
-    let code = Code::of(error);
-    if code == Code::Usage || is_in_hook() {
-        return;
-    }
-    let Some(name) = layers.lock_name() else {
-        return;
-    };
-    let Some(recipient) = recipient_without_store(Some(name), layers) else {
-        return;
-    };
-
-    let cause = match error.downcast_ref() {
-        Some(NothingRun(cause)) => cause,
-        None => error,
-    };
-    let failure = Failure::config(format!("{cause:#}"));
-    let event = match code {
-        Code::Config | Code::Denied => HookEvent::Misconfigured,
-        _ => HookEvent::Failed,
-    };
-
-    let name = redact::hide_secrets(name);
-    let text = alert::for_error(&name, &failure);
-    let mut notification = Notification::without_run(event, &text, &Report::without_run(&name));
-
-    // A mistake in the settings is the same problem for every job that meets it.
-    let identity = if event == HookEvent::Misconfigured {
-        &failure.message
-    } else {
-        &text
-    };
-    notification.problems.push(Problem::of_error(identity));
-
-    if send(|| recipient.notify(notification)) {
-        nested::tell_enclosing_run(code.into(), None, &[]);
-    }
-}
-
-fn recipient_for_run<'a>(hook: HookSetting<'a>, plan: &Plan, settings: &Settings) -> Recipient<'a> {
-    let name = &plan.claim.name;
-    let memory = Memory::new(hook.command, settings.notify_interval(Some(name.as_str())));
-    Recipient {
-        hook: hook.command,
-        exports: settings.hook_variables(),
-        memory: memory.map(|memory| memory.in_store(name.clone(), settings)),
-    }
-}
-
-/// The hook for `lock` if the settings are too broken to name a store.
-fn recipient_without_store<'a>(lock: Option<&str>, layers: &'a Layers) -> Option<Recipient<'a>> {
-    let hook = &layers.hook(lock)?.value;
-    Some(Recipient {
-        hook,
-        exports: layers.hook_variables(),
-        memory: Memory::new(hook, layers.notify_interval(lock)),
-    })
-}
-
-/// Fails if `hook` is a malformed URL. A real run doesn't check this beforehand, because a broken
-/// hook mustn't keep the job from running.
-pub fn validate(hook: &Setting<OsString>) -> Result<(), Failure> {
-    match Webhook::parse(&hook.value) {
-        Ok(_) => Ok(()),
-        Err(error) => Err(Failure::config(format!(
-            "{}: malformed URL: {error}",
-            hook.origin
-        ))),
-    }
-}
-
-/// Calls `notify` in this process, and returns whether the hook now knows of the problem.
-fn send(notify: impl FnOnce() -> Result<Delivery, HookError>) -> bool {
-    // tasklock's own messages should appear before anything that the hook prints.
-    log::finish();
-    log_result(notify())
-}
-
-/// Logs how a hook has fared, and returns false if it failed.
-fn log_result(result: Result<Delivery, impl Display>) -> bool {
-    match &result {
-        Ok(Delivery::Sent) => info!(
-            event = EventCode::Notified.as_str(),
-            "the --notify hook has succeeded"
-        ),
-        Ok(Delivery::HeldBack) => info!(
-            event = EventCode::NotifyHeldBack.as_str(),
-            "not running the --notify hook: this problem has already been reported (--notify-interval)"
-        ),
-        Err(error) => error!(
-            event = EventCode::NotifyFailed.as_str(),
-            "the --notify hook {error}"
-        ),
-    }
-    result.is_ok()
 }

@@ -4,8 +4,8 @@
 //! into a code block, and zero-width spaces break up whatever could close that block or ping someone.
 
 use crate::model::Excerpt;
+use crate::notify::Notification;
 use crate::output::shell;
-use crate::run::result::notify::notification::Notification;
 
 /// Discord refuses more than 2,000 characters.
 const MAX_BYTES: usize = 1_899;

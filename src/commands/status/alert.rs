@@ -1,0 +1,151 @@
+//! `status --alert`: sends the failed checks to the hook.
+//!
+//! A check covers several locks, so it ignores the hooks in `[lock.NAME]` sections. It takes no lock,
+//! so neither a pause nor an outage can silence it.
+
+use jiff::Timestamp;
+
+use super::check::check;
+use super::{Lookup, store_error};
+use crate::cli::StatusArgs;
+use crate::config::Settings;
+use crate::exit::Code;
+use crate::model::{Due, Failure, HookEvent, Incident, LockName, StoreError};
+use crate::notify::{self, Fingerprint, Message, Notification, Recipient, nested};
+use crate::output::json::Report;
+use crate::output::nagios::{Check, Level};
+use crate::output::run::alert;
+use crate::store::Location;
+
+/// This fails without a usable hook even if all is well, so that the user finds out before the
+/// first alert is lost.
+pub(super) fn send(
+    args: &StatusArgs,
+    lookups: &[(LockName, Lookup)],
+    settings: &Settings,
+) -> Result<(), Failure> {
+    if notify::is_in_hook() {
+        return Ok(());
+    }
+    let recipient = Recipient::find(settings.layers(), None).ok_or_else(|| {
+        Failure::config("--alert needs a hook: set TASKLOCK_NOTIFY, or notify at the top of a configuration file")
+    })?;
+    let recipient = recipient.with_store(settings, LockName::for_alerts());
+    settings.hook(None).map(notify::validate).transpose()?;
+
+    if let Some(alert) = Alert::new(args, lookups, &settings.location)
+        && recipient.send(&alert)
+    {
+        let code = alert
+            .store_error
+            .map_or(Code::Warning, |error| error.kind.into());
+        nested::tell_enclosing_run(code.into(), None, &[]);
+    }
+    Ok(())
+}
+
+/// One message about all the checks that have failed.
+pub struct Alert<'a> {
+    /// Worst first.
+    failed: Vec<FailedCheck<'a>>,
+    /// The command that shows the details for which the message has no room.
+    command: Option<&'static str>,
+    store_error: Option<&'a StoreError>,
+    store: &'a Location,
+}
+
+struct FailedCheck<'a> {
+    check: Check<'a>,
+    /// Only `--late` holds back repeats, because people run the other checks as often as they want to
+    /// be reminded.
+    fingerprint: Option<Fingerprint>,
+}
+
+impl<'a> Alert<'a> {
+    /// Returns `None` if all is well.
+    pub fn new(
+        args: &StatusArgs,
+        lookups: &'a [(LockName, Lookup)],
+        store: &'a Location,
+    ) -> Option<Alert<'a>> {
+        let mut by_urgency = Vec::from_iter(lookups);
+        by_urgency.sort_by_key(|(_, lookup)| Urgency::of(args, lookup));
+
+        let mut failed = Vec::new();
+        for (name, lookup) in by_urgency {
+            let check = check(args, name, lookup);
+            if check.level != Level::Ok {
+                let fingerprint = args.late.then(|| fingerprint(name, lookup, store));
+                failed.push(FailedCheck { check, fingerprint });
+            }
+        }
+
+        (!failed.is_empty()).then(|| Alert {
+            failed,
+            command: args.late.then_some("tasklock status --late"),
+            store_error: store_error(lookups),
+            store,
+        })
+    }
+}
+
+impl Message for Alert<'_> {
+    fn fingerprints(&self) -> Vec<&Fingerprint> {
+        Vec::from_iter(self.failed.iter().flat_map(|failed| &failed.fingerprint))
+    }
+
+    fn compose(&self, is_news: impl Fn(&Fingerprint) -> bool) -> Notification {
+        let news = self
+            .failed
+            .iter()
+            .filter(|failed| failed.fingerprint.as_ref().is_none_or(&is_news));
+        let checks = Vec::from_iter(news.map(|failed| &failed.check));
+
+        let is_overdue = checks.iter().any(|check| check.level == Level::Warning);
+        let event = match self.store_error {
+            Some(error) if !is_overdue => Incident::StoreFailed(error.clone()).event(),
+            _ => HookEvent::Overdue,
+        };
+
+        let worst = checks.first().map_or("", |check| check.name.shown());
+        let report = Report::new(worst, Timestamp::now(), self.store.to_string());
+        Notification::new(event, &alert::for_checks(&checks, self.command), report)
+    }
+}
+
+/// Identifies the reason why a lock has failed `--late`.
+fn fingerprint(name: &LockName, lookup: &Lookup, store: &Location) -> Fingerprint {
+    match lookup {
+        Lookup::Unreadable(error) => Fingerprint::of_store(error, store, name),
+        Lookup::NoMatch => Fingerprint::no_schedules(name),
+        Lookup::Lock(lock) => match Due::of(lock) {
+            Some(due) => Fingerprint::late(name, due.counted_from),
+            None => Fingerprint::unscheduled(name, store),
+        },
+    }
+}
+
+/// The order of the locks in an alert.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+enum Urgency {
+    Unreadable,
+    NeverSucceeded,
+    LastSucceededAt(u64),
+    /// A daemon is running, so at most its standby is missing.
+    Running,
+}
+
+impl Urgency {
+    fn of(args: &StatusArgs, lookup: &Lookup) -> Urgency {
+        match lookup {
+            Lookup::Unreadable(_) => Urgency::Unreadable,
+            Lookup::NoMatch => Urgency::NeverSucceeded,
+            Lookup::Lock(lock) if args.max_age.is_none() && !args.late && lock.is_held() => {
+                Urgency::Running
+            }
+            Lookup::Lock(lock) => lock
+                .last_success
+                .map_or(Urgency::NeverSucceeded, Urgency::LastSucceededAt),
+        }
+    }
+}

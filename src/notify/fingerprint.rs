@@ -1,0 +1,221 @@
+//! Decides which occurrences count as the same problem for `--notify-interval`.
+
+use serde::{Deserialize, Serialize};
+use sha1_smol::Sha1;
+
+use crate::model::{Claim, FailureKind, Incident, LockName, StoreError, StoreErrorKind};
+use crate::store::Location;
+
+/// Identifies a problem.
+#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Fingerprint {
+    pub(super) scope: Scope,
+    /// Equal for all occurrences of the problem, on every host and in every version. Only a digest of
+    /// it is stored.
+    identity: String,
+}
+
+/// Who has to agree that a problem was reported.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub enum Scope {
+    /// All hosts, through the store.
+    Store,
+    /// The runs of one user on one host, because the store is out of reach or has no such lock.
+    Host,
+}
+
+impl Fingerprint {
+    /// Returns `None` for good news. `retry` is the value of `TASKLOCK_RETRY`.
+    pub fn of_incident(
+        incident: &Incident,
+        claim: &Claim,
+        retry: Option<&str>,
+        store: &Location,
+    ) -> Option<Fingerprint> {
+        let mut program = &claim.holder.command;
+        let what = match incident {
+            Incident::Recovered(_) => return None,
+            Incident::StoreFailed(error) => {
+                return Some(Fingerprint::of_store(error, store, &claim.name));
+            }
+            Incident::RanUnlocked => {
+                return Some(Fingerprint::of_host(["unlocked", &store.to_string()]));
+            }
+            Incident::WaitingForStore(_) => {
+                return Some(Fingerprint::of_host(["waiting", &store.to_string()]));
+            }
+            Incident::SuccessNotRecorded => {
+                return Some(Fingerprint::of_host(["unrecorded", &store.to_string()]));
+            }
+
+            Incident::CommandFailed(outcome) => serde_json::to_string(outcome).unwrap_or_default(),
+            Incident::NotStarted(failure) => format!("not started {}", failure_name(failure.kind)),
+            Incident::LockLost(cause) => format!("lost {}", cause.json_name()),
+            Incident::Terminated(signal) => format!("terminated {signal}"),
+            Incident::LastAttemptCrashed => "last attempt crashed".to_owned(),
+            Incident::PreviousRunCrashed(slot) => {
+                program = &slot.holder.command;
+                "crashed".to_owned()
+            }
+        };
+        Some(Fingerprint::new(
+            Scope::Store,
+            [&what, program, retry.unwrap_or_default()],
+        ))
+    }
+
+    /// A request for the lock `name` has failed.
+    pub fn of_store(error: &StoreError, store: &Location, name: &LockName) -> Fingerprint {
+        let lock = if error.is_about_one_lock {
+            name.as_str()
+        } else {
+            ""
+        };
+        Fingerprint::of_host([store_error_name(error.kind), &store.to_string(), lock])
+    }
+
+    /// The settings are invalid, or another error has aborted tasklock. The `message` names the file and
+    /// the line, so it is the same for all the jobs that one mistake affects.
+    pub fn of_error(message: &str) -> Fingerprint {
+        Fingerprint::of_host(["error", message])
+    }
+
+    /// A job is late, counting from this time. If it succeeds and is late again, that is a new problem.
+    pub fn late(name: &LockName, counted_from: u64) -> Fingerprint {
+        Fingerprint::new(
+            Scope::Store,
+            ["late", name.as_str(), &counted_from.to_string()],
+        )
+    }
+
+    /// No lock that matches `pattern` has a schedule, as in a new setup.
+    pub fn no_schedules(pattern: &LockName) -> Fingerprint {
+        Fingerprint::new(Scope::Store, ["no schedules", pattern.as_str()])
+    }
+
+    /// A lock that the check names has no schedule that this host can read.
+    pub fn unscheduled(name: &LockName, store: &Location) -> Fingerprint {
+        Fingerprint::of_host(["unscheduled", &store.to_string(), name.as_str()])
+    }
+
+    pub(super) fn digest(&self) -> String {
+        digest(self.identity.as_bytes())
+    }
+
+    fn of_host<const N: usize>(parts: [&str; N]) -> Fingerprint {
+        Fingerprint::new(Scope::Host, parts)
+    }
+
+    fn new<const N: usize>(scope: Scope, parts: [&str; N]) -> Fingerprint {
+        Fingerprint {
+            scope,
+            identity: parts.join("\n"),
+        }
+    }
+}
+
+/// These names are part of stored digests, so they must never change.
+fn failure_name(kind: FailureKind) -> &'static str {
+    match kind {
+        FailureKind::Usage => "Usage",
+        FailureKind::Config => "Config",
+        FailureKind::Busy => "Busy",
+        FailureKind::NotHeld => "NotHeld",
+        FailureKind::Unresponsive => "Unresponsive",
+        FailureKind::CommandNotFound => "CommandNotFound",
+        FailureKind::CommandNotExecutable => "CommandNotExecutable",
+        FailureKind::System => "System",
+    }
+}
+
+/// These names are part of stored digests, so they must never change.
+fn store_error_name(kind: StoreErrorKind) -> &'static str {
+    use StoreErrorKind as Kind;
+    match kind {
+        // One outage shows as a refused connection, a timeout and a server that is loading, in turn.
+        Kind::Unavailable
+        | Kind::Closed
+        | Kind::Silent
+        | Kind::ReadOnly
+        | Kind::Moving
+        | Kind::Resolving
+        | Kind::UnknownError => "unavailable",
+        Kind::NotReplicated => "NotReplicated",
+        Kind::NotRecorded => "NotRecorded",
+        Kind::Denied => "Denied",
+        Kind::NoPermission => "NoPermission",
+        Kind::Misconfigured => "Misconfigured",
+        Kind::UnknownCommand => "UnknownCommand",
+        Kind::WrongType => "WrongType",
+        Kind::UnknownScript => "UnknownScript",
+        Kind::Bug => "Bug",
+    }
+}
+
+pub(super) fn digest(bytes: &[u8]) -> String {
+    const LENGTH: usize = 12;
+
+    let mut hex = Sha1::from(bytes).digest().to_string();
+    hex.truncate(LENGTH);
+    hex
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::{Failure, RunOutcome, Token};
+    use crate::sys::Signal;
+
+    /// Otherwise, hosts with different versions would each report the same problem.
+    #[test]
+    fn the_digests_are_those_of_version_0_11() {
+        let name: LockName = "job".parse().unwrap();
+        let store = Location::Local(None);
+        let mut claim = Claim::for_held_lock(name.clone(), Token::random().unwrap());
+        claim.holder.command = "dump".to_owned();
+        let of =
+            |incident| Fingerprint::of_incident(&incident, &claim, Some("no"), &store).unwrap();
+
+        let not_found = Failure::new(FailureKind::CommandNotFound, "");
+        let outage = StoreError::new(StoreErrorKind::Closed, "");
+        let denied = StoreError::new(StoreErrorKind::Denied, "");
+        let too_new = StoreError::needs_upgrade("job");
+
+        for (fingerprint, digest) in [
+            (
+                of(Incident::CommandFailed(RunOutcome::Exit(3))),
+                "1366d4e25cff",
+            ),
+            (
+                of(Incident::CommandFailed(RunOutcome::Signal(9))),
+                "36aff71065f9",
+            ),
+            (
+                of(Incident::CommandFailed(RunOutcome::Timeout)),
+                "ccc3e3615307",
+            ),
+            (of(Incident::NotStarted(not_found)), "6eb2dd585e6b"),
+            (of(Incident::Terminated(Signal::TERM)), "dadee47715d9"),
+            (of(Incident::LastAttemptCrashed), "aa5e686ae41e"),
+            (
+                of(Incident::PreviousRunCrashed(Box::default())),
+                "a3b2447070ee",
+            ),
+            (of(Incident::RanUnlocked), "681183f28ea6"),
+            (of(Incident::SuccessNotRecorded), "b02df348f54a"),
+            (
+                of(Incident::WaitingForStore(outage.clone())),
+                "8241929233ee",
+            ),
+            (of(Incident::StoreFailed(outage)), "bf5b878cf3b0"),
+            (of(Incident::StoreFailed(denied)), "749bcb75ef5f"),
+            (of(Incident::StoreFailed(too_new)), "c1a9fa18c317"),
+            (Fingerprint::of_error("typo"), "79f69ff99359"),
+            (Fingerprint::late(&name, 1000), "c3f81db663b2"),
+            (Fingerprint::no_schedules(&name), "1d5d43d1389e"),
+            (Fingerprint::unscheduled(&name, &store), "4af7d632d319"),
+        ] {
+            assert_eq!(fingerprint.digest(), digest, "{:?}", fingerprint.identity);
+        }
+    }
+}

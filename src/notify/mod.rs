@@ -1,0 +1,35 @@
+//! `--notify` and `--notify-all`: tell a hook when something has happened that a person should know.
+//!
+//! Every problem gives one message, and a healthy system gives none. Where we can't have both, a
+//! duplicate is better than silence.
+//!
+//! Start with [`Recipient`], through which every message is sent. What to send is decided in
+//! `run/result/notifier` for a run, and in `commands/status/alert.rs` for a check.
+//!
+//! | File | What it does |
+//! |---|---|
+//! | `notification.rs` | builds a message |
+//! | `fingerprint.rs` | says which occurrences are the same problem |
+//! | `repeats.rs` | holds back the repeats of a problem, without any I/O of its own |
+//! | `records.rs` | reaches the stores that remember what was sent |
+//! | `delivery.rs` | passes a message to the hook |
+//! | `webhook/` | posts a message if the hook is a URL |
+//! | `aborted.rs` | reports an error that has kept a run or a check from starting |
+//! | `nested.rs` | tells an enclosing run what has been reported |
+
+mod aborted;
+mod delivery;
+mod fingerprint;
+pub mod nested;
+mod notification;
+mod records;
+mod repeats;
+mod webhook;
+
+pub use self::aborted::{Aborted, after_error};
+pub use self::delivery::{Recipient, is_in_hook, log_result, validate};
+pub use self::fingerprint::{Fingerprint, Scope};
+pub use self::notification::Notification;
+pub use self::records::{LONGEST_WAIT, STORE_TIMEOUT_MAX};
+pub use self::repeats::{Dispatch, Message, Records, Repeats};
+pub use self::webhook::Webhook;

@@ -1,0 +1,123 @@
+//! Builds what a hook is told, and hides the secrets in it.
+
+use serde::{Deserialize, Serialize};
+use serde_json::value::{RawValue, to_raw_value};
+
+use super::fingerprint::Fingerprint;
+use super::repeats::Message;
+use crate::model::{Excerpt, HookEvent, Incident, Retry, redact};
+use crate::output::json::{self, Report};
+use crate::output::run::alert::{self, Facts};
+use crate::output::tokens::Tokens;
+use crate::store::Location;
+
+/// One message for the hook. This is plain data, so that it can be passed to the messenger process.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Notification {
+    pub name: String,
+    pub event: HookEvent,
+    /// One line that says what has happened.
+    pub text: String,
+    /// The value of `TASKLOCK_RETRY`.
+    pub retry: Option<String>,
+    /// What `--notify-interval` goes by. A message without fingerprints is never held back.
+    pub fingerprints: Vec<Fingerprint>,
+    /// The length of the current or just ended series of failures, or `None` if the store wasn't
+    /// reached.
+    pub failures: Option<u32>,
+    /// The recorded output of a failed command, which is already masked. It stays out of `text` and
+    /// `json`, because hooks forward those to places where the output may not belong.
+    pub output: Excerpt,
+    /// The secrets in the report, which include the `tokens`, are hidden by [`Notification::json`].
+    report: Report,
+    tokens: Tokens,
+}
+
+/// The JSON on a hook's standard input.
+#[derive(Serialize)]
+struct HookInput<'a> {
+    #[serde(flatten)]
+    report: &'a Report,
+    event: HookEvent,
+    retry: Option<&'a str>,
+    /// The text is masked already, and a raw value isn't masked again.
+    text: Box<RawValue>,
+}
+
+impl Notification {
+    /// Describes a problem that was found without requesting a lock.
+    pub fn new(event: HookEvent, text: &str, report: Report) -> Notification {
+        Notification::hiding(Tokens::default(), event, text, report)
+    }
+
+    /// Describes a run's `incidents`. Returns `None` if there are none.
+    pub fn of_run(
+        incidents: &[Incident],
+        facts: &Facts<'_>,
+        report: Report,
+        store: &Location,
+    ) -> Option<Notification> {
+        let event = incidents.iter().map(Incident::event).min()?;
+        let text = alert::for_run(incidents, facts);
+        let retry = facts.summary.and_then(|summary| summary.retry(facts.plan));
+        let retry = retry.map(retry_name);
+
+        let claim = &facts.plan.claim;
+        let fingerprints = incidents
+            .iter()
+            .filter_map(|incident| Fingerprint::of_incident(incident, claim, retry, store));
+        Some(Notification {
+            retry: retry.map(str::to_owned),
+            fingerprints: fingerprints.collect(),
+            ..Notification::hiding(Tokens::of(&claim.token), event, &text, report)
+        })
+    }
+
+    /// The line for the hook's standard input.
+    pub(super) fn json(&self) -> serde_json::Result<String> {
+        let input = HookInput {
+            report: &self.report,
+            event: self.event,
+            retry: self.retry.as_deref(),
+            text: to_raw_value(&self.text)?,
+        };
+        Ok(json::to_line_with(&input, |text| without_secrets(text, &self.tokens))? + "\n")
+    }
+
+    fn hiding(tokens: Tokens, event: HookEvent, text: &str, report: Report) -> Notification {
+        Notification {
+            name: without_secrets(&report.name, &tokens),
+            event,
+            text: without_secrets(text, &tokens),
+            retry: None,
+            fingerprints: Vec::new(),
+            failures: None,
+            output: Excerpt::default(),
+            report,
+            tokens,
+        }
+    }
+}
+
+/// A notification is sent whole if any of its problems is news.
+impl Message for Notification {
+    fn fingerprints(&self) -> Vec<&Fingerprint> {
+        self.fingerprints.iter().collect()
+    }
+
+    fn compose(&self, _is_news: impl Fn(&Fingerprint) -> bool) -> Notification {
+        self.clone()
+    }
+}
+
+fn retry_name(retry: Retry) -> &'static str {
+    match retry {
+        Retry::ByWaiter => "yes",
+        Retry::NobodyWaits | Retry::OutOfAttempts(_) => "no",
+    }
+}
+
+/// Hides lock tokens and the passwords in URLs.
+fn without_secrets(text: &str, tokens: &Tokens) -> String {
+    redact::hide_credentials(&tokens.hide(text))
+}

@@ -1,0 +1,170 @@
+//! `--notify-interval`: finds out which problems of a message are news, and records that they were
+//! sent. The rules for one record are in `model/outcome/reported.rs`.
+//!
+//! The caller provides the [`Records`] with their clocks, and the way to the hook, so that a test can
+//! play a month in a moment.
+//!
+//! A duplicate is better than silence, so if a record can't be read or written, the problem counts as
+//! news.
+
+use std::collections::HashSet;
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use super::fingerprint::{Fingerprint, Scope, digest};
+use super::notification::Notification;
+use crate::model::{HookEvent, Occurrence, Reported, random_id};
+use crate::output::run::alert;
+
+/// A host's problem is over once nobody has met it for this long. A run that succeeds proves nothing,
+/// because only one shard of a Cluster may be down.
+const HOST_PROBLEM_OVER_AFTER: Duration = Duration::from_mins(30);
+
+/// Something to tell the hook, of which a part may have been sent before.
+pub trait Message {
+    /// The problems in the message. A message without any is never held back.
+    fn fingerprints(&self) -> Vec<&Fingerprint>;
+
+    fn compose(&self, is_news: impl Fn(&Fingerprint) -> bool) -> Notification;
+}
+
+/// Where the reported problems are remembered.
+pub trait Records {
+    /// Applies `change` atomically, passing it the time on the record's clock. It may be called more
+    /// than once. Returns its last result, or `None` if the record is out of reach.
+    fn change<T>(&mut self, scope: Scope, change: impl FnMut(&mut Reported, u64) -> T)
+    -> Option<T>;
+
+    /// Gives another sender a moment to finish. Returns false if we can't wait any longer.
+    fn wait(&mut self) -> bool;
+}
+
+/// What has become of a message whose hook didn't fail.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Dispatch {
+    Sent,
+    /// The hook has already been told of every problem in the message.
+    HeldBack,
+    /// Another process is sending the same problem, and we couldn't wait for its result.
+    LeftToOtherSender,
+}
+
+/// Holds back what one hook has already been told.
+pub struct Repeats<R> {
+    records: R,
+    interval: Duration,
+    /// The start of the IDs of this hook's problems. The hook itself is a secret.
+    prefix: String,
+}
+
+/// What one record says about the problems of a message.
+enum Screening {
+    /// The problems with these IDs are ours to send, and the others are repeats.
+    News(HashSet<String>),
+    OtherSenderIsBusy,
+    OutOfReach,
+}
+
+impl<R: Records> Repeats<R> {
+    pub fn new(hook: &OsStr, interval: Duration, records: R) -> Repeats<R> {
+        Repeats {
+            records,
+            interval,
+            prefix: digest(hook.as_bytes()),
+        }
+    }
+
+    /// Passes `message` to `deliver`, unless all of its problems are repeats.
+    pub fn send<E>(
+        &mut self,
+        message: &impl Message,
+        deliver: impl FnOnce(&Notification) -> Result<(), E>,
+    ) -> Result<Dispatch, E> {
+        let Some(sender) = random_id().ok().filter(|_| !self.interval.is_zero()) else {
+            return deliver(&message.compose(|_| true)).map(|()| Dispatch::Sent);
+        };
+
+        let fingerprints = message.fingerprints();
+        let mut news = HashSet::new();
+        let mut begun = Vec::new();
+        let mut without_news = Dispatch::HeldBack;
+        for scope in [Scope::Store, Scope::Host] {
+            let in_scope = fingerprints.iter().filter(|problem| problem.scope == scope);
+            let occurrences = Vec::from_iter(in_scope.map(|problem| self.occurrence(problem)));
+
+            match self.screen(scope, &occurrences, &sender) {
+                Screening::News(ids) if ids.is_empty() => {}
+                Screening::News(ids) => {
+                    news.extend(ids);
+                    begun.push((scope, occurrences));
+                }
+                Screening::OtherSenderIsBusy => without_news = Dispatch::LeftToOtherSender,
+                Screening::OutOfReach => {
+                    news.extend(occurrences.into_iter().map(|occurrence| occurrence.id))
+                }
+            }
+        }
+        if news.is_empty() && !fingerprints.is_empty() {
+            return Ok(without_news);
+        }
+
+        let mut notification = message.compose(|problem| news.contains(&self.id(problem)));
+        let is_recovery = notification.event == HookEvent::Recovered;
+        if let Some(failures @ 1..) = notification.failures
+            && !is_recovery
+        {
+            notification.text += &alert::failures_in_a_row(failures);
+        }
+        if let Some((scope, _)) = begun.first() {
+            notification.text += &alert::repeats_held_back(self.interval, *scope == Scope::Host);
+        }
+
+        let result = deliver(&notification);
+        for (scope, occurrences) in begun {
+            self.records.change(scope, |reported, now| match result {
+                Ok(()) => reported.confirm(&occurrences, &sender, now),
+                Err(_) => reported.withdraw(&sender),
+            });
+        }
+
+        // The hook has been told that all is well, so the lock's next problem is news again.
+        if is_recovery && result.is_ok() {
+            self.records
+                .change(Scope::Store, |reported, _| reported.reset(&self.prefix));
+        }
+        result.map(|()| Dispatch::Sent)
+    }
+
+    /// If another sender is busy with the same problems, this waits, so that it can take over if that
+    /// sender fails.
+    fn screen(&mut self, scope: Scope, occurrences: &[Occurrence], sender: &str) -> Screening {
+        if occurrences.is_empty() {
+            return Screening::News(HashSet::new());
+        }
+        loop {
+            match self.records.change(scope, |reported, now| {
+                reported.begin_sending(occurrences, sender, now)
+            }) {
+                Some(Some(news)) => return Screening::News(news),
+                Some(None) if self.records.wait() => {}
+                Some(None) => return Screening::OtherSenderIsBusy,
+                None => return Screening::OutOfReach,
+            }
+        }
+    }
+
+    fn occurrence(&self, problem: &Fingerprint) -> Occurrence {
+        Occurrence {
+            id: self.id(problem),
+            interval: self.interval,
+            over_after: (problem.scope == Scope::Host).then_some(HOST_PROBLEM_OVER_AFTER),
+        }
+    }
+
+    fn id(&self, problem: &Fingerprint) -> String {
+        self.prefix.clone() + &problem.digest()
+    }
+}
