@@ -7,14 +7,24 @@ mod background;
 mod token;
 
 use anyhow::Result;
+use tracing::warn;
 
-use crate::cli::AcquireArgs;
+use crate::cli::{AcquireArgs, options};
 use crate::config::Settings;
 use crate::exit::Exit;
-use crate::model::{Claim, Summary};
+use crate::model::{Claim, EventCode, Summary};
 use crate::output::run::closing;
 
 pub fn run(args: &AcquireArgs, settings: &Settings) -> Result<Exit> {
+    if let Some(schedule) = settings.redacted(&options::SCHEDULE) {
+        warn!(
+            event = EventCode::ConfigIgnored.as_str(),
+            "{}: acquire ignores this key (to have status --late watch the script, run the script \
+             under tasklock --name instead)",
+            schedule.origin
+        );
+    }
+
     match args.process {
         Some(pid) => background::hold_while(pid, args, settings),
         None => token::acquire(args, settings),

@@ -1,6 +1,7 @@
 //! `tasklock acquire`, which holds a lock for a token (`--ttl`) or for a process (`--while`).
 
 mod containers;
+mod ignored_keys;
 mod liveness;
 mod scripts;
 mod stopping;
