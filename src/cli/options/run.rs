@@ -144,9 +144,13 @@ options! {
         /// WHEN is the crontab entry's five fields in quotes, as in `'0 7 * * 1-5'`, a shortcut such as
         /// `@daily`, or a period such as `5m`. It doesn't affect locking, and starts nothing.
         ///
-        /// Fields and shortcuts are in the local time zone, unless a zone follows, as in
-        /// `'@daily Europe/Berlin'`. A period counts from the end of the last success. Every request
-        /// with this option stores the schedule with the lock, and only `tasklock forget` removes it.
+        /// Fields and shortcuts are in the cron daemon's time zone, unless a zone follows, as in
+        /// `'@daily Europe/Berlin'`. A `TZ=` line in a crontab doesn't change that zone, but `CRON_TZ=`
+        /// does under cronie and supercronic. The job's local zone applies under other schedulers, and in
+        /// a container whose daemon runs as another user.
+        ///
+        /// A period counts from the end of the last success. Every run with this option stores the
+        /// schedule with the lock, and only `tasklock forget` removes it.
         #[option(SCHEDULE = "schedule", parser = Timetable::from_str,
             value_name = "WHEN", files = OneLock, common)]
         timetable: Option<Timetable>,
