@@ -344,3 +344,32 @@ fn a_redis_user_with_an_earlier_acl_rule_can_pause_and_replace() {
     newer.expect_code(0).expect_exact_stdout("ran\n");
     holder.wait().expect_code(79);
 }
+
+#[test]
+fn the_metrics_are_exported_through_a_fixed_temporary_file() {
+    let host = Host::new(Redis);
+    let entry = crontab_command(include_str!("earlier_manuals/metrics.crontab"));
+    host.tasklock("--name job true").run().expect_code(0);
+
+    cron(&host, &entry).run().expect_code(0).expect_silent();
+
+    let metrics = host.work.read("locks.prom");
+    assert!(
+        metrics.contains("tasklock_held{name=\"job\"} 0\n"),
+        "{metrics}"
+    );
+}
+
+#[test]
+fn a_framework_scheduler_without_an_inner_lock_runs_once_a_minute() {
+    let host = Host::new(Redis);
+    let entry = crontab_command(include_str!("earlier_manuals/framework.crontab"));
+    stub(&host, "date", "echo $MINUTE");
+    stub(&host, "php", "echo $MINUTE >>log");
+
+    for (minute, code) in [("00", 0), ("00", 75), ("01", 0)] {
+        let run = cron(&host, &entry).env("MINUTE", minute).run();
+        run.expect_code(code).expect_silent();
+    }
+    assert_eq!(host.work.read("log"), "00\n01\n");
+}

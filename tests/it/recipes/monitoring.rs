@@ -5,8 +5,8 @@ use nix::sys::signal::Signal;
 use serde_json::json;
 
 use crate::docs::text;
-use crate::recipes::manual::{block, exact_blocks, table_rows, yaml};
-use crate::recipes::shell::{bash, cron, crontab_command, hold, run_bash, stub};
+use crate::recipes::manual::{block, exact_blocks, table_rows};
+use crate::recipes::shell::{bash, hold, run_bash, stub};
 use crate::recipes::transcript::{expect_transcript, shape};
 use crate::support::{Cmd, Host, Job, OwnLock, Redis, Running, process, wait_until};
 
@@ -294,28 +294,6 @@ fn logs_shows_the_failure_and_the_running_job() {
     wait_until!(host.tasklock("logs backup").run().stdout.contains("orders"));
 
     expect_transcript(&host, &block("docs/monitoring.md", "Why did it fail?"));
-}
-
-#[test]
-fn cron_writes_the_metrics_for_prometheus() {
-    let host = host_after_two_successful_backups();
-    let [crontab, rules] = exact_blocks("docs/monitoring.md", "Prometheus");
-    let late_job = "--name late --schedule 1h --late-after 1ms false";
-    host.tasklock(late_job).run().expect_code(1);
-
-    let entry = crontab_command(&crontab);
-    cron(&host, &entry).run().expect_code(0).expect_silent();
-
-    let metrics = host.work.read("locks.prom");
-    assert!(
-        metrics.contains("tasklock_held{name=\"backup\"} 0\n"),
-        "{metrics}"
-    );
-
-    let rules = yaml(&rules);
-    let condition = rules["groups"][0]["rules"][0]["expr"].as_str().unwrap();
-    let firing = condition.replace(" == ", "{name=\"late\"} ");
-    assert!(metrics.lines().any(|sample| sample == firing), "{metrics}");
 }
 
 /// The recipe is `tasklock pause --wait 30m --reason "kernel upgrade" '*' 2h && reboot`.

@@ -4,6 +4,7 @@ use std::fs;
 
 use jiff::Timestamp;
 use nix::sys::signal::Signal;
+use rstest::rstest;
 
 use super::host_with_clock;
 use crate::recipes::manual::{block, exact_blocks, table_rows, yaml};
@@ -12,7 +13,7 @@ use crate::recipes::shell::{
     run_bash, stub, verify_units,
 };
 use crate::support::rights::needs;
-use crate::support::{Host, LockFiles, Redis, wait_until};
+use crate::support::{Host, LockFiles, Redis, Store, wait_until};
 
 /// The entry runs `php artisan schedule:run` with `--min-hold 30m`, and has the minute in the lock's
 /// name.
@@ -43,6 +44,31 @@ fn each_minute_of_a_framework_scheduler_runs_once_despite_a_slow_task() {
         in_minute(minute).run().expect_code(code).expect_silent();
     }
     assert_eq!(host.work.read("log"), "schedule:run\n".repeat(4));
+}
+
+#[rstest]
+fn a_failing_framework_scheduler_has_one_message_and_one_history(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let entry = crontab_command(&block("docs/scheduled-jobs.md", "Framework schedulers"));
+    stub(&host, "date", "echo $MINUTE");
+    stub(&host, "php", "echo no database >&2; exit 3");
+
+    for minute in ["00", "01", "02"] {
+        let run = cron(&host, &entry)
+            .env("MINUTE", minute)
+            .env(
+                "TASKLOCK_NOTIFY",
+                "echo $TASKLOCK_NAME $TASKLOCK_EVENT >>events",
+            )
+            .env("TASKLOCK_NOTIFY_INTERVAL", "12h");
+        run.run().expect_code(3).expect_in_stderr("no database");
+    }
+
+    assert_eq!(host.work.read("events"), "schedule failed\n");
+    let history = host.tasklock("history --json schedule").run();
+    assert_eq!(history.json()["runs"].as_array().unwrap().len(), 3);
 }
 
 /// How Debian's crontab runs the daily scripts.
