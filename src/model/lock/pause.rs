@@ -8,6 +8,10 @@ use super::slot::starts_in_future;
 use crate::model::duration::millis;
 use crate::model::record::{is_default, record};
 
+/// The `who` and `reason` of a recovery pause, as in `lib/recovery.lua`.
+const RECOVERY_WHO: &str = "tasklock";
+const RECOVERY_REASON: &str = "Redis has lost its data";
+
 /// A request to pause a lock. It has a length rather than an end time, because the store's clock may
 /// differ from the caller's.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,6 +78,14 @@ impl Pause {
         shorter.other = None;
         self.other = Some(Box::new(shorter));
         self
+    }
+
+    /// Whether this is a *recovery pause*, which tasklock starts by itself so that the holders can take
+    /// their slots back after Redis has lost data. Unlike a user's pause, it only delays a grant.
+    pub fn is_recovery(&self) -> bool {
+        self.who == RECOVERY_WHO
+            && self.reason.as_deref() == Some(RECOVERY_REASON)
+            && self.other.is_none()
     }
 
     /// The time until the pause expires.

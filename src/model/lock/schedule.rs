@@ -143,8 +143,7 @@ impl Due {
 
         // A pause that is in effect ends in the future, so a paused job isn't late.
         let pause = lock
-            .pause
-            .as_ref()
+            .last_user_pause()
             .filter(|pause| is_plausible(&pause.since));
         let pause_end = pause.map_or(0, |pause| pause.until);
         let is_late = lock.now > at.max(pause_end).saturating_add(schedule.late_after);

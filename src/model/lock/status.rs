@@ -66,6 +66,8 @@ pub struct Status {
     pub skip_tally: SkipTally,
     /// The most recent pause, even if it is over. Use [`Status::paused`] for the current pause.
     pub pause: Option<Pause>,
+    /// If `pause` is a recovery pause, the pause that came before it.
+    pub pause_before_recovery: Option<Pause>,
     pub schedule: Option<Schedule>,
     /// Everyone who has tried to acquire the lock. This is empty with [`Detail::Summary`].
     pub participants: Vec<Participant>,
@@ -111,6 +113,12 @@ impl Status {
     /// The pause that is in effect, if any.
     pub fn paused(&self) -> Option<&Pause> {
         self.pause.as_ref().filter(|pause| !pause.is_over(self.now))
+    }
+
+    /// The most recent pause by a user, even if it is over.
+    pub fn last_user_pause(&self) -> Option<&Pause> {
+        let mut pauses = self.pause.iter().chain(&self.pause_before_recovery);
+        pauses.find(|pause| !pause.is_recovery())
     }
 
     /// The occupied slots, including reserved slots and slots held by other programs.

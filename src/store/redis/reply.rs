@@ -75,7 +75,8 @@ impl ScriptReply {
             sequences,
             skip_tally,
             schedule,
-        ] = <[Value; 13]>::try_from(fields).ok()?;
+            pause_before_recovery,
+        ] = <[Value; 14]>::try_from(fields).ok()?;
 
         let mut sequences: Vec<GrantedSequence> = records(sequences);
         sequences.sort_by(|a, b| a.source.cmp(&b.source));
@@ -89,6 +90,7 @@ impl ScriptReply {
             skip_tally: record(skip_tally).unwrap_or_default(),
             last_success: number(&last_success),
             pause: record(pause),
+            pause_before_recovery: record(pause_before_recovery),
             schedule: record(schedule),
             waiting: number(&waiting),
             waiters: records(waiters),

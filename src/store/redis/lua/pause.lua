@@ -16,6 +16,7 @@
 --- @include "lib/slot"
 --- @include "lib/lock"
 --- @include "lib/queue"
+--- @include "lib/recovery"
 
 --- Whether the pause that is nested in `current` belongs to another user and outlasts `new`.
 local function has_no_room_for(current, new)
@@ -48,12 +49,12 @@ local function begin_pause(keys, pause, length, current, now)
   return pause
 end
 
---- Lifts the current pause, and keeps it as `last_pause` for `tasklock status`.
+--- Lifts the current pause.
 local function end_pause(keys, current, now)
   current['until'] = now
   current.other = nil
   redis.call('HDEL', keys.state, 'pause')
-  redis.call('HSET', keys.state, 'last_pause', cjson.encode(current))
+  save_last_pause(keys, current)
 end
 
 local function main()

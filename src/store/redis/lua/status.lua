@@ -12,7 +12,7 @@
 -- "newer" if only a later version of tasklock may use the lock. Otherwise it is this array, in which
 -- records are JSON:
 --   {limit, skips, success, pause, number of waiters, {waiters}, {runs}, {slots}, {participants},
---    failures in a row, {sequences}, skip tally, schedule}
+--    failures in a row, {sequences}, skip tally, schedule, the pause before a recovery pause}
 
 --- @include "lib/limits"
 --- @include "lib/records"
@@ -22,6 +22,7 @@
 --- @include "lib/history"
 --- @include "lib/participants"
 --- @include "lib/queue"
+--- @include "lib/recovery"
 
 local KEYS_PER_LOCK = 4
 local WAITERS_SHOWN = 100
@@ -127,10 +128,11 @@ local function read_status(keys, request, now)
 
   local failures = failures_in_a_row(keys, newest_run) + #crashes
   local sequences = describe_sequences(sequences_text)
+  local pause_before_recovery = is_recovery_pause(decode(pause)) and last_pause
 
   local entry = {
     limit, skips, success, pause or last_pause, waiter_count, waiters, runs, slots, participants, failures, sequences,
-    tally, schedule,
+    tally, schedule, pause_before_recovery,
   }
   return entry, 1 + #waiters + #runs + #slots + #participants + #sequences
 end

@@ -7,6 +7,7 @@ mod host_names;
 mod key_expiry;
 mod keys;
 mod killed_waiters;
+mod lateness;
 mod name_servers;
 mod queue;
 mod queue_cost;

@@ -28,8 +28,17 @@ fn restore_slots(host: &Host, records: &[String]) {
     }
 }
 
+/// Has a holder of a semaphore with two slots find its record lost, and returns that holder.
+pub(super) fn start_pause(host: &Host) -> Client {
+    let mut holder = host.client("holder").slots(2).holding();
+    host.redis().command(&["DEL", LOCK_KEY]);
+    host.redis().command(&["HDEL", STATE_KEY, "0"]);
+    assert_eq!(holder.refresh(), Refresh::Retaken);
+    holder
+}
+
 /// Makes the recovery pause outlast any delay of the test.
-fn prolong_pause(host: &Host) {
+pub(super) fn prolong_pause(host: &Host) {
     let pause = host.redis().text(&["HGET", STATE_KEY, "pause"]).unwrap();
     let mut pause: Value = serde_json::from_str(&pause).unwrap();
     pause["until"] = (pause["until"].as_u64().unwrap() + 600_000).into();
@@ -115,7 +124,8 @@ fn a_waiter_notices_a_loss_even_if_the_snapshot_shows_a_holder_in_its_way() {
 
     restore_slots(&host, &[snapshot]);
 
-    assert!(exclusive.queue().pause.is_some());
+    exclusive.queue();
+    assert!(exclusive.status().pause.unwrap().is_recovery());
     prolong_pause(&host);
     expect_pause(&mut waiter);
     assert_eq!(second.refresh(), Refresh::Retaken);

@@ -9,8 +9,22 @@ local RECOVERY_PAUSE = 2000
 local RECOVERY_WHO = 'tasklock'
 local RECOVERY_REASON = 'Redis has lost its data'
 
---- Starts the recovery pause and returns it.
+--- Whether `pause`, which may be nil, is a recovery pause that no user's pause has joined.
+local function is_recovery_pause(pause)
+  return pause ~= nil and pause.who == RECOVERY_WHO and pause.reason == RECOVERY_REASON and not pause.other
+end
+
+--- Keeps a user's pause that is over as `last_pause`, because a job isn't late until some time after that pause.
+local function save_last_pause(keys, pause)
+  if next(pause) and not is_recovery_pause(pause) then
+    redis.call('HSET', keys.state, 'last_pause', cjson.encode(pause))
+  end
+end
+
+--- Starts the recovery pause and returns it. No other pause may be in effect.
 local function pause_for_recovery(keys, now)
+  save_last_pause(keys, decode(redis.call('HGET', keys.state, 'pause')))
+
   local pause = {
     since = now,
     ['until'] = now + RECOVERY_PAUSE,

@@ -15,7 +15,7 @@
 --               success            when the last successful run or pipeline finished
 --               success_started    when that run started
 --               once               the results for --once-per, --once-since and --once-key
---               pause, last_pause  the current pause, and the last pause that a user lifted
+--               pause, last_pause  the latest pause, and a user's pause that was lifted or replaced
 --               schedule           when the job is due
 --               reported           the problems whose repeats --notify-interval holds back
 --               last_queued        when a waiter last joined the queue or renewed its place
