@@ -81,7 +81,7 @@ impl WaiterSubscription {
     /// Takes the connection that has just carried a request and subscribes it to `channel`. Any
     /// earlier subscription is kept until then.
     pub fn start(&mut self, route: &mut Route, channel: &str, deadline: Instant) -> Result<()> {
-        use StoreErrorKind::{Closed, Misconfigured, NoPermission, UnknownCommand, UnknownError};
+        use StoreErrorKind::{Closed, Misconfigured};
 
         let address = route.server().address().clone();
         if self.silent_losses >= SILENT_LOSSES_MAX {
@@ -100,10 +100,11 @@ impl WaiterSubscription {
                 partner: Partner::Next,
                 worked_at: Instant::now(),
             },
+            // The server has just run our script, so polling works whatever its reason for refusing
+            // is. For example, Redis 8.8 refuses subscriptions while its memory is full.
+            Err(error) if error.is_reply() => State::Unavailable(address),
             Err(error) => match error.kind() {
-                Misconfigured | NoPermission | UnknownCommand | UnknownError => {
-                    State::Unavailable(address)
-                }
+                Misconfigured => State::Unavailable(address),
                 // Some proxies refuse a command by closing the connection. If the server itself is
                 // down, the next request reports that.
                 Closed => {

@@ -1,5 +1,7 @@
 //! Servers that refuse a command in their own words.
 
+use rstest::rstest;
+
 use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
 use crate::support::sentinel::{Fake, url_of};
@@ -60,14 +62,13 @@ fn a_list_fails_rather_than_leave_out_the_other_nodes_of_a_cluster() {
     }
 }
 
-#[test]
-fn a_waiter_polls_after_any_refusal_of_subscribe() {
+#[rstest]
+#[case::unsupported("-ERR SUBSCRIBE is not supported in cluster mode yet")]
+#[case::memory_is_full("-OOM command not allowed when used memory > 'maxmemory'.")]
+fn a_waiter_polls_after_any_refusal_of_subscribe(#[case] refusal: &str) {
     let server = Server::start();
     let proxy = Proxy::start(server.address());
-    proxy.answer(
-        "SUBSCRIBE",
-        "-ERR SUBSCRIBE is not supported in cluster mode yet",
-    );
+    proxy.answer("SUBSCRIBE", refusal);
     let host = Host::with_url(&proxy.url());
     let job = Job::start(host.tasklock("--name job"));
 
