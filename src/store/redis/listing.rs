@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use redis::{cmd, from_redis_value};
 use wildmatch::WildMatch;
 
-use super::client::{Command, Route};
-use super::error::{Error, Result};
+use super::client::{Command, Connection, Route};
+use super::error::{Error, NetworkError, Result};
 use super::keys::Keyspace;
 use super::reply::ScriptReply;
 use super::request::{self, ScriptRequest};
@@ -24,6 +24,9 @@ const DETAILED_BATCH_SIZE: usize = 10;
 
 /// How many keys the server examines for each `SCAN`.
 const SCAN_COUNT: u32 = 1000;
+
+/// How often a scan may start again on a new connection before the server counts as unreachable.
+const SCAN_RESTARTS_MAX: u32 = 2;
 
 /// Reads the status of one lock. Fails if the lock requires a newer version of tasklock.
 pub fn read_status(
@@ -218,20 +221,35 @@ fn scan_server(
 
     let mut names = Vec::new();
     let mut cursor = 0;
+    let mut restarts = 0;
     loop {
+        let connection = server.connection().map(Connection::id);
         let (next_cursor, keys) = retry_until_resolved(timeout, |deadline| {
             scan_page(server, cursor, &pattern, deadline)
         })?;
         names.extend(keys.iter().filter_map(|key| keyspace.lock_of(key)));
 
-        let is_complete = next_cursor == 0;
+        // A new connection may lead to another server, where the cursor would skip some of the keys.
+        let is_cursor_valid = cursor == 0 || server.connection().map(Connection::id) == connection;
+        let is_complete = is_cursor_valid && next_cursor == 0;
         if is_complete || deadline.is_some_and(|deadline| Tick::now() >= deadline) {
             return Ok(Sample {
                 locks: names,
                 is_complete,
             });
         }
-        cursor = next_cursor;
+
+        if is_cursor_valid {
+            cursor = next_cursor;
+        } else if restarts < SCAN_RESTARTS_MAX {
+            restarts += 1;
+            cursor = 0;
+        } else {
+            return Err(Error::Unreachable {
+                server: Box::new(server.server()),
+                cause: NetworkError::Other("the connection keeps breaking during SCAN".to_owned()),
+            });
+        }
     }
 }
 

@@ -99,14 +99,19 @@ fn a_scan_continues_at_the_largest_cursor() {
     // a request with that cursor gets the final cursor, 0.
     let server = fake_server(|mut stream| {
         let mut request = [0; 1000];
-        let length = stream.read(&mut request).unwrap();
-        let cursor = u64::MAX.to_string();
-        let reply = match str::from_utf8(&request[..length]).unwrap() {
-            request if !request.contains("SCAN") => "-ERR cluster support disabled\r\n".to_owned(),
-            request if request.contains(&cursor) => "*2\r\n$1\r\n0\r\n*0\r\n".to_owned(),
-            _ => format!("*2\r\n${}\r\n{cursor}\r\n*0\r\n", cursor.len()),
-        };
-        stream.write_all(reply.as_bytes()).unwrap();
+        while let Ok(length @ 1..) = stream.read(&mut request) {
+            let cursor = u64::MAX.to_string();
+            let reply = match str::from_utf8(&request[..length]).unwrap() {
+                request if !request.contains("SCAN") => {
+                    return stream
+                        .write_all(b"-ERR cluster support disabled\r\n")
+                        .unwrap();
+                }
+                request if request.contains(&cursor) => "*2\r\n$1\r\n0\r\n*0\r\n".to_owned(),
+                _ => format!("*2\r\n${}\r\n{cursor}\r\n*0\r\n", cursor.len()),
+            };
+            stream.write_all(reply.as_bytes()).unwrap();
+        }
     });
 
     Cmd::tasklock()

@@ -14,4 +14,5 @@ mod queue_cost;
 mod recovery;
 mod refused_commands;
 mod retries;
+mod scanning;
 mod timeouts;
