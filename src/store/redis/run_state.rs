@@ -111,10 +111,6 @@ impl RunState {
 
         // A name that keeps rotating must not keep the run waiting for a holder that is dead.
         self.holder_due_at = self.holder_due_at.or(due_at);
-
-        // The new server never saw our last request. If that counted as a data loss, a rotating name
-        // would pause the lock at every move.
-        self.last_queued = None;
     }
 
     fn awaits_holder(&self) -> bool {
