@@ -417,15 +417,14 @@ impl History {
     }
 
     /// Whether a data loss in Redis may have let `run` take a live holder's slot at `moment`. A run that
-    /// was already waiting has to notice a snapshot, unless there are holders that it didn't watch.
+    /// was already waiting has to notice a snapshot.
     pub(super) fn may_overtake_holder(&self, run: &PlayedRun, moment: Moment) -> bool {
         let snapshot = [Verb::RestoreSnapshot];
-        let has_watched = self.happened(&snapshot, run.launched.round + 1..)
-            && self.runs.iter().all(PlayedRun::is_exclusive);
+        let was_waiting = self.happened(&snapshot, run.launched.round + 1..);
 
         (self.was_affected_by(&[Verb::LoseData], moment, moment)
             && !self.has_ignored_recovery_pause(run))
-            || (self.was_affected_by(&snapshot, moment, moment) && !has_watched)
+            || (self.was_affected_by(&snapshot, moment, moment) && !was_waiting)
     }
 
     /// Whether the waiter `run` got the lock within two seconds of a data loss, which the recovery pause
