@@ -60,6 +60,7 @@ pub struct Queued {
     /// The slot that the run is waiting for. There is none while the lock is being handed over to
     /// another waiter, or if the lock is paused but free.
     pub held: Option<Slot>,
+    /// A recovery pause is only included if the run has found an available slot.
     pub pause: Option<Pause>,
     pub now: u64,
     /// The run's place in the queue, counted from 1, if the store knows it.
@@ -134,6 +135,12 @@ impl Skip {
             self,
             Skip::Held(_) | Skip::Paused { .. } | Skip::WaiterAhead(_)
         )
+    }
+
+    /// Whether only a recovery pause keeps the run from starting. The store hasn't recorded a skip,
+    /// and even a run without `--wait` repeats its request after the pause.
+    pub fn is_delay(&self) -> bool {
+        matches!(self, Skip::Paused { pause, .. } if pause.is_recovery())
     }
 
     /// The reason for the skip without its details, as it appears in records and JSON output.

@@ -25,6 +25,8 @@ pub enum Notice {
         /// status line instead.
         is_due: bool,
     },
+    /// A run without `--wait` sleeps for this long because of a recovery pause.
+    Delayed(Duration),
     /// A waiting run can't reach the store. This notice is sent after every failed attempt.
     WaitingForStore {
         error: StoreError,

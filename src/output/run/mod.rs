@@ -62,6 +62,12 @@ impl RunLog {
                 WaitDisplay::Messages if is_due => self.wait.log_queued(&queued, until),
                 WaitDisplay::Messages => {}
             },
+            Notice::Delayed(delay) => info!(
+                event = EventCode::Waiting.as_str(),
+                left_ms = millis(delay),
+                "waiting {} for \"{name}\": Redis has lost data, and a holder may still come back",
+                show_duration(delay)
+            ),
             Notice::WaitingForStore { error, outage } => self.wait.log_outage(&error, outage),
             Notice::StoreIsBack => info!(
                 target: ALWAYS,

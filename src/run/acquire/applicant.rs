@@ -104,7 +104,8 @@ impl Applicant {
         {
             return Ok(Prospect::Deadlock);
         }
-        if !waits || !reason.is_obstacle() {
+        let would_wait = reason.is_delay() || (waits && reason.is_obstacle());
+        if !would_wait {
             return Ok(Prospect::Verdict(Verdict::Skip(reason)));
         }
 

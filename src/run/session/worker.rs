@@ -301,10 +301,12 @@ fn acquire_after_lookup(
         applicant.attempt(store, attempt.waits, &age, timeout)
     });
 
-    // If the client had to resend the request, the original may still reach the server and take the
+    // If the client had to resend a request, the original may still reach the server and take the
     // lock. A skipped run is about to exit and would never release it, so withdraw the request.
-    let is_skipped = matches!(result, Ok(AttemptOutcome::Replied(Acquire::Skipped(_))));
-    if store.take_lost_reply() && is_skipped {
+    if let Ok(AttemptOutcome::Replied(Acquire::Skipped(skip))) = &result
+        && !skip.is_delay()
+        && store.take_lost_reply()
+    {
         let _ = store.release(applicant.claim(), &ReleaseReason::Cancelled, timeout);
     }
     Reply::Acquired(sent_at, result)

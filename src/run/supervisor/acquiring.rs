@@ -6,8 +6,8 @@ use super::lock::Lock;
 use super::{Action, Cancelling, Context, Event, Phase, Starting, earliest};
 use crate::model::lease::{Lease, RETRY_MAX, RETRY_MIN};
 use crate::model::{
-    Acquire, Attempt, AttemptOutcome, Failure, Grant, Notice, OnUnavailable, Outage, Outcome, Plan,
-    Queued, ReleaseReason, Reply, Skip, StoreError, StoreErrorKind, Wait,
+    Acquire, Attempt, AttemptOutcome, Failure, Grant, Notice, OnUnavailable, Outage, Outcome,
+    Pause, Plan, Queued, ReleaseReason, Reply, Skip, StoreError, StoreErrorKind, Wait,
 };
 use crate::sys::{Signal, Tick};
 
@@ -19,12 +19,18 @@ const TIMEOUTS_PER_LONG_OUTAGE: u32 = 6;
 /// How long to keep trying if the store starts rejecting requests after it has accepted one.
 const REJECTION_GRACE: Duration = Duration::from_mins(1);
 
+/// How long after a recovery pause a run without `--wait` repeats its request. The waiters take their
+/// slots in that time. Otherwise, the run would be skipped for their sake even if there are slots for all.
+const WAITERS_HEAD_START: Duration = Duration::from_millis(250);
+
 /// The state of a run that is waiting for the lock.
 #[derive(Debug)]
 pub struct Acquiring {
     request: Request,
     /// When to stop waiting for the lock or for the store, or `None` if the run waits forever.
     give_up_at: Option<Tick>,
+    /// When a recovery pause first delayed this run, if the run has no `--wait`.
+    delayed_since: Option<Tick>,
     backoff: Backoff,
     rejections: Rejections,
     /// When the current series of failed requests began.
@@ -39,13 +45,15 @@ pub struct Acquiring {
 /// The state of the run's request for the lock.
 #[derive(Debug)]
 enum Request {
-    /// The first attempt, or a retry after an error, is due at this time.
+    /// The first attempt, or a retry after an error or a recovery pause, is due at this time.
     Scheduled(Tick),
     InFlight,
     /// The run is in the queue. It retries after the delay given in the reply, or when it is woken.
     Queued {
         reply: Queued,
         received_at: Tick,
+        /// When the run leaves the queue. A recovery pause postpones this beyond the `--wait` limit.
+        leave_at: Option<Tick>,
     },
 }
 
@@ -67,6 +75,7 @@ impl Acquiring {
         Acquiring {
             request: Request::Scheduled(first_attempt),
             give_up_at: plan.acquire_limit().map(|limit| first_attempt + limit),
+            delayed_since: None,
             backoff: Backoff::new(),
             rejections: Rejections::Fatal,
             outage_since: None,
@@ -80,9 +89,11 @@ impl Acquiring {
         match &self.request {
             Request::Scheduled(time) => Some(*time),
             Request::InFlight => None,
-            Request::Queued { reply, received_at } => {
-                earliest([Some(*received_at + reply.retry_in), self.give_up_at])
-            }
+            Request::Queued {
+                reply,
+                received_at,
+                leave_at,
+            } => earliest([Some(*received_at + reply.retry_in), *leave_at]),
         }
     }
 
@@ -123,8 +134,12 @@ impl Acquiring {
     fn try_again(mut self, cx: &mut Context) -> Phase {
         let waited = cx.elapsed();
 
-        if let Request::Queued { reply, received_at } = &self.request
-            && cx.is_due(self.give_up_at)
+        if let Request::Queued {
+            reply,
+            received_at,
+            leave_at,
+        } = &self.request
+            && cx.is_due(*leave_at)
         {
             // The skip message shows times from the last reply, so adjust them for the time that
             // has passed since then.
@@ -150,6 +165,7 @@ impl Acquiring {
         match reply {
             Acquire::Granted(grant) => self.granted(sent_at, grant, cx),
             Acquire::Queued(reply) => self.queued(reply, cx),
+            Acquire::Skipped(skip) if skip.is_delay() => self.delayed(skip, cx),
             // An earlier request that seemed to fail may have taken the lock, so cancel that
             // request.
             Acquire::Skipped(skip) if self.had_failure => {
@@ -208,11 +224,36 @@ impl Acquiring {
             });
         }
 
+        let mut leave_at = self.give_up_at;
+        if reply.pause.as_ref().is_some_and(Pause::is_recovery) {
+            leave_at = leave_at.map(|time| time + longest_delay(cx.plan()));
+        }
+
         self.backoff = Backoff::for_waiter(&reply);
         self.request = Request::Queued {
             reply,
             received_at: now,
+            leave_at,
         };
+        Phase::Acquiring(self)
+    }
+
+    /// Lets a run without `--wait` sit out a recovery pause, outside the queue.
+    fn delayed(mut self, skip: Skip, cx: &mut Context) -> Phase {
+        let now = cx.now();
+        let limit = *self.delayed_since.get_or_insert(now) + longest_delay(cx.plan());
+        if now >= limit {
+            return Cancelling::begin(Outcome::Skipped(skip), cx);
+        }
+
+        let pause_end = now + skip.pause_left().unwrap_or_default();
+        let retry_at = limit.min(pause_end + WAITERS_HEAD_START);
+        self.request = Request::Scheduled(retry_at);
+
+        // The pause must not use up the time that the run has for reaching the store.
+        self.give_up_at = cx.plan().acquire_limit().map(|limit| retry_at + limit);
+
+        cx.notify(Notice::Delayed(retry_at.since(now)));
         Phase::Acquiring(self)
     }
 
@@ -274,6 +315,12 @@ impl Acquiring {
             cx.notify(notice);
         }
     }
+}
+
+/// How much longer than its `--wait` allows a run may wait because of recovery pauses. Each pause is
+/// short, but one can follow another.
+fn longest_delay(plan: &Plan) -> Duration {
+    plan.claim.ttl.unwrap_or_default()
 }
 
 /// Stops retrying. `--on-unavailable` applies if the store is unavailable, but not to other errors,

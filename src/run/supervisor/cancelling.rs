@@ -21,8 +21,9 @@ pub struct Cancelling {
 impl Cancelling {
     /// Withdraws the request. The run will finish with `outcome` whether or not that works.
     pub fn begin(outcome: Outcome, cx: &mut Context) -> Phase {
-        let reason = match outcome {
+        let reason = match &outcome {
             Outcome::Skipped(Skip::WaitOver { .. }) => ReleaseReason::Skipped,
+            Outcome::Skipped(skip) if skip.is_delay() => ReleaseReason::Skipped,
             _ => ReleaseReason::Cancelled,
         };
         cx.act(Action::Cancel(reason));

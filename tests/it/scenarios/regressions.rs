@@ -182,3 +182,28 @@ fn a_run_that_is_started_after_an_ignored_signal_is_not_cancelled() {
         run b --slots=3 inside=a",
     );
 }
+
+/// In the snapshot, the leases of both `a` and `b` have expired. `c` has seen only one of these holders,
+/// but must take neither slot.
+#[test]
+fn a_waiter_leaves_a_semaphore_to_its_holders_after_a_restart_from_a_snapshot() {
+    play_and_expect_no_broken_rule(
+        "on redis-with-short-leases
+        run a --slots=2
+        run b --slots=2
+        run c --wait --slots=2
+        restore-snapshot",
+    );
+}
+
+/// `a` takes its slot back after the data loss, which starts the recovery pause. `b` arrives during that
+/// pause (`&`), and must get the other slot afterwards instead of being skipped.
+#[test]
+fn a_recovery_pause_does_not_skip_a_run_that_has_a_free_slot() {
+    play_and_expect_no_broken_rule(
+        "on redis
+        run a --slots=2
+        lose-data a &
+        run b --slots=2",
+    );
+}

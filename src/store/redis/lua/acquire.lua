@@ -43,6 +43,8 @@
 --   10. skipped: min_hold(ms)               A minimum hold blocks the run, and no holder does. Runs never
 --                                           wait for a minimum hold. A paused lock can give this reply too.
 --   11. skipped: paused(pause, held, now)   The lock was paused by a user, or because Redis lost data.
+--                                           Such a recovery pause is only reported if a slot is available.
+--                                           No skip is recorded then, because the run will ask again.
 --   12. skipped: held(slot)                 No slot is available.
 --   13. error ERR                           The URL is a Cluster URL, but this is a standalone server.
 --   14. skipped: waiter_ahead(holder)       A slot is available, but it is another waiter's turn. Nested
@@ -214,19 +216,21 @@ local function must_yield_to(waiter, request, vacancy)
   return table_or_empty(waiter.holder).step_of == request.holder.step_of
 end
 
---- Returns the pause that applies to the run, or nil. A recovery pause keeps the lock for its holder, so it
---- doesn't apply to a pipeline that reserved the lock after the pause began. An older reservation may come from
---- a snapshot that lacks the pipeline's running step.
+--- Returns the pause that applies to the run, or nil. A recovery pause only delays a grant, so it doesn't apply
+--- to a run that finds no vacancy. It keeps the lock for its holder, so neither does it apply to a pipeline that
+--- reserved the lock after the pause began. An older reservation may come from a snapshot that lacks the
+--- pipeline's running step.
 local function applicable_pause(pause, vacancy)
-  local is_recovery = pause and pause.who == RECOVERY_WHO and pause.reason == RECOVERY_REASON and not pause.other
-  local is_reserved = vacancy and vacancy.is_reserved
-  if is_recovery and is_reserved and (vacancy.slot.since or 0) >= pause.since then return nil end
+  if not is_recovery_pause(pause) then return pause end
+
+  if not vacancy then return nil end
+  if vacancy.is_reserved and (vacancy.slot.since or 0) >= pause.since then return nil end
   return pause
 end
 
 --- Returns whatever keeps the run from starting right now, as a table with these optional fields:
 ---
----   pause               The pause that is in effect.
+---   pause               The pause that applies to the run.
 ---   occupied            An occupied slot. It only blocks the run if no other slot is available.
 ---   has_lost_data       The holders need time to restore their records.
 ---   has_lost_holder     The lost data includes the grant of the holder that the run has seen.
@@ -240,8 +244,8 @@ local function find_obstacle(keys, request, lock, survey, vacancy, now)
 
   if not vacancy then
     -- The holder in the way may come from a snapshot, and renewing the run's place would hide the loss from the
-    -- other waiters. A reservation is left alone, because a pause would skip the pipeline's next step.
-    obstacle.has_lost_data = survey.running > 0 and has_lost_request(request, lock)
+    -- other waiters. A reservation is left alone, because a pause would delay the pipeline's next step.
+    obstacle.has_lost_data = not lock.pause and survey.running > 0 and has_lost_request(request, lock)
     return obstacle
   end
 
@@ -486,8 +490,9 @@ end
 local function skip(keys, request, obstacle, now)
   if obstacle.queue_front and advance_queue(keys, obstacle.queue_front, now) then wake_nearest_subscribers(keys) end
 
-  -- Only a run that won't wait counts as skipped. Any other run will subscribe and then ask again.
-  if request.mode == 'try' then record_skip(keys, request, obstacle, now) end
+  -- Only a run that won't wait counts as skipped. Any other run will subscribe and then ask again, and every
+  -- run waits for the end of a recovery pause.
+  if request.mode == 'try' and not is_recovery_pause(obstacle.pause) then record_skip(keys, request, obstacle, now) end
   return blocked_by(obstacle, now)
 end
 
@@ -661,10 +666,11 @@ local function main()
 
   if obstacle.has_lost_holder then mark_lost_holder(keys, request.seen, now) end
   if obstacle.has_lost_data then
-    obstacle.pause = pause_for_recovery(keys, now)
+    lock.pause = pause_for_recovery(keys, now)
+    if vacancy then obstacle.pause = lock.pause end
     if request.seen then wake(keys, request.seen.holder.id) end
   end
-  if obstacle.pause then sync_lock_key(keys, obstacle.pause, survey.by_number[0], now) end
+  if lock.pause then sync_lock_key(keys, lock.pause, survey.by_number[0], now) end
 
   local must_subscribe_first = request.mode == 'look' and redis.call('ZCARD', keys.queue) < LONG_QUEUE
   if request.mode == 'try' or must_subscribe_first then

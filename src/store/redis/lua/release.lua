@@ -281,7 +281,9 @@ local function main()
     leave_queue(keys, request.holder.id)
     occupied = find_occupied(keys, request.token, now)
   end
-  record_giving_up(keys, request, slot, {pause = lock.pause, occupied = occupied}, now)
+  local obstacle = {pause = lock.pause, occupied = occupied}
+  if occupied and is_recovery_pause(lock.pause) then obstacle.pause = nil end
+  record_giving_up(keys, request, slot, obstacle, now)
   if keys.released then bar_token(keys, request, mark, slot, is_late) end
 
   if was_forgotten then

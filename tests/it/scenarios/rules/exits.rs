@@ -151,7 +151,9 @@ fn check_skip(history: &History, run: &PlayedRun, cause: &str) -> Verdict {
 
     let has_reason = match cause {
         // Rule 2 checks that the lock was busy.
-        "held" | "reserved" | "paused" => !run.has(Flag::Wait),
+        "held" | "reserved" => !run.has(Flag::Wait),
+        // Only a user's pause skips a run. A recovery pause just delays it.
+        "paused" => !run.has(Flag::Wait) && history.happened(&[Verb::Pause], ..),
         "replaced" => run.replaced_by.is_some(),
         "min_hold" => any_other(&|other| other.has(Flag::MinHold) && may_have_started(other)),
         "outdated" => {

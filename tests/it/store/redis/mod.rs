@@ -12,6 +12,7 @@ mod name_servers;
 mod queue;
 mod queue_cost;
 mod recovery;
+mod recovery_pause;
 mod refused_commands;
 mod retries;
 mod scanning;

@@ -6,13 +6,14 @@
 //!
 //! - The confirmed runs never exceed what the lock allows. With lock files, this holds for all runs.
 //! - A holder loses its lock only if another run was granted the lock while the holder was unconfirmed.
+//! - A writer that a holder keeps out is skipped, instead of being delayed by the recovery pause.
 
 use std::fs;
 
 use proptest::collection::vec;
 use proptest::sample::select;
 use tasklock::config::url::TlsFiles;
-use tasklock::model::{Acquire, Refresh};
+use tasklock::model::{Acquire, Refresh, Skip};
 use tasklock::store::Location;
 
 use super::rules::check_exclusion;
@@ -102,7 +103,14 @@ impl LossyStore<'_> {
         let mut run = Client::new(&self.location, who);
         run.claim.slots = slots;
         run.claim.ancestors = ancestors;
-        if !matches!(run.request(TRY), Acquire::Granted(_)) {
+        let reply = run.request(TRY);
+        if let Acquire::Skipped(Skip::Paused { pause, held, .. }) = &reply {
+            assert!(
+                pause.is_recovery() && (slots > 1 || held.is_none()),
+                "{reply:?}"
+            );
+        }
+        if !matches!(reply, Acquire::Granted(_)) {
             return false;
         }
 

@@ -1,0 +1,124 @@
+//! A recovery pause only delays a grant. `recovery.rs` tests when such a pause begins.
+
+use nix::sys::signal::Signal;
+use rstest::rstest;
+use tasklock::model::{Acquire, Refresh};
+
+use super::recovery::{prolong_pause, start_pause};
+use crate::store::read_record;
+use crate::support::proxy::{Loss, Proxy};
+use crate::support::store::TRY;
+use crate::support::{Host, Redis, wait_until};
+
+#[rstest]
+#[case::without_wait("", false)]
+#[case::with_a_shorter_wait("-q --wait 1s", false)]
+#[case::after_a_lost_reply("", true)]
+fn a_run_with_a_free_slot_starts_after_the_pause(#[case] options: &str, #[case] loses_reply: bool) {
+    let host = Host::new(Redis);
+    let proxy = Proxy::start(host.redis().address());
+    if loses_reply {
+        // This is the request for the status, which the client repeats on a new connection.
+        proxy.lose_reply_to("with_participants", Loss::Cut);
+    }
+    let _holder = start_pause(&host);
+
+    let run = host.tasklock(&format!("--name job --slots 2 {options} true"));
+    run.url(&proxy.url()).run().expect_code(0).expect_silent();
+
+    let slot = read_record(host.redis(), "1");
+    let pause = read_record(host.redis(), "pause");
+    assert!(slot["since"].as_u64().unwrap() >= pause["until"].as_u64().unwrap());
+}
+
+#[rstest]
+fn a_run_that_a_holder_keeps_out_is_skipped_as_held(
+    #[values("", "--wait 2s", "--dry-run")] options: &str,
+) {
+    let host = Host::new(Redis);
+    let _holder = start_pause(&host);
+    prolong_pause(&host);
+
+    let run = host
+        .tasklock(&format!("--name job --ttl 1h {options} true"))
+        .run();
+
+    run.expect_code(75)
+        .expect_in_stderr("held by holder")
+        .expect_not_printed("paused");
+}
+
+#[test]
+fn a_delayed_run_is_skipped_if_the_holder_of_its_slot_comes_back() {
+    let host = Host::new(Redis);
+    let [mut first, mut second] =
+        ["first", "second"].map(|who| host.client(who).slots(2).holding());
+    host.redis().command(&["FLUSHALL"]);
+    assert_eq!(first.refresh(), Refresh::Retaken);
+    prolong_pause(&host);
+
+    let mut run = host.client("run").slots(2);
+    assert!(matches!(run.request(TRY), Acquire::Skipped(skip) if skip.is_delay()));
+    assert_eq!(second.refresh(), Refresh::Retaken);
+
+    run.expect_skipped();
+    assert_eq!(run.status().skips, 1);
+}
+
+#[test]
+fn a_delayed_run_is_neither_queued_nor_counted_as_skipped_and_can_be_interrupted() {
+    let host = Host::new(Redis);
+    let mut holder = start_pause(&host);
+    prolong_pause(&host);
+
+    let mut run = host
+        .tasklock("-v --name job --slots 2 --ttl 1h true")
+        .start();
+    run.wait_for_stderr("a holder may still come back");
+
+    let status = holder.status();
+    assert_eq!((status.waiting, status.skips), (Some(0), 0));
+    run.signal(Signal::SIGTERM);
+    run.wait().expect_signal(Signal::SIGTERM);
+}
+
+#[test]
+fn a_run_is_skipped_if_the_pause_outlasts_its_ttl() {
+    let host = Host::new(Redis);
+    let mut holder = start_pause(&host);
+    prolong_pause(&host);
+
+    let run = host.tasklock("--name job --slots 2 --ttl 3s true").run();
+
+    run.expect_code(75)
+        .expect_in_stderr("Redis has lost its data");
+    wait_until!(holder.status().skips == 1);
+}
+
+#[test]
+fn a_dry_run_only_says_that_it_would_wait() {
+    let host = Host::new(Redis);
+    let _holder = start_pause(&host);
+    prolong_pause(&host);
+
+    let run = host
+        .tasklock("--dry-run --name job --slots 2 --ttl 1h true")
+        .run();
+
+    run.expect_code(75).expect_in_stderr("would wait");
+}
+
+/// The user's pause ends before or after the recovery pause.
+#[rstest]
+fn a_users_pause_skips_a_run_even_during_a_recovery_pause(#[values("5m", "1h")] length: &str) {
+    let host = Host::new(Redis);
+    let _holder = start_pause(&host);
+    prolong_pause(&host);
+    host.tasklock(&format!("pause job {length}"))
+        .run()
+        .expect_code(0);
+
+    let run = host.tasklock("--name job --slots 2 --ttl 1h true").run();
+
+    run.expect_code(75).expect_in_stderr("paused");
+}
