@@ -135,13 +135,10 @@ impl Summary {
             return None;
         }
 
-        // A waiter is only known to do the same job if there is a `--once-*` option and a single slot.
-        let knows_waiters = plan.claim.is_once() && plan.claim.slots == 1;
-
         match self.release.as_ref()? {
             Release::Retried(_) => Some(Retry::ByWaiter),
             Release::OutOfAttempts(attempts) => Some(Retry::OutOfAttempts(*attempts)),
-            Release::Released if knows_waiters => Some(Retry::NobodyWaits),
+            Release::Released if plan.claim.queue_shows_retries() => Some(Retry::NobodyWaits),
             Release::Released | Release::Lost(_) => None,
         }
     }

@@ -94,6 +94,13 @@ impl Claim {
     pub fn is_once(&self) -> bool {
         self.once_per.is_some() || self.once_since.is_some() || self.once_key.is_some()
     }
+
+    /// Whether an empty queue shows that nobody is waiting to retry this job. A waiter is only known
+    /// to do the same job with a `--once-*` option and a single slot. If the run is nested, the other
+    /// hosts may be waiting for the outer lock instead.
+    pub fn queue_shows_retries(&self) -> bool {
+        self.is_once() && self.slots == 1 && self.ancestors.is_empty()
+    }
 }
 
 /// Which older runs have to make way for a run with `--replace`.

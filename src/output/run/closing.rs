@@ -103,13 +103,11 @@ fn log_out_of_attempts(claim: &Claim, attempts: u32) {
 fn describe_next_attempt(summary: &Summary, plan: &Plan) -> String {
     let claim = &plan.claim;
 
-    // Say "no other host is waiting to retry" only if a waiter would be doing the same job, which
-    // requires a `--once-*` option and a single slot.
-    let could_be_retried = claim.is_once() && claim.slots == 1;
-
     match &summary.release {
         Some(Release::Retried(waiters)) => describe::next_runs(waiters, &claim.holder),
-        Some(Release::Released) if could_be_retried => describe::next_runs(&[], &claim.holder),
+        Some(Release::Released) if claim.queue_shows_retries() => {
+            describe::next_runs(&[], &claim.holder)
+        }
         _ => String::new(),
     }
 }

@@ -215,3 +215,38 @@ fn only_the_outer_run_reports_a_sigterm_and_neither_reports_a_stop(
     job.wait().expect_code(79);
     expect_no_notification(&host);
 }
+
+/// Other hosts would wait for the outer lock, where the inner run can't see them.
+#[rstest]
+fn a_nested_run_does_not_claim_that_nobody_will_retry(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let job = "--name b --once-key k --print-failure false";
+
+    let nested = with_notify(&host, &format!("--name a -- tasklock {job}")).run();
+    nested
+        .expect_in_stderr("failed")
+        .expect_not_printed("retry");
+    let notification = expect_one_notification(&host, "exit");
+    assert!(notification["retry"].is_null(), "{notification}");
+    assert!(!notification["text"].as_str().unwrap().contains("retry"));
+
+    with_notify(&host, job)
+        .run()
+        .expect_in_stderr("no other host");
+    assert_eq!(
+        expect_one_notification(&host, "no other host")["retry"],
+        "no"
+    );
+}
+
+#[rstest]
+fn a_nested_run_says_when_it_has_given_up(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let args = "--name a -- tasklock --name b --once-per 1000d false";
+    host.tasklock(args).run().expect_code(1);
+
+    with_notify(&host, args).run().expect_code(1);
+
+    let notification = expect_one_notification(&host, "gave up after 2 attempts");
+    assert_eq!(notification["retry"], "no");
+}
