@@ -7,6 +7,7 @@ use nix::sys::signal::Signal;
 use rstest::rstest;
 
 use super::install::serve_release;
+use crate::recipes::manual::yaml;
 use crate::recipes::shell::{bash, cron, crontab_command, hold, log_lines, run_bash, stub};
 use crate::recipes::transcript::{expect_terminal_transcript, shape};
 use crate::support::redis::Server;
@@ -372,4 +373,23 @@ fn a_framework_scheduler_without_an_inner_lock_runs_once_a_minute() {
         run.expect_code(code).expect_silent();
     }
     assert_eq!(host.work.read("log"), "00\n01\n");
+}
+
+/// The task reports a change unless the standard error has the words "is done".
+#[test]
+fn an_ansible_task_recognises_a_finished_migration_by_the_message() {
+    let host = Host::new(Redis);
+    stub(&host, "migrate.sh", "");
+    let task = &yaml(include_str!("earlier_manuals/ansible.yml"))[0];
+    let command = task["command"]
+        .as_str()
+        .unwrap()
+        .replace("{{ release }}", "1.4");
+
+    run_bash(&host, &command)
+        .expect_code(0)
+        .expect_not_printed("is done");
+    run_bash(&host, &command)
+        .expect_code(0)
+        .expect_in_stderr("is done");
 }
