@@ -3,12 +3,31 @@
 import os
 import re
 import signal
+import subprocess
 
 import pipelines
-from host import PROGRAMS, blocks, child, kill
+from host import PROGRAMS, ROOT, blocks, child, kill, wait_for
 
 COMMIT = "git init -q && git add --all && git -c user.name=a -c user.email=a@example.com commit -qm a"
+TAG = re.findall(r"OWNER/tasklock@(\S+)", blocks("docs/ci.md", "GitHub Actions")[0])[0]
+RELEASE_PORT = "8000"
+# Publishes the host's tasklock as the release $1, and copies the action from the repository $0.
+PUBLISH = """
+mkdir -p /srv/action/packaging
+cp "$0/action.yml" /srv/action
+cp "$0/packaging/install-on-runner" /srv/action/packaging
+release=/srv/github/OWNER/tasklock/releases/download/$1
+name=tasklock-${1#v}-$(uname -m)-linux
+mkdir -p "$release/$name"
+cd "$release"
+strip -o "$name/tasklock" /usr/bin/tasklock
+tar -czf "$name.tar.gz" "$name"
+sha256sum "$name.tar.gz" >"SHA256SUMS-$(uname -m)"
+"""
 SETTINGS = [
+    f"--local-repository=OWNER/tasklock@{TAG}=/srv/action",
+    f"--env=GITHUB_SERVER_URL=http://127.0.0.1:{RELEASE_PORT}",
+    "--container-daemon-socket=-",
     "--no-cache-server",
     "--platform=ubuntu-latest=-self-hosted",
     "--secret=TASKLOCK_URL=redis://redis.example.com",
@@ -22,6 +41,14 @@ class Deployment(pipelines.Deployment):
         super().__init__()
         self.runs = []
 
+        # This hides the host's tasklock from workflows, so they only succeed if the action installs it.
+        self.host.write("/srv/shadow/tasklock", "#!/bin/sh\nexit 127\n", 0o755)
+
+        self.host.run("sh", "-ec", PUBLISH, str(ROOT), TAG)
+        server = ["python3", "-m", "http.server", "--bind=127.0.0.1", "--directory=/srv/github", RELEASE_PORT]
+        self.host.start(*server, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        wait_for("the release", lambda: self.host.run("curl", "-s", f"127.0.0.1:{RELEASE_PORT}", check=False))
+
     def start(self, pipeline: str = "1") -> str:
         """Start a workflow, or start it again."""
         return self.start_workflow(pipeline, blocks("docs/ci.md", self.heading)[0])
@@ -34,6 +61,8 @@ class Deployment(pipelines.Deployment):
             "env",
             "--chdir=/srv/shop",
             "HOME=/srv/home",
+            "PATH=/srv/shadow:/usr/bin:/bin",
+            "ACT_DISABLE_VERSION_CHECK=1",
             program,
             "push",
             *SETTINGS,
