@@ -6,6 +6,7 @@ use std::process::Command;
 
 use nix::sys::signal::Signal;
 
+use crate::support::rights::leave_out;
 use crate::support::{Cmd, Finished, Host, Running, TASKLOCK, process};
 
 /// The directories that recipes name. In a test, the host's working directory stands in for them all.
@@ -146,6 +147,6 @@ pub(super) fn verify_units(host: &Host, units: &[(&str, &str)]) {
 
     match verify.output() {
         Ok(output) => assert_eq!(String::from_utf8_lossy(&output.stderr), ""),
-        Err(_) => println!("NOT TESTED: systemd-analyze is not installed"),
+        Err(_) => leave_out("systemd-analyze"),
     }
 }

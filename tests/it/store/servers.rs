@@ -15,6 +15,7 @@ use crate::support::cluster::{self, Cluster};
 use crate::support::port::free_port;
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::{Builder, Server, installed};
+use crate::support::rights::leave_out;
 use crate::support::sentinel::MASTER;
 use crate::support::tls::{Certificates, Pair};
 use crate::support::{Cmd, DONE, Finished, Host, Job, Scratch, wait_until};
@@ -259,8 +260,7 @@ fn a_proxy_without_its_server_is_not_taken_for_tls() {
 #[test]
 fn valkey_works_and_doctor_names_it() {
     let Some(valkey) = installed("valkey-server") else {
-        println!("skipped: valkey-server is not installed");
-        return;
+        return leave_out("valkey-server");
     };
     let server = healthy_server().program(valkey).start();
     let endpoint = Endpoint::new(&server.url());

@@ -6,6 +6,7 @@ use super::versions::Version::{Current, Earlier};
 use super::versions::{
     Version, earlier_release, earlier_release_keeps_unknown_fields, earlier_tasklock,
 };
+use crate::support::rights::leave_out;
 use crate::support::{Host, Job, LockFiles, Redis, Store};
 
 fn earlier_release_has_steps() -> bool {
@@ -37,7 +38,7 @@ fn either_version_continues_the_pipeline_of_the_other(
     #[values(Earlier, Current)] version: Version,
 ) {
     if !earlier_release_has_steps() {
-        return;
+        return leave_out("an earlier release with --step-of");
     }
     let host = Host::new(store);
     let step = "--name job --step-of 4711 --keep 1h true";
@@ -76,7 +77,7 @@ fn both_versions_refuse_the_next_step_of_an_overtaken_pipeline(
     #[values(Earlier, Current)] version: Version,
 ) {
     if !earlier_release_has_steps() {
-        return;
+        return leave_out("an earlier release with --step-of");
     }
     let host = Host::new(store);
     version
@@ -114,7 +115,7 @@ fn a_waiting_step_of_the_holders_pipeline_goes_first_across_versions(
     #[values(Earlier, Current)] version: Version,
 ) {
     if !earlier_release_has_steps() {
-        return;
+        return leave_out("an earlier release with --step-of");
     }
     let host = Host::new(store);
     let holder = Job::start(version.command(&host, "--name job --step-of old --keep 0"));

@@ -14,6 +14,7 @@ use super::versions::{
     Version, earlier_release, earlier_release_keeps_unknown_fields, earlier_tasklock,
 };
 use crate::support::process::freeze;
+use crate::support::rights::leave_out;
 use crate::support::{Host, Job, LockFiles, Redis, Store, wait_until};
 
 fn earlier_release_has_queue() -> bool {
@@ -170,7 +171,7 @@ fn waiters_keep_their_order_when_an_earlier_version_updates_the_lock(
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn status_shows_a_waiter_of_an_earlier_version_until_it_is_killed() {
     if !earlier_release_has_queue() {
-        return;
+        return leave_out("an earlier release with a queue for lock files");
     }
     let host = Host::new(LockFiles);
     let waiting = || -> Value {

@@ -9,7 +9,7 @@ use socket2::{Domain, Socket, Type};
 
 use crate::support::process::with_file;
 use crate::support::redis::Server;
-use crate::support::rights::needs;
+use crate::support::rights::{leave_out, needs};
 use crate::support::{DONE, Host, Job, Scratch, wait_for_some};
 
 /// Makes connections to `address` time out, as if its host were gone, by filling a listener's backlog.
@@ -93,7 +93,7 @@ fn a_dynamically_linked_build_finds_its_server_in_a_directory_service() {
     needs!(LinuxHost);
     let is_static = option_env!("PROGRAM_UNDER_TEST").is_some();
     if is_static {
-        return;
+        return leave_out("a dynamically linked program on Linux");
     }
     let server = Server::start();
     let scratch = Scratch::new();
