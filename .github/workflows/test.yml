@@ -21,10 +21,8 @@ jobs:
     steps:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/install-rust
-      - name: Let other users run the binary and create rootless containers
-        run: |
-          chmod o+x "$HOME"
-          sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
+      - name: Let other users create rootless containers
+        run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
       - run: sudo env PATH="$PATH" RUSTUP_HOME="$(rustup show home)" TESTS_REQUIRE_RIGHTS=1 tests/run --test it
 
   minimum-rust:

@@ -58,7 +58,7 @@ const TYPED_AND_COMPLETED: [(&str, &str); 17] = [
 // is being edited to the file `line`.
 const BASH_SETUP: &str = "
 . /usr/share/bash-completion/bash_completion
-. $COMPLETIONS/tasklock.bash
+. \"$COMPLETIONS/tasklock.bash\"
 fruit() { COMPREPLY=($(compgen -W '--apple banana cherry' -- \"${COMP_WORDS[COMP_CWORD]}\")); }
 complete -F fruit fruit
 options() { COMP_WORDS=(\"$@\") COMP_CWORD=$(($# - 1)); _tasklock; printf '%s\\n' \"${COMPREPLY[@]}\"; }
@@ -192,9 +192,12 @@ fn prepare_shell(host: &Host, argv: &[&str], setup: &str) -> Cmd {
     }
 
     // This `PATH` replaces the host's, so it needs its own link to tasklock.
-    symlink(TASKLOCK, host.work.file("tasklock")).unwrap();
+    let programs = host.work.file("my programs");
+    fs::create_dir(&programs).unwrap();
+    symlink(TASKLOCK, programs.join("tasklock")).unwrap();
     let path = format!(
-        "{}:{}",
+        "{}:{}:{}",
+        programs.display(),
         host.work.path().display(),
         env::var("PATH").unwrap()
     );

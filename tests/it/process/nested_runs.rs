@@ -188,3 +188,17 @@ fn after_the_command_has_exited_only_its_leftovers_count_as_nested() {
     finished.expect_code(143).expect_in_stderr(DEADLOCK_MESSAGE);
     wait_until!(host.work.read("daemon-log").contains("ran\n"));
 }
+
+#[test]
+fn tasklock_may_be_installed_and_run_in_a_directory_with_a_space() {
+    let host = Host::new(LockFiles);
+    let script = r#"mkdir "my jobs" && cd "my jobs" && cp "$(command -v tasklock)" . || exit
+        export PATH="$PWD:$PATH"
+        tasklock --name outer -c 'tasklock --name inner ls'"#;
+
+    let run = host.shell(script).run();
+
+    run.expect_code(0)
+        .expect_silent()
+        .expect_exact_stdout("tasklock\n");
+}

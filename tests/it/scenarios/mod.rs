@@ -53,7 +53,7 @@ struct Program {
 
 impl Program {
     fn new() -> Program {
-        let original = env::var("SCENARIO_PROGRAM").unwrap_or_else(|_| TASKLOCK.to_owned());
+        let original = env::var("SCENARIO_PROGRAM").unwrap_or_else(|_| TASKLOCK.to_string());
         let content = fs::read(&original).unwrap_or_else(|error| panic!("{original}: {error}"));
         Program::with_content(content)
     }

@@ -11,14 +11,9 @@ use nix::sys::signal::{SigHandler, SigSet, Signal, signal};
 use nix::unistd::setsid;
 
 use super::process::long_running;
+use super::program::TASKLOCK;
 use super::pty::Terminal;
 use super::running::{Finished, Guard, Home, Running, markers};
-
-/// The path of the program under test. The check of the packages points it to their static binary.
-pub(crate) const TASKLOCK: &str = match option_env!("PROGRAM_UNDER_TEST") {
-    Some(path) => path,
-    None => env!("CARGO_BIN_EXE_tasklock"),
-};
 
 /// A command that has not started yet.
 ///

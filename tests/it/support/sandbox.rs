@@ -13,7 +13,7 @@ use std::process::Command;
 use rstest::rstest;
 
 use super::redis::Server;
-use super::rights::needs;
+use super::rights::{leave_out, needs};
 use super::{Cmd, Scratch};
 
 const SANDBOX: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/sandbox");
@@ -57,12 +57,34 @@ fn other_users_cannot_reach_the_files_of_a_killed_test(#[case] wrapper: &str) {
         .expect_exact_stdout("./outside\n");
 }
 
+#[rstest]
+#[case::var_tmp_allows_programs("exec", 0)]
+#[case::no_directory_does("noexec", 1)]
+fn the_sandbox_avoids_a_directory_with_noexec(#[case] var_tmp_option: &str, #[case] code: i32) {
+    needs!(Root);
+    // The mounts might hide the clone, so the shell gets the sandbox's text instead of its path.
+    let script = format!(
+        r#"mount -t tmpfs -o noexec tmpfs /tmp && mount -t tmpfs -o {var_tmp_option} tmpfs /var/tmp &&
+        sh -c "$SANDBOX" sandbox sh -c 'cp /bin/true $TMPDIR && $TMPDIR/true'"#
+    );
+
+    let run = Cmd::new("unshare")
+        .arg("--mount")
+        .sh(&script)
+        .env("SANDBOX", fs::read_to_string(SANDBOX).unwrap())
+        .run();
+
+    run.expect_code(code);
+    assert_eq!(run.stderr.contains("set TMPDIR"), code != 0, "{run}");
+}
+
 /// Without the network namespace, other users can connect to root's servers.
 #[test]
 fn a_client_cannot_make_a_server_write_files_or_load_code() {
     let server = Server::start();
     if server.info("server")["redis_version"].starts_with("6.") {
-        return; // The next test covers this version.
+        // The next test covers this version.
+        return leave_out("Redis 7 or later");
     }
 
     for (command, refusal) in [
