@@ -5,6 +5,7 @@ use rstest::rstest;
 use super::versions::{
     Version, earlier_release, earlier_release_keeps_unknown_fields, earlier_tasklock,
 };
+use crate::support::rights::leave_out;
 use crate::support::{Host, LockFiles, Redis, Store};
 
 #[rstest]
@@ -13,7 +14,7 @@ fn an_earlier_version_keeps_the_schedule_and_the_reported_problems(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     if !earlier_release_keeps_unknown_fields(store) {
-        return;
+        return leave_out("an earlier release that keeps unknown fields");
     }
     let host = Host::new(store);
     let fail_and_check = || {
@@ -48,7 +49,7 @@ fn a_problem_that_one_version_has_reported_is_held_back_by_the_other(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     if earlier_release() < (0, 11) {
-        return;
+        return leave_out("an earlier release that keeps unknown fields");
     }
     let host = Host::new(store);
     let hook = format!("echo $TASKLOCK_EVENT >>{:?}", host.work.file("events"));

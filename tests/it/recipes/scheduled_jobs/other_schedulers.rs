@@ -12,7 +12,7 @@ use crate::recipes::shell::{
     adapt, bash, cron, cron_email, crontab_command, exec_start, hold, kill_all, log_lines,
     run_bash, stub, verify_units,
 };
-use crate::support::rights::needs;
+use crate::support::rights::{leave_out, needs};
 use crate::support::{Host, LockFiles, Redis, Store, wait_until};
 
 /// The entry runs `php artisan schedule:run` with `--min-hold 30m`, and has the minute in the lock's
@@ -204,7 +204,7 @@ fn each_translated_timer_is_due_when_systemd_would_start_it() {
 
         let systemd = run(&format!("systemd-analyze calendar '{timer}'"));
         if systemd.code == Some(127) {
-            return println!("NOT TESTED: systemd-analyze is not installed");
+            return leave_out("systemd-analyze");
         }
         systemd.expect_in_stdout(&due_at.strftime("%F %T UTC").to_string());
     }
