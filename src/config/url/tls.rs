@@ -9,8 +9,8 @@ use crate::cli::options::{RunOption, TLS_CA, TLS_CERT, TLS_KEY, URL};
 use crate::config::input::Reader;
 use crate::model::pasted::pem::{self, PemError};
 use crate::model::printable;
-use crate::store::redis::{ClientIdentity, Tls, TlsSetupError, Trust};
 use crate::sys::host;
+use crate::tls::{ClientIdentity, Policy, Tls, TlsSetupError};
 
 /// The options `--tls-ca`, `--tls-cert`, `--tls-key` and `--tls-insecure`.
 #[derive(Clone, Debug, Default)]
@@ -30,25 +30,29 @@ impl TlsFiles {
 
     /// Reads the files, and builds the TLS settings for a URL with the given `hosts`.
     pub(super) fn load(&self, hosts: &[&str]) -> Result<Tls, InvalidSetting> {
-        let trust = self.load_trust()?;
+        let policy = self.load_policy(hosts)?;
         let identity = self.load_identity()?;
-        Ok(Tls::new(trust, identity, hosts)?)
+        Ok(Tls::new(policy, identity)?)
     }
 
     /// Loads the CA certificates from `--tls-ca`, or else from the system. With `--tls-insecure`,
     /// nothing is loaded and any server certificate is accepted.
-    fn load_trust(&self) -> Result<Trust, InvalidSetting> {
+    fn load_policy(&self, hosts: &[&str]) -> Result<Policy, InvalidSetting> {
         if self.insecure {
-            return Ok(Trust::Anything);
+            return Ok(Policy::Insecure);
         }
 
-        match &self.ca {
-            Some(path) => {
-                let certificates = read_certificates(&TLS_CA, path, &self.reader)?;
-                Ok(Trust::Custom(certificates))
-            }
-            None => Ok(Trust::System(host::trusted_certificates())),
-        }
+        let url_hosts = hosts.iter().map(|&host| host.to_owned()).collect();
+        Ok(match &self.ca {
+            Some(path) => Policy::RedisWithCa {
+                chosen_certificates: read_certificates(&TLS_CA, path, &self.reader)?,
+                url_hosts,
+            },
+            None => Policy::Redis {
+                system_certificates: host::trusted_certificates(),
+                url_hosts,
+            },
+        })
     }
 
     /// Loads the client certificate and key for mutual TLS. Fails if only one of the two is set.

@@ -14,10 +14,10 @@ use ureq::unversioned::transport::{ConnectProxyConnector, Connector, NextTimeout
 
 use super::environment::Environment;
 use super::proxy::{self, InvalidProxy};
-use super::tls::TlsConnector;
+use super::tls::{TlsConnector, bare_host};
 use crate::model::printable;
-use crate::store::redis::{Tls, TlsAdvice, TlsSetupError, Trust, describe_certificate_defect};
 use crate::sys::{Tick, host, random};
+use crate::tls::{Policy, Tls, TlsAdvice, TlsSetupError, describe_certificate_defect};
 
 /// Only connecting has a time limit of its own. Once a request has been sent, we wait for the answer,
 /// because a slow server has probably posted the message and would post it again.
@@ -34,6 +34,7 @@ const JITTER: Duration = Duration::from_secs(1);
 const TLS_ADVICE: TlsAdvice = TlsAdvice {
     trust_ca: "add the CA that signed it to this host's trusted certificates, or to SSL_CERT_FILE",
     pin: "add a copy to this host's trusted certificates, or to SSL_CERT_FILE",
+    pin_excuses_name: false,
 };
 
 /// Why a request has failed. The message leaves out the response's body, which may repeat the URL.
@@ -162,10 +163,13 @@ fn agent(url: &Uri, environment: &Environment) -> Result<Agent, PostError> {
         .proxy(proxy::choose(bare_host(url), is_https(url), environment)?)
         .build();
 
-    // Without any CA, as in an empty container, `Trust::System` falls back on the built-in CAs.
-    let certificates = environment.trusted_certificates();
-    let tls = Tls::new(Trust::Custom(certificates), None, &[])
-        .or_else(|_| Tls::new(Trust::System(Vec::new()), None, &[]))?;
+    let system_certificates = environment.trusted_certificates();
+    let tls = Tls::new(
+        Policy::Webhook {
+            system_certificates,
+        },
+        None,
+    )?;
 
     let connector = ConnectProxyConnector::default();
     let connector = ().chain(connector).chain(TcpConnector::default()).chain(TlsConnector(tls));
@@ -174,11 +178,6 @@ fn agent(url: &Uri, environment: &Environment) -> Result<Agent, PostError> {
 
 fn is_https(url: &Uri) -> bool {
     url.scheme() == Some(&Scheme::HTTPS)
-}
-
-/// The host without the brackets of an IPv6 address.
-pub(super) fn bare_host(url: &Uri) -> &str {
-    url.host().unwrap_or_default().trim_matches(['[', ']'])
 }
 
 /// Looks names up through [`host::look_up`]. ureq's own resolver calls getaddrinfo(3) directly, which

@@ -1,17 +1,22 @@
-//! Lets ureq use the TLS code of the Redis client, because ureq's own can't accept a self-signed
+//! Lets ureq use our TLS settings, because ureq's own can't accept a self-signed
 //! certificate that the host trusts.
 
 use std::fmt;
 use std::io::{Read, Write};
 
 use rustls::{ClientConnection, StreamOwned};
+use ureq::http::Uri;
 use ureq::unversioned::transport::{
     Buffers, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, Transport,
     TransportAdapter,
 };
 
-use super::http::bare_host;
-use crate::store::redis::Tls;
+use crate::tls::Tls;
+
+/// The host without the brackets of an IPv6 address.
+pub(super) fn bare_host(url: &Uri) -> &str {
+    url.host().unwrap_or_default().trim_matches(['[', ']'])
+}
 
 /// Starts TLS on a connection if its URL, which may be that of a proxy, calls for it.
 #[derive(Debug)]

@@ -5,11 +5,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use redis::{Cmd, Value, cmd, from_redis_value};
 
-use super::client::{Address, Command, Connection, Server, Target, expires_soon, take_census};
+use super::client::{Address, Command, Connection, Server, Target, take_census};
 use super::run::RedisRun;
 use super::store::{RedisStore, retry_until_resolved};
 use crate::model::{Claim, LockName, StoreErrorKind};
 use crate::store::{LockClient, Result, WarningHandler};
+use crate::tls::expires_soon;
 
 /// A client for diagnostic requests. It never acquires a lock.
 pub struct Probe {

@@ -18,6 +18,7 @@ mod records;
 mod redis;
 mod sentinel;
 mod servers;
+mod tls_policies;
 
 /// The Redis keys of the lock `job`. `docs/formats.md` describes their contents.
 const LOCK_KEY: &str = "task_lock:job";

@@ -11,7 +11,8 @@ use crate::exit::Code;
 use crate::model::duration::show_duration;
 use crate::model::{LockName, StoreError};
 use crate::store;
-use crate::store::redis::{Info, Probe, Target, Tls, expires_soon};
+use crate::store::redis::{Info, Probe, Target};
+use crate::tls::{Tls, expires_soon};
 
 /// A server counts as too slow unless the timeout is more than this many times its response time.
 const TIMEOUT_MARGIN: u32 = 10;

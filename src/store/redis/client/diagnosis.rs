@@ -11,10 +11,10 @@ use redis::{Cmd, Value, cmd, from_redis_value};
 use super::deadline::{halfway, has_passed, time_left};
 use super::router::Purpose;
 use super::server::{Login, Server};
-use super::tls::{Tls, Trust};
 use crate::model::StoreErrorKind;
 use crate::store::redis::error::{Error, Result};
 use crate::sys;
+use crate::tls::{Policy, Tls};
 
 /// The time limit for each diagnostic request. The original request's deadline also applies.
 const PROBE_MAX: Duration = Duration::from_secs(1);
@@ -210,7 +210,7 @@ fn answers_with_other_scheme(query: Query, server: &Server, deadline: Instant) -
     let tls = if server.has_tls() {
         None
     } else {
-        Tls::new(Trust::Anything, None, &[]).ok()
+        Tls::new(Policy::Insecure, None).ok()
     };
 
     // The connection is either unencrypted or unverified, so it must not carry the password.

@@ -9,7 +9,6 @@
 //! out those decisions. Nothing else here retries or reconnects: a [`Connection`] is one open
 //! socket, and is dropped when it fails.
 
-mod certificate;
 mod classify;
 mod cluster;
 mod connection;
@@ -23,9 +22,7 @@ mod server;
 mod socket;
 mod stream;
 mod target;
-mod tls;
 
-pub use self::certificate::expires_soon;
 pub use self::connection::{Connection, ConnectionId};
 pub use self::resolver::{Freshness, KnownHosts};
 pub use self::route::{Command, Receipt, Route};
@@ -33,4 +30,3 @@ pub use self::router::Purpose;
 pub use self::sentinel::take_census;
 pub use self::server::{Address, Endpoint, Login, LoginHint, Server, Topology};
 pub use self::target::{Master, Reload, Target};
-pub use self::tls::{ClientIdentity, Tls, TlsSetupError, Trust};

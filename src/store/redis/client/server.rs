@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use socket2::SockAddr;
 
-use super::tls::Tls;
+use crate::tls::Tls;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Address {

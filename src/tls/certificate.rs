@@ -47,6 +47,14 @@ fn subject_fields(certificate: &[u8], kind: ObjectIdentifier) -> Option<Vec<Stri
     Some(names)
 }
 
+/// Whether the certificate names its own subject as its issuer, as a self-signed certificate does.
+pub fn is_self_issued(certificate: &[u8]) -> bool {
+    Certificate::from_der(certificate).is_ok_and(|certificate| {
+        let fields = certificate.tbs_certificate();
+        fields.issuer() == fields.subject()
+    })
+}
+
 /// Whether the name constraints of the certificate `authority` let it vouch for `name`, which is a
 /// host or an email address in lowercase.
 pub fn may_vouch_for(authority: &[u8], name: &str) -> bool {
