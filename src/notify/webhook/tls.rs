@@ -6,6 +6,7 @@ use std::io::{Read, Write};
 
 use rustls::{ClientConnection, StreamOwned};
 use ureq::http::Uri;
+use ureq::unversioned::transport::time::{Duration, Instant};
 use ureq::unversioned::transport::{
     Buffers, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, Transport,
     TransportAdapter,
@@ -38,7 +39,7 @@ impl<Plain: Transport> Connector<Plain> for TlsConnector {
         let session = self.0.start_session(bare_host(details.uri));
         let mut session = session.map_err(|_| ureq::Error::Tls("the host name is not valid"))?;
         let mut socket = TransportAdapter::new(plain.boxed(), details.current_time.clone());
-        socket.set_timeout(details.timeout);
+        socket.set_timeout(time_left_to_connect(details));
         session.complete_io(&mut socket)?;
 
         let config = details.config;
@@ -47,6 +48,15 @@ impl<Plain: Transport> Connector<Plain> for TlsConnector {
             buffers: LazyBuffers::new(config.input_buffer_size(), config.output_buffer_size()),
         })))
     }
+}
+
+/// The timeout in `details` counts from before the TCP connection and the proxy's tunnel were set up.
+fn time_left_to_connect(details: &ConnectionDetails<'_>) -> NextTimeout {
+    let mut timeout = details.timeout;
+    if let (Instant::Exact(started_at), Duration::Exact(limit)) = (details.now, timeout.after) {
+        timeout.after = limit.saturating_sub(started_at.elapsed()).into();
+    }
+    timeout
 }
 
 pub(super) struct TlsTransport {

@@ -27,6 +27,8 @@ pub(crate) enum Reply {
     Disconnect,
     /// Says nothing until the client gives up.
     Hang,
+    /// Like `Hang`, but doesn't even answer the TLS handshake.
+    HangInHandshake,
 }
 
 #[derive(Debug)]
@@ -96,6 +98,9 @@ impl Chat {
 
                 // A client may hang up at any point, for example if it distrusts the certificate.
                 let _ = match &tls {
+                    Some(_) if reply == Reply::HangInHandshake => {
+                        io::copy(&mut &socket, &mut io::sink()).map(drop)
+                    }
                     Some(config) => {
                         let connection = ServerConnection::new(Arc::clone(config)).unwrap();
                         serve(StreamOwned::new(connection, socket), reply, &sender)
@@ -184,7 +189,7 @@ fn serve(
             (200, "Server: mock".to_owned())
         }
         Reply::Disconnect => return Ok(()),
-        Reply::Hang => return stream.read_exact(&mut [0]),
+        Reply::Hang | Reply::HangInHandshake => return stream.read_exact(&mut [0]),
     };
 
     // Like many error pages, the body repeats the path.

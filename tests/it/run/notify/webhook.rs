@@ -70,6 +70,17 @@ fn a_message_is_repeated_until_it_is_accepted(#[case] replies: &[Reply]) {
     assert_eq!(chat.take_requests().len(), replies.len());
 }
 
+#[test]
+fn a_handshake_that_hangs_leaves_time_for_another_attempt() {
+    let host = Host::new(LockFiles);
+    let chat = Chat::https(&[Reply::HangInHandshake]);
+
+    let job = job_exiting_3_with_webhook(&host, &chat.url());
+    job.env("SSL_CERT_FILE", chat.ca()).run().expect_silent();
+
+    chat.only_message();
+}
+
 /// Discord's `Retry-After` is in milliseconds.
 #[rstest]
 #[case::seconds(RetryAfter(1))]
