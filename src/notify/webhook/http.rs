@@ -4,6 +4,8 @@ use std::net::SocketAddr;
 use std::time::Duration;
 use std::{io, thread};
 
+use jiff::Timestamp;
+use jiff::fmt::rfc2822::DateTimeParser;
 use ureq::Agent;
 use ureq::config::Config;
 use ureq::http::header::RETRY_AFTER;
@@ -26,10 +28,14 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(8);
 /// The time that the last attempt gets for its answer.
 const LAST_ATTEMPT: Duration = Duration::from_secs(3);
 
-const SHORTEST_PAUSE: Duration = Duration::from_millis(500);
+const SHORTEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// Jobs often fail in the same second, and must not retry in step.
 const JITTER: Duration = Duration::from_secs(1);
+
+/// The jitter if a busy server hasn't said how long to wait. The pause doesn't grow, because jobs that
+/// fail together would then use up their time while the server has room.
+const BUSY_JITTER: Duration = Duration::from_secs(2);
 
 const TLS_ADVICE: TlsAdvice = TlsAdvice {
     trust_ca: "add the CA that signed it to this host's trusted certificates, or to SSL_CERT_FILE",
@@ -71,15 +77,21 @@ pub(super) fn post(
             return Err(error);
         }
 
-        // A busy server may have room any second. After any other error, we back off, because the server
-        // may have posted the message before it failed.
-        let pause = if let Some(pause) = error.pause_while_busy(time_left) {
-            pause
-        } else {
-            backoff *= 2;
-            backoff
+        let (pause, longest_jitter) = match error {
+            // A longer Retry-After is no reason to give up, because it may be Discord's, in milliseconds.
+            PostError::Refused {
+                retry_after: Some(pause),
+                ..
+            } if error.is_busy() && pause <= time_left => (pause.max(SHORTEST_PAUSE), JITTER),
+            _ if error.is_busy() => (SHORTEST_PAUSE, BUSY_JITTER),
+            // Back off, because the server may have posted the message before it failed.
+            _ => {
+                let pause = backoff;
+                backoff *= 2;
+                (pause, JITTER)
+            }
         };
-        let jitter = random::duration_up_to(JITTER).unwrap_or_default();
+        let jitter = random::duration_up_to(longest_jitter).unwrap_or_default();
         thread::sleep(time_left.min(pause + jitter));
     }
 }
@@ -96,11 +108,20 @@ fn post_once(agent: &Agent, url: &Uri, body: &str, deadline: Tick) -> Result<(),
     }
 
     let retry_after = response.headers().get(RETRY_AFTER);
-    let seconds = retry_after.and_then(|value| value.to_str().ok()?.parse().ok());
     Err(PostError::Refused {
         status: response.status(),
-        retry_after: seconds.map(Duration::from_secs),
+        retry_after: retry_after.and_then(|value| parse_retry_after(value.to_str().ok()?)),
     })
+}
+
+/// The header has either a number of seconds or a date. A date in the past gives `None`.
+fn parse_retry_after(value: &str) -> Option<Duration> {
+    if let Ok(seconds) = value.parse() {
+        return Some(Duration::from_secs(seconds));
+    }
+
+    let date = DateTimeParser::new().parse_timestamp(value).ok()?;
+    date.duration_since(Timestamp::now()).try_into().ok()
 }
 
 impl PostError {
@@ -118,19 +139,12 @@ impl PostError {
         }
     }
 
-    /// How long to wait if the server has said that it is busy, or `None` after any other error.
-    fn pause_while_busy(&self, time_left: Duration) -> Option<Duration> {
-        let PostError::Refused {
-            status: StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE,
-            retry_after,
-        } = self
-        else {
-            return None;
-        };
-
-        // Retry-After is only a hint. If it would use up our time, it may be Discord's, in milliseconds.
-        let hint = retry_after.filter(|&hint| hint <= time_left / 2);
-        Some(hint.unwrap_or_default().max(SHORTEST_PAUSE))
+    fn is_busy(&self) -> bool {
+        let busy = [
+            StatusCode::TOO_MANY_REQUESTS,
+            StatusCode::SERVICE_UNAVAILABLE,
+        ];
+        matches!(self, PostError::Refused { status, .. } if busy.contains(status))
     }
 }
 

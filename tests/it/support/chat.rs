@@ -8,6 +8,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use jiff::Timestamp;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
@@ -22,6 +23,8 @@ pub(crate) enum Reply {
     Status(u16),
     /// Status 429, with this many seconds in `Retry-After`.
     RetryAfter(u32),
+    /// Status 503, with a date this many seconds ahead in `Retry-After`.
+    RetryAtDate(u64),
     /// Status 200, after this time.
     AcceptAfter(Duration),
     Disconnect,
@@ -78,6 +81,16 @@ impl Chat {
             }
             busy_until = Instant::now() + Duration::from_secs(1);
             Reply::Status(200)
+        };
+        Chat::start(next_reply, None)
+    }
+
+    /// A service that gives the `refusal` for some time after its first request.
+    pub(crate) fn busy_for(time: Duration, refusal: Reply) -> Chat {
+        let mut first_request_at = None;
+        let next_reply = move || {
+            let is_busy = first_request_at.get_or_insert_with(Instant::now).elapsed() < time;
+            if is_busy { refusal } else { Reply::Status(200) }
         };
         Chat::start(next_reply, None)
     }
@@ -184,6 +197,14 @@ fn serve(
     let (status, header) = match reply {
         Reply::Status(status) => (status, "Location: /elsewhere".to_owned()),
         Reply::RetryAfter(seconds) => (429, format!("Retry-After: {seconds}")),
+        Reply::RetryAtDate(seconds) => {
+            let date = Timestamp::now() + Duration::from_secs(seconds);
+            (
+                503,
+                date.strftime("Retry-After: %a, %d %b %Y %T GMT")
+                    .to_string(),
+            )
+        }
         Reply::AcceptAfter(delay) => {
             thread::sleep(delay);
             (200, "Server: mock".to_owned())

@@ -81,6 +81,20 @@ fn a_handshake_that_hangs_leaves_time_for_another_attempt() {
     chat.only_message();
 }
 
+/// A date is rounded down to a whole second.
+#[rstest]
+#[case::seconds(RetryAfter(15))]
+#[case::date(Reply::RetryAtDate(16))]
+fn a_busy_server_is_left_alone_for_as_long_as_it_asks(#[case] refusal: Reply) {
+    let host = Host::new(LockFiles);
+    let chat = Chat::busy_for(Duration::from_secs(15), refusal);
+
+    let run = job_exiting_3_with_webhook(&host, &chat.url()).run();
+
+    run.expect_code(3).expect_silent();
+    assert_eq!(chat.take_requests().len(), 2);
+}
+
 /// Discord's `Retry-After` is in milliseconds.
 #[rstest]
 #[case::seconds(RetryAfter(1))]
@@ -102,9 +116,9 @@ fn twelve_jobs_that_fail_together_all_get_through_a_rate_limit(#[case] refusal: 
     assert_eq!(chat.take_messages().len(), 12);
 }
 
-/// A server that fails may have posted the message, so it gets far fewer copies than a busy server.
+/// A server that fails may have posted the message, so it gets fewer copies than a busy server.
 #[rstest]
-#[case::busy(429, 15..60)]
+#[case::busy(429, 9..22)]
 #[case::broken(500, 4..8)]
 fn a_server_that_keeps_refusing_is_tried_until_the_deadline(
     #[case] status: u16,
