@@ -49,7 +49,7 @@ fn a_problem_that_one_version_has_reported_is_held_back_by_the_other(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     if earlier_release() < (0, 11) {
-        return leave_out("an earlier release that keeps unknown fields");
+        return leave_out("release 0.11 or later");
     }
     let host = Host::new(store);
     let hook = format!("echo $TASKLOCK_EVENT >>{:?}", host.work.file("events"));
