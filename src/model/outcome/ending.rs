@@ -10,7 +10,7 @@ use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use crate::sys::{Signal, Tick};
+use crate::sys::{Signal, SignalSet, Tick};
 
 /// A process that exits within this time of a signal is assumed to exit because of that signal.
 pub const TIME_TO_REACT: Duration = Duration::from_secs(1);
@@ -58,7 +58,22 @@ pub enum MainProcess {
     Program,
     /// The shell that tasklock started for `-c`. It stands in for the user's program, so if it reports
     /// that a signal has killed its child, the job has died from that signal.
-    OwnShell,
+    OwnShell {
+        /// The signals whose exit codes are among the `--success-codes`, and so don't mean a death.
+        accepted: SignalSet,
+    },
+}
+
+impl MainProcess {
+    pub fn own_shell(success_codes: &[u8]) -> MainProcess {
+        let mut accepted = SignalSet::default();
+        for &code in success_codes {
+            if let Some(signal) = signal_in_exit_code(code.into()) {
+                accepted.insert(signal);
+            }
+        }
+        MainProcess::OwnShell { accepted }
+    }
 }
 
 impl Ending {
@@ -79,10 +94,12 @@ impl Ending {
             };
         };
         let fatal_signal = status.signal().map(Signal::from_number);
-        let reported = fatal_signal.or_else(|| signal_in_exit_code(status));
+        let reported = fatal_signal.or_else(|| signal_in_exit_code(status.code()?));
         let killed_by = match main {
             MainProcess::Program => fatal_signal,
-            MainProcess::OwnShell => reported,
+            MainProcess::OwnShell { accepted } => {
+                fatal_signal.or(reported.filter(|&signal| !accepted.contains(signal)))
+            }
         };
 
         let signals = || received.iter().map(|&(signal, _)| signal);
@@ -148,8 +165,8 @@ impl Ending {
 }
 
 /// A shell reports that a signal has killed its child by exiting with 128 plus the signal's number.
-fn signal_in_exit_code(status: ExitStatus) -> Option<Signal> {
-    let number = status.code()? - 128;
+fn signal_in_exit_code(code: i32) -> Option<Signal> {
+    let number = code - 128;
     let is_standard_signal = (1..32).contains(&number);
     is_standard_signal.then(|| Signal::from_number(number))
 }

@@ -31,7 +31,7 @@ pub fn prepare(session: &Session, args: &RunArgs, settings: &Settings) -> Launch
     };
 
     let kind = match args.shell_text() {
-        Some(_) => MainProcess::OwnShell,
+        Some(_) => MainProcess::own_shell(&plan.command.success_codes),
         None => MainProcess::Program,
     };
 

@@ -260,3 +260,28 @@ fn a_signal_or_unlock_cuts_the_wait_for_a_service_short_and_spares_the_service(
     next_run.wait().expect_code(0);
     assert!(alive(service));
 }
+
+/// With `pipefail`, `yes | head` exits with 141, which is how a shell reports SIGPIPE.
+#[rstest]
+#[case::accepted("141", "exit 141", true)]
+#[case::another_code("141", "exit 137", false)]
+#[case::killed_shell("137", "kill -KILL $$", false)]
+fn a_success_code_under_c_is_not_a_death_by_a_signal(
+    #[case] codes: &str,
+    #[case] last_step: &str,
+    #[case] service_survives: bool,
+) {
+    let host = Host::new(LockFiles);
+    let text = START_SERVICE_AND_EXIT_143.replace("exit 143", last_step);
+    let run = host.tasklock(&format!(
+        "--name job --kill-after 100ms --success-codes {codes} -c"
+    ));
+
+    let finished = run.arg(&text).run();
+
+    assert_eq!(
+        alive(host.work.wait_for_pid("pid")),
+        service_survives,
+        "{finished}"
+    );
+}
