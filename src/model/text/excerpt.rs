@@ -5,9 +5,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::mask::Mask;
 use super::printable::is_printable;
 use super::shell::before_killed_command;
-use crate::model::redact;
 
 /// The most that is saved of a single line, so that one line can't push out all the others.
 const LINE_BYTES: usize = 2000;
@@ -44,11 +44,12 @@ pub struct Excerpt {
 
 impl Excerpt {
     /// Takes as much from the end of `output` as fits into `max_bytes` of JSON. The values in
-    /// `secrets` and the passwords in URLs are masked.
+    /// `secrets` are masked, and so is any other secret that can be recognized.
     pub fn of(output: &[u8], secrets: &[String], max_bytes: usize) -> Excerpt {
         let output = String::from_utf8_lossy(output.trim_ascii_end());
+        let mask = Mask::new(&output, secrets);
         let newest_first = output.rsplit('\n').map(last_state);
-        let prepare = |line: &str| shorten(&mask_secrets(line, secrets), LINE_BYTES);
+        let prepare = |line: &str| shorten(&mask_secrets(line, &mask), LINE_BYTES);
         Excerpt::select(newest_first, prepare, usize::MAX, max_bytes)
     }
 
@@ -110,12 +111,13 @@ impl Excerpt {
 /// Returns the last line of `output` that contains a letter or digit, masked as in an [`Excerpt`].
 pub fn last_line(output: &[u8], secrets: &[String]) -> Option<String> {
     let output = String::from_utf8_lossy(output);
+    let mask = Mask::new(&output, secrets);
     let lines = output.rsplit('\n').map(last_state);
 
     // Trim only after masking, because bash's report of a killed pipeline is recognized by its indent.
     let line = lines
         .filter(|line| before_shell_text(line).is_none())
-        .map(|line| mask_secrets(&line, secrets))
+        .map(|line| mask_secrets(&line, &mask))
         .find(|line| line.contains(char::is_alphanumeric))?;
     Some(shorten(line.trim(), LINE_BYTES))
 }
@@ -193,8 +195,8 @@ fn last_state(line: &str) -> String {
         .unwrap_or_default()
 }
 
-/// Hides the passwords in URLs, the values in `secrets`, and the text of `-c`.
-fn mask_secrets(line: &str, secrets: &[String]) -> String {
+/// Hides the secrets that `mask` finds, and the text of `-c`.
+fn mask_secrets(line: &str, mask: &Mask<'_>) -> String {
     let line = if let Some(location) = before_shell_text(line) {
         format!("{location}`…'")
     } else if let Some(status) = before_killed_command(line) {
@@ -203,7 +205,7 @@ fn mask_secrets(line: &str, secrets: &[String]) -> String {
         shorten(line, SEARCHED_BYTES)
     };
 
-    let line = redact::hide_passwords_and_values(&line, secrets);
+    let line = mask.apply(&line);
 
     // A nested run has a token of its own, which `env` or `set -x` shows in this form.
     match line.split_once(TOKEN_ASSIGNMENT) {

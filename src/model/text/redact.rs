@@ -3,10 +3,13 @@
 //! These functions look at arbitrary text, and would rather hide too much than too little. Don't use
 //! them to decide whether a setting has a password; `config::url` knows that.
 
+use std::iter;
 use std::ops::Range;
 
+use super::quotes::Quotes;
+
 const TOKEN_MARKER: &str = "TASKLOCK_TOKEN=";
-const PEM_MARKER: &str = "-----BEGIN";
+pub(super) const PEM_MARKER: &str = "-----BEGIN";
 
 /// The characters that may surround a URL in a longer text.
 const QUOTES: [char; 5] = ['"', '\'', '<', '>', '`'];
@@ -57,19 +60,28 @@ pub fn hide_assigned_value(arg: &str) -> Option<String> {
 }
 
 /// Hides the credentials of every URL in `text`, as in `redis://user:…@host` or
-/// `https://host/?token=…`, and keeps the rest.
-pub fn hide_passwords(text: &str) -> String {
-    hide_passwords_and_values(text, &[])
+/// `https://host/?token=…`, and also the `secrets` that the caller has found.
+pub(super) fn hide_passwords_and(text: &str, mut secrets: Vec<Range<usize>>) -> String {
+    secrets.extend(secrets_in_urls(text, InDoubt::Hide));
+    hide(text, secrets)
 }
 
-/// Like [`hide_passwords`], but also hides every occurrence of the known secrets in `values`.
-pub fn hide_passwords_and_values(text: &str, values: &[String]) -> String {
-    let mut secrets = secrets_in_urls(text, InDoubt::Hide);
-    for value in values.iter().filter(|value| !value.is_empty()) {
-        let matches = text.match_indices(value.as_str());
-        secrets.extend(matches.map(|(start, _)| start..start + value.len()));
-    }
-    hide(text, secrets)
+/// For each of the `starts` of a possible secret, returns the part of the text to search for its end.
+///
+/// A secret may contain what looks like the start of another one, but not many of those. Stopping after
+/// a few keeps the total time linear, even if a single word has thousands of URLs or assignments.
+pub(super) fn search_ranges(
+    starts: &[usize],
+    text_length: usize,
+) -> impl Iterator<Item = Range<usize>> {
+    const LOOKAHEAD: usize = 8;
+
+    let ends = starts
+        .iter()
+        .copied()
+        .skip(LOOKAHEAD)
+        .chain(iter::repeat(text_length));
+    starts.iter().zip(ends).map(|(&start, end)| start..end)
 }
 
 /// What to do with `https://a:1/b@c`, which has either a port or a password with a slash in it.
@@ -80,13 +92,13 @@ enum InDoubt {
 }
 
 fn secrets_in_urls(text: &str, in_doubt: InDoubt) -> Vec<Range<usize>> {
-    let mut secrets = secrets_in_logins(text, in_doubt);
-    secrets.extend(secrets_in_oracle_logins(text));
+    let quotes = Quotes::of(text);
+    let mut secrets = secrets_in_logins(text, &quotes, in_doubt);
+    secrets.extend(secrets_in_oracle_logins(text, &quotes));
+
     let mut offset = 0;
     for word in text.split_inclusive(char::is_whitespace) {
-        for secret in secrets_in_options(word.trim_end()) {
-            secrets.push(offset + secret.start..offset + secret.end);
-        }
+        secrets.extend(secrets_in_options(word.trim_end(), offset, &quotes));
         offset += word.len();
     }
     secrets
@@ -110,55 +122,82 @@ fn hide(text: &str, mut secrets: Vec<Range<usize>>) -> String {
 }
 
 /// Finds the password or token in front of the `@` of each URL in `text`.
-fn secrets_in_logins(text: &str, in_doubt: InDoubt) -> Vec<Range<usize>> {
+fn secrets_in_logins(text: &str, quotes: &Quotes, in_doubt: InDoubt) -> Vec<Range<usize>> {
     let mut secrets = Vec::new();
     let mut position = 0;
 
-    while let Some((before, after_scheme)) = split_at_scheme(&text[position..]) {
+    for range in search_ranges(&authority_starts(text), text.len()) {
+        if range.start <= position {
+            continue;
+        }
+
+        let (before, _slashes) = text[position..range.start]
+            .rsplit_once(':')
+            .unwrap_or_default();
         let is_whole_text = position == 0 && !before.contains(char::is_whitespace);
-        let secret = match Scheme::at_end_of(before) {
+        position = range.start;
+
+        let find = |after_scheme: &str| match Scheme::at_end_of(before) {
             // A store URL that was put in the wrong place may have any character in its password.
             Scheme::Store if is_whole_text && before.starts_with(char::is_alphabetic) => {
                 password_before(after_scheme, after_scheme.rfind('@'))
             }
             scheme => secret_in_login(scheme, after_scheme, in_doubt),
         };
-
-        position = text.len() - after_scheme.len();
-        if let Some(secret) = secret {
-            secrets.push(position + secret.start..position + secret.end);
-            position += secret.end;
+        if let Some(secret) = search_login(text, range, quotes, find) {
+            position = secret.end;
+            secrets.push(secret);
         }
     }
     secrets
 }
 
-/// Finds the password in each `jdbc:oracle:DRIVER:USER/PASSWORD@HOST`, a URL that has no `://`.
-fn secrets_in_oracle_logins(text: &str) -> impl Iterator<Item = Range<usize>> {
-    text.match_indices("jdbc:oracle:").filter_map(|(start, _)| {
-        let (driver_and_user, rest) = text[start..].split_once('/')?;
-        if driver_and_user.contains(|c: char| c == '@' || c.is_whitespace()) {
-            return None;
-        }
-
-        // A quoted password may contain spaces.
-        let length = if rest.starts_with(['"', '\\']) {
-            rest.rfind('@')?
-        } else {
-            rest.split(char::is_whitespace).next()?.rfind('@')?
-        };
-        let password_start = text.len() - rest.len();
-        Some(password_start..password_start + length)
-    })
+/// Applies `find` to the URL in `range`, up to the quote that encloses the URL. If the login isn't
+/// complete by then, that quote may be part of the password, so the search continues past it.
+fn search_login(
+    text: &str,
+    range: Range<usize>,
+    quotes: &Quotes,
+    find: impl Fn(&str) -> Option<Range<usize>>,
+) -> Option<Range<usize>> {
+    let Range { start, end } = range;
+    let enclosed = &text[start..quotes.limit(start, end)];
+    let secret = find(enclosed).or_else(|| find(&text[start..end]))?;
+    Some(start + secret.start..start + secret.end)
 }
 
-/// Splits `text` around its first `://`, whose slashes may be escaped as in PHP's JSON.
-fn split_at_scheme(text: &str) -> Option<(&str, &str)> {
-    text.match_indices(':').find_map(|(colon, _)| {
-        let (before, rest) = text.split_at(colon);
+/// Finds the password in each `jdbc:oracle:DRIVER:USER/PASSWORD@HOST`, a URL that has no `://`.
+fn secrets_in_oracle_logins(text: &str, quotes: &Quotes) -> Vec<Range<usize>> {
+    let starts = Vec::from_iter(text.match_indices("jdbc:oracle:").map(|(start, _)| start));
+    search_ranges(&starts, text.len())
+        .filter_map(|range| search_login(text, range, quotes, secret_in_oracle_login))
+        .collect()
+}
+
+fn secret_in_oracle_login(url: &str) -> Option<Range<usize>> {
+    let (driver_and_user, rest) = url.split_once('/')?;
+    if driver_and_user.contains(|c: char| c == '@' || c.is_whitespace()) {
+        return None;
+    }
+
+    // A quoted password may contain spaces.
+    let length = if rest.starts_with(['"', '\\']) {
+        rest.rfind('@')?
+    } else {
+        rest.split(char::is_whitespace).next()?.rfind('@')?
+    };
+    let password_start = url.len() - rest.len();
+    Some(password_start..password_start + length)
+}
+
+/// The position after each `://`, whose slashes may be escaped as in PHP's JSON.
+fn authority_starts(text: &str) -> Vec<usize> {
+    let starts = text.match_indices(':').filter_map(|(colon, _)| {
         let mut separators = ["://", r":\/\/"].into_iter();
-        separators.find_map(|separator| Some((before, rest.strip_prefix(separator)?)))
-    })
+        let separator = separators.find(|separator| text[colon..].starts_with(separator))?;
+        Some(colon + separator.len())
+    });
+    starts.collect()
 }
 
 /// How strictly the URLs of a scheme follow the standard syntax.
@@ -225,34 +264,49 @@ fn secret_in_login(scheme: Scheme, text: &str, in_doubt: InDoubt) -> Option<Rang
 }
 
 /// Finds the last `@` in `url` that could end a password, although the URL's `authority` reads as a
-/// host and a port.
+/// host and a port. That is any `@` that doesn't clearly belong to the path of a web URL or to a value
+/// in a query.
 fn end_of_login(scheme: Scheme, url: &str, authority: &str) -> Option<usize> {
-    let mut at_signs = url.rmatch_indices('@').map(|(index, _)| index);
-    at_signs.find(|&index| {
-        index < authority.len()
-            || !is_harmless_at_sign(scheme, authority, &url[authority.len()..index])
-    })
-}
+    let rest = &url[authority.len()..];
+    let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
 
-/// Whether an `@` clearly belongs to the path of a web URL or to a value in a query. `before` is the
-/// text between the URL's `authority` and the `@`.
-fn is_harmless_at_sign(scheme: Scheme, authority: &str, before: &str) -> bool {
+    // After a colon or `#`, the text before an `@` may be a password in its own right.
+    let plain_length = |part: &str| part.find([':', '#']).unwrap_or(part.len());
+
+    let mut option_end = url.len();
+    for option in query.rsplit('&') {
+        let option_start = option_end - option.len();
+        let value = option.find('=').unwrap_or(option.len())..plain_length(option);
+        let is_harmless = |index| path.starts_with('/') && value.contains(&index);
+        if let Some(index) = last_at_sign_unless(option, is_harmless) {
+            return Some(option_start + index);
+        }
+        option_end = option_start.saturating_sub(1);
+    }
+
     // `app:123/x` may just as well be a user name and a password with a slash in it, and a user name
     // can contain a dot or an `@`. So it takes both a likely host name and a longer path.
     let is_host = !authority.contains('@')
         && (authority.contains(['.', '[']) || authority.starts_with("localhost:"));
-    let is_in_path = before.ends_with('/') || (is_host && before.matches('/').count() > 1);
+    let second_slash = path
+        .match_indices('/')
+        .nth(1)
+        .map_or(path.len(), |(index, _)| index);
+    let plain_end = plain_length(path);
+    let is_harmless = |index: usize| {
+        let is_in_path = path[..index].ends_with('/') || (is_host && index > second_slash);
+        scheme == Scheme::Web && index < plain_end && is_in_path
+    };
 
-    // After a colon or `#`, the text before the `@` may be a password in its own right.
-    let is_plain = |part: &str| !part.contains([':', '#']);
-
-    match before.split_once('?') {
-        Some((path, query)) => {
-            let option = query.rsplit('&').next().unwrap_or_default();
-            option.contains('=') && is_plain(option) && path.starts_with('/')
-        }
-        None => scheme == Scheme::Web && is_plain(before) && is_in_path,
+    match last_at_sign_unless(path, is_harmless) {
+        Some(index) => Some(authority.len() + index),
+        None => authority.rfind('@'),
     }
+}
+
+fn last_at_sign_unless(text: &str, is_harmless: impl Fn(usize) -> bool) -> Option<usize> {
+    let mut at_signs = text.rmatch_indices('@').map(|(index, _)| index);
+    at_signs.find(|&index| !is_harmless(index))
 }
 
 fn password_before(text: &str, at_sign: Option<usize>) -> Option<Range<usize>> {
@@ -273,8 +327,9 @@ fn is_address(authority: &str) -> bool {
     }
 }
 
-/// Finds the values of options such as `password=` if `word` is a URL.
-fn secrets_in_options(word: &str) -> Vec<Range<usize>> {
+/// Finds the values of options such as `password=` if `word`, which starts at `offset` in its text,
+/// is a URL.
+fn secrets_in_options(word: &str, offset: usize, quotes: &Quotes) -> Vec<Range<usize>> {
     let mut secrets = Vec::new();
     if !word.contains(":/") && !word.contains(r":\/") && !word.contains("jdbc:") {
         return secrets;
@@ -288,17 +343,22 @@ fn secrets_in_options(word: &str) -> Vec<Range<usize>> {
     let starts = Vec::from_iter(delimiters.map(|(start, _)| start));
     let ends = starts.iter().copied().skip(1).chain([word.len()]);
 
-    let mut is_in_secret = false;
+    // How far the current secret can reach.
+    let mut limit = offset;
     for (&start, end) in starts.iter().zip(ends) {
         let part = &word[start..end];
+        let start = offset + start;
+        let end = offset + end;
+
         match part.split_once('=') {
             Some((name, _)) if is_secret_name(&name[1..]) => {
-                is_in_secret = true;
-                secrets.push(start + name.len() + 1..end);
+                let value_start = start + name.len() + 1;
+                limit = quotes.limit(value_start, offset + word.len());
+                secrets.push(value_start..end.min(limit));
             }
-            Some(_) if part.starts_with('&') => is_in_secret = false,
+            Some(_) if part.starts_with('&') => limit = start,
             // This is the rest of a password that contains an unescaped delimiter.
-            _ if is_in_secret => secrets.push(start..end),
+            _ if start < limit => secrets.push(start..end.min(limit)),
             _ => {}
         }
     }
@@ -332,6 +392,10 @@ pub(super) fn is_secret_name(name: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn hide_passwords(text: &str) -> String {
+        hide_passwords_and(text, Vec::new())
+    }
 
     #[test]
     fn only_the_password_of_a_url_is_hidden() {

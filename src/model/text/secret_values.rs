@@ -1,10 +1,13 @@
 //! Finds the secrets that a job is given in variables, so that they can be masked wherever the job
 //! prints them, as `set -x` does.
 
-use super::redact::is_secret_name;
+use std::ops::Range;
+
+use super::quotes::Quotes;
+use super::redact::{is_secret_name, search_ranges};
 
 /// Masking a shorter value, such as `1` or `true`, would garble the rest of the output.
-const MIN_LENGTH: usize = 6;
+pub(super) const MIN_LENGTH: usize = 6;
 
 /// The strings to mask for the variable `name`, or none if it doesn't hold a secret.
 pub fn of_variable(name: &str, value: &str) -> Vec<String> {
@@ -32,28 +35,50 @@ pub fn assigned_in(args: &[String], environment: impl Fn(&str) -> Option<String>
     let mut secrets = Vec::new();
 
     for (position, arg) in args.iter().enumerate() {
-        for (index, _) in arg.match_indices('=') {
-            let before = &arg[..index];
-            let after = &arg[index + 1..];
+        let name_before = |start: usize| {
+            arg[..start - 1]
+                .rsplit(is_outside_name)
+                .next()
+                .unwrap_or_default()
+        };
+        let starts = arg.match_indices('=').map(|(index, _)| index + 1);
+        let starts = Vec::from_iter(starts.filter(|&start| is_secret_name(name_before(start))));
+        if starts.is_empty() {
+            continue;
+        }
+
+        let quotes = Quotes::of(arg);
+        let first_word_end = arg.find(char::is_whitespace).unwrap_or(arg.len());
+
+        for Range { start, end } in search_ranges(&starts, arg.len()) {
+            let after = &arg[start..end];
 
             // The argument may be a shell command, as in `sh -c TEXT`. After a stray space, the shell
             // takes the secret for a program, and names it in an error.
-            let word = first_word(after.trim_start_matches([' ', '\t']));
-            let expanded = referenced_variable(&word).and_then(&environment);
-            let mut values = Vec::from_iter(expanded.as_deref());
-            values.push(&word);
+            let word = first_word(after.trim_start_matches([' ', '\t']), None);
+            let mut values = Vec::from_iter(referenced_variable(&word).and_then(&environment));
+            values.push(word);
 
-            // The argument may also be a single assignment, as for env(1), which no shell has split.
-            let is_first_word = !before.contains(char::is_whitespace);
-            if is_first_word && after.is_empty() {
-                values.extend(args.get(position + 1).map(String::as_str));
-            } else if is_first_word {
-                values.push(after);
+            // Quotes may surround a command, as for ssh, or just the assignment, as in `-e "NAME=a b"`.
+            if let Some(string) = quotes.around(start) {
+                let enclosed = &arg[start..end.min(string.closes_at)];
+                values.push(first_word(enclosed, None));
+                if start <= string.first_word_end {
+                    values.push(first_word(enclosed, Some(string.quote)));
+                }
             }
 
-            let name = before.rsplit(is_outside_name).next().unwrap_or_default();
+            // The argument may also be a single assignment, as for env(1), which no shell has split.
+            let is_first_word = start <= first_word_end;
+            if is_first_word && after.is_empty() {
+                values.extend(args.get(position + 1).cloned());
+            } else if is_first_word {
+                values.push(after.to_owned());
+            }
+
+            values.dedup();
             for value in values {
-                secrets.extend(of_variable(name, value));
+                secrets.extend(of_variable(name_before(start), &value));
             }
         }
     }
@@ -71,9 +96,9 @@ fn is_outside_name(character: char) -> bool {
 }
 
 /// The first word of `text`, with its quotes and backslashes removed as by a shell. Nothing is expanded.
-fn first_word(text: &str) -> String {
+/// `quote` is the quote that is already open where `text` starts.
+fn first_word(text: &str, mut quote: Option<char>) -> String {
     let mut word = String::new();
-    let mut quote = None;
     let mut characters = text.chars().peekable();
 
     while let Some(character) = characters.next() {

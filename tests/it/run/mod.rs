@@ -14,6 +14,7 @@ mod lease_deadline;
 mod listening;
 mod lost_lock;
 mod messages;
+mod named_secrets;
 mod notify;
 mod on_unavailable;
 mod once_since;
