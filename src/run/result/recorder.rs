@@ -145,11 +145,10 @@ impl Destination {
         let mut has_announced = false;
 
         while requests.recv_timeout(UPLOAD_INTERVAL) != Err(RecvTimeoutError::Disconnected) {
-            let Some(tail) = source.read() else { return };
-            let total_bytes = tail.total_bytes;
-            if total_bytes == uploaded_bytes {
+            let Some(tail) = source.read_if_longer_than(uploaded_bytes) else {
                 continue;
-            }
+            };
+            let total_bytes = tail.total_bytes;
             if !has_announced {
                 has_announced = true;
                 let _ = active.send(());

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use self::protocol::{Capture, Tail, Visibility};
-use self::protocol::{PIPE_CAPACITY, Reply, Request, captures_stdout};
+use self::protocol::{PIPE_CAPACITY, Reply, Request, TailRequest, captures_stdout};
 use super::channel::{self, Channel};
 use super::helper::Helper;
 use crate::sys::final_wait::{FinalWait, WaitError};
@@ -29,13 +29,14 @@ use crate::sys::spawn::{Inheritance, Purpose};
 use crate::sys::{Pid, Tick, poll, process_control, process_table};
 
 /// A channel on which another thread can request the [`Tail`] while the command is running.
-pub struct TailSource(Channel<(), Tail>);
+pub struct TailSource(Channel<TailRequest, Option<Tail>>);
 
 impl TailSource {
-    /// Blocks until the output reader replies. Returns `None` if it has exited.
-    pub fn read(&self) -> Option<Tail> {
-        self.0.send(&()).ok()?;
-        self.0.receive().ok()
+    /// Blocks until the output reader replies. Returns `None` if the command has written no more than
+    /// `known_bytes`, or if the output reader has exited.
+    pub fn read_if_longer_than(&self, known_bytes: u64) -> Option<Tail> {
+        self.0.send(&TailRequest { known_bytes }).ok()?;
+        self.0.receive().ok()?
     }
 }
 

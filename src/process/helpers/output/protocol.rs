@@ -52,6 +52,13 @@ pub(super) enum Reply {
     Tail(Tail),
 }
 
+/// Asks for the [`Tail`] while the command is running. The reply is `None` if there is no new output,
+/// because preparing a tail means searching up to a megabyte.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct TailRequest {
+    pub known_bytes: u64,
+}
+
 /// The end of the command's output so far.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct Tail {

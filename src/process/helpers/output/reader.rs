@@ -7,7 +7,9 @@ use std::os::fd::AsFd;
 use std::time::Duration;
 
 use super::buffer::OutputBuffer;
-use super::protocol::{Capture, PIPE_CAPACITY, Reply, Request, Tail, Visibility, captures_stdout};
+use super::protocol::{
+    Capture, PIPE_CAPACITY, Reply, Request, Tail, TailRequest, Visibility, captures_stdout,
+};
 use crate::process::helpers::channel::{Channel, Disconnected};
 use crate::sys::fork::{self, Forked};
 use crate::sys::{Pid, Tick, descriptor, poll};
@@ -25,7 +27,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 /// is killed.
 pub(super) fn main(
     channel: Channel<Reply, Request>,
-    tail_channel: Option<Channel<Tail, ()>>,
+    tail_channel: Option<Channel<Option<Tail>, TailRequest>>,
     capture: Capture,
     dies_with_tasklock: bool,
 ) -> io::Result<()> {
@@ -63,7 +65,7 @@ struct Reader {
     buffer: OutputBuffer,
     channel: Channel<Reply, Request>,
     /// Where tasklock's recorder requests the tail. This becomes `None` when the recorder hangs up.
-    tail_channel: Option<Channel<Tail, ()>>,
+    tail_channel: Option<Channel<Option<Tail>, TailRequest>>,
     capture: Capture,
     is_stderr_only: bool,
 }
@@ -186,10 +188,16 @@ impl Reader {
     }
 
     fn answer_recorder(&mut self) {
-        if let Some(channel) = self.tail_channel.take()
-            && channel.receive().is_ok()
-            && channel.send(&self.tail_of(&self.buffer)).is_ok()
-        {
+        let Some(channel) = self.tail_channel.take() else {
+            return;
+        };
+        let Ok(request) = channel.receive() else {
+            return;
+        };
+
+        let has_new_output = self.buffer.total_bytes() > request.known_bytes;
+        let tail = has_new_output.then(|| self.tail_of(&self.buffer));
+        if channel.send(&tail).is_ok() {
             self.tail_channel = Some(channel);
         }
     }
