@@ -3,6 +3,7 @@
 //!
 //! Start with [`FinishedRun`]. What counts as a failure is decided in `src/model/outcome`.
 
+pub(super) mod lost_output;
 pub(super) mod notifier;
 pub(super) mod recorder;
 pub mod report;
@@ -29,6 +30,8 @@ pub struct FinishedRun<'a> {
     pub series_length: Option<u32>,
     /// The end of a failed command's output, with `--record-output`.
     pub output: Excerpt,
+    /// Why some of the recorded output is missing from the job's own log.
+    pub write_error: Option<String>,
 }
 
 impl<'a> FinishedRun<'a> {
@@ -42,6 +45,7 @@ impl<'a> FinishedRun<'a> {
             command_pid: None,
             series_length: None,
             output: Excerpt::default(),
+            write_error: None,
         }
     }
 }

@@ -13,6 +13,7 @@ mod exclusion;
 mod lease_deadline;
 mod listening;
 mod lost_lock;
+mod lost_output;
 mod messages;
 mod named_secrets;
 mod notify;

@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use self::protocol::{Capture, Tail, Visibility};
-use self::protocol::{PIPE_CAPACITY, Reply, Request, TailRequest, captures_stdout};
+use self::protocol::{Captured, PIPE_CAPACITY, Reply, Request, TailRequest, captures_stdout};
 use super::channel::{self, Channel};
 use super::helper::Helper;
 use crate::sys::final_wait::{FinalWait, WaitError};
@@ -44,7 +44,6 @@ impl TailSource {
 pub struct Output {
     helper: Helper<Request, Reply>,
     last_line_timeout: Option<Duration>,
-    keeps_tail: bool,
     tail_source: Option<TailSource>,
 }
 
@@ -60,8 +59,7 @@ impl Output {
         }
 
         let last_line_timeout = capture.last_line_timeout;
-        let keeps_tail = capture.keeps_tail;
-        let tail_channel = keeps_tail.then(channel::pair).and_then(Result::ok);
+        let tail_channel = capture.keeps_tail.then(channel::pair).and_then(Result::ok);
         let (own_end, helper_end) = tail_channel.unzip();
 
         let helper = Helper::spawn("lock-output", |channel| {
@@ -71,7 +69,6 @@ impl Output {
         Some(Output {
             helper: helper.ok()?,
             last_line_timeout,
-            keeps_tail,
             tail_source: own_end.map(TailSource),
         })
     }
@@ -134,7 +131,7 @@ impl Output {
     pub fn last_line(&self) -> Option<String> {
         match self.helper.channel().try_receive().ok()?? {
             Reply::LastLine(line) => line,
-            Reply::Tail(_) => None,
+            Reply::Finished(_) => None,
         }
     }
 
@@ -146,10 +143,9 @@ impl Output {
 
     /// Tells the output reader to finish and waits for it to exit. If `has_failed` is set, it first
     /// prints the held-back output, so this call blocks for as long as writing to stderr blocks.
-    /// Returns the final tail, if it was wanted.
     ///
     /// This is a [`FinalWait`].
-    pub fn finish(self, has_failed: bool) -> Result<Option<Tail>, WaitError> {
+    pub fn finish(self, has_failed: bool) -> Result<Captured, WaitError> {
         let request = if has_failed {
             Request::FinishAfterFailure
         } else {
@@ -164,25 +160,24 @@ impl Output {
         result
     }
 
-    fn wait_for_exit(&self) -> Result<Option<Tail>, WaitError> {
+    fn wait_for_exit(&self) -> Result<Captured, WaitError> {
         let mut wait = FinalWait::begin(None).map_err(WaitError::Failed)?;
 
-        // Read the tail first. It may be larger than the socket's buffer, and the helper can't exit
+        // Read the reply first. It may be larger than the socket's buffer, and the helper can't exit
         // until it has sent all of it. Pass over a last line that was too late for the release.
-        let mut tail = None;
-        while self.keeps_tail && tail.is_none() {
+        let captured = loop {
             wait.until(&[self.wake_fd()], || {
                 let has_exited = !self.helper.resume();
                 (has_exited || poll::is_readable(self.wake_fd(), Duration::ZERO)).then_some(())
             })?;
             match self.helper.channel().try_receive() {
-                Ok(Some(Reply::Tail(reply))) => tail = Some(reply),
+                Ok(Some(Reply::Finished(captured))) => break captured,
                 Ok(Some(Reply::LastLine(_))) => {}
-                Ok(None) | Err(_) => break,
+                Ok(None) | Err(_) => break Captured::default(),
             }
-        }
+        };
 
         wait.until(&[], || (!self.helper.resume()).then_some(()))?;
-        Ok(tail)
+        Ok(captured)
     }
 }

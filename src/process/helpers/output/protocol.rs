@@ -48,8 +48,17 @@ pub(super) enum Request {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Reply {
     LastLine(Option<String>),
-    /// The reply to either request to finish, if tasklock wants the tail.
-    Tail(Tail),
+    /// The reply to either request to finish.
+    Finished(Captured),
+}
+
+/// What has become of the command's output by the end of the run.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Captured {
+    /// The final tail, if tasklock wants it.
+    pub tail: Option<Tail>,
+    /// Why some of the output couldn't be passed through.
+    pub write_error: Option<String>,
 }
 
 /// Asks for the [`Tail`] while the command is running. The reply is `None` if there is no new output,

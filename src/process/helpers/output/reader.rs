@@ -8,8 +8,10 @@ use std::time::Duration;
 
 use super::buffer::OutputBuffer;
 use super::protocol::{
-    Capture, PIPE_CAPACITY, Reply, Request, Tail, TailRequest, Visibility, captures_stdout,
+    Capture, Captured, PIPE_CAPACITY, Reply, Request, Tail, TailRequest, Visibility,
+    captures_stdout,
 };
+use crate::model::printable;
 use crate::process::helpers::channel::{Channel, Disconnected};
 use crate::sys::fork::{self, Forked};
 use crate::sys::{Pid, Tick, descriptor, poll};
@@ -54,6 +56,7 @@ pub(super) fn main(
         tail_channel,
         capture,
         is_stderr_only,
+        write_error: None,
     };
     reader.run(dies_with_tasklock)
 }
@@ -68,6 +71,7 @@ struct Reader {
     tail_channel: Option<Channel<Option<Tail>, TailRequest>>,
     capture: Capture,
     is_stderr_only: bool,
+    write_error: Option<io::Error>,
 }
 
 impl Reader {
@@ -108,10 +112,11 @@ impl Reader {
             }
         }
 
-        if self.capture.keeps_tail {
-            let tail = self.tail_of(self.relevant_output(&own_output));
-            let _ = self.channel.send(&Reply::Tail(tail));
-        }
+        let output = self.relevant_output(&own_output);
+        let _ = self.channel.send(&Reply::Finished(Captured {
+            tail: self.capture.keeps_tail.then(|| self.tail_of(output)),
+            write_error: self.write_error.as_ref().map(printable::io_error),
+        }));
 
         // The recorder may be waiting for a reply, and would keep waiting for the background process.
         self.tail_channel = None;
@@ -250,13 +255,21 @@ impl Reader {
     /// Writes `chunk` to stderr. The command should notice no more of a failure than it would without
     /// tasklock: it gets SIGPIPE if the reader of stderr has gone, but a full disk doesn't kill it.
     fn pass_through(&mut self, chunk: &[u8]) -> io::Result<()> {
-        if let Err(error) = poll::write_all(io::stderr(), chunk)
-            && error.kind() == io::ErrorKind::BrokenPipe
-        {
+        let Err(error) = poll::write_all(io::stderr(), chunk) else {
+            return Ok(());
+        };
+
+        // A socket is reset if its reader goes away without having read everything.
+        if matches!(
+            error.kind(),
+            io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset
+        ) {
             // This closes our end of the command's pipe.
             self.is_pipe_closed = true;
             self.tail_channel = None;
             descriptor::discard_all_except(&[self.channel.as_fd()])?;
+        } else {
+            self.write_error = Some(error);
         }
         Ok(())
     }
