@@ -1,6 +1,6 @@
 //! Spellings that exist only so that old scripts and configuration files keep working.
 //!
-//! None of them appears in the help or the documentation. `tests/it/cli/old.rs` tests them.
+//! None of them appears in the help or the documentation. `tests/it/cli/legacy_options.rs` tests them.
 
 use std::path::PathBuf;
 
