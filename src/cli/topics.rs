@@ -265,6 +265,9 @@ pub const ACQUIRE: Topic = Topic {
         "Give --while to hold the lock while a script runs, or only --ttl to get a secret \
          token for `refresh`, `check` and `release`. `acquire` exits with 75 if it can't get the \
          lock. Options that stop a command, such as --max-runtime, require --while.",
+        "In a configuration file, `acquire` ignores every key that only a run has as an \
+         option, such as `schedule`, `late-after`, `min-hold`, `once-since`, `notify` and \
+         `record-output`. It warns about `schedule`, because `status --late` won't watch the script.",
     ],
     examples: &[
         Example {
