@@ -197,10 +197,10 @@ impl Client {
 fn readable(listing: Listing<'_>, unreadable: Unreadable) -> LockStream<'_> {
     Box::new(listing.filter_map(move |listed| match listed {
         Ok(Listed::Lock(name, lock)) => Some(Ok((name, lock))),
-        Ok(Listed::Unreadable(error)) if unreadable == Unreadable::LeaveOut => {
+        Ok(Listed::Unreadable(_, error)) if unreadable == Unreadable::LeaveOut => {
             error!(event = EventCode::NotListed.as_str(), "{error}");
             None
         }
-        Ok(Listed::Unreadable(error)) | Err(error) => Some(Err(error)),
+        Ok(Listed::Unreadable(_, error)) | Err(error) => Some(Err(error)),
     }))
 }

@@ -5,28 +5,23 @@
 
 pub mod alert;
 mod check;
+mod lookup;
 
 use anyhow::Result;
 use tracing::warn;
 
+pub use self::lookup::Lookup;
+use self::lookup::{look_up, store_error};
 use crate::cli::StatusArgs;
 use crate::commands::NO_LOCK_FOUND;
-use crate::commands::client::{ALL_LOCKS, Client, Unreadable};
+use crate::commands::client::{ALL_LOCKS, Client};
 use crate::config::Settings;
 use crate::exit::Code;
-use crate::model::{Detail, Due, EventCode, Failure, LockName, Status, StoreError};
+use crate::model::{Due, EventCode, Failure, LockName};
 use crate::notify::Webhook;
+use crate::output::describe;
 use crate::output::json::LockView;
 use crate::output::stdout::{print, print_json};
-use crate::output::{describe, tokens};
-
-/// The result of looking up a lock name. A pattern yields one result for each matching lock.
-pub enum Lookup {
-    Lock(Box<Status>),
-    /// The pattern matches no lock, or with `--late`, none that has a schedule.
-    NoMatch,
-    Unreadable(StoreError),
-}
 
 pub fn run(args: &StatusArgs, settings: &Settings) -> Result<Code> {
     let is_check = args.late || args.max_age.is_some() || args.min_hosts.is_some();
@@ -73,50 +68,6 @@ fn validate_alert(args: &StatusArgs, is_check: bool) -> Result<(), Failure> {
         ));
     }
     Ok(())
-}
-
-/// [`look_up`] stops at the first error, so only the last entry can be an error.
-fn store_error(lookups: &[(LockName, Lookup)]) -> Option<&StoreError> {
-    match lookups.last()? {
-        (_, Lookup::Unreadable(error)) => Some(error),
-        _ => None,
-    }
-}
-
-/// Reads the locks in command-line order. Stops at the first error, because during an outage each
-/// remaining name would wait for the full timeout.
-fn look_up(names: &[LockName], args: &StatusArgs, client: &mut Client) -> Vec<(LockName, Lookup)> {
-    // Counting hosts also requires the history, because hosts that run tasklock older than 0.4
-    // aren't recorded anywhere else.
-    let detail = match (args.max_age, args.min_hosts) {
-        (Some(max_age), Some(_)) => Detail::Recent(max_age),
-        _ => Detail::Participants,
-    };
-
-    let mut lookups = Vec::new();
-    for name in names {
-        let mut found = client.find(name, detail, Unreadable::Fail);
-        if let Ok(locks) = &mut found
-            && args.late
-            && name.is_pattern()
-        {
-            locks.retain(|_, lock| lock.schedule.is_some());
-        }
-
-        match found {
-            Ok(locks) if locks.is_empty() => lookups.push((name.clone(), Lookup::NoMatch)),
-            Ok(locks) => {
-                for (name, lock) in locks {
-                    lookups.push((name, Lookup::Lock(Box::new(lock))));
-                }
-            }
-            Err(error) => {
-                lookups.push((tokens::conceal(name), Lookup::Unreadable(error)));
-                break;
-            }
-        }
-    }
-    lookups
 }
 
 /// Describes each lock. The exit code says whether all of them are free.

@@ -14,7 +14,8 @@ use super::stop::{StopKind, stop};
 use super::{LocalStore, now, output, preview, stop_request};
 use crate::model::{
     Attempt, Claim, Detail, EndReservation, Forget, Holder, LockName, OutputChange, Participant,
-    PauseRequest, Replacement, Reported, SavedOutputs, Skip, Slot, Status, StoreErrorKind, Waiter,
+    PauseRequest, Replacement, Reported, SavedOutputs, Skip, Slot, Status, StoreError,
+    StoreErrorKind, Waiter,
 };
 use crate::store::{self, Listed, Listing, LockAdmin};
 
@@ -25,7 +26,8 @@ impl LockAdmin for LocalStore {
         detail: Detail,
         timeout: Duration,
     ) -> store::Result<Status> {
-        let (_name, status) = read_status(&self.files(name)?, detail, timeout)?;
+        let (_name, status) =
+            read_status(&self.files(name)?, detail, timeout).map_err(about_one_lock)?;
         Ok(status)
     }
 
@@ -257,6 +259,14 @@ fn read_status(
     Ok((name, status))
 }
 
+/// Converts an error of [`read_status`], which only touches the files of one lock.
+fn about_one_lock(error: Error) -> StoreError {
+    StoreError {
+        is_about_one_lock: true,
+        ..error.into()
+    }
+}
+
 /// Reads one lock for a listing. Returns `None` if the lock doesn't match `pattern`, has no
 /// records, or is another program's private file.
 fn read_listed(
@@ -269,7 +279,7 @@ fn read_listed(
     let (name, status) = match read_status(files, detail, timeout) {
         Ok(found) => found,
         Err(error) if is_private_to_other_program(files, &error) => return None,
-        Err(error) => return Some(Listed::Unreadable(error.into())),
+        Err(error) => return Some(Listed::Unreadable(name_from_file, about_one_lock(error))),
     };
 
     let name = name.unwrap_or(name_from_file);

@@ -149,7 +149,7 @@ impl<'a> Locks<'a> {
             // The keys belong to another program that happens to use the same prefix.
             Err(error) if error.kind() == StoreErrorKind::WrongType => None,
             Err(error) if error.kind().is_transient() => Some(Err(error.into())),
-            Err(error) => Some(Ok(Listed::Unreadable(error.into()))),
+            Err(error) => Some(Ok(Listed::Unreadable(name, error.into()))),
         }
     }
 }

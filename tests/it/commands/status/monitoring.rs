@@ -127,7 +127,7 @@ fn the_worst_result_comes_first(#[values(LockFiles, Redis)] store: Store) {
             78,
             &["UNKNOWN: unreadable", "WARNING: b", "OK: a"],
         ),
-        ("a un*", 78, &["UNKNOWN: un*", "OK: a"]),
+        ("a un*", 78, &["UNKNOWN: unreadable", "OK: a"]),
     ] {
         let status = host
             .tasklock(&format!("status --max-age 26h {names}"))

@@ -1,0 +1,122 @@
+//! Reads the locks that `tasklock status` was asked about.
+
+use crate::cli::StatusArgs;
+use crate::commands::client::{Client, Unreadable};
+use crate::model::{Detail, Due, LockName, Status, StoreError};
+use crate::output::tokens;
+use crate::store::{self, Listed};
+
+/// The result of looking up a lock name. A pattern yields one result for each matching lock.
+pub enum Lookup {
+    Lock(Box<Status>),
+    /// The pattern matches no lock, or with `--late`, none that has a schedule.
+    NoMatch,
+    Unreadable(StoreError),
+}
+
+/// The last error. If the store as a whole has failed, this is the reason.
+pub(super) fn store_error(lookups: &[(LockName, Lookup)]) -> Option<&StoreError> {
+    lookups.iter().rev().find_map(|(_, lookup)| match lookup {
+        Lookup::Unreadable(error) => Some(error),
+        _ => None,
+    })
+}
+
+/// Reads the locks in command-line order. One unreadable lock doesn't hide the others. Any other error
+/// ends the search, because during an outage each remaining name would wait for the full timeout.
+pub(super) fn look_up(
+    names: &[LockName],
+    args: &StatusArgs,
+    client: &mut Client,
+) -> Vec<(LockName, Lookup)> {
+    let mut lookups = Vec::new();
+    for name in names {
+        let found = if name.is_pattern() {
+            read_matching(name, args, client)
+        } else {
+            read_named(name, args, client)
+        };
+
+        match found {
+            Ok(found) if found.is_empty() => lookups.push((name.clone(), Lookup::NoMatch)),
+            Ok(found) => lookups.extend(found),
+            Err(error) => {
+                let can_continue = error.is_about_one_lock;
+                lookups.push((tokens::conceal(name), Lookup::Unreadable(error)));
+                if !can_continue {
+                    break;
+                }
+            }
+        }
+    }
+    lookups
+}
+
+fn read_named(
+    name: &LockName,
+    args: &StatusArgs,
+    client: &mut Client,
+) -> store::Result<Vec<(LockName, Lookup)>> {
+    let locks = client
+        .find(name, detail(args), Unreadable::Fail)?
+        .into_iter();
+    Ok(locks
+        .map(|(name, lock)| (name, Lookup::Lock(Box::new(lock))))
+        .collect())
+}
+
+fn read_matching(
+    pattern: &LockName,
+    args: &StatusArgs,
+    client: &mut Client,
+) -> store::Result<Vec<(LockName, Lookup)>> {
+    // The participants are slow to read, and the text of `--late` only mentions those of a late job.
+    let starts_with_summaries = args.late && !args.json;
+    let detail = if starts_with_summaries {
+        Detail::Summary
+    } else {
+        detail(args)
+    };
+
+    let listing: Vec<Listed> =
+        client.send(|store, timeout| store.list(pattern.as_str(), detail, timeout)?.collect())?;
+    let mut lookups = Vec::new();
+    for listed in listing {
+        match listed {
+            Listed::Lock(_, lock) if args.late && lock.schedule.is_none() => {}
+            Listed::Lock(name, lock) => lookups.push((name, Lookup::Lock(Box::new(lock)))),
+            Listed::Unreadable(name, error) => lookups.push((name, Lookup::Unreadable(error))),
+        }
+    }
+
+    // Lock files with hashed names aren't listed in the order of their lock names.
+    lookups.sort_by(|(first, _), (second, _)| first.cmp(second));
+
+    if starts_with_summaries {
+        add_participants_of_late_jobs(&mut lookups, client);
+    }
+    Ok(lookups)
+}
+
+/// Gives up at the first error, because the summary is enough to report a job.
+fn add_participants_of_late_jobs(lookups: &mut [(LockName, Lookup)], client: &mut Client) {
+    for (name, lookup) in lookups {
+        if let Lookup::Lock(lock) = lookup
+            && Due::of(lock).is_some_and(|due| due.is_late)
+        {
+            match client.send(|store, timeout| store.status(name, Detail::Participants, timeout)) {
+                Ok(detailed) => lock.participants = detailed.participants,
+                Err(_) => return,
+            }
+        }
+    }
+}
+
+fn detail(args: &StatusArgs) -> Detail {
+    // Counting hosts also requires the history, because hosts that run tasklock older than 0.4
+    // aren't recorded anywhere else.
+    match (args.max_age, args.min_hosts) {
+        (Some(max_age), Some(_)) => Detail::Recent(max_age),
+        _ => Detail::Participants,
+    }
+}
