@@ -25,6 +25,8 @@ pub struct Check<'a> {
     /// A single line of text. It is printed without further escaping, so the caller must already
     /// have escaped any untrusted text in it.
     pub description: String,
+    /// A clause to follow the description, which an alert leaves out if it has no room. It may be empty.
+    pub background: String,
 }
 
 /// Returns one line for each check, such as `OK: backup: last success: 02:21:07 (6h ago)`. The
@@ -44,5 +46,9 @@ fn line(check: &Check<'_>) -> String {
 
     // Nagios treats everything after a `|` as performance data, and has no way to escape that
     // character. So replace it with a broken bar, which looks similar.
-    format!("{label}: {}: {}", check.name, check.description).replace('|', "¦")
+    format!(
+        "{label}: {}: {}{}",
+        check.name, check.description, check.background
+    )
+    .replace('|', "¦")
 }

@@ -75,11 +75,19 @@ pub(super) fn check<'a>(args: &StatusArgs, name: &'a LockName, lookup: &Lookup) 
         }
     };
 
+    let background = match lookup {
+        Lookup::Lock(lock) if args.late && level == Level::Warning && verdict == OVERDUE => {
+            describe::late_job_background(lock)
+        }
+        _ => String::new(),
+    };
+
     Check {
         name,
         level,
         verdict,
         description,
+        background,
     }
 }
 

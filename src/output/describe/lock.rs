@@ -142,7 +142,7 @@ fn last_run(lock: &Status, run: &PastRun) -> String {
     )
 }
 
-fn last_success(lock: &Status) -> String {
+pub(super) fn last_success(lock: &Status) -> String {
     match lock.last_success {
         Some(finished_at) => format!("last success: {}", time_and_age(lock.ago(finished_at))),
         None => "no success is recorded".to_owned(),

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use super::{absences, held, outcome};
+use super::lock::last_success;
+use super::{absences, held, outcome, started_by};
 use crate::model::duration::{millis, show_age, show_duration};
 use crate::model::limits::CLOCKS_DIFFER_MAX;
 use crate::model::printable::escape;
@@ -34,7 +35,7 @@ pub fn due_briefly(lock: &Status, due: Due) -> String {
 
 /// The line for `tasklock status`, as in `schedule: 5m, late: due 07:00:00 (3h ago)`.
 pub(super) fn schedule_line(lock: &Status) -> Option<String> {
-    let text = format!("schedule: {}", escape(&lock.schedule.as_ref()?.text()));
+    let text = labelled_schedule(lock)?;
     Some(match Due::of(lock) {
         Some(state) if state.is_late => format!("{text}, late: {}", due(lock, state)),
         Some(state) => format!("{text}, {}", due(lock, state)),
@@ -44,13 +45,18 @@ pub(super) fn schedule_line(lock: &Status) -> Option<String> {
 
 /// Says why the job `name` is late.
 pub fn why_late(name: &LockName, lock: &Status, due: Due) -> String {
+    let command = |subcommand| shell::command_for_chat(subcommand, name.shown());
+
     if let Some(slot) = lock.held().next() {
-        let verdict = if slot.run().is_some() {
-            "it is still running: "
-        } else {
-            ""
-        };
-        return format!("{verdict}{}", held(slot));
+        if slot.run().is_none() {
+            return held(slot);
+        }
+        return format!(
+            "it is still running: {}; to see its output, run: {}; to stop it, run: {}",
+            held(slot),
+            command("logs"),
+            command("stop")
+        );
     }
 
     if !due.is_abandoned {
@@ -76,8 +82,28 @@ pub fn why_late(name: &LockName, lock: &Status, due: Due) -> String {
     }
 
     // A run that can't reach the store leaves no trace there.
-    let forget = shell::command_for_chat("forget", name.shown());
-    format!("nothing has started it, or the store was unreachable; if it is retired, run: {forget}")
+    format!(
+        "nothing has started it: its entry may have been moved or removed, or the store was \
+         unreachable; if it is retired, run: {}",
+        command("forget")
+    )
+}
+
+/// Returns a clause such as `; schedule: 5m, last success: 07:00:03 (3h ago), last run by root@web1`.
+pub fn late_job_background(lock: &Status) -> String {
+    let mut parts = Vec::from_iter(labelled_schedule(lock));
+    parts.push(last_success(lock));
+    if let Some(run) = lock.last_run() {
+        parts.push(format!("last run by {}", started_by(&run.holder)));
+    }
+    format!("; {}", parts.join(", "))
+}
+
+fn labelled_schedule(lock: &Status) -> Option<String> {
+    Some(format!(
+        "schedule: {}",
+        escape(&lock.schedule.as_ref()?.text())
+    ))
 }
 
 fn time_until(lock: &Status, due: Due) -> Option<Duration> {

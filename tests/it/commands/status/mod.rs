@@ -1,6 +1,7 @@
 //! `tasklock status`.
 
 mod late;
+mod late_messages;
 mod monitoring;
 mod scheduler_zone;
 
