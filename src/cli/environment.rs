@@ -75,7 +75,8 @@ pub const SET_FOR_HOOK: [(&str, &str); 6] = [
     (
         "TASKLOCK_RETRY",
         "`yes` if a waiting run will try the failed job again, `no` if the attempts are used up or \
-         nobody is waiting, and empty if tasklock can't tell.",
+         nobody is waiting, and empty if tasklock can't tell, as for any run without --once-since, \
+         --once-per or --once-key.",
     ),
     (
         "TASKLOCK_FAILURES",

@@ -62,7 +62,7 @@ pub const RUN: Topic = Topic {
          If another run holds the lock, tasklock runs nothing and exits with 75. Locks are kept \
          in Redis or Valkey, where they apply to many hosts, or in local lock files.",
         "COMMAND is executed without a shell, so use `-c` for a job with pipes, redirections or \
-         `&&`. Most options can also be set in a configuration file; see tasklock.toml(5).",
+         `&&`. Most options can also be set in a configuration file; `tasklock config` lists the keys.",
     ],
     examples: &[
         Example {
@@ -344,7 +344,8 @@ pub const DOCTOR: Topic = Topic {
     description: &[
         "`doctor` rehearses a run, and looks for risks such as a Redis server that evicts keys. \
          Run it as the user who runs the jobs. It exits with 1 if it has warnings, and with a \
-         run's exit code if runs can't work at all.",
+         run's exit code if runs can't work at all. The warning that no Redis is configured \
+         only counts with --require-redis.",
     ],
     examples: &[Example {
         purpose: "Check the configured store",
