@@ -1,0 +1,301 @@
+//! Plays the hosts, the store and the hook, and leaves every decision to tasklock.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tasklock::cli::{Command, CommandLine, StatusArgs};
+use tasklock::commands::status::Lookup;
+use tasklock::commands::status::alert::Alert;
+use tasklock::model::{
+    Claim, Due, Incident, LockName, ReleaseReason, Reported, RunOutcome, Slot, StoreError,
+};
+use tasklock::notify::{Fingerprint, Message, Notification, Records, Repeats, Scope};
+use tasklock::output::json::Report;
+use tasklock::store::Location;
+use tasklock::store::local::state::{Candidate, NextStep, Ruling, State, Vacancy};
+
+use super::crontab::{self, CRONTAB, Entry, millis};
+use super::mishaps::{self, Illness, Spell};
+use super::promises::OnCall;
+use super::{CHECK_EVERY, Minutes, NOTIFY_INTERVAL};
+use crate::support::rng::Rng;
+
+/// How much later than the store's clock says each host starts a job.
+const HOST_DELAYS: [Minutes; 3] = [-1, 0, 1];
+const STORE: Location = Location::Local(None);
+
+pub(super) struct Fleet {
+    now: Minutes,
+    rng: Rng,
+    jobs: Vec<Job>,
+    /// What cron is going to start, as the numbers of a job and a host.
+    agenda: BTreeMap<Minutes, Vec<(usize, usize)>>,
+    check_args: StatusArgs,
+    store_outages: Vec<Spell>,
+    hook_outages: Vec<Spell>,
+    reported_by_checks: Reported,
+    reported_by_host: [Reported; 3],
+    on_call: OnCall,
+}
+
+struct Job {
+    entry: Entry,
+    claim: Claim,
+    illnesses: Vec<(Spell, Illness)>,
+    lock: State,
+    run: Option<Run>,
+    /// When tasklock says that the job is due, unless the lock has changed since.
+    due_at: Option<u64>,
+}
+
+struct Run {
+    host: usize,
+    slot: Slot,
+    finishes_at: Minutes,
+    exit_code: u8,
+}
+
+impl Fleet {
+    pub fn new(seed: u64, month: Spell) -> Fleet {
+        let mut rng = Rng::new(seed, month.start as u64);
+        let ticks = crontab::ticks(month.clone());
+
+        let mut jobs = Vec::new();
+        let mut agenda: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (job, &entry) in CRONTAB.iter().enumerate() {
+            jobs.push(Job {
+                entry,
+                claim: entry.claim(),
+                illnesses: mishaps::illnesses(&mut rng, &month),
+                lock: State::default(),
+                run: None,
+                due_at: None,
+            });
+
+            // tasklock learns of a job at its first run, so someone tries each job once.
+            agenda.entry(month.start).or_default().push((job, 0));
+            for time in crontab::start_times(entry.fields, &ticks) {
+                for (host, delay) in HOST_DELAYS.into_iter().enumerate() {
+                    agenda.entry(time + delay).or_default().push((job, host));
+                }
+            }
+        }
+
+        let check = CommandLine::new(&["status", "--late", "--alert"].map(Into::into));
+        let Ok(Command::Status(check_args)) = check.parse() else {
+            panic!("the check is invalid")
+        };
+        Fleet {
+            now: month.start,
+            jobs,
+            agenda,
+            check_args,
+            store_outages: mishaps::store_outages(&mut rng, &month),
+            hook_outages: mishaps::hook_outages(&mut rng, &month),
+            reported_by_checks: Reported::default(),
+            reported_by_host: Default::default(),
+            on_call: OnCall::new(seed),
+            rng,
+        }
+    }
+
+    pub fn play(&mut self, now: Minutes) {
+        self.now = now;
+        self.on_call
+            .begin_minute(now, self.is_store_down(), self.is_hook_down());
+
+        for (job, host) in self.agenda.remove(&now).unwrap_or_default() {
+            self.start(job, host);
+        }
+        for job in 0..self.jobs.len() {
+            if let Some(run) = self.jobs[job].run.take_if(|run| run.finishes_at <= now) {
+                self.finish(job, run);
+            }
+        }
+        if now % CHECK_EVERY == 0 {
+            self.check();
+        }
+        self.on_call.expect_news_of_broken_jobs();
+    }
+
+    fn start(&mut self, number: usize, host: usize) {
+        let job = &self.jobs[number];
+        let illness = job
+            .illnesses
+            .iter()
+            .find(|(spell, _)| spell.contains(&self.now));
+        if host == 0 {
+            self.on_call
+                .job_is_due(&job.entry, illness.map(|(_, illness)| *illness));
+        }
+
+        let on_time = self.now + job.entry.duration;
+        let (finishes_at, exit_code) = match illness {
+            None => (on_time, 0),
+            Some((_, Illness::Fails)) => (on_time, 1),
+            Some((_, Illness::Flaps)) => (on_time, self.rng.below(2) as u8),
+            Some((spell, Illness::Hangs)) => (spell.end, 1),
+            Some((_, Illness::Disappears)) => return,
+        };
+        if self.is_store_down() {
+            return self.report(number, host, &Incident::StoreFailed(outage()));
+        }
+
+        let job = &mut self.jobs[number];
+        job.due_at = None;
+        if let Some(slot) = acquire(&mut job.lock, &job.claim, millis(self.now)) {
+            job.run = Some(Run {
+                host,
+                slot,
+                finishes_at,
+                exit_code,
+            });
+        }
+    }
+
+    fn finish(&mut self, number: usize, run: Run) {
+        // The store never learns of a result during an outage.
+        let outcome = if self.is_store_down() {
+            RunOutcome::Lost
+        } else {
+            RunOutcome::Exit(run.exit_code)
+        };
+
+        let job = &mut self.jobs[number];
+        job.due_at = None;
+        let now = millis(self.now);
+        let reason = ReleaseReason::ran(outcome, Duration::from_millis(now - run.slot.since));
+        job.lock.ended.clear();
+        job.lock
+            .release(&run.slot, &job.claim, &reason, NextStep::NotWaiting, now);
+
+        self.on_call.job_has_finished(job.entry.name, outcome);
+        if outcome == RunOutcome::Exit(1) {
+            self.report(number, run.host, &Incident::CommandFailed(outcome));
+        }
+    }
+
+    fn report(&mut self, number: usize, host: usize, incident: &Incident) {
+        let job = &self.jobs[number];
+        let text = format!("{:?} on host {host}", job.entry.name);
+        let mut notification = Notification::new(incident.event(), &text, Report::default());
+        notification
+            .fingerprints
+            .extend(Fingerprint::of_incident(incident, &job.claim, None, &STORE));
+
+        self.send(host, Some(number), &notification);
+    }
+
+    fn check(&mut self) {
+        let now = millis(self.now);
+        let lookups = if self.is_store_down() {
+            vec![("*".parse().unwrap(), Lookup::Unreadable(outage()))]
+        } else {
+            Vec::from_iter(
+                self.jobs
+                    .iter_mut()
+                    .filter_map(|job| job.look_up_if_due(now)),
+            )
+        };
+
+        if let Some(alert) = Alert::new(&self.check_args, &lookups, &STORE) {
+            for host in 0..HOST_DELAYS.len() {
+                self.send(host, None, &alert);
+            }
+        }
+    }
+
+    /// Sends the message of a `job`, or else of the check.
+    fn send(&mut self, host: usize, job: Option<usize>, message: &impl Message) {
+        let is_hook_down = self.is_hook_down();
+        let store = match job {
+            _ if self.is_store_down() => None,
+            Some(job) => Some(&mut self.jobs[job].lock.reported),
+            None => Some(&mut self.reported_by_checks),
+        };
+        let records = RecordsInMemory {
+            store,
+            host: &mut self.reported_by_host[host],
+            now: millis(self.now),
+        };
+
+        let interval = Duration::from_millis(millis(NOTIFY_INTERVAL));
+        let _ = Repeats::new("hook".as_ref(), interval, records).send(message, |notification| {
+            if is_hook_down {
+                return Err(());
+            }
+            self.on_call.receive(host, notification);
+            Ok(())
+        });
+    }
+
+    fn is_store_down(&self) -> bool {
+        self.store_outages
+            .iter()
+            .any(|spell| spell.contains(&self.now))
+    }
+
+    fn is_hook_down(&self) -> bool {
+        self.hook_outages
+            .iter()
+            .any(|spell| spell.contains(&self.now))
+    }
+}
+
+impl Job {
+    /// Describing every idle job at every check would take most of the test's time.
+    fn look_up_if_due(&mut self, now: u64) -> Option<(LockName, Lookup)> {
+        let status = || self.lock.clone().status(now);
+        let due_at = *self
+            .due_at
+            .get_or_insert_with(|| Due::of(&status()).unwrap().at);
+        (due_at <= now).then(|| (self.claim.name.clone(), Lookup::Lock(Box::new(status()))))
+    }
+}
+
+fn acquire(lock: &mut State, claim: &Claim, now: u64) -> Option<Slot> {
+    let candidate = Candidate {
+        claim,
+        waits: false,
+        is_first: true,
+        started_at: now,
+        first_started_at: now,
+    };
+    let is_taken = lock.slots.values().any(|slot| slot.is_taken(now));
+    let vacancy = if is_taken {
+        Vacancy::NotFound
+    } else {
+        Vacancy::Found
+    };
+
+    let ruling = lock.judge(&candidate, vacancy, None, now);
+    lock.record_schedule(claim, &ruling, now);
+    matches!(ruling, Ruling::Start).then(|| lock.grant(0, claim, now, now).clone())
+}
+
+fn outage() -> StoreError {
+    StoreError::unavailable("connection refused")
+}
+
+struct RecordsInMemory<'a> {
+    store: Option<&'a mut Reported>,
+    host: &'a mut Reported,
+    now: u64,
+}
+
+impl Records for RecordsInMemory<'_> {
+    fn change<T>(
+        &mut self,
+        scope: Scope,
+        mut change: impl FnMut(&mut Reported, u64) -> T,
+    ) -> Option<T> {
+        match scope {
+            Scope::Store => Some(change(self.store.as_mut()?, self.now)),
+            Scope::Host => Some(change(self.host, self.now)),
+        }
+    }
+
+    fn wait(&mut self) -> bool {
+        false
+    }
+}

@@ -1,0 +1,177 @@
+//! Compares the messages with what has really happened.
+//!
+//! 1. Nothing is sent about a job or a store that is healthy.
+//! 2. If a job stays broken, a message names it, or the outage that stops it, within `--late-after` and
+//!    two checks of its first missed due time, provided that the hook works.
+//! 3. In one interval, the messages stay within the bounds below.
+
+use std::collections::BTreeMap;
+
+use tasklock::model::{HookEvent, RunOutcome};
+use tasklock::notify::Notification;
+
+use super::crontab::{CRONTAB, Entry};
+use super::mishaps::{Illness, Spell};
+use super::{CHECK_EVERY, Minutes, NOTIFY_INTERVAL, wall_clock};
+
+const FAILED_PER_JOB: usize = 1;
+const OVERDUE_PER_JOB_BETWEEN_SUCCESSES: usize = 1;
+const UNAVAILABLE_PER_HOST_AND_OUTAGE: usize = 1;
+
+/// The subject of the events that concern every job.
+const EVERYONE: &str = "*";
+
+#[derive(Default)]
+pub(super) struct OnCall {
+    seed: u64,
+    now: Minutes,
+    /// The jobs that haven't succeeded since they were due.
+    pending: BTreeMap<&'static str, Pending>,
+    last_store_outage: Spell,
+    last_hook_outage: Spell,
+    told_of_outage_at: Minutes,
+    /// When the messages about each topic arrived.
+    arrivals: BTreeMap<String, Vec<Minutes>>,
+    timeline: Vec<(Minutes, &'static str, String)>,
+}
+
+struct Pending {
+    due_at: Minutes,
+    late_at: Minutes,
+    is_named: bool,
+}
+
+impl OnCall {
+    pub fn new(seed: u64) -> OnCall {
+        OnCall {
+            seed,
+            ..OnCall::default()
+        }
+    }
+
+    pub fn begin_minute(&mut self, now: Minutes, is_store_down: bool, is_hook_down: bool) {
+        self.now = now;
+        for (service, outage, is_down) in [
+            ("store", &mut self.last_store_outage, is_store_down),
+            ("hook", &mut self.last_hook_outage, is_hook_down),
+        ] {
+            let was_down = outage.end == now;
+            if is_down != was_down {
+                let state = if is_down { "down" } else { "back" };
+                self.timeline
+                    .push((now, EVERYONE, format!("the {service} is {state}")));
+            }
+            if is_down {
+                *outage = (if was_down { outage.start } else { now })..now + 1;
+            }
+        }
+    }
+
+    pub fn job_is_due(&mut self, entry: &Entry, illness: Option<Illness>) {
+        if !self.pending.contains_key(entry.name) {
+            let pending = Pending {
+                due_at: self.now,
+                late_at: self.now + entry.late_after,
+                is_named: false,
+            };
+            self.pending.insert(entry.name, pending);
+            self.note(entry.name, format!("is due, illness: {illness:?}"));
+        }
+    }
+
+    pub fn job_has_finished(&mut self, job: &'static str, outcome: RunOutcome) {
+        self.note(job, format!("has finished: {outcome:?}"));
+        if outcome.is_success() {
+            self.pending.remove(job);
+        }
+    }
+
+    pub fn receive(&mut self, host: usize, message: &Notification) {
+        let line = format!("MESSAGE {:?}: {}", message.event, message.text);
+        if message.event == HookEvent::Unavailable {
+            self.note(EVERYONE, line);
+            return self.receive_outage(host);
+        }
+
+        let mut named = Vec::from_iter(CRONTAB.iter().map(|entry| entry.name));
+        named.retain(|job| message.text.contains(&format!("{job:?}")));
+        if named.is_empty() {
+            self.fail(EVERYONE, &format!("no job is named in {line}"));
+        }
+        for job in named {
+            self.note(job, line.clone());
+            self.receive_about(job, message.event);
+        }
+    }
+
+    fn receive_outage(&mut self, host: usize) {
+        if !self.last_store_outage.contains(&self.now) {
+            self.fail(EVERYONE, "an alarm about a healthy store");
+        }
+        self.told_of_outage_at = self.now;
+
+        let topic = format!(
+            "the outage of {} on host {host}",
+            wall_clock(self.last_store_outage.start)
+        );
+        self.count(EVERYONE, topic, UNAVAILABLE_PER_HOST_AND_OUTAGE);
+    }
+
+    fn receive_about(&mut self, job: &str, event: HookEvent) {
+        let Some(pending) = self.pending.get_mut(job) else {
+            self.fail(job, "an alarm about a healthy job");
+        };
+        pending.is_named = true;
+
+        if event == HookEvent::Failed {
+            self.count(job, format!("the failures of {job}"), FAILED_PER_JOB);
+        } else if self.now < pending.late_at {
+            self.fail(job, "an alarm about a job that still has time");
+        } else {
+            let topic = format!("{job} being due since {}", wall_clock(pending.due_at));
+            self.count(job, topic, OVERDUE_PER_JOB_BETWEEN_SUCCESSES);
+        }
+    }
+
+    pub fn expect_news_of_broken_jobs(&self) {
+        let outage = &self.last_store_outage;
+        let was_store_down_at_last_check = self.now < outage.end + CHECK_EVERY;
+
+        for (job, pending) in &self.pending {
+            let deadline = pending.late_at.max(self.last_hook_outage.end) + 2 * CHECK_EVERY;
+            let is_outage_named = was_store_down_at_last_check
+                && self.told_of_outage_at >= outage.start.min(pending.due_at);
+            if self.now >= deadline && !pending.is_named && !is_outage_named {
+                self.fail(job, "silence about a broken job");
+            }
+        }
+    }
+
+    fn count(&mut self, subject: &str, topic: String, bound: usize) {
+        let arrivals = self.arrivals.entry(topic.clone()).or_default();
+        arrivals.retain(|time| self.now < time + NOTIFY_INTERVAL);
+        arrivals.push(self.now);
+
+        if arrivals.len() > bound {
+            self.fail(subject, &format!("too many messages about {topic}"));
+        }
+    }
+
+    fn note(&mut self, subject: &'static str, event: String) {
+        self.timeline.push((self.now, subject, event));
+    }
+
+    fn fail(&self, subject: &str, fault: &str) -> ! {
+        let mut events = Vec::from_iter(&self.timeline);
+        events.retain(|(_, about, _)| [subject, EVERYONE].contains(about));
+
+        for (time, about, event) in &events[events.len().saturating_sub(40)..] {
+            println!("{} {about} {event}", wall_clock(*time));
+        }
+        panic!(
+            "{} {subject}: {fault} (PROPTEST_RNG_SEED={})",
+            wall_clock(self.now),
+            self.seed
+        );
+    }
+}
