@@ -8,11 +8,11 @@ use std::time::Duration;
 
 use tracing::{Level, enabled, error, info};
 
-use super::nested;
 use super::notification::Notification;
 use super::records::StoredRecords;
 use super::repeats::{Dispatch, Message, Repeats};
 use super::webhook::Webhook;
+use super::{marker, nested};
 use crate::config::{Layers, Setting, Settings, secret_variables};
 use crate::model::{EventCode, Failure, LockName};
 use crate::output::log;
@@ -95,9 +95,24 @@ impl<'a> Recipient<'a> {
 
     /// Like [`Recipient::send`], for the messenger process, whose parent logs the result.
     pub fn dispatch(&self, message: &impl Message) -> Result<Dispatch, HookError> {
-        let records = StoredRecords::open(self.shared.clone());
-        Repeats::new(self.hook, self.interval, records)
+        let mut records = StoredRecords::open(self.shared.clone());
+        Repeats::new(self.hook, self.interval, &mut records)
             .send(message, |notification| self.deliver(notification))
+    }
+
+    /// Tells the hook if the store has lost its data since this host last called this function.
+    pub fn report_data_loss(&self) {
+        let Some((settings, _)) = self.shared else {
+            return;
+        };
+        let mut records = StoredRecords::open(self.shared.clone());
+
+        let deliver = |notification: &Notification| self.deliver(notification);
+        if let Some(result) =
+            marker::report_data_loss(self.hook, &settings.location, &mut records, deliver)
+        {
+            log_result(result);
+        }
     }
 
     /// Posts to the hook if it is a URL, and otherwise runs it as a shell command.

@@ -3,20 +3,21 @@
 use serde::{Deserialize, Serialize};
 use sha1_smol::Sha1;
 
-use crate::model::{Claim, FailureKind, Incident, LockName, StoreError, StoreErrorKind};
+use crate::model::{Claim, Course, FailureKind, Incident, LockName, StoreError, StoreErrorKind};
 use crate::store::Location;
 
 /// Identifies a problem.
-#[derive(Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Fingerprint {
     pub(super) scope: Scope,
     /// Equal for all occurrences of the problem, on every host and in every version. Only a digest of
     /// it is stored.
     identity: String,
+    pub(super) course: Course,
 }
 
 /// Who has to agree that a problem was reported.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Scope {
     /// All hosts, through the store.
     Store,
@@ -39,13 +40,13 @@ impl Fingerprint {
                 return Some(Fingerprint::of_store(error, store, &claim.name));
             }
             Incident::RanUnlocked => {
-                return Some(Fingerprint::of_host(["unlocked", &store.to_string()]));
+                return Some(Fingerprint::of_outage(["unlocked", &store.to_string()]));
             }
             Incident::WaitingForStore(_) => {
-                return Some(Fingerprint::of_host(["waiting", &store.to_string()]));
+                return Some(Fingerprint::of_outage(["waiting", &store.to_string()]));
             }
             Incident::SuccessNotRecorded => {
-                return Some(Fingerprint::of_host(["unrecorded", &store.to_string()]));
+                return Some(Fingerprint::of_outage(["unrecorded", &store.to_string()]));
             }
 
             Incident::CommandFailed(outcome) => serde_json::to_string(outcome).unwrap_or_default(),
@@ -71,7 +72,12 @@ impl Fingerprint {
         } else {
             ""
         };
-        Fingerprint::of_host([store_error_name(error.kind), &store.to_string(), lock])
+        let parts = [store_error_name(error.kind), &store.to_string(), lock];
+        if error.is_unavailable() {
+            Fingerprint::of_outage(parts)
+        } else {
+            Fingerprint::of_host(parts)
+        }
     }
 
     /// The settings are invalid, or another error has aborted tasklock. The `message` names the file and
@@ -98,8 +104,20 @@ impl Fingerprint {
         Fingerprint::of_host(["unscheduled", &store.to_string(), name.as_str()])
     }
 
+    /// The store has lost its data, and has been given this new `marker`.
+    pub(super) fn data_loss(marker: &str) -> Fingerprint {
+        Fingerprint::new(Scope::Store, ["data loss", marker])
+    }
+
     pub(super) fn digest(&self) -> String {
         digest(self.identity.as_bytes())
+    }
+
+    fn of_outage<const N: usize>(parts: [&str; N]) -> Fingerprint {
+        Fingerprint {
+            course: Course::Outage,
+            ..Fingerprint::of_host(parts)
+        }
     }
 
     fn of_host<const N: usize>(parts: [&str; N]) -> Fingerprint {
@@ -110,6 +128,7 @@ impl Fingerprint {
         Fingerprint {
             scope,
             identity: parts.join("\n"),
+            course: Course::Steady,
         }
     }
 }

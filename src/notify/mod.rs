@@ -15,11 +15,13 @@
 //! | `delivery.rs` | passes a message to the hook |
 //! | `webhook/` | posts a message if the hook is a URL |
 //! | `aborted.rs` | reports an error that has kept a run or a check from starting |
+//! | `marker.rs` | reports that the store has lost its data |
 //! | `nested.rs` | tells an enclosing run what has been reported |
 
 mod aborted;
 mod delivery;
 mod fingerprint;
+mod marker;
 pub mod nested;
 mod notification;
 mod records;

@@ -3,9 +3,9 @@
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
-use super::fingerprint::Fingerprint;
+use super::fingerprint::{Fingerprint, Scope, digest};
 use super::repeats::Message;
-use crate::model::{Excerpt, HookEvent, Incident, Retry, redact};
+use crate::model::{Course, Excerpt, HookEvent, Incident, Retry, last_line, redact};
 use crate::output::json::{self, Report};
 use crate::output::run::alert::{self, Facts};
 use crate::output::tokens::Tokens;
@@ -71,6 +71,28 @@ impl Notification {
             fingerprints: fingerprints.collect(),
             ..Notification::hiding(Tokens::of(&claim.token), event, &text, report)
         })
+    }
+
+    /// Lets the last line of the output tell this failure from others with the same exit code. Digits
+    /// don't count, because they are mostly times and IDs. `last_success` is on the store's clock.
+    pub fn add_symptom(&mut self, last_success: Option<u64>) {
+        let output = self
+            .output
+            .text
+            .replace(|character: char| character.is_ascii_digit(), "");
+        let Some(line) = last_line(output.as_bytes(), &[]) else {
+            return;
+        };
+
+        // The first problem is the one that has decided the run's outcome.
+        if let Some(failure) = self.fingerprints.first_mut()
+            && failure.scope == Scope::Store
+        {
+            failure.course = Course::Relapse {
+                symptom: digest(line.as_bytes()),
+                last_success,
+            };
+        }
     }
 
     /// The line for the hook's standard input.

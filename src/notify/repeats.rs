@@ -7,7 +7,6 @@
 //! A duplicate is better than silence, so if a record can't be read or written, the problem counts as
 //! news.
 
-use std::collections::HashSet;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
 use std::time::Duration;
@@ -16,12 +15,9 @@ use serde::{Deserialize, Serialize};
 
 use super::fingerprint::{Fingerprint, Scope, digest};
 use super::notification::Notification;
-use crate::model::{HookEvent, Occurrence, Reported, random_id};
+use crate::model::duration::show_duration;
+use crate::model::{HookEvent, News, Occurrence, Reported, random_id};
 use crate::output::run::alert;
-
-/// A host's problem is over once nobody has met it for this long. A run that succeeds proves nothing,
-/// because only one shard of a Cluster may be down.
-const HOST_PROBLEM_OVER_AFTER: Duration = Duration::from_mins(30);
 
 /// Something to tell the hook, of which a part may have been sent before.
 pub trait Message {
@@ -29,6 +25,11 @@ pub trait Message {
     fn fingerprints(&self) -> Vec<&Fingerprint>;
 
     fn compose(&self, is_news: impl Fn(&Fingerprint) -> bool) -> Notification;
+
+    /// Whether the reader should be told that repeats are held back.
+    fn can_repeat(&self) -> bool {
+        true
+    }
 }
 
 /// Where the reported problems are remembered.
@@ -53,8 +54,8 @@ pub enum Dispatch {
 }
 
 /// Holds back what one hook has already been told.
-pub struct Repeats<R> {
-    records: R,
+pub struct Repeats<'a, R> {
+    records: &'a mut R,
     interval: Duration,
     /// The start of the IDs of this hook's problems. The hook itself is a secret.
     prefix: String,
@@ -62,14 +63,14 @@ pub struct Repeats<R> {
 
 /// What one record says about the problems of a message.
 enum Screening {
-    /// The problems with these IDs are ours to send, and the others are repeats.
-    News(HashSet<String>),
+    /// These problems are ours to send, and the others are repeats.
+    News(News),
     OtherSenderIsBusy,
     OutOfReach,
 }
 
-impl<R: Records> Repeats<R> {
-    pub fn new(hook: &OsStr, interval: Duration, records: R) -> Repeats<R> {
+impl<'a, R: Records> Repeats<'a, R> {
+    pub fn new(hook: &OsStr, interval: Duration, records: &'a mut R) -> Self {
         Repeats {
             records,
             interval,
@@ -88,7 +89,7 @@ impl<R: Records> Repeats<R> {
         };
 
         let fingerprints = message.fingerprints();
-        let mut news = HashSet::new();
+        let mut news = News::new();
         let mut begun = Vec::new();
         let mut without_news = Dispatch::HeldBack;
         for scope in [Scope::Store, Scope::Host] {
@@ -102,23 +103,30 @@ impl<R: Records> Repeats<R> {
                     begun.push((scope, occurrences));
                 }
                 Screening::OtherSenderIsBusy => without_news = Dispatch::LeftToOtherSender,
-                Screening::OutOfReach => {
-                    news.extend(occurrences.into_iter().map(|occurrence| occurrence.id))
-                }
+                Screening::OutOfReach => news.extend(
+                    occurrences
+                        .into_iter()
+                        .map(|occurrence| (occurrence.id, None)),
+                ),
             }
         }
         if news.is_empty() && !fingerprints.is_empty() {
             return Ok(without_news);
         }
 
-        let mut notification = message.compose(|problem| news.contains(&self.id(problem)));
+        let mut notification = message.compose(|problem| news.contains_key(&self.id(problem)));
         let is_recovery = notification.event == HookEvent::Recovered;
         if let Some(failures @ 1..) = notification.failures
             && !is_recovery
         {
             notification.text += &alert::failures_in_a_row(failures);
         }
-        if let Some((scope, _)) = begun.first() {
+        if let Some(&duration) = news.values().flatten().max() {
+            notification.text += &format!("; the outage has lasted {}", show_duration(duration));
+        }
+        if let Some((scope, _)) = begun.first()
+            && message.can_repeat()
+        {
             notification.text += &alert::repeats_held_back(self.interval, *scope == Scope::Host);
         }
 
@@ -142,7 +150,7 @@ impl<R: Records> Repeats<R> {
     /// sender fails.
     fn screen(&mut self, scope: Scope, occurrences: &[Occurrence], sender: &str) -> Screening {
         if occurrences.is_empty() {
-            return Screening::News(HashSet::new());
+            return Screening::News(News::new());
         }
         loop {
             match self.records.change(scope, |reported, now| {
@@ -160,7 +168,7 @@ impl<R: Records> Repeats<R> {
         Occurrence {
             id: self.id(problem),
             interval: self.interval,
-            over_after: (problem.scope == Scope::Host).then_some(HOST_PROBLEM_OVER_AFTER),
+            course: problem.course.clone(),
         }
     }
 

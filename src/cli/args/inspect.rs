@@ -56,6 +56,9 @@ pub struct StatusArgs {
     /// The event is `overdue`, or `unavailable` or `misconfigured` if the locks couldn't be read.
     /// With `notify-interval`, --late leaves out the jobs that any host has reported within the
     /// interval and since their last success. The other checks aren't held back.
+    ///
+    /// With --late, the hosts also send one `overdue` between them if the store has lost its data. That
+    /// doesn't change the exit code.
     #[arg(long)]
     pub alert: bool,
 

@@ -301,12 +301,16 @@ options! {
         /// Choose less than a day, such as 12h. By default, or with 0, every occurrence is reported.
         ///
         /// The same problem means the same hook, lock, program, incident, exit code and TASKLOCK_RETRY.
-        /// A success doesn't reset the interval, but a `recovered` message and `tasklock forget` do.
+        /// A success doesn't reset the interval, but a `recovered` message and `tasklock forget` do. After
+        /// a success, a failure is also reported if its recorded last line is new, digits aside, up to
+        /// three messages in all for each problem and interval.
         ///
         /// A problem that isn't about one lock, such as an unreachable store or a broken configuration
-        /// file, counts once for each host and user. It is over once no run there has met it for 30
-        /// minutes. If a hook fails, or if tasklock can't remember a message, the next occurrence is
-        /// sent. A run that finds another run sending the same problem waits for the result.
+        /// file, counts once for each host and user. An outage is over once no run there has met it for 30
+        /// minutes, and is reported once more if it lasts for 90 minutes.
+        ///
+        /// If a hook fails, or if tasklock can't remember a message, the next occurrence is sent. A run
+        /// that finds another run sending the same problem waits for the result.
         #[option(NOTIFY_INTERVAL = "notify-interval", parser = parse_duration,
             value_name = "DUR", default = "0", files = Anywhere, environment)]
         _notify_interval: Duration,

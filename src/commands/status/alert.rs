@@ -33,6 +33,11 @@ pub(super) fn send(
     let recipient = recipient.with_store(settings, LockName::for_alerts());
     settings.hook(None).map(notify::validate).transpose()?;
 
+    // During an outage, another request would only delay the alert.
+    if args.late && !store_error(lookups).is_some_and(StoreError::is_outage) {
+        recipient.report_data_loss();
+    }
+
     if let Some(alert) = Alert::new(args, lookups, &settings.location)
         && recipient.send(&alert)
     {

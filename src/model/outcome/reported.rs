@@ -4,8 +4,12 @@
 //! A sender first puts its ID on a problem, so that the runs that meet the problem in the same second
 //! don't all send it. After the hook has run, the sender confirms or withdraws that entry. If the sender
 //! dies, the entry expires. Times are milliseconds since 1970 on the store's clock.
+//!
+//! A problem gets one message in each interval, plus the *follow-ups* that its [`Course`] allows. Each
+//! follow-up is an entry of its own, whose ID starts with the problem's ID. It can therefore be
+//! withdrawn like any other entry, and doesn't disturb a version that knows no follow-ups.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -17,7 +21,17 @@ use crate::model::record::{is_default, record};
 /// How long a sender may take. This covers a hook's time limit, and the requests to the store around it.
 pub const SENDING_TIME: Duration = Duration::from_secs(40);
 
-/// The reports that may still hold a repeat back, by the ID of their problem.
+/// An outage is over once nobody has met it for this long. A run that succeeds proves nothing, because
+/// only one shard of a Cluster may be down.
+const OUTAGE_OVER_AFTER: Duration = Duration::from_mins(30);
+
+/// The first message may have been about a blip, so an outage that lasts this long gets another.
+const OUTAGE_REMINDER_AFTER: Duration = Duration::from_mins(90);
+
+/// This limits the messages of a job whose last line is different every time.
+const MESSAGES_PER_FAILURE: usize = 3;
+
+/// The entries that still count, by their ID.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reported(BTreeMap<String, ProblemReport>);
 
@@ -30,6 +44,15 @@ record! {
         /// The ID of the sender, until it has confirmed that the hook has succeeded.
         #[serde(skip_serializing_if = "is_default")]
         pub sender: Option<String>,
+        /// When an outage was first reported, if this entry reports it again.
+        #[serde(skip_serializing_if = "is_default")]
+        pub since: Option<u64>,
+        /// The digest of a failed job's last line.
+        #[serde(skip_serializing_if = "is_default")]
+        pub symptom: Option<String>,
+        /// An entry with this field isn't a problem, but a marker of `notify/marker.rs`.
+        #[serde(skip_serializing_if = "is_default")]
+        pub marker: Option<String>,
     }
 }
 
@@ -37,62 +60,93 @@ record! {
 pub struct Occurrence {
     pub id: String,
     pub interval: Duration,
-    /// If this is set, the problem is over once nobody has met it for this long.
-    pub over_after: Option<Duration>,
+    pub course: Course,
 }
 
+/// What can make a problem news again within its interval.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Course {
+    /// Nothing can, because the problem stays the same until someone fixes it.
+    Steady,
+    /// An outage can end by itself, and is reported once more if it doesn't.
+    Outage,
+    /// Most scripts exit with 1 for every error, so after a success, another `symptom` is news.
+    Relapse {
+        symptom: String,
+        last_success: Option<u64>,
+    },
+}
+
+/// The IDs of the problems that a sender has to report. An outage that was reported before comes with
+/// its duration so far.
+pub type News = BTreeMap<String, Option<Duration>>;
+
 impl Reported {
-    /// Assigns the `occurrences` that aren't repeats to `sender`, and returns their IDs. Returns `None`
-    /// and assigns nothing if another sender is busy with one of them, because its hook may yet fail.
+    /// Assigns the `occurrences` that aren't repeats to `sender`. Returns `None` and assigns nothing if
+    /// another sender is busy with one of them, because its hook may yet fail.
     pub fn begin_sending(
         &mut self,
         occurrences: &[Occurrence],
         sender: &str,
         now: u64,
-    ) -> Option<HashSet<String>> {
+    ) -> Option<News> {
         // An entry from the future means that the clock was wrong. Our own entry is still there if the
         // store's reply was lost.
         self.0
             .retain(|_, report| now < report.until && report.at <= now + millis(CLOCKS_DIFFER_MAX));
         self.withdraw(sender);
 
-        let mut reports = occurrences
+        let is_being_sent = |id| self.entries(id).any(|(_, report)| report.sender.is_some());
+        if occurrences
             .iter()
-            .filter_map(|occurrence| self.0.get(&occurrence.id));
-        if reports.any(|report| report.sender.is_some()) {
+            .any(|occurrence| is_being_sent(&occurrence.id))
+        {
             return None;
         }
 
-        let mut news = HashSet::new();
+        let mut news = News::new();
         for occurrence in occurrences {
-            match self.0.get_mut(&occurrence.id) {
-                Some(report) if now < report.at.saturating_add(millis(occurrence.interval)) => {
-                    report.until = occurrence.expiry(report, now);
+            let first = self.0.get(&occurrence.id).cloned();
+            let id = match &first {
+                Some(first) if now < first.at.saturating_add(millis(occurrence.interval)) => {
+                    self.extend(occurrence, now);
+                    self.follow_up(occurrence, first, now)
                 }
                 _ => {
-                    let report = ProblemReport {
-                        at: now,
-                        until: now + millis(SENDING_TIME),
-                        sender: Some(sender.to_owned()),
-                        ..ProblemReport::default()
-                    };
-                    self.0.insert(occurrence.id.clone(), report);
-                    news.insert(occurrence.id.clone());
+                    self.reset(&occurrence.id);
+                    Some(occurrence.id.clone())
                 }
+            };
+            let Some(id) = id else { continue };
+
+            let mut report = ProblemReport {
+                at: now,
+                until: now + millis(SENDING_TIME),
+                sender: Some(sender.to_owned()),
+                ..ProblemReport::default()
+            };
+            match &occurrence.course {
+                Course::Steady => {}
+                Course::Outage => report.since = first.map(|first| first.since.unwrap_or(first.at)),
+                Course::Relapse { symptom, .. } => report.symptom = Some(symptom.clone()),
             }
+
+            let duration = report
+                .since
+                .map(|since| Duration::from_millis(now.saturating_sub(since)));
+            news.insert(occurrence.id.clone(), duration);
+            self.0.insert(id, report);
         }
         Some(news)
     }
 
     /// Records that the hook has been told of the `occurrences` that were assigned to `sender`.
     pub fn confirm(&mut self, occurrences: &[Occurrence], sender: &str, now: u64) {
+        for report in self.0.values_mut() {
+            report.sender.take_if(|id| id == sender);
+        }
         for occurrence in occurrences {
-            if let Some(report) = self.0.get_mut(&occurrence.id)
-                && report.sender.as_deref() == Some(sender)
-            {
-                report.sender = None;
-                report.until = occurrence.expiry(report, now);
-            }
+            self.extend(occurrence, now);
         }
     }
 
@@ -102,18 +156,167 @@ impl Reported {
             .retain(|_, report| report.sender.as_deref() != Some(sender));
     }
 
-    /// Forgets the problems whose IDs start with `prefix`.
+    /// Forgets the entries whose IDs start with `prefix`.
     pub fn reset(&mut self, prefix: &str) {
-        self.0.retain(|problem, _| !problem.starts_with(prefix));
+        for id in Vec::from_iter(self.entries(prefix).map(|(id, _)| id.clone())) {
+            self.0.remove(&id);
+        }
+    }
+
+    pub fn marker(&self, id: &str, now: u64) -> Option<&str> {
+        self.0
+            .get(id)
+            .filter(|entry| now < entry.until)?
+            .marker
+            .as_deref()
+    }
+
+    pub fn has_marker(&self, now: u64) -> bool {
+        self.0.keys().any(|id| self.marker(id, now).is_some())
+    }
+
+    pub fn set_marker(&mut self, id: &str, marker: &str, until: u64) {
+        let entry = self.0.entry(id.to_owned()).or_default();
+        entry.marker = Some(marker.to_owned());
+        entry.until = until;
+    }
+
+    /// The ID for a follow-up to the `first` message of the interval, or `None` if `occurrence` is a
+    /// mere repeat.
+    fn follow_up(
+        &self,
+        occurrence: &Occurrence,
+        first: &ProblemReport,
+        now: u64,
+    ) -> Option<String> {
+        let sent = Vec::from_iter(self.entries(&occurrence.id).map(|(_, report)| report));
+
+        let is_news = match &occurrence.course {
+            Course::Steady => false,
+            Course::Outage => {
+                let was_reported_twice = sent.iter().any(|report| report.since.is_some());
+                !was_reported_twice && now >= first.at + millis(OUTAGE_REMINDER_AFTER)
+            }
+            Course::Relapse {
+                symptom,
+                last_success,
+            } => {
+                let has_recovered = sent.iter().all(|report| Some(report.at) < *last_success);
+                let is_known = sent
+                    .iter()
+                    .any(|report| report.symptom.as_ref() == Some(symptom));
+                has_recovered && !is_known && sent.len() < MESSAGES_PER_FAILURE
+            }
+        };
+        is_news.then(|| format!("{}+{}", occurrence.id, sent.len()))
+    }
+
+    /// Sets until when the confirmed entries of a problem count, given that it was met `now`.
+    fn extend(&mut self, occurrence: &Occurrence, now: u64) {
+        let Some(first) = self.0.get(&occurrence.id) else {
+            return;
+        };
+        let until = match occurrence.course {
+            Course::Outage => now + millis(OUTAGE_OVER_AFTER),
+            Course::Steady | Course::Relapse { .. } => {
+                first.at.saturating_add(millis(occurrence.interval))
+            }
+        };
+
+        let from_first = self.0.range_mut(occurrence.id.clone()..);
+        for (_, report) in from_first.take_while(|(id, _)| id.starts_with(&occurrence.id)) {
+            if report.sender.is_none() {
+                report.until = until;
+            }
+        }
+    }
+
+    fn entries(&self, prefix: &str) -> impl Iterator<Item = (&String, &ProblemReport)> {
+        self.0
+            .range(prefix.to_owned()..)
+            .take_while(move |(id, _)| id.starts_with(prefix))
     }
 }
 
-impl Occurrence {
-    /// Until when `report` counts if its problem is met `now`.
-    fn expiry(&self, report: &ProblemReport, now: u64) -> u64 {
-        match self.over_after {
-            Some(silence) => now + millis(silence),
-            None => report.at.saturating_add(millis(self.interval)),
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const MINUTE: u64 = 60_000;
+
+    fn problem(course: Course) -> [Occurrence; 1] {
+        [Occurrence {
+            id: "problem".to_owned(),
+            interval: Duration::from_hours(12),
+            course,
+        }]
+    }
+
+    /// Meets a problem every `step` minutes for a day, and returns the minutes in which it was sent.
+    fn messages(course: Course, step: usize, hook_fails_at: &[u64]) -> Vec<u64> {
+        let problem = problem(course);
+        let mut reported = Reported::default();
+
+        let mut sent = Vec::new();
+        for minute in (0..24 * 60).step_by(step) {
+            let news = reported
+                .begin_sending(&problem, "web1", minute * MINUTE)
+                .unwrap();
+            if hook_fails_at.contains(&minute) {
+                reported.withdraw("web1");
+            } else if !news.is_empty() {
+                reported.confirm(&problem, "web1", minute * MINUTE);
+                sent.push(minute);
+            }
         }
+        sent
+    }
+
+    #[test]
+    fn only_an_outage_ends_when_nobody_meets_it() {
+        assert_eq!(messages(Course::Steady, 360, &[]), [0, 720]);
+        assert_eq!(messages(Course::Outage, 360, &[]), [0, 360, 720, 1080]);
+    }
+
+    #[test]
+    fn an_outage_gets_one_reminder_even_if_the_hook_fails_at_first() {
+        assert_eq!(messages(Course::Outage, 15, &[]), [0, 90, 720]);
+        assert_eq!(messages(Course::Outage, 15, &[90]), [0, 105, 720]);
+    }
+
+    #[test]
+    fn a_problem_belongs_to_its_sender_until_that_sender_must_have_died() {
+        let problem = problem(Course::Steady);
+        let mut reported = Reported::default();
+        let mut begin = |sender, now| {
+            reported
+                .begin_sending(&problem, sender, now)
+                .map(|news| news.len())
+        };
+
+        assert_eq!(begin("web1", 0), Some(1));
+        assert_eq!(begin("web1", 0), Some(1));
+        assert_eq!(begin("web2", millis(SENDING_TIME) - 1), None);
+        assert_eq!(begin("web2", millis(SENDING_TIME)), Some(1));
+    }
+
+    #[test]
+    fn an_entry_from_the_future_holds_nothing_back() {
+        let problem = problem(Course::Steady);
+        let mut reported = Reported::default();
+        reported.begin_sending(&problem, "web1", 60 * MINUTE);
+        reported.confirm(&problem, "web1", 60 * MINUTE);
+
+        assert_eq!(
+            reported
+                .begin_sending(&problem, "web2", 59 * MINUTE)
+                .unwrap()
+                .len(),
+            0
+        );
+        assert_eq!(
+            reported.begin_sending(&problem, "web2", 0).unwrap().len(),
+            1
+        );
     }
 }

@@ -7,7 +7,8 @@ use tasklock::cli::{Command, CommandLine, StatusArgs};
 use tasklock::commands::status::Lookup;
 use tasklock::commands::status::alert::Alert;
 use tasklock::model::{
-    Claim, Due, Incident, LockName, ReleaseReason, Reported, RunOutcome, Slot, StoreError,
+    Claim, Due, HookEvent, Incident, LockName, ReleaseReason, Reported, RunOutcome, Slot,
+    StoreError,
 };
 use tasklock::notify::{Fingerprint, Message, Notification, Records, Repeats, Scope};
 use tasklock::output::json::Report;
@@ -22,6 +23,7 @@ use crate::support::rng::Rng;
 
 /// How much later than the store's clock says each host starts a job.
 const HOST_DELAYS: [Minutes; 3] = [-1, 0, 1];
+const ERRORS: [&str; 5] = ["timeout", "disk full", "deadlock", "bad input", "no memory"];
 const STORE: Location = Location::Local(None);
 
 pub(super) struct Fleet {
@@ -52,7 +54,8 @@ struct Run {
     host: usize,
     slot: Slot,
     finishes_at: Minutes,
-    exit_code: u8,
+    /// The last line of a run that is going to fail.
+    error: Option<&'static str>,
 }
 
 impl Fleet {
@@ -123,22 +126,25 @@ impl Fleet {
         let illness = job
             .illnesses
             .iter()
-            .find(|(spell, _)| spell.contains(&self.now));
+            .find(|(spell, _)| spell.contains(&(self.now - HOST_DELAYS[host])));
         if host == 0 {
             self.on_call
                 .job_is_due(&job.entry, illness.map(|(_, illness)| *illness));
         }
 
         let on_time = self.now + job.entry.duration;
-        let (finishes_at, exit_code) = match illness {
-            None => (on_time, 0),
-            Some((_, Illness::Fails)) => (on_time, 1),
-            Some((_, Illness::Flaps)) => (on_time, self.rng.below(2) as u8),
-            Some((spell, Illness::Hangs)) => (spell.end, 1),
+        let (finishes_at, error) = match illness {
+            None => (on_time, None),
+            Some((_, Illness::Fails)) => (on_time, Some(ERRORS[0])),
+            Some((_, Illness::Flaps)) if self.rng.one_in(2) => (on_time, None),
+            Some((_, Illness::Flaps)) => (on_time, Some(*self.rng.pick(&ERRORS))),
+            Some((spell, Illness::Hangs)) => (spell.end, Some(ERRORS[0])),
             Some((_, Illness::Disappears)) => return,
+            Some((_, Illness::HasTypo)) => return self.report_typo(number, host),
         };
         if self.is_store_down() {
-            return self.report(number, host, &Incident::StoreFailed(outage()));
+            let message = job.describe(&Incident::StoreFailed(outage()));
+            return self.send(host, Some(number), &message);
         }
 
         let job = &mut self.jobs[number];
@@ -148,7 +154,7 @@ impl Fleet {
                 host,
                 slot,
                 finishes_at,
-                exit_code,
+                error,
             });
         }
     }
@@ -158,7 +164,7 @@ impl Fleet {
         let outcome = if self.is_store_down() {
             RunOutcome::Lost
         } else {
-            RunOutcome::Exit(run.exit_code)
+            RunOutcome::Exit(run.error.is_some().into())
         };
 
         let job = &mut self.jobs[number];
@@ -169,21 +175,22 @@ impl Fleet {
         job.lock
             .release(&run.slot, &job.claim, &reason, NextStep::NotWaiting, now);
 
-        self.on_call.job_has_finished(job.entry.name, outcome);
-        if outcome == RunOutcome::Exit(1) {
-            self.report(number, run.host, &Incident::CommandFailed(outcome));
+        let name = job.entry.name;
+        self.on_call.job_has_finished(name, outcome);
+        if let (RunOutcome::Exit(_), Some(error)) = (outcome, run.error) {
+            let mut message = job.describe(&Incident::CommandFailed(outcome));
+            message.output.text = format!("{error}: at {now}");
+            message.add_symptom(job.lock.last_success);
+            self.send(run.host, Some(number), &message);
+            self.on_call.expect_news_of_error(name, error);
         }
     }
 
-    fn report(&mut self, number: usize, host: usize, incident: &Incident) {
-        let job = &self.jobs[number];
-        let text = format!("{:?} on host {host}", job.entry.name);
-        let mut notification = Notification::new(incident.event(), &text, Report::default());
-        notification
-            .fingerprints
-            .extend(Fingerprint::of_incident(incident, &job.claim, None, &STORE));
-
-        self.send(host, Some(number), &notification);
+    fn report_typo(&mut self, number: usize, host: usize) {
+        let text = format!("{:?} has a typo", self.jobs[number].entry.name);
+        let mut message = Notification::new(HookEvent::Misconfigured, &text, Report::default());
+        message.fingerprints.push(Fingerprint::of_error(&text));
+        self.send(host, Some(number), &message);
     }
 
     fn check(&mut self) {
@@ -213,20 +220,21 @@ impl Fleet {
             Some(job) => Some(&mut self.jobs[job].lock.reported),
             None => Some(&mut self.reported_by_checks),
         };
-        let records = RecordsInMemory {
+        let mut records = RecordsInMemory {
             store,
             host: &mut self.reported_by_host[host],
             now: millis(self.now),
         };
 
         let interval = Duration::from_millis(millis(NOTIFY_INTERVAL));
-        let _ = Repeats::new("hook".as_ref(), interval, records).send(message, |notification| {
-            if is_hook_down {
-                return Err(());
-            }
-            self.on_call.receive(host, notification);
-            Ok(())
-        });
+        let _ =
+            Repeats::new("hook".as_ref(), interval, &mut records).send(message, |notification| {
+                if is_hook_down {
+                    return Err(());
+                }
+                self.on_call.receive(host, notification);
+                Ok(())
+            });
     }
 
     fn is_store_down(&self) -> bool {
@@ -243,6 +251,18 @@ impl Fleet {
 }
 
 impl Job {
+    fn describe(&self, incident: &Incident) -> Notification {
+        let text = format!("{:?}", self.entry.name);
+        let mut message = Notification::new(incident.event(), &text, Report::default());
+        message.fingerprints.extend(Fingerprint::of_incident(
+            incident,
+            &self.claim,
+            None,
+            &STORE,
+        ));
+        message
+    }
+
     /// Describing every idle job at every check would take most of the test's time.
     fn look_up_if_due(&mut self, now: u64) -> Option<(LockName, Lookup)> {
         let status = || self.lock.clone().status(now);

@@ -8,32 +8,35 @@ use crate::support::rng::Rng;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Illness {
     Fails,
-    /// Every other run fails, on average.
+    /// Every other run fails, on average, with changing errors.
     Flaps,
     /// The run goes on until someone fixes the job.
     Hangs,
     /// The crontab entry is gone.
     Disappears,
+    /// The command line is invalid.
+    HasTypo,
 }
 
 pub(super) type Spell = Range<Minutes>;
 
 pub(super) fn illnesses(rng: &mut Rng, month: &Spell) -> Vec<(Spell, Illness)> {
-    use Illness::{Disappears, Fails, Flaps, Hangs};
+    use Illness::{Disappears, Fails, Flaps, Hangs, HasTypo};
 
     let spells = spells(rng, month, 14 * DAY, &[HOUR, 8 * HOUR, 3 * DAY]);
-    Vec::from_iter(
-        spells
-            .into_iter()
-            .map(|spell| (spell, *rng.pick(&[Fails, Flaps, Hangs, Disappears]))),
-    )
+    Vec::from_iter(spells.into_iter().map(|spell| {
+        (
+            spell,
+            *rng.pick(&[Fails, Flaps, Hangs, Disappears, HasTypo]),
+        )
+    }))
 }
 
 pub(super) fn store_outages(rng: &mut Rng, month: &Spell) -> Vec<Spell> {
     let mut outages = Vec::new();
     for outage in spells(rng, month, 5 * DAY, &[10, 6 * HOUR, 20 * HOUR]) {
         // A short outage comes first, which must not silence the real one.
-        let blip = outage.start - *rng.pick(&[2 * HOUR, 3 * HOUR]);
+        let blip = outage.start - *rng.pick(&[20, 2 * HOUR]);
         outages.extend([blip..blip + 5, outage]);
     }
     outages

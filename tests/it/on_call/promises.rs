@@ -3,7 +3,8 @@
 //! 1. Nothing is sent about a job or a store that is healthy.
 //! 2. If a job stays broken, a message names it, or the outage that stops it, within `--late-after` and
 //!    two checks of its first missed due time, provided that the hook works.
-//! 3. In one interval, the messages stay within the bounds below.
+//! 3. In the interval after a first message, the messages on its topic stay within the bounds below.
+//! 4. Within those bounds, a new error after a success is reported, and a known error isn't.
 
 use std::collections::BTreeMap;
 
@@ -14,9 +15,10 @@ use super::crontab::{CRONTAB, Entry};
 use super::mishaps::{Illness, Spell};
 use super::{CHECK_EVERY, Minutes, NOTIFY_INTERVAL, wall_clock};
 
-const FAILED_PER_JOB: usize = 1;
+const FAILED_PER_JOB: usize = 3;
+const MISCONFIGURED_PER_HOST_AND_JOB: usize = 1;
 const OVERDUE_PER_JOB_BETWEEN_SUCCESSES: usize = 1;
-const UNAVAILABLE_PER_HOST_AND_OUTAGE: usize = 1;
+const UNAVAILABLE_PER_HOST_AND_OUTAGE: usize = 2;
 
 /// The subject of the events that concern every job.
 const EVERYONE: &str = "*";
@@ -32,6 +34,7 @@ pub(super) struct OnCall {
     told_of_outage_at: Minutes,
     /// When the messages about each topic arrived.
     arrivals: BTreeMap<String, Vec<Minutes>>,
+    errors: BTreeMap<&'static str, KnownErrors>,
     timeline: Vec<(Minutes, &'static str, String)>,
 }
 
@@ -39,6 +42,21 @@ struct Pending {
     due_at: Minutes,
     late_at: Minutes,
     is_named: bool,
+}
+
+/// The errors of one job that were reported in the current interval.
+#[derive(Default)]
+struct KnownErrors {
+    until: Minutes,
+    lines: Vec<String>,
+    has_succeeded_since: bool,
+}
+
+impl KnownErrors {
+    fn is_news(&self, error: &str) -> bool {
+        let is_different = self.has_succeeded_since && self.lines.iter().all(|line| line != error);
+        self.lines.is_empty() || (is_different && self.lines.len() < FAILED_PER_JOB)
+    }
 }
 
 impl OnCall {
@@ -83,6 +101,7 @@ impl OnCall {
         self.note(job, format!("has finished: {outcome:?}"));
         if outcome.is_success() {
             self.pending.remove(job);
+            self.known_errors(job).has_succeeded_since = true;
         }
     }
 
@@ -100,7 +119,7 @@ impl OnCall {
         }
         for job in named {
             self.note(job, line.clone());
-            self.receive_about(job, message.event);
+            self.receive_about(job, host, message);
         }
     }
 
@@ -117,20 +136,54 @@ impl OnCall {
         self.count(EVERYONE, topic, UNAVAILABLE_PER_HOST_AND_OUTAGE);
     }
 
-    fn receive_about(&mut self, job: &str, event: HookEvent) {
+    fn receive_about(&mut self, job: &'static str, host: usize, message: &Notification) {
         let Some(pending) = self.pending.get_mut(job) else {
             self.fail(job, "an alarm about a healthy job");
         };
         pending.is_named = true;
 
-        if event == HookEvent::Failed {
-            self.count(job, format!("the failures of {job}"), FAILED_PER_JOB);
+        if message.event == HookEvent::Failed {
+            self.receive_error(job, message.output.text.split(':').next().unwrap());
+        } else if message.event == HookEvent::Misconfigured {
+            self.count(
+                job,
+                format!("the typo in {job} on host {host}"),
+                MISCONFIGURED_PER_HOST_AND_JOB,
+            );
         } else if self.now < pending.late_at {
             self.fail(job, "an alarm about a job that still has time");
         } else {
             let topic = format!("{job} being due since {}", wall_clock(pending.due_at));
             self.count(job, topic, OVERDUE_PER_JOB_BETWEEN_SUCCESSES);
         }
+    }
+
+    fn receive_error(&mut self, job: &'static str, error: &str) {
+        let now = self.now;
+        let known = self.known_errors(job);
+        if !known.is_news(error) {
+            self.fail(job, "too many messages about failures");
+        }
+
+        if known.lines.is_empty() {
+            known.until = now + NOTIFY_INTERVAL;
+        }
+        known.lines.push(error.to_owned());
+        known.has_succeeded_since = false;
+    }
+
+    pub fn expect_news_of_error(&mut self, job: &'static str, error: &str) {
+        if self.known_errors(job).is_news(error) && !self.last_hook_outage.contains(&self.now) {
+            self.fail(job, &format!("silence about the new error {error:?}"));
+        }
+    }
+
+    fn known_errors(&mut self, job: &'static str) -> &mut KnownErrors {
+        let known = self.errors.entry(job).or_default();
+        if self.now >= known.until {
+            known.lines.clear();
+        }
+        known
     }
 
     pub fn expect_news_of_broken_jobs(&self) {
@@ -149,7 +202,12 @@ impl OnCall {
 
     fn count(&mut self, subject: &str, topic: String, bound: usize) {
         let arrivals = self.arrivals.entry(topic.clone()).or_default();
-        arrivals.retain(|time| self.now < time + NOTIFY_INTERVAL);
+        if arrivals
+            .first()
+            .is_some_and(|first| self.now >= first + NOTIFY_INTERVAL)
+        {
+            arrivals.clear();
+        }
         arrivals.push(self.now);
 
         if arrivals.len() > bound {

@@ -12,7 +12,8 @@ use crate::run::result::FinishedRun;
 
 /// Fetches the lock's status if a notification needs the number of consecutive failures and we
 /// don't have it yet. That number normally comes in the reply to the release, so it may be missing
-/// if the run was skipped or lost its lock.
+/// if the run was skipped or lost its lock. To tell whether a failure with recorded output is a repeat,
+/// we also need the time of the last success.
 ///
 /// Returns `None` if the status isn't needed, or if the store can't be reached.
 pub(super) fn read_status_if_needed(
@@ -30,7 +31,12 @@ pub(super) fn read_status_if_needed(
         )
     });
 
-    if !is_wanted || has_store_failed || run.series_length.is_some() {
+    let interval = settings
+        .layers()
+        .notify_interval(Some(run.plan.claim.name.as_str()));
+    let needs_last_success = !interval.is_zero() && !run.output.text.is_empty();
+    let is_needed = run.series_length.is_none() || needs_last_success;
+    if !is_wanted || has_store_failed || !is_needed {
         return None;
     }
     read_status(&run.plan.claim, settings)
@@ -42,7 +48,10 @@ pub(super) fn complete_early_message(
     claim: &Claim,
     settings: &Settings,
 ) {
-    if notification.event == HookEvent::Outage {
+    if matches!(
+        notification.event,
+        HookEvent::Outage | HookEvent::Misconfigured
+    ) {
         return;
     }
     let Some(status) = read_status(claim, settings) else {
@@ -55,6 +64,7 @@ pub(super) fn complete_early_message(
         // The history won't have this run's failure until the lock is released.
         notification.failures = Some(status.failures_in_a_row.saturating_add(1));
         notification.output = read_live_output(claim, &status, settings).unwrap_or_default();
+        notification.add_symptom(status.last_success);
     }
 }
 
@@ -94,7 +104,7 @@ pub(super) fn last_crash_age(status: &Status) -> Option<Duration> {
 
 /// The value of `TASKLOCK_FAILURES`, or `None` if the store wasn't reached.
 pub(super) fn count_failures(run: &FinishedRun<'_>, status: Option<&Status>) -> Option<u32> {
-    let Some(status) = status else {
+    let Some(status) = status.filter(|_| run.series_length.is_none()) else {
         return run.series_length;
     };
 

@@ -250,6 +250,7 @@ pub(crate) fn after_run(
     {
         notification.failures = history::count_failures(run, status.as_ref());
         notification.output = run.output.clone();
+        notification.add_symptom(status.and_then(|status| status.last_success));
         if !notifier.recipient.send(&notification) {
             // Nobody has been notified, so give an enclosing run's hook the chance to do it.
             return;

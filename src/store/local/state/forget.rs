@@ -20,6 +20,11 @@ impl State {
             return true;
         }
 
+        // Without the marker, the check for late jobs would report that all data is lost.
+        if self.reported.has_marker(now) {
+            return true;
+        }
+
         // Deleting the results of `--once-per` or `--once-since` too early would run the job again.
         let has_schedule = self.once != Once::default();
         if has_schedule {

@@ -10,6 +10,7 @@ use crate::support::{Cmd, Host, Job};
 mod configuration;
 mod content;
 mod crashes;
+mod data_loss;
 mod events;
 mod hook_process;
 mod late_signal;

@@ -17,19 +17,25 @@ use crate::support::rights::needs;
 use crate::support::{Cmd, Host, Job, LockFiles, Redis, RedisCluster, Store, wait_until};
 
 /// A hook that records the message only if there is no file `broken`.
-fn breakable_hook() -> String {
+pub(super) fn breakable_hook() -> String {
     format!("[ ! -e broken ] && {RECORDING_HOOK}")
 }
 
+/// All tests share the user's default lock directory, where a host's problems are remembered by their
+/// hook. The comment makes the hook unique.
+pub(super) fn own_hook(host: &Host, hook: &str) -> String {
+    format!("{hook} # {}", host.work.path().display())
+}
+
 /// Like [`Host::tasklock`], with the recording hook and the interval.
-fn with_interval(host: &Host, args: &str) -> Cmd {
+pub(super) fn with_interval(host: &Host, args: &str) -> Cmd {
     host.tasklock(args)
-        .env("TASKLOCK_NOTIFY", RECORDING_HOOK)
+        .env("TASKLOCK_NOTIFY", own_hook(host, RECORDING_HOOK))
         .env("TASKLOCK_NOTIFY_INTERVAL", "12h")
 }
 
 /// Like [`with_interval`], on a `machine` with its own default lock directory.
-fn on_machine(host: &Host, machine: &str, args: &str) -> Cmd {
+pub(super) fn on_machine(host: &Host, machine: &str, args: &str) -> Cmd {
     fs::create_dir_all(host.work.file(machine)).unwrap();
 
     let mount = format!("mount --bind {machine} /run/lock && exec \"$@\"");
@@ -38,11 +44,11 @@ fn on_machine(host: &Host, machine: &str, args: &str) -> Cmd {
         .under(["unshare", "--mount", "sh", "-c", &mount, "sh"])
 }
 
-fn set_time(host: &Host, time: &str) {
+pub(super) fn set_time(host: &Host, time: &str) {
     host.clock().set(&format!("2019-01-07T{time}Z"));
 }
 
-fn take_events(host: &Host) -> Vec<String> {
+pub(super) fn take_events(host: &Host) -> Vec<String> {
     let sent = take_notifications(host);
     Vec::from_iter(sent.iter().map(|message| {
         let event = message["event"].as_str().unwrap();
@@ -323,7 +329,7 @@ fn three_simultaneous_checks_send_one_message_even_if_the_first_hook_fails(
 ) {
     let host = Host::new(store);
     add_late_jobs(&host, 12);
-    let hook = format!("{hook_works} && {RECORDING_HOOK}");
+    let hook = own_hook(&host, &format!("{hook_works} && {RECORDING_HOOK}"));
     let check = with_interval(&host, "status --late --alert").env("TASKLOCK_NOTIFY", hook);
 
     for check in [(); 3].map(|()| check.clone().start()) {
@@ -416,6 +422,55 @@ fn an_outage_is_reported_once_by_each_host_until_it_has_been_over_for_30_minutes
     assert_eq!(messages_at("11:02"), ["unavailable"; 2]);
     assert_eq!(messages_at("11:30"), [""; 0]);
     assert_eq!(messages_at("11:58"), [""; 0]);
+}
+
+#[test]
+fn an_outage_is_reported_once_more_after_90_minutes() {
+    needs!(Root, Namespaces, SettableClock);
+    let host = Host::with_clock(LockFiles);
+
+    for time in [
+        "09:00", "09:25", "09:50", "10:15", "10:29", "10:31", "10:45",
+    ] {
+        set_time(&host, time);
+        let run = on_machine(&host, "web1", "--name job true");
+        run.env("TASKLOCK_URL", "redis://127.0.0.1:1")
+            .run()
+            .expect_code(69);
+
+        match time {
+            "09:00" => drop(expect_one_notification(&host, "cannot reach")),
+            "10:31" => drop(expect_one_notification(&host, "the outage has lasted 1h3")),
+            _ => expect_no_notification(&host),
+        }
+    }
+}
+
+#[rstest]
+fn after_a_success_another_last_line_is_news_up_to_three_messages(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+
+    for (follows_success, line, messages) in [
+        (true, "timeout after 30s", 1),
+        (false, "disk full", 0),
+        (true, "timeout after 120s", 0),
+        (false, "disk full", 1),
+        (true, "timeout after 30s", 0),
+        (true, "deadlock", 1),
+        (true, "bad input", 0),
+    ] {
+        let job = with_interval(&host, "--name job --record-output");
+        if follows_success {
+            job.clone().sh("exit 0").run().expect_code(0);
+        }
+        job.sh(&format!("echo {line} >&2; exit 1"))
+            .run()
+            .expect_code(1);
+
+        assert_eq!(take_notifications(&host).len(), messages, "{line}");
+    }
 }
 
 #[test]
