@@ -8,7 +8,7 @@ use super::options::{self, COMMAND, DRY_RUN, NAME, RawValues, RunOption, TOKEN, 
 use super::scan::{Operand, Scan};
 use super::syntax::Parsed;
 use super::time_of_day::Span;
-use super::{Command, Syntax, UsageError, guess, help, name_option, usage};
+use super::{Command, Syntax, UsageError, guess, help, leniency, name_option, usage};
 use crate::output::tokens::Tokens;
 
 /// The optional `run` keyword: `tasklock run --name …` is equivalent to `tasklock --name …`.
@@ -74,8 +74,13 @@ impl CommandLine {
         }
 
         let scan = syntax.scan(&args);
+        let parsed = refuse_common_mistakes(&syntax, &scan).and_then(|()| {
+            syntax.parse(&args).or_else(|error| {
+                leniency::parse_without_monitoring(&mut syntax, &scan, &args).ok_or(error)
+            })
+        });
         CommandLine {
-            parsed: refuse_common_mistakes(&syntax, &scan).and_then(|()| syntax.parse(&args)),
+            parsed,
             help: render_help_or_version(&syntax, &scan, &args),
             syntax,
             args,
@@ -104,10 +109,18 @@ impl CommandLine {
     /// The raw value of each option that was given, even if the command line is invalid. Of several
     /// lock names, this includes the first.
     pub fn option_values(&self) -> Vec<(&'static RunOption, OsString)> {
+        let scanned = |option: &RunOption| self.scan.values(option.key).last().map(OsString::from);
         let value = |option: &'static RunOption| match &self.parsed {
             Ok(_) if *option == NAME => self.lock_names().first().map(OsString::from),
+            // These options may have been kept from clap, and may lack their value.
+            Ok(_) if options::FOR_MONITORING.contains(&option) => {
+                let is_given = !self.scan.positions(option.key).is_empty();
+                is_given.then(|| scanned(option).unwrap_or_default())
+            }
             Ok(parsed) => parsed.raw.raw(option),
-            Err(_) => self.scan.values(option.key).last().map(OsString::from),
+            Err(_) => {
+                scanned(option).filter(|value| !leniency::may_be_job(option, value, &self.scan))
+            }
         };
 
         let options = options::all().chain([&NAME, &TOKEN]);
@@ -137,10 +150,31 @@ impl CommandLine {
         }
     }
 
+    /// Whether this is a run or `status --alert`, even if the command line is invalid.
+    pub fn uses_hook(&self) -> bool {
+        self.syntax.is_run() || self.scan.has("alert")
+    }
+
+    /// The value of the first `--name`, even if a mistake before it makes it look like a part of the command.
+    pub fn probable_lock_name(&self) -> Option<&str> {
+        let before_command = self.args.iter().take_while(|arg| *arg != "--");
+        let mut from_option = before_command.skip_while(|arg| !usage::is_option(arg, "--name"));
+
+        match from_option.next()?.to_str()?.split_once('=') {
+            Some((_, name)) => Some(name),
+            None => from_option
+                .next()?
+                .to_str()
+                .filter(|name| !name.starts_with('-')),
+        }
+    }
+
     /// Whether the user may have asked for a dry run, even if the command line is invalid.
     pub fn is_dry_run(&self) -> bool {
-        // An unknown option may take a value, so it is unclear where the command begins.
-        if self.scan.has_unknown_option() {
+        // An unknown option may take a value, and a schedule may lack its quotes. In both cases, it is
+        // unclear where the command begins.
+        let may_lack_quotes = self.parsed.is_err() && self.scan.has(options::SCHEDULE.key);
+        if self.scan.has_unknown_option() || may_lack_quotes {
             let mut before_command = self.args.iter().take_while(|arg| *arg != "--");
             return before_command.any(|arg| arg == "--dry-run");
         }

@@ -12,6 +12,7 @@
 //! The scan only tells options, values and operands apart. It checks nothing, and never fails.
 
 use std::ffi::{OsStr, OsString};
+use std::ops::Range;
 use std::os::unix::ffi::OsStrExt;
 
 use clap::Arg;
@@ -28,6 +29,8 @@ pub(super) struct Scan {
     /// How many options precede the first unknown option, if there is one.
     first_unknown: Option<usize>,
     has_double_dash: bool,
+    /// The positions of the arguments that make up each known long option, even if it lacks its value.
+    spans: Vec<(clap::Id, Range<usize>)>,
 }
 
 #[derive(Debug)]
@@ -88,6 +91,20 @@ impl Scan {
         self.options.iter().any(|option| option.id == id)
     }
 
+    /// The positions of the long option `id` and of its values.
+    pub fn positions(&self, id: &str) -> Vec<usize> {
+        let spans = self.spans.iter().filter(|(option, _)| option == id);
+        spans.flat_map(|(_, span)| span.clone()).collect()
+    }
+
+    /// Whether `-c` or `--` shows where the command is, so that no stray or missing value can shift it.
+    pub fn has_explicit_command(&self) -> bool {
+        match self.operands.first() {
+            Some(program) => program.follows_double_dash,
+            None => self.has(COMMAND.key),
+        }
+    }
+
     pub fn has_unknown_option(&self) -> bool {
         self.first_unknown.is_some()
     }
@@ -113,17 +130,26 @@ impl<'a> Scanner<'a> {
         };
 
         while let Some(arg) = scanner.remaining.split_off_first() {
+            let position = args.len() - scanner.remaining.len() - 1;
             if is_option(arg) && !scanner.scan.has_double_dash {
                 match &arg.as_bytes()[1..] {
                     b"-" => scanner.scan.has_double_dash = true,
-                    [b'-', long @ ..] => scanner.read_long(long),
+                    [b'-', long @ ..] => {
+                        if let Some(option) = scanner.read_long(long) {
+                            let end = args.len() - scanner.remaining.len();
+                            scanner
+                                .scan
+                                .spans
+                                .push((option.get_id().clone(), position..end));
+                        }
+                    }
                     letters => scanner.read_short(letters),
                 }
                 continue;
             }
 
             scanner.scan.operands.push(Operand {
-                position: args.len() - scanner.remaining.len() - 1,
+                position,
                 value: arg.clone(),
                 follows_double_dash: scanner.scan.has_double_dash,
             });
@@ -134,14 +160,15 @@ impl<'a> Scanner<'a> {
         scanner.scan
     }
 
-    /// Reads `wait` or `wait=5m`.
-    fn read_long(&mut self, text: &'a [u8]) {
+    /// Reads `wait` or `wait=5m`, and returns the option unless it is unknown.
+    fn read_long(&mut self, text: &'a [u8]) -> Option<&'a Arg> {
         let mut parts = text.splitn(2, |byte| *byte == b'=');
         let name = parts.next();
 
         let mut options = self.definition.get_arguments();
         let option = options.find(|option| option.get_long().map(str::as_bytes) == name);
         self.record(option, parts.next());
+        option
     }
 
     /// Reads a group of short options, such as `qw`, `qw5m` or `qw=5m`.

@@ -51,6 +51,31 @@ impl From<UsageError> for Failure {
 }
 
 impl UsageError {
+    /// Names the option at fault, but quotes no other argument, because any of them may be a secret.
+    pub fn without_arguments(&self) -> String {
+        match self {
+            UsageError::InArgument { name, .. }
+            | UsageError::TypographicDash { operand: name, .. } => {
+                match option_at_start(&replace_typography(name)) {
+                    Some(option) => format!("check {option}"),
+                    None => "an argument is invalid".to_owned(),
+                }
+            }
+            UsageError::UnknownOption { option, hint } => {
+                format!(
+                    "unknown option {} ({hint})",
+                    option_at_start(option).unwrap_or_default()
+                )
+            }
+            UsageError::UnknownSubcommand { .. } | UsageError::ExtraOperand { .. } => {
+                "unknown argument".to_owned()
+            }
+            UsageError::Missing { .. } | UsageError::StrayToken | UsageError::TwoCommands => {
+                self.to_string()
+            }
+        }
+    }
+
     /// Explains the `error` that clap returned when it parsed `args` according to `definition`.
     pub(super) fn new(
         error: &clap::Error,
@@ -83,6 +108,12 @@ impl UsageError {
             }
         }
     }
+}
+
+/// Cuts off what can't be part of an option's name, such as a URL that lacks the space before it.
+fn option_at_start(argument: &str) -> Option<&str> {
+    let mut parts = argument.split(|c: char| !c.is_ascii_alphabetic() && c != '-' && c != '_');
+    parts.next().filter(|option| option.starts_with('-'))
 }
 
 /// Rejects a mangled option such as `–max-age`, where a chat program or word processor has turned

@@ -10,6 +10,7 @@ use super::environment::{self, CronEnvironment};
 use super::file::{self, ConfigFile, FileState, IgnoredKey};
 use super::input::{DEFAULT_TIMEOUT, Reader};
 use super::merged::Merged;
+use super::monitoring::IgnoredSetting;
 use super::setting::{RawSetting, Source};
 use super::url;
 use crate::cli::options::{self, RunOption, StoreArgs};
@@ -51,9 +52,9 @@ impl Layers {
             ..Layers::default()
         };
 
-        // A run needs its files even after a usage error, because they may name its report.
+        // Even after a usage error, the files may name a report to write or a hook to tell.
         let will_use_store = syntax.uses_store() && layers.usage_error.is_none();
-        if command_line.help().is_none() && (will_use_store || syntax.is_run()) {
+        if command_line.help().is_none() && (will_use_store || command_line.uses_hook()) {
             layers.read_files();
             layers.fall_back_to_cron_environment();
         }
@@ -180,11 +181,18 @@ impl Layers {
 
     /// The `--notify-interval` for `lock`. Like the hook, it has to work whatever else is wrong.
     pub fn notify_interval(&self, lock: Option<&str>) -> Duration {
-        /// An invalid value makes every job fail, and its author didn't want a message from each.
+        /// The author of an invalid value didn't want a message from every run.
         const IF_INVALID: Duration = Duration::from_hours(1);
 
         let Some(interval) = self.winner(&options::NOTIFY_INTERVAL, lock) else {
-            return Duration::ZERO;
+            let is_invalid = self
+                .ignored_lines()
+                .any(|line| *line.option == options::NOTIFY_INTERVAL);
+            return if is_invalid {
+                IF_INVALID
+            } else {
+                Duration::ZERO
+            };
         };
         parse_duration(&interval.value.to_string_lossy()).unwrap_or(IF_INVALID)
     }
@@ -236,6 +244,10 @@ impl Layers {
                 warn!(target: ALWAYS, event = EventCode::NotifyIgnored.as_str(), "{message}");
             }
         }
+    }
+
+    pub(super) fn ignored_lines(&self) -> impl Iterator<Item = &IgnoredSetting> {
+        self.files.iter().flat_map(ConfigFile::ignored_lines)
     }
 
     pub(super) fn ignored_keys(&self) -> impl Iterator<Item = &IgnoredKey> {

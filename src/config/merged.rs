@@ -77,6 +77,10 @@ impl Merged {
         self.by_choice.get(option.choice().key)
     }
 
+    pub(super) fn remove(&mut self, option: &'static RunOption) {
+        self.by_choice.remove(option.choice().key);
+    }
+
     pub(super) fn origin(&self, option: &'static RunOption) -> Option<&Origin> {
         self.get(option).map(|setting| &setting.origin)
     }

@@ -11,6 +11,7 @@ use super::exports::exports;
 use super::file::ConfigFile;
 use super::layers::Layers;
 use super::merged::Merged;
+use super::monitoring::{self, IgnoredSetting};
 use super::setting::Setting;
 use super::store::StoreSettings;
 use super::url;
@@ -32,6 +33,7 @@ pub struct Settings {
     /// The environment variables that let a nested tasklock find the same store. A value of `None`
     /// means that the variable has to be removed from the command's environment.
     pub exports: Vec<Variable>,
+    pub ignored: Vec<IgnoredSetting>,
     pub(super) store: StoreSettings,
     pub(super) merged: Merged,
     pub(super) layers: Layers,
@@ -66,15 +68,24 @@ pub fn resolve(
     };
     refuse_different_stores(command_line, &layers)?;
 
-    let merged = layers.merge(layers.lock_name())?;
+    let mut merged = layers.merge(layers.lock_name())?;
     let command = command_line.parse()?;
+    let is_inspection = matches!(command, Command::Config(_) | Command::Doctor(_));
+
+    let mut ignored = Vec::from_iter(layers.ignored_lines().cloned());
+    if !is_inspection && !command_line.is_dry_run() {
+        ignored.extend(monitoring::remove_unusable(&mut merged));
+    } else if let Some(line) = ignored.first() {
+        return Err(line.mistake.clone());
+    }
+
     let command = merged.parse(|values| command.with_settings(values))?;
     let store = StoreSettings::new(&merged)?;
     let location = store.locate(&layers)?;
 
     // Don't enforce `--require-redis` for `config` and `doctor`, because users run them to find out
     // why Redis isn't configured. They show a warning instead.
-    if !matches!(command, Command::Config(_) | Command::Doctor(_)) {
+    if !is_inspection {
         store.ensure_redis_if_required(&location)?;
     }
 
@@ -82,6 +93,7 @@ pub fn resolve(
         location,
         store_timeout: store.timeout(),
         exports: exports(&merged, &layers),
+        ignored,
         store,
         merged,
         layers,

@@ -6,11 +6,13 @@
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
+use std::mem;
 use std::path::{Path, PathBuf};
 
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};
 
+use super::monitoring::IgnoredSetting;
 use super::setting::{RawSetting, Source};
 use super::url;
 use crate::cli::legacy;
@@ -31,6 +33,7 @@ pub(super) struct Sections {
     pub for_all: Vec<RawSetting>,
     /// The settings in each `[lock.NAME]` section.
     pub by_lock: BTreeMap<String, Vec<RawSetting>>,
+    pub ignored_lines: Vec<IgnoredSetting>,
 }
 
 impl Sections {
@@ -44,9 +47,54 @@ impl Sections {
     }
 }
 
+/// What is wrong with a line, whose number counts from 1.
+struct Mistake {
+    line: usize,
+    failure: Failure,
+}
+
 /// Parses `text`, which is the content of the file at `path`. Returns the settings that are intact,
 /// and the first mistake if there is one.
+///
+/// A broken line that only serves monitoring, such as `late-after = 6h` without quotes, doesn't count as
+/// a mistake if the file is valid without that line.
 pub(super) fn parse(path: &Path, text: &str) -> (Sections, Option<Failure>) {
+    let (sections, mistake) = parse_strictly(path, text);
+    if mistake.is_some()
+        && let Some(sections) = parse_without_broken_monitoring(path, text)
+    {
+        return (sections, None);
+    }
+    (sections, mistake.map(|mistake| mistake.failure))
+}
+
+/// Returns `None` if the file has any other mistake.
+fn parse_without_broken_monitoring(path: &Path, text: &str) -> Option<Sections> {
+    let mut lines = Vec::from_iter(text.split('\n'));
+    let mut ignored_lines = Vec::new();
+    loop {
+        let (sections, mistake) = parse_strictly(path, &lines.join("\n"));
+        let Some(mistake) = mistake else {
+            return Some(Sections {
+                ignored_lines,
+                ..sections
+            });
+        };
+
+        // A second `=` may belong to another setting, which the job can't do without.
+        let line = mem::take(lines.get_mut(mistake.line - 1)?);
+        let (key, _value) = line.rsplit_once('=')?;
+        let option = options::FOR_MONITORING
+            .into_iter()
+            .find(|option| option.key == key.trim())?;
+        ignored_lines.push(IgnoredSetting {
+            option,
+            mistake: mistake.failure,
+        });
+    }
+}
+
+fn parse_strictly(path: &Path, text: &str) -> (Sections, Option<Mistake>) {
     let (document, errors) = DeTable::parse_recoverable(text);
 
     let mut parser = Parser::new(path, text);
@@ -86,7 +134,7 @@ struct Parser<'a> {
     newlines: Vec<usize>,
     /// The lines that aren't valid TOML. What the parser recovers from the first of them on is a guess.
     invalid_lines: Vec<usize>,
-    mistake: Option<Failure>,
+    mistake: Option<Mistake>,
 }
 
 impl<'a> Parser<'a> {
@@ -112,7 +160,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Returns the value of `result`, or remembers its error if it is the file's first mistake.
-    fn note<T>(&mut self, result: Result<T, Failure>) -> Option<T> {
+    fn note<T>(&mut self, result: Result<T, Mistake>) -> Option<T> {
         match result {
             Ok(value) => Some(value),
             Err(mistake) => {
@@ -161,7 +209,7 @@ impl<'a> Parser<'a> {
         &self,
         name: &Key<'_>,
         section: &'t DeValue<'i>,
-    ) -> Result<&'t DeTable<'i>, Failure> {
+    ) -> Result<&'t DeTable<'i>, Mistake> {
         let DeValue::Table(section) = section else {
             return Err(self.error(name, "the name of the lock is missing: [lock.NAME]"));
         };
@@ -213,7 +261,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Looks up the option for `key`. If the key is unknown, the error suggests a similar one.
-    fn option(&self, key: &Key<'_>, value: &DeValue<'_>) -> Result<&'static RunOption, Failure> {
+    fn option(&self, key: &Key<'_>, value: &DeValue<'_>) -> Result<&'static RunOption, Mistake> {
         let name = key.get_ref().as_ref();
         if let Some(option) = options::find(name)
             && option.file_scope != FileScope::Nowhere
@@ -237,7 +285,7 @@ impl<'a> Parser<'a> {
         option: &'static RunOption,
         key: &Key<'_>,
         value: &DeValue<'_>,
-    ) -> Result<RawSetting, Failure> {
+    ) -> Result<RawSetting, Mistake> {
         let Some(text) = to_text(value, option.kind) else {
             let expected = match option.kind {
                 ValueKind::ShellCommand => "a URL or a shell command in quotes, or false",
@@ -258,7 +306,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Describes a syntax error without quoting the line, which may contain a password.
-    fn syntax_error(&self, error: &toml::de::Error) -> Failure {
+    fn syntax_error(&self, error: &toml::de::Error) -> Mistake {
         let offset = error.span().map_or(self.text.len(), |span| span.start);
         let number = self.line_number(offset);
         let line = self.text.lines().nth(number - 1).unwrap_or_default();
@@ -278,15 +326,16 @@ impl<'a> Parser<'a> {
         self.error_in_line(number, problem)
     }
 
-    fn error(&self, key: &Key<'_>, problem: impl Display) -> Failure {
+    fn error(&self, key: &Key<'_>, problem: impl Display) -> Mistake {
         self.error_in_line(self.line_number(key.span().start), problem)
     }
 
-    fn error_in_line(&self, number: usize, problem: impl Display) -> Failure {
-        Failure::config(format!(
-            "{}:{number}: {problem}",
-            printable::path(self.path)
-        ))
+    fn error_in_line(&self, number: usize, problem: impl Display) -> Mistake {
+        let path = printable::path(self.path);
+        Mistake {
+            line: number,
+            failure: Failure::config(format!("{path}:{number}: {problem}")),
+        }
     }
 
     /// The line that contains the byte at `offset`, counting from 1.

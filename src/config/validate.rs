@@ -8,6 +8,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::merged::Merged;
+use super::monitoring;
 use crate::cli::options::{self, RunOptions, WaitArgs};
 use crate::model::lease::Timing;
 use crate::model::{Failure, OnUnavailable};
@@ -59,14 +60,9 @@ pub(super) fn validate(
 
     // These fail if they need a time zone that this host doesn't have.
     options.schedule.once_since(Timestamp::now())?;
-    let schedule = options.schedule.schedule()?;
+    options.schedule.schedule()?;
 
-    // A file may set `late-after` for the jobs that have a schedule in their crontab entries.
-    let late_after = merged.origin(&options::LATE_AFTER);
-    if schedule.is_none() && late_after.is_some_and(|origin| origin.is_command_line()) {
-        return Err(Failure::usage("--late-after needs --schedule"));
-    }
-
+    monitoring::check_late_after(merged)?;
     check_replace(&options.wait, merged, purpose)?;
     Ok(timing)
 }

@@ -52,6 +52,7 @@ pub enum EventCode {
     ReportIgnored,
     Retaken,
     RunsUnlocked,
+    SettingIgnored,
     SignalIgnored,
     SignalReceived,
     SignalSent,

@@ -1,68 +1,117 @@
-//! Reports an error that has kept a run or a check from starting, such as a missing `--url-file`.
+//! Reports an error that has kept a run or a check from starting, such as a missing `--url-file` or a
+//! misspelled option.
+
+use std::io::{self, IsTerminal};
 
 use jiff::Timestamp;
 
-use super::{Fingerprint, Notification, Recipient, nested};
+use super::{Fingerprint, Notification, Recipient, nested, validate};
+use crate::cli::{Command, CommandLine, options};
 use crate::config::Layers;
 use crate::exit::{Code, NothingRun};
 use crate::model::{Failure, HookEvent, redact};
 use crate::output::json::Report;
 use crate::output::run::alert;
 
-/// What an error has aborted.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Aborted {
-    Run,
-    /// `status --late --alert`.
-    LateCheck,
-    /// Any other `status --alert`, which people run as often as they want to be reminded.
-    OtherCheck,
-}
-
-/// Usage errors don't trigger the hook, because they are usually typos that the user sees right
-/// away.
-pub fn after_error(error: &anyhow::Error, aborted: Aborted, layers: &Layers) {
+/// Does nothing unless `command_line` is a real run that names a lock, or is `status --alert`.
+pub fn after_error(error: &anyhow::Error, command_line: &CommandLine, layers: &Layers) {
     let code = Code::of(error);
-    let is_run = aborted == Aborted::Run;
-    if code == Code::Usage || (is_run && layers.lock_name().is_none()) {
+    let is_seen = code == Code::Usage && is_at_terminal();
+    if is_seen || !command_line.uses_hook() || command_line.is_dry_run() {
         return;
     }
-    let Some(recipient) = Recipient::find(layers, layers.lock_name().filter(|_| is_run)) else {
-        return;
-    };
 
     let cause = match error.downcast_ref() {
-        Some(NothingRun(cause)) => cause,
-        None => error,
+        Some(NothingRun(cause)) => format!("{cause:#}"),
+        None => format!("{error:#}"),
     };
-    let failure = Failure::config(format!("{cause:#}"));
-    let name = redact::hide_secrets(layers.lock_name().unwrap_or_default());
-    let (text, report) = if is_run {
-        (
-            alert::for_error(&name, &failure),
-            Report::not_started(&name),
-        )
-    } else {
-        (
-            alert::for_check_error(&failure),
-            Report::new(&name, Timestamp::now(), String::new()),
-        )
+    let failure = match code {
+        Code::Usage => Failure::usage(describe_usage_error(&cause, command_line)),
+        _ => Failure::config(cause),
     };
 
-    // A mistake in the settings is the same problem for every job that meets it.
-    let (event, identity) = if !is_run || matches!(code, Code::Config | Code::Denied) {
-        (HookEvent::Misconfigured, &failure.message)
+    let (lock, notification) = if command_line.syntax().is_run() {
+        let Some(lock) = layers.lock_name().or(command_line.probable_lock_name()) else {
+            return;
+        };
+        let name = command_line.tokens().hide(&redact::hide_secrets(lock));
+        (Some(lock), about_run(&name, &failure, code))
+    } else if layers
+        .hook(None)
+        .is_some_and(|hook| validate(hook).is_err())
+    {
+        // A check fails on a malformed hook, so there is no need to say that twice.
+        return;
     } else {
-        (HookEvent::Failed, &text)
+        (None, about_check(&failure, code, command_line, layers))
     };
-    let mut notification = Notification::new(event, &text, report);
-    if aborted != Aborted::OtherCheck {
-        notification
-            .fingerprints
-            .push(Fingerprint::of_error(identity));
-    }
 
-    if recipient.send(&notification) {
+    if let Some(recipient) = Recipient::find(layers, lock)
+        && recipient.send(&notification)
+    {
         nested::tell_enclosing_run(code.into(), None, &[]);
     }
+}
+
+fn about_run(name: &str, failure: &Failure, code: Code) -> Notification {
+    let text = alert::for_error(name, failure);
+
+    // A mistake in the settings is the same problem for every job that meets it.
+    let (event, identity) = match code {
+        Code::Config | Code::Denied => (HookEvent::Misconfigured, &failure.message),
+        Code::Usage => (HookEvent::Misconfigured, &text),
+        _ => (HookEvent::Failed, &text),
+    };
+
+    let mut notification = Notification::new(event, &text, Report::not_started(name));
+    notification
+        .fingerprints
+        .push(Fingerprint::of_error(identity));
+    notification
+}
+
+fn about_check(
+    failure: &Failure,
+    code: Code,
+    command_line: &CommandLine,
+    layers: &Layers,
+) -> Notification {
+    // On an invalid command line, an operand may be anything, such as the URL of the hook.
+    let name = layers
+        .lock_name()
+        .filter(|_| code != Code::Usage)
+        .unwrap_or_default();
+    let report = Report::new(&redact::hide_secrets(name), Timestamp::now(), String::new());
+    let mut notification = Notification::new(
+        HookEvent::Misconfigured,
+        &alert::for_check_error(failure),
+        report,
+    );
+
+    // People run the checks other than `--late` as often as they want to be reminded.
+    let is_late_check = matches!(command_line.parse(), Ok(Command::Status(args)) if args.late);
+    if is_late_check || code == Code::Usage {
+        notification
+            .fingerprints
+            .push(Fingerprint::of_error(&failure.message));
+    }
+    notification
+}
+
+/// The full `message` may quote any argument, so only the names of options go to the hook.
+fn describe_usage_error(message: &str, command_line: &CommandLine) -> String {
+    if let Err(error) = command_line.parse() {
+        return format!("invalid command line: {}", error.without_arguments());
+    }
+
+    let is_option = |key: &str| ["name", "alert"].contains(&key) || options::find(key).is_some();
+    let mut words = message.split([' ', ':', ',']);
+    match words.find(|word| word.strip_prefix("--").is_some_and(is_option)) {
+        Some(option) => format!("invalid command line: check {option}"),
+        None => "invalid command line".to_owned(),
+    }
+}
+
+fn is_at_terminal() -> bool {
+    io::stdin().is_terminal() || io::stdout().is_terminal() || io::stderr().is_terminal()
 }

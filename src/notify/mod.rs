@@ -28,7 +28,7 @@ mod records;
 mod repeats;
 mod webhook;
 
-pub use self::aborted::{Aborted, after_error};
+pub use self::aborted::after_error;
 pub use self::delivery::{Recipient, is_in_hook, log_result, validate};
 pub use self::fingerprint::{Fingerprint, Scope};
 pub use self::notification::Notification;

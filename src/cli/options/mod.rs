@@ -35,6 +35,9 @@ pub static NAME: RunOption = RunOption::new("name").kind(ValueKind::Identifier);
 /// `--token`, which only subcommands have.
 pub static TOKEN: RunOption = RunOption::new("token").kind(ValueKind::Token);
 
+/// The options that only serve monitoring, so that a mistake in them mustn't stop a job.
+pub static FOR_MONITORING: [&RunOption; 3] = [&SCHEDULE, &LATE_AFTER, &NOTIFY_INTERVAL];
+
 /// The parsed value of every option of a run.
 #[derive(Clone, Debug, Args)]
 #[group(skip)]

@@ -1,9 +1,10 @@
 //! Decides when a run notifies its hook.
 //!
-//! Most messages are sent after the lock has been released, but three can't wait that long. A job that
+//! Most messages are sent after the lock has been released, but some can't wait that long. A job that
 //! crashes every time never reaches its end, and neither does a standby that has taken over, so the
 //! crash of the previous run is reported as soon as the lock is granted. Likewise, a waiter reports
 //! an outage while it lasts, and a failure is reported if the job's leftover processes refuse to exit.
+//! A setting that the run ignores is reported at the start.
 //! A [`Messenger`] delivers these *early* messages beside the run.
 //! If a run finds crashes in several slots, its message names only one of them.
 //!
@@ -12,10 +13,12 @@
 //! | `model/outcome/incident.rs` | decides what a run has to report |
 //! | this file | decides when a run sends a message |
 //! | `duplicates.rs` | keeps nested runs from reporting the same incident |
+//! | `ignored.rs` | reports the settings that the run does without |
 //! | `history.rs` | reads what a message needs from the store, such as the failures in a row |
 
 mod duplicates;
 mod history;
+mod ignored;
 
 use std::slice;
 
@@ -48,7 +51,9 @@ pub(crate) struct Notifier<'a> {
     waiting_since: Tick,
     /// `None` if the messenger couldn't be started.
     messenger: Option<Messenger<Notification, Dispatch>>,
-    /// The incidents that were passed to the messenger, oldest first.
+    /// The messages that were passed to the messenger first.
+    about_settings: Vec<Notification>,
+    /// The incidents that were passed to the messenger after those, oldest first.
     early_incidents: Vec<Incident>,
     /// When the last reported outage began.
     outage_since: Option<Tick>,
@@ -56,7 +61,7 @@ pub(crate) struct Notifier<'a> {
 }
 
 impl<'a> Notifier<'a> {
-    /// Returns `None` if the run has no hook, or was itself started by a hook.
+    /// Reports the ignored settings. Returns `None` if the run has no hook, or was itself started by a hook.
     ///
     /// This forks, so call it before opening the signal inbox or starting any other helper process.
     pub(crate) fn new(
@@ -65,16 +70,28 @@ impl<'a> Notifier<'a> {
         args: &'a RunArgs,
         settings: &'a Settings,
     ) -> Option<Notifier<'a>> {
+        ignored::warn(&settings.ignored);
+
         let hook = args.options.output.hook()?;
         let name = &plan.claim.name;
         let recipient = Recipient::find(settings.layers(), Some(name.as_str()))?
             .with_store(settings, name.clone());
 
         // The messenger reads the store itself, so that the requests can't delay the job.
-        let messenger = Messenger::spawn(LONGEST_WAIT, |mut notification: Notification| {
+        let mut messenger = Messenger::spawn(LONGEST_WAIT, |mut notification: Notification| {
             history::complete_early_message(&mut notification, &plan.claim, settings);
             recipient.dispatch(&notification)
         });
+
+        let mut about_settings = Vec::new();
+        for setting in &settings.ignored {
+            let report = Report::new(name.as_str(), started_at, settings.location.to_string());
+            let notification = ignored::notification(setting, report);
+            if let Some(messenger) = &mut messenger {
+                messenger.send(&notification);
+            }
+            about_settings.push(notification);
+        }
 
         Some(Notifier {
             hook,
@@ -85,6 +102,7 @@ impl<'a> Notifier<'a> {
             started_at,
             waiting_since: Tick::now(),
             messenger,
+            about_settings,
             early_incidents: Vec::new(),
             outage_since: None,
             nested: NestedRuns::listen(),
@@ -186,6 +204,13 @@ impl<'a> Notifier<'a> {
         };
 
         let mut results = results.into_iter();
+        for notification in &self.about_settings {
+            match results.next() {
+                Some(result) => log_result(result),
+                None => self.recipient.send(notification),
+            };
+        }
+
         for incident in self.early_incidents.drain(..) {
             let result = results.next();
             let is_unwanted = matches!(&result, Some(Err(failure)) if failure.is_deliberate);

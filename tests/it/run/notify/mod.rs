@@ -14,6 +14,7 @@ mod data_loss;
 mod events;
 mod hook_process;
 mod late_signal;
+mod mistakes;
 mod nested;
 mod outages;
 mod repeats;

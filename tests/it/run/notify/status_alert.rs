@@ -45,12 +45,12 @@ fn one_message_names_the_late_locks_worst_first(#[values(LockFiles, Redis)] stor
 }
 
 /// `--alert` takes no value and needs a check such as `--max-age`. Otherwise it is a usage error
-/// (64).
+/// (64), which is reported too.
 #[rstest]
 #[case::healthy("--alert --max-age 1h job", 0, 0)]
 #[case::without_alert("--max-age 1h never", 1, 0)]
-#[case::without_check("--alert never", 64, 0)]
-#[case::url_as_argument("--max-age 1h --alert https://localhost/s3cret job", 64, 0)]
+#[case::without_check("--alert never", 64, 1)]
+#[case::url_as_argument("--max-age 1h --alert https://localhost/s3cret job", 64, 1)]
 #[case::too_few_hosts("--alert --min-hosts 2 job", 1, 1)]
 #[case::no_match("--alert --json -q --max-age 1h job other-*", 1, 1)]
 fn only_a_failed_check_with_alert_sends_a_message(

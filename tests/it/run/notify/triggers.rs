@@ -55,7 +55,7 @@ fn an_exit_code_in_success_codes_is_a_success_and_is_not_reported(
 
 /// Only a run with a command uses the hook. The subcommand `acquire` doesn't, even if Redis is down.
 #[rstest]
-fn skips_usage_errors_and_errors_of_acquire_are_not_reported(
+fn skips_and_errors_of_acquire_are_not_reported(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
@@ -69,7 +69,6 @@ fn skips_usage_errors_and_errors_of_acquire_are_not_reported(
         ("--name job --once-key a true", 75),
         ("pause job 1h", 0),
         ("--name job true", 75),
-        ("--name job --ttl soon true", 64),
         (
             &format!("acquire a --ttl 1m --store-timeout 0.1 --url {NO_SERVER}"),
             69,

@@ -1,0 +1,91 @@
+//! Keeps a mistake in the options for monitoring from stopping a job.
+//!
+//! Those options don't affect locking, so a run ignores a value that it can't use, and reports it. A dry
+//! run, `config` and `doctor` exist to find mistakes, and still fail.
+
+use std::ffi::OsString;
+use std::fmt;
+
+use super::merged::Merged;
+use crate::cli::options::{self, RawValues, RunOption, RunOptions};
+use crate::model::Failure;
+
+/// An option for monitoring that a run does without.
+#[derive(Clone, Debug)]
+pub struct IgnoredSetting {
+    pub option: &'static RunOption,
+    pub mistake: Failure,
+}
+
+impl fmt::Display for IgnoredSetting {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let consequence = if *self.option == options::SCHEDULE {
+            "but this schedule isn't watched"
+        } else if *self.option == options::NOTIFY_INTERVAL {
+            "with an interval of 1h"
+        } else {
+            "without this setting"
+        };
+        write!(f, "{}; the job still runs, {consequence}", self.mistake)
+    }
+}
+
+/// Removes the settings for monitoring that can't be used, so that their defaults apply.
+pub(super) fn remove_unusable(merged: &mut Merged) -> Vec<IgnoredSetting> {
+    let mut ignored = Vec::new();
+    for option in options::FOR_MONITORING {
+        if merged.get(option).is_some()
+            && let Err(mistake) = check(option, merged)
+        {
+            ignored.push(IgnoredSetting { option, mistake });
+        }
+    }
+
+    for setting in &ignored {
+        merged.remove(setting.option);
+    }
+    if merged.get(&options::SCHEDULE).is_none() {
+        merged.remove(&options::LATE_AFTER);
+    }
+    ignored
+}
+
+/// Refuses a `--late-after` on the command line without a schedule. A file may set `late-after` for
+/// those jobs that have a schedule in their crontab entries.
+pub(super) fn check_late_after(merged: &Merged) -> Result<(), Failure> {
+    let late_after = merged.origin(&options::LATE_AFTER);
+    if merged.get(&options::SCHEDULE).is_none()
+        && late_after.is_some_and(|origin| origin.is_command_line())
+    {
+        return Err(Failure::usage("--late-after needs --schedule"));
+    }
+    Ok(())
+}
+
+fn check(option: &'static RunOption, merged: &Merged) -> Result<(), Failure> {
+    let parsed = merged.parse(|merged| RunOptions::read(&OneOption { option, merged }))?;
+
+    // This fails if the schedule needs a time zone that this host doesn't have.
+    parsed.schedule.schedule()?;
+
+    if *option == options::LATE_AFTER {
+        check_late_after(merged)?;
+    }
+    Ok(())
+}
+
+/// The settings as if only `option` were set.
+struct OneOption<'a> {
+    option: &'static RunOption,
+    merged: &'a Merged,
+}
+
+impl RawValues for OneOption<'_> {
+    fn raw(&self, option: &'static RunOption) -> Option<OsString> {
+        if option == self.option {
+            self.merged.raw(option)
+        } else {
+            None
+        }
+    }
+}
