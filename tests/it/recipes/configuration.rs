@@ -3,7 +3,8 @@
 use serde_json::Value;
 
 use crate::recipes::manual::{block, blocks, exact_blocks};
-use crate::recipes::shell::{adapt, crontab_command, log_lines, stub, with_config};
+use crate::recipes::shell::{adapt, crontab_command, log_lines, run_bash, stub, with_config};
+use crate::support::rights::needs;
 use crate::support::{Host, Redis};
 
 /// The example sets `ttl = "2m"` and `output-on-failure = true`.
@@ -93,4 +94,31 @@ fn flock_sees_the_locks_in_a_shared_directory() {
         let run = format!("tasklock --name {name} -- {flock}");
         with_config(&host, &config, &run).run().expect_code(code);
     }
+}
+
+/// Group 65530 stands in for `jobs`.
+#[test]
+fn only_the_group_of_the_jobs_can_read_a_protected_file() {
+    needs!(Root, LinuxHost);
+    let host = Host::new(Redis);
+    host.work.write("config.toml", "notify = 'true'");
+    run_bash(&host, "chmod 755 . && chmod 644 config.toml").expect_code(0);
+    let recipe = block("docs/configuration.md", "Protect the file")
+        .replace("sudo ", "")
+        .replace("/etc/tasklock/", "")
+        .replace("jobs", "65530");
+
+    run_bash(&host, &recipe).expect_code(0);
+
+    let config_for = |group: u32| {
+        let as_user = format!("setpriv --reuid=65534 --regid={group} --clear-groups");
+        run_bash(
+            &host,
+            &format!("{as_user} tasklock config --config config.toml"),
+        )
+    };
+    config_for(65530)
+        .expect_code(0)
+        .expect_in_stdout("\nnotify = ");
+    config_for(65531).expect_in_stderr("permission denied");
 }
