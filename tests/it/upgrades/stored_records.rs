@@ -18,6 +18,7 @@ use rstest::rstest;
 use serde_json::Value;
 
 use crate::docs::file;
+use crate::support::rights::needs;
 use crate::support::{Host, Job, LockFiles, Redis, Store};
 
 fn fixture(release: &str, name: &str) -> PathBuf {
@@ -85,6 +86,7 @@ fn is_superset(new: &Value, old: &Value) -> bool {
 #[case::release_0_8("0.8", &["history", "status", "stats"])]
 #[case::release_0_9("0.9", &["history", "status", "stats", "logs"])]
 #[case::release_0_10("0.10", &["history", "status", "stats", "logs"])]
+#[case::release_0_11("0.11", &["history", "status"])]
 fn subcommands_print_everything_that_the_release_printed_about_its_records(
     #[case] release: &str,
     #[case] subcommands: &[&str],
@@ -376,4 +378,23 @@ fn a_lock_of_0_10_can_get_a_schedule(#[values(LockFiles, Redis)] store: Store) {
         .run()
         .expect_in_stdout("OK: nightly")
         .expect_in_stdout("WARNING: failing");
+}
+
+/// In the fixture, this hook has been told that `failing` has failed and is late.
+#[rstest]
+fn the_problems_that_0_11_has_reported_are_held_back(#[values(LockFiles, Redis)] store: Store) {
+    needs!(Root, Namespaces);
+    let host = host_with_records_of("0.11", store);
+    let is_sent = |args| {
+        let command = host.tasklock(args).env("TASKLOCK_NOTIFY", "touch sent");
+        command
+            .env("TASKLOCK_NOTIFY_INTERVAL", "36500d")
+            .run()
+            .expect_code(1);
+        host.work.file("sent").exists()
+    };
+
+    assert!(!is_sent("--name failing false"));
+    assert!(!is_sent("status --late --alert"));
+    assert!(is_sent("--name rare false"));
 }

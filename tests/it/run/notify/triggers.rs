@@ -55,9 +55,7 @@ fn an_exit_code_in_success_codes_is_a_success_and_is_not_reported(
 
 /// Only a run with a command uses the hook. The subcommand `acquire` doesn't, even if Redis is down.
 #[rstest]
-fn skips_and_errors_of_acquire_are_not_reported(
-    #[values(LockFiles, Redis)] store: Store,
-) {
+fn skips_and_errors_of_acquire_are_not_reported(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let holder = Job::start(with_notify(&host, "--name job --once-key a"));
     for args in ["--name job true", "--name job --wait 0.1 true"] {
