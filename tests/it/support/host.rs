@@ -140,6 +140,12 @@ impl Host {
         location(&self.url, &TlsFiles::default(), prefix)
     }
 
+    /// Makes the shell command `hook` unique. All tests share the user's default lock directory, where
+    /// tasklock remembers a host's problems and a store's marker for each hook.
+    pub(crate) fn own_hook(&self, hook: &str) -> String {
+        format!("{hook} # {}", self.work.path().display())
+    }
+
     #[track_caller]
     pub(crate) fn expect_free(&self, lock: &str) {
         self.tasklock("status").arg(lock).run().expect_code(0);

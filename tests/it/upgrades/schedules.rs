@@ -23,7 +23,10 @@ fn an_earlier_version_keeps_the_schedule_and_the_reported_problems(
             "status --late --alert",
         ] {
             host.tasklock(args)
-                .env("TASKLOCK_NOTIFY", "echo $TASKLOCK_EVENT >>events")
+                .env(
+                    "TASKLOCK_NOTIFY",
+                    host.own_hook("echo $TASKLOCK_EVENT >>events"),
+                )
                 .env("TASKLOCK_NOTIFY_INTERVAL", "12h")
                 .run()
                 .expect_code(1);
@@ -52,7 +55,7 @@ fn a_problem_that_one_version_has_reported_is_held_back_by_the_other(
         return leave_out("release 0.11 or later");
     }
     let host = Host::new(store);
-    let hook = format!("echo $TASKLOCK_EVENT >>{:?}", host.work.file("events"));
+    let hook = host.own_hook("echo $TASKLOCK_EVENT >>events");
 
     for version in [first, first.other(), first] {
         for args in [

@@ -17,7 +17,10 @@ fn alert(host: &Host, names: &str) -> (Finished, String) {
     let check = host
         .tasklock(&format!("status --late --alert {names}"))
         .env("TZ", "UTC")
-        .env("TASKLOCK_NOTIFY", "printenv TASKLOCK_MESSAGE >message")
+        .env(
+            "TASKLOCK_NOTIFY",
+            host.own_hook("printenv TASKLOCK_MESSAGE >message"),
+        )
         .env("TASKLOCK_NOTIFY_INTERVAL", "12h")
         .run();
     (check, host.work.read("message"))

@@ -2,14 +2,14 @@
 
 use rstest::rstest;
 
-use super::repeats::{on_machine, own_hook, set_time, take_events};
+use super::repeats::{on_machine, set_time, take_events};
 use super::{RECORDING_HOOK, expect_no_notification, expect_one_notification, with_notify};
 use crate::support::rights::needs;
 use crate::support::{Cmd, Host, LockFiles, Redis, Store};
 
 /// Runs a shell command as cron would, with the hook and `config` in a file.
 fn from_cron(host: &Host, config: &str, line: &str) -> Cmd {
-    let hook = own_hook(host, RECORDING_HOOK);
+    let hook = host.own_hook(RECORDING_HOOK);
     let file = host
         .work
         .write("config.toml", format!("notify = '{hook}'\n{config}\n"));

@@ -21,16 +21,10 @@ pub(super) fn breakable_hook() -> String {
     format!("[ ! -e broken ] && {RECORDING_HOOK}")
 }
 
-/// All tests share the user's default lock directory, where a host's problems are remembered by their
-/// hook. The comment makes the hook unique.
-pub(super) fn own_hook(host: &Host, hook: &str) -> String {
-    format!("{hook} # {}", host.work.path().display())
-}
-
 /// Like [`Host::tasklock`], with the recording hook and the interval.
 pub(super) fn with_interval(host: &Host, args: &str) -> Cmd {
     host.tasklock(args)
-        .env("TASKLOCK_NOTIFY", own_hook(host, RECORDING_HOOK))
+        .env("TASKLOCK_NOTIFY", host.own_hook(RECORDING_HOOK))
         .env("TASKLOCK_NOTIFY_INTERVAL", "12h")
 }
 
@@ -329,7 +323,7 @@ fn three_simultaneous_checks_send_one_message_even_if_the_first_hook_fails(
 ) {
     let host = Host::new(store);
     add_late_jobs(&host, 12);
-    let hook = own_hook(&host, &format!("{hook_works} && {RECORDING_HOOK}"));
+    let hook = host.own_hook(&format!("{hook_works} && {RECORDING_HOOK}"));
     let check = with_interval(&host, "status --late --alert").env("TASKLOCK_NOTIFY", hook);
 
     for check in [(); 3].map(|()| check.clone().start()) {
