@@ -2,12 +2,15 @@
 //!
 //! Redis has no `require`, so a script names the library files that it needs in lines such as
 //! `--- @include "lib/slot"`, with a path relative to the including file. This build script
-//! resolves those lines, and writes each complete script to `$OUT_DIR`.
+//! resolves those lines, and writes each complete script to `$OUT_DIR`. It also writes the script's
+//! digest, because hashing the scripts would otherwise take much of a run's CPU time.
 
 use std::collections::HashSet;
 use std::error::Error;
 use std::path::{Path, PathBuf};
 use std::{env, fs};
+
+use sha1_smol::Sha1;
 
 const SCRIPTS: &str = "src/store/redis/lua";
 
@@ -32,6 +35,8 @@ fn main() -> Result<()> {
         }
 
         let script = assemble(&entry.path(), &mut HashSet::new())?;
+        let digest = Sha1::from(&script).digest().to_string();
+        fs::write(out_dir.join(format!("{name}.sha1")), digest)?;
         fs::write(out_dir.join(name), script)?;
     }
     Ok(())

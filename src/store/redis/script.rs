@@ -1,15 +1,12 @@
 //! The Lua scripts, which `build.rs` assembles from the sources in `lua/`.
 
-use std::sync::OnceLock;
-
 use redis::{Cmd, cmd};
-use sha1_smol::Sha1;
 
 macro_rules! script {
     ($file:literal) => {
         Script {
             text: include_str!(concat!(env!("OUT_DIR"), "/", $file)),
-            digest: OnceLock::new(),
+            digest: include_str!(concat!(env!("OUT_DIR"), "/", $file, ".sha1")),
         }
     };
 }
@@ -29,8 +26,8 @@ pub static STOP: Script = script!("stop.lua");
 
 pub struct Script {
     text: &'static str,
-    /// The SHA-1 digest that `EVALSHA` takes, computed on first use.
-    digest: OnceLock<String>,
+    /// The SHA-1 digest that `EVALSHA` takes.
+    digest: &'static str,
 }
 
 /// How to tell the server which script to run.
@@ -46,7 +43,7 @@ impl Script {
     /// Builds the command that runs this script on `keys`. `request` is the script's only argument.
     pub fn command(&self, delivery: Delivery, keys: &[String], request: &str) -> Cmd {
         let (name, script) = match delivery {
-            Delivery::Digest => ("EVALSHA", self.digest()),
+            Delivery::Digest => ("EVALSHA", self.digest),
             Delivery::Text => ("EVAL", self.text),
         };
         cmd(name)
@@ -55,11 +52,6 @@ impl Script {
             .arg(keys)
             .arg(request)
             .take()
-    }
-
-    fn digest(&self) -> &str {
-        self.digest
-            .get_or_init(|| Sha1::from(self.text).digest().to_string())
     }
 }
 
