@@ -122,3 +122,17 @@ fn a_users_pause_skips_a_run_even_during_a_recovery_pause(#[values("5m", "1h")] 
 
     run.expect_code(75).expect_in_stderr("paused");
 }
+
+/// Resuming the lock would take away the holders' protection.
+#[test]
+fn doctor_only_advises_to_end_a_users_pause() {
+    let host = Host::new(Redis);
+    let _holder = start_pause(&host);
+    prolong_pause(&host);
+    let doctor = || host.tasklock("doctor").run();
+
+    doctor().expect_not_printed("tasklock resume");
+
+    host.tasklock("pause job 1h").run().expect_code(0);
+    doctor().expect_in_stdout("tasklock resume job");
+}
