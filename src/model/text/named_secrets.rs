@@ -16,7 +16,7 @@ const AMPERSANDS: [&str; 3] = ["&amp;", r"\u0026", "&"];
 /// Finds the value of each `NAME=value` in `line` that has a secret's name.
 pub(super) fn in_line(line: &str) -> Vec<Range<usize>> {
     let starts =
-        Vec::from_iter(value_starts(line).filter(|&start| Name::before(line, start).is_secret()));
+        Vec::from_iter(value_starts(line).filter(|&start| follows_secret_name(line, start)));
     let quotes = Quotes::of(line);
     let is_traced = is_traced_assignment(line);
 
@@ -44,11 +44,11 @@ pub(super) fn continuation_lines(output: &str) -> Vec<&str> {
 
     for line in output.lines() {
         match awaited {
-            Some(Terminator::PemFooter) if line.starts_with("-----END") => {
+            Some(Terminator::Footer(footer)) if line.starts_with(footer) => {
                 secrets.append(&mut pending);
                 awaited = None;
             }
-            Some(Terminator::PemFooter) => pending.push(line),
+            Some(Terminator::Footer(_)) => pending.push(line),
             Some(Terminator::Quote(quote)) => match find_unescaped(line, quote) {
                 Some(end) if can_follow_string(&line[end + 1..]) => {
                     secrets.append(&mut pending);
@@ -73,7 +73,8 @@ pub(super) fn continuation_lines(output: &str) -> Vec<&str> {
 #[derive(Clone, Copy)]
 enum Terminator {
     Quote(char),
-    PemFooter,
+    /// The start of the last line of a PEM block or a JSON object, which dash traces without quotes.
+    Footer(&'static str),
 }
 
 /// If a secret starts in `line` but doesn't end there, returns what will end it.
@@ -84,18 +85,23 @@ fn missing_terminator(line: &str) -> Option<Terminator> {
             quote @ ('"' | '\'') if find_unescaped(&value[1..], quote).is_none() => {
                 Terminator::Quote(quote)
             }
-            _ if value.starts_with(PEM_MARKER) => Terminator::PemFooter,
+            _ if value.starts_with(PEM_MARKER) => Terminator::Footer("-----END"),
+            '{' => Terminator::Footer("}"),
             _ => return None,
         };
-        Name::before(line, start)
-            .is_secret()
-            .then_some((start, terminator))
+        follows_secret_name(line, start).then_some((start, terminator))
     })?;
 
     // In `grep 'TOKEN=' .env`, the quote closes a string instead of opening a value.
-    let is_complete =
-        Quotes::of(line).around(start).is_some() || line[start..].contains("-----END");
-    (!is_complete).then_some(terminator)
+    let is_enclosed = Quotes::of(line).around(start).is_some();
+    let has_footer =
+        matches!(terminator, Terminator::Footer(footer) if line[start..].contains(footer));
+    (!is_enclosed && !has_footer).then_some(terminator)
+}
+
+/// Whether the name before `value_start`, which is just after an `=`, is that of a secret.
+pub(super) fn follows_secret_name(text: &str, value_start: usize) -> bool {
+    Name::before(text, value_start).is_secret()
 }
 
 fn value_starts(line: &str) -> impl Iterator<Item = usize> {
@@ -127,9 +133,12 @@ impl Name<'_> {
 
         let (before, text) = head.split_at(start);
         let follows_ampersand = AMPERSANDS.iter().any(|form| before.ends_with(form));
+        // ODBC allows `Uid=app; Pwd=secret`, whereas sudo logs `TTY=pts/0 ; PWD=/root`.
+        let is_spaced_pwd =
+            text.eq_ignore_ascii_case("pwd") && before.ends_with("; ") && !before.ends_with(" ; ");
         let place = if follows_ampersand || before.ends_with(['?', '#']) {
             Place::Url
-        } else if before.ends_with(';') {
+        } else if before.ends_with(';') || is_spaced_pwd {
             Place::ConnectionString
         } else {
             Place::Elsewhere

@@ -67,10 +67,16 @@ fn quoted_strings(text: &str, quote: char) -> Vec<Quoted> {
     strings
 }
 
-/// Whether `text` looks like what comes after a closing quote.
+/// Whether `text` looks like what comes after a closing quote: any closing punctuation, and then a
+/// separator. In `'?token='"abc"`, the word goes on instead.
 pub(super) fn can_follow_string(text: &str) -> bool {
-    let rest = text.trim_start_matches(['.', ';', ')', ']', '}', '/']);
-    rest.is_empty() || rest.starts_with(|c: char| c.is_whitespace() || ",:<>\"'".contains(c))
+    const LOOKAHEAD: usize = 8;
+
+    let next = text
+        .chars()
+        .take(LOOKAHEAD)
+        .find(|&c| !".;)]}/\"'".contains(c));
+    next.is_none_or(|c| c.is_whitespace() || ",:<>".contains(c))
 }
 
 /// Finds the first `quote` that isn't escaped, either by a backslash or as one of the [`APOSTROPHES`].

@@ -136,6 +136,11 @@ fn a_generated_line_without_a_secret_is_unchanged(#[case] forms: &[Form], #[case
 #[case::empty_value("PGPASSWORD= is empty")]
 #[case::option("+ LANG=C dump --pass=«pw» shop")]
 #[case::odbc("Server=db;PWD=«p;w»;key=42 refused")]
+#[case::odbc_with_spaces("Server=db; Pwd=«pw»; key=42 refused")]
+#[case::sudo("TTY=pts/0 ; PWD=/root ; USER=app")]
+#[case::adjacent_strings(r#"curl 'https://h/?token=«'"abc"»"#)]
+#[case::traced_json("+ GCP_KEY=«{»\n  «\"private_key\": \"abc\"»\n}\ndisk is full")]
+#[case::complete_json("+ GCP_KEY=«{}»\ndisk is full\n}")]
 #[case::message(r#"{"error":"token=«abc» has expired"}"#)]
 #[case::login_in_json(r#"{"db":"postgres://app:«p@w»@db/x","error":"down","who":"root@web1"}"#)]
 #[case::oracle_in_json(r#"{"db":"jdbc:oracle:thin:app/«pw»@db","who":"root@web1"}"#)]
@@ -219,4 +224,19 @@ fn each_of_many_similar_secrets_in_an_argument_is_masked() {
 #[test]
 fn each_of_many_urls_in_one_word_is_masked() {
     expect_masked(&r#""ftp://app:«pw»@h","http://h/","#.repeat(50));
+}
+
+#[test]
+fn a_bare_key_inside_quotes_in_the_text_of_c_is_no_secret() {
+    let host = Host::new(LockFiles);
+    let text = r#"true --filter "Key=customers"; echo no table customers >&2; false"#;
+
+    host.tasklock("--name job --record-output -c")
+        .arg(text)
+        .run()
+        .expect_code(1);
+
+    host.tasklock("logs job")
+        .run()
+        .expect_in_stdout("no table customers");
 }
