@@ -74,6 +74,7 @@ impl Repository {
 
         repository.stub("packaging/build", BUILD);
         repository.stub("cargo", "echo package >dist/tasklock.$1");
+        repository.stub("packaging/correct-deb", r#"test -f "$1""#);
         repository.stub("cargo-deb", "");
         repository.stub("cargo-generate-rpm", "");
         repository.stub("git", "echo 0");
