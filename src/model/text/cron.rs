@@ -111,15 +111,23 @@ fn parse(fields: [&str; 5]) -> Option<croner::Cron> {
     }
 
     // Cron requires both day fields to match if either starts with `*`, and otherwise only one.
-    let [_, _, day_of_month, _, day_of_week] = fields;
+    let [minute, hour, day_of_month, _, day_of_week] = fields;
     let needs_both_days = day_of_month.starts_with('*') || day_of_week.starts_with('*');
+
+    // When the clocks change, cron neither repeats nor omits a job, unless its minute or its hour
+    // starts with `*`. Under `NoWildcard`, such a job simply follows the wall clock.
+    let fixed_time_rule = if minute.starts_with('*') || hour.starts_with('*') {
+        FixedTimeRule::NoWildcard
+    } else {
+        FixedTimeRule::All
+    };
 
     let parser = CronParser::builder()
         .seconds(Seconds::Disallowed)
         .year(Year::Disallowed)
         .dom_and_dow(needs_both_days)
         .sloppy_ranges(true)
-        .fixed_time_rule(FixedTimeRule::NoWildcard)
+        .fixed_time_rule(fixed_time_rule)
         .build();
     parser.parse(&fields.join(" ")).ok()
 }
