@@ -160,9 +160,13 @@ options! {
         /// A job with --schedule is late if it hasn't succeeded within DUR of being due, including its
         /// own duration. It stays late until it succeeds.
         ///
-        /// A skip because the work is already done counts as a success. With five fields, a success
-        /// also covers a due time in the next two minutes, because clocks differ. A new job is due at
-        /// its first request. A paused job isn't late, and DUR starts afresh when the pause ends.
+        /// A skip because the work is already done counts as a success. A success covers the due times
+        /// within its --min-hold, for up to DUR. With five fields, it also covers the next two minutes,
+        /// because clocks differ.
+        ///
+        /// A new job is due at its first request. A changed schedule counts from its first request,
+        /// provided that the job has succeeded since the previous change. A paused job isn't late, and
+        /// DUR starts afresh when the pause ends.
         #[option(LATE_AFTER = "late-after", parser = values::nonzero_duration,
             value_name = "DUR", default = "90m", files = Anywhere)]
         late_after: Duration,

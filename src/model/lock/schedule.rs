@@ -3,17 +3,20 @@
 //! A schedule never affects locking. Times are milliseconds since 1970 on the store's clock, so the
 //! clock and the time zone of the host that checks don't matter.
 
+#[cfg(test)]
+mod tests;
+
 use std::time::Duration;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
 use super::slot::starts_in_future;
-use crate::model::Status;
 use crate::model::cron::Cron;
 use crate::model::duration::{millis, show_duration};
 use crate::model::limits::CLOCKS_DIFFER_MAX;
 use crate::model::record::{is_default, record};
+use crate::model::{Slot, Status};
 use crate::sys::time_zone::PortableZone;
 
 record! {
@@ -33,27 +36,59 @@ record! {
         pub period: Option<u64>,
         /// `--late-after` in milliseconds.
         pub late_after: u64,
-        /// When the lock was first requested with a schedule. The store fills this in.
+        /// When the lock was first requested with a schedule, or when [`Schedule::replacing`] last
+        /// restarted its clock. Nothing is due before this time. The store fills this in.
         pub since: u64,
         /// When such a request was last skipped because the work was done. The store fills this in.
         #[serde(skip_serializing_if = "is_default")]
         pub done_at: Option<u64>,
+        /// The due times up to this one fell within the minimum hold of a success. The store fills this in.
+        #[serde(skip_serializing_if = "is_default")]
+        pub settled_until: Option<u64>,
     }
 }
 
 impl Schedule {
     /// The record to store for a request with this schedule. The Lua counterpart is `lib/schedule.lua`.
     ///
-    /// A new schedule keeps the times of the `stored` one. Otherwise, two crontab entries that share a
-    /// lock would keep restarting its clock, and it would never be late.
-    pub fn replacing(&self, stored: Option<Schedule>, now: u64) -> Schedule {
+    /// A changed schedule restarts the clock, because the job can't have met its earlier due times.
+    /// However, the job must have been done since the last restart. Otherwise, two hosts that disagree
+    /// about the schedule would keep restarting the clock, and a broken job would never be late.
+    pub fn replacing(
+        &self,
+        stored: Option<Schedule>,
+        last_success: Option<u64>,
+        now: u64,
+    ) -> Schedule {
         let stored = stored.unwrap_or_default();
         let is_new = stored.since == 0 || starts_in_future(stored.since, now);
+        let mut done_times = [last_success, stored.done_at].into_iter().flatten();
+        let was_done = done_times.any(|time| (stored.since..=now).contains(&time));
+        let restarts_clock = is_new || (was_done && !self.has_due_times_of(&stored));
+
         Schedule {
-            since: if is_new { now } else { stored.since },
+            since: if restarts_clock { now } else { stored.since },
             done_at: stored.done_at,
+            settled_until: stored.settled_until,
             unknown: stored.unknown,
             ..self.clone()
+        }
+    }
+
+    fn has_due_times_of(&self, other: &Schedule) -> bool {
+        self.cron == other.cron
+            && self.zone == other.zone
+            && self.zone_rule == other.zone_rule
+            && self.period == other.period
+    }
+
+    /// Lets the success of the run in `slot` settle the due times within its minimum hold, because
+    /// many sites start a job at a different minute on each host. Only `late_after` of the hold counts,
+    /// so that a hold that is far too long still gets noticed.
+    pub fn settle_min_hold(&mut self, slot: &Slot, now: u64) {
+        if slot.min_hold_until > now {
+            let limit = slot.since.saturating_add(self.late_after);
+            self.settled_until = Some(slot.min_hold_until.min(limit));
         }
     }
 
@@ -86,13 +121,15 @@ enum Rhythm {
 }
 
 impl Rhythm {
-    /// When the job is due again if it was done at `time`.
-    fn next_after(&self, time: u64) -> Option<u64> {
+    /// When the job is due again if it was done at `time`, and nothing is due before `settled_until`.
+    fn next_after(&self, time: u64, settled_until: u64) -> Option<u64> {
         match self {
-            Rhythm::Period(period) => Some(time.saturating_add(*period)),
+            Rhythm::Period(period) => Some(time.saturating_add(*period).max(settled_until)),
             Rhythm::Cron(cron, zone) => {
                 // A host whose clock is ahead runs the job just before it is due on the store's clock.
-                let time = time.checked_add(millis(CLOCKS_DIFFER_MAX))?;
+                let time = time
+                    .checked_add(millis(CLOCKS_DIFFER_MAX))?
+                    .max(settled_until);
                 let time = Timestamp::from_millisecond(time.try_into().ok()?).ok()?;
                 cron.next_after(time, zone)?
                     .as_millisecond()
@@ -133,10 +170,14 @@ impl Due {
             .flatten()
             .filter(is_plausible)
             .max();
+        let settled_until = schedule
+            .settled_until
+            .filter(|until| is_plausible(&until.saturating_sub(schedule.late_after)))
+            .unwrap_or_default();
 
         // Nothing is due before the first request, and a job that was never done is due right then.
         let next = match done_at {
-            Some(done_at) => rhythm.next_after(done_at)?,
+            Some(done_at) => rhythm.next_after(done_at, settled_until)?,
             None => 0,
         };
         let at = next.max(schedule.since);
@@ -153,7 +194,7 @@ impl Due {
         let active_at = counted_from.max(last_run_at).max(lock.skip_tally.last);
         let is_abandoned = lock.now
             > rhythm
-                .next_after(active_at)?
+                .next_after(active_at, settled_until)?
                 .saturating_add(schedule.late_after);
 
         Some(Due {

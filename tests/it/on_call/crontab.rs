@@ -17,7 +17,14 @@ pub(super) struct Entry {
     pub duration: Minutes,
     pub min_hold: Minutes,
     pub late_after: Minutes,
+    /// What each host has in place of `fields`, if the hosts differ.
+    pub fields_by_host: Option<[&'static str; 3]>,
+    /// What the entry has in place of `fields` until someone edits it.
+    pub fields_before_edit: Option<&'static str>,
 }
+
+/// How many minutes into the month the entries are edited. Nothing has gone wrong by then.
+const EDITED_AFTER: usize = 150;
 
 #[rustfmt::skip]
 pub(super) const CRONTAB: &[Entry] = &[
@@ -41,6 +48,9 @@ pub(super) const CRONTAB: &[Entry] = &[
     entry("import", "45 22 * * *", 80),
     entry("audit", "15 3 * * 0", 40),
     entry("invoices", "0 5 1,20 * *", 25),
+    entry("thumbnails", "23 0-23/2 * * *", 0),
+    Entry { fields_before_edit: Some("0 4 * * *"), ..entry("prices", "*/30 * * * *", 20) },
+    Entry { fields_by_host: Some(["0 4 * * *", "5 4 * * *", "10 4 * * *"]), min_hold: 30, ..entry("dump", "0 4 * * *", 2) },
 ];
 
 const fn entry(name: &'static str, fields: &'static str, duration: Minutes) -> Entry {
@@ -51,23 +61,44 @@ const fn entry(name: &'static str, fields: &'static str, duration: Minutes) -> E
         duration,
         min_hold: 4,
         late_after: 90,
+        fields_by_host: None,
+        fields_before_edit: None,
     }
 }
 
 impl Entry {
-    pub fn claim(&self) -> Claim {
-        let schedule = Schedule {
-            cron: self.period.is_none().then(|| self.fields.to_owned()),
+    /// When cron starts the job on `host`, and which fields the entry has at that time.
+    pub fn starts_on(&self, host: usize, ticks: &[CronTick]) -> Vec<(Minutes, &'static str)> {
+        let fields = self.fields_by_host.map_or(self.fields, |all| all[host]);
+        let old_fields = self.fields_before_edit.unwrap_or(fields);
+        let (before_edit, after_edit) = ticks.split_at(EDITED_AFTER);
+
+        let mut starts = Vec::new();
+        for (fields, ticks) in [(old_fields, before_edit), (fields, after_edit)] {
+            starts.extend(
+                start_times(fields, ticks)
+                    .into_iter()
+                    .map(|time| (time, fields)),
+            );
+        }
+        starts
+    }
+
+    pub fn schedule(&self, fields: &str) -> Schedule {
+        Schedule {
+            cron: self.period.is_none().then(|| fields.to_owned()),
             zone: self.period.is_none().then(|| ZONE.to_owned()),
             period: self.period.map(millis),
             late_after: millis(self.late_after),
             ..Schedule::default()
-        };
+        }
+    }
 
+    /// The request, apart from its schedule.
+    pub fn claim(&self) -> Claim {
         let mut claim = Claim::for_held_lock(self.name.parse().unwrap(), Token::random().unwrap());
         claim.holder.id = self.name.to_owned();
         claim.min_hold = Duration::from_millis(millis(self.min_hold));
-        claim.schedule = Some(schedule);
         claim
     }
 }
@@ -116,7 +147,7 @@ pub(super) fn ticks(month: std::ops::Range<Minutes>) -> Vec<CronTick> {
 }
 
 /// When cron starts an entry with these `fields`, in order.
-pub(super) fn start_times(fields: &str, ticks: &[CronTick]) -> Vec<Minutes> {
+fn start_times(fields: &str, ticks: &[CronTick]) -> Vec<Minutes> {
     let follows_wall_clock = fields
         .split(' ')
         .take(2)

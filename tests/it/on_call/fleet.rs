@@ -30,8 +30,8 @@ pub(super) struct Fleet {
     now: Minutes,
     rng: Rng,
     jobs: Vec<Job>,
-    /// What cron is going to start, as the numbers of a job and a host.
-    agenda: BTreeMap<Minutes, Vec<(usize, usize)>>,
+    /// What cron is going to start, as the numbers of a job and a host, and the entry's fields.
+    agenda: BTreeMap<Minutes, Vec<(usize, usize, &'static str)>>,
     check_args: StatusArgs,
     store_outages: Vec<Spell>,
     hook_outages: Vec<Spell>,
@@ -76,10 +76,17 @@ impl Fleet {
             });
 
             // tasklock learns of a job at its first run, so someone tries each job once.
-            agenda.entry(month.start).or_default().push((job, 0));
-            for time in crontab::start_times(entry.fields, &ticks) {
-                for (host, delay) in HOST_DELAYS.into_iter().enumerate() {
-                    agenda.entry(time + delay).or_default().push((job, host));
+            let fields = entry.fields_before_edit.unwrap_or(entry.fields);
+            agenda
+                .entry(month.start)
+                .or_default()
+                .push((job, 0, fields));
+            for (host, delay) in HOST_DELAYS.into_iter().enumerate() {
+                for (time, fields) in entry.starts_on(host, &ticks) {
+                    agenda
+                        .entry(time + delay)
+                        .or_default()
+                        .push((job, host, fields));
                 }
             }
         }
@@ -107,7 +114,8 @@ impl Fleet {
         self.on_call
             .begin_minute(now, self.is_store_down(), self.is_hook_down());
 
-        for (job, host) in self.agenda.remove(&now).unwrap_or_default() {
+        for (job, host, fields) in self.agenda.remove(&now).unwrap_or_default() {
+            self.jobs[job].claim.schedule = Some(self.jobs[job].entry.schedule(fields));
             self.start(job, host);
         }
         for job in 0..self.jobs.len() {

@@ -1,4 +1,4 @@
-//! A month on call: three hosts run twenty jobs and the README's check while things go wrong.
+//! A month on call: three hosts run about twenty jobs and the README's check while things go wrong.
 //!
 //! The decisions are the program's own: the lock rules, `status --late --alert`, and the rules for
 //! repeats. Only the clock, cron, the jobs and the hook are simulated.
@@ -36,7 +36,7 @@ const CHECK_EVERY: Minutes = 15;
 #[case::spring("2027-03-14T10:59Z")]
 #[case::autumn("2027-10-17T09:59Z")]
 fn a_month_on_call_keeps_its_promises(#[case] start: Timestamp) {
-    let seed = env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse().unwrap());
+    let seed = env::var("PROPTEST_RNG_SEED").map_or(2, |seed| seed.parse().unwrap());
     let start = start.as_second() / 60;
     let month = start..start + 30 * DAY;
 

@@ -233,7 +233,7 @@ impl State {
             return;
         };
 
-        let mut schedule = requested.replacing(self.schedule.take(), now);
+        let mut schedule = requested.replacing(self.schedule.take(), self.last_success, now);
         if matches!(
             ruling,
             Ruling::GiveUp(Skip::DoneInPeriod | Skip::DoneForKey)

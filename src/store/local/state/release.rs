@@ -178,6 +178,14 @@ impl State {
         self.free_slot(granted, claim, reason, next_step, now);
         self.record_result(claim, reason, was_replaced, now);
 
+        let is_success = finished_command(reason).is_some_and(|run| run.outcome.is_success());
+        if is_success
+            && claim.completes_job()
+            && let Some(schedule) = &mut self.schedule
+        {
+            schedule.settle_min_hold(granted, now);
+        }
+
         match finished_command(reason) {
             Some(result) if !result.outcome.is_success() => {
                 self.after_failure(claim, started_at(result, now), now)

@@ -41,6 +41,7 @@
 --- @include "lib/queue"
 --- @include "lib/once"
 --- @include "lib/pipeline"
+--- @include "lib/schedule"
 --- @include "lib/recovery"
 
 --- How many milliseconds a released token is barred from acquiring the lock again. The token is barred for
@@ -154,7 +155,7 @@ end
 
 --- Updates the records for --once-per, --once-since and --once-key. A run that `was_replaced` doesn't use up
 --- an attempt, because the newer run that stopped it would otherwise have none left.
-local function record_result(keys, request, lock, was_replaced, now)
+local function record_result(keys, request, lock, slot, was_replaced, now)
   local once = lock.once
   local is_attempt = has_command_started(request) and not was_replaced
   local completes_job = not request.holder.step_of or request.keep == 0
@@ -163,6 +164,7 @@ local function record_result(keys, request, lock, was_replaced, now)
     once.key = request.once_key or once.key
     if completes_job then
       record_success(keys, request, lock, now)
+      settle_min_hold(keys, lock, slot, now)
     elseif request.once_per then
       defer_success(request, once, now)
     end
@@ -252,7 +254,7 @@ local function main()
   start_writing(keys)
 
   if request.keeps_slot then
-    if slot then record_result(keys, request, lock, false, now) end
+    if slot then record_result(keys, request, lock, slot, false, now) end
     return finish(keys, now, 'released')
   end
 
@@ -291,7 +293,7 @@ local function main()
     protect_other_holders(keys, slot, now)
   end
   if slot then
-    record_result(keys, request, lock, slot.successor ~= nil, now)
+    record_result(keys, request, lock, slot, slot.successor ~= nil, now)
     slot = free_slot(keys, request, lock, slot, now)
   end
   local is_lost = not slot and not is_repeated

@@ -48,6 +48,9 @@ fn status_of_job(host: &Host) -> Value {
 #[case::a_time_that_does_not_exist("30 2 * * * Europe/Berlin", "03-30T01:30", "03-31T02:30")]
 // They go back on October 27, and cron doesn't repeat the job.
 #[case::a_time_that_occurs_twice("30 2 * * * Europe/Berlin", "10-27T00:30", "10-28T03:00")]
+#[case::a_step_in_the_repeated_hour("23 0-23/2 * * * Europe/Berlin", "10-27T00:23", "10-27T04:53")]
+// However, cron does repeat a job whose minute or hour begins with a star.
+#[case::a_star_in_the_repeated_hour("23 */2 * * * Europe/Berlin", "10-27T00:23", "10-27T02:53")]
 fn a_job_that_nothing_starts_is_late_90_minutes_after_it_was_due(
     #[case] schedule: &str,
     #[case] succeeded_at: &str,
@@ -200,6 +203,104 @@ fn another_schedule_does_not_restart_the_clock(#[values(LockFiles, Redis)] store
 }
 
 #[rstest]
+#[case::a_shorter_period("1d", "5m")]
+#[case::more_frequent_fields("@daily", "@hourly")]
+#[case::another_zone("@daily", "@daily America/New_York")]
+fn a_changed_schedule_makes_nothing_due_in_the_past(
+    #[case] old: &str,
+    #[case] new: &str,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    run_at(&host, "01-07T00:00", old, "true").expect_code(0);
+
+    run_at(&host, "01-07T15:00", new, "false").expect_code(1);
+
+    expect_late_after(&host, "01-07T16:30");
+}
+
+#[rstest]
+fn a_failing_job_becomes_late_although_two_hosts_disagree_about_its_schedule(
+    #[values("01-07T08:00", "12-31T00:00")] succeeded_at: &str,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    // A success in December means that the clock was wrong.
+    run_at(&host, succeeded_at, "@hourly", "true").expect_code(0);
+
+    for (time, schedule) in [
+        ("09:00", "30m"),
+        ("09:01", "@hourly"),
+        ("09:30", "30m"),
+        ("10:00", "@hourly"),
+    ] {
+        run_at(&host, &format!("01-07T{time}"), schedule, "false").expect_code(1);
+    }
+
+    expect_late_after(&host, "01-07T10:30");
+}
+
+#[rstest]
+fn hosts_can_start_a_job_at_different_minutes(#[values(LockFiles, Redis)] store: Store) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    run_at(&host, "01-07T02:00", "0 2 * * *", "--min-hold 30m true").expect_code(0);
+    run_at(&host, "01-07T02:10", "10 2 * * *", "--min-hold 30m true").expect_code(75);
+    assert_eq!(status_of_job(&host)["due_at"], "2019-01-08T02:10:00.000Z");
+
+    // The minimum hold of a failure settles nothing.
+    run_at(&host, "01-08T02:00", "0 2 * * *", "--min-hold 30m false").expect_code(1);
+    run_at(&host, "01-08T02:10", "10 2 * * *", "--min-hold 30m true").expect_code(75);
+
+    expect_late_after(&host, "01-08T03:40");
+}
+
+/// The run lasts from 09:00 to 09:15.
+#[rstest]
+#[case::the_hold_counts_from_the_start("*/10 * * * *", "29m", "01-07T11:00")]
+#[case::the_hold_is_over("*/10 * * * *", "9m", "01-07T10:50")]
+#[case::late_after_is_the_limit("@hourly", "30h", "01-07T12:30")]
+#[case::a_period("5m", "30m", "01-07T11:00")]
+fn a_success_settles_the_due_times_within_its_minimum_hold(
+    #[case] schedule: &str,
+    #[case] min_hold: &str,
+    #[case] late_after: &str,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    host.clock().set("2019-01-07T09:00Z");
+    let run = host.tasklock("--name job --ttl 12h").env("TZ", "UTC");
+    let job = Job::start(run.args(["--schedule", schedule, "--min-hold", min_hold]));
+
+    host.clock().set("2019-01-07T09:15Z");
+    job.succeed();
+
+    expect_late_after(&host, late_after);
+}
+
+/// This is the manual's advice.
+#[rstest]
+fn a_pause_covers_the_move_to_a_later_time(#[values(LockFiles, Redis)] store: Store) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    run_at(&host, "01-07T02:00", "0 2 * * *", "true").expect_code(0);
+
+    host.clock().set("2019-01-07T15:00Z");
+    host.tasklock("pause job 05:55")
+        .env("TZ", "UTC")
+        .run()
+        .expect_code(0);
+
+    host.clock().set("2019-01-08T05:59Z");
+    host.tasklock("status --late").run().expect_code(0);
+    run_at(&host, "01-08T06:00", "0 6 * * *", "true").expect_code(0);
+    expect_late_after(&host, "01-09T07:30");
+}
+
+#[rstest]
 fn both_options_can_be_set_in_the_section_of_a_lock(#[values(LockFiles, Redis)] store: Store) {
     needs!(SettableClock);
     let host = Host::with_clock(store);
@@ -328,7 +429,9 @@ fn the_schedule_of_a_yearly_job_outlasts_the_year(#[values(LockFiles, Redis)] st
 fn a_bad_schedule_is_refused_with_its_field(#[case] schedule: &str, #[case] message: &str) {
     let host = Host::new(LockFiles);
 
-    let run = host.tasklock("--name job --schedule").arg(schedule);
+    let run = host
+        .tasklock("--dry-run --name job --schedule")
+        .arg(schedule);
 
     run.sh("echo ran")
         .run()

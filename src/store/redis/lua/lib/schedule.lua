@@ -4,18 +4,29 @@
 --- @include "records"
 --- @include "once"
 
-local REQUESTED_FIELDS = {'cron', 'zone', 'zone_rule', 'period', 'late_after'}
+local DUE_TIME_FIELDS = {'cron', 'zone', 'zone_rule', 'period'}
 
---- Replaces the lock's schedule with `requested`, but keeps its times. `is_done` means that the run is being
---- skipped because its work is already done.
+local function is_between(time, first, last)
+  return time and time >= first and time <= last
+end
+
+--- Replaces the lock's schedule with `requested`, like `Schedule::replacing`. `is_done` means that the run is
+--- being skipped because its work is already done.
 local function record_schedule(keys, lock, requested, is_done, now)
-  local schedule = decode(redis.call('HGET', keys.state, 'schedule'))
-  for _, field in ipairs(REQUESTED_FIELDS) do
+  local text, success = unpack(redis.call('HMGET', keys.state, 'schedule', 'success'))
+  local schedule = decode(text)
+
+  local has_changed = false
+  for _, field in ipairs(DUE_TIME_FIELDS) do
+    if schedule[field] ~= requested[field] then has_changed = true end
     schedule[field] = requested[field]
   end
+  schedule.late_after = requested.late_after
 
   local since = natural(schedule.since) or 0
-  if since == 0 or since > now + CLOCKS_DIFFER_MAX then schedule.since = now end
+  local is_new = since == 0 or since > now + CLOCKS_DIFFER_MAX
+  local was_done = is_between(natural(success), since, now) or is_between(natural(schedule.done_at), since, now)
+  if is_new or (has_changed and was_done) then schedule.since = now end
   if is_done then schedule.done_at = now end
   redis.call('HSET', keys.state, 'schedule', cjson.encode(schedule))
 
@@ -24,4 +35,17 @@ local function record_schedule(keys, lock, requested, is_done, now)
     lock.once.scheduled = true
     save_once(keys, lock.once)
   end
+end
+
+--- Lets the success of the run in `slot` settle the due times within its minimum hold, like
+--- `Schedule::settle_min_hold`.
+local function settle_min_hold(keys, lock, slot, now)
+  if not lock.once.scheduled or slot.closed_until <= now then return end
+
+  local schedule = decode(redis.call('HGET', keys.state, 'schedule'))
+  local late_after = natural(schedule.late_after)
+  if not late_after then return end
+
+  schedule.settled_until = math.min(slot.closed_until, (natural(slot.since) or 0) + late_after)
+  redis.call('HSET', keys.state, 'schedule', cjson.encode(schedule))
 end
