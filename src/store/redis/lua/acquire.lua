@@ -598,8 +598,9 @@ local function enqueue(keys, request, lock, survey, obstacle, now, micros)
   ask_in = math.min(ask_in, search_front_in or NEVER, search_behind_in or NEVER)
 
   -- Nothing wakes the first waiter when a pause or a lease expires, so schedule its retry for that moment.
-  if position == 1 and obstacle.pause then
-    ask_in = math.min(ask_in, obstacle.pause['until'] - now + 1)
+  -- This includes a recovery pause that isn't in the run's way, because --replace stops no holder until then.
+  if position == 1 and lock.pause then
+    ask_in = math.min(ask_in, lock.pause['until'] - now + 1)
   elseif position == 1 and obstacle.occupied then
     ask_in = math.min(ask_in, survey.next_end - now + 1)
   end

@@ -5,10 +5,10 @@ use rstest::rstest;
 use tasklock::model::{Acquire, Refresh};
 
 use super::recovery::{prolong_pause, start_pause};
-use crate::store::read_record;
+use crate::store::{read_record, write_record};
 use crate::support::proxy::{Loss, Proxy};
 use crate::support::store::TRY;
-use crate::support::{Host, Redis, wait_until};
+use crate::support::{Host, Redis, wait_for_some, wait_until};
 
 #[rstest]
 #[case::without_wait("", false)]
@@ -135,4 +135,25 @@ fn doctor_only_advises_to_end_a_users_pause() {
 
     host.tasklock("pause job 1h").run().expect_code(0);
     doctor().expect_in_stdout("tasklock resume job");
+}
+
+/// `--replace running` stops no holder during the pause, and a short `--wait` could run out before the
+/// next regular request, which is due after two seconds.
+#[test]
+fn the_first_waiter_behind_a_holder_asks_again_when_the_pause_ends() {
+    let host = Host::new(Redis);
+    let mut holder = start_pause(&host);
+    let mut waiter = host.client("waiter");
+    let mut pause = read_record(host.redis(), "pause");
+
+    let mut queue_during_pause = || {
+        let until = holder.status().now + 1500;
+        pause["until"] = until.into();
+        write_record(host.redis(), "pause", &pause.to_string());
+        let queued = waiter.queue();
+        (queued.now < until).then_some((queued, until))
+    };
+    let (queued, until) = wait_for_some!(queue_during_pause());
+
+    assert_eq!(queued.now + queued.retry_in.as_millis() as u64, until + 1);
 }
