@@ -33,6 +33,7 @@ pub struct Settings {
     /// The environment variables that let a nested tasklock find the same store. A value of `None`
     /// means that the variable has to be removed from the command's environment.
     pub exports: Vec<Variable>,
+    /// The settings for monitoring that can't be used, which a run has to report.
     pub ignored: Vec<IgnoredSetting>,
     pub(super) store: StoreSettings,
     pub(super) merged: Merged,
