@@ -64,7 +64,7 @@ pub fn run(args: &RunArgs, settings: &Settings) -> Result<Exit> {
         &Setup {
             program,
             has_shell_text: args.shell_text().is_some(),
-            has_hook: args.options.output.hook().is_some(),
+            has_hook: settings.hook(Some(args.name.as_str())).is_some(),
         },
     );
 

@@ -1,6 +1,6 @@
 //! The options that only a run has.
 
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsString;
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
@@ -288,7 +288,7 @@ options! {
         #[option(NOTIFY = "notify", parser = OsStringValueParser::new(),
             value_name = "HOOK", kind = ShellCommand, files = Anywhere, environment,
             writers = OnlyUserAndRoot, common)]
-        notify: Option<OsString>,
+        _notify: Option<OsString>,
 
         /// Like --notify, but also report recoveries
         ///
@@ -362,24 +362,12 @@ options! {
     }
 }
 
-/// The value of `--notify` or `--notify-all`.
-#[derive(Clone, Copy)]
-pub struct HookSetting<'a> {
-    /// A URL or a shell command.
-    pub command: &'a OsStr,
-    pub subscription: Subscription,
-}
-
 impl OutputArgs {
-    /// The hook, or `None` if neither option is set or the value is empty.
-    pub fn hook(&self) -> Option<HookSetting<'_>> {
-        let (command, subscription) = match &self.notify_all {
-            Some(command) => (command, Subscription::Everything),
-            None => (self.notify.as_ref()?, Subscription::Problems),
-        };
-        (!command.is_empty()).then_some(HookSetting {
-            command,
-            subscription,
-        })
+    /// Which events the hook gets, if there is a hook.
+    pub fn subscription(&self) -> Subscription {
+        match self.notify_all {
+            Some(_) => Subscription::Everything,
+            None => Subscription::Problems,
+        }
     }
 }

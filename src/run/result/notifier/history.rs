@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use crate::cli::options::HookSetting;
 use crate::config::Settings;
 use crate::model::{
-    Assessment, Claim, Detail, Excerpt, HookEvent, Incident, Status, failures_in_a_row,
+    Assessment, Claim, Detail, Excerpt, HookEvent, Incident, Status, Subscription,
+    failures_in_a_row,
 };
 use crate::notify::{Notification, STORE_TIMEOUT_MAX};
 use crate::run::result::FinishedRun;
@@ -19,11 +19,11 @@ use crate::run::result::FinishedRun;
 pub(super) fn read_status_if_needed(
     run: &FinishedRun<'_>,
     incidents: &[Incident],
-    hook: HookSetting<'_>,
+    subscription: Subscription,
     settings: &Settings,
 ) -> Option<Status> {
     let mut events = incidents.iter().map(Incident::event);
-    let is_wanted = events.any(|event| hook.subscription.includes(event));
+    let is_wanted = events.any(|event| subscription.includes(event));
     let has_store_failed = incidents.iter().any(|incident| {
         matches!(
             incident,

@@ -26,7 +26,6 @@ use jiff::Timestamp;
 
 use super::{FinishedRun, report};
 use crate::cli::RunArgs;
-use crate::cli::options::HookSetting;
 use crate::config::Settings;
 use crate::exit::Exit;
 use crate::model::duration::millis;
@@ -42,7 +41,7 @@ use crate::sys::{Pid, Signal, Tick};
 
 /// Sends the notifications of a run that has a hook.
 pub(crate) struct Notifier<'a> {
-    hook: HookSetting<'a>,
+    subscription: Subscription,
     recipient: Recipient<'a>,
     plan: &'a Plan,
     args: &'a RunArgs,
@@ -72,7 +71,6 @@ impl<'a> Notifier<'a> {
     ) -> Option<Notifier<'a>> {
         ignored::warn(&settings.ignored);
 
-        let hook = args.options.output.hook()?;
         let name = &plan.claim.name;
         let recipient = Recipient::find(settings.layers(), Some(name.as_str()))?
             .with_store(settings, name.clone());
@@ -94,7 +92,7 @@ impl<'a> Notifier<'a> {
         }
 
         Some(Notifier {
-            hook,
+            subscription: args.options.output.subscription(),
             recipient,
             plan,
             args,
@@ -115,7 +113,7 @@ impl<'a> Notifier<'a> {
             Notice::WaitingForStore { error, outage }
                 if outage.is_long
                     && self.outage_since != Some(outage.since)
-                    && self.hook.subscription.includes(HookEvent::Outage) =>
+                    && self.subscription.includes(HookEvent::Outage) =>
             {
                 self.outage_since = Some(outage.since);
                 self.report_before_command(Incident::WaitingForStore(error.clone()), None);
@@ -188,7 +186,7 @@ impl<'a> Notifier<'a> {
 
     /// Whether this run's hook has to hear of `incident`.
     fn is_for_hook(&self, incident: &Incident, summary: &Summary) -> bool {
-        self.hook.subscription.includes(incident.event())
+        self.subscription.includes(incident.event())
             && !duplicates::is_left_to_enclosing_run(incident, summary)
     }
 
@@ -248,9 +246,8 @@ pub(crate) fn after_run(
     // Wait for the earlier messages, so that a recovery can't arrive before its crash.
     notifier.finish_early(&mut incidents, run.summary.interrupted_by);
 
-    let hook = notifier.hook;
     let claim = &run.plan.claim;
-    let status = history::read_status_if_needed(run, &incidents, hook, settings);
+    let status = history::read_status_if_needed(run, &incidents, notifier.subscription, settings);
     if let Some(status) = &status {
         incidents.retain(|incident| !incident.is_forced_stop(&claim.holder.id, status));
     }
