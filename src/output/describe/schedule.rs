@@ -7,7 +7,7 @@ use super::{absences, held, outcome, started_by};
 use crate::model::duration::{millis, show_age, show_duration};
 use crate::model::limits::CLOCKS_DIFFER_MAX;
 use crate::model::printable::escape;
-use crate::model::{Due, LockName, Status};
+use crate::model::{Due, LockName, PastRun, Status};
 use crate::output::shell;
 use crate::output::time::store_time;
 
@@ -47,32 +47,41 @@ pub(super) fn schedule_line(lock: &Status) -> Option<String> {
 pub fn why_late(name: &LockName, lock: &Status, due: Due) -> String {
     let command = |subcommand| shell::command_for_chat(subcommand, name.shown());
 
+    // With a short period, the allowance for the clocks would reach back to the last success.
+    let after_success = lock.last_success.map_or(0, |time| time + 1);
+    let since = due
+        .at
+        .saturating_sub(millis(CLOCKS_DIFFER_MAX))
+        .max(after_success);
+    let last_attempt = lock.last_run().filter(|run| run.ended() >= since);
+
     if let Some(slot) = lock.held().next() {
         if slot.run().is_none() {
             return held(slot);
         }
-        return format!(
-            "it is still running: {}; to see its output, run: {}; to stop it, run: {}",
-            held(slot),
-            command("logs"),
-            command("stop")
-        );
+
+        // cron often starts the check together with the next run of a job that keeps failing.
+        let late_after = lock
+            .schedule
+            .as_ref()
+            .map_or(0, |schedule| schedule.late_after);
+        let has_time_left = lock.now < slot.since.saturating_add(late_after);
+        return match last_attempt {
+            Some(run) if has_time_left => {
+                format!("{}; it is running again: {}", unsuccessful(run), held(slot))
+            }
+            _ => format!(
+                "it is still running: {}; to see its output, run: {}; to stop it, run: {}",
+                held(slot),
+                command("logs"),
+                command("stop")
+            ),
+        };
     }
 
     if !due.is_abandoned {
-        // With a short period, the allowance for the clocks would reach back to the last success.
-        let after_success = lock.last_success.map_or(0, |time| time + 1);
-        let since = due
-            .at
-            .saturating_sub(millis(CLOCKS_DIFFER_MAX))
-            .max(after_success);
-        if let Some(run) = lock.last_run().filter(|run| run.ended() >= since) {
-            let verb = if run.assessment().is_failure() {
-                "failed"
-            } else {
-                "did not complete it"
-            };
-            return format!("its last run {verb}: {}", outcome(run));
+        if let Some(run) = last_attempt {
+            return unsuccessful(run);
         }
 
         let skips = absences(lock, since);
@@ -87,6 +96,15 @@ pub fn why_late(name: &LockName, lock: &Status, due: Due) -> String {
          unreachable; if it is retired, run: {}",
         command("forget")
     )
+}
+
+fn unsuccessful(run: &PastRun) -> String {
+    let verb = if run.assessment().is_failure() {
+        "failed"
+    } else {
+        "did not complete it"
+    };
+    format!("its last run {verb}: {}", outcome(run))
 }
 
 /// Returns a clause such as `; schedule: 5m, last success: 07:00:03 (3h ago), last run by root@web1`.

@@ -80,7 +80,8 @@ fn neither_failures_nor_a_run_in_progress_excuse_a_job(#[values(LockFiles, Redis
         .expect_in_stdout("due 09:00:00 (1h31m ago), its last run failed: exit 1");
 
     let running = Job::start(host.tasklock("--name job --ttl 1h"));
-    expect_late_after(&host, "01-07T10:30").expect_in_stdout("it is still running: held by");
+    expect_late_after(&host, "01-07T10:30")
+        .expect_in_stdout("exit 1; it is running again: held by");
 
     running.succeed();
     host.tasklock("status --late").run().expect_code(0);

@@ -67,6 +67,28 @@ fn a_message_leads_with_the_job_and_says_what_to_do(
 }
 
 #[rstest]
+fn a_job_that_keeps_failing_only_counts_as_hung_once_a_run_is_out_of_time(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    host.clock().set("2019-01-07T09:00Z");
+    host.tasklock("--name job --schedule 5m false").run();
+    host.clock().set("2019-01-07T11:00Z");
+    let _next = Job::start(host.tasklock("--name job --ttl 12h"));
+
+    let check = host.tasklock("status --late");
+    check
+        .clone()
+        .run()
+        .expect_in_stdout("its last run failed: exit 1")
+        .expect_not_printed("tasklock stop");
+
+    host.clock().set("2019-01-07T12:31Z");
+    check.run().expect_in_stdout("tasklock stop job");
+}
+
+#[rstest]
 fn an_unreadable_lock_gets_its_own_line_and_hides_no_other(
     #[values("", "a b c")] names: &str,
     #[values(LockFiles, Redis)] store: Store,
