@@ -10,6 +10,9 @@ use std::{env, fs};
 use super::{SETUID_OR_SETGID, runs_as_us};
 use crate::sys::{Pid, process_table};
 
+/// The environment with which Debian starts its cron daemon. Unlike the daemon, every user can read it.
+const DEBIAN_DEFAULTS: &str = "/etc/default/cron";
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ZoneSetting {
     /// The zone in `/etc/localtime`.
@@ -52,9 +55,12 @@ impl Daemon {
                 Kind::Cronie if is_crontab_from_busybox() => Kind::Busybox,
                 kind => kind,
             };
+            let defaults = fs::read_to_string(DEBIAN_DEFAULTS)
+                .ok()
+                .filter(|_| kind == Kind::Vixie);
             return Some(Daemon {
                 kind,
-                own_zone: None,
+                own_zone: defaults.as_deref().and_then(zone_in_defaults),
             });
         };
 
@@ -101,6 +107,14 @@ impl Kind {
     }
 }
 
+fn zone_in_defaults(defaults: &str) -> Option<ZoneSetting> {
+    let value = defaults
+        .lines()
+        .rev()
+        .find_map(|line| line.trim().strip_prefix("TZ="))?;
+    Some(ZoneSetting::Value(value.trim_matches(['"', '\'']).into()))
+}
+
 /// Both cronie and busybox call their daemon `crond`. bbsuid is Alpine's setuid wrapper for busybox.
 fn is_crontab_from_busybox() -> bool {
     let program =
@@ -111,6 +125,13 @@ fn is_crontab_from_busybox() -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_an_assignment_in_the_defaults_sets_the_zone() {
+        let tokyo = Some(ZoneSetting::Value("Asia/Tokyo".into()));
+        assert_eq!(zone_in_defaults("READ_ENV=yes\nTZ=\"Asia/Tokyo\"\n"), tokyo);
+        assert_eq!(zone_in_defaults("# TZ=Asia/Tokyo\n"), None);
+    }
 
     /// The tests that run the program can't cover this, because they can't leave a container.
     #[test]
