@@ -8,7 +8,7 @@ use std::fmt;
 
 use super::merged::Merged;
 use crate::cli::options::{self, RawValues, RunOption, RunOptions};
-use crate::model::Failure;
+use crate::model::{Failure, Mask};
 
 /// An option for monitoring that a run does without.
 #[derive(Clone, Debug)]
@@ -26,7 +26,11 @@ impl fmt::Display for IgnoredSetting {
         } else {
             "without this setting"
         };
-        write!(f, "{}; the job still runs, {consequence}", self.mistake)
+
+        // The message quotes the value, which may have been meant for another place.
+        let mistake = &self.mistake.message;
+        let mistake = Mask::new(mistake, &[]).apply(mistake);
+        write!(f, "{mistake}; the job still runs, {consequence}")
     }
 }
 

@@ -60,4 +60,5 @@ pub use self::run::lease;
 pub use self::run::notice::{Notice, Outage, Reaction, ReleaseFailure, Repeat};
 pub use self::run::plan::{CommandPolicy, OnLost, OnUnavailable, Plan, Wait};
 pub use self::text::excerpt::{Excerpt, last_line};
+pub use self::text::mask::Mask;
 pub use self::text::{cron, duration, pasted, printable, redact, secret_values, shell};

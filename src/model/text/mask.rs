@@ -6,7 +6,7 @@ use std::ops::Range;
 use super::secret_values::MIN_LENGTH;
 use super::{named_secrets, redact};
 
-pub(super) struct Mask<'a> {
+pub struct Mask<'a> {
     /// The known secrets. They are sorted for a binary search, because a job's arguments can contain
     /// thousands of them, as in a list of signed URLs.
     values: Vec<&'a str>,

@@ -8,7 +8,7 @@
 pub mod cron;
 pub mod duration;
 pub mod excerpt;
-mod mask;
+pub mod mask;
 mod named_secrets;
 pub mod pasted;
 pub mod printable;

@@ -58,6 +58,26 @@ fn a_mistake_in_monitoring_is_reported_and_the_job_runs(
 }
 
 #[test]
+fn a_mistake_in_monitoring_does_not_stop_a_script() {
+    let host = Host::new(LockFiles);
+    let script = "tasklock acquire job --while $$ >/dev/null && echo ran";
+
+    from_cron(&host, "[lock.job]\nschedule = 'daily'", script)
+        .run()
+        .expect_exact_stdout("ran\n");
+}
+
+#[test]
+fn a_secret_in_an_ignored_value_does_not_reach_the_hook() {
+    let host = Host::new(LockFiles);
+
+    with_notify(&host, "--name job --schedule PGPASSWORD=hunter22 -c true").run();
+
+    let message = expect_one_notification(&host, "--schedule");
+    assert!(!message.to_string().contains("hunter22"), "{message}");
+}
+
+#[test]
 fn a_time_zone_stops_the_job_only_if_the_lock_needs_it() {
     let host = Host::new(LockFiles);
     let run = |args| with_notify(&host, args).env("TZ", "Europe/Berln").run();
