@@ -207,3 +207,8 @@ fn a_recovery_pause_does_not_skip_a_run_that_has_a_free_slot() {
         run b --slots=2",
     );
 }
+
+#[test]
+fn a_recovery_pause_is_not_the_users_pause_that_was_lost() {
+    play_and_expect_no_broken_rule("on redis; pause; run c --wait; lose-data; run d");
+}

@@ -12,6 +12,8 @@ pub(super) struct Status {
     pub(super) waiting: usize,
     pub(super) reserved_for: Option<String>,
     pub(super) is_paused: bool,
+    /// The pause is a recovery pause rather than a user's.
+    pub(super) is_recovering: bool,
     pub(super) is_in_min_hold: bool,
 }
 
@@ -43,6 +45,7 @@ impl Status {
             waiting: json["waiting"].as_u64().unwrap_or(0) as usize,
             reserved_for: reserved_for.map(str::to_owned),
             is_paused: !json["pause"].is_null(),
+            is_recovering: json["pause"]["reason"] == "Redis has lost its data",
             is_in_min_hold: !json["min_hold_left_ms"].is_null(),
         })
     }

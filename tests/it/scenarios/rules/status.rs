@@ -95,7 +95,9 @@ pub(super) fn check_obstacles(history: &History, status: &Status) -> Verdict {
 
 fn check_pause(history: &History, status: &Status) -> Verdict {
     let was_paused = history.last_of(&[Verb::Pause, Verb::Resume], "") == Some(Verb::Pause);
-    if status.is_paused && !was_paused {
+
+    // The driver waits until a recovery pause is over, even if that pause has replaced a user's lost pause.
+    if status.is_recovering || (status.is_paused && !was_paused) {
         broken!(6, "a pause comes from nowhere", "{status:?}");
     }
 
