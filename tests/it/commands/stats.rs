@@ -47,7 +47,7 @@ fn each_lock_is_summed_up_and_sort_puts_the_worst_first(#[values(LockFiles, Redi
     for command in ["false", "true", "false", "./missing"] {
         host.tasklock("--name flaky").arg(command).run();
     }
-    host.tasklock("--name slow sleep 1.5").run();
+    host.tasklock("--name slow sleep 2").run();
     record_three_runs_with_a_skip_and_a_wait(&host, "queued");
 
     let [flaky, queued, slow]: [Value; 3] = stats_as_json(&host, "").try_into().unwrap();
