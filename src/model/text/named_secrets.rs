@@ -79,6 +79,7 @@ enum Terminator {
 
 /// If a secret starts in `line` but doesn't end there, returns what will end it.
 fn missing_terminator(line: &str) -> Option<Terminator> {
+    let last_brace = line.rfind('}');
     let (start, terminator) = value_starts(line).find_map(|start| {
         let value = &line[start..];
         let terminator = match value.chars().next()? {
@@ -86,7 +87,7 @@ fn missing_terminator(line: &str) -> Option<Terminator> {
                 Terminator::Quote(quote)
             }
             _ if value.starts_with(PEM_MARKER) => Terminator::Footer("-----END"),
-            '{' => Terminator::Footer("}"),
+            '{' if last_brace < Some(start) => Terminator::Footer("}"),
             _ => return None,
         };
         follows_secret_name(line, start).then_some((start, terminator))
@@ -100,7 +101,7 @@ fn missing_terminator(line: &str) -> Option<Terminator> {
 }
 
 /// Whether the name before `value_start`, which is just after an `=`, is that of a secret.
-pub(super) fn follows_secret_name(text: &str, value_start: usize) -> bool {
+fn follows_secret_name(text: &str, value_start: usize) -> bool {
     Name::before(text, value_start).is_secret()
 }
 

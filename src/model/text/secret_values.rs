@@ -3,7 +3,6 @@
 
 use std::ops::Range;
 
-use super::named_secrets::follows_secret_name;
 use super::quotes::Quotes;
 use super::redact::{is_secret_name, search_ranges};
 
@@ -61,9 +60,7 @@ pub fn assigned_in(args: &[String], environment: impl Fn(&str) -> Option<String>
             values.push(word);
 
             // Quotes may surround a command, as for ssh, or just the assignment, as in `-e "NAME=a b"`.
-            if let Some(string) = quotes.around(start)
-                && follows_secret_name(arg, start)
-            {
+            if let Some(string) = quotes.around(start) {
                 let enclosed = &arg[start..end.min(string.closes_at)];
                 values.push(first_word(enclosed, None));
                 if start <= string.first_word_end {

@@ -140,6 +140,9 @@ fn a_generated_line_without_a_secret_is_unchanged(#[case] forms: &[Form], #[case
 #[case::sudo("TTY=pts/0 ; PWD=/root ; USER=app")]
 #[case::adjacent_strings(r#"curl 'https://h/?token=«'"abc"»"#)]
 #[case::traced_json("+ GCP_KEY=«{»\n  «\"private_key\": \"abc\"»\n}\ndisk is full")]
+#[case::key_after_json(
+    "+ export A_TOKEN=«{x} B_KEY=-----BEGIN KEY-----»\n«MIIEvQIBADAN»\n-----END KEY-----"
+)]
 #[case::complete_json("+ GCP_KEY=«{}»\ndisk is full\n}")]
 #[case::message(r#"{"error":"token=«abc» has expired"}"#)]
 #[case::login_in_json(r#"{"db":"postgres://app:«p@w»@db/x","error":"down","who":"root@web1"}"#)]
@@ -227,9 +230,9 @@ fn each_of_many_urls_in_one_word_is_masked() {
 }
 
 #[test]
-fn a_bare_key_inside_quotes_in_the_text_of_c_is_no_secret() {
+fn a_bare_name_inside_quotes_in_the_text_of_c_names_a_secret() {
     let host = Host::new(LockFiles);
-    let text = r#"true --filter "Key=customers"; echo no table customers >&2; false"#;
+    let text = r#"true -e "PASS=hunter22"; echo login hunter22 refused >&2; false"#;
 
     host.tasklock("--name job --record-output -c")
         .arg(text)
@@ -238,5 +241,5 @@ fn a_bare_key_inside_quotes_in_the_text_of_c_is_no_secret() {
 
     host.tasklock("logs job")
         .run()
-        .expect_in_stdout("no table customers");
+        .expect_in_stdout("login … refused");
 }
