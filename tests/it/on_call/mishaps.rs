@@ -56,5 +56,9 @@ fn spells(rng: &mut Rng, month: &Spell, longest_gap: Minutes, limits: &[Minutes]
         end = start + 1 + rng.below(limit as usize) as Minutes;
         spells.push(start..end);
     }
+
+    // A mishap in the night when the clocks change would hide a false alarm about that change.
+    let evening = month.start + 13 * DAY + 8 * HOUR;
+    spells.retain(|spell| spell.end < evening || spell.start > evening + 14 * HOUR);
     spells
 }

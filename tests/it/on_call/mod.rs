@@ -31,12 +31,12 @@ const ZONE: &str = "Europe/Berlin";
 const NOTIFY_INTERVAL: Minutes = 12 * HOUR;
 const CHECK_EVERY: Minutes = 15;
 
-/// The clocks change in the middle of each month. `tests/release-checks random` sets a new seed.
+/// The clocks change in the 14th night of each month. `tests/release-checks random` sets a new seed.
 #[rstest]
 #[case::spring("2027-03-14T10:59Z")]
 #[case::autumn("2027-10-17T09:59Z")]
 fn a_month_on_call_keeps_its_promises(#[case] start: Timestamp) {
-    let seed = env::var("PROPTEST_RNG_SEED").map_or(2, |seed| seed.parse().unwrap());
+    let seed = env::var("PROPTEST_RNG_SEED").map_or(1, |seed| seed.parse().unwrap());
     let start = start.as_second() / 60;
     let month = start..start + 30 * DAY;
 
