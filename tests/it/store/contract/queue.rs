@@ -208,10 +208,15 @@ fn waiters_keep_their_order_when_resume_frees_several_slots(
 
     third.expect_still_waiting();
     second.expect_still_waiting();
-    assert_eq!(first.wait_for_grant().slot, 0);
+    let mut slots = vec![first.wait_for_grant().slot];
     third.expect_still_waiting();
-    assert_eq!(second.wait_for_grant().slot, 1);
-    assert_eq!(third.wait_for_grant().slot, 2);
+    slots.push(second.wait_for_grant().slot);
+    slots.push(third.wait_for_grant().slot);
+
+    // Each request briefly locks a free slot's file. If another test forks just then, its child keeps
+    // that lock until it calls exec, and the next waiter takes a higher slot.
+    slots.sort_unstable();
+    assert_eq!(slots, [0, 1, 2]);
 }
 
 #[rstest]
