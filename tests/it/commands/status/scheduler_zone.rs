@@ -85,7 +85,7 @@ fn the_zone_in_a_container_depends_on_what_the_job_can_see(
     #[case] user: &str,
     #[case] zone: &str,
 ) {
-    needs!(Root, Namespaces);
+    needs!(Root, Namespaces, HiddenProcesses);
     let container = Container::new();
     let job = format!(
         "export TZ=Asia/Tokyo CRON_TZ=Africa/Cairo TASKLOCK_URL=local:/run/locks; \
