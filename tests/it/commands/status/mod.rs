@@ -62,7 +62,8 @@ fn status_shows_the_holder_the_queue_the_last_run_and_skips(
 #[test]
 fn status_shows_when_the_lease_of_a_token_expires() {
     let host = Host::new(Redis);
-    host.tasklock("acquire job --ttl 30m").run().expect_code(0);
+    let acquire = host.tasklock("acquire job --ttl 30m59s");
+    acquire.run().expect_code(0);
 
     host.tasklock("status job")
         .run()
