@@ -62,6 +62,7 @@ fn status_shows_the_holder_the_queue_the_last_run_and_skips(
 #[test]
 fn status_shows_when_the_lease_of_a_token_expires() {
     let host = Host::new(Redis);
+    // The extra seconds leave a busy machine time to run `status`.
     let acquire = host.tasklock("acquire job --ttl 30m59s");
     acquire.run().expect_code(0);
 
