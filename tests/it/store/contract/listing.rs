@@ -40,6 +40,10 @@ fn every_lock_is_listed_with_its_status(#[values(LockFiles, Redis, RedisCluster)
         }
     }
 
+    // Renew the waiters' records, or on a busy machine one could expire between the two readings.
+    for waiter in &mut waiters {
+        waiter.expect_still_waiting();
+    }
     let locks = list(observer.store.admin()).unwrap();
 
     assert_eq!(locks.len(), names.len());

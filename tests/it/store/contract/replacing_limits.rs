@@ -8,7 +8,7 @@ use tasklock::model::{Acquire, ReleaseReason, Replace};
 
 use super::{HOUR, MINUTE};
 use crate::support::store::SUCCEEDED;
-use crate::support::{Host, Job, LockFiles, Redis, Store};
+use crate::support::{Host, Job, LockFiles, Redis, Store, wait_until};
 
 /// `--replace running` stops the holder (exit code 79) only when the newer run can start in its place.
 #[rstest]
@@ -86,13 +86,20 @@ fn a_run_that_will_time_out_before_it_can_start_replaces_nobody(
     let holder = Job::start(host.tasklock(&format!("--name job {holder_options}")));
     let mut waiter = host.client("waiter").waiting();
     if is_paused {
-        host.tasklock("pause job 2h").run().expect_code(0);
+        host.client("admin").pause(2 * HOUR);
     }
 
-    host.tasklock("--name job --wait 1s --replace running -- true")
-        .run()
-        .expect_code(75);
+    let mut newer = host
+        .tasklock("--name job --wait 1s --replace running -- true")
+        .start();
+    // The store drops a waiter that stops repeating its request, and the newer run would then have
+    // nobody to hold back for.
+    wait_until!({
+        waiter.expect_still_waiting();
+        !newer.is_running()
+    });
 
+    newer.wait().expect_code(75);
     waiter.expect_still_waiting();
     assert_eq!(waiter.status().slots[0].stop_requested_by, None);
     waiter.release(ReleaseReason::Cancelled);
