@@ -66,10 +66,24 @@ fn a_script_called_cron_is_not_the_daemon() {
     assert_eq!(schedule, "@daily Europe/Berlin");
 }
 
-/// Debian's cron really starts these jobs, under the name that the case gives it.
+/// Has Debian's cron run a job as `user` in a container, and returns the job's `status` output. The
+/// daemon has Berlin's time zone, and the job has Tokyo's in `TZ` and Cairo's in `CRON_TZ`.
+fn status_in_container(start_cron: &str, user: &str) -> String {
+    let container = Container::new();
+    let job = format!(
+        "export TZ=Asia/Tokyo CRON_TZ=Africa/Cairo TASKLOCK_URL=local:/run/locks; \
+         {TASKLOCK} --name job --schedule @daily true; {TASKLOCK} status job"
+    );
+    container.start_job(user, &job);
+
+    let entrypoint = format!("mkdir -m 1777 /run/locks; export TZ=Europe/Berlin; {start_cron}");
+    let _cron = container.run(&entrypoint).start();
+
+    container.output()
+}
+
 #[rstest]
 #[case::root_reads_the_daemons_zone("exec cron -f", "root", "Europe/Berlin")]
-#[case::another_user_relies_on_the_jobs_zone("exec cron -f", "nobody", "Asia/Tokyo")]
 #[case::another_user_recognizes_cronie(
     "cp /usr/sbin/cron /run/crond; exec /run/crond -f",
     "nobody",
@@ -85,17 +99,18 @@ fn the_zone_in_a_container_depends_on_what_the_job_can_see(
     #[case] user: &str,
     #[case] zone: &str,
 ) {
+    needs!(Root, Namespaces);
+
+    let status = status_in_container(start_cron, user);
+
+    assert!(status.contains(&format!("@daily {zone},")), "{status}");
+}
+
+#[test]
+fn the_jobs_zone_applies_in_a_container_whose_daemon_runs_as_another_user() {
     needs!(Root, Namespaces, HiddenProcesses);
-    let container = Container::new();
-    let job = format!(
-        "export TZ=Asia/Tokyo CRON_TZ=Africa/Cairo TASKLOCK_URL=local:/run/locks; \
-         {TASKLOCK} --name job --schedule @daily true; {TASKLOCK} status job"
-    );
-    container.start_job(user, &job);
 
-    let entrypoint = format!("mkdir -m 1777 /run/locks; export TZ=Europe/Berlin; {start_cron}");
-    let _cron = container.run(&entrypoint).start();
+    let status = status_in_container("exec cron -f", "nobody");
 
-    let output = container.output();
-    assert!(output.contains(&format!("@daily {zone},")), "{output}");
+    assert!(status.contains("@daily Asia/Tokyo,"), "{status}");
 }
