@@ -3,6 +3,7 @@
 use serde_json::Value;
 
 use crate::support::process::{freeze, thaw};
+use crate::support::store::SUCCEEDED;
 use crate::support::{Finished, Host, Redis};
 
 const ACQUIRE_FOR_AN_HOUR: &str = "acquire job --ttl 1h --token build-4711";
@@ -21,9 +22,10 @@ fn pause_and_wait_during(host: &Host, limit: &str, change: impl FnOnce()) -> Fin
     pause.wait()
 }
 
+/// Sends the requests directly, because on a busy machine 100 real runs can outlast `pause --wait`.
 fn fill_history(host: &Host) {
     for _ in 0..100 {
-        host.tasklock("--name job true").run().expect_code(0);
+        host.client("other").run_job(SUCCEEDED);
     }
 }
 
