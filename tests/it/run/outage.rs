@@ -213,8 +213,9 @@ fn evict_lock_key(server: &Server) {
     server.command(&["CONFIG", "SET", "maxmemory-policy", "volatile-ttl"]);
     server.command(&["CONFIG", "SET", "maxmemory", "4mb"]);
 
-    let value = "x".repeat(20_000);
-    for number in 0..100_000 {
+    // Large values need few requests. The job is cut off meanwhile, and would warn about a long outage.
+    let value = "x".repeat(200_000);
+    for number in 0..10_000 {
         server.command(&["SET", &format!("cache:{number}"), &value, "EX", "100000"]);
         if server.number(&["EXISTS", LOCK_KEY]) == 0 {
             server.command(&["CONFIG", "SET", "maxmemory", "0"]);
