@@ -1,9 +1,8 @@
 //! A lock's records in Redis expire unless a run holds the lock. Lock files are deleted by age instead.
 
-use std::time::Duration;
-
 use tasklock::model::{Acquire, Holder, Participant, Refresh};
 
+use crate::store::SHORT_TIMEOUT;
 use crate::support::store::{FAILED, QUEUE, TIMEOUT, TRY, name};
 use crate::support::{Host, Redis, wait_until};
 
@@ -42,8 +41,7 @@ fn a_request_that_arrives_after_its_timeout_leaves_the_expiry_in_place() {
 
     let monitor = host.redis().monitor();
     host.redis().freeze();
-    let timeout = Duration::from_millis(100);
-    let reply = waiter.store.acquire(&waiter.claim, QUEUE, timeout);
+    let reply = waiter.store.acquire(&waiter.claim, QUEUE, SHORT_TIMEOUT);
     host.redis().thaw();
     wait_until!(monitor.names().contains(&"EVALSHA".to_owned()));
 

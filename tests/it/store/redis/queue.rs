@@ -100,8 +100,8 @@ fn a_request_that_a_frozen_server_reads_too_late_is_refused() {
     let monitor = host.redis().monitor();
 
     host.redis().freeze();
-    let brief = Duration::from_millis(100);
-    assert!(waiter.store.acquire(&waiter.claim, QUEUE, brief).is_err());
+    let reply = waiter.store.acquire(&waiter.claim, QUEUE, SHORT_TIMEOUT);
+    assert!(reply.is_err());
     host.redis().thaw();
 
     wait_until!(monitor.names().contains(&"EVALSHA".to_owned()));
