@@ -213,7 +213,8 @@ fn evict_lock_key(server: &Server) {
     server.command(&["CONFIG", "SET", "maxmemory-policy", "volatile-ttl"]);
     server.command(&["CONFIG", "SET", "maxmemory", "4mb"]);
 
-    // Large values need few requests. The job is cut off meanwhile, and would warn about a long outage.
+    // Large values fill the memory quickly. That matters because the caller cuts the job off from Redis
+    // until the eviction, and the job would warn about a longer outage.
     let value = "x".repeat(200_000);
     for number in 0..10_000 {
         server.command(&["SET", &format!("cache:{number}"), &value, "EX", "100000"]);

@@ -82,6 +82,7 @@ fn status_in_container(start_cron: &str, user: &str) -> String {
     container.output()
 }
 
+/// Debian's cron stands in for cronie and busybox by running under their names.
 #[rstest]
 #[case::root_reads_the_daemons_zone("exec cron -f", "root", "Europe/Berlin")]
 #[case::another_user_recognizes_cronie(

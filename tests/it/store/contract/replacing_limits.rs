@@ -92,8 +92,8 @@ fn a_run_that_will_time_out_before_it_can_start_replaces_nobody(
     let mut newer = host
         .tasklock("--name job --wait 1s --replace running -- true")
         .start();
-    // The store drops a waiter that stops repeating its request, and the newer run would then have
-    // nobody to hold back for.
+    // Keep repeating the waiter's request. Otherwise its record could expire on a busy machine, and the
+    // newer run wouldn't know that there is a waiter to spare.
     wait_until!({
         waiter.expect_still_waiting();
         !newer.is_running()
