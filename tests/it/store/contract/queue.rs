@@ -213,11 +213,6 @@ fn waiters_keep_their_order_when_resume_frees_several_slots(
     slots.push(second.wait_for_grant().slot);
     slots.push(third.wait_for_grant().slot);
 
-    if matches!(store, LockFiles) {
-        // Each request briefly locks a free slot's file. If another test forks just then, its child
-        // keeps that lock until it calls exec, and the next waiter takes a higher slot.
-        slots.sort_unstable();
-    }
     assert_eq!(slots, [0, 1, 2]);
 }
 

@@ -5,7 +5,7 @@ use tasklock::model::{Holder, Loss, Refresh, Release};
 
 use super::MINUTE;
 use crate::support::store::{FAILED, wait_for_wake};
-use crate::support::{Host, LockFiles, Redis, RedisCluster, Store, wait_until};
+use crate::support::{Host, LockFiles, Redis, RedisCluster, Store};
 
 #[rstest]
 fn a_holder_that_is_asked_to_stop_keeps_the_lock_until_it_releases_it(
@@ -105,14 +105,12 @@ fn after_a_forced_unlock_the_former_holder_can_neither_renew_nor_release(
     assert!(next.status().is_free(), "the renewal took the lock back");
 
     assert!(next.acquire().fence > old_fence);
-
-    // A renewal reports the loss without naming the new holder if the state file is busy.
-    wait_until!(match former.refresh() {
-        Refresh::Lost(Loss::TakenOver(slot)) if next.holds(&slot) => true,
-        Refresh::Lost(Loss::Freed) if matches!(store, LockFiles) => false,
-        other => panic!("{other:?}"),
-    });
+    let renewal = former.refresh();
     let release = former.release(FAILED);
+    assert!(
+        matches!(renewal, Refresh::Lost(Loss::TakenOver(ref slot)) if next.holds(slot)),
+        "{renewal:?}"
+    );
     assert!(
         matches!(release, Release::Lost(Loss::TakenOver(ref slot)) if next.holds(slot)),
         "{release:?}"
