@@ -86,6 +86,14 @@ fn a_run_that_is_woken_refreshes_at_once() {
 }
 
 #[test]
+fn sigurg_makes_a_run_check_its_lock_file_at_once() {
+    let mut run = Run::running(lock_file());
+    run.now = 500;
+    assert!(!run.signal(Signal::USR1).contains(&Action::Refresh));
+    assert!(run.signal(Signal::URG).contains(&Action::Refresh));
+}
+
+#[test]
 fn the_lock_is_kept_until_the_descendants_of_a_stopped_command_are_gone() {
     let mut run = Run::running(limited(Some(seconds(30))));
     run.now = 30_000;

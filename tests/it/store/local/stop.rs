@@ -1,33 +1,32 @@
 //! Stopping a run that holds a lock file.
 
-use std::time::{Duration, Instant};
-
 use rstest::rstest;
 
 use super::{ANN, BOB, ROOT, as_user, chmod, host_with_lock_directory};
 use crate::support::process::{freeze, pid_one, thaw};
 use crate::support::rights::needs;
-use crate::support::{Host, Job, LockFiles, wait_until};
+use crate::support::{Host, Job, LockFiles};
 
+/// A run checks its files only once a second, so `stop` sends it SIGURG. The supervisor's unit tests
+/// show that this signal causes an immediate check.
 #[rstest]
-#[case::request("--name job", "unlock --json job")]
-#[case::semaphore("--name job --slots 2", "unlock --json job")]
+#[case::request("--name job", "unlock --no-wait job")]
+#[case::semaphore("--name job --slots 2", "unlock --no-wait job")]
 #[case::forced("--name job", "unlock --force job")]
-fn a_stop_takes_effect_before_the_next_regular_check(
-    #[case] run_args: &str,
-    #[case] stop_args: &str,
-) {
+fn a_stop_wakes_the_holder(#[case] run_args: &str, #[case] stop_args: &str) {
     let host = Host::new(LockFiles);
+    // The gate keeps the run alive, in case a regular check finds the request before the signal is sent.
+    let mut cleanup = host.work.gate("cleanup");
+    let script = "trap 'read _ <cleanup; exit' TERM; echo ready; while :; do sleep 0.02; done";
+    let run = host.tasklock(&format!("{run_args} -vv --kill-after 10m"));
+    let mut job = run.sh(script).start();
+    job.wait_for_stdout("ready");
 
-    // A run checks its files once a second. One fast attempt is enough, because any attempt may be slow
-    // on a busy machine.
-    wait_until!({
-        let job = Job::start(host.tasklock(run_args));
-        let started_at = Instant::now();
-        host.tasklock(stop_args).run().expect_code(0);
-        job.wait().expect_code(79);
-        started_at.elapsed() < Duration::from_millis(500)
-    });
+    host.tasklock(stop_args).run().expect_code(0);
+
+    job.wait_for_stderr("received URG");
+    cleanup.open();
+    job.wait().expect_code(79);
 }
 
 #[test]
