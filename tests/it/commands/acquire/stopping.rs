@@ -1,7 +1,7 @@
 //! What happens to a script under `acquire --while` if it is killed or stopped, or loses its lock.
 
 use std::thread::sleep;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use nix::sys::signal::Signal;
 use rstest::rstest;
@@ -15,31 +15,27 @@ use crate::support::{Host, LockFiles, Redis, Store, process, wait_until};
 #[rstest]
 #[case::bash("bash", "sleep 1000")]
 #[case::child_that_ignores_sigquit("sh", "bash -c 'sleep 1000; exit'")]
-fn a_killed_script_loses_its_children_and_its_lock_within_a_second(
+fn a_killed_script_loses_its_children_and_its_lock_without_waiting_for_kill_after(
     #[case] shell: &str,
     #[case] child: &str,
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    let script = format!("tasklock acquire job --while $$ || exit; echo ready; {child}; exit");
-    let time_from_kill_to_release = || {
-        let script = start_until_ready(host.command(shell).args(["-c", &script]));
-        let helper = helper_pid(&script);
-        // The helper looks for the script's children ten times a second.
-        sleep(Duration::from_millis(500));
+    // Both limits outlast the test, so neither SIGKILL nor the lease's expiry can free the lock.
+    let acquire = "tasklock acquire job --while $$ --kill-after 10m --ttl 1h";
+    let script = format!("{acquire} || exit; echo ready; {child}; exit");
+    let script = start_until_ready(host.command(shell).args(["-c", &script]));
+    let helper = helper_pid(&script);
+    let is_sleep = |pid| process::command_line(pid) == "sleep 1000";
+    wait_until!(script.processes().into_iter().any(is_sleep));
+    // The helper looks for the script's children ten times a second.
+    sleep(Duration::from_millis(500));
 
-        let killed_at = Instant::now();
-        script.signal(Signal::SIGKILL);
-        host.wait_until_free("job");
-        let elapsed = killed_at.elapsed();
+    script.signal(Signal::SIGKILL);
 
-        process::wait_for_end(helper);
-        assert!(script.wait().survivors().is_empty());
-        elapsed
-    };
-
-    // On a busy machine, a single attempt may take longer.
-    wait_until!(time_from_kill_to_release() < Duration::from_secs(1));
+    host.wait_until_free("job");
+    process::wait_for_end(helper);
+    assert!(script.wait().survivors().is_empty());
 }
 
 /// `acquire --while $$` holds the lock for the script, and stops the script like any other job if
