@@ -34,9 +34,13 @@ fn locks_are_read_in_batches(#[case] args: &str, #[case] batch_size: usize) {
     host.tasklock("status job").run().expect_code(0);
     let requests_for = |lock_count| {
         add_numbered_copies_of_job(&host, lock_count);
-        let monitor = host.redis().monitor();
-        host.tasklock(args).run().expect_code(0);
-        monitor.names().len()
+        let count_requests = |_| {
+            let monitor = host.redis().monitor();
+            host.tasklock(args).run().expect_code(0);
+            monitor.names().len()
+        };
+        // A request is sent again if its reply is late, so take the lowest of several counts.
+        (0..3).map(count_requests).min().unwrap()
     };
 
     let for_100_locks = requests_for(100);
