@@ -49,7 +49,7 @@ fn compare<T: PartialEq + Debug>(what: &str, [redis, files]: Both<T>) {
 }
 
 /// Runs the current test again in a process of its own, and calls `test` there. The comparison stops the
-/// clock of its process, and no other test may start a process that inherits one of its lock files.
+/// clock of its process, which would upset the other tests.
 fn in_own_process(test: impl FnOnce(&Clock, &Server)) {
     needs!(LinuxHost);
     if env::var_os(ALONE).is_some() {
