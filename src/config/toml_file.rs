@@ -81,9 +81,14 @@ fn parse_without_broken_monitoring(path: &Path, text: &str) -> Option<Sections> 
             });
         };
 
-        // A second `=` may belong to another setting, which the job can't do without.
+        // The line mustn't take anything else with it. If a newline is missing, the line ends with another
+        // setting, or with a section header, without which that section's keys would go to the wrong lock.
         let line = mem::take(lines.get_mut(mistake.line - 1)?);
-        let (key, _value) = line.rsplit_once('=')?;
+        let (key, value) = line.split_once('=')?;
+        if value.contains('=') || ends_with_section_header(value) {
+            return None;
+        }
+
         let option = options::FOR_MONITORING
             .into_iter()
             .find(|option| option.key == key.trim())?;
@@ -92,6 +97,13 @@ fn parse_without_broken_monitoring(path: &Path, text: &str) -> Option<Sections> 
             mistake: mistake.failure,
         });
     }
+}
+
+fn ends_with_section_header(text: &str) -> bool {
+    text.match_indices('[').any(|(start, _)| {
+        let table = DeTable::parse(text[start..].trim_end());
+        table.is_ok_and(|table| table.get_ref().contains_key("lock"))
+    })
 }
 
 fn parse_strictly(path: &Path, text: &str) -> (Sections, Option<Mistake>) {
