@@ -48,10 +48,9 @@ fn quoted_strings(text: &str, quote: char) -> Vec<Quoted> {
         let index = position + distance;
         position = index + 1;
 
-        let after = &text[position..];
         match opening {
             None if !text[..index].ends_with(char::is_alphanumeric) => opening = Some(index),
-            Some(opens_at) if can_follow_string(after) && !after.starts_with(quote) => {
+            Some(opens_at) if closes_string(text, index, quote) => {
                 let first_space = text[opens_at..index].find(char::is_whitespace);
                 strings.push(Quoted {
                     quote,
@@ -65,6 +64,20 @@ fn quoted_strings(text: &str, quote: char) -> Vec<Quoted> {
         }
     }
     strings
+}
+
+/// Whether the `quote` at `index` closes the string that it is in.
+fn closes_string(text: &str, index: usize, quote: char) -> bool {
+    let after = &text[index + 1..];
+
+    // Python doesn't escape the inner quotes of `Command 'db --password='>abc' shop'`, and a password can
+    // start with any punctuation. So after `=`, a quote opens a value if the next quote can close that
+    // value. A space rules that out, so that `grep 'TOKEN=' .env | tr -d ' '` stays readable.
+    let opens_value = text[..index].ends_with('=')
+        && !after.starts_with(char::is_whitespace)
+        && find_unescaped(after, quote).is_some_and(|end| can_follow_string(&after[end + 1..]));
+
+    can_follow_string(after) && !after.starts_with(quote) && !opens_value
 }
 
 /// Whether `text` looks like what comes after a closing quote: any closing punctuation, and then a

@@ -151,8 +151,26 @@ fn a_generated_line_without_a_secret_is_unchanged(#[case] forms: &[Form], #[case
 #[case::several_lines("export API_KEY=«'first line»\n«second line»\n«third line»'\ndisk is full")]
 #[case::unclosed_quote("sent token=«'abc def»\ndisk is full\ncannot write 'dump'")]
 #[case::closing_quote("+ grep 'TOKEN=' env\ndisk is full\nsee the admins' page")]
+#[case::closing_quote_in_a_pipeline("+ grep 'TOKEN=' .env | tr -d ' '")]
+#[case::closing_quote_before_a_redirection("grep 'TOKEN='<.env || echo 'no token'")]
+#[case::closing_quote_in_a_list(r#"ran ['grep', 'TOKEN=', '.env'] and ["grep","TOKEN=",".env"]"#)]
 fn a_value_ends_where_its_syntax_says(#[case] marked: &str) {
     expect_masked(marked);
+}
+
+/// Python puts a failed shell command in quotes without escaping the quotes in that command.
+#[test]
+fn a_quoted_password_in_a_quoted_command_may_start_with_any_punctuation() {
+    let punctuation = ('!'..='~').filter(|c| c.is_ascii_punctuation() && *c != '\'');
+    let starts = punctuation.flat_map(|c| [format!("{c}"), format!("{c},")]);
+    let lines = starts.flat_map(|start| {
+        [
+            format!("Command 'tool --password=«'{start}k9Tq2»' shop' failed"),
+            format!("Command 'tool --password=«'{start}k9 Tq2!'»' failed"),
+        ]
+    });
+
+    expect_masked(&Vec::from_iter(lines).join("\n"));
 }
 
 #[rstest]
