@@ -9,6 +9,7 @@ use super::scan::{Operand, Scan};
 use super::syntax::Parsed;
 use super::time_of_day::Span;
 use super::{Command, Syntax, UsageError, guess, help, leniency, name_option, usage};
+use crate::model::redact;
 use crate::output::tokens::Tokens;
 
 /// The optional `run` keyword: `tasklock run --name …` is equivalent to `tasklock --name …`.
@@ -76,7 +77,7 @@ impl CommandLine {
         let scan = syntax.scan(&args);
         let parsed = refuse_common_mistakes(&syntax, &scan).and_then(|()| {
             syntax.parse(&args).or_else(|error| {
-                leniency::parse_without_monitoring(&mut syntax, &scan, &args).ok_or(error)
+                leniency::parse_ignoring_monitoring(&mut syntax, &scan, &args).ok_or(error)
             })
         });
         CommandLine {
@@ -112,15 +113,13 @@ impl CommandLine {
         let scanned = |option: &RunOption| self.scan.values(option.key).last().map(OsString::from);
         let value = |option: &'static RunOption| match &self.parsed {
             Ok(_) if *option == NAME => self.lock_names().first().map(OsString::from),
-            // These options may have been kept from clap, and may lack their value.
+            // clap may not have seen the real values of these options, which may also be missing.
             Ok(_) if options::FOR_MONITORING.contains(&option) => {
-                let is_given = !self.scan.positions(option.key).is_empty();
+                let is_given = !self.scan.spans(option.key).is_empty();
                 is_given.then(|| scanned(option).unwrap_or_default())
             }
             Ok(parsed) => parsed.raw.raw(option),
-            Err(_) => {
-                scanned(option).filter(|value| !leniency::may_be_job(option, value, &self.scan))
-            }
+            Err(_) => scanned(option),
         };
 
         let options = options::all().chain([&NAME, &TOKEN]);
@@ -167,6 +166,16 @@ impl CommandLine {
                 .to_str()
                 .filter(|name| !name.starts_with('-')),
         }
+    }
+
+    /// What a report or a hook may show of the lock `name` if the run can't start. The mistake may be a
+    /// secret in the place of the name, or quotes that have made the whole job a part of the name.
+    pub fn public_name(&self, name: &str) -> String {
+        let name = match name.split_once(char::is_whitespace) {
+            Some((first_word, _)) if !self.scan.has_command() => first_word,
+            _ => name,
+        };
+        self.tokens().hide(&redact::hide_secrets(name))
     }
 
     /// Whether the user may have asked for a dry run, even if the command line is invalid.

@@ -91,13 +91,17 @@ impl Scan {
         self.options.iter().any(|option| option.id == id)
     }
 
-    /// The positions of the long option `id` and of its values.
-    pub fn positions(&self, id: &str) -> Vec<usize> {
+    /// Where each occurrence of the long option `id` is, together with its value if it has one.
+    pub fn spans(&self, id: &str) -> Vec<Range<usize>> {
         let spans = self.spans.iter().filter(|(option, _)| option == id);
-        spans.flat_map(|(_, span)| span.clone()).collect()
+        spans.map(|(_, span)| span.clone()).collect()
     }
 
-    /// Whether `-c` or `--` shows where the command is, so that no stray or missing value can shift it.
+    pub fn has_command(&self) -> bool {
+        !self.operands.is_empty() || self.has(COMMAND.key)
+    }
+
+    /// Whether the command is given by `-c`, or directly after `--`.
     pub fn has_explicit_command(&self) -> bool {
         match self.operands.first() {
             Some(program) => program.follows_double_dash,
@@ -238,4 +242,122 @@ fn takes_value(option: &Arg) -> bool {
 fn has_letter(option: &Arg, letter: char) -> bool {
     let aliases = option.get_all_short_aliases().unwrap_or_default();
     option.get_short() == Some(letter) || aliases.contains(&letter)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use clap::builder::OsStringValueParser;
+    use clap::parser::ValueSource;
+    use clap::{ArgMatches, Id};
+    use proptest::collection::vec;
+    use proptest::prelude::*;
+    use proptest::sample::select;
+    use proptest::test_runner::{RngSeed, TestRunner};
+
+    use super::*;
+    use crate::cli::options::RunOption;
+    use crate::cli::{Syntax, options};
+
+    const VALUES: &[&str] = &["a", "5m", "", "-", "=", "a=b", "=a", "a -q", "echo", "--"];
+
+    /// The real options, but with any value, because the scan doesn't check values.
+    fn definition(subcommand: &str) -> clap::Command {
+        let syntax = Syntax::subcommand(subcommand).unwrap_or_else(Syntax::run);
+        let mut definition = syntax.definition().clone().mut_args(|arg| {
+            if takes_value(&arg) {
+                arg.value_parser(OsStringValueParser::new())
+            } else {
+                arg
+            }
+        });
+        definition.build();
+        definition
+    }
+
+    /// An option in any of its spellings, or an operand.
+    fn piece(definition: &clap::Command) -> impl Strategy<Value = Vec<String>> + use<> {
+        let mut longs = Vec::new();
+        let mut shorts = Vec::new();
+        for option in definition.get_arguments() {
+            longs.extend(option.get_long().map(|name| format!("--{name}")));
+            shorts.extend(option.get_short());
+            shorts.extend(option.get_all_short_aliases().unwrap_or_default());
+        }
+
+        let group =
+            vec(select(shorts), 1..3).prop_map(|group| format!("-{}", String::from_iter(group)));
+        let option = prop_oneof![2 => select(longs), 1 => group];
+        (option, select(VALUES), 0..6).prop_map(|(option, value, form)| match form {
+            0 => vec![option],
+            1 => vec![value.to_owned()],
+            2 => vec![format!("{option}{value}")],
+            3 => vec![format!("{option}={value}")],
+            _ => vec![option, value.to_owned()],
+        })
+    }
+
+    fn given<'a>(matches: &'a ArgMatches, id: &Id) -> Vec<&'a OsStr> {
+        if matches.value_source(id.as_str()) != Some(ValueSource::CommandLine) {
+            return Vec::new();
+        }
+        Vec::from_iter(matches.get_raw(id.as_str()).unwrap())
+    }
+
+    fn expect_agreement(definition: &clap::Command, scan: &Scan, matches: &ArgMatches) {
+        assert!(!scan.has_unknown_option());
+
+        // clap forgets an option that its alternative has overridden.
+        let is_overridden = |id: &Id| {
+            let choice = options::find(id.as_str()).map(RunOption::choice);
+            let alternatives = options::all().filter(|other| Some(other.choice()) == choice);
+            alternatives.filter(|other| scan.has(other.key)).count() > 1
+        };
+
+        let mut operands = Vec::new();
+        for arg in definition.get_arguments() {
+            let id = arg.get_id();
+            let given = given(matches, id);
+            if arg.is_trailing_var_arg_set() {
+                operands.extend(given.first().copied());
+            } else if arg.is_positional() {
+                operands.extend(given);
+            } else if takes_value(arg) && !is_overridden(id) {
+                assert_eq!(scan.values(id.as_str()).last(), given.last(), "{id}");
+            } else if !is_overridden(id) {
+                assert_eq!(scan.has(id.as_str()), !given.is_empty(), "{id}");
+            }
+        }
+
+        let scanned = scan.operands().iter().map(|operand| &*operand.value);
+        assert_eq!(Vec::from_iter(scanned), operands);
+    }
+
+    #[test]
+    fn the_scan_agrees_with_clap_on_every_line_that_clap_accepts() {
+        for (subcommand, start) in [("run", "--name=a"), ("status", "a"), ("stop", "a")] {
+            let definition = definition(subcommand);
+            let parser = RefCell::new(definition.clone());
+            let config = ProptestConfig {
+                cases: 300,
+                max_global_rejects: 10_000,
+                rng_seed: RngSeed::Fixed(1),
+                ..ProptestConfig::default()
+            };
+
+            let check = |pieces: Vec<Vec<String>>| {
+                let args = [vec![start.to_owned()], pieces.concat()].concat();
+                let args = Vec::from_iter(args.into_iter().map(OsString::from));
+                let Ok(matches) = parser.borrow_mut().try_get_matches_from_mut(&args) else {
+                    return Err(TestCaseError::reject("clap refuses the line"));
+                };
+                expect_agreement(&definition, &Scan::new(&definition, &args), &matches);
+                Ok(())
+            };
+            TestRunner::new(config)
+                .run(&vec(piece(&definition), 1..5), check)
+                .unwrap();
+        }
+    }
 }

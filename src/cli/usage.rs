@@ -8,7 +8,7 @@ use std::ffi::{OsStr, OsString};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::guess;
-use super::options::TOKEN;
+use super::options::{NAME, TOKEN};
 use super::problem::{Problem, context, invalid_byte, join_list, problem};
 use super::scan::Operand;
 use crate::model::Failure;
@@ -91,17 +91,19 @@ impl UsageError {
         let argument = context(error, ContextKind::InvalidArg);
         match error.kind() {
             ErrorKind::MissingRequiredArgument => missing(error, definition, args),
-            ErrorKind::UnknownArgument if argument.starts_with('-') => UsageError::UnknownOption {
-                hint: unknown_option_hint(&argument, definition),
-                option: argument,
-            },
+            ErrorKind::UnknownArgument if argument.starts_with('-') => {
+                unknown_option(argument, definition)
+            }
             ErrorKind::UnknownArgument => extra_operand(argument, definition),
             _ => {
                 let name = bare_name(&argument);
                 let mut problem = problem(error);
 
-                // Never show a rejected token: it may be a real secret with one stray character.
-                if name.strip_prefix("--") == Some(TOKEN.key) {
+                // Never show a rejected token: it may be a real secret with one stray character. Likewise,
+                // a name with a space may have been quoted together with the job's arguments.
+                let has_space = context(error, ContextKind::InvalidValue).contains(' ');
+                let key = name.strip_prefix("--");
+                if key == Some(TOKEN.key) || (key == Some(NAME.key) && has_space) {
                     problem = problem.without_value();
                 }
                 UsageError::InArgument { name, problem }
@@ -236,6 +238,20 @@ fn extra_operand(operand: String, definition: &clap::Command) -> UsageError {
         None => see_help(definition),
     };
     UsageError::ExtraOperand { operand, hint }
+}
+
+fn unknown_option(argument: String, definition: &clap::Command) -> UsageError {
+    // What follows a space may be the job's arguments, as in `tasklock "$ARGS"`.
+    match argument.split_once(' ') {
+        Some((option, _)) if option != "-" => UsageError::UnknownOption {
+            option: format!("{option} …"),
+            hint: "several arguments were quoted as one".to_owned(),
+        },
+        _ => UsageError::UnknownOption {
+            hint: unknown_option_hint(&argument, definition),
+            option: argument,
+        },
+    }
 }
 
 /// Points out a typographic character in `argument`, or suggests a similar option. Falls back to

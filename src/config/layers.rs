@@ -93,9 +93,18 @@ impl Layers {
         if self.winner(&options::URL, self.lock_name()).is_some() {
             return;
         }
-        let Some(cron) = CronEnvironment::find() else {
-            return;
-        };
+        self.cron = CronEnvironment::find();
+        self.add_cron_variables();
+
+        // One of the new variables may be TASKLOCK_CONFIG. However, a broken file has to be reported
+        // rather than replaced, because its mistake may be what hides the URL.
+        if self.cron.is_some() && self.check().is_ok() {
+            self.read_files();
+        }
+    }
+
+    fn add_cron_variables(&mut self) {
+        let Some(cron) = &self.cron else { return };
 
         // A hook or an interval that the job has of its own comes first, and so does `notify = false`.
         let mut own_choices = vec![&options::NOTIFY, &options::NOTIFY_INTERVAL];
@@ -112,13 +121,15 @@ impl Layers {
                 self.variables.push(fallback);
             }
         }
-        self.cron = Some(cron);
+    }
 
-        // One of the new variables may be TASKLOCK_CONFIG. However, a broken file has to be reported
-        // rather than replaced, because its mistake may be what hides the URL.
-        if self.check().is_ok() {
-            self.read_files();
-        }
+    /// Leaves the choice of the hook to the environment and the files.
+    pub fn drop_hook_of_command_line(&mut self) {
+        self.command_line
+            .retain(|setting| setting.option().choice() != options::NOTIFY.choice());
+
+        // The dropped hook may have kept out the cron daemon's hook.
+        self.add_cron_variables();
     }
 
     /// Fails if the command line is invalid, or if a configuration file can't be read or understood.

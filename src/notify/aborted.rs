@@ -5,7 +5,7 @@ use std::io::{self, IsTerminal};
 
 use jiff::Timestamp;
 
-use super::{Fingerprint, Notification, Recipient, nested, validate};
+use super::{Fingerprint, Notification, Recipient, Webhook, nested, validate};
 use crate::cli::{Command, CommandLine, options};
 use crate::config::Layers;
 use crate::exit::{Code, NothingRun};
@@ -34,7 +34,7 @@ pub fn after_error(error: &anyhow::Error, command_line: &CommandLine, layers: &L
         let Some(lock) = layers.lock_name().or(command_line.probable_lock_name()) else {
             return;
         };
-        let name = command_line.tokens().hide(&redact::hide_secrets(lock));
+        let name = command_line.public_name(lock);
         (Some(lock), about_run(&name, &failure, code))
     } else if layers
         .hook(None)
@@ -46,11 +46,23 @@ pub fn after_error(error: &anyhow::Error, command_line: &CommandLine, layers: &L
         (None, about_check(&failure, code, command_line, layers))
     };
 
-    if let Some(recipient) = Recipient::find(layers, lock)
+    // A refused command line never supplies a program to run. In `--notify $EMPTY ./job --full`, that
+    // program would be the job, without its lock.
+    let mut layers = layers.clone();
+    if code == Code::Usage && has_command_as_hook(&layers, lock) {
+        layers.drop_hook_of_command_line();
+    }
+
+    if let Some(recipient) = Recipient::find(&layers, lock)
         && recipient.send(&notification)
     {
         nested::tell_enclosing_run(code.into(), None, &[]);
     }
+}
+
+fn has_command_as_hook(layers: &Layers, lock: Option<&str>) -> bool {
+    let hook = layers.hook(lock);
+    hook.is_some_and(|hook| matches!(Webhook::parse(&hook.value), Ok(None)))
 }
 
 fn about_run(name: &str, failure: &Failure, code: Code) -> Notification {

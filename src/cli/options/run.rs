@@ -254,7 +254,8 @@ options! {
         ///
         /// Each run overwrites FILE, even after an error. The man page lists the fields.
         ///
-        /// A configuration file that every user can change can't set this option.
+        /// tasklock refuses to overwrite a script that begins with `#!`, or a native executable. A
+        /// configuration file that every user can change can't set this option.
         #[option(REPORT = "report", parser = values::report_path(),
             value_name = "FILE", kind = Path, files = OneLock, writers = NotEveryone)]
         pub report: Option<PathBuf>,

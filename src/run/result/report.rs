@@ -1,7 +1,7 @@
 //! `--report`: the outcome of a run as one line of JSON.
 
 use std::fs::File;
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::os::fd::RawFd;
 use std::path::Path;
 use std::time::Duration;
@@ -9,12 +9,11 @@ use std::time::Duration;
 use tracing::error;
 
 use super::FinishedRun;
-use crate::cli::RunArgs;
+use crate::cli::{CommandLine, RunArgs};
 use crate::config::{Layers, Settings};
 use crate::model::duration::millis;
-use crate::model::{EventCode, Failure, LossCause, Outcome, RunOutcome, Slot, printable, redact};
+use crate::model::{EventCode, Failure, LossCause, Outcome, RunOutcome, Slot, printable};
 use crate::output::json::{self, Report};
-use crate::output::tokens::Tokens;
 use crate::sys::descriptor::duplicate;
 use crate::sys::file::check_writable;
 use crate::sys::poll;
@@ -65,7 +64,7 @@ pub(crate) fn of_run(run: &FinishedRun<'_>, args: &RunArgs, settings: &Settings)
 
 /// Writes a report for a run that was aborted by an error, if a report was requested. Without this,
 /// a script would mistake the previous run's report for this run's.
-pub fn write_failed(layers: &Layers, tokens: &Tokens) {
+pub fn write_failed(command_line: &CommandLine, layers: &Layers) {
     let Some(path) = layers.report() else {
         return;
     };
@@ -75,10 +74,8 @@ pub fn write_failed(layers: &Layers, tokens: &Tokens) {
         return;
     };
 
-    // The mistake may be a secret in the place of the name.
     let name = layers.raw_lock_name().unwrap_or_default().to_string_lossy();
-    let name = tokens.hide(&redact::hide_secrets(&name));
-    file.write(&Report::not_started(&name));
+    file.write(&Report::not_started(&command_line.public_name(&name)));
 }
 
 /// The report's destination. It is opened before the command starts, so that a bad path is caught
@@ -99,7 +96,7 @@ impl ReportFile {
     pub(crate) fn check(path: &Path) -> Result<(), Failure> {
         let result = match descriptor_named_by(path) {
             Some(fd) => duplicate(fd).map(drop),
-            None => check_writable(path),
+            None => refuse_program(path).and_then(|()| check_writable(path)),
         };
         result.map_err(|error| ReportFile::failure(path, &error))
     }
@@ -120,6 +117,7 @@ impl ReportFile {
             });
         }
 
+        refuse_program(path)?;
         let file = File::options()
             .create(true)
             .truncate(false)
@@ -153,6 +151,36 @@ impl ReportFile {
         self.file
             .write_all((json::to_line(report)? + "\n").as_bytes())
     }
+}
+
+/// Fails if `path` is a script or a native executable, because `--report $EMPTY ./job` would overwrite
+/// the job. The permission bits can't tell, since some file systems show every file as executable.
+fn refuse_program(path: &Path) -> io::Result<()> {
+    const SIGNATURES: [&[u8]; 4] = [
+        b"#!",
+        b"\x7fELF",
+        b"\xcf\xfa\xed\xfe", // Mach-O
+        b"\xca\xfe\xba\xbe", // Mach-O for several architectures
+    ];
+
+    // Reading from a pipe or a terminal could block.
+    if !path.is_file() {
+        return Ok(());
+    }
+
+    // A file that we can write but not read is still a valid destination.
+    let mut start = Vec::new();
+    let _ = File::open(path).and_then(|file| file.take(4).read_to_end(&mut start));
+
+    if SIGNATURES
+        .iter()
+        .any(|signature| start.starts_with(signature))
+    {
+        return Err(io::Error::other(
+            "it is a program; give the report a file of its own",
+        ));
+    }
+    Ok(())
 }
 
 /// The descriptor that a path such as `/dev/stdout` or `/dev/fd/3` refers to.

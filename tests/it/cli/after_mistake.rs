@@ -54,3 +54,18 @@ fn an_invalid_dry_run_writes_no_report() {
 
     assert_eq!(report, "yesterday");
 }
+
+/// A script that writes `tasklock "$ARGS"` passes the job and its secrets in one argument.
+#[rstest]
+#[case::as_the_name("--name=job -- mysql -ps3cret")]
+#[case::as_an_invalid_name("--name=job -- find -exec mysql -ps3cret {} +")]
+#[case::as_an_option("--name job -- mysql -ps3cret")]
+fn arguments_that_were_quoted_as_a_whole_are_not_repeated(#[case] quoted: &str) {
+    let host = Host::new(LockFiles);
+
+    let run = host.tasklock("--report /dev/stdout").arg(quoted).run();
+
+    run.expect_code(64)
+        .expect_in_stdout(r#""outcome":"failed""#)
+        .expect_not_printed("s3cret");
+}

@@ -5,6 +5,7 @@ mod help;
 mod hints;
 mod legacy_options;
 mod names;
+mod one_wrong_word;
 mod options;
 mod shell_text;
 mod time_zones;

@@ -1,6 +1,10 @@
 //! `--report`: the outcome of a run as one line of JSON.
 
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{PermissionsExt, symlink};
+
 use nix::sys::signal::Signal;
+use nix::unistd::geteuid;
 use rstest::rstest;
 use serde_json::Value;
 
@@ -190,6 +194,50 @@ fn an_unwritable_path_is_an_error_before_the_lock_is_acquired(
 
     run.expect_error(78, &format!("--report: cannot write {path}: {reason}"));
     expect_no_lock_files(&host);
+}
+
+/// In `--report $EMPTY ./job`, the job takes the report's place. No file here is executable, because
+/// the permission bits don't decide.
+#[rstest]
+fn a_program_is_never_overwritten(
+    #[values(&b"#!/bin/sh\n"[..], b"\x7fELF\x02", b"\xcf\xfa\xed\xfe\x0c", b"\xca\xfe\xba\xbe\0")]
+    content: &[u8],
+) {
+    let host = Host::new(LockFiles);
+    let job = host.work.write("job", content);
+    symlink("job", host.work.file("link")).unwrap();
+
+    for (args, code, message) in [
+        ("job echo ran", 78, "cannot write job: it is a program"),
+        ("link echo ran", 78, "it is a program"),
+        ("job --dry-run echo ran", 78, "it is a program"),
+        ("job", 64, "missing COMMAND"),
+    ] {
+        let run = host.tasklock(&format!("--name job --report {args}")).run();
+
+        run.expect_error(code, message);
+        assert_eq!(fs::read(&job).unwrap(), content);
+    }
+    expect_no_lock_files(&host);
+}
+
+#[rstest]
+#[case::executable("# yesterday", 0o755)]
+#[case::short("#", 0o644)]
+#[case::unreadable("yesterday", 0o200)]
+fn any_other_file_is_overwritten(#[case] content: &str, #[case] mode: u32) {
+    let host = Host::new(LockFiles);
+    let report = host.work.write("report", content);
+    fs::set_permissions(&report, Permissions::from_mode(mode)).unwrap();
+    let mut run = host.tasklock("--name job --report report true");
+    if IS_LINUX && geteuid().is_root() {
+        run = run.under(["setpriv", "--bounding-set=-dac_override,-dac_read_search"]);
+    }
+
+    run.run().expect_code(0).expect_silent();
+
+    fs::set_permissions(&report, Permissions::from_mode(0o600)).unwrap();
+    assert_eq!(expect_report(&host.work.read("report"))["success"], true);
 }
 
 /// Otherwise a script would read the outcome of the previous run.

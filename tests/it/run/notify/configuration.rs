@@ -247,6 +247,7 @@ fn a_usage_error_does_not_quote_the_hook() {
 #[rstest]
 #[case::inherited("", 1)]
 #[case::turned_off("--notify ''", 0)]
+#[case::refused_line("--notify true --typo 2>/dev/null", 1)]
 fn a_cron_job_takes_the_hook_from_the_daemon_along_with_the_url(
     #[case] option: &str,
     #[case] notifications: usize,

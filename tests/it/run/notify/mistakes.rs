@@ -4,6 +4,7 @@ use rstest::rstest;
 
 use super::repeats::{on_machine, set_time, take_events};
 use super::{RECORDING_HOOK, expect_no_notification, expect_one_notification, with_notify};
+use crate::support::chat::Chat;
 use crate::support::rights::needs;
 use crate::support::{Cmd, Host, LockFiles, Redis, Store};
 
@@ -24,6 +25,7 @@ fn from_cron(host: &Host, config: &str, line: &str) -> Cmd {
 )]
 #[case::zone("", "--schedule='@daily Europe/Berln' -- echo ran", "Europe/Berln")]
 #[case::no_value("", "--schedule $EMPTY -c 'echo ran'", "--schedule")]
+#[case::no_value_before_an_option("", "--notify-interval $EMPTY -n echo ran", "an interval of 1h")]
 #[case::late_after("", "--schedule 5m --late-after 6hh echo ran", "--late-after")]
 #[case::no_schedule("", "--late-after 6h echo ran", "needs --schedule")]
 #[case::interval("", "--notify-interval soon echo ran", "an interval of 1h")]
@@ -31,6 +33,7 @@ fn from_cron(host: &Host, config: &str, line: &str) -> Cmd {
 #[case::in_file("late-after = 0", "echo ran", "config.toml:2")]
 #[case::unquoted_interval("notify-interval = 12h", "echo ran", "config.toml:2")]
 #[case::unquoted_schedule("[lock.job]\nschedule = 0 7 * * *", "echo ran", "config.toml:3")]
+#[case::brackets("[lock.job]\nschedule = ['5m']", "echo ran", "config.toml:3")]
 fn a_mistake_in_monitoring_is_reported_and_the_job_runs(
     #[case] config: &str,
     #[case] args: &str,
@@ -122,6 +125,8 @@ fn the_message_about_an_ignored_setting_does_not_delay_the_job() {
 #[rstest]
 #[case::another_mistake("late-after = 6h\nttl = 5m")]
 #[case::two_settings_in_a_line("late-after = '6h' url = 'local:'")]
+#[case::appended_section("[lock.job]\nschedule = '5m'[lock.other]\nslots = 3")]
+#[case::appended_with_crlf("[lock.job]\r\nlate-after = 6h[ lock.'a b' ] # new\r\nslots = 3")]
 fn a_file_that_is_broken_beyond_monitoring_stops_the_job(#[case] config: &str) {
     let host = Host::new(LockFiles);
 
@@ -144,6 +149,23 @@ fn a_file_that_is_broken_beyond_monitoring_stops_the_job(#[case] config: &str) {
 #[case::unquoted_before_dashes("--name job --schedule 0 ./job -- ./job", "check --schedule")]
 #[case::program_as_value("--name job --late-after $EMPTY cat ./job", "check --late-after")]
 #[case::job_as_hook("--name job --notify $EMPTY ./job", "missing COMMAND")]
+#[case::program_before_its_c("--name job --late-after $EMPTY cat -c ./job", "check --late-after")]
+#[case::program_before_its_dashes("--name job --schedule $EMPTY cat -- ./job", "check --schedule")]
+#[case::no_hook_before_monitoring(
+    "--name job --notify $EMPTY --notify-interval 12h ./job s3cret",
+    "check --notify"
+)]
+#[case::no_key_before_a_typo(
+    "--name job --once-key $EMPTY --late-after 6hh nice ./job",
+    "check --once-key"
+)]
+#[case::job_with_c_as_hook("--name job --notify $EMPTY ./job --full -c s3cret", "--full")]
+#[case::job_as_hook_after_parsing(
+    "--name job --replace running --notify-all $EMPTY ./job s3cret",
+    "check --replace"
+)]
+#[case::quoted_with_the_name("'--name=job -- env PGPASSWORD=s3cret ./job'", "missing COMMAND")]
+#[case::quoted_as_the_name("--name 'job\t./job -ps3cret {}'", "check --name")]
 #[case::check("status --lat --alert", "unknown option --lat")]
 #[case::check_with_url("status --late --alert https://127.0.0.1/s3cret", "check --alert")]
 fn an_invalid_command_line_is_reported_without_its_arguments(
@@ -162,6 +184,40 @@ fn an_invalid_command_line_is_reported_without_its_arguments(
     assert_eq!(message["name"] == "job", args.contains("--name"));
     assert!(!message.to_string().contains("s3cret"), "{message}");
     assert!(!host.work.file("ran").exists());
+}
+
+#[test]
+fn a_refused_line_may_still_name_a_webhook_or_turn_the_hook_off() {
+    let host = Host::new(LockFiles);
+    let chat = Chat::http(&[]);
+
+    for hook in ["", &chat.url()] {
+        let run = with_notify(&host, &format!("--name job --notify={hook} --typo true"));
+        run.run().expect_code(64);
+    }
+
+    expect_no_notification(&host);
+    assert_eq!(chat.take_messages().len(), 1);
+}
+
+#[test]
+fn a_command_on_a_valid_line_hears_of_a_mistake_elsewhere() {
+    let host = Host::new(LockFiles);
+    let run = host.tasklock("--name job --url-file missing --notify");
+
+    run.args([RECORDING_HOOK, "true"]).run().expect_code(78);
+
+    expect_one_notification(&host, "no such file");
+}
+
+#[test]
+fn a_name_with_a_space_stays_whole_if_the_line_has_a_command() {
+    let host = Host::new(LockFiles);
+
+    let run = from_cron(&host, "", "tasklock --name 'my job' --ttl soon true");
+    run.run().expect_code(64);
+
+    assert_eq!(expect_one_notification(&host, "--ttl")["name"], "my job");
 }
 
 #[test]
