@@ -15,7 +15,8 @@ use tasklock::model::{Detail, Status, StoreError};
 use tasklock::store::LockAdmin;
 use tasklock::store::local::LocalStore;
 
-use crate::support::store::{PREFIX, fake_server};
+use crate::support::listener::Listener;
+use crate::support::store::PREFIX;
 use crate::support::{Cmd, Finished, Host, LockFiles, Scratch};
 
 /// A part of every password. It must not be printed.
@@ -263,13 +264,13 @@ proptest! {
     fn any_reply_of_a_server_ends_in_a_result_or_a_clear_message(reply in mutated(REPLIES)) {
         // The server answers every request like a Lua script: with an array of its time and some JSON.
         let reply = format!("*2\r\n:1\r\n${}\r\n{reply}\r\n", reply.len());
-        let url = fake_server(move |mut stream| {
+        let server = Listener::start(move |mut stream| {
             while stream.read(&mut [0; 65536]).is_ok_and(|length| length > 0) {
                 // The client may have gone.
                 let _ = stream.write_all(reply.as_bytes());
             }
         });
-        let host = Host::with_url(&url);
+        let host = Host::with_url(&server.url());
 
         let finished = host.tasklock("--name a --ttl 1s --store-timeout 20ms -- true").run();
 

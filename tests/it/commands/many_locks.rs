@@ -6,10 +6,10 @@ use std::time::Duration;
 use rstest::rstest;
 
 use super::run_job_exiting_with;
+use crate::support::listener::Listener;
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::store::fake_server;
 use crate::support::{Cmd, Host, Redis};
 
 /// Copies the lock `job` to `job-1`, `job-2` and so on, until there are `total` locks.
@@ -101,7 +101,7 @@ fn the_full_history_of_400_locks_is_shown_with_14_mb_of_memory() {
 fn a_scan_continues_at_the_largest_cursor() {
     // Both pages of this server's SCAN are empty. The first returns the cursor u64::MAX, and only
     // a request with that cursor gets the final cursor, 0.
-    let server = fake_server(|mut stream| {
+    let server = Listener::start(|mut stream| {
         let mut request = [0; 1000];
         while let Ok(length @ 1..) = stream.read(&mut request) {
             let cursor = u64::MAX.to_string();
@@ -120,7 +120,7 @@ fn a_scan_continues_at_the_largest_cursor() {
 
     Cmd::tasklock()
         .arg("list")
-        .url(&server)
+        .url(&server.url())
         .run()
         .expect_code(0)
         .expect_silent();

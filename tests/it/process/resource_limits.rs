@@ -33,9 +33,9 @@ fn a_run_that_can_start_no_more_threads_keeps_renewing_its_lease(
     let server = Server::start();
     let monitor = server.monitor();
     // Each fake Sentinel reports `server` as the master.
-    let sentinels = [(); 3].map(|()| Fake::naming(&server).address());
+    let sentinels = [(); 3].map(|()| Fake::naming(&server));
     let url = if uses_sentinel {
-        url_of(&sentinels)
+        url_of(&sentinels.each_ref().map(Fake::address))
     } else {
         server.url()
     };

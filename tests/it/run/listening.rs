@@ -8,9 +8,10 @@ use rstest::rstest;
 use tasklock::model::{Claim, Holder, Refresh};
 
 use super::{Mishap, expect_released};
+use crate::support::listener::Listener;
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
-use crate::support::store::{Client, claim, fake_server};
+use crate::support::store::{Client, claim};
 use crate::support::{Host, Job, Redis, wait_for_some, wait_until};
 
 /// By default, a lease is renewed every ten seconds, so any faster reaction is due to listening.
@@ -172,12 +173,13 @@ fn a_message_that_arrives_with_a_reply_causes_another_renewal() {
         push("message") + &script_reply(r#""held""#) + &push("message"),
         script_reply(r#"{"stop_requested":{}}"#),
     ];
-    let host = Host::with_url(&fake_server(move |mut stream| {
+    let server = Listener::start(move |mut stream| {
         for reply in &replies {
             assert!(stream.read(&mut [0; 10_000]).unwrap() > 0);
             stream.write_all(reply.as_bytes()).unwrap();
         }
-    }));
+    });
+    let host = Host::with_url(&server.url());
     let mut holder = host.client("a");
     holder.acquire();
     holder.renew();

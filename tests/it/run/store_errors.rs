@@ -7,12 +7,13 @@ use std::time::Duration;
 use rstest::rstest;
 
 use super::{LOCK_KEY, expect_not_run, make_read_only, wait_for_error_reply};
+use crate::support::listener::Listener;
 use crate::support::port::free_port;
 use crate::support::proxy::{Loss, Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::rights::needs;
 use crate::support::script::ACQUIRE;
-use crate::support::store::{fake_server, reply_and_close};
+use crate::support::store::reply_and_close;
 use crate::support::{Host, Job, Redis, some_within, wait_for_some};
 
 #[test]
@@ -133,7 +134,8 @@ fn an_impossible_database_or_path_is_a_configuration_error() {
 #[test]
 fn an_error_in_a_lua_script_is_an_internal_error() {
     let reply = b"-ERR user_script:244: too many results to unpack\r\n";
-    let host = Host::with_url(&fake_server(|stream| reply_and_close(stream, reply)));
+    let server = Listener::start(|stream| reply_and_close(stream, reply));
+    let host = Host::with_url(&server.url());
 
     expect_not_run(
         host.tasklock("--name job --ttl 12s"),
@@ -147,7 +149,8 @@ fn an_error_in_a_lua_script_is_an_internal_error() {
 #[case::always_ok(b"+OK\r\n")]
 #[case::number(b":5\r\n")]
 fn a_server_that_is_not_redis_is_a_configuration_error(#[case] reply: &'static [u8]) {
-    let host = Host::with_url(&fake_server(|stream| reply_and_close(stream, reply)));
+    let server = Listener::start(|stream| reply_and_close(stream, reply));
+    let host = Host::with_url(&server.url());
 
     let message = format!("{} does not answer like Redis or Valkey", host.url);
     expect_not_run(host.tasklock("--name job --ttl 12s"), 78, &message);
@@ -157,7 +160,8 @@ fn a_server_that_is_not_redis_is_a_configuration_error(#[case] reply: &'static [
 fn a_server_without_lua_is_not_waited_for() {
     // This is the reply of Valkey 9.1 without its Lua module.
     let reply = b"-ERR Could not find scripting engine 'lua'\r\n";
-    let host = Host::with_url(&fake_server(|stream| reply_and_close(stream, reply)));
+    let server = Listener::start(|stream| reply_and_close(stream, reply));
+    let host = Host::with_url(&server.url());
 
     expect_not_run(
         host.tasklock("--name job --wait forever"),
@@ -174,10 +178,11 @@ fn an_endless_reply_does_not_exhaust_the_memory(
     #[case] chunk: String,
 ) {
     needs!(LinuxHost);
-    let url = fake_server(move |mut stream| {
+    let server = Listener::start(move |mut stream| {
         let _ = stream.write_all(header.as_bytes());
         while stream.write_all(chunk.as_bytes()).is_ok() {}
     });
+    let url = server.url();
     let host = Host::with_url(&url);
     let memory_limit = ["sh", "-c", "ulimit -v 1000000; exec \"$@\"", "sh"];
 

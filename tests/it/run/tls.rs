@@ -7,9 +7,10 @@ use rcgen::{CustomExtension, GeneralSubtree, KeyPair, NameConstraints, PublicKey
 use rstest::rstest;
 
 use super::{expect_not_run, expect_released};
+use crate::support::listener::Listener;
 use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
-use crate::support::store::{fake_server, reply_and_close};
+use crate::support::store::reply_and_close;
 use crate::support::tls::{Certificates, Pair};
 use crate::support::{Host, Job};
 
@@ -189,8 +190,9 @@ fn mutual_tls_needs_a_client_certificate_from_the_right_ca() {
 #[case::protocol_version(70, "have no TLS version")]
 fn a_fatal_alert_from_the_server_is_explained(#[case] alert: u8, #[case] explanation: &str) {
     // The record's type is 21 (alert), its version 3.3, its length 2, and the level 2 (fatal).
-    let url = fake_server(move |stream| reply_and_close(stream, &[21, 3, 3, 0, 2, 2, alert]));
-    let host = Host::with_url(&url.replace("redis:", "rediss:"));
+    let server =
+        Listener::start(move |stream| reply_and_close(stream, &[21, 3, 3, 0, 2, 2, alert]));
+    let host = Host::with_url(&server.url().replace("redis:", "rediss:"));
 
     expect_not_run(host.tasklock("--name job"), 78, explanation);
 }

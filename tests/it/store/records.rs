@@ -7,7 +7,8 @@ use serde_json::{Value, json};
 use tasklock::model::{Acquire, Refresh, RunOutcome, Skip};
 
 use super::{LOCK_KEY, STATE_KEY, read_record, write_record};
-use crate::support::store::{FAILED, SUCCEEDED, TRY, TTL, fake_server, reply_and_close};
+use crate::support::listener::Listener;
+use crate::support::store::{FAILED, SUCCEEDED, TRY, TTL, reply_and_close};
 use crate::support::{Host, LockFiles, Redis, Store};
 
 /// Values that a later version may write, or someone with an editor.
@@ -119,12 +120,12 @@ fn a_huge_reason_or_server_error_is_truncated_in_messages() {
     run.claim.holder.reason = Some("x".repeat(3_000_000));
     run.acquire();
     let broken = format!("-ERR {}\r\n", "x".repeat(1_000_000));
-    let broken = fake_server(move |stream| reply_and_close(stream, broken.as_bytes()));
+    let broken = Listener::start(move |stream| reply_and_close(stream, broken.as_bytes()));
 
     for (url, args) in [
         (host.redis().url(), "--name job true"),
         (host.redis().url(), "status job"),
-        (broken, "--name job --store-timeout 2s true"),
+        (broken.url(), "--name job --store-timeout 2s true"),
     ] {
         let run = host.tasklock(args).env("TASKLOCK_URL", url).run();
         let text = run.stdout + &run.stderr;

@@ -2,7 +2,6 @@
 
 use std::ffi::OsString;
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::thread;
@@ -15,6 +14,7 @@ use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::Value;
 
 use super::PATIENCE;
+use super::listener::Listener;
 use super::tls::Certificates;
 
 /// How the service treats one connection.
@@ -55,6 +55,7 @@ pub(crate) struct Chat {
     pub(crate) origin: String,
     certificates: Option<Certificates>,
     requests: Receiver<Request>,
+    _listener: Listener,
 }
 
 impl Chat {
@@ -99,33 +100,30 @@ impl Chat {
         mut next_reply: impl FnMut() -> Reply + Send + 'static,
         certificates: Option<Certificates>,
     ) -> Chat {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let port = listener.local_addr().unwrap().port();
         let tls = certificates.as_ref().map(tls_config);
         let scheme = if tls.is_some() { "https" } else { "http" };
         let (sender, requests) = mpsc::channel();
 
-        thread::spawn(move || {
-            for socket in listener.incoming().map(Result::unwrap) {
-                let reply = next_reply();
+        let listener = Listener::start(move |socket| {
+            let reply = next_reply();
 
-                // A client may hang up at any point, for example if it distrusts the certificate.
-                let _ = match &tls {
-                    Some(_) if reply == Reply::HangInHandshake => {
-                        io::copy(&mut &socket, &mut io::sink()).map(drop)
-                    }
-                    Some(config) => {
-                        let connection = ServerConnection::new(Arc::clone(config)).unwrap();
-                        serve(StreamOwned::new(connection, socket), reply, &sender)
-                    }
-                    None => serve(socket, reply, &sender),
-                };
-            }
+            // A client may hang up at any point, for example if it distrusts the certificate.
+            let _ = match &tls {
+                Some(_) if reply == Reply::HangInHandshake => {
+                    io::copy(&mut &socket, &mut io::sink()).map(drop)
+                }
+                Some(config) => {
+                    let connection = ServerConnection::new(Arc::clone(config)).unwrap();
+                    serve(StreamOwned::new(connection, socket), reply, &sender)
+                }
+                None => serve(socket, reply, &sender),
+            };
         });
         Chat {
-            origin: format!("{scheme}://localhost:{port}"),
+            origin: format!("{scheme}://localhost:{}", listener.address().port()),
             certificates,
             requests,
+            _listener: listener,
         }
     }
 

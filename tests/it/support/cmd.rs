@@ -1,18 +1,19 @@
 //! Starts tasklock, or another program, in a clean environment.
 
-use std::ffi::OsString;
+use std::ffi::{OsString, c_int};
 use std::fs::{File, OpenOptions};
 use std::os::unix::process::CommandExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::LazyLock;
 use std::time::Instant;
 
 use nix::sys::signal::{SigHandler, SigSet, Signal, signal};
-use nix::unistd::setsid;
 
 use super::process::long_running;
 use super::program::TASKLOCK;
 use super::pty::Terminal;
+use super::redis::installed;
 use super::running::{Finished, Guard, Home, Running, markers};
 
 /// A command that has not started yet.
@@ -154,15 +155,15 @@ impl Cmd {
         command.spawn().unwrap_or_else(|e| panic!("{self:?}: {e}"))
     }
 
+    /// Leaves the new session to setsid(1), which then executes the program under the same pid. Any
+    /// `pre_exec` would make the standard library fork this large process instead of using posix_spawn.
     fn session(&self, home: &Path) -> Command {
-        let mut command = self.command(home);
-        let before_exec = || Ok(setsid().map(drop)?);
-        // SAFETY: setsid is async-signal-safe, and nothing else happens between fork and exec.
-        #[allow(unsafe_code, reason = "the only way to start a session")]
-        unsafe {
-            command.pre_exec(before_exec);
-        }
-        command
+        static SETSID: LazyLock<PathBuf> =
+            LazyLock::new(|| installed("setsid").expect("setsid is missing"));
+
+        let mut run = self.clone();
+        run.under.insert(0, SETSID.display().to_string());
+        run.command(home)
     }
 
     /// Starts the run as the leader of the session of a new terminal.
@@ -183,23 +184,6 @@ impl Cmd {
         if let Some(directory) = &self.directory {
             command.current_dir(directory);
         }
-        // The tests may have been started with ignored signals, as by nohup or in the background.
-        let reset_signals = || {
-            let resettable = |kind: &Signal| !matches!(kind, Signal::SIGKILL | Signal::SIGSTOP);
-            for kind in Signal::iterator().filter(resettable) {
-                // SAFETY: sigaction is async-signal-safe, and no handler is installed.
-                #[allow(unsafe_code, reason = "std has no way to set up signals")]
-                unsafe {
-                    signal(kind, SigHandler::SigDfl)?;
-                }
-            }
-            Ok(SigSet::empty().thread_set_mask()?)
-        };
-        // SAFETY: as above; nothing is allocated.
-        #[allow(unsafe_code, reason = "std has no way to set up signals")]
-        unsafe {
-            command.pre_exec(reset_signals);
-        }
         for &ignored in &self.ignored {
             // SAFETY: sigaction is async-signal-safe, and no handler is installed.
             #[allow(unsafe_code, reason = "std has no way to set up signals")]
@@ -207,14 +191,34 @@ impl Cmd {
                 command.pre_exec(move || Ok(signal(ignored, SigHandler::SigIgn).map(drop)?));
             }
         }
-        let blocked: SigSet = self.blocked.iter().copied().collect();
-        // SAFETY: pthread_sigmask is async-signal-safe.
-        #[allow(unsafe_code, reason = "std has no way to set up signals")]
-        unsafe {
-            command.pre_exec(move || Ok(blocked.thread_block()?));
+        if !self.blocked.is_empty() {
+            let blocked: SigSet = self.blocked.iter().copied().collect();
+            // SAFETY: pthread_sigmask is async-signal-safe.
+            #[allow(unsafe_code, reason = "std has no way to set up signals")]
+            unsafe {
+                command.pre_exec(move || Ok(blocked.thread_block()?));
+            }
         }
         command
     }
+}
+
+/// The tests may have been started with ignored signals, as by nohup or in the background, which every
+/// program would inherit. A handler that does nothing has the same effect here, but doesn't survive exec.
+#[ctor::ctor(unsafe)]
+fn pass_on_default_signals() {
+    extern "C" fn do_nothing(_: c_int) {}
+
+    for kind in Signal::iterator() {
+        // SAFETY: no other thread is running yet, and the handler does nothing.
+        #[allow(unsafe_code, reason = "std has no way to set up signals")]
+        unsafe {
+            if matches!(signal(kind, SigHandler::SigDfl), Ok(SigHandler::SigIgn)) {
+                signal(kind, SigHandler::Handler(do_nothing)).unwrap();
+            }
+        }
+    }
+    SigSet::empty().thread_set_mask().unwrap();
 }
 
 fn append(path: &Path) -> File {

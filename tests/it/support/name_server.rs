@@ -77,6 +77,13 @@ impl NameServer {
     }
 }
 
+impl Drop for NameServer {
+    fn drop(&mut self) {
+        // An empty datagram tells the thread to exit.
+        let _ = self.socket.send_to(&[], self.socket.local_addr().unwrap());
+    }
+}
+
 /// Starts tasklock with its own /etc/resolv.conf.
 pub(crate) struct HostWithDns {
     scratch: Scratch,
@@ -99,7 +106,7 @@ impl HostWithDns {
 /// Answers queries until the [`NameServer`] has been dropped.
 fn serve(socket: &Arc<UdpSocket>, state: &Weak<Mutex<State>>) {
     let mut buffer = [0; 512];
-    while let Ok((length, client)) = socket.recv_from(&mut buffer) {
+    while let Ok((length @ 1.., client)) = socket.recv_from(&mut buffer) {
         let Some(state) = state.upgrade() else { return };
         let mut state = state.lock().unwrap();
         state.queries += 1;

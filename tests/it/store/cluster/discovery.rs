@@ -1,8 +1,6 @@
 //! From the nodes of the URL to the one that has the lock.
 
 use std::io::{Read, Write};
-use std::net::TcpListener;
-use std::thread;
 use std::time::Duration;
 
 use tasklock::config::url::TlsFiles;
@@ -10,11 +8,12 @@ use tasklock::model::{StoreError, StoreErrorKind};
 
 use crate::store::{LOCK_KEY, acquire_error};
 use crate::support::cluster::{self, Cluster, slot_of, url_of};
+use crate::support::listener::Listener;
 use crate::support::port::free_port;
 use crate::support::proxy::{Mode, Proxy};
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::store::{Client, FAILED, PREFIX, TRY, fake_server, location, reply_and_close};
+use crate::support::store::{Client, FAILED, PREFIX, TRY, location, reply_and_close};
 use crate::support::tls::Certificates;
 use crate::support::{Host, wait_until};
 
@@ -72,20 +71,23 @@ fn dead_and_silent_nodes_leave_time_for_the_others() {
 }
 
 /// A node that sends every request to `place`.
-fn node_redirecting_to(place: &str) -> String {
+fn node_redirecting_to(place: &str) -> Listener {
     let reply = format!("-MOVED 15747 {place}\r\n");
-    fake_server(move |stream| reply_and_close(stream, reply.as_bytes()))
-        .replace("redis:", "redis+cluster:")
+    Listener::start(move |stream| reply_and_close(stream, reply.as_bytes()))
+}
+
+fn cluster_url(node: &Listener) -> String {
+    format!("redis+cluster://{}", node.address())
 }
 
 #[test]
 fn a_node_that_cannot_be_reached_is_shown_with_the_one_that_named_it() {
     let nowhere = format!("127.0.0.1:{}", free_port());
     let node = node_redirecting_to(&nowhere);
-    let place = node.split("//").nth(1).unwrap();
+    let place = node.address();
     let text = format!("cannot reach redis://{nowhere}: connection refused (named by {place})");
     // On a very busy machine, there may be no reply in time.
-    wait_until!(acquire_error(&node) == StoreError::unavailable(&text));
+    wait_until!(acquire_error(&cluster_url(&node)) == StoreError::unavailable(&text));
 }
 
 #[test]
@@ -94,7 +96,7 @@ fn a_redirection_that_names_only_a_port_leads_to_the_same_host() {
     let node = node_redirecting_to(&format!(":{}", server.address().port()));
 
     // With two hosts in the URL, a standalone server is refused. The error shows which server was reached.
-    let error = acquire_error(&format!("{node},127.0.0.1:{}", free_port()));
+    let error = acquire_error(&format!("{},127.0.0.1:{}", cluster_url(&node), free_port()));
     assert!(
         error
             .message
@@ -224,25 +226,21 @@ fn a_node_without_a_name_is_found_by_its_address() {
     // A Cluster that prefers host names redirects to "?" if a node has none, and only CLUSTER SLOTS has
     // the node's IP address. This fake node does the same, from an address where the master doesn't
     // listen.
-    let node = TcpListener::bind("127.0.0.2:0").unwrap();
-    let url = format!("redis+cluster://{}", node.local_addr().unwrap());
-    thread::spawn(move || {
-        for mut stream in node.incoming().map_while(Result::ok) {
-            let mut request = [0; 10_000];
-            while let Ok(length @ 1..) = stream.read(&mut request) {
-                let reply = match String::from_utf8_lossy(&request[..length]).contains("SLOTS") {
-                    true => format!(
-                        "*1\r\n*3\r\n:0\r\n:16383\r\n*4\r\n$1\r\n?\r\n:{port}\r\n$2\r\nid\r\n\
+    let node = Listener::on("127.0.0.2", move |mut stream| {
+        let mut request = [0; 10_000];
+        while let Ok(length @ 1..) = stream.read(&mut request) {
+            let reply = match String::from_utf8_lossy(&request[..length]).contains("SLOTS") {
+                true => format!(
+                    "*1\r\n*3\r\n:0\r\n:16383\r\n*4\r\n$1\r\n?\r\n:{port}\r\n$2\r\nid\r\n\
                          *2\r\n$2\r\nip\r\n$9\r\n127.0.0.1\r\n"
-                    ),
-                    false => format!("-MOVED {slot} ?:{port}\r\n"),
-                };
-                stream.write_all(reply.as_bytes()).unwrap();
-            }
+                ),
+                false => format!("-MOVED {slot} ?:{port}\r\n"),
+            };
+            stream.write_all(reply.as_bytes()).unwrap();
         }
     });
 
-    let mut run = Host::with_url(&url).client("run");
+    let mut run = Host::with_url(&cluster_url(&node)).client("run");
     run.acquire();
     run.renew();
     run.finish(FAILED);

@@ -10,9 +10,10 @@ use tasklock::model::StoreErrorKind::{Denied, NoPermission};
 
 use crate::store::{LOCK_KEY, SHORT_TIMEOUT, acquire_error};
 use crate::support::Host;
+use crate::support::listener::Listener;
 use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
-use crate::support::store::{FAILED, PREFIX, TRY, fake_server, reply_and_close};
+use crate::support::store::{FAILED, PREFIX, TRY, reply_and_close};
 use crate::support::tls::Certificates;
 
 #[test]
@@ -108,11 +109,11 @@ fn a_misplaced_needless_or_echoed_password_is_never_shown() {
     let needless = acquire_error(&open.url().replace("//", "//:hunter2@"));
     assert_eq!((error.kind, needless.kind), (Denied, Denied));
 
-    let other = fake_server(|stream| {
+    let other = Listener::start(|stream| {
         let reply = "-ERR unknown command 'AUTH', with args beginning with: 'hunter2'\r\n";
         reply_and_close(stream, reply.as_bytes());
     });
-    let repeated = acquire_error(&other.replace("//", "//:hunter2@"));
+    let repeated = acquire_error(&other.url().replace("//", "//:hunter2@"));
 
     for error in [error, needless, repeated] {
         assert!(!error.message.contains("hunter2"), "{error}");
@@ -121,13 +122,13 @@ fn a_misplaced_needless_or_echoed_password_is_never_shown() {
 
 #[test]
 fn a_reply_that_trickles_in_does_not_extend_the_timeout() {
-    let server = fake_server(|mut stream| {
+    let server = Listener::start(|mut stream| {
         while stream.write_all(b"+").is_ok() {
             thread::sleep(Duration::from_millis(50));
         }
     });
 
-    let error = acquire_error(&server);
+    let error = acquire_error(&server.url());
     assert!(error.message.ends_with("no reply in time"), "{error}");
 }
 
@@ -135,12 +136,12 @@ fn a_reply_that_trickles_in_does_not_extend_the_timeout() {
 /// as denied access.
 #[test]
 fn a_server_in_protected_mode_is_no_outage() {
-    let server = fake_server(|stream| {
+    let server = Listener::start(|stream| {
         let reply = "-DENIED Redis is running in protected mode because protected mode is enabled";
         reply_and_close(stream, format!("{reply}\r\n").as_bytes());
     });
 
-    let error = acquire_error(&server);
+    let error = acquire_error(&server.url());
     assert!(
         error.kind == Denied && error.message.contains("set a password"),
         "{error}"
@@ -153,12 +154,12 @@ fn a_missing_permission_is_shown_without_the_digest_of_the_script() {
 
     // Valkey 8 includes the digest, and Valkey 9.1 doesn't.
     for digest in [format!("{}, ", "0".repeat(40)), String::new()] {
-        let server = fake_server(move |stream| {
+        let server = Listener::start(move |stream| {
             let place = format!("script: {digest}on @user_script:98.");
             reply_and_close(stream, format!("-NOPERM {reply} {place}\r\n").as_bytes());
         });
 
-        let error = acquire_error(&server);
+        let error = acquire_error(&server.url());
         assert_eq!(error.kind, NoPermission, "{error}");
         let rest = error.message.split(reply).nth(1);
         assert_eq!(

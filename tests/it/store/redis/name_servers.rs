@@ -30,13 +30,12 @@ fn url_by_name(server: &Server) -> String {
     server.url().replace("127.0.0.1", "redis.test")
 }
 
-/// A URL with three named Sentinels, which announce their master by name too.
-fn sentinel_url_by_name(master: &Server) -> String {
-    let hosts = ["a", "b", "c"].map(|name| {
-        let sentinel = Fake::naming_host("master.test", master);
-        format!("{name}.test:{}", sentinel.address().port())
-    });
-    format!("redis+sentinel://{}/{MASTER}", hosts.join(","))
+/// Three Sentinels that announce their master by name, and a URL that has names for them too.
+fn named_sentinels(master: &Server) -> ([Fake; 3], String) {
+    let sentinels = [(); 3].map(|()| Fake::naming_host("master.test", master));
+    let [a, b, c] = sentinels.each_ref().map(|fake| fake.address().port());
+    let url = format!("redis+sentinel://a.test:{a},b.test:{b},c.test:{c}/{MASTER}");
+    (sentinels, url)
 }
 
 /// The URLs lead to a single server, to Sentinels, and to a Cluster node that redirects by host
@@ -56,9 +55,10 @@ fn runs_and_subcommands_wait_for_a_slow_name_server() {
         node.config("cluster-announce-hostname", "node.test")
             .config("cluster-preferred-endpoint-type", "hostname")
     });
+    let (_sentinels, sentinel_url) = named_sentinels(&master);
     let urls = [
         url_by_name(&server),
-        sentinel_url_by_name(&master),
+        sentinel_url,
         cluster.other_than(LOCK_KEY).url(),
     ];
 
@@ -171,12 +171,17 @@ fn sigterm_interrupts_the_first_lookup() {
 fn a_job_and_a_waiter_outlive_their_name_server() {
     needs!(LinuxHost, Root);
     thread::scope(|scope| {
-        for url_for in [url_by_name, sentinel_url_by_name] {
+        for uses_sentinel in [false, true] {
             scope.spawn(move || {
                 let name_server = NameServer::start();
                 let host = HostWithDns::with_resolv_conf(&name_server.line());
                 let server = Server::start();
-                let url = url_for(&server);
+                let (_sentinels, sentinel_url) = named_sentinels(&server);
+                let url = if uses_sentinel {
+                    sentinel_url
+                } else {
+                    url_by_name(&server)
+                };
                 let job = Job::start(host.tasklock(&url, "--name job --ttl 12s"));
                 let waiter = host
                     .tasklock(&url, "--name job --wait 1m true")

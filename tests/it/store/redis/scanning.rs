@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use rstest::rstest;
 
 use crate::support::Host;
+use crate::support::listener::Listener;
 use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
-use crate::support::store::{SUCCEEDED, fake_server, name};
+use crate::support::store::{SUCCEEDED, name};
 
 const LOCKS: usize = 40;
 
@@ -56,7 +57,7 @@ fn a_failover_during_a_scan_hides_no_lock() {
 #[case(3, 69)]
 fn a_scan_starts_again_at_most_twice(#[case] broken_scans: u32, #[case] code: i32) {
     let scans = AtomicU32::new(0);
-    let url = fake_server(move |mut stream| {
+    let server = Listener::start(move |mut stream| {
         let mut buffer = [0; 1000];
         while let Ok(length @ 1..) = stream.read(&mut buffer) {
             let request = str::from_utf8(&buffer[..length]).unwrap();
@@ -75,7 +76,7 @@ fn a_scan_starts_again_at_most_twice(#[case] broken_scans: u32, #[case] code: i3
         }
     });
 
-    Host::with_url(&url)
+    Host::with_url(&server.url())
         .tasklock("list")
         .run()
         .expect_code(code);

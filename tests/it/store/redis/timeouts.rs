@@ -6,15 +6,16 @@ use std::time::{Duration, Instant};
 
 use super::host_names::swallow_connections;
 use crate::support::Host;
+use crate::support::listener::Listener;
 use crate::support::port::free_port;
-use crate::support::store::{TRY, fake_server, reply_and_close};
+use crate::support::store::{TRY, reply_and_close};
 
 /// A server that answers its first connection with `first_reply` and closes it, if there is such a
 /// reply. It keeps all other connections open and never answers on them.
-fn stalling_server(first_reply: Option<&'static [u8]>) -> String {
+fn stalling_server(first_reply: Option<&'static [u8]>) -> Listener {
     let first_reply = Mutex::new(first_reply);
     let connections = Mutex::new(Vec::new());
-    fake_server(move |stream| match first_reply.lock().unwrap().take() {
+    Listener::start(move |stream| match first_reply.lock().unwrap().take() {
         Some(reply) => reply_and_close(stream, reply),
         None => connections.lock().unwrap().push(stream),
     })
@@ -24,7 +25,8 @@ fn stalling_server(first_reply: Option<&'static [u8]>) -> String {
 fn a_timeout_names_its_stage() {
     let unreachable = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
     let _listener = swallow_connections(unreachable);
-    let silent = stalling_server(None);
+    let silent_server = stalling_server(None);
+    let silent = silent_server.url();
 
     for (url, reason) in [
         (format!("redis://{unreachable}"), "connection timed out"),
@@ -55,7 +57,8 @@ fn looking_for_the_cause_of_a_failure_does_not_extend_the_timeout() {
     ] {
         // On a busy machine, any single attempt can be late.
         let ends_in_time = (0..5).any(|_| {
-            let url = stalling_server(first_reply).replace("redis:", scheme);
+            let server = stalling_server(first_reply);
+            let url = server.url().replace("redis:", scheme);
             let mut run = Host::with_url(&url).client("run");
             let started_at = Instant::now();
             run.store.acquire(&run.claim, TRY, TIMEOUT).unwrap_err();

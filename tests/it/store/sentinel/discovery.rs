@@ -170,7 +170,8 @@ fn a_sentinel_may_have_the_password_of_the_master_or_none() {
 #[test]
 fn a_short_run_sends_no_more_to_the_master_than_to_a_single_server() {
     let server = Server::start();
-    let host = Host::with_url(&url_of_fakes(&[&Fake::naming(&server)]));
+    let sentinel = Fake::naming(&server);
+    let host = Host::with_url(&url_of_fakes(&[&sentinel]));
     let monitor = server.monitor();
 
     let mut run = host.client("run");

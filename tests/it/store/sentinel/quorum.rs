@@ -10,12 +10,9 @@ use crate::support::rights::needs;
 use crate::support::sentinel::{Fake, MASTER, Watched, url_of};
 use crate::support::{DONE, Host, Job};
 
-/// Three Sentinels that name these masters, behind a name that resolves to all three.
-fn sentinels_behind_one_name(
-    masters: [&Server; 3],
-    name_server: &NameServer,
-) -> ([Proxy; 3], String) {
-    let sentinels = Proxy::on_one_port(masters.map(|master| Fake::naming(master).address()));
+/// Puts three Sentinels behind a name that resolves to all three.
+fn sentinels_behind_one_name(fakes: &[Fake; 3], name_server: &NameServer) -> ([Proxy; 3], String) {
+    let sentinels = Proxy::on_one_port(fakes.each_ref().map(Fake::address));
     name_server.point_to_proxies(&sentinels);
 
     let port = sentinels[0].address().port();
@@ -36,7 +33,8 @@ fn each_address_of_a_name_has_a_vote() {
     let new = Server::start();
 
     for masters in [[&old, &new, &new], [&new, &old, &new], [&new, &new, &old]] {
-        let (_sentinels, url) = sentinels_behind_one_name(masters, &name_server);
+        let fakes = masters.map(Fake::naming);
+        let (_sentinels, url) = sentinels_behind_one_name(&fakes, &name_server);
 
         let job = Job::start(host.tasklock(&url, "--name job"));
 
@@ -54,7 +52,8 @@ fn a_job_that_is_cut_off_with_one_sentinel_is_stopped_even_if_the_name_drops_the
     let name_server = NameServer::start();
     let host = HostWithDns::with_resolv_conf(&name_server.line());
     let master = Server::start();
-    let (sentinels, url) = sentinels_behind_one_name([&master; 3], &name_server);
+    let fakes = [&master; 3].map(Fake::naming);
+    let (sentinels, url) = sentinels_behind_one_name(&fakes, &name_server);
     let job = Job::start(host.tasklock(&url, "--name job --ttl 6s"));
 
     name_server.point_to_proxies(&sentinels[..1]);

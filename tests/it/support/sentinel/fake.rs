@@ -1,17 +1,17 @@
 //! A Sentinel that names whatever master it is told to.
 
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::support::listener::Listener;
 use crate::support::redis::Server;
 use crate::support::wait_until;
 
-/// Its threads end with the test process.
 pub(crate) struct Fake {
-    address: SocketAddr,
+    listener: Listener,
     /// The host and the port of the master.
     master: Arc<Mutex<(String, u16)>>,
     asked_at: Arc<Mutex<Instant>>,
@@ -27,22 +27,20 @@ impl Fake {
     }
 
     pub(crate) fn naming_address(host: &str, port: u16) -> Fake {
-        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
-        let master = (host.to_owned(), port);
-        let fake = Fake {
-            address: listener.local_addr().unwrap(),
-            master: Arc::new(Mutex::new(master)),
-            asked_at: Arc::new(Mutex::new(Instant::now())),
-        };
-        let (master, asked_at) = (Arc::clone(&fake.master), Arc::clone(&fake.asked_at));
-        thread::spawn(move || {
-            for stream in listener.incoming().map_while(Result::ok) {
-                let (master, asked_at) = (Arc::clone(&master), Arc::clone(&asked_at));
-                // The client may close the connection at any time.
-                thread::spawn(move || drop(serve(stream, &master, &asked_at)));
-            }
+        let master = Arc::new(Mutex::new((host.to_owned(), port)));
+        let asked_at = Arc::new(Mutex::new(Instant::now()));
+
+        let shared = (Arc::clone(&master), Arc::clone(&asked_at));
+        let listener = Listener::start(move |stream| {
+            let (master, asked_at) = shared.clone();
+            // The client may close the connection at any time.
+            thread::spawn(move || drop(serve(stream, &master, &asked_at)));
         });
-        fake
+        Fake {
+            listener,
+            master,
+            asked_at,
+        }
     }
 
     /// Names another master from now on.
@@ -59,7 +57,7 @@ impl Fake {
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
-        self.address
+        self.listener.address()
     }
 }
 
