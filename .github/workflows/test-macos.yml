@@ -14,4 +14,4 @@ jobs:
       # The tests' scripts are written for dash, which is /bin/sh on Debian. On macOS, /bin/sh starts
       # the shell that this link names, by default bash 3.2.
       - run: sudo ln -sf /bin/dash /private/var/select/sh
-      - run: tests/run
+      - run: tests/run --all

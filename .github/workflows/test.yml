@@ -23,7 +23,7 @@ jobs:
       - uses: ./.github/actions/install-rust
       - name: Let other users create rootless containers
         run: sudo sysctl kernel.apparmor_restrict_unprivileged_userns=0
-      - run: sudo env PATH="$PATH" RUSTUP_HOME="$(rustup show home)" TESTS_REQUIRE_RIGHTS=1 tests/run --test it
+      - run: sudo env PATH="$PATH" RUSTUP_HOME="$(rustup show home)" TESTS_REQUIRE_RIGHTS=1 tests/run --all --test it
 
   minimum-rust:
     runs-on: ubuntu-24.04

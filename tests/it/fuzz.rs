@@ -184,6 +184,7 @@ proptest! {
     #![proptest_config(config())]
 
     #[test]
+    #[ignore = "slow"]
     fn any_arguments_give_a_result_or_a_clear_message(args in arguments()) {
         let host = Host::new(LockFiles);
 
@@ -195,6 +196,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn any_configuration_file_gives_settings_or_a_clear_message(lines in vec(mutated(CONFIG_LINES), 0..8)) {
         let scratch = Scratch::new();
         let file = scratch.write("config.toml", lines.join("\n"));
@@ -235,6 +237,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn an_incomplete_last_line_of_a_state_file_is_ignored(
         incomplete_line in vec(any::<u8>().prop_filter("a line break", |byte| *byte != b'\n'), 0..50),
     ) {
@@ -246,6 +249,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_damaged_state_file_is_readable_or_gives_an_error_that_names_it(
         damage in vec((any::<prop::sample::Index>(), any::<u8>()), 1..5),
     ) {
@@ -261,6 +265,7 @@ proptest! {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn any_reply_of_a_server_ends_in_a_result_or_a_clear_message(reply in mutated(REPLIES)) {
         // The server answers every request like a Lua script: with an array of its time and some JSON.
         let reply = format!("*2\r\n:1\r\n${}\r\n{reply}\r\n", reply.len());

@@ -6,6 +6,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use crate::docs::file;
+use crate::support::rights::needs_tools;
 use crate::support::{Cmd, Finished, Scratch};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -123,7 +124,9 @@ impl Repository {
 }
 
 #[test]
+#[ignore = "slow"]
 fn each_target_gets_its_own_tarball_with_notices_and_a_checksum() {
+    needs_tools!("shasum");
     let targets = [
         ("x86_64-unknown-linux-gnu", "x86_64-linux", "x86_64"),
         ("aarch64-unknown-linux-gnu", "aarch64-linux", "aarch64"),
@@ -164,6 +167,7 @@ fn each_target_gets_its_own_tarball_with_notices_and_a_checksum() {
 /// refused.
 #[test]
 fn the_tag_has_to_match_the_version() {
+    needs_tools!("shasum");
     let repository = Repository::new();
     repository.package("x86_64-unknown-linux-gnu");
 
@@ -224,7 +228,9 @@ fn a_release_without_files_is_not_published() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn cargo_binstall_finds_the_binary_for_each_target() {
+    needs_tools!("shasum");
     let manifest = fs::read_to_string(file("Cargo.toml")).unwrap();
     let repository = Repository::new();
 

@@ -145,6 +145,7 @@ fn a_habit_from_another_tool_gets_one_line_that_names_our_way() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_typo_leads_to_an_option_unless_that_option_is_hidden() {
     let host = Host::new(LockFiles);
 
@@ -187,6 +188,7 @@ fn releasing_the_lock_of_another_job_points_to_stop(#[values(LockFiles, Redis)] 
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_waiter_in_redis_shows_its_position() {
     let host = Host::new(Redis);
     let _holder = Job::start(host.tasklock("--name job"));

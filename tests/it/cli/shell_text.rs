@@ -5,7 +5,10 @@ use rstest::rstest;
 use crate::support::{Host, Job, LockFiles, Redis, Store};
 
 #[rstest]
-fn a_skipped_run_does_no_part_of_the_text(#[values(LockFiles, Redis)] store: Store) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn a_skipped_run_does_no_part_of_the_text(#[case] store: Store) {
     let host = Host::new(store);
     let run = |input| {
         let run = host.tasklock("--name dump -c").input(input);
@@ -43,6 +46,7 @@ fn the_text_runs_in_the_users_shell(#[case] shell: Option<&str>, #[case] expecte
 /// Arguments and assignments may be secret. If finding the program in the text of `-c` would take a
 /// real shell parser, the history names the shell instead.
 #[test]
+#[ignore = "slow"]
 fn the_history_shows_the_program_but_no_argument_or_assignment() {
     for (text, shown) in [
         ("./poll secret", "./poll"),

@@ -37,6 +37,7 @@ fn check_fails_once_the_run_has_lost_its_lock(#[values(LockFiles, Redis)] store:
 /// `--on-unavailable run` starts the command without a lock if Redis can't be reached. The run
 /// passes on the exit code of `check`, 79.
 #[test]
+#[ignore = "slow"]
 fn check_fails_in_a_run_that_started_without_the_lock() {
     let host = Host::with_url(NO_SERVER);
 
@@ -70,6 +71,7 @@ fn a_command_cannot_release_the_lock_of_its_own_run() {
 /// The run times its renewals by its own TTL, so a shorter lease would expire under the job.
 /// `refresh` succeeds, but leaves the hour in place.
 #[test]
+#[ignore = "slow"]
 fn a_command_cannot_shorten_the_lease_of_its_own_run() {
     let host = Host::new(Redis);
     let script = "tasklock refresh --ttl 5s && tasklock refresh && tasklock status --json job";

@@ -271,6 +271,7 @@ proptest! {
 
     /// Rendering never panics or prints a control character, and tables fit the screen's width.
     #[test]
+    #[ignore = "slow"]
     fn any_records_can_be_shown_on_any_screen(
         locks in vec(lock(), 1..3),
         max_width in option::of(prop_oneof![9 => 0..160_usize, 1 => any::<usize>()]),

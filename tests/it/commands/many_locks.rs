@@ -27,6 +27,7 @@ fn add_numbered_copies_of_job(host: &Host, total: usize) {
 #[case::summaries("list --json", 100)]
 #[case::with_hosts("list", 10)]
 #[case::with_runs("history", 10)]
+#[ignore = "slow"]
 fn locks_are_read_in_batches(#[case] args: &str, #[case] batch_size: usize) {
     let host = Host::new(Redis);
     run_job_exiting_with(&host, "job", 0);
@@ -72,6 +73,7 @@ fn all_unknown_names_share_one_search_for_similar_names() {
 /// A full history has 100 runs. `ulimit -d` makes tasklock fail if it loads all 40,000 at once.
 /// Both formats print a line for each lock, and the chart adds an axis.
 #[test]
+#[ignore = "slow"]
 fn the_full_history_of_400_locks_is_shown_with_14_mb_of_memory() {
     needs!(LinuxHost);
     let host = Host::new(Redis);
@@ -128,6 +130,7 @@ fn a_scan_continues_at_the_largest_cursor() {
 
 /// A whole scan of 150,000 keys takes 150 requests. The proxy delays each by 20 ms, as a distant server does.
 #[test]
+#[ignore = "slow"]
 fn only_a_listing_scans_all_keys_of_a_crowded_database() {
     let server = Server::start();
     let fill = "for key = 1, 150000 do redis.call('SET', key, '') end";

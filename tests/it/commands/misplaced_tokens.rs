@@ -55,6 +55,7 @@ fn the_subcommands_that_take_a_token_hide_it_in_the_place_of_a_name() {
 /// A token is the secret that releases a lock. `acquire` generates a random token unless `--token`
 /// chooses one.
 #[test]
+#[ignore = "slow"]
 fn the_other_subcommands_hide_a_token_in_the_place_of_a_name() {
     let host = Host::new(Redis);
     let random = acquire_token(&host, "job");

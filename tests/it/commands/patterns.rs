@@ -135,6 +135,7 @@ fn stop_and_forget_take_a_pattern_literally_if_a_lock_has_that_name(
 /// Otherwise, each of a thousand locks would wait for the whole timeout. `expect_error` accepts
 /// only a single message, which shows that no other lock was tried.
 #[test]
+#[ignore = "slow"]
 fn during_an_outage_a_change_to_many_locks_gives_up_after_the_first() {
     let host = Host::new(Redis);
     for lock in ["job-1", "job-2", "job-3"] {

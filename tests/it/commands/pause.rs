@@ -32,6 +32,7 @@ fn fill_history(host: &Host) {
 /// `pause --wait` exits with 0 once the holder is gone. It first sees a lease of an hour, and must
 /// not insist on that hour after the holder has shortened it.
 #[test]
+#[ignore = "slow"]
 fn a_shortened_lease_is_awaited_only_until_it_expires() {
     let host = Host::new(Redis);
     host.tasklock(ACQUIRE_FOR_AN_HOUR).run().expect_code(0);
@@ -48,6 +49,7 @@ fn a_shortened_lease_is_awaited_only_until_it_expires() {
 /// `pause --wait` waits for the current holder, and exits with 75 if time runs out. Repeating
 /// `acquire` with the same token must not look as if that holder had finished.
 #[test]
+#[ignore = "slow"]
 fn a_holder_that_repeats_acquire_is_still_awaited() {
     let host = Host::new(Redis);
     host.tasklock(ACQUIRE_FOR_AN_HOUR).run().expect_code(0);
@@ -86,6 +88,7 @@ fn forget_is_not_mistaken_for_a_data_loss() {
 /// If a holder vanishes without a record, its job may still be running, so `pause --wait` must not
 /// succeed. A full history could suggest that newer runs have merely pushed the record out.
 #[test]
+#[ignore = "slow"]
 fn a_full_history_does_not_hide_a_data_loss() {
     let host = Host::new(Redis);
     fill_history(&host);

@@ -11,6 +11,7 @@ use crate::support::{Host, LockFiles, Redis, Store, TASKLOCK};
 /// `release` normally records a success. `status --max-age` exits with 1 if there is no recent
 /// success.
 #[test]
+#[ignore = "slow"]
 fn releasing_an_expired_lease_records_no_success() {
     let host = Host::new(Redis);
     host.tasklock("acquire job --ttl 2s --token some-token")
@@ -150,6 +151,7 @@ fn after_a_stop_request_only_an_explicit_exit_code_records_a_success(
 /// `release` passes the exit code to the helper process that holds the lock for `acquire --while`,
 /// which records it once Redis is back.
 #[test]
+#[ignore = "slow"]
 fn the_outcome_of_a_script_is_recorded_despite_an_outage_longer_than_the_store_timeout() {
     let host = Host::new(Redis);
     let mut gate = host.work.gate("gate");

@@ -42,6 +42,7 @@ fn record_three_runs_with_a_skip_and_a_wait(host: &Host, lock: &str) {
 /// Without `--sort`, the locks are listed by name. A command that can't be started counts as a
 /// failure.
 #[rstest]
+#[ignore = "slow"]
 fn each_lock_is_summed_up_and_sort_puts_the_worst_first(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     for command in ["false", "true", "false", "./missing"] {
@@ -141,6 +142,7 @@ fn the_period_is_shorter_than_requested_if_the_history_is_full(
 
 /// The sparkline has one character for each run: `✗` for a failure, and `▇` for the longest run.
 #[rstest]
+#[ignore = "slow"]
 fn a_terminal_gets_a_sparkline_of_durations_that_marks_failures(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -173,6 +175,7 @@ fn an_empty_store_has_no_statistics(#[values(LockFiles, Redis)] store: Store) {
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn the_history_and_the_metrics_show_how_long_a_run_waited(
     #[values(LockFiles, Redis)] store: Store,
 ) {

@@ -11,6 +11,7 @@ use crate::support::{Host, Job, LockFiles, Redis, Store};
 
 /// `unlock` is another name for `stop`. A run that was stopped exits with 79.
 #[rstest]
+#[ignore = "slow"]
 fn stop_waits_until_the_holder_has_released_the_lock(
     #[values("stop", "unlock")] subcommand: &str,
     #[values(LockFiles, Redis)] store: Store,
@@ -54,6 +55,7 @@ fn freeze_between_requests(host: &Host, pid: i32) {
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn stop_succeeds_even_if_a_waiter_takes_over_before_it_sees_the_lock_free(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -206,6 +208,7 @@ fn only_force_frees_a_lock_that_another_program_holds(#[values(LockFiles, Redis)
 /// `--force` frees the lock at once, which would cut a job's cleanup short. After `acquire --ttl`,
 /// which hands out a token, there may be no process left to react to a stop request.
 #[test]
+#[ignore = "slow"]
 fn force_is_suggested_for_a_token_but_not_for_a_job_that_may_be_cleaning_up() {
     let host = Host::new(Redis);
     let _job = Job::start(host.tasklock("--name job"));
@@ -236,6 +239,7 @@ fn force_is_suggested_for_a_minimum_hold_and_ends_it(#[values(LockFiles, Redis)]
 
 /// Without a terminal to ask at, `stop` needs `-y`. It ignores `job-0`, which matches but is free.
 #[rstest]
+#[ignore = "slow"]
 fn stopping_by_pattern_needs_confirmation_and_affects_only_matching_holders(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -279,6 +283,7 @@ fn stopping_by_pattern_needs_confirmation_and_affects_only_matching_holders(
 /// `job-1` is a plain `SET NX` lock, whose holder can't be asked to stop. `stop` exits with 75
 /// because that lock stays held, and the stopped run exits with 79.
 #[test]
+#[ignore = "slow"]
 fn the_other_matches_are_stopped_even_if_one_holder_cannot_be() {
     let host = Host::new(Redis);
     host.redis()

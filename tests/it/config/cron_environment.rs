@@ -6,7 +6,7 @@ use rstest::rstest;
 
 use super::set_mode;
 use crate::support::container::Container;
-use crate::support::rights::needs;
+use crate::support::rights::{needs, needs_tools};
 use crate::support::{Host, LockFiles, NO_SERVER, OwnLock, TASKLOCK};
 
 /// Starts a container with `entrypoint`, and returns the output of a cron job of `user`.
@@ -35,6 +35,7 @@ fn a_cron_job_takes_the_store_but_not_the_ttl_from_its_container(
     #[case] source: &str,
 ) {
     needs!(Root, Namespaces);
+    needs_tools!("/usr/sbin/cron");
     let environment = "TASKLOCK_URL=local:/run TASKLOCK_KEY_PREFIX=p: TASKLOCK_TTL=5m";
     let entrypoint = format!("{environment} exec sh -c '{start_cron}'");
 
@@ -54,6 +55,7 @@ fn a_cron_job_takes_the_store_but_not_the_ttl_from_its_container(
 #[test]
 fn the_command_of_a_cron_job_inherits_the_store_and_time_zone_but_not_the_ttl() {
     needs!(Root, Namespaces);
+    needs_tools!("/usr/sbin/cron");
     let entrypoint = "TASKLOCK_URL=local:/run TASKLOCK_KEY_PREFIX=p: TASKLOCK_TTL=5m TZ=Asia/Tokyo \
         exec cron -f";
     let job = "tasklock --name a sh -c 'echo $TASKLOCK_URL $TASKLOCK_KEY_PREFIX $TASKLOCK_TTL $TZ'";
@@ -68,6 +70,7 @@ fn the_command_of_a_cron_job_inherits_the_store_and_time_zone_but_not_the_ttl() 
 #[test]
 fn an_option_variable_or_file_wins_over_the_store_of_the_container() {
     needs!(Root, Namespaces);
+    needs_tools!("/usr/sbin/cron");
     let job = "tasklock config --url local:/option; \
         TASKLOCK_URL=local:/variable tasklock config; \
         mkdir /etc/tasklock; echo 'url = \"local:/file\"' >/etc/tasklock/config.toml; \
@@ -87,6 +90,7 @@ fn an_option_variable_or_file_wins_over_the_store_of_the_container() {
 #[test]
 fn a_cron_job_uses_the_time_zone_of_cron_unless_it_sets_tz() {
     needs!(Root, Namespaces);
+    needs_tools!("/usr/sbin/cron");
     // `cut` removes the age, which changes between the calls.
     let show_start = "tasklock --url local:/run status a | grep started | cut -d '(' -f 1";
     let job = format!(
@@ -112,6 +116,7 @@ fn a_cron_job_uses_the_time_zone_of_cron_unless_it_sets_tz() {
 #[test]
 fn a_job_that_may_not_read_cron_s_environment_runs_with_a_warning() {
     needs!(Root, Namespaces);
+    needs_tools!("/usr/sbin/cron");
     let entrypoint = "TASKLOCK_URL=local:/run exec cron -f";
 
     let output = cron_job_output(entrypoint, "www-data", "tasklock --name a echo ran");

@@ -9,6 +9,7 @@ use rstest::rstest;
 
 use super::write_private;
 use crate::support::redis::Server;
+use crate::support::rights::needs_tools;
 use crate::support::tls::Certificates;
 use crate::support::{Cmd, Finished, Host, LockFiles, Redis, Scratch, wait_until};
 
@@ -307,7 +308,9 @@ fn an_error_names_both_the_invalid_file_and_the_line_that_refers_to_it(
 /// Each case changes the PEM files as an editor or copy and paste might. It has an expectation for
 /// the CA, the certificate and the key: `Ok`, or a fragment of the error message.
 #[test]
+#[ignore = "slow"]
 fn copied_certificates_and_keys_work_or_are_refused_with_the_reason() {
+    needs_tools!("openssl");
     let certificates = Certificates::new();
     let server = Server::with().tls(&certificates, "yes").start();
     let host = Host::with_url(&server.tls_url());
@@ -346,6 +349,7 @@ fn copied_certificates_and_keys_work_or_are_refused_with_the_reason() {
 
 /// `TASKLOCK_STORE_TIMEOUT` also limits how long tasklock waits for a FIFO.
 #[test]
+#[ignore = "slow"]
 fn huge_files_and_fifos_without_a_writer_are_refused() {
     let host = Host::with_url("rediss://127.0.0.1:1");
     let fifo = host.work.file("fifo");
@@ -372,6 +376,7 @@ fn huge_files_and_fifos_without_a_writer_are_refused() {
 
 /// `TASKLOCK_STORE_TIMEOUT` also limits how long tasklock waits for a FIFO.
 #[test]
+#[ignore = "slow"]
 fn a_fifo_whose_writer_never_finishes_is_refused() {
     let host = Host::new(LockFiles);
     // A gate is a FIFO that the test keeps open for writing.
@@ -386,6 +391,7 @@ fn a_fifo_whose_writer_never_finishes_is_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_fifo_with_a_late_writer_is_read() {
     let host = Host::new(LockFiles);
     let script = "mkfifo fifo

@@ -134,6 +134,7 @@ proptest! {
 
     /// The only control character in an error message is its final newline.
     #[test]
+    #[ignore = "slow"]
     fn any_file_is_accepted_or_refused_in_one_printable_line(
         bytes in vec(any::<u8>(), 0..50),
         // Section headers, assignments, other characters and newlines, in any order.

@@ -116,6 +116,7 @@ proptest! {
     /// Gives each option a URL with a password: as an argument, in the environment and in a file.
     /// The password must not reach the output, the report, the `notify` hook or the store.
     #[test]
+    #[ignore = "slow"]
     fn no_option_variable_or_key_reveals_a_password(urls in proptest::collection::vec(url(), 199)) {
         let mut urls = urls.iter().cycle();
         let files = Host::new(LockFiles);

@@ -48,6 +48,7 @@ fn expect_hidden(finished: &Finished, secret: &str, case: &str) {
 /// Passes intact and damaged copies of secret files to every option that takes a file. A parser's
 /// error message must not quote the content.
 #[test]
+#[ignore = "slow"]
 fn no_file_is_quoted_whatever_is_wrong_with_it() {
     let certificates = Certificates::new();
     let client = certificates.client();
@@ -92,6 +93,7 @@ fn no_file_is_quoted_whatever_is_wrong_with_it() {
 
 /// An easy mistake is `TASKLOCK_TLS_KEY="$(cat client.key)"`.
 #[test]
+#[ignore = "slow"]
 fn a_key_in_the_place_of_its_file_is_hidden() {
     let key = fs::read_to_string(&Certificates::new().client().key).unwrap();
     let secret = key.lines().nth(1).unwrap();

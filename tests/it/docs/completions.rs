@@ -8,7 +8,7 @@ use rstest::rstest;
 use tasklock::cli::topics::{ALIASES, SUBCOMMANDS};
 
 use super::{file, options_in_help, run_and_subcommands, text};
-use crate::support::rights::needs;
+use crate::support::rights::{needs, needs_tools};
 use crate::support::{Cmd, Host, LockFiles, PATIENCE, TASKLOCK, some_within};
 
 /// What is typed, and what a TAB makes of it. `fruit` is a program with completions of its own.
@@ -109,8 +109,10 @@ fn the_binary_prints_the_packaged_file_despite_broken_settings(
 #[case::bash("bash", BASH_SETUP)]
 #[case::zsh("zsh", ZSH_SETUP)]
 #[case::fish("fish", FISH_SETUP)]
+#[ignore = "slow"]
 fn a_dash_completes_to_every_option_in_the_help(#[case] shell: &str, #[case] setup: &str) {
     needs!(LinuxHost);
+    needs_tools!(shell);
     let lines = Vec::from_iter(run_and_subcommands().map(|name| format!("tasklock {name} -")));
 
     let candidates = candidates_for_each(shell, setup, &lines);
@@ -124,7 +126,9 @@ fn a_dash_completes_to_every_option_in_the_help(#[case] shell: &str, #[case] set
 /// `TYPED_AND_COMPLETED` pairs a partial command line with what TAB should make of it, both for
 /// tasklock's own arguments and for the command that it runs.
 #[test]
+#[ignore = "slow"]
 fn fish_completes_options_and_the_command() {
+    needs_tools!("fish");
     let lines = TYPED_AND_COMPLETED.map(|(typed, _)| format!("'{typed}'"));
 
     let candidates = candidates_for_each("fish", FISH_SETUP, &lines);
@@ -137,6 +141,7 @@ fn fish_completes_options_and_the_command() {
 
 #[test]
 fn fish_offers_subcommands_at_first_and_options_after_a_name() {
+    needs_tools!("fish");
     let lines = ["'tasklock '", "'tasklock --name x '"].map(str::to_owned);
 
     let candidates = candidates_for_each("fish", FISH_SETUP, &lines);
@@ -150,8 +155,10 @@ fn fish_offers_subcommands_at_first_and_options_after_a_name() {
 /// Types each partial command line at a terminal, presses TAB, and compares the result. The cases
 /// cover tasklock's own arguments and the command that it runs.
 #[test]
+#[ignore = "slow"]
 fn bash_completes_options_and_the_command() {
     needs!(LinuxHost);
+    needs_tools!("/usr/share/bash-completion/bash_completion");
     expect_tab_completes(
         &["bash", "--norc", "--noprofile", "-i"],
         BASH_SETUP,
@@ -162,6 +169,7 @@ fn bash_completes_options_and_the_command() {
 /// Each case has a typed line and what TAB makes of it. `zz-fruit-stand` is a program in the
 /// shell's working directory.
 #[test]
+#[ignore = "slow"]
 fn bash_completes_options_and_files_without_the_bash_completion_package() {
     let setup = BASH_SETUP.replace(". /usr/share/bash-completion/bash_completion", "");
     assert_ne!(setup, BASH_SETUP);
@@ -179,7 +187,9 @@ fn bash_completes_options_and_files_without_the_bash_completion_package() {
 /// Types each partial command line at a terminal, presses TAB, and compares the result. The cases
 /// cover tasklock's own arguments and the command that it runs.
 #[test]
+#[ignore = "slow"]
 fn zsh_completes_options_and_the_command() {
+    needs_tools!("zsh");
     expect_tab_completes(&["zsh", "-f", "-i"], ZSH_SETUP, &TYPED_AND_COMPLETED);
 }
 
@@ -201,10 +211,15 @@ fn prepare_shell(host: &Host, argv: &[&str], setup: &str) -> Cmd {
         host.work.path().display(),
         env::var("PATH").unwrap()
     );
+
+    // Without a UTF-8 locale, fish can't open a path with a non-ASCII letter, as the clone's may have.
+    let completions = host.work.file("completions");
+    symlink(file("completions"), &completions).unwrap();
+
     host.command(argv[0])
         .args(&argv[1..])
         .env("PATH", path)
-        .env("COMPLETIONS", file("completions"))
+        .env("COMPLETIONS", completions)
         .env("TERM", "dumb")
 }
 

@@ -51,6 +51,7 @@ fn a_step_is_stopped_if_a_trap_exits_in_the_middle_of_it() {
 /// `acquire --while` leaves the lock to a background process, the holder, which polls the script's
 /// children. An orphan that it never saw as a child may be unfinished work or an intended service.
 #[rstest]
+#[ignore = "slow"]
 fn a_step_that_the_holder_has_never_seen_keeps_the_lock_but_gets_no_signal(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -131,6 +132,7 @@ fn a_process_that_reuses_the_watched_pid_does_not_keep_the_lock() {
 /// can't learn the script's exit status, so the service looks just like a step of a script that was
 /// killed. As a compromise, the holder waits for `--kill-after` and sends no signal.
 #[test]
+#[ignore = "slow"]
 fn a_service_from_the_last_moment_of_a_script_keeps_the_lock_only_for_kill_after() {
     needs!(LinuxHost);
     let host = Host::new(LockFiles);

@@ -120,6 +120,7 @@ fn nohup_for_the_whole_job_does_not_spare_its_workers(#[case] command_line: &str
 #[case::success(0, true)]
 #[case::failure(1, true)]
 #[case::cancellation(130, false)]
+#[ignore = "slow"]
 fn a_signal_that_the_command_has_survived_only_cancels_earlier_work(
     #[case] code: i32,
     #[case] later_work_survives: bool,
@@ -144,6 +145,7 @@ fn a_signal_that_the_command_has_survived_only_cancels_earlier_work(
 /// Exit code 124 only suggests a cancellation, so tasklock waits up to `--kill-after` for the remaining
 /// processes, and doesn't signal them.
 #[rstest]
+#[ignore = "slow"]
 fn a_step_that_outlives_timeout_keeps_the_lock_and_gets_no_second_signal(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -168,8 +170,11 @@ fn a_step_that_outlives_timeout_keeps_the_lock_and_gets_no_second_signal(
 /// tasklock sees only exit code 143 (128 + SIGTERM), which doesn't prove a cancellation. It therefore
 /// waits up to `--kill-after` for the remaining processes, and doesn't signal them.
 #[rstest]
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
 fn a_step_whose_script_the_command_has_killed_keeps_the_lock_and_gets_no_signal(
-    #[values(LockFiles, Redis)] store: Store,
+    #[case] store: Store,
 ) {
     let host = Host::new(store);
     host.work
@@ -192,6 +197,7 @@ fn a_step_whose_script_the_command_has_killed_keeps_the_lock_and_gets_no_signal(
 /// Exit code 143 (128 + SIGTERM) only suggests a cancellation, so a remaining process may be unfinished
 /// work or an intended service.
 #[rstest]
+#[ignore = "slow"]
 fn after_exit_143_a_service_delays_the_release_by_kill_after_and_survives(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -212,6 +218,7 @@ fn after_exit_143_a_service_delays_the_release_by_kill_after_and_survives(
 /// Exit code 143 (128 + SIGTERM) suggests a cancellation, so tasklock waits up to `--kill-after` for
 /// remaining processes, unless they have a session of their own.
 #[rstest]
+#[ignore = "slow"]
 fn after_exit_143_a_daemon_does_not_delay_the_release(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let script = format!("setsid {START_SERVICE_AND_EXIT_143}");
@@ -233,6 +240,7 @@ fn after_exit_143_a_daemon_does_not_delay_the_release(#[values(LockFiles, Redis)
 #[case::sigterm(Some(SIGTERM))]
 #[case::sigint(Some(SIGINT))]
 #[case::unlock(None)]
+#[ignore = "slow"]
 fn a_signal_or_unlock_cuts_the_wait_for_a_service_short_and_spares_the_service(
     #[values(LockFiles, Redis)] store: Store,
     #[case] signal: Option<Signal>,
@@ -266,6 +274,7 @@ fn a_signal_or_unlock_cuts_the_wait_for_a_service_short_and_spares_the_service(
 #[case::accepted("141", "exit 141", true)]
 #[case::another_code("141", "exit 137", false)]
 #[case::killed_shell("137", "kill -KILL $$", false)]
+#[ignore = "slow"]
 fn a_success_code_under_c_is_not_a_death_by_a_signal(
     #[case] codes: &str,
     #[case] last_step: &str,

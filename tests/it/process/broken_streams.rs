@@ -77,6 +77,7 @@ fn the_command_dies_from_sigpipe_when_its_reader_exits() {
 /// `cat` fills a pipe that nobody reads, like a pager at its first page. tasklock's own messages go to
 /// that pipe too, and must not keep it from killing the job and exiting with 124 (timed out).
 #[test]
+#[ignore = "slow"]
 fn a_full_pipe_on_stderr_does_not_delay_max_runtime() {
     let host = Host::new(LockFiles);
     let _unread_fifo = host.work.gate("pipe");
@@ -95,6 +96,7 @@ fn a_full_pipe_on_stderr_does_not_delay_max_runtime() {
 /// `cat` fills a pipe that nobody reads. The debug log (`-vv`) goes to that pipe too, and must not
 /// block tasklock.
 #[test]
+#[ignore = "slow"]
 fn a_full_pipe_on_stderr_does_not_delay_a_signal() {
     let host = Host::new(LockFiles);
     let _unread_fifo = host.work.gate("pipe");

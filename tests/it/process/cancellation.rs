@@ -15,7 +15,7 @@ use crate::support::process::{
     self, alive, alive_in_shell, descendants, freeze, group, helpers_of, send, wait_for_end,
 };
 use crate::support::pty::{CTRL_C, Terminal};
-use crate::support::rights::{IS_PORTABLE, needs};
+use crate::support::rights::{IS_PORTABLE, needs, needs_tools};
 use crate::support::{Cmd, Host, LockFiles, Redis, Running, Store, wait_for_some};
 
 #[derive(Debug)]
@@ -84,8 +84,11 @@ fn a_foreground_step_in_another_session_keeps_the_lock(
 /// A command that dies from any signal counts as cancelled, so tasklock terminates its remaining
 /// processes and waits for them.
 #[rstest]
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
 fn the_step_of_a_script_that_is_killed_directly_gets_sigterm_and_keeps_the_lock(
-    #[values(LockFiles, Redis)] store: Store,
+    #[case] store: Store,
     #[values(SIGKILL, SIGQUIT)] signal: Signal,
 ) {
     let host = Host::new(store);
@@ -108,6 +111,7 @@ fn the_step_of_a_script_that_is_killed_directly_gets_sigterm_and_keeps_the_lock(
 
 /// The shell of `-c` outlives the script, and turns its death into exit code 137.
 #[test]
+#[ignore = "slow"]
 fn the_step_of_a_script_that_is_killed_under_c_gets_sigterm_and_keeps_the_lock() {
     let host = Host::new(LockFiles);
     host.work
@@ -127,7 +131,10 @@ fn the_step_of_a_script_that_is_killed_under_c_gets_sigterm_and_keeps_the_lock()
 
 /// timeout(1) passes the signal on to its whole process group, so tasklock must not send another.
 #[rstest]
-fn a_step_under_timeout_gets_sigterm_once(#[values(LockFiles, Redis)] store: Store) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn a_step_under_timeout_gets_sigterm_once(#[case] store: Store) {
     let host = Host::new(store);
     host.work
         .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
@@ -149,9 +156,10 @@ fn a_step_under_timeout_gets_sigterm_once(#[values(LockFiles, Redis)] store: Sto
 
 /// su(1) exits two seconds after a signal, even if processes remain in the session that it started.
 #[rstest]
-fn a_step_that_outlives_su_gets_sigterm_and_keeps_the_lock(
-    #[values(LockFiles, Redis)] store: Store,
-) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn a_step_that_outlives_su_gets_sigterm_and_keeps_the_lock(#[case] store: Store) {
     needs!(LinuxHost, Root);
     let host = Host::new(store);
     fs::set_permissions(host.work.path(), Permissions::from_mode(0o777)).unwrap();
@@ -174,7 +182,10 @@ fn a_step_that_outlives_su_gets_sigterm_and_keeps_the_lock(
 }
 
 #[rstest]
-fn a_suspended_step_is_resumed_so_that_it_can_clean_up(#[values(LockFiles, Redis)] store: Store) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn a_suspended_step_is_resumed_so_that_it_can_clean_up(#[case] store: Store) {
     let host = Host::new(store);
     // In the portable build (for macOS), the shell's exit orphans its process group. If that happens
     // before tasklock has resumed the subshell, the kernel resumes it with SIGHUP.
@@ -195,7 +206,10 @@ fn a_suspended_step_is_resumed_so_that_it_can_clean_up(#[values(LockFiles, Redis
 }
 
 #[rstest]
-fn a_step_that_ignores_sigterm_keeps_the_lock(#[values(LockFiles, Redis)] store: Store) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn a_step_that_ignores_sigterm_keeps_the_lock(#[case] store: Store) {
     let host = Host::new(store);
     let step = "trap '' TERM; echo $$ > pid
         until [ -e end ]; do sleep 0.02; done; echo finished > done";
@@ -214,7 +228,10 @@ fn a_step_that_ignores_sigterm_keeps_the_lock(#[values(LockFiles, Redis)] store:
 /// The first SIGTERM kills the script and leaves its step (a child process) running. tasklock forwards
 /// later signals to the step, and finally dies from the signal that killed the script.
 #[rstest]
-fn a_leftover_step_gets_each_further_signal_once(#[values(LockFiles, Redis)] store: Store) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn a_leftover_step_gets_each_further_signal_once(#[case] store: Store) {
     let host = Host::new(store);
     let run = host
         .tasklock("--name job")
@@ -242,6 +259,7 @@ fn a_leftover_step_gets_each_further_signal_once(#[values(LockFiles, Redis)] sto
 #[rstest]
 #[case::of_the_command("exec sh step", false)]
 #[case::of_a_leftover_step("sh step; true", true)]
+#[ignore = "slow"]
 fn a_cleanup_may_start_programs_and_outlast_kill_after(
     #[values(LockFiles, Redis)] store: Store,
     #[case] command: &str,
@@ -275,9 +293,10 @@ fn a_cleanup_may_start_programs_and_outlast_kill_after(
 /// At a terminal, the job shares its process group with `cat`, so tasklock must not signal the whole
 /// group.
 #[rstest]
-fn sigterm_at_a_terminal_reaches_the_step_but_not_the_rest_of_the_pipeline(
-    #[values(LockFiles, Redis)] store: Store,
-) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn sigterm_at_a_terminal_reaches_the_step_but_not_the_rest_of_the_pipeline(#[case] store: Store) {
     let host = Host::new(store);
     host.work
         .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
@@ -298,9 +317,10 @@ fn sigterm_at_a_terminal_reaches_the_step_but_not_the_rest_of_the_pipeline(
 }
 
 #[rstest]
-fn ctrl_c_kills_the_rest_of_the_pipeline_while_the_step_keeps_the_lock(
-    #[values(LockFiles, Redis)] store: Store,
-) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn ctrl_c_kills_the_rest_of_the_pipeline_while_the_step_keeps_the_lock(#[case] store: Store) {
     let host = Host::new(store);
     host.work
         .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
@@ -322,6 +342,7 @@ fn ctrl_c_kills_the_rest_of_the_pipeline_while_the_step_keeps_the_lock(
 /// SIGTERM kills the script but not its step, which tasklock then waits for. After a forwarded signal,
 /// `--kill-after` kills nothing, and only sets the time of the warning that the step is still running.
 #[test]
+#[ignore = "slow"]
 fn a_leftover_step_can_be_suspended_and_resumed() {
     let host = Host::new(LockFiles);
     // The step doesn't poll, because a shell that is starting a child doesn't show as stopped.
@@ -346,9 +367,10 @@ fn a_leftover_step_can_be_suspended_and_resumed() {
 /// A process that a script starts with `&` ignores SIGINT, and a shell can't trap an ignored signal.
 /// Ctrl-C therefore kills only the command, and tasklock has to terminate the rest of the job.
 #[rstest]
-fn after_ctrl_c_a_background_step_gets_sigterm_and_keeps_the_lock(
-    #[values(LockFiles, Redis)] store: Store,
-) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn after_ctrl_c_a_background_step_gets_sigterm_and_keeps_the_lock(#[case] store: Store) {
     let host = Host::new(store);
     host.work
         .write("background", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
@@ -389,8 +411,11 @@ fn ctrl_c_is_forwarded_to_a_leftover_step_in_another_process_group() {
 }
 
 #[rstest]
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
 fn a_calling_script_in_the_same_process_group_gets_no_signal(
-    #[values(LockFiles, Redis)] store: Store,
+    #[case] store: Store,
     #[values("", "--foreground")] options: &str,
 ) {
     let host = Host::new(store);
@@ -419,8 +444,11 @@ fn a_calling_script_in_the_same_process_group_gets_no_signal(
 /// If PID 1 exited together with the script, the kernel would kill the step in the middle of its work.
 /// PID 1 can't kill itself with the script's signal, so it exits with 128 plus the signal's number.
 #[rstest]
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
 fn as_pid_one_the_lock_is_held_until_the_step_has_finished(
-    #[values(LockFiles, Redis)] store: Store,
+    #[case] store: Store,
     #[values(SIGTERM, SIGINT, SIGHUP)] signal: Signal,
 ) {
     needs!(Namespaces);
@@ -456,6 +484,7 @@ fn start_and_cancel_script_whose_step_survives(host: &Host, run: Cmd) -> (Runnin
 /// A step that outlives its cancelled script keeps the lock, but the time limit (exit code 124) still
 /// applies.
 #[rstest]
+#[ignore = "slow"]
 fn max_runtime_kills_a_leftover_step(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let run = host.tasklock("--name job --max-runtime 3s --kill-after 100ms");
@@ -473,6 +502,7 @@ fn max_runtime_kills_a_leftover_step(#[values(LockFiles, Redis)] store: Store) {
 /// A step that outlives its cancelled script keeps the lock, and `--kill-after` only triggers a
 /// warning. `unlock`, another name for `stop`, does kill the step, and the stopped run exits with 79.
 #[rstest]
+#[ignore = "slow"]
 fn unlock_kills_a_leftover_step(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let run = host.tasklock("--name job --ttl 6s --kill-after 100ms");
@@ -490,6 +520,7 @@ fn unlock_kills_a_leftover_step(#[values(LockFiles, Redis)] store: Store) {
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn killing_tasklock_kills_a_leftover_step_before_the_next_run_starts(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -513,7 +544,9 @@ fn killing_tasklock_kills_a_leftover_step_before_the_next_run_starts(
 /// takes more than the second within which tasklock attributes an exit to SIGHUP, but the lock must
 /// still wait for the step.
 #[test]
+#[ignore = "slow"]
 fn the_step_of_a_zsh_script_keeps_the_lock_after_a_hangup() {
+    needs_tools!("zsh");
     let host = Host::new(LockFiles);
     let step = "trap 'sleep 3; echo finished > done; exit' HUP
         echo $$ > pid; while :; do sleep 0.02; done";

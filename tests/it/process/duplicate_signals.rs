@@ -11,7 +11,7 @@ use super::fixtures::{
     logged_signals, open_to_all_users, wait_for_logged_signals,
 };
 use crate::support::process::{self, Cgroup, descendants, guard_of, send};
-use crate::support::rights::needs;
+use crate::support::rights::{needs, needs_tools};
 use crate::support::{Host, LockFiles, Running, wait_until};
 
 /// Like [`WRITE_PID_AND_KEEP_LOGGING_SIGNALS`], but also logs two signals that arrive together, for
@@ -94,12 +94,14 @@ fn a_signal_from_timeout_reaches_the_command_once() {
 #[case::sigusr1(&["python3", "log.py"], SIGUSR1)]
 #[case::after_exec(&["sh", "-c", "exec python3 log.py"], SIGTERM)]
 #[case::in_a_script(&["sh", "-c", "trap : HUP INT QUIT TERM USR1; python3 log.py; exit"], SIGTERM)]
+#[ignore = "slow"]
 fn a_signal_from_systemd_to_each_process_reaches_the_program_once(
     #[case] command: &[&str],
     #[case] signal: Signal,
     #[values(false, true)] children_first: bool,
 ) {
     needs!(SignalSender);
+    needs_tools!("python3");
     expect_within_three_attempts(&[signal.as_str(), "SIGQUIT"], || {
         let host = Host::new(LockFiles);
         host.work
@@ -128,8 +130,10 @@ fn a_signal_from_systemd_to_each_process_reaches_the_program_once(
 #[rstest]
 #[case::as_the_command("exec sh leave-cgroup")]
 #[case::in_a_script("trap : TERM; sh leave-cgroup; exit")]
+#[ignore = "slow"]
 fn a_signal_from_systemd_is_forwarded_to_a_program_in_another_cgroup(#[case] script: &str) {
     needs!(Cgroups);
+    needs_tools!("python3");
     let host = Host::new(LockFiles);
     let cgroup = Cgroup::new().unwrap();
     host.work
@@ -156,8 +160,10 @@ fn a_signal_from_systemd_is_forwarded_to_a_program_in_another_cgroup(#[case] scr
 /// systemd signals each process of a service, so tasklock must not forward the signal too. It has to
 /// recognize systemd even if `hidepid` or `ProtectProc` hides the name of PID 1.
 #[test]
+#[ignore = "slow"]
 fn a_signal_from_a_hidden_systemd_reaches_the_command_once() {
     needs!(SignalSender, Root, Namespaces);
+    needs_tools!("python3");
     let as_nobody = AS_NOBODY.join(" ");
     let fake_systemd = format!(
         "mount -t proc -o hidepid=2 proc /proc
@@ -189,6 +195,7 @@ fn a_signal_from_a_hidden_systemd_reaches_the_command_once() {
 #[case::tasklock_first("kill $RUN; kill $GUARD")]
 #[case::short_lived_sender("/bin/kill $GUARD $RUN")]
 #[case::two_senders("/bin/kill $GUARD; kill $RUN")]
+#[ignore = "slow"]
 fn a_signal_to_both_tasklock_and_its_guard_reaches_the_command_once(#[case] kill: &str) {
     expect_within_three_attempts(&["TERM"], || {
         let host = Host::new(LockFiles);

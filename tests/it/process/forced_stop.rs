@@ -7,7 +7,7 @@ use rstest::rstest;
 
 use super::fixtures::NO_PROCESSES;
 use crate::support::process::{freeze, start_time};
-use crate::support::rights::needs;
+use crate::support::rights::{needs, needs_tools};
 use crate::support::{Host, LockFiles, Redis, Store, wait_until};
 
 /// A shell with children in its own process group, children in other sessions, and an orphan.
@@ -21,6 +21,7 @@ const TREE_OF_8_PROCESSES: &str = "
 #[rstest]
 #[case::that_obeys_sigterm("")]
 #[case::that_ignores_sigterm("trap '' TERM")]
+#[ignore = "slow"]
 fn max_runtime_kills_the_whole_process_tree(#[case] trap: &str) {
     let host = Host::new(LockFiles);
 
@@ -37,6 +38,7 @@ fn max_runtime_kills_the_whole_process_tree(#[case] trap: &str) {
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_lost_lock_kills_the_whole_process_tree(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let run = host
@@ -92,6 +94,7 @@ fn the_stop_signal_can_be_chosen() {
 #[rstest]
 #[case::that_handles_sigterm("echo cleaned up; exit 0", "cleaned up\n")]
 #[case::that_ignores_sigterm("", "")]
+#[ignore = "slow"]
 fn a_lost_lock_resumes_and_terminates_a_suspended_command(
     #[case] handler: &str,
     #[case] output: &str,
@@ -112,6 +115,7 @@ fn a_lost_lock_resumes_and_terminates_a_suspended_command(
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_command_that_forks_all_the_time_is_killed() {
     needs!(Subreaper);
     let host = Host::new(LockFiles);
@@ -136,6 +140,7 @@ fn a_command_that_forks_all_the_time_is_killed() {
 /// `unlock --force` takes the lock away, so tasklock stops the job, including its daemons, and exits
 /// with 79.
 #[test]
+#[ignore = "slow"]
 fn a_hundred_descendants_are_killed() {
     let host = Host::new(LockFiles);
     let script =
@@ -155,6 +160,7 @@ fn a_hundred_descendants_are_killed() {
 
 /// After `exec tasklock … > >(tee log)`, for example, tee is a child of tasklock but no part of the job.
 #[test]
+#[ignore = "slow"]
 fn children_that_tasklock_inherited_through_exec_are_not_killed() {
     let host = Host::new(LockFiles);
     let script = "sleep 1000 & echo $! > pid
@@ -171,6 +177,7 @@ fn children_that_tasklock_inherited_through_exec_are_not_killed() {
 /// `unlock` is another name for `stop`: tasklock sends SIGTERM, follows up with SIGKILL after
 /// `--kill-after`, and exits with 79.
 #[test]
+#[ignore = "slow"]
 fn a_signal_during_a_stop_is_forwarded_and_does_not_shorten_kill_after() {
     let host = Host::new(LockFiles);
     let script = "trap 'echo TERM' TERM; trap 'echo USR1' USR1
@@ -195,6 +202,7 @@ fn a_signal_during_a_stop_is_forwarded_and_does_not_shorten_kill_after() {
 #[test]
 fn a_job_is_stopped_even_if_its_input_is_on_a_file_server_that_hangs() {
     needs!(LinuxHost, Root, Namespaces, Fuse);
+    needs_tools!("python3");
     let host = Host::new(LockFiles);
     // The job mounts a FUSE file system that never answers, and makes that its standard input.
     let script = "

@@ -209,6 +209,7 @@ fn a_daemon_survives_the_run_even_if_the_guard_was_suspended() {
 /// tasklock looks up the job's processes in /proc. The pids in another namespace's /proc would lead it
 /// to unrelated processes.
 #[test]
+#[ignore = "slow"]
 fn no_bystander_is_killed_if_proc_belongs_to_another_pid_namespace() {
     needs!(Namespaces);
     let host = Host::new(LockFiles);

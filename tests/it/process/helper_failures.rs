@@ -153,6 +153,7 @@ fn an_error_in_the_event_loop_kills_the_job_unless_it_may_run_without_the_lock(
 
 /// The guard starts the command after the lock has been acquired, so the lease is already running.
 #[test]
+#[ignore = "slow"]
 fn the_lease_is_renewed_while_the_guard_hangs() {
     needs!(LinuxHost, Subreaper);
     let host = Host::new(Redis);
@@ -171,6 +172,7 @@ fn the_lease_is_renewed_while_the_guard_hangs() {
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_signal_cancels_a_run_whose_guard_hangs(#[values(LockFiles, Redis)] store: Store) {
     needs!(LinuxHost, Subreaper);
     let host = Host::new(store);

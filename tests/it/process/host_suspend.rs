@@ -63,6 +63,7 @@ fn leases_use_a_clock_that_counts_suspend() {
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_run_that_slept_through_its_lease_kills_the_command_when_it_wakes(
     #[values(false, true)] has_new_holder: bool,
 ) {

@@ -10,7 +10,7 @@ use rstest::rstest;
 
 use super::fixtures::{calling_script, parse_signal_mask, pending_signals, signal_mask};
 use crate::support::process::send;
-use crate::support::rights::{IS_PORTABLE, needs};
+use crate::support::rights::{IS_PORTABLE, needs, needs_tools};
 use crate::support::{Cmd, Finished, Host, Job, LockFiles, Redis, Store, wait_until};
 
 /// The mask of ignored signals in the output of `cat /proc/self/status`, without the signals that every
@@ -82,6 +82,7 @@ fn signals_that_the_caller_blocks_are_blocked_in_the_command() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn max_runtime_kills_a_command_that_inherited_a_blocked_sigterm() {
     needs!(LinuxHost);
     let host = Host::new(LockFiles);
@@ -186,6 +187,7 @@ fn the_command_inherits_the_standard_streams() {
 /// The command's parent is the guard, which was started before the wait and so missed the `renice`.
 #[test]
 fn the_command_inherits_a_renice_during_the_wait() {
+    needs_tools!("ps");
     let host = Host::new(LockFiles);
     let holder = Job::start(host.tasklock("--name job"));
     let waiter = host

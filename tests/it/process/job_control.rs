@@ -337,6 +337,7 @@ fn a_step_that_suspends_itself_only_after_fg_is_resumed() {
 /// Ctrl-Z suspends the job's daemons too. Here, `fg` comes after `--kill-after` has passed, so tasklock
 /// exits at once, but it must resume the daemon first.
 #[test]
+#[ignore = "slow"]
 fn a_daemon_is_resumed_even_if_the_run_is_over_by_then() {
     let host = Host::new(LockFiles);
     // Exit code 124 makes tasklock wait for the background sleep until --kill-after has passed.

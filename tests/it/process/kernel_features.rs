@@ -67,6 +67,7 @@ fn without_proc_children_the_step_of_a_cancelled_script_keeps_the_lock() {
 /// Some kernels don't list a process's children in /proc. `unlock` is another name for `stop`, and a
 /// stopped run exits with 79.
 #[test]
+#[ignore = "slow"]
 fn without_proc_children_unlock_stops_all_descendants() {
     needs!(LinuxHost);
     let host = Host::new(LockFiles);

@@ -12,6 +12,7 @@ use crate::support::rights::{IS_LINUX, Right, needs};
 use crate::support::{Host, Job, LockFiles, Redis, Store, TASKLOCK, wait_until};
 
 #[rstest]
+#[ignore = "slow"]
 fn no_process_of_the_job_outlives_tasklock_however_it_was_started(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -196,6 +197,7 @@ fn a_run_whose_binary_was_replaced_while_it_waited_still_has_its_guard(
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_guard_that_reaches_redis_late_does_not_free_the_lock_of_the_next_holder() {
     let host = Host::new(Redis);
     let proxy = Proxy::start(host.redis().address());
@@ -221,6 +223,7 @@ fn a_guard_that_reaches_redis_late_does_not_free_the_lock_of_the_next_holder() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_next_run_does_not_overlap_with_a_killed_command_that_is_slow_to_die() {
     let host = Host::new(LockFiles);
     let _gate = host.work.gate("gate");

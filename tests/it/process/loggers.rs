@@ -44,6 +44,7 @@ fn expect_rollback_with_complete_log(host: &Host, run: Running) {
 
 /// tasklock must spare `tee`, or the rollback would die from SIGPIPE as soon as it prints.
 #[rstest]
+#[ignore = "slow"]
 fn a_deployment_that_logs_through_tee_rolls_back_after_a_signal(
     #[values(LockFiles, Redis)] store: Store,
     #[values(SIGTERM, SIGINT, SIGHUP)] signal: Signal,
@@ -60,6 +61,7 @@ fn a_deployment_that_logs_through_tee_rolls_back_after_a_signal(
 /// `unlock`, another name for `stop`, makes tasklock send SIGTERM. It must spare `tee`, or the rollback
 /// would die from SIGPIPE as soon as it prints.
 #[rstest]
+#[ignore = "slow"]
 fn a_deployment_that_logs_through_tee_rolls_back_after_unlock(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -75,6 +77,7 @@ fn a_deployment_that_logs_through_tee_rolls_back_after_unlock(
 /// `--replace running` makes the holder send SIGTERM to its job. The holder must spare `tee`, or the
 /// rollback would die from SIGPIPE as soon as it prints.
 #[rstest]
+#[ignore = "slow"]
 fn a_deployment_that_logs_through_tee_rolls_back_before_its_replacement_starts(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -107,6 +110,7 @@ fn a_deployment_that_logs_through_tee_rolls_back_before_its_replacement_starts(
     "coproc cat >> log; exec >&\"${COPROC[1]}\" 2>&1; deploy_and_roll_back_on_signal"
 )]
 #[case::fifo("mkfifo pipe; tee -a log < pipe & exec > pipe 2>&1; deploy_and_roll_back_on_signal")]
+#[ignore = "slow"]
 fn a_deployment_rolls_back_however_it_logs(
     #[values(LockFiles, Redis)] store: Store,
     #[case] script: &str,
@@ -126,6 +130,7 @@ fn a_deployment_rolls_back_however_it_logs(
 /// A logger is spared so that the cleanup can print. Once nothing else is left, it gets only a moment
 /// to finish, not the whole of `--kill-after`.
 #[rstest]
+#[ignore = "slow"]
 fn a_logger_that_keeps_running_after_its_input_has_closed_is_terminated(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -147,9 +152,10 @@ fn a_logger_that_keeps_running_after_its_input_has_closed_is_terminated(
 /// By its pipes alone, the loop looks like a logger such as `tee`, which tasklock spares at first. That
 /// wrong guess may delay the step's SIGTERM, but must not release the lock early.
 #[rstest]
-fn a_loop_that_reads_from_a_pipe_keeps_the_lock_until_its_step_has_finished(
-    #[values(LockFiles, Redis)] store: Store,
-) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn a_loop_that_reads_from_a_pipe_keeps_the_lock_until_its_step_has_finished(#[case] store: Store) {
     let host = Host::new(store);
     host.work
         .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
@@ -169,6 +175,7 @@ fn a_loop_that_reads_from_a_pipe_keeps_the_lock_until_its_step_has_finished(
 /// A logger is spared at first so that the cleanup can print, but it must not outlive a timeout (exit
 /// code 124).
 #[rstest]
+#[ignore = "slow"]
 fn max_runtime_kills_a_logger_that_keeps_running(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let script = format!(
@@ -254,6 +261,7 @@ fn a_loop_is_terminated_even_if_a_daemon_keeps_its_input_open() {
 /// SIGHUP may only mean "reload". A job that carries on and succeeds wasn't cancelled, so its
 /// background processes are left alone.
 #[test]
+#[ignore = "slow"]
 fn a_background_logger_survives_if_the_job_carries_on_after_a_signal() {
     let host = Host::new(LockFiles);
     // A job has carried on if it outlives the signal by a second.

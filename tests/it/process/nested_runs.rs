@@ -80,6 +80,7 @@ fn a_suspended_inner_guard_still_frees_its_lock() {
 
 /// The outer guard gives the inner guard only a limited time to free the inner lock, and then kills it.
 #[test]
+#[ignore = "slow"]
 fn an_outage_of_the_inner_store_does_not_keep_the_outer_lock() {
     let host = Host::new(LockFiles);
     let inner_store = Server::start();

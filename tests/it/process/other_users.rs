@@ -15,6 +15,7 @@ use crate::support::{Host, LockFiles, Redis, Store, wait_until};
 /// tasklock runs as nobody, so it can't kill a command that has become root when `--max-runtime` is up
 /// (exit code 124).
 #[test]
+#[ignore = "slow"]
 fn a_process_that_cannot_be_killed_is_reported_and_keeps_the_lock() {
     needs!(LinuxHost, Root, SetuidPrograms);
     let host = Host::new(Redis);

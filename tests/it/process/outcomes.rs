@@ -59,6 +59,7 @@ fn a_trap_that_exits_cancels_the_job(
 /// A job that outlives SIGHUP or SIGQUIT by a second can still succeed, but SIGINT always cancels it.
 /// The remaining worker therefore gets SIGTERM, and keeps the lock until it exits.
 #[test]
+#[ignore = "slow"]
 fn a_slow_trap_that_exits_with_0_after_sigint_keeps_the_lock_for_its_worker() {
     let host = Host::new(LockFiles);
     host.work
@@ -131,6 +132,7 @@ fn sigterm_during_the_wait_for_leftovers_does_not_hide_a_crash() {
 #[case::sigquit(SIGQUIT, "", true)]
 #[case::sigint_with_nohup(SIGINT, "nohup", false)]
 #[case::sigint_with_setsid(SIGINT, "setsid", false)]
+#[ignore = "slow"]
 fn a_job_that_carries_on_after_a_signal_keeps_its_services(
     #[case] signal: Signal,
     #[case] launcher: &str,

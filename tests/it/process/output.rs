@@ -26,6 +26,7 @@ fn message_and_output(finished: &Finished) -> (&str, &str) {
 #[case::signal("-q", "kill -9 $$", "killed by KILL")]
 #[case::timeout("-q --max-runtime 0.5", "exec sleep 1000", "timed out")]
 #[case::without_a_guard("-q --on-lost continue", "exit 3", "exit 3")]
+#[ignore = "slow"]
 fn the_output_is_shown_in_order_if_the_command_fails(
     #[case] options: &str,
     #[case] failure: &str,
@@ -191,6 +192,7 @@ fn only_the_start_and_the_end_of_a_long_output_are_kept() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn unread_output_blocks_neither_the_job_nor_the_release_nor_sigterm() {
     needs!(LinuxHost);
     let host = Host::new(LockFiles);
@@ -222,6 +224,7 @@ fn unread_output_blocks_neither_the_job_nor_the_release_nor_sigterm() {
 /// The job leaves a background service that still has the captured output open. What the service has
 /// printed so far ("begun") is shown only if the job fails.
 #[rstest]
+#[ignore = "slow"]
 fn a_service_can_keep_printing_and_cron_does_not_wait_for_it(#[values(0, 3)] code: i32) {
     let host = Host::new(LockFiles);
     let mut gate = host.work.gate("gate");
@@ -286,6 +289,7 @@ fn the_output_is_shown_even_if_tasklock_is_killed(#[case] on_lost: &str, #[case]
 
 /// The service's output would bury the job's last line, which says why the job failed.
 #[test]
+#[ignore = "slow"]
 fn what_a_service_prints_after_a_failure_is_neither_shown_nor_recorded() {
     let host = Host::new(LockFiles);
     let script = "(sleep 0.3; while echo service; do sleep 0.1; done) & echo 'disk full'; exit 1";
@@ -374,6 +378,7 @@ fn a_full_disk_does_not_kill_a_command_whose_output_is_recorded() {
 
 /// Node.js makes the pipes that it shares with its children non-blocking.
 #[rstest]
+#[ignore = "slow"]
 fn a_slow_reader_of_a_non_blocking_pipe_gets_all_of_the_output(
     #[values("--output-on-failure", "--record-last-line")] option: &str,
 ) {

@@ -63,6 +63,7 @@ fn inherited_children_are_reaped_while_the_run_waits_for_its_lock() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_orphan_that_ignores_sigterm_does_not_keep_the_container_beyond_max_runtime() {
     needs!(Namespaces);
     let host = Host::new(LockFiles);
@@ -119,6 +120,7 @@ fn a_slow_logger_can_finish_before_the_container_exits() {
 /// Before tasklock exits as PID 1, it sends SIGTERM to the remaining processes and waits for them.
 /// Without a limit on that wait, this test would hang.
 #[test]
+#[ignore = "slow"]
 fn a_leftover_that_ignores_sigterm_keeps_the_container_only_for_kill_after() {
     needs!(Namespaces);
     let host = Host::new(LockFiles);

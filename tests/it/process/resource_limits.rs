@@ -26,6 +26,7 @@ fn limit_of_two_processes() -> Vec<String> {
 
 /// The job lowers tasklock's process limit, which counts threads too, after the lock has been acquired.
 #[rstest]
+#[ignore = "slow"]
 fn a_run_that_can_start_no_more_threads_keeps_renewing_its_lease(
     #[values(false, true)] uses_sentinel: bool,
 ) {
@@ -127,6 +128,7 @@ fn a_host_name_is_looked_up_even_if_there_is_no_room_for_a_thread() {
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn with_few_descriptors_the_command_runs_or_the_error_is_explained(
     #[values(LockFiles, Redis)] store: Store,
     #[values("", "--record-last-line")] options: &str,

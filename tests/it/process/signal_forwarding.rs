@@ -17,6 +17,7 @@ use crate::support::rights::{IS_PORTABLE, needs};
 use crate::support::{Cmd, Host, LockFiles, Redis, Running, wait_until};
 
 #[test]
+#[ignore = "slow"]
 fn each_signal_to_tasklock_or_its_process_group_reaches_the_command_once() {
     let host = Host::new(LockFiles);
     let run = host
@@ -89,6 +90,7 @@ fn a_resumed_run_renews_its_lease_at_once_and_forwards_sigcont() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_lease_is_renewed_while_only_the_command_is_suspended() {
     let host = Host::new(Redis);
     let monitor = host.redis().monitor();
@@ -197,6 +199,7 @@ fn signals_about_tasklock_itself_are_neither_forwarded_nor_fatal() {
 /// SIGKILL follows only if tasklock itself stops the job. Otherwise, the signal's sender decides how
 /// long to wait.
 #[test]
+#[ignore = "slow"]
 fn kill_after_does_not_apply_to_a_forwarded_signal() {
     let host = Host::new(LockFiles);
     let mut run = host
@@ -219,6 +222,7 @@ fn kill_after_does_not_apply_to_a_forwarded_signal() {
 
 /// Each SIGCONT makes tasklock read all of the job's processes.
 #[test]
+#[ignore = "slow"]
 fn a_flood_of_signals_does_not_keep_the_lease_from_being_renewed() {
     let host = Host::new(Redis);
     let monitor = host.redis().monitor();

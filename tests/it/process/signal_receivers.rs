@@ -16,6 +16,7 @@ use crate::support::{Host, LockFiles, Redis, Scratch, Store, wait_until};
 #[rstest]
 #[case::as_the_command("exec $PROGRAM", 3)]
 #[case::in_a_script("trap 'exit 7' TERM; $PROGRAM; exit 1", 7)]
+#[ignore = "slow"]
 fn the_worker_of_a_program_that_handles_sigterm_gets_no_signal(
     #[case] script: &str,
     #[case] script_code: i32,
@@ -57,6 +58,7 @@ fn the_worker_of_a_program_that_handles_sigterm_gets_no_signal(
 
 /// A shell runs a trap only after the program in its foreground has exited.
 #[rstest]
+#[ignore = "slow"]
 fn the_foreground_step_of_a_shell_gets_the_signal_so_that_the_trap_runs(
     #[values("sh", "bash")] shell: &str,
 ) {
@@ -91,9 +93,10 @@ fn the_foreground_step_of_a_shell_gets_the_signal_so_that_the_trap_runs(
 
 /// The cleanup may need that process, for example as a tunnel to the database.
 #[rstest]
-fn a_background_process_is_terminated_only_after_the_cleanup(
-    #[values(LockFiles, Redis)] store: Store,
-) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn a_background_process_is_terminated_only_after_the_cleanup(#[case] store: Store) {
     let host = Host::new(store);
     let script = "sleep 1000 & tunnel=$!
         trap 'sleep 0.1; kill -0 $tunnel && echo tunnel is up; exit 7' TERM

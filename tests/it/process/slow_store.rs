@@ -49,6 +49,7 @@ fn deliver_held_request(server: &Server, proxy: &Proxy) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_a_terminating_signal_cancels_a_run_that_waits_for_the_store() {
     needs!(LinuxHost);
     let (_server, proxy, host) = redis_behind_a_proxy();
@@ -75,6 +76,7 @@ fn only_a_terminating_signal_cancels_a_run_that_waits_for_the_store() {
 /// A run that finds its job already done requests the lock's status, so that its message can say who
 /// did the job.
 #[test]
+#[ignore = "slow"]
 fn a_signal_cancels_a_skipped_run_while_it_looks_up_who_did_the_job() {
     let (_server, proxy, host) = redis_behind_a_proxy();
     let once = host.tasklock("--name job --ttl 10m --store-timeout 20s --once-key a -- echo ran");
@@ -112,6 +114,7 @@ fn the_command_does_not_start_if_the_lock_is_granted_right_after_a_signal() {
 
 /// A cancelled run sends a release, in case its unanswered request for the lock is still granted.
 #[test]
+#[ignore = "slow"]
 fn a_cancelled_run_leaves_no_lock_if_the_server_runs_its_requests_late() {
     let (server, proxy, host) = redis_behind_a_proxy();
     let monitor = server.monitor();
@@ -132,6 +135,7 @@ fn a_cancelled_run_leaves_no_lock_if_the_server_runs_its_requests_late() {
 /// A cancelled run sends a release on a second connection. The release leaves a marker in Redis, which
 /// bars the delayed request from taking the lock.
 #[test]
+#[ignore = "slow"]
 fn a_cancelled_run_leaves_no_lock_if_its_release_overtakes_its_request() {
     let (server, proxy, host) = redis_behind_a_proxy();
     proxy.hold_requests(&ACQUIRE);
@@ -149,6 +153,7 @@ fn a_cancelled_run_leaves_no_lock_if_its_release_overtakes_its_request() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cancelled_run_releases_a_lock_whose_grant_it_never_received() {
     let (server, proxy, host) = redis_behind_a_proxy();
     proxy.set(Mode::SwallowReplies);
@@ -199,6 +204,7 @@ fn a_request_that_arrives_after_its_run_was_skipped_does_not_take_the_lock() {
 /// The store counts a lock's skipped runs. Each of these two runs must add one, however many requests
 /// it sends.
 #[test]
+#[ignore = "slow"]
 fn a_skipped_run_is_counted_once_however_slow_the_network_is() {
     let (server, proxy, host) = redis_behind_a_proxy();
     let _holder = Job::start(host.tasklock("--name job").url(&server.url()));

@@ -23,6 +23,7 @@ fn delays_across_startup(host: &Host, count: u32) -> Vec<Duration> {
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn sigterm_at_any_moment_of_the_start_leaves_no_process_and_no_lock(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -52,6 +53,7 @@ fn sigterm_at_any_moment_of_the_start_leaves_no_process_and_no_lock(
 
 /// For a longer search, set `KILLS` to the total number of runs on both stores, for example 400.
 #[rstest]
+#[ignore = "slow"]
 fn sigkill_at_any_moment_of_the_start_leaves_no_process(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let kills: u32 = env::var("KILLS").map_or(40, |text| text.parse().unwrap());
@@ -72,6 +74,7 @@ fn sigkill_at_any_moment_of_the_start_leaves_no_process(#[values(LockFiles, Redi
 }
 
 #[test]
+#[ignore = "slow"]
 fn ctrl_c_at_any_moment_of_the_start_cancels_the_run() {
     let host = Host::new(LockFiles);
     let started_at = Instant::now();
@@ -90,6 +93,7 @@ fn ctrl_c_at_any_moment_of_the_start_cancels_the_run() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_blocked_exec_delays_neither_renewals_nor_signals() {
     needs!(LinuxHost);
     let host = Host::new(Redis);

@@ -220,6 +220,7 @@ fn each_window_resize_reaches_the_command_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_terminal_settings_are_restored_after_tasklock_has_killed_the_command() {
     let host = Host::new(LockFiles);
     host.work

@@ -11,6 +11,7 @@ use crate::recipes::manual::yaml;
 use crate::recipes::shell::{bash, cron, crontab_command, hold, log_lines, run_bash, stub};
 use crate::recipes::transcript::{expect_terminal_transcript, shape};
 use crate::support::redis::Server;
+use crate::support::rights::needs_tools;
 use crate::support::{Host, Job, LockFiles, Redis, wait_until};
 
 /// The entry pipes `pg_dump` through gzip into a new file, and only a success renames that to
@@ -44,6 +45,7 @@ fn a_dump_that_fails_is_skipped_or_is_terminated_leaves_the_last_good_dump() {
 /// The entry is `tasklock --ok-if-done --once-since … backup.sh && curl URL`. Each run stands for a
 /// host.
 #[test]
+#[ignore = "slow"]
 fn with_ok_if_done_every_host_pings_after_the_backup_and_none_before() {
     let host = Host::new(Redis);
     let entry = crontab_command(include_str!("earlier_manuals/ping.crontab"));
@@ -139,6 +141,7 @@ fn only_the_primary_database_runs_the_backup() {
 /// It runs `import.sh`, which doesn't exist at first.
 #[test]
 fn a_report_tells_a_skipped_run_from_a_command_that_exits_with_75() {
+    needs_tools!("jq");
     let host = Host::new(Redis);
     let script = include_str!("earlier_manuals/report.txt");
 
@@ -175,6 +178,7 @@ fn a_command_with_two_locks_knows_its_outer_slot() {
 
 /// When `train.sh` exits, the recipe sends SIGTERM to its process group, and waits for that group.
 #[test]
+#[ignore = "slow"]
 fn a_gpu_slot_stays_taken_until_the_leftovers_of_a_crashed_job_have_exited() {
     let host = Host::new(Redis);
     let recipe = include_str!("earlier_manuals/gpu-cleanup.txt").replace("--slots 2", "--slots 1");
@@ -245,6 +249,7 @@ fn a_trap_passes_sigterm_on_to_a_background_job(#[values("bash", "dash")] shell:
 /// architecture.
 #[test]
 fn the_download_commands_install_a_release_only_if_its_checksum_matches() {
+    needs_tools!("curl", "python3", "shasum");
     let host = Host::new(LockFiles);
     let (_server, url) = serve_release(&host);
     let recipe =
@@ -304,6 +309,7 @@ fn a_second_run_names_the_holder_when_it_is_skipped_or_waits() {
 
 /// The transcript of `tasklock history backup` shows two successes, the holder and the skipped run.
 #[test]
+#[ignore = "slow"]
 fn history_shows_a_stuck_backup_and_stop_makes_way_for_a_new_one() {
     let host = Host::new(Redis);
     let backup_on = |hostname: &str| {
@@ -329,6 +335,7 @@ fn history_shows_a_stuck_backup_and_stop_makes_way_for_a_new_one() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_redis_user_with_an_earlier_acl_rule_can_pause_and_replace() {
     let rule = "tasklock on >secret resetchannels ~task_lock:* ~{task_lock:* &task_lock:* +@all \
                 -@dangerous +info +config|get +cluster|slots";

@@ -62,6 +62,7 @@ fn converted_entry() -> String {
 
 /// The entry has `--output-on-failure --max-runtime 2h`.
 #[test]
+#[ignore = "slow"]
 fn the_converted_entry_stops_a_hung_job_and_emails_its_output() {
     let host = Host::new(Redis);
     stub(&host, "backup.sh", "echo 1; exec sleep 1000");

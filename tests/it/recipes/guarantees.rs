@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use crate::recipes::manual::exact_blocks;
 use crate::recipes::shell::{run_bash, stub};
+use crate::support::rights::needs_tools;
 use crate::support::{Cmd, Host, Redis};
 
 /// The recipe updates the row unless it has a higher fence, and prints 1 if the write was accepted.
 #[test]
 fn the_database_accepts_a_repeated_fencing_token_but_not_an_older_one() {
+    needs_tools!("sqlite3");
     let [update, _] = exact_blocks("docs/guarantees.md", "The fencing token");
     let mut sql =
         "CREATE TABLE report (id, total, fence BIGINT); INSERT INTO report VALUES (1, 0, 0);\n"
@@ -46,6 +48,7 @@ fn the_check_passes_only_for_the_holder() {
 
 /// `check.sh` calls `tasklock check --store-timeout 30s`. The default timeout is five seconds.
 #[test]
+#[ignore = "slow"]
 fn the_check_waits_out_an_outage_that_exceeds_the_default_timeout() {
     let host = host_with_check_script();
     let mut gate = host.work.gate("gate");

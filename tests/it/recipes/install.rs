@@ -10,6 +10,7 @@ use crate::docs::{documents, file, text};
 use crate::packaging::Repository;
 use crate::recipes::manual::block;
 use crate::recipes::shell::{bash, cron_email, run_bash, stub};
+use crate::support::rights::needs_tools;
 use crate::support::{Cmd, Finished, Host, LockFiles, Redis, Running, Scratch, wait_for_some};
 
 /// The recipe copies cargo's binary to /usr/bin, because cron's `PATH` lacks ~/.cargo/bin.
@@ -83,6 +84,7 @@ fn the_package_commands_name_the_current_version() {
 
 #[test]
 fn the_packages_include_every_page_and_the_picture() {
+    needs_tools!("shasum");
     assert!(text("README.md").contains("](docs/screenshot.svg)"));
     for pattern in ["\"docs/*.md\"", "\"docs/*.svg\""] {
         let deb_and_rpm = text("Cargo.toml").matches(pattern).count();
@@ -147,10 +149,12 @@ fn run_ci_job(host: &Host, shell: &str, script: &str) -> Finished {
 #[rstest]
 #[case("x86_64", "bash")]
 #[case("aarch64", "sh")]
+#[ignore = "slow"]
 fn the_download_script_installs_the_right_binary_for_this_step_and_the_next(
     #[case] architecture: &str,
     #[case] shell: &str,
 ) {
+    needs_tools!("curl", "python3", "shasum");
     let host = Host::new(LockFiles);
     let (_server, url) = serve_release(&host);
     stub(&host, "uname", &format!("echo {architecture}"));
@@ -164,7 +168,9 @@ fn the_download_script_installs_the_right_binary_for_this_step_and_the_next(
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_download_script_fails_the_job_if_it_cannot_install_tasklock() {
+    needs_tools!("curl", "python3", "shasum");
     let host = Host::new(LockFiles);
     let (server, url) = serve_release(&host);
     stub(&host, "uname", "echo x86_64");

@@ -134,6 +134,7 @@ fn the_chart_matches_the_expected_output_of_the_history_tests() {
 
 /// Each mishap returns the messages that it has caused. `shape` masks numbers, times and hosts.
 #[test]
+#[ignore = "slow"]
 fn tasklock_prints_every_message_that_the_page_explains() {
     let mishaps = [
         failed_nights,
@@ -274,6 +275,7 @@ fn wrong_urls(host: &Host) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn logs_shows_the_failure_and_the_running_job() {
     let host = host_after_two_successful_backups();
     stub(

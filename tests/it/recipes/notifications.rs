@@ -12,7 +12,7 @@ use crate::recipes::transcript::{expect_transcript, shape};
 use crate::support::chat::Reply::{Disconnect, Status};
 use crate::support::chat::{Chat, Reply, Request};
 use crate::support::port::free_port;
-use crate::support::rights::needs;
+use crate::support::rights::{needs, needs_tools};
 use crate::support::{Cmd, Host, Job, Redis, wait_until};
 
 /// A name that would ping a channel, start a shell command, or make curl read a file.
@@ -78,6 +78,7 @@ fn fail_with_hostile_name_and_reason(host: &Host) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_failure_arrives_with_its_reason_although_the_service_refuses_and_disconnects() {
     let [config, shown] = blocks("docs/monitoring.md", "Notifications")
         .try_into()
@@ -106,6 +107,7 @@ fn a_failure_arrives_with_its_reason_although_the_service_refuses_and_disconnect
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_daily_check_of_0_10_reports_a_hung_job_and_a_job_that_never_ran() {
     // The chat server accepts the message only at the third attempt.
     let chat = Chat::https(&[Disconnect, Status(429)]);
@@ -223,7 +225,9 @@ fn an_email_has_the_message_as_its_subject_and_the_output_as_its_body() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_hook_for_teams_sends_the_message_as_plain_text_in_an_adaptive_card() {
+    needs_tools!("curl", "jq");
     let chat = Chat::http(&BUSY);
     let host = host_posting_to(&chat, &blocks("docs/monitoring.md", "Teams and Gotify")[0]);
 
@@ -246,7 +250,9 @@ fn the_hook_for_teams_sends_the_message_as_plain_text_in_an_adaptive_card() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_hook_for_gotify_sends_the_message_as_a_form_field() {
+    needs_tools!("curl");
     let chat = Chat::http(&BUSY);
     let host = host_posting_to(&chat, &blocks("docs/monitoring.md", "Teams and Gotify")[1]);
 
@@ -308,7 +314,9 @@ fn the_setup_of_the_readme_delivers_a_failure_with_its_output_to_a_real_ntfy() {
 /// The lock's name and the reason are the same text, so it appears twice. The service refuses the
 /// first two requests, which the script has to retry.
 #[test]
+#[ignore = "slow"]
 fn the_slack_script_of_0_9_sends_names_and_reasons_as_plain_text() {
+    needs_tools!("curl", "jq");
     let chat = Chat::http(&BUSY);
     let host = host_posting_to(&chat, "notify = '/usr/local/bin/send-alert'");
 
@@ -332,7 +340,9 @@ fn the_slack_script_of_0_9_sends_names_and_reasons_as_plain_text() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_ntfy_hook_of_0_9_sends_the_message_as_the_body() {
+    needs_tools!("curl");
     let chat = Chat::http(&BUSY);
     let host = host_posting_to(&chat, NTFY_CONFIG);
 
@@ -361,7 +371,9 @@ fn the_test_message_arrives_and_leaves_no_record() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_threshold_hook_of_0_10_waits_for_the_third_failure_but_reports_an_outage_at_once() {
+    needs_tools!("curl");
     let chat = Chat::http(&[]);
     let host = host_posting_to(&chat, include_str!("earlier_manuals/threshold.toml"));
 
@@ -380,7 +392,9 @@ fn the_threshold_hook_of_0_10_waits_for_the_third_failure_but_reports_an_outage_
 
 /// After it has delivered a message about an outage, the hook drops such messages for 15 minutes.
 #[test]
+#[ignore = "slow"]
 fn the_throttling_hook_of_0_10_reports_an_outage_once_and_other_problems_every_time() {
+    needs_tools!("curl");
     let chat = Chat::http(&[Status(200), Status(200), Status(403)]);
     let host = host_posting_to(&chat, include_str!("earlier_manuals/throttle.toml"));
 

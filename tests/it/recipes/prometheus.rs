@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::recipes::manual::exact_blocks;
 use crate::recipes::shell::{cron, crontab_command, stub};
+use crate::support::rights::needs_tools;
 use crate::support::{Host, LockFiles, NO_SERVER, Redis, Store};
 
 fn export_command() -> String {
@@ -46,6 +47,7 @@ fn expect_alerts(host: &Host, series: &[Value], alert: &str, expected: &[Value])
 
 #[rstest]
 fn the_exported_metrics_raise_an_alert_for_the_late_job(#[values(LockFiles, Redis)] store: Store) {
+    needs_tools!("promtool");
     let host = Host::new(store);
     host.tasklock("--name late --schedule 1h --late-after 1ms false")
         .run()
@@ -85,6 +87,7 @@ fn an_old_or_missing_file_raises_an_alert(
     #[case] modified_at: &str,
     #[case] labels: Option<Value>,
 ) {
+    needs_tools!("promtool");
     let name = format!("node_textfile_mtime_seconds{{file=\"{file}\"}}");
     let series = [json!({"series": name, "values": modified_at})];
 
@@ -97,6 +100,7 @@ fn an_old_or_missing_file_raises_an_alert(
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_failed_export_leaves_only_the_old_file() {
     let host = Host::with_url(NO_SERVER);
     host.work.write("locks.prom", "old");

@@ -73,6 +73,7 @@ fn expect_holder_and_waiter_survive(
 /// tasklock reads its files again when Redis rejects the password. `order` says whether the files or
 /// the server get the new password first.
 #[rstest]
+#[ignore = "slow"]
 fn a_holder_and_a_waiter_survive_a_new_password(
     #[values("--url-file url", "--config config.toml")] option: &str,
     #[values(Order::FilesFirst, Order::ServerFirst)] order: Order,
@@ -96,6 +97,7 @@ fn a_holder_and_a_waiter_survive_a_new_password(
 /// The server requires client certificates. `order` says whether the client's files or the server
 /// move to the new CA first.
 #[rstest]
+#[ignore = "slow"]
 fn a_holder_and_a_waiter_survive_certificates_from_a_new_ca(
     #[values(Order::FilesFirst, Order::ServerFirst)] order: Order,
 ) {
@@ -127,6 +129,7 @@ fn a_holder_and_a_waiter_survive_certificates_from_a_new_ca(
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_url_file_that_becomes_invalid_is_reported_and_the_old_password_stays_in_use() {
     let host = Host::with_server(Server::with().password("s3cret-old").start());
     write_password_files(&host, "s3cret-old");

@@ -69,6 +69,7 @@ fn a_run_excludes_a_plain_set_nx_lock_until_it_finishes() {
 /// After a successful step, `--step-of` keeps the lock reserved for the pipeline's next step, here
 /// for two seconds. Pausing and resuming the lock must not end that reservation early.
 #[test]
+#[ignore = "slow"]
 fn a_reservation_excludes_a_plain_set_nx_lock_even_after_a_pause() {
     let host = Host::new(Redis);
     let step = "--name job --step-of 4711 --keep 2s true";
@@ -107,6 +108,7 @@ fn names_key_prefixes_and_databases_separate_locks() {
 
 /// The guard is the helper process that would normally free the lock of a killed tasklock.
 #[test]
+#[ignore = "slow"]
 fn the_lease_expires_if_tasklock_and_its_guard_are_killed() {
     let host = Host::new(Redis);
     let job = Job::start(host.tasklock("--name job --ttl 4s"));

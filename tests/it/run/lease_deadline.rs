@@ -101,6 +101,7 @@ fn longest_stall(heartbeat: &Running) -> Duration {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_process_of_a_job_is_dead_before_its_lease_expires_in_an_outage() {
     for (ttl, jobs) in [(Duration::from_secs(5), 6), (Duration::from_secs(1), 3)] {
         // The guarantee only holds while tasklock gets CPU time, so measure how long the machine stalls.

@@ -19,6 +19,7 @@ const BEFORE_NEXT_RENEWAL: Duration = Duration::from_secs(8);
 
 /// A holder subscribes to a Pub/Sub channel, on which `stop` wakes it. A stopped run exits with 79.
 #[rstest]
+#[ignore = "slow"]
 fn a_stop_does_not_have_to_wait_for_the_next_renewal(
     #[values("--name job", "--name job --slots 2")] run: &str,
     #[values("stop job", "stop job --force")] stop: &str,
@@ -41,6 +42,7 @@ fn a_stop_does_not_have_to_wait_for_the_next_renewal(
 /// A holder listens on a Pub/Sub channel, so that `stop` reaches it before its next renewal. The
 /// restart also deletes the lock, which the holder takes back with a warning.
 #[test]
+#[ignore = "slow"]
 fn a_holder_that_was_disconnected_listens_again_at_once() {
     let host = Host::new(Redis);
     let proxy = Proxy::start(host.redis().address());
@@ -76,6 +78,7 @@ fn a_holder_that_was_disconnected_listens_again_at_once() {
 /// A holder listens for stop requests on a Pub/Sub channel, and has to subscribe again on each new
 /// connection. `listeners` counts the runs that are subscribed.
 #[test]
+#[ignore = "slow"]
 fn a_holder_listens_again_after_a_timeout_has_made_it_reconnect() {
     let host = Host::new(Redis);
     let server = host.redis();
@@ -102,6 +105,7 @@ fn a_holder_listens_again_after_a_timeout_has_made_it_reconnect() {
 #[case::proxy_only_passes_scripts("", Mode::OnlyScripts, "HELLO")]
 #[case::proxy_lacks_resp3("", Mode::OldProtocol, "HELLO")]
 #[case::proxy_ignores_subscribers("", Mode::OnlyMessages, "SUBSCRIBE")]
+#[ignore = "slow"]
 fn a_holder_that_cannot_listen_tries_once_and_keeps_renewing(
     #[case] login: &str,
     #[case] proxy_mode: Mode,
@@ -136,6 +140,7 @@ fn script_calls(server: &Server) -> u64 {
 
 /// A message on a holder's Pub/Sub channel makes it renew its lease, to see whether it has to stop.
 #[test]
+#[ignore = "slow"]
 fn a_flood_of_messages_causes_few_renewals() {
     let host = Host::new(Redis);
     let server = host.redis();
@@ -192,6 +197,7 @@ fn a_message_that_arrives_with_a_reply_causes_another_renewal() {
 /// The restart deletes all locks and Pub/Sub subscriptions. One renewal has to restore both, with
 /// about one new connection for each holder.
 #[test]
+#[ignore = "slow"]
 fn after_a_restart_500_holders_retake_their_locks_and_listen_with_few_reconnections() {
     const HOLDERS: usize = 500;
     const THREADS: usize = 20;

@@ -21,6 +21,7 @@ fn expect_thief_keeps_lock(server: &Server) {
 #[case::at_once(|_: &Server| {})]
 #[case::after_a_renewal(Server::wait_for_renewal)]
 #[case::after_a_stray_del(|server: &Server| { server.command(&["DEL", LOCK_KEY]); })]
+#[ignore = "slow"]
 fn a_lost_lock_stops_the_command(#[case] before_the_theft: fn(&Server)) {
     let host = Host::new(Redis);
     let job = Job::start(host.tasklock("--name job --ttl 12s"));
@@ -41,6 +42,7 @@ fn a_lost_lock_stops_the_command(#[case] before_the_theft: fn(&Server)) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn on_lost_continue_leaves_the_command_running_but_exits_with_79() {
     let host = Host::new(Redis);
     let mut job = Job::start(host.tasklock("--name job --ttl 12s --on-lost continue"));
@@ -55,6 +57,7 @@ fn on_lost_continue_leaves_the_command_running_but_exits_with_79() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_loss_that_only_the_release_discovers_is_reported() {
     let host = Host::new(Redis);
     let job = Job::start(host.tasklock("--name job --ttl 12s --log-format json"));

@@ -41,7 +41,10 @@ fn a_full_disk_is_reported_and_the_job_keeps_its_exit_code(
 }
 
 #[rstest]
-fn the_jobs_of_a_host_report_a_full_disk_once(#[values(LockFiles, Redis)] store: Store) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn the_jobs_of_a_host_report_a_full_disk_once(#[case] store: Store) {
     needs!(LinuxHost);
     let host = Host::new(store);
 

@@ -44,6 +44,7 @@ fn verbose_reports_the_acquisition_and_the_release() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn very_verbose_reports_renewals() {
     let host = Host::new(LockFiles);
 
@@ -54,6 +55,7 @@ fn very_verbose_reports_renewals() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn quiet_hides_that_a_run_waits_or_is_skipped() {
     let host = Host::new(LockFiles);
     let _holder = Job::start(host.tasklock("--name job"));
@@ -92,6 +94,7 @@ fn the_json_events_of_a_successful_run_have_the_fence_and_the_durations() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_json_event_for_a_timeout_has_the_limit() {
     let host = Host::new(LockFiles);
 
@@ -107,6 +110,7 @@ fn the_json_event_for_a_timeout_has_the_limit() {
 #[rstest]
 #[case::at_once("--wait 0", "held")]
 #[case::after_a_wait("--wait 0.1", "wait_over")]
+#[ignore = "slow"]
 fn the_json_event_for_a_skip_has_the_cause_and_the_holder(#[case] wait: &str, #[case] cause: &str) {
     let host = Host::new(LockFiles);
     let _holder = Job::start(host.tasklock("--name job --reason nightly --holder pod-7"));
@@ -124,6 +128,7 @@ fn the_json_event_for_a_skip_has_the_cause_and_the_holder(#[case] wait: &str, #[
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_error_before_the_command_starts_is_one_json_event() {
     let host = Host::new(LockFiles);
     let with_json_in_env = |args| host.tasklock(args).env("TASKLOCK_LOG_FORMAT", "json");

@@ -33,6 +33,7 @@ mod store_errors;
 mod tls;
 mod token_rotation;
 mod waiting;
+mod without_timers;
 
 /// The Redis key that exists while the lock `job` is held.
 const LOCK_KEY: &str = "task_lock:job";

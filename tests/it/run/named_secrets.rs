@@ -4,6 +4,7 @@
 
 use rstest::rstest;
 
+use crate::support::rights::needs_tools;
 use crate::support::rng::Rng;
 use crate::support::{Host, LockFiles, Redis, Store};
 
@@ -174,10 +175,14 @@ fn a_quoted_password_in_a_quoted_command_may_start_with_any_punctuation() {
 }
 
 #[rstest]
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
 fn a_script_that_traces_and_exports_its_env_file_shows_no_secret(
-    #[values(LockFiles, Redis)] store: Store,
+    #[case] store: Store,
     #[values("sh", "bash", "zsh")] shell: &str,
 ) {
+    needs_tools!(shell);
     let host = Host::new(store);
     host.work.write(
         "env",

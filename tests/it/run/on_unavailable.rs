@@ -11,6 +11,7 @@ use crate::support::{Host, Job, NO_SERVER, Redis, wait_until};
 /// `--on-unavailable run` starts the command without the lock, so the command must not see an outer
 /// run's values and take them for its own.
 #[test]
+#[ignore = "slow"]
 fn run_starts_the_command_without_a_fence_token_or_slot() {
     let url = format!("redis://127.0.0.1:{}", free_port());
     let host = Host::with_url(&url);
@@ -30,6 +31,7 @@ fn run_starts_the_command_without_a_fence_token_or_slot() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn run_does_not_report_the_runtime_of_the_command_as_waiting_time() {
     let host = Host::with_url(NO_SERVER);
     let run =
@@ -46,6 +48,7 @@ fn run_does_not_report_the_runtime_of_the_command_as_waiting_time() {
 
 /// `--on-unavailable run` starts the command without the lock. Such a `Job` has the fence 0.
 #[test]
+#[ignore = "slow"]
 fn run_gives_up_an_unconfirmed_lock_and_leaves_the_next_holder_alone() {
     let host = Host::new(Redis);
     // The server grants the lock, but the run never learns that.
@@ -66,6 +69,7 @@ fn run_gives_up_an_unconfirmed_lock_and_leaves_the_next_holder_alone() {
 #[rstest]
 #[case::default("", 75)]
 #[case::custom("-E 9", 9)]
+#[ignore = "slow"]
 fn skip_exits_with_the_code_of_a_skipped_run(#[case] option: &str, #[case] code: i32) {
     let host = Host::with_url(NO_SERVER);
     let args = format!("--name job --store-timeout 0.2 --on-unavailable skip {option} echo ran");

@@ -78,6 +78,7 @@ impl Lock for SimulatedLock<'_> {
 
 /// A unit test of the local store simulates the same year on lock files, in more time zones.
 #[test]
+#[ignore = "slow"]
 fn a_simulated_year_on_redis_has_one_backup_each_night_and_one_report_each_day() {
     needs!(LinuxHost);
     let clock = Clock::new();

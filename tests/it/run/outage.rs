@@ -37,6 +37,7 @@ fn in_parallel(mishaps: &[(&str, Mishap)], test: fn(Mishap)) {
 /// The proxy stands in for the fixed address of a managed service. The job may warn once about the
 /// failover, but has to keep its lock and its exit code.
 #[test]
+#[ignore = "slow"]
 fn a_job_follows_a_failover_behind_an_unchanged_address() {
     let replicate = |replica: &Server, primary: &Server| {
         let port = primary.address().port().to_string();
@@ -62,6 +63,7 @@ fn a_job_follows_a_failover_behind_an_unchanged_address() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_job_survives_a_short_outage_without_a_warning() {
     let outages: &[(&str, Mishap)] = &[
         ("the reply to a renewal is lost", |_, proxy| {
@@ -113,6 +115,7 @@ fn a_job_survives_a_short_outage_without_a_warning() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn slow_replies_cause_no_reconnection_while_the_lease_has_time_left() {
     let host = Host::new(Redis);
     let proxy = Proxy::start(host.redis().address());
@@ -128,6 +131,7 @@ fn slow_replies_cause_no_reconnection_while_the_lease_has_time_left() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_longer_outage_gives_a_warning_an_all_clear_and_the_result_of_the_job() {
     let host = Host::with_server(Server::with().persistent().start());
     let mut job = Job::start(host.tasklock("--name job --ttl 12s"));
@@ -147,6 +151,7 @@ fn a_longer_outage_gives_a_warning_an_all_clear_and_the_result_of_the_job() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_reconnection_leaks_no_file_descriptor_or_thread() {
     needs!(LinuxHost);
     let host = Host::new(Redis);
@@ -168,6 +173,7 @@ fn a_reconnection_leaks_no_file_descriptor_or_thread() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_job_takes_back_a_lock_that_the_server_has_lost_and_warns_once() {
     let losses: &[(&str, Mishap)] = &[
         ("the lock key is deleted", |server, _| {
@@ -229,6 +235,7 @@ fn evict_lock_key(server: &Server) {
 /// A waiter that finds that Redis has lost its data pauses the lock briefly instead of taking it,
 /// because the holders' jobs may still be running.
 #[rstest]
+#[ignore = "slow"]
 fn waiters_give_the_holders_time_to_take_back_a_lock_that_the_server_has_lost(
     #[values(1, 2)] slots: usize,
 ) {
@@ -266,6 +273,7 @@ fn waiters_give_the_holders_time_to_take_back_a_lock_that_the_server_has_lost(
 /// The holder and the waiter both listen on Pub/Sub channels. The waiter must let the holder take its
 /// lock back, so the waiter's command only starts once the holder's command has exited.
 #[test]
+#[ignore = "slow"]
 fn a_waiter_wakes_a_holder_whose_lock_was_deleted() {
     let host = Host::new(Redis);
     let mut holder = Job::start(host.tasklock("--name job"));
@@ -289,6 +297,7 @@ fn a_waiter_wakes_a_holder_whose_lock_was_deleted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn waiters_get_a_lock_that_the_server_has_lost_if_the_holder_is_dead() {
     let host = Host::new(Redis);
     let holder = Job::start(host.tasklock("--name job --ttl 12s"));

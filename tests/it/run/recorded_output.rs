@@ -18,7 +18,10 @@ fn last_line_in_history(host: &Host) -> String {
 }
 
 #[rstest]
-fn an_error_is_kept_if_buffered_output_follows_it(#[values(LockFiles, Redis)] store: Store) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn an_error_is_kept_if_buffered_output_follows_it(#[case] store: Store) {
     let host = Host::new(store);
 
     let logs = logs_after_recording(
@@ -118,6 +121,7 @@ fn a_job_that_drops_root_can_open_its_standard_streams() {
 
 /// The output of a failed job is saved beside the lock files, in a file whose name ends in `-failed`.
 #[test]
+#[ignore = "slow"]
 fn saved_output_leaves_half_of_a_small_disk_to_the_locks() {
     needs!(Root, Namespaces);
     let host = Host::new(LockFiles);

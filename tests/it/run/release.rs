@@ -15,6 +15,7 @@ use crate::support::script::{ACQUIRE, REFRESH, RELEASE};
 use crate::support::{Host, Job, Redis, process, wait_until};
 
 #[rstest]
+#[ignore = "slow"]
 fn a_release_whose_reply_is_lost_is_retried(#[values(Loss::Silent, Loss::Cut)] loss: Loss) {
     let host = Host::new(Redis);
     let proxy = Proxy::start(host.redis().address());
@@ -48,6 +49,7 @@ fn a_lock_stays_reserved_if_each_step_loses_a_reply(#[case] request: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_unanswered_renewal_does_not_block_the_release() {
     let host = Host::new(Redis);
     let proxy = Proxy::start(host.redis().address());
@@ -66,6 +68,7 @@ fn an_unanswered_renewal_does_not_block_the_release() {
 
 /// The server executes the run's requests after the run has exited, so it can't ask for a missing script.
 #[test]
+#[ignore = "slow"]
 fn a_run_that_gives_up_on_a_frozen_server_leaves_no_lock_behind() {
     let host = Host::new(Redis);
     // Let the server know the script that acquires a lock, but not the script that releases it.
@@ -87,6 +90,7 @@ fn a_run_that_gives_up_on_a_frozen_server_leaves_no_lock_behind() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_duration_of_a_job_does_not_include_a_slow_release() {
     let host = Host::new(Redis);
     let mut job = Job::start(host.tasklock("--name job --ttl 12s --print-failure"));
@@ -112,6 +116,7 @@ fn the_duration_of_a_job_does_not_include_a_slow_release() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_server_crash_during_the_release_does_not_make_the_job_run_twice() {
     let host = Host::with_server(Server::with().persistent().start());
     let proxy = Proxy::start(host.redis().address());
@@ -139,6 +144,7 @@ fn a_server_crash_during_the_release_does_not_make_the_job_run_twice() {
     "CONFIG SET requirepass s3cret"
 )]
 #[case::permission("NOPERM", &["ACL SETUSER default -hset"], "ACL SETUSER default +hset")]
+#[ignore = "slow"]
 fn a_success_is_recorded_once_redis_accepts_the_run_again(
     #[case] error: &str,
     #[case] revoke_access: &[&str],
@@ -166,6 +172,7 @@ fn a_success_is_recorded_once_redis_accepts_the_run_again(
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_failed_release_keeps_the_exit_code_and_warns_once() {
     let host = Host::new(Redis);
     let job = Job::start(host.tasklock("--name job --ttl 12s"));
@@ -183,6 +190,7 @@ fn a_failed_release_keeps_the_exit_code_and_warns_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn two_signals_cancel_the_attempts_to_release() {
     let host = Host::new(Redis);
     let proxy = Proxy::start(host.redis().address());
@@ -208,6 +216,7 @@ fn two_signals_cancel_the_attempts_to_release() {
 #[rstest]
 #[case::del(&["DEL", LOCK_KEY])]
 #[case::flushall(&["FLUSHALL"])]
+#[ignore = "slow"]
 fn a_key_that_vanishes_just_before_the_release_causes_no_warning(#[case] deletion: &[&str]) {
     let host = Host::new(Redis);
     let job = Job::start(host.tasklock("--name job --ttl 12s"));

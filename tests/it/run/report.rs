@@ -82,6 +82,7 @@ fn a_killed_command_is_reported_with_its_signal() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_timeout_is_reported_with_the_signal_and_the_duration() {
     let host = Host::new(LockFiles);
 
@@ -98,6 +99,7 @@ fn a_timeout_is_reported_with_the_signal_and_the_duration() {
 
 /// `-E` sets the exit code of a skipped run. The report names the store without the URL's password.
 #[test]
+#[ignore = "slow"]
 fn an_unreachable_store_is_the_outcome_or_the_cause_of_a_skip() {
     let host = Host::with_url(NO_SERVER);
     let run = |args| {

@@ -56,6 +56,7 @@ fn a_run_sends_two_scripts_and_a_skipped_run_sends_one(
 /// The round trips are the TCP handshake, AUTH together with SELECT, acquiring and releasing. TLS
 /// adds its own handshake.
 #[test]
+#[ignore = "slow"]
 fn a_run_takes_one_connection_and_four_round_trips_or_five_with_tls() {
     let certificates = Certificates::new();
     let host = Host::with_server(
@@ -169,6 +170,7 @@ fn a_server_that_has_forgotten_the_scripts_gets_their_text_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn renewals_reuse_the_first_connection() {
     let host = Host::new(Redis);
 

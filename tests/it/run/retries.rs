@@ -41,6 +41,7 @@ fn a_failed_run_says_whether_a_waiter_will_retry(
 #[case::retry_has_finished("", &["/bin/sh", "-c", "exit 0"], WILL_RETRY)]
 #[case::another_program("", &["/bin/echo"], NOBODY_RETRIES)]
 #[case::minimum_hold_outlasts_the_wait("--min-hold 1h", &["/bin/sh", "-c", "exit 0"], NOBODY_RETRIES)]
+#[ignore = "slow"]
 fn a_failed_run_says_whether_a_waiter_will_retry_even_if_its_release_is_repeated(
     #[case] options: &str,
     #[case] waiting_command: &[&str],

@@ -5,6 +5,7 @@ use rstest::rstest;
 use crate::support::{Host, LockFiles, Redis, Store, wait_until};
 
 #[rstest]
+#[ignore = "slow"]
 fn stats_counts_every_skip_in_the_period_and_times_only_the_successes(
     #[values(LockFiles, Redis)] store: Store,
 ) {

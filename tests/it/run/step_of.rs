@@ -108,6 +108,7 @@ fn a_finished_pipeline_can_be_rolled_back_to_repeatedly(#[values(LockFiles, Redi
 /// `pause --wait` blocks new runs at once, and then waits until the lock is free. After a successful
 /// `--step-of` run, the lock isn't free, but reserved for the pipeline's next step.
 #[rstest]
+#[ignore = "slow"]
 fn a_pause_waits_for_a_reservation(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let step = Job::start(host.tasklock("--name job --step-of 1"));
@@ -128,6 +129,7 @@ fn a_pause_waits_for_a_reservation(#[values(LockFiles, Redis)] store: Store) {
 /// A successful `--step-of` run leaves the lock reserved for the pipeline's next step. In the JSON,
 /// `participants` says what became of each host's latest request for the lock.
 #[rstest]
+#[ignore = "slow"]
 fn status_names_the_reservation_that_caused_a_skip(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     host.tasklock("--name job --step-of 4711 --holder ci@runner true")

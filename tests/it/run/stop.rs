@@ -10,6 +10,7 @@ use crate::support::{Host, Job, Redis, process, script};
 
 /// `unlock` is another name for `stop`. With `--force`, it doesn't wait for the holder to exit.
 #[test]
+#[ignore = "slow"]
 fn force_frees_the_lock_at_once_and_the_old_holder_leaves_the_new_holder_alone() {
     let host = Host::new(Redis);
     let old = Job::start(host.tasklock("--name job --ttl 1h"));
@@ -34,6 +35,7 @@ fn force_frees_the_lock_at_once_and_the_old_holder_leaves_the_new_holder_alone()
 /// `unlock` is another name for `stop`. A holder takes back a lock that has merely vanished, but not
 /// a lock that was freed by force.
 #[test]
+#[ignore = "slow"]
 fn force_stops_the_holder_even_if_nobody_else_takes_the_lock() {
     let host = Host::new(Redis);
     let job = Job::start(host.tasklock("--name job --ttl 12s"));
@@ -47,6 +49,7 @@ fn force_stops_the_holder_even_if_nobody_else_takes_the_lock() {
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_stop_that_is_retried_after_a_lost_reply_spares_the_next_holder(
     #[values("stop job", "stop job --force")] stop: &str,
 ) {

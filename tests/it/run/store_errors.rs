@@ -17,6 +17,7 @@ use crate::support::store::reply_and_close;
 use crate::support::{Host, Job, Redis, some_within, wait_for_some};
 
 #[test]
+#[ignore = "slow"]
 fn a_refused_connection_is_reported_even_with_quiet() {
     let url = format!("redis://127.0.0.1:{}", free_port());
     let host = Host::with_url(&url);
@@ -32,6 +33,7 @@ fn a_refused_connection_is_reported_even_with_quiet() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_silent_missing_or_read_only_server_is_unavailable() {
     let host = Host::new(Redis);
     let run = || host.tasklock("--name job --store-timeout 1s");
@@ -82,6 +84,7 @@ fn rejected_credentials_are_reported_without_waiting_and_without_the_password() 
 #[case::hset("~task_lock:* ~{task_lock:* +@all -hset")]
 #[case::all_keys("~other:* +@all")]
 #[case::state_keys("~task_lock:* +@all")]
+#[ignore = "slow"]
 fn a_missing_acl_permission_is_reported_and_leaves_no_lock(#[case] rules: &str) {
     let server = Server::with()
         .user(&format!("worker on >s3cret {rules}"))
@@ -132,6 +135,7 @@ fn an_impossible_database_or_path_is_a_configuration_error() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_error_in_a_lua_script_is_an_internal_error() {
     let reply = b"-ERR user_script:244: too many results to unpack\r\n";
     let server = Listener::start(|stream| reply_and_close(stream, reply));
@@ -148,6 +152,7 @@ fn an_error_in_a_lua_script_is_an_internal_error() {
 #[case::http(b"HTTP/1.1 400 Bad Request\r\n\r\n")]
 #[case::always_ok(b"+OK\r\n")]
 #[case::number(b":5\r\n")]
+#[ignore = "slow"]
 fn a_server_that_is_not_redis_is_a_configuration_error(#[case] reply: &'static [u8]) {
     let server = Listener::start(|stream| reply_and_close(stream, reply));
     let host = Host::with_url(&server.url());
@@ -199,6 +204,7 @@ fn an_endless_reply_does_not_exhaust_the_memory(
 
 /// A closed connection could also be mistaken for a server that expects TLS.
 #[test]
+#[ignore = "slow"]
 fn a_proxy_that_closes_the_connection_on_scripts_is_recognized() {
     let host = Host::new(Redis);
     let proxy = Proxy::start(host.redis().address());
@@ -293,6 +299,7 @@ fn a_request_for_the_lock_is_retried_if_its_reply_is_lost(
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_run_that_never_gets_a_reply_releases_the_lock_that_it_may_have_acquired() {
     let host = Host::new(Redis);
     let proxy = Proxy::start(host.redis().address());
@@ -320,6 +327,7 @@ fn a_run_that_never_gets_a_reply_releases_the_lock_that_it_may_have_acquired() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_short_wait_limits_the_store_timeout() {
     let host = Host::new(Redis);
     host.redis().freeze();

@@ -24,6 +24,7 @@ fn tls_host(name: &str, certificates: &Certificates) -> Host {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_job_renews_its_lease_after_reconnecting_with_tls() {
     let certificates = Certificates::new();
     let host = tls_host("127.0.0.1", &certificates);
@@ -108,6 +109,7 @@ fn without_alt_names_only_the_common_name_of_the_subject_can_name_the_server() {
 
 /// The server's certificate names its host only in the common name. A rejected certificate gives 78.
 #[test]
+#[ignore = "slow"]
 fn a_common_name_has_to_satisfy_the_name_constraints_of_every_ca() {
     let domain = |name: &str| vec![GeneralSubtree::DnsName(name.to_owned())];
     let email = |name: &str| vec![GeneralSubtree::Rfc822Name(name.to_owned())];
@@ -198,6 +200,7 @@ fn a_fatal_alert_from_the_server_is_explained(#[case] alert: u8, #[case] explana
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_scheme_that_does_not_suit_the_port_is_explained() {
     let certificates = Certificates::new();
     let host = tls_host("127.0.0.1", &certificates);

@@ -24,6 +24,7 @@ fn with_url_file(command: Cmd) -> Cmd {
 
 /// The token is a Redis password in the URL file. Issuing a new token revokes the old token.
 #[test]
+#[ignore = "slow"]
 fn a_run_that_has_never_logged_in_tries_the_new_token() {
     let host = Host::new(Redis);
     issue_token(&host, "first");

@@ -113,6 +113,7 @@ fn play_and_expect_no_broken_rule(text: &str) {
 /// no more jobs run than the lock allows. Any violation that `known-failures.txt` doesn't list fails
 /// the test.
 #[test]
+#[ignore = "slow"]
 fn random_scenarios_keep_the_rules() {
     needs!(Subreaper);
     let program = Program::new();

@@ -34,6 +34,7 @@ fn tasklock_that_misreads(pattern: &str, replacement: &str) -> Program {
 /// example, reading `--slots=2` as `--slots=3` lets three jobs run, which breaks rule 1 (mutual
 /// exclusion).
 #[test]
+#[ignore = "slow"]
 fn each_rule_notices_a_fault() {
     needs!(Subreaper);
     #[rustfmt::skip]
@@ -96,6 +97,7 @@ fn a_conclusive_failure_counts_even_if_no_replay_repeats_it(
 /// shouldn't have. The shrinker must remove every step and option that this failure doesn't need. The
 /// failure's kind names the store, the symptom and the remaining options.
 #[test]
+#[ignore = "slow"]
 fn a_failure_is_shrunk_to_steps_that_can_be_pasted() {
     needs!(Subreaper);
     let program = tasklock_that_misreads("--slots=1", "--slots=2");

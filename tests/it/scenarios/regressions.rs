@@ -9,6 +9,7 @@ use super::play_and_expect_no_broken_rule;
 /// the queue. `b` must stop `a` and start, without mistaking its own entry for an older waiter to
 /// replace.
 #[test]
+#[ignore = "slow"]
 fn a_run_whose_request_is_repeated_does_not_replace_itself() {
     play_and_expect_no_broken_rule(
         "on redis-with-short-leases
@@ -22,6 +23,7 @@ fn a_run_whose_request_is_repeated_does_not_replace_itself() {
 /// would. `a` and `b` hold the only two slots that `c` may use. `c` must still recognize them as its
 /// ancestors and exit, because waiting would be a deadlock.
 #[test]
+#[ignore = "slow"]
 fn a_reader_without_its_environment_does_not_wait_for_two_ancestors() {
     play_and_expect_no_broken_rule(
         "on redis
@@ -35,6 +37,7 @@ fn a_reader_without_its_environment_does_not_wait_for_two_ancestors() {
 /// higher number. Since `c` has no chance to start, it must leave `a` running and `b` waiting, despite
 /// `--replace`.
 #[test]
+#[ignore = "slow"]
 fn a_run_stops_nobody_if_a_higher_sequence_waits_ahead() {
     play_and_expect_no_broken_rule(
         "on lock-files
@@ -47,6 +50,7 @@ fn a_run_stops_nobody_if_a_higher_sequence_waits_ahead() {
 /// `--once-per` allows two attempts. `tasklock stop` stops the first (`a`), and `b` starts the second.
 /// `c` must replace `b` and start, instead of stopping `b` and then being skipped for lack of attempts.
 #[test]
+#[ignore = "slow"]
 fn a_run_that_replaces_the_last_attempt_of_a_period_gets_to_start() {
     play_and_expect_no_broken_rule(
         "on redis
@@ -60,6 +64,7 @@ fn a_run_that_replaces_the_last_attempt_of_a_period_gets_to_start() {
 /// The lock file of `a` is deleted, and `b` arrives at once (`&`), before `a` can restore it. `b` must
 /// be refused because of its lower build number, and `a` must keep running.
 #[test]
+#[ignore = "slow"]
 fn a_refused_run_does_not_stop_a_holder_whose_lock_file_was_deleted() {
     play_and_expect_no_broken_rule(
         "on lock-files
@@ -73,6 +78,7 @@ fn a_refused_run_does_not_stop_a_holder_whose_lock_file_was_deleted() {
 /// `d` arrives at once (`&`), before `b` can restore them. `d` must be skipped, and `b` must keep
 /// running.
 #[test]
+#[ignore = "slow"]
 fn the_first_holder_after_a_crash_keeps_its_lock_when_all_files_are_deleted() {
     play_and_expect_no_broken_rule(
         "on lock-files
@@ -87,6 +93,7 @@ fn the_first_holder_after_a_crash_keeps_its_lock_when_all_files_are_deleted() {
 /// The script `b` takes the lock with `tasklock acquire --while`, starts `g` in the background, and
 /// gets SIGTERM. `b` must exit, but `g` holds a slot of its own, so it may keep running.
 #[test]
+#[ignore = "slow"]
 fn a_background_run_outlives_its_script_under_its_own_slot() {
     play_and_expect_no_broken_rule(
         "on lock-files
@@ -100,6 +107,7 @@ fn a_background_run_outlives_its_script_under_its_own_slot() {
 /// `tasklock stop` therefore leads to SIGKILL, which also kills the helper that would free the slot of
 /// `f`. Both jobs must be gone, and `stop` must return once that slot's lease has expired.
 #[test]
+#[ignore = "slow"]
 fn stop_returns_when_the_lease_of_a_killed_nested_run_has_expired() {
     play_and_expect_no_broken_rule(
         "on redis-with-short-leases
@@ -115,6 +123,7 @@ fn stop_returns_when_the_lease_of_a_killed_nested_run_has_expired() {
 /// as in a host crash. The run `last` finds both crashes, and must report them. One notification that
 /// names either run is enough.
 #[test]
+#[ignore = "slow"]
 fn crashes_that_are_found_together_share_a_notification() {
     play_and_expect_no_broken_rule(
         "on lock-files
@@ -130,6 +139,7 @@ fn crashes_that_are_found_together_share_a_notification() {
 /// Build 2 (`d`) normally may neither replace nor follow build 3 (`b`). Deleting the lock's files loses
 /// the recorded number, so `d` is allowed to stop `b` and start. The two jobs still mustn't overlap.
 #[test]
+#[ignore = "slow"]
 fn sequence_numbers_start_afresh_when_all_files_are_deleted() {
     play_and_expect_no_broken_rule(
         "on lock-files
@@ -143,6 +153,7 @@ fn sequence_numbers_start_afresh_when_all_files_are_deleted() {
 /// running. The three waiters must keep waiting, so that `a` can take its lock back and no jobs
 /// overlap.
 #[test]
+#[ignore = "slow"]
 fn waiters_leave_the_lock_to_its_holder_after_a_restart_from_a_snapshot() {
     play_and_expect_no_broken_rule(
         "on redis-with-short-leases
@@ -157,6 +168,7 @@ fn waiters_leave_the_lock_to_its_holder_after_a_restart_from_a_snapshot() {
 /// Redis restarts empty. The holder `a` takes its slot back before the waiter `c` reconnects, and `b`
 /// comes last. `c` must leave the second slot to `b`.
 #[test]
+#[ignore = "slow"]
 fn a_waiter_leaves_a_slot_to_a_holder_that_is_slow_to_reconnect() {
     play_and_expect_no_broken_rule(
         "on redis
@@ -168,12 +180,14 @@ fn a_waiter_leaves_a_slot_to_a_holder_that_is_slow_to_reconnect() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_data_loss_with_a_slow_holder_may_erase_a_pause() {
     play_and_expect_no_broken_rule("on redis; run a; pause; lose-data a");
 }
 
 /// The job of `a` ignores SIGTERM and only then starts `b`, so `b` gets no signal and can succeed.
 #[test]
+#[ignore = "slow"]
 fn a_run_that_is_started_after_an_ignored_signal_is_not_cancelled() {
     play_and_expect_no_broken_rule(
         "on redis
@@ -186,6 +200,7 @@ fn a_run_that_is_started_after_an_ignored_signal_is_not_cancelled() {
 /// In the snapshot, the leases of both `a` and `b` have expired. `c` has seen only one of these holders,
 /// but must take neither slot.
 #[test]
+#[ignore = "slow"]
 fn a_waiter_leaves_a_semaphore_to_its_holders_after_a_restart_from_a_snapshot() {
     play_and_expect_no_broken_rule(
         "on redis-with-short-leases
@@ -199,6 +214,7 @@ fn a_waiter_leaves_a_semaphore_to_its_holders_after_a_restart_from_a_snapshot() 
 /// `a` takes its slot back after the data loss, which starts the recovery pause. `b` arrives during that
 /// pause (`&`), and must get the other slot afterwards instead of being skipped.
 #[test]
+#[ignore = "slow"]
 fn a_recovery_pause_does_not_skip_a_run_that_has_a_free_slot() {
     play_and_expect_no_broken_rule(
         "on redis
@@ -209,6 +225,7 @@ fn a_recovery_pause_does_not_skip_a_run_that_has_a_free_slot() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_recovery_pause_is_not_the_users_pause_that_was_lost() {
     play_and_expect_no_broken_rule("on redis; pause; run c --wait; lose-data; run d");
 }

@@ -20,6 +20,8 @@ mod sentinel;
 mod servers;
 mod tls_policies;
 
+pub(crate) use self::sentinel::sentinel_monitoring;
+
 /// The Redis keys of the lock `job`. `docs/formats.md` describes their contents.
 const LOCK_KEY: &str = "task_lock:job";
 const STATE_KEY: &str = "{task_lock:job}:state";

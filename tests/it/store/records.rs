@@ -32,6 +32,7 @@ fn read_state_file(host: &Host) -> Value {
 /// A slot's record is the JSON object in Redis that describes its holder. If the record is damaged,
 /// the holder writes it again with its next renewal, so that the job isn't stopped.
 #[rstest]
+#[ignore = "slow"]
 fn a_holder_keeps_its_slot_and_repairs_a_corrupt_record(#[values(0, 1)] slot: usize) {
     let host = Host::new(Redis);
     let expect_repair = |corrupt: &dyn Fn(Value) -> String| {
@@ -114,6 +115,7 @@ fn a_record_with_invalid_utf8_is_still_shown() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_huge_reason_or_server_error_is_truncated_in_messages() {
     let host = Host::new(Redis);
     let mut run = host.client("run");
@@ -395,6 +397,7 @@ fn oversized_records_in_redis_are_ignored() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_oversized_last_line_of_a_state_file_blocks_only_its_own_lock() {
     let host = Host::new(LockFiles);
     let large = format!(

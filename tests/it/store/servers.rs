@@ -136,6 +136,7 @@ fn server_without(commands: &[&str]) -> Server {
 #[case::nothing_disabled(&[], "all commands that tasklock uses are allowed")]
 #[case::subscribe(&["SUBSCRIBE"], "stopping a run takes longer")]
 #[case::wait_which_only_replicas_needs(&["WAIT"], "all commands that tasklock uses are allowed")]
+#[ignore = "slow"]
 fn a_server_works_without_optional_commands(#[case] disabled: &[&str], #[case] finding: &str) {
     let server = server_without(disabled);
     let endpoint = Endpoint::new(&server.url());
@@ -148,6 +149,7 @@ fn a_server_works_without_optional_commands(#[case] disabled: &[&str], #[case] f
 #[rstest]
 #[case::eval(&["EVAL", "EVALSHA"], "cannot store locks: ERR unknown command")]
 #[case::persist(&["PERSIST"], "cannot store locks: ERR")]
+#[ignore = "slow"]
 fn a_server_without_a_required_command_is_refused(
     #[case] disabled: &[&str],
     #[case] message: &str,
@@ -161,6 +163,7 @@ fn a_server_without_a_required_command_is_refused(
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_plain_url_may_name_one_node_of_a_cluster() {
     let cluster = Cluster::with(Builder::persistent);
     let endpoint = Endpoint::new(&cluster.nodes[0].url());
@@ -170,6 +173,7 @@ fn a_plain_url_may_name_one_node_of_a_cluster() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_single_node_cluster_works_through_a_tunnel() {
     // The node announces an address that cannot be reached from here.
     let server = healthy_server()
@@ -187,6 +191,7 @@ fn a_single_node_cluster_works_through_a_tunnel() {
 /// Like twemproxy, this proxy closes the connection after any command that isn't a script. Runs
 /// need only scripts, but `list` has to scan the keys.
 #[test]
+#[ignore = "slow"]
 fn a_proxy_that_only_passes_scripts_allows_runs_but_no_list() {
     let server = healthy_server().start();
     let proxy = Proxy::start(server.address());
@@ -200,6 +205,7 @@ fn a_proxy_that_only_passes_scripts_allows_runs_but_no_list() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_plain_url_that_names_a_sentinel_is_refused() {
     let master = healthy_server().start();
     let sentinel = sentinel_monitoring(master.address()).start();
@@ -210,6 +216,7 @@ fn a_plain_url_that_names_a_sentinel_is_refused() {
 
 /// `doctor` exits with 1 only because this master has no replica to fail over to.
 #[test]
+#[ignore = "slow"]
 fn sentinels_may_have_their_own_password() {
     let master = healthy_server().password("one").start();
     let sentinel = sentinel_monitoring(master.address())
@@ -224,6 +231,7 @@ fn sentinels_may_have_their_own_password() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_is_down_is_named() {
     let cluster = Cluster::with(Builder::persistent);
 
@@ -258,6 +266,7 @@ fn a_proxy_without_its_server_is_not_taken_for_tls() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn valkey_works_and_doctor_names_it() {
     let Some(valkey) = installed("valkey-server") else {
         return leave_out("valkey-server");
@@ -274,6 +283,7 @@ fn valkey_works_and_doctor_names_it() {
 #[rstest]
 #[case::all_permissions("~* &* +@all", 0, "")]
 #[case::default_of_redis_7("resetchannels ~* +@all", 1, "refused: publish, subscribe")]
+#[ignore = "slow"]
 fn an_acl_user_works_with_or_without_channels(
     #[case] rules: &str,
     #[case] doctor_code: i32,
@@ -289,6 +299,7 @@ fn an_acl_user_works_with_or_without_channels(
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_user_without_permissions_is_sent_to_doctor_which_prints_the_acl_rule() {
     let server = healthy_server().user("job on nopass").start();
     let endpoint = Endpoint::new(&server.url().replace("//", "//job@"));
@@ -304,6 +315,7 @@ fn a_user_without_permissions_is_sent_to_doctor_which_prints_the_acl_rule() {
 #[case::empty_password("redis://:@ADDRESS", "")]
 #[case::database_parameter("redis://ADDRESS?db=1", "/1 replies")]
 #[case::quoted("\"redis://ADDRESS\"", "")]
+#[ignore = "slow"]
 fn other_spellings_of_a_url_are_accepted(#[case] url: &str, #[case] finding: &str) {
     let server = healthy_server().start();
     let endpoint = Endpoint::new(&url.replace("ADDRESS", &server.address().to_string()));
@@ -315,6 +327,7 @@ fn other_spellings_of_a_url_are_accepted(#[case] url: &str, #[case] finding: &st
 #[rstest]
 #[case::protocol("?protocol=3", "\"protocol\": remove it")]
 #[case::timeout("?timeout=5", "use --store-timeout")]
+#[ignore = "slow"]
 fn url_parameters_of_other_clients_are_refused(#[case] query: &str, #[case] advice: &str) {
     let server = healthy_server().start();
     let endpoint = Endpoint::new(&(server.url() + query));
@@ -323,6 +336,7 @@ fn url_parameters_of_other_clients_are_refused(#[case] query: &str, #[case] advi
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_url_with_a_database_is_refused() {
     let cluster = cluster::shared();
     let node = &cluster.nodes[0];
@@ -348,6 +362,7 @@ fn a_cluster_url_with_a_database_is_refused() {
     "an environment variable in the URL was not expanded"
 )]
 #[case::empty("a", "", 77, "the password in the URL is empty")]
+#[ignore = "slow"]
 fn a_mistake_in_the_password_is_explained(
     #[case] password: &str,
     #[case] in_url: &str,
@@ -400,6 +415,7 @@ fn tls_server(files: &Scratch, certificate: &str) -> Builder {
 #[case::self_signed("self-signed", "self-signed.crt")]
 #[case::host_as_common_name("host-in-cn", "ca.crt")]
 #[case::no_host_name("no-host", "no-host.crt")]
+#[ignore = "slow"]
 fn a_certificate_is_accepted_if_it_is_pinned_or_issued_for_the_host(
     #[case] certificate: &str,
     #[case] trusted: &str,
@@ -418,6 +434,7 @@ fn a_certificate_is_accepted_if_it_is_pinned_or_issued_for_the_host(
 )]
 #[case::no_host_name("no-host", "names no host")]
 #[case::x509_v1("v1", "X.509 v1")]
+#[ignore = "slow"]
 fn a_certificate_that_cannot_be_verified_is_refused_with_the_reason(
     #[case] certificate: &str,
     #[case] reason: &str,
@@ -430,6 +447,7 @@ fn a_certificate_that_cannot_be_verified_is_refused_with_the_reason(
 }
 
 #[test]
+#[ignore = "slow"]
 fn tls_insecure_accepts_an_x509_v1_certificate_and_doctor_warns() {
     let files = fixed_certificates();
     let server = tls_server(&files, "v1").start();
@@ -442,6 +460,7 @@ fn tls_insecure_accepts_an_x509_v1_certificate_and_doctor_warns() {
 /// The client presents `v1.crt`, which is an X.509 v1 certificate. It trusts the server by naming
 /// the server's own certificate, `no-host.crt`, in `--tls-ca`.
 #[test]
+#[ignore = "slow"]
 fn a_client_certificate_may_be_x509_v1() {
     let files = fixed_certificates();
     let server = tls_server(&files, "no-host")
@@ -457,6 +476,7 @@ fn a_client_certificate_may_be_x509_v1() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn all_cluster_nodes_may_share_a_certificate_for_the_host_in_the_url() {
     // The nodes redirect to each other's IP addresses, which the certificate doesn't list.
     let certificates = Certificates::for_host("localhost");
@@ -469,6 +489,7 @@ fn all_cluster_nodes_may_share_a_certificate_for_the_host_in_the_url() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_server_with_only_obsolete_ciphers_is_refused() {
     let files = fixed_certificates();
     let server = tls_server(&files, "self-signed")

@@ -97,6 +97,7 @@ fn issue(origin: Origin, content: Content, host: &str) -> Certificates {
 #[case(SelfSignedAsCa, WrongCommonName, &[RedisWithTlsCa])]
 #[case(SelfSignedAsCa, OverruledCommonName, &[RedisWithTlsCa])]
 #[case(SelfSignedAsCa, Expired, &[])]
+#[ignore = "slow"]
 fn each_client_accepts_only_the_certificates_of_its_policy(
     #[case] origin: Origin,
     #[case] content: Content,

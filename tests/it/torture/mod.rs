@@ -191,6 +191,7 @@ fn from_environment(name: &str, default: u64) -> u64 {
 #[case::redis(TorturedStore::redis_with_tls_for_even_seeds)]
 #[case::sentinel(|_| TorturedStore::sentinel())]
 #[case::cluster(|_| TorturedStore::cluster())]
+#[ignore = "slow"]
 fn random_faults_cause_no_overlap_wrong_exit_code_or_leftover(
     #[case] start_store: fn(u64) -> TorturedStore,
 ) {

@@ -43,6 +43,7 @@ fn stored_name(outcome: RunOutcome) -> &'static str {
 /// variables, configuration keys, exit codes, JSON fields and metrics. An outcome says how a run
 /// finished.
 #[test]
+#[ignore = "slow"]
 fn every_released_name_still_exists_and_there_is_no_new_outcome() {
     // Use every feature, and collect the names that the program accepts or prints.
     let mut collector = NameCollector::new();

@@ -87,6 +87,7 @@ fn is_superset(new: &Value, old: &Value) -> bool {
 #[case::release_0_9("0.9", &["history", "status", "stats", "logs"])]
 #[case::release_0_10("0.10", &["history", "status", "stats", "logs"])]
 #[case::release_0_11("0.11", &["history", "status"])]
+#[ignore = "slow"]
 fn subcommands_print_everything_that_the_release_printed_about_its_records(
     #[case] release: &str,
     #[case] subcommands: &[&str],
@@ -118,6 +119,7 @@ fn subcommands_print_everything_that_the_release_printed_about_its_records(
 #[case::release_0_8("0.8", 3)]
 #[case::release_0_9("0.9", 2)]
 #[case::release_0_10("0.10", 2)]
+#[ignore = "slow"]
 fn a_new_failure_adds_to_the_recorded_failures_in_a_row(
     #[case] release: &str,
     #[case] recorded_failures: u32,
@@ -364,6 +366,7 @@ fn a_new_failure_replaces_the_output_that_0_9_has_saved(#[values(LockFiles, Redi
 
 /// In the fixture, `nightly` is done for 100 years, and `failing` has never succeeded.
 #[rstest]
+#[ignore = "slow"]
 fn a_lock_of_0_10_can_get_a_schedule(#[values(LockFiles, Redis)] store: Store) {
     let host = host_with_records_of("0.10", store);
     let run = |args: &str| {

@@ -10,6 +10,7 @@ use crate::support::{Cmd, Host, LockFiles, Redis, Store};
 /// When a script is killed, `acquire --while` stops its orphans, which PID 1 adopts. In a
 /// container, PID 1 also has children of its own, which must be left alone.
 #[rstest]
+#[ignore = "slow"]
 fn the_children_of_pid_1_are_not_mistaken_for_orphans_of_the_script(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -30,6 +31,7 @@ fn the_children_of_pid_1_are_not_mistaken_for_orphans_of_the_script(
 /// In a GitHub Actions job with `container:`, the steps aren't children of PID 1. `--while 1`
 /// therefore holds the lock for the whole container. `check` exits with 79 once it is lost.
 #[test]
+#[ignore = "slow"]
 fn a_lock_for_pid_1_covers_every_step_in_the_container() {
     needs!(HiddenProcesses, Root, Namespaces);
     let host = Host::new(Redis);
@@ -56,6 +58,7 @@ fn a_lock_for_pid_1_covers_every_step_in_the_container() {
 /// The kernel protects PID 1 from signals that it doesn't handle. tasklock can't stop this script,
 /// so releasing the lock would let two jobs overlap.
 #[rstest]
+#[ignore = "slow"]
 fn the_lock_stays_held_if_the_script_is_pid_1_and_survives_sigkill(
     #[values(LockFiles, Redis)] store: Store,
 ) {

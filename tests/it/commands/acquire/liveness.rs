@@ -11,7 +11,7 @@ use rstest::rstest;
 
 use super::start_until_ready;
 use crate::support::process::{has_ended, pid_one};
-use crate::support::rights::needs;
+use crate::support::rights::{needs, needs_tools};
 use crate::support::{Cmd, Host, LockFiles, Scratch, wait_until};
 
 /// The kernel truncates this name after 15 bytes, in the middle of a character.
@@ -41,10 +41,12 @@ fn open_to_all(directory: &Scratch) {
 #[rstest]
 #[case::name_that_is_not_utf8_in_proc(TRUNCATED_NAME, "echo ready; while :; do sleep 0.1; done")]
 #[case::main_thread_has_exited("threads.sh", EXIT_MAIN_THREAD)]
+#[ignore = "slow"]
 fn the_lock_is_held_until_the_process_has_really_exited(
     #[case] file_name: &str,
     #[case] work: &str,
 ) {
+    needs_tools!("python3");
     let host = Host::new(LockFiles);
     let text = format!("tasklock acquire job --while $$ || exit\n{work}");
     let script = start_until_ready(write_script(&host, file_name, &text));
@@ -77,6 +79,7 @@ fn a_script_whose_name_proc_truncates_can_release_the_lock_of_its_parent() {
 
 /// With `hidepid`, /proc hides a process that isn't dumpable, such as ssh-agent, from its own user.
 #[test]
+#[ignore = "slow"]
 fn a_process_that_proc_hides_keeps_its_lock() {
     needs!(Root, Namespaces);
     let host = Host::new(LockFiles);
@@ -99,6 +102,7 @@ fn a_process_that_proc_hides_keeps_its_lock() {
 /// `acquire --while PID` leaves a helper process that releases the lock when PID exits. Threads
 /// count towards the process limit, so here the helper has to manage without them.
 #[test]
+#[ignore = "slow"]
 fn the_lock_is_released_even_if_no_thread_can_be_started() {
     needs!(LinuxHost, Root);
     let host = Host::new(LockFiles);

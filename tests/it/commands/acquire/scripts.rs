@@ -9,7 +9,7 @@ use nix::sys::signal::Signal;
 use rstest::rstest;
 
 use super::{ACQUIRE_JOB_AND_SLEEP, bash, helper_pid, start_until_ready};
-use crate::support::rights::needs;
+use crate::support::rights::{needs, needs_tools};
 use crate::support::{Host, LockFiles, Redis, Store, process, wait_until};
 
 /// `acquire --while $$` leaves a helper process, `lock-holder`, that holds the lock for the script.
@@ -52,6 +52,7 @@ fn release_works_as_the_last_command_of_bash(#[values(LockFiles, Redis)] store: 
 /// If a script exits normally, `acquire --while` releases the lock and leaves the script's
 /// background processes running.
 #[rstest]
+#[ignore = "slow"]
 fn services_that_a_script_starts_outlive_its_lock(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let start_three_services = "tasklock acquire job --while $$ || exit
@@ -75,6 +76,7 @@ fn services_that_a_script_starts_outlive_its_lock(#[values(LockFiles, Redis)] st
 /// `acquire --while $$` leaves a helper process that holds the lock. It inherits the script's file
 /// descriptors, and has to close them.
 #[rstest]
+#[ignore = "slow"]
 fn the_helper_keeps_no_pipe_or_file_lock_of_the_script_open(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -166,6 +168,7 @@ fn the_helper_s_messages_appear_in_order_in_the_script_s_log(
 /// A holder takes its lock back if Redis has forgotten it, so `check` must not report a loss in the
 /// meantime. The test has both kinds of holder: a script with `acquire --while`, and a run.
 #[test]
+#[ignore = "slow"]
 fn check_succeeds_right_after_redis_restarts_without_its_data() {
     let host = Host::new(Redis);
     let mut script_gate = host.work.gate("script-gate");
@@ -247,9 +250,11 @@ fn killing_a_waiting_script_leaves_no_process_behind(#[values(LockFiles, Redis)]
 
 /// A CI runner starts the steps of a job in threads, which may exit before the steps do.
 #[rstest]
+#[ignore = "slow"]
 fn acquire_keeps_waiting_after_the_thread_that_started_it_has_exited(
     #[values(LockFiles, Redis)] store: Store,
 ) {
+    needs_tools!("python3");
     let host = Host::new(store);
     let _holder = start_until_ready(bash(&host, ACQUIRE_JOB_AND_SLEEP));
     let runner = "import os, subprocess, threading, time

@@ -15,6 +15,7 @@ use crate::support::{Host, LockFiles, Redis, Store, process, wait_until};
 #[rstest]
 #[case::bash("bash", "sleep 1000")]
 #[case::child_that_ignores_sigquit("sh", "bash -c 'sleep 1000; exit'")]
+#[ignore = "slow"]
 fn a_killed_script_loses_its_children_and_its_lock_without_waiting_for_kill_after(
     #[case] shell: &str,
     #[case] child: &str,
@@ -41,6 +42,7 @@ fn a_killed_script_loses_its_children_and_its_lock_without_waiting_for_kill_afte
 /// `acquire --while $$` holds the lock for the script, and stops the script like any other job if
 /// the lease can't be renewed.
 #[test]
+#[ignore = "slow"]
 fn during_an_outage_a_script_that_ignores_sigterm_is_killed_before_the_next_run() {
     let host = Host::new(Redis);
     let script = "tasklock acquire job --while $$ || exit
@@ -89,6 +91,7 @@ fn a_stop_request_sends_sigterm_to_the_script(
 #[rstest]
 #[case::without_traps("")]
 #[case::release_on_exit("trap 'exit 143' TERM; trap 'tasklock release job --exit-code $?' EXIT")]
+#[ignore = "slow"]
 fn a_stopped_script_keeps_its_lock_until_its_background_jobs_have_cleaned_up(
     #[case] traps: &str,
     #[values(LockFiles, Redis)] store: Store,
@@ -113,6 +116,7 @@ fn a_stopped_script_keeps_its_lock_until_its_background_jobs_have_cleaned_up(
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn max_runtime_stops_the_script(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let script = "tasklock acquire job --while $$ --max-runtime 1s || exit; sleep 1000; exit";

@@ -137,6 +137,7 @@ fn a_token_can_repeat_acquire_until_it_is_released() {
 /// A released token can't be used again, but a skipped request or an expired wait must not use it
 /// up.
 #[test]
+#[ignore = "slow"]
 fn a_token_can_be_tried_again_until_it_gets_the_lock() {
     let host = Host::new(Redis);
     host.tasklock("acquire job --ttl 5m --token the-holder")
@@ -163,6 +164,7 @@ fn a_token_can_be_tried_again_until_it_gets_the_lock() {
 /// A failed `acquire` undoes its own grant. If it only repeats an earlier `acquire`, the script may
 /// still be relying on the lock.
 #[test]
+#[ignore = "slow"]
 fn a_failed_acquire_frees_the_lock_only_if_the_token_did_not_hold_it_before() {
     let host = Host::new(Redis);
     let acquire = "acquire job --ttl 5m --token some-token";
@@ -215,6 +217,7 @@ fn a_release_before_acquire_does_not_use_up_the_token() {
 /// Nothing renews the lease of `acquire --ttl` by itself. 79 means that the token has lost the
 /// lock.
 #[test]
+#[ignore = "slow"]
 fn an_expired_lease_can_be_neither_renewed_nor_released() {
     let host = Host::new(Redis);
     host.tasklock("acquire job --ttl 1s --token some-token")
@@ -276,6 +279,7 @@ fn a_lock_whose_token_cannot_be_printed_is_released() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sigterm_cancels_a_wait_without_delaying_the_next_waiter() {
     let host = Host::new(Redis);
     host.tasklock("acquire job --ttl 5m --token the-holder")
@@ -329,6 +333,7 @@ fn a_request_whose_reply_is_lost_is_repeated() {
 /// 64 is a usage error, 69 an unreachable store, 78 a configuration error, and 79 a lock that the
 /// caller doesn't hold. Tokens need Redis, because a lock file needs a process that keeps it open.
 #[test]
+#[ignore = "slow"]
 fn an_impossible_request_is_refused_in_one_line() {
     let host = Host::new(Redis);
 

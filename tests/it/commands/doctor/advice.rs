@@ -40,6 +40,7 @@ fn follow(advice: &str, server: &Server) {
 /// The server fails both checks at first. It restarts with only the settings that the advice has
 /// made permanent. A server `in_container` has no configuration file that it could rewrite.
 #[rstest]
+#[ignore = "slow"]
 fn the_advice_on_a_setting_outlasts_a_crash_and_loses_no_data(
     #[values("persistence", "eviction")] check: &str,
     #[values(Server::with(), Server::with().in_container())] builder: Builder,

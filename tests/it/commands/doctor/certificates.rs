@@ -12,6 +12,7 @@ use crate::support::tls::Certificates;
 
 /// A lock may be on any node, so `doctor` has to check more than the node in the URL.
 #[test]
+#[ignore = "slow"]
 fn an_untrusted_certificate_on_any_node_of_a_cluster_is_an_error() {
     let certificates = Certificates::new();
     let cluster = Cluster::with(|node| node.persistent().tls_node(&certificates));

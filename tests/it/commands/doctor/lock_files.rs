@@ -42,6 +42,7 @@ fn a_directory_in_memory_is_ok_but_gets_advice_about_reboots() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_file_system_without_flock_is_an_error() {
     needs!(LinuxHost);
     let host = Host::new(LockFiles);

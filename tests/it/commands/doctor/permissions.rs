@@ -10,6 +10,7 @@ use crate::support::{Host, Job};
 
 /// The ACL rule for the user `tasklock` is read from docs/redis.md, and gets the password "secret".
 #[test]
+#[ignore = "slow"]
 fn the_documented_acl_user_passes_doctor_and_can_run_wait_and_stop() {
     let server = Server::with()
         .persistent()
@@ -49,6 +50,7 @@ fn the_acl_rules_of_earlier_versions_get_no_warning(#[case] extra_rules: &str) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_failover_time_of_a_cluster_is_unknown_to_a_user_without_config() {
     let cluster = Cluster::with(|node| node.persistent().user("job on nopass ~* &* +@all -config"));
 

@@ -24,6 +24,7 @@ fn replica_of(master: &Server, builder: Builder) -> Server {
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_default_ttl_outlasts_the_failover_of_a_cluster() {
     let report = doctor(&cluster::shared().url(), "--json");
 
@@ -33,6 +34,7 @@ fn the_default_ttl_outlasts_the_failover_of_a_cluster() {
 /// A job has to ride out the failover before tasklock stops it, so a longer `kill-after` needs a
 /// longer TTL. `Watched` is a master with two replicas and three Sentinels.
 #[test]
+#[ignore = "slow"]
 fn a_ttl_too_short_for_a_failover_is_a_warning_that_suggests_a_sufficient_ttl() {
     let watched = Watched::start();
     let host = Host::with_url(&watched.url());
@@ -103,6 +105,7 @@ fn a_replica_that_awaits_its_first_sync_does_not_count_as_connected() {
 /// With `replicas = 1`, a run starts only after a replica has confirmed its lock. `doctor` tries
 /// that in its `reach` check, and exits with 69 as the run would.
 #[test]
+#[ignore = "slow"]
 fn a_frozen_replica_is_an_error_if_the_lock_requires_a_replica() {
     needs!(LinuxHost);
     let host = Host::with_server(Server::with().persistent().start());
@@ -130,6 +133,7 @@ fn a_frozen_replica_is_an_error_if_the_lock_requires_a_replica() {
 /// Runs that reach different servers don't exclude each other. The proxy sends new connections to
 /// its servers in turn. 78 means a configuration error, and 69 an unavailable store.
 #[test]
+#[ignore = "slow"]
 fn a_load_balancer_that_does_not_always_lead_to_one_primary_is_an_error() {
     let primary = Server::with().persistent().start();
     let unrelated = Server::with().persistent().start();
@@ -177,6 +181,7 @@ fn a_load_balancer_that_does_not_always_lead_to_one_primary_is_an_error() {
 /// tasklock counts each address in the URL as one Sentinel. That count is misleading if an address
 /// is repeated, or belongs to a load balancer in front of all three Sentinels.
 #[test]
+#[ignore = "slow"]
 fn the_sentinels_in_the_url_have_to_give_a_real_majority() {
     let watched = Watched::start();
     let [a, b, c] = [0, 1, 2].map(|index| watched.sentinels[index].address());
@@ -202,6 +207,7 @@ fn the_sentinels_in_the_url_have_to_give_a_real_majority() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_sentinel_that_is_down_is_a_warning() {
     let watched = Watched::start();
     finding(&doctor(&watched.url(), "--json"), "failover").expect_level("ok");
@@ -217,6 +223,7 @@ fn a_sentinel_that_is_down_is_a_warning() {
 
 /// `doctor` judges persistence and eviction by the master. A warning would make it exit with 1.
 #[test]
+#[ignore = "slow"]
 fn a_replica_that_saves_nothing_and_evicts_keys_is_no_warning() {
     let master = Server::with().persistent().start();
     let replica = Server::with().config("maxmemory", "100mb");

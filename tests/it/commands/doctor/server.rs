@@ -73,6 +73,7 @@ fn persistence_is_unknown_without_the_config_command() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_server_that_a_run_cannot_use_is_an_error_with_the_exit_code_of_the_run() {
     let master = Server::with().password("right").start();
     let replica = Server::with()

@@ -30,6 +30,7 @@ fn without_a_finished_run_only_the_state_of_the_lock_is_shown(
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn skipped_runs_are_shown_beside_the_run_that_blocked_them(
     #[values(LockFiles, Redis)] store: Store,
 ) {

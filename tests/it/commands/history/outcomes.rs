@@ -73,6 +73,7 @@ fn the_last_line_is_truncated_to_200_characters(#[values(LockFiles, Redis)] stor
 /// A line of dots says nothing, and "start" is too far back to explain the failure. So no line is
 /// recorded.
 #[rstest]
+#[ignore = "slow"]
 fn a_line_followed_by_megabytes_of_progress_dots_is_not_the_last_line(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -90,9 +91,10 @@ fn a_line_followed_by_megabytes_of_progress_dots_is_not_the_last_line(
 }
 
 #[rstest]
-fn only_an_exit_code_in_success_codes_is_recorded_as_a_success(
-    #[values(LockFiles, Redis)] store: Store,
-) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn only_an_exit_code_in_success_codes_is_recorded_as_a_success(#[case] store: Store) {
     let host = Host::new(store);
     let job = host.tasklock("--name job -q --print-failure --success-codes");
 
@@ -152,6 +154,7 @@ fn an_exit_code_in_success_codes_marks_the_job_as_done(#[values(LockFiles, Redis
     "stopped by "
 )]
 #[case::max_runtime("--max-runtime 0.5", "", 0, 124, "timed out")]
+#[ignore = "slow"]
 fn a_run_that_was_told_to_stop_is_never_a_success(
     #[case] option: &str,
     #[case] stop_command: &str,

@@ -83,6 +83,7 @@ fn min_hosts_warns_unless_a_daemon_has_a_leader_and_a_standby() {
 
 /// With `--max-age`, `status` acts as a Nagios plugin, whose verdict is read from standard output.
 #[test]
+#[ignore = "slow"]
 fn an_outage_is_reported_as_unknown_on_standard_output() {
     let host = Host::new(Redis);
     host.redis().kill();

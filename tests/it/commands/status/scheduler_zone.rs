@@ -5,7 +5,7 @@ use std::fs;
 use rstest::rstest;
 
 use crate::support::container::Container;
-use crate::support::rights::needs;
+use crate::support::rights::{needs, needs_tools};
 use crate::support::{Host, LockFiles, Redis, Store, TASKLOCK};
 
 /// Runs `entry` under a shell that is named after the `daemon` and has Berlin's time zone. Returns the
@@ -101,6 +101,7 @@ fn the_zone_in_a_container_depends_on_what_the_job_can_see(
     #[case] zone: &str,
 ) {
     needs!(Root, Namespaces);
+    needs_tools!("/usr/sbin/cron");
 
     let status = status_in_container(start_cron, user);
 
@@ -110,6 +111,7 @@ fn the_zone_in_a_container_depends_on_what_the_job_can_see(
 #[test]
 fn the_jobs_zone_applies_in_a_container_whose_daemon_runs_as_another_user() {
     needs!(Root, Namespaces, HiddenProcesses);
+    needs_tools!("/usr/sbin/cron");
 
     let status = status_in_container("exec cron -f", "nobody");
 

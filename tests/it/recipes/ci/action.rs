@@ -10,6 +10,7 @@ use crate::packaging::Repository;
 use crate::recipes::install::serve_release;
 use crate::recipes::manual::yaml;
 use crate::recipes::shell::{bash, run_bash, stub};
+use crate::support::rights::needs_tools;
 use crate::support::{Cmd, Host, LockFiles, NO_SERVER, Running};
 
 const TAG: &str = concat!("v", env!("CARGO_PKG_VERSION"));
@@ -100,11 +101,13 @@ impl Runner {
 #[case("Linux", "x86_64", "x86_64\n")]
 #[case("Linux", "aarch64", "aarch64\n")]
 #[case("Darwin", "arm64", "aarch64\n")]
+#[ignore = "slow"]
 fn a_release_tag_installs_the_released_binary(
     #[case] system: &str,
     #[case] architecture: &str,
     #[case] output: &str,
 ) {
+    needs_tools!("curl", "python3", "shasum");
     let runner = Runner::new(system, architecture);
     let release = runner.host.work.file("release");
     let repository = Repository::new();
@@ -121,10 +124,12 @@ fn a_release_tag_installs_the_released_binary(
 #[case::branch("feature/x", "x86_64")]
 #[case::local_action("", "x86_64")]
 #[case::no_such_file(TAG, "riscv64")]
+#[ignore = "slow"]
 fn without_a_released_binary_the_checkout_is_built(
     #[case] reference: &str,
     #[case] architecture: &str,
 ) {
+    needs_tools!("curl", "python3", "shasum");
     let runner = Runner::new("Linux", architecture);
 
     runner.action(reference).run().expect_code(0);
@@ -136,7 +141,9 @@ fn without_a_released_binary_the_checkout_is_built(
 #[case::other_content("cp *-aarch64-linux.tar.gz *-x86_64-linux.tar.gz", "does not match")]
 #[case::not_listed(": >SHA256SUMS-x86_64", "does not match")]
 #[case::no_checksums("rm SHA256SUMS-x86_64", "has no SHA256SUMS-x86_64")]
+#[ignore = "slow"]
 fn a_tarball_that_cannot_be_verified_fails_the_step(#[case] damage: &str, #[case] message: &str) {
+    needs_tools!("curl", "python3", "shasum");
     let runner = Runner::new("Linux", "x86_64");
 
     run_bash(&runner.host, &format!("cd release && {damage}")).expect_code(0);
@@ -145,7 +152,9 @@ fn a_tarball_that_cannot_be_verified_fails_the_step(#[case] damage: &str, #[case
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_outage_fails_the_step() {
+    needs_tools!("curl", "python3", "shasum");
     let mut runner = Runner::new("Linux", "x86_64");
     runner.server_url = NO_SERVER.replace("redis:", "http:");
 
@@ -153,7 +162,9 @@ fn an_outage_fails_the_step() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_windows_runner_is_refused() {
+    needs_tools!("curl", "python3", "shasum");
     Runner::new("MINGW64_NT-10.0", "x86_64").expect_failure("needs a Linux or macOS runner");
 }
 

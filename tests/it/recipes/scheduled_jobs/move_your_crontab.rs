@@ -7,7 +7,7 @@ use super::containers::CronContainer;
 use super::host_with_clock;
 use crate::recipes::manual::{block, table_rows};
 use crate::recipes::shell::{bash, cron, cron_email, crontab_commands, hold, log_lines, stub};
-use crate::support::rights::needs;
+use crate::support::rights::{needs, needs_tools};
 use crate::support::{Host, Redis, TASKLOCK};
 
 /// The commands of the guide's first example, before and after the conversion.
@@ -54,6 +54,7 @@ fn host_with_programs() -> Host {
 /// The entries come from the guide's before-and-after table, and each run stands for a host. Their
 /// programs write their arguments to `log`. One entry only runs if the file `primary` exists.
 #[test]
+#[ignore = "slow"]
 fn each_converted_entry_does_on_two_hosts_exactly_what_the_original_did_on_one() {
     let emails_and_files = |command: &str, runs: usize| {
         let host = host_with_programs();
@@ -81,8 +82,10 @@ fn each_converted_entry_does_on_two_hosts_exactly_what_the_original_did_on_one()
 /// The entries come from the guide's before-and-after table. Their programs write their arguments to
 /// `log`. One entry only runs if the file `primary` exists.
 #[test]
+#[ignore = "slow"]
 fn two_real_cron_daemons_run_each_converted_entry_once_with_the_original_arguments() {
     needs!(Root, Namespaces);
+    needs_tools!("/usr/sbin/cron");
     for [before, after] in conversions() {
         let [original, converted] = [(); 2].map(|()| host_with_programs());
         original.work.write("primary", "");

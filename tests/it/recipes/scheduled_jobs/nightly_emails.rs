@@ -188,6 +188,7 @@ fn expect_text(email: &str, expected: &str) {
 /// and asserts the text of cron's emails. The order matters, because the emails refer to earlier
 /// nights.
 #[test]
+#[ignore = "slow"]
 fn cron_emails_explain_each_mishap_and_a_good_night_sends_none() {
     needs!(LinuxHost);
     let mut fleet = Fleet::new();

@@ -59,6 +59,7 @@ fn a_standby_retries_a_failed_backup_and_the_other_hosts_skip_it() {
 #[case::reopened_stderr("echo 1; echo 2 > /dev/stderr; echo 3", "1\n2\n3\n")]
 #[case::file_size_limit("ulimit -f 0; printf '%2000s\\n' 1", &format!("{:>2000}\n", 1))]
 #[case::background_service("echo 1; sleep 1000 &", "1\n")]
+#[ignore = "slow"]
 fn cron_emails_the_output_only_if_the_backup_fails(#[case] script: &str, #[case] output: &str) {
     let host = Host::new(Redis);
     let backup = nightly_entry();
@@ -115,6 +116,7 @@ fn a_backup_that_is_scheduled_every_half_hour_is_retried_until_it_succeeds() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn max_runtime_lets_a_standby_take_over_from_a_hung_backup() {
     let host = Host::new(Redis);
     assert!(text(PAGE).contains("add `--max-runtime 2h`, which stops the job"));
@@ -214,6 +216,7 @@ fn host_with_ping(curl_code: i32) -> (Host, String) {
 /// The entry calls curl under the lock after `backup.sh` has succeeded. The stub for curl writes to
 /// `log`.
 #[test]
+#[ignore = "slow"]
 fn no_ping_is_sent_by_a_dry_run_a_failed_backup_or_a_skipped_run() {
     let (host, backup) = host_with_ping(0);
     stub(&host, "backup.sh", "exit 3");
@@ -233,6 +236,7 @@ fn no_ping_is_sent_by_a_dry_run_a_failed_backup_or_a_skipped_run() {
 /// The entry runs `backup.sh && { curl URL || true; }` with `--once-since`. The stub for curl logs
 /// the URL.
 #[rstest]
+#[ignore = "slow"]
 fn the_backup_and_its_ping_happen_once_even_if_the_ping_fails(#[values(0, 22)] curl_code: i32) {
     let (host, backup) = host_with_ping(curl_code);
     stub(&host, "backup.sh", "echo backup >>log");

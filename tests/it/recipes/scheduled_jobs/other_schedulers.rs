@@ -141,6 +141,7 @@ fn cron_daily_sends_an_email_if_a_host_gives_up_waiting() {
 
 /// The service uses `--ok-if-done`. `SuccessExitStatus=75` would also hide a wait that has timed out.
 #[test]
+#[ignore = "slow"]
 fn the_systemd_service_succeeds_only_once_the_backup_is_done() {
     let host = Host::new(Redis);
     let [service, _, _] = exact_blocks("docs/scheduled-jobs.md", "systemd timers");
@@ -213,6 +214,7 @@ fn each_translated_timer_is_due_when_systemd_would_start_it() {
 /// The pod's command has `--ok-if-done`, `--once-since` and `--wait 6h`. The short TTL lets the lease
 /// of the killed pod expire soon.
 #[test]
+#[ignore = "slow"]
 fn a_kubernetes_pod_succeeds_only_once_the_backup_is_done() {
     let host = Host::new(Redis);
     let cron_job = yaml(&block("docs/scheduled-jobs.md", "Kubernetes"));
@@ -264,6 +266,7 @@ fn a_second_nomad_task_succeeds_without_repeating_the_backup() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cancelled_slurm_script_exits_only_after_the_job_has_cleaned_up() {
     let host = Host::new(Redis);
     stub(

@@ -44,7 +44,10 @@ fn expect_hook_ignored(host: &Host, config: &str, reason: &str) {
 /// The file sets a hook for all locks, which is the hook that the `expect_*` calls observe. The
 /// sections and an empty `--notify=` override it.
 #[rstest]
-fn a_lock_can_have_its_own_hook_or_none(#[values(LockFiles, Redis)] store: Store) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn a_lock_can_have_its_own_hook_or_none(#[case] store: Store) {
     let host = Host::new(store);
     let config = write_config_with_hook(
         &host,
@@ -180,9 +183,10 @@ fn a_hook_can_come_through_a_pipe() {
 
 /// A hook often contains a secret URL. In this test, both hooks contain "secret-webhook".
 #[rstest]
-fn config_and_doctor_mention_a_hook_without_showing_or_running_it(
-    #[values(LockFiles, Redis)] store: Store,
-) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn config_and_doctor_mention_a_hook_without_showing_or_running_it(#[case] store: Store) {
     let host = Host::new(store);
     let config = write_config_with_hook(&host, "");
     for (args, fragment) in [

@@ -192,7 +192,10 @@ fn a_topic_is_only_masked_as_part_of_its_url() {
 
 /// The webhook's path is /services/s3cret, which has to be masked even without the rest of the URL.
 #[rstest]
-fn the_url_is_masked_if_the_job_prints_it(#[values(LockFiles, Redis)] store: Store) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn the_url_is_masked_if_the_job_prints_it(#[case] store: Store) {
     let host = Host::new(store);
     let chat = Chat::http(&[]);
     let url = chat.url() + "?token=s3cret&thread=s3cret";
@@ -217,9 +220,10 @@ fn the_url_is_masked_if_the_job_prints_it(#[values(LockFiles, Redis)] store: Sto
 }
 
 #[rstest]
-fn the_input_of_a_hook_is_the_report_followed_by_three_more_fields(
-    #[values(LockFiles, Redis)] store: Store,
-) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn the_input_of_a_hook_is_the_report_followed_by_three_more_fields(#[case] store: Store) {
     let host = Host::new(store);
     let run = host
         .tasklock("--name job --report report --notify")

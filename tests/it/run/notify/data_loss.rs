@@ -34,6 +34,7 @@ fn lose_data(host: &Host) {
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn the_hosts_report_each_loss_once_between_them(
     #[values("0", "12h")] interval: &str,
     #[values(LockFiles, Redis)] store: Store,
@@ -59,6 +60,7 @@ fn the_hosts_report_each_loss_once_between_them(
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_next_check_reports_the_loss_if_the_hook_has_failed() {
     needs!(Root, Namespaces);
     let server = Server::with().user(&recommended_user("s3cret")).start();
@@ -79,6 +81,7 @@ fn the_next_check_reports_the_loss_if_the_hook_has_failed() {
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn neither_forget_nor_the_passing_of_time_is_a_loss(#[values(LockFiles, Redis)] store: Store) {
     needs!(Root, Namespaces, SettableClock);
     let host = Host::with_clock(store);
@@ -93,6 +96,7 @@ fn neither_forget_nor_the_passing_of_time_is_a_loss(#[values(LockFiles, Redis)] 
 }
 
 #[test]
+#[ignore = "slow"]
 fn another_key_prefix_is_another_store() {
     needs!(Root, Namespaces);
     let host = Host::new(Redis);
@@ -109,6 +113,7 @@ fn another_key_prefix_is_another_store() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_user_who_cannot_write_raises_no_alarm() {
     needs!(Root, Namespaces);
     let host = Host::new(Redis);

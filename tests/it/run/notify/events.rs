@@ -70,6 +70,7 @@ fn only_the_success_that_ends_a_series_of_failures_is_a_recovery(
 /// is an `acquire` without a recorded exit code, or a successful `--step-of` step other than the
 /// last.
 #[rstest]
+#[ignore = "slow"]
 fn stopped_runs_and_unfinished_pipelines_neither_raise_nor_reset_the_failure_count(
     #[values(LockFiles, Redis)] store: Store,
 ) {

@@ -61,6 +61,7 @@ fn the_output_of_a_hook_is_only_shown_with_verbose_and_on_standard_error() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_hook_that_hangs_is_killed_after_30_seconds() {
     let host = Host::new(LockFiles);
     let run = host
@@ -79,6 +80,7 @@ fn a_hook_that_hangs_is_killed_after_30_seconds() {
 /// The hook ignores SIGTERM, and writes its child's pid to `started`. The run keeps the job's exit
 /// code.
 #[test]
+#[ignore = "slow"]
 fn a_signal_stops_a_hanging_hook_and_its_children() {
     for signal in [Signal::SIGINT, Signal::SIGTERM, Signal::SIGHUP] {
         let host = Host::new(LockFiles);
@@ -98,6 +100,7 @@ fn a_signal_stops_a_hanging_hook_and_its_children() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_hook_that_is_sending_may_finish_after_sigterm() {
     let host = Host::new(LockFiles);
     // The hook itself sends SIGTERM to tasklock.
@@ -129,6 +132,7 @@ fn a_hook_may_leave_its_work_to_the_background() {
 /// As a container's first process, tasklock adopts all orphans, and only gets the signals that it
 /// handles. The hanging hook writes `started` once it is running.
 #[test]
+#[ignore = "slow"]
 fn as_pid_one_tasklock_waits_for_the_hook_and_still_obeys_signals() {
     needs!(Namespaces);
     let host = Host::new(LockFiles);

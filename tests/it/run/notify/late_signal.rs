@@ -46,6 +46,7 @@ fn the_notification_report_and_log_survive_a_signal_while_output_is_pending(
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn output_that_nobody_reads_costs_neither_the_message_nor_the_report(
     #[values(Signal::SIGTERM, Signal::SIGINT)] signal: Signal,
 ) {

@@ -246,6 +246,7 @@ fn an_invalid_command_line_is_not_reported_unless_it_is_an_unattended_job_or_ale
 #[case::schedule("--name job --schedule daily -c true", "12h", &["09:00", "21:01"])]
 #[case::interval("--name job true", "soon", &["09:00", "20:59"])]
 #[case::interval_in_check("status --late --alert", "soon", &["09:00", "20:59"])]
+#[ignore = "slow"]
 fn a_mistake_is_held_back_for_the_whole_interval(
     #[case] args: &str,
     #[case] interval: &str,

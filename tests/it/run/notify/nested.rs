@@ -10,6 +10,7 @@ use super::{
 use crate::support::{Host, Job, LockFiles, NO_SERVER, Redis, Store};
 
 #[rstest]
+#[ignore = "slow"]
 fn a_failure_is_reported_by_the_innermost_run_that_has_a_hook(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -49,6 +50,7 @@ fn a_failure_is_reported_by_the_innermost_run_that_has_a_hook(
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_timeout_of_the_outer_run_is_only_reported_by_that_run(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -66,9 +68,10 @@ fn a_timeout_of_the_outer_run_is_only_reported_by_that_run(
 
 /// The outer runs only pass on the inner run's 75 (skipped) or 79 (stopped), which is no failure.
 #[rstest]
-fn a_nested_run_that_is_skipped_or_stopped_is_not_reported(
-    #[values(LockFiles, Redis)] store: Store,
-) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn a_nested_run_that_is_skipped_or_stopped_is_not_reported(#[case] store: Store) {
     let host = Host::new(store);
     let holder = Job::start(with_notify(&host, "--name a -- tasklock --name b"));
 
@@ -101,6 +104,7 @@ fn each_nested_lock_reports_its_own_crash_and_recovery(#[values(LockFiles, Redis
 }
 
 #[test]
+#[ignore = "slow"]
 fn nested_runs_without_their_locks_report_the_outage_once() {
     let host = Host::with_url(NO_SERVER);
     let options = "--store-timeout 0.1 --on-unavailable run";
@@ -113,6 +117,7 @@ fn nested_runs_without_their_locks_report_the_outage_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn nested_runs_that_lose_their_locks_report_the_outage_once() {
     let host = Host::new(Redis);
     let job = Job::start(with_notify(
@@ -197,9 +202,10 @@ fn the_outer_run_reports_that_its_job_has_no_attempts_left(
 
 /// `--notify-all` reports a job that SIGTERM has cut short, but not a deliberate `tasklock stop`.
 #[rstest]
-fn only_the_outer_run_reports_a_sigterm_and_neither_reports_a_stop(
-    #[values(LockFiles, Redis)] store: Store,
-) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn only_the_outer_run_reports_a_sigterm_and_neither_reports_a_stop(#[case] store: Store) {
     let host = Host::new(store);
     let nested = with_notify_all(&host, "--name outer -- tasklock --name inner");
 

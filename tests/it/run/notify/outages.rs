@@ -11,6 +11,7 @@ use crate::support::redis::Server;
 use crate::support::{Cmd, Host, Job, NO_SERVER, Redis, process, wait_until};
 
 #[test]
+#[ignore = "slow"]
 fn an_expired_lease_is_reported_by_its_holder_and_not_again_as_a_crash() {
     let host = Host::new(Redis);
     let job = Job::start(with_notify(&host, "--name job --ttl 6s"));
@@ -28,6 +29,7 @@ fn an_expired_lease_is_reported_by_its_holder_and_not_again_as_a_crash() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lock_that_another_program_has_taken_is_reported() {
     let host = Host::new(Redis);
     let job = Job::start(with_notify(&host, "--name job --ttl 6s"));
@@ -40,6 +42,7 @@ fn a_lock_that_another_program_has_taken_is_reported() {
 
 /// The number of failures in a row is kept in Redis, so it is unknown while Redis is down.
 #[test]
+#[ignore = "slow"]
 fn a_lock_that_is_lost_in_an_outage_is_reported_without_a_count() {
     let host = Host::new(Redis);
     let job = Job::start(with_notify(&host, "--name job --ttl 6s"));
@@ -57,6 +60,7 @@ fn a_lock_that_is_lost_in_an_outage_is_reported_without_a_count() {
 #[case::fail("fail", 69, "did not run: cannot reach")]
 #[case::skip("skip", 75, "did not run: cannot reach")]
 #[case::run("run", 0, "ran without the lock")]
+#[ignore = "slow"]
 fn an_unreachable_store_is_reported_without_a_count_or_the_password(
     #[case] policy: &str,
     #[case] code: i32,
@@ -98,6 +102,7 @@ fn a_wrong_password_is_reported_as_a_misconfiguration() {
 /// The pause keeps both runs waiting. The number of failures in a row is empty, because the frozen
 /// store keeps it.
 #[test]
+#[ignore = "slow"]
 fn of_two_waiters_only_the_one_with_notify_all_reports_a_long_outage() {
     let host = Host::new(Redis);
     host.tasklock("pause job 1h").run().expect_code(0);
@@ -118,6 +123,7 @@ fn of_two_waiters_only_the_one_with_notify_all_reports_a_long_outage() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn only_notify_all_reports_a_success_that_could_not_be_recorded() {
     let host = Host::new(Redis);
     let runs = [

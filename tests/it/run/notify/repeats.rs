@@ -103,6 +103,7 @@ fn a_message_counts_the_failures_and_announces_the_silence(
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_different_failure_gets_through(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     host.work.program("one", "#!/bin/sh\nexit $1");
@@ -193,6 +194,7 @@ fn the_next_occurrence_is_sent_if_the_sender_has_died(#[values(LockFiles, Redis)
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_run_waits_for_another_sender_on_one_connection_and_does_not_vouch_for_it() {
     let host = Host::new(Redis);
     let job = with_interval(&host, "-v --name job false")
@@ -392,6 +394,7 @@ fn the_recommended_redis_user_can_store_schedules_and_hold_back_repeats() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_outage_is_reported_once_by_each_host_until_it_has_been_over_for_30_minutes() {
     needs!(Root, Namespaces, SettableClock);
     let host = Host::with_clock(LockFiles);
@@ -419,6 +422,7 @@ fn an_outage_is_reported_once_by_each_host_until_it_has_been_over_for_30_minutes
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_outage_is_reported_once_more_after_90_minutes() {
     needs!(Root, Namespaces, SettableClock);
     let host = Host::with_clock(LockFiles);
@@ -468,6 +472,7 @@ fn after_a_success_another_last_line_is_news_up_to_three_messages(
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_job_that_runs_without_its_lock_is_another_problem_than_a_job_that_does_not_run() {
     needs!(Root, Namespaces);
     let host = Host::new(Redis);
@@ -481,6 +486,7 @@ fn a_job_that_runs_without_its_lock_is_another_problem_than_a_job_that_does_not_
 }
 
 #[test]
+#[ignore = "slow"]
 fn the_jobs_on_healthy_shards_do_not_end_the_outage_of_another_shard() {
     needs!(Root, Namespaces);
     let cluster = Cluster::with(|node| node.config("cluster-require-full-coverage", "no"));
@@ -515,6 +521,7 @@ fn the_jobs_on_healthy_shards_do_not_end_the_outage_of_another_shard() {
 #[case::unknown_key("urll = 'redis://ADDRESS'\nnotify-interval = '12h'")]
 #[case::misspelled_interval("notify_interval = '12h'")]
 #[case::invalid_interval("notify-interval = '12 hours!'")]
+#[ignore = "slow"]
 fn a_mistake_in_the_configuration_is_reported_once_whichever_job_meets_it(#[case] config: &str) {
     needs!(Root, Namespaces);
     let host = Host::new(Redis);
@@ -534,6 +541,7 @@ fn a_mistake_in_the_configuration_is_reported_once_whichever_job_meets_it(#[case
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_misspelled_lock_is_reported_once_by_each_host_and_gets_no_record(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -553,6 +561,7 @@ fn a_misspelled_lock_is_reported_once_by_each_host_and_gets_no_record(
 
 /// The hosts of a new setup can't tell it from a store that has lost its data.
 #[rstest]
+#[ignore = "slow"]
 fn a_store_without_any_schedule_is_reported_once_for_all_hosts(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -578,6 +587,7 @@ fn a_message_that_is_too_long_for_all_reasons_says_where_to_find_them() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_host_that_cannot_remember_sends_every_message() {
     needs!(Root, Namespaces);
     let host = Host::new(Redis);
@@ -596,6 +606,7 @@ fn a_host_that_cannot_remember_sends_every_message() {
 
 /// The job had started, so its failure is a problem of its own, which the store can't remember.
 #[test]
+#[ignore = "slow"]
 fn a_failure_during_an_outage_is_sent() {
     let host = Host::new(Redis);
     let job = Job::start(with_interval(&host, "--name job --store-timeout 0.2"));

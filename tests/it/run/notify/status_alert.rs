@@ -69,6 +69,7 @@ fn only_a_failed_check_with_alert_sends_a_message(
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_check_that_cannot_read_the_locks_says_why() {
     let host = Host::new(Redis);
     let check = |options: &str| {

@@ -8,6 +8,7 @@ use super::{expect_no_notification, expect_one_notification, take_notifications,
 use crate::support::{Host, Job, LockFiles, NO_SERVER, Redis, Store};
 
 #[rstest]
+#[ignore = "slow"]
 fn each_failure_is_reported_and_counted_until_the_next_success(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -38,9 +39,10 @@ fn each_failure_is_reported_and_counted_until_the_next_success(
 }
 
 #[rstest]
-fn an_exit_code_in_success_codes_is_a_success_and_is_not_reported(
-    #[values(LockFiles, Redis)] store: Store,
-) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn an_exit_code_in_success_codes_is_a_success_and_is_not_reported(#[case] store: Store) {
     let host = Host::new(store);
 
     for (options, code, is_success) in [("--success-codes 24", 0, true), ("", 24, false)] {
@@ -55,6 +57,7 @@ fn an_exit_code_in_success_codes_is_a_success_and_is_not_reported(
 
 /// Only a run with a command uses the hook. The subcommand `acquire` doesn't, even if Redis is down.
 #[rstest]
+#[ignore = "slow"]
 fn skips_and_errors_of_acquire_are_not_reported(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let holder = Job::start(with_notify(&host, "--name job --once-key a"));
@@ -78,6 +81,7 @@ fn skips_and_errors_of_acquire_are_not_reported(#[values(LockFiles, Redis)] stor
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_deliberate_stop_is_not_reported(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
 
@@ -116,6 +120,7 @@ fn ctrl_c_is_not_reported_even_if_the_command_handles_it() {
 /// The worker ignores the SIGTERM that the crash of its script earns it. It could keep the lock for good,
 /// so the failure can't wait for the release.
 #[rstest]
+#[ignore = "slow"]
 fn a_crash_is_reported_once_while_its_leftovers_keep_the_lock(
     #[values(LockFiles, Redis)] store: Store,
 ) {

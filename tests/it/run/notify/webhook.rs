@@ -12,7 +12,7 @@ use serde_json::json;
 use super::leave_crashed_run;
 use crate::support::chat::Reply::{AcceptAfter, Disconnect, Hang, RetryAfter, Status};
 use crate::support::chat::{Chat, Reply};
-use crate::support::rights::needs;
+use crate::support::rights::{needs, needs_tools};
 use crate::support::tls::Certificates;
 use crate::support::{Cmd, Host, Job, LockFiles};
 
@@ -58,6 +58,7 @@ fn the_body_is_the_text_and_nothing_else() {
 #[case::long_retry_after(&[RetryAfter(3600), Status(200)])]
 #[case::slow_answer(&[AcceptAfter(Duration::from_secs(10))])]
 #[case::connection_error(&[Disconnect, Status(200)])]
+#[ignore = "slow"]
 fn a_message_is_repeated_until_it_is_accepted(#[case] replies: &[Reply]) {
     let host = Host::new(LockFiles);
     let chat = Chat::http(replies);
@@ -71,6 +72,7 @@ fn a_message_is_repeated_until_it_is_accepted(#[case] replies: &[Reply]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_handshake_that_hangs_leaves_time_for_another_attempt() {
     let host = Host::new(LockFiles);
     let chat = Chat::https(&[Reply::HangInHandshake]);
@@ -85,6 +87,7 @@ fn a_handshake_that_hangs_leaves_time_for_another_attempt() {
 #[rstest]
 #[case::seconds(RetryAfter(15))]
 #[case::date(Reply::RetryAtDate(16))]
+#[ignore = "slow"]
 fn a_busy_server_is_left_alone_for_as_long_as_it_asks(#[case] refusal: Reply) {
     let host = Host::new(LockFiles);
     let chat = Chat::busy_for(Duration::from_secs(15), refusal);
@@ -99,6 +102,7 @@ fn a_busy_server_is_left_alone_for_as_long_as_it_asks(#[case] refusal: Reply) {
 #[rstest]
 #[case::seconds(RetryAfter(1))]
 #[case::milliseconds(RetryAfter(1000))]
+#[ignore = "slow"]
 fn twelve_jobs_that_fail_together_all_get_through_a_rate_limit(#[case] refusal: Reply) {
     let host = Host::new(LockFiles);
     let chat = Chat::rate_limited(refusal);
@@ -120,6 +124,7 @@ fn twelve_jobs_that_fail_together_all_get_through_a_rate_limit(#[case] refusal: 
 #[rstest]
 #[case::busy(429, 9..22)]
 #[case::broken(500, 4..8)]
+#[ignore = "slow"]
 fn a_server_that_keeps_refusing_is_tried_until_the_deadline(
     #[case] status: u16,
     #[case] requests: Range<usize>,
@@ -239,6 +244,7 @@ fn a_hook_from_the_cron_process_uses_that_process_s_proxy_and_certificates(
     #[case] environment: &str,
 ) {
     needs!(LinuxHost);
+    needs_tools!("curl");
     let host = Host::new(LockFiles);
     let (proxy, chat) = (Chat::http(&[]), Chat::https(&[]));
     host.work.program("cron", fs::read("/bin/sh").unwrap());

@@ -43,7 +43,10 @@ fn a_signal_cancels_the_wait_and_nothing_is_run(#[values(LockFiles, Redis)] stor
 
 /// `--jitter` delays a run by up to the given time before it requests the lock.
 #[rstest]
-fn a_signal_cancels_the_jitter_and_nothing_is_run(#[values(LockFiles, Redis)] store: Store) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn a_signal_cancels_the_jitter_and_nothing_is_run(#[case] store: Store) {
     let host = Host::new(store);
     let delayed = host.tasklock("--name job --jitter 30d echo ran").start();
     if IS_LINUX {
@@ -61,6 +64,7 @@ fn a_signal_cancels_the_jitter_and_nothing_is_run(#[values(LockFiles, Redis)] st
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_run_is_skipped_when_its_wait_is_over(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let holder = Job::start(host.tasklock("--name job --holder root@web3"));
@@ -83,6 +87,7 @@ fn a_run_is_skipped_when_its_wait_is_over(#[values(LockFiles, Redis)] store: Sto
 /// `-q` normally hides a skip. But if a run with both `--wait` and a `--once-*` option gives up
 /// because of a pause, no host has done the job, and the pause may have been forgotten.
 #[rstest]
+#[ignore = "slow"]
 fn quiet_still_reports_that_a_pause_has_kept_a_waiting_once_job_from_running(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -148,6 +153,7 @@ fn a_nested_run_of_the_same_lock_reports_a_deadlock_instead_of_waiting(
 }
 
 #[test]
+#[ignore = "slow"]
 fn an_outage_that_outlasts_the_wait_gives_one_warning_and_exit_code_69() {
     let host = Host::new(Redis);
     let _holder = Job::start(host.tasklock("--name job"));

@@ -92,6 +92,7 @@ fn a_terminal_that_cannot_erase_gets_plain_lines(
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_terminal_shows_one_status_line_that_is_updated_and_finally_erased(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -136,8 +137,11 @@ fn a_terminal_shows_one_status_line_that_is_updated_and_finally_erased(
 }
 
 #[rstest]
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
 fn a_terminal_of_80_columns_shows_who_is_in_the_way_and_why(
-    #[values(LockFiles, Redis)] store: Store,
+    #[case] store: Store,
     #[values("db", "deploy-production-eu-west")] lock: &str,
 ) {
     let host = Host::new(store);
@@ -179,9 +183,10 @@ fn a_waiter_in_the_background_does_not_erase_what_the_user_types() {
 }
 
 #[rstest]
-fn a_quiet_waiter_shows_nothing_on_a_terminal_or_in_a_log(
-    #[values(LockFiles, Redis)] store: Store,
-) {
+#[case::lock_files(LockFiles)]
+#[ignore = "slow"]
+#[case::redis(Redis)]
+fn a_quiet_waiter_shows_nothing_on_a_terminal_or_in_a_log(#[case] store: Store) {
     let host = Host::new(store);
     let holder = Job::start(host.tasklock("--name job"));
     let quiet = host
@@ -221,6 +226,7 @@ fn a_terminal_shows_when_the_jitter_is_over_until_ctrl_c_erases_the_line() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_short_outage_is_reported_in_one_line_unless_the_waiter_is_quiet() {
     let host = Host::new(Redis);
     host.redis().kill();

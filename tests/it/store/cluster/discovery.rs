@@ -46,6 +46,7 @@ fn several_locks_are_forgotten_without_waiting_for_the_timeout() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn dead_and_silent_nodes_leave_time_for_the_others() {
     let cluster = cluster::shared();
     let live = cluster.nodes[0].address().to_string();
@@ -81,6 +82,7 @@ fn cluster_url(node: &Listener) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_node_that_cannot_be_reached_is_shown_with_the_one_that_named_it() {
     let nowhere = format!("127.0.0.1:{}", free_port());
     let node = node_redirecting_to(&nowhere);
@@ -91,6 +93,7 @@ fn a_node_that_cannot_be_reached_is_shown_with_the_one_that_named_it() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_redirection_that_names_only_a_port_leads_to_the_same_host() {
     let server = Server::start();
     let node = node_redirecting_to(&format!(":{}", server.address().port()));
@@ -113,6 +116,7 @@ const USER_RULES: &str = "job on nopass resetchannels ~task_lock:* ~{task_lock:*
 /// Independent servers would each grant the same lock. tasklock has to recognize them even if ACL
 /// rules deny its user some or all of the CLUSTER command.
 #[test]
+#[ignore = "slow"]
 fn independent_servers_in_a_cluster_url_are_refused_whatever_the_user_may_do() {
     for commands in CLUSTER_PERMISSIONS {
         let user = format!("{USER_RULES} {commands}");
@@ -174,6 +178,7 @@ fn a_real_cluster_is_accepted_whatever_the_user_may_do() {
 /// Valkey 9.1 answers CLUSTER KEYSLOT even without a Cluster, so a reply proves nothing. The test
 /// imitates that by renaming PFCOUNT, which replies 0 for unknown keys, to CLUSTER.
 #[test]
+#[ignore = "slow"]
 fn independent_servers_are_refused_even_if_they_know_the_slots_of_keys() {
     let server = || Server::with().config("rename-command", "CLUSTER \"\"");
     let servers = [(); 2].map(|()| server().config("rename-command", "PFCOUNT CLUSTER").start());
@@ -190,6 +195,7 @@ fn independent_servers_are_refused_even_if_they_know_the_slots_of_keys() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn every_node_gets_the_credentials_and_certificates_of_the_url() {
     let certificates = Certificates::new();
     let cluster = Cluster::with(|node| {

@@ -28,6 +28,7 @@ fn wait_for_replica(master: &Server) {
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_lock_and_its_queue_survive_the_loss_of_their_node(
     #[values(Failover::MasterKilled, Failover::MasterFrozen, Failover::Planned)] failover: Failover,
 ) {
@@ -78,6 +79,7 @@ fn count_calls(server: &Server, command: &str) -> u64 {
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn the_only_node_of_the_url_may_fail_once_a_run_knows_the_others(
     #[values("redis+cluster", "redis")] scheme: &str,
 ) {
@@ -102,6 +104,7 @@ fn the_only_node_of_the_url_may_fail_once_a_run_knows_the_others(
 }
 
 #[test]
+#[ignore = "slow"]
 fn output_is_recorded_after_the_only_node_of_the_url_has_failed() {
     let cluster = Cluster::start();
     let master = cluster.master_of(LOCK_KEY);
@@ -130,6 +133,7 @@ fn output_is_recorded_after_the_only_node_of_the_url_has_failed() {
 /// While their master is down, both clients try the other nodes. A denial is normally a permanent
 /// error, but here the clients have to keep trying until the replica has taken over.
 #[test]
+#[ignore = "slow"]
 fn nodes_that_deny_access_stop_neither_a_holder_nor_a_waiter_during_a_failover() {
     let cluster = Cluster::start();
     let master = cluster.master_of(LOCK_KEY);
@@ -165,6 +169,7 @@ fn nodes_that_deny_access_stop_neither_a_holder_nor_a_waiter_during_a_failover()
 /// The first list of nodes includes `stranger`, and the second doesn't. When the master fails, the
 /// run must try only the nodes of the latest list.
 #[test]
+#[ignore = "slow"]
 fn a_node_that_has_left_the_cluster_is_not_asked_again() {
     let cluster = Cluster::start();
     let master = cluster.master_of(LOCK_KEY);

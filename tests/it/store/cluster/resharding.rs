@@ -22,6 +22,7 @@ fn migrate_keys(source: &Server, target: &Server, keys: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lock_can_be_renewed_during_a_migration_but_acquired_only_afterwards() {
     let cluster = Cluster::start();
     let host = Host::with_url(&cluster.url());
@@ -82,6 +83,7 @@ fn begin_migration(source: &Server, target: &Server) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lock_can_be_released_during_a_migration() {
     let cluster = Cluster::start();
     let source = cluster.master_of(LOCK_KEY);
@@ -119,6 +121,7 @@ fn a_lock_can_be_released_during_a_migration() {
 /// During a migration, Redis refuses a script if only some of its keys are on the node. The lock
 /// key exists only while slot 0 is held, so the holder of slot 1 has to renew without that key.
 #[test]
+#[ignore = "slow"]
 fn the_second_slot_of_a_semaphore_can_be_renewed_during_a_migration() {
     let cluster = Cluster::start();
     let host = Host::with_url(&cluster.url());
@@ -138,6 +141,7 @@ fn the_second_slot_of_a_semaphore_can_be_renewed_during_a_migration() {
 /// A holder hears of stop requests through a Pub/Sub subscription, which has to follow the lock to
 /// its new node.
 #[test]
+#[ignore = "slow"]
 fn a_stop_request_wakes_a_holder_that_renewed_while_its_lock_moved() {
     let cluster = Cluster::start();
     let host = Host::with_url(&cluster.url());

@@ -9,6 +9,7 @@ use crate::support::{Host, Job, LockFiles, NO_SERVER, Redis, RedisCluster, Store
 /// A dry run exits with 75 if the run would wait or be skipped, even where `--ok-if-done` or `-E 0`
 /// makes the real run exit with 0. Both exit with 79 if a higher `--sequence` number has already run.
 #[rstest]
+#[ignore = "slow"]
 fn a_dry_run_gives_the_verdict_of_the_real_run(
     #[values(LockFiles, Redis, RedisCluster)] store: Store,
 ) {

@@ -33,6 +33,7 @@ fn requests_that_change_nothing_leave_the_expiry_in_place() {
 /// The Redis key with a lock's records has an expiry unless the lock is held. The frozen server runs
 /// the waiter's script (`EVALSHA`) after the waiter's timeout, and mustn't make that key permanent.
 #[test]
+#[ignore = "slow"]
 fn a_request_that_arrives_after_its_timeout_leaves_the_expiry_in_place() {
     let host = Host::new(Redis);
     let mut holder = host.client("holder").holding();

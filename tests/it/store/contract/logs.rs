@@ -60,6 +60,7 @@ fn the_latest_failure_is_shown_even_after_a_success_until_the_lock_is_forgotten(
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn the_output_of_a_running_job_is_shown_and_kept_as_a_failure_after_a_crash(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -93,6 +94,7 @@ fn the_output_of_a_running_job_is_shown_and_kept_as_a_failure_after_a_crash(
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_successful_run_deletes_its_saved_output(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
 

@@ -59,6 +59,7 @@ fn a_minimum_hold_outlives_a_crash(#[values(LockFiles, Redis)] store: Store) {
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_minimum_hold_counts_from_the_grant(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let mut holder = host
@@ -73,6 +74,7 @@ fn a_minimum_hold_counts_from_the_grant(#[values(LockFiles, Redis)] store: Store
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_minimum_hold_expires(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let mut run = host.client("a").min_hold(Duration::from_secs(2));

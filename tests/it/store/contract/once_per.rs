@@ -14,6 +14,7 @@ use crate::support::{Host, LockFiles, Redis, Store, wait_until};
 #[case::different_clocks([0, 10, 20], 0, 1)]
 #[case::almost_half_a_period_late([5, 5, 29], 0, 1)]
 #[case::failing_job([0, 10, 20], 1, 2)]
+#[ignore = "slow"]
 fn three_hosts_run_a_job_once_per_period_or_twice_if_it_fails(
     #[case] clock_lags_in_seconds: [u64; 3],
     #[case] exit_code: u8,

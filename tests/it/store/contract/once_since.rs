@@ -113,6 +113,7 @@ fn a_crash_is_reported_once(#[values(LockFiles, Redis)] store: Store) {
 /// The waiters give up after two failed attempts. Only the first of them gets `CrashedInPeriod`, so
 /// that the crash causes one notification.
 #[rstest]
+#[ignore = "slow"]
 fn a_second_crash_skips_the_waiters_and_is_reported_to_one_of_them(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -134,6 +135,7 @@ fn a_second_crash_skips_the_waiters_and_is_reported_to_one_of_them(
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_crash_is_reported_to_the_next_holder_even_if_another_waiter_notices_it_first(
     #[values(Redis, RedisCluster)] store: Store,
 ) {

@@ -39,6 +39,7 @@ fn participants_by_name(host: &Host, subcommand: &str) -> Vec<Value> {
 /// A participant is a `user@host` (set here with `--holder`) that has requested the lock. Its `cause`
 /// says why it was skipped, and is null if it got the lock.
 #[rstest]
+#[ignore = "slow"]
 fn each_participant_is_shown_with_the_result_of_its_last_request(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -241,6 +242,7 @@ fn a_host_that_misses_two_nights_is_reported_until_it_is_forgotten(
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_run_that_is_killed_while_it_waits_is_shown_as_interrupted(
     #[values(LockFiles, Redis)] store: Store,
 ) {

@@ -19,6 +19,7 @@ fn run_as_user(host: &Host, user: &str, args: &str) -> String {
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_paused_lock_skips_every_run_and_says_why(
     #[values(LockFiles, Redis, RedisCluster)] store: Store,
 ) {
@@ -56,6 +57,7 @@ fn a_paused_lock_skips_every_run_and_says_why(
 /// The holder runs on until `unlock` stops it (exit code 79). The lock is then unused, but neither the
 /// waiter nor a new run may start before `resume`.
 #[rstest]
+#[ignore = "slow"]
 fn a_pause_leaves_the_holder_running_but_lets_no_run_follow_it(
     #[values(LockFiles, Redis, RedisCluster)] store: Store,
 ) {
@@ -85,6 +87,7 @@ fn a_pause_leaves_the_holder_running_but_lets_no_run_follow_it(
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_waiter_starts_when_the_pause_expires(#[values(LockFiles, Redis, RedisCluster)] store: Store) {
     let host = Host::new(store);
     host.tasklock("pause job 3s").run().expect_code(0);
@@ -301,6 +304,7 @@ fn pause_with_wait_rejects_names_that_are_probably_mistyped(
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn pause_with_wait_returns_once_all_holders_have_finished(
     #[values(LockFiles, Redis, RedisCluster)] store: Store,
 ) {
@@ -365,6 +369,7 @@ fn a_pause_covers_all_slots(#[values(LockFiles, Redis, RedisCluster)] store: Sto
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_pause_survives_a_forced_unlock_and_forget(
     #[values(LockFiles, Redis, RedisCluster)] store: Store,
 ) {

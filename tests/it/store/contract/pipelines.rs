@@ -45,6 +45,7 @@ fn only_the_next_step_gets_a_reserved_lock(#[values(LockFiles, Redis)] store: St
 
 /// Only a successful step reserves the lock for `--keep`. However a step fails, it frees the lock.
 #[rstest]
+#[ignore = "slow"]
 fn a_failed_step_frees_the_lock_and_can_be_retried_until_another_run_starts(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -86,6 +87,7 @@ fn a_failed_step_frees_the_lock_and_can_be_retried_until_another_run_starts(
 /// A successful step reserves the lock for `--keep`. In the history, an expired reservation must not
 /// look like a run that vanished, so all four runs have the outcome "ran".
 #[rstest]
+#[ignore = "slow"]
 fn a_reservation_expires_without_counting_as_a_crash(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
 
@@ -108,6 +110,7 @@ fn a_reservation_expires_without_counting_as_a_crash(#[values(LockFiles, Redis)]
 /// A pipeline is overtaken if another run gets the lock between two of its steps. Its remaining steps
 /// then exit with 79 without running, because they would overwrite a newer deployment.
 #[rstest]
+#[ignore = "slow"]
 fn a_step_is_refused_once_another_run_has_overtaken_its_pipeline(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -147,6 +150,7 @@ fn a_step_is_refused_once_another_run_has_overtaken_its_pipeline(
 /// If another run gets the lock between two steps of a pipeline, the later step is refused with 79.
 /// Here, so many runs follow that the history no longer includes the first step.
 #[rstest]
+#[ignore = "slow"]
 fn an_overtaken_step_is_refused_even_after_its_pipeline_has_left_the_history(
     #[values(LockFiles, Redis)] store: Store,
 ) {

@@ -48,6 +48,7 @@ fn a_release_wakes_the_waiter(#[values(LockFiles, Redis, RedisCluster)] store: S
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_release_wakes_only_the_first_waiter(#[values(Redis, RedisCluster)] store: Store) {
     let host = Host::new(store);
     let mut holder = host.client("holder").holding();
@@ -81,6 +82,7 @@ fn a_waiter_that_was_cancelled_or_crashed_is_passed_over(
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_waiter_gets_the_lock_after_the_holder_crashes(
     #[values(LockFiles, Redis, RedisCluster)] store: Store,
 ) {
@@ -217,6 +219,7 @@ fn waiters_keep_their_order_when_resume_frees_several_slots(
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_suspended_waiter_delays_the_others_only_briefly(
     #[values(LockFiles, Redis, RedisCluster)] store: Store,
 ) {

@@ -58,6 +58,7 @@ fn replace_waiting_makes_the_older_waiters_give_up(#[values(LockFiles, Redis)] s
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn replace_running_also_stops_the_holder_and_tells_it_why(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -93,6 +94,7 @@ fn replace_running_also_stops_the_holder_and_tells_it_why(
 /// `--replace running` stops only as many holders as it takes to free a slot. A stopped run exits with
 /// 79.
 #[rstest]
+#[ignore = "slow"]
 fn with_slots_only_the_oldest_holder_is_stopped_and_only_if_no_slot_is_free(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -113,6 +115,7 @@ fn with_slots_only_the_oldest_holder_is_stopped_and_only_if_no_slot_is_free(
 /// With `--replace running`, each run stops the older holder (exit code 79), and makes older waiters
 /// give up (75).
 #[rstest]
+#[ignore = "slow"]
 fn of_ten_overlapping_deployments_only_the_newest_finishes(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -184,6 +187,7 @@ fn a_holder_always_learns_which_run_replaces_it_even_if_two_runs_race(
 /// `--replace running` holds back while a minimum hold would keep the newer run out, and then stops the
 /// holder, which exits with 79.
 #[rstest]
+#[ignore = "slow"]
 fn a_holder_is_stopped_once_its_minimum_hold_has_expired(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let holder = Job::start(host.tasklock("--name job --min-hold 2s"));
@@ -199,6 +203,7 @@ fn a_holder_is_stopped_once_its_minimum_hold_has_expired(#[values(LockFiles, Red
 /// A run with `--replace` replaces nobody while a minimum hold is in its way. Its next request
 /// (`retry_in`) must therefore be due by the time the minimum hold expires.
 #[rstest]
+#[ignore = "slow"]
 fn a_replacing_run_retries_as_soon_as_a_minimum_hold_expires(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -259,6 +264,7 @@ fn a_step_of_an_older_pipeline_is_replaced_even_if_it_arrives_after_the_newer_ru
 /// These builds would time out before the pause expires, but `resume` lifts it early. The newest build
 /// then runs, and the builds that it replaces exit with 75.
 #[rstest]
+#[ignore = "slow"]
 fn an_early_resume_starts_the_newest_run_that_is_still_waiting(
     #[values("waiting", "running")] mode: &str,
     #[values(LockFiles, Redis)] store: Store,
@@ -293,6 +299,7 @@ fn an_early_resume_starts_the_newest_run_that_is_still_waiting(
 /// waiter only if that waiter can wait for longer. The first step has reserved the lock for its
 /// pipeline, and `pause --wait` treats a reserved lock as busy.
 #[rstest]
+#[ignore = "slow"]
 fn during_a_pause_a_waiting_step_is_replaced_if_it_would_time_out_first(
     #[values(LockFiles, Redis)] store: Store,
 ) {

@@ -12,6 +12,7 @@ use crate::support::{Host, Job, LockFiles, Redis, Store, wait_until};
 
 /// `--replace running` stops the holder (exit code 79) only when the newer run can start in its place.
 #[rstest]
+#[ignore = "slow"]
 fn the_holder_of_a_paused_lock_is_not_stopped_until_resume(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -32,6 +33,7 @@ fn the_holder_of_a_paused_lock_is_not_stopped_until_resume(
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_nested_run_reports_a_deadlock_instead_of_replacing_its_parent(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -77,6 +79,7 @@ fn a_deadlocked_nested_run_replaces_no_waiter_even_without_tasklock_chain(
 #[rstest]
 #[case::minimum_hold("--min-hold 1h", false)]
 #[case::pause("", true)]
+#[ignore = "slow"]
 fn a_run_that_will_time_out_before_it_can_start_replaces_nobody(
     #[case] holder_options: &str,
     #[case] is_paused: bool,
@@ -208,6 +211,7 @@ fn neither_a_nested_run_nor_the_next_step_of_the_holder_replaces_a_waiter(
 /// `--replace running` stops either all the holders in its way or none, because stopping only some
 /// would waste their work. The writer has no `--slots`, so it needs the whole lock.
 #[rstest]
+#[ignore = "slow"]
 fn no_holder_is_stopped_if_another_holder_would_still_keep_the_run_out(
     #[values(LockFiles, Redis)] store: Store,
 ) {

@@ -89,6 +89,7 @@ fn an_outdated_run_replaces_nobody(#[values(LockFiles, Redis)] store: Store) {
 /// `--replace waiting` makes earlier waiters give up, unless their `--sequence SOURCE:N` shows that
 /// they are newer builds. Numbers from different sources can't be compared.
 #[rstest]
+#[ignore = "slow"]
 fn replace_spares_only_waiters_with_a_higher_number_of_the_same_source(
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -113,6 +114,7 @@ fn replace_spares_only_waiters_with_a_higher_number_of_the_same_source(
 /// For `--sequence SOURCE:N`, the store remembers the highest N of up to `SOURCES_MAX` sources, and
 /// refuses lower numbers as outdated.
 #[rstest]
+#[ignore = "slow"]
 fn the_most_recently_used_sources_are_kept_until_the_lock_is_forgotten(
     #[values(LockFiles, Redis)] store: Store,
 ) {

@@ -93,6 +93,7 @@ fn a_crash_uses_up_an_attempt_even_if_another_program_locks_the_file_next() {
 /// that start from the time that the run has `waited`, which varies slightly between requests. That
 /// must not make an earlier crash count.
 #[test]
+#[ignore = "slow"]
 fn a_crash_from_before_a_run_started_does_not_use_up_that_runs_retry() {
     let host = Host::new(LockFiles);
     let run = |who| {

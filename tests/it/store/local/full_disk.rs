@@ -32,6 +32,7 @@ fn making_room_spares_the_record_of_an_overtaken_pipeline() {
 /// On a full disk, a run deletes the records of idle locks, but not a crash that the lock's next
 /// run has yet to report. "other" therefore finds no room, and exits with 69.
 #[test]
+#[ignore = "slow"]
 fn making_room_spares_the_record_of_an_unreported_crash() {
     needs!(Root, Namespaces);
     let host = Host::new(LockFiles);
@@ -81,6 +82,7 @@ fn saved_output_is_deleted_before_any_history() {
 /// of failures. The length of `--reason` varies where in a disk page the state file ends, and so
 /// which write runs out of space.
 #[rstest]
+#[ignore = "slow"]
 fn an_existing_lock_keeps_working_and_counting_its_failures(
     #[values(50, 75, 100, 200)] length: usize,
 ) {
@@ -105,6 +107,7 @@ fn an_existing_lock_keeps_working_and_counting_its_failures(
 /// The disk starts out with the records of one lock, "once". They can't be deleted to make room,
 /// because they include a `--once-key`.
 #[test]
+#[ignore = "slow"]
 fn on_a_full_disk_known_locks_still_work_and_new_ones_are_refused() {
     needs!(Root, Namespaces);
     let host = Host::new(LockFiles);
@@ -211,6 +214,7 @@ fn on_a_full_disk_long_histories_are_shortened_first() {
 /// On a full disk, a run deletes other locks' state files to make room. A write that fails because
 /// of `ulimit -f` must not cause that, since more room wouldn't help.
 #[test]
+#[ignore = "slow"]
 fn a_file_size_limit_costs_no_other_lock_its_history() {
     let host = Host::new(LockFiles);
     expect_run_succeeds(&host, "other");

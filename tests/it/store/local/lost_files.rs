@@ -36,6 +36,7 @@ pub(super) fn replace_with_empty_directory(host: &Host) {
 /// free. A holder also locks a byte of the directory, so it stays visible without its files. It
 /// restores the files once it is resumed.
 #[test]
+#[ignore = "slow"]
 fn a_reader_keeps_a_writer_out_whichever_files_are_deleted() {
     let lock_files = ["job.lock", "job.lock.1", "job.lock.2"];
     let all = [&lock_files[..], &["job.tasklock"]].concat();
@@ -309,6 +310,7 @@ fn check_waits_for_the_holder_to_restore_a_deleted_state_file() {
 /// With `--wait`, both subcommands wait for the holder to finish, and exit with 75 if it doesn't in
 /// time. Their first message only tells the test that they have made their request.
 #[test]
+#[ignore = "slow"]
 fn stop_and_pause_keep_waiting_for_a_holder_whose_record_is_deleted() {
     for (args, first_message) in [
         ("stop --wait 3s job", "waiting until"),
@@ -330,6 +332,7 @@ fn stop_and_pause_keep_waiting_for_a_holder_whose_record_is_deleted() {
 /// `pause --wait` waits for the current holder to finish, and exits with 75 if it doesn't in time.
 /// Its notice that other programs "ignore pauses" tells the test that the pause is in place.
 #[test]
+#[ignore = "slow"]
 fn pause_keeps_waiting_for_a_holder_that_restores_its_record() {
     let host = Host::new(LockFiles);
     let holder = Job::start(host.tasklock("--name job"));
@@ -364,6 +367,7 @@ fn a_waiter_lets_every_holder_of_a_semaphore_restore_its_files() {
 /// When flock(1) exits, the waiter can lock the new file. It must still notice the suspended
 /// holder, which also has a lock on a byte of the directory.
 #[test]
+#[ignore = "slow"]
 fn a_waiter_stays_out_if_flock_has_recreated_the_file_of_an_unrecorded_holder() {
     let host = Host::new(LockFiles);
     let holder = Job::start(host.tasklock("--name job"));

@@ -30,6 +30,7 @@ fn files_opened_by(run: Cmd, host: &Host) -> Vec<OsString> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn list_opens_two_files_per_lock() {
     let files_opened_for = |count| {
         let host = Host::new(LockFiles);

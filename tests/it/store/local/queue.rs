@@ -76,6 +76,7 @@ fn a_nested_waiter_is_woken_even_behind_a_writer() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_waiter_that_cannot_start_is_not_woken_again_and_again() {
     let host = Host::new(LockFiles);
     // The lock file is free, but the lock is reserved for another pipeline.
@@ -213,6 +214,7 @@ fn waiters_do_not_use_up_a_small_disk() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_suspended_writer_is_passed_over_and_gets_its_place_back() {
     let host = Host::new(LockFiles);
     let waiter = |options: &str, name: &str| {

@@ -38,6 +38,7 @@ fn expect_lock_freed_despite<T>(run: Cmd, host: &Host, obstruct: impl FnOnce() -
 /// unlock that file explicitly, even if it can't record the result. The closure runs just before
 /// the job exits.
 #[test]
+#[ignore = "slow"]
 fn the_lock_is_freed_if_another_process_keeps_the_state_file_locked() {
     let host = Host::new(LockFiles);
 

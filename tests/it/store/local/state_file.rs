@@ -94,6 +94,7 @@ fn count_context_switches(pid: i32) -> u32 {
 /// If runs polled a locked state file rapidly, hundreds of runs that start together would keep each
 /// other from starting.
 #[test]
+#[ignore = "slow"]
 fn a_run_that_waits_for_the_state_file_rarely_wakes() {
     needs!(LinuxHost);
     let host = Host::new(LockFiles);
@@ -118,6 +119,7 @@ fn a_run_that_waits_for_the_state_file_rarely_wakes() {
 /// A shared lock on the lock file may only be a check by `tasklock status`, so a run retries for half a
 /// second before it skips. The wait for the state file must not use up that time.
 #[test]
+#[ignore = "slow"]
 fn a_run_that_waited_for_the_state_file_still_retries_a_briefly_locked_slot() {
     let host = Host::new(LockFiles);
     expect_run_succeeds(&host, "job");
@@ -155,6 +157,7 @@ fn trailing_zeros_from_a_host_crash_do_not_hide_the_state() {
 /// A run that was suspended with the state file locked would block all other runs of that lock, so
 /// tasklock delays SIGTSTP until it has unlocked the file.
 #[test]
+#[ignore = "slow"]
 fn ctrl_z_never_suspends_a_run_that_has_the_state_file_locked() {
     needs!(LinuxHost);
     let host = Host::new(LockFiles);
@@ -194,6 +197,7 @@ fn ctrl_z_never_suspends_a_run_that_has_the_state_file_locked() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_suspended_process_that_locks_the_state_file_is_named_and_waited_for() {
     needs!(LinuxHost);
     let host = Host::new(LockFiles);

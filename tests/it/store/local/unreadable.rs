@@ -59,6 +59,7 @@ fn write_history_of_100_runs(host: &Host) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_job_keeps_running_while_its_lock_file_cannot_be_examined() {
     needs!(LinuxHost);
     for call in ["stat", "fstat"] {
@@ -79,6 +80,7 @@ fn a_job_keeps_running_while_its_lock_file_cannot_be_examined() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_state_file_that_cannot_be_examined_is_an_outage() {
     needs!(LinuxHost);
     let host = Host::new(LockFiles);
@@ -158,6 +160,7 @@ fn a_stop_request_need_not_be_utf8() {
 
 /// Otherwise this run would use another directory than the user's other runs, and not exclude them.
 #[test]
+#[ignore = "slow"]
 fn a_default_directory_that_cannot_be_examined_is_not_replaced_by_another() {
     needs!(LinuxHost, Root);
     let uid = 1_100_000_000 + std::process::id();

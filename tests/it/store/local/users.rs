@@ -19,6 +19,7 @@ use crate::support::rights::needs;
 use crate::support::{Host, Job, LockFiles, wait_until};
 
 #[test]
+#[ignore = "slow"]
 fn the_killed_waiters_of_another_user_do_not_upset_the_queue() {
     needs!(LinuxHost, Root);
     let host = host_with_lock_directory(ROOT, 0o1777);
@@ -149,6 +150,7 @@ fn every_user_deletes_their_own_old_state_files_once_a_day() {
 /// count towards a quota. The run is root's, and still exits with 69 because the simulated quota
 /// stays full.
 #[test]
+#[ignore = "slow"]
 fn a_user_whose_quota_is_full_leaves_the_files_of_other_users_alone() {
     needs!(LinuxHost, Root);
     let host = host_with_lock_directory(ROOT, 0o1777);

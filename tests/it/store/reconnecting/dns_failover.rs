@@ -74,6 +74,7 @@ impl ResolvingHost {
 /// and the waiting run (the standby) must both switch, so that both end up in the new server's
 /// history.
 #[test]
+#[ignore = "slow"]
 fn a_holder_and_its_standby_follow_the_name() {
     needs!(LinuxHost, Root);
     let expect_both_follow = |lookup_time: Duration, cuts_old_connections: bool| {
@@ -112,6 +113,7 @@ fn a_holder_and_its_standby_follow_the_name() {
 /// holder then renews on both servers, so the waiting run never finds the lock free on the old
 /// server.
 #[test]
+#[ignore = "slow"]
 fn a_standby_that_learns_of_the_move_late_never_starts_on_the_old_server() {
     needs!(LinuxHost, Root);
     let servers = OldAndNewServer::start();
@@ -139,6 +141,7 @@ fn a_standby_that_learns_of_the_move_late_never_starts_on_the_old_server() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_holder_stays_unless_the_new_address_is_a_writable_master() {
     needs!(LinuxHost, Root);
     let expect_holder_stays = |break_new_address: fn(&OldAndNewServer)| {
@@ -171,6 +174,7 @@ fn a_holder_stays_unless_the_new_address_is_a_writable_master() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn answers_that_rotate_through_the_addresses_of_one_server_are_harmless() {
     needs!(LinuxHost, Root);
     let servers = OldAndNewServer::start();
@@ -199,6 +203,7 @@ fn answers_that_rotate_through_the_addresses_of_one_server_are_harmless() {
 /// When the new server rejects the old password, the holder reads `--url-file` again. It also keeps
 /// renewing on the old server, for the sake of hosts that still use that server.
 #[test]
+#[ignore = "slow"]
 fn a_holder_follows_the_name_with_a_password_that_has_changed() {
     needs!(LinuxHost, Root);
     let servers = OldAndNewServer::start();
@@ -242,6 +247,7 @@ fn a_holder_follows_the_name_with_a_password_that_has_changed() {
 /// A stale DNS answer can lead the holder back to the old master. The holder has to renew on both
 /// servers then, because other hosts would find the lock free on the new master.
 #[test]
+#[ignore = "slow"]
 fn a_holder_keeps_renewing_on_the_new_master_if_the_name_points_back_to_the_old_one() {
     needs!(LinuxHost, Root);
     let servers = OldAndNewServer::start();
@@ -270,6 +276,7 @@ fn a_holder_keeps_renewing_on_the_new_master_if_the_name_points_back_to_the_old_
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_standby_does_not_fall_back_on_the_old_server_while_the_new_one_is_silent() {
     needs!(LinuxHost, Root);
     let servers = OldAndNewServer::start();
@@ -298,6 +305,7 @@ fn a_standby_does_not_fall_back_on_the_old_server_while_the_new_one_is_silent() 
 /// The new server is never promoted, so it can't grant locks. The waiting run has to stay with the
 /// old server, whose history then shows both the killed holder and that run.
 #[test]
+#[ignore = "slow"]
 fn a_standby_takes_over_on_the_master_while_the_name_lists_only_a_replica() {
     needs!(LinuxHost, Root);
     let servers = OldAndNewServer::start();
@@ -321,6 +329,7 @@ fn a_standby_takes_over_on_the_master_while_the_name_lists_only_a_replica() {
 /// A run that lasts a while checks whether its server is part of a Cluster. This user may not run
 /// CLUSTER, and an entry in the ACL log would be an alarm about a healthy setup.
 #[test]
+#[ignore = "slow"]
 fn looking_for_a_cluster_leaves_no_denial_in_the_log_of_a_standalone_server() {
     let server = Server::with()
         .user("job on nopass ~* &* +@all -cluster")
@@ -344,6 +353,7 @@ fn looking_for_a_cluster_leaves_no_denial_in_the_log_of_a_standalone_server() {
 /// master. With `--ttl 1h`, the waiter's next regular lookup is ten minutes away, yet it must
 /// acquire the lock on the new server.
 #[test]
+#[ignore = "slow"]
 fn a_waiter_looks_up_the_name_again_before_it_takes_a_released_lock() {
     needs!(LinuxHost, Root);
     let servers = OldAndNewServer::start();
@@ -364,6 +374,7 @@ fn a_waiter_looks_up_the_name_again_before_it_takes_a_released_lock() {
 /// A rejected login makes the holder read `--url-file` again. Here the new server doesn't know the
 /// user, and the file now has a wrong password, so the holder must remember the first password.
 #[test]
+#[ignore = "slow"]
 fn a_login_that_the_new_address_rejects_does_not_replace_a_password_that_works() {
     needs!(LinuxHost, Root);
     let servers = OldAndNewServer::start();
@@ -395,6 +406,7 @@ fn a_login_that_the_new_address_rejects_does_not_replace_a_password_that_works()
 /// follow. When the holder arrives, it reports that its lock had "vanished", and takes the lock
 /// back.
 #[test]
+#[ignore = "slow"]
 fn a_waiter_that_reaches_an_empty_server_first_waits_for_the_holder() {
     needs!(LinuxHost, Root);
     let servers = OldAndNewServer::start();
@@ -421,6 +433,7 @@ fn a_waiter_that_reaches_an_empty_server_first_waits_for_the_holder() {
 /// The name moves just before the release, and only the host `current` learns of that. The success
 /// has to reach both servers, or one of the two hosts would repeat the job.
 #[test]
+#[ignore = "slow"]
 fn a_job_that_succeeds_just_after_a_move_is_done_on_both_servers() {
     needs!(LinuxHost, Root);
     let servers = OldAndNewServer::start();
@@ -456,6 +469,7 @@ fn a_job_that_succeeds_just_after_a_move_is_done_on_both_servers() {
 /// A waiter that moves to a server without the lock gives the holder time to follow. That time must
 /// not start again whenever DNS returns another address, because this holder never comes.
 #[test]
+#[ignore = "slow"]
 fn a_rotating_name_does_not_keep_a_waiter_waiting_for_a_dead_holder() {
     needs!(LinuxHost, Root);
     let servers = OldAndNewServer::start();
@@ -485,6 +499,7 @@ fn a_rotating_name_does_not_keep_a_waiter_waiting_for_a_dead_holder() {
 /// finish, and the slow lookup must not use it all up. The history entry shows that the release
 /// arrived.
 #[test]
+#[ignore = "slow"]
 fn a_silent_name_server_leaves_time_for_the_release_after_a_signal() {
     needs!(LinuxHost, Root);
     let servers = OldAndNewServer::start();

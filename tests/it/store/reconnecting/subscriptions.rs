@@ -18,6 +18,7 @@ fn count_subscribe_requests(proxy: &Proxy) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_waiter_replaces_a_dead_subscription_and_keeps_its_turn() {
     for loses_both_connections in [false, true] {
         let server = Server::start();
@@ -56,6 +57,7 @@ fn a_waiter_replaces_a_dead_subscription_and_keeps_its_turn() {
 /// holder's connection, and the holder must subscribe on the new connection even though the renewal
 /// has little time left.
 #[test]
+#[ignore = "slow"]
 fn a_holder_subscribes_again_after_a_slow_reconnect() {
     let server = Server::start();
     let proxy = Proxy::start(server.address());
@@ -85,6 +87,7 @@ fn a_holder_subscribes_again_after_a_slow_reconnect() {
 /// After data loss, the lock looks free although the job is still running. `stop` has to wait until
 /// the holder has taken its lock back, and then repeat its request.
 #[test]
+#[ignore = "slow"]
 fn stop_does_not_report_success_for_a_job_that_the_server_has_forgotten() {
     let server = Server::start();
     let job_path = Proxy::start(server.address());
@@ -133,6 +136,7 @@ fn a_waiter_stays_subscribed_although_its_request_connection_is_closed_again_and
 }
 
 #[test]
+#[ignore = "slow"]
 fn joining_the_queue_takes_no_more_than_five_replies() {
     let server = Server::with().password("secret").start();
     let with_password = |url: String| Host::with_url(&url.replace("://", "://:secret@"));

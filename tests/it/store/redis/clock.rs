@@ -43,6 +43,7 @@ fn setting_the_clock_back_neither_blocks_the_lock_nor_reorders_the_queue() {
 /// would last an hour too long, so the lease is cut to one TTL and the minimum hold no longer
 /// applies.
 #[test]
+#[ignore = "slow"]
 fn a_lease_and_a_minimum_hold_from_the_future_block_no_run_for_long() {
     needs!(LinuxHost);
     let clock = Clock::new();

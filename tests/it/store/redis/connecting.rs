@@ -33,6 +33,7 @@ fn a_connection_that_was_closed_while_idle_is_replaced() {
 /// After `proxy.forget()`, the open connections pass no data but aren't closed either. Each later
 /// step panics unless its client notices that and reconnects.
 #[test]
+#[ignore = "slow"]
 fn connections_that_a_firewall_has_dropped_are_replaced() {
     let server = Server::start();
     let proxy = Proxy::start(server.address());
@@ -51,6 +52,7 @@ fn connections_that_a_firewall_has_dropped_are_replaced() {
 /// After a timeout, the client has to open a second connection, because the late reply may still
 /// arrive on the first.
 #[test]
+#[ignore = "slow"]
 fn a_late_reply_is_not_taken_for_the_next_one() {
     let server = Server::start();
     let proxy = Proxy::start(server.address());
@@ -100,6 +102,7 @@ fn a_url_selects_the_user_and_the_database() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_misplaced_needless_or_echoed_password_is_never_shown() {
     let server = Server::with().password("hunter2").start();
     let error = acquire_error(&server.url().replace("//", "//hunter2@"));
@@ -121,6 +124,7 @@ fn a_misplaced_needless_or_echoed_password_is_never_shown() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_reply_that_trickles_in_does_not_extend_the_timeout() {
     let server = Listener::start(|mut stream| {
         while stream.write_all(b"+").is_ok() {
@@ -135,6 +139,7 @@ fn a_reply_that_trickles_in_does_not_extend_the_timeout() {
 /// An outage is retried, but this refusal lasts until somebody configures the server, so it counts
 /// as denied access.
 #[test]
+#[ignore = "slow"]
 fn a_server_in_protected_mode_is_no_outage() {
     let server = Listener::start(|stream| {
         let reply = "-DENIED Redis is running in protected mode because protected mode is enabled";
@@ -149,6 +154,7 @@ fn a_server_in_protected_mode_is_no_outage() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_missing_permission_is_shown_without_the_digest_of_the_script() {
     let reply = "ACL failure in script: User job has no permissions to run the 'hset' command";
 

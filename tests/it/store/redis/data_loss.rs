@@ -102,6 +102,7 @@ fn a_holder_retakes_its_lock_if_a_snapshot_shows_its_lease_as_expired() {
 /// stands for a failover to a server that has missed both the first holder's release and that
 /// grant.
 #[test]
+#[ignore = "slow"]
 fn a_grant_that_no_replica_received_does_not_free_the_lock_after_a_failover() {
     let host = Host::new(Redis);
     let [mut holder, mut run] = ["holder", "run"].map(|who| host.client(who));
@@ -152,6 +153,7 @@ fn a_retaken_slot_restores_the_fields_that_earlier_versions_read_but_does_not_ne
 /// The writer's restored record is older than the readers' grants, so the readers take their slots
 /// back instead of stopping.
 #[test]
+#[ignore = "slow"]
 fn readers_survive_a_snapshot_that_shows_an_earlier_writer() {
     let host = Host::new(Redis);
     let mut writer = host.client("writer");
@@ -175,6 +177,7 @@ fn readers_survive_a_snapshot_that_shows_an_earlier_writer() {
 /// restored snapshot knows only the first step. The second step must still keep its lock, and the
 /// third must get the lock next.
 #[rstest]
+#[ignore = "slow"]
 fn a_pipeline_survives_a_snapshot_from_before_its_current_step(
     #[values(false, true)] is_between_steps: bool,
     #[values(false, true)] renews: bool,

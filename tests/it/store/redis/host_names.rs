@@ -24,6 +24,7 @@ pub(super) fn swallow_connections(address: SocketAddr) -> (Socket, Vec<TcpStream
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_job_keeps_running_if_one_address_of_its_server_answers() {
     needs!(LinuxHost);
     let server = Server::with().config("bind", "127.0.0.1 127.0.0.3").start();
@@ -62,6 +63,7 @@ fn a_job_keeps_running_if_one_address_of_its_server_answers() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_server_that_is_slow_to_accept_is_reached_although_its_other_address_is_dead() {
     needs!(LinuxHost);
     let server = Server::with().config("tcp-backlog", "1").start();
@@ -89,6 +91,7 @@ fn a_server_that_is_slow_to_accept_is_reached_although_its_other_address_is_dead
 /// A static build can't load the C library's name service (NSS) modules, so this test doesn't apply
 /// to it.
 #[test]
+#[ignore = "slow"]
 fn a_dynamically_linked_build_finds_its_server_in_a_directory_service() {
     needs!(LinuxHost);
     let is_static = option_env!("PROGRAM_UNDER_TEST").is_some();
@@ -114,6 +117,7 @@ fn a_dynamically_linked_build_finds_its_server_in_a_directory_service() {
 /// Independent servers would each grant the same lock, so tasklock exits with 78 if the URL may
 /// name several. A single server is safe, and this user may not run CLUSTER to find out more.
 #[test]
+#[ignore = "slow"]
 fn a_standalone_server_in_a_cluster_url_is_refused_if_its_name_has_several_addresses() {
     needs!(LinuxHost);
     let rules = "job on nopass ~task_lock:* ~{task_lock:* &task_lock:* +@all -cluster";
@@ -133,6 +137,7 @@ fn a_standalone_server_in_a_cluster_url_is_refused_if_its_name_has_several_addre
 }
 
 #[test]
+#[ignore = "slow"]
 fn localhost_is_loopback_whatever_the_hosts_file_says() {
     needs!(LinuxHost);
     let server = Server::start();

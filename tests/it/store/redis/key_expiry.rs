@@ -97,6 +97,7 @@ fn run_command(host: &Host, args: &str, situation: Situation) -> Option<i32> {
 /// `docs/formats.md`. A request that only reads, deletes or shrinks records must also give the same
 /// exit code on a full server.
 #[rstest]
+#[ignore = "slow"]
 fn every_request_leaves_the_documented_expiries_even_if_the_server_is_out_of_memory(
     #[values(
         Situation::Held,

@@ -12,6 +12,7 @@ use crate::support::{Host, Redis, wait_until};
 /// Another program overwrites the lock key, and then deletes it. The displaced holder needs up to
 /// two seconds to kill its command, so other runs stay out for up to three.
 #[test]
+#[ignore = "slow"]
 fn a_holder_displaced_by_a_plain_set_nx_lock_gets_a_short_lease_to_stop_its_job() {
     let host = Host::new(Redis);
     let [mut run, mut next] = ["run", "next"].map(|who| host.client(who));
@@ -58,6 +59,7 @@ fn a_displaced_holder_does_not_release_the_plain_set_nx_lock_that_took_its_key()
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_minimum_hold_keeps_a_plain_set_nx_lock_out() {
     let host = Host::new(Redis);
     let try_set_nx = || {
@@ -107,6 +109,7 @@ fn records_last_100_days_or_400_with_once_per_or_forever_with_once_key() {
 /// A release leaves a marker key for the run's token, which keeps a delayed request of that run
 /// from acquiring the lock again.
 #[test]
+#[ignore = "slow"]
 fn a_released_token_is_remembered_for_longer_if_a_request_may_still_arrive() {
     let host = Host::new(Redis);
     let marker_ttl = |run: &Client| {

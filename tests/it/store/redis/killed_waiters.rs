@@ -48,6 +48,7 @@ fn follow_short_retries(waiter: &mut Client) -> u128 {
 }
 
 #[test]
+#[ignore = "slow"]
 fn killed_waiters_share_one_grace_period() {
     let host = Host::new(Redis);
     let mut holder = host.client("holder");
@@ -68,6 +69,7 @@ fn killed_waiters_share_one_grace_period() {
 /// The requests of the two live waiters remove the 900 killed waiters before, between and behind
 /// them.
 #[test]
+#[ignore = "slow"]
 fn killed_waiters_leave_the_queue_while_the_lock_stays_held() {
     let host = Host::new(Redis);
     let mut holder = host.client("holder");
@@ -96,6 +98,7 @@ fn killed_waiters_leave_the_queue_while_the_lock_stays_held() {
 /// A waiter's requests remove killed waiters from the queue. Each request removes at most 500,
 /// because Redis serves nobody else while a script runs.
 #[test]
+#[ignore = "slow"]
 fn one_request_drops_a_limited_number_of_killed_waiters() {
     let host = Host::new(Redis);
     let mut holder = host.client("holder");

@@ -42,6 +42,7 @@ fn named_sentinels(master: &Server) -> ([Fake; 3], String) {
 /// name. `refresh` exits with 79 (lock lost) because its token holds no lock, which shows that it
 /// reached the server too.
 #[test]
+#[ignore = "slow"]
 fn runs_and_subcommands_wait_for_a_slow_name_server() {
     needs!(LinuxHost, Root);
     // A lookup takes longer than a request may take.
@@ -82,6 +83,7 @@ fn runs_and_subcommands_wait_for_a_slow_name_server() {
 /// If the time spent on the first lookup counted against the lease, the job would lose its lock as
 /// soon as it started.
 #[test]
+#[ignore = "slow"]
 fn a_name_server_that_is_down_does_not_shorten_the_lease() {
     needs!(LinuxHost, Root);
     let first = NameServer::start();
@@ -101,6 +103,7 @@ fn a_name_server_that_is_down_does_not_shorten_the_lease() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_silent_name_server_is_reported_after_six_times_the_store_timeout() {
     needs!(LinuxHost, Root);
     let name_server = NameServer::start();
@@ -133,6 +136,7 @@ fn a_silent_name_server_is_reported_after_six_times_the_store_timeout() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_lookup_that_fails_is_reported_with_its_reason() {
     needs!(LinuxHost);
     // No name server listens at this address.
@@ -150,6 +154,7 @@ fn a_lookup_that_fails_is_reported_with_its_reason() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sigterm_interrupts_the_first_lookup() {
     needs!(LinuxHost, Root);
     let name_server = NameServer::start();
@@ -168,6 +173,7 @@ fn sigterm_interrupts_the_first_lookup() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_job_and_a_waiter_outlive_their_name_server() {
     needs!(LinuxHost, Root);
     thread::scope(|scope| {
@@ -216,6 +222,7 @@ fn the_lock_of_a_killed_run_is_freed_without_a_name_server() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_job_follows_its_server_to_a_new_address_through_a_slow_name_server() {
     needs!(LinuxHost, Root);
     let name_server = NameServer::start();

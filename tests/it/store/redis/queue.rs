@@ -31,6 +31,7 @@ pub(super) fn holder_and_waiters<const N: usize>(
 }
 
 #[test]
+#[ignore = "slow"]
 fn waiters_keep_their_order_after_data_loss_or_a_restart() {
     let host = Host::new(Redis);
     for restarts in [false, true] {
@@ -71,6 +72,7 @@ fn waiters_keep_their_order_after_data_loss_or_a_restart() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_waiter_sleeps_until_the_lease_of_a_crashed_holder_expires() {
     let host = Host::new(Redis);
     let mut crashed = host.client("holder").ttl(Duration::from_millis(1500));
@@ -93,6 +95,7 @@ fn a_waiter_sleeps_until_the_lease_of_a_crashed_holder_expires() {
 /// A waiter's request says when the waiter stops waiting for the reply. The server must not grant
 /// the lock after that time, because the run may have exited.
 #[test]
+#[ignore = "slow"]
 fn a_request_that_a_frozen_server_reads_too_late_is_refused() {
     let host = Host::new(Redis);
     let (mut holder, [mut waiter]) = holder_and_waiters(&host, ["waiter"]);
@@ -112,6 +115,7 @@ fn a_request_that_a_frozen_server_reads_too_late_is_refused() {
 /// The key belongs to another program, so the reply names no run, and nobody will wake the waiter.
 /// The waiter is therefore told to retry when the key expires.
 #[test]
+#[ignore = "slow"]
 fn a_waiter_gets_the_lock_when_a_plain_set_nx_lock_expires() {
     let host = Host::new(Redis);
     host.redis()
@@ -127,6 +131,7 @@ fn a_waiter_gets_the_lock_when_a_plain_set_nx_lock_expires() {
 /// `frozen` is first in the queue, but sends no request after the release. It is passed over after
 /// a second, so that a stuck waiter can't block the lock.
 #[test]
+#[ignore = "slow"]
 fn a_free_lock_is_kept_for_the_first_waiter_for_a_second() {
     let host = Host::new(Redis);
     let (mut holder, [mut frozen, mut next]) = holder_and_waiters(&host, ["frozen", "next"]);
@@ -191,6 +196,7 @@ fn a_waiter_whose_connections_were_closed_keeps_its_position() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_waiter_whose_reply_is_late_keeps_its_turn() {
     let server = Server::start();
     let proxy = Proxy::start(server.address());

@@ -94,6 +94,7 @@ fn fill_queue(server: &Server, count: usize, kind: FakeWaiters) {
 /// The first 40 waiters repeat their requests every two seconds. Waiters further back sleep longer,
 /// to limit the load on the server.
 #[test]
+#[ignore = "slow"]
 fn the_fortieth_waiter_retries_every_two_seconds() {
     let host = Host::new(Redis);
     let mut holder = host.client("holder");
@@ -108,6 +109,7 @@ fn the_fortieth_waiter_retries_every_two_seconds() {
 /// Five waiters join behind 200 others. To spare the server, such a waiter sleeps for at least ten
 /// seconds between requests, and meanwhile keeps only its subscription open.
 #[test]
+#[ignore = "slow"]
 fn a_waiter_far_back_rarely_retries_and_needs_one_script_and_one_connection() {
     let host = Host::new(Redis);
     let mut holder = host.client("holder");

@@ -195,6 +195,7 @@ fn a_holder_that_notices_the_loss_first_leaves_the_other_slots_to_their_holders(
 /// restores the lease. Here the holder shortened the lease itself and let it expire, so the waiter
 /// gets the lock and reports a crash.
 #[test]
+#[ignore = "slow"]
 fn a_lease_that_was_renewed_with_a_shorter_ttl_is_not_put_back() {
     let host = Host::new(Redis);
     let [mut holder, mut waiter] = ["holder", "waiter"].map(|who| host.client(who));

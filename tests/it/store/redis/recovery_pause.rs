@@ -14,6 +14,7 @@ use crate::support::{Host, Redis, wait_for_some, wait_until};
 #[case::without_wait("", false)]
 #[case::with_a_shorter_wait("-q --wait 1s", false)]
 #[case::after_a_lost_reply("", true)]
+#[ignore = "slow"]
 fn a_run_with_a_free_slot_starts_after_the_pause(#[case] options: &str, #[case] loses_reply: bool) {
     let host = Host::new(Redis);
     let proxy = Proxy::start(host.redis().address());
@@ -32,6 +33,7 @@ fn a_run_with_a_free_slot_starts_after_the_pause(#[case] options: &str, #[case] 
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_run_that_a_holder_keeps_out_is_skipped_as_held(
     #[values("", "--wait 2s", "--dry-run")] options: &str,
 ) {
@@ -83,6 +85,7 @@ fn a_delayed_run_is_neither_queued_nor_counted_as_skipped_and_can_be_interrupted
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_run_is_skipped_if_the_pause_outlasts_its_ttl() {
     let host = Host::new(Redis);
     let mut holder = start_pause(&host);

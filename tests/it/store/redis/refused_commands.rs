@@ -46,6 +46,7 @@ fn any_refusal_of_cluster_slots_means_that_there_is_no_cluster() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_list_fails_rather_than_leave_out_the_other_nodes_of_a_cluster() {
     let server = Server::start();
     let proxy = Proxy::start(server.address());
@@ -65,6 +66,7 @@ fn a_list_fails_rather_than_leave_out_the_other_nodes_of_a_cluster() {
 #[rstest]
 #[case::unsupported("-ERR SUBSCRIBE is not supported in cluster mode yet")]
 #[case::memory_is_full("-OOM command not allowed when used memory > 'maxmemory'.")]
+#[ignore = "slow"]
 fn a_waiter_polls_after_any_refusal_of_subscribe(#[case] refusal: &str) {
     let server = Server::start();
     let proxy = Proxy::start(server.address());

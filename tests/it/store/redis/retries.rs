@@ -41,6 +41,7 @@ fn a_renewal_that_arrives_after_its_run_was_killed_does_not_retake_the_lock() {
 /// A run repeats its request if the reply was lost. It must get the same grant again, including the
 /// news that the previous holder crashed.
 #[test]
+#[ignore = "slow"]
 fn a_repeated_request_still_reports_the_crash() {
     let host = Host::new(Redis);
     let [mut crashing, mut next] = ["crashing", "next"].map(|who| {
@@ -70,6 +71,7 @@ fn a_repeated_request_still_reports_the_crash() {
 /// runs get `FailedInPeriod`. If that run repeats its request after a lost reply, it must get the
 /// same reply. Otherwise, with `-q`, nobody would hear of the crash.
 #[test]
+#[ignore = "slow"]
 fn a_repeated_request_still_reports_the_crash_that_used_up_the_attempts() {
     let host = Host::new(Redis);
     let [mut first, mut second, mut third, mut fourth] = ["first", "second", "third", "fourth"]
@@ -97,6 +99,7 @@ fn a_repeated_request_still_reports_the_crash_that_used_up_the_attempts() {
 /// DNS no longer points to. If the same run requests the lock again, its job can't have started, so
 /// the expired lease is not a crash.
 #[test]
+#[ignore = "slow"]
 fn a_grant_that_expires_while_its_run_keeps_trying_is_not_a_crash() {
     let host = Host::new(Redis);
     let [mut crashing, mut run, mut late] = ["crashing", "run", "late"].map(|who| {

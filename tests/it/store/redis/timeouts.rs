@@ -22,6 +22,7 @@ fn stalling_server(first_reply: Option<&'static [u8]>) -> Listener {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_timeout_names_its_stage() {
     let unreachable = SocketAddr::from((Ipv4Addr::LOCALHOST, free_port()));
     let _listener = swallow_connections(unreachable);
@@ -45,6 +46,7 @@ fn a_timeout_names_its_stage() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn looking_for_the_cause_of_a_failure_does_not_extend_the_timeout() {
     const TIMEOUT: Duration = Duration::from_millis(200);
     const LATE: Duration = Duration::from_millis(900);

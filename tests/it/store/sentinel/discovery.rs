@@ -15,6 +15,7 @@ use crate::support::{DONE, Host, Job};
 
 /// The two working Sentinels are a majority, so the run doesn't wait for the third to time out.
 #[test]
+#[ignore = "slow"]
 fn a_frozen_or_dead_sentinel_costs_no_time() {
     let server = Server::start();
     let frozen = Server::with().sentinel().start();
@@ -41,6 +42,7 @@ fn a_frozen_or_dead_sentinel_costs_no_time() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_minority_that_names_an_old_master_is_outvoted() {
     let old = Server::start();
     let new = Server::start();
@@ -62,6 +64,7 @@ fn a_minority_that_names_an_old_master_is_outvoted() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn one_sentinel_of_three_is_not_enough_if_the_others_do_not_answer() {
     let old = Server::start();
     let answering = Fake::naming(&old);
@@ -84,6 +87,7 @@ fn one_sentinel_of_three_is_not_enough_if_the_others_do_not_answer() {
 /// A renewal counts only if two of the three Sentinels name the same master. A Sentinel that
 /// refuses connections still counts towards the three, because it may be alive behind a firewall.
 #[test]
+#[ignore = "slow"]
 fn sentinels_that_refuse_connections_do_not_vote() {
     let old = Server::start();
     let new = Server::start();
@@ -114,6 +118,7 @@ fn sentinels_that_refuse_connections_do_not_vote() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_job_survives_a_short_outage_of_its_sentinel() {
     let server = Server::start();
     let sentinel = sentinel_monitoring(server.address()).start();
@@ -130,6 +135,7 @@ fn a_job_survives_a_short_outage_of_its_sentinel() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sentinels_are_not_flooded_with_requests_while_the_master_is_down() {
     let server = Server::start();
     let sentinel = Fake::naming(&server);

@@ -5,6 +5,7 @@ use crate::support::sentinel::{Watched, url_of};
 use crate::support::{DONE, Host, Job};
 
 #[test]
+#[ignore = "slow"]
 fn a_job_and_a_waiter_survive_the_loss_of_their_master() {
     let watched = Watched::start();
     let host = Host::with_url(&watched.url());
@@ -50,6 +51,7 @@ fn a_job_and_a_waiter_survive_the_loss_of_their_master() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_run_that_begins_while_there_is_no_master_waits_for_one() {
     let watched = Watched::start();
     watched.master().kill();
@@ -67,6 +69,7 @@ fn a_run_that_begins_while_there_is_no_master_waits_for_one() {
 /// Sentinels confirm that master. It therefore stops (79) before its lease expires on the new
 /// master.
 #[test]
+#[ignore = "slow"]
 fn a_job_that_is_cut_off_from_its_sentinels_stops_before_the_next_run_starts() {
     let watched = Watched::start();
     // The old master is demoted after four of these periods. Until then, it still grants locks.

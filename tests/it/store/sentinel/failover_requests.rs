@@ -16,6 +16,7 @@ use crate::support::{Host, wait_until};
 /// The fence (fencing token) is a number that increases with every grant, so an unchanged fence
 /// shows that the original grant has survived.
 #[test]
+#[ignore = "slow"]
 fn a_lock_keeps_its_fence_through_failovers() {
     let watched = Watched::start();
     let host = Host::with_url(&watched.url());
@@ -53,6 +54,7 @@ enum OldMaster {
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn the_first_renewal_after_a_failover_reaches_the_new_master(
     #[values(
         OldMaster::Killed,

@@ -28,6 +28,7 @@ fn expect_run_refused(url: &str, code: i32, fragments: &[&str]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_wrong_master_name_password_scheme_or_address_is_explained() {
     let server = Server::with().password("right").start();
     let sentinel = sentinel_monitoring(server.address()).start();
@@ -78,6 +79,7 @@ fn a_wrong_master_name_password_scheme_or_address_is_explained() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn tls_works_if_url_sentinel_and_master_all_use_it_and_each_mismatch_is_explained() {
     let certificates = Certificates::new();
     let server = Server::with().tls(&certificates, "no").start();

@@ -22,7 +22,7 @@ fn url_of_fakes(sentinels: &[&Fake]) -> String {
 }
 
 /// The configuration of a real Sentinel that monitors `master` on its own.
-pub(super) fn sentinel_monitoring(master: SocketAddr) -> Builder {
+pub(crate) fn sentinel_monitoring(master: SocketAddr) -> Builder {
     let monitor = format!("monitor {MASTER} 127.0.0.1 {} 1", master.port());
     Server::with().sentinel().config("sentinel", &monitor)
 }

@@ -47,6 +47,7 @@ fn each_address_of_a_name_has_a_vote() {
 /// at three when DNS drops two of them, because otherwise the minority side of a partition would
 /// become a majority.
 #[test]
+#[ignore = "slow"]
 fn a_job_that_is_cut_off_with_one_sentinel_is_stopped_even_if_the_name_drops_the_others() {
     needs!(LinuxHost, Root);
     let name_server = NameServer::start();
@@ -67,6 +68,7 @@ fn a_job_that_is_cut_off_with_one_sentinel_is_stopped_even_if_the_name_drops_the
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_sentinel_that_is_listed_twice_votes_once() {
     let old = Server::start();
     let new = Server::start();
@@ -86,6 +88,7 @@ fn a_sentinel_that_is_listed_twice_votes_once() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn sentinels_agree_on_a_master_that_they_spell_differently() {
     let master = Server::start();
     let sentinels = ["localhost", "127.0.0.1"].map(|host| Fake::naming_host(host, &master));
@@ -99,6 +102,7 @@ fn sentinels_agree_on_a_master_that_they_spell_differently() {
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_sentinel_with_a_second_address_counts_once(#[values(false, true)] listens_on_both: bool) {
     needs!(LinuxHost, Root);
     let name_server = NameServer::start();
@@ -132,6 +136,7 @@ fn a_sentinel_with_a_second_address_counts_once(#[values(false, true)] listens_o
 /// hasn't met the others yet, so the name's three addresses still count as three voters, and one
 /// vote is too few.
 #[test]
+#[ignore = "slow"]
 fn a_new_sentinel_that_knows_no_others_is_no_majority_of_its_name() {
     needs!(LinuxHost, Root);
     let name_server = NameServer::start();
@@ -142,7 +147,8 @@ fn a_new_sentinel_that_knows_no_others_is_no_majority_of_its_name() {
         .sentinel()
         .config("sentinel", &monitor)
         .start();
-    let (addresses, url) = sentinels_behind_one_name([&master; 3], &name_server);
+    let fakes = [&master; 3].map(Fake::naming);
+    let (addresses, url) = sentinels_behind_one_name(&fakes, &name_server);
 
     // Only one of the name's three addresses answers, and it leads to the new Sentinel.
     addresses[0].lead_to(sentinel.address());

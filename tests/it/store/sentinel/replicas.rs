@@ -31,6 +31,7 @@ fn count_refusals(server: &Server) -> u32 {
 /// With `--replicas N`, a grant counts only once N replicas have it. Each URL is paired with the
 /// number of replicas that its master has.
 #[test]
+#[ignore = "slow"]
 fn a_lock_that_too_few_replicas_have_is_given_back() {
     let (master, _replica) = master_and_replica();
     let watched = Watched::start();
@@ -66,6 +67,7 @@ fn a_lock_that_too_few_replicas_have_is_given_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_renewal_fails_as_an_outage_until_the_replica_is_back() {
     let (master, replica) = master_and_replica();
     let mut run = client_requiring_replicas(&master.url(), 1);
@@ -80,6 +82,7 @@ fn a_renewal_fails_as_an_outage_until_the_replica_is_back() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_renewal_counts_without_replicas_only_while_the_sentinels_name_this_master() {
     let (master, replica) = master_and_replica();
     let sentinel = Fake::naming(&master);
@@ -109,6 +112,7 @@ fn a_renewal_counts_without_replicas_only_while_the_sentinels_name_this_master()
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_job_that_has_lost_its_replica_keeps_running_and_warns_once() {
     let (master, replica) = master_and_replica();
     let sentinel = Fake::naming(&master);
@@ -152,6 +156,7 @@ fn a_quiet_job_does_not_report_that_wait_was_briefly_refused() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_command_is_stopped_when_no_replica_has_its_lease() {
     let (master, replica) = master_and_replica();
     let host = Host::with_url(&master.url());
@@ -175,6 +180,7 @@ fn a_command_is_stopped_when_no_replica_has_its_lease() {
 
 /// WAIT only covers the writes of its own connection, so it would succeed at once on a new connection.
 #[test]
+#[ignore = "slow"]
 fn a_lost_reply_to_wait_does_not_turn_into_a_grant() {
     let (master, replica) = master_and_replica();
     let proxy = Proxy::start(master.address());
@@ -192,6 +198,7 @@ fn a_lost_reply_to_wait_does_not_turn_into_a_grant() {
 /// The server refuses CLUSTER SLOTS, which a run sends once it is a second old. That refusal must
 /// not disturb the WAIT command with which `--replicas 1` confirms the grant and the renewal.
 #[test]
+#[ignore = "slow"]
 fn replicas_are_counted_for_a_user_who_may_not_list_the_nodes() {
     let cluster = cluster::Cluster::with(|node| node.user("job on nopass ~* &* +@all -cluster"));
     let url = cluster.url().replace("://", "://job@");
@@ -212,6 +219,7 @@ fn replicas_are_counted_for_a_user_who_may_not_list_the_nodes() {
 /// lost its replica, so the run repeats its release on the new master. Otherwise, the job would run
 /// again there.
 #[test]
+#[ignore = "slow"]
 fn a_result_that_later_runs_depend_on_follows_a_failover() {
     let (master, replica) = master_and_replica();
     let sentinel = Fake::naming(&master);
@@ -239,6 +247,7 @@ fn a_result_that_later_runs_depend_on_follows_a_failover() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_result_is_accepted_with_a_warning_if_the_replica_is_down() {
     for has_sentinel in [true, false] {
         let (master, replica) = master_and_replica();
@@ -278,6 +287,7 @@ fn a_result_that_nothing_depends_on_does_not_wait_for_replicas() {
 /// its grant back because no replica confirmed it (69) must keep that reservation, so another
 /// pipeline is still skipped (75).
 #[test]
+#[ignore = "slow"]
 fn a_step_that_lacks_a_replica_leaves_the_reservation_alone() {
     let (master, replica) = master_and_replica();
     let host = Host::with_url(&master.url());

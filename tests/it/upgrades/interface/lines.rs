@@ -166,6 +166,7 @@ fn for_each_paragraph(check: impl Fn(&[RecordedLine<'_>], Store) + Sync) {
 /// `lines.txt` records command lines, each with its exit code and the streams that it prints to.
 /// The lines of a paragraph run in order on one store.
 #[test]
+#[ignore = "slow"]
 fn every_released_command_line_keeps_its_exit_code_and_output_streams() {
     needs!(LinuxHost);
 

@@ -241,6 +241,7 @@ fn check_exclusion_despite_losses(kind: Kind, losses: &[Step]) {
 /// back to a snapshot. The runs that were granted or have renewed the lock since the last loss must
 /// never be more than the lock allows.
 #[test]
+#[ignore = "slow"]
 fn holders_exclude_each_other_although_redis_loses_data() {
     check_exclusion_despite_losses(Kind::Redis, &[Step::Save, Step::Restore]);
 }
@@ -248,6 +249,7 @@ fn holders_exclude_each_other_although_redis_loses_data() {
 /// Tries many sequences of grants, renewals and releases, during which the lock files of slots 0 and 1
 /// or the state file are deleted. There must never be more holders than the lock allows.
 #[test]
+#[ignore = "slow"]
 fn holders_exclude_each_other_although_files_are_deleted() {
     let files = ["job.lock", "job.lock.1", "job.tasklock"];
     check_exclusion_despite_losses(Kind::LockFiles, &files.map(Step::DeleteFile));

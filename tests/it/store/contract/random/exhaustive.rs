@@ -32,6 +32,7 @@ fn check_every_sequence_of_three(options: &[Vec<Choice>]) {
 /// files must give the same replies, and follow the rules in `docs/design.md`. For example, a lower
 /// `--sequence` never starts after a higher one, and `--replace` affects only older runs.
 #[test]
+#[ignore = "slow"]
 fn all_short_sequences_of_deployments_follow_the_rules() {
     check_every_sequence_of_three(&[
         vec![Wait, StepOf("p", MINUTE), OnceKey("x")],
@@ -52,6 +53,7 @@ fn all_short_sequences_of_deployments_follow_the_rules() {
 /// runs, Redis and lock files must give the same replies, and follow the rules in `docs/design.md`,
 /// such as serving waiters in order.
 #[test]
+#[ignore = "slow"]
 fn all_short_sequences_of_readers_and_writers_follow_the_rules() {
     check_every_sequence_of_three(&[
         vec![Wait],

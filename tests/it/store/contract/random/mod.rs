@@ -1,4 +1,4 @@
-//! Random requests get the same replies from Redis and from lock files, and leave the same records. `tests/run` tries
+//! Random requests get the same replies from Redis and from lock files, and leave the same records. `tests/run --all` tries
 //! the same ones each time, and `tests/release-checks random` thousands of others. The replies also have to follow the
 //! rules in `docs/design.md`, which `rules.rs` checks. `exhaustive.rs` tries all short sequences instead of random ones,
 //! and `data_loss.rs` covers what can't be compared because each store loses data in its own way.
@@ -61,7 +61,12 @@ fn in_own_process(test: impl FnOnce(&Clock, &Server)) {
     // The test harness names each thread after its test.
     let current = thread::current();
     let output = Command::new(env::current_exe().unwrap())
-        .args(["--exact", current.name().unwrap(), "--nocapture"])
+        .args([
+            "--exact",
+            current.name().unwrap(),
+            "--nocapture",
+            "--include-ignored",
+        ])
         .env(ALONE, "1")
         .output()
         .unwrap();
@@ -125,6 +130,7 @@ fn try_all<T: Clone + Debug>(length: usize, steps: &[T], test: impl Fn(&[T]) -> 
 /// Sends 64 random sequences of requests (runs, crashes, pauses and so on) to both stores. Their
 /// replies and records must be equal, and must follow the rules in `docs/design.md`.
 #[test]
+#[ignore = "slow"]
 fn redis_and_lock_files_have_the_same_rules() {
     in_own_process(|clock, server| {
         try_random(64, &steps(), |steps| {

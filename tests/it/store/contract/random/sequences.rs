@@ -84,6 +84,7 @@ fn setting_the_clock_back_does_not_keep_a_crashed_step_waiting() {
 /// WEB1 holds the lock. WEB2 joins the queue before WEB3 and goes next, although WEB3 has the earlier
 /// timestamp.
 #[test]
+#[ignore = "slow"]
 fn waiting_steps_stay_in_order_if_the_clock_is_set_back() {
     let steps = [
         start_pipeline_step_with_wait(WEB1),
@@ -155,6 +156,7 @@ fn a_wait_that_runs_out_while_the_lock_is_free_blames_no_holder() {
 /// WEB1's pipeline step reserves the lock for `keep`. After the clock change, the reservation still
 /// keeps WEB2 out, and still expires once `keep` has passed.
 #[test]
+#[ignore = "slow"]
 fn setting_the_clock_back_neither_prolongs_nor_cancels_a_reservation() {
     let keep = Duration::from_secs(30);
     in_own_process(|clock, server| {
@@ -209,6 +211,7 @@ fn the_run_after_a_crash_learns_that_the_crashed_run_was_asked_to_stop() {
 /// All three runs queue up during the pause. When it expires, WEB2 gets the lock. WEB3 is a step of the
 /// same pipeline, so it now goes before the earlier waiter WEB1.
 #[test]
+#[ignore = "slow"]
 fn a_waiting_step_moves_to_the_front_when_a_pause_expires() {
     let steps = [
         Pause("ann@adm", Duration::from_secs(1)),
