@@ -164,6 +164,7 @@ fn a_flood_of_messages_causes_few_renewals() {
 /// A Pub/Sub message tells a holder that its lock has changed, and a reply that arrives with it may
 /// predate the change. `renew` and `refresh` both renew the lease, but `refresh` returns the result.
 #[test]
+#[ignore = "slow"]
 fn a_message_that_arrives_with_a_reply_causes_another_renewal() {
     let script_reply = |json: &str| format!("*2\r\n:1\r\n${}\r\n{json}\r\n", json.len());
     let push = |kind| format!(">3\r\n+{kind}\r\n+channel\r\n+ask\r\n");

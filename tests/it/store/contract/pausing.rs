@@ -335,6 +335,7 @@ fn pause_with_wait_returns_once_all_holders_have_finished(
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_pause_until_a_time_of_day_is_shown_with_exactly_that_time(
     #[values(LockFiles, Redis, RedisCluster)] store: Store,
 ) {

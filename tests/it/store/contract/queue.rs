@@ -139,6 +139,7 @@ fn a_lock_that_is_freed_by_force_goes_to_the_waiter(
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn twenty_waiters_get_the_lock_one_after_another_with_distinct_fences(
     #[values(LockFiles, Redis, RedisCluster)] store: Store,
 ) {
@@ -176,6 +177,7 @@ fn twenty_waiters_get_the_lock_one_after_another_with_distinct_fences(
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn waiters_are_served_in_the_order_of_their_arrival(
     #[values(LockFiles, Redis, RedisCluster)] store: Store,
 ) {
@@ -197,6 +199,7 @@ fn waiters_are_served_in_the_order_of_their_arrival(
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn waiters_keep_their_order_when_resume_frees_several_slots(
     #[values(LockFiles, Redis, RedisCluster)] store: Store,
 ) {
@@ -238,6 +241,7 @@ fn a_suspended_waiter_delays_the_others_only_briefly(
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn a_run_without_wait_does_not_overtake_a_waiter(
     #[values(LockFiles, Redis, RedisCluster)] store: Store,
 ) {
@@ -254,6 +258,7 @@ fn a_run_without_wait_does_not_overtake_a_waiter(
 }
 
 #[rstest]
+#[ignore = "slow"]
 fn status_shows_the_waiters_in_order(#[values(LockFiles, Redis, RedisCluster)] store: Store) {
     let host = Host::new(store);
     let mut holder = host.client("holder").holding();

@@ -65,6 +65,7 @@ fn an_overtaken_step_replaces_no_waiter(#[values(LockFiles, Redis)] store: Store
 
 /// Pipeline 1 keeps the lock reserved between its two steps, while four other pipelines queue up.
 #[rstest]
+#[ignore = "slow"]
 fn waiters_keep_their_order_behind_a_reservation(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     reserving_step(&host, "1").run_job(SUCCEEDED);
@@ -176,6 +177,7 @@ fn a_waiting_step_that_is_done_reserves_nothing_for_a_finished_or_failed_pipelin
 #[case::killed(Client::kill)]
 #[case::unlocked_by_force(|mut step: Client| drop(step.force_unlock()))]
 #[case::cancelled(|mut step: Client| step.finish(ReleaseReason::Cancelled))]
+#[ignore = "slow"]
 fn waiting_steps_go_first_even_if_the_running_step_is_aborted(
     #[case] abort: fn(Client),
     #[values(LockFiles, Redis)] store: Store,

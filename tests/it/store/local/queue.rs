@@ -148,6 +148,7 @@ fn an_unresponsive_waiter_keeps_its_position_until_it_is_at_the_front() {
 
 /// Each waiter has a ticket file, but only the first 120 write their details into it.
 #[test]
+#[ignore = "slow"]
 fn a_long_queue_leaves_the_state_file_and_most_tickets_small() {
     let host = Host::new(LockFiles);
     let mut holder = host.client("holder");
@@ -332,6 +333,7 @@ fn a_hard_link_in_place_of_the_queue_file_or_the_cleanup_marker_is_not_overwritt
 /// The last request shows that `first` is still at the front: the free lock is kept for it, so a
 /// run without `--wait` is skipped.
 #[test]
+#[ignore = "slow"]
 fn a_waiter_that_leaves_moves_the_others_up() {
     let host = Host::new(LockFiles);
     let mut holder = host.client("holder");

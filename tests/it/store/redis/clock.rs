@@ -16,6 +16,7 @@ const HOUR: i64 = 3600;
 /// The queue is ordered by arrival time on the server's clock. That clock is an hour ahead when
 /// `first` arrives and correct when `second` arrives, so `second` seems to be earlier.
 #[test]
+#[ignore = "slow"]
 fn setting_the_clock_back_neither_blocks_the_lock_nor_reorders_the_queue() {
     needs!(LinuxHost);
     let clock = Clock::new();

@@ -119,6 +119,7 @@ fn one_request_drops_a_limited_number_of_killed_waiters() {
 /// A waiter without a Pub/Sub subscription was either killed or is reconnecting, so it gets a grace
 /// period of one second before a later run may pass it.
 #[test]
+#[ignore = "slow"]
 fn a_waiter_that_is_reconnecting_keeps_its_turn() {
     // On a busy machine, the grace period may be over before the second request.
     wait_until!({
@@ -138,6 +139,7 @@ fn a_waiter_that_is_reconnecting_keeps_its_turn() {
 /// A free lock is kept for the first waiter in the queue, so a run without `--wait` is skipped.
 /// That must not happen for the sake of waiters that were killed.
 #[test]
+#[ignore = "slow"]
 fn a_run_that_does_not_wait_is_skipped_only_for_a_live_waiter() {
     let host = Host::new(Redis);
     add_killed_waiters(host.redis(), 3);

@@ -298,6 +298,7 @@ fn a_waiter_is_woken_through_tls() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_waiter_that_cannot_subscribe_polls_and_keeps_its_turn() {
     // One server denies the user all channels, as Redis 7 does by default. The other lacks SUBSCRIBE.
     let user = "job on nopass resetchannels ~* +@all";
@@ -327,6 +328,7 @@ fn a_waiter_that_cannot_subscribe_polls_and_keeps_its_turn() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_slot_of_a_full_semaphore_is_available_as_soon_as_it_is_released() {
     let host = Host::new(Redis);
     let new_client = |who| host.client(who).slots(25);

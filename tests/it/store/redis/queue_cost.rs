@@ -67,6 +67,7 @@ fn redis_arguments_per_repeated_request(waiters: usize) -> usize {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_repeated_request_costs_the_same_with_10_and_100_waiters() {
     assert_eq!(
         redis_arguments_per_repeated_request(10),

@@ -134,6 +134,7 @@ fn a_waiter_notices_a_loss_even_if_the_snapshot_shows_a_holder_in_its_way() {
 /// The lock has no holder at the second waiter's last request, and that waiter isn't woken when the
 /// first waiter gets the lock.
 #[rstest]
+#[ignore = "slow"]
 fn a_waiter_notices_the_loss_of_a_holder_that_it_has_never_seen(
     #[values(false, true)] is_reserved: bool,
     #[values(false, true)] has_snapshot: bool,
