@@ -75,11 +75,17 @@ impl CommandLine {
         }
 
         let scan = syntax.scan(&args);
-        let parsed = refuse_common_mistakes(&syntax, &scan).and_then(|()| {
+        let mut parsed = refuse_common_mistakes(&syntax, &scan).and_then(|()| {
             syntax.parse(&args).or_else(|error| {
                 leniency::parse_ignoring_monitoring(&mut syntax, &scan, &args).ok_or(error)
             })
         });
+
+        // The missing job may have been quoted together with a value, as in `tasklock "$ARGS"`.
+        if syntax.is_run() && !scan.has_command() {
+            parsed = parsed.map_err(UsageError::without_value);
+        }
+
         CommandLine {
             parsed,
             help: render_help_or_version(&syntax, &scan, &args),

@@ -8,7 +8,7 @@ use std::ffi::{OsStr, OsString};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::guess;
-use super::options::{NAME, TOKEN};
+use super::options::TOKEN;
 use super::problem::{Problem, context, invalid_byte, join_list, problem};
 use super::scan::Operand;
 use crate::model::Failure;
@@ -76,6 +76,17 @@ impl UsageError {
         }
     }
 
+    /// The same error without the rejected value.
+    pub(super) fn without_value(self) -> UsageError {
+        match self {
+            UsageError::InArgument { name, problem } => UsageError::InArgument {
+                name,
+                problem: problem.without_value(),
+            },
+            other => other,
+        }
+    }
+
     /// Explains the `error` that clap returned when it parsed `args` according to `definition`.
     pub(super) fn new(
         error: &clap::Error,
@@ -99,11 +110,8 @@ impl UsageError {
                 let name = bare_name(&argument);
                 let mut problem = problem(error);
 
-                // Never show a rejected token: it may be a real secret with one stray character. Likewise,
-                // a name with a space may have been quoted together with the job's arguments.
-                let has_space = context(error, ContextKind::InvalidValue).contains(' ');
-                let key = name.strip_prefix("--");
-                if key == Some(TOKEN.key) || (key == Some(NAME.key) && has_space) {
+                // Never show a rejected token: it may be a real secret with one stray character.
+                if name.strip_prefix("--") == Some(TOKEN.key) {
                     problem = problem.without_value();
                 }
                 UsageError::InArgument { name, problem }
@@ -245,7 +253,7 @@ fn unknown_option(argument: String, definition: &clap::Command) -> UsageError {
     match argument.split_once(' ') {
         Some((option, _)) if option != "-" => UsageError::UnknownOption {
             option: format!("{option} …"),
-            hint: "several arguments were quoted as one".to_owned(),
+            hint: "it has a space: check the quotes".to_owned(),
         },
         _ => UsageError::UnknownOption {
             hint: unknown_option_hint(&argument, definition),

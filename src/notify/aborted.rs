@@ -49,7 +49,7 @@ pub fn after_error(error: &anyhow::Error, command_line: &CommandLine, layers: &L
     // A refused command line never supplies a program to run. In `--notify $EMPTY ./job --full`, that
     // program would be the job, without its lock.
     let mut layers = layers.clone();
-    if code == Code::Usage && has_command_as_hook(&layers, lock) {
+    if code == Code::Usage && has_hook_other_than_url(&layers, lock) {
         layers.drop_hook_of_command_line();
     }
 
@@ -60,9 +60,9 @@ pub fn after_error(error: &anyhow::Error, command_line: &CommandLine, layers: &L
     }
 }
 
-fn has_command_as_hook(layers: &Layers, lock: Option<&str>) -> bool {
+fn has_hook_other_than_url(layers: &Layers, lock: Option<&str>) -> bool {
     let hook = layers.hook(lock);
-    hook.is_some_and(|hook| matches!(Webhook::parse(&hook.value), Ok(None)))
+    hook.is_some_and(|hook| !matches!(Webhook::parse(&hook.value), Ok(Some(_))))
 }
 
 fn about_run(name: &str, failure: &Failure, code: Code) -> Notification {

@@ -70,14 +70,23 @@ fn quoted_strings(text: &str, quote: char) -> Vec<Quoted> {
 fn closes_string(text: &str, index: usize, quote: char) -> bool {
     let after = &text[index + 1..];
 
-    // Python doesn't escape the inner quotes of `Command 'db --password='>abc' shop'`, and a password can
-    // start with any punctuation. So after `=`, a quote opens a value if the next quote can close that
-    // value. A space rules that out, so that `grep 'TOKEN=' .env | tr -d ' '` stays readable.
-    let opens_value = text[..index].ends_with('=')
-        && !after.starts_with(char::is_whitespace)
-        && find_unescaped(after, quote).is_some_and(|end| can_follow_string(&after[end + 1..]));
-
+    let opens_value = text[..index].ends_with('=') && starts_with_value(after, quote);
     can_follow_string(after) && !after.starts_with(quote) && !opens_value
+}
+
+/// Whether `text`, which follows `=` and a `quote`, is a value up to the next quote. Python doesn't escape
+/// the inner quotes of `Command 'db --password='>abc' shop'`, and a password can start with any punctuation.
+fn starts_with_value(text: &str, quote: char) -> bool {
+    let Some(end) = find_unescaped(text, quote) else {
+        return false;
+    };
+    let value = &text[..end];
+    let after_value = &text[end + 1..];
+
+    // In `grep 'TOKEN=' .env | tr -d ' '` and in `["TOKEN=","."]`, the quotes belong to separate strings.
+    let is_between_strings = value.trim() != value || matches!(value, "," | ":");
+    !is_between_strings
+        && (can_follow_string(after_value) || after_value.starts_with(['|', '&', ';']))
 }
 
 /// Whether `text` looks like what comes after a closing quote: any closing punctuation, and then a

@@ -59,6 +59,7 @@ fn an_invalid_dry_run_writes_no_report() {
 #[rstest]
 #[case::as_the_name("--name=job -- mysql -ps3cret")]
 #[case::as_an_invalid_name("--name=job -- find -exec mysql -ps3cret {} +")]
+#[case::as_another_value("--wait=5m --name job -- mysql -ps3cret")]
 #[case::as_an_option("--name job -- mysql -ps3cret")]
 fn arguments_that_were_quoted_as_a_whole_are_not_repeated(#[case] quoted: &str) {
     let host = Host::new(LockFiles);

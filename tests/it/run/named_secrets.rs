@@ -155,6 +155,9 @@ fn a_generated_line_without_a_secret_is_unchanged(#[case] forms: &[Form], #[case
 #[case::closing_quote_in_a_pipeline("+ grep 'TOKEN=' .env | tr -d ' '")]
 #[case::closing_quote_before_a_redirection("grep 'TOKEN='<.env || echo 'no token'")]
 #[case::closing_quote_in_a_list(r#"ran ['grep', 'TOKEN=', '.env'] and ["grep","TOKEN=",".env"]"#)]
+#[case::list_with_an_empty_value("['db', '--prefix=', '.', '--password=«a b c»'] failed")]
+#[case::empty_string_after_a_name("line.replace('TOKEN=', ''): expected 'TOKEN=', got ''")]
+#[case::password_before_an_operator("Command 'db --password=«'>k9Tq2'|gzip»' failed")]
 fn a_value_ends_where_its_syntax_says(#[case] marked: &str) {
     expect_masked(marked);
 }

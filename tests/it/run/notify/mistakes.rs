@@ -164,6 +164,7 @@ fn a_file_that_is_broken_beyond_monitoring_stops_the_job(#[case] config: &str) {
     "--name job --replace running --notify-all $EMPTY ./job s3cret",
     "check --replace"
 )]
+#[case::malformed_url("--name job --notify htps://127.0.0.1/s3cret --typo ./job", "--typo")]
 #[case::quoted_with_the_name("'--name=job -- env PGPASSWORD=s3cret ./job'", "missing COMMAND")]
 #[case::quoted_as_the_name("--name 'job\t./job -ps3cret {}'", "check --name")]
 #[case::check("status --lat --alert", "unknown option --lat")]
