@@ -71,6 +71,16 @@ impl Layers {
         layers
     }
 
+    /// The settings that a job gets from the same files and environment.
+    pub(super) fn without_command_line(&self) -> Layers {
+        let mut layers = self.clone();
+        layers
+            .command_line
+            .retain(|setting| *setting.option() == options::CONFIG);
+        layers.fall_back_to_cron_environment();
+        layers
+    }
+
     fn read_files(&mut self) {
         self.reader.set_timeout(self.fifo_timeout());
         let named = self.command_line_or_variable(&options::CONFIG);

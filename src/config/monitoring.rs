@@ -8,7 +8,7 @@ use std::fmt;
 
 use super::merged::Merged;
 use crate::cli::options::{self, RawValues, RunOption, RunOptions};
-use crate::model::{Failure, Mask};
+use crate::model::{Failure, Mask, Schedule};
 
 /// An option for monitoring that a run does without.
 #[derive(Clone, Debug)]
@@ -20,7 +20,7 @@ pub struct IgnoredSetting {
 impl fmt::Display for IgnoredSetting {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let consequence = if *self.option == options::SCHEDULE {
-            "but this schedule isn't watched"
+            "and any previous schedule stays in effect"
         } else if *self.option == options::NOTIFY_INTERVAL {
             "with an interval of 1h"
         } else {
@@ -54,6 +54,13 @@ pub(super) fn remove_unusable(merged: &mut Merged) -> Vec<IgnoredSetting> {
     ignored
 }
 
+/// The schedule that a run with these settings would store, whatever is wrong with its other settings.
+pub(super) fn usable_schedule(mut merged: Merged) -> Option<Schedule> {
+    remove_unusable(&mut merged);
+    let parsed = parse_only(&[&options::SCHEDULE, &options::LATE_AFTER], &merged).ok()?;
+    parsed.schedule.schedule().ok()?
+}
+
 /// Refuses a `--late-after` on the command line without a schedule. A file may set `late-after` for
 /// those jobs that have a schedule in their crontab entries.
 pub(super) fn check_late_after(merged: &Merged) -> Result<(), Failure> {
@@ -67,7 +74,7 @@ pub(super) fn check_late_after(merged: &Merged) -> Result<(), Failure> {
 }
 
 fn check(option: &'static RunOption, merged: &Merged) -> Result<(), Failure> {
-    let parsed = merged.parse(|merged| RunOptions::read(&OneOption { option, merged }))?;
+    let parsed = parse_only(&[option], merged)?;
 
     // This fails if the schedule needs a time zone that this host doesn't have.
     parsed.schedule.schedule()?;
@@ -78,15 +85,19 @@ fn check(option: &'static RunOption, merged: &Merged) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The settings as if only `option` were set.
-struct OneOption<'a> {
-    option: &'static RunOption,
+fn parse_only(options: &[&RunOption], merged: &Merged) -> Result<RunOptions, Failure> {
+    merged.parse(|merged| RunOptions::read(&Subset { options, merged }))
+}
+
+/// The settings as if only these `options` were set.
+struct Subset<'a> {
+    options: &'a [&'a RunOption],
     merged: &'a Merged,
 }
 
-impl RawValues for OneOption<'_> {
+impl RawValues for Subset<'_> {
     fn raw(&self, option: &'static RunOption) -> Option<OsString> {
-        if option == self.option {
+        if self.options.contains(&option) {
             self.merged.raw(option)
         } else {
             None

@@ -47,7 +47,9 @@ pub use self::lock::token::{Fence, Token, random_id};
 pub use self::outcome::assessment::{Assessment, Circumstances, failures_in_a_row};
 pub use self::outcome::ending::{Cleanup, Ending, MainProcess, TIME_TO_REACT};
 pub use self::outcome::incident::{HookEvent, Incident, Retry, Subscription};
-pub use self::outcome::reported::{Course, News, Occurrence, Reported, SENDING_TIME};
+pub use self::outcome::reported::{
+    Course, News, Occurrence, Reported, SENDING_TIME, expiry_in_days,
+};
 pub use self::outcome::summary::{LossCause, Outcome, Summary};
 pub use self::outcome::verdict::{Displaced, Verdict};
 pub use self::request::claim::{Attempt, Claim, ReleaseReason, Replace, Replacement, RunResult};

@@ -115,6 +115,19 @@ impl<'a> Recipient<'a> {
         }
     }
 
+    /// Whether a data loss was reported so recently that the hook needn't hear that the store is empty.
+    pub fn knows_of_data_loss(&self) -> bool {
+        /// Even without `--notify-interval`, the jobs get this long to run again.
+        const SHORTEST_PERIOD: Duration = Duration::from_mins(90);
+
+        let mut records = StoredRecords::open(self.shared.clone());
+        marker::was_loss_reported_within(
+            self.interval.max(SHORTEST_PERIOD),
+            self.hook,
+            &mut records,
+        )
+    }
+
     /// Posts to the hook if it is a URL, and otherwise runs it as a shell command.
     fn deliver(&self, notification: &Notification) -> Result<(), HookError> {
         let webhook = Webhook::parse(self.hook)

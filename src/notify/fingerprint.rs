@@ -171,7 +171,8 @@ fn store_error_name(kind: StoreErrorKind) -> &'static str {
     }
 }
 
-pub(super) fn digest(bytes: &[u8]) -> String {
+/// A short hash for the IDs of stored entries, which is the same in every version.
+pub fn digest(bytes: &[u8]) -> String {
     const LENGTH: usize = 12;
 
     let mut hex = Sha1::from(bytes).digest().to_string();

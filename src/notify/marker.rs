@@ -13,9 +13,8 @@ use jiff::Timestamp;
 use super::fingerprint::{Fingerprint, Scope, digest};
 use super::notification::Notification;
 use super::repeats::{Dispatch, Message, Records, Repeats};
-use crate::model::duration::millis;
 use crate::model::limits::KEPT_DAYS;
-use crate::model::{HookEvent, random_id};
+use crate::model::{HookEvent, expiry_in_days, random_id};
 use crate::output::json::Report;
 use crate::store::Location;
 
@@ -54,6 +53,21 @@ pub(super) fn report_data_loss<E>(
     Some(result)
 }
 
+/// Whether any host has told `hook` of a data loss within the `period`.
+pub(super) fn was_loss_reported_within(
+    period: Duration,
+    hook: &OsStr,
+    records: &mut impl Records,
+) -> bool {
+    let marker = records.change(Scope::Store, |reported, now| {
+        reported.marker(ID_IN_STORE, now).map(str::to_owned)
+    });
+    marker.flatten().is_some_and(|marker| {
+        Repeats::new(hook, KEPT_DAYS * DAY, records)
+            .was_sent_within(period, &Fingerprint::data_loss(&marker))
+    })
+}
+
 /// Returns the marker `id`, which is set to `if_missing` unless it exists, and postpones its expiry.
 fn renew(records: &mut impl Records, scope: Scope, id: &str, if_missing: &str) -> Option<String> {
     records.change(scope, |reported, now| {
@@ -63,22 +77,17 @@ fn renew(records: &mut impl Records, scope: Scope, id: &str, if_missing: &str) -
     })
 }
 
-/// The expiry moves in whole days, so that only the first check of each day has to write.
 fn expiry(scope: Scope, now: u64) -> u64 {
     let days = match scope {
         Scope::Store => KEPT_DAYS,
         Scope::Host => DAYS_ON_HOST,
     };
-    now - now % millis(DAY) + millis(days * DAY)
+    expiry_in_days(days, now)
 }
 
 /// A host may check several stores, and may have several hooks to tell.
 fn id_on_host(hook: &OsStr, store: &Location) -> String {
-    let key_prefix = match store {
-        Location::Redis { key_prefix, .. } => key_prefix.as_str(),
-        Location::Local(_) => "",
-    };
-    let store = format!("{store}\n{key_prefix}");
+    let store = format!("{store}\n{}", store.key_prefix());
     format!(
         "marker-{}{}",
         digest(hook.as_bytes()),
@@ -99,8 +108,9 @@ impl Message for DataLoss<'_> {
     fn compose(&self, _is_news: impl Fn(&Fingerprint) -> bool) -> Notification {
         let store = self.store.to_string();
         let text = format!(
-            "{store} has lost its data, so jobs are unwatched until their next run; check whether a job has \
-             missed a run, and to look for the cause, run: tasklock doctor"
+            "{store} has lost its data, so jobs are unwatched until their next run, unless their \
+             schedule is in the configuration; check whether a job has missed a run, and to look \
+             for the cause, run: tasklock doctor"
         );
         Notification::new(
             HookEvent::Overdue,

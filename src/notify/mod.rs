@@ -9,6 +9,7 @@
 //! | File | What it does |
 //! |---|---|
 //! | `notification.rs` | builds a message |
+//! | `checklist.rs` | lays out the message of a check |
 //! | `fingerprint.rs` | says which occurrences are the same problem |
 //! | `repeats.rs` | holds back the repeats of a problem, without any I/O of its own |
 //! | `records.rs` | reaches the stores that remember what was sent |
@@ -19,6 +20,7 @@
 //! | `nested.rs` | tells an enclosing run what has been reported |
 
 mod aborted;
+mod checklist;
 mod delivery;
 mod fingerprint;
 mod marker;
@@ -29,8 +31,9 @@ mod repeats;
 mod webhook;
 
 pub use self::aborted::after_error;
+pub use self::checklist::Checklist;
 pub use self::delivery::{Recipient, is_in_hook, log_result, validate};
-pub use self::fingerprint::{Fingerprint, Scope};
+pub use self::fingerprint::{Fingerprint, Scope, digest};
 pub use self::notification::Notification;
 pub use self::records::{LONGEST_WAIT, STORE_TIMEOUT_MAX};
 pub use self::repeats::{Dispatch, Message, Records, Repeats};

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
+use super::checklist::Checklist;
 use super::fingerprint::{Fingerprint, Scope, digest};
 use super::repeats::Message;
 use crate::model::{Course, Excerpt, HookEvent, Incident, Retry, last_line, redact};
@@ -31,6 +32,8 @@ pub struct Notification {
     /// The secrets in the report, which include the `tokens`, are hidden by [`Notification::json`].
     report: Report,
     tokens: Tokens,
+    /// For a check, the parts of `text`, which a chat gets on separate lines.
+    checklist: Option<Checklist>,
 }
 
 /// The JSON on a hook's standard input.
@@ -48,6 +51,18 @@ impl Notification {
     /// Describes a problem that was found without requesting a lock.
     pub fn new(event: HookEvent, text: &str, report: Report) -> Notification {
         Notification::hiding(Tokens::default(), event, text, report)
+    }
+
+    /// Describes the failed checks of `status --alert`.
+    pub fn of_checks(event: HookEvent, checklist: Checklist, report: Report) -> Notification {
+        // A command may pass the text on to a chat too.
+        const MAX_BYTES: usize = 1_750;
+
+        let text = checklist.render("; ", MAX_BYTES);
+        Notification {
+            checklist: Some(checklist),
+            ..Notification::new(event, &text, report)
+        }
     }
 
     /// Describes a run's `incidents`. Returns `None` if there are none.
@@ -95,6 +110,20 @@ impl Notification {
         }
     }
 
+    /// Adds a `clause` such as `; failures in a row: 3` to the text.
+    pub(super) fn append(&mut self, clause: &str) {
+        self.text += clause;
+        if let Some(checklist) = &mut self.checklist {
+            checklist.suffix += clause;
+        }
+    }
+
+    /// The text of a check with a line for each lock, in about `room` bytes. Other messages have no lines.
+    pub(super) fn lines(&self, room: usize) -> Option<String> {
+        let lines = self.checklist.as_ref()?.render("\n", room);
+        Some(without_secrets(&lines, &self.tokens))
+    }
+
     /// The line for the hook's standard input.
     pub(super) fn json(&self) -> serde_json::Result<String> {
         let input = HookInput {
@@ -117,6 +146,7 @@ impl Notification {
             output: Excerpt::default(),
             report,
             tokens,
+            checklist: None,
         }
     }
 }

@@ -4,7 +4,7 @@
 //! |---|---|
 //! | of one run | with its lock, so that `tasklock forget` erases them |
 //! | of `status --late` | under one hidden name, so that a single request covers all late jobs |
-//! | of the host | under that name in the user's default lock directory |
+//! | of the host | under that name in the user's default lock directory, or in a substitute if that is read-only |
 
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::fingerprint::Scope;
 use super::repeats::Records;
 use crate::config::Settings;
 use crate::model::{EventCode, LockName, Reported, SENDING_TIME};
-use crate::store::{Location, LockClient};
+use crate::store::{Location, LockClient, local};
 use crate::sys::Tick;
 use crate::sys::final_wait::{FinalWait, WaitError};
 
@@ -29,7 +29,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 pub(super) struct StoredRecords {
     /// `None` if the settings name no usable store.
     shared: Option<(Box<dyn LockClient>, LockName)>,
-    host: (Box<dyn LockClient>, LockName),
+    /// This is opened when it is first needed, because that may create a directory.
+    host: Option<(Box<dyn LockClient>, LockName)>,
     timeout: Duration,
     waiting_since: Option<Tick>,
 }
@@ -44,7 +45,7 @@ impl StoredRecords {
         // The run itself shows the store's warnings.
         StoredRecords {
             shared: shared.map(|(settings, name)| (settings.location.open(|_| {}), name)),
-            host: (Location::Local(None).open(|_| {}), LockName::for_alerts()),
+            host: None,
             timeout: timeout.min(STORE_TIMEOUT_MAX),
             waiting_since: None,
         }
@@ -59,7 +60,7 @@ impl Records for StoredRecords {
     ) -> Option<T> {
         let (store, name) = match scope {
             Scope::Store => self.shared.as_mut()?,
-            Scope::Host => &mut self.host,
+            Scope::Host => self.host.get_or_insert_with(open_host_record),
         };
 
         let mut result = None;
@@ -81,6 +82,11 @@ impl Records for StoredRecords {
         let since = *self.waiting_since.get_or_insert_with(Tick::now);
         Tick::now() < since + LONGEST_WAIT && pause()
     }
+}
+
+fn open_host_record() -> (Box<dyn LockClient>, LockName) {
+    let location = Location::Local(local::create_substitute_for_alerts());
+    (location.open(|_| {}), LockName::for_alerts())
 }
 
 /// Sleeps for [`POLL_INTERVAL`]. Returns false if a signal has asked tasklock to exit.

@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 
 use super::fingerprint::{Fingerprint, Scope, digest};
 use super::notification::Notification;
-use crate::model::duration::show_duration;
+use crate::model::duration::{millis, show_duration};
 use crate::model::{HookEvent, News, Occurrence, Reported, random_id};
 use crate::output::run::alert;
 
@@ -119,15 +119,21 @@ impl<'a, R: Records> Repeats<'a, R> {
         if let Some(failures @ 1..) = notification.failures
             && !is_recovery
         {
-            notification.text += &alert::failures_in_a_row(failures);
+            notification.append(&alert::failures_in_a_row(failures));
         }
         if let Some(&duration) = news.values().flatten().max() {
-            notification.text += &format!("; the outage has lasted {}", show_duration(duration));
+            notification.append(&format!(
+                "; the outage has lasted {}",
+                show_duration(duration)
+            ));
         }
         if let Some((scope, _)) = begun.first()
             && message.can_repeat()
         {
-            notification.text += &alert::repeats_held_back(self.interval, *scope == Scope::Host);
+            notification.append(&alert::repeats_held_back(
+                self.interval,
+                *scope == Scope::Host,
+            ));
         }
 
         let result = deliver(&notification);
@@ -144,6 +150,17 @@ impl<'a, R: Records> Repeats<'a, R> {
                 .change(Scope::Store, |reported, _| reported.reset(&self.prefix));
         }
         result.map(|()| Dispatch::Sent)
+    }
+
+    /// Whether the hook was told of `problem` within the `period`, which mustn't exceed the interval.
+    pub(super) fn was_sent_within(&mut self, period: Duration, problem: &Fingerprint) -> bool {
+        let id = self.id(problem);
+        let is_recent = |reported: &mut Reported, now| {
+            reported
+                .made_at(&id, now)
+                .is_some_and(|at| now < at + millis(period))
+        };
+        self.records.change(problem.scope, is_recent) == Some(true)
     }
 
     /// If another sender is busy with the same problems, this waits, so that it can take over if that

@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use super::describe::Advice;
 use crate::model::LockName;
 
 /// How a check turned out, ordered from best to worst.
@@ -20,13 +21,42 @@ pub enum Level {
 pub struct Check<'a> {
     pub name: &'a LockName,
     pub level: Level,
-    /// What an alert says about the lock if the check has failed, as in `is overdue`.
-    pub verdict: &'static str,
+    pub finding: Finding,
     /// A single line of text. It is printed without further escaping, so the caller must already
     /// have escaped any untrusted text in it.
     pub description: String,
     /// A clause to follow the description, which an alert leaves out if it has no room. It may be empty.
     pub background: String,
+    pub advice: Option<Advice>,
+}
+
+impl<'a> Check<'a> {
+    pub fn new(
+        name: &'a LockName,
+        level: Level,
+        finding: Finding,
+        description: String,
+    ) -> Check<'a> {
+        Check {
+            name,
+            level,
+            finding,
+            description,
+            background: String::new(),
+            advice: None,
+        }
+    }
+}
+
+/// What is wrong with a lock if its check has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Finding {
+    Overdue,
+    /// The lock has no schedule that this host can read.
+    Unchecked,
+    Unreadable,
+    /// The name is a pattern that matches no job with a schedule.
+    NothingWatched,
 }
 
 /// Returns one line for each check, such as `OK: backup: last success: 02:21:07 (6h ago)`. The
@@ -44,11 +74,18 @@ fn line(check: &Check<'_>) -> String {
         Level::Unknown => "UNKNOWN",
     };
 
+    let advice = check
+        .advice
+        .map(|advice| format!("; {}", advice.for_one(check.name)));
+
     // Nagios treats everything after a `|` as performance data, and has no way to escape that
     // character. So replace it with a broken bar, which looks similar.
     format!(
-        "{label}: {}: {}{}",
-        check.name, check.description, check.background
+        "{label}: {}: {}{}{}",
+        check.name,
+        check.description,
+        advice.unwrap_or_default(),
+        check.background
     )
     .replace('|', "¦")
 }

@@ -37,6 +37,22 @@ impl Location {
         }
     }
 
+    /// Whether both have the same locks, whichever credentials they use.
+    pub fn is_same(&self, other: &Location) -> bool {
+        match (self, other) {
+            (Location::Local(ours), Location::Local(theirs)) => ours == theirs,
+            _ => self.to_string() == other.to_string() && self.key_prefix() == other.key_prefix(),
+        }
+    }
+
+    /// The value of `--key-prefix`, or nothing for lock files, which ignore that option.
+    pub fn key_prefix(&self) -> &str {
+        match self {
+            Location::Redis { key_prefix, .. } => key_prefix,
+            Location::Local(_) => "",
+        }
+    }
+
     pub fn is_local(&self) -> bool {
         matches!(self, Location::Local(_))
     }

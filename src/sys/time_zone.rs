@@ -103,6 +103,12 @@ pub fn local() -> Result<TimeZone, UnknownZone> {
 /// Returns the time zone in which the cron daemon that started us reads its crontab, or `None` if
 /// there is no better guess than the [`local`] zone.
 pub fn of_scheduler() -> Option<TimeZone> {
+    // A check needs the zone for each section of the configuration.
+    static OF_SCHEDULER: LazyLock<Option<TimeZone>> = LazyLock::new(find_scheduler_zone);
+    OF_SCHEDULER.clone()
+}
+
+fn find_scheduler_zone() -> Option<TimeZone> {
     Some(match cron::zone_setting()? {
         ZoneSetting::Host => host_zone(),
         // If there is no data for the zone, cron falls back on UTC.

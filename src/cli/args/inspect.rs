@@ -27,6 +27,11 @@ pub struct StatusArgs {
     ///
     /// The output is as with --max-age. A named lock without a schedule fails the check, and so does
     /// a pattern or a store without any.
+    ///
+    /// Without a name, or with a pattern, the check also covers each lock that has a `schedule` in its
+    /// section of a configuration file and no record in the store. That job is first due at its first
+    /// due time, or one period, after `status --late --alert` first saw this schedule. A schedule without
+    /// a time zone is read in the check's zone.
     #[arg(long, conflicts_with_all = ["max_age", "min_hosts"])]
     pub late: bool,
 
@@ -55,7 +60,8 @@ pub struct StatusArgs {
     ///
     /// The event is `overdue`, or `unavailable` or `misconfigured` if the locks couldn't be read.
     /// With `notify-interval`, --late leaves out the jobs that any host has reported within the
-    /// interval and since their last success. The other checks aren't held back.
+    /// interval and since their last success. The other checks aren't held back. A webhook gets a line for
+    /// each lock, whereas TASKLOCK_MESSAGE is a single line.
     ///
     /// With --late, the hosts also send one `overdue` between them if the store has lost its data. That
     /// doesn't change the exit code.

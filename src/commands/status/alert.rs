@@ -11,10 +11,9 @@ use crate::cli::StatusArgs;
 use crate::config::Settings;
 use crate::exit::Code;
 use crate::model::{Due, Failure, HookEvent, Incident, LockName, StoreError};
-use crate::notify::{self, Fingerprint, Message, Notification, Recipient, nested};
+use crate::notify::{self, Checklist, Fingerprint, Message, Notification, Recipient, nested};
 use crate::output::json::Report;
-use crate::output::nagios::{Check, Level};
-use crate::output::run::alert;
+use crate::output::nagios::{Check, Finding, Level};
 use crate::store::Location;
 
 /// This fails without a usable hook even if all is well, so that the user finds out before the
@@ -38,9 +37,17 @@ pub(super) fn send(
         recipient.report_data_loss();
     }
 
-    if let Some(alert) = Alert::new(args, lookups, &settings.location)
-        && recipient.send(&alert)
-    {
+    let Some(mut alert) = Alert::new(args, lookups, &settings.location) else {
+        return Ok(());
+    };
+
+    // The message about a data loss has already said that jobs are unwatched.
+    let is_unwatched = |failed: &FailedCheck<'_>| failed.check.finding == Finding::NothingWatched;
+    if alert.failed.iter().any(is_unwatched) && recipient.knows_of_data_loss() {
+        alert.failed.retain(|failed| !is_unwatched(failed));
+    }
+
+    if alert.failed.is_empty() || recipient.send(&alert) {
         let code = alert
             .store_error
             .map_or(Code::Warning, |error| error.kind.into());
@@ -114,7 +121,7 @@ impl Message for Alert<'_> {
 
         let worst = checks.first().map_or("", |check| check.name.shown());
         let report = Report::new(worst, Timestamp::now(), self.store.to_string());
-        Notification::new(event, &alert::for_checks(&checks, self.command), report)
+        Notification::of_checks(event, Checklist::new(&checks, self.command), report)
     }
 }
 
@@ -123,7 +130,7 @@ fn fingerprint(name: &LockName, lookup: &Lookup, store: &Location) -> Fingerprin
     match lookup {
         Lookup::Unreadable(error) => Fingerprint::of_store(error, store, name),
         Lookup::NoMatch => Fingerprint::no_schedules(name),
-        Lookup::Lock(lock) => match Due::of(lock) {
+        Lookup::Lock(lock) | Lookup::Unrequested { lock, .. } => match Due::of(lock) {
             Some(due) => Fingerprint::late(name, due.counted_from),
             None => Fingerprint::unscheduled(name, store),
         },
@@ -144,7 +151,7 @@ impl Urgency {
     fn of(args: &StatusArgs, lookup: &Lookup) -> Urgency {
         match lookup {
             Lookup::Unreadable(_) => Urgency::Unreadable,
-            Lookup::NoMatch => Urgency::NeverSucceeded,
+            Lookup::NoMatch | Lookup::Unrequested { .. } => Urgency::NeverSucceeded,
             Lookup::Lock(lock) if args.max_age.is_none() && !args.late && lock.is_held() => {
                 Urgency::Running
             }

@@ -10,14 +10,11 @@ use crate::exit::Code;
 use crate::model::attendance::Attendance;
 use crate::model::duration::millis;
 use crate::model::{Due, LockName, Status};
-use crate::output::describe;
+use crate::output::describe::{self, Advice};
 use crate::output::json::LockView;
-use crate::output::nagios::{self, Check, Level};
+use crate::output::nagios::{self, Check, Finding, Level};
 use crate::output::stdout::{print_json, print_lines};
 use crate::output::tokens::Tokens;
-
-const OVERDUE: &str = "is overdue";
-const UNCHECKED: &str = "could not be checked";
 
 /// Checks each lock and prints the results in the format of a Nagios plugin. Lookup errors are
 /// printed too, because monitoring systems show only standard output.
@@ -36,7 +33,7 @@ pub(super) fn print(
             continue;
         }
 
-        if let Lookup::Lock(lock) = lookup {
+        if let Some(lock) = lookup.status() {
             if args.json {
                 print_json(&LockView::with_participants(name, lock))?;
             } else {
@@ -53,66 +50,65 @@ pub(super) fn print(
 }
 
 pub(super) fn check<'a>(args: &StatusArgs, name: &'a LockName, lookup: &Lookup) -> Check<'a> {
-    let (level, verdict, description) = match lookup {
-        Lookup::Lock(lock) if args.late => check_schedule(name, lock),
+    match lookup {
+        Lookup::Lock(lock) if args.late => check_schedule(name, lock, None),
+        Lookup::Unrequested { lock, place } => check_schedule(name, lock, Some(place)),
         Lookup::Lock(lock) => {
             let (level, description) = check_lock(args, lock);
-            (level, OVERDUE, description)
+            Check::new(name, level, Finding::Overdue, description)
         }
-        Lookup::NoMatch if args.late => (
-            Level::Warning,
-            UNCHECKED,
-            "no job with a --schedule has run yet, or the store has lost its data".to_owned(),
-        ),
-        Lookup::NoMatch => (Level::Warning, OVERDUE, NO_LOCK_FOUND.to_owned()),
-        Lookup::Unreadable(error) => {
-            let tokens = Tokens::probably_in([name.as_str()]);
-            (
-                Level::Unknown,
-                "could not be read",
-                tokens.hide(&error.message),
+        Lookup::NoMatch if args.late => {
+            let reason = "no job with a --schedule has run yet, or the store has lost its data";
+            Check::new(
+                name,
+                Level::Warning,
+                Finding::NothingWatched,
+                reason.to_owned(),
             )
         }
-    };
-
-    let background = match lookup {
-        Lookup::Lock(lock) if args.late && level == Level::Warning && verdict == OVERDUE => {
-            describe::late_job_background(lock)
+        Lookup::NoMatch => Check::new(
+            name,
+            Level::Warning,
+            Finding::Overdue,
+            NO_LOCK_FOUND.to_owned(),
+        ),
+        Lookup::Unreadable(error) => {
+            let reason = Tokens::probably_in([name.as_str()]).hide(&error.message);
+            Check::new(name, Level::Unknown, Finding::Unreadable, reason)
         }
-        _ => String::new(),
-    };
-
-    Check {
-        name,
-        level,
-        verdict,
-        description,
-        background,
     }
 }
 
-/// Checks one lock for `--late`. Returns the level, the verdict and the description.
-fn check_schedule(name: &LockName, lock: &Status) -> (Level, &'static str, String) {
+/// Checks one lock for `--late`. `place` is where the schedule of an unrequested lock is configured.
+fn check_schedule<'a>(name: &'a LockName, lock: &Status, place: Option<&str>) -> Check<'a> {
     let Some(due) = Due::of(lock) else {
         let reason = match lock.schedule {
             Some(_) => "this host cannot read its schedule or its time zone",
             None => "no run with a --schedule is recorded",
         };
-        return (Level::Warning, UNCHECKED, reason.to_owned());
+        return Check::new(name, Level::Warning, Finding::Unchecked, reason.to_owned());
     };
-
-    let mut parts = vec![describe::due(lock, due)];
-    if due.is_late {
-        parts.push(describe::why_late(name, lock, due));
-    }
-    parts.extend(lock.paused().map(|pause| describe::paused(pause, lock.now)));
 
     let level = if due.is_late {
         Level::Warning
     } else {
         Level::Ok
     };
-    (level, OVERDUE, parts.join(", "))
+    let mut check = Check::new(name, level, Finding::Overdue, describe::due(lock, due));
+    if let Some(place) = place {
+        check.description = describe::unrequested(lock, due, place);
+        check.advice = due.is_late.then_some(Advice::Unrequested);
+    } else if due.is_late {
+        let (reason, advice) = describe::why_late(lock, due);
+        check.description += &format!(", {reason}");
+        check.advice = advice;
+        check.background = describe::late_job_background(lock);
+    }
+
+    if let Some(pause) = lock.paused() {
+        check.description += &format!(", {}", describe::paused(pause, lock.now));
+    }
+    check
 }
 
 /// Checks one lock against `--max-age` and `--min-hosts`, and describes the result.

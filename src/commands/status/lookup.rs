@@ -1,7 +1,13 @@
 //! Reads the locks that `tasklock status` was asked about.
 
+use std::collections::BTreeSet;
+
+use wildmatch::WildMatch;
+
+use super::sections::Sections;
 use crate::cli::StatusArgs;
 use crate::commands::client::{Client, Unreadable};
+use crate::config::Settings;
 use crate::model::{Detail, Due, LockName, Status, StoreError};
 use crate::output::tokens;
 use crate::store::{self, Listed};
@@ -9,9 +15,23 @@ use crate::store::{self, Listed};
 /// The result of looking up a lock name. A pattern yields one result for each matching lock.
 pub enum Lookup {
     Lock(Box<Status>),
+    /// For `--late`, a lock that only has a schedule at this `place` in the configuration.
+    Unrequested {
+        lock: Box<Status>,
+        place: String,
+    },
     /// The pattern matches no lock, or with `--late`, none that has a schedule.
     NoMatch,
     Unreadable(StoreError),
+}
+
+impl Lookup {
+    pub(super) fn status(&self) -> Option<&Status> {
+        match self {
+            Lookup::Lock(lock) | Lookup::Unrequested { lock, .. } => Some(lock),
+            Lookup::NoMatch | Lookup::Unreadable(_) => None,
+        }
+    }
 }
 
 /// The last error. If the store as a whole has failed, this is the reason.
@@ -27,12 +47,13 @@ pub(super) fn store_error(lookups: &[(LockName, Lookup)]) -> Option<&StoreError>
 pub(super) fn look_up(
     names: &[LockName],
     args: &StatusArgs,
+    settings: &Settings,
     client: &mut Client,
 ) -> Vec<(LockName, Lookup)> {
     let mut lookups = Vec::new();
     for name in names {
         let found = if name.is_pattern() {
-            read_matching(name, args, client)
+            read_matching(name, args, settings, client)
         } else {
             read_named(name, args, client)
         };
@@ -68,6 +89,7 @@ fn read_named(
 fn read_matching(
     pattern: &LockName,
     args: &StatusArgs,
+    settings: &Settings,
     client: &mut Client,
 ) -> store::Result<Vec<(LockName, Lookup)>> {
     // The participants are slow to read, and the text of `--late` only mentions those of a late job.
@@ -81,6 +103,9 @@ fn read_matching(
     let listing: Vec<Listed> =
         client.send(|store, timeout| store.list(pattern.as_str(), detail, timeout)?.collect())?;
     let mut lookups = Vec::new();
+    if args.late {
+        lookups = matching_sections(pattern, &listing, settings).watch(args.alert, client);
+    }
     for listed in listing {
         match listed {
             Listed::Lock(_, lock) if args.late && lock.schedule.is_none() => {}
@@ -89,13 +114,30 @@ fn read_matching(
         }
     }
 
-    // Lock files with hashed names aren't listed in the order of their lock names.
+    // Neither the sections nor lock files with hashed names are in place yet.
     lookups.sort_by(|(first, _), (second, _)| first.cmp(second));
 
     if starts_with_summaries {
         add_participants_of_late_jobs(&mut lookups, client);
     }
     Ok(lookups)
+}
+
+/// `listing` has the recorded locks that match `pattern`.
+fn matching_sections(pattern: &LockName, listing: &[Listed], settings: &Settings) -> Sections {
+    let pattern = WildMatch::new(pattern.as_str());
+    let recorded = BTreeSet::from_iter(listing.iter().map(|listed| match listed {
+        Listed::Lock(name, _) | Listed::Unreadable(name, _) => name,
+    }));
+
+    let mut sections = Sections::default();
+    for section in settings.declared_schedules() {
+        if pattern.matches(section.name.as_str()) {
+            let is_recorded = recorded.contains(&section.name);
+            sections.add(section, is_recorded);
+        }
+    }
+    sections
 }
 
 /// Gives up at the first error, because the summary is enough to report a job.

@@ -1,11 +1,13 @@
 //! `tasklock status`: shows who holds a lock, who is waiting for it, and how the last run finished.
 //!
 //! With `--late`, `--max-age` or `--min-hosts`, it acts as a check for a monitoring system instead. That
-//! part is in `check.rs`, and `alert.rs` sends its result to the hook.
+//! part is in `check.rs`, and `alert.rs` sends its result to the hook. `sections.rs` adds the jobs that
+//! only the configuration knows of.
 
 pub mod alert;
 mod check;
 mod lookup;
+pub mod sections;
 
 use anyhow::Result;
 use tracing::warn;
@@ -31,9 +33,9 @@ pub fn run(args: &StatusArgs, settings: &Settings) -> Result<Code> {
 
     let mut client = Client::open(settings);
     let lookups = if args.names.is_empty() {
-        look_up(&[ALL_LOCKS.parse()?], args, &mut client)
+        look_up(&[ALL_LOCKS.parse()?], args, settings, &mut client)
     } else {
-        look_up(&args.names, args, &mut client)
+        look_up(&args.names, args, settings, &mut client)
     };
     let printed = if is_check {
         check::print(args, &lookups, &mut client)
@@ -87,7 +89,7 @@ fn print_details(
                 );
                 continue;
             }
-            Lookup::NoMatch | Lookup::Unreadable(_) => continue,
+            Lookup::NoMatch | Lookup::Unreadable(_) | Lookup::Unrequested { .. } => continue,
         };
         if !lock.is_free() {
             code = Code::Skipped;

@@ -92,6 +92,25 @@ impl Schedule {
         }
     }
 
+    /// The status of a lock that no run has requested, although this schedule was first seen in the
+    /// configuration at `seen_at`. The job is due at its first due time after that.
+    pub fn before_first_request(&self, seen_at: u64, now: u64) -> Option<Status> {
+        let first_due_at = match self.rhythm()? {
+            Rhythm::Period(period) => seen_at.saturating_add(period),
+            Rhythm::Cron(cron, zone) => next_start(&cron, &zone, seen_at)?,
+        };
+
+        Some(Status {
+            now,
+            waiting: Some(0),
+            schedule: Some(Schedule {
+                since: first_due_at,
+                ..self.clone()
+            }),
+            ..Status::default()
+        })
+    }
+
     /// The schedule as a value for `--schedule`, as in `0 7 * * 1-5 Europe/Berlin`.
     pub fn text(&self) -> String {
         match (&self.cron, self.zone.as_ref().or(self.zone_rule.as_ref())) {
@@ -130,14 +149,17 @@ impl Rhythm {
                 let time = time
                     .checked_add(millis(CLOCKS_DIFFER_MAX))?
                     .max(settled_until);
-                let time = Timestamp::from_millisecond(time.try_into().ok()?).ok()?;
-                cron.next_after(time, zone)?
-                    .as_millisecond()
-                    .try_into()
-                    .ok()
+                next_start(cron, zone, time)
             }
         }
     }
+}
+
+/// The first time after `time` at which cron starts the job.
+fn next_start(cron: &Cron, zone: &TimeZone, time: u64) -> Option<u64> {
+    let time = Timestamp::from_millisecond(time.try_into().ok()?).ok()?;
+    let next = cron.next_after(time, zone)?;
+    next.as_millisecond().try_into().ok()
 }
 
 /// Where a scheduled job stands.
@@ -148,6 +170,8 @@ pub struct Due {
     /// When the job was last done, or else when it was first requested. This is the same for as long
     /// as the job is late.
     pub counted_from: u64,
+    /// When the job is late unless it has succeeded.
+    pub late_at: u64,
     pub is_late: bool,
     /// Whether even the requests for the lock are late, as when the crontab entry is gone.
     pub is_abandoned: bool,
@@ -187,7 +211,8 @@ impl Due {
             .last_user_pause()
             .filter(|pause| is_plausible(&pause.since));
         let pause_end = pause.map_or(0, |pause| pause.until);
-        let is_late = lock.now > at.max(pause_end).saturating_add(schedule.late_after);
+        let late_at = at.max(pause_end).saturating_add(schedule.late_after);
+        let is_late = lock.now > late_at;
 
         let counted_from = done_at.unwrap_or_default().max(schedule.since);
         let last_run_at = lock.last_run().map_or(0, |run| run.ended());
@@ -200,6 +225,7 @@ impl Due {
         Some(Due {
             at,
             counted_from,
+            late_at,
             is_late,
             is_abandoned,
         })

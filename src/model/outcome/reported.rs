@@ -31,13 +31,20 @@ const OUTAGE_REMINDER_AFTER: Duration = Duration::from_mins(90);
 /// This limits the messages of a job whose last line is different every time.
 const MESSAGES_PER_FAILURE: usize = 3;
 
+/// When an entry that should last for about this many `days` expires. The time moves in whole days, so
+/// that only the first renewal of each day has to write to the store.
+pub fn expiry_in_days(days: u32, now: u64) -> u64 {
+    let day = millis(Duration::from_hours(24));
+    now - now % day + u64::from(days) * day
+}
+
 /// The entries that still count, by their ID.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Reported(BTreeMap<String, ProblemReport>);
 
 record! {
     pub struct ProblemReport {
-        /// When the sender began.
+        /// When the sender began, or when a check first saw the section that this entry is about.
         pub at: u64,
         /// When this record stops counting.
         pub until: u64,
@@ -53,6 +60,13 @@ record! {
         /// An entry with this field isn't a problem, but a marker of `notify/marker.rs`.
         #[serde(skip_serializing_if = "is_default")]
         pub marker: Option<String>,
+    }
+}
+
+impl ProblemReport {
+    /// An entry from the future doesn't count, because it means that the clock was wrong.
+    fn counts(&self, now: u64) -> bool {
+        now < self.until && self.at <= now + millis(CLOCKS_DIFFER_MAX)
     }
 }
 
@@ -90,10 +104,9 @@ impl Reported {
         sender: &str,
         now: u64,
     ) -> Option<News> {
-        // An entry from the future means that the clock was wrong. Our own entry is still there if the
-        // store's reply was lost.
-        self.0
-            .retain(|_, report| now < report.until && report.at <= now + millis(CLOCKS_DIFFER_MAX));
+        self.0.retain(|_, report| report.counts(now));
+
+        // Our own entry is still there if the store's reply was lost.
         self.withdraw(sender);
 
         let is_being_sent = |id| self.entries(id).any(|(_, report)| report.sender.is_some());
@@ -178,6 +191,20 @@ impl Reported {
     pub fn set_marker(&mut self, id: &str, marker: &str, until: u64) {
         let entry = self.0.entry(id.to_owned()).or_default();
         entry.marker = Some(marker.to_owned());
+        entry.until = until;
+    }
+
+    /// When the entry `id` was made, if it still counts.
+    pub fn made_at(&self, id: &str, now: u64) -> Option<u64> {
+        let entry = self.0.get(id).filter(|entry| entry.counts(now))?;
+        Some(entry.at)
+    }
+
+    /// Makes an entry that only says when something was first seen, or postpones that entry's expiry.
+    pub fn record_sighting(&mut self, id: &str, now: u64, until: u64) {
+        let first_seen_at = self.made_at(id, now).unwrap_or(now);
+        let entry = self.0.entry(id.to_owned()).or_default();
+        entry.at = first_seen_at;
         entry.until = until;
     }
 

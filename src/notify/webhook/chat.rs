@@ -41,6 +41,10 @@ pub(super) fn text(notification: &Notification, escaping: Escaping) -> String {
     let Notification {
         name, text, output, ..
     } = notification;
+    if notification.lines(MAX_BYTES).is_some() {
+        let lines = |room| notification.lines(room).unwrap_or_default();
+        return fit(MAX_BYTES, |room| defuse(&lines(room), escaping));
+    }
     if output.text.is_empty() {
         return shorten(text, MAX_BYTES, escaping);
     }

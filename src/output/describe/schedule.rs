@@ -43,10 +43,55 @@ pub(super) fn schedule_line(lock: &Status) -> Option<String> {
     })
 }
 
-/// Says why the job `name` is late.
-pub fn why_late(name: &LockName, lock: &Status, due: Due) -> String {
-    let command = |subcommand| shell::command_for_chat(subcommand, name.shown());
+/// What the reader can do about a late job.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Advice {
+    Hanging,
+    Abandoned,
+    Unrequested,
+}
 
+impl Advice {
+    /// The advice for the job `name`, as a clause to follow the reason why that job is late.
+    pub fn for_one(self, name: &LockName) -> String {
+        self.naming(name.shown())
+    }
+
+    /// The advice for several jobs, which says which of them it applies to.
+    pub fn for_several(self) -> String {
+        let condition = match self {
+            Advice::Hanging => "if a job is still running",
+            Advice::Abandoned => "if nothing has started a job",
+            Advice::Unrequested => "if a job has never reached the store",
+        };
+        format!("{condition}: {}", self.naming("NAME"))
+    }
+
+    fn naming(self, name: &str) -> String {
+        let command = |subcommand| shell::command_for_chat(subcommand, name);
+        match self {
+            Advice::Hanging => format!(
+                "to see its output, run: {}; to stop it, run: {}",
+                command("logs"),
+                command("stop")
+            ),
+            // A run that can't reach the store leaves no trace there.
+            Advice::Abandoned => format!(
+                "its entry may have been moved or removed, or the store was unreachable; if it is \
+                 retired, run: {}",
+                command("forget")
+            ),
+            Advice::Unrequested => {
+                "check its crontab entry, and move any --url from there into its \
+                 section; if it is retired, remove that section"
+                    .to_owned()
+            }
+        }
+    }
+}
+
+/// Says why the job is late.
+pub fn why_late(lock: &Status, due: Due) -> (String, Option<Advice>) {
     // With a short period, the allowance for the clocks would reach back to the last success.
     let after_success = lock.last_success.map_or(0, |time| time + 1);
     let since = due
@@ -57,45 +102,53 @@ pub fn why_late(name: &LockName, lock: &Status, due: Due) -> String {
 
     if let Some(slot) = lock.held().next() {
         if slot.run().is_none() {
-            return held(slot);
+            return (held(slot), None);
         }
 
-        // cron often starts the check together with the next run of a job that keeps failing.
+        // cron often starts the check together with the next run of a job that has failed or missed runs.
         let late_after = lock
             .schedule
             .as_ref()
             .map_or(0, |schedule| schedule.late_after);
         let has_time_left = lock.now < slot.since.saturating_add(late_after);
         return match last_attempt {
-            Some(run) if has_time_left => {
-                format!("{}; it is running again: {}", unsuccessful(run), held(slot))
-            }
-            _ => format!(
-                "it is still running: {}; to see its output, run: {}; to stop it, run: {}",
-                held(slot),
-                command("logs"),
-                command("stop")
+            Some(run) if has_time_left => (
+                format!("{}; it is running again: {}", unsuccessful(run), held(slot)),
+                None,
+            ),
+            None if has_time_left && slot.since > due.late_at => (
+                format!("it missed that time, but is running now: {}", held(slot)),
+                None,
+            ),
+            _ => (
+                format!("it is still running: {}", held(slot)),
+                Some(Advice::Hanging),
             ),
         };
     }
 
     if !due.is_abandoned {
         if let Some(run) = last_attempt {
-            return unsuccessful(run);
+            return (unsuccessful(run), None);
         }
 
         let skips = absences(lock, since);
         if !skips.is_empty() {
-            return skips.join(", ");
+            return (skips.join(", "), None);
         }
     }
+    ("nothing has started it".to_owned(), Some(Advice::Abandoned))
+}
 
-    // A run that can't reach the store leaves no trace there.
-    format!(
-        "nothing has started it: its entry may have been moved or removed, or the store was \
-         unreachable; if it is retired, run: {}",
-        command("forget")
-    )
+/// Describes a job that only has a schedule at this `place` in the configuration.
+pub fn unrequested(lock: &Status, state: Due, place: &str) -> String {
+    let reason = if state.is_late {
+        "it has never reached the store"
+    } else {
+        "it has not run yet"
+    };
+    let schedule = labelled_schedule(lock).unwrap_or_default();
+    format!("{}, {reason}; {schedule} in {place}", due(lock, state))
 }
 
 fn unsuccessful(run: &PastRun) -> String {

@@ -9,13 +9,8 @@ use crate::model::lease::Expiry;
 use crate::model::printable::escape;
 use crate::model::{Assessment, Failure, Incident, Plan, Retry, RunOutcome, Summary};
 use crate::output::describe;
-use crate::output::nagios::Check;
 use crate::output::time::clock_time;
 use crate::sys::host;
-
-// The message of a check has to fit into a chat, so it first drops the details, and then the names.
-const BYTES_WITH_DETAILS: usize = 1_000;
-const BYTES_WITH_NAMES: usize = 1_600;
 
 /// What a message can say about a run, apart from its incidents.
 pub struct Facts<'a> {
@@ -79,61 +74,6 @@ pub fn for_error(name: &str, failure: &Failure) -> String {
     format!("\"{}\" on {host} {}", escape(name), not_started(failure))
 }
 
-/// Describes the `failed` checks of `status --alert`, as in `"backup" is overdue (due 02:00:00 …);
-/// checked on web3`. If any reasons are left out, the text suggests the `command` that shows them.
-pub fn for_checks(failed: &[&Check<'_>], command: Option<&str>) -> String {
-    // Give the background of as many jobs as there is room for.
-    let mut room = BYTES_WITH_NAMES.saturating_sub(list_checks(failed, 0, command).len());
-    let mut with_background = 0;
-    for check in failed {
-        let Some(left) = room.checked_sub(check.background.len()) else {
-            break;
-        };
-        room = left;
-        with_background += 1;
-    }
-    let list = list_checks(failed, with_background, command);
-
-    // Only a late job has a background. The host that has noticed it isn't the place to look.
-    if failed.iter().any(|check| !check.background.is_empty()) {
-        format!("{list}; checked on {}", escape(&host::name()))
-    } else {
-        check_heading() + &list
-    }
-}
-
-/// Lists the `failed` checks, and gives the background of the first `with_background` of them.
-fn list_checks(failed: &[&Check<'_>], with_background: usize, command: Option<&str>) -> String {
-    let mut text = String::new();
-    let mut background_bytes = 0;
-    let mut has_all_details = true;
-    for (index, check) in failed.iter().enumerate() {
-        if text.len() > BYTES_WITH_NAMES {
-            text += &format!("; and {} more", failed.len() - index);
-            break;
-        }
-
-        let separator = if index == 0 { "" } else { "; " };
-        text += &format!("{separator}\"{}\"", check.name);
-        if text.len() - background_bytes <= BYTES_WITH_DETAILS {
-            let background = if index < with_background {
-                check.background.as_str()
-            } else {
-                ""
-            };
-            background_bytes += background.len();
-            text += &format!(" {} ({}{background})", check.verdict, check.description);
-        } else {
-            has_all_details = false;
-        }
-    }
-
-    if !has_all_details && let Some(command) = command {
-        text += &format!("; for all reasons, run: {command}");
-    }
-    text
-}
-
 /// Describes why `status --alert` couldn't check anything.
 pub fn for_check_error(failure: &Failure) -> String {
     check_heading() + &escape(&failure.message)
@@ -154,7 +94,7 @@ pub fn repeats_held_back(interval: Duration, is_for_host: bool) -> String {
     }
 }
 
-fn check_heading() -> String {
+pub fn check_heading() -> String {
     format!("check on {} failed: ", escape(&host::name()))
 }
 

@@ -14,8 +14,7 @@ use super::stop::{StopKind, stop};
 use super::{LocalStore, now, output, preview, stop_request};
 use crate::model::{
     Attempt, Claim, Detail, EndReservation, Forget, Holder, LockName, OutputChange, Participant,
-    PauseRequest, Replacement, Reported, SavedOutputs, Skip, Slot, Status, StoreError,
-    StoreErrorKind, Waiter,
+    PauseRequest, Replacement, Reported, SavedOutputs, Skip, Slot, Status, StoreError, Waiter,
 };
 use crate::store::{self, Listed, Listing, LockAdmin};
 
@@ -70,6 +69,11 @@ impl LockAdmin for LocalStore {
         _timeout: Duration,
     ) -> store::Result<()> {
         Ok(output::change(&self.files(name)?.state_path(), change)?)
+    }
+
+    fn reported(&mut self, name: &LockName, timeout: Duration) -> store::Result<(Reported, u64)> {
+        let state = read_state(&self.files(name)?, Detail::Summary, timeout)?;
+        Ok((state.reported, now()))
     }
 
     fn change_reported(
@@ -268,7 +272,7 @@ fn about_one_lock(error: Error) -> StoreError {
 }
 
 /// Reads one lock for a listing. Returns `None` if the lock doesn't match `pattern`, has no
-/// records, or is another program's private file.
+/// records, or is another program's file that we can't use.
 fn read_listed(
     name_from_file: LockName,
     files: &LockFiles,
@@ -278,17 +282,12 @@ fn read_listed(
 ) -> Option<Listed> {
     let (name, status) = match read_status(files, detail, timeout) {
         Ok(found) => found,
-        Err(error) if is_private_to_other_program(files, &error) => return None,
+        // Many programs keep private files or symbolic links named `*.lock` in /run/lock.
+        Err(_) if matches!(files.has_state_file(), Ok(false)) => return None,
         Err(error) => return Some(Listed::Unreadable(name_from_file, about_one_lock(error))),
     };
 
     let name = name.unwrap_or(name_from_file);
     let is_wanted = status.is_recorded() && pattern.matches(name.as_str());
     is_wanted.then_some(Listed::Lock(name, status))
-}
-
-/// Whether the lock file appears to belong to another program: we were denied access to it, and it
-/// has no tasklock state file. Many programs keep private lock files in /run/lock.
-fn is_private_to_other_program(files: &LockFiles, error: &Error) -> bool {
-    error.kind() == StoreErrorKind::Denied && matches!(files.has_state_file(), Ok(false))
 }

@@ -1,12 +1,13 @@
 //! Chooses the default lock directory, which is private to the current user.
 
-use std::fs::{self, DirBuilder, Metadata};
+use std::fs::{self, DirBuilder, File, Metadata};
 use std::io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
 use std::ops::Range;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
 use super::error::{Action, Error, Result};
+use crate::sys::file::is_on_read_only_file_system;
 use crate::sys::file_system::FALLBACK_FOR_LOCKS;
 use crate::sys::user;
 
@@ -19,9 +20,27 @@ const WRITABLE_AND_SEARCHABLE_BY_OTHERS: u32 = 0o003;
 
 /// Returns the current user's default lock directory, and creates it if necessary.
 pub fn create_default() -> Result<PathBuf> {
-    let uid = user::id();
-    let path = choose(uid)?;
+    create_private(choose(user::id())?)
+}
 
+/// Returns another directory for the record of this host's alerts if the default lock directory is on a
+/// read-only file system, as in `docker run --read-only`, and creates that directory if necessary.
+///
+/// The name differs from that of a lock directory, because [`choose`] might otherwise pick it for locks.
+pub fn create_substitute_for_alerts() -> Option<PathBuf> {
+    let uid = user::id();
+    let default = choose(uid).ok()?;
+    let existing = default.ancestors().find_map(|path| File::open(path).ok())?;
+    if !is_on_read_only_file_system(&existing).ok()? {
+        return None;
+    }
+
+    let name = format!("tasklock-alerts-{uid}");
+    let mut parents = ["/dev/shm", "/tmp"].into_iter();
+    parents.find_map(|parent| create_private(Path::new(parent).join(&name)).ok())
+}
+
+fn create_private(path: PathBuf) -> Result<PathBuf> {
     // The directory usually exists already, so `create` is expected to fail. Report its error only
     // if the directory is still missing afterwards.
     let created = DirBuilder::new().mode(0o700).create(&path);
@@ -33,7 +52,7 @@ pub fn create_default() -> Result<PathBuf> {
         }
     };
 
-    if !is_private_directory(&metadata, uid) {
+    if !is_private_directory(&metadata, user::id()) {
         return Err(Error::DirectoryNotPrivate(path));
     }
     Ok(path)

@@ -74,6 +74,17 @@ impl LockAdmin for RedisStore {
         Ok(())
     }
 
+    fn reported(&mut self, name: &LockName, timeout: Duration) -> Result<(Reported, u64)> {
+        // A record that stays the same isn't written.
+        let mut found = (Reported::default(), 0);
+        self.change_reported(
+            name,
+            &mut |reported, now| found = (reported.clone(), now),
+            timeout,
+        )?;
+        Ok(found)
+    }
+
     fn change_reported(
         &mut self,
         name: &LockName,

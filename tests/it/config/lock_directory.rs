@@ -2,6 +2,7 @@
 
 use rstest::rstest;
 
+use super::ConfigFiles;
 use crate::support::rights::needs;
 use crate::support::{Cmd, TASKLOCK};
 
@@ -44,4 +45,32 @@ fn a_service_with_its_own_tmp_shares_the_locks_of_its_user(
         .sh(&script)
         .run()
         .expect_code(75);
+}
+
+/// Every user has a default directory, so the system-wide file can't say in which of them a job is due.
+#[test]
+fn the_check_of_the_default_directory_covers_only_the_sections_of_the_users_own_file() {
+    needs!(Root, Namespaces);
+    let files = ConfigFiles::with_user_file("notify = 'true'\n[lock.own]\nschedule = '1h'");
+    files.write_system_file("[lock.anyones]\nschedule = '1h'");
+    let check = || {
+        let script = format!(
+            "mount -t tmpfs tmpfs /run/lock && mount --bind {} /etc && exec {TASKLOCK} status --late --alert",
+            files.etc.path().display()
+        );
+        Cmd::new("unshare")
+            .arg("--mount")
+            .sh(&script)
+            .env("HOME", files.home.path())
+    };
+
+    check()
+        .run()
+        .expect_in_stdout("OK: own")
+        .expect_not_printed("anyones");
+
+    let shared = check().env("TASKLOCK_URL", files.local_url()).run();
+    shared
+        .expect_in_stdout("OK: own")
+        .expect_in_stdout("OK: anyones");
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 use jiff::{SignedDuration, civil};
 use tasklock::model::{Claim, Schedule, Token};
 
-use super::{HOUR, Minutes, ZONE, wall_clock};
+use self::Rollout::Section;
+use super::{DAY, HOUR, Minutes, ZONE, wall_clock};
 
 /// A crontab entry that is installed on every host.
 #[derive(Clone, Copy)]
@@ -21,6 +22,16 @@ pub(super) struct Entry {
     pub fields_by_host: Option<[&'static str; 3]>,
     /// What the entry has in place of `fields` until someone edits it.
     pub fields_before_edit: Option<&'static str>,
+    pub rollout: Rollout,
+}
+
+/// How tasklock learns of a job.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rollout {
+    /// Someone runs the job once at the start of the month.
+    TrialRun,
+    /// The schedule is in the configuration, and cron starts nothing for this long because of a typo.
+    Section { typo_lasts: Minutes },
 }
 
 /// How many minutes into the month the entries are edited. Nothing has gone wrong by then.
@@ -51,6 +62,10 @@ pub(super) const CRONTAB: &[Entry] = &[
     entry("thumbnails", "23 0-23/2 * * *", 0),
     Entry { fields_before_edit: Some("0 4 * * *"), ..entry("prices", "*/30 * * * *", 20) },
     Entry { fields_by_host: Some(["0 4 * * *", "5 4 * * *", "10 4 * * *"]), min_hold: 30, ..entry("dump", "0 4 * * *", 2) },
+    Entry { rollout: Section { typo_lasts: 0 }, ..entry("payroll", "0 9 28 * *", 30) },
+    Entry { rollout: Section { typo_lasts: 30 * DAY }, ..entry("archive", "0 9 25 * *", 30) },
+    Entry { rollout: Section { typo_lasts: 3 * DAY }, ..entry("export", "0 3 * * *", 5) },
+    Entry { rollout: Section { typo_lasts: DAY }, period: Some(10), ..entry("search", "*/10 * * * *", 1) },
 ];
 
 const fn entry(name: &'static str, fields: &'static str, duration: Minutes) -> Entry {
@@ -63,6 +78,7 @@ const fn entry(name: &'static str, fields: &'static str, duration: Minutes) -> E
         late_after: 90,
         fields_by_host: None,
         fields_before_edit: None,
+        rollout: Rollout::TrialRun,
     }
 }
 

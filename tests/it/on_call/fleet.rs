@@ -6,6 +6,8 @@ use std::time::Duration;
 use tasklock::cli::{Command, CommandLine, StatusArgs};
 use tasklock::commands::status::Lookup;
 use tasklock::commands::status::alert::Alert;
+use tasklock::commands::status::sections::Sections;
+use tasklock::config::DeclaredSchedule;
 use tasklock::model::{
     Claim, Due, HookEvent, Incident, LockName, ReleaseReason, Reported, RunOutcome, Slot,
     StoreError,
@@ -15,7 +17,7 @@ use tasklock::output::json::Report;
 use tasklock::store::Location;
 use tasklock::store::local::state::{Candidate, NextStep, Ruling, State, Vacancy};
 
-use super::crontab::{self, CRONTAB, Entry, millis};
+use super::crontab::{self, CRONTAB, Entry, Rollout, millis};
 use super::mishaps::{self, Illness, Spell};
 use super::promises::OnCall;
 use super::{CHECK_EVERY, Minutes, NOTIFY_INTERVAL};
@@ -66,21 +68,29 @@ impl Fleet {
         let mut jobs = Vec::new();
         let mut agenda: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (job, &entry) in CRONTAB.iter().enumerate() {
+            let mut illnesses = mishaps::illnesses(&mut rng, &month);
+            match entry.rollout {
+                Rollout::TrialRun => {
+                    let fields = entry.fields_before_edit.unwrap_or(entry.fields);
+                    agenda
+                        .entry(month.start)
+                        .or_default()
+                        .push((job, 0, fields));
+                }
+                Rollout::Section { typo_lasts } => {
+                    let typo = month.start..month.start + typo_lasts;
+                    illnesses.insert(0, (typo, Illness::Disappears));
+                }
+            }
             jobs.push(Job {
                 entry,
                 claim: entry.claim(),
-                illnesses: mishaps::illnesses(&mut rng, &month),
+                illnesses,
                 lock: State::default(),
                 run: None,
                 due_at: None,
             });
 
-            // tasklock learns of a job at its first run, so someone tries each job once.
-            let fields = entry.fields_before_edit.unwrap_or(entry.fields);
-            agenda
-                .entry(month.start)
-                .or_default()
-                .push((job, 0, fields));
             for (host, delay) in HOST_DELAYS.into_iter().enumerate() {
                 for (time, fields) in entry.starts_on(host, &ticks) {
                     agenda
@@ -158,6 +168,7 @@ impl Fleet {
         let job = &mut self.jobs[number];
         job.due_at = None;
         if let Some(slot) = acquire(&mut job.lock, &job.claim, millis(self.now)) {
+            self.on_call.job_has_started(job.entry.name);
             job.run = Some(Run {
                 host,
                 slot,
@@ -206,11 +217,7 @@ impl Fleet {
         let lookups = if self.is_store_down() {
             vec![("*".parse().unwrap(), Lookup::Unreadable(outage()))]
         } else {
-            Vec::from_iter(
-                self.jobs
-                    .iter_mut()
-                    .filter_map(|job| job.look_up_if_due(now)),
-            )
+            self.look_up_jobs(now)
         };
 
         if let Some(alert) = Alert::new(&self.check_args, &lookups, &STORE) {
@@ -218,6 +225,29 @@ impl Fleet {
                 self.send(host, None, &alert);
             }
         }
+    }
+
+    fn look_up_jobs(&mut self, now: u64) -> Vec<(LockName, Lookup)> {
+        let mut lookups = Vec::new();
+        let mut sections = Sections::default();
+        for job in &mut self.jobs {
+            let is_recorded = job.lock.schedule.is_some();
+            if is_recorded {
+                lookups.extend(job.look_up_if_due(now));
+            }
+            if job.entry.rollout != Rollout::TrialRun {
+                let section = DeclaredSchedule {
+                    name: job.claim.name.clone(),
+                    schedule: job.entry.schedule(job.entry.fields),
+                    place: "config.toml:1".to_owned(),
+                };
+                sections.add(section, is_recorded);
+            }
+        }
+
+        sections.record_sightings(&mut self.reported_by_checks, now);
+        lookups.extend(sections.look_up(&self.reported_by_checks, now));
+        lookups
     }
 
     /// Sends the message of a `job`, or else of the check.

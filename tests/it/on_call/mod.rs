@@ -1,4 +1,4 @@
-//! A month on call: three hosts run about twenty jobs and the README's check while things go wrong.
+//! A month on call: three hosts run about two dozen jobs and the README's check while things go wrong.
 //!
 //! The decisions are the program's own: the lock rules, `status --late --alert`, and the rules for
 //! repeats. Only the clock, cron, the jobs and the hook are simulated.

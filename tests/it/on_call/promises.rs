@@ -5,6 +5,7 @@
 //!    two checks of its first missed due time, provided that the hook works.
 //! 3. In the interval after a first message, the messages on its topic stay within the bounds below.
 //! 4. Within those bounds, a new error after a success is reported, and a known error isn't.
+//! 5. Nobody is told to stop a run that began after its job was late and still has time.
 
 use std::collections::BTreeMap;
 
@@ -29,6 +30,8 @@ pub(super) struct OnCall {
     now: Minutes,
     /// The jobs that haven't succeeded since they were due.
     pending: BTreeMap<&'static str, Pending>,
+    /// When the latest run of each job began.
+    started_at: BTreeMap<&'static str, Minutes>,
     last_store_outage: Spell,
     last_hook_outage: Spell,
     told_of_outage_at: Minutes,
@@ -97,6 +100,10 @@ impl OnCall {
         }
     }
 
+    pub fn job_has_started(&mut self, job: &'static str) {
+        self.started_at.insert(job, self.now);
+    }
+
     pub fn job_has_finished(&mut self, job: &'static str, outcome: RunOutcome) {
         self.note(job, format!("has finished: {outcome:?}"));
         if outcome.is_success() {
@@ -154,7 +161,25 @@ impl OnCall {
             self.fail(job, "an alarm about a job that still has time");
         } else {
             let topic = format!("{job} being due since {}", wall_clock(pending.due_at));
+            let late_at = pending.late_at;
             self.count(job, topic, OVERDUE_PER_JOB_BETWEEN_SUCCESSES);
+            self.expect_no_needless_stop(job, late_at, &message.text);
+        }
+    }
+
+    fn expect_no_needless_stop(&self, job: &'static str, late_at: Minutes, text: &str) {
+        let entry = CRONTAB.iter().find(|entry| entry.name == job).unwrap();
+        let Some(&started_at) = self.started_at.get(job) else {
+            return;
+        };
+
+        // A period counts from the end of a run, so tasklock may put the deadline somewhat later.
+        let began_late = started_at > late_at + entry.duration + CHECK_EVERY;
+        let has_time_left = self.now < started_at + entry.late_after;
+        let (_, after_name) = text.split_once(&format!("{job:?}")).unwrap();
+        let description = after_name.split('"').next().unwrap();
+        if began_late && has_time_left && description.contains("it is still running") {
+            self.fail(job, "a run that has only just started is taken for a hang");
         }
     }
 

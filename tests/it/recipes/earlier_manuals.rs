@@ -70,6 +70,55 @@ fn with_ok_if_done_every_host_pings_after_the_backup_and_none_before() {
     }
 }
 
+/// A host whose `curl` logs its URL and exits with `curl_code`, and the entry that sends a ping.
+fn host_with_ping(curl_code: i32) -> (Host, String) {
+    let host = Host::new(Redis);
+    stub(
+        &host,
+        "curl",
+        &format!("for url; do :; done; echo $url >>log; exit {curl_code}"),
+    );
+    let crontab = include_str!("earlier_manuals/ping-inside.crontab");
+    (
+        host,
+        crontab_command(crontab).replace("--wait 6h", "--wait 100ms"),
+    )
+}
+
+/// The entry calls curl under the lock after `backup.sh` has succeeded. The stub for curl writes to
+/// `log`.
+#[test]
+#[ignore = "slow"]
+fn no_ping_is_sent_by_a_dry_run_a_failed_backup_or_a_skipped_run() {
+    let (host, backup) = host_with_ping(0);
+    stub(&host, "backup.sh", "exit 3");
+
+    cron(&host, &backup.replace("-q", "--dry-run"))
+        .run()
+        .expect_code(0);
+    cron(&host, &backup).run().expect_code(3);
+    let other_host = hold(&host, "backup");
+    cron(&host, &backup).run().expect_code(75);
+    other_host.signal(Signal::SIGTERM);
+    other_host.wait();
+
+    assert_eq!(host.work.read("log"), "");
+}
+
+/// The entry runs `backup.sh && { curl URL || true; }` with `--once-since`. The stub for curl logs
+/// the URL.
+#[rstest]
+#[ignore = "slow"]
+fn the_backup_and_its_ping_happen_once_even_if_the_ping_fails(#[values(0, 22)] curl_code: i32) {
+    let (host, backup) = host_with_ping(curl_code);
+    stub(&host, "backup.sh", "echo backup >>log");
+
+    cron(&host, &backup).run().expect_code(0).expect_silent();
+    cron(&host, &backup).run().expect_code(75).expect_silent();
+
+    assert_eq!(host.work.read("log"), "backup\nhttps://hc-ping.com/UUID\n");
+}
+
 /// A host whose `date` prints the Monday of week `$WEEK`, and the entry for every other Monday.
 fn host_with_fortnightly_job() -> (Host, String) {
     let host = Host::new(Redis);

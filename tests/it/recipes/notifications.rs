@@ -7,7 +7,9 @@ use percent_encoding::percent_decode_str;
 use serde_json::Value;
 
 use crate::recipes::manual::{block, blocks, exact_blocks};
-use crate::recipes::shell::{adapt, bash, cron, crontab_command, crontab_commands, run_bash, stub};
+use crate::recipes::shell::{
+    adapt, bash, cron, crontab_command, crontab_commands, run_bash, stub, with_config,
+};
 use crate::recipes::transcript::{expect_transcript, shape};
 use crate::support::chat::Reply::{Disconnect, Status};
 use crate::support::chat::{Chat, Reply, Request};
@@ -182,6 +184,50 @@ fn the_recommended_setup_reports_a_failing_job_and_a_removed_entry_once_each() {
     assert!(removed.contains("tasklock forget poll"), "{removed}");
     assert!(!removed.contains("report"), "{removed}");
     assert!(messages_at("10:45", &[&check]).is_empty());
+}
+
+#[test]
+fn the_heartbeat_stops_if_a_job_is_late_or_the_check_cannot_run() {
+    let host = Host::new(Redis);
+    stub(&host, "curl", "for url; do :; done; echo $url >>log");
+    let check = crontab_command(&block("docs/monitoring.md", "A heartbeat for the check"));
+    let pings = |hook: &str| {
+        host.work.write("log", "");
+        cron(&host, &check).env("TASKLOCK_NOTIFY", hook).run();
+        host.work.read("log")
+    };
+    let hook = host.own_hook("false");
+
+    host.tasklock("--name poll --schedule 5m true").run();
+    assert_eq!(pings(&hook), "https://hc-ping.com/UUID\n");
+    assert_eq!(pings(""), "");
+
+    host.tasklock("--name late --schedule 5m --late-after 1ms false")
+        .run();
+    assert_eq!(pings(&hook), "");
+}
+
+#[test]
+fn a_job_with_a_section_is_reported_as_shown_if_it_never_runs() {
+    needs!(SettableClock);
+    let host = Host::with_clock(Redis);
+    let [config, transcript] = exact_blocks("docs/monitoring.md", "A job that has never run");
+    let check_at = |time: &str, command: &str| {
+        host.clock().set(&format!("2019-{time}Z"));
+        let check = with_config(&host, &config, command).env("TZ", "UTC");
+        check.env("TASKLOCK_NOTIFY", host.own_hook("true")).run()
+    };
+    check_at("01-07T09:00", "tasklock status --late --alert").expect_code(0);
+
+    let (command, shown) = transcript
+        .strip_prefix("$ ")
+        .unwrap()
+        .split_once('\n')
+        .unwrap();
+    let printed = check_at("02-01T07:00", command).stdout;
+
+    let path = host.work.file("config.toml").display().to_string();
+    assert_eq!(printed.replace(&path, "/etc/tasklock/config.toml"), shown);
 }
 
 #[test]

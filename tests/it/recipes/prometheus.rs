@@ -99,6 +99,36 @@ fn an_old_or_missing_file_raises_an_alert(
     );
 }
 
+/// Each case has the samples of the file's time and of three jobs.
+#[rstest]
+#[case::healthy("0+60x30", ["0x30", "0x30", "0x30"], false)]
+#[case::all_lost("0+60x30", ["0x20 stale", "0x20 stale", "0x20 stale"], true)]
+#[case::one_is_back("0+60x30", ["0x30", "0x20 stale", "0x20 stale"], true)]
+#[case::one_is_retired("0+60x30", ["0x30", "0x30", "0x20 stale"], false)]
+#[case::scrape_failed("0+60x27 stale", ["0x27 stale", "0x27 stale", "0x27 stale"], false)]
+fn a_data_loss_raises_an_alert(
+    #[case] modified_at: &str,
+    #[case] jobs: [&str; 3],
+    #[case] fires: bool,
+) {
+    needs_tools!("promtool");
+    let file = "node_textfile_mtime_seconds{file=\"locks.prom\"}";
+    let mut series = vec![json!({"series": file, "values": modified_at})];
+    for (number, values) in jobs.into_iter().enumerate() {
+        series.push(
+            json!({"series": format!("tasklock_late{{name=\"{number}\"}}"), "values": values}),
+        );
+    }
+
+    let labels = fires.then(|| json!({}));
+    expect_alerts(
+        &Host::new(LockFiles),
+        &series,
+        "JobsForgotten",
+        labels.as_slice(),
+    );
+}
+
 #[test]
 #[ignore = "slow"]
 fn a_failed_export_leaves_only_the_old_file() {

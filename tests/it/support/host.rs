@@ -1,7 +1,7 @@
 //! The starting point of a test: an empty store and a working directory.
 
-use std::env;
 use std::path::Path;
+use std::{env, fs};
 
 use tasklock::config::url::TlsFiles;
 use tasklock::model::random_id;
@@ -144,6 +144,17 @@ impl Host {
     /// tasklock remembers a host's problems and a store's marker for each hook.
     pub(crate) fn own_hook(&self, hook: &str) -> String {
         format!("{hook} # {}", self.work.path().display())
+    }
+
+    /// Empties the store, as a reboot or a restart without persistence does.
+    pub(crate) fn lose_data(&self) {
+        match &self.server {
+            Some(server) => drop(server.command(&["FLUSHALL"])),
+            None => {
+                fs::remove_dir_all(self.locks.path()).unwrap();
+                fs::create_dir(self.locks.path()).unwrap();
+            }
+        }
     }
 
     #[track_caller]

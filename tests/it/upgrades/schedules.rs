@@ -77,3 +77,37 @@ fn a_problem_that_one_version_has_reported_is_held_back_by_the_other(
         assert_eq!(host.work.read("events"), expected, "{version:?}");
     }
 }
+
+/// The late job makes the earlier check write to the record that has the section's clock.
+#[rstest]
+#[ignore = "needs an earlier release: tests/release-checks"]
+fn an_earlier_check_keeps_the_clock_of_a_section_and_raises_no_alarm_about_it(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    if earlier_release() < (0, 11) {
+        return leave_out("release 0.11 or later");
+    }
+    let host = Host::new(store);
+    let config = host
+        .work
+        .write("config.toml", "[lock.new]\nschedule = '1h'");
+    let check = |version: Version| {
+        version
+            .command(&host, "status --late --alert --json")
+            .env("TASKLOCK_CONFIG", &config)
+            .env(
+                "TASKLOCK_NOTIFY",
+                host.own_hook("echo $TASKLOCK_NAME >>named"),
+            )
+            .env("TASKLOCK_NOTIFY_INTERVAL", "12h")
+            .run()
+    };
+    let first_sight = check(Version::Current).stdout;
+    host.tasklock("--name late --schedule 1h --late-after 1ms false")
+        .run();
+
+    check(Version::Earlier).expect_code(1);
+
+    check(Version::Current).expect_in_stdout(&first_sight);
+    assert_eq!(host.work.read("named"), "late\n");
+}

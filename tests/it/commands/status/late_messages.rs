@@ -1,8 +1,12 @@
 //! What `status --late` tells the person on call.
 
+use std::fs;
+use std::os::unix::fs::symlink;
+
 use rstest::rstest;
 
 use crate::commands::mark_as_unreadable_format;
+use crate::support::chat::Chat;
 use crate::support::rights::needs;
 use crate::support::{Finished, Host, Job, LockFiles, Redis, Store};
 
@@ -86,6 +90,146 @@ fn a_job_that_keeps_failing_only_counts_as_hung_once_a_run_is_out_of_time(
 
     host.clock().set("2019-01-07T12:31Z");
     check.run().expect_in_stdout("tasklock stop job");
+}
+
+/// The job is due at 10:00, and late at 11:30.
+#[rstest]
+#[case::began_before_it_was_late("11:29", "11:31", true)]
+#[case::has_just_started_again("11:45", "11:46", false)]
+#[case::has_had_its_time("11:45", "13:16", true)]
+fn stopping_is_only_advised_for_a_run_that_may_be_the_cause(
+    #[case] started_at: &str,
+    #[case] checked_at: &str,
+    #[case] is_advised: bool,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    let set_time = |time| host.clock().set(&format!("2019-01-07T{time}Z"));
+    set_time("09:00");
+    host.tasklock("--name job --schedule 1h true").run();
+    set_time(started_at);
+    let _running = Job::start(host.tasklock("--name job --ttl 12h"));
+
+    set_time(checked_at);
+    let (_, message) = alert(&host, "");
+
+    assert!(message.contains("held by"), "{message}");
+    for fragment in ["still running", "tasklock stop job"] {
+        assert_eq!(message.contains(fragment), is_advised, "{message}");
+    }
+}
+
+/// The `@` makes the text for a chat longer than the message.
+#[rstest]
+#[case::with_reasons(6, false)]
+#[case::cut(60, true)]
+fn a_webhook_gets_a_line_for_each_job_and_shared_advice_once(
+    #[case] count: usize,
+    #[case] is_cut: bool,
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(LockFiles);
+    let chat = Chat::http(&[]);
+    host.clock().set("2019-01-07T09:00Z");
+    for number in 0..count {
+        let args = format!("--name import-of-the-shop@branch@{number} --schedule 1h true");
+        host.tasklock(&args).run().expect_code(0);
+    }
+
+    host.clock().set("2019-01-07T12:00Z");
+    let check = host
+        .tasklock("status --late --alert")
+        .env("TASKLOCK_NOTIFY", chat.url());
+    check.env("TASKLOCK_NOTIFY_INTERVAL", "12h").run();
+    let (_, message) = alert(&host, "");
+
+    let text = chat.only_message().text();
+    let (jobs, closing): (Vec<_>, Vec<_>) = text.lines().partition(|line| line.starts_with('"'));
+    assert!(text.len() < 1900, "{text}");
+    assert_eq!(text.matches("import-of").count(), jobs.len(), "{text}");
+    assert_eq!(jobs.len() < count, is_cut, "{text}");
+    assert_eq!(
+        closing[0] == format!("and {} more", count - jobs.len()),
+        is_cut,
+        "{text}"
+    );
+    assert!(
+        closing[closing.len() - 2].ends_with("tasklock forget NAME"),
+        "{text}"
+    );
+    assert!(text.ends_with("repeats are held back for 12h"), "{text}");
+
+    assert_eq!(message.lines().count(), 1, "{message}");
+    for text in [text, message] {
+        assert_eq!(text.matches("tasklock forget").count(), 1, "{text}");
+    }
+}
+
+#[rstest]
+#[case::all_jobs("", "no job is being watched yet (")]
+#[case::pattern("backup-*", "no job that matches \"backup-*\" is being watched yet (")]
+fn a_new_setup_is_told_that_nothing_is_watched_yet(#[case] names: &str, #[case] start: &str) {
+    let (check, message) = alert(&Host::new(LockFiles), names);
+
+    check.expect_code(1);
+    assert!(message.starts_with(start), "{message}");
+}
+
+#[rstest]
+fn a_data_loss_explains_an_empty_store_for_a_while(
+    #[values("0", "12h")] interval: &str,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    let messages_at = |time: &str| {
+        host.clock().set(&format!("2019-01-07T{time}Z"));
+        host.work.write("sent", "");
+        let check = host
+            .tasklock("status --late --alert")
+            .env("TASKLOCK_NOTIFY_INTERVAL", interval);
+        check
+            .env(
+                "TASKLOCK_NOTIFY",
+                host.own_hook("printenv TASKLOCK_MESSAGE >>sent"),
+            )
+            .run();
+        host.work.read("sent")
+    };
+    host.tasklock("--name job --schedule 1d true").run();
+    assert_eq!(messages_at("09:00"), "");
+
+    host.lose_data();
+
+    let loss = messages_at("09:15");
+    assert!(
+        loss.contains("has lost its data, so") && loss.lines().count() == 1,
+        "{loss}"
+    );
+    assert_eq!(messages_at("09:30"), "");
+    assert!(messages_at("21:30").starts_with("no job is being watched"));
+}
+
+#[test]
+fn a_link_that_another_program_has_named_like_a_lock_file_is_passed_over() {
+    let host = Host::new(LockFiles);
+    host.tasklock("--name job --schedule 1h true").run();
+    symlink("4121", host.locks.file("other.lock")).unwrap();
+
+    for args in ["status --late", "list"] {
+        let run = host.tasklock(args).run();
+        run.expect_code(0)
+            .expect_silent()
+            .expect_not_printed("other");
+    }
+    host.tasklock("status other")
+        .run()
+        .expect_error(78, "is a symbolic link");
+
+    fs::rename(host.locks.file("other.lock"), host.locks.file("job.lock")).unwrap();
+    let check = host.tasklock("status --late").run();
+    check.expect_code(78).expect_in_stdout("UNKNOWN: job");
 }
 
 #[rstest]

@@ -4,6 +4,7 @@ mod late;
 mod late_messages;
 mod monitoring;
 mod scheduler_zone;
+mod sections;
 
 use rstest::rstest;
 

@@ -2,15 +2,12 @@
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use nix::sys::signal::Signal;
 use rstest::rstest;
 use tasklock::cli::time_of_day::once_since;
 
 use crate::docs::text;
 use crate::recipes::manual::{block, exact_blocks};
-use crate::recipes::shell::{
-    bash, cron, cron_email, crontab_command, hold, log_lines, run_bash, stub,
-};
+use crate::recipes::shell::{bash, cron, cron_email, crontab_command, log_lines, run_bash, stub};
 use crate::support::{Host, Job, Redis, wait_until};
 
 const PAGE: &str = "docs/scheduled-jobs.md";
@@ -196,55 +193,6 @@ fn a_renamed_job_no_longer_runs_under_its_old_name_and_is_not_reported_as_late()
     host.tasklock("--name backup true").run().expect_code(75);
     let check = host.tasklock("status --late").run();
     check.expect_code(0).expect_not_printed("backup");
-}
-
-/// A host whose `curl` logs its URL and exits with `curl_code`, and the entry that sends a ping.
-fn host_with_ping(curl_code: i32) -> (Host, String) {
-    let host = Host::new(Redis);
-    stub(
-        &host,
-        "curl",
-        &format!("for url; do :; done; echo $url >>log; exit {curl_code}"),
-    );
-    let crontab = block("docs/scheduled-jobs.md", "Find out about failures");
-    (
-        host,
-        crontab_command(&crontab).replace("--wait 6h", "--wait 100ms"),
-    )
-}
-
-/// The entry calls curl under the lock after `backup.sh` has succeeded. The stub for curl writes to
-/// `log`.
-#[test]
-#[ignore = "slow"]
-fn no_ping_is_sent_by_a_dry_run_a_failed_backup_or_a_skipped_run() {
-    let (host, backup) = host_with_ping(0);
-    stub(&host, "backup.sh", "exit 3");
-
-    cron(&host, &backup.replace("-q", "--dry-run"))
-        .run()
-        .expect_code(0);
-    cron(&host, &backup).run().expect_code(3);
-    let other_host = hold(&host, "backup");
-    cron(&host, &backup).run().expect_code(75);
-    other_host.signal(Signal::SIGTERM);
-    other_host.wait();
-
-    assert_eq!(host.work.read("log"), "");
-}
-
-/// The entry runs `backup.sh && { curl URL || true; }` with `--once-since`. The stub for curl logs
-/// the URL.
-#[rstest]
-#[ignore = "slow"]
-fn the_backup_and_its_ping_happen_once_even_if_the_ping_fails(#[values(0, 22)] curl_code: i32) {
-    let (host, backup) = host_with_ping(curl_code);
-    stub(&host, "backup.sh", "echo backup >>log");
-
-    cron(&host, &backup).run().expect_code(0).expect_silent();
-    cron(&host, &backup).run().expect_code(75).expect_silent();
-
-    assert_eq!(host.work.read("log"), "backup\nhttps://hc-ping.com/UUID\n");
 }
 
 const BERLIN: &str = "CET-1CEST,M3.5.0,M10.5.0/3";

@@ -23,16 +23,6 @@ fn check(host: &Host, machine: &str) -> Cmd {
         .env("TASKLOCK_NOTIFY", breakable_hook())
 }
 
-fn lose_data(host: &Host) {
-    match host.location().to_string().strip_prefix("local:") {
-        Some(directory) => {
-            fs::remove_dir_all(directory).unwrap();
-            fs::create_dir(directory).unwrap();
-        }
-        None => drop(host.redis().command(&["FLUSHALL"])),
-    }
-}
-
 #[rstest]
 #[ignore = "slow"]
 fn the_hosts_report_each_loss_once_between_them(
@@ -50,7 +40,7 @@ fn the_hosts_report_each_loss_once_between_them(
     check_on(&["web1", "web2"]);
 
     for new_host in ["web3", "web4"] {
-        lose_data(&host);
+        host.lose_data();
         check_on(&[new_host]);
         expect_no_notification(&host);
 

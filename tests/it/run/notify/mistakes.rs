@@ -103,9 +103,14 @@ fn a_bad_schedule_keeps_the_stored_one_and_a_bad_late_after_gets_the_default(
         ("1hh --late-after 6h", 1),
         ("1h --late-after 1mss", 0),
     ] {
-        host.tasklock(&format!("--name job --schedule {args} -- false"))
-            .run()
-            .expect_code(1);
+        let run = host
+            .tasklock(&format!("--name job --schedule {args} -- false"))
+            .run();
+        run.expect_code(1);
+        assert_eq!(
+            run.stderr.contains("previous schedule stays in effect"),
+            args.starts_with("1hh")
+        );
         let check = host.tasklock("status --late").run();
         check.expect_code(code).expect_in_stdout("job: due");
     }

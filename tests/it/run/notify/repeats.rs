@@ -14,7 +14,7 @@ use crate::recipes::advice::recommended_user;
 use crate::support::cluster::Cluster;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::{Cmd, Host, Job, LockFiles, Redis, RedisCluster, Store, wait_until};
+use crate::support::{Cmd, Host, Job, LockFiles, Redis, RedisCluster, Store, TASKLOCK, wait_until};
 
 /// A hook that records the message only if there is no file `broken`.
 pub(super) fn breakable_hook() -> String {
@@ -579,7 +579,7 @@ fn a_store_without_any_schedule_is_reported_once_for_all_hosts(
 #[test]
 fn a_message_that_is_too_long_for_all_reasons_says_where_to_find_them() {
     let host = Host::new(LockFiles);
-    add_late_jobs(&host, 20);
+    add_late_jobs(&host, 40);
 
     with_interval(&host, "status --late --alert").run();
 
@@ -615,4 +615,32 @@ fn a_failure_during_an_outage_is_sent() {
     job.finish();
 
     wait_until!(host.work.read("sent").contains("exit 7"));
+}
+
+/// Each case has the mount options of /run/lock and /dev/shm, and the only directory that may be created.
+#[rstest]
+#[case::writable("rw", "rw", "lock/tasklock-0")]
+#[case::read_only("ro", "rw", "shm/tasklock-alerts-0")]
+#[case::only_tmp("ro", "ro", "tmp/tasklock-alerts-0")]
+fn a_read_only_container_holds_back_repeats_without_another_lock_directory(
+    #[case] run_lock: &str,
+    #[case] dev_shm: &str,
+    #[case] record: &str,
+) {
+    needs!(Root, Namespaces);
+    let host = Host::new(LockFiles);
+    host.work.install("tasklock", TASKLOCK.as_ref());
+    let script = format!(
+        "mkdir lock shm tmp && mount --bind -o {run_lock} lock /run/lock &&
+        mount --bind -o {dev_shm} shm /dev/shm && mount --bind tmp /tmp || exit
+        for run in 1 2 3; do ./tasklock --name job --url-file /missing true; done
+        echo */tasklock*"
+    );
+
+    let container = host.command("unshare").arg("--mount").sh(&script);
+    let container = container.env("TASKLOCK_NOTIFY", RECORDING_HOOK);
+    let run = container.env("TASKLOCK_NOTIFY_INTERVAL", "12h").run();
+
+    run.expect_exact_stdout(&format!("{record}\n"));
+    expect_one_notification(&host, "could not start");
 }

@@ -1,0 +1,72 @@
+//! Finds the schedules in the `[lock.NAME]` sections, which tell `status --late` of jobs that have never run.
+
+use std::path::Path;
+
+use super::file::SYSTEM_FILE;
+use super::layers::Layers;
+use super::monitoring;
+use super::setting::Source;
+use super::settings::Settings;
+use super::store::StoreSettings;
+use crate::cli::options;
+use crate::model::{LockName, Schedule, printable};
+use crate::store::Location;
+
+/// A schedule in a lock's section, which is a promise that the job is going to run.
+#[derive(Clone, Debug)]
+pub struct DeclaredSchedule {
+    pub name: LockName,
+    pub schedule: Schedule,
+    /// The file and the line, as in `/etc/tasklock/config.toml:7`.
+    pub place: String,
+}
+
+impl Settings {
+    /// The usable schedules of the sections whose jobs would use the store of these settings.
+    pub fn declared_schedules(&self) -> Vec<DeclaredSchedule> {
+        // The jobs don't see our own `--url` or `--key-prefix`.
+        let layers = self.layers.without_command_line();
+        let uses_our_store =
+            |lock| locate(&layers, lock).is_some_and(|store| store.is_same(&self.location));
+
+        // Loading certificates for each of a thousand sections would be slow.
+        let is_common_store_ours = uses_our_store(None);
+
+        let mut declared = Vec::new();
+        for lock in self.locks_with_section() {
+            let is_ours = if layers.changes_store(Some(lock)) {
+                uses_our_store(Some(lock))
+            } else {
+                is_common_store_ours
+            };
+            if is_ours {
+                declared.extend(read_schedule(&layers, lock, &self.location));
+            }
+        }
+        declared
+    }
+}
+
+/// The store of `lock`, or `None` if its settings are invalid or out of this user's reach.
+fn locate(layers: &Layers, lock: Option<&str>) -> Option<Location> {
+    let merged = layers.merge(lock).ok()?;
+    StoreSettings::new(&merged).ok()?.locate(layers).ok()
+}
+
+fn read_schedule(layers: &Layers, lock: &str, store: &Location) -> Option<DeclaredSchedule> {
+    let setting = layers.winner(&options::SCHEDULE, Some(lock))?;
+    let Source::File { path, line } = &setting.origin.source else {
+        return None;
+    };
+
+    // Each user has a default lock directory, and the system-wide file doesn't say whose job this is.
+    if matches!(store, Location::Local(None)) && path == Path::new(SYSTEM_FILE) {
+        return None;
+    }
+
+    Some(DeclaredSchedule {
+        name: lock.parse().ok()?,
+        schedule: monitoring::usable_schedule(layers.merge(Some(lock)).ok()?)?,
+        place: format!("{}:{line}", printable::path(path)),
+    })
+}

@@ -1,0 +1,266 @@
+//! `status --late` for a job that has a schedule in the configuration, but that no run has requested.
+//!
+//! The tests set the clock to times in 2019, in UTC. `--late-after` is 90 minutes by default.
+
+use std::fs;
+
+use rstest::rstest;
+use serde_json::json;
+
+use crate::recipes::advice::recommended_user;
+use crate::support::redis::Server;
+use crate::support::rights::needs;
+use crate::support::{Cmd, Finished, Host, LockFiles, Redis, RedisCluster, Store};
+
+const NIGHTLY: &str = "[lock.job]\nschedule = '0 2 * * *'";
+
+fn tasklock(host: &Host, config: &str, args: &str) -> Cmd {
+    host.tasklock(args)
+        .env("TASKLOCK_CONFIG", host.work.write("config.toml", config))
+        .env(
+            "TASKLOCK_NOTIFY",
+            host.own_hook("printenv TASKLOCK_MESSAGE >>sent"),
+        )
+        .env("TASKLOCK_NOTIFY_INTERVAL", "12h")
+        .env("TZ", "UTC")
+}
+
+fn check_at(host: &Host, time: &str, config: &str) -> Finished {
+    host.clock().set(&format!("2019-{time}Z"));
+    tasklock(host, config, "status --late --alert").run()
+}
+
+#[rstest]
+#[case::fields(
+    "schedule = '0 2 * * *'",
+    "01-08T03:29",
+    "01-08T03:31",
+    "0 2 * * * UTC"
+)]
+#[case::just_before(
+    "schedule = '1 9 * * *'",
+    "01-07T10:30",
+    "01-07T10:32",
+    "1 9 * * * UTC"
+)]
+#[case::period(
+    "schedule = '1h'\nlate-after = '10m'",
+    "01-07T10:09",
+    "01-07T10:11",
+    "1h"
+)]
+#[case::zone(
+    "schedule = '@daily Asia/Tokyo'",
+    "01-07T16:29",
+    "01-07T16:31",
+    "@daily Asia/Tokyo"
+)]
+#[case::other_mistakes(
+    "schedule = '1h'\nlate-after = 0\nmin-hold = 'x'",
+    "01-07T11:29",
+    "01-07T11:31",
+    "1h"
+)]
+fn a_job_is_first_due_after_the_check_has_seen_its_section(
+    #[case] keys: &str,
+    #[case] on_time: &str,
+    #[case] late: &str,
+    #[case] schedule: &str,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    let config = format!("[lock.job]\n{keys}");
+
+    for time in ["01-07T09:00", on_time] {
+        check_at(&host, time, &config)
+            .expect_code(0)
+            .expect_in_stdout("OK: job: due ");
+    }
+    assert_eq!(host.work.read("sent"), "");
+
+    for _ in 0..2 {
+        check_at(&host, late, &config)
+            .expect_code(1)
+            .expect_in_stdout("WARNING: job: due ");
+    }
+    let sent = host.work.read("sent");
+    let place = format!(
+        "schedule: {schedule} in {}:2",
+        host.work.file("config.toml").display()
+    );
+    assert_eq!(sent.lines().count(), 1, "{sent}");
+    for fragment in [
+        "\"job\" is overdue",
+        "never reached the store",
+        &place,
+        "move any --url",
+    ] {
+        assert!(sent.contains(fragment), "{fragment}: {sent}");
+    }
+}
+
+#[rstest]
+fn nothing_but_the_check_for_all_jobs_or_a_pattern_shows_the_job(
+    #[values(LockFiles, Redis, RedisCluster)] store: Store,
+) {
+    let host = Host::new(store);
+    let run = |args| tasklock(&host, NIGHTLY, args).run();
+    run("status --late --alert").expect_code(0);
+
+    run("status --late j*")
+        .expect_code(0)
+        .expect_in_stdout("OK: job");
+    let mut shown = run("status --late --json").json();
+    assert_eq!(shown["schedule"].take(), "0 2 * * * UTC");
+    assert_eq!(shown["late"].take(), json!(false));
+    assert!(shown["due_at"].take().is_string());
+    assert_eq!(shown, run("status --json job").json());
+
+    run("status --late other-*")
+        .expect_code(1)
+        .expect_not_printed("job:");
+    run("status --late job")
+        .expect_code(1)
+        .expect_in_stdout("no run with a --schedule");
+    for args in [
+        "list",
+        "list --format prometheus",
+        "history",
+        "status --max-age 1h *",
+    ] {
+        let output = run(args);
+        output
+            .expect_not_printed("job:")
+            .expect_not_printed("\"job");
+        assert!(!output.stdout.lines().any(|line| line.starts_with("job")));
+    }
+}
+
+#[rstest]
+fn a_check_without_alert_starts_no_clock(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+
+    let check = tasklock(&host, NIGHTLY, "status --late").run();
+
+    check.expect_code(1).expect_in_stdout("WARNING: *: ");
+    assert_eq!(fs::read_dir(host.locks.path()).unwrap().count(), 0);
+    if let Some(server) = &host.server {
+        assert_eq!(server.number(&["DBSIZE"]), 0);
+    }
+}
+
+#[rstest]
+#[case::run("tasklock --name job true", ":")]
+#[case::pause("tasklock pause job 1h", "tasklock resume job")]
+#[case::acquire("sh -c 'tasklock acquire job --while $$ && tasklock release job'", ":")]
+fn any_record_drops_the_clock(
+    #[case] record: &str,
+    #[case] undo: &str,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    check_at(&host, "01-07T09:00", NIGHTLY).expect_code(0);
+
+    host.shell(record).run().expect_code(0);
+    check_at(&host, "01-07T09:15", NIGHTLY).expect_not_printed("not run yet");
+    host.shell(&format!("{undo} && tasklock forget job"))
+        .run()
+        .expect_code(0);
+
+    check_at(&host, "01-09T09:00", NIGHTLY).expect_code(0);
+    check_at(&host, "01-10T03:31", NIGHTLY).expect_code(1);
+}
+
+#[rstest]
+fn each_schedule_has_its_own_clock(#[values(LockFiles, Redis)] store: Store) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    let changed = NIGHTLY.replace("0 2", "0 1");
+
+    check_at(&host, "01-07T09:00", NIGHTLY).expect_code(0);
+    check_at(&host, "01-08T03:00", &changed).expect_code(0);
+
+    check_at(&host, "01-08T03:31", NIGHTLY).expect_code(1);
+    check_at(&host, "01-08T03:31", &changed).expect_code(0);
+}
+
+#[rstest]
+fn the_clock_of_a_yearly_job_outlasts_other_records(#[values(LockFiles, Redis)] store: Store) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    let yearly = "[lock.job]\nschedule = '300d'";
+
+    for day in ["01-01", "03-15", "06-01", "08-15", "10-27"] {
+        check_at(&host, &format!("{day}T09:00"), yearly).expect_code(0);
+    }
+
+    check_at(&host, "10-29T09:00", yearly).expect_code(1);
+}
+
+/// `URL` stands for the check's store.
+#[rstest]
+#[case::same_url("url = 'URL'\n[lock.job]", "", true)]
+#[case::own_url("url = 'local:/nowhere'\n[lock.job]\nurl = 'URL'", "--url URL", true)]
+#[case::other_login("url = 'URL'\n[lock.job]\nurl-file = 'login'", "", true)]
+#[case::own_prefix("url = 'URL'\n[lock.job]\nkey-prefix = 'a:'", "--key-prefix a:", true)]
+#[case::other_url("url = 'URL'\n[lock.job]\nurl = 'local:/nowhere'", "", false)]
+#[case::other_database("url = 'URL'\n[lock.job]\nurl = 'URL/1'", "", false)]
+#[case::other_prefix("url = 'URL'\n[lock.job]\nkey-prefix = 'a:'", "", false)]
+#[case::url_of_the_check("url = 'URL/1'\n[lock.job]", "--url URL", false)]
+#[case::prefix_of_the_check("url = 'URL'\n[lock.job]", "--key-prefix a:", false)]
+#[case::missing_url_file("url = 'URL'\n[lock.job]\nurl-file = 'missing'", "", false)]
+fn only_a_section_whose_job_would_use_the_checked_store_counts(
+    #[case] config: &str,
+    #[case] options: &str,
+    #[case] counts: bool,
+) {
+    let host = Host::new(Redis);
+    host.work
+        .write("login", host.url.replace("//", "//someone@"));
+    let config = format!("{config}\nschedule = '1h'").replace("URL", &host.url);
+    let args = format!("status --late --alert {options}").replace("URL", &host.url);
+
+    let check = tasklock(&host, &config, &args)
+        .under(["env", "-u", "TASKLOCK_URL"])
+        .run();
+
+    check
+        .expect_silent()
+        .expect_in_stdout(if counts { "OK: job" } else { "WARNING: *" });
+}
+
+#[test]
+fn the_documented_redis_user_watches_many_sections_with_a_few_requests() {
+    let server = Server::with().user(&recommended_user("s3cret")).start();
+    let host = Host::with_url(&server.url().replace("//", "//tasklock:s3cret@"));
+    let config = String::from_iter((0..200).map(|n| format!("[lock.job{n}]\nschedule = '1h'\n")));
+    let monitor = server.monitor();
+
+    let check = tasklock(&host, &config, "status --late --alert").run();
+
+    check.expect_code(0).expect_silent();
+    assert_eq!(check.stdout.matches("OK: job").count(), 200);
+    assert!(monitor.names().len() < 20, "{:?}", monitor.names());
+}
+
+#[test]
+fn a_user_who_cannot_write_sees_the_clocks_that_others_have_started() {
+    let server = Server::with().user("reader on >pw ~* +@all -hset").start();
+    let host = Host::with_server(server);
+    let config = format!("{NIGHTLY}\n[lock.new]\nschedule = '1h'");
+    tasklock(&host, NIGHTLY, "status --late --alert")
+        .run()
+        .expect_code(0);
+
+    let check = tasklock(&host, &config, "status --late --alert")
+        .env("TASKLOCK_URL", host.url.replace("//", "//reader:pw@"))
+        .run();
+
+    check
+        .expect_code(0)
+        .expect_silent()
+        .expect_in_stdout("OK: job")
+        .expect_not_printed("new");
+}
