@@ -7,7 +7,7 @@ use super::lock::Lock;
 use super::{Action, Context, Event, Phase, asks_to_hurry, earliest};
 use crate::model::lease::{Expiry, Lease};
 use crate::model::{
-    Claim, Loss, LossCause, Notice, Reaction, Refresh, Release, ReleaseFailure, ReleaseReason,
+    Loss, LossCause, Notice, Plan, Reaction, Refresh, Release, ReleaseFailure, ReleaseReason,
     Reply, StoreError, Summary,
 };
 use crate::sys::Tick;
@@ -44,7 +44,7 @@ impl Releasing {
             return cx.finish(command.summary(&lock, cx));
         };
 
-        let mut give_up_at = now + time_limit(&cx.plan().claim);
+        let mut give_up_at = now + time_limit(cx.plan());
         match lease.deadline() {
             // There is no point in retrying once the lease has expired.
             Some(deadline) if now < deadline => give_up_at = give_up_at.min(deadline),
@@ -165,12 +165,17 @@ impl Releasing {
     }
 }
 
-/// How long to keep retrying the release. If the result isn't recorded, a job with a `--once-*`
-/// option will run again, and the next step of a pipeline will be skipped.
-fn time_limit(claim: &Claim) -> Duration {
-    if claim.is_once() || !claim.keep.is_zero() {
+/// How long to keep retrying the release.
+fn time_limit(plan: &Plan) -> Duration {
+    // If the result isn't recorded, a job with a `--once-*` option will run again, and the next step of
+    // a pipeline will be skipped.
+    let usual_limit = if plan.claim.is_once() || !plan.claim.keep.is_zero() {
         TIME_LIMIT_FOR_RESULT
     } else {
         TIME_LIMIT
-    }
+    };
+
+    // A request waits for a silent master for half of the store timeout, and only then looks for
+    // another master. A shorter limit would end the run before that.
+    usual_limit.max(plan.timing.store_timeout)
 }

@@ -104,3 +104,22 @@ fn a_job_that_is_cut_off_from_its_sentinels_stops_before_the_next_run_starts() {
     next.wait().expect_code(0);
     job.wait().expect_code(79);
 }
+
+/// The first attempt to release waits for half of the store timeout, which is longer than the usual time
+/// limit of a release. Only the second attempt asks the Sentinels again.
+#[test]
+#[ignore = "slow"]
+fn a_success_is_recorded_if_the_master_goes_silent_although_the_store_timeout_is_long() {
+    let watched = Watched::start();
+    let host = Host::with_url(&watched.url());
+    let job = Job::start(host.tasklock("--name job --ttl 5m --store-timeout 14s"));
+    watched.wait_for_copies();
+
+    watched
+        .master()
+        .command(&["CLIENT", "PAUSE", "60000", "ALL"]);
+    job.succeed();
+
+    let history = host.tasklock("history --json job").run();
+    assert_eq!(history.json()["runs"][0]["success"], true, "{history}");
+}
