@@ -2,9 +2,11 @@
 
 use rstest::rstest;
 
-use crate::recipes::manual::block;
+use crate::recipes::manual::{block, exact_blocks};
 use crate::recipes::shell::{bash, hold, run_bash, with_config};
 use crate::support::redis::Server;
+use crate::support::rights::leave_out;
+use crate::support::sentinel::{MASTER, Watched, role};
 use crate::support::{Host, Job, Redis, wait_until};
 
 #[test]
@@ -86,4 +88,53 @@ fn a_move_waits_for_running_jobs_and_closes_the_old_server(
     new.tasklock("--name deploy --once-key v2 true")
         .run()
         .expect_code(0);
+}
+
+/// Each job has its own lock, and takes it while the failover is in progress. If the old master had
+/// accepted that write, the new master would let the job run again.
+#[rstest]
+#[case::with_a_pause(false)]
+#[case::coordinated(true)]
+#[ignore = "slow"]
+fn no_job_is_repeated_after_a_planned_failover(#[case] is_coordinated: bool) {
+    let watched = Watched::start();
+    let old = watched.master();
+    let [with_pause, coordinated] = exact_blocks("docs/redis.md", "A planned failover");
+    let version = old.info("server").remove("valkey_version");
+    let major = version.and_then(|version| version.split('.').next()?.parse::<u32>().ok());
+    if is_coordinated && major < Some(9) {
+        return leave_out("Valkey 9");
+    }
+    let host = Host::with_url(&watched.url());
+    let run = |number: usize| {
+        let job = host.tasklock(&format!("--name job-{number} --min-hold 1h true"));
+        job.run()
+    };
+
+    let recipe = if is_coordinated {
+        coordinated
+    } else {
+        with_pause
+    };
+    bash(&host, &recipe.replace("mymaster", MASTER))
+        .env("MASTER_URL", format!("redis://{}", old.address()))
+        .env(
+            "SENTINEL_URL",
+            format!("redis://{}", watched.sentinels[0].address()),
+        )
+        .run()
+        .expect_code(0);
+    let mut succeeded = Vec::new();
+    let mut number = 0;
+    wait_until!({
+        number += 1;
+        if run(number).code == Some(0) {
+            succeeded.push(number);
+        }
+        role(old) == "slave" && !succeeded.is_empty()
+    });
+
+    for number in succeeded {
+        run(number).expect_code(75);
+    }
 }
