@@ -5,6 +5,7 @@
 
 use std::ffi::OsString;
 use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::{env, fs};
 
 use super::{SETUID_OR_SETGID, runs_as_us};
@@ -12,6 +13,9 @@ use crate::sys::{Pid, process_table};
 
 /// The environment with which Debian starts its cron daemon. Unlike the daemon, every user can read it.
 const DEBIAN_DEFAULTS: &str = "/etc/default/cron";
+
+/// A program that comes with cronie, and with no other daemon.
+const PROGRAM_OF_CRONIE: &str = "/usr/bin/cronnext";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ZoneSetting {
@@ -97,6 +101,8 @@ impl Daemon {
 impl Kind {
     fn named(program: &str) -> Option<Kind> {
         match program {
+            // SUSE installs cronie under the name of Debian's daemon.
+            "cron" if Path::new(PROGRAM_OF_CRONIE).exists() => Some(Kind::Cronie),
             "cron" | "bcron-exec" => Some(Kind::Vixie),
             "crond" => Some(Kind::Cronie),
             // The released binaries have names such as supercronic-linux-amd64.

@@ -108,6 +108,28 @@ fn the_zone_in_a_container_depends_on_what_the_job_can_see(
     assert!(status.contains(&format!("@daily {zone},")), "{status}");
 }
 
+/// SUSE calls cronie's daemon `cron`. The program `cronnext` comes only with cronie.
+#[rstest]
+#[case::suse("touch /run/bin/cronnext", "root", "Africa/Cairo")]
+#[case::suse_as_another_user("touch /run/bin/cronnext", "nobody", "Africa/Cairo")]
+#[case::debian("true", "root", "Europe/Berlin")]
+fn cronie_is_recognized_under_the_name_cron(
+    #[case] install: &str,
+    #[case] user: &str,
+    #[case] zone: &str,
+) {
+    needs!(Root, Namespaces);
+    needs_tools!("/usr/sbin/cron");
+    let start_cron = format!(
+        "mkdir /run/bin && {install} &&
+        mount -t overlay -o lowerdir=/run/bin:/usr/bin none /usr/bin && exec cron -f"
+    );
+
+    let status = status_in_container(&start_cron, user);
+
+    assert!(status.contains(&format!("@daily {zone},")), "{status}");
+}
+
 #[test]
 fn the_jobs_zone_applies_in_a_container_whose_daemon_runs_as_another_user() {
     needs!(Root, Namespaces, HiddenProcesses);
