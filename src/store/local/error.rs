@@ -11,7 +11,7 @@ pub type Result<T> = std::result::Result<T, Error>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("cannot {action} {}: {}", printable::path(.path), printable::io_error(.source))]
+    #[error("cannot {action} {}: {}", printable::path(.path), describe_io_error(.source))]
     Io {
         action: Action,
         path: PathBuf,
@@ -91,6 +91,14 @@ impl From<Error> for StoreError {
             ..StoreError::new(error.kind(), error.to_string())
         }
     }
+}
+
+fn describe_io_error(error: &io::Error) -> String {
+    let mut description = printable::io_error(error);
+    if error.kind() == io::ErrorKind::ReadOnlyFilesystem {
+        description += "; choose a writable directory with --url local:/DIR";
+    }
+    description
 }
 
 /// Returns the clause that tells the user which process is in the way, if that is known.

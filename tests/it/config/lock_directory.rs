@@ -4,7 +4,7 @@ use rstest::rstest;
 
 use super::ConfigFiles;
 use crate::support::rights::needs;
-use crate::support::{Cmd, TASKLOCK};
+use crate::support::{Cmd, Host, LockFiles, TASKLOCK};
 
 /// systemd 258 creates /run/lock for root only, or not at all. A service with `PrivateTmp=yes` and
 /// a cron job see the same /run, but not the same /tmp. So the default lock directory is never in
@@ -73,4 +73,24 @@ fn the_check_of_the_default_directory_covers_only_the_sections_of_the_users_own_
     shared
         .expect_in_stdout("OK: own")
         .expect_in_stdout("OK: anyones");
+}
+
+/// Another directory would be no safe fallback, because a process that sees a writable /run/lock would
+/// keep using that one.
+#[test]
+fn a_read_only_default_directory_fails_with_advice_that_works() {
+    needs!(Root, Namespaces);
+    let host = Host::new(LockFiles);
+    let run = |url: &str| {
+        let script = format!(
+            "mount -t tmpfs -o ro none /run/lock && tasklock --url {url} --name job echo ran"
+        );
+        let shell = host.shell(&script).under(["unshare", "--mount"]);
+        shell.run()
+    };
+
+    run("local:")
+        .expect_error(77, "--url local:/DIR")
+        .expect_exact_stdout("");
+    run("local:$PWD").expect_exact_stdout("ran\n");
 }
