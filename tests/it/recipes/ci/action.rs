@@ -151,6 +151,41 @@ fn a_tarball_that_cannot_be_verified_fails_the_step(#[case] damage: &str, #[case
     runner.expect_failure(message);
 }
 
+/// Inside another composite action, GitHub passes the repository and the ref of that outer action.
+#[rstest]
+#[case::release(TAG, "x86_64\n")]
+#[case::branch(&format!("feature/{TAG}"), "built\n")]
+#[ignore = "slow"]
+fn the_actions_directory_says_what_to_install(#[case] reference: &str, #[case] output: &str) {
+    needs_tools!("curl", "python3", "shasum");
+    let runner = Runner::new("Linux", "x86_64");
+    let directory = format!("_actions/acme/tasklock/{reference}");
+    let move_action = format!("mkdir -p $(dirname {directory}) && mv 'the action' {directory}");
+    run_bash(&runner.host, &move_action).expect_code(0);
+
+    let action = runner.action(TAG).env("ACTION_REPOSITORY", "acme/deploy");
+    let action = action.env("GITHUB_ACTION_PATH", runner.host.work.file(&directory));
+    action.run().expect_code(0);
+
+    runner.expect_tasklock_to_print(output);
+}
+
+/// The test's server redirects a request for a directory to that directory's `index.html`.
+#[test]
+#[ignore = "slow"]
+fn a_server_that_redirects_to_its_login_page_has_no_released_binary() {
+    needs_tools!("curl", "python3", "shasum");
+    let runner = Runner::new("Linux", "x86_64");
+    let require_login = "for file in release/*.tar.gz release/SHA256SUMS*; do
+        rm $file && mkdir $file && echo 'Sign in' >$file/index.html
+    done";
+    run_bash(&runner.host, require_login).expect_code(0);
+
+    runner.action(TAG).run().expect_code(0);
+
+    runner.expect_tasklock_to_print("built\n");
+}
+
 #[test]
 #[ignore = "slow"]
 fn an_outage_fails_the_step() {
