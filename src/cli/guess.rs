@@ -58,6 +58,42 @@ const FOREIGN_OPTIONS: &[ForeignOption] = &[
         hint: "--max-runtime limits the command, and --wait the wait for the lock",
     },
     ForeignOption {
+        names: &["-s", "--shared"],
+        scope: WithOption("slots"),
+        hint: "for a shared lock, give each reader --slots 100",
+    },
+    ForeignOption {
+        names: &["--nb", "--nonblocking"],
+        scope: WithOption("nonblock"),
+        hint: "use -n or --nonblock",
+    },
+    ForeignOption {
+        names: &["--unlock"],
+        scope: WithOption("nonblock"),
+        hint: "tasklock release NAME frees a lock that tasklock acquire has taken",
+    },
+    ForeignOption {
+        names: &["--fcntl", "--start", "--length"],
+        scope: WithOption("nonblock"),
+        hint: "tasklock takes no fcntl(2) locks, so keep using flock for this file",
+    },
+    ForeignOption {
+        names: &["-F", "--no-fork"],
+        scope: WithOption("command"),
+        hint: "leave it out, because tasklock has to keep running beside the command",
+    },
+    ForeignOption {
+        names: &["--close"],
+        scope: WithOption("command"),
+        hint: "leave it out, because the command never inherits the lock",
+    },
+    ForeignOption {
+        names: &["-o"],
+        scope: WithOption("command"),
+        hint: "flock's -o isn't needed, because the command never inherits the lock; for JSON, use \
+               --report FILE",
+    },
+    ForeignOption {
         names: &["--skip-exit-code"],
         scope: WithOption("conflict-exit-code"),
         hint: "--conflict-exit-code N sets the exit code of a skipped run",

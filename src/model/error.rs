@@ -32,7 +32,8 @@ impl Failure {
     /// A run can never get the lock `name`, because it is nested in the lock's holder.
     pub fn deadlock(name: &super::LockName) -> Failure {
         Failure::usage(format!(
-            "deadlock: a parent tasklock or script already holds \"{name}\"; use a different --name"
+            "deadlock: a parent tasklock or script already holds \"{name}\"; take the lock only once, \
+             or with --while $BASHPID in functions that run in parallel"
         ))
     }
 

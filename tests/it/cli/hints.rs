@@ -145,6 +145,42 @@ fn a_habit_from_another_tool_gets_one_line_that_names_our_way() {
 }
 
 #[test]
+fn every_option_of_flock_is_accepted_or_gets_a_hint() {
+    let host = Host::new(LockFiles);
+    let accepted =
+        "-n --nonblock -x -e --exclusive -w1 --wait=1 -E1 --conflict-exit-code=1 --verbose";
+    for option in accepted.split(' ') {
+        let run = host.tasklock(&format!("--name a {option} true")).run();
+        run.expect_code(0);
+    }
+
+    for (options, fragment) in [
+        ("-s --shared -sn", "--slots 100"),
+        ("--nb --nonblocking", "use -n or --nonblock"),
+        ("--timeout=1", "--wait"),
+        ("-o --close", "never inherits the lock"),
+        ("-F --no-fork", "has to keep running"),
+        ("--unlock", "tasklock release"),
+        ("--fcntl --start=1 --length=1", "fcntl(2)"),
+    ] {
+        for option in options.split(' ') {
+            let run = host.tasklock(&format!("--name a {option} true")).run();
+            run.expect_error(64, fragment);
+        }
+    }
+
+    for (args, fragment) in [
+        ("acquire a -s", "--slots 100"),
+        ("acquire a --timeout 1", "--wait"),
+        // These subcommands would refuse the advice.
+        ("status a -s", "(see tasklock status --help)"),
+        ("status a -o", "(for JSON, use --json)"),
+    ] {
+        host.tasklock(args).run().expect_error(64, fragment);
+    }
+}
+
+#[test]
 #[ignore = "slow"]
 fn a_typo_leads_to_an_option_unless_that_option_is_hidden() {
     let host = Host::new(LockFiles);
