@@ -274,9 +274,9 @@ options! {
         /// keeps trying after a connection error or status 429 or 5xx, and follows no redirects. It
         /// trusts the system's certificates, never the store's TLS options, and uses the HTTP proxy in
         /// `https_proxy`, `http_proxy` or `all_proxy` unless `no_proxy` lists the host, its domain or a
-        /// CIDR range with its address. It obeys a `Retry-After` that fits its time limit. The server's
-        /// certificate must name the URL's host, and only a trusted self-signed one may do so in its
-        /// common name.
+        /// CIDR range with its address. It obeys `Retry-After`, and gives up if that wait exceeds its time
+        /// limit, except with Discord, which may mean milliseconds. The server's certificate must name
+        /// the URL's host, and only a trusted self-signed one may do so in its common name.
         ///
         /// A command's standard input is the JSON of --report, plus the fields `event`, `retry` and
         /// `text`, and its environment has variables such as TASKLOCK_MESSAGE. Its output is

@@ -77,12 +77,10 @@ pub(super) fn post(
             return Err(error);
         }
 
-        let (pause, longest_jitter) = match error {
-            // A longer Retry-After is no reason to give up, because it may be Discord's, in milliseconds.
-            PostError::Refused {
-                retry_after: Some(pause),
-                ..
-            } if error.is_busy() && pause <= time_left => (pause.max(SHORTEST_PAUSE), JITTER),
+        let (pause, longest_jitter) = match error.requested_pause() {
+            Some(pause) if pause <= time_left => (pause.max(SHORTEST_PAUSE), JITTER),
+            // Slack may disable an app that doesn't wait for as long as it was told to.
+            Some(_) if !may_mean_milliseconds(url) => return Err(error),
             _ if error.is_busy() => (SHORTEST_PAUSE, BUSY_JITTER),
             // Back off, because the server may have posted the message before it failed.
             _ => {
@@ -124,7 +122,21 @@ fn parse_retry_after(value: &str) -> Option<Duration> {
     date.duration_since(Timestamp::now()).try_into().ok()
 }
 
+/// Whether `url` is Discord's webhook in Slack's format, whose `Retry-After` can be in milliseconds.
+fn may_mean_milliseconds(url: &Uri) -> bool {
+    let path = url.path().trim_end_matches('/');
+    path.contains("/webhooks/") && path.ends_with("/slack")
+}
+
 impl PostError {
+    /// How long a busy server has asked us to wait.
+    fn requested_pause(&self) -> Option<Duration> {
+        match self {
+            PostError::Refused { retry_after, .. } if self.is_busy() => *retry_after,
+            _ => None,
+        }
+    }
+
     fn is_transient(&self) -> bool {
         match self {
             PostError::Refused { status, .. } => {

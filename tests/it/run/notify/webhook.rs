@@ -51,19 +51,21 @@ fn the_body_is_the_text_and_nothing_else() {
     assert_eq!(message.body, json!({"text": message.text()}).to_string());
 }
 
+const DISCORD_PATH: &str = "/webhooks/1/token/slack";
+
 #[rstest]
-#[case::any_success(&[Status(204)])]
-#[case::server_error(&[Status(503), Status(200)])]
-#[case::rate_limit(&[Status(429), Status(200)])]
-#[case::long_retry_after(&[RetryAfter(3600), Status(200)])]
-#[case::slow_answer(&[AcceptAfter(Duration::from_secs(10))])]
-#[case::connection_error(&[Disconnect, Status(200)])]
+#[case::any_success(&[Status(204)], "")]
+#[case::server_error(&[Status(503), Status(200)], "")]
+#[case::rate_limit(&[Status(429), Status(200)], "")]
+#[case::long_retry_after(&[RetryAfter(3600), Status(200)], DISCORD_PATH)]
+#[case::slow_answer(&[AcceptAfter(Duration::from_secs(10))], "")]
+#[case::connection_error(&[Disconnect, Status(200)], "")]
 #[ignore = "slow"]
-fn a_message_is_repeated_until_it_is_accepted(#[case] replies: &[Reply]) {
+fn a_message_is_repeated_until_it_is_accepted(#[case] replies: &[Reply], #[case] path: &str) {
     let host = Host::new(LockFiles);
     let chat = Chat::http(replies);
 
-    job_exiting_3_with_webhook(&host, &chat.url())
+    job_exiting_3_with_webhook(&host, &(chat.url() + path))
         .run()
         .expect_code(3)
         .expect_silent();
@@ -98,18 +100,39 @@ fn a_busy_server_is_left_alone_for_as_long_as_it_asks(#[case] refusal: Reply) {
     assert_eq!(chat.take_requests().len(), 2);
 }
 
+#[rstest]
+fn a_wait_that_does_not_fit_ends_the_attempts_and_leaves_the_problem_unreported(
+    #[values("", "/slack", "/webhooks/1/token")] path: &str,
+) {
+    let host = Host::new(LockFiles);
+    let chat = Chat::http(&[RetryAfter(30)]);
+    let fail = || {
+        let job = job_exiting_3_with_webhook(&host, &(chat.url() + path));
+        job.env("TASKLOCK_NOTIFY_INTERVAL", "12h").run()
+    };
+
+    fail().expect_error(3, "HTTP status 429");
+    assert_eq!(chat.take_requests().len(), 1);
+
+    fail().expect_silent();
+    assert_eq!(chat.take_messages().len(), 1);
+}
+
 /// Discord's `Retry-After` is in milliseconds.
 #[rstest]
-#[case::seconds(RetryAfter(1))]
-#[case::milliseconds(RetryAfter(1000))]
+#[case::seconds(RetryAfter(1), "")]
+#[case::milliseconds(RetryAfter(1000), DISCORD_PATH)]
 #[ignore = "slow"]
-fn twelve_jobs_that_fail_together_all_get_through_a_rate_limit(#[case] refusal: Reply) {
+fn twelve_jobs_that_fail_together_all_get_through_a_rate_limit(
+    #[case] refusal: Reply,
+    #[case] path: &str,
+) {
     let host = Host::new(LockFiles);
     let chat = Chat::rate_limited(refusal);
 
     let jobs = (0..12).map(|number| {
         host.tasklock(&format!(
-            "--name job-{number} --notify {} false",
+            "--name job-{number} --notify {}{path} false",
             chat.url()
         ))
     });
