@@ -9,8 +9,8 @@ use super::scan::{Operand, Scan};
 use super::syntax::Parsed;
 use super::time_of_day::Span;
 use super::{Command, Syntax, UsageError, guess, help, leniency, name_option, usage};
-use crate::model::redact;
 use crate::output::tokens::Tokens;
+use crate::text::secrets::redact;
 
 /// The optional `run` keyword: `tasklock run --name …` is equivalent to `tasklock --name …`.
 const RUN: &str = "run";

@@ -8,8 +8,8 @@ use std::num::ParseIntError;
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
-use crate::model::pasted::describe as describe_typographic_character;
-use crate::model::printable::user_value;
+use crate::text::pasted::describe as describe_typographic_character;
+use crate::text::printable::user_value;
 
 /// What is wrong with an argument. It is displayed directly after the argument's name.
 #[derive(Clone, Debug)]

@@ -6,11 +6,11 @@ use std::time::Duration;
 use jiff::tz::{AmbiguousOffset, TimeZone};
 use jiff::{Timestamp, ToSpan, civil};
 
-use crate::model::duration::{InvalidDuration, parse_duration};
 use crate::model::limits::CLOCKS_DIFFER_MAX;
-use crate::model::pasted::trim;
-use crate::model::printable;
 use crate::sys::time_zone::{self, UnknownZone};
+use crate::text::duration::{InvalidDuration, parse_duration};
+use crate::text::pasted::trim;
+use crate::text::printable;
 
 #[derive(Debug, thiserror::Error)]
 pub enum InvalidTime {

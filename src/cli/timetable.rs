@@ -8,10 +8,10 @@ use jiff::tz::TimeZone;
 use super::time_of_day::{InvalidTime, find_zone, scheduler_zone};
 use super::values::{self, InvalidValue};
 use crate::model::Schedule;
-use crate::model::cron::{self, Cron, InvalidCron};
-use crate::model::duration::{millis, parse_duration};
-use crate::model::pasted::trim;
 use crate::sys::time_zone::PortableZone;
+use crate::text::cron::{self, Cron, InvalidCron};
+use crate::text::duration::{millis, parse_duration};
+use crate::text::pasted::trim;
 
 #[derive(Clone, Debug)]
 pub enum Timetable {

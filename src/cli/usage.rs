@@ -12,10 +12,10 @@ use super::options::TOKEN;
 use super::problem::{Problem, context, invalid_byte, join_list, problem};
 use super::scan::Operand;
 use crate::model::Failure;
-use crate::model::pasted::{
+use crate::text::pasted::{
     describe as describe_typographic_character, plain as replace_typography,
 };
-use crate::model::printable::user_value;
+use crate::text::printable::user_value;
 
 /// A mistake in the arguments.
 #[derive(Clone, Debug, thiserror::Error)]

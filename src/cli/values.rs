@@ -10,10 +10,10 @@ use clap::builder::{
 
 use super::legacy;
 use super::time_of_day::{InvalidTime, Span};
-use crate::model::cron::InvalidCron;
-use crate::model::duration::{InvalidDuration, parse_duration};
-use crate::model::redact;
 use crate::sys::Tick;
+use crate::text::cron::InvalidCron;
+use crate::text::duration::{InvalidDuration, parse_duration};
+use crate::text::secrets::redact;
 
 /// Pauses are limited so that a forgotten pause can't block a job forever.
 const LONGEST_PAUSE: Duration = Duration::from_hours(30 * 24);

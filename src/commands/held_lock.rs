@@ -13,12 +13,13 @@ use std::{env, thread};
 use crate::cli::TokenArgs;
 use crate::commands::Client;
 use crate::config::Settings;
-use crate::model::{Failure, FailureKind, Holder, LockName, Loss, Slot, Status, Token, printable};
+use crate::model::{Failure, FailureKind, Holder, LockName, Loss, Slot, Status, Token};
 use crate::output::{describe, shell};
-use crate::process::holder;
+use crate::process::holder_process;
 use crate::process::nesting::inherited_runs;
 use crate::store;
 use crate::sys::{Pid, Tick};
+use crate::text::printable;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
@@ -108,7 +109,7 @@ impl<'a> HeldLock<'a> {
         }
 
         // The lock can only come back if an enclosing run or a background holder is refreshing it.
-        !inherited_runs().is_empty() || holder::find(self.name.as_str()).is_some()
+        !inherited_runs().is_empty() || holder_process::find(self.name.as_str()).is_some()
     }
 
     /// The error for a caller whose token no longer holds the lock.
@@ -172,7 +173,7 @@ pub fn is_enclosing_run(run: &Holder) -> bool {
 /// Whether `run` is the background process that `acquire --while` started to hold the lock for one
 /// of our ancestors.
 fn is_holder_for_script(run: &Holder) -> bool {
-    Pid::new(run.pid).is_some_and(|pid| holder::is_for_ancestor(&run.id, pid))
+    Pid::new(run.pid).is_some_and(|pid| holder_process::is_for_ancestor(&run.id, pid))
 }
 
 /// Whether this process was started by a run that went ahead without holding the lock `name`

@@ -12,13 +12,14 @@ use crate::config::Settings;
 use crate::exit::Code;
 use crate::model::{
     Claim, EndReservation, Failure, FailureKind, LockName, Release, ReleaseReason, RunOutcome,
-    Status, printable,
+    Status,
 };
 use crate::output::stdout::print;
 use crate::output::tokens::Tokens;
 use crate::output::{describe, shell};
-use crate::process::holder::{self, ReleaseError};
+use crate::process::holder_process::{self, ReleaseError};
 use crate::sys::Pid;
+use crate::text::printable;
 
 pub fn run(args: &ReleaseArgs, settings: &Settings) -> Result<Code> {
     match &args.step_of {
@@ -67,7 +68,7 @@ fn release_own_lock(args: &ReleaseArgs, settings: &Settings) -> Result<()> {
         Ok(status) => held_lock::slot_of_script(status).and_then(|slot| Pid::new(slot.holder.pid)),
         // Even if the store is down, hand the release to the background holder. The holder retries
         // for longer than we would, and logs an error if it can't record the result.
-        Err(_) => holder::find(lock.name().as_str()),
+        Err(_) => holder_process::find(lock.name().as_str()),
     };
 
     match background_holder {
@@ -80,7 +81,7 @@ fn release_own_lock(args: &ReleaseArgs, settings: &Settings) -> Result<()> {
 /// Asks the background holder, which is the process that `acquire --while` started, to release its
 /// lock.
 fn release_through_holder(pid: Pid, name: &LockName, exit_code: u8) -> Result<(), Failure> {
-    holder::release(pid, exit_code).map_err(|error| match error {
+    holder_process::release(pid, exit_code).map_err(|error| match error {
         ReleaseError::NotPermitted => {
             Failure::usage(format!("only the user who holds \"{name}\" can release it"))
         }

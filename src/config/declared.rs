@@ -9,8 +9,9 @@ use super::setting::Source;
 use super::settings::Settings;
 use super::store::StoreSettings;
 use crate::cli::options;
-use crate::model::{LockName, Schedule, printable};
+use crate::model::{LockName, Schedule};
 use crate::store::Location;
+use crate::text::printable;
 
 /// A schedule in a lock's section, which is a promise that the job is going to run.
 #[derive(Clone, Debug)]

@@ -5,9 +5,9 @@ use std::ffi::OsString;
 
 use super::setting::{RawSetting, Source};
 use crate::cli::options::{self, RunOption, ValueKind};
-use crate::model::pasted::unquote;
 use crate::sys::spawn::Variable;
 use crate::sys::{Pid, cron};
+use crate::text::pasted::unquote;
 
 /// Reads the environment variable of `option`. Returns `None` if it counts as unset.
 pub(super) fn read(option: &'static RunOption) -> Option<RawSetting> {

@@ -11,10 +11,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use super::trust::{Opened, Weaknesses, is_in_private_directory};
-use crate::model::pasted;
-use crate::model::{Failure, printable};
+use crate::model::Failure;
 use crate::sys::mailbox::Mailbox;
 use crate::sys::{self, Tick, poll, user};
+use crate::text::pasted;
+use crate::text::printable;
 
 /// The default of `--store-timeout`, which also limits the wait for a FIFO's writer.
 pub(super) const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);

@@ -15,10 +15,10 @@ use super::setting::{RawSetting, Source};
 use super::url;
 use crate::cli::options::{self, RunOption, StoreArgs};
 use crate::cli::{CommandLine, legacy};
-use crate::model::duration::parse_duration;
 use crate::model::{EventCode, Failure};
 use crate::output::log::{ALWAYS, LogFormat};
 use crate::sys::spawn::Variable;
+use crate::text::duration::parse_duration;
 
 /// The settings of each source, before they are merged.
 ///
@@ -350,7 +350,8 @@ fn check_command_line(command_line: &CommandLine) -> Result<(), Failure> {
     for value in command_line.public_values() {
         let value = value.to_string_lossy();
         if value.contains("://") && url::is_store_url(&value) {
-            return Err(Failure::usage("pass the URL of the store with --url"));
+            let failure = Failure::usage("pass the URL of the store with --url");
+            return Err(failure.about(options::URL.key));
         }
     }
 

@@ -105,8 +105,8 @@ impl Merged {
     ) -> Result<T, Failure> {
         read(self).map_err(
             |InvalidOption { option, problem }| match self.origin(option) {
-                Some(origin) => Failure::new(origin.failure_kind(), format!("{origin}{problem}")),
-                None => Failure::usage(format!("--{}{problem}", option.key)),
+                Some(origin) => origin.blame(format!("{origin}{problem}")),
+                None => Failure::usage(format!("--{}{problem}", option.key)).about(option.key),
             },
         )
     }

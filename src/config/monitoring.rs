@@ -8,7 +8,8 @@ use std::fmt;
 
 use super::merged::Merged;
 use crate::cli::options::{self, RawValues, RunOption, RunOptions};
-use crate::model::{Failure, Mask, Schedule};
+use crate::model::{Failure, Schedule};
+use crate::text::secrets::Mask;
 
 /// An option for monitoring that a run does without.
 #[derive(Clone, Debug)]
@@ -68,7 +69,8 @@ pub(super) fn check_late_after(merged: &Merged) -> Result<(), Failure> {
     if merged.get(&options::SCHEDULE).is_none()
         && late_after.is_some_and(|origin| origin.is_command_line())
     {
-        return Err(Failure::usage("--late-after needs --schedule"));
+        let failure = Failure::usage("--late-after needs --schedule");
+        return Err(failure.about(options::LATE_AFTER.key));
     }
     Ok(())
 }

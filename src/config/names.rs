@@ -5,11 +5,12 @@ use std::collections::HashMap;
 use icu_normalizer::ComposingNormalizerBorrowed;
 use tracing::warn;
 
-use crate::model::pasted::plain;
-use crate::model::{EventCode, LockName, printable};
+use crate::model::{EventCode, LockName};
 use crate::output::log::ALWAYS;
 use crate::output::shell;
 use crate::store::Location;
+use crate::text::pasted::plain;
+use crate::text::printable;
 
 /// Warns about `--name backup.lock` if flock(1) seems to be using the file `backup.lock`.
 ///

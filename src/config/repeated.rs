@@ -7,8 +7,8 @@ use tracing::{Level, enabled, warn};
 
 use crate::cli::{CommandLine, IgnoredName};
 use crate::model::EventCode;
-use crate::model::printable;
 use crate::store::Location;
+use crate::text::printable;
 
 /// Logs a warning if `--url` or `--name` was repeated. `location` is the store that is actually
 /// used.

@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 
 use super::input::{Exposure, Reader};
 use super::url::{self, Password};
-use crate::model::{Failure, printable};
+use crate::model::Failure;
 use crate::output::shell;
+use crate::text::printable;
 
 /// A world-readable file that contains a secret.
 pub struct PublicSecret {

@@ -6,7 +6,8 @@ use std::path::{self, Path, PathBuf};
 
 use super::url;
 use crate::cli::options::{self, RunOption, ValueKind};
-use crate::model::{Failure, FailureKind, printable};
+use crate::model::{Failure, FailureKind};
+use crate::text::printable;
 
 /// A value that the user has set, as opposed to a default.
 #[derive(Clone, Debug)]
@@ -77,7 +78,15 @@ impl Origin {
 
     /// An error that blames this setting for `problem`.
     pub fn failure(&self, problem: impl fmt::Display) -> Failure {
-        Failure::new(self.failure_kind(), format!("{self}: {problem}"))
+        self.blame(format!("{self}: {problem}"))
+    }
+
+    /// An error whose `message` names this setting already.
+    pub(super) fn blame(&self, message: String) -> Failure {
+        Failure {
+            option: self.is_command_line().then_some(self.option.key),
+            ..Failure::new(self.failure_kind(), message)
+        }
     }
 
     /// Fails if this setting's `value` is a store URL with a password. Use this for a value that is
@@ -91,7 +100,7 @@ impl Origin {
 
     /// A mistake on the command line is a usage error, and any other is a configuration error.
     /// TASKLOCK_NAME counts as part of the command line, because it stands in for an operand.
-    pub(super) fn failure_kind(&self) -> FailureKind {
+    fn failure_kind(&self) -> FailureKind {
         let is_argument = self.is_command_line() || *self.option == options::NAME;
         if is_argument && !self.option.names_settings_file {
             FailureKind::Usage

@@ -18,10 +18,11 @@ use super::url;
 use super::validate::{self, Purpose, StoreKind, validate};
 use crate::cli::options::{self, ChildArgs, RunOption, RunOptions, ValueKind, WaitArgs};
 use crate::cli::{Command, CommandLine};
+use crate::model::Failure;
 use crate::model::lease::Timing;
-use crate::model::{Failure, redact};
 use crate::store::Location;
 use crate::sys::spawn::Variable;
+use crate::text::secrets::redact;
 
 /// The store to use, and the origin of each setting. The values of all other options are in
 /// [`Command`].

@@ -17,10 +17,11 @@ use super::setting::{RawSetting, Source};
 use super::url;
 use crate::cli::legacy;
 use crate::cli::options::{self, FileScope, RunOption, ValueKind};
-use crate::model::pasted;
-use crate::model::{Failure, LockName, printable};
+use crate::model::{Failure, LockName};
 use crate::output::json::json_line;
 use crate::output::spelling;
+use crate::text::pasted;
+use crate::text::printable;
 
 const SECTION_SYNTAX: &str = "write [lock.NAME], or [lock.\"A.B\"] for the lock A.B";
 

@@ -116,7 +116,7 @@ pub(super) fn timing(
 
         match on_command_line.or(origins.next()) {
             Some(origin) => origin.failure(error),
-            None => Failure::usage(error.to_string()),
+            None => Failure::usage(error.to_string()).about(options::TTL.key),
         }
     })
 }
@@ -154,9 +154,14 @@ pub(super) fn check_replace(
     }
 
     match purpose {
-        Purpose::Acquire => Err(Failure::usage(format!(
-            "{origin} needs --wait, as in --wait 10m"
-        ))),
+        Purpose::Acquire => {
+            let failure = Failure::usage(format!("{origin} needs --wait, as in --wait 10m"));
+            if origin.is_command_line() {
+                Err(failure.about(options::REPLACE.key))
+            } else {
+                Err(failure.about(options::WAIT.key))
+            }
+        }
         Purpose::Inspect { needs_wait: true } => Err(Failure::config(format!(
             "{origin} needs wait, as in wait = \"10m\""
         ))),

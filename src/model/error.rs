@@ -8,6 +8,9 @@ pub struct Failure {
     pub kind: FailureKind,
     /// The line to show to the user. It never contains a secret.
     pub message: String,
+    /// The option that the user has to check, without its dashes. Unlike the message, which may quote
+    /// any argument, this can be sent to a hook.
+    pub option: Option<&'static str>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +44,15 @@ impl Failure {
         Failure {
             kind,
             message: message.into(),
+            option: None,
+        }
+    }
+
+    #[must_use]
+    pub fn about(self, option: &'static str) -> Failure {
+        Failure {
+            option: Some(option),
+            ..self
         }
     }
 

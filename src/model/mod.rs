@@ -10,7 +10,6 @@
 //! | `run/` | a run in progress: its plan, events, notices and lease |
 //! | `outcome/` | how a run turned out, what counts as a failure, and what has been reported |
 //! | `history/` | past runs and their statistics |
-//! | `text/` | durations, masking of secrets, excerpts of output |
 //!
 //! Types that are defined with the `record!` macro are stored as JSON, in the format that
 //! `docs/formats.md` describes. Their times are milliseconds since the Unix epoch, on the
@@ -25,7 +24,6 @@ mod outcome;
 pub mod record;
 mod request;
 mod run;
-mod text;
 
 pub use self::error::{Failure, FailureKind, StoreError, StoreErrorKind};
 pub use self::event_code::EventCode;
@@ -61,6 +59,3 @@ pub use self::run::event::{AttemptOutcome, JobEvent, Leftover, Reach, Reply};
 pub use self::run::lease;
 pub use self::run::notice::{Notice, Outage, Reaction, ReleaseFailure, Repeat};
 pub use self::run::plan::{CommandPolicy, OnLost, OnUnavailable, Plan, Wait};
-pub use self::text::excerpt::{Excerpt, last_line};
-pub use self::text::mask::Mask;
-pub use self::text::{cron, duration, pasted, printable, redact, secret_values, shell};

@@ -5,13 +5,13 @@ use std::io::{self, IsTerminal};
 
 use jiff::Timestamp;
 
-use super::{Fingerprint, Notification, Recipient, Webhook, nested, validate};
-use crate::cli::{Command, CommandLine, options};
+use super::{Fingerprint, Notification, Recipient, Webhook, nested, validate, wording};
+use crate::cli::{Command, CommandLine};
 use crate::config::Layers;
 use crate::exit::{Code, NothingRun};
-use crate::model::{Failure, HookEvent, redact};
+use crate::model::{Failure, HookEvent};
 use crate::output::json::Report;
-use crate::output::run::alert;
+use crate::text::secrets::redact;
 
 /// Does nothing unless `command_line` is a real run that names a lock, or is `status --alert`.
 pub fn after_error(error: &anyhow::Error, command_line: &CommandLine, layers: &Layers) {
@@ -22,12 +22,12 @@ pub fn after_error(error: &anyhow::Error, command_line: &CommandLine, layers: &L
     }
 
     let cause = match error.downcast_ref() {
-        Some(NothingRun(cause)) => format!("{cause:#}"),
-        None => format!("{error:#}"),
+        Some(NothingRun(cause)) => cause,
+        None => error,
     };
     let failure = match code {
-        Code::Usage => Failure::usage(describe_usage_error(&cause, command_line)),
-        _ => Failure::config(cause),
+        Code::Usage => Failure::usage(describe_usage_error(cause, command_line)),
+        _ => Failure::config(format!("{cause:#}")),
     };
 
     let (lock, notification) = if command_line.syntax().is_run() {
@@ -66,7 +66,7 @@ fn has_hook_other_than_url(layers: &Layers, lock: Option<&str>) -> bool {
 }
 
 fn about_run(name: &str, failure: &Failure, code: Code) -> Notification {
-    let text = alert::for_error(name, failure);
+    let text = wording::for_error(name, failure);
 
     // A mistake in the settings is the same problem for every job that meets it.
     let (event, identity) = match code {
@@ -96,7 +96,7 @@ fn about_check(
     let report = Report::new(&redact::hide_secrets(name), Timestamp::now(), String::new());
     let mut notification = Notification::new(
         HookEvent::Misconfigured,
-        &alert::for_check_error(failure),
+        &wording::for_check_error(failure),
         report,
     );
 
@@ -110,16 +110,15 @@ fn about_check(
     notification
 }
 
-/// The full `message` may quote any argument, so only the names of options go to the hook.
-fn describe_usage_error(message: &str, command_line: &CommandLine) -> String {
+/// The error's message may quote any argument, so only the names of options go to the hook.
+fn describe_usage_error(error: &anyhow::Error, command_line: &CommandLine) -> String {
     if let Err(error) = command_line.parse() {
         return format!("invalid command line: {}", error.without_arguments());
     }
 
-    let is_option = |key: &str| ["name", "alert"].contains(&key) || options::find(key).is_some();
-    let mut words = message.split([' ', ':', ',']);
-    match words.find(|word| word.strip_prefix("--").is_some_and(is_option)) {
-        Some(option) => format!("invalid command line: check {option}"),
+    let failure = error.downcast_ref::<Failure>();
+    match failure.and_then(|failure| failure.option) {
+        Some(option) => format!("invalid command line: check --{option}"),
         None => "invalid command line".to_owned(),
     }
 }

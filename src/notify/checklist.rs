@@ -7,11 +7,11 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::printable::escape;
+use super::wording::check_heading;
 use crate::output::describe::Advice;
 use crate::output::nagios::{Check, Finding};
-use crate::output::run::alert::check_heading;
 use crate::sys::host;
+use crate::text::printable::escape;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Checklist {

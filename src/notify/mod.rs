@@ -9,6 +9,7 @@
 //! | File | What it does |
 //! |---|---|
 //! | `notification.rs` | builds a message |
+//! | `wording.rs` | chooses the words about a run |
 //! | `checklist.rs` | lays out the message of a check |
 //! | `fingerprint.rs` | says which occurrences are the same problem |
 //! | `repeats.rs` | holds back the repeats of a problem, without any I/O of its own |
@@ -29,6 +30,7 @@ mod notification;
 mod records;
 mod repeats;
 mod webhook;
+mod wording;
 
 pub use self::aborted::after_error;
 pub use self::checklist::Checklist;
@@ -38,3 +40,4 @@ pub use self::notification::Notification;
 pub use self::records::{LONGEST_WAIT, STORE_TIMEOUT_MAX};
 pub use self::repeats::{Dispatch, Message, Records, Repeats};
 pub use self::webhook::Webhook;
+pub use self::wording::Facts;

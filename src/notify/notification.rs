@@ -5,12 +5,13 @@ use serde_json::value::{RawValue, to_raw_value};
 
 use super::checklist::Checklist;
 use super::fingerprint::{Fingerprint, Scope, digest};
-use super::repeats::Message;
-use crate::model::{Course, Excerpt, HookEvent, Incident, Retry, last_line, redact};
+use super::wording::{self, Facts};
+use crate::model::{Course, HookEvent, Incident, Retry};
 use crate::output::json::{self, Report};
-use crate::output::run::alert::{self, Facts};
 use crate::output::tokens::Tokens;
 use crate::store::Location;
+use crate::text::secrets::redact;
+use crate::text::{Excerpt, last_line};
 
 /// One message for the hook. This is plain data, so that it can be passed to the messenger process.
 #[derive(Clone, Serialize, Deserialize)]
@@ -73,7 +74,7 @@ impl Notification {
         store: &Location,
     ) -> Option<Notification> {
         let event = incidents.iter().map(Incident::event).min()?;
-        let text = alert::for_run(incidents, facts);
+        let text = wording::for_run(incidents, facts);
         let retry = facts.summary.and_then(|summary| summary.retry(facts.plan));
         let retry = retry.map(retry_name);
 
@@ -148,17 +149,6 @@ impl Notification {
             tokens,
             checklist: None,
         }
-    }
-}
-
-/// A notification is sent whole if any of its problems is news.
-impl Message for Notification {
-    fn fingerprints(&self) -> Vec<&Fingerprint> {
-        self.fingerprints.iter().collect()
-    }
-
-    fn compose(&self, _is_news: impl Fn(&Fingerprint) -> bool) -> Notification {
-        self.clone()
     }
 }
 

@@ -15,9 +15,9 @@ use serde::{Deserialize, Serialize};
 
 use super::fingerprint::{Fingerprint, Scope, digest};
 use super::notification::Notification;
-use crate::model::duration::{millis, show_duration};
+use super::wording;
 use crate::model::{HookEvent, News, Occurrence, Reported, random_id};
-use crate::output::run::alert;
+use crate::text::duration::{millis, show_duration};
 
 /// Something to tell the hook, of which a part may have been sent before.
 pub trait Message {
@@ -29,6 +29,17 @@ pub trait Message {
     /// Whether the reader should be told that repeats are held back.
     fn can_repeat(&self) -> bool {
         true
+    }
+}
+
+/// A notification is sent whole if any of its problems is news.
+impl Message for Notification {
+    fn fingerprints(&self) -> Vec<&Fingerprint> {
+        self.fingerprints.iter().collect()
+    }
+
+    fn compose(&self, _is_news: impl Fn(&Fingerprint) -> bool) -> Notification {
+        self.clone()
     }
 }
 
@@ -119,7 +130,7 @@ impl<'a, R: Records> Repeats<'a, R> {
         if let Some(failures @ 1..) = notification.failures
             && !is_recovery
         {
-            notification.append(&alert::failures_in_a_row(failures));
+            notification.append(&wording::failures_in_a_row(failures));
         }
         if let Some(&duration) = news.values().flatten().max() {
             notification.append(&format!(
@@ -130,7 +141,7 @@ impl<'a, R: Records> Repeats<'a, R> {
         if let Some((scope, _)) = begun.first()
             && message.can_repeat()
         {
-            notification.append(&alert::repeats_held_back(
+            notification.append(&wording::repeats_held_back(
                 self.interval,
                 *scope == Scope::Host,
             ));

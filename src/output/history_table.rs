@@ -5,13 +5,13 @@
 
 use std::time::Duration;
 
-use crate::model::duration::show_duration;
-use crate::model::printable::escape;
 use crate::model::{LockName, PastRun, Pause, Slot, Status};
 use crate::output::describe;
 use crate::output::style::{Screen, Styled, Tone};
 use crate::output::table::{self, Column, Row};
 use crate::output::time::date_time;
+use crate::text::duration::show_duration;
+use crate::text::printable::escape;
 
 /// Waits shorter than this are left blank, because they are just the latency of the request.
 const MIN_SHOWN_WAIT: Duration = Duration::from_millis(500);

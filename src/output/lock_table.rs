@@ -1,10 +1,10 @@
 //! The table that `tasklock list` prints, with one row for each lock.
 
-use crate::model::duration::show_age;
 use crate::model::{Due, LockName, Locks, Slot, Status};
 use crate::output::describe;
 use crate::output::style::{Screen, Styled, Tone};
 use crate::output::table::{self, Column, Row};
+use crate::text::duration::show_age;
 
 const COLUMNS: [Column; 10] = [
     Column::new("NAME"),

@@ -1,10 +1,10 @@
 //! The text of `tasklock logs`.
 
-use crate::model::duration::show_duration;
-use crate::model::printable::escape;
 use crate::model::{LockName, PastRun, SavedOutput, SavedOutputs, Slot, Status};
 use crate::output::describe;
 use crate::output::time::clock_time;
+use crate::text::duration::show_duration;
+use crate::text::printable::escape;
 
 const TAB_AS_SPACES: &str = "    ";
 

@@ -1,6 +1,6 @@
 //! Quotes arguments for commands that tasklock suggests to the user.
 
-use crate::model::printable::escape;
+use crate::text::printable::escape;
 
 /// Whether an argument that contains `c` has to be quoted in a shell.
 pub fn needs_quotes(c: char) -> bool {

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use crate::model::LockName;
-use crate::model::duration::{show_age, show_duration};
 use crate::model::statistics::{Sample, Statistics};
 use crate::output::chart::symbols;
 use crate::output::style::{Screen, Styled, Tone};
 use crate::output::table::{self, Column, Row};
+use crate::text::duration::{show_age, show_duration};
 
 const COLUMNS: [Column; 9] = [
     Column::new("NAME"),

@@ -9,8 +9,8 @@ use std::io::{self, Write};
 use anyhow::Result;
 use serde::Serialize;
 
-use crate::model::printable;
 use crate::output::{json, tokens};
+use crate::text::printable;
 
 /// How many lines [`print_lines`] writes at a time.
 const LINES_PER_WRITE: usize = 100;

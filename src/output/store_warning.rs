@@ -3,7 +3,8 @@
 use tracing::warn;
 
 use super::log::ALWAYS;
-use crate::model::{EventCode, StoreWarning, printable};
+use crate::model::{EventCode, StoreWarning};
+use crate::text::printable;
 
 /// Logs `warning`. Warnings with the target [`ALWAYS`] are shown even with `--quiet`.
 pub fn log_store_warning(warning: StoreWarning) {

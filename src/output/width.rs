@@ -7,8 +7,8 @@ use std::os::fd::AsFd;
 use terminal_size::{Width, terminal_size_of};
 
 use super::tokens::without_tokens;
-use crate::model::printable::truncate;
-pub use crate::model::printable::width;
+use crate::text::printable::truncate;
+pub use crate::text::printable::width;
 
 const DEFAULT_WIDTH: usize = 80;
 

@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::table::scan;
-use crate::model::duration::show_duration;
-use crate::model::printable;
 use crate::sys::final_wait::{FinalWait, WaitError};
 use crate::sys::spawn::{self, Gate, Inheritance, ProcessGroup, Program, Purpose, Variable};
 use crate::sys::wait::{self, Wait};
 use crate::sys::{Pid, Signal, Tick, descriptor, scratch_file};
+use crate::text::duration::show_duration;
+use crate::text::printable;
 
 const SHELL: &str = "/bin/sh";
 

@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use tracing::{debug, error};
 
-use super::helpers::holder;
+use super::helpers::holder_process;
 use super::helpers::witness::{NotKnownUntil, Witness};
 use super::signals::arrivals::Arrivals;
 use super::signals::shutdown::{Recipients, Shutdown, Stop};
@@ -159,7 +159,7 @@ impl Job {
     /// Takes note of a signal that tasklock has received. Call [`Job::poll`] next.
     pub fn signal_arrived(&mut self, delivery: Delivery) {
         // `tasklock release` sends the script's exit code to its holder in the form of a signal.
-        if let Some(exit_code) = holder::exit_code_in(delivery) {
+        if let Some(exit_code) = holder_process::exit_code_in(delivery) {
             if let Main::Script(script) = &mut self.main {
                 script.release();
                 // A raw wait status stores the exit code in bits 8 to 15.

@@ -32,7 +32,7 @@ use super::job::Job;
 use super::program::spawn_failure;
 use super::signals::terminal::Terminal;
 use super::tracking::command::{Command, OtherChildren};
-use crate::model::{EventCode, Failure, MainProcess, printable};
+use crate::model::{EventCode, Failure, MainProcess};
 use crate::sys::orphans::Marker;
 use crate::sys::process_control::{self, Scheduling};
 use crate::sys::spawn::{
@@ -40,6 +40,7 @@ use crate::sys::spawn::{
 };
 use crate::sys::terminal::Tty;
 use crate::sys::{Pid, Tick, process_table};
+use crate::text::printable;
 
 /// A thread or a process still counts for a moment after it has been told to exit, so a step that
 /// needs its place is retried for this long.

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use super::local::{LocalRun, LocalStore};
 use super::redis::{RedisRun, RedisStore, Target};
 use super::{LockClient, WarningHandler};
-use crate::model::printable;
+use crate::text::printable;
 
 /// The settings needed to open a store. `Display` shows them as a URL without credentials.
 #[derive(Clone, Debug)]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use rustls::CertificateError;
 use rustls::pki_types::UnixTime;
 
-use crate::model::duration::show_duration;
+use crate::text::duration::show_duration;
 
 /// How the user can make a certificate trusted.
 pub struct TlsAdvice {

@@ -4,6 +4,7 @@
 
 mod certificate;
 mod defects;
+pub mod pem;
 mod verifier;
 
 use std::sync::Arc;

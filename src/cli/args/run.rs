@@ -8,8 +8,9 @@ use clap::Args;
 
 use crate::cli::options::{COMMAND, NAME, RunOptions};
 use crate::cli::topics;
-use crate::model::{Failure, FailureKind, LockName, shell};
+use crate::model::{Failure, FailureKind, LockName};
 use crate::output::shell::quote;
+use crate::text::shell;
 
 /// The arguments for running a command under a lock.
 #[derive(Clone, Debug, Args)]

@@ -18,8 +18,8 @@ use crate::cli::time_of_day::{self, TimeOfDay};
 use crate::cli::timetable::Timetable;
 use crate::cli::values;
 use crate::model::Subscription;
-use crate::model::duration::parse_duration;
 use crate::model::{Failure, OnUnavailable, Schedule};
+use crate::text::duration::parse_duration;
 
 options! {
     /// The options that decide how long a run keeps its lock, and whether it can do without one.

@@ -9,11 +9,11 @@ use super::declaration::FileScope::{Anywhere, OneLock};
 use super::declaration::ValueKind::{Count, Identifier, List, Text};
 use super::declaration::options;
 use crate::cli::values::{self, WaitLimit};
-use crate::model::duration::parse_duration;
 use crate::model::limits::SLOTS_MAX;
 use crate::model::{OnLost, Replace, Sequence};
 use crate::output::log::LogFormat;
 use crate::sys::Signal;
+use crate::text::duration::parse_duration;
 
 options! {
     /// The options that decide how the lock is requested.

@@ -11,7 +11,7 @@ use crate::config::Settings;
 use crate::exit::Exit;
 use crate::model::{Claim, CommandPolicy, Failure, FailureKind, Plan, RunOutcome, Token};
 use crate::output::log;
-use crate::process::holder::{self, Holder, Messages, Role, TITLE_PREFIX};
+use crate::process::holder_process::{self, HolderProcess, Messages, Role, TITLE_PREFIX};
 use crate::process::script::Script;
 use crate::process::{Job, script};
 use crate::run::session::Session;
@@ -31,10 +31,11 @@ pub fn hold_while(raw_pid: i32, args: &AcquireArgs, settings: &Settings) -> Resu
     // talks to a system daemon, which isn't safe in a child that has forked without calling exec.
     user::current();
 
-    let role = holder::fork(watched.pid).context("cannot start a process in the background")?;
+    let role =
+        holder_process::fork(watched.pid).context("cannot start a process in the background")?;
     let holder = match role {
         Role::Foreground(status) => return Ok(RunOutcome::from(status).into()),
-        Role::Holder(holder) => holder,
+        Role::Background(holder) => holder,
     };
 
     let mut session = Session::new(plan(watched.pid, args, settings)?, settings, &args.log)?;
@@ -74,7 +75,11 @@ fn plan(watched: Pid, args: &AcquireArgs, settings: &Settings) -> Result<Plan> {
 }
 
 /// Detaches the holder from the terminal, and returns a job that tracks the watched process.
-fn watch_from_background(holder: Holder, watched: Identity, claim: &Claim) -> Result<Job, Failure> {
+fn watch_from_background(
+    holder: HolderProcess,
+    watched: Identity,
+    claim: &Claim,
+) -> Result<Job, Failure> {
     // Start watching first, because detaching gives the holder a new parent and lets the script go on.
     let script = Script::watch(watched);
     match holder.detach(claim.name.as_str(), &claim.holder.id) {

@@ -10,9 +10,10 @@ use std::os::unix::fs::PermissionsExt;
 use super::{Finding, Level, Report};
 use crate::cli::options;
 use crate::config::{Setting, Settings, Source};
-use crate::model::{LockName, printable};
+use crate::model::LockName;
 use crate::notify::Webhook;
 use crate::output::shell;
+use crate::text::printable;
 
 /// Checks the hook for `lock`. If no lock was named, checks every hook.
 pub(super) fn check(lock: Option<&LockName>, settings: &Settings, report: &mut Report) {

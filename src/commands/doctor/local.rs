@@ -5,10 +5,11 @@ use std::path::Path;
 use super::rehearsal::rehearse_run;
 use super::{Finding, Level};
 use crate::config::{Settings, lock_file_scope};
-use crate::model::{Claim, LockName, StoreErrorKind, printable};
+use crate::model::{Claim, LockName, StoreErrorKind};
 use crate::store;
 use crate::store::local::{default_directory, find_inaccessible_file};
 use crate::sys::{file, file_system};
+use crate::text::printable;
 
 /// Does a trial run on the throwaway lock in `claim`, and then examines the lock directory.
 /// `configured` is the directory from the store's URL, or `None` for the user's private directory.

@@ -6,8 +6,8 @@ use serde_json::{Value, json};
 
 use super::{Finding, Level};
 use crate::exit::Code;
-use crate::model::printable;
 use crate::store::Location;
+use crate::text::printable;
 
 const LEVEL_WIDTH: usize = 9;
 const CHECK_WIDTH: usize = 14;

@@ -8,13 +8,13 @@ use crate::commands::NO_LOCK_FOUND;
 use crate::commands::client::Client;
 use crate::exit::Code;
 use crate::model::attendance::Attendance;
-use crate::model::duration::millis;
 use crate::model::{Due, LockName, Status};
 use crate::output::describe::{self, Advice};
 use crate::output::json::LockView;
 use crate::output::nagios::{self, Check, Finding, Level};
 use crate::output::stdout::{print_json, print_lines};
 use crate::output::tokens::Tokens;
+use crate::text::duration::millis;
 
 /// Checks each lock and prints the results in the format of a Nagios plugin. Lookup errors are
 /// printed too, because monitoring systems show only standard output.

@@ -56,18 +56,17 @@ pub fn run(args: &StatusArgs, settings: &Settings) -> Result<Code> {
 }
 
 fn validate_alert(args: &StatusArgs, is_check: bool) -> Result<(), Failure> {
+    let refuse = |message| Err(Failure::usage(message).about("alert"));
     if !is_check {
-        return Err(Failure::usage(
-            "--alert needs --late, --max-age or --min-hosts",
-        ));
+        return refuse("--alert needs --late, --max-age or --min-hosts");
     }
 
     // In `--alert URL`, the secret URL would be taken for a lock name, and printed.
     let is_url = |name: &LockName| matches!(Webhook::parse(name.as_str().as_ref()), Ok(Some(_)));
     if args.names.iter().any(is_url) {
-        return Err(Failure::usage(
+        return refuse(
             "--alert takes no URL: set TASKLOCK_NOTIFY, or notify in a configuration file",
-        ));
+        );
     }
     Ok(())
 }

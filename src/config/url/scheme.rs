@@ -1,6 +1,6 @@
 //! Recognizes a store URL by its scheme.
 
-use crate::model::pasted;
+use crate::text::pasted;
 
 /// Extracts the store URL from text such as `export TASKLOCK_URL="redis://host" # production`. If
 /// the text has no URL or several, it is returned whole, so that the parser can report the problem.

@@ -7,9 +7,9 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use super::error::{InvalidSetting, UrlError};
 use crate::cli::options::{RunOption, TLS_CA, TLS_CERT, TLS_KEY, URL};
 use crate::config::input::Reader;
-use crate::model::pasted::pem::{self, PemError};
-use crate::model::printable;
 use crate::sys::host;
+use crate::text::printable;
+use crate::tls::pem::{self, PemError};
 use crate::tls::{ClientIdentity, Policy, Tls, TlsSetupError};
 
 /// The options `--tls-ca`, `--tls-cert`, `--tls-key` and `--tls-insecure`.

@@ -14,10 +14,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
-use crate::model::duration::millis;
 use crate::model::limits::CLOCKS_DIFFER_MAX;
-use crate::model::printable::escape;
 use crate::model::{Participant, Refusal, Status};
+use crate::text::duration::millis;
+use crate::text::printable::escape;
 
 const MINUTE_MS: u64 = 60_000;
 const HOUR_MS: u64 = 60 * MINUTE_MS;

@@ -8,7 +8,8 @@
 //! Times are milliseconds since 1970 on the store's clock.
 
 use crate::model::record::{is_default, record};
-use crate::model::{Excerpt, Fence, Holder, PastRun, RunOutcome, Slot, Status};
+use crate::model::{Fence, Holder, PastRun, RunOutcome, Slot, Status};
+use crate::text::Excerpt;
 
 /// The size limit of a record. A lock with both records takes up to 32 KB.
 pub const SAVED_OUTPUT_BYTES: usize = 16_000;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use crate::model::duration::millis;
 use crate::model::limits::HISTORY_MAX;
 use crate::model::{Assessment, PastRun, RunOutcome, Status};
+use crate::text::duration::millis;
 
 /// How many of a lock's latest runs are shown in the trend.
 const TREND_LENGTH: usize = 20;

@@ -3,8 +3,8 @@
 use std::fmt;
 
 use crate::model::Sequence;
-use crate::model::printable::escape;
 use crate::model::record::{is_default, record};
+use crate::text::printable::escape;
 
 record! {
     /// Describes a run to everyone else who looks at the lock.

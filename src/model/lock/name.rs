@@ -4,8 +4,8 @@ use std::cmp::Ordering;
 use std::str::FromStr;
 use std::{fmt, io};
 
-use crate::model::printable::escape;
 use crate::model::random_id;
+use crate::text::printable::escape;
 
 const MAX_CHARS: usize = 200;
 

@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use super::slot::starts_in_future;
-use crate::model::duration::millis;
 use crate::model::record::{is_default, record};
+use crate::text::duration::millis;
 
 /// The `who` and `reason` of a recovery pause, as in `lib/recovery.lua`.
 const RECOVERY_WHO: &str = "tasklock";

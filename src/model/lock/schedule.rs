@@ -12,12 +12,12 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 
 use super::slot::starts_in_future;
-use crate::model::cron::Cron;
-use crate::model::duration::{millis, show_duration};
 use crate::model::limits::CLOCKS_DIFFER_MAX;
 use crate::model::record::{is_default, record};
 use crate::model::{Slot, Status};
 use crate::sys::time_zone::PortableZone;
+use crate::text::cron::Cron;
+use crate::text::duration::{millis, show_duration};
 
 record! {
     /// The schedule of the latest request that had one. It has either `cron` or `period`.

@@ -5,7 +5,7 @@ use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::printable::escape;
+use crate::text::printable::escape;
 
 /// Numbers are limited to 14 digits, because Lua's JSON encoder rounds longer numbers.
 const NUMBER_MAX: u64 = 99_999_999_999_999;

@@ -9,11 +9,11 @@
 
 use std::time::Duration;
 
-use crate::model::duration::millis;
 use crate::model::lease::refresh_every;
 use crate::model::limits::{CLOCKS_DIFFER_MAX, NEVER_MS};
 use crate::model::record::{is_default, record};
 use crate::model::{Fence, Holder, PastRun, RunOutcome, SkipTally};
+use crate::text::duration::millis;
 
 record! {
     /// One slot of a lock, with its current or most recent holder. Use [`Slot::state`] to find out

@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::duration::millis;
 use crate::model::limits::CLOCKS_DIFFER_MAX;
 use crate::model::record::{is_default, record};
+use crate::text::duration::millis;
 
 /// How long a sender may take. This covers a hook's time limit, and the requests to the store around it.
 pub const SENDING_TIME: Duration = Duration::from_secs(40);

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::model::duration::millis;
 use crate::model::{Fence, GrantedSequence, Holder, Pause, Slot, StoreError};
+use crate::text::duration::millis;
 
 /// The reply to a request for the lock.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]

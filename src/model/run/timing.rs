@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::model::duration::show_duration;
+use crate::text::duration::show_duration;
 
 const DEFAULT_KILL_AFTER: Duration = Duration::from_secs(10);
 const DEFAULT_STORE_TIMEOUT: Duration = Duration::from_secs(5);
@@ -147,7 +147,7 @@ fn time_to_stop(ttl: Duration, kill_after: Duration) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::duration::parse_duration;
+    use crate::text::duration::parse_duration;
 
     fn timing(ttl: u64) -> Timing {
         Timing::for_lease(Duration::from_secs(ttl), None, None).unwrap()

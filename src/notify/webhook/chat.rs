@@ -3,9 +3,9 @@
 //! Chat services render Markdown and ping people, so a job's output can't be sent as it is. It goes
 //! into a code block, and zero-width spaces break up whatever could close that block or ping someone.
 
-use crate::model::Excerpt;
 use crate::notify::Notification;
 use crate::output::shell;
+use crate::text::Excerpt;
 
 /// Discord refuses more than 2,000 characters.
 const MAX_BYTES: usize = 1_899;

@@ -17,8 +17,8 @@ use ureq::unversioned::transport::{ConnectProxyConnector, Connector, NextTimeout
 use super::environment::Environment;
 use super::proxy::{self, InvalidProxy};
 use super::tls::{TlsConnector, bare_host};
-use crate::model::printable;
 use crate::sys::{Tick, host, random};
+use crate::text::printable;
 use crate::tls::{Policy, Tls, TlsAdvice, TlsSetupError, describe_certificate_defect};
 
 /// Only connecting has a time limit of its own. Once a request has been sent, we wait for the answer,

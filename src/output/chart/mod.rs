@@ -23,11 +23,11 @@ use std::time::Duration;
 
 use self::axis::Label;
 use self::row::{Problem, Row};
-use crate::model::duration::show_duration;
 use crate::model::{LockName, Status};
 use crate::output::style::{Screen, Tone};
 use crate::output::time::{date_time, local_now};
 use crate::output::width::{cut, pad, width};
+use crate::text::duration::show_duration;
 
 /// The space on either side of the tracks.
 const GAP: &str = "  ";

@@ -5,11 +5,11 @@
 
 use std::time::Duration;
 
-use crate::model::duration::{show_age, show_duration};
 use crate::model::limits::HISTORY_MAX;
 use crate::model::{LockName, PastRun, Slot, Status};
 use crate::output::describe;
 use crate::output::style::{Styled, Tone};
+use crate::text::duration::{show_age, show_duration};
 
 #[derive(Debug)]
 pub struct Row {

@@ -1,14 +1,13 @@
 //! Describes a lock's state and history in words, for commands such as `tasklock status`.
 
 use std::iter;
-use std::time::Duration;
 
+use super::run::{last_success, time_and_age};
 use super::schedule::schedule_line;
 use super::{absences, held, outcome, paused, started_by, took};
-use crate::model::duration::show_duration;
-use crate::model::printable::escape;
 use crate::model::{LockName, PastRun, RunOutcome, Status};
-use crate::output::time::clock_time;
+use crate::text::duration::show_duration;
+use crate::text::printable::escape;
 
 /// Appended when another user's pause is still in effect after the caller's change.
 const OUTLASTED: &str = "; that pause outlasts yours and remains in effect";
@@ -140,18 +139,6 @@ fn last_run(lock: &Status, run: &PastRun) -> String {
         time_and_age(lock.ago(run.started)),
         started_by(&run.holder)
     )
-}
-
-pub(super) fn last_success(lock: &Status) -> String {
-    match lock.last_success {
-        Some(finished_at) => format!("last success: {}", time_and_age(lock.ago(finished_at))),
-        None => "no success is recorded".to_owned(),
-    }
-}
-
-/// Formats a time in the past as `02:00:03 (3h ago)`.
-fn time_and_age(age: Duration) -> String {
-    format!("{} ({} ago)", clock_time(age), show_duration(age))
 }
 
 /// Returns a clause such as `: did you mean backup?`, or an empty string if there is no similar

@@ -22,8 +22,8 @@ pub use self::run::{ending, last_line, outcome, outcome_briefly, started_by, too
 pub use self::schedule::{Advice, due, due_briefly, late_job_background, unrequested, why_late};
 pub use self::slot::{command_and_reason, held, holder, reservation, slot_holder};
 use crate::model::attendance::short_host;
-use crate::model::printable::escape;
 use crate::output::width::cut;
+use crate::text::printable::escape;
 
 /// Stands in for the holder's name if the holder isn't tasklock.
 const ANOTHER_PROGRAM: &str = "another program";

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use super::{ANOTHER_PROGRAM, because, host, who};
 use crate::model::attendance::{Absence, Attendance, Shortfall};
-use crate::model::duration::show_duration;
-use crate::model::printable::escape;
 use crate::model::{Participant, Refusal, Status};
 use crate::output::time::clock_time;
+use crate::text::duration::show_duration;
+use crate::text::printable::escape;
 
 /// How many participants are named in one list. The rest are only counted.
 const MAX_NAMES: usize = 10;

@@ -3,10 +3,10 @@
 //! `now` is always the store's time, in milliseconds since the Unix epoch.
 
 use super::{because, held};
-use crate::model::duration::show_duration;
-use crate::model::printable::escape;
 use crate::model::{Pause, Slot};
 use crate::output::time::clock_time_in;
+use crate::text::duration::show_duration;
+use crate::text::printable::escape;
 
 /// Describes a pause, as in `paused by root@adm until 14:00:00 (1h59m), reason: kernel upgrade`.
 pub fn paused(pause: &Pause, now: u64) -> String {

@@ -4,9 +4,9 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use super::{held, holder, host, paused_and_held};
-use crate::model::duration::{show_age, show_duration};
-use crate::model::printable::{escape, width};
 use crate::model::{Holder, LockName, Queued};
+use crate::text::duration::{show_age, show_duration};
+use crate::text::printable::{escape, width};
 
 /// Says what keeps a waiter from getting the lock.
 pub fn queued(queue: &Queued) -> String {

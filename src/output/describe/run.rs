@@ -2,10 +2,11 @@
 
 use std::time::Duration;
 
-use crate::model::duration::show_duration;
-use crate::model::printable::escape;
-use crate::model::{Holder, PastRun, RunOutcome};
+use crate::model::{Holder, PastRun, RunOutcome, Status};
+use crate::output::time::clock_time;
 use crate::sys::Signal;
+use crate::text::duration::show_duration;
+use crate::text::printable::escape;
 
 /// Says who started a run, as in `root@web3`. For a pipeline step, this adds the pipeline's ID, as
 /// in `root@web3, step of 4711`.
@@ -76,4 +77,16 @@ pub fn ending(outcome: RunOutcome) -> String {
 pub fn last_line(run: &PastRun) -> Option<String> {
     let line = run.last_line.as_deref()?;
     (!line.is_empty()).then(|| escape(line))
+}
+
+pub(super) fn last_success(lock: &Status) -> String {
+    match lock.last_success {
+        Some(finished_at) => format!("last success: {}", time_and_age(lock.ago(finished_at))),
+        None => "no success is recorded".to_owned(),
+    }
+}
+
+/// Formats a time in the past as `02:00:03 (3h ago)`.
+pub(super) fn time_and_age(age: Duration) -> String {
+    format!("{} ({} ago)", clock_time(age), show_duration(age))
 }

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use super::lock::last_success;
+use super::run::last_success;
 use super::{absences, held, outcome, started_by};
-use crate::model::duration::{millis, show_age, show_duration};
 use crate::model::limits::CLOCKS_DIFFER_MAX;
-use crate::model::printable::escape;
 use crate::model::{Due, LockName, PastRun, Status};
 use crate::output::shell;
 use crate::output::time::store_time;
+use crate::text::duration::{millis, show_age, show_duration};
+use crate::text::printable::escape;
 
 /// Says when the job is due, as in `due 07:00:00 (in 2h)` or `due 07:00:00 (5m ago)`.
 pub fn due(lock: &Status, due: Due) -> String {

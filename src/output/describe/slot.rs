@@ -5,9 +5,9 @@
 
 use super::{ANOTHER_PROGRAM, because};
 use crate::model::Slot;
-use crate::model::duration::show_duration;
-use crate::model::printable::escape;
 use crate::output::time::{clock_time, clock_time_in};
+use crate::text::duration::show_duration;
+use crate::text::printable::escape;
 
 /// Says who occupies the slot, as in
 /// `held by root@web3 pid 4121 (./backup.sh) since 02:00:03 (14m), reason: nightly`.

@@ -7,11 +7,11 @@ use serde::Serialize;
 
 use super::run::{HolderView, PastRunView};
 use crate::model::attendance::Attendance;
-use crate::model::duration::millis;
 use crate::model::{
     Due, GrantedSequence, LockName, PastRun, Pause, Refusal, Schedule, Slot, Status, Waiter,
 };
 use crate::output::time::utc_time;
+use crate::text::duration::millis;
 
 /// The current state of a lock, as `status`, `list` and `unlock` print it.
 #[derive(Debug, Serialize)]

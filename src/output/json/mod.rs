@@ -23,7 +23,7 @@ pub use self::report::Report;
 pub use self::run::PastRunView;
 pub use self::statistics::StatisticsView;
 use super::tokens::without_tokens;
-use crate::model::printable::escape_with;
+use crate::text::printable::escape_with;
 
 /// Serializes `value` on one line that is safe to show in a terminal, with the value of
 /// `TASKLOCK_TOKEN` hidden in its strings.
@@ -56,7 +56,7 @@ fn escape_json(json: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::printable::is_printable;
+    use crate::text::printable::is_printable;
 
     #[test]
     fn only_string_values_are_masked() {

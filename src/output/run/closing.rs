@@ -4,11 +4,11 @@ use tracing::{error, info};
 
 use super::skip::{self, EarlierSuccess};
 use crate::exit::NOTHING_RUN;
-use crate::model::duration::show_duration;
 use crate::model::{Claim, EventCode, Outcome, Plan, Release, RunOutcome, Summary};
 use crate::output::describe;
 use crate::output::log::ALWAYS;
 use crate::sys::Signal;
+use crate::text::duration::show_duration;
 
 /// When to say that the command has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

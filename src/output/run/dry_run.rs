@@ -7,9 +7,10 @@ use tracing::{info, warn};
 
 use super::skip::EarlierSuccess;
 use super::skip::explain;
-use crate::model::{Claim, Displaced, EventCode, Verdict, printable};
+use crate::model::{Claim, Displaced, EventCode, Verdict};
 use crate::output::describe;
 use crate::output::log::ALWAYS;
+use crate::text::printable;
 
 /// `done_by` is the earlier run that already did the job, if known.
 pub fn log_verdict(verdict: &Verdict, claim: &Claim, done_by: Option<&EarlierSuccess>) {

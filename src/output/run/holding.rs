@@ -11,15 +11,16 @@ use std::time::Duration;
 
 use tracing::{error, info, warn};
 
-use crate::model::duration::{millis, show_duration};
 use crate::model::lease::Expiry;
 use crate::model::{
-    EventCode, LockName, Loss, LossCause, Reaction, ReleaseFailure, Slot, StoreError, printable,
+    EventCode, LockName, Loss, LossCause, Reaction, ReleaseFailure, Slot, StoreError,
 };
 use crate::output::describe;
 use crate::output::log::{ALWAYS, Json};
 use crate::output::time::{clock_time, clock_time_in};
 use crate::sys::Pid;
+use crate::text::duration::{millis, show_duration};
+use crate::text::printable;
 
 /// Warns that the previous run crashed without recording a result, so this run is repeating the
 /// job. `crashed` is the slot that the previous run held.
@@ -182,7 +183,7 @@ pub fn release_failed(name: &LockName, failure: &ReleaseFailure) {
 }
 
 /// Says why the lock was lost, as in `the lease expired before it was renewed`.
-pub(super) fn describe_cause(cause: &LossCause) -> String {
+pub fn describe_cause(cause: &LossCause) -> String {
     match cause {
         LossCause::Gone(Loss::TakenOver(slot)) => {
             format!("taken over by {}", describe::slot_holder(slot))

@@ -4,7 +4,6 @@
 //! [`RunLog`] turns each notice into a message. After the run, the functions in [`closing`] say how
 //! it turned out.
 
-pub mod alert;
 pub mod closing;
 pub mod dry_run;
 mod holding;
@@ -15,12 +14,12 @@ use std::time::Duration;
 
 use tracing::{debug, info, warn};
 
-pub use self::holding::describe_process;
+pub use self::holding::{describe_cause, describe_process};
 pub use self::waiting::WaitDisplay;
 use self::waiting::WaitLog;
 use super::log::ALWAYS;
-use crate::model::duration::{millis, show_duration};
 use crate::model::{EventCode, Grant, LockName, Notice, Plan};
+use crate::text::duration::{millis, show_duration};
 
 /// Logs what happens during a run. `--quiet` shows only errors, and messages whose target is
 /// [`ALWAYS`].

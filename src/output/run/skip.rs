@@ -5,11 +5,12 @@ use std::time::Duration;
 use tracing::field::display;
 use tracing::warn;
 
-use crate::model::duration::{millis, show_duration};
-use crate::model::{Claim, EventCode, PastRun, Skip, Slot, Summary, printable};
+use crate::model::{Claim, EventCode, PastRun, Skip, Slot, Summary};
 use crate::output::log::{ALWAYS, Json};
 use crate::output::time::clock_time;
 use crate::output::{describe, shell};
+use crate::text::duration::{millis, show_duration};
+use crate::text::printable;
 
 /// An earlier run that has already done the job, which is why the current run was skipped.
 pub struct EarlierSuccess {

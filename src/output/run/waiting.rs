@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use tracing::{Level, enabled, warn};
 
-use crate::model::duration::{millis, show_duration};
 use crate::model::{EventCode, Grant, LockName, Outage, Queued, Repeat, Slot, StoreError};
 use crate::output::describe;
 use crate::output::log::{ALWAYS, Json, status_line};
 use crate::output::time::clock_time_in;
 use crate::sys::Tick;
+use crate::text::duration::{millis, show_duration};
 
 /// How to show that a run is in the queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@
 //! ├── lock-guard        at a terminal: detects signals sent to the group      (witness.rs)
 //! └── lock-output       reads the command's output, if an option needs it     (output/)
 //!
-//! lock-holder           holds the lock for `tasklock acquire --while`         (holder.rs)
+//! lock-holder           holds the lock for `tasklock acquire --while`         (holder_process.rs)
 //! ```
 //!
 //! Start with `helper.rs`, which forks a helper and connects it to tasklock through `channel.rs`.
@@ -18,7 +18,7 @@
 mod channel;
 pub mod guard;
 mod helper;
-pub mod holder;
+pub mod holder_process;
 pub mod messenger;
 pub mod nesting;
 pub mod output;

@@ -6,8 +6,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 
 use super::spawn_failure::explain;
-use crate::model::{Failure, FailureKind, printable};
+use crate::model::{Failure, FailureKind};
 use crate::sys::spawn::{self, ExecError, Executable, search_path};
+use crate::text::printable;
 
 /// Returns the file that a run would execute for `program`. Fails with a real run's exit code if that
 /// file, or the interpreter in its `#!` line, is missing or isn't executable.

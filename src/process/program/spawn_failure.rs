@@ -4,10 +4,12 @@ use std::ffi::OsStr;
 use std::io;
 use std::path::Path;
 
-use crate::model::duration::parse_duration;
-use crate::model::pasted::describe;
-use crate::model::{Failure, FailureKind, printable, redact, shell};
+use crate::model::{Failure, FailureKind};
 use crate::sys::spawn::{ExecError, search_path};
+use crate::text::duration::parse_duration;
+use crate::text::pasted::describe;
+use crate::text::secrets::redact;
+use crate::text::{printable, shell};
 
 /// Builds the error message for a failed spawn. The exit code matches what env(1) and timeout(1)
 /// would return.

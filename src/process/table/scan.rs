@@ -6,8 +6,8 @@ use std::thread;
 use std::time::Duration;
 
 use super::snapshot::{Process, Snapshot};
-use crate::model::printable;
 use crate::sys::{Pid, Tick, process_table};
+use crate::text::printable;
 
 /// A scan was abandoned because its deadline had passed.
 #[derive(Clone, Copy, Debug)]

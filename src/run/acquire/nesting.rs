@@ -9,7 +9,7 @@
 use std::time::Duration;
 
 use crate::model::{Claim, Detail, Holder, Slot};
-use crate::process::holder::is_for_ancestor;
+use crate::process::holder_process::is_for_ancestor;
 use crate::process::nesting::is_below_run;
 use crate::store::{self, LockAdmin};
 use crate::sys::Pid;

@@ -18,11 +18,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::model::duration::millis;
 use crate::model::{
     Acquire, Claim, Detail, Displaced, Replace, Replacement, Slot, SlotState, Status, Waiter,
 };
 use crate::store::{LockAdmin, Result};
+use crate::text::duration::millis;
 
 /// The state of a run with `--replace`.
 #[derive(Clone)]

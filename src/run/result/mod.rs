@@ -1,21 +1,22 @@
 //! Passes on a run's result: to a file (`report.rs`), to the hook (`notifier/`), and to the store, which
 //! keeps the command's output (`recorder.rs`).
 //!
-//! Start with [`FinishedRun`]. What counts as a failure is decided in `src/model/outcome`.
+//! Start with `reporter.rs`, which calls the others. What counts as a failure is decided in `src/model/outcome`.
 
-pub(super) mod lost_output;
-pub(super) mod notifier;
+mod notifier;
 pub(super) mod recorder;
 pub mod report;
+pub(super) mod reporter;
 
 use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::model::{Claim, Detail, Excerpt, Plan, RunOutcome, Skip, Summary};
+use crate::model::{Claim, Detail, Plan, RunOutcome, Skip, Summary};
 use crate::output::run::skip::EarlierSuccess;
 use crate::store::LockAdmin;
 use crate::sys::Pid;
+use crate::text::Excerpt;
 
 /// A run whose lock has been released, or was never granted.
 pub struct FinishedRun<'a> {

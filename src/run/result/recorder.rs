@@ -8,14 +8,15 @@ use std::time::Duration;
 
 use tracing::info;
 
-use crate::model::duration::millis;
 use crate::model::{
-    Claim, EventCode, Excerpt, Grant, LockName, Outcome, OutputChange, RunOutcome,
-    SAVED_OUTPUT_BYTES, SavedOutput, Summary,
+    Claim, EventCode, Grant, LockName, Outcome, OutputChange, RunOutcome, SAVED_OUTPUT_BYTES,
+    SavedOutput, Summary,
 };
 use crate::process::{Tail, TailSource};
 use crate::store::Location;
 use crate::sys::{self, Tick};
+use crate::text::Excerpt;
+use crate::text::duration::millis;
 
 const UPLOAD_INTERVAL: Duration = Duration::from_secs(10);
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(5);

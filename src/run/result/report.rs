@@ -11,12 +11,13 @@ use tracing::error;
 use super::FinishedRun;
 use crate::cli::{CommandLine, RunArgs};
 use crate::config::{Layers, Settings};
-use crate::model::duration::millis;
-use crate::model::{EventCode, Failure, LossCause, Outcome, RunOutcome, Slot, printable};
+use crate::model::{EventCode, Failure, LossCause, Outcome, RunOutcome, Slot};
 use crate::output::json::{self, Report};
 use crate::sys::descriptor::duplicate;
 use crate::sys::file::check_writable;
 use crate::sys::poll;
+use crate::text::duration::millis;
+use crate::text::printable;
 
 pub(crate) fn of_run(run: &FinishedRun<'_>, args: &RunArgs, settings: &Settings) -> Report {
     let summary = &run.summary;

@@ -22,13 +22,14 @@ use crate::cli::LogArgs;
 use crate::config::{Settings, names};
 use crate::model::{
     EventCode, Failure, FailureKind, Grant, JobEvent, Notice, OnLost, Plan, Reach, ReleaseReason,
-    RunResult, Summary, printable,
+    RunResult, Summary,
 };
 use crate::output::log::{self, LogFormat, status_line};
 use crate::output::run::{RunLog, WaitDisplay};
 use crate::process::{Job, Launcher, Output};
 use crate::sys::spawn::Variable;
 use crate::sys::{Delivery, Pid, Sender, Signal, Tick, wait};
+use crate::text::printable;
 
 /// The reason why the event loop returned. `Break` means that the run is over, and `Continue` means
 /// that it is time to start the job. The grant is `None` if the job will run without the lock.
@@ -154,9 +155,10 @@ impl Session {
         self.drive(Vec::new(), observe)
     }
 
-    /// Starts the command with the extra environment `variables`, and supervises it. `grant` is the
-    /// value that [`Session::acquire`] returned. Each notice is passed to `observe`, which must not block.
-    pub fn run_command(
+    /// Starts the command with the extra environment `variables`, supervises it, and releases the lock.
+    /// `grant` is the value that [`Session::acquire`] returned. Each notice is passed to `observe`, which
+    /// must not block.
+    pub fn run_and_release(
         &mut self,
         mut launcher: Launcher,
         grant: Option<&Grant>,
@@ -241,7 +243,7 @@ impl Session {
             }
 
             while let Some(action) = self.actions.pop_front() {
-                if let Action::Notify(notice) = &action {
+                if let Action::Announce(notice) = &action {
                     observe(notice);
                 }
                 if let Some(step) = self.carry_out(action) {
@@ -255,7 +257,7 @@ impl Session {
     /// Carries out one action. Returns `Some` for `Start` and `Finish`, which exit the event loop.
     fn carry_out(&mut self, action: Action) -> Option<Step> {
         match (action, &mut self.stage) {
-            (Action::Notify(notice), _) => self.log.show(notice),
+            (Action::Announce(notice), _) => self.log.show(notice),
 
             (Action::Acquire(attempt), _) => self.worker.send(Request::Acquire(attempt)),
             (Action::Refresh, _) => self.worker.send(Request::Refresh),

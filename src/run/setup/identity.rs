@@ -4,9 +4,10 @@ use std::ffi::OsStr;
 use std::{env, io, process};
 
 use crate::cli::WaitArgs;
-use crate::model::printable::shorten_for_record;
-use crate::model::{Holder, random_id, redact};
+use crate::model::{Holder, random_id};
 use crate::sys::{host, user};
+use crate::text::printable::shorten_for_record;
+use crate::text::secrets::redact;
 
 /// Describes a new run of `program`. The program's arguments are deliberately left out, because
 /// they may contain a password.

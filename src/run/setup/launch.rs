@@ -9,7 +9,7 @@ use serde_json::Value;
 
 use crate::cli::RunArgs;
 use crate::config::Settings;
-use crate::model::{Claim, Grant, MainProcess, OnLost, Plan, Token, secret_values, shell};
+use crate::model::{Claim, Grant, MainProcess, OnLost, Plan, Token};
 use crate::notify::Webhook;
 use crate::output::{log, tokens};
 use crate::process::nesting::CHAIN;
@@ -17,6 +17,8 @@ use crate::process::{Capture, Grouping, Launcher, StoreAccess, Visibility};
 use crate::run::session::Session;
 use crate::run::session::worker::Worker;
 use crate::sys::spawn::{Program, Variable};
+use crate::text::secrets::secret_values;
+use crate::text::shell;
 
 /// How long to wait for a failed command's last line of output before releasing the lock. That line
 /// may still be passing through a program such as `tee`.

@@ -189,9 +189,9 @@ impl Acquiring {
         }
 
         if self.had_long_outage {
-            cx.notify(Notice::StoreIsBack);
+            cx.announce(Notice::StoreIsBack);
         }
-        cx.notify(Notice::Acquired {
+        cx.announce(Notice::Acquired {
             fence: grant.fence,
             waited: cx.elapsed(),
         });
@@ -202,7 +202,7 @@ impl Acquiring {
         if let Some(crashed) = &grant.after_crash
             && cx.plan().claim.once_since.is_some()
         {
-            cx.notify_problem(Notice::AfterCrash(crashed.clone()));
+            cx.announce_problem(Notice::AfterCrash(crashed.clone()));
         }
 
         Starting::begin(Lock::granted(grant, lease, cx), sent_at, cx)
@@ -217,7 +217,7 @@ impl Acquiring {
             if is_due {
                 self.last_reminder = Some(now);
             }
-            cx.notify(Notice::Waiting {
+            cx.announce(Notice::Waiting {
                 queued: reply.clone(),
                 until: self.give_up_at,
                 is_due,
@@ -253,7 +253,7 @@ impl Acquiring {
         // The pause must not use up the time that the run has for reaching the store.
         self.give_up_at = cx.plan().acquire_limit().map(|limit| retry_at + limit);
 
-        cx.notify(Notice::Delayed(retry_at.since(now)));
+        cx.announce(Notice::Delayed(retry_at.since(now)));
         Phase::Acquiring(self)
     }
 
@@ -310,9 +310,9 @@ impl Acquiring {
         };
         if is_long {
             self.had_long_outage = true;
-            cx.notify_problem(notice);
+            cx.announce_problem(notice);
         } else {
-            cx.notify(notice);
+            cx.announce(notice);
         }
     }
 }
@@ -331,7 +331,7 @@ fn give_up(error: StoreError, cx: &mut Context) -> Phase {
             // Cancel the failed request, because the store may still grant it later, and nothing
             // else would release the lock.
             cx.act(Action::Cancel(ReleaseReason::Cancelled));
-            cx.notify_problem(Notice::RunningUnlocked(error));
+            cx.announce_problem(Notice::RunningUnlocked(error));
             Starting::begin(Lock::not_granted(cx), cx.now(), cx)
         }
         OnUnavailable::Skip if error.is_unavailable() => {

@@ -126,7 +126,7 @@ impl Command {
 
         if let Some(expires_at) = lock.lease().and_then(Lease::expires_at) {
             let expires_in = expires_at.since(cx.now());
-            cx.notify(Notice::Suspending { expires_in });
+            cx.announce(Notice::Suspending { expires_in });
         }
         self.is_suspended = true;
         cx.act(Action::Suspend);
@@ -147,7 +147,7 @@ impl Command {
     /// is reported.
     pub fn lose(&self, lock: &mut Lock, cause: LossCause, reaction: Reaction, cx: &mut Context) {
         if lock.record_loss(&cause) {
-            cx.notify(Notice::Lost {
+            cx.announce(Notice::Lost {
                 cause,
                 held_for: self.ran_for(cx.now()),
                 pid: self.pid(),

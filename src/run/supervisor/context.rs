@@ -63,20 +63,20 @@ impl Context {
         self.actions.push(action);
     }
 
-    pub fn notify(&mut self, notice: Notice) {
+    pub fn announce(&mut self, notice: Notice) {
         self.notices.push(notice);
     }
 
     /// Reports a problem, and records that the run's outcome must be reported too.
-    pub fn notify_problem(&mut self, notice: Notice) {
+    pub fn announce_problem(&mut self, notice: Notice) {
         self.has_open_problem = true;
-        self.notify(notice);
+        self.announce(notice);
     }
 
     /// Reports a notice that includes the run's outcome, so that no further message is needed.
-    pub fn notify_conclusion(&mut self, notice: Notice) {
+    pub fn announce_conclusion(&mut self, notice: Notice) {
         self.has_open_problem = false;
-        self.notify(notice);
+        self.announce(notice);
     }
 
     pub fn has_open_problem(&self) -> bool {
@@ -99,7 +99,9 @@ impl Context {
     /// Returns the decisions made for the current event. Notices come first, so that the user reads
     /// why the command is being signalled before the command prints anything in response.
     pub fn take_actions(&mut self) -> Vec<Action> {
-        let notices = mem::take(&mut self.notices).into_iter().map(Action::Notify);
+        let notices = mem::take(&mut self.notices)
+            .into_iter()
+            .map(Action::Announce);
         notices.chain(mem::take(&mut self.actions)).collect()
     }
 }

@@ -22,7 +22,7 @@ pub struct Lingering {
 impl Lingering {
     pub fn begin(lock: Lock, command: Command, leftover: Pid, cx: &mut Context) -> Phase {
         let limit = cx.plan().timing.kill_after;
-        cx.notify(Notice::Lingering {
+        cx.announce(Notice::Lingering {
             pid: leftover,
             limit,
         });

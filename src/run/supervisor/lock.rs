@@ -162,7 +162,7 @@ impl Lock {
         match reply {
             Refresh::Held => {
                 let was_outage_reported = mem::take(&mut self.is_outage_reported);
-                cx.notify(if was_outage_reported {
+                cx.announce(if was_outage_reported {
                     Notice::OutageOver
                 } else {
                     Notice::Refreshed
@@ -171,7 +171,7 @@ impl Lock {
             }
             Refresh::Retaken => {
                 self.is_outage_reported = false;
-                cx.notify_problem(Notice::Retaken(cx.plan().timing.expiry));
+                cx.announce_problem(Notice::Retaken(cx.plan().timing.expiry));
                 None
             }
             Refresh::StopRequested(requester) => Some(LossCause::StopRequested(requester)),
@@ -191,7 +191,7 @@ impl Lock {
         let is_urgent = is_running_out || !error.is_transient() || self.loss.is_some();
 
         if !is_urgent || self.is_outage_reported {
-            cx.notify(Notice::RefreshFailed(error));
+            cx.announce(Notice::RefreshFailed(error));
             return;
         }
 
@@ -200,7 +200,7 @@ impl Lock {
             OnLost::Continue => None,
         };
         self.is_outage_reported = true;
-        cx.notify_problem(Notice::LockAtRisk { error, stop_in });
+        cx.announce_problem(Notice::LockAtRisk { error, stop_in });
     }
 
     /// Records that the lock is lost, and returns whether this is the run's first loss.

@@ -111,7 +111,7 @@ impl Releasing {
             // the loss was recorded when the deadline passed.
             Release::Lost(loss) if loss != Loss::Expired => self.handle_loss(loss, cx),
             reply => {
-                cx.notify(Notice::Released {
+                cx.announce(Notice::Released {
                     held_for: self.command.ran_for(cx.now()),
                 });
                 cx.finish(Summary {
@@ -150,7 +150,7 @@ impl Releasing {
         // If the lock was lost, the user has already been told, and the release hardly matters.
         if self.lock.loss().is_none() {
             let expires_at = self.lock.lease().and_then(Lease::expires_at);
-            cx.notify_conclusion(Notice::ReleaseFailed(ReleaseFailure {
+            cx.announce_conclusion(Notice::ReleaseFailed(ReleaseFailure {
                 error: self.last_error.take(),
                 command_succeeded: self.command.outcome(&self.lock, cx).is_success(),
                 may_run_again: cx.plan().claim.is_once(),

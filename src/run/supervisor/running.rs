@@ -105,7 +105,7 @@ impl Running {
 
         if cx.is_due(self.report_leftovers_at()) {
             self.leftovers = Leftovers::Reported;
-            cx.notify_problem(Notice::Leftover {
+            cx.announce_problem(Notice::Leftover {
                 pid: self.command.pid(),
                 summary: Box::new(self.command.summary(&self.lock, cx)),
             });

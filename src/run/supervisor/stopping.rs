@@ -32,7 +32,7 @@ impl Stopping {
         command.record_timeout();
 
         let stopping = Stopping::begin(lock, command, cx.plan().timing.kill_after, cx);
-        cx.notify(Notice::TimedOut {
+        cx.announce(Notice::TimedOut {
             limit: cx.plan().command.max_runtime.unwrap_or_default(),
             pid: stopping.command.pid(),
             reaction: stopping.reaction(cx),
@@ -140,7 +140,7 @@ impl Stopping {
         }
 
         if self.kills_sent == KILLS_UNTIL_UNKILLABLE {
-            cx.notify(Notice::Unkillable {
+            cx.announce(Notice::Unkillable {
                 pid: self.command.pid(),
             });
         }

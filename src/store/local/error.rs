@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::{fmt, io};
 
-use crate::model::{Holder, StoreError, StoreErrorKind, printable};
+use crate::model::{Holder, StoreError, StoreErrorKind};
 use crate::sys::file::Problem;
 use crate::sys::{Pid, process_table};
+use crate::text::printable;
 
 pub type Result<T> = std::result::Result<T, Error>;
 

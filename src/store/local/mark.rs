@@ -49,10 +49,15 @@ pub fn is_on_slot(files: &LockFiles, number: u32, record: Option<&Slot>) -> bool
     }
 }
 
+/// Whether the holder in `record` is of a version that marks its slot and repairs deleted files. No field
+/// records that, but those are the same versions that wake their waiters.
+pub fn is_left_by(record: &Slot) -> bool {
+    record.wakes_waiters
+}
+
 /// Whether `record` is out of date, because its run has no mark while another run has marked the slot.
 pub fn contradicts(files: &LockFiles, record: &Slot) -> bool {
-    // Earlier versions leave no marks.
-    record.wakes_waiters
+    is_left_by(record)
         && is_on_slot(files, record.slot, None)
         && !is_on_slot(files, record.slot, Some(record))
 }

@@ -10,8 +10,8 @@ use super::reconcile::{mark_if_killed, read_state, reconcile_higher_slots, recon
 use super::state::{Candidate, Ruling, State, Vacancy};
 use super::waiting::Place;
 use super::{LocalStore, directory, now, slot_lock};
-use crate::model::duration::millis;
 use crate::model::{Attempt, Claim, Detail, Skip};
+use crate::text::duration::millis;
 
 /// Returns what would keep a new run from starting, or `None` if it would be granted the lock.
 pub fn preview(

@@ -15,9 +15,9 @@ use super::queue::{Line, LiveTicket, Queue, Ticket, TicketRecord};
 use super::reconcile::{mark_if_killed, reconcile_holders};
 use super::state::{Candidate, Ruling, State, Vacancy};
 use super::state_file::StateFile;
-use crate::model::duration::millis;
 use crate::model::{Claim, Holder, Queued, Skip};
 use crate::sys::Tick;
+use crate::text::duration::millis;
 
 /// How often the first waiter polls. Nothing wakes it when a holder crashes, or when a pause or a
 /// reservation runs out. The second waiter polls half as often, and so on.

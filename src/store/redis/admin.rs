@@ -11,13 +11,13 @@ use super::listing::{Locks, read_status};
 use super::request::{self, ChangePause, ScriptRequest, Stop, SwapReported, SwapResult};
 use super::script::Delivery;
 use super::store::RedisStore;
-use crate::model::duration::millis;
 use crate::model::{
     Acquire, Attempt, Claim, Detail, EndReservation, Forget, Holder, LockName, OutputChange,
     Participant, Pause, PauseRequest, Replacement, Reported, SavedOutputs, Skip, Slot, Status,
 };
 use crate::store::{Listing, LockAdmin, Result, Sample};
 use crate::sys::Tick;
+use crate::text::duration::millis;
 
 impl LockAdmin for RedisStore {
     fn status(&mut self, name: &LockName, detail: Detail, timeout: Duration) -> Result<Status> {

@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 
 use super::keys::LockKeys;
 use super::script::{self, Script};
-use crate::model::duration::millis;
 use crate::model::{
     Attempt, Claim, Detail, Fence, Holder, OutputChange, Participant, Pause, Replace, Replacement,
     RunOutcome, Schedule, Sequence, Slot,
 };
+use crate::text::duration::millis;
 
 /// The argument of one of the Lua scripts.
 pub trait ScriptRequest: Serialize {

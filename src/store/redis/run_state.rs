@@ -10,10 +10,10 @@ use super::client::deadline::time_left;
 use super::error::Result;
 use super::reply::ScriptReply;
 use super::request::{self, Mode};
-use crate::model::duration::millis;
 use crate::model::lease::refresh_every;
 use crate::model::{Acquire, Claim, Release, ReleaseReason, Slot};
 use crate::sys::Tick;
+use crate::text::duration::millis;
 
 /// We never give up on a reply sooner than this and then resend the request. So if a reply arrives
 /// within this time, we know that no duplicate of the request is in flight.

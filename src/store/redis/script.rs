@@ -58,12 +58,12 @@ impl Script {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::duration::millis;
     use crate::model::limits::{
         ATTEMPTS_MAX, CLOCKS_DIFFER_MAX, HISTORY_MAX, KEPT_DAYS, KEPT_DAYS_ONCE, NEVER_MS,
         NEXT_STEP_MAX, PARTICIPANTS_MAX, PIPELINES_MAX, REGULAR_DAYS, SLOTS_MAX, SOURCES_MAX,
     };
     use crate::model::record::READER;
+    use crate::text::duration::millis;
 
     #[test]
     fn the_scripts_have_the_same_limits_as_lock_files() {

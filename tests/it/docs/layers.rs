@@ -15,10 +15,10 @@ fn documented_layers() -> BTreeMap<String, BTreeSet<String>> {
         let cells = Vec::from_iter(row.split('|').map(str::trim));
         let module = cells[1].trim_matches('`');
 
-        let mut allowed = BTreeSet::from([module, "sys"]);
+        let mut allowed = BTreeSet::from([module]);
         allowed.extend(cells[3].split('`').skip(1).step_by(2));
-        if module != "sys" {
-            allowed.insert("model");
+        if !["sys", "text"].contains(&module) {
+            allowed.extend(["model", "sys", "text"]);
         }
         let allowed = allowed.into_iter().map(str::to_owned).collect();
         layers.insert(module.to_owned(), allowed);

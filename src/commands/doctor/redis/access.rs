@@ -8,10 +8,10 @@ use super::servers::Servers;
 use super::{ACL_HEADING, ACL_RULE, StopRequests, how_to_save};
 use crate::commands::doctor::{Finding, Level, see};
 use crate::exit::Code;
-use crate::model::duration::show_duration;
 use crate::model::{LockName, StoreError};
 use crate::store;
 use crate::store::redis::{Info, Probe, Target};
+use crate::text::duration::show_duration;
 use crate::tls::{Tls, expires_soon};
 
 /// A server counts as too slow unless the timeout is more than this many times its response time.

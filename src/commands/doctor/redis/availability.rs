@@ -5,10 +5,10 @@ use std::time::Duration;
 use super::servers::{STANDBY_TIMEOUT, Servers};
 use super::{ACL_HEADING, unknown_value};
 use crate::commands::doctor::{Finding, see};
-use crate::model::duration::show_duration;
 use crate::model::lease::Timing;
 use crate::store;
 use crate::store::redis::{Probe, SentinelReport, Target, Topology};
+use crate::text::duration::show_duration;
 
 /// How long it takes to promote a replica once the master's failure has been detected.
 const PROMOTION_TIME: Duration = Duration::from_secs(5);

@@ -6,9 +6,9 @@ use super::servers::Servers;
 use super::{how_to_save, unknown_value};
 use crate::commands::doctor::{Finding, Level, see};
 use crate::model::StoreErrorKind;
-use crate::model::duration::show_duration;
 use crate::store;
 use crate::store::redis::Probe;
+use crate::text::duration::show_duration;
 
 const OLDEST_TESTED_REDIS: (u32, u32) = (6, 2);
 

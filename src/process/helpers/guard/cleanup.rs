@@ -10,7 +10,7 @@ use std::collections::HashSet;
 use std::thread;
 use std::time::Duration;
 
-use crate::process::helpers::{holder, nesting};
+use crate::process::helpers::{holder_process, nesting};
 use crate::process::table::scan;
 use crate::sys::host::LOOKUP_PROCESS_NAME;
 use crate::sys::orphans::OrphanTracker;
@@ -83,6 +83,6 @@ pub(super) fn kill_all_descendants(command: Pid, orphans: &mut OrphanTracker) {
 /// the Redis server for such a process.
 pub fn is_lock_keeper(pid: Pid) -> bool {
     nesting::is_guard(pid)
-        || holder::is_holder(pid)
+        || holder_process::is_holder_process(pid)
         || scan::program_name(pid) == LOOKUP_PROCESS_NAME
 }

@@ -2,8 +2,9 @@
 
 use std::collections::VecDeque;
 
-use crate::model::{Excerpt, SAVED_OUTPUT_BYTES, last_line};
+use crate::model::SAVED_OUTPUT_BYTES;
 use crate::sys::Tick;
+use crate::text::{Excerpt, last_line};
 
 const HEAD_BYTES: usize = 64 << 10;
 const TAIL_BYTES: usize = 1 << 20;

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::Excerpt;
 use crate::sys::descriptor;
+use crate::text::Excerpt;
 
 /// The size of the output pipe. On a busy host, the output reader may not be scheduled for several
 /// milliseconds, and a large pipe keeps a chatty command from blocking in the meantime.

@@ -11,10 +11,10 @@ use super::protocol::{
     Capture, Captured, PIPE_CAPACITY, Reply, Request, Tail, TailRequest, Visibility,
     captures_stdout,
 };
-use crate::model::printable;
 use crate::process::helpers::channel::{Channel, Disconnected};
 use crate::sys::fork::{self, Forked};
 use crate::sys::{Pid, Tick, descriptor, poll};
+use crate::text::printable;
 
 /// The time limit for draining the pipe after the command exits.
 const DRAIN_TIME: Duration = Duration::from_millis(20);

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use crate::config::Settings;
 use crate::model::{
-    Assessment, Claim, Detail, Excerpt, HookEvent, Incident, Status, Subscription,
-    failures_in_a_row,
+    Assessment, Claim, Detail, HookEvent, Incident, Status, Subscription, failures_in_a_row,
 };
 use crate::notify::{Notification, STORE_TIMEOUT_MAX};
 use crate::run::result::FinishedRun;
+use crate::text::Excerpt;
 
 /// Fetches the lock's status if a notification needs the number of consecutive failures and we
 /// don't have it yet. That number normally comes in the reply to the release, so it may be missing

@@ -3,12 +3,12 @@
 use tracing::warn;
 
 use crate::config::IgnoredSetting;
-use crate::model::printable::escape;
 use crate::model::{EventCode, FailureKind, HookEvent};
 use crate::notify::{Fingerprint, Notification};
 use crate::output::json::Report;
 use crate::output::log::ALWAYS;
 use crate::sys::host;
+use crate::text::printable::escape;
 
 pub(super) fn warn(ignored: &[IgnoredSetting]) {
     for setting in ignored {

@@ -14,11 +14,13 @@
 //! | this file | decides when a run sends a message |
 //! | `duplicates.rs` | keeps nested runs from reporting the same incident |
 //! | `ignored.rs` | reports the settings that the run does without |
+//! | `lost_output.rs` | reports output that couldn't be written |
 //! | `history.rs` | reads what a message needs from the store, such as the failures in a row |
 
 mod duplicates;
 mod history;
 mod ignored;
+mod lost_output;
 
 use std::slice;
 
@@ -28,16 +30,15 @@ use super::{FinishedRun, report};
 use crate::cli::RunArgs;
 use crate::config::Settings;
 use crate::exit::Exit;
-use crate::model::duration::millis;
 use crate::model::{Grant, HookEvent, Incident, Notice, Plan, RunOutcome, Subscription, Summary};
 use crate::notify::nested::{self, NestedRuns};
-use crate::notify::{Dispatch, LONGEST_WAIT, Notification, Recipient, log_result};
+use crate::notify::{Dispatch, Facts, LONGEST_WAIT, Notification, Recipient, log_result};
 use crate::output::json::Report;
-use crate::output::run::alert::Facts;
 use crate::output::run::describe_process;
 use crate::process::messenger::Messenger;
 use crate::sys::spawn::Variable;
 use crate::sys::{Pid, Signal, Tick};
+use crate::text::duration::millis;
 
 /// Sends the notifications of a run that has a hook.
 pub(crate) struct Notifier<'a> {
@@ -223,9 +224,20 @@ impl<'a> Notifier<'a> {
     }
 }
 
+/// Sends the messages about a finished run. `exit` is the status that tasklock is about to exit with.
+pub(super) fn after_run(
+    notifier: Option<Notifier<'_>>,
+    run: &FinishedRun<'_>,
+    exit: Exit,
+    args: &RunArgs,
+    settings: &Settings,
+) {
+    report_incidents(notifier, run, exit, args, settings);
+    lost_output::notify(run, args, settings);
+}
+
 /// Reports the incidents of a finished run, except those that a nested or enclosing run reports.
-/// `exit` is the status that tasklock is about to exit with.
-pub(crate) fn after_run(
+fn report_incidents(
     notifier: Option<Notifier<'_>>,
     run: &FinishedRun<'_>,
     exit: Exit,

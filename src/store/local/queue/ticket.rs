@@ -12,12 +12,12 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use super::WAITERS_SHOWN;
 use super::bell::{self, Bell};
-use crate::model::duration::millis;
 use crate::model::record::{is_default, record};
 use crate::model::{Holder, Sequence};
 use crate::store::local::files::LockFiles;
 use crate::store::local::open::{AtPath, find_at_path, open, open_or_create};
 use crate::sys::file::available_bytes;
+use crate::text::duration::millis;
 
 /// Other runs pass over a waiter that hasn't renewed its ticket for this long. The manual promises
 /// five seconds, which leaves half a second for the next waiter to start.

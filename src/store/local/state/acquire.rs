@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use super::State;
 use super::pipeline::{NextStep, StepEnd};
-use crate::model::duration::millis;
 use crate::model::limits::NEVER_MS;
 use crate::model::{Claim, Fence, Holder, Participant, RunOutcome, Skip, Slot, SlotState};
+use crate::text::duration::millis;
 
 /// How much a run's start time can differ between its requests, which each calculate it anew. A crash that
 /// preceded a run is dated this much earlier, so that no request finds it to be after the run's start.

@@ -7,10 +7,10 @@
 use std::time::Duration;
 
 use super::State;
-use crate::model::duration::millis;
 use crate::model::limits::{ATTEMPTS_MAX, CLOCKS_DIFFER_MAX};
 use crate::model::record::{is_default, record};
 use crate::model::{Claim, Slot, SlotState};
+use crate::text::duration::millis;
 
 record! {
     /// The results of runs with `--once-per`, `--once-since` and `--once-key`. Times are in

@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::State;
-use crate::model::duration::millis;
 use crate::model::limits::{NEXT_STEP_MAX, PIPELINES_MAX};
 use crate::model::{Claim, Fence, Holder, Slot, SlotState};
+use crate::text::duration::millis;
 
 /// A pipeline step's outcome, which determines whether the lock stays reserved for the pipeline.
 #[derive(Clone, Copy, PartialEq, Eq)]

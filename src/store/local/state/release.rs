@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::State;
 use super::once::PendingSuccess;
 use super::pipeline::{NextStep, StepEnd};
-use crate::model::duration::millis;
 use crate::model::{Claim, Holder, Release, ReleaseReason, RunOutcome, RunResult, Slot};
+use crate::text::duration::millis;
 
 /// Returns the later of two start times. Ignores `recorded` if it is in the future, because the
 /// clock must have been wrong.

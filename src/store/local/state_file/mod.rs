@@ -31,7 +31,6 @@ use super::files::LockFiles;
 use super::open::{AtPath, find_at_path, got_lock, open, open_or_create, protect_from_tmpfiles};
 use super::state::State;
 use super::{mark, now};
-use crate::model::duration::millis;
 use crate::model::limits::{HISTORY_MAX, PARTICIPANTS_MAX, SLOTS_MAX};
 use crate::model::record::READER;
 use crate::model::{Assessment, Detail, Participant, PastRun, RunOutcome, failures_in_a_row};
@@ -39,6 +38,7 @@ use crate::sys::Tick;
 use crate::sys::file::owner_of_flock;
 use crate::sys::file_system::current_length;
 use crate::sys::suspension::NoSuspension;
+use crate::text::duration::millis;
 
 /// A state file larger than this is compacted on the next write. The limit is low because Debian's
 /// /run/lock holds only 5 MB in total.

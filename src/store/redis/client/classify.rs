@@ -7,9 +7,9 @@ use std::sync::Arc;
 use redis::{ErrorKind, RedisError};
 
 use super::server::{Server, Topology};
-use crate::model::printable;
 use crate::store::redis::error::{Error, LookupError, NetworkError, Rejection};
 use crate::sys::host::LOCAL_NETWORK_NEEDS_PERMISSION;
+use crate::text::printable;
 
 /// Phrases that identify each kind of error reply. The first matching row wins.
 ///

@@ -18,9 +18,9 @@ use socket2::SockAddr;
 use super::classify::classify;
 use super::deadline::{halfway, time_left};
 use super::server::{Address, Server};
-use crate::model::printable;
 use crate::store::redis::error::{self, LookupError, SocketPathTooLong};
 use crate::sys;
+use crate::text::printable;
 
 /// How long a request waits for a lookup. A healthy name server answers sooner.
 const WAIT_MAX: Duration = Duration::from_millis(100);

@@ -19,9 +19,9 @@ use super::server::{Endpoint, Server, Topology};
 use super::socket::Socket;
 use super::target::Target;
 use crate::model::StoreWarning;
-use crate::model::duration::millis;
 use crate::store::WarningHandler;
 use crate::store::redis::error::Result;
+use crate::text::duration::millis;
 
 /// An idempotent command, which may be sent several times and to several servers.
 pub struct Command<'a> {

@@ -4,9 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tasklock::model::duration::millis;
 use tasklock::model::limits::NEXT_STEP_MAX;
 use tasklock::model::{Acquire, Claim, EndReservation, Skip, Slot, Status};
+use tasklock::text::duration::millis;
 
 #[derive(Default)]
 pub(super) struct Rules {

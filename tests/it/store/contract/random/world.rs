@@ -6,7 +6,6 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
 use tasklock::config::url::TlsFiles;
-use tasklock::model::duration::millis;
 use tasklock::model::{
     Acquire, Attempt, AttemptOutcome, Claim, Detail, EndReservation, Forget, Grant, Holder,
     LockName, Loss, PauseRequest, Queued, Refresh, Release, ReleaseReason, RunOutcome, Sequence,
@@ -15,6 +14,7 @@ use tasklock::model::{
 use tasklock::output::json::{LockView, PastRunView};
 use tasklock::run::applicant::Applicant;
 use tasklock::store::{Location, LockAdmin, LockClient, Result};
+use tasklock::text::duration::millis;
 
 use super::rules::{Change, Rules, check_exclusion};
 use super::steps::{Choice, Step, WHO};

@@ -5,8 +5,8 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::mask::Mask;
 use super::printable::is_printable;
+use super::secrets::Mask;
 use super::shell::before_killed_command;
 
 /// The most that is saved of a single line, so that one line can't push out all the others.

@@ -1,7 +1,7 @@
 //! Replaces or reports characters that are easily mistaken for plain ASCII: typographic quotes and
 //! dashes, unusual spaces, and invisible characters.
 
-use crate::model::printable::is_invisible;
+use crate::text::printable::is_invisible;
 
 const NO_BREAK_SPACE: char = '\u{a0}';
 

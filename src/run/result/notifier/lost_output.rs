@@ -2,16 +2,16 @@
 //!
 //! A job whose output is recorded writes to a pipe, so it never sees that error and may well succeed.
 
-use super::{FinishedRun, report};
 use crate::cli::RunArgs;
 use crate::config::Settings;
 use crate::model::HookEvent;
-use crate::model::printable::escape;
 use crate::notify::{Fingerprint, Notification, Recipient};
+use crate::run::result::{FinishedRun, report};
 use crate::sys::host;
+use crate::text::printable::escape;
 
 /// The message is separate from the one about the run's outcome, so that a failure stays `failed`.
-pub(crate) fn notify(run: &FinishedRun<'_>, args: &RunArgs, settings: &Settings) {
+pub(super) fn notify(run: &FinishedRun<'_>, args: &RunArgs, settings: &Settings) {
     let Some(error) = &run.write_error else {
         return;
     };

@@ -3,14 +3,14 @@
 
 use std::time::Duration;
 
-use super::holding::describe_cause;
-use crate::model::duration::show_duration;
 use crate::model::lease::Expiry;
-use crate::model::printable::escape;
 use crate::model::{Assessment, Failure, Incident, Plan, Retry, RunOutcome, Summary};
 use crate::output::describe;
+use crate::output::run::describe_cause;
 use crate::output::time::clock_time;
 use crate::sys::host;
+use crate::text::duration::show_duration;
+use crate::text::printable::escape;
 
 /// What a message can say about a run, apart from its incidents.
 pub struct Facts<'a> {
@@ -36,7 +36,7 @@ impl<'a> Facts<'a> {
 
 /// Describes a run's incidents, as in `"backup" on web3 failed: exit 3 after 12m, command: backup.sh`.
 /// `incidents` must not be empty.
-pub fn for_run(incidents: &[Incident], facts: &Facts<'_>) -> String {
+pub(super) fn for_run(incidents: &[Incident], facts: &Facts<'_>) -> String {
     // A run can succeed and still have an incident, such as running without the lock.
     let mut clauses = Vec::new();
     if let Some(summary) = facts.summary
@@ -69,23 +69,23 @@ pub fn for_run(incidents: &[Incident], facts: &Facts<'_>) -> String {
 }
 
 /// Describes a run that failed before it could request the lock `name`.
-pub fn for_error(name: &str, failure: &Failure) -> String {
+pub(super) fn for_error(name: &str, failure: &Failure) -> String {
     let host = escape(&host::name());
     format!("\"{}\" on {host} {}", escape(name), not_started(failure))
 }
 
 /// Describes why `status --alert` couldn't check anything.
-pub fn for_check_error(failure: &Failure) -> String {
+pub(super) fn for_check_error(failure: &Failure) -> String {
     check_heading() + &escape(&failure.message)
 }
 
 /// A clause for a message that stands for the repeats that `--notify-interval` has held back.
-pub fn failures_in_a_row(count: u32) -> String {
+pub(super) fn failures_in_a_row(count: u32) -> String {
     format!("; failures in a row: {count}")
 }
 
 /// A clause that explains the silence that is going to follow a message.
-pub fn repeats_held_back(interval: Duration, is_for_host: bool) -> String {
+pub(super) fn repeats_held_back(interval: Duration, is_for_host: bool) -> String {
     let interval = show_duration(interval);
     if is_for_host {
         format!("; this host holds back repeats of this problem for up to {interval}")
@@ -94,7 +94,7 @@ pub fn repeats_held_back(interval: Duration, is_for_host: bool) -> String {
     }
 }
 
-pub fn check_heading() -> String {
+pub(super) fn check_heading() -> String {
     format!("check on {} failed: ", escape(&host::name()))
 }
 

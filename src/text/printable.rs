@@ -9,7 +9,7 @@ use std::path::Path;
 use unicode_segmentation::UnicodeSegmentation;
 use unicode_width::UnicodeWidthStr;
 
-use super::redact::hide_secrets;
+use super::secrets::redact::hide_secrets;
 
 /// Whether `c` can be printed as it is. This rules out control characters, line separators, and
 /// invisible characters such as those that reverse the text direction.

@@ -7,7 +7,6 @@
 
 mod assignment;
 mod encoding;
-pub mod pem;
 mod typography;
 
 pub use self::assignment::find_value;

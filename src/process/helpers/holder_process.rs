@@ -1,4 +1,4 @@
-//! The holder: the background process that `tasklock acquire --while` starts to hold a lock for as
+//! The holder process: the background process that `tasklock acquire --while` starts to hold a lock for as
 //! long as another process is alive. `ps` shows it as `lock-holder PID NAME`.
 //!
 //! `tasklock acquire` forks the holder, and the holder waits for the lock. Until the lock is
@@ -42,11 +42,11 @@ struct Detached;
 pub enum Role {
     /// The original process, which should now exit with this status.
     Foreground(ExitStatus),
-    Holder(Holder),
+    Background(HolderProcess),
 }
 
 /// The state of the holder process before it detaches.
-pub struct Holder {
+pub struct HolderProcess {
     watched: Pid,
     channel: Channel<Detached, ()>,
 }
@@ -84,7 +84,7 @@ pub fn fork(watched: Pid) -> io::Result<Role> {
         holder_end.as_fd(),
     ])?;
 
-    Ok(Role::Holder(Holder {
+    Ok(Role::Background(HolderProcess {
         watched,
         channel: holder_end,
     }))
@@ -99,7 +99,7 @@ pub enum Messages {
     ToPath(PathBuf),
 }
 
-impl Holder {
+impl HolderProcess {
     /// Moves to the background, and lets `tasklock acquire` exit.
     pub fn detach(self, lock: &str, run_id: &str) -> io::Result<Messages> {
         fork::start_session()?;
@@ -155,7 +155,7 @@ fn process_name(run_id: &str) -> String {
 }
 
 /// Whether `pid` is a holder that has acquired its lock.
-pub(in crate::process) fn is_holder(pid: Pid) -> bool {
+pub(in crate::process) fn is_holder_process(pid: Pid) -> bool {
     process_table::name(pid).is_some_and(|name| name.starts_with(NAME_PREFIX))
 }
 
