@@ -264,3 +264,18 @@ fn a_user_who_cannot_write_sees_the_clocks_that_others_have_started() {
         .expect_in_stdout("OK: job")
         .expect_not_printed("new");
 }
+
+/// Otherwise whoever retires a job as its late message advises would get a second message.
+#[rstest]
+fn forget_says_that_a_section_keeps_the_job_watched(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let run = |args| tasklock(&host, NIGHTLY, args).run();
+    run("--name job true").expect_code(0);
+    run("--name other --schedule 1h true").expect_code(0);
+
+    run("forget job")
+        .expect_code(0)
+        .expect_in_stdout("job: forgotten; status --late keeps watching its schedule in ")
+        .expect_in_stdout("config.toml:2\n");
+    run("forget other").expect_exact_stdout("other: forgotten\n");
+}
