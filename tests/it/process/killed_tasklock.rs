@@ -80,7 +80,7 @@ fn a_killed_run_frees_its_lock_in_redis_and_counts_as_crashed() {
     first.signal(SIGKILL);
     second.wait_for_stderr("left no result");
     second.wait_for_stdout("started");
-    // A panic in tasklock raises SIGABRT.
+    // SIGABRT stands for a crash of tasklock.
     second.signal(SIGABRT);
 
     third
