@@ -259,20 +259,28 @@ fn is_time(operand: &Operand) -> bool {
     operand.value.to_string_lossy().parse::<Span>().is_ok()
 }
 
-/// Returns an error if the operand at `position` looks like a mistyped subcommand.
+/// Returns an error if the operand at `position` looks like a mistyped subcommand, or like a lock's name.
 fn mistyped_subcommand(args: &[OsString], position: usize) -> Option<UsageError> {
     let word = args[position]
         .to_str()
         .filter(|word| guess::is_word(word))?;
     let hint = guess::subcommand_hint(word);
 
-    // If the word resembles no subcommand, assume it's a program when it follows options or is
-    // followed by `--name`.
-    let has_late_name = args.iter().any(|arg| usage::is_option(arg, "--name"));
-    if hint.is_none() && (position > 0 || has_late_name) {
+    if hint.is_some() {
+        return Some(usage::unknown_subcommand(word, hint));
+    }
+
+    // The error about the missing `--name` has its own hints for these options.
+    let has_option = |option| args.iter().any(|arg| usage::is_option(arg, option));
+    if has_option("--name") || (has_option("-n") && position > 0) {
         return None;
     }
-    Some(usage::unknown_subcommand(word, hint))
+
+    // A word in front of `--` is a lock's name. Any other word is probably a program if it follows options.
+    if args.get(position + 1).is_some_and(|next| next == "--") {
+        return Some(usage::name_without_option(word));
+    }
+    (position == 0).then(|| usage::unknown_subcommand(word, None))
 }
 
 /// Reports the mistakes that clap would overlook, or would explain in a misleading way.

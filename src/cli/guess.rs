@@ -5,7 +5,7 @@ use clap::Arg;
 use self::Equivalent::{Advice, Subcommand};
 use self::Scope::{In, WithOption};
 use super::topics::{ALIASES, SUBCOMMANDS};
-use crate::output::spelling::closest;
+use crate::output::spelling::{closest, is_typo};
 
 /// What tasklock has in place of another tool's subcommand.
 enum Equivalent {
@@ -177,8 +177,12 @@ pub(super) fn option_hint(typed: &str, definition: &clap::Command) -> Option<Str
         return Some(foreign.hint.to_owned());
     }
 
-    let similar = closest(typed.strip_prefix("--")?, documented_options(definition))?;
-    Some(format!("did you mean --{similar}?"))
+    // Beyond a typo or an abbreviation, a similar name is more likely another tool's option with
+    // another meaning.
+    let typed = typed.strip_prefix("--")?;
+    let similar = closest(typed, documented_options(definition))?;
+    (is_typo(typed, similar) || similar.starts_with(typed))
+        .then(|| format!("did you mean --{similar}?"))
 }
 
 /// The long options that a hint may name. Nobody could look up what a hidden option does.

@@ -18,15 +18,14 @@ pub const DURATIONS: &str = "DUR is a duration such as `500ms`, `30s`, `5m`, `1h
 
 /// The paragraph that explains patterns of lock names.
 pub const PATTERNS: &str = "In a pattern, `*` matches any text and `?` matches one character. \
-    Quote the pattern, so that the shell doesn't expand it. Only locks that have a record in the \
-    store can match.";
+    Quote the pattern, so that the shell doesn't expand it. A lock can match if it has a record in \
+    the store, or if any program holds its lock file.";
 
 const SEE_MAN_PAGE: &str = "For the details and the environment variables, run `tasklock man`.";
 
 const SHORT_NOTES_FOR_RUN: &str = "\
-DUR is a duration such as 30s, 5m or 1h30m.
-Exit codes: the command's own, or 75 (skipped), 79 (lock lost),
-69 (store unreachable) or 124 (timed out). See --help for the rest.";
+DUR is a duration such as 30s or 5m. The exit code is the command's own, or
+75 (skipped), 79 (lock lost), 69 (store unreachable) or 124 (timed out).";
 
 /// Renders `-h` for the main command or a subcommand.
 pub(super) fn short_help(syntax: &Syntax) -> String {

@@ -298,7 +298,7 @@ pub const RELEASE: Topic = Topic {
     description: &[
         "`release` exits with 79 if the caller no longer holds the lock. A lock from `acquire \
          --while` is also freed when the script exits, but the history then can't show whether \
-         the script succeeded.",
+         the script succeeded. To free a lock that another job holds, use `tasklock stop`.",
     ],
     examples: &[
         Example {

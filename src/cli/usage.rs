@@ -29,7 +29,9 @@ pub enum UsageError {
     },
     #[error("missing {arguments} ({hint})")]
     Missing { arguments: String, hint: String },
-    #[error("unknown subcommand \"{word}\" ({hint}); to run it as a command, add --name NAME")]
+    #[error(
+        "unknown subcommand \"{word}\" ({hint}); to run a command, write --name NAME -- COMMAND"
+    )]
     UnknownSubcommand { word: String, hint: String },
     #[error("unknown option {option} ({hint})")]
     UnknownOption { option: String, hint: String },
@@ -213,6 +215,14 @@ pub(super) fn unknown_subcommand(word: &str, hint: Option<String>) -> UsageError
     UsageError::UnknownSubcommand {
         word: user_value(word),
         hint,
+    }
+}
+
+/// The error for a lock's `name` that lacks its `--name`.
+pub(super) fn name_without_option(name: &str) -> UsageError {
+    UsageError::Missing {
+        arguments: "--name NAME".to_owned(),
+        hint: format!("did you mean --name {}?", user_value(name)),
     }
 }
 

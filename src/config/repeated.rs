@@ -20,9 +20,10 @@ pub fn warn_about_repeated_options(command_line: &CommandLine, location: &Locati
         );
     }
 
-    // Warn about `--name` only at a terminal or with `-v`. Otherwise cron would email the warning
+    // Warn about `--name` only at a terminal, with `-v` or in a dry run. Otherwise cron would email the warning
     // after every run of a crontab entry that has always worked.
-    let is_user_watching = io::stderr().is_terminal() || enabled!(Level::INFO);
+    let is_user_watching =
+        io::stderr().is_terminal() || enabled!(Level::INFO) || command_line.is_dry_run();
     if is_user_watching && let Some(IgnoredName { locked, ignored }) = command_line.ignored_name() {
         let locked = printable::user_value(&locked);
         let ignored = printable::user_value(&ignored);

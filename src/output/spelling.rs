@@ -11,3 +11,8 @@ pub fn closest<'a>(typed: &str, candidates: impl Iterator<Item = &'a str>) -> Op
         .min_by_key(|(distance, _)| *distance)
         .map(|(_, candidate)| candidate)
 }
+
+/// Whether two slips of the finger are enough to turn `word` into `typed`.
+pub fn is_typo(typed: &str, word: &str) -> bool {
+    osa_distance(typed, word) <= 2
+}

@@ -126,8 +126,8 @@ options! {
         /// KEY identifies the work, as a date or a release number does. Only the latest successful
         /// key is remembered.
         ///
-        /// A run that combines another KEY with --replace or --sequence erases that key as soon as
-        /// it gets the lock.
+        /// If a run has another KEY and also --replace or --sequence, the remembered key is erased as
+        /// soon as that run gets the lock, because even a failed deployment may undo the earlier work.
         #[option(ONCE_KEY = "once-key", parser = values::once_key,
             value_name = "KEY", kind = Identifier, files = OneLock)]
         pub once_key: Option<String>,
@@ -241,7 +241,7 @@ options! {
         ///
         /// Pass `-E 0` if a skip shouldn't count as a failure, or `-E 1` to match flock(1).
         #[option(CONFLICT_EXIT_CODE = "conflict-exit-code", parser = value_parser!(u8),
-            value_name = "N", short = 'E', default = "75", files = Anywhere)]
+            value_name = "N", short = 'E', default = "75", files = Anywhere, common)]
         pub conflict_exit_code: u8,
 
         /// Exit with 0 if the work has already been done
@@ -296,8 +296,9 @@ options! {
         /// HOOK also hears about a success after failures, a job that SIGTERM or SIGHUP cut short,
         /// and an outage that delays a waiter for long or keeps a success from being recorded.
         ///
-        /// The two options are one setting, so each overrides the other, and they can't be used in
-        /// the same place.
+        /// --notify and --notify-all are one setting, so either one on the command line overrides the
+        /// other in a file. Setting both on one command line, in one section of a file, or in the
+        /// environment is an error.
         #[option(NOTIFY_ALL = "notify-all", parser = OsStringValueParser::new(),
             value_name = "HOOK", kind = ShellCommand, files = Anywhere, environment,
             writers = OnlyUserAndRoot, alternative_to = &NOTIFY, conflicts_with = &NOTIFY)]

@@ -38,7 +38,7 @@ options! {
         /// The lock becomes a semaphore with N slots (at most 1000). A run without --slots needs
         /// the whole lock, like the writer of a reader-writer lock.
         #[option(SLOTS = "slots", parser = value_parser!(u32).range(1..=SLOTS_MAX.into()),
-            value_name = "N", files = OneLock)]
+            value_name = "N", files = OneLock, common)]
         pub slots: Option<u32>,
 
         /// Replace older runs of the same lock
@@ -177,7 +177,7 @@ options! {
         ///
         /// This option overrides --quiet. With `-vv`, renewals and signals are logged too.
         #[option(VERBOSE = "verbose", parser = value_parser!(u8),
-            short = 'v', kind = Count, common)]
+            short = 'v', kind = Count)]
         pub verbose: u8,
 
         /// Format of tasklock's own messages

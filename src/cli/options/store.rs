@@ -60,9 +60,10 @@ options! {
 
         /// Time limit for each request to the store
         ///
-        /// The default is 5s, or less with a short --ttl. A higher limit may need a longer ttl.
+        /// The default is 5s, or less with a short --ttl. Raise it if your server can be slow to answer.
         ///
-        /// The first lookup of the server's host name may take six times DUR.
+        /// Two requests and --kill-after have to fit into two thirds of --ttl. If they don't, tasklock
+        /// runs nothing and names the ttl that you need. The first lookup of the server's host name may take six times DUR.
         #[option(STORE_TIMEOUT = "store-timeout", parser = values::nonzero_duration,
             value_name = "DUR", files = Anywhere, environment)]
         pub store_timeout: Option<Duration>,

@@ -81,7 +81,14 @@ fn a_wrong_guess_leads_to_the_right_command() {
         ("LIST", "(did you mean tasklock list?)"),
         ("stpo import", "(did you mean tasklock stop?)"),
         ("frob", "unknown subcommand \"frob\" (see tasklock --help)"),
-        ("backup.sh", "to run it as a command, add --name NAME"),
+        ("backup.sh", "write --name NAME -- COMMAND"),
+        ("backup ./backup.sh", "write --name NAME -- COMMAND"),
+        ("backup -- ./backup.sh", "(did you mean --name backup?)"),
+        ("sh -c ./backup.sh", "write --name NAME -- COMMAND"),
+        ("-w 5 sync -- ./sync.sh", "(did you mean --name sync?)"),
+        ("stauts -- import", "(did you mean tasklock status?)"),
+        ("grep -- a --name b", "options go before the command"),
+        ("-w 5 -- sh -c job", "missing --name NAME (see"),
         ("bin/stauts", "missing --name NAME (see"),
         ("-- kill 1", "missing --name NAME (see"),
         ("KEY=secret job", "missing --name NAME (see"),
@@ -132,6 +139,16 @@ fn a_habit_from_another_tool_gets_one_line_that_names_our_way() {
         ("logs -f a", "watch tasklock logs NAME"),
         ("who a", "tasklock list --held"),
         ("wait a", "--name NAME --wait 10m COMMAND"),
+        // consul's option has nothing to do with --conflict-exit-code.
+        ("--name a --child-exit-code true", "(see tasklock --help)"),
+        (
+            "--name a --conflict-exit true",
+            "mean --conflict-exit-code?",
+        ),
+        (
+            "--name a --conflcit-exitcode 1 true",
+            "mean --conflict-exit-code?",
+        ),
         // These subcommands would refuse the advice.
         ("status a --message hi", "(see tasklock status --help)"),
         ("resume a -o json", "(see tasklock resume --help)"),
