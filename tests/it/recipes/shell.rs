@@ -6,7 +6,7 @@ use std::process::Command;
 
 use nix::sys::signal::Signal;
 
-use crate::support::rights::leave_out;
+use crate::support::rights::{needs, needs_tools};
 use crate::support::{Cmd, Finished, Host, Running, TASKLOCK, process};
 
 /// The directories that recipes name. In a test, the host's working directory stands in for them all.
@@ -139,14 +139,14 @@ pub(super) fn exec_start(unit: &str) -> &str {
 
 /// Expects that systemd finds nothing wrong with these units, each given by its file name and text.
 pub(super) fn verify_units(host: &Host, units: &[(&str, &str)]) {
+    needs!(LinuxHost);
+    needs_tools!("systemd-analyze");
     let mut verify = Command::new("systemd-analyze");
     verify.args(["verify", "--man=no"]);
     for (name, unit) in units {
         verify.arg(host.work.write(name, adapt(host, unit)));
     }
 
-    match verify.output() {
-        Ok(output) => assert_eq!(String::from_utf8_lossy(&output.stderr), ""),
-        Err(_) => leave_out("systemd-analyze"),
-    }
+    let output = verify.output().unwrap();
+    assert_eq!(String::from_utf8_lossy(&output.stderr), "");
 }

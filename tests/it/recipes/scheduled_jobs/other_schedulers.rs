@@ -12,7 +12,7 @@ use crate::recipes::shell::{
     adapt, bash, cron, cron_email, crontab_command, exec_start, hold, kill_all, log_lines,
     run_bash, stub, verify_units,
 };
-use crate::support::rights::{leave_out, needs};
+use crate::support::rights::{needs, needs_tools};
 use crate::support::{Host, LockFiles, Redis, Store, wait_until};
 
 /// The entry runs `php artisan schedule:run` with `--min-hold 30m`, and has the minute in the lock's
@@ -192,6 +192,7 @@ fn the_systemd_units_are_valid_and_email_the_journal_after_a_failure() {
 #[test]
 fn each_translated_timer_is_due_when_systemd_would_start_it() {
     needs!(SettableClock);
+    needs_tools!("systemd-analyze");
 
     for row in table_rows("docs/scheduled-jobs.md", "| `OnCalendar` | `--schedule` |") {
         let host = Host::with_clock(LockFiles);
@@ -204,9 +205,6 @@ fn each_translated_timer_is_due_when_systemd_would_start_it() {
         let due_at: Timestamp = due_at.as_str().unwrap().parse().unwrap();
 
         let systemd = run(&format!("systemd-analyze calendar '{timer}'"));
-        if systemd.code == Some(127) {
-            return leave_out("systemd-analyze");
-        }
         systemd.expect_in_stdout(&due_at.strftime("%F %T UTC").to_string());
     }
 }
