@@ -2,7 +2,7 @@
 //! the fields of JSON, metrics, and the codes of messages.
 //!
 //! Scripts, alerts and dashboards use these names. `interface/names.txt` lists them as this test found them in
-//! 0.11.0, which has all names of the releases before it. With `--nocapture`, the test prints the names that
+//! 0.12.0, which has all names of the releases before it. With `--nocapture`, the test prints the names that
 //! are not listed yet, which belong in the file once they are released. `interface/lines.txt` has what
 //! command lines do.
 

@@ -5,7 +5,7 @@
 //! last about 100 years, so that they still apply. The files differ from the originals as follows:
 //!
 //! - JSON fields that change with the time of the request were removed.
-//! - The pauses of 0.7, which last at most 30 days, were extended by 100 years.
+//! - The pauses of 0.7, which last at most 30 days, and the marker of 0.12 were extended by 100 years.
 //! - Releases 0.7 and 0.8 couldn't see who was waiting for a lock file. In their output, `waiting` is 0
 //!   instead of null, and killed waiters are `interrupted` instead of `waiting`.
 //! - The named pipes of the killed waiters for the lock `abandoned` are missing, because Git can't store them.
@@ -16,9 +16,11 @@ use std::path::PathBuf;
 
 use rstest::rstest;
 use serde_json::Value;
+use tasklock::model::LockName;
 
 use crate::docs::file;
 use crate::support::rights::needs;
+use crate::support::store::{TIMEOUT, open};
 use crate::support::{Host, Job, LockFiles, Redis, Store};
 
 fn fixture(release: &str, name: &str) -> PathBuf {
@@ -87,6 +89,7 @@ fn is_superset(new: &Value, old: &Value) -> bool {
 #[case::release_0_9("0.9", &["history", "status", "stats", "logs"])]
 #[case::release_0_10("0.10", &["history", "status", "stats", "logs"])]
 #[case::release_0_11("0.11", &["history", "status"])]
+#[case::release_0_12("0.12", &["history", "status"])]
 #[ignore = "slow"]
 fn subcommands_print_everything_that_the_release_printed_about_its_records(
     #[case] release: &str,
@@ -400,4 +403,29 @@ fn the_problems_that_0_11_has_reported_are_held_back(#[values(LockFiles, Redis)]
     assert!(!is_sent("--name failing false"));
     assert!(!is_sent("status --late --alert"));
     assert!(is_sent("--name rare false"));
+}
+
+/// Hosts that still run 0.12 would take a new marker for a data loss.
+#[rstest]
+fn a_check_keeps_the_marker_of_0_12(#[values(LockFiles, Redis)] store: Store) {
+    let host = host_with_records_of("0.12", store);
+    let marker = || {
+        let mut store = open(&host.url);
+        let (reported, _) = store
+            .admin()
+            .reported(&LockName::for_alerts(), TIMEOUT)
+            .unwrap();
+        serde_json::to_value(reported).unwrap()["marker"]["marker"].take()
+    };
+    let before = marker();
+
+    let check = host.tasklock("status --late --alert");
+    check
+        .env("TASKLOCK_NOTIFY", host.own_hook("touch sent"))
+        .run()
+        .expect_code(0);
+
+    assert!(before.is_string());
+    assert_eq!(marker(), before);
+    assert!(!host.work.file("sent").exists());
 }
