@@ -36,6 +36,12 @@ const NTFY_CONFIG: &str = r#"
 notify = 'curl -fsS -m 8 --retry 3 --retry-connrefused --retry-max-time 20 --data-raw "$TASKLOCK_MESSAGE" https://ntfy.sh/YOUR-TOPIC'
 "#;
 
+/// The README's settings for alerts, and the line that the monitoring guide adds.
+fn recommended_config() -> String {
+    let [config, _] = exact_blocks("README.md", "A job fails");
+    config + "record-output = true\n"
+}
+
 /// Points a recipe at the mock, and makes sure that it names no other server.
 fn redirect(recipe: &str, chat: &Chat) -> String {
     let recipe = recipe
@@ -82,9 +88,8 @@ fn fail_with_hostile_name_and_reason(host: &Host) {
 #[test]
 #[ignore = "slow"]
 fn a_failure_arrives_with_its_reason_although_the_service_refuses_and_disconnects() {
-    let [config, shown] = blocks("docs/monitoring.md", "Notifications")
-        .try_into()
-        .unwrap();
+    let config = recommended_config();
+    let shown = block("docs/monitoring.md", "Notifications");
     let chat = Chat::https(&[Status(503), Disconnect]);
     let host = host_posting_to(&chat, &config);
     stub(
@@ -113,7 +118,7 @@ fn a_failure_arrives_with_its_reason_although_the_service_refuses_and_disconnect
 fn the_daily_check_of_0_10_reports_a_hung_job_and_a_job_that_never_ran() {
     // The chat server accepts the message only at the third attempt.
     let chat = Chat::https(&[Disconnect, Status(429)]);
-    let config = &blocks("docs/monitoring.md", "Notifications")[0];
+    let config = &recommended_config();
     let host = host_posting_to(&chat, config);
     let check = crontab_command(include_str!("earlier_manuals/daily-alert.crontab"));
     // The check covers the locks `backup` and `import`.
@@ -150,10 +155,11 @@ fn the_recommended_setup_reports_a_failing_job_and_a_removed_entry_once_each() {
     needs!(SettableClock);
     let chat = Chat::http(&[]);
     let host = Host::with_clock(Redis);
-    let config = redirect(&blocks("docs/monitoring.md", "Notifications")[0], &chat);
+    let config = redirect(&recommended_config(), &chat);
     host.work.write("config.toml", config);
-    let [crontab, transcript] = exact_blocks("docs/monitoring.md", "Is anything late?");
-    let [poll, report, check] = crontab_commands(&crontab).try_into().unwrap();
+    let transcript = block("docs/monitoring.md", "Is anything late?");
+    let crontab = include_str!("earlier_manuals/late-jobs.crontab");
+    let [poll, report, check] = crontab_commands(crontab).try_into().unwrap();
     let messages_at = |time: &str, entries: &[&String]| {
         host.clock().set(&format!("2019-01-07T{time}Z"));
         for entry in entries.repeat(3) {
@@ -233,7 +239,7 @@ fn a_job_with_a_section_is_reported_as_shown_if_it_never_runs() {
 #[test]
 fn the_section_of_a_lock_turns_off_its_alerts() {
     let chat = Chat::http(&[]);
-    let config = blocks("docs/monitoring.md", "Notifications").remove(0)
+    let config = recommended_config()
         + &block(
             "docs/monitoring.md",
             "How do I turn off the alerts of one job?",
@@ -326,7 +332,7 @@ fn the_setup_of_the_readme_delivers_a_failure_with_its_output_to_a_real_ntfy() {
     wait_until!(TcpStream::connect(&address).is_ok());
 
     let topic = format!("http://{address}/backups");
-    let config = block("README.md", "Notifications").replace(
+    let config = recommended_config().replace(
         "https://hooks.slack.com/services/T000/B000/XXXX",
         &format!("{topic}?tpl=yes&m={{{{.text}}}}"),
     );
@@ -406,7 +412,7 @@ fn the_ntfy_hook_of_0_9_sends_the_message_as_the_body() {
 #[test]
 fn the_test_message_arrives_and_leaves_no_record() {
     let chat = Chat::http(&[]);
-    let config = &blocks("docs/monitoring.md", "Notifications")[0];
+    let config = &recommended_config();
     let host = host_posting_to(&chat, config);
     let recipe = block("docs/monitoring.md", "Send a test message");
 

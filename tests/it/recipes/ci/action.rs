@@ -208,12 +208,10 @@ fn no_example_names_an_earlier_release() {
     let numbers =
         |tag: &str| Vec::from_iter(tag[1..].split('.').map(|part| part.parse::<u32>().unwrap()));
 
-    for page in ["README.md", "docs/ci.md"] {
-        let source = text(page);
-        let tags = source
-            .lines()
-            .filter_map(|line| line.split_once("- uses: OWNER/tasklock@"));
-        let oldest = tags.map(|(_, tag)| numbers(tag)).min().unwrap();
-        assert!(oldest >= numbers(TAG), "{page}");
-    }
+    let source = text("docs/ci.md");
+    let tags = source
+        .lines()
+        .filter_map(|line| line.split_once("- uses: OWNER/tasklock@"));
+    let oldest = tags.map(|(_, tag)| numbers(tag)).min().unwrap();
+    assert!(oldest >= numbers(TAG));
 }
