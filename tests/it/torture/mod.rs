@@ -18,7 +18,7 @@ use self::runs::TorturedRun;
 use self::store::TorturedStore;
 use crate::support::rng::Rng;
 use crate::support::store::{open, status};
-use crate::support::{Cmd, Scratch, process, some_within, wait_until};
+use crate::support::{Cmd, PATIENCE, Scratch, process, some_within, wait_until};
 
 mod runs;
 mod store;
@@ -71,6 +71,9 @@ fn inject_faults(store: TorturedStore, seed: u64, length: Duration) -> Vec<Strin
         let harm_runs = scope.spawn(|| round.harm_runs(Rng::new(seed, 1000)));
         let harm_store = scope.spawn(|| round.harm_store(Rng::new(seed, 2000)));
         thread::sleep(length);
+        // On a busy machine, the first failover can outlast a short round. Don't panic here if no
+        // job ever starts, because the other threads only exit once the round is over.
+        some_within(PATIENCE, || round.has_job_and_fault().then_some(()));
         round.is_over.store(true, Ordering::Relaxed);
         harm_runs.join().unwrap();
         harm_store.join().unwrap();
@@ -79,13 +82,14 @@ fn inject_faults(store: TorturedStore, seed: u64, length: Duration) -> Vec<Strin
     round.check_slots();
     round.check_leftovers();
 
+    let has_job_and_fault = round.has_job_and_fault();
     let grants = round.grants.into_inner();
     let skips = round.skips.into_inner();
     let faults = round.faults.into_inner().unwrap();
     println!("{name}, seed {seed}: {grants} grants, {skips} skipped runs, {faults:?}");
 
     let mut breaches = round.breaches.into_inner().unwrap();
-    if grants == 0 || faults.is_empty() {
+    if !has_job_and_fault {
         breaches.push("the round had no job or no fault, so it shows nothing".to_owned());
     }
     if !breaches.is_empty() {
@@ -97,6 +101,10 @@ fn inject_faults(store: TorturedStore, seed: u64, length: Duration) -> Vec<Strin
 impl Round {
     fn is_over(&self) -> bool {
         self.is_over.load(Ordering::Relaxed)
+    }
+
+    fn has_job_and_fault(&self) -> bool {
+        self.grants.load(Ordering::Relaxed) > 0 && !self.faults.lock().unwrap().is_empty()
     }
 
     fn report_breach(&self, text: String) {

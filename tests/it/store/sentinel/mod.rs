@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 
 use crate::support::redis::{Builder, Server};
-use crate::support::sentinel::{Fake, MASTER, url_of};
+use crate::support::sentinel::{Fake, MASTER, url_of, wait_for_copy};
 use crate::support::wait_until;
 
 mod discovery;
@@ -38,6 +38,11 @@ pub(super) fn master_and_replica() -> (Server, Server) {
         .config("replicaof", &format!("127.0.0.1 {port}"))
         .start();
     wait_until!(replica.info("replication")["master_link_status"] == "up");
+
+    // The master only starts to stream its writes after the replica's first acknowledgement, which
+    // can come a second later. A message is replicated like a write, but leaves no key behind.
+    master.command(&["PUBLISH", "ready", ""]);
+    wait_for_copy(&master, &replica);
     (master, replica)
 }
 

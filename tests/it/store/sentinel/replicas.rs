@@ -118,7 +118,8 @@ fn a_job_that_has_lost_its_replica_keeps_running_and_warns_once() {
     let sentinel = Fake::naming(&master);
     let url = url_of_fakes(&[&sentinel]);
     let host = Host::with_url(&url);
-    let mut job = Job::start(host.tasklock("--name job --ttl 6s --replicas 1"));
+    // A shorter ttl shortens the store timeout too, and a slow reply would add a second warning.
+    let mut job = Job::start(host.tasklock("--name job --ttl 24s --replicas 1"));
 
     replica.kill();
     job.running
