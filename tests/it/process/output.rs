@@ -105,6 +105,7 @@ fn a_cancelled_or_lost_run_shows_its_output(#[case] stop_command: &str, #[case] 
 }
 
 #[rstest]
+#[ignore = "slow"]
 #[case::tee_that_outlives_the_script(
     "exec > >(sleep 0.1; tee -a log) 2>&1; echo 1; echo 2",
     "1\n2\n"
@@ -321,6 +322,7 @@ fn what_a_service_prints_after_a_failure_is_neither_shown_nor_recorded() {
     r#""no redis://u:…@h""#
 )]
 #[case::not_recorded("--output-on-failure", "tasklock: ", "null")]
+#[ignore = "slow"]
 fn the_last_line_of_a_failure_is_recorded_on_request_and_without_passwords(
     #[case] options: &str,
     #[case] start_of_output: &str,

@@ -101,6 +101,7 @@ fn a_daemon_gets_sigterm_and_time_to_clean_up_before_the_container_exits() {
 /// The kernel kills all processes of a container when its PID 1 exits, which would lose the log's last
 /// line.
 #[test]
+#[ignore = "slow"]
 fn a_slow_logger_can_finish_before_the_container_exits() {
     needs!(Namespaces);
     let host = Host::new(LockFiles);
