@@ -167,6 +167,15 @@ pub(super) fn wait_for_signal_delivery(pid: i32) {
     wait_until!(pending_signals(pid) == 0);
 }
 
+/// Waits until a process has received its signals, reacted to them and gone back to sleep. Needs a
+/// Linux host.
+#[track_caller]
+pub(super) fn wait_until_idle(pid: i32) {
+    wait_for_signal_delivery(pid);
+    let status = format!("/proc/{pid}/status");
+    wait_until!(fs::read_to_string(&status).unwrap().contains("State:\tS"));
+}
+
 /// The mask of the signals that a process has yet to receive. Empty if the process is gone.
 pub(super) fn pending_signals(pid: i32) -> u64 {
     match fs::read_to_string(format!("/proc/{pid}/status")) {

@@ -5,7 +5,7 @@ use rstest::rstest;
 
 use super::fixtures::{
     AS_NOBODY, expect_ctrl_z_and_fg_to_reach, install_fake_sudo, tasklock_supervising,
-    wait_for_signal_delivery,
+    wait_until_idle,
 };
 use crate::support::process::{alive, freeze, guard_of, has_ended, send, stopped};
 use crate::support::pty::Terminal;
@@ -98,10 +98,10 @@ fn a_command_that_proc_hides_can_be_suspended_and_resumed() {
     terminal.wait_for_prompt();
     send(command, SIGTSTP);
     wait_until!(stopped(command));
-    wait_for_signal_delivery(guard_of(command).unwrap());
+    wait_until_idle(guard_of(command).unwrap());
     terminal.type_line("fg");
     terminal.wait_for("sh script");
-    wait_for_signal_delivery(tasklock);
+    wait_until_idle(tasklock);
 
     expect_ctrl_z_and_fg_to_reach(&mut terminal, &[tasklock, command]);
     send(command, SIGKILL);
