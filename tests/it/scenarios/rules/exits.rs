@@ -130,7 +130,11 @@ fn check_loss(history: &History, run: &PlayedRun, cause: &str) -> Verdict {
         was_active && may_have_started && history.may_overtake_holder(other, now)
     });
 
-    if !was_asked && !was_overtaken && !history.was_cancelled(run) {
+    // `forget` can be quicker too, because an old snapshot shows the holder's lease as expired.
+    let was_forgotten = history.was_affected_by(&[Verb::RestoreSnapshot], now, now)
+        && history.happened(&[Verb::Forget], now.round..);
+
+    if !was_asked && !was_overtaken && !was_forgotten && !history.was_cancelled(run) {
         broken!(
             8,
             "a job loses its lock without a reason",
