@@ -23,7 +23,13 @@ fn a_run_without_a_url_warns_even_with_quiet() {
     }
 
     if Right::Namespaces.is_given() && Right::HiddenProcesses.is_given() {
-        let in_container = without_url().arg("true").under(process::pid_one()).run();
+        // Whoever runs this test is root in the container. Without a /run/lock of its own, the run
+        // would create root's lock directory on the host, and root would refuse it for its owner.
+        let hide_locks = "[ ! -d /run/lock ] || mount -t tmpfs tmpfs /run/lock && exec \"$@\"";
+        let mut container = process::pid_one();
+        container.extend(["sh", "-c", hide_locks, "sh"].map(str::to_owned));
+
+        let in_container = without_url().arg("true").under(container).run();
         in_container.expect_in_stderr("only your own jobs in this container (set url in ");
     }
 
