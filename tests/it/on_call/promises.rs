@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use tasklock::model::{HookEvent, RunOutcome};
 use tasklock::notify::Notification;
 
-use super::crontab::{CRONTAB, Entry};
+use super::crontab::{CRONTAB, Entry, Rollout};
 use super::mishaps::{Illness, Spell};
 use super::{CHECK_EVERY, Minutes, NOTIFY_INTERVAL, wall_clock};
 
@@ -160,11 +160,22 @@ impl OnCall {
         } else if self.now < pending.late_at {
             self.fail(job, "an alarm about a job that still has time");
         } else {
-            let topic = format!("{job} being due since {}", wall_clock(pending.due_at));
-            let late_at = pending.late_at;
+            let (due_at, late_at) = (pending.due_at, pending.late_at);
+            let topic = self.overdue_topic(job, due_at);
             self.count(job, topic, OVERDUE_PER_JOB_BETWEEN_SUCCESSES);
             self.expect_no_needless_stop(job, late_at, &message.text);
         }
+    }
+
+    /// A job that is watched through its section gets a new due time with its first run. If it misses
+    /// that time too, the entry has been repaired and the job has another problem.
+    fn overdue_topic(&self, job: &'static str, due_at: Minutes) -> String {
+        let entry = CRONTAB.iter().find(|entry| entry.name == job).unwrap();
+        let has_section = matches!(entry.rollout, Rollout::Section { .. });
+        if has_section && !self.started_at.contains_key(job) {
+            return format!("{job} never having run");
+        }
+        format!("{job} being due since {}", wall_clock(due_at))
     }
 
     fn expect_no_needless_stop(&self, job: &'static str, late_at: Minutes, text: &str) {
