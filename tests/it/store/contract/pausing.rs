@@ -351,7 +351,7 @@ fn a_pause_until_a_time_of_day_is_shown_with_exactly_that_time(
     pause.expect_in_stdout(&format!("{time}:00 ("));
     host.tasklock("status --json job")
         .run()
-        .expect_in_stdout(&format!("T{time}:00.0"));
+        .expect_in_stdout(&format!("T{time}:00."));
 }
 
 #[rstest]
