@@ -23,8 +23,8 @@ fn a_run_without_a_url_warns_even_with_quiet() {
     }
 
     if Right::Namespaces.is_given() && Right::HiddenProcesses.is_given() {
-        // Whoever runs this test is root in the container. Without a /run/lock of its own, the run
-        // would create root's lock directory on the host, and root would refuse it for its owner.
+        // An ordinary user is root in this container, so give the container its own /run/lock.
+        // Otherwise that user would own /run/lock/tasklock-0 on the host, which breaks root's locks.
         let hide_locks = "[ ! -d /run/lock ] || mount -t tmpfs tmpfs /run/lock && exec \"$@\"";
         let mut container = process::pid_one();
         container.extend(["sh", "-c", hide_locks, "sh"].map(str::to_owned));
