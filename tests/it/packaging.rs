@@ -118,7 +118,7 @@ impl Repository {
             .directory(self.scratch.path())
     }
 
-    fn run(&self, script: &str) -> Finished {
+    pub(crate) fn run(&self, script: &str) -> Finished {
         self.script(script).run()
     }
 }

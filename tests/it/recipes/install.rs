@@ -11,7 +11,7 @@ use crate::packaging::Repository;
 use crate::recipes::manual::block;
 use crate::recipes::shell::{bash, cron_email, run_bash, stub};
 use crate::support::rights::needs_tools;
-use crate::support::{Cmd, Finished, Host, LockFiles, Redis, Running, Scratch, wait_for_some};
+use crate::support::{Cmd, Finished, Host, LockFiles, Redis, Running, Scratch, tools};
 
 /// The recipe copies cargo's binary to /usr/bin, because cron's `PATH` lacks ~/.cargo/bin.
 #[test]
@@ -36,6 +36,7 @@ fn cargo_installs_a_program_that_runs_from_a_git_url() {
     let scratch = Scratch::new();
     let url = format!("file://{}", file("").display());
     let mut install = Command::new("cargo");
+    install.env("PATH", tools::machine_path());
     install.args([
         "install",
         "--debug",
@@ -91,9 +92,9 @@ fn the_packages_include_every_page_and_the_picture() {
         assert_eq!(deb_and_rpm, 2, "{pattern}");
     }
 
-    let host = Host::new(LockFiles);
-    let _release = serve_release(&host);
-    let tarball = run_bash(&host, "tar -tf release/*-x86_64-linux.tar.gz");
+    let repository = Repository::new();
+    repository.package("x86_64-unknown-linux-gnu");
+    let tarball = repository.run("tar -tf dist/*.tar.gz");
     tarball.expect_in_stdout("/docs/screenshot.svg\n");
     for page in documents() {
         tarball.expect_in_stdout(&format!("/{page}\n"));
@@ -114,16 +115,13 @@ pub(super) fn serve_release(host: &Host) -> (Running, String) {
     }
 
     let server = Cmd::new("python3").args(["-um", "http.server", "--bind", "127.0.0.1", "0"]);
-    let server = server.directory(&directory).start();
+    let mut server = server.directory(&directory).start();
     // "Serving HTTP on 127.0.0.1 port 40123 (http://127.0.0.1:40123/) ..."
-    let url = wait_for_some!({
-        let text = server.stdout();
-        text.split_once('(')?
-            .1
-            .split_once("/)")
-            .map(|(url, _)| url.to_owned())
-    });
-    (server, url)
+    server.wait_for_stdout("/)");
+    let greeting = server.stdout();
+    let (_, rest) = greeting.split_once('(').unwrap();
+    let (url, _) = rest.split_once("/)").unwrap();
+    (server, url.to_owned())
 }
 
 /// The download script, with `url` filled in.

@@ -7,7 +7,7 @@ use std::process::Command;
 use nix::sys::signal::Signal;
 
 use crate::support::rights::{needs, needs_tools};
-use crate::support::{Cmd, Finished, Host, Running, TASKLOCK, process};
+use crate::support::{Cmd, Finished, Host, Running, TASKLOCK, process, tools};
 
 /// The directories that recipes name. In a test, the host's working directory stands in for them all.
 const DIRECTORIES: [&str; 6] = [
@@ -44,8 +44,9 @@ pub(super) fn log_lines(host: &Host) -> usize {
     host.work.read("log").lines().count()
 }
 
-/// A `PATH` that has the stubs and tasklock in front of `system_path`.
-pub(super) fn path_with_stubs(host: &Host, system_path: &str) -> String {
+/// A `PATH` that has the stubs and tasklock in front of the base system.
+pub(super) fn path_with_stubs(host: &Host) -> String {
+    let system_path = env::var("PATH").unwrap();
     let binaries = Path::new(TASKLOCK).parent().unwrap().display();
     format!("{}:{binaries}:{system_path}", host.work.path().display())
 }
@@ -54,7 +55,7 @@ pub(super) fn path_with_stubs(host: &Host, system_path: &str) -> String {
 pub(super) fn bash(host: &Host, recipe: &str) -> Cmd {
     host.command("bash")
         .args(["-c", &adapt(host, recipe)])
-        .env("PATH", path_with_stubs(host, &env::var("PATH").unwrap()))
+        .env("PATH", path_with_stubs(host))
 }
 
 #[track_caller]
@@ -89,7 +90,7 @@ pub(super) fn crontab_command(crontab: &str) -> String {
     command
 }
 
-/// The command of a crontab entry, with cron's shell and `PATH`. As in cron, a `%` without a backslash
+/// The command of a crontab entry, with cron's shell. As in cron, a `%` without a backslash
 /// ends the command, and the rest of the entry is the command's input.
 pub(super) fn cron(host: &Host, command: &str) -> Cmd {
     let lines = command.replace('%', "\n").replace("\\\n", "%") + "\n";
@@ -97,7 +98,7 @@ pub(super) fn cron(host: &Host, command: &str) -> Cmd {
 
     host.shell(&adapt(host, command))
         .env("SHELL", "/bin/sh")
-        .env("PATH", path_with_stubs(host, "/usr/bin:/bin"))
+        .env("PATH", path_with_stubs(host))
         .input(input)
 }
 
@@ -141,7 +142,7 @@ pub(super) fn exec_start(unit: &str) -> &str {
 pub(super) fn verify_units(host: &Host, units: &[(&str, &str)]) {
     needs!(LinuxHost);
     needs_tools!("systemd-analyze");
-    let mut verify = Command::new("systemd-analyze");
+    let mut verify = Command::new(tools::declared("systemd-analyze"));
     verify.args(["verify", "--man=no"]);
     for (name, unit) in units {
         verify.arg(host.work.write(name, adapt(host, unit)));

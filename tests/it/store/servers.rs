@@ -14,10 +14,11 @@ use crate::docs::file;
 use crate::support::cluster::{self, Cluster};
 use crate::support::port::free_port;
 use crate::support::proxy::{Mode, Proxy};
-use crate::support::redis::{Builder, Server, installed};
+use crate::support::redis::{Builder, Server};
 use crate::support::rights::leave_out;
 use crate::support::sentinel::MASTER;
 use crate::support::tls::{Certificates, Pair};
+use crate::support::tools::installed;
 use crate::support::{Cmd, DONE, Finished, Host, Job, Scratch, wait_until};
 
 /// An exit code, and a fragment of the output.

@@ -235,6 +235,7 @@ pub(crate) fn shared() -> &'static Cluster {
         // However this process ends, the kernel closes the input of the script.
         let cleanup = long_running("/bin/sh")
             .args(["-c", &script])
+            .env("PATH", super::tools::machine_path())
             .stdin(Stdio::piped())
             .stdout(Stdio::null())
             .spawn()

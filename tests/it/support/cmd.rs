@@ -13,8 +13,8 @@ use nix::sys::signal::{SigHandler, SigSet, Signal, signal};
 use super::process::long_running;
 use super::program::TASKLOCK;
 use super::pty::Terminal;
-use super::redis::installed;
 use super::running::{Finished, Guard, Home, Running, markers};
+use super::tools::{self, installed};
 
 /// A command that has not started yet.
 ///
@@ -175,12 +175,21 @@ impl Cmd {
     }
 
     pub(super) fn command(&self, home: &Path) -> Command {
+        for arg in &self.argv {
+            tools::expect_declared_in(&arg.to_string_lossy());
+        }
+
         let under = self.under.iter().map(OsString::from);
         let mut argv = under.chain(self.argv.iter().cloned());
         let mut command = long_running(argv.next().unwrap());
         command.args(argv).env_clear().envs(markers(home));
-        command.envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
-        command.envs(self.environment.iter().cloned());
+        let default_path = ("PATH".to_owned(), std::env::var_os("PATH").unwrap());
+        for (name, value) in [&default_path].into_iter().chain(&self.environment) {
+            match name.as_str() {
+                "PATH" => command.env(name, tools::add_to_path(value)),
+                _ => command.env(name, value),
+            };
+        }
         if let Some(directory) = &self.directory {
             command.current_dir(directory);
         }

@@ -12,7 +12,7 @@ use serde_json::Value;
 
 use super::rights::IS_PORTABLE;
 use super::scratch::Scratch;
-use super::{process, some_within, wait_for_some};
+use super::{process, some_within, tools, wait_for_some};
 
 /// A run that takes longer counts as hung.
 pub(super) const WATCHDOG: Duration = Duration::from_secs(120);
@@ -75,6 +75,7 @@ impl Drop for Home {
         }
 
         process::kill_with_environment(&self.marker_entries(), self.last_pid);
+        tools::expect_no_undeclared_use();
     }
 }
 

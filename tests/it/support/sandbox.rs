@@ -14,7 +14,7 @@ use rstest::rstest;
 
 use super::redis::Server;
 use super::rights::{leave_out, needs};
-use super::{Cmd, Scratch};
+use super::{Cmd, Scratch, tools};
 
 const SANDBOX: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/sandbox");
 
@@ -63,6 +63,7 @@ fn other_users_cannot_reach_the_files_of_a_killed_test(#[case] wrapper: &str) {
 fn the_sandbox_avoids_a_directory_with_noexec(#[case] var_tmp_option: &str, #[case] code: i32) {
     needs!(Root);
     // The mounts might hide the clone, so the shell gets the sandbox's text instead of its path.
+    // They also hide the directories on the tests' own `PATH`.
     let script = format!(
         r#"mount -t tmpfs -o noexec tmpfs /tmp && mount -t tmpfs -o {var_tmp_option} tmpfs /var/tmp &&
         sh -c "$SANDBOX" sandbox sh -c 'cp /bin/true $TMPDIR && $TMPDIR/true'"#
@@ -71,6 +72,7 @@ fn the_sandbox_avoids_a_directory_with_noexec(#[case] var_tmp_option: &str, #[ca
     let run = Cmd::new("unshare")
         .arg("--mount")
         .sh(&script)
+        .env("PATH", tools::machine_path())
         .env("SANDBOX", fs::read_to_string(SANDBOX).unwrap())
         .run();
 

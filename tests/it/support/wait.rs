@@ -3,6 +3,8 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::tools;
+
 /// How long a test waits for an event before it fails. The limit is this high because a Sentinel that
 /// got no CPU time for two seconds does nothing for the next 30.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(60);
@@ -41,8 +43,10 @@ pub(crate) fn wait_for<T>(event: &str, poll: impl FnMut() -> Option<T>) -> T {
 pub(crate) fn some_within<T>(limit: Duration, mut poll: impl FnMut() -> Option<T>) -> Option<T> {
     let start = Instant::now();
     loop {
-        if let Some(found) = poll() {
-            return Some(found);
+        let found = poll();
+        tools::expect_no_undeclared_use();
+        if found.is_some() {
+            return found;
         }
 
         let elapsed = start.elapsed();

@@ -82,13 +82,14 @@ fn a_script_whose_name_proc_truncates_can_release_the_lock_of_its_parent() {
 #[ignore = "slow"]
 fn a_process_that_proc_hides_keeps_its_lock() {
     needs!(Root, Namespaces);
+    needs_tools!("python3");
     let host = Host::new(LockFiles);
     open_to_all(&host.locks);
     open_to_all(&host.work);
     // Operation 4 of prctl(2) is PR_SET_DUMPABLE.
     let job = r#"tasklock acquire job --while $$ || exit
-        exec /usr/bin/perl -e 'require "syscall.ph"; syscall(&SYS_prctl, 4, 0) == 0 or die;
-            $| = 1; print "ready\n"; sleep 600'"#;
+        exec python3 -uc 'import ctypes, time
+assert ctypes.CDLL(None).prctl(4, 0, 0, 0, 0) == 0; print("ready"); time.sleep(600)'"#;
     write_script(&host, "job.sh", job);
     let init = "mount -t proc -o hidepid=2 proc /proc &&
         setpriv --reuid=65534 --regid=65530 --clear-groups ./job.sh; exit";

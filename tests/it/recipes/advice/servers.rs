@@ -9,8 +9,9 @@ use redis::Value;
 use super::commands::RedisCommand::{self, Prompt, Shell};
 use crate::recipes::shell::{bash, stub};
 use crate::support::proxy::Proxy;
-use crate::support::redis::{Builder, Server, installed};
+use crate::support::redis::{Builder, Server};
 use crate::support::sentinel::wait_for_copy;
+use crate::support::tools::installed;
 use crate::support::{Cmd, Host, Job, process, wait_until};
 
 /// A master and its replica, with an application's data. tasklock connects through a proxy that follows a

@@ -131,7 +131,7 @@ impl Fleet {
                 "exec 2>&1; exec /bin/sh -c \"$0\"",
                 &adapt(&self.host, command),
             ])
-            .env("PATH", path_with_stubs(&self.host, "/usr/bin:/bin"))
+            .env("PATH", path_with_stubs(&self.host))
             .env("TZ", zone)
             .env("TASKLOCK_CONFIG", self.host.work.file(hostname))
             .start()

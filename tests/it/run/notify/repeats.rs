@@ -14,6 +14,7 @@ use crate::recipes::advice::recommended_user;
 use crate::support::cluster::Cluster;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
+use crate::support::tools::machine_path;
 use crate::support::{Cmd, Host, Job, LockFiles, Redis, RedisCluster, Store, TASKLOCK, wait_until};
 
 /// A hook that records the message only if there is no file `broken`.
@@ -638,6 +639,7 @@ fn a_read_only_container_holds_back_repeats_without_another_lock_directory(
     );
 
     let container = host.command("unshare").arg("--mount").sh(&script);
+    let container = container.env("PATH", machine_path());
     let container = container.env("TASKLOCK_NOTIFY", RECORDING_HOOK);
     let run = container.env("TASKLOCK_NOTIFY_INTERVAL", "12h").run();
 

@@ -3,6 +3,8 @@
 use std::process::Command;
 
 use super::Process;
+use crate::support::rights::IS_LINUX;
+use crate::support::tools;
 
 const COLUMNS: [&str; 5] = ["pid", "ppid", "pgid", "state", "args"];
 
@@ -81,7 +83,13 @@ fn parse(line: &str) -> Option<Process> {
 
 /// Returns the output of ps, without a header and without truncating long lines.
 fn ps(options: &[&str], columns: &[&str]) -> String {
-    let mut command = Command::new("ps");
+    // On macOS, ps is part of the base system.
+    let program = if IS_LINUX {
+        tools::declared("ps")
+    } else {
+        "ps".into()
+    };
+    let mut command = Command::new(program);
     command.arg("-ww").args(options);
     // Each column gets its own option, because BSD's ps takes everything after `=` as the header.
     for column in columns {
