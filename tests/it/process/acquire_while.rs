@@ -8,7 +8,7 @@ use rstest::rstest;
 
 use super::fixtures::{let_job_finish, wait_for_signal_delivery, without_system_call};
 use crate::support::process::{self, alive, freeze, send, thaw};
-use crate::support::rights::needs;
+use crate::support::rights::{IS_PORTABLE, needs};
 use crate::support::{Host, Job, LockFiles, Redis, Running, Store, wait_for_some};
 
 /// The background process that holds the lock for `script`.
@@ -158,6 +158,8 @@ fn a_service_from_the_last_moment_of_a_script_keeps_the_lock_only_for_kill_after
         .expect_code(0);
     let service = host.work.wait_for_pid("pid");
     assert!(alive(service));
+    // Portable mode never uses a pidfd.
+    assert_eq!(host.work.read("refused") == "pidfd", !IS_PORTABLE);
 }
 
 /// When a script exits, the background holder of `acquire --while` has to tell unfinished steps from

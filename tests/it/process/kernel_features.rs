@@ -128,6 +128,7 @@ fn a_kernel_without_getrandom_is_too_old_only_for_a_static_build() {
         .under(without_system_call(&host, "getrandom"))
         .run();
 
+    assert_eq!(host.work.read("refused"), "getrandom");
     // tests/release-checks sets this environment variable to test the static binary.
     let is_static = option_env!("PROGRAM_UNDER_TEST").is_some();
     if is_static {

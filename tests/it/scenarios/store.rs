@@ -24,7 +24,7 @@ impl ScenarioStore {
         if store.is_redis() {
             // With this setting, the server saves its data when it is shut down in an orderly way.
             let server = Server::with().config("save", "3600 1").start();
-            let proxy = Proxy::start(server.address());
+            let proxy = Proxy::start(server.address()).with_optional_faults();
             return ScenarioStore::Redis { proxy, server };
         }
 

@@ -1,5 +1,6 @@
 // faulty CALL FILE SWITCH PROGRAM [ARGUMENT]...: runs a program for which one kind of access to FILE fails with EIO, as on a
-// failing disk or network share. The fault lasts for as long as the file SWITCH exists.
+// failing disk or network share. The fault lasts for as long as the file SWITCH exists, and each
+// failed access adds a line to that file.
 //
 // CALL is "stat" (by path), "fstat" (by descriptor), "readlink", or "read" (only of the start of FILE). With
 // "quota", writes to FILE fail with EDQUOT instead.
@@ -43,7 +44,11 @@ static int is_failing(struct call *call) {
 }
 
 static void answer(struct call *call) {
-    if (access(switch_file, F_OK) != 0 || !is_failing(call)) return let_kernel_answer(call);
+    int record = is_failing(call) ? open(switch_file, O_WRONLY | O_APPEND) : -1;
+    if (record < 0) return let_kernel_answer(call);
+    dprintf(record, "%s\n", failing_call);
+    close(record);
+
     call->reply.error = strcmp(failing_call, "quota") ? -EIO : -EDQUOT;
 }
 

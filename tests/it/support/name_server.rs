@@ -7,6 +7,7 @@ use std::thread;
 use std::time::Duration;
 
 use super::cmd::Cmd;
+use super::faults::{Faults, expect_all_fired};
 use super::process::with_file;
 use super::proxy::Proxy;
 use super::scratch::Scratch;
@@ -26,6 +27,7 @@ struct State {
     delay: Duration,
     is_silent: bool,
     queries: usize,
+    faults: Faults,
 }
 
 impl NameServer {
@@ -38,6 +40,7 @@ impl NameServer {
             delay: Duration::ZERO,
             is_silent: false,
             queries: 0,
+            faults: Faults::default(),
         }));
 
         let thread_socket = Arc::clone(&socket);
@@ -64,11 +67,17 @@ impl NameServer {
     }
 
     pub(crate) fn delay_answers(&self, delay: Duration) {
-        self.state.lock().unwrap().delay = delay;
+        let mut state = self.state.lock().unwrap();
+        state.delay = delay;
+        if !delay.is_zero() {
+            state.faults.prepare("slow DNS");
+        }
     }
 
     pub(crate) fn fall_silent(&self) {
-        self.state.lock().unwrap().is_silent = true;
+        let mut state = self.state.lock().unwrap();
+        state.is_silent = true;
+        state.faults.prepare("silent DNS");
     }
 
     #[track_caller]
@@ -79,6 +88,8 @@ impl NameServer {
 
 impl Drop for NameServer {
     fn drop(&mut self) {
+        expect_all_fired(|| self.state.lock().unwrap().faults.first_unfired());
+
         // An empty datagram tells the thread to exit.
         let _ = self.socket.send_to(&[], self.socket.local_addr().unwrap());
     }
@@ -111,7 +122,11 @@ fn serve(socket: &Arc<UdpSocket>, state: &Weak<Mutex<State>>) {
         let mut state = state.lock().unwrap();
         state.queries += 1;
         if state.is_silent {
+            state.faults.fire("silent DNS");
             continue;
+        }
+        if !state.delay.is_zero() {
+            state.faults.fire("slow DNS");
         }
 
         let response = response_to(&buffer[..length], &state.addresses);

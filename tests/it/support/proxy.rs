@@ -13,6 +13,7 @@ use std::time::Duration;
 use tasklock::sys::Tick;
 
 use self::link::{Shared, State};
+use super::faults::expect_all_fired;
 use super::port::free_port;
 use super::{PATIENCE, resp, wait_for_some, wait_until};
 
@@ -51,6 +52,7 @@ pub(crate) struct Proxy {
     shared: Arc<Shared>,
     address: SocketAddr,
     acceptor: Mutex<Option<(TcpListener, JoinHandle<()>)>>,
+    must_faults_fire: bool,
 }
 
 impl Proxy {
@@ -78,9 +80,21 @@ impl Proxy {
             }),
             address,
             acceptor: Mutex::new(None),
+            must_faults_fire: true,
         };
         proxy.accept();
         proxy
+    }
+
+    /// By default, the test fails if a fault never meets a request. That doesn't suit a test that injects
+    /// faults at random, or that sets a trap for a request that must not be sent.
+    pub(crate) fn with_optional_faults(mut self) -> Proxy {
+        self.must_faults_fire = false;
+        self
+    }
+
+    fn prepare(&self, fault: &str) {
+        self.shared.state().faults.prepare(fault);
     }
 
     pub(crate) fn address(&self) -> SocketAddr {
@@ -97,6 +111,9 @@ impl Proxy {
 
     /// For open connections, too.
     pub(crate) fn set(&self, mode: Mode) {
+        if mode != Mode::Pass {
+            self.prepare(&format!("{mode:?}"));
+        }
         self.shared.state().mode = mode;
         self.shared.changed.notify_all();
     }
@@ -104,6 +121,7 @@ impl Proxy {
     /// Answers each request for `command` with `reply` instead of passing it on, as another kind of
     /// server would. `reply` is in the Redis protocol, without the final line break.
     pub(crate) fn answer(&self, command: &str, reply: &str) {
+        self.prepare(&format!("answer {}", command.to_ascii_uppercase()));
         let answers = &mut self.shared.state().answers;
         answers.insert(command.to_ascii_uppercase(), format!("{reply}\r\n"));
     }
@@ -119,6 +137,7 @@ impl Proxy {
 
     /// Passes nothing on for the open connections, as a firewall does when they were idle.
     pub(crate) fn forget(&self) {
+        self.prepare("forget");
         for link in self.shared.state().links.drain(..) {
             if let Some(link) = link.upgrade() {
                 link.forget();
@@ -158,6 +177,10 @@ impl Proxy {
 
     /// Passes on the next request that contains `fragment` (in any case), and loses the reply.
     pub(crate) fn lose_reply_to(&self, fragment: &str, how: Loss) {
+        self.prepare(&format!(
+            "lose the reply to {}",
+            fragment.to_ascii_lowercase()
+        ));
         self.shared.state().to_lose = Some((fragment.to_ascii_lowercase(), how));
     }
 
@@ -170,11 +193,13 @@ impl Proxy {
     /// Keeps the next request that contains `fragment` (in any case), and everything behind it on its
     /// connection, until [`Proxy::let_go`]. The server gets it even if the client has gone.
     pub(crate) fn hold_request(&self, fragment: &str) {
+        self.prepare(&format!("hold {}", fragment.to_ascii_lowercase()));
         self.shared.state().to_hold = Some((fragment.to_ascii_lowercase(), 1));
     }
 
     /// The same for each such request. One without a reply is soon sent again.
     pub(crate) fn hold_requests(&self, fragment: &str) {
+        self.prepare(&format!("hold {}", fragment.to_ascii_lowercase()));
         self.shared.state().to_hold = Some((fragment.to_ascii_lowercase(), usize::MAX));
     }
 
@@ -237,6 +262,10 @@ impl Proxy {
 
 impl Drop for Proxy {
     fn drop(&mut self) {
+        if self.must_faults_fire {
+            expect_all_fired(|| self.shared.state().faults.first_unfired());
+        }
+
         self.shared.state().is_closing = true;
         self.let_go();
         self.refuse();

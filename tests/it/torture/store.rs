@@ -49,7 +49,7 @@ impl TorturedStore {
             server.address()
         };
 
-        let proxy = Proxy::start(address);
+        let proxy = Proxy::start(address).with_optional_faults();
         TorturedStore::Redis(Box::new(ProxiedRedis { server, proxy, tls }))
     }
 

@@ -1,10 +1,10 @@
 //! A file that cannot be read is neither missing nor empty.
 
 use std::ffi::OsStr;
-use std::fs;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
+use std::thread;
 
 use nix::unistd::geteuid;
 
@@ -17,7 +17,8 @@ use crate::support::{Host, Job, LockFiles, Scratch};
 
 const IO_ERROR: &str = "input/output error";
 
-/// An I/O error in one kind of access to one file. `support/faulty.c` lists the kinds.
+/// An I/O error in one kind of access to one file. `support/faulty.c` lists the kinds. Dropping the
+/// fault stops it, and fails the test unless an access has failed.
 pub(super) struct IoFault {
     /// The command line that runs a program with this fault.
     pub(super) wrapper: Vec<String>,
@@ -38,11 +39,19 @@ impl IoFault {
     }
 
     pub(super) fn start(&self) {
-        self.scratch.write("switch", "");
+        // The wrapper may run as another user.
+        chmod(self.scratch.write("switch", ""), 0o666);
     }
+}
 
-    fn stop(&self) {
-        fs::remove_file(self.scratch.file("switch")).unwrap();
+impl Drop for IoFault {
+    fn drop(&mut self) {
+        let has_fired = !self.scratch.read("switch").is_empty();
+        assert!(
+            has_fired || thread::panicking(),
+            "this fault never fired: {:?}",
+            self.wrapper
+        );
     }
 }
 
@@ -139,7 +148,7 @@ fn a_stop_request_that_cannot_be_read_is_reported_and_read_again() {
         unlock.expect_code(0);
         job.running.wait_for_stderr(IO_ERROR);
 
-        fault.stop();
+        drop(fault);
         job.wait().expect_code(79);
     }
 }

@@ -13,11 +13,13 @@ use sha1_smol::Sha1;
 use tasklock::sys::Tick;
 
 use super::{Loss, Mode};
+use crate::support::faults::Faults;
 use crate::support::{resp, wait_until};
 
 #[derive(Debug, Default)]
 pub(super) struct State {
     pub(super) mode: Mode,
+    pub(super) faults: Faults,
     /// The proxy's own replies, by command name in upper case.
     pub(super) answers: HashMap<String, String>,
     pub(super) is_closing: bool,
@@ -34,12 +36,19 @@ pub(super) struct State {
 }
 
 impl State {
-    fn own_answer(&self, request: &[u8]) -> Option<&String> {
+    /// Records that the current mode has affected a message.
+    fn fire_mode(&mut self) {
+        self.faults.fire(&format!("{:?}", self.mode));
+    }
+
+    fn own_answer(&mut self, request: &[u8]) -> Option<&String> {
         if self.answers.is_empty() {
             return None;
         }
         let command = resp::words(request).first()?.to_ascii_uppercase();
-        self.answers.get(&command)
+        let answer = self.answers.get(&command)?;
+        self.faults.fire(&format!("answer {command}"));
+        Some(answer)
     }
 }
 
@@ -184,7 +193,12 @@ impl Shared {
             state.round_trips += 1;
         }
         self.changed.notify_all();
-        if state.mode == Mode::BlackHole || link.is_forgotten.load(Ordering::Relaxed) {
+        if link.is_forgotten.load(Ordering::Relaxed) {
+            state.faults.fire("forget");
+            return Ok(());
+        }
+        if state.mode == Mode::BlackHole {
+            state.fire_mode();
             return Ok(());
         }
         if let Some(reply) = state.own_answer(request) {
@@ -196,12 +210,16 @@ impl Shared {
             _ => false,
         };
         if is_refused {
+            state.fire_mode();
             link.close();
             return Ok(());
         }
         let loss = state
             .to_lose
             .take_if(|(fragment, _)| text.contains(&*fragment));
+        if let Some((fragment, _)) = &loss {
+            state.faults.fire(&format!("lose the reply to {fragment}"));
+        }
         link.expected()
             .push_back((loss.map(|(_, how)| how), Tick::now()));
         if let Some((fragment, left)) = &mut state.to_hold
@@ -209,6 +227,8 @@ impl Shared {
             && (text.contains(&*fragment) || digest_of(request).as_ref() == Some(fragment))
         {
             *left -= 1;
+            let fault = format!("hold {fragment}");
+            state.faults.fire(&fault);
             state.holding += 1;
             let is_held = |state: &mut State| state.holding > 0;
             let wait = self.changed.wait_while(state, is_held);
@@ -217,6 +237,7 @@ impl Shared {
         let mode = state.mode;
         drop(state);
         if mode == Mode::OldProtocol && text.contains("\r\nhello\r\n") {
+            self.state().fire_mode();
             return (&link.server).write_all(b"*2\r\n$5\r\nHELLO\r\n$1\r\n2\r\n");
         }
         (&link.server).write_all(request)
@@ -226,6 +247,7 @@ impl Shared {
         // Messages of a subscription are no replies.
         let expected = link.expected().pop_front();
         if link.is_forgotten.load(Ordering::Relaxed) {
+            self.state().faults.fire("forget");
             return Ok(());
         }
         let mut state = self.state();
@@ -237,14 +259,17 @@ impl Shared {
             return Ok(());
         }
         if let Mode::Delay(time) = state.mode {
+            state.fire_mode();
             let is_open = |state: &mut State| !state.is_closing;
             let wait = self.changed.wait_timeout_while(state, time, is_open);
             state = wait.unwrap_or_else(PoisonError::into_inner).0;
         }
         if matches!(state.mode, Mode::BlackHole | Mode::SwallowReplies) {
+            state.fire_mode();
             return Ok(());
         }
         if state.mode == Mode::OnlyMessages && reply.windows(9).any(|word| word == b"subscribe") {
+            state.fire_mode();
             link.forget();
         }
         // The reply to a request that the client has repeated may come last.
