@@ -9,7 +9,7 @@ use rstest::rstest;
 use super::fixtures::{calling_script, find_named};
 use crate::support::process::{self, alive, freeze, thaw, wait_for_end};
 use crate::support::rights::needs;
-use crate::support::{Finished, Host, LockFiles, wait_until};
+use crate::support::{Finished, Host, LockFiles};
 
 /// For `Cmd::under`: both streams go to the same place, as under cron.
 const STDERR_TO_STDOUT: [&str; 4] = ["sh", "-c", "exec \"$@\" 2>&1", "sh"];
@@ -281,7 +281,7 @@ fn the_output_is_shown_even_if_tasklock_is_killed(#[case] on_lost: &str, #[case]
     }
     wait_for_end(command);
 
-    wait_until!(killed.stdout_now().ends_with(output));
+    killed.wait_until(|| killed.stdout_now().ends_with(output));
     assert_eq!(
         killed.stdout_now(),
         format!("tasklock: \"job\" failed: tasklock was killed\n{output}")

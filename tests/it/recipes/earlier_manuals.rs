@@ -214,13 +214,13 @@ fn a_command_with_two_locks_knows_its_outer_slot() {
     let mut gate = host.work.gate("gate");
 
     let first = bash(&host, script).start();
-    wait_until!(first.stdout() == "0 unset model\n");
+    first.wait_until(|| first.stdout() == "0 unset model\n");
     let mut second = bash(&host, script).start();
     second.wait_for_stderr("waiting for \"model\"");
 
     gate.open();
     first.wait().expect_code(0);
-    wait_until!(second.stdout() == "1 unset model\n");
+    second.wait_until(|| second.stdout() == "1 unset model\n");
     gate.open();
     second.wait().expect_code(0);
 }

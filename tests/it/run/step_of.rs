@@ -3,7 +3,7 @@
 use rstest::rstest;
 use serde_json::Value;
 
-use crate::support::{Host, Job, LockFiles, Redis, Store, wait_until};
+use crate::support::{Host, Job, LockFiles, Redis, Store};
 
 /// A successful `--step-of ID` run leaves the lock reserved for that pipeline's next step. `release`
 /// needs the ID to cancel the reservation (otherwise 79), and can't record a result for it (64).
@@ -113,7 +113,7 @@ fn a_pause_waits_for_a_reservation(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let step = Job::start(host.tasklock("--name job --step-of 1"));
     let mut pause = host.tasklock("pause job 1h --wait 10m").start();
-    wait_until!(pause.stdout().contains("paused by"));
+    pause.wait_until(|| pause.stdout().contains("paused by"));
 
     step.succeed();
     let impatient = host.tasklock("pause job 1h --wait 600ms").run();

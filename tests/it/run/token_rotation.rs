@@ -68,7 +68,7 @@ fn a_script_keeps_its_lock_across_a_new_token() {
     let script = "tasklock acquire job --while $$ && echo ready && read _ <gate &&
                   tasklock release job; exit";
     let script = with_url_file(host.shell(script)).start();
-    wait_until!(script.stdout() == "ready\n");
+    script.wait_until(|| script.stdout() == "ready\n");
 
     issue_token(&host, "second");
     gate.open();

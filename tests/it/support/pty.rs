@@ -40,7 +40,7 @@ pub(crate) struct Terminal {
     /// How much of the screen [`Terminal::wait_for`] has passed.
     passed: usize,
     leader: Guard,
-    _home: Home,
+    home: Home,
 }
 
 impl Terminal {
@@ -113,7 +113,7 @@ impl Terminal {
             screen,
             passed: 0,
             leader,
-            _home: home,
+            home,
         }
     }
 
@@ -132,14 +132,14 @@ impl Terminal {
     #[track_caller]
     pub(crate) fn wait_for(&mut self, fragment: &str) -> String {
         let from = self.passed;
-        let end = some_within(WATCHDOG, || {
-            let found = self.screen()[from..].find(fragment);
-            found.map(|at| from + at + fragment.len())
-        });
+        self.home.wait_for_output(
+            &format!("{fragment:?} after the first {from} bytes of the screen"),
+            || self.reader.as_ref().is_none_or(JoinHandle::is_finished),
+            || self.screen()[from..].contains(fragment),
+        );
+
         let screen = self.screen();
-        let Some(end) = end else {
-            panic!("no {fragment:?} after the first {from} bytes of the screen:\n{screen}");
-        };
+        let end = from + screen[from..].find(fragment).unwrap() + fragment.len();
         self.passed = end;
         screen[from..end].to_owned()
     }

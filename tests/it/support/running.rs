@@ -8,11 +8,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
+use rstest::rstest;
 use serde_json::Value;
 
 use super::rights::IS_PORTABLE;
 use super::scratch::Scratch;
-use super::{process, some_within, tools, wait_for_some};
+use super::{Cmd, process, some_within, tools, wait_for_some};
 
 /// A run that takes longer counts as hung.
 pub(super) const WATCHDOG: Duration = Duration::from_secs(120);
@@ -54,6 +55,29 @@ impl Home {
 
     pub(super) fn processes(&self) -> Vec<i32> {
         process::with_environment_since(&self.marker_entries(), self.last_pid)
+    }
+
+    /// Waits until `is_met`, and fails as soon as the program `has_exited` without that `output`.
+    #[track_caller]
+    pub(super) fn wait_for_output(
+        &self,
+        output: &str,
+        mut has_exited: impl FnMut() -> bool,
+        is_met: impl Fn() -> bool,
+    ) {
+        let found = some_within(WATCHDOG, || {
+            // Read the output last, because the process may write and exit between the two checks.
+            let has_exited = has_exited();
+            let found = is_met();
+            (found || has_exited).then_some(found)
+        });
+
+        let command = &self.command_line;
+        match found {
+            Some(true) => {}
+            Some(false) => panic!("{command} exited without {output}"),
+            None => panic!("timed out waiting for {output} from {command}"),
+        }
     }
 
     fn marker_entries(&self) -> Vec<String> {
@@ -134,21 +158,23 @@ impl Running {
         self.wait_for_output("stderr", fragment);
     }
 
+    /// Waits for a condition on the program's output, but no longer than the program runs.
+    #[track_caller]
+    pub(crate) fn wait_until(&self, is_met: impl Fn() -> bool) {
+        self.home.wait_for_output(
+            "the expected output",
+            || process::has_ended(self.pid()),
+            is_met,
+        );
+    }
+
     #[track_caller]
     fn wait_for_output(&mut self, stream: &str, fragment: &str) {
-        let found = some_within(WATCHDOG, || {
-            // Read the output last, because the process may write and exit between the two checks.
-            let is_running = self.is_running();
-            let found = self.home.files.read(stream).contains(fragment);
-            (found || !is_running).then_some(found)
-        });
-
-        let command = &self.home.command_line;
-        match found {
-            Some(true) => {}
-            Some(false) => panic!("{command} exited without {fragment:?} on {stream}"),
-            None => panic!("timed out waiting for {fragment:?} on the {stream} of {command}"),
-        }
+        self.home.wait_for_output(
+            &format!("{fragment:?} on {stream}"),
+            || self.child.0.try_wait().unwrap().is_some(),
+            || self.home.files.read(stream).contains(fragment),
+        );
     }
 
     #[track_caller]
@@ -286,6 +312,16 @@ impl Finished {
         self.home.files.read("stdout")
     }
 
+    /// Waits for a condition on the output of the surviving processes, but no longer than they run.
+    #[track_caller]
+    pub(crate) fn wait_until(&self, is_met: impl Fn() -> bool) {
+        self.home.wait_for_output(
+            "the expected output",
+            || self.survivors().is_empty(),
+            is_met,
+        );
+    }
+
     pub(crate) fn survivors(&self) -> Vec<i32> {
         self.home.processes()
     }
@@ -299,4 +335,14 @@ impl fmt::Display for Finished {
         }
         write!(f, "stdout:\n{}stderr:\n{}", self.stdout, self.stderr)
     }
+}
+
+#[rstest]
+#[case::text(|run: Cmd| run.start().wait_for_stdout("never"))]
+#[case::condition(|run: Cmd| run.start().wait_until(|| false))]
+#[case::survivors(|run: Cmd| run.run().wait_until(|| false))]
+#[case::terminal(|run: Cmd| drop(run.on_terminal().wait_for("never")))]
+#[should_panic(expected = "exited without")]
+fn a_wait_for_output_fails_when_the_program_exits(#[case] wait: fn(Cmd)) {
+    wait(Cmd::new("true"));
 }

@@ -280,7 +280,7 @@ fn ten_minutes_without_redis(fleet: &mut Fleet, day: i64) {
     fleet.host.redis().stop();
     let runs = HOSTS.map(|hostname| fleet.cron(hostname, &fleet.backup_entry));
     for run in &runs {
-        wait_until!(run.stdout().contains("trying again"));
+        run.wait_until(|| run.stdout().contains("trying again"));
     }
     fleet.host.redis().start_again();
     fleet.gate.open();
@@ -312,7 +312,7 @@ fn an_outage_at_the_end(fleet: &mut Fleet, day: i64) {
         "tasklock: \"backup\" succeeded, but this could not be recorded: cannot reach \
          redis://127.0.0.1:*: connection refused; another host may run it again\n",
     );
-    wait_until!(second.stdout().contains("trying again"));
+    second.wait_until(|| second.stdout().contains("trying again"));
     fleet.host.redis().start_again();
     wait_until!(log_lines(&fleet.host) > count);
     fleet.gate.open();
@@ -389,12 +389,12 @@ fn two_killed_runs(fleet: &mut Fleet, day: i64) {
         process::send(pid as i32, Signal::SIGKILL);
         let run = run.wait();
         // cron waits until all have closed its pipe.
-        wait_until!(run.stdout_now().contains(killed));
+        run.wait_until(|| run.stdout_now().contains(killed));
         run.stdout_now().replace("Killed\n", "") // from the shell
     };
     let count = log_lines(&fleet.host);
     assert_eq!(kill(first), killed);
-    wait_until!(log_lines(&fleet.host) > count && second.stdout().ends_with('\n'));
+    second.wait_until(|| log_lines(&fleet.host) > count && second.stdout().ends_with('\n'));
     let crashed = "tasklock: the last run of \"backup\" left no result (root@web1, 02:0*): it was killed, or \
                    its host or Redis went down; running the command again\n";
     expect_text(&kill(second), &format!("{crashed}{killed}"));

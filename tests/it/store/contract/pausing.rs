@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::HOUR;
 use crate::support::store::SUCCEEDED;
-use crate::support::{Host, Job, LockFiles, Redis, RedisCluster, Store, wait_until};
+use crate::support::{Host, Job, LockFiles, Redis, RedisCluster, Store};
 
 /// Runs tasklock as if `user` had called it through sudo, expects success, and returns its output.
 #[track_caller]
@@ -320,7 +320,7 @@ fn pause_with_wait_returns_once_all_holders_have_finished(
 
     // The command prints a line for each lock, and then waits. One free lock isn't enough.
     let mut interrupted = host.tasklock("pause --wait 1m * 1h").start();
-    wait_until!(interrupted.stdout().lines().count() == 2);
+    interrupted.wait_until(|| interrupted.stdout().lines().count() == 2);
     holder_a.succeed();
     assert!(interrupted.is_running());
     interrupted.signal(Signal::SIGINT);

@@ -126,7 +126,7 @@ fn of_ten_overlapping_deployments_only_the_newest_finishes(
             .sh(script)
             .start();
         // Any output shows that the run has either started its command or joined the queue.
-        wait_until!(!run.stdout().is_empty() || !run.stderr().is_empty());
+        run.wait_until(|| !run.stdout().is_empty() || !run.stderr().is_empty());
         run
     };
 

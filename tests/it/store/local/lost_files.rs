@@ -427,7 +427,9 @@ fn a_run_that_is_killed_after_losing_its_lock_file_is_reported_by_the_next_run()
         host.tasklock("--name job --on-lost continue"),
     ));
     replace_lock_file(&host);
-    wait_until!(holder.running.stderr().contains("lost \"job\""));
+    holder
+        .running
+        .wait_until(|| holder.running.stderr().contains("lost \"job\""));
     holder.running.signal(SIGKILL);
     holder.finish();
 
@@ -477,7 +479,9 @@ fn a_reader_that_has_lost_its_lock_keeps_no_writer_out() {
     replace_with_empty_directory(&host);
     let writer = Job::start(host.tasklock("--name job"));
     thaw(reader.running.pid());
-    wait_until!(reader.running.stderr().contains("lost \"job\""));
+    reader
+        .running
+        .wait_until(|| reader.running.stderr().contains("lost \"job\""));
 
     writer.succeed();
 

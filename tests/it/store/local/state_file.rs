@@ -178,7 +178,7 @@ fn ctrl_z_never_suspends_a_run_that_has_the_state_file_locked() {
         .tasklock("--name job --slots 400 --wait 1h true")
         .under(shell)
         .start_waiting();
-    wait_until!(waiter.stdout().ends_with('\n'));
+    waiter.wait_until(|| waiter.stdout().ends_with('\n'));
     let pid: i32 = waiter.stdout().trim().parse().unwrap();
 
     for _ in 0..5 {
