@@ -8,7 +8,7 @@ use rstest::rstest;
 use super::fixtures::{AS_NOBODY, install_fake_sudo};
 use crate::support::process::{self, alive, freeze, guard_of, has_ended, send};
 use crate::support::proxy::{Mode, Proxy};
-use crate::support::rights::{IS_LINUX, Right, needs};
+use crate::support::rights::needs;
 use crate::support::{Host, Job, LockFiles, Redis, Store, TASKLOCK, wait_until};
 
 #[rstest]
@@ -17,7 +17,7 @@ fn no_process_of_the_job_outlives_tasklock_however_it_was_started(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    let mut launchers = [
+    let launchers = [
         "WORKER &",
         "sh -c 'WORKER; :' &",
         "(WORKER &)",
@@ -29,17 +29,30 @@ fn no_process_of_the_job_outlives_tasklock_however_it_was_started(
         "sh -c 'exec <&- >&- 2>&- 3>&- 4>&- 5>&- 6>&- 7>&- 8>&- 9>&-; exec WORKER' &",
         "sh -c 'trap \"\" HUP INT QUIT TERM; exec WORKER' &",
         "tasklock --name other -- WORKER &",
-    ]
-    .map(str::to_owned)
-    .to_vec();
-    if IS_LINUX && Right::Root.is_given() && Right::SetuidPrograms.is_given() {
-        let sudo = install_fake_sudo(&host);
-        let as_nobody = AS_NOBODY.join(" ");
-        launchers.push(format!("{as_nobody} WORKER &"));
-        launchers.push(format!("{as_nobody} {sudo} WORKER &"));
-    }
+    ];
 
-    // The job starts one worker in each way, and each worker writes its pid to its own file.
+    expect_no_worker_outlives_tasklock(&host, &launchers);
+}
+
+#[rstest]
+#[ignore = "slow"]
+fn no_process_of_another_user_outlives_tasklock(#[values(LockFiles, Redis)] store: Store) {
+    needs!(LinuxHost, Root, SetuidPrograms);
+    let host = Host::new(store);
+    let sudo = install_fake_sudo(&host);
+    let as_nobody = AS_NOBODY.join(" ");
+
+    expect_no_worker_outlives_tasklock(
+        &host,
+        &[
+            &format!("{as_nobody} WORKER &"),
+            &format!("{as_nobody} {sudo} WORKER &"),
+        ],
+    );
+}
+
+/// The job starts one worker with each launcher, and each worker writes its pid to its own file.
+fn expect_no_worker_outlives_tasklock(host: &Host, launchers: &[&str]) {
     host.work.write("worker", "echo $$ > $1; exec sleep 1000");
     let mut script = String::new();
     for (index, launcher) in launchers.iter().enumerate() {

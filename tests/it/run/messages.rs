@@ -2,7 +2,7 @@
 
 use rstest::rstest;
 
-use crate::support::rights::Right;
+use crate::support::rights::needs;
 use crate::support::{Cmd, Host, Job, LockFiles, NO_SERVER, OwnLock, process};
 
 /// Without a URL, tasklock falls back to lock files, which don't exclude other hosts.
@@ -22,19 +22,24 @@ fn a_run_without_a_url_warns_even_with_quiet() {
         assert_eq!(finished.stderr.lines().count(), 1);
     }
 
-    if Right::Namespaces.is_given() && Right::HiddenProcesses.is_given() {
-        // An ordinary user is root in this container, so give the container its own /run/lock.
-        // Otherwise that user would own /run/lock/tasklock-0 on the host, which breaks root's locks.
-        let hide_locks = "[ ! -d /run/lock ] || mount -t tmpfs tmpfs /run/lock && exec \"$@\"";
-        let mut container = process::pid_one();
-        container.extend(["sh", "-c", hide_locks, "sh"].map(str::to_owned));
-
-        let in_container = without_url().arg("true").under(container).run();
-        in_container.expect_in_stderr("only your own jobs in this container (set url in ");
-    }
-
     let explicitly_local = without_url().url("local:").arg("true").run();
     explicitly_local.expect_code(0).expect_silent();
+}
+
+#[test]
+fn the_warning_about_a_missing_url_mentions_the_container() {
+    needs!(Namespaces, HiddenProcesses);
+    let lock = OwnLock::new("container");
+    // An ordinary user is root in this container, so give the container its own /run/lock.
+    // Otherwise that user would own /run/lock/tasklock-0 on the host, which breaks root's locks.
+    let hide_locks = "[ ! -d /run/lock ] || mount -t tmpfs tmpfs /run/lock && exec \"$@\"";
+    let mut container = process::pid_one();
+    container.extend(["sh", "-c", hide_locks, "sh"].map(str::to_owned));
+
+    let run = Cmd::tasklock().args(["--name", &lock.0, "true"]);
+    run.under(container)
+        .run()
+        .expect_in_stderr("only your own jobs in this container (set url in ");
 }
 
 #[test]

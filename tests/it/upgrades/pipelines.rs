@@ -200,7 +200,7 @@ fn an_earlier_version_cannot_take_a_reserved_lock_file_until_the_last_step() {
         .expect_code(75);
     if !earlier_release_keeps_unknown_fields(LockFiles) {
         // That run has erased the pipeline's ID, so the next step would be skipped too.
-        return;
+        return leave_out("an earlier release that keeps unknown fields");
     }
 
     // Before 0.7, the reservation looks like a minimum hold, which only `unlock --force` ends.

@@ -5,11 +5,12 @@ use std::path::Path;
 use std::thread::sleep;
 use std::time::Duration;
 
-use nix::sys::signal::Signal;
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::{Pid, geteuid};
 use rstest::rstest;
 
 use super::{ACQUIRE_JOB_AND_SLEEP, bash, helper_pid, start_until_ready};
-use crate::support::rights::{needs, needs_tools};
+use crate::support::rights::{leave_out, needs, needs_tools};
 use crate::support::{Host, LockFiles, Redis, Store, process, wait_until};
 
 /// `acquire --while $$` leaves a helper process, `lock-holder`, that holds the lock for the script.
@@ -297,18 +298,29 @@ fn an_invalid_use_of_while_is_refused_in_one_line() {
             .expect_error(64, message);
     }
 
-    // tasklock has to be able to stop the process, and only root may signal PID 1.
-    if !nix::unistd::Uid::effective().is_root() {
-        host.tasklock("acquire job --while 1")
-            .run()
-            .expect_error(64, "that process belongs to another user");
-    }
-
     // After `exec`, `$$` is tasklock itself, so no script is left to hold the lock for.
     host.shell("exec tasklock acquire job --while $$")
         .run()
         .expect_code(64)
         .expect_in_stderr("remove exec");
+    host.expect_free("job");
+}
+
+/// tasklock has to be able to stop the process.
+#[test]
+fn the_process_of_another_user_is_refused() {
+    let host = Host::new(Redis);
+    let mut acquire = host.tasklock("acquire job --while 1");
+    if geteuid().is_root() {
+        needs!(Root); // Root may signal every process, and so has to become another user.
+        acquire = acquire.under("setpriv --reuid=65534 --regid=65530 --clear-groups".split(' '));
+    } else if kill(Pid::from_raw(1), None).is_ok() {
+        return leave_out("a PID 1 of another user");
+    }
+
+    acquire
+        .run()
+        .expect_error(64, "that process belongs to another user");
     host.expect_free("job");
 }
 
