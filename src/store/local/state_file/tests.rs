@@ -1,5 +1,3 @@
-use std::{env, process};
-
 use super::*;
 use crate::model::{Fence, Slot};
 
@@ -46,7 +44,8 @@ fn interrupted_writes(before: &[u8], after: &[u8]) -> Vec<Vec<u8>> {
 
 #[test]
 fn a_write_that_is_cut_off_anywhere_leaves_the_last_state() {
-    let path = env::temp_dir().join(format!("tasklock-state-{}", process::id()));
+    let directory = tempfile::tempdir().unwrap();
+    let path = directory.path().join("job.tasklock");
     let copy = path.with_extension("copy");
     let mut compactions = 0;
     let mut old_content = Vec::new();
@@ -77,9 +76,6 @@ fn a_write_that_is_cut_off_anywhere_leaves_the_last_state() {
     let runs = open_now(&path).history(0).unwrap();
     let fences: Vec<u64> = runs.iter().map(|run| run.fence.0).collect();
     assert_eq!(fences, Vec::from_iter(501..=600));
-
-    fs::remove_file(path).unwrap();
-    fs::remove_file(copy).unwrap();
 }
 
 #[test]
