@@ -1,7 +1,7 @@
 //! Compatibility with earlier releases, which share locks with this version until every host is upgraded.
 //!
-//! The ignored tests run an earlier release beside this version. `tests/release-checks 0.9.0` builds that
-//! release, and runs them.
+//! Most modules run an earlier release beside this version, so `tests/run` skips them by name.
+//! `tests/release-checks 0.9.0` builds that release, and runs them.
 
 mod exclusion;
 mod history;
@@ -9,6 +9,7 @@ mod interface;
 mod pause_and_replace;
 mod pipelines;
 mod schedules;
+mod sequence_backup;
 mod sequences;
 mod stored_records;
 pub(crate) mod versions;

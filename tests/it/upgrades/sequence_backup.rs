@@ -1,0 +1,90 @@
+//! Lock files keep a backup of the numbers of `--sequence`, because version 0.1 drops them from the state file.
+
+use std::fs;
+
+use serde_json::Value;
+
+use crate::support::{Host, LockFiles, Scratch};
+
+/// The only fields that version 0.1 writes to a state file.
+const FIELDS_OF_0_1: [&str; 7] = [
+    "name",
+    "slots",
+    "limit",
+    "once",
+    "last_success",
+    "skips",
+    "ended",
+];
+
+/// Compacts the state file of the lock `job` as version 0.1 would.
+fn rewrite_like_0_1(locks: &Scratch) {
+    let content = locks.read("job.tasklock");
+    let mut state: Value = serde_json::from_str(content.lines().last().unwrap()).unwrap();
+
+    let fields = state.as_object_mut().unwrap();
+    fields.retain(|name, _| FIELDS_OF_0_1.contains(&name.as_str()));
+    locks.write("job.tasklock", format!("{state}\n"));
+}
+
+/// `--sequence` records the highest build number, and refuses a lower one with exit code 79.
+/// Version 0.1 drops that number when it rewrites the state file.
+#[test]
+#[ignore = "slow"]
+fn the_numbers_survive_a_state_file_that_was_rewritten_without_them() {
+    let host = Host::new(LockFiles);
+    let deploy = |build: u32| {
+        host.tasklock(&format!("--name job --sequence shop:{build} true"))
+            .run()
+    };
+
+    // The numbers have a backup file. It takes several builds until that file is compacted.
+    for build in 8..14 {
+        deploy(build).expect_code(0);
+        rewrite_like_0_1(&host.locks);
+
+        let status = host
+            .tasklock("status --json job")
+            .run()
+            .expect_silent()
+            .json();
+        assert_eq!(status["sequences"][0]["number"], build);
+        deploy(build - 1).expect_code(79);
+    }
+    assert!(host.locks.read("job.tasklock-sequences").lines().count() <= 3);
+}
+
+/// `--sequence` records the highest build number, and refuses a lower one with exit code 79.
+/// `job.tasklock-sequences` is a backup of that number.
+#[test]
+fn the_numbers_survive_a_deleted_state_file_until_the_lock_is_forgotten() {
+    let host = Host::new(LockFiles);
+    host.tasklock("--name job --sequence shop:5 true")
+        .run()
+        .expect_code(0);
+
+    fs::remove_file(host.locks.file("job.tasklock")).unwrap();
+    assert_eq!(
+        host.tasklock("list --json").run().expect_silent().json()["sequences"][0]["number"],
+        5
+    );
+    host.tasklock("--name job --sequence shop:4 true")
+        .run()
+        .expect_code(79);
+
+    host.tasklock("forget job").run().expect_code(0);
+    assert!(!host.locks.file("job.tasklock-sequences").exists());
+    host.tasklock("--name job --sequence shop:4 true")
+        .run()
+        .expect_code(0);
+}
+
+/// The file backs up the build numbers of `--sequence`, which this run doesn't use.
+#[test]
+fn a_lock_without_numbers_has_no_backup_file_for_them() {
+    let host = Host::new(LockFiles);
+
+    host.tasklock("--name job -- true").run().expect_code(0);
+
+    assert!(!host.locks.file("job.tasklock-sequences").exists());
+}
