@@ -1,5 +1,8 @@
 //! Ctrl-Z and `fg`. A suspended tasklock can't renew its lease, so its whole job has to be suspended too.
 
+use std::thread;
+use std::time::Duration;
+
 use nix::sys::signal::Signal::{SIGCONT, SIGKILL, SIGTSTP};
 use rstest::rstest;
 
@@ -12,7 +15,7 @@ use crate::support::process::{
 };
 use crate::support::pty::{CTRL_C, CTRL_Z, Terminal};
 use crate::support::rights::needs;
-use crate::support::{Host, Job, LockFiles, wait_until};
+use crate::support::{Host, Job, LockFiles, Redis, wait_until};
 
 #[test]
 fn a_job_can_be_suspended_and_resumed_and_then_reads_from_the_terminal() {
@@ -357,4 +360,24 @@ fn a_daemon_is_resumed_even_if_the_run_is_over_by_then() {
 
     wait_until!(!stopped(daemon));
     assert!(alive(daemon));
+}
+
+/// tasklock polls for processes that stop late only if it has interrupted their SIGTSTP handlers.
+#[test]
+#[ignore = "slow"]
+fn a_run_at_a_terminal_sleeps_between_renewals() {
+    needs!(LinuxHost, Subreaper, SuspendTimer);
+    let host = Host::new(Redis);
+    let mut terminal = Terminal::bash_on(&host);
+    terminal.type_line("tasklock --name job -- sh -c 'echo $$ > pid; read line'");
+    let tasklock = tasklock_supervising(host.work.wait_for_pid("pid"));
+
+    let sleeps_for_a_second = || {
+        let wakes = process::count_context_switches(tasklock);
+        thread::sleep(Duration::from_secs(1));
+        process::count_context_switches(tasklock) == wakes
+    };
+
+    assert!((0..15).any(|_| sleeps_for_a_second()));
+    assert!(alive(tasklock));
 }

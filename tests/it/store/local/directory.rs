@@ -204,3 +204,31 @@ fn the_output_of_a_lock_that_is_named_like_a_directory_is_saved() {
         logs.expect_code(0).expect_in_stdout("broken");
     }
 }
+
+/// The check for late jobs keeps a marker in a state file, and reports a data loss if that marker is gone.
+#[test]
+fn the_cleanup_does_not_look_like_a_data_loss() {
+    let host = Host::new(LockFiles);
+    let messages_after_check = || {
+        let check = host.tasklock("status --late --alert");
+        check
+            .env("TASKLOCK_NOTIFY", host.own_hook("cat >>messages"))
+            .run();
+        host.work.read("messages")
+    };
+    expect_run_succeeds(&host, "unused");
+    host.tasklock("--name job --schedule 1h true")
+        .run()
+        .expect_code(0);
+    messages_after_check();
+
+    for file in host.locks.path().read_dir().unwrap() {
+        set_age_in_days(&file.unwrap().path(), 101);
+    }
+    expect_run_succeeds(&host, "cleaner");
+
+    assert!(!host.locks.file("unused.tasklock").exists());
+    assert!(!messages_after_check().contains("has lost its data"));
+    host.lose_data();
+    assert!(messages_after_check().contains("has lost its data"));
+}

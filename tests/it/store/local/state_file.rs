@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use nix::sys::signal::Signal;
 
 use super::{expect_run_succeeds, is_locked};
-use crate::support::process::{freeze, send, stopped, thaw};
+use crate::support::process::{count_context_switches, freeze, send, stopped, thaw};
 use crate::support::rights::needs;
 use crate::support::store::SUCCEEDED;
 use crate::support::{Host, Job, LockFiles, wait_until};
@@ -74,21 +74,6 @@ fn a_huge_sparse_state_file_is_listed_within_a_gigabyte_of_memory() {
         let list = host.tasklock("list").under(["prlimit", "--as=1000000000"]);
         list.run().expect_code(0);
     }
-}
-
-/// Counts how often the threads of a process have gone to sleep. Threads that have exited don't count.
-fn count_context_switches(pid: i32) -> u32 {
-    let count_of = |thread: fs::DirEntry| -> Option<u32> {
-        let status = fs::read_to_string(thread.path().join("status")).ok()?;
-        let count = status
-            .lines()
-            .find_map(|line| line.strip_prefix("voluntary_ctxt_switches:"))?;
-        count.trim().parse().ok()
-    };
-    let Ok(threads) = fs::read_dir(format!("/proc/{pid}/task")) else {
-        return 0;
-    };
-    threads.flatten().filter_map(count_of).sum()
 }
 
 /// If runs polled a locked state file rapidly, hundreds of runs that start together would keep each

@@ -309,3 +309,23 @@ fn a_step_that_lacks_a_replica_leaves_the_reservation_alone() {
     replica.thaw();
     replicated_step().run().expect_code(0);
 }
+
+/// On the same connection, the late reply would be taken for the reply to the next request.
+#[test]
+#[ignore = "slow"]
+fn a_connection_is_not_used_again_after_wait_has_timed_out() {
+    let (master, _replica) = master_and_replica();
+    let proxy = Proxy::start(master.address());
+    let mut run = client_requiring_replicas(&proxy.url(), 1);
+    run.acquire();
+    run.renew();
+
+    proxy.hold_requests("\r\nWAIT\r\n");
+    run.store.refresh(&run.claim, SHORT_TIMEOUT).unwrap_err();
+    proxy.wait_for_hold();
+    proxy.let_go();
+    let connections = proxy.connections();
+
+    run.renew();
+    assert!(proxy.connections() > connections);
+}
