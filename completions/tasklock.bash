@@ -18,13 +18,17 @@ _tasklock()
     fi
     ((COMP_CWORD == 1)) || subcommands=''
 
-    # Look for COMMAND. The shell splits words at ":" and "=", as in --url=redis://host.
+    # Look for COMMAND. The shell splits words at ":" and "=", as in --url=redis://host, so the value
+    # of an option continues up to the next space.
+    local rest=${COMP_LINE#*"${COMP_WORDS[0]}"}
+    ((first == 1)) || rest=${rest#*"${COMP_WORDS[1]}"}
     for ((i = first; i < COMP_CWORD; i++)); do
         word=${COMP_WORDS[i]}
-        if [[ $word == : || ${COMP_WORDS[i - 1]} == : || $word == = ]]; then
+        rest=${rest#*"$word"}
+        if [[ $option ]]; then
+            [[ $rest == [^[:space:]]* ]] || option=''
+        elif [[ $word == : || ${COMP_WORDS[i - 1]} == : || $word == = ]]; then
             continue
-        elif [[ $option ]]; then
-            option=''
         elif [[ $word == -- ]]; then
             ((i++))
             break
@@ -69,6 +73,7 @@ _tasklock()
 }
 
 # Offers the candidates that start with $cur. Pass -f for files, or -W and a list of words.
+# compgen expands those words, so they must never come from the store.
 _tasklock_offer()
 {
     local words
@@ -90,9 +95,78 @@ _tasklock_help()
     '
 }
 
+# Prints the lock names, which anyone who can write to the store may have chosen. A name is left out
+# if it has an invisible character, or if it starts with a dash and could pass for an option.
+_tasklock_names()
+{
+    command tasklock list --json 2>/dev/null |
+        LC_ALL=C sed -nE 's/.*,"name":"(([^"\\]|\\["\\])*)".*/\1/p' | LC_ALL=C sed -E '/^-/d; s/\\(.)/\1/g'
+}
+
+# Offers the lock names that start with the word at the cursor. Readline inserts a candidate exactly
+# as it is, so each one is quoted here.
 _tasklock_locks()
 {
-    _tasklock_offer -W "$(command tasklock list 2>/dev/null | sed '1d;s/ .*//')"
+    local typed='' kept='' quote='' option_prefix='' name endings=()
+    _tasklock_read_word || return
+    [[ $typed != --*=* ]] || option_prefix=${typed%%=*}=
+
+    while IFS= read -r name; do
+        [[ $name && $option_prefix$name == "$typed"* ]] || continue
+        name=$option_prefix$name
+        endings+=("${name#"$kept"}")
+    done <<<"$(_tasklock_names)"
+    ((${#endings[@]})) || return
+
+    # Readline merges a candidate's opening quote with the one that the user has typed. Inside double
+    # quotes, "!" can't be escaped without leaving the backslash in the name.
+    local quoting
+    case $quote in
+        \') quoting="s/'/'\\\\''/g; s/.*/'&'/" ;;
+        \") quoting='s/["$`\\]/\\&/g; s/!/"\\!"/g; s/.*/"&"/' ;;
+        *) quoting='s/[][ !"#$&'\''()*;<>?\\^`{|}~]/\\&/g' ;;
+    esac
+    mapfile -t COMPREPLY <<<"$(printf '%s\n' "${endings[@]}" | LC_ALL=C sed "$quoting")"
+}
+
+# Reads the word in front of the cursor without evaluating it, and sets these variables of the caller:
+#
+#   typed  the word without its quotes and backslashes
+#   quote  the quote that is still open, if any
+#   kept   the start of $typed that readline won't replace, which ends at the open quote, or else at
+#          the last character from COMP_WORDBREAKS, such as a colon
+#
+# Fails if the word has an expansion, because then its value is unknown.
+_tasklock_read_word()
+{
+    local text=${COMP_LINE:0:COMP_POINT} index char before_quote='' has_expansion=''
+    for ((index = 0; index < ${#text}; index++)); do
+        char=${text:index:1}
+        if [[ $char == "$quote" ]]; then
+            quote=''
+        elif [[ $quote == \' ]]; then
+            typed+=$char
+        elif [[ $char == \\ ]]; then
+            ((++index))
+            char=${text:index:1}
+            [[ ! $quote || $char != [^\"\$\`\\] ]] || typed+=\\
+            typed+=$char
+        elif [[ $char == [\$\`] ]]; then
+            has_expansion=1
+        elif [[ $quote ]]; then
+            typed+=$char
+        elif [[ $char == [\'\"] ]]; then
+            quote=$char before_quote=$typed
+        elif [[ $char == [$' \t\n'] ]]; then
+            typed='' kept='' has_expansion=''
+        else
+            # Readline replaces an "@" together with the text after it.
+            [[ $COMP_WORDBREAKS != *"$char"* ]] || kept=$typed${char#@}
+            typed+=$char
+        fi
+    done
+    [[ ! $quote ]] || kept=$before_quote
+    [[ ! $has_expansion ]]
 }
 
 complete -F _tasklock tasklock

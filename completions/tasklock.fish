@@ -80,8 +80,12 @@ function __tasklock
     end
 end
 
+# Prints the lock names, which anyone who can write to the store may have chosen. A name is left out
+# if it has an invisible character, or if it starts with a dash and could pass for an option.
 function __tasklock_locks
-    command tasklock list 2>/dev/null | string replace -r '  .*' '' | tail -n +2
+    command tasklock list --json 2>/dev/null |
+        string replace -rf '^.*,"name":"((?!-)(?:[^"\x5c]|\x5c["\x5c])*)".*' '$1' |
+        string replace -ra '\x5c(.)' '$1'
 end
 
 complete -c tasklock -f -a '(__tasklock)'
