@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use socket2::SockRef;
 
 use crate::sys::{descriptor, poll};
 
@@ -65,6 +66,11 @@ impl<Out: Serialize, In: DeserializeOwned> Channel<Out, In> {
             return Ok(None);
         }
         self.receive().map(Some)
+    }
+
+    /// Lets about `bytes` of messages wait for the other process before [`Channel::send`] blocks.
+    pub fn set_capacity(&self, bytes: usize) -> io::Result<()> {
+        SockRef::from(&self.socket).set_send_buffer_size(bytes)
     }
 
     /// Makes the other process see EOF, as if this one had exited.

@@ -18,6 +18,10 @@ use crate::sys::{Signal, SignalInbox, Tick, fork, process_control};
 /// How long the messenger may take for one message, in addition to the hook's time limit.
 const OVERHEAD: Duration = Duration::from_secs(5);
 
+/// Sending must not block while a hook runs, but a message with the job's output is larger than the
+/// default buffer on macOS.
+const CHANNEL_CAPACITY: usize = 200_000;
+
 type HookResult<Answer> = Result<Answer, HookFailure>;
 
 /// What tasklock learns of a [`HookError`] in the messenger.
@@ -69,8 +73,11 @@ where
                 let _ = channel.send(&result);
             }
         });
+        let helper = helper.ok()?;
+        let _ = helper.channel().set_capacity(CHANNEL_CAPACITY);
+
         Some(Messenger {
-            helper: helper.ok()?,
+            helper,
             time_per_message: longest_wait + hook::TIME_LIMIT + OVERHEAD,
             sent: 0,
         })

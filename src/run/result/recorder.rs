@@ -4,6 +4,7 @@
 //! own, and an error is only logged, at the level that `--verbose` shows.
 
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use tracing::info;
@@ -26,9 +27,28 @@ const FINISH_TIME: Duration = Duration::from_secs(2);
 /// Records the output of one run, from the grant onwards.
 pub struct Recorder {
     destination: Destination,
-    /// Only the holder of slot 0 uploads while it runs, because a lock has only one live record.
-    uploads: bool,
     uploader: Option<Uploader>,
+    latest: LatestOutput,
+}
+
+/// The output that the recorder's thread has read last. A notification quotes this copy, because someone
+/// else may have replaced the one in the store.
+#[derive(Clone, Default)]
+pub struct LatestOutput(Arc<Mutex<Excerpt>>);
+
+impl LatestOutput {
+    pub fn get(&self) -> Excerpt {
+        self.0
+            .lock()
+            .map(|latest| latest.clone())
+            .unwrap_or_default()
+    }
+
+    fn set(&self, excerpt: Excerpt) {
+        if let Ok(mut latest) = self.0.lock() {
+            *latest = excerpt;
+        }
+    }
 }
 
 /// The main thread's handle to the thread that uploads.
@@ -52,22 +72,24 @@ impl Recorder {
                     ..SavedOutput::default()
                 },
                 granted_at: Tick::now(),
+                has_live_record: grant.slot == 0,
             },
-            uploads: grant.slot == 0,
             uploader: None,
+            latest: LatestOutput::default(),
         }
+    }
+
+    pub fn latest_output(&self) -> LatestOutput {
+        self.latest.clone()
     }
 
     /// Starts the uploads. This starts a thread, so the run must have forked its helpers.
     pub fn start(&mut self, source: TailSource) {
-        if !self.uploads {
-            return;
-        }
-
         let (requests, requested) = mpsc::channel();
         let (active, activity) = mpsc::channel();
         let destination = self.destination.clone();
-        let upload = move || destination.upload_regularly(&source, &requested, active);
+        let latest = self.latest_output();
+        let upload = move || destination.upload_regularly(&source, &latest, &requested, active);
 
         match sys::thread::spawn("recorder", upload) {
             Ok(_) => self.uploader = Some(Uploader { requests, activity }),
@@ -75,7 +97,7 @@ impl Recorder {
         }
     }
 
-    /// Uploads any new output without waiting for the next interval. This doesn't block.
+    /// Reads and uploads any new output without waiting for the next interval. This doesn't block.
     pub fn upload_now(&self) {
         if let Some(uploader) = &self.uploader {
             let _ = uploader.requests.send(());
@@ -138,18 +160,32 @@ struct Destination {
     name: LockName,
     empty_record: SavedOutput,
     granted_at: Tick,
+    /// Only the holder of slot 0 uploads while it runs, because a lock has only one live record.
+    has_live_record: bool,
 }
 
 impl Destination {
-    fn upload_regularly(&self, source: &TailSource, requests: &Receiver<()>, active: Sender<()>) {
-        let mut uploaded_bytes = 0;
+    fn upload_regularly(
+        &self,
+        source: &TailSource,
+        latest: &LatestOutput,
+        requests: &Receiver<()>,
+        active: Sender<()>,
+    ) {
+        let mut known_bytes = 0;
         let mut has_announced = false;
 
         while requests.recv_timeout(UPLOAD_INTERVAL) != Err(RecvTimeoutError::Disconnected) {
-            let Some(tail) = source.read_if_longer_than(uploaded_bytes) else {
+            let Some(tail) = source.read_if_longer_than(known_bytes) else {
                 continue;
             };
             let total_bytes = tail.total_bytes;
+            latest.set(tail.excerpt.clone());
+            if !self.has_live_record {
+                known_bytes = total_bytes;
+                continue;
+            }
+
             if !has_announced {
                 has_announced = true;
                 let _ = active.send(());
@@ -157,7 +193,7 @@ impl Destination {
 
             let record = self.record(tail, None, Tick::now().since(self.granted_at));
             if self.send(&OutputChange::Upload { record }, UPLOAD_TIMEOUT) {
-                uploaded_bytes = total_bytes;
+                known_bytes = total_bytes;
             }
         }
     }

@@ -75,6 +75,9 @@ impl<'a> Reporter<'a> {
             && self.args.options.output.record_output
         {
             let recorder = Recorder::new(&self.settings.location, &self.plan.claim, grant);
+            if let Some(notifier) = &mut self.notifier {
+                notifier.quote_output_from(recorder.latest_output());
+            }
             session.record_output(recorder);
         }
         self.notifier.as_mut()?.before_command(grant)

@@ -228,7 +228,7 @@ impl Session {
                 {
                     self.last_line = why_not_started(failure).map(str::to_owned);
                 }
-                // If the leftovers keep the lock, the notification quotes the uploaded output.
+                // If the leftovers keep the lock, the notification quotes what the recorder has read.
                 if let Event::Job(JobEvent::Exited { leftover, .. }) = &event
                     && leftover.is_some()
                     && let Some(recorder) = &self.recorder

@@ -8,7 +8,6 @@ use crate::model::{
 };
 use crate::notify::{Notification, STORE_TIMEOUT_MAX};
 use crate::run::result::FinishedRun;
-use crate::text::Excerpt;
 
 /// Fetches the lock's status if a notification needs the number of consecutive failures and we
 /// don't have it yet. That number normally comes in the reply to the release, so it may be missing
@@ -63,26 +62,8 @@ pub(super) fn complete_early_message(
     } else {
         // The history won't have this run's failure until the lock is released.
         notification.failures = Some(status.failures_in_a_row.saturating_add(1));
-        notification.output = read_live_output(claim, &status, settings).unwrap_or_default();
         notification.add_symptom(status.last_success);
     }
-}
-
-/// The output that the run of `claim` has uploaded so far.
-fn read_live_output(claim: &Claim, status: &Status, settings: &Settings) -> Option<Excerpt> {
-    let fence = status.slot_of(&claim.token)?.fence;
-
-    let mut store = settings.location.open(|_| {});
-    let timeout = settings.store_timeout.min(STORE_TIMEOUT_MAX);
-    let live = store
-        .admin()
-        .saved_output(&claim.name, timeout)
-        .ok()?
-        .live?;
-    (live.fence == fence).then_some(Excerpt {
-        text: live.text,
-        is_cut: live.is_cut,
-    })
 }
 
 fn read_status(claim: &Claim, settings: &Settings) -> Option<Status> {

@@ -26,6 +26,7 @@ use std::slice;
 
 use jiff::Timestamp;
 
+use super::recorder::LatestOutput;
 use super::{FinishedRun, report};
 use crate::cli::RunArgs;
 use crate::config::Settings;
@@ -58,6 +59,7 @@ pub(crate) struct Notifier<'a> {
     /// When the last reported outage began.
     outage_since: Option<Tick>,
     nested: Option<NestedRuns>,
+    output: LatestOutput,
 }
 
 impl<'a> Notifier<'a> {
@@ -105,7 +107,13 @@ impl<'a> Notifier<'a> {
             early_incidents: Vec::new(),
             outage_since: None,
             nested: NestedRuns::listen(),
+            output: LatestOutput::default(),
         })
+    }
+
+    /// Sets where an early message gets the job's output.
+    pub(crate) fn quote_output_from(&mut self, output: LatestOutput) {
+        self.output = output;
     }
 
     /// Reports what can't wait for the end of the run. Call this for each notice.
@@ -179,7 +187,8 @@ impl<'a> Notifier<'a> {
             report,
             &self.settings.location,
         );
-        if let (Some(messenger), Some(notification)) = (&mut self.messenger, notification) {
+        if let (Some(messenger), Some(mut notification)) = (&mut self.messenger, notification) {
+            notification.output = self.output.get();
             messenger.send(&notification);
         }
         self.early_incidents.push(incident);
