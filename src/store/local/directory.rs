@@ -15,12 +15,17 @@ use crate::sys::user;
 /// deletes a regular user's files there on logout.
 const SYSTEM_USERS: Range<u32> = 0..1000;
 
+const ROOT: u32 = 0;
+
 const WRITABLE_BY_GROUP_OR_OTHERS: u32 = 0o022;
 const WRITABLE_AND_SEARCHABLE_BY_OTHERS: u32 = 0o003;
 
 /// Returns the current user's default lock directory, and creates it if necessary.
 pub fn create_default() -> Result<PathBuf> {
-    create_private(choose(user::id())?)
+    let uid = user::id();
+
+    // Another user may take the chosen path before we create it, which changes root's choice.
+    create_private(choose(uid)?).or_else(|_| create_private(choose(uid)?))
 }
 
 /// Returns another directory for the record of this host's alerts if the default lock directory is on a
@@ -80,6 +85,12 @@ fn choose(uid: u32) -> Result<PathBuf> {
         return Ok(in_run);
     }
 
+    // Any user can take root's path in /run/lock, but only root can create the one in /run. Other users
+    // have no such place to turn to.
+    if uid == ROOT && is_taken_from_root(&Path::new("/run/lock").join(&name)) {
+        return Ok(in_run);
+    }
+
     let mut parents = vec![Path::new("/run/lock"), Path::new("/run")];
     if SYSTEM_USERS.contains(&uid) {
         parents.push(Path::new("/dev/shm"));
@@ -104,6 +115,13 @@ fn examine_candidate(path: &Path) -> Result<Option<Metadata>> {
         }
         Err(error) => Err(Error::io(Action::Examine, path, error)),
     }
+}
+
+/// Whether something other than a directory of root's is at `path`. A directory of root's may hold locks,
+/// so root never abandons it, whatever its permissions are.
+fn is_taken_from_root(path: &Path) -> bool {
+    path.symlink_metadata()
+        .is_ok_and(|metadata| !metadata.is_dir() || metadata.uid() != ROOT)
 }
 
 fn may_create_in(directory: &Metadata, uid: u32) -> bool {
