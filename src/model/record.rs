@@ -4,11 +4,20 @@
 //! to remain usable in both cases. `docs/formats.md` specifies the rules.
 
 use serde::{Deserialize, Deserializer};
+use serde_json::Value;
 use serde_json::value::RawValue;
+
+use crate::model::limits::NEVER_MS;
 
 /// The newest version of the stored format that this build can read. A lock whose `minimum_reader`
 /// is higher requires a later version of tasklock. The Lua scripts have a copy of this number.
 pub const READER: u64 = 1;
+
+/// A longer string counts as missing. The limit is that for a whole record in `lib/records.lua`.
+const TEXT_MAX_BYTES: usize = 4_000_000;
+
+/// The largest number in a valid record, which is a fencing token with 16 digits.
+pub(crate) const NUMBER_MAX: u64 = 9_999_999_999_999_999;
 
 /// Defines a struct that is stored as a JSON object.
 ///
@@ -34,7 +43,8 @@ macro_rules! record {
 }
 pub(crate) use record;
 
-/// Deserializes a field, and falls back to the default if the value has the wrong type.
+/// Deserializes a field, and falls back to the default if the value has the wrong type or is too long. An
+/// absurd number is capped as in the Lua scripts, so that adding up stored times can't overflow.
 ///
 /// This borrows the field's raw JSON, so it needs `serde_json::from_str` or `from_slice`. It doesn't
 /// work with `from_reader` or `from_value`.
@@ -43,8 +53,17 @@ where
     T: Default + Deserialize<'de>,
     D: Deserializer<'de>,
 {
-    let json = <&RawValue>::deserialize(deserializer)?;
-    Ok(serde_json::from_str(json.get()).unwrap_or_default())
+    let json = <&RawValue>::deserialize(deserializer)?.get();
+    if json.starts_with('"') && json.len() > TEXT_MAX_BYTES {
+        return Ok(T::default());
+    }
+
+    let value = if json.parse().is_ok_and(|number: u64| number > NUMBER_MAX) {
+        T::deserialize(Value::from(NEVER_MS))
+    } else {
+        serde_json::from_str(json)
+    };
+    Ok(value.unwrap_or_default())
 }
 
 /// The condition for `skip_serializing_if` on optional fields.

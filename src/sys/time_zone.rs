@@ -152,10 +152,11 @@ fn database_path(name: &str) -> Option<PathBuf> {
 /// Looks up a name such as `posix/Asia/Tokyo` or `right/UTC`. jiff doesn't index the `posix` and
 /// `right` directories, because their zones have the same offsets as the unprefixed ones.
 fn with_directory_prefix(name: &str) -> Option<TimeZone> {
-    match name.split_once('/')? {
-        ("posix" | "right", zone) => named(zone),
-        _ => None,
+    let mut zone = name;
+    while let Some(("posix" | "right", rest)) = zone.split_once('/') {
+        zone = rest;
     }
+    if zone == name { None } else { named(zone) }
 }
 
 fn find_local() -> Result<TimeZone, UnknownZone> {

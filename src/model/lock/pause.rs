@@ -2,7 +2,11 @@
 //!
 //! Times are milliseconds since 1970 on the store's clock.
 
+use std::ops::Deref;
 use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
 
 use super::slot::starts_in_future;
 use crate::model::record::{is_default, record};
@@ -35,7 +39,30 @@ record! {
         /// Another user's pause that expires no later than this pause. It takes over if this pause
         /// is shortened.
         #[serde(skip_serializing_if = "is_default")]
-        pub other: Option<Box<Pause>>,
+        pub other: Option<NestedPause>,
+    }
+}
+
+/// A pause inside another one, which never has a further pause inside it. Otherwise a stored record could
+/// nest pauses until reading them overflows the stack.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(try_from = "Map<String, Value>")]
+pub struct NestedPause(Box<Pause>);
+
+impl TryFrom<Map<String, Value>> for NestedPause {
+    type Error = serde_json::Error;
+
+    fn try_from(mut fields: Map<String, Value>) -> serde_json::Result<NestedPause> {
+        fields.remove("other");
+        serde_json::from_str(&Value::Object(fields).to_string()).map(NestedPause)
+    }
+}
+
+impl Deref for NestedPause {
+    type Target = Pause;
+
+    fn deref(&self) -> &Pause {
+        &self.0
     }
 }
 
@@ -55,7 +82,7 @@ impl Pause {
         };
 
         let other = match current {
-            Some(current) if current.who == new.who => current.other.map(|other| *other),
+            Some(current) if current.who == new.who => current.other.map(|other| *other.0),
             Some(current) if current.has_no_room_for(&new) => return current,
             current => current,
         };
@@ -76,7 +103,7 @@ impl Pause {
     /// Nests `shorter` in this pause, and drops any pause that was nested in either of them.
     fn with_shorter(mut self, mut shorter: Pause) -> Pause {
         shorter.other = None;
-        self.other = Some(Box::new(shorter));
+        self.other = Some(NestedPause(Box::new(shorter)));
         self
     }
 

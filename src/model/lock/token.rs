@@ -6,6 +6,7 @@ use std::{fmt, io};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use crate::model::record::NUMBER_MAX;
 use crate::sys::random;
 
 /// How many hexadecimal digits [`random_id`] returns.
@@ -84,7 +85,10 @@ impl TryFrom<Value> for Fence {
             Value::String(digits) => digits.parse().ok(),
             other => other.as_u64(),
         };
-        number.map(Fence).ok_or("not a fencing token")
+        number
+            .filter(|number| *number <= NUMBER_MAX)
+            .map(Fence)
+            .ok_or("not a fencing token")
     }
 }
 
