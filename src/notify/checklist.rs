@@ -2,6 +2,9 @@
 //!
 //! The message has to fit into a chat. If it is too long, it first drops the background of the entries,
 //! then their reasons, and then the entries themselves. The lines at the end always stay.
+//!
+//! Each piece of text from the store is masked and shortened by itself. Masking the whole message would
+//! let a single lock hide the others, for example if its name looked like the start of a secret.
 
 use std::collections::BTreeSet;
 
@@ -10,8 +13,13 @@ use serde::{Deserialize, Serialize};
 use super::wording::check_heading;
 use crate::output::describe::Advice;
 use crate::output::nagios::{Check, Finding};
+use crate::output::tokens::without_tokens;
 use crate::sys::host;
 use crate::text::printable::escape;
+use crate::text::secrets::redact::hide_credentials;
+
+/// How much of the message one reason can take, if other entries need room too.
+const REASON_MAX_BYTES: usize = 600;
 
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Checklist {
@@ -58,7 +66,7 @@ impl Checklist {
             heading,
             entries: failed
                 .iter()
-                .map(|check| Entry::new(check, &shared))
+                .map(|check| Entry::new(check, &shared, failed.len() > 1))
                 .collect(),
             command: command.map(str::to_owned),
             last_lines,
@@ -133,8 +141,8 @@ impl Checklist {
 
 impl Entry {
     /// Includes the advice for `check`, unless that advice is `shared`.
-    fn new(check: &Check<'_>, shared: &BTreeSet<Advice>) -> Entry {
-        let name = format!("\"{}\"", check.name);
+    fn new(check: &Check<'_>, shared: &BTreeSet<Advice>, has_neighbours: bool) -> Entry {
+        let name = format!("\"{}\"", masked(&check.name.to_string()));
         let statement = match check.finding {
             Finding::Overdue => format!("{name} is overdue"),
             Finding::Unchecked => format!("{name} could not be checked"),
@@ -145,7 +153,11 @@ impl Entry {
             Finding::NothingWatched => format!("no job that matches {name} is being watched yet"),
         };
 
-        let mut reason = check.description.clone();
+        let mut reason = masked(&check.description);
+        if has_neighbours && reason.len() > REASON_MAX_BYTES {
+            reason.truncate(reason.floor_char_boundary(REASON_MAX_BYTES));
+            reason.push('…');
+        }
         if let Some(advice) = check.advice.filter(|advice| !shared.contains(advice)) {
             reason += &format!("; {}", advice.for_one(check.name));
         }
@@ -153,7 +165,11 @@ impl Entry {
         Entry {
             name,
             with_reason: format!("{statement} ({reason})"),
-            with_background: format!("{statement} ({reason}{})", check.background),
+            with_background: format!("{statement} ({reason}{})", masked(&check.background)),
         }
     }
+}
+
+fn masked(text: &str) -> String {
+    hide_credentials(&without_tokens(text))
 }

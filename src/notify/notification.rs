@@ -59,10 +59,11 @@ impl Notification {
         // A command may pass the text on to a chat too.
         const MAX_BYTES: usize = 1_750;
 
-        let text = checklist.render("; ", MAX_BYTES);
         Notification {
+            // The checklist has masked its own text.
+            text: checklist.render("; ", MAX_BYTES),
             checklist: Some(checklist),
-            ..Notification::new(event, &text, report)
+            ..Notification::new(event, "", report)
         }
     }
 
@@ -121,8 +122,7 @@ impl Notification {
 
     /// The text of a check with a line for each lock, in about `room` bytes. Other messages have no lines.
     pub(super) fn lines(&self, room: usize) -> Option<String> {
-        let lines = self.checklist.as_ref()?.render("\n", room);
-        Some(without_secrets(&lines, &self.tokens))
+        Some(self.checklist.as_ref()?.render("\n", room))
     }
 
     /// The line for the hook's standard input.
