@@ -12,6 +12,7 @@ use super::options::TOKEN;
 use super::problem::{Problem, context, invalid_byte, join_list, problem};
 use super::scan::Operand;
 use crate::model::Failure;
+use crate::output::shell::Suggestion;
 use crate::text::pasted::{
     describe as describe_typographic_character, plain as replace_typography,
 };
@@ -220,9 +221,10 @@ pub(super) fn unknown_subcommand(word: &str, hint: Option<String>) -> UsageError
 
 /// The error for a lock's `name` that lacks its `--name`.
 pub(super) fn name_without_option(name: &str) -> UsageError {
+    let option = Suggestion::new("").option("--name", &user_value(name), "NAME");
     UsageError::Missing {
         arguments: "--name NAME".to_owned(),
-        hint: format!("did you mean --name {}?", user_value(name)),
+        hint: format!("did you mean {option}?"),
     }
 }
 

@@ -58,9 +58,9 @@ impl<'a> HeldLock<'a> {
         let Some(token) = self.token else {
             let message = format!(
                 "this script does not hold \"{}\": the lock was lost, released, or never acquired \
-                 with \"tasklock acquire {} --while $$\" (if you have a token, pass --token)",
+                 with \"{}\" (if you have a token, pass --token)",
                 self.name,
-                shell::quote(self.name.as_str())
+                shell::Suggestion::for_lock("acquire", self.name.as_str()).flags("--while $$")
             );
             return Err(Failure::new(FailureKind::NotHeld, message));
         };

@@ -138,11 +138,12 @@ fn with_advice(mut failure: Failure, name: &LockName, status: &Status) -> Failur
     let reserved_for = status.held().find_map(|slot| slot.reserved_for.as_deref());
 
     if let Some(pipeline) = reserved_for {
-        failure.message += &format!(
-            "; to end the reservation, run: tasklock release {} --step-of {}",
-            shell::quote(name.as_str()),
-            printable::escape(&shell::quote(pipeline))
+        let command = shell::Suggestion::for_lock("release", name.as_str()).option(
+            "--step-of",
+            pipeline,
+            "ID",
         );
+        failure.message += &format!("; to end the reservation, run: {command}");
     } else if status.held().any(|slot| slot.run().is_some()) {
         failure.message += &format!("; {}", how_to_stop(name));
     }
@@ -150,6 +151,6 @@ fn with_advice(mut failure: Failure, name: &LockName, status: &Status) -> Failur
 }
 
 fn how_to_stop(name: &LockName) -> String {
-    let name = shell::quote(name.as_str());
-    format!("to stop the job that holds it, run: tasklock stop {name}")
+    let command = shell::Suggestion::for_lock("stop", name.as_str());
+    format!("to stop the job that holds it, run: {command}")
 }

@@ -35,9 +35,9 @@ pub fn warn_about_file_name(name: &LockName, location: &Location) {
         warn!(
             target: ALWAYS,
             event = EventCode::SimilarName.as_str(),
-            "\"{name}\" does not lock {}: to share that file with flock, use --name {}",
+            "\"{name}\" does not lock {}: to share that file with flock, use {}",
             printable::path(&flock_file),
-            shell::quote(intended_name)
+            shell::Suggestion::new("").option("--name", intended_name, "NAME")
         );
     }
 }

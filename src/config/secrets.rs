@@ -52,7 +52,9 @@ impl PublicSecret {
     }
 
     pub fn remedy(&self) -> String {
-        format!("chmod 600 {}", shell::quote(&self.path.to_string_lossy()))
+        shell::Suggestion::new("chmod 600")
+            .operand(&self.path.to_string_lossy(), "FILE")
+            .to_string()
     }
 }
 

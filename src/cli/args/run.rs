@@ -9,7 +9,7 @@ use clap::Args;
 use crate::cli::options::{COMMAND, NAME, RunOptions};
 use crate::cli::topics;
 use crate::model::{Failure, FailureKind, LockName};
-use crate::output::shell::quote;
+use crate::output::shell::Suggestion;
 use crate::text::shell;
 
 /// The arguments for running a command under a lock.
@@ -78,8 +78,8 @@ impl RunArgs {
 
         // The arguments aren't repeated, because they may include a token.
         let rest = if args.is_empty() { "" } else { " …" };
-        let name = quote(self.name.as_str());
-        failure.message += &format!("; did you mean tasklock {program} {name}{rest}?");
+        let command = Suggestion::for_lock(&program, self.name.as_str());
+        failure.message += &format!("; did you mean {command}{rest}?");
     }
 }
 

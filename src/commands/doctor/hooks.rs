@@ -80,24 +80,24 @@ fn public_url(source: &Source) -> Option<Finding> {
 
 /// A command that runs the hook in the section of `lock`, or else the hook for all locks.
 fn test_command(lock: Option<&str>, settings: &Settings) -> String {
-    let mut command = "tasklock".to_owned();
+    let mut command = shell::Suggestion::new("tasklock");
     if let Some(config) = settings.redacted(&options::CONFIG)
         && config.origin.is_command_line()
     {
-        command += &format!(" --config {}", shell::quote(&config.value));
+        command = command.option("--config", &config.value, "FILE");
     }
 
     if !settings.layers().notify_interval(lock).is_zero() {
-        command += " --notify-interval 0";
+        command = command.flags("--notify-interval 0");
     }
 
     // A failed run of the real lock would use up one of its attempts, or be skipped. A missing URL
     // file reaches the hook without touching the store.
-    match lock {
-        Some(lock) => format!(
-            "{command} --name={} --url-file /notify-test --report /dev/null -- true",
-            shell::quote(lock)
-        ),
-        None => format!("{command} --name notify-test -- false"),
-    }
+    command = match lock {
+        Some(lock) => command
+            .option("--name", lock, "NAME")
+            .flags("--url-file /notify-test --report /dev/null -- true"),
+        None => command.flags("--name notify-test -- false"),
+    };
+    command.to_string()
 }

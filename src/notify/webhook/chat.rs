@@ -50,8 +50,8 @@ pub(super) fn text(notification: &Notification, escaping: Escaping) -> String {
     }
 
     let heading = format!(
-        "\nLast output (for more, run:{}):\n",
-        logs_command(name, escaping)
+        "\nLast output (for more, run: {}):\n",
+        defuse(&shell::command_for_chat("logs", name), escaping)
     );
     let room = (MAX_BYTES - MIN_OUTPUT_BYTES).saturating_sub(heading.len());
     let start = shorten(text, room, escaping) + &heading + FENCE + "\n";
@@ -59,27 +59,6 @@ pub(super) fn text(notification: &Notification, escaping: Escaping) -> String {
 
     let room = MAX_BYTES.saturating_sub(start.len() + end.len());
     start + &last_lines(output, room, escaping) + &end
-}
-
-/// The command that shows more output, with the white space that it needs around it.
-fn logs_command(name: &str, escaping: Escaping) -> String {
-    /// A name with hundreds of bytes would leave no room for the reason.
-    const MAX_COMMAND_BYTES: usize = 600;
-
-    let mut command = defuse(&shell::command_for_chat("logs", name), escaping);
-    if command.len() > MAX_COMMAND_BYTES {
-        command = "tasklock logs NAME".to_owned();
-    }
-
-    // Markdown would swallow these characters. An underscore inside a word is safe.
-    let mut words = name.split(|c: char| !c.is_alphanumeric() && c != '_');
-    let has_markup = name.contains(['*', '~', '`', '\\', '[', '\''])
-        || words.any(|word| word.starts_with('_') || word.ends_with('_'));
-    if has_markup {
-        format!("\n{FENCE}\n{command}\n{FENCE}\n")
-    } else {
-        format!(" {command}")
-    }
 }
 
 fn last_lines(output: &Excerpt, max_bytes: usize, escaping: Escaping) -> String {

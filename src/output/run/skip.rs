@@ -29,14 +29,14 @@ pub fn log(skip: &Skip, summary: &Summary, claim: &Claim, done_by: Option<&Earli
 
 /// Tells a person why the run was skipped despite `quiet`, and how to run the job anyway.
 pub fn log_with_advice(skip: &Skip, claim: &Claim, done_by: Option<&EarlierSuccess>) {
-    let name = shell::quote(claim.name.as_str());
+    let command = |subcommand| shell::Suggestion::for_lock(subcommand, claim.name.as_str());
     let advice = match skip {
         Skip::DoneInPeriod | Skip::FailedInPeriod(_) | Skip::CrashedInPeriod(_) => {
             "; to run it anyway, add --once-per 0".to_owned()
         }
         Skip::DoneForKey => "; to run it anyway, give another --once-key".to_owned(),
-        Skip::MinHold(_) => format!("; to run it anyway, first run tasklock stop --force {name}"),
-        Skip::Paused { .. } => format!("; to run it anyway, first run tasklock resume {name}"),
+        Skip::MinHold(_) => format!("; to run it anyway, first run {}", command("stop --force")),
+        Skip::Paused { .. } => format!("; to run it anyway, first run {}", command("resume")),
         Skip::Held(_) | Skip::WaiterAhead(_) | Skip::WaitOver { .. } => {
             "; to wait for the lock, add --wait forever".to_owned()
         }
@@ -101,7 +101,7 @@ fn is_missed_during_pause(skip: &Skip, claim: &Claim) -> bool {
 /// Returns the text that follows `skipped: ` in the message.
 pub(super) fn explain(skip: &Skip, claim: &Claim, done_by: Option<&EarlierSuccess>) -> String {
     let name = &claim.name;
-    let quoted_name = shell::quote(name.as_str());
+    let command = |subcommand| shell::Suggestion::for_lock(subcommand, name.as_str());
 
     match skip {
         Skip::Held(slot) if claim.slots > 1 => format!(
@@ -119,7 +119,7 @@ pub(super) fn explain(skip: &Skip, claim: &Claim, done_by: Option<&EarlierSucces
             let state = describe::queued(queued);
             let mut text = format!("\"{name}\" was not free within {waited}: {state}");
             if is_missed_during_pause(skip, claim) {
-                text += &format!("; \"tasklock resume {quoted_name}\" ends the pause");
+                text += &format!("; \"{}\" ends the pause", command("resume"));
             }
             text
         }
@@ -135,8 +135,9 @@ pub(super) fn explain(skip: &Skip, claim: &Claim, done_by: Option<&EarlierSucces
         }
         Skip::FailedInPeriod(attempts) => format!("\"{name}\" failed {attempts} times"),
         Skip::CrashedInPeriod(attempts) => format!(
-            "\"{name}\" failed {attempts} times, and the last run left no result (see tasklock \
-             history {quoted_name}): fix the job and run it manually"
+            "\"{name}\" failed {attempts} times, and the last run left no result (see {}): fix the \
+             job and run it manually",
+            command("history")
         ),
         Skip::Replaced(run) => {
             let reason = describe::because(run.reason.as_deref());

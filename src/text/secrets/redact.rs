@@ -39,6 +39,13 @@ pub fn hide_credentials(text: &str) -> String {
     hide(&text, secrets_in_urls(&text, InDoubt::KeepLink))
 }
 
+/// Whether a function in this file could start to hide something within `text`, depending on what
+/// surrounds that text in a message.
+pub fn may_start_secret(text: &str) -> bool {
+    let markers = [TOKEN_MARKER, PEM_MARKER, ":/", r":\/", "jdbc:"];
+    markers.iter().any(|marker| text.contains(marker))
+}
+
 fn cut_after(text: &str, markers: &[&str]) -> String {
     let secret_start = markers
         .iter()

@@ -139,14 +139,20 @@ fn the_output_cannot_close_its_code_block() {
     );
 }
 
-/// A name with Markdown in it has to be in a code block.
+/// A chat would change a name with Markdown in it, so the reader has to fill that name in.
 #[rstest]
 #[case("nightly_backup", false)]
 #[case("backup@here", false)]
-#[case("-a <!channel>", false)]
+#[case("-a b", false)]
+#[case("-a <!channel>", true)]
 #[case("__init__", true)]
-#[case("it's ```@all", true)]
-fn the_suggested_command_works_when_it_is_pasted(#[case] name: &str, #[case] is_fenced: bool) {
+#[case("&#39;", true)]
+#[case("it's", true)]
+#[case("```@all", true)]
+fn the_suggested_command_works_when_it_is_pasted(
+    #[case] name: &str,
+    #[case] has_placeholder: bool,
+) {
     let host = Host::new(LockFiles);
     let chat = Chat::http(&[]);
     let run = host
@@ -158,14 +164,19 @@ fn the_suggested_command_works_when_it_is_pasted(#[case] name: &str, #[case] is_
 
     let (_, rest) = text.split_once("run:").unwrap();
     let (suggestion, _) = rest.split_once("):\n").unwrap();
-    assert_eq!(suggestion.contains("```"), is_fenced, "{text}");
+    assert_eq!(
+        suggestion == " tasklock logs NAME",
+        has_placeholder,
+        "{text}"
+    );
     assert!(
         !["@here", "@all", "<!"]
             .iter()
             .any(|mention| text.contains(mention)),
         "{text}"
     );
-    host.shell(&suggestion.replace("```", ""))
+    host.shell(&suggestion.replace("NAME", "-- \"$NAME\""))
+        .env("NAME", name)
         .run()
         .expect_in_stdout("disk full");
 }
