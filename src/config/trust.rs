@@ -67,7 +67,9 @@ impl Weaknesses {
             let is_reachable = metadata.nlink() > 0 && !is_read_only(file);
             if metadata.mode() & WORLD_WRITABLE != 0 && is_reachable {
                 found.add(Weakness::WritableByEveryone, &target);
-            } else if metadata.mode() & (GROUP_WRITABLE | WORLD_WRITABLE) != 0 {
+            } else if metadata.mode() & WORLD_WRITABLE != 0
+                || can_others_write_as_group(path, metadata)
+            {
                 found.add(Weakness::WritableBySome, &target);
             }
         }
@@ -184,7 +186,7 @@ impl Weaknesses {
         let weakness = match metadata.mode() {
             mode if mode & STICKY != 0 => return,
             mode if mode & WORLD_WRITABLE != 0 => Weakness::WritableByEveryone,
-            mode if mode & GROUP_WRITABLE != 0 => Weakness::WritableBySome,
+            _ if can_others_write_as_group(directory, metadata) => Weakness::WritableBySome,
             _ => return,
         };
 
@@ -200,6 +202,13 @@ impl Weaknesses {
             self.add(Weakness::Foreign, path);
         }
     }
+}
+
+/// Whether the group's write permission extends to another user. With an access control list, the group
+/// bits are only a mask for the list's entries, which can name anyone.
+fn can_others_write_as_group(path: &Path, metadata: &Metadata) -> bool {
+    metadata.mode() & GROUP_WRITABLE != 0
+        && (!sys::group::is_private(metadata.gid()) || sys::file_system::may_have_acl(path))
 }
 
 /// Whether one of the directories above a file keeps other users out.

@@ -1,6 +1,6 @@
 //! Facts about file systems that POSIX doesn't provide.
 
-pub use super::os::file_system::{current_length, kind};
+pub use super::os::file_system::{current_length, kind, may_have_acl};
 
 /// The directory that holds a user's lock directory if the system has no better place, such as
 /// /run/lock.

@@ -17,6 +17,7 @@ pub mod descriptor;
 pub mod file;
 pub mod file_system;
 pub mod fork;
+pub mod group;
 pub mod host;
 pub mod mailbox;
 mod pid;

@@ -5,7 +5,8 @@ use std::io;
 use std::path::Path;
 
 use nix::sys::statfs::{FUSE_SUPER_MAGIC, FsType, NFS_SUPER_MAGIC, TMPFS_MAGIC, statfs};
-use rustix::fs::{AtFlags, StatxFlags, statx};
+use rustix::fs::{AtFlags, StatxFlags, getxattr, statx};
+use rustix::io::Errno;
 
 use crate::sys::file_system::Kind;
 
@@ -35,4 +36,15 @@ pub fn current_length(file: &File) -> io::Result<u64> {
         // metadata, even though it may be cached.
         Err(_) => Ok(file.metadata()?.len()),
     }
+}
+
+/// Returns `false` only if `path` is known to have no access control list.
+pub fn may_have_acl(path: &Path) -> bool {
+    ["system.posix_acl_access", "system.nfs4_acl"]
+        .into_iter()
+        .any(|attribute| {
+            // An empty buffer only asks for the attribute's size.
+            let size = getxattr(path, attribute, &mut [0_u8; 0]);
+            !matches!(size, Err(Errno::NODATA | Errno::OPNOTSUPP))
+        })
 }

@@ -14,3 +14,8 @@ pub fn kind(_path: &Path) -> Kind {
 pub fn current_length(file: &File) -> io::Result<u64> {
     Ok(file.metadata()?.len())
 }
+
+/// POSIX has no way to rule out an access control list.
+pub fn may_have_acl(_path: &Path) -> bool {
+    true
+}

@@ -7,6 +7,7 @@ use rstest::rstest;
 
 use super::{ConfigFiles, set_mode, write_private};
 use crate::support::chat::Chat;
+use crate::support::rights::needs;
 use crate::support::{Host, LockFiles, Redis, Store};
 
 const NOTIFY_LINE: &str = "notify = 'echo \"$TASKLOCK_MESSAGE\" >sent'";
@@ -40,8 +41,8 @@ fn a_broken_file_still_supplies_its_hook() {
         let sent = notification_with_config(&host, &text, 0o600);
         assert!(sent.contains("config.toml"), "{}", mistake.escape_ascii());
 
-        // As usual, the hook is ignored if the group can change the file.
-        assert_eq!(notification_with_config(&host, &text, 0o660), "");
+        // As usual, the hook is ignored if other users can change the file.
+        assert_eq!(notification_with_config(&host, &text, 0o662), "");
     }
 
     // An unknown key doesn't cast doubt on the keys below it.
@@ -233,6 +234,7 @@ fn report_applies_in_a_file_that_not_everyone_can_change(
 /// `notify` runs a shell command, so tasklock ignores it if other users could have written it.
 #[test]
 fn a_hook_in_a_group_writable_file_gets_a_warning() {
+    needs!(Root); // Any other user's group may be private.
     let host = Host::new(LockFiles);
     let config = config_with_modes(&host, "[lock.job]\nnotify = 'true'", 0o664, 0o775);
 

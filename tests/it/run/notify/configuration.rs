@@ -100,16 +100,12 @@ fn a_configuration_error_is_reported_to_the_hook_in_the_same_file() {
 }
 
 /// A hook is a shell command, so anyone who can change the file could run code as the job's user.
+/// `config/private_groups.rs` covers the permissions of the group.
 #[test]
 fn a_file_that_other_users_can_change_cannot_set_a_hook() {
     let host = Host::new(LockFiles);
 
-    for (path, mode) in [
-        ("etc/config.toml", 0o646),
-        ("etc/config.toml", 0o664),
-        ("etc", 0o757),
-        ("etc", 0o775),
-    ] {
+    for (path, mode) in [("etc/config.toml", 0o646), ("etc", 0o757)] {
         write_config_with_hook(&host, "");
         chmod(&host, path, mode);
         let remedy = format!("(chmod go-w {})", host.work.file(path).display());
