@@ -28,7 +28,8 @@ options! {
 
         /// Read the store URL from FILE
         ///
-        /// FILE contains just the URL, or is an environment file with one store URL.
+        /// FILE contains just the URL, or is an environment file, such as an application's `.env`, in
+        /// which all store URLs are the same.
         ///
         /// If Redis rejects the password, tasklock reads a regular file again, so you can rotate
         /// passwords while jobs are running.

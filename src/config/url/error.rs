@@ -35,6 +35,14 @@ pub(super) enum UrlError {
     )]
     SeveralUrls,
 
+    #[error(
+        "there is more than one store URL, and they differ: give tasklock a file with only one"
+    )]
+    DifferentUrls,
+
+    #[error("there is no store URL: add a line such as TASKLOCK_URL=redis://host")]
+    NoUrl,
+
     #[error("the store URL contains a line break")]
     LineBreak,
 

@@ -1,11 +1,32 @@
 //! Recognizes a store URL by its scheme.
 
-use crate::text::pasted;
+use super::error::{InvalidSetting, UrlError};
+use crate::text::pasted::{self, NoValue};
 
-/// Extracts the store URL from text such as `export TASKLOCK_URL="redis://host" # production`. If
-/// the text has no URL or several, it is returned whole, so that the parser can report the problem.
+/// Extracts the store URL from text such as `export TASKLOCK_URL="redis://host" # production`, or from
+/// an application's environment file.
+pub fn extract_url(text: &str) -> Result<&str, InvalidSetting> {
+    let trimmed = pasted::trim(text);
+    match pasted::find_value(text, has_form_of_store_url) {
+        Ok(url) => Ok(url),
+        Err(NoValue::Ambiguous) => Err(UrlError::DifferentUrls.into()),
+        Err(NoValue::Wrapped) => Err(UrlError::LineBreak.into()),
+        Err(NoValue::Missing) if trimmed.contains('\n') => Err(UrlError::NoUrl.into()),
+        // A single line is meant to be the URL, so let the parser say what is wrong with it.
+        Err(NoValue::Missing) => Ok(pasted::find_value(text, is_store_url).unwrap_or(trimmed)),
+    }
+}
+
+/// Like [`extract_url`], but returns the whole text instead of an error.
 pub fn find_url(text: &str) -> &str {
-    pasted::find_value(text, is_store_url).unwrap_or_else(|| pasted::trim(text))
+    extract_url(text).unwrap_or_else(|_| pasted::trim(text))
+}
+
+/// Unlike [`is_store_url`], this rules out an image such as `redis:7-alpine`, and an address such as
+/// `redis:6379`.
+fn has_form_of_store_url(text: &str) -> bool {
+    let (scheme, rest) = split_scheme(text);
+    is_store_url(text) && (scheme == "local" || rest.starts_with('/'))
 }
 
 /// Whether `text` starts like a store URL. The rest of it may still be invalid.

@@ -2,30 +2,42 @@
 
 use super::typography::{split_quoted, trim};
 
+/// Why [`find_value`] would have to guess.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NoValue {
+    Missing,
+    /// The text has several values, and they differ.
+    Ambiguous,
+    /// The value seems to continue on the next line.
+    Wrapped,
+}
+
 /// Finds the value that satisfies `is_wanted` in text such as
-/// `export TASKLOCK_URL="redis://host" # production`.
-///
-/// Returns `None` rather than guess if there are several such values, or if the value seems to
-/// continue on the next line.
-pub fn find_value(text: &str, is_wanted: impl Fn(&str) -> bool) -> Option<&str> {
+/// `export TASKLOCK_URL="redis://host" # production`. The value may appear more than once.
+pub fn find_value(text: &str, is_wanted: impl Fn(&str) -> bool) -> Result<&str, NoValue> {
     let lines: Vec<&str> = text
         .lines()
         .map(trim)
         .filter(|line| has_content(line))
         .collect();
-    let index = lines.iter().position(|line| is_wanted(value_of(line)))?;
-    let later_lines = &lines[index + 1..];
+
+    let mut wanted = lines
+        .iter()
+        .map(|line| value_of(line))
+        .filter(|value| is_wanted(value));
+    let value = wanted.next().ok_or(NoValue::Missing)?;
+    if wanted.any(|other| other != value) {
+        return Err(NoValue::Ambiguous);
+    }
 
     // If `value_of` finds nothing to strip from the next line, that line isn't an assignment. It is
     // probably the second half of a value that an editor has wrapped.
-    let is_wrapped = later_lines
-        .first()
-        .is_some_and(|&line| value_of(line) == line);
-    let is_ambiguous = later_lines.iter().any(|line| is_wanted(value_of(line)));
-    if is_wrapped || is_ambiguous {
-        return None;
+    for (&line, &next) in lines.iter().zip(&lines[1..]) {
+        if value_of(line) == value && value_of(next) == next && next != value {
+            return Err(NoValue::Wrapped);
+        }
     }
-    Some(value_of(lines[index]))
+    Ok(value)
 }
 
 /// Whether `line` is neither blank, nor a comment, nor a section header.

@@ -9,6 +9,6 @@ mod assignment;
 mod encoding;
 mod typography;
 
-pub use self::assignment::find_value;
+pub use self::assignment::{NoValue, find_value};
 pub use self::encoding::decode;
 pub use self::typography::{describe, plain, trim, unquote};

@@ -59,6 +59,26 @@ const URL_FILES: &[(&str, Expected)] = &[
         "redis://:hunter2@a\nredis://:hunter2@b\n",
         Err("more than one store URL"),
     ),
+    ("A=redis://:hunter2@h\nB='redis://:hunter2@h'\n", Ok(())),
+    (
+        "IMAGE=redis:7-alpine\nURL=redis://:hunter2@h\nHOST=redis:6379\n",
+        Ok(()),
+    ),
+    (
+        "A=redis://:hunter2@h/0\nB=redis://:hunter2@h/1\n",
+        Err("they differ"),
+    ),
+    ("A=redis:/:hunter2@a\nB=redis://b\n", Err("they differ")),
+    ("A=local:\nB=redis://:hunter2@h\n", Err("they differ")),
+    (
+        "A=redis://h\nB=redis://h\n/5\n",
+        Err("contains a line break"),
+    ),
+    (
+        "IMAGE=redis:7\nA=https://a\nB=postgres://:hunter2@b\n",
+        Err("there is no store URL"),
+    ),
+    ("URL=redis:h\n", Err("has no \"//\"")),
     ("hunter2\n", Err("no known scheme")),
 ];
 
