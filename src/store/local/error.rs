@@ -12,7 +12,7 @@ pub type Result<T> = std::result::Result<T, Error>;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("cannot {action} {}: {}", printable::path(.path), describe_io_error(.source))]
+    #[error("cannot {action} {}: {}", printable::path(.path), describe_io_error(*.action, .source))]
     Io {
         action: Action,
         path: PathBuf,
@@ -94,12 +94,19 @@ impl From<Error> for StoreError {
     }
 }
 
-fn describe_io_error(error: &io::Error) -> String {
-    let mut description = printable::io_error(error);
-    if error.kind() == io::ErrorKind::ReadOnlyFilesystem {
-        description += "; choose a writable directory with --url local:/DIR";
-    }
-    description
+fn describe_io_error(action: Action, error: &io::Error) -> String {
+    let advice = match (action, error.kind()) {
+        (_, io::ErrorKind::ReadOnlyFilesystem) => {
+            "; choose a writable directory with --url local:/DIR"
+        }
+        // On many distributions, only root can write to /run/lock.
+        (Action::Create, io::ErrorKind::PermissionDenied) => {
+            "; to share locks between users, create a directory for their group \
+             (sudo install -d -m 2770 -g GROUP /DIR), and give all of them --url local:/DIR"
+        }
+        _ => "",
+    };
+    printable::io_error(error) + advice
 }
 
 /// Returns the clause that tells the user which process is in the way, if that is known.
