@@ -1,8 +1,9 @@
 //! Finds the schedules in the `[lock.NAME]` sections, which tell `status --late` of jobs that have never run.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::file::SYSTEM_FILE;
+use super::file::{ConfigFile, SYSTEM_FILE};
 use super::layers::Layers;
 use super::monitoring;
 use super::setting::Source;
@@ -17,31 +18,39 @@ use crate::text::printable;
 #[derive(Clone, Debug)]
 pub struct DeclaredSchedule {
     pub name: LockName,
-    pub schedule: Schedule,
+    /// The schedule, or a message that says where and why it is invalid.
+    pub schedule: Result<Schedule, String>,
     /// The file and the line, as in `/etc/tasklock/config.toml:7`.
     pub place: String,
 }
 
 impl Settings {
-    /// The usable schedules of the sections whose jobs would use the store of these settings.
+    /// The schedules of the sections whose jobs would use the store of these settings.
     pub fn declared_schedules(&self) -> Vec<DeclaredSchedule> {
-        // The jobs don't see our own `--url` or `--key-prefix`.
-        let layers = self.layers.without_command_line();
+        // The jobs don't see our own `--url` or `--key-prefix`, and may not need the fallbacks that we did.
+        let stages = self.layers.stages_for_jobs();
+        let Some(last_stage) = stages.last() else {
+            return Vec::new();
+        };
         let uses_our_store =
-            |lock| locate(&layers, lock).is_some_and(|store| store.is_same(&self.location));
+            |layers, lock| locate(layers, lock).is_some_and(|store| store.is_same(&self.location));
 
         // Loading certificates for each of a thousand sections would be slow.
-        let is_common_store_ours = uses_our_store(None);
+        let is_common_store_ours = uses_our_store(last_stage, None);
 
+        let files = stages.iter().flat_map(Layers::files);
         let mut declared = Vec::new();
-        for lock in self.locks_with_section() {
+        for lock in BTreeSet::from_iter(files.flat_map(ConfigFile::locks)) {
+            let with_url = stages.iter().find(|layers| layers.has_url(Some(lock)));
+            let layers = with_url.unwrap_or(last_stage);
+
             let is_ours = if layers.changes_store(Some(lock)) {
-                uses_our_store(Some(lock))
+                uses_our_store(layers, Some(lock))
             } else {
                 is_common_store_ours
             };
             if is_ours {
-                declared.extend(read_schedule(&layers, lock, &self.location));
+                declared.extend(read_schedule(layers, lock, &self.location));
             }
         }
         declared
@@ -55,9 +64,18 @@ fn locate(layers: &Layers, lock: Option<&str>) -> Option<Location> {
 }
 
 fn read_schedule(layers: &Layers, lock: &str, store: &Location) -> Option<DeclaredSchedule> {
-    let setting = layers.winner(&options::SCHEDULE, Some(lock))?;
-    let Source::File { path, line } = &setting.origin.source else {
-        return None;
+    let (path, line, schedule) = if let Some(setting) =
+        layers.winner(&options::SCHEDULE, Some(lock))
+    {
+        let Source::File { path, line } = &setting.origin.source else {
+            return None;
+        };
+        let schedule = monitoring::schedule(layers.merge(Some(lock)).ok()?);
+        (path.as_path(), *line, schedule.transpose()?)
+    } else {
+        let mut files = layers.files().iter().rev();
+        let (file, mistake) = files.find_map(|file| Some((file, file.broken_schedule(lock)?)))?;
+        (file.path(), mistake.line, Err(mistake.failure.clone()))
     };
 
     // Each user has a default lock directory, and the system-wide file doesn't say whose job this is.
@@ -67,7 +85,7 @@ fn read_schedule(layers: &Layers, lock: &str, store: &Location) -> Option<Declar
 
     Some(DeclaredSchedule {
         name: lock.parse().ok()?,
-        schedule: monitoring::usable_schedule(layers.merge(Some(lock)).ok()?)?,
+        schedule: schedule.map_err(|mistake| monitoring::masked(&mistake)),
         place: format!("{}:{line}", printable::path(path)),
     })
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tracing::warn;
 
 use super::environment::{self, CronEnvironment};
-use super::file::{self, ConfigFile, FileState, IgnoredKey};
+use super::file::{self, ConfigFile, FileState, Home, IgnoredKey};
 use super::input::{DEFAULT_TIMEOUT, Reader};
 use super::merged::Merged;
 use super::monitoring::IgnoredSetting;
@@ -34,8 +34,16 @@ pub struct Layers {
     cron: Option<CronEnvironment>,
     /// Lowest precedence first, so the system-wide file comes before the user's file.
     files: Vec<ConfigFile>,
+    home: Home,
     reader: Reader,
 }
+
+/// The further sources that are tried in turn for as long as nothing has set a URL. A run that has a
+/// URL must not use them, because they could give it another key prefix, and so another lock.
+const FALLBACKS: [fn(&mut Layers); 2] = [
+    Layers::fall_back_to_cron_environment,
+    Layers::fall_back_to_own_home,
+];
 
 impl Layers {
     /// Collects the settings from all sources. A source that has a mistake contributes the settings
@@ -56,7 +64,11 @@ impl Layers {
         let will_use_store = syntax.uses_store() && layers.usage_error.is_none();
         if command_line.help().is_none() && (will_use_store || command_line.uses_hook()) {
             layers.read_files();
-            layers.fall_back_to_cron_environment();
+            for fall_back in FALLBACKS {
+                if !layers.has_url(layers.lock_name()) {
+                    fall_back(&mut layers);
+                }
+            }
         }
         layers
     }
@@ -71,20 +83,42 @@ impl Layers {
         layers
     }
 
-    /// The settings that a job gets from the same files and environment.
-    pub(super) fn without_command_line(&self) -> Layers {
-        let mut layers = self.clone();
+    /// The settings that jobs get from the same files and environment: first without any of the
+    /// [`FALLBACKS`], and then after each. A job uses the first of these that has a URL for its lock, or
+    /// else the last.
+    pub(super) fn stages_for_jobs(&self) -> Vec<Layers> {
+        let mut layers = Layers {
+            cron: None,
+            home: Home::default(),
+            ..self.clone()
+        };
         layers
             .command_line
             .retain(|setting| *setting.option() == options::CONFIG);
-        layers.fall_back_to_cron_environment();
         layers
+            .variables
+            .retain(|setting| setting.origin.source == Source::Variable);
+        layers.read_files();
+
+        let mut stages = Vec::new();
+        for fall_back in FALLBACKS {
+            if !layers.has_url(None) {
+                stages.push(layers.clone());
+                fall_back(&mut layers);
+            }
+        }
+        stages.push(layers);
+        stages
+    }
+
+    pub(super) fn has_url(&self, lock: Option<&str>) -> bool {
+        self.winner(&options::URL, lock).is_some()
     }
 
     fn read_files(&mut self) {
         self.reader.set_timeout(self.fifo_timeout());
         let named = self.command_line_or_variable(&options::CONFIG);
-        self.files = file::read_all(named, &self.reader);
+        self.files = file::read_all(named, self.home, &self.reader);
     }
 
     /// How long to wait for a writer if a file turns out to be a FIFO. We use the store timeout,
@@ -96,13 +130,18 @@ impl Layers {
             .unwrap_or(DEFAULT_TIMEOUT)
     }
 
-    /// If no store URL is configured, looks for store settings such as TASKLOCK_URL, and for a hook, in
-    /// the environment of the cron daemon that started us. This is needed because cron doesn't pass its own environment
-    /// on to its jobs.
-    fn fall_back_to_cron_environment(&mut self) {
-        if self.winner(&options::URL, self.lock_name()).is_some() {
-            return;
+    /// supervisord's `user=` keeps root's HOME. Without the user's own file, a standby would take a local
+    /// lock, and run beside the holder.
+    fn fall_back_to_own_home(&mut self) {
+        if file::is_home_denied() {
+            self.home = Home::FromUserDatabase;
+            self.read_files();
         }
+    }
+
+    /// Looks for store settings such as TASKLOCK_URL, and for a hook, in the environment of the cron
+    /// daemon that started us. This is needed because cron doesn't pass its own environment on to its jobs.
+    fn fall_back_to_cron_environment(&mut self) {
         self.cron = CronEnvironment::find();
         self.add_cron_variables();
 

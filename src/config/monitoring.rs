@@ -28,11 +28,14 @@ impl fmt::Display for IgnoredSetting {
             "without this setting"
         };
 
-        // The message quotes the value, which may have been meant for another place.
-        let mistake = &self.mistake.message;
-        let mistake = Mask::new(mistake, &[]).apply(mistake);
+        let mistake = masked(&self.mistake);
         write!(f, "{mistake}; the job still runs, {consequence}")
     }
+}
+
+/// The message of `mistake` quotes the value, which may be a secret that was meant for another place.
+pub(super) fn masked(mistake: &Failure) -> String {
+    Mask::new(&mistake.message, &[]).apply(&mistake.message)
 }
 
 /// Removes the settings for monitoring that can't be used, so that their defaults apply.
@@ -56,10 +59,12 @@ pub(super) fn remove_unusable(merged: &mut Merged) -> Vec<IgnoredSetting> {
 }
 
 /// The schedule that a run with these settings would store, whatever is wrong with its other settings.
-pub(super) fn usable_schedule(mut merged: Merged) -> Option<Schedule> {
+pub(super) fn schedule(mut merged: Merged) -> Result<Option<Schedule>, Failure> {
+    check(&options::SCHEDULE, &merged)?;
+
     remove_unusable(&mut merged);
-    let parsed = parse_only(&[&options::SCHEDULE, &options::LATE_AFTER], &merged).ok()?;
-    parsed.schedule.schedule().ok()?
+    let parsed = parse_only(&[&options::SCHEDULE, &options::LATE_AFTER], &merged)?;
+    parsed.schedule.schedule()
 }
 
 /// Refuses a `--late-after` on the command line without a schedule. A file may set `late-after` for

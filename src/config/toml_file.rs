@@ -35,6 +35,8 @@ pub(super) struct Sections {
     /// The settings in each `[lock.NAME]` section.
     pub by_lock: BTreeMap<String, Vec<RawSetting>>,
     pub ignored_lines: Vec<IgnoredSetting>,
+    /// Those of the ignored lines that were meant to set a schedule, by the name of their lock.
+    pub broken_schedules: BTreeMap<String, Mistake>,
 }
 
 impl Sections {
@@ -49,9 +51,10 @@ impl Sections {
 }
 
 /// What is wrong with a line, whose number counts from 1.
-struct Mistake {
-    line: usize,
-    failure: Failure,
+#[derive(Clone, Debug)]
+pub(super) struct Mistake {
+    pub line: usize,
+    pub failure: Failure,
 }
 
 /// Parses `text`, which is the content of the file at `path`. Returns the settings that are intact,
@@ -73,11 +76,13 @@ pub(super) fn parse(path: &Path, text: &str) -> (Sections, Option<Failure>) {
 fn parse_without_broken_monitoring(path: &Path, text: &str) -> Option<Sections> {
     let mut lines = Vec::from_iter(text.split('\n'));
     let mut ignored_lines = Vec::new();
+    let mut broken_schedules = BTreeMap::new();
     loop {
         let (sections, mistake) = parse_strictly(path, &lines.join("\n"));
         let Some(mistake) = mistake else {
             return Some(Sections {
                 ignored_lines,
+                broken_schedules,
                 ..sections
             });
         };
@@ -93,11 +98,33 @@ fn parse_without_broken_monitoring(path: &Path, text: &str) -> Option<Sections> 
         let option = options::FOR_MONITORING
             .into_iter()
             .find(|option| option.key == key.trim())?;
+        if *option == options::SCHEDULE
+            && let Some(lock) = lock_of_next_line(path, &lines[..mistake.line - 1])
+        {
+            broken_schedules.insert(lock, mistake.clone());
+        }
         ignored_lines.push(IgnoredSetting {
             option,
             mistake: mistake.failure,
         });
     }
+}
+
+/// The lock to which a `schedule` after these `lines` would belong.
+fn lock_of_next_line(path: &Path, lines: &[&str]) -> Option<String> {
+    let (sections, _) = parse_strictly(path, &(lines.join("\n") + "\nschedule = ''"));
+    let added = Source::File {
+        path: path.to_owned(),
+        line: lines.len() + 1,
+    };
+
+    let mut by_lock = sections.by_lock.into_iter();
+    let (lock, _) = by_lock.find(|(_, settings)| {
+        settings
+            .iter()
+            .any(|setting| setting.origin.source == added)
+    })?;
+    Some(lock)
 }
 
 fn ends_with_section_header(text: &str) -> bool {

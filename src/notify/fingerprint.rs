@@ -104,6 +104,21 @@ impl Fingerprint {
         Fingerprint::of_host(["unscheduled", &store.to_string(), name.as_str()])
     }
 
+    /// The section of the lock `name` has an invalid schedule, in whichever line of each host's file.
+    pub fn invalid_schedule(name: &LockName) -> Fingerprint {
+        Fingerprint::new(Scope::Store, ["invalid schedule", name.as_str()])
+    }
+
+    /// The same problem, but in the host's record if it belongs in that of an `unwritable` store.
+    pub(super) fn avoiding(&self, unwritable: Option<&Location>) -> Fingerprint {
+        match unwritable {
+            Some(store) if self.scope == Scope::Store => {
+                Fingerprint::of_host([&self.identity, &store.to_string(), store.key_prefix()])
+            }
+            _ => self.clone(),
+        }
+    }
+
     /// The store has lost its data, and has been given this new `marker`.
     pub(super) fn data_loss(marker: &str) -> Fingerprint {
         Fingerprint::new(Scope::Store, ["data loss", marker])

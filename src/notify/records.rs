@@ -4,7 +4,7 @@
 //! |---|---|
 //! | of one run | with its lock, so that `tasklock forget` erases them |
 //! | of `status --late` | under one hidden name, so that a single request covers all late jobs |
-//! | of the host | under that name in the user's default lock directory, or in a substitute if that is read-only |
+//! | of the host, and of `status --late` if the store refuses writes | under that name in the user's default lock directory, or in a substitute if that is read-only |
 
 use std::time::Duration;
 
@@ -13,7 +13,7 @@ use tracing::info;
 use super::fingerprint::Scope;
 use super::repeats::Records;
 use crate::config::Settings;
-use crate::model::{EventCode, LockName, Reported, SENDING_TIME};
+use crate::model::{EventCode, LockName, Reported, SENDING_TIME, StoreError};
 use crate::store::{Location, LockClient, local};
 use crate::sys::Tick;
 use crate::sys::final_wait::{FinalWait, WaitError};
@@ -31,6 +31,7 @@ pub(super) struct StoredRecords {
     shared: Option<(Box<dyn LockClient>, LockName)>,
     /// This is opened when it is first needed, because that may create a directory.
     host: Option<(Box<dyn LockClient>, LockName)>,
+    store_error: Option<StoreError>,
     timeout: Duration,
     waiting_since: Option<Tick>,
 }
@@ -46,6 +47,7 @@ impl StoredRecords {
         StoredRecords {
             shared: shared.map(|(settings, name)| (settings.location.open(|_| {}), name)),
             host: None,
+            store_error: None,
             timeout: timeout.min(STORE_TIMEOUT_MAX),
             waiting_since: None,
         }
@@ -73,9 +75,16 @@ impl Records for StoredRecords {
                 event = EventCode::NotifyNotRemembered.as_str(),
                 "cannot hold back repeats: {error}"
             );
+            if scope == Scope::Store {
+                self.store_error = Some(error);
+            }
             return None;
         }
         result
+    }
+
+    fn store_error(&self) -> Option<&StoreError> {
+        self.store_error.as_ref()
     }
 
     fn wait(&mut self) -> bool {

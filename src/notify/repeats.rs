@@ -5,7 +5,8 @@
 //! play a month in a moment.
 //!
 //! A duplicate is better than silence, so if a record can't be read or written, the problem counts as
-//! news.
+//! news. A check first falls back on the host's record, because Redis can refuse writes for days while the
+//! check still reads its late jobs.
 
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -16,7 +17,8 @@ use serde::{Deserialize, Serialize};
 use super::fingerprint::{Fingerprint, Scope, digest};
 use super::notification::Notification;
 use super::wording;
-use crate::model::{HookEvent, News, Occurrence, Reported, random_id};
+use crate::model::{HookEvent, News, Occurrence, Reported, StoreError, random_id};
+use crate::store::Location;
 use crate::text::duration::{millis, show_duration};
 
 /// Something to tell the hook, of which a part may have been sent before.
@@ -29,6 +31,11 @@ pub trait Message {
     /// Whether the reader should be told that repeats are held back.
     fn can_repeat(&self) -> bool {
         true
+    }
+
+    /// The store that the message is about, if the message comes from a check.
+    fn checked_store(&self) -> Option<&Location> {
+        None
     }
 }
 
@@ -49,6 +56,9 @@ pub trait Records {
     /// than once. Returns its last result, or `None` if the record is out of reach.
     fn change<T>(&mut self, scope: Scope, change: impl FnMut(&mut Reported, u64) -> T)
     -> Option<T>;
+
+    /// Why the record of [`Scope::Store`] was out of reach, if it was.
+    fn store_error(&self) -> Option<&StoreError>;
 
     /// Gives another sender a moment to finish. Returns false if we can't wait any longer.
     fn wait(&mut self) -> bool;
@@ -103,9 +113,13 @@ impl<'a, R: Records> Repeats<'a, R> {
         let mut news = News::new();
         let mut begun = Vec::new();
         let mut without_news = Dispatch::HeldBack;
+        let mut unwritable = None;
         for scope in [Scope::Store, Scope::Host] {
-            let in_scope = fingerprints.iter().filter(|problem| problem.scope == scope);
-            let occurrences = Vec::from_iter(in_scope.map(|problem| self.occurrence(problem)));
+            let problems = fingerprints
+                .iter()
+                .map(|problem| problem.avoiding(unwritable));
+            let in_scope = problems.filter(|problem| problem.scope == scope);
+            let occurrences = Vec::from_iter(in_scope.map(|problem| self.occurrence(&problem)));
 
             match self.screen(scope, &occurrences, &sender) {
                 Screening::News(ids) if ids.is_empty() => {}
@@ -114,6 +128,11 @@ impl<'a, R: Records> Repeats<'a, R> {
                     begun.push((scope, occurrences));
                 }
                 Screening::OtherSenderIsBusy => without_news = Dispatch::LeftToOtherSender,
+                Screening::OutOfReach
+                    if scope == Scope::Store && message.checked_store().is_some() =>
+                {
+                    unwritable = message.checked_store();
+                }
                 Screening::OutOfReach => news.extend(
                     occurrences
                         .into_iter()
@@ -125,7 +144,13 @@ impl<'a, R: Records> Repeats<'a, R> {
             return Ok(without_news);
         }
 
-        let mut notification = message.compose(|problem| news.contains_key(&self.id(problem)));
+        let mut notification =
+            message.compose(|problem| news.contains_key(&self.id(&problem.avoiding(unwritable))));
+        if unwritable.is_some()
+            && let Some(error) = self.records.store_error()
+        {
+            notification.append(&format!("; cannot write to the store ({error})"));
+        }
         let is_recovery = notification.event == HookEvent::Recovered;
         if let Some(failures @ 1..) = notification.failures
             && !is_recovery

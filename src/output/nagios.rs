@@ -11,6 +11,8 @@ use crate::model::LockName;
 /// check, and Nagios reads that exit code as WARNING.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Level {
+    /// The job isn't being checked yet.
+    Pending,
     Ok,
     Warning,
     Unknown,
@@ -69,6 +71,7 @@ pub fn render(mut checks: Vec<Check<'_>>) -> Vec<String> {
 
 fn line(check: &Check<'_>) -> String {
     let label = match check.level {
+        Level::Pending => "PENDING",
         Level::Ok => "OK",
         Level::Warning => "WARNING",
         Level::Unknown => "UNKNOWN",

@@ -29,9 +29,11 @@ pub struct StatusArgs {
     /// a pattern or a store without any.
     ///
     /// Without a name, or with a pattern, the check also covers each lock that has a `schedule` in its
-    /// section of a configuration file and no record in the store. That job is first due at its first
-    /// due time, or one period, after `status --late --alert` first saw this schedule. A schedule without
-    /// a time zone is read in the check's zone.
+    /// section of a configuration file and none in the store, until the lock is requested after
+    /// `status --late --alert` first saw this schedule. That job is due at its first due time, or one
+    /// period, after that first sight. Before it, the job is listed as `PENDING:`, which doesn't affect
+    /// the exit code. An invalid schedule in such a section fails the check, and a schedule without a time
+    /// zone is read in the check's zone.
     #[arg(long, conflicts_with_all = ["max_age", "min_hosts"])]
     pub late: bool,
 
@@ -59,6 +61,7 @@ pub struct StatusArgs {
     /// in the top-level `notify` of a configuration file. Without a hook, `status` exits with 78.
     ///
     /// The event is `overdue`, or `unavailable` or `misconfigured` if the locks couldn't be read.
+    /// Like a run, the check first retries an unreachable store for --store-timeout.
     /// With `notify-interval`, --late leaves out the jobs that any host has reported within the
     /// interval and since their last success. The other checks aren't held back. A webhook gets a line for
     /// each lock, whereas TASKLOCK_MESSAGE is a single line.

@@ -79,18 +79,9 @@ impl Client {
         &mut self,
         mut request: impl FnMut(&mut dyn LockClient, Duration) -> store::Result<T>,
     ) -> store::Result<T> {
-        let deadline = Tick::now() + self.timeout;
-        loop {
-            let timeout = deadline.since(Tick::now());
-            let result = store::wait_for_lookups(timeout, || request(&mut *self.store, timeout));
-
-            // Retry only if there is enough time left for both the delay and the request.
-            let has_time = Tick::now() + RETRY_DELAY * 2 < deadline;
-            if !has_time || !result.as_ref().is_err_and(StoreError::is_transient) {
-                return result;
-            }
-            thread::sleep(RETRY_DELAY);
-        }
+        retry_within(self.timeout, |timeout| {
+            store::wait_for_lookups(timeout, || request(&mut *self.store, timeout))
+        })
     }
 
     /// Reads the summary of one lock, with retries.
@@ -191,6 +182,24 @@ impl Client {
                 .collect(),
         };
         self.known_names.insert(names)
+    }
+}
+
+/// Repeats `attempt` after transient errors until the `limit` is over, and passes it the remaining time.
+pub fn retry_within<T>(
+    limit: Duration,
+    mut attempt: impl FnMut(Duration) -> store::Result<T>,
+) -> store::Result<T> {
+    let deadline = Tick::now() + limit;
+    loop {
+        let result = attempt(deadline.since(Tick::now()));
+
+        // Retry only if there is enough time left for both the delay and the request.
+        let has_time = Tick::now() + RETRY_DELAY * 2 < deadline;
+        if !has_time || !result.as_ref().is_err_and(StoreError::is_transient) {
+            return result;
+        }
+        thread::sleep(RETRY_DELAY);
     }
 }
 

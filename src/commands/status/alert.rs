@@ -86,7 +86,7 @@ impl<'a> Alert<'a> {
         let mut failed = Vec::new();
         for (name, lookup) in by_urgency {
             let check = check(args, name, lookup);
-            if check.level != Level::Ok {
+            if check.level > Level::Ok {
                 let fingerprint = args.late.then(|| fingerprint(name, lookup, store));
                 failed.push(FailedCheck { check, fingerprint });
             }
@@ -123,13 +123,18 @@ impl Message for Alert<'_> {
         let report = Report::new(worst, Timestamp::now(), self.store.to_string());
         Notification::of_checks(event, Checklist::new(&checks, self.command), report)
     }
+
+    fn checked_store(&self) -> Option<&Location> {
+        Some(self.store)
+    }
 }
 
 /// Identifies the reason why a lock has failed `--late`.
 fn fingerprint(name: &LockName, lookup: &Lookup, store: &Location) -> Fingerprint {
     match lookup {
         Lookup::Unreadable(error) => Fingerprint::of_store(error, store, name),
-        Lookup::NoMatch => Fingerprint::no_schedules(name),
+        Lookup::NoMatch | Lookup::Unseen { .. } => Fingerprint::no_schedules(name),
+        Lookup::InvalidSchedule { .. } => Fingerprint::invalid_schedule(name),
         Lookup::Lock(lock) | Lookup::Unrequested { lock, .. } => match Due::of(lock) {
             Some(due) => Fingerprint::late(name, due.counted_from),
             None => Fingerprint::unscheduled(name, store),
@@ -151,7 +156,10 @@ impl Urgency {
     fn of(args: &StatusArgs, lookup: &Lookup) -> Urgency {
         match lookup {
             Lookup::Unreadable(_) => Urgency::Unreadable,
-            Lookup::NoMatch | Lookup::Unrequested { .. } => Urgency::NeverSucceeded,
+            Lookup::NoMatch
+            | Lookup::Unrequested { .. }
+            | Lookup::Unseen { .. }
+            | Lookup::InvalidSchedule { .. } => Urgency::NeverSucceeded,
             Lookup::Lock(lock) if args.max_age.is_none() && !args.late && lock.is_held() => {
                 Urgency::Running
             }

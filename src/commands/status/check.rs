@@ -27,16 +27,16 @@ pub(super) fn print(
     let mut checks = Vec::new();
     for (name, lookup) in lookups {
         let mut check = check(args, name, lookup);
-        if check.level != Level::Ok {
+        if check.level > Level::Ok {
             code = Code::Warning;
-        } else if args.quiet {
+        } else if args.quiet || (args.alert && check.level == Level::Pending) {
             continue;
         }
 
         if let Some(lock) = lookup.status() {
             if args.json {
                 print_json(&LockView::with_participants(name, lock))?;
-            } else {
+            } else if let Lookup::Lock(_) = lookup {
                 check.description += &describe::suggestion(client.similar_name(name, lock));
             }
         }
@@ -51,8 +51,15 @@ pub(super) fn print(
 
 pub(super) fn check<'a>(args: &StatusArgs, name: &'a LockName, lookup: &Lookup) -> Check<'a> {
     match lookup {
-        Lookup::Lock(lock) if args.late => check_schedule(name, lock, None),
-        Lookup::Unrequested { lock, place } => check_schedule(name, lock, Some(place)),
+        Lookup::Lock(lock) if args.late => check_schedule(name, lock, lookup),
+        Lookup::Unrequested { lock, .. } => check_schedule(name, lock, lookup),
+        Lookup::Unseen { schedule, place } => {
+            let description = describe::unseen(schedule, place);
+            Check::new(name, Level::Pending, Finding::Unchecked, description)
+        }
+        Lookup::InvalidSchedule { mistake, .. } => {
+            Check::new(name, Level::Warning, Finding::Unchecked, mistake.clone())
+        }
         Lookup::Lock(lock) => {
             let (level, description) = check_lock(args, lock);
             Check::new(name, level, Finding::Overdue, description)
@@ -79,8 +86,8 @@ pub(super) fn check<'a>(args: &StatusArgs, name: &'a LockName, lookup: &Lookup) 
     }
 }
 
-/// Checks one lock for `--late`. `place` is where the schedule of an unrequested lock is configured.
-fn check_schedule<'a>(name: &'a LockName, lock: &Status, place: Option<&str>) -> Check<'a> {
+/// Checks the `lock` of one `lookup` for `--late`.
+fn check_schedule<'a>(name: &'a LockName, lock: &Status, lookup: &Lookup) -> Check<'a> {
     let Some(due) = Due::of(lock) else {
         let reason = match lock.schedule {
             Some(_) => "this host cannot read its schedule or its time zone",
@@ -95,8 +102,11 @@ fn check_schedule<'a>(name: &'a LockName, lock: &Status, place: Option<&str>) ->
         Level::Ok
     };
     let mut check = Check::new(name, level, Finding::Overdue, describe::due(lock, due));
-    if let Some(place) = place {
-        check.description = describe::unrequested(lock, due, place);
+    if let Lookup::Unrequested {
+        place, has_records, ..
+    } = lookup
+    {
+        check.description = describe::unrequested(lock, due, place, *has_records);
         check.advice = due.is_late.then_some(Advice::Unrequested);
     } else if due.is_late {
         let (reason, advice) = describe::why_late(lock, due);

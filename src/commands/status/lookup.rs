@@ -1,12 +1,12 @@
 //! Reads the locks that `tasklock status` was asked about.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use wildmatch::WildMatch;
 
 use super::sections::Sections;
 use crate::cli::StatusArgs;
-use crate::commands::client::{Client, Unreadable};
+use crate::commands::client::{Client, Unreadable, retry_within};
 use crate::config::Settings;
 use crate::model::{Detail, Due, LockName, Status, StoreError};
 use crate::output::tokens;
@@ -19,6 +19,17 @@ pub enum Lookup {
     Unrequested {
         lock: Box<Status>,
         place: String,
+        has_records: bool,
+    },
+    /// Like `Unrequested`, but no `status --late --alert` has seen the section yet.
+    Unseen {
+        schedule: String,
+        place: String,
+    },
+    /// Like `Unrequested`, but the schedule has this `mistake`.
+    InvalidSchedule {
+        lock: Box<Status>,
+        mistake: String,
     },
     /// The pattern matches no lock, or with `--late`, none that has a schedule.
     NoMatch,
@@ -28,8 +39,10 @@ pub enum Lookup {
 impl Lookup {
     pub(super) fn status(&self) -> Option<&Status> {
         match self {
-            Lookup::Lock(lock) | Lookup::Unrequested { lock, .. } => Some(lock),
-            Lookup::NoMatch | Lookup::Unreadable(_) => None,
+            Lookup::Lock(lock)
+            | Lookup::Unrequested { lock, .. }
+            | Lookup::InvalidSchedule { lock, .. } => Some(lock),
+            Lookup::Unseen { .. } | Lookup::NoMatch | Lookup::Unreadable(_) => None,
         }
     }
 }
@@ -52,15 +65,32 @@ pub(super) fn look_up(
 ) -> Vec<(LockName, Lookup)> {
     let mut lookups = Vec::new();
     for name in names {
-        let found = if name.is_pattern() {
-            read_matching(name, args, settings, client)
+        let timeout = client.timeout();
+        let mut read = || {
+            if name.is_pattern() {
+                read_matching(name, args, settings, client)
+            } else {
+                read_named(name, args, client)
+            }
+        };
+
+        // A restart of Redis that the jobs ride out is no reason for an alert.
+        let found = if args.alert {
+            retry_within(timeout, |_| read())
         } else {
-            read_named(name, args, client)
+            read()
         };
 
         match found {
-            Ok(found) if found.is_empty() => lookups.push((name.clone(), Lookup::NoMatch)),
-            Ok(found) => lookups.extend(found),
+            Ok(found) => {
+                if found
+                    .iter()
+                    .all(|(_, lookup)| matches!(lookup, Lookup::Unseen { .. }))
+                {
+                    lookups.push((name.clone(), Lookup::NoMatch));
+                }
+                lookups.extend(found);
+            }
             Err(error) => {
                 let can_continue = error.is_about_one_lock;
                 lookups.push((tokens::conceal(name), Lookup::Unreadable(error)));
@@ -104,7 +134,12 @@ fn read_matching(
         client.send(|store, timeout| store.list(pattern.as_str(), detail, timeout)?.collect())?;
     let mut lookups = Vec::new();
     if args.late {
-        lookups = matching_sections(pattern, &listing, settings).watch(args.alert, client);
+        match matching_sections(pattern, &listing, settings).watch(args.alert, client) {
+            Ok(sections) => lookups = sections,
+            Err(error) if error.is_outage() => return Err(error),
+            // A user who has no access to the sections' clocks can still check the other jobs.
+            Err(_) => {}
+        }
     }
     for listed in listing {
         match listed {
@@ -126,15 +161,19 @@ fn read_matching(
 /// `listing` has the recorded locks that match `pattern`.
 fn matching_sections(pattern: &LockName, listing: &[Listed], settings: &Settings) -> Sections {
     let pattern = WildMatch::new(pattern.as_str());
-    let recorded = BTreeSet::from_iter(listing.iter().map(|listed| match listed {
-        Listed::Lock(name, _) | Listed::Unreadable(name, _) => name,
+    let recorded = BTreeMap::from_iter(listing.iter().map(|listed| match listed {
+        Listed::Lock(name, _) | Listed::Unreadable(name, _) => (name, listed),
     }));
 
     let mut sections = Sections::default();
     for section in settings.declared_schedules() {
         if pattern.matches(section.name.as_str()) {
-            let is_recorded = recorded.contains(&section.name);
-            sections.add(section, is_recorded);
+            match recorded.get(&section.name) {
+                None => sections.add(section, None),
+                Some(Listed::Lock(_, lock)) => sections.add(section, Some(lock)),
+                // This lock fails the check anyway.
+                Some(Listed::Unreadable(..)) => {}
+            }
         }
     }
     sections

@@ -88,7 +88,7 @@ fn print_details(
                 );
                 continue;
             }
-            Lookup::NoMatch | Lookup::Unreadable(_) | Lookup::Unrequested { .. } => continue,
+            _ => continue,
         };
         if !lock.is_free() {
             code = Code::Skipped;

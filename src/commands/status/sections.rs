@@ -1,7 +1,10 @@
-//! Watches the jobs that have a schedule in the configuration, but that no run has requested.
+//! Watches the jobs that have a schedule in the configuration, but none in the store.
 //!
-//! Such a lock has no record to count from, and must not get one from a check. So `status --late --alert`
-//! notes when it first saw the lock's section, among the reported problems of `{alerts}`.
+//! Such a job has no request to count from. So `status --late --alert` notes when it first saw the lock's
+//! section, among the reported problems of `{alerts}`, and the section counts until the lock is requested
+//! after that time. Any request will do, because `acquire` and a host without the section store no schedule.
+//!
+//! The time of the first sight is kept in two entries, which [`Clock`] describes.
 
 use tracing::info;
 
@@ -9,83 +12,202 @@ use super::Lookup;
 use crate::commands::client::Client;
 use crate::config::DeclaredSchedule;
 use crate::model::limits::KEPT_DAYS;
-use crate::model::{EventCode, LockName, Reported, expiry_in_days};
+use crate::model::{Detail, EventCode, LockName, Reported, Schedule, Status, expiry_in_days};
 use crate::notify::digest;
+use crate::store;
 
 /// The sections that a check covers.
 #[derive(Default)]
 pub struct Sections {
-    unrequested: Vec<DeclaredSchedule>,
-    /// The locks of which the store has a record, so that their sections no longer matter.
-    recorded: Vec<LockName>,
+    unscheduled: Vec<Section>,
+    /// The locks that have a stored schedule, so that their sections no longer matter.
+    scheduled: Vec<LockName>,
+}
+
+struct Section {
+    declared: DeclaredSchedule,
+    /// The lock's records, if it has any.
+    lock: Option<Status>,
+}
+
+#[derive(Clone, Copy)]
+enum Clock {
+    /// Applies to a lock without records. Every check, including that of version 0.13, deletes this clock
+    /// when the lock has records, so it starts afresh if those records vanish.
+    Unrecorded,
+    /// Applies to a lock with records. Until the lock has any, this is a copy of the other clock.
+    Recorded,
 }
 
 impl Sections {
-    pub fn add(&mut self, section: DeclaredSchedule, is_recorded: bool) {
-        if is_recorded {
-            self.recorded.push(section.name);
+    /// `lock` is `None` if the store has no record of the lock.
+    pub fn add(&mut self, declared: DeclaredSchedule, lock: Option<&Status>) {
+        if lock.is_some_and(|lock| lock.schedule.is_some()) {
+            self.scheduled.push(declared.name);
         } else {
-            self.unrequested.push(section);
+            self.unscheduled.push(Section {
+                declared,
+                lock: lock.cloned(),
+            });
         }
     }
 
-    /// Starts the clock of each section that is new. Also drops the clocks of the recorded locks, so that
-    /// a later `tasklock forget` starts them afresh.
+    /// Starts the clocks of each section that is new, and drops those that no longer apply.
     pub fn record_sightings(&self, reported: &mut Reported, now: u64) {
-        for name in &self.recorded {
-            reported.reset(&id_prefix(name));
+        for name in &self.scheduled {
+            drop_clocks(name, reported);
         }
-        for section in &self.unrequested {
-            reported.record_sighting(&id(section), now, expiry_in_days(KEPT_DAYS, now));
+
+        let until = expiry_in_days(KEPT_DAYS, now);
+        for section in &self.unscheduled {
+            let seen_at = section.first_seen_at(reported, now).unwrap_or(now);
+
+            reported.record_sighting(&section.id(Clock::Recorded), seen_at, until);
+            if section.lock.is_some() {
+                reported.reset(&id_prefix(Clock::Unrecorded, &section.declared.name));
+            } else {
+                reported.record_sighting(&section.id(Clock::Unrecorded), seen_at, until);
+            }
         }
     }
 
-    /// The unrequested locks whose clocks are running.
+    /// The locks whose sections count, or will count once a check has seen them.
     pub fn look_up(&self, reported: &Reported, now: u64) -> Vec<(LockName, Lookup)> {
-        let look_up = |section: &DeclaredSchedule| {
-            let seen_at = reported.made_at(&id(section), now)?;
-            let lookup = Lookup::Unrequested {
-                lock: Box::new(section.schedule.before_first_request(seen_at, now)?),
-                place: section.place.clone(),
-            };
-            Some((section.name.clone(), lookup))
+        let look_up = |section: &Section| {
+            Some((
+                section.declared.name.clone(),
+                section.look_up(reported, now)?,
+            ))
         };
-        self.unrequested.iter().filter_map(look_up).collect()
+        self.unscheduled.iter().filter_map(look_up).collect()
     }
 
     /// Does the above in the store, for all sections at once. Without `may_write`, this only reads.
-    ///
-    /// A user who has no access to the clocks can still check the other jobs, so an error isn't fatal.
-    pub(super) fn watch(&self, may_write: bool, client: &mut Client) -> Vec<(LockName, Lookup)> {
-        let alerts = LockName::for_alerts();
+    pub(super) fn watch(
+        mut self,
+        may_write: bool,
+        client: &mut Client,
+    ) -> store::Result<Vec<(LockName, Lookup)>> {
+        if self.unscheduled.is_empty() && (self.scheduled.is_empty() || !may_write) {
+            return Ok(Vec::new());
+        }
 
-        if may_write && !(self.unrequested.is_empty() && self.recorded.is_empty()) {
-            let mut record = |reported: &mut Reported, now| self.record_sightings(reported, now);
-            let recorded =
-                client.send(|store, timeout| store.change_reported(&alerts, &mut record, timeout));
-            if let Err(error) = recorded {
-                info!(
-                    event = EventCode::NotifyNotRemembered.as_str(),
-                    "cannot watch new jobs: {error}"
-                );
+        let (mut reported, mut now) = read_clocks(client)?;
+        self.add_past_pauses(&reported, now, client)?;
+
+        if may_write {
+            change_clocks(client, |reported, now| self.record_sightings(reported, now));
+            (reported, now) = read_clocks(client)?;
+        }
+        Ok(self.look_up(&reported, now))
+    }
+
+    /// A lock whose only record is a pause drops out of the listing when that pause is over, as if it had
+    /// been forgotten. So read each unlisted lock whose clocks show that it has had records.
+    fn add_past_pauses(
+        &mut self,
+        reported: &Reported,
+        now: u64,
+        client: &mut Client,
+    ) -> store::Result<()> {
+        for section in &mut self.unscheduled {
+            let recorded = section.read(Clock::Recorded, reported, now);
+            let had_records =
+                recorded.is_some() && recorded != section.read(Clock::Unrecorded, reported, now);
+
+            if section.lock.is_none() && had_records {
+                let name = &section.declared.name;
+                let lock =
+                    client.send(|store, timeout| store.status(name, Detail::Summary, timeout))?;
+                section.lock = lock.last_user_pause().is_some().then_some(lock);
             }
         }
-        if self.unrequested.is_empty() {
-            return Vec::new();
-        }
-
-        match client.send(|store, timeout| store.reported(&alerts, timeout)) {
-            Ok((reported, now)) => self.look_up(&reported, now),
-            Err(_) => Vec::new(),
-        }
+        Ok(())
     }
 }
 
-/// The ID includes the schedule and its zone, so that hosts that disagree don't restart each other's clocks.
-fn id(section: &DeclaredSchedule) -> String {
-    id_prefix(&section.name) + &digest(section.schedule.text().as_bytes())
+impl Section {
+    /// Returns `None` if the section no longer counts.
+    fn look_up(&self, reported: &Reported, now: u64) -> Option<Lookup> {
+        let lock = self.lock.clone().unwrap_or_else(|| Status {
+            now,
+            waiting: Some(0),
+            ..Status::default()
+        });
+        let seen_at = self.first_seen_at(reported, now);
+        if seen_at.is_some_and(|seen_at| lock.was_requested_since(seen_at)) {
+            return None;
+        }
+
+        let place = self.declared.place.clone();
+        Some(match (&self.declared.schedule, seen_at) {
+            (Err(mistake), _) => Lookup::InvalidSchedule {
+                lock: Box::new(lock),
+                mistake: mistake.clone(),
+            },
+            (Ok(schedule), None) => Lookup::Unseen {
+                schedule: schedule.text(),
+                place,
+            },
+            (Ok(schedule), Some(seen_at)) => Lookup::Unrequested {
+                has_records: self.lock.is_some(),
+                lock: Box::new(schedule.before_first_request(seen_at, lock)?),
+                place,
+            },
+        })
+    }
+
+    fn first_seen_at(&self, reported: &Reported, now: u64) -> Option<u64> {
+        let unrecorded = self.read(Clock::Unrecorded, reported, now);
+        match self.lock {
+            Some(_) => self.read(Clock::Recorded, reported, now).or(unrecorded),
+            None => unrecorded,
+        }
+    }
+
+    fn read(&self, clock: Clock, reported: &Reported, now: u64) -> Option<u64> {
+        reported.made_at(&self.id(clock), now)
+    }
+
+    /// The ID includes the schedule and its zone, so that hosts that disagree don't restart each other's
+    /// clocks. An invalid schedule counts as empty.
+    fn id(&self, clock: Clock) -> String {
+        let schedule = self.declared.schedule.as_ref().map(Schedule::text);
+        id_prefix(clock, &self.declared.name) + &digest(schedule.unwrap_or_default().as_bytes())
+    }
 }
 
-fn id_prefix(name: &LockName) -> String {
-    format!("section-{}", digest(name.as_str().as_bytes()))
+/// Makes the next check see the section of the lock `name` for the first time.
+pub fn restart_clocks(name: &LockName, client: &mut Client) {
+    change_clocks(client, |reported, _| drop_clocks(name, reported));
+}
+
+fn drop_clocks(name: &LockName, reported: &mut Reported) {
+    reported.reset(&id_prefix(Clock::Unrecorded, name));
+    reported.reset(&id_prefix(Clock::Recorded, name));
+}
+
+fn read_clocks(client: &mut Client) -> store::Result<(Reported, u64)> {
+    client.send(|store, timeout| store.reported(&LockName::for_alerts(), timeout))
+}
+
+/// An error isn't fatal, because a user who can't write can still check the jobs.
+fn change_clocks(client: &mut Client, mut change: impl FnMut(&mut Reported, u64)) {
+    let alerts = LockName::for_alerts();
+    if let Err(error) =
+        client.send(|store, timeout| store.change_reported(&alerts, &mut change, timeout))
+    {
+        info!(
+            event = EventCode::NotifyNotRemembered.as_str(),
+            "cannot watch new jobs: {error}"
+        );
+    }
+}
+
+fn id_prefix(clock: Clock, name: &LockName) -> String {
+    let kind = match clock {
+        Clock::Unrecorded => "section",
+        Clock::Recorded => "seen",
+    };
+    format!("{kind}-{}", digest(name.as_str().as_bytes()))
 }

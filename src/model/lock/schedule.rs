@@ -92,22 +92,20 @@ impl Schedule {
         }
     }
 
-    /// The status of a lock that no run has requested, although this schedule was first seen in the
-    /// configuration at `seen_at`. The job is due at its first due time after that.
-    pub fn before_first_request(&self, seen_at: u64, now: u64) -> Option<Status> {
+    /// Adds this schedule to a `lock` that no run has requested since the schedule was first seen in the
+    /// configuration, at `seen_at`. The job is due at its first due time after that.
+    pub fn before_first_request(&self, seen_at: u64, lock: Status) -> Option<Status> {
         let first_due_at = match self.rhythm()? {
             Rhythm::Period(period) => seen_at.saturating_add(period),
             Rhythm::Cron(cron, zone) => next_start(&cron, &zone, seen_at)?,
         };
 
         Some(Status {
-            now,
-            waiting: Some(0),
             schedule: Some(Schedule {
                 since: first_due_at,
                 ..self.clone()
             }),
-            ..Status::default()
+            ..lock
         })
     }
 

@@ -103,6 +103,14 @@ impl Status {
             || self.slots.iter().any(Slot::is_used)
     }
 
+    /// Whether a run was granted the lock, was skipped or joined the queue at `time` or later.
+    pub fn was_requested_since(&self, time: u64) -> bool {
+        self.slots.iter().any(|slot| slot.since >= time)
+            || self.runs.iter().any(|run| run.started >= time)
+            || self.waiters.iter().any(|waiter| waiter.since >= time)
+            || self.skip_tally.last >= time
+    }
+
     /// Whether a later build than `sequence` has been granted the lock.
     pub fn has_granted_after(&self, sequence: &Sequence) -> bool {
         self.sequences

@@ -200,9 +200,8 @@ impl Reported {
         Some(entry.at)
     }
 
-    /// Makes an entry that only says when something was first seen, or postpones that entry's expiry.
-    pub fn record_sighting(&mut self, id: &str, now: u64, until: u64) {
-        let first_seen_at = self.made_at(id, now).unwrap_or(now);
+    /// Sets an entry that only says when something was first seen.
+    pub fn record_sighting(&mut self, id: &str, first_seen_at: u64, until: u64) {
         let entry = self.0.entry(id.to_owned()).or_default();
         entry.at = first_seen_at;
         entry.until = until;

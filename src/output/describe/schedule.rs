@@ -62,7 +62,7 @@ impl Advice {
         let condition = match self {
             Advice::Hanging => "if a job is still running",
             Advice::Abandoned => "if nothing has started a job",
-            Advice::Unrequested => "if a job has never reached the store",
+            Advice::Unrequested => "if a job has not reached the store",
         };
         format!("{condition}: {}", self.naming("NAME"))
     }
@@ -82,8 +82,8 @@ impl Advice {
                 command("forget")
             ),
             Advice::Unrequested => {
-                "check its crontab entry, and move any --url from there into its \
-                 section; if it is retired, remove that section"
+                "check its crontab entry, and if that entry has its own --url, move the \
+                 schedule from the section to the entry; if the job is retired, remove the section"
                     .to_owned()
             }
         }
@@ -141,14 +141,22 @@ pub fn why_late(lock: &Status, due: Due) -> (String, Option<Advice>) {
 }
 
 /// Describes a job that only has a schedule at this `place` in the configuration.
-pub fn unrequested(lock: &Status, state: Due, place: &str) -> String {
-    let reason = if state.is_late {
+pub fn unrequested(lock: &Status, state: Due, place: &str, has_records: bool) -> String {
+    let reason = if has_records {
+        "it has not reached the store since the check first saw its section"
+    } else if state.is_late {
         "it has never reached the store"
     } else {
         "it has not run yet"
     };
     let schedule = labelled_schedule(lock).unwrap_or_default();
     format!("{}, {reason}; {schedule} in {place}", due(lock, state))
+}
+
+/// Describes a job whose `schedule`, at this `place` in the configuration, is new to the check.
+pub fn unseen(schedule: &str, place: &str) -> String {
+    let schedule = escape(schedule);
+    format!("not watched yet, until status --late --alert has run; schedule: {schedule} in {place}")
 }
 
 fn unsuccessful(run: &PastRun) -> String {

@@ -6,9 +6,9 @@ use std::os::unix::ffi::OsStringExt;
 use nix::unistd::geteuid;
 use rstest::rstest;
 
-use super::{ConfigFiles, Settings};
+use super::{ConfigFiles, Settings, set_mode};
 use crate::support::rights::needs;
-use crate::support::{Cmd, Host, LockFiles, TASKLOCK};
+use crate::support::{Cmd, Host, LockFiles, Scratch, TASKLOCK};
 
 /// Takes a lock with a `tasklock` that has no arguments yet, and expects `user` as the holder.
 #[track_caller]
@@ -85,4 +85,30 @@ fn an_unknown_user_is_named_after_the_environment_or_else_the_uid() {
     expect_holder(tasklock().env("LOGNAME", "").env("USER", "carol"), "carol");
     expect_holder(tasklock().env("SUDO_USER", latin_1), "ren\u{fffd}");
     expect_holder(tasklock(), &geteuid().to_string());
+}
+
+/// supervisord's `user=` keeps root's HOME. A run that has a URL must keep its key prefix.
+#[rstest]
+#[case::denied(0o000, "", "own:")]
+#[case::denied_with_url(0o000, "--url redis://h", "task_lock:")]
+#[case::denied_with_named_file(0o000, "--config /dev/null", "task_lock:")]
+#[case::accessible(0o100, "", "task_lock:")]
+fn a_user_who_cannot_enter_home_and_has_no_url_gets_the_home_from_passwd(
+    #[case] mode: u32,
+    #[case] options: &str,
+    #[case] prefix: &str,
+) {
+    needs!(Root, LinuxHost);
+    let files = ConfigFiles::with_user_file("url = 'redis://h'\nkey-prefix = 'own:'");
+    let entry = format!("job:x:{}:0::{}:\n", geteuid(), files.home.path().display());
+    files.etc.write("passwd", entry);
+    files.etc.write("nsswitch.conf", "passwd: files\n");
+    let other_home = Scratch::new();
+    set_mode(other_home.path(), mode);
+
+    let config = files
+        .tasklock_with_etc(&format!("config job {options}"))
+        .env("HOME", other_home.path());
+
+    assert_eq!(Settings::shown_by(config).value("key-prefix"), prefix);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, civil};
 use tasklock::model::{Claim, Schedule, Token};
 
-use self::Rollout::Section;
+use self::Rollout::{InvalidSection, Section, SectionAfterTrial, SectionOnlyForCheck};
 use super::{DAY, HOUR, Minutes, ZONE, wall_clock};
 
 /// A crontab entry that is installed on every host.
@@ -32,6 +32,12 @@ pub(super) enum Rollout {
     TrialRun,
     /// The schedule is in the configuration, and cron starts nothing for this long because of a typo.
     Section { typo_lasts: Minutes },
+    /// Like `Section`, but someone has run the job by hand before writing its section.
+    SectionAfterTrial { typo_lasts: Minutes },
+    /// The job's requests have no schedule, as with `acquire`, so the check must never mention it.
+    SectionOnlyForCheck,
+    /// One typo is in both the section and the entry, so cron never starts the job.
+    InvalidSection,
 }
 
 /// How many minutes into the month the entries are edited. Nothing has gone wrong by then.
@@ -66,6 +72,10 @@ pub(super) const CRONTAB: &[Entry] = &[
     Entry { rollout: Section { typo_lasts: 30 * DAY }, ..entry("archive", "0 9 25 * *", 30) },
     Entry { rollout: Section { typo_lasts: 3 * DAY }, ..entry("export", "0 3 * * *", 5) },
     Entry { rollout: Section { typo_lasts: DAY }, period: Some(10), ..entry("search", "*/10 * * * *", 1) },
+    Entry { rollout: SectionAfterTrial { typo_lasts: 0 }, ..entry("taxes", "0 9 27 * *", 5) },
+    Entry { rollout: SectionAfterTrial { typo_lasts: 2 * DAY }, ..entry("reminders", "0 8 * * *", 5) },
+    Entry { rollout: SectionOnlyForCheck, ..entry("script", "0 14 * * *", 5) },
+    Entry { rollout: InvalidSection, ..entry("refunds", "0 0 * * *", 5) },
 ];
 
 const fn entry(name: &'static str, fields: &'static str, duration: Minutes) -> Entry {

@@ -20,7 +20,7 @@ use tasklock::store::local::state::{Candidate, NextStep, Ruling, State, Vacancy}
 use super::crontab::{self, CRONTAB, Entry, Rollout, millis};
 use super::mishaps::{self, Illness, Spell};
 use super::promises::OnCall;
-use super::{CHECK_EVERY, Minutes, NOTIFY_INTERVAL};
+use super::{CHECK_EVERY, HOUR, Minutes, NOTIFY_INTERVAL};
 use crate::support::rng::Rng;
 
 /// How much later than the store's clock says each host starts a job.
@@ -65,6 +65,7 @@ impl Fleet {
         let mut rng = Rng::new(seed, month.start as u64);
         let ticks = crontab::ticks(month.clone());
 
+        let mut on_call = OnCall::new(seed);
         let mut jobs = Vec::new();
         let mut agenda: BTreeMap<_, Vec<_>> = BTreeMap::new();
         for (job, &entry) in CRONTAB.iter().enumerate() {
@@ -77,16 +78,26 @@ impl Fleet {
                         .or_default()
                         .push((job, 0, fields));
                 }
-                Rollout::Section { typo_lasts } => {
+                Rollout::Section { typo_lasts } | Rollout::SectionAfterTrial { typo_lasts } => {
                     let typo = month.start..month.start + typo_lasts;
                     illnesses.insert(0, (typo, Illness::Disappears));
                 }
+                Rollout::SectionOnlyForCheck => illnesses.clear(),
+                Rollout::InvalidSection => {
+                    illnesses = vec![(month.clone(), Illness::Disappears)];
+                    on_call.job_is_misconfigured(entry.name, month.start);
+                }
+            }
+
+            let mut lock = State::default();
+            if let Rollout::SectionAfterTrial { .. } = entry.rollout {
+                run_by_hand(&mut lock, &entry.claim(), millis(month.start - HOUR));
             }
             jobs.push(Job {
                 entry,
                 claim: entry.claim(),
                 illnesses,
-                lock: State::default(),
+                lock,
                 run: None,
                 due_at: None,
             });
@@ -114,7 +125,7 @@ impl Fleet {
             hook_outages: mishaps::hook_outages(&mut rng, &month),
             reported_by_checks: Reported::default(),
             reported_by_host: Default::default(),
-            on_call: OnCall::new(seed),
+            on_call,
             rng,
         }
     }
@@ -125,7 +136,10 @@ impl Fleet {
             .begin_minute(now, self.is_store_down(), self.is_hook_down());
 
         for (job, host, fields) in self.agenda.remove(&now).unwrap_or_default() {
-            self.jobs[job].claim.schedule = Some(self.jobs[job].entry.schedule(fields));
+            let Job { entry, claim, .. } = &mut self.jobs[job];
+            if entry.rollout != Rollout::SectionOnlyForCheck {
+                claim.schedule = Some(entry.schedule(fields));
+            }
             self.start(job, host);
         }
         for job in 0..self.jobs.len() {
@@ -145,7 +159,7 @@ impl Fleet {
             .illnesses
             .iter()
             .find(|(spell, _)| spell.contains(&(self.now - HOST_DELAYS[host])));
-        if host == 0 {
+        if host == 0 && job.claim.schedule.is_some() {
             self.on_call
                 .job_is_due(&job.entry, illness.map(|(_, illness)| *illness));
         }
@@ -214,7 +228,7 @@ impl Fleet {
 
     fn check(&mut self) {
         let now = millis(self.now);
-        let lookups = if self.is_store_down() {
+        let lookups = if self.is_store_down() && !self.is_store_read_only() {
             vec![("*".parse().unwrap(), Lookup::Unreadable(outage()))]
         } else {
             self.look_up_jobs(now)
@@ -231,21 +245,26 @@ impl Fleet {
         let mut lookups = Vec::new();
         let mut sections = Sections::default();
         for job in &mut self.jobs {
-            let is_recorded = job.lock.schedule.is_some();
-            if is_recorded {
+            if job.lock.schedule.is_some() {
                 lookups.extend(job.look_up_if_due(now));
             }
             if job.entry.rollout != Rollout::TrialRun {
                 let section = DeclaredSchedule {
                     name: job.claim.name.clone(),
-                    schedule: job.entry.schedule(job.entry.fields),
+                    schedule: match job.entry.rollout {
+                        Rollout::InvalidSection => Err("there is no hour 24".to_owned()),
+                        _ => Ok(job.entry.schedule(job.entry.fields)),
+                    },
                     place: "config.toml:1".to_owned(),
                 };
-                sections.add(section, is_recorded);
+                let lock = job.lock.clone().status(now);
+                sections.add(section, lock.is_recorded().then_some(&lock));
             }
         }
 
-        sections.record_sightings(&mut self.reported_by_checks, now);
+        if !self.is_store_down() {
+            sections.record_sightings(&mut self.reported_by_checks, now);
+        }
         lookups.extend(sections.look_up(&self.reported_by_checks, now));
         lookups
     }
@@ -279,6 +298,13 @@ impl Fleet {
         self.store_outages
             .iter()
             .any(|spell| spell.contains(&self.now))
+    }
+
+    /// In about half of the outages, the store only refuses writes, as Redis does on a full disk.
+    fn is_store_read_only(&self) -> bool {
+        self.store_outages
+            .iter()
+            .any(|spell| spell.contains(&self.now) && spell.start % 2 == 0)
     }
 
     fn is_hook_down(&self) -> bool {
@@ -331,6 +357,12 @@ fn acquire(lock: &mut State, claim: &Claim, now: u64) -> Option<Slot> {
     matches!(ruling, Ruling::Start).then(|| lock.grant(0, claim, now, now).clone())
 }
 
+fn run_by_hand(lock: &mut State, claim: &Claim, now: u64) {
+    let slot = acquire(lock, claim, now).unwrap();
+    let reason = ReleaseReason::ran(RunOutcome::Exit(0), Duration::ZERO);
+    lock.release(&slot, claim, &reason, NextStep::NotWaiting, now);
+}
+
 fn outage() -> StoreError {
     StoreError::unavailable("connection refused")
 }
@@ -351,6 +383,10 @@ impl Records for RecordsInMemory<'_> {
             Scope::Store => Some(change(self.store.as_mut()?, self.now)),
             Scope::Host => Some(change(self.host, self.now)),
         }
+    }
+
+    fn store_error(&self) -> Option<&StoreError> {
+        None
     }
 
     fn wait(&mut self) -> bool {

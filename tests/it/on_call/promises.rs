@@ -100,6 +100,18 @@ impl OnCall {
         }
     }
 
+    /// The first check has to report such a job, without waiting for a due time.
+    pub fn job_is_misconfigured(&mut self, job: &'static str, since: Minutes) {
+        self.pending.insert(
+            job,
+            Pending {
+                due_at: since,
+                late_at: since,
+                is_named: false,
+            },
+        );
+    }
+
     pub fn job_has_started(&mut self, job: &'static str) {
         self.started_at.insert(job, self.now);
     }
@@ -161,7 +173,11 @@ impl OnCall {
             self.fail(job, "an alarm about a job that still has time");
         } else {
             let (due_at, late_at) = (pending.due_at, pending.late_at);
-            let topic = self.overdue_topic(job, due_at);
+            let mut topic = self.overdue_topic(job, due_at);
+            // While the store refuses writes, the hosts can't agree on what they have reported.
+            if self.last_store_outage.contains(&self.now) {
+                topic += &format!(" on host {host}");
+            }
             self.count(job, topic, OVERDUE_PER_JOB_BETWEEN_SUCCESSES);
             self.expect_no_needless_stop(job, late_at, &message.text);
         }
@@ -171,7 +187,7 @@ impl OnCall {
     /// that time too, the entry has been repaired and the job has another problem.
     fn overdue_topic(&self, job: &'static str, due_at: Minutes) -> String {
         let entry = CRONTAB.iter().find(|entry| entry.name == job).unwrap();
-        let has_section = matches!(entry.rollout, Rollout::Section { .. });
+        let has_section = entry.rollout != Rollout::TrialRun;
         if has_section && !self.started_at.contains_key(job) {
             return format!("{job} never having run");
         }

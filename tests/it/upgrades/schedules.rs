@@ -5,7 +5,7 @@ use rstest::rstest;
 use super::versions::{
     Version, earlier_release, earlier_release_keeps_unknown_fields, earlier_tasklock,
 };
-use crate::support::rights::leave_out;
+use crate::support::rights::{leave_out, needs};
 use crate::support::{Host, LockFiles, Redis, Store};
 
 #[rstest]
@@ -110,4 +110,55 @@ fn an_earlier_check_keeps_the_clock_of_a_section_and_raises_no_alarm_about_it(
 
     check(Version::Current).expect_in_stdout(&first_sight);
     assert_eq!(host.work.read("named"), "late\n");
+}
+
+/// The check of 0.13 deletes its own clock of every lock that has records.
+#[rstest]
+#[ignore = "needs an earlier release: tests/release-checks"]
+fn checks_of_both_versions_report_each_missing_job_once_and_no_healthy_one(
+    #[values(Version::Earlier, Version::Current)] first: Version,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock);
+    if earlier_release() < (0, 11) {
+        return leave_out("release 0.11 or later");
+    }
+    let host = Host::with_clock(store);
+    let jobs = ["never", "tried", "requested", "tried-and-requested"];
+    let sections = jobs.map(|job| format!("[lock.{job}]\nschedule = '0 2 * * * UTC'\n"));
+    let config = host.work.write("config.toml", sections.concat());
+    let run_at = |time: &str, args: &str| {
+        host.clock().set(&format!("2019-{time}Z"));
+        host.tasklock(&format!("--name {args} true"))
+            .run()
+            .expect_code(0);
+    };
+    let mentions_at = |time: &str| {
+        host.clock().set(&format!("2019-{time}Z"));
+        host.work.write("sent", "");
+        for version in [first, first.other(), first] {
+            version
+                .command(&host, "status --late --alert")
+                .env("TASKLOCK_CONFIG", &config)
+                .env(
+                    "TASKLOCK_NOTIFY",
+                    host.own_hook("printenv TASKLOCK_MESSAGE >>sent"),
+                )
+                .env("TASKLOCK_NOTIFY_INTERVAL", "12h")
+                .run()
+                .expect_in_stdout("OK: scheduled");
+        }
+        jobs.map(|job| host.work.read("sent").matches(&format!("{job:?}")).count())
+    };
+
+    for args in ["scheduled --schedule 30d", "tried", "tried-and-requested"] {
+        run_at("01-07T08:00", args);
+    }
+    assert_eq!(mentions_at("01-07T09:00"), [0; 4]);
+
+    run_at("01-08T02:00", "requested");
+    run_at("01-08T02:01", "tried-and-requested");
+    assert_eq!(mentions_at("01-08T03:25"), [0; 4]);
+    assert_eq!(mentions_at("01-08T03:35"), [1, 1, 0, 0]);
+    assert_eq!(mentions_at("01-10T09:00"), [1, 1, 0, 0]);
 }

@@ -1,4 +1,4 @@
-//! `status --late` for a job that has a schedule in the configuration, but that no run has requested.
+//! `status --late` for a job that has a schedule in the configuration, but none in the store.
 //!
 //! The tests set the clock to times in 2019, in UTC. `--late-after` is 90 minutes by default.
 
@@ -94,7 +94,7 @@ fn a_job_is_first_due_after_the_check_has_seen_its_section(
         "\"job\" is overdue",
         "never reached the store",
         &place,
-        "move any --url",
+        "move the schedule from the section to the entry",
     ] {
         assert!(sent.contains(fragment), "{fragment}: {sent}");
     }
@@ -154,7 +154,7 @@ fn a_check_without_alert_starts_no_clock(#[values(LockFiles, Redis)] store: Stor
 #[case::run("tasklock --name job true", ":")]
 #[case::pause("tasklock pause job 1h", "tasklock resume job")]
 #[case::acquire("sh -c 'tasklock acquire job --while $$ && tasklock release job'", ":")]
-fn any_record_drops_the_clock(
+fn the_clock_restarts_if_a_host_without_the_section_forgets_the_lock(
     #[case] record: &str,
     #[case] undo: &str,
     #[values(LockFiles, Redis)] store: Store,
@@ -278,4 +278,153 @@ fn forget_says_that_a_section_keeps_the_job_watched(#[values(LockFiles, Redis)] 
         .expect_in_stdout("job: forgotten; status --late keeps watching its schedule in ")
         .expect_in_stdout("config.toml:2\n");
     run("forget other").expect_exact_stdout("other: forgotten\n");
+}
+
+#[rstest]
+fn a_job_that_was_tried_by_hand_is_watched_until_it_is_requested_again(
+    #[values(
+        "tasklock --name job true",
+        "tasklock --name job --once-per 30d true",
+        "tasklock acquire job --while $$ && tasklock release job"
+    )]
+    request: &str,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    host.clock().set("2019-01-05T08:00Z");
+    host.tasklock("--name job --once-per 30d true")
+        .run()
+        .expect_code(0);
+
+    check_at(&host, "01-07T09:00", NIGHTLY).expect_code(0);
+    check_at(&host, "01-08T03:29", NIGHTLY).expect_code(0);
+    check_at(&host, "01-08T03:31", NIGHTLY)
+        .expect_in_stdout("WARNING: job: due ")
+        .expect_not_printed("never reached");
+    assert!(host.work.read("sent").starts_with("\"job\" is overdue"));
+
+    host.shell(request).run();
+    for time in ["01-08T03:45", "01-08T04:00", "01-20T09:00"] {
+        check_at(&host, time, NIGHTLY).expect_not_printed(": job:");
+    }
+}
+
+#[rstest]
+fn a_pause_postpones_the_alarm_and_forget_restarts_the_clock(
+    #[values(false, true)] was_tried: bool,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    host.clock().set("2019-01-07T08:00Z");
+    if was_tried {
+        host.tasklock("--name job true").run().expect_code(0);
+    }
+    check_at(&host, "01-07T09:00", NIGHTLY).expect_code(0);
+
+    host.tasklock("pause job 1d").run().expect_code(0);
+    check_at(&host, "01-08T08:00", NIGHTLY)
+        .expect_code(0)
+        .expect_in_stdout("paused by");
+    check_at(&host, "01-08T10:25", NIGHTLY).expect_code(0);
+    check_at(&host, "01-08T10:35", NIGHTLY).expect_in_stdout("WARNING: job");
+
+    // No check sees the lock without its records.
+    tasklock(&host, NIGHTLY, "forget job").run().expect_code(0);
+    host.tasklock("--name job true").run().expect_code(0);
+    check_at(&host, "01-08T10:45", NIGHTLY).expect_in_stdout("OK: job");
+    check_at(&host, "01-09T03:31", NIGHTLY).expect_in_stdout("WARNING: job");
+}
+
+#[rstest]
+#[case::no_such_hour("'0 24 * * *'", Redis)]
+#[case::no_such_day("'0 0 30 2 *'", LockFiles)]
+#[case::no_such_zone("'0 2 * * * Europe/Atlantis'", LockFiles)]
+#[case::no_quotes("0 2 * * *", LockFiles)]
+#[case::secret("'redis://:hunter2@h'", LockFiles)]
+fn an_invalid_schedule_fails_the_check_and_is_reported_once(
+    #[case] schedule: &str,
+    #[case] store: Store,
+) {
+    let host = Host::new(store);
+    let config = format!("[lock.job]\nschedule = {schedule}\n[lock.other]\nschedule = '1h'");
+    let run = |args| tasklock(&host, &config, args).run();
+
+    for args in [
+        "status --late",
+        "status --late --alert",
+        "status --late --alert",
+    ] {
+        run(args)
+            .expect_code(1)
+            .expect_in_stdout("WARNING: job: ")
+            .expect_not_printed("hunter2");
+    }
+    let sent = host.work.read("sent");
+    assert_eq!(sent.lines().count(), 1, "{sent}");
+    assert!(
+        sent.contains("config.toml:2: ") && !sent.contains("hunter2"),
+        "{sent}"
+    );
+    run("status --late o*").expect_code(0);
+
+    // A job that runs reports the mistake itself.
+    run("--name job true").expect_in_stderr("the job still runs");
+    run("status --late --alert").expect_code(0);
+}
+
+#[rstest]
+fn a_section_that_no_check_has_seen_is_listed_last(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let run = |args| tasklock(&host, NIGHTLY, args).run();
+    let expect_listed = |code| {
+        let check = run("status --late");
+        check.expect_code(code);
+        let [_, last] = Vec::from_iter(check.stdout.lines())[..] else {
+            panic!("{check}")
+        };
+        assert!(last.starts_with("PENDING: job: not watched yet"), "{check}");
+    };
+
+    expect_listed(1);
+    run("--name other --schedule 1h true").expect_code(0);
+    expect_listed(0);
+    run("status --late -q").expect_exact_stdout("");
+    assert_eq!(run("status --late --json").json()["name"], "other");
+
+    run("status --late --alert").expect_code(0);
+    run("status --late").expect_in_stdout("OK: job");
+}
+
+/// A run reads the environment of cron only if nothing else gives it a URL.
+#[rstest]
+#[case::store_of_cron("", "", true)]
+#[case::own_store("url = 'local:OWN'", "", false)]
+#[case::check_of_own_store("url = 'local:OWN'", "--url local:OWN", true)]
+#[case::check_of_other_store("", "--url local:OWN", false)]
+fn under_the_cron_of_a_container_a_section_has_the_store_of_its_run(
+    #[case] url: &str,
+    #[case] options: &str,
+    #[case] counts: bool,
+) {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+    let own = host.work.path().to_str().unwrap();
+    let config = format!("{NIGHTLY}\n{url}").replace("OWN", own);
+    let args = format!("status --late --alert {options}").replace("OWN", own);
+    // A shell called "cron" stands in for the daemon. The final `:` keeps it alive as the parent.
+    host.work.program("cron", fs::read("/bin/sh").unwrap());
+    let cron = [
+        "sh",
+        "-c",
+        r#"./cron -c 'env -u TASKLOCK_URL "$@"; :' cron "$@""#,
+        "sh",
+    ];
+
+    let check = tasklock(&host, &config, &args).under(cron).run();
+
+    check
+        .expect_silent()
+        .expect_in_stdout(if counts { "OK: job" } else { "WARNING: *" });
 }

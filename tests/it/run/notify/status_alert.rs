@@ -1,13 +1,16 @@
 //! `status --alert`: a message about jobs that haven't run.
 
+use std::net::TcpListener;
+
 use rstest::rstest;
 
 use super::{
     RECORDING_HOOK, expect_no_notification, expect_one_notification, take_notifications,
     with_notify, with_notify_all,
 };
+use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::{Host, Job, LockFiles, Redis, Store};
+use crate::support::{Host, Job, LockFiles, Redis, Store, wait_until};
 
 /// The worst lock has gone longest without a success, and provides the field `name`. A check isn't a
 /// run, so it has no failure count and leaves no record of the lock "never".
@@ -174,4 +177,62 @@ fn a_check_inside_a_run_sends_one_message(#[case] option: &str, #[case] command:
         .expect_code(1);
 
     expect_one_notification(&host, "\"job\" is overdue");
+}
+
+#[rstest]
+fn a_check_rides_out_a_short_outage(#[values("--late", "--max-age 1h job")] check: &str) {
+    let host = Host::with_server(Server::with().persistent().start());
+    host.tasklock("--name job --schedule 1h true")
+        .run()
+        .expect_code(0);
+    host.redis().stop();
+
+    // Hang up on the check's first attempt, to be sure that it has met the outage.
+    let stand_in = TcpListener::bind(host.redis().address()).unwrap();
+    stand_in.set_nonblocking(true).unwrap();
+    let check = host
+        .tasklock(&format!("status --alert --store-timeout 10m {check}"))
+        .env("TASKLOCK_NOTIFY", host.own_hook(RECORDING_HOOK))
+        .start();
+    wait_until!(stand_in.accept().is_ok());
+    drop(stand_in);
+    host.redis().start_again();
+
+    check.wait().expect_code(0);
+    expect_no_notification(&host);
+}
+
+#[test]
+fn a_late_job_is_reported_once_while_redis_refuses_writes() {
+    let host = Host::new(Redis);
+    for name in ["first", "second"] {
+        host.tasklock(&format!(
+            "--name {name} --schedule 1h --late-after 1ms false"
+        ))
+        .run();
+    }
+    host.redis()
+        .command(&["CONFIG", "SET", "min-replicas-to-write", "1"]);
+    let check = |pattern: &str| {
+        host.tasklock("status --late --alert")
+            .arg(pattern)
+            .env("TASKLOCK_NOTIFY", host.own_hook(RECORDING_HOOK))
+            .env("TASKLOCK_NOTIFY_INTERVAL", "12h")
+            .run()
+            .expect_code(1);
+    };
+
+    check("f*");
+    check("f*");
+    assert_eq!(
+        expect_one_notification(&host, "NOREPLICAS")["name"],
+        "first"
+    );
+
+    check("*");
+    check("*");
+    assert_eq!(
+        expect_one_notification(&host, "this host holds back repeats")["name"],
+        "second"
+    );
 }
