@@ -1,7 +1,7 @@
 """docs/scheduled-jobs.md, Kubernetes: there is no cluster here, but pods start and end as in one.
 
 https://kubernetes.io/docs/concepts/workloads/pods/pod-termination/: the first process of a container gets TERM.
-https://kubernetes.io/docs/concepts/workloads/controllers/job/: up to six other pods follow one that fails.
+https://kubernetes.io/docs/concepts/workloads/controllers/job/: up to backoffLimit other pods follow one that fails.
 """
 
 import os
@@ -13,7 +13,7 @@ from host import Host, blocks
 
 
 class CronJob(Recipe):
-    tries = 7
+    tries = 1 + int(re.search(r"backoffLimit: (\d+)", blocks("docs/scheduled-jobs.md", "Kubernetes")[0])[1])
 
     def __init__(self) -> None:
         self.host = Host("server")

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::recipes::manual::{block, blocks, exact_blocks};
-use crate::recipes::shell::{adapt, crontab_command, log_lines, run_bash, stub, with_config};
+use crate::recipes::shell::{adapt, bash, crontab_command, log_lines, run_bash, stub, with_config};
 use crate::support::rights::needs;
 use crate::support::{Host, Redis};
 
@@ -121,4 +121,31 @@ fn only_the_group_of_the_jobs_can_read_a_protected_file() {
         .expect_code(0)
         .expect_in_stdout("\nnotify = ");
     config_for(65531).expect_in_stderr("permission denied");
+}
+
+/// Group 65530 stands in for `jobs`, and only root can write to the stand-in for /run/lock.
+#[test]
+fn users_who_cannot_write_to_run_lock_share_the_directory_that_the_error_advises() {
+    needs!(Root, LinuxHost);
+    let host = Host::new(Redis);
+    run_bash(&host, "chmod 755 .").expect_code(0);
+    let recipe = block("docs/configuration.md", "A shared lock directory");
+    let run_as = |user: u32, directory: &str, command: &str| {
+        let as_user = format!("setpriv --reuid={user} --regid={user} --groups=65530");
+        bash(
+            &host,
+            &format!("exec {as_user} tasklock --url local:{directory} --name job {command}"),
+        )
+    };
+
+    let advice = recipe.replace("jobs /srv/locks\n", "GROUP /DIR");
+    run_as(65532, "/run/lock", "true")
+        .run()
+        .expect_error(77, &advice);
+
+    run_bash(&host, &recipe.replace("sudo ", "").replace("jobs", "65530")).expect_code(0);
+    run_as(65532, "/srv/locks", "true").run().expect_code(0);
+    let mut holder = run_as(65533, "/srv/locks", "-c 'echo up; exec sleep 600'").start();
+    holder.wait_for_stdout("up\n");
+    run_as(65532, "/srv/locks", "true").run().expect_code(75);
 }

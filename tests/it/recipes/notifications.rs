@@ -4,6 +4,7 @@ use std::net::TcpStream;
 use std::{env, fs};
 
 use percent_encoding::percent_decode_str;
+use rstest::rstest;
 use serde_json::Value;
 
 use crate::recipes::manual::{block, blocks, exact_blocks};
@@ -196,7 +197,7 @@ fn the_recommended_setup_reports_a_failing_job_and_a_removed_entry_once_each() {
 fn the_heartbeat_stops_if_a_job_is_late_or_the_check_cannot_run() {
     let host = Host::new(Redis);
     stub(&host, "curl", "for url; do :; done; echo $url >>log");
-    let check = crontab_command(&block("docs/monitoring.md", "A heartbeat for the check"));
+    let check = crontab_command(&block("README.md", "Cron is dead"));
     let pings = |hook: &str| {
         host.work.write("log", "");
         cron(&host, &check).env("TASKLOCK_NOTIFY", hook).run();
@@ -255,25 +256,26 @@ fn the_section_of_a_lock_turns_off_its_alerts() {
     assert!(chat.only_message().text().starts_with("\"sync\""));
 }
 
-#[test]
-fn an_email_has_the_message_as_its_subject_and_the_output_as_its_body() {
+/// Some `mail` programs execute a line that begins with `~`.
+#[rstest]
+#[case::current(&block("docs/monitoring.md", "A command as the hook"), "> ~!first\n> ~!second\n")]
+#[case::manual_of_0_13(include_str!("earlier_manuals/email.toml"), "~!first\n~!second\n")]
+fn an_email_has_the_message_as_its_subject_and_the_output_as_its_body(
+    #[case] config: &str,
+    #[case] body: &str,
+) {
     let host = Host::new(Redis);
-    host.work.write(
-        "config.toml",
-        block("docs/monitoring.md", "A command as the hook"),
-    );
+    host.work.write("config.toml", config);
     // The hook calls `mail -s SUBJECT`.
     stub(&host, "mail", r#"echo "$2" >subject; cat >body"#);
+    stub(&host, "job", r"printf '~!first\n~!second\n' >&2; exit 3");
 
-    with_hook(
-        &host,
-        "tasklock --name job --record-output -c 'echo disk full >&2; exit 3'",
-    )
-    .run()
-    .expect_code(3);
+    with_hook(&host, "tasklock --name job --record-output job")
+        .run()
+        .expect_code(3);
 
     assert!(host.work.read("subject").contains(" failed: exit 3 "));
-    assert_eq!(host.work.read("body"), "disk full\n");
+    assert_eq!(host.work.read("body"), body);
 }
 
 #[test]
@@ -408,17 +410,18 @@ fn the_ntfy_hook_of_0_9_sends_the_message_as_the_body() {
     );
 }
 
-/// The recipe runs `false` under a test lock, and then deletes that lock's records with `forget`.
 #[test]
-fn the_test_message_arrives_and_leaves_no_record() {
+fn the_test_message_can_be_repeated_verbosely_and_then_forgotten() {
     let chat = Chat::http(&[]);
-    let config = &recommended_config();
-    let host = host_posting_to(&chat, config);
-    let recipe = block("docs/monitoring.md", "Send a test message");
+    let host = host_posting_to(&chat, &recommended_config());
+    let [_, recipe] = exact_blocks("README.md", "A job fails");
 
-    with_hook(&host, &recipe).run().expect_code(0);
+    for command in ["tasklock", "tasklock -v"] {
+        with_hook(&host, &recipe.replace("tasklock", command)).run();
+        assert!(chat.only_message().body.contains("failed: exit 1"));
+    }
 
-    assert!(chat.only_message().body.contains("failed: exit 1"));
+    run_bash(&host, "tasklock forget notify-test").expect_code(0);
     run_bash(&host, "tasklock list").expect_in_stdout("no lock found");
 }
 

@@ -205,9 +205,12 @@ fn an_entry_with_a_local_url_runs_while_another_host_holds_the_lock_in_redis() {
     let [_, entry] = poll_entries();
     let _other_host = hold(&host, "poll");
 
-    cron(&host, &entry.replace("-q", "-q --url local:/run/lock"))
-        .run()
-        .expect_code(0);
+    cron(
+        &host,
+        &entry.replace("--require-redis", "--url local:/run/lock"),
+    )
+    .run()
+    .expect_code(0);
 
     assert_eq!(host.work.read("poll.log"), "polled\n");
 }

@@ -216,6 +216,10 @@ fn each_translated_timer_is_due_when_systemd_would_start_it() {
 fn a_kubernetes_pod_succeeds_only_once_the_backup_is_done() {
     let host = Host::new(Redis);
     let cron_job = yaml(&block("docs/scheduled-jobs.md", "Kubernetes"));
+    assert_eq!(
+        cron_job["spec"]["jobTemplate"]["spec"]["backoffLimit"].as_i64(),
+        Some(1)
+    );
     let container = &cron_job["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"][0];
     let pod_with_wait = |wait: &str| {
         let argv = container["command"].as_vec().unwrap().iter();
