@@ -89,7 +89,7 @@ impl Weaknesses {
             Writers::NotEveryone if by_everyone.is_empty() => Ok(()),
             Writers::NotEveryone => Err(Untrusted {
                 cause: format!("everyone can write to {}", by_everyone.join(" and ")),
-                remedy: format!("chmod o-w {}", by_everyone.join(" ")),
+                remedy: self.suggest("chmod o-w", &[Weakness::WritableByEveryone]),
             }),
             Writers::OnlyUserAndRoot if self.paths.is_empty() => Ok(()),
             Writers::OnlyUserAndRoot => Err(self.describe_all()),
@@ -117,7 +117,10 @@ impl Weaknesses {
                 "other users can write to {}",
                 writable.join(" and ")
             ));
-            remedies.push(format!("chmod go-w {}", writable.join(" ")));
+            remedies.push(self.suggest(
+                "chmod go-w",
+                &[Weakness::WritableByEveryone, Weakness::WritableBySome],
+            ));
         }
         Untrusted {
             cause: causes.join(", and "),
@@ -125,7 +128,20 @@ impl Weaknesses {
         }
     }
 
-    /// The paths that have `weakness`, quoted for the shell.
+    /// Applies `command` to the paths that have any of these `weaknesses`.
+    fn suggest(&self, command: &str, weaknesses: &[Weakness]) -> String {
+        let mut suggestion = shell::Suggestion::new(command);
+        for path in weaknesses
+            .iter()
+            .filter_map(|weakness| self.paths.get(weakness))
+            .flatten()
+        {
+            suggestion = suggestion.operand(&path.to_string_lossy(), "PATH");
+        }
+        suggestion.to_string()
+    }
+
+    /// The paths that have `weakness`, quoted for a sentence.
     fn quoted(&self, weakness: Weakness) -> Vec<String> {
         let paths = self.paths.get(&weakness).into_iter().flatten();
         Vec::from_iter(paths.map(|path| shell::quote(&path.to_string_lossy())))
