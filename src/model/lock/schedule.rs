@@ -111,10 +111,24 @@ impl Schedule {
 
     /// The schedule as a value for `--schedule`, as in `0 7 * * 1-5 Europe/Berlin`.
     pub fn text(&self) -> String {
-        match (&self.cron, self.zone.as_ref().or(self.zone_rule.as_ref())) {
+        let zone = self.zone();
+        match (&self.cron, zone.name.or(zone.rule)) {
             (Some(cron), Some(zone)) => format!("{cron} {zone}"),
             (Some(cron), None) => cron.clone(),
             (None, _) => show_duration(Duration::from_millis(self.period.unwrap_or_default())),
+        }
+    }
+
+    /// A name or a rule that no host can have written counts as missing.
+    fn zone(&self) -> PortableZone {
+        /// Linux allows no longer environment variable, and so no longer `TZ`.
+        const MAX_BYTES: usize = 128 * 1024;
+
+        let if_plausible =
+            |text: &Option<String>| text.clone().filter(|text| text.len() <= MAX_BYTES);
+        PortableZone {
+            name: if_plausible(&self.zone),
+            rule: if_plausible(&self.zone_rule),
         }
     }
 
@@ -123,10 +137,7 @@ impl Schedule {
         let Some(cron) = &self.cron else {
             return self.period.map(Rhythm::Period);
         };
-        let zone = PortableZone {
-            name: self.zone.clone(),
-            rule: self.zone_rule.clone(),
-        };
+        let zone = self.zone();
         Some(Rhythm::Cron(cron.parse().ok()?, zone.resolve()?))
     }
 }
