@@ -56,12 +56,9 @@ impl Notification {
 
     /// Describes the failed checks of `status --alert`.
     pub fn of_checks(event: HookEvent, checklist: Checklist, report: Report) -> Notification {
-        // A command may pass the text on to a chat too.
-        const MAX_BYTES: usize = 1_750;
-
         Notification {
             // The checklist has masked its own text.
-            text: checklist.render("; ", MAX_BYTES),
+            text: one_line(&checklist),
             checklist: Some(checklist),
             ..Notification::new(event, "", report)
         }
@@ -114,9 +111,11 @@ impl Notification {
 
     /// Adds a `clause` such as `; failures in a row: 3` to the text.
     pub(super) fn append(&mut self, clause: &str) {
-        self.text += clause;
         if let Some(checklist) = &mut self.checklist {
             checklist.suffix += clause;
+            self.text = one_line(checklist);
+        } else {
+            self.text += clause;
         }
     }
 
@@ -162,4 +161,11 @@ fn retry_name(retry: Retry) -> &'static str {
 /// Hides lock tokens and the passwords in URLs.
 fn without_secrets(text: &str, tokens: &Tokens) -> String {
     redact::hide_credentials(&tokens.hide(text))
+}
+
+fn one_line(checklist: &Checklist) -> String {
+    // A command may pass the text on to a chat too.
+    const MAX_BYTES: usize = 1_750;
+
+    checklist.render("; ", MAX_BYTES)
 }
