@@ -4,7 +4,7 @@ use rstest::rstest;
 
 use super::ConfigFiles;
 use crate::support::rights::needs;
-use crate::support::{Cmd, Host, LockFiles, TASKLOCK};
+use crate::support::{Cmd, Host, LockFiles, TASKLOCK, tools};
 
 /// systemd 258 creates /run/lock for root only, or not at all. A service with `PrivateTmp=yes` and
 /// a cron job see the same /run, but not the same /tmp. So the default lock directory is never in
@@ -43,6 +43,7 @@ fn a_service_with_its_own_tmp_shares_the_locks_of_its_user(
     Cmd::new("unshare")
         .arg("-m")
         .sh(&script)
+        .env("PATH", tools::machine_path())
         .run()
         .expect_code(75);
 }

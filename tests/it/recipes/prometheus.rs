@@ -56,10 +56,11 @@ fn the_exported_metrics_raise_an_alert_for_the_late_job(#[values(LockFiles, Redi
         .run()
         .expect_code(0);
 
-    cron(&host, &export_command())
-        .run()
-        .expect_code(0)
-        .expect_silent();
+    let mut entry = export_command();
+    if store == LockFiles {
+        entry = entry.replace("--require-redis", "");
+    }
+    cron(&host, &entry).run().expect_code(0).expect_silent();
 
     // node_exporter runs as a user of its own.
     let file = fs::metadata(host.work.file("locks.prom")).unwrap();

@@ -51,7 +51,10 @@ fn a_failing_framework_scheduler_has_one_message_and_one_history(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    let entry = crontab_command(&block("docs/scheduled-jobs.md", "Framework schedulers"));
+    let mut entry = crontab_command(&block("docs/scheduled-jobs.md", "Framework schedulers"));
+    if store == LockFiles {
+        entry = entry.replace("--require-redis", "");
+    }
     stub(&host, "date", "echo $MINUTE");
     stub(&host, "php", "echo no database >&2; exit 3");
 
