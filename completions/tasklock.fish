@@ -81,10 +81,11 @@ function __tasklock
 end
 
 # Prints the lock names, which anyone who can write to the store may have chosen. A name is left out
-# if it has an invisible character, or if it starts with a dash and could pass for an option.
+# if it has an invisible character, or if it starts with a dash and could pass for an option. So is
+# a name that starts with a tilde, which fish would insert unquoted.
 function __tasklock_locks
     command tasklock list --json 2>/dev/null |
-        string replace -rf '^.*,"name":"((?!-)(?:[^"\x5c]|\x5c["\x5c])*)".*' '$1' |
+        string replace -rf '^.*,"name":"((?![-~])(?:[^"\x5c]|\x5c["\x5c])*)".*' '$1' |
         string replace -ra '\x5c(.)' '$1'
 end
 
