@@ -18,6 +18,7 @@ mod process;
 mod recipes;
 mod run;
 mod scenarios;
+mod security;
 mod store;
 mod support;
 mod torture;

@@ -2,14 +2,15 @@
 
 use super::text;
 
-/// The cells of each row: the guarantee, the code, the test and the planted bug.
-fn rows() -> Vec<[String; 4]> {
+/// The cells of each row in the table whose header starts with `title`.
+fn rows<const N: usize>(title: &str) -> Vec<[String; N]> {
     let page = text("docs/design.md");
-    let (_, table) = page
-        .split_once("| A planted bug |\n|---|---|---|---|\n")
-        .unwrap();
+    let (_, table) = page.split_once(&format!("\n| {title} |")).unwrap();
 
-    let rows = table.lines().take_while(|line| line.starts_with('|'));
+    let rows = table
+        .lines()
+        .skip(2)
+        .take_while(|line| line.starts_with('|'));
     let cells = |row: &str| Vec::from_iter(row[2..row.len() - 2].split(" | ").map(str::to_owned));
     rows.map(|row| cells(row).try_into().unwrap()).collect()
 }
@@ -38,7 +39,7 @@ fn expect_definitions(cell: &str) -> Vec<&str> {
 
 #[test]
 fn each_guarantee_has_code_a_test_and_a_planted_bug() {
-    let rows = rows();
+    let rows = rows("Guarantee");
     let guarantees = text("docs/guarantees.md");
     let is_guarantee = |line: &&str| line.starts_with(char::is_numeric) && line.contains(". **");
     assert_eq!(rows.len(), guarantees.lines().filter(is_guarantee).count());
@@ -52,5 +53,19 @@ fn each_guarantee_has_code_a_test_and_a_planted_bug() {
         }
         let entry = format!("(\"{bug}\", ");
         assert!(text("tests/planted-bugs").contains(&entry), "{bug}");
+    }
+}
+
+#[test]
+fn each_promise_of_the_security_policy_has_code_and_a_test() {
+    let rows = rows("Promise");
+    assert!(!rows.is_empty());
+
+    for [promise, code, test] in &rows {
+        assert!(!expect_definitions(code).is_empty(), "{promise}");
+        assert!(
+            expect_definitions(test)[0].starts_with("tests/"),
+            "{promise}"
+        );
     }
 }
