@@ -21,8 +21,8 @@ pub enum InvalidTime {
     #[error("{0}, or a time of day, such as 18:00")]
     NeitherDurationNorTime(InvalidDuration),
     #[error(
-        "this host has no time zone \"{}\": use UTC, or a name such as Europe/Berlin (from the \
-         package tzdata)",
+        "this host has no time zone \"{}\": use UTC, or check that the name is spelled as \
+         Area/City and that the package tzdata is installed",
         printable::user_value(.0)
     )]
     UnknownNamedZone(String),
