@@ -9,6 +9,7 @@ use tasklock::cli::topics::{ALIASES, SUBCOMMANDS};
 
 use super::{file, options_in_help, run_and_subcommands, text};
 use crate::support::rights::{needs, needs_tools};
+use crate::support::tools::expect_declared_in;
 use crate::support::{Cmd, Host, LockFiles, PATIENCE, TASKLOCK, some_within};
 
 /// What is typed, and what a TAB makes of it. `fruit` is a program with completions of its own.
@@ -113,6 +114,9 @@ fn the_binary_prints_the_packaged_file_despite_broken_settings(
 fn a_dash_completes_to_every_option_in_the_help(#[case] shell: &str, #[case] setup: &str) {
     needs!(LinuxHost);
     needs_tools!(shell);
+    if shell == "bash" {
+        needs_tools!("/usr/share/bash-completion/bash_completion");
+    }
     let lines = Vec::from_iter(run_and_subcommands().map(|name| format!("tasklock {name} -")));
 
     let candidates = candidates_for_each(shell, setup, &lines);
@@ -195,6 +199,7 @@ fn zsh_completes_options_and_the_command() {
 
 /// Prepares a shell that has the script `./setup`, the lock `backup`, and two programs to complete.
 fn prepare_shell(host: &Host, argv: &[&str], setup: &str) -> Cmd {
+    expect_declared_in(setup);
     host.work.write("setup", setup);
     host.tasklock("--name backup true").run().expect_code(0);
     for program in ["fruit", "zz-fruit-stand"] {

@@ -87,7 +87,7 @@ impl Proxy {
     }
 
     /// By default, the test fails if a fault never meets a request. That doesn't suit a test that injects
-    /// faults at random, or that sets a trap for a request that must not be sent.
+    /// faults at random, or only as a precaution.
     pub(crate) fn with_optional_faults(mut self) -> Proxy {
         self.must_faults_fire = false;
         self

@@ -199,7 +199,7 @@ fn an_outage_fails_the_step() {
 #[test]
 #[ignore = "slow"]
 fn a_windows_runner_is_refused() {
-    needs_tools!("curl", "python3", "shasum");
+    needs_tools!("python3", "shasum");
     Runner::new("MINGW64_NT-10.0", "x86_64").expect_failure("needs a Linux or macOS runner");
 }
 

@@ -27,14 +27,18 @@ fn a_waiter_replaces_a_dead_subscription_and_keeps_its_turn() {
         holder.acquire();
 
         // A waiter subscribes on its first connection, and sends its requests on the second.
-        let paths = [(); 3].map(|()| Proxy::start(server.address()));
-        let [for_messages, for_requests, healthy] = &paths;
+        let [mut for_messages, for_requests, healthy] =
+            [(); 3].map(|()| Proxy::start(server.address()));
+        if loses_both_connections {
+            // After a request has gone unanswered, the waiter replaces its subscription without testing it.
+            for_messages = for_messages.with_optional_faults();
+        }
         let balancer = Proxy::start(server.address());
         balancer.lead_to_each(&[for_requests.address(), for_messages.address()]);
         let mut first = Host::with_url(&balancer.url()).client("first");
         first.queue();
         later.queue();
-        assert!(count_subscribe_requests(for_messages) > 0);
+        assert!(count_subscribe_requests(&for_messages) > 0);
 
         // A firewall silently drops the subscription. New connections work.
         balancer.lead_to(healthy.address());
@@ -44,7 +48,7 @@ fn a_waiter_replaces_a_dead_subscription_and_keeps_its_turn() {
         }
         wait_until!({
             assert_eq!(first.queue().position, Some(1));
-            count_subscribe_requests(for_requests) + count_subscribe_requests(healthy) > 0
+            count_subscribe_requests(&for_requests) + count_subscribe_requests(&healthy) > 0
         });
 
         holder.finish(FAILED);

@@ -24,8 +24,12 @@ fn a_run_with_a_free_slot_starts_after_the_pause(#[case] options: &str, #[case] 
     }
     let _holder = start_pause(&host);
 
-    let run = host.tasklock(&format!("--name job --slots 2 {options} true"));
-    run.url(&proxy.url()).run().expect_code(0).expect_silent();
+    let run = host.tasklock(&format!("--name job --slots 2 {options}"));
+    run.url(&proxy.url())
+        .arg("true")
+        .run()
+        .expect_code(0)
+        .expect_silent();
 
     let slot = read_record(host.redis(), "1");
     let pause = read_record(host.redis(), "pause");
