@@ -95,6 +95,12 @@ impl Claim {
         self.once_per.is_some() || self.once_since.is_some() || self.once_key.is_some()
     }
 
+    /// Whether later runs depend on the run's result. If such a result were lost, a finished job or
+    /// pipeline would run again, or a pipeline would lose its lock between two steps.
+    pub fn is_depended_on(&self) -> bool {
+        self.is_once() || self.holder.step_of.is_some()
+    }
+
     /// Whether an empty queue shows that nobody is waiting to retry this job. A waiter is only known
     /// to do the same job with a `--once-*` option and a single slot. If the run is nested, the other
     /// hosts may be waiting for the outer lock instead.

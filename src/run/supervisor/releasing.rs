@@ -167,9 +167,7 @@ impl Releasing {
 
 /// How long to keep retrying the release.
 fn time_limit(plan: &Plan) -> Duration {
-    // If the result isn't recorded, a job with a `--once-*` option will run again, and the next step of
-    // a pipeline will be skipped.
-    let usual_limit = if plan.claim.is_once() || !plan.claim.keep.is_zero() {
+    let usual_limit = if plan.claim.is_depended_on() {
         TIME_LIMIT_FOR_RESULT
     } else {
         TIME_LIMIT
