@@ -21,6 +21,8 @@ pub struct Probe {
 pub struct ServerReport {
     pub server: Server,
     pub info: Result<Info>,
+    /// The reply to `INFO commandstats`, which a plain `INFO` leaves out.
+    pub command_stats: Option<Info>,
     /// A lower bound on the difference between the server's clock and this host's, or `None` if the
     /// server doesn't report its time.
     pub clock_offset: Option<Duration>,
@@ -69,13 +71,17 @@ impl Info {
 
     /// The number of keys in a database, from a field such as `db0:keys=5,expires=0`.
     pub fn key_count(&self, database: i64) -> Option<u64> {
-        let fields = self.get(&format!("db{database}"))?;
-        fields
-            .strip_prefix("keys=")?
-            .split(',')
-            .next()?
-            .parse()
-            .ok()
+        self.first_number(&format!("db{database}"), "keys=")
+    }
+
+    /// How often the server has run a command, from a field such as `cmdstat_get:calls=5,usec=9`.
+    pub fn call_count(&self, command: &str) -> Option<u64> {
+        self.first_number(&format!("cmdstat_{command}"), "calls=")
+    }
+
+    fn first_number(&self, field: &str, label: &str) -> Option<u64> {
+        let values = self.get(field)?.strip_prefix(label)?;
+        values.split(',').next()?.parse().ok()
     }
 
     fn parse(text: &str) -> Info {
@@ -135,6 +141,11 @@ impl Probe {
             .ok()
             .and_then(|info| clock_offset(info, asked_at));
 
+        let command_stats = match &info {
+            Ok(_) => query(&mut store, cmd("INFO").arg("commandstats"), timeout).ok(),
+            Err(_) => None,
+        };
+
         let mut run = RedisRun::new(store);
         let renewal = match &info {
             Err(error) if error.is_outage() => Err(error.clone()),
@@ -153,6 +164,7 @@ impl Probe {
         ServerReport {
             server,
             info,
+            command_stats: command_stats.map(|texts| Info::parse(&texts.concat())),
             clock_offset,
             renewal_time,
             certificate_expires_in: certificate.and_then(expires_soon),
@@ -180,6 +192,17 @@ impl Probe {
             count: census.count,
             views: census.views.into_iter().map(Info).collect(),
         })
+    }
+
+    /// Whether the server denies the command by which a run finds the holders after a flush.
+    pub fn forbids_channel_search(&mut self, lock: &LockName, timeout: Duration) -> bool {
+        let channel = self.store.keyspace().channel(lock, "doctor");
+        let result = query(
+            &mut self.store,
+            cmd("pubsub").arg("channels").arg(channel),
+            timeout,
+        );
+        result.is_err_and(|error| error.is_access_denied())
     }
 
     /// Tries the commands that tasklock needs only occasionally, and returns the ACL names of those

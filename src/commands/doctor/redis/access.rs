@@ -101,6 +101,11 @@ pub fn permissions(
     }
 
     match stop_requests {
+        StopRequests::Pushed if probe.forbids_channel_search(lock, timeout) => Finding::new(
+            Level::Note,
+            "refused: pubsub|channels, which protects running jobs after FLUSHDB",
+            advice,
+        ),
         StopRequests::Pushed => Finding::ok("all commands that tasklock uses are allowed"),
         StopRequests::Polled => Finding::ok(
             "runs work, but Pub/Sub messages do not arrive, so stopping a run takes longer",

@@ -87,6 +87,9 @@ pub fn examine(
     if let Some(finding) = server_settings::crowding(&servers, target.database()) {
         findings.push(("keys", finding));
     }
+    if let Some(finding) = server_settings::flushes(&servers) {
+        findings.push(("flushes", finding));
+    }
     if let Some(finding) = access::certificates(&servers, target, settings.client_certificate()) {
         findings.push(("certificate", finding));
     }

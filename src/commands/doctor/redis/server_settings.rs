@@ -110,6 +110,13 @@ pub fn eviction(servers: &Servers) -> store::Result<Finding> {
     let evicts_any_key = policy.starts_with("allkeys-") || policy == "eviction";
     let evicts_expiring_keys = policy.starts_with("volatile-");
 
+    let advice = format!(
+        "if this is a cache, use another server for locks. Otherwise, do this on each server: \
+             run \"CONFIG SET maxmemory-policy noeviction\"; then {}",
+        how_to_save("\"maxmemory-policy noeviction\"", servers)
+    );
+    let advice = see(&advice, "Turn off eviction");
+
     let finding = if policy == "noeviction" {
         Finding::ok(text)
     } else if !evicts_any_key && !evicts_expiring_keys {
@@ -121,14 +128,8 @@ pub fn eviction(servers: &Servers) -> store::Result<Finding> {
         // to free locks, or are recreated by the lock's holder if they go missing. So no running
         // job loses its lock.
         let text = text + ": if the memory is full, finished jobs may run again";
-        Finding::new(Level::Note, text, "")
+        Finding::new(Level::Note, text, advice)
     } else {
-        let advice = format!(
-            "if this is a cache, use another server for locks. Otherwise, do this on each server: \
-             run \"CONFIG SET maxmemory-policy noeviction\"; then {}",
-            how_to_save("\"maxmemory-policy noeviction\"", servers)
-        );
-        let advice = see(&advice, "Turn off eviction");
         Finding::warning(text + ": Redis may delete locks that are held", advice)
     };
     Ok(finding)
@@ -181,10 +182,32 @@ pub fn crowding(servers: &Servers, database: i64) -> Option<Finding> {
 
     let text =
         format!("the database has {keys} keys, which slow down list and patterns, but not runs");
-    let advice = see(
+    (keys >= MANY_KEYS).then(|| Finding::new(Level::Note, text, how_to_move()))
+}
+
+/// Notes that a master has been flushed. Its statistics don't say which database `FLUSHDB` emptied.
+pub fn flushes(servers: &Servers) -> Option<Finding> {
+    let has_run = |command| {
+        let mut stats = servers
+            .masters()
+            .filter_map(|master| master.command_stats.as_ref());
+        stats.any(|stats| stats.call_count(command).is_some_and(|calls| calls > 0))
+    };
+
+    let text = if has_run("flushall") {
+        "the server has run FLUSHALL, which deletes pauses and the records of finished jobs in every database"
+    } else if has_run("flushdb") {
+        "the server has run FLUSHDB: if that was in this database, it deleted pauses and the records of finished jobs"
+    } else {
+        return None;
+    };
+    Some(Finding::new(Level::Note, text, how_to_move()))
+}
+
+fn how_to_move() -> String {
+    see(
         "to move the locks to a database or server of their own without running a job twice, first run \
          \"tasklock pause --wait 1h '*' 30d\", and only then change the URL on every host",
         "How do I move to another Redis server?",
-    );
-    (keys >= MANY_KEYS).then(|| Finding::new(Level::Note, text, advice))
+    )
 }

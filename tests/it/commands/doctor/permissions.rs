@@ -91,3 +91,14 @@ fn a_user_who_is_limited_to_one_lock_passes_only_for_that_lock() {
         .expect_level("unknown")
         .expect_in_text("may use only \"a\"");
 }
+
+#[test]
+fn a_user_who_may_not_search_the_channels_gets_a_note_but_no_warning() {
+    let user = "job on nopass ~* &* +@all -pubsub +pubsub|numsub";
+    let server = Server::with().persistent().user(user).start();
+
+    let report = doctor(&url_with_login(&server.url(), "job"), "--json");
+
+    report.expect_code(0);
+    finding(&report, "permissions").expect_in_text("pubsub|channels");
+}

@@ -58,6 +58,27 @@ fn a_policy_that_can_evict_any_key_is_a_warning() {
 }
 
 #[test]
+fn a_volatile_policy_gets_advice_but_no_warning() {
+    let server = Server::with().persistent().config("maxmemory", "100mb");
+    let server = server.config("maxmemory-policy", "volatile-lru").start();
+
+    doctor(&server.url(), "")
+        .expect_code(0)
+        .expect_in_stdout("noeviction");
+}
+
+#[rstest]
+fn a_flush_gets_a_note_but_no_warning(#[values("FLUSHDB", "FLUSHALL")] flush: &str) {
+    let server = Server::with().persistent().start();
+    server.command(&[flush]);
+
+    let report = doctor(&server.url(), "--json");
+
+    report.expect_code(0);
+    finding(&report, "flushes").expect_in_text(flush);
+}
+
+#[test]
 fn persistence_is_unknown_without_the_config_command() {
     let server = Server::with()
         .config("rename-command", "CONFIG hidden")
@@ -173,9 +194,8 @@ fn the_trial_lock_of_a_killed_doctor_is_not_listed_and_expires(
 fn a_value_that_doctor_does_not_understand_is_not_ok() {
     let server = Server::with().persistent().start();
 
-    // The proxy answers CONFIG with an empty list, and INFO with only the fields of each case.
+    // The proxy answers INFO with only the fields of each case.
     let proxy = Proxy::start(server.address());
-    proxy.answer("CONFIG", "*0");
 
     for (fields, check, expected) in [
         (
