@@ -7,21 +7,18 @@
 //! - It was started by a tasklock run (the *enclosing run*), which passes its token down in
 //!   `TASKLOCK_TOKEN`.
 
-use std::time::Duration;
-use std::{env, thread};
+use std::env;
 
 use crate::cli::TokenArgs;
-use crate::commands::Client;
+use crate::commands::{Client, own_status};
 use crate::config::Settings;
 use crate::model::{Failure, FailureKind, Holder, LockName, Loss, Slot, Status, Token};
 use crate::output::{describe, shell};
 use crate::process::holder_process;
 use crate::process::nesting::inherited_runs;
 use crate::store;
-use crate::sys::{Pid, Tick};
+use crate::sys::Pid;
 use crate::text::printable;
-
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A lock that the caller claims to hold.
 pub struct HeldLock<'a> {
@@ -68,48 +65,9 @@ impl<'a> HeldLock<'a> {
         Ok(token)
     }
 
-    /// Reads the lock's status.
-    ///
-    /// If Redis has just restarted without its data, or the state file was deleted, the holder's
-    /// record is missing until the holder restores it. If that may be the case, this polls for up to
-    /// the store timeout.
+    /// Reads the lock's status, after giving the holder time to restore a record that the store has lost.
     pub fn read_status(&self, client: &mut Client) -> store::Result<Status> {
-        let give_up_at = Tick::now() + client.timeout();
-        loop {
-            let status = client.status(self.name)?;
-            if Tick::now() >= give_up_at || !self.may_be_restored(&status) {
-                return Ok(status);
-            }
-            thread::sleep(POLL_INTERVAL);
-        }
-    }
-
-    /// Whether the caller's record may be missing only because the store has lost its data. If so,
-    /// the process that holds the lock for the caller will soon restore that record.
-    fn may_be_restored(&self, status: &Status) -> bool {
-        let is_held_by_token = self
-            .token
-            .is_some_and(|token| status.slot_of(token).is_some());
-        if is_held_by_token || slot_of_script(status).is_some() {
-            return false;
-        }
-
-        // A lock file without a record is still locked, but nobody knows by whom.
-        let known_holders = status.held().filter(|slot| slot.is_known()).count();
-        if known_holders >= status.capacity().max(1) as usize {
-            return false;
-        }
-
-        // If the caller's run is in the history, the store hasn't lost any data: the lock was freed
-        // by force.
-        if let Some(last) = status.last_run()
-            && (is_enclosing_run(&last.holder) || is_holder_for_script(&last.holder))
-        {
-            return false;
-        }
-
-        // The lock can only come back if an enclosing run or a background holder is refreshing it.
-        !inherited_runs().is_empty() || holder_process::find(self.name.as_str()).is_some()
+        own_status::read(self.name, self.token, client)
     }
 
     /// The error for a caller whose token no longer holds the lock.
@@ -172,7 +130,7 @@ pub fn is_enclosing_run(run: &Holder) -> bool {
 
 /// Whether `run` is the background process that `acquire --while` started to hold the lock for one
 /// of our ancestors.
-fn is_holder_for_script(run: &Holder) -> bool {
+pub fn is_holder_for_script(run: &Holder) -> bool {
     Pid::new(run.pid).is_some_and(|pid| holder_process::is_for_ancestor(&run.id, pid))
 }
 

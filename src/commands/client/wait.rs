@@ -221,7 +221,7 @@ impl AwaitedRun {
     /// neither lists the run nor has a record of its end.
     fn is_forgotten(&self, lock: &Status, name: &LockName, client: &mut Client) -> Result<bool> {
         match lock.running().find(|slot| is_same_holder(&self.slot, slot)) {
-            Some(listed) => Ok(renewed_at(listed) < renewed_at(&self.slot)),
+            Some(listed) => Ok(listed.renewed_at() < self.slot.renewed_at()),
             None => Ok(!self.has_ended(lock, name, client)?),
         }
     }
@@ -262,11 +262,6 @@ impl AwaitedRun {
         let is_pushed_out = full.runs.len() >= HISTORY_MAX && !has_older_run;
         Ok(is_recorded || is_pushed_out)
     }
-}
-
-/// When the lease on `slot` was granted or last renewed, by the store's clock.
-fn renewed_at(slot: &Slot) -> u64 {
-    slot.ends.saturating_sub(slot.ttl.unwrap_or(0))
 }
 
 /// Arranges for Ctrl-C to log `reminder` before it terminates tasklock.

@@ -155,6 +155,11 @@ impl Slot {
         self.since.saturating_sub(self.waited_ms.unwrap_or(0))
     }
 
+    /// When the lease was granted or last renewed.
+    pub fn renewed_at(&self) -> u64 {
+        self.ends.saturating_sub(self.ttl.unwrap_or(0))
+    }
+
     /// Whether the record shows any use of the slot, past or present, even by another program. This
     /// is false for a new slot, and for a record that contains nothing but a fencing token.
     pub fn is_used(&self) -> bool {

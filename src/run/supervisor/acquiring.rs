@@ -23,13 +23,16 @@ const REJECTION_GRACE: Duration = Duration::from_mins(1);
 /// slots in that time. Otherwise, the run would be skipped for their sake even if there are slots for all.
 const WAITERS_HEAD_START: Duration = Duration::from_millis(250);
 
+/// Long enough to sit out one recovery pause (see `lib/recovery.lua`) and to repeat the request.
+const TIME_FOR_ONE_PAUSE: Duration = Duration::from_secs(3);
+
 /// The state of a run that is waiting for the lock.
 #[derive(Debug)]
 pub struct Acquiring {
     request: Request,
     /// When to stop waiting for the lock or for the store, or `None` if the run waits forever.
     give_up_at: Option<Tick>,
-    /// When a recovery pause first delayed this run, if the run has no `--wait`.
+    /// When a recovery pause first delayed this run.
     delayed_since: Option<Tick>,
     backoff: Backoff,
     rejections: Rejections,
@@ -226,7 +229,8 @@ impl Acquiring {
 
         let mut leave_at = self.give_up_at;
         if reply.pause.as_ref().is_some_and(Pause::is_recovery) {
-            leave_at = leave_at.map(|time| time + longest_delay(cx.plan()));
+            let delayed_since = *self.delayed_since.get_or_insert(now);
+            leave_at = leave_at.map(|time| time.max(delayed_since) + longest_delay(cx.plan()));
         }
 
         self.backoff = Backoff::for_waiter(&reply);
@@ -320,7 +324,7 @@ impl Acquiring {
 /// How much longer than its `--wait` allows a run may wait because of recovery pauses. Each pause is
 /// short, but one can follow another.
 fn longest_delay(plan: &Plan) -> Duration {
-    plan.claim.ttl.unwrap_or_default()
+    plan.claim.ttl.unwrap_or_default().max(TIME_FOR_ONE_PAUSE)
 }
 
 /// Stops retrying. `--on-unavailable` applies if the store is unavailable, but not to other errors,

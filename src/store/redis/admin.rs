@@ -129,6 +129,10 @@ impl LockAdmin for RedisStore {
         Ok(change(self, name, &ChangePause::Resume, timeout)?)
     }
 
+    fn wake_holders(&mut self, name: &LockName, timeout: Duration) -> Result<()> {
+        Ok(change(self, name, &request::Wake {}, timeout)?)
+    }
+
     fn request_stop(
         &mut self,
         name: &LockName,

@@ -186,6 +186,8 @@ pub struct Refresh<'a> {
     /// token.
     #[serde(rename = "slot")]
     pub own_slot: Option<&'a Slot>,
+    pub sequence: Option<&'a Sequence>,
+    pub schedule: Option<&'a Schedule>,
     /// The number of servers in the URL, or `None` if we aren't using a Cluster.
     #[serde(rename = "in_cluster")]
     pub cluster_size: Option<usize>,
@@ -360,6 +362,16 @@ impl ScriptRequest for Forget {
 
     fn keys(&self, lock: &LockKeys) -> Vec<String> {
         [lock.records(), lock.output()].concat()
+    }
+}
+
+/// Makes a lock's holders renew their leases now.
+#[derive(Serialize)]
+pub struct Wake {}
+
+impl ScriptRequest for Wake {
+    fn script(&self) -> &'static Script {
+        &script::WAKE
     }
 }
 

@@ -207,6 +207,8 @@ impl RunState {
             token: claim.token.as_str(),
             ttl: claim.ttl.map(millis),
             own_slot: self.slot_of(claim),
+            sequence: claim.sequence.as_ref(),
+            schedule: claim.schedule.as_ref(),
             cluster_size,
         }
     }

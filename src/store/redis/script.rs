@@ -23,6 +23,7 @@ pub static REPORTED: Script = script!("reported.lua");
 pub static RETIRE: Script = script!("retire.lua");
 pub static STATUS: Script = script!("status.lua");
 pub static STOP: Script = script!("stop.lua");
+pub static WAKE: Script = script!("wake.lua");
 
 pub struct Script {
     text: &'static str,

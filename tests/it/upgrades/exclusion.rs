@@ -3,8 +3,9 @@
 use rstest::rstest;
 
 use super::versions::Version::{Current, Earlier};
-use super::versions::{Version, earlier_tasklock};
-use crate::support::{Host, Job, LockFiles, Redis, Store};
+use super::versions::{Version, earlier_release, earlier_tasklock};
+use crate::support::rights::leave_out;
+use crate::support::{Host, Job, LockFiles, Redis, Store, wait_until};
 
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
@@ -113,4 +114,21 @@ fn a_token_from_one_version_is_valid_in_the_other(#[values(Earlier, Current)] ve
         .command(&host, "--name job true")
         .run()
         .expect_code(0);
+}
+
+#[test]
+#[ignore = "needs an earlier release: tests/release-checks"]
+fn a_run_that_arrives_after_a_flush_leaves_the_lock_to_a_holder_of_the_earlier_release() {
+    if earlier_release() < (0, 13) {
+        return leave_out("version 0.13 or later");
+    }
+    let host = Host::new(Redis);
+    let holder = Job::start(earlier_tasklock(&host, "--name job"));
+    wait_until!(host.redis().subscriber_count() == 1);
+    host.expect_held("job");
+
+    host.lose_data();
+
+    host.tasklock("--name job true").run().expect_code(75);
+    holder.succeed();
 }

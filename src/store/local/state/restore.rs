@@ -1,7 +1,7 @@
 //! Puts back the record of a holder after the state file has lost it.
 
 use super::State;
-use crate::model::{Slot, SlotState};
+use crate::model::{Claim, Slot, SlotState};
 
 impl State {
     /// Whether the state still says that the run holds the slot that it was `granted`.
@@ -28,6 +28,21 @@ impl State {
             .take_if(|crashed| crashed.token == granted.token);
         if self.limit == 0 {
             self.limit = granted.slots;
+        }
+    }
+
+    /// Stores the run's `--sequence` and `--schedule` again, unless other runs have superseded them.
+    pub fn restore_records(&mut self, granted: &Slot, claim: &Claim, now: u64) {
+        if let Some(sequence) = &claim.sequence
+            && self.outdated_by(sequence).is_none()
+        {
+            self.record_sequence(sequence, &claim.holder, granted.since);
+        }
+        if let Some(schedule) = &claim.schedule
+            && self.schedule.is_none()
+        {
+            self.schedule = Some(schedule.replacing(None, self.last_success, now));
+            self.once.is_scheduled = true;
         }
     }
 

@@ -208,6 +208,19 @@ local function has_lost_request(request, lock)
   return request.last_queued ~= nil and lock.last_queued < request.last_queued
 end
 
+--- Whether the run has to search for holders that the server has forgotten. A lock without a record of any slot
+--- is either new or has lost its data, and only the holders' channels can tell which.
+local function must_search_for_holders(request, lock, survey)
+  if request.is_preview then return false end
+
+  for _, slot in pairs(survey.by_number) do
+    if slot.fence ~= '0' then return false end
+  end
+
+  -- Search only once for each loss, because a run in another database would otherwise block this lock for good.
+  return not is_recovery_pause(decode(lock.pause_text))
+end
+
 --- Whether the run has to leave the available slot to the waiter at the front of the queue.
 local function must_yield_to(waiter, request, vacancy)
   if not vacancy.is_reserved then return true end
@@ -234,6 +247,7 @@ end
 ---   occupied            An occupied slot. It only blocks the run if no other slot is available.
 ---   has_lost_data       The holders need time to restore their records.
 ---   has_lost_holder     The lost data includes the grant of the holder that the run has seen.
+---   possible_holders    The result of `find_possible_holders`, if the run had to search.
 ---   is_outside_cluster  The URL is a Cluster URL, but this is a standalone server.
 ---   queue_front         The result of `find_first`, if the run had to look at the queue.
 ---   first_waiter        The record of the waiter whose turn it is.
@@ -255,6 +269,12 @@ local function find_obstacle(keys, request, lock, survey, vacancy, now)
 
   obstacle.is_outside_cluster = is_outside_cluster(keys, request.in_cluster)
   if obstacle.is_outside_cluster then return obstacle end
+
+  if must_search_for_holders(request, lock, survey) then
+    obstacle.possible_holders = find_possible_holders(keys, request.holder.id)
+    obstacle.has_lost_data = #obstacle.possible_holders > 0
+    if obstacle.has_lost_data then return obstacle end
+  end
 
   -- A nested run jumps the queue to avoid a deadlock. The waiters may be waiting for the run's ancestor,
   -- which in turn is waiting for the run.
@@ -669,6 +689,8 @@ local function main()
   if obstacle.has_lost_data then
     lock.pause = pause_for_recovery(keys, now)
     if vacancy then obstacle.pause = lock.pause end
+    wake_all(keys, obstacle.possible_holders or find_possible_holders(keys, request.holder.id))
+    -- The server may refuse the search, but a waiter knows one holder anyway.
     if request.seen then wake(keys, request.seen.holder.id) end
   end
   if lock.pause then sync_lock_key(keys, lock.pause, survey.by_number[0], now) end

@@ -44,6 +44,9 @@ local function restore_essentials(keys, slots, pause, now)
 
   if #fields_and_values == 0 then return end
   redis.call('HSET', keys.state, unpack(fields_and_values))
+
+  -- A user's pause must not be evicted; see `records_lifetime`.
+  if is_user_pause(pause) then return end
   redis.call('PEXPIRE', keys.state, math.ceil(needed_until) + CLOCKS_DIFFER_MAX - now)
 end
 

@@ -7,6 +7,8 @@
 --   slot        The run's copy of its slot from the last reply. `tasklock refresh` omits this field.
 --   ttl         The length of the new lease in milliseconds. It defaults to the length of the last lease.
 --   in_cluster  For a Cluster URL, how many servers the URL names, to detect a standalone server.
+--   sequence, schedule
+--               As for acquire.lua. They are only used if the server has lost the grant.
 --
 -- Replies:
 --   held                    The lease was extended.
@@ -22,8 +24,7 @@
 --- @include "lib/slot"
 --- @include "lib/lock"
 --- @include "lib/own_slot"
---- @include "lib/pipeline"
---- @include "lib/recovery"
+--- @include "lib/retake"
 
 --- How long a command may keep running after its lock is lost. tasklock kills the command within two
 --- seconds, and the third second is a safety margin.
@@ -54,8 +55,7 @@ end
 
 --- Makes sure that `top` and `limit` cover `slot`. Earlier versions read only the slots that those two fields
 --- cover, so their exclusive runs would otherwise overlook a slot that was taken back.
-local function restore_summary(keys, slot, now)
-  local lock = read_lock(keys, now)
+local function restore_summary(keys, lock, slot)
   local limit = lock.limit
   if slot.slot >= limit or not lock.top then limit = math.max(limit, natural(slot.slots) or 1) end
 
@@ -94,10 +94,11 @@ local function main()
   slot.ttl = request.ttl or slot.ttl or DEFAULT_TTL
   extend_lease(keys, slot, now)
   if was_forgotten then
+    local lock = read_lock(keys, now)
     mark_stale_holders(keys, slot, now)
-    restore_summary(keys, slot, now)
-    restore_step(keys, slot.holder, slot.fence)
-    protect_other_holders(keys, slot, now)
+    restore_summary(keys, lock, slot)
+    restore_records(keys, request, lock, slot, now)
+    protect_other_holders(keys, lock, slot, now)
   end
 
   if requester then return reply(keys, now, {stop_requested = requester}) end

@@ -16,7 +16,7 @@
 --   is_skipped     Whether the run gave up because its --wait ran out.
 --   is_answered    Whether all of the run's acquire requests were answered, so that none can still arrive.
 --   keeps_slot     Only update the records for the --once-* options, and let the lease run out.
---   waited, came, ttl, slots, keep, ancestors, once_per, once_attempts, once_since, once_key
+--   waited, came, ttl, slots, keep, ancestors, once_per, once_attempts, once_since, once_key, sequence, schedule
 --                  As for acquire.lua.
 --
 -- Replies:
@@ -42,7 +42,7 @@
 --- @include "lib/once"
 --- @include "lib/pipeline"
 --- @include "lib/schedule"
---- @include "lib/recovery"
+--- @include "lib/retake"
 
 --- How many milliseconds a released token is barred from acquiring the lock again. The token is barred for
 --- longer if an acquire request went unanswered, because that request may still be in flight.
@@ -289,8 +289,8 @@ local function main()
   if keys.released then bar_token(keys, request, mark, slot, is_late) end
 
   if was_forgotten then
-    restore_step(keys, slot.holder, slot.fence)
-    protect_other_holders(keys, slot, now)
+    restore_records(keys, request, lock, slot, now)
+    protect_other_holders(keys, lock, slot, now)
   end
   if slot then
     record_result(keys, request, lock, slot, slot.successor ~= nil, now)

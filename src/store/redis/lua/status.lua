@@ -22,7 +22,6 @@
 --- @include "lib/history"
 --- @include "lib/participants"
 --- @include "lib/queue"
---- @include "lib/recovery"
 
 local KEYS_PER_LOCK = 4
 local WAITERS_SHOWN = 100
@@ -84,8 +83,8 @@ local function describe_slots(keys, now)
   return slots, crashes
 end
 
---- Lets the records of a lock expire if its holder never released it. A held lock's records have no expiry,
---- and a listing may be the only request that ever sees this lock again.
+--- Lets the records of a lock expire after its lease or pause has run out. They had no expiry until then, and a
+--- listing may be the only request that ever sees this lock again.
 local function expire_abandoned_records(keys, now)
   if redis.call('PTTL', keys.state) ~= -1 then return end
 
@@ -121,7 +120,8 @@ local function read_status(keys, request, now)
   end
 
   -- Ignore errors, because a replica or a Redis user that may only read has to get its answer too.
-  if #crashes > 0 then pcall(expire_abandoned_records, keys, now) end
+  local has_pause_expired = pause and not decode_pause(pause, now)
+  if #crashes > 0 or has_pause_expired then pcall(expire_abandoned_records, keys, now) end
 
   local participants = {}
   if request.with_participants then participants = select(2, read_participants(keys)) end

@@ -26,6 +26,7 @@ mod random;
 mod replacing;
 mod replacing_limits;
 mod reservations;
+mod restoring;
 mod sequences;
 mod slots;
 mod tokens;

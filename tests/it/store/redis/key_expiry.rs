@@ -4,7 +4,7 @@ use rstest::rstest;
 
 use crate::store::{LOCK_KEY, STATE_KEY, read_record, write_record};
 use crate::support::redis::Server;
-use crate::support::{Host, Redis};
+use crate::support::{Host, Redis, wait_until};
 
 const DAY: i64 = 86_400;
 const TOKEN: &str = "--token 12345678";
@@ -69,9 +69,10 @@ fn check_expiries(server: &Server, context: &str) {
 
     let holder = server.text(&["GET", LOCK_KEY]);
     let is_held = holder.is_some_and(|token| token != "tasklock:paused");
+    let is_paused = server.number(&["HEXISTS", STATE_KEY, "pause"]) == 1;
     for (key, seconds) in seconds {
         let expected = match key.as_str() {
-            STATE_KEY if is_held => -1..=-1,
+            STATE_KEY if is_held || is_paused => -1..=-1,
             STATE_KEY if context.contains("forget job in") => 1..=100 * DAY,
             STATE_KEY => 99 * DAY..=100 * DAY,
             _ => 1..=3600,
@@ -140,4 +141,58 @@ fn a_user_that_may_only_read_gets_the_status_of_an_abandoned_lock() {
     let status = host.tasklock("status job").url(&url);
 
     status.run().expect_code(0);
+}
+
+#[test]
+fn evicting_every_key_with_an_expiry_ends_no_pause_and_hides_no_scheduled_job() {
+    let server = Server::with().config("maxmemory-policy", "volatile-lru");
+    let host = Host::with_server(server.start());
+    for args in [
+        "--name plain true",
+        "--name nightly --schedule 1d true",
+        "pause paused 1h",
+        "pause forgotten 1h",
+        "forget forgotten",
+    ] {
+        host.tasklock(args).run().expect_code(0);
+    }
+    let check = host.tasklock("status --late --alert");
+    check
+        .env("TASKLOCK_NOTIFY", host.own_hook("true"))
+        .run()
+        .expect_code(0);
+
+    host.redis().command(&["CONFIG", "SET", "maxmemory", "1"]);
+    wait_until!(host.redis().info("keyspace")["db0"].contains("expires=0"));
+    host.redis().command(&["CONFIG", "SET", "maxmemory", "0"]);
+
+    let exists = |lock| {
+        host.redis()
+            .number(&["EXISTS", &format!("{{task_lock:{lock}}}:state")])
+    };
+    assert_eq!(["plain", "nightly", "{alerts}"].map(exists), [0, 1, 1]);
+    for lock in ["paused", "forgotten"] {
+        let run = host.tasklock("--name").args([lock, "true"]).run();
+        run.expect_code(75);
+    }
+}
+
+#[test]
+fn any_request_after_the_end_of_a_pause_lets_the_records_expire_again() {
+    let host = Host::new(Redis);
+
+    for args in ["list", "status job", "resume job", "--name job true"] {
+        reset_lock_to(&host, Situation::Paused);
+        let mut pause = read_record(host.redis(), "pause");
+        pause["until"] = pause["since"].clone();
+        write_record(host.redis(), "pause", &pause.to_string());
+        assert_eq!(host.redis().number(&["TTL", STATE_KEY]), -1);
+
+        host.tasklock(args).run().expect_code(0);
+
+        assert!(
+            host.redis().number(&["TTL", STATE_KEY]) > 99 * DAY,
+            "{args}"
+        );
+    }
 }

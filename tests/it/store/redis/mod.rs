@@ -3,6 +3,7 @@
 mod clock;
 mod connecting;
 mod data_loss;
+mod flush;
 mod host_names;
 mod key_expiry;
 mod keys;
@@ -14,6 +15,7 @@ mod queue_cost;
 mod recovery;
 mod recovery_pause;
 mod refused_commands;
+mod retaking;
 mod retries;
 mod scanning;
 mod timeouts;

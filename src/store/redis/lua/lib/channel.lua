@@ -1,7 +1,11 @@
 -- Each run has a Pub/Sub channel, through which a script can make that run send its next request early.
 
+--- A glob pattern that matches the id of a run.
+local ANY_ID = string.rep('[0-9a-f]', 16)
+
+--- Takes the lock's name from the state key, because not every request has the lock key; see `LockKeys::minimal`.
 local function channel_of(keys, id)
-  return keys.lock .. ':' .. id
+  return keys.state:match('{(.*)}') .. ':' .. id
 end
 
 --- Tells the run with this id to repeat its request now. Returns false if the run has no subscription. If the
@@ -18,4 +22,29 @@ end
 --- Like `is_subscribed`, but returns false if the Redis user isn't allowed to find out.
 local function is_surely_subscribed(keys, id)
   return (redis.pcall('PUBSUB', 'NUMSUB', channel_of(keys, id))[2] or 0) > 0
+end
+
+--- Returns the ids of the runs that may be holding the lock, judging by their channels alone. Unlike the lock's
+--- records, a channel survives FLUSHDB. The result leaves out the run `own_id`, and the queued waiters if the
+--- request has the queue's key. It is empty if the server refuses the search.
+---
+--- The server goes through all of its channels, so an ordinary request must not call this. Channels ignore the
+--- database number, so the runs may belong to a lock with the same name in another database.
+local function find_possible_holders(keys, own_id)
+  local prefix = channel_of(keys, '')
+  local escaped_prefix = prefix:gsub('[%*%?%[%]\\]', '\\%0')
+
+  local ids = {}
+  for _, channel in ipairs(redis.pcall('PUBSUB', 'CHANNELS', escaped_prefix .. ANY_ID)) do
+    local id = channel:sub(#prefix + 1)
+    local is_queued = keys.queue and redis.call('ZRANK', keys.queue, id)
+    if id ~= own_id and not is_queued then table.insert(ids, id) end
+  end
+  return ids
+end
+
+local function wake_all(keys, ids)
+  for _, id in ipairs(ids) do
+    wake(keys, id)
+  end
 end

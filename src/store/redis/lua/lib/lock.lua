@@ -5,6 +5,24 @@
 --- @include "request"
 --- @include "slot"
 
+--- The `who` and `reason` that tell a recovery pause (see recovery.lua) from a user's.
+local RECOVERY_WHO = 'tasklock'
+local RECOVERY_REASON = 'Redis has lost its data'
+
+--- Whether `pause`, which may be nil, is a recovery pause that no user's pause has joined.
+local function is_recovery_pause(pause)
+  return pause ~= nil and pause.who == RECOVERY_WHO and pause.reason == RECOVERY_REASON and not pause.other
+end
+
+local function is_user_pause(pause)
+  return pause ~= nil and not is_recovery_pause(pause)
+end
+
+--- Whether the keys belong to `LockName::for_alerts`, which only holds the records of the late check.
+local function is_for_alerts(keys)
+  return keys.state:find('{alerts}}', 1, true) ~= nil
+end
+
 --- Whether the stored `minimum_reader` says that only later versions of tasklock may use the lock.
 local function needs_newer_version(minimum_reader)
   return (natural(minimum_reader) or 0) > READER
@@ -36,10 +54,10 @@ end
 
 --- Reads the lock-wide fields of the state hash, which request.lua describes.
 local function read_lock(keys, now)
-  local once, skips, limit, top, runs, success_started, minimum_reader, pause, replaced_by, sequences, last_queued =
-    unpack(redis.call('HMGET', keys.state,
+  local once, skips, limit, top, runs, success_started, minimum_reader, pause, replaced_by, sequences, last_queued,
+    schedule = unpack(redis.call('HMGET', keys.state,
       'once', 'skips', 'limit', 'top', 'runs', 'success_started', 'minimum_reader', 'pause', 'replaced_by',
-      'sequences', 'last_queued'))
+      'sequences', 'last_queued', 'schedule'))
 
   -- Delete an oversized record, because fetching it for every request would block the server.
   if once and #once > RECORD_MAX_BYTES then redis.call('HDEL', keys.state, 'once') end
@@ -54,6 +72,9 @@ local function read_lock(keys, now)
     success_started = natural(success_started),
     is_newer = needs_newer_version(minimum_reader),
     pause = decode_pause(pause, now),
+    -- Unlike `pause`, this includes a pause that is over.
+    pause_text = pause,
+    has_schedule = schedule ~= false,
     replaced_by = decode(replaced_by),
     last_queued = natural(last_queued) or 0,
     -- Only runs with --sequence need to decode this record.
@@ -80,15 +101,16 @@ end
 
 --- Returns how many milliseconds the lock's records have to be kept, or nil if they must not expire.
 ---
---- A held lock's records don't expire, because some eviction policies delete any key that has an expiry.
---- Records that include a --once-key or a --sequence don't expire either, because losing them would let an
---- old job run again.
+--- Some eviction policies delete any key that has an expiry, so the records have none while their loss would free
+--- a held lock, end a user's pause or hide a late job. Records that include a --once-key or a --sequence don't
+--- expire either, because losing them would let an old job run again.
 local function records_lifetime(keys, now)
   -- Look at slot 0 first, because that settles most requests for a busy lock.
   if slot_state(decode_slot(0, redis.call('HGET', keys.state, 0)), now) == 'held' then return nil end
 
   local lock = read_lock(keys, now)
   if lock.is_newer or lock.once.key or lock.sequences_text then return nil end
+  if is_user_pause(lock.pause) or lock.has_schedule or is_for_alerts(keys) then return nil end
 
   local kept_until = now + KEPT_DAYS * DAY
   if next(lock.once) then kept_until = now + KEPT_DAYS_ONCE * DAY end

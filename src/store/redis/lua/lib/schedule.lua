@@ -30,7 +30,7 @@ local function record_schedule(keys, lock, requested, is_done, now)
   if is_done then schedule.done_at = now end
   redis.call('HSET', keys.state, 'schedule', cjson.encode(schedule))
 
-  -- Every version keeps a lock for KEPT_DAYS_ONCE if its `once` record isn't empty.
+  -- Earlier versions keep a lock for KEPT_DAYS_ONCE if its `once` record isn't empty.
   if not lock.once.scheduled then
     lock.once.scheduled = true
     save_once(keys, lock.once)
