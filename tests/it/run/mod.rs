@@ -10,6 +10,7 @@ mod credential_rotation;
 mod dry_run;
 mod environment;
 mod exclusion;
+mod guarantees;
 mod lease_deadline;
 mod listening;
 mod lost_lock;

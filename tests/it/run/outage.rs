@@ -184,9 +184,6 @@ fn a_job_takes_back_a_lock_that_the_server_has_lost_and_warns_once() {
         ("the state key is deleted", |server, _| {
             server.command(&["DEL", STATE_KEY]);
         }),
-        ("everything is deleted", |server, _| {
-            server.command(&["FLUSHALL"]);
-        }),
         ("a restart without data", |server, _| server.restart()),
         ("the lock key is evicted", |server, proxy| {
             // Cut the job off, so that it can't take the lock back before there is room again.
@@ -199,7 +196,7 @@ fn a_job_takes_back_a_lock_that_the_server_has_lost_and_warns_once() {
 
     in_parallel(losses, |lose_lock| {
         let host = Host::new(Redis);
-        let proxy = Proxy::start(host.redis().address());
+        let proxy = Proxy::start(host.redis().address()).with_optional_faults();
         let mut job = Job::start(host.tasklock("--name job --ttl 12s").url(&proxy.url()));
 
         lose_lock(host.redis(), &proxy);

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::Path;
-use std::thread::sleep;
 use std::time::Duration;
 
 use nix::sys::signal::{Signal, kill};
@@ -164,35 +163,6 @@ fn the_helper_s_messages_appear_in_order_in_the_script_s_log(
     wait_until!(host.work.read("log").ends_with("after\n"));
     let log = host.work.read("log");
     assert!(log.starts_with("ready\ntasklock: lost \"job\""), "{log}");
-}
-
-/// A holder takes its lock back if Redis has forgotten it, so `check` must not report a loss in the
-/// meantime. The test has both kinds of holder: a script with `acquire --while`, and a run.
-#[test]
-#[ignore = "slow"]
-fn check_succeeds_right_after_redis_restarts_without_its_data() {
-    let host = Host::new(Redis);
-    let mut script_gate = host.work.gate("script-gate");
-    let mut run_gate = host.work.gate("run-gate");
-    let script = "tasklock acquire job --while $$ || exit
-        echo ready; read _ < script-gate
-        tasklock check job && tasklock release job; exit";
-    let script = start_until_ready(bash(&host, script));
-    let run = start_until_ready(
-        host.tasklock("--name other")
-            .sh("echo ready; read _ < run-gate; tasklock check"),
-    );
-
-    // After two seconds, the holders reconnect only once a second. So the checks come before the
-    // holders have taken their locks back.
-    host.redis().kill();
-    sleep(Duration::from_secs(2));
-    host.redis().start_again();
-    script_gate.open();
-    run_gate.open();
-
-    script.wait().expect_code(0);
-    run.wait().expect_code(0);
 }
 
 /// `acquire --while $$` holds the lock until the script exits, so the script would wait for itself.

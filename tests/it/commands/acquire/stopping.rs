@@ -39,30 +39,6 @@ fn a_killed_script_loses_its_children_and_its_lock_without_waiting_for_kill_afte
     assert!(script.wait().survivors().is_empty());
 }
 
-/// `acquire --while $$` holds the lock for the script, and stops the script like any other job if
-/// the lease can't be renewed.
-#[test]
-#[ignore = "slow"]
-fn during_an_outage_a_script_that_ignores_sigterm_is_killed_before_the_next_run() {
-    let host = Host::new(Redis);
-    let script = "tasklock acquire job --while $$ || exit
-        trap '' TERM; echo ready
-        while :; do sleep 1000; done";
-    let script = start_until_ready(bash(&host, script).env("TASKLOCK_TTL", "6s"));
-
-    host.redis().freeze();
-    let next = host.tasklock("--name job --wait 1m true").start();
-    wait_until!(has_ended(script.pid()));
-    host.redis().thaw();
-
-    next.wait().expect_code(0);
-    let script = script.wait();
-    script
-        .expect_signal(Signal::SIGKILL)
-        .expect_in_stderr("lost \"job\" after ");
-    wait_until!(script.survivors().is_empty());
-}
-
 /// The script holds the lock `job` with `acquire --while $$`, and sleeps.
 #[rstest]
 #[case::stop("stop job", "asked this run to stop; stopping pid ")]
