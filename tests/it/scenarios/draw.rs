@@ -42,7 +42,7 @@ const MISHAPS_OF_LOCK_FILES: [Verb; 3] = [
     Verb::DeleteStateFile,
     Verb::DeleteAllFiles,
 ];
-const MISHAPS_OF_REDIS: [Verb; 7] = [
+const MISHAPS_OF_REDIS: [Verb; 9] = [
     Verb::DropConnections,
     Verb::LoseReply,
     Verb::DelayRequest,
@@ -50,6 +50,8 @@ const MISHAPS_OF_REDIS: [Verb; 7] = [
     Verb::LoseData,
     Verb::LoseData,
     Verb::RestoreSnapshot,
+    Verb::Flush,
+    Verb::Flush,
 ];
 
 const PIPELINES: [&str; 2] = ["P", "Q"];
@@ -94,8 +96,12 @@ impl Draw {
         let mishaps: Vec<Verb> = (0..mishap_count).map(|_| *rng.pick(&possible)).collect();
 
         // Frequent renewals would hide some faults, so leases are short only if one may have to expire.
-        let leaves_no_lease =
-            |verb| matches!(verb, Verb::Terminate | Verb::Suspend | Verb::LoseData);
+        let leaves_no_lease = |verb| {
+            matches!(
+                verb,
+                Verb::Terminate | Verb::Suspend | Verb::LoseData | Verb::Flush
+            )
+        };
         let may_kill_nested_run = [Flag::Stubborn, Flag::Inside]
             .into_iter()
             .all(|flag| features.contains(&Feature::Option(flag)));

@@ -13,7 +13,8 @@ use super::step::{Flag, Options, Scenario, Step, StoreSetup, Verb};
 use crate::support::rights::Right;
 
 /// The steps after which the store may not know who holds the lock.
-pub(super) const LOSSES: [Verb; 5] = [
+pub(super) const LOSSES: [Verb; 6] = [
+    Verb::Flush,
     Verb::LoseData,
     Verb::RestoreSnapshot,
     Verb::DeleteLockFiles,
@@ -383,6 +384,8 @@ impl History {
             Verb::Suspend => seconds(7),
             // A holder checks once a second, and waiters give it two seconds to take its lock back.
             Verb::LoseData if self.store == StoreSetup::Redis => seconds(3),
+            // Unless another run wakes it, a holder only notices at its next renewal, within ten seconds.
+            Verb::Flush => Duration::from_secs(10) + seconds(3),
             Verb::DeleteLockFiles | Verb::DeleteStateFile | Verb::DeleteAllFiles => seconds(2),
             // A request may have been granted to a run that has given up.
             verb if OUTAGES.contains(&verb) => lease,
@@ -417,10 +420,17 @@ impl History {
     }
 
     /// Whether a data loss in Redis may have let `run` take a live holder's slot at `moment`. A run that
-    /// was already waiting has to notice a snapshot.
+    /// was already waiting has to notice a snapshot. A flush is harmless unless an outage keeps the
+    /// holder from being woken.
     pub(super) fn may_overtake_holder(&self, run: &PlayedRun, moment: Moment) -> bool {
         let snapshot = [Verb::RestoreSnapshot];
         let was_waiting = self.happened(&snapshot, run.launched.round + 1..);
+
+        if self.was_affected_by(&[Verb::Flush], moment, moment)
+            && self.was_affected_by(&OUTAGES, moment, moment)
+        {
+            return true;
+        }
 
         (self.was_affected_by(&[Verb::LoseData], moment, moment)
             && !self.has_ignored_recovery_pause(run))
@@ -484,17 +494,24 @@ impl History {
             (Verb::DelayRequest, _) => self.store.is_redis() && !is_delaying,
             (Verb::DeliverRequest, _) => is_delaying,
             (Verb::ReleasePipeline, _) => true,
+            // The driver observes nothing while the snapshot ages or the holders subscribe.
             (Verb::RestoreSnapshot, _) => {
-                // The driver observes nothing while the snapshot ages, so nothing may be under way.
-                let is_over = |played: &PlayedStep| {
-                    played.began.round < self.now.round && self.aftermath(played).is_zero()
-                };
-                self.store == StoreSetup::RedisWithShortLeases && self.steps.iter().all(is_over)
+                self.store == StoreSetup::RedisWithShortLeases && self.is_at_rest()
+            }
+            (Verb::Flush, _) => {
+                self.store.is_redis() && self.is_at_rest() && self.working().next().is_some()
             }
             (verb, _) if OUTAGES.contains(&verb) => self.store.is_redis(),
             (verb, _) if LOSSES.contains(&verb) => !self.store.is_redis(),
             _ => step.target.is_empty(),
         }
+    }
+
+    /// Whether no step is under way, and none has had lasting effects.
+    fn is_at_rest(&self) -> bool {
+        self.steps
+            .iter()
+            .all(|played| played.began.round < self.now.round && self.aftermath(played).is_zero())
     }
 
     fn allows_run(&self, options: &Options) -> bool {

@@ -229,3 +229,9 @@ fn a_recovery_pause_does_not_skip_a_run_that_has_a_free_slot() {
 fn a_recovery_pause_is_not_the_users_pause_that_was_lost() {
     play_and_expect_no_broken_rule("on redis; pause; run c --wait; lose-data; run d");
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_run_that_arrives_after_a_flush_waits_for_the_holder() {
+    play_and_expect_no_broken_rule("on redis; run a; flush &; run b --wait");
+}

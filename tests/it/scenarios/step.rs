@@ -94,6 +94,8 @@ words! {
         LoseData = "lose-data",
         /// Saves a snapshot, waits until the leases in it have expired, and restarts Redis from it.
         RestoreSnapshot = "restore-snapshot",
+        /// Runs FLUSHDB, once every holder has subscribed to its channel. It excuses no overlap.
+        Flush = "flush",
 
         DeleteLockFiles = "delete-lock-files",
         DeleteStateFile = "delete-state-file",

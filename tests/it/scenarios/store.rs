@@ -7,9 +7,9 @@ use std::thread;
 use std::time::Duration;
 
 use super::step::{StoreSetup, Verb};
-use crate::support::Scratch;
 use crate::support::proxy::{Loss, Proxy};
 use crate::support::redis::Server;
+use crate::support::{Scratch, store, wait_until};
 
 /// The name of the only lock in a scenario.
 pub(super) const LOCK: &str = "job";
@@ -100,6 +100,7 @@ impl ScenarioStore {
                 Verb::DelayRequest => proxy.hold_request("eval"),
                 Verb::DeliverRequest => proxy.let_go(),
                 Verb::Restart => server.restart(),
+                Verb::Flush => flush_under_subscribed_holders(server),
                 Verb::LoseData => {
                     server.kill();
                     // The file exists only after a restart.
@@ -110,6 +111,22 @@ impl ScenarioStore {
             },
         }
     }
+}
+
+fn flush_under_subscribed_holders(server: &Server) {
+    let mut observer = store::open(&server.url());
+    let is_subscribed = |id: &str| {
+        server
+            .channels()
+            .iter()
+            .any(|channel| channel.ends_with(id))
+    };
+    wait_until!({
+        let status = store::status(observer.admin(), LOCK);
+        status.running().all(|slot| is_subscribed(&slot.holder.id))
+    });
+
+    server.command(&["FLUSHDB"]);
 }
 
 fn delete_files(directory: &Scratch, verb: Verb) {

@@ -58,7 +58,12 @@ fn check_sequence(history: &History, run: &PlayedRun, newer: &PlayedRun) -> Verd
     }
 
     // The numbers have a backup, so deleting only the state file is no excuse.
-    let erasures = [Verb::Forget, Verb::LoseData, Verb::DeleteAllFiles];
+    let erasures = [
+        Verb::Forget,
+        Verb::LoseData,
+        Verb::Flush,
+        Verb::DeleteAllFiles,
+    ];
     let recorded = newer.start_round().unwrap_or(newer.launched.round);
     if history.happened(&erasures, recorded..) {
         return Ok(());

@@ -79,7 +79,10 @@ fn reason_to_spare(history: &History, run: &PlayedRun, victim: &PlayedRun) -> Op
 fn has_lost_sequence(history: &History, holder: &PlayedRun) -> bool {
     let until = holder.exit_round().unwrap_or(history.now.round);
     holder.start_round().is_some_and(|since| {
-        history.happened(&[Verb::LoseData, Verb::DeleteAllFiles], since..=until)
+        history.happened(
+            &[Verb::LoseData, Verb::Flush, Verb::DeleteAllFiles],
+            since..=until,
+        )
     })
 }
 
