@@ -97,7 +97,7 @@ fn a_move_waits_for_running_jobs_and_closes_the_old_server(
 #[case::coordinated(true)]
 #[ignore = "slow"]
 fn no_job_is_repeated_after_a_planned_failover(#[case] is_coordinated: bool) {
-    let watched = Watched::start();
+    let watched = Watched::with(|server| server.password("secret"), |sentinel| sentinel);
     let old = watched.master();
     let [with_pause, coordinated] = exact_blocks("docs/redis.md", "A planned failover");
     let version = old.info("server").remove("valkey_version");
@@ -105,7 +105,7 @@ fn no_job_is_repeated_after_a_planned_failover(#[case] is_coordinated: bool) {
     if is_coordinated && major < Some(9) {
         return leave_out("Valkey 9");
     }
-    let host = Host::with_url(&watched.url());
+    let host = Host::with_url(&watched.url().replace("//", "//:secret@"));
     let run = |number: usize| {
         let job = host.tasklock(&format!("--name job-{number} --min-hold 1h true"));
         job.run()
@@ -117,7 +117,10 @@ fn no_job_is_repeated_after_a_planned_failover(#[case] is_coordinated: bool) {
         with_pause
     };
     bash(&host, &recipe.replace("mymaster", MASTER))
-        .env("MASTER_URL", format!("redis://{}", old.address()))
+        .env(
+            "MASTER_URL",
+            format!("redis://default:secret@{}", old.address()),
+        )
         .env(
             "SENTINEL_URL",
             format!("redis://{}", watched.sentinels[0].address()),
