@@ -7,7 +7,6 @@ use nix::sys::signal::Signal;
 use rstest::rstest;
 
 use super::{ACQUIRE_JOB_AND_SLEEP, bash, helper_pid, start_until_ready};
-use crate::support::process::has_ended;
 use crate::support::{Host, LockFiles, Redis, Store, process, wait_until};
 
 /// `acquire --while $$` leaves a helper process that holds the lock for the script. If the script
