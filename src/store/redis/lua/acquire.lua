@@ -608,7 +608,7 @@ local function enqueue(keys, request, lock, survey, obstacle, now, micros)
     once_key = request.once_key,
     wait_limit = request.wait_limit,
   }
-  redis.call('HSET', keys.waiters, id, cjson.encode(waiter))
+  redis.call('HSET', keys.waiters, id, encode(waiter))
   redis.call('PEXPIRE', keys.queue, QUEUE_EXPIRY)
   redis.call('PEXPIRE', keys.waiters, QUEUE_EXPIRY)
 

@@ -37,7 +37,7 @@ local function restore_essentials(keys, slots, pause, now)
 
   if pause then
     table.insert(fields_and_values, 'pause')
-    table.insert(fields_and_values, cjson.encode(pause))
+    table.insert(fields_and_values, encode(pause))
     needed_until = math.max(needed_until, pause['until'])
     sync_lock_key(keys, pause, {ends = 0, closed_until = 0}, now)
   end

@@ -23,10 +23,10 @@
 
 local OUTPUT_EXPIRY = 14 * DAY
 
---- Returns the text of a record, or false if the key is missing or has the wrong type.
+--- Returns the text of a record, or false if the key is missing, too large or of the wrong type.
 local function read_text(key)
   local text = redis.pcall('GET', key)
-  return type(text) == 'string' and text
+  return type(text) == 'string' and unless_oversized(text)
 end
 
 local function keep_as_failure(failed_key, text, now)

@@ -45,7 +45,7 @@ local function begin_pause(keys, pause, length, current, now)
   other.other = nil
   pause.other = nil
   if next(other) then pause.other = other end
-  redis.call('HSET', keys.state, 'pause', cjson.encode(pause))
+  redis.call('HSET', keys.state, 'pause', encode(pause))
   return pause
 end
 

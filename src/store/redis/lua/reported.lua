@@ -13,6 +13,7 @@
 --   current(digest)  Nothing was changed. The record follows, unless there is none.
 --   newer            Only a later version of tasklock may use this lock.
 
+--- @include "lib/records"
 --- @include "lib/request"
 --- @include "lib/lock"
 
@@ -21,11 +22,12 @@ local function main()
   local request = read_request()
   local now = read_clock()
 
-  local minimum_reader, text = unpack(redis.call('HMGET', keys.state, 'minimum_reader', 'reported'))
+  local minimum_reader, stored = unpack(redis.call('HMGET', keys.state, 'minimum_reader', 'reported'))
   if needs_newer_version(minimum_reader) then return reply(keys, now, 'newer') end
 
+  local text = unless_oversized(stored)
   local digest = redis.sha1hex(text or '')
-  if request.seen ~= digest then return {now, cjson.encode({current = digest}), text} end
+  if request.seen ~= digest then return {now, encode({current = digest}), text} end
 
   start_writing(keys)
   redis.call('HSET', keys.state, 'reported', request.replacement)

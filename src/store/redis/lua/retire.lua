@@ -10,6 +10,7 @@
 --   done
 --   newer  Only a later version of tasklock may use this lock.
 
+--- @include "lib/records"
 --- @include "lib/request"
 --- @include "lib/lock"
 --- @include "lib/participants"
@@ -23,7 +24,7 @@ local function main()
   if lock.is_newer then return reply(keys, now, 'newer') end
   start_writing(keys)
 
-  redis.call('HSET', keys.state, participant_field(participant.who), cjson.encode(participant))
+  redis.call('HSET', keys.state, participant_field(participant.who), encode(participant))
   return finish(keys, now, 'done')
 end
 

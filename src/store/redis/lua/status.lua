@@ -77,8 +77,8 @@ local function describe_slots(keys, now)
   for index, text in ipairs(texts) do
     -- Slot 0 may have no record, because a plain SET NX lock can hold it without writing one.
     local slot = load_slot(keys, numbers[index], text, nil, now)
-    if text or slot.ends > 0 then table.insert(slots, cjson.encode(slot)) end
-    if slot_state(slot, now) == 'crashed' then table.insert(crashes, cjson.encode(past_run(slot, {}, now))) end
+    if text or slot.ends > 0 then table.insert(slots, encode(slot)) end
+    if slot_state(slot, now) == 'crashed' then table.insert(crashes, encode(past_run(slot, {}, now))) end
   end
   return slots, crashes
 end
@@ -97,17 +97,26 @@ end
 local function describe_sequences(text)
   local texts = {}
   for _, granted in pairs(decode(text)) do
-    table.insert(texts, cjson.encode(granted))
+    table.insert(texts, encode(granted))
   end
   return texts
 end
 
+--- Replaces each oversized text with false, because sending it would make the listing of all locks time out.
+local function without_oversized(texts)
+  local bounded = {}
+  for index, text in ipairs(texts) do
+    bounded[index] = unless_oversized(text)
+  end
+  return bounded
+end
+
 --- Returns the entry for one lock, and how many records were read for it.
 local function read_status(keys, request, now)
-  local limit, skips, success, pause, run_count, minimum_reader, last_pause, sequences_text, tally, schedule = unpack(
-    redis.call('HMGET', keys.state,
-      'limit', 'skips', 'success', 'pause', 'runs', 'minimum_reader', 'last_pause', 'sequences', 'skip_tally',
-      'schedule'))
+  local texts = redis.call('HMGET', keys.state,
+    'limit', 'skips', 'success', 'pause', 'runs', 'minimum_reader', 'last_pause', 'sequences', 'skip_tally', 'schedule')
+  local limit, skips, success, pause, run_count, minimum_reader, last_pause, sequences_text, tally, schedule =
+    unpack(without_oversized(texts))
   if needs_newer_version(minimum_reader) then return 'newer', 1 end
 
   local waiters, waiter_count = read_waiters(keys, now)
@@ -124,7 +133,7 @@ local function read_status(keys, request, now)
   if #crashes > 0 or has_pause_expired then pcall(expire_abandoned_records, keys, now) end
 
   local participants = {}
-  if request.with_participants then participants = select(2, read_participants(keys)) end
+  if request.with_participants then participants = without_oversized(select(2, read_participants(keys))) end
 
   local failures = failures_in_a_row(keys, newest_run) + #crashes
   local sequences = describe_sequences(sequences_text)

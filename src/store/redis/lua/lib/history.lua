@@ -98,5 +98,5 @@ local function append_to_history(keys, slot, result, now)
   elseif before > 0 then
     run.recovered_from = before
   end
-  redis.call('HSET', keys.state, history_field(number), cjson.encode(run))
+  redis.call('HSET', keys.state, history_field(number), encode(run))
 end

@@ -9,6 +9,7 @@
 --   reported_by            The id of the run that reported the last crash.
 --   scheduled              The lock has a --schedule; see schedule.lua.
 
+--- @include "records"
 --- @include "limits"
 --- @include "slot"
 
@@ -68,7 +69,7 @@ local function count_failure(once, failed_at)
 end
 
 local function save_once(keys, once)
-  redis.call('HSET', keys.state, 'once', cjson.encode(once))
+  redis.call('HSET', keys.state, 'once', encode(once))
 end
 
 --- Erases the remembered --once-key when a deployment with another key begins. Even if that deployment fails

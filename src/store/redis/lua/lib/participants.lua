@@ -80,7 +80,7 @@ local function record_request(keys, request, cause, blocker, now)
   if request.is_skipped then participant.waited = math.max(now - started_at, 0) end
 
   -- Pruning has to read every participant, so put it off until there are twice as many as the limit.
-  local is_new = redis.call('HSET', keys.state, participant_field(holder.who), cjson.encode(participant)) ~= 0
+  local is_new = redis.call('HSET', keys.state, participant_field(holder.who), encode(participant)) ~= 0
   if is_new and increment(keys, 'participants', 1) >= 2 * PARTICIPANTS_MAX then
     prune_participants(keys)
   end
@@ -100,7 +100,7 @@ local function copy_blocked_to_history(keys, slot)
       run.blocked = slot.blocked
       run.blocked_at = slot.blocked_at
       run.blocked_who = slot.blocked_who
-      redis.call('HSET', keys.state, history_field(number), cjson.encode(run))
+      redis.call('HSET', keys.state, history_field(number), encode(run))
       return
     end
   end

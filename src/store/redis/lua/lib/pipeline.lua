@@ -14,7 +14,7 @@ local function read_pipelines(keys, field)
 end
 
 local function save_pipelines(keys, field, pipelines)
-  redis.call('HSET', keys.state, field, cjson.encode(pipelines))
+  redis.call('HSET', keys.state, field, encode(pipelines))
 end
 
 --- Stores the pipeline's fencing token in `field`, which is 'steps' or 'finished'. If that record has too

@@ -73,7 +73,7 @@ end
 local function start_turn(keys, id, waiter, now)
   local expires = natural(waiter.expires)
   waiter.expires = math.min(expires, now + TURN)
-  redis.call('HSET', keys.waiters, id, cjson.encode(waiter))
+  redis.call('HSET', keys.waiters, id, encode(waiter))
 
   -- If this waiter is stuck, the waiters behind it have to notice. A far-off expiry means that this waiter
   -- was near the back when it went to sleep. The next waiters will then be in a long sleep too, so wake
@@ -144,7 +144,7 @@ local function drop_waiters(keys, found, now)
   if not waiter.absent_since then
     waiter.absent_since = now
     waiter.expires = math.min(natural(waiter.expires), now + ABSENCE_GRACE)
-    redis.call('HSET', keys.waiters, found.id, cjson.encode(waiter))
+    redis.call('HSET', keys.waiters, found.id, encode(waiter))
   end
   return natural(waiter.expires) - now + 1
 end

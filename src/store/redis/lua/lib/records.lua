@@ -6,14 +6,43 @@
 --- Larger records are treated as damaged. The limit is generous because --reason and --holder can each
 --- be 128 KiB long before JSON escaping.
 local RECORD_MAX_BYTES = 4000000
+--- No version nests the tables of a record anywhere near this deep.
+local DEPTH_MAX = 100
+
+--- Returns the stored `text`, or false if it is missing or too large.
+local function unless_oversized(text)
+  return text and #text <= RECORD_MAX_BYTES and text
+end
 
 --- Decodes a record. A missing or unreadable record becomes an empty table.
 local function decode(text)
-  if not text or #text > RECORD_MAX_BYTES then return {} end
+  if not unless_oversized(text) then return {} end
 
   local is_json, record = pcall(cjson.decode, text)
   if is_json and type(record) == 'table' then return record end
   return {}
+end
+
+--- Returns a copy of `value` without infinite numbers, NaN, and tables that are nested too deep.
+local function encodable_part(value, depth)
+  if type(value) == 'number' and not (math.abs(value) < math.huge) then return nil end
+  if type(value) ~= 'table' then return value end
+  if depth > DEPTH_MAX then return nil end
+
+  local copy = {}
+  for key, item in pairs(value) do
+    copy[key] = encodable_part(item, depth + 1)
+    -- cjson refuses an array with many gaps.
+    if copy[key] == nil and type(key) == 'number' then copy[key] = cjson.null end
+  end
+  return copy
+end
+
+--- Encodes a record or a reply. cjson decodes some values that it can't encode, such as 1e999, so those are left out.
+local function encode(value)
+  local is_encoded, text = pcall(cjson.encode, value)
+  if is_encoded then return text end
+  return cjson.encode(encodable_part(value, 1) or {})
 end
 
 --- Returns `value` as a natural number, capped at NEVER, or nil if it isn't a non-negative integer.

@@ -10,7 +10,7 @@ local RECOVERY_PAUSE = 2000
 --- Keeps a user's pause that is over as `last_pause`, because a job isn't late until some time after that pause.
 local function save_last_pause(keys, pause)
   if next(pause) and not is_recovery_pause(pause) then
-    redis.call('HSET', keys.state, 'last_pause', cjson.encode(pause))
+    redis.call('HSET', keys.state, 'last_pause', encode(pause))
   end
 end
 
@@ -24,6 +24,6 @@ local function pause_for_recovery(keys, now)
     who = RECOVERY_WHO,
     reason = RECOVERY_REASON,
   }
-  redis.call('HSET', keys.state, 'pause', cjson.encode(pause))
+  redis.call('HSET', keys.state, 'pause', encode(pause))
   return pause
 end

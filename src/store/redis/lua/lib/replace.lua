@@ -41,5 +41,5 @@ local function record_replacement(keys, lock, replacement, slot_zero, now)
     if pipeline ~= replacement.stops then replacement.spares = pipeline end
   end
   replacement.stops = nil
-  redis.call('HSET', keys.state, 'replaced_by', cjson.encode(replacement))
+  redis.call('HSET', keys.state, 'replaced_by', encode(replacement))
 end

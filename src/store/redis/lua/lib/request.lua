@@ -37,6 +37,8 @@
 -- Durations are in milliseconds, and times are milliseconds since 1970 on the server's clock. A field or
 -- variable named `fence` is a fencing token, a number that increases with each grant.
 
+--- @include "records"
+
 --- Returns one lock's keys by name, starting from KEYS[first].
 local function read_keys(first)
   local lock, state, queue, waiters, released = unpack(KEYS, first, first + 4)
@@ -67,5 +69,5 @@ local function reply(keys, now, result, attachment)
   -- records expire soon, in case the command fails to delete them.
   if keys.lock:find('\127', 1, true) then redis.call('PEXPIRE', keys.state, 60000) end
 
-  return {now, cjson.encode(result), attachment and cjson.encode(attachment)}
+  return {now, encode(result), attachment and encode(attachment)}
 end

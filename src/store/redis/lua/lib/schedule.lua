@@ -28,7 +28,7 @@ local function record_schedule(keys, lock, requested, is_done, now)
   local was_done = is_between(natural(success), since, now) or is_between(natural(schedule.done_at), since, now)
   if is_new or (has_changed and was_done) then schedule.since = now end
   if is_done then schedule.done_at = now end
-  redis.call('HSET', keys.state, 'schedule', cjson.encode(schedule))
+  redis.call('HSET', keys.state, 'schedule', encode(schedule))
 
   -- Earlier versions keep a lock for KEPT_DAYS_ONCE if its `once` record isn't empty.
   if not lock.once.scheduled then
@@ -47,5 +47,5 @@ local function settle_min_hold(keys, lock, slot, now)
   if not late_after then return end
 
   schedule.settled_until = math.min(slot.closed_until, (natural(slot.since) or 0) + late_after)
-  redis.call('HSET', keys.state, 'schedule', cjson.encode(schedule))
+  redis.call('HSET', keys.state, 'schedule', encode(schedule))
 end

@@ -35,5 +35,5 @@ local function record_sequence(keys, lock, sequence, holder, now)
   if count >= SOURCES_MAX then sequences[oldest] = nil end
 
   sequences[sequence.source] = {source = sequence.source, number = sequence.number, holder = holder, at = now}
-  redis.call('HSET', keys.state, 'sequences', cjson.encode(sequences))
+  redis.call('HSET', keys.state, 'sequences', encode(sequences))
 end

@@ -22,7 +22,7 @@ local function add_to_tally(keys, more)
   tally.first = math.min(tally.first, more.first)
   tally.last = math.max(tally.last, more.last)
   if more.others then tally.others = (tally.others or 0) + more.others end
-  redis.call('HSET', keys.state, 'skip_tally', cjson.encode(tally))
+  redis.call('HSET', keys.state, 'skip_tally', encode(tally))
 end
 
 --- Removes the lock's tally and returns it, so that it can move into a slot.

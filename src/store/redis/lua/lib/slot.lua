@@ -166,7 +166,7 @@ local function save_slot(keys, slot, now)
   slot.is_broken = nil
   slot.was_late = nil
   slot.now = nil
-  redis.call('HSET', keys.state, slot.slot, cjson.encode(slot))
+  redis.call('HSET', keys.state, slot.slot, encode(slot))
   slot.now = now
 end
 
