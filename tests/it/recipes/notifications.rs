@@ -64,6 +64,31 @@ fn host_posting_to(chat: &Chat, config: &str) -> Host {
     host
 }
 
+/// Where a hook that calls curl has its URL.
+enum UrlPlace {
+    PrivateFile,
+    /// As in the manual up to 0.13.0, which people have copied.
+    CommandLine,
+}
+
+/// A host whose hook is the block `index` below "Teams and Gotify".
+fn host_with_curl_hook(chat: &Chat, index: usize, url: &str, place: UrlPlace) -> Host {
+    let recipe = &blocks("docs/monitoring.md", "Teams and Gotify")[index];
+    assert!(!recipe.contains("://"), "ps would show the URL: {recipe}");
+
+    let argument = match place {
+        UrlPlace::PrivateFile => "-K hook.curl".to_owned(),
+        UrlPlace::CommandLine => format!("\"{url}\""),
+    };
+    let host = host_posting_to(
+        chat,
+        &recipe.replace("-K /etc/tasklock/hook.curl", &argument),
+    );
+    host.work
+        .write("hook.curl", redirect(&format!("url = \"{url}\"\n"), chat));
+    host
+}
+
 /// Runs a crontab command with the host's configuration file, on a system that trusts `chat`.
 fn under_cron(host: &Host, chat: &Chat, command: &str) -> Cmd {
     cron(host, command)
@@ -278,12 +303,14 @@ fn an_email_has_the_message_as_its_subject_and_the_output_as_its_body(
     assert_eq!(host.work.read("body"), body);
 }
 
-#[test]
+#[rstest]
 #[ignore = "slow"]
-fn the_hook_for_teams_sends_the_message_as_plain_text_in_an_adaptive_card() {
+fn the_hook_for_teams_sends_the_message_as_plain_text_in_an_adaptive_card(
+    #[values(UrlPlace::PrivateFile, UrlPlace::CommandLine)] place: UrlPlace,
+) {
     needs_tools!("curl", "jq");
     let chat = Chat::http(&BUSY);
-    let host = host_posting_to(&chat, &blocks("docs/monitoring.md", "Teams and Gotify")[0]);
+    let host = host_with_curl_hook(&chat, 0, "https://teams.example.com/WORKFLOW", place);
 
     fail_with_hostile_name_and_reason(&host);
 
@@ -303,12 +330,19 @@ fn the_hook_for_teams_sends_the_message_as_plain_text_in_an_adaptive_card() {
     );
 }
 
-#[test]
+#[rstest]
 #[ignore = "slow"]
-fn the_hook_for_gotify_sends_the_message_as_a_form_field() {
+fn the_hook_for_gotify_sends_the_message_as_a_form_field(
+    #[values(UrlPlace::PrivateFile, UrlPlace::CommandLine)] place: UrlPlace,
+) {
     needs_tools!("curl");
     let chat = Chat::http(&BUSY);
-    let host = host_posting_to(&chat, &blocks("docs/monitoring.md", "Teams and Gotify")[1]);
+    let host = host_with_curl_hook(
+        &chat,
+        1,
+        "https://gotify.example.com/message?token=TOKEN",
+        place,
+    );
 
     fail_with_hostile_name_and_reason(&host);
 
