@@ -462,7 +462,7 @@ fn the_test_message_can_be_repeated_verbosely_and_then_forgotten() {
 #[test]
 #[ignore = "slow"]
 fn the_threshold_hook_of_0_10_waits_for_the_third_failure_but_reports_an_outage_at_once() {
-    needs_tools!("curl");
+    needs_tools!("curl", "jq");
     let chat = Chat::http(&[]);
     let host = host_posting_to(&chat, include_str!("earlier_manuals/threshold.toml"));
 
@@ -483,7 +483,7 @@ fn the_threshold_hook_of_0_10_waits_for_the_third_failure_but_reports_an_outage_
 #[test]
 #[ignore = "slow"]
 fn the_throttling_hook_of_0_10_reports_an_outage_once_and_other_problems_every_time() {
-    needs_tools!("curl");
+    needs_tools!("curl", "jq");
     let chat = Chat::http(&[Status(200), Status(200), Status(403)]);
     let host = host_posting_to(&chat, include_str!("earlier_manuals/throttle.toml"));
 
