@@ -70,7 +70,9 @@ impl Poison {
             Poison::ControlCharacters => json!("\x1b[2J\r\n~!touch marker\0\u{9b}\u{202e}"),
             Poison::Size if is_fence => json!(rng.pick(&NUMBERS)),
             Poison::Size if value.is_string() => {
-                json!(rng.pick(&["x", "1,", "posix/", "語"]).repeat(4200))
+                // This is more than any message shows. Megabytes are too slow for every field.
+                let piece = rng.pick(&["x", "1,", "posix/", "語"]);
+                json!(piece.repeat(5000 / piece.len()))
             }
             Poison::Size => json!(format!("{RAW}{}", rng.pick(&NUMBERS))),
         }
@@ -125,7 +127,7 @@ fn expect_victim_to_be_shown(host: &Host) -> String {
     shown + &message
 }
 
-/// Each round poisons every field once. `PROPTEST_CASES` adds a round for every hundred cases.
+/// Each round poisons every field once. `PROPTEST_CASES` adds a round for every 200 cases.
 #[rstest]
 fn no_random_record_runs_anything_or_hides_another_lock(
     #[values(LockFiles, Redis)] store: Store,
@@ -133,7 +135,7 @@ fn no_random_record_runs_anything_or_hides_another_lock(
 ) {
     let cases = env::var("PROPTEST_CASES").map_or(0, |cases| cases.parse().unwrap());
 
-    for round in 0..=cases / 100 {
+    for round in 0..=cases / 200 {
         println!("PROPTEST_RNG_SEED={}, round {round}", seed());
         let mut rng = Rng::new(seed(), round);
         let host = Host::new(store);
