@@ -54,9 +54,12 @@ fn may_be_restored(
     }
 
     // A snapshot can show an earlier holder as if it had taken over. We don't know a background
-    // holder's fencing token, but a real successor renews its lease when we wake it.
+    // holder's fencing token, but a real successor renews its lease when we wake it. An enclosing
+    // run renews too, but is no successor.
     if holder_process::find(name.as_str()).is_some() {
-        return has_room(status, |slot| slot.renewed_at() <= first_read_at);
+        return has_room(status, |slot| {
+            slot.renewed_at() <= first_read_at || is_enclosing_run(&slot.holder)
+        });
     }
 
     // Nothing can restore a lock that only a token holds.
@@ -90,14 +93,11 @@ fn has_own_run_ended(status: &Status) -> bool {
     runs.any(|run| (is_enclosing_run(run) || is_holder_for_script(run)) && !may_be_renewed(run))
 }
 
-/// Whether the lock has room for the caller, if we disregard each lease that `may_be_stale`.
-fn has_room(status: &Status, may_be_stale: impl Fn(&Slot) -> bool) -> bool {
-    // A lock file without a record is still locked, but nobody knows by whom. An enclosing run has
-    // already made room for the runs that are nested in it.
-    let rivals = status
-        .held()
-        .filter(|slot| slot.is_known() && !is_enclosing_run(&slot.holder));
-    let certain = rivals.filter(|slot| slot.ttl.is_none() || !may_be_stale(slot));
+/// Whether the lock has room for the caller, if we disregard each lease that `is_no_rival`.
+fn has_room(status: &Status, is_no_rival: impl Fn(&Slot) -> bool) -> bool {
+    // A lock file without a record is still locked, but nobody knows by whom.
+    let known = status.held().filter(|slot| slot.is_known());
+    let certain = known.filter(|slot| slot.ttl.is_none() || !is_no_rival(slot));
     certain.count() < status.capacity() as usize
 }
 

@@ -81,3 +81,14 @@ fn a_command_cannot_shorten_the_lease_of_its_own_run() {
     let minutes_left = status["holders"][0]["left_ms"].as_u64().unwrap() / 60_000;
     assert!(minutes_left >= 59, "{status}");
 }
+
+#[rstest]
+fn check_with_a_wrong_token_inside_a_run_does_not_wait_for_its_timeout(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+
+    let run = host.tasklock("--name job tasklock check --token 12345678 --store-timeout 10m");
+
+    run.run().expect_code(79);
+}
