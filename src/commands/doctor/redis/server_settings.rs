@@ -182,7 +182,7 @@ pub fn crowding(servers: &Servers, database: i64) -> Option<Finding> {
 
     let text =
         format!("the database has {keys} keys, which slow down list and patterns, but not runs");
-    (keys >= MANY_KEYS).then(|| Finding::new(Level::Note, text, how_to_move()))
+    (keys >= MANY_KEYS).then(|| Finding::new(Level::Note, text, how_to_move("database or server")))
 }
 
 /// Notes that a master has been flushed. Its statistics don't say which database `FLUSHDB` emptied.
@@ -194,20 +194,26 @@ pub fn flushes(servers: &Servers) -> Option<Finding> {
         stats.any(|stats| stats.call_count(command).is_some_and(|calls| calls > 0))
     };
 
-    let text = if has_run("flushall") {
-        "the server has run FLUSHALL, which deletes pauses and the records of finished jobs in every database"
+    let (text, destination) = if has_run("flushall") {
+        (
+            "the server has run FLUSHALL, which deletes pauses and the records of finished jobs in every database",
+            "server",
+        )
     } else if has_run("flushdb") {
-        "the server has run FLUSHDB: if that was in this database, it deleted pauses and the records of finished jobs"
+        (
+            "the server has run FLUSHDB: if that was in this database, it deleted pauses and the records of finished jobs",
+            "database or server",
+        )
     } else {
         return None;
     };
-    Some(Finding::new(Level::Note, text, how_to_move()))
+    Some(Finding::new(Level::Note, text, how_to_move(destination)))
 }
 
-fn how_to_move() -> String {
-    see(
-        "to move the locks to a database or server of their own without running a job twice, first run \
-         \"tasklock pause --wait 1h '*' 30d\", and only then change the URL on every host",
-        "How do I move to another Redis server?",
-    )
+fn how_to_move(destination: &str) -> String {
+    let advice = format!(
+        "to move the locks to a {destination} of their own without running a job twice, first run \
+         \"tasklock pause --wait 1h '*' 30d\", and only then change the URL on every host"
+    );
+    see(&advice, "How do I move to another Redis server?")
 }
