@@ -75,6 +75,15 @@ impl Schedule {
         }
     }
 
+    /// A copy that gives the same due time without the lock's other records. If a holder restored only
+    /// its `--schedule`, a job that flushes the store would restart its clock with each failing run.
+    pub fn for_holder(&self, last_success: Option<u64>) -> Schedule {
+        Schedule {
+            done_at: self.done_at.max(last_success),
+            ..self.clone()
+        }
+    }
+
     fn has_due_times_of(&self, other: &Schedule) -> bool {
         self.cron == other.cron
             && self.zone == other.zone

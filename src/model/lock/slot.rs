@@ -12,7 +12,7 @@ use std::time::Duration;
 use crate::model::lease::refresh_every;
 use crate::model::limits::{CLOCKS_DIFFER_MAX, NEVER_MS};
 use crate::model::record::{is_default, record};
-use crate::model::{Fence, Holder, PastRun, RunOutcome, SkipTally};
+use crate::model::{Fence, Holder, PastRun, RunOutcome, Schedule, SkipTally};
 use crate::text::duration::millis;
 
 record! {
@@ -88,6 +88,9 @@ record! {
         /// that the two don't conflict if they have to take their slots back.
         #[serde(skip_serializing_if = "is_default")]
         pub nested_in: Option<Fence>,
+        /// What a holder with `--schedule` restores after a data loss; see [`Schedule::for_holder`].
+        #[serde(skip_serializing_if = "is_default")]
+        pub schedule: Option<Box<Schedule>>,
         /// When the store read this slot. It is only set in a store's reply. This field isn't
         /// stored.
         #[serde(skip_serializing)]

@@ -225,7 +225,7 @@ impl Hold {
         let now = now();
         let state = state_file.state_mut();
         state.restore(&self.slot);
-        state.restore_records(&self.slot, claim, now);
+        state.restore_records(&self.slot, claim);
         reconcile_holders(state, &files, 0, now)?;
 
         // If the state file has lost its last lines, it may list a run that has long finished.

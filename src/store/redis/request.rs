@@ -187,7 +187,6 @@ pub struct Refresh<'a> {
     #[serde(rename = "slot")]
     pub own_slot: Option<&'a Slot>,
     pub sequence: Option<&'a Sequence>,
-    pub schedule: Option<&'a Schedule>,
     /// The number of servers in the URL, or `None` if we aren't using a Cluster.
     #[serde(rename = "in_cluster")]
     pub cluster_size: Option<usize>,

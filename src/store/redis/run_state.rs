@@ -208,7 +208,6 @@ impl RunState {
             ttl: claim.ttl.map(millis),
             own_slot: self.slot_of(claim),
             sequence: claim.sequence.as_ref(),
-            schedule: claim.schedule.as_ref(),
             cluster_size,
         }
     }

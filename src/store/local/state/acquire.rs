@@ -317,6 +317,7 @@ impl State {
         let reservation = slot_zero.filter(|slot| slot.state(now) == SlotState::Reserved);
         let exclusive = slot_zero.filter(|slot| slot.is_exclusive() && slot.is_taken(now));
         let ancestor = exclusive.filter(|slot| claim.is_nested_in(&slot.holder));
+        let schedule = self.schedule.as_ref().filter(|_| claim.schedule.is_some());
 
         let slot = Slot {
             slot: number,
@@ -336,6 +337,7 @@ impl State {
                 .filter(|slot| !slot.is_handover)
                 .map(|slot| slot.ends),
             nested_in: ancestor.map(|slot| slot.fence),
+            schedule: schedule.map(|schedule| Box::new(schedule.for_holder(self.last_success))),
             ..Slot::default()
         };
 

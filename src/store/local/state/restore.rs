@@ -32,16 +32,16 @@ impl State {
     }
 
     /// Stores the run's `--sequence` and `--schedule` again, unless other runs have superseded them.
-    pub fn restore_records(&mut self, granted: &Slot, claim: &Claim, now: u64) {
+    pub fn restore_records(&mut self, granted: &Slot, claim: &Claim) {
         if let Some(sequence) = &claim.sequence
             && self.outdated_by(sequence).is_none()
         {
             self.record_sequence(sequence, &claim.holder, granted.since);
         }
-        if let Some(schedule) = &claim.schedule
+        if let Some(schedule) = granted.schedule.as_deref()
             && self.schedule.is_none()
         {
-            self.schedule = Some(schedule.replacing(None, self.last_success, now));
+            self.schedule = Some(schedule.clone());
             self.once.is_scheduled = true;
         }
     }

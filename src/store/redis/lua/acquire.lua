@@ -482,6 +482,7 @@ local function grant(keys, request, lock, survey, vacancy, now, micros)
     skip_tally = take_tally(keys),
     slots = request.slots,
     nested_in = vacancy.nested_in,
+    schedule = request.schedule and schedule_for_holder(keys),
     -- Store the earlier run's crash, so that a repeated request gets the same reply.
     after_crash = after_crash,
   }

@@ -7,8 +7,7 @@
 --   slot        The run's copy of its slot from the last reply. `tasklock refresh` omits this field.
 --   ttl         The length of the new lease in milliseconds. It defaults to the length of the last lease.
 --   in_cluster  For a Cluster URL, how many servers the URL names, to detect a standalone server.
---   sequence, schedule
---               As for acquire.lua. They are only used if the server has lost the grant.
+--   sequence    The run's --sequence, which is only used if the server has lost the grant.
 --
 -- Replies:
 --   held                    The lease was extended.
@@ -97,7 +96,7 @@ local function main()
     local lock = read_lock(keys, now)
     mark_stale_holders(keys, slot, now)
     restore_summary(keys, lock, slot)
-    restore_records(keys, request, lock, slot, now)
+    restore_records(keys, request, lock, slot)
     protect_other_holders(keys, lock, slot, now)
   end
 

@@ -16,7 +16,7 @@
 --   is_skipped     Whether the run gave up because its --wait ran out.
 --   is_answered    Whether all of the run's acquire requests were answered, so that none can still arrive.
 --   keeps_slot     Only update the records for the --once-* options, and let the lease run out.
---   waited, came, ttl, slots, keep, ancestors, once_per, once_attempts, once_since, once_key, sequence, schedule
+--   waited, came, ttl, slots, keep, ancestors, once_per, once_attempts, once_since, once_key, sequence
 --                  As for acquire.lua.
 --
 -- Replies:
@@ -289,7 +289,7 @@ local function main()
   if keys.released then bar_token(keys, request, mark, slot, is_late) end
 
   if was_forgotten then
-    restore_records(keys, request, lock, slot, now)
+    restore_records(keys, request, lock, slot)
     protect_other_holders(keys, lock, slot, now)
   end
   if slot then

@@ -9,13 +9,13 @@
 --- @include "recovery"
 
 --- Writes the records that were stored with the grant of `slot`, unless other runs have superseded them.
-local function restore_records(keys, request, lock, slot, now)
+local function restore_records(keys, request, lock, slot)
   restore_step(keys, slot.holder, slot.fence)
 
   if request.sequence and not outdated_by(lock, request.sequence) then
     record_sequence(keys, lock, request.sequence, slot.holder, slot.since)
   end
-  if request.schedule and not lock.has_schedule then record_schedule(keys, lock, request.schedule, false, now) end
+  if slot.schedule and not lock.has_schedule then save_schedule(keys, lock, slot.schedule) end
 end
 
 --- Lets the lock's other holders take their slots back. Once `slot` has a record again, a run that wasn't already

@@ -10,6 +10,16 @@ local function is_between(time, first, last)
   return time and time >= first and time <= last
 end
 
+local function save_schedule(keys, lock, schedule)
+  redis.call('HSET', keys.state, 'schedule', encode(schedule))
+
+  -- Earlier versions keep a lock for KEPT_DAYS_ONCE if its `once` record isn't empty.
+  if not lock.once.scheduled then
+    lock.once.scheduled = true
+    save_once(keys, lock.once)
+  end
+end
+
 --- Replaces the lock's schedule with `requested`, like `Schedule::replacing`. `is_done` means that the run is
 --- being skipped because its work is already done.
 local function record_schedule(keys, lock, requested, is_done, now)
@@ -28,13 +38,16 @@ local function record_schedule(keys, lock, requested, is_done, now)
   local was_done = is_between(natural(success), since, now) or is_between(natural(schedule.done_at), since, now)
   if is_new or (has_changed and was_done) then schedule.since = now end
   if is_done then schedule.done_at = now end
-  redis.call('HSET', keys.state, 'schedule', encode(schedule))
+  save_schedule(keys, lock, schedule)
+end
 
-  -- Earlier versions keep a lock for KEPT_DAYS_ONCE if its `once` record isn't empty.
-  if not lock.once.scheduled then
-    lock.once.scheduled = true
-    save_once(keys, lock.once)
-  end
+--- Returns the copy of the lock's schedule that goes into a new holder's slot, like `Schedule::for_holder`.
+local function schedule_for_holder(keys)
+  local text, success = unpack(redis.call('HMGET', keys.state, 'schedule', 'success'))
+  local schedule = decode(text)
+
+  if natural(success) then schedule.done_at = math.max(natural(success), natural(schedule.done_at) or 0) end
+  return schedule
 end
 
 --- Lets the success of the run in `slot` settle the due times within its minimum hold, like
