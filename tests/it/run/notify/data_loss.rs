@@ -119,9 +119,8 @@ fn a_user_who_cannot_write_raises_no_alarm() {
             .expect_silent();
     }
 
-    // A file takes the place of the user's default lock directory.
-    fs::create_dir(host.work.file("web2")).unwrap();
-    host.work.write("web2/tasklock-0", "");
+    // A directory takes the place of the host's record.
+    fs::create_dir_all(host.work.file("web2/tasklock-0/{alerts}.tasklock")).unwrap();
     for _ in 0..2 {
         check(&host, "web2").run().expect_code(0).expect_silent();
     }

@@ -594,9 +594,8 @@ fn a_host_that_cannot_remember_sends_every_message() {
     let host = Host::new(Redis);
     host.redis().kill();
 
-    // A file takes the place of the user's default lock directory.
-    fs::create_dir(host.work.file("web1")).unwrap();
-    host.work.write("web1/tasklock-0", "");
+    // A directory takes the place of the host's record.
+    fs::create_dir_all(host.work.file("web1/tasklock-0/{alerts}.tasklock")).unwrap();
 
     for _ in 0..2 {
         on_machine(&host, "web1", "--name job true").run();
