@@ -35,7 +35,7 @@ pub(super) fn lock_records(is_busy: bool) -> Value {
         "successor": other, "skips": 1, "skip_tally": tally, "slots": 1, "uid": 0, "hears": false,
         "wakes": false, "has_failed": false, "is_reported": false, "reserved_for": is_busy.then_some("7"),
         "is_handover": false, "reserved_until": past, "nested_in": fence, "blocked": 1, "blocked_at": past,
-        "blocked_who": "root@web2",
+        "blocked_who": "root@web2", "schedule": {"period": 1000, "since": past},
     });
     let run = json!({
         "slot": 0, "fence": fence, "started": past, "ms": 1, "waited": 1, "outcome": {"exit": 1},
