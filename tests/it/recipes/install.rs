@@ -210,12 +210,16 @@ fn uninstalling_leaves_no_lasting_key_in_redis() {
         "--name release --once-key v1 --sequence 7 true",
         "--name late --schedule 1h --late-after 1ms --record-output ls missing",
         "status --late --alert",
+        "pause late 1h",
     ] {
         let run = host.tasklock(args).env("TASKLOCK_NOTIFY", "true");
         run.env("TASKLOCK_NOTIFY_INTERVAL", "12h").run();
     }
 
     let uninstall = run_bash(&host, &block("docs/install.md", "Uninstall"));
+    let page = text("docs/install.md");
+    let key = page.split('`').find_map(|code| code.strip_prefix("DEL "));
+    host.redis().command(&["DEL", key.unwrap()]);
 
     uninstall.expect_code(0).expect_in_stdout("rm\n");
     let lasting_keys = "local count = 0
