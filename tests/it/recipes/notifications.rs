@@ -361,6 +361,7 @@ fn the_hook_for_gotify_sends_the_message_as_a_form_field(
 #[test]
 #[ignore = "needs ntfy; see tests/release-checks"]
 fn the_setup_of_the_readme_delivers_a_failure_with_its_output_to_a_real_ntfy() {
+    needs_tools!("curl");
     let host = Host::new(Redis);
     let address = format!("127.0.0.1:{}", free_port());
     let ntfy = host.command(&env::var("NTFY").expect("NTFY must name the server program"));
