@@ -235,3 +235,12 @@ fn a_recovery_pause_is_not_the_users_pause_that_was_lost() {
 fn a_run_that_arrives_after_a_flush_waits_for_the_holder() {
     play_and_expect_no_broken_rule("on redis; run a; flush &; run b --wait");
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_minimum_hold_keeps_other_runs_out_after_a_waiting_step_has_crashed() {
+    play_and_expect_no_broken_rule(
+        "on redis-with-short-leases; run a --min-hold --step-of=P --keep=0; \
+         run b --wait --step-of=P; crash b; succeed a; run c",
+    );
+}
