@@ -524,6 +524,9 @@ fn unlock_kills_a_leftover_step(#[values(LockFiles, Redis)] store: Store) {
 fn killing_tasklock_kills_a_leftover_step_before_the_next_run_starts(
     #[values(LockFiles, Redis)] store: Store,
 ) {
+    if IS_PORTABLE {
+        needs_tools!("ps");
+    }
     let host = Host::new(store);
     let (run, step) =
         start_and_cancel_script_whose_step_survives(&host, host.tasklock("--name job --ttl 4s"));

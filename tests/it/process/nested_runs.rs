@@ -6,7 +6,7 @@ use rstest::rstest;
 use super::fixtures::tasklock_supervising;
 use crate::support::process::{alive, alive_in_shell, freeze, guard_of, has_ended, is_reaped};
 use crate::support::redis::Server;
-use crate::support::rights::needs;
+use crate::support::rights::{IS_PORTABLE, needs, needs_tools};
 use crate::support::{Host, Job, LockFiles, Redis, Store, TASKLOCK, wait_until};
 
 const DEADLOCK_MESSAGE: &str = "deadlock: a parent tasklock or script already holds";
@@ -43,6 +43,9 @@ fn killing_the_outer_run_frees_the_inner_locks_first(
 
 #[rstest]
 fn an_inner_lock_is_not_free_before_its_job_is_dead(#[values(LockFiles, Redis)] store: Store) {
+    if IS_PORTABLE {
+        needs_tools!("ps");
+    }
     let host = Host::new(store);
     let script =
         "tasklock --name inner --ttl 10m -- sh -c 'setsid sleep 1000 & echo $! > pid; wait'";
