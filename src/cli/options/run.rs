@@ -284,8 +284,7 @@ options! {
         ///
         /// A hook is stopped after 30 seconds, or 5 seconds after SIGTERM, and never changes
         /// tasklock's exit code. A configuration file can set a hook only if no other user can change
-        /// that file. To send a test message, run
-        /// `tasklock -v --name notify-test --notify-interval 0 -- false`, then `tasklock forget notify-test`.
+        /// that file. `tasklock doctor` shows how to send a test message to a configured hook.
         #[option(NOTIFY = "notify", parser = OsStringValueParser::new(),
             value_name = "HOOK", kind = ShellCommand, files = Anywhere, environment,
             writers = OnlyUserAndRoot, common)]
