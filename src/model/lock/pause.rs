@@ -43,7 +43,7 @@ record! {
     }
 }
 
-/// A pause inside another one, which never has a further pause inside it. Otherwise a stored record could
+/// The shorter of two overlapping pauses, which never contains a third pause. Otherwise a stored record could
 /// nest pauses until reading them overflows the stack.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Map<String, Value>")]

@@ -1,5 +1,5 @@
 -- The recovery pause, which gives the holders time to take their slots back after the server has lost data.
--- Whoever first notices the loss starts the pause, and wakes the holders. A flush leaves their connections open, so
+-- The first run to notice the loss starts the pause, and wakes the holders. A flush leaves their connections open, so
 -- they would otherwise not notice it until their next regular renewal.
 
 --- @include "records"
