@@ -4,6 +4,9 @@
 //! `--- @include "lib/slot"`, with a path relative to the including file. This build script
 //! resolves those lines, and writes each complete script to `$OUT_DIR`. It also writes the script's
 //! digest, because hashing the scripts would otherwise take much of a run's CPU time.
+//!
+//! Redis refuses a script that has more than 200 top-level locals, counting those of its includes.
+//! `acquire.lua` is close to that limit, so keep functions that it doesn't need out of its includes.
 
 use std::collections::HashSet;
 use std::error::Error;

@@ -46,3 +46,7 @@ pub const CLOCKS_DIFFER_MAX: Duration = Duration::from_mins(2);
 /// The stored expiry time of a lock that never expires. The value has only 14 digits because Lua's
 /// JSON encoder rounds longer numbers.
 pub const NEVER_MS: u64 = 99_999_999_999_999;
+
+/// The largest fencing token that is granted, because Lua can't count much further. Tokens follow the clock,
+/// which gets here in the year 2255, so a lock with such a token is damaged and starts over from the clock.
+pub const FENCE_MAX: u64 = 9_000_000_000_000_000;

@@ -60,8 +60,9 @@ impl Script {
 mod tests {
     use super::*;
     use crate::model::limits::{
-        ATTEMPTS_MAX, CLOCKS_DIFFER_MAX, HISTORY_MAX, KEPT_DAYS, KEPT_DAYS_ONCE, NEVER_MS,
-        NEXT_STEP_MAX, PARTICIPANTS_MAX, PIPELINES_MAX, REGULAR_DAYS, SLOTS_MAX, SOURCES_MAX,
+        ATTEMPTS_MAX, CLOCKS_DIFFER_MAX, FENCE_MAX, HISTORY_MAX, KEPT_DAYS, KEPT_DAYS_ONCE,
+        NEVER_MS, NEXT_STEP_MAX, PARTICIPANTS_MAX, PIPELINES_MAX, REGULAR_DAYS, SLOTS_MAX,
+        SOURCES_MAX,
     };
     use crate::model::record::READER;
     use crate::text::duration::millis;
@@ -71,6 +72,8 @@ mod tests {
         for (name, value) in [
             ("ATTEMPTS_MAX", ATTEMPTS_MAX.into()),
             ("CLOCKS_DIFFER_MAX", millis(CLOCKS_DIFFER_MAX)),
+            ("COUNT_MAX", u32::MAX.into()),
+            ("FENCE_MAX", FENCE_MAX),
             ("HISTORY_MAX", HISTORY_MAX as u64),
             ("KEPT_DAYS", KEPT_DAYS.into()),
             ("KEPT_DAYS_ONCE", KEPT_DAYS_ONCE.into()),

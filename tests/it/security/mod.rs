@@ -8,6 +8,7 @@ mod absurd_records;
 mod access;
 mod completions;
 mod hooks;
+mod huge_counters;
 mod planted_records;
 mod suggestions;
 

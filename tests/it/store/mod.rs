@@ -62,6 +62,6 @@ fn read_record(server: &Server, field: &str) -> Value {
     serde_json::from_str(&server.text(&["HGET", STATE_KEY, field]).unwrap()).unwrap()
 }
 
-fn write_record(server: &Server, field: &str, record: &str) {
+pub(crate) fn write_record(server: &Server, field: &str, record: &str) {
     server.command(&["HSET", STATE_KEY, field, record]);
 }

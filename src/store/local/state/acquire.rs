@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use super::State;
 use super::pipeline::{NextStep, StepEnd};
-use crate::model::limits::NEVER_MS;
+use crate::model::limits::{FENCE_MAX, NEVER_MS};
 use crate::model::{Claim, Fence, Holder, Participant, RunOutcome, Skip, Slot, SlotState};
 use crate::text::duration::millis;
 
@@ -310,8 +310,9 @@ impl State {
     pub fn grant(&mut self, number: u32, claim: &Claim, started_at: u64, now: u64) -> &mut Slot {
         // A fencing token is at least the current time in microseconds, so that tokens keep
         // increasing even if the state file was deleted.
-        let last_fence = self.slots.get(&number).map_or(0, |slot| slot.fence.0);
-        let fence = Fence(last_fence.saturating_add(1).max(now * 1000));
+        let last_fence = self.slots.get(&number).map(|slot| slot.fence.0);
+        let last_fence = last_fence.filter(|fence| *fence < FENCE_MAX).unwrap_or(0);
+        let fence = Fence((last_fence + 1).max(now * 1000));
 
         let slot_zero = self.slots.get(&0);
         let reservation = slot_zero.filter(|slot| slot.state(now) == SlotState::Reserved);
@@ -347,7 +348,7 @@ impl State {
         }
         if let Some(period) = claim.once_per {
             self.once.enter_period(started_at, period, now);
-            self.once.attempts += 1;
+            self.once.attempts = self.once.attempts.saturating_add(1);
         }
         self.once.forget_other_key(claim);
         if let Some(sequence) = &claim.sequence {

@@ -22,11 +22,11 @@ impl State {
     /// Counts a skipped run. If a particular slot blocked the run, `blocker` is its number, and the
     /// skip is counted in that slot's record too.
     fn count_skip(&mut self, who: &str, blocker: Option<u32>, now: u64) {
-        self.skips += 1;
+        self.skips = self.skips.saturating_add(1);
         self.skip_tally.add(&SkipTally::one(false, now));
 
         if let Some(slot) = blocker.and_then(|number| self.slots.get_mut(&number)) {
-            slot.blocked += 1;
+            slot.blocked = slot.blocked.saturating_add(1);
             slot.blocked_at = Some(now);
             slot.blocked_who = Some(who.to_owned());
         }

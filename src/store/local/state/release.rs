@@ -44,7 +44,7 @@ impl State {
             // The run never used its slot. Granting the lock reset the count of skipped runs, so
             // put the count back for the next holder to report.
             slot.ends = 0;
-            self.skips += granted.skips;
+            self.skips = self.skips.saturating_add(granted.skips);
             self.skip_tally.add(&granted.skip_tally);
 
             // If the run is a step, its pipeline gets the rest of its reservation back.

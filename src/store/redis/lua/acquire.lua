@@ -469,6 +469,7 @@ local function grant(keys, request, lock, survey, vacancy, now, micros)
 
   -- Basing the fencing token on the time keeps it increasing even if the lock's records were lost.
   local fence = math.max(tonumber(vacancy.slot.fence) + 1, micros)
+  if fence > FENCE_MAX then fence = micros end
   local slot = {
     slot = vacancy.slot.slot,
     token = request.token,

@@ -153,6 +153,19 @@ local function defer_success(request, once, now)
   uncount_attempt(once)
 end
 
+--- Lets the success of the run in `slot` settle the due times within its minimum hold, like
+--- `Schedule::settle_min_hold`.
+local function settle_min_hold(keys, lock, slot, now)
+  if not lock.once.scheduled or slot.closed_until <= now then return end
+
+  local schedule = decode(redis.call('HGET', keys.state, 'schedule'))
+  local late_after = natural(schedule.late_after)
+  if not late_after then return end
+
+  schedule.settled_until = math.min(slot.closed_until, (natural(slot.since) or 0) + late_after)
+  redis.call('HSET', keys.state, 'schedule', encode(schedule))
+end
+
 --- Updates the records for --once-per, --once-since and --once-key. A run that `was_replaced` doesn't use up
 --- an attempt, because the newer run that stopped it would otherwise have none left.
 local function record_result(keys, request, lock, slot, was_replaced, now)
@@ -241,6 +254,21 @@ local function after_failure(keys, request, lock, slot, now)
   local attempts = exhausted_attempts_now(keys, request, lock, now - request.waited, now)
   if attempts then return {out_of_attempts = attempts} end
   return 'released'
+end
+
+--- Returns the length of the series of failures that the run `id` belongs to or has ended, or nil if the run
+--- isn't in the history. The run is the newest one, unless it is repeating its release.
+local function series_length(keys, id)
+  if id == '' then return nil end
+
+  local newest = natural(redis.call('HGET', keys.state, 'runs')) or 0
+  for number = newest, math.max(newest - HISTORY_MAX + 1, 1), -1 do
+    local run = read_run(keys, number)
+    if table_or_empty(run.holder).id == id then
+      return count_or_nil(run.failures) or count_or_nil(run.recovered_from) or 0
+    end
+  end
+  return nil
 end
 
 local function main()

@@ -69,6 +69,19 @@ local function free_by_force(keys, lock, slot, now)
   if slot.slot == 0 then sync_lock_key(keys, lock.pause, {ends = 0, closed_until = 0}, now) end
 end
 
+--- Stores `replacement` in `replaced_by`, unless a newer run is already recorded there. `replacement.stops` is
+--- the pipeline that the run stops, now or after a pause, and isn't stored.
+local function record_replacement(keys, lock, replacement, slot_zero, now)
+  if is_newer(lock.replaced_by, replacement.came, now) then return end
+
+  if is_occupied(slot_zero, now) and not slot_zero.successor then
+    local pipeline = slot_zero.reserved_for or table_or_empty(slot_zero.holder).step_of
+    if pipeline ~= replacement.stops then replacement.spares = pipeline end
+  end
+  replacement.stops = nil
+  redis.call('HSET', keys.state, 'replaced_by', encode(replacement))
+end
+
 local function main()
   local keys = read_keys(1)
   local request = read_request()

@@ -73,19 +73,6 @@ local function failures_in_a_row(keys, newest)
   return failures
 end
 
---- Returns the length of the series of failures that the run `id` belongs to or has ended, or nil if the run
---- isn't in the history. The run is the newest one, unless it is repeating its release.
-local function series_length(keys, id)
-  if id == '' then return nil end
-
-  local newest = natural(redis.call('HGET', keys.state, 'runs')) or 0
-  for number = newest, math.max(newest - HISTORY_MAX + 1, 1), -1 do
-    local run = read_run(keys, number)
-    if table_or_empty(run.holder).id == id then return natural(run.failures) or natural(run.recovered_from) or 0 end
-  end
-  return nil
-end
-
 local function append_to_history(keys, slot, result, now)
   local number = increment(keys, 'runs', 1)
   local run = past_run(slot, result, now)

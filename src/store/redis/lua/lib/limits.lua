@@ -7,6 +7,10 @@ local NEVER = 99999999999999
 local READER = 1
 --- How far a recorded time may lie in the future before we assume that the clock was wrong.
 local CLOCKS_DIFFER_MAX = 120000
+--- The largest fencing token that is granted. Adding 1 to a number has no effect from 2^53 on.
+local FENCE_MAX = 9000000000000000
+--- The largest count that a reply may contain, because Rust reads counts as u32.
+local COUNT_MAX = 4294967295
 
 local SLOTS_MAX = 1000
 local HISTORY_MAX = 100

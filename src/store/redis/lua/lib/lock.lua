@@ -46,7 +46,7 @@ local function decode_once(text)
   once.succeeded = natural(once.succeeded)
   once.key = text_or_nil(once.key)
   once.first = natural(once.first)
-  once.attempts = natural(once.attempts)
+  once.attempts = count_or_nil(once.attempts)
   once.failed = natural(once.failed)
   once.failed_before = natural(once.failed_before)
   return once
@@ -136,7 +136,8 @@ end
 --- Adds `count` to a counter in the state hash and returns the sum. A damaged counter counts as zero.
 local function increment(keys, field, count)
   local sum = redis.pcall('HINCRBY', keys.state, field, count)
-  if type(sum) == 'number' then return sum end
+  -- A loop over huge run numbers would block the server forever, because subtracting 1 doesn't change them.
+  if natural(sum) == sum then return sum end
 
   redis.call('HSET', keys.state, field, count)
   return count

@@ -54,6 +54,12 @@ local function natural(value)
   return nil
 end
 
+--- Like `natural`, but capped at COUNT_MAX.
+local function count_or_nil(value)
+  local number = natural(value)
+  return number and math.min(number, COUNT_MAX)
+end
+
 local function text_or_nil(value)
   if type(value) == 'string' then return value end
   return nil

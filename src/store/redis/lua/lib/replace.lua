@@ -8,7 +8,6 @@
 -- Whether a run may replace anybody is decided in src/run/acquire/replace.rs, for both stores.
 
 --- @include "records"
---- @include "slot"
 --- @include "sequence"
 
 --- Whether the run in the record `latest` started after `started_at`.
@@ -29,17 +28,4 @@ local function find_replacement(lock, request, started_at, now)
   if pipeline and (pipeline == newer_run.step_of or pipeline == latest.spares) then return nil end
   if request.sequence and is_after(request.sequence, table_or_empty(latest.sequence)) then return nil end
   return newer_run
-end
-
---- Stores `replacement` in `replaced_by`, unless a newer run is already recorded there. `replacement.stops` is
---- the pipeline that the run stops, now or after a pause, and isn't stored.
-local function record_replacement(keys, lock, replacement, slot_zero, now)
-  if is_newer(lock.replaced_by, replacement.came, now) then return end
-
-  if is_occupied(slot_zero, now) and not slot_zero.successor then
-    local pipeline = slot_zero.reserved_for or table_or_empty(slot_zero.holder).step_of
-    if pipeline ~= replacement.stops then replacement.spares = pipeline end
-  end
-  replacement.stops = nil
-  redis.call('HSET', keys.state, 'replaced_by', encode(replacement))
 end

@@ -49,16 +49,3 @@ local function schedule_for_holder(keys)
   if natural(success) then schedule.done_at = math.max(natural(success), natural(schedule.done_at) or 0) end
   return schedule
 end
-
---- Lets the success of the run in `slot` settle the due times within its minimum hold, like
---- `Schedule::settle_min_hold`.
-local function settle_min_hold(keys, lock, slot, now)
-  if not lock.once.scheduled or slot.closed_until <= now then return end
-
-  local schedule = decode(redis.call('HGET', keys.state, 'schedule'))
-  local late_after = natural(schedule.late_after)
-  if not late_after then return end
-
-  schedule.settled_until = math.min(slot.closed_until, (natural(slot.since) or 0) + late_after)
-  redis.call('HSET', keys.state, 'schedule', encode(schedule))
-end
