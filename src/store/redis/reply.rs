@@ -6,6 +6,7 @@ use redis::{FromRedisValue, Value, from_redis_value, from_redis_value_ref};
 use serde::de::DeserializeOwned;
 
 use super::error::{Error, Result};
+use crate::model::limits::NEVER_MS;
 use crate::model::{GrantedSequence, LockName, Slot, Status};
 
 /// What a script returns if the lock requires a newer version of tasklock.
@@ -88,7 +89,7 @@ impl ScriptReply {
             limit: number(&limit).unwrap_or(1),
             skips: number(&skips).unwrap_or(0),
             skip_tally: record(skip_tally).unwrap_or_default(),
-            last_success: number(&last_success),
+            last_success: number(&last_success).map(|time: u64| time.min(NEVER_MS)),
             pause: record(pause),
             pause_before_recovery: record(pause_before_recovery),
             schedule: record(schedule),

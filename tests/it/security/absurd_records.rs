@@ -44,6 +44,15 @@ const FOR_ONE_LOCK: [&str; 11] = [
     "forget --yes",
 ];
 
+const NUMBERS: [&str; 6] = [
+    "4294967295",
+    "99999999999999",
+    "9999999999999999",
+    "9223372036854775807",
+    "18446744073709551615",
+    "1e300",
+];
+
 #[derive(Clone, Copy, Debug)]
 enum Poison {
     ShellSyntax,
@@ -53,15 +62,6 @@ enum Poison {
 
 impl Poison {
     fn in_place_of(self, value: &Value, rng: &mut Rng) -> Value {
-        const NUMBERS: [&str; 6] = [
-            "4294967295",
-            "99999999999999",
-            "9999999999999999",
-            "9223372036854775807",
-            "18446744073709551615",
-            "1e300",
-        ];
-
         let is_fence = value
             .as_str()
             .is_some_and(|text| text.len() == 16 && text.starts_with('1'));
@@ -212,6 +212,33 @@ fn one_absurd_value_hides_no_other_lock(
     let shown = expect_victim_to_be_shown(&host);
 
     assert!(shown.len() < 100_000, "the value doesn't count as missing");
+}
+
+/// In a random round, one huge number often keeps tasklock from looking at the next. Here, each field
+/// gets locks of its own.
+#[rstest]
+#[ignore = "slow"]
+fn no_single_huge_number_hides_another_lock(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    plant(&host, "victim", &lock_records(false));
+
+    for is_busy in [false, true] {
+        let intact = lock_records(is_busy);
+        for field in fields(&intact, "") {
+            if !intact.pointer(&field).unwrap().is_number() || field == "/minimum_reader" {
+                continue;
+            }
+            for number in NUMBERS {
+                let mut records = intact.clone();
+                *records.pointer_mut(&field).unwrap() = json!(format!("{RAW}{number}"));
+                plant(&host, &format!("{is_busy}{field}/{number}"), &records);
+            }
+        }
+    }
+
+    for args in FOR_ALL_LOCKS {
+        run_safely(&host, host.tasklock(args)).expect_in_stdout("victim");
+    }
 }
 
 #[rstest]
