@@ -5,7 +5,7 @@ use std::fs;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use crate::support::{Cmd, Host, Job};
+use crate::support::{Cmd, Finished, Host, Job};
 
 mod configuration;
 mod content;
@@ -66,13 +66,14 @@ fn wait_for_notification(host: &Host) {
     host.work.wait_for_line("sent");
 }
 
-/// Kills the tasklock of `job` with SIGKILL, and waits until its `lock` is free.
+/// Kills the tasklock of `job` with SIGKILL, and waits until its `lock` is free. Dropping the result
+/// kills any hook that the run has started.
 #[track_caller]
-fn crash(host: &Host, lock: &str, job: Job) {
+fn crash(host: &Host, lock: &str, job: Job) -> Finished {
     job.running.signal(Signal::SIGKILL);
-    // Dropping the result would kill the guard before it has released the lock.
-    let _killed = job.wait();
+    let killed = job.wait();
     host.wait_until_free(lock);
+    killed
 }
 
 /// Makes the latest run of `lock` a crash that nobody has reported yet. Its program is /bin/sh.

@@ -9,6 +9,7 @@ use rstest::rstest;
 
 use super::{
     RECORDING_HOOK, crash, expect_no_notification, expect_one_notification, take_notifications,
+    wait_for_notification,
 };
 use crate::recipes::advice::recommended_user;
 use crate::support::cluster::Cluster;
@@ -134,10 +135,16 @@ fn a_different_failure_gets_through(#[values(LockFiles, Redis)] store: Store) {
 fn a_job_that_keeps_crashing_is_reported_once(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
 
+    // Keep the killed runs, because their hooks may still be running.
+    let mut killed = Vec::new();
     for _ in 0..3 {
         let job = Job::start(with_interval(&host, "--name job"));
-        crash(&host, "job", job);
+        killed.push(crash(&host, "job", job));
     }
+
+    // This run finds a crash too, and doesn't exit until its own message is sent or held back.
+    with_interval(&host, "--name job true").run().expect_code(0);
+    wait_for_notification(&host);
 
     assert_eq!(take_events(&host), ["crashed"]);
 }
