@@ -141,10 +141,10 @@ fn a_job_that_keeps_crashing_is_reported_once(#[values(LockFiles, Redis)] store:
         let job = Job::start(with_interval(&host, "--name job"));
         killed.push(crash(&host, "job", job));
     }
+    wait_for_notification(&host);
 
     // This run finds a crash too, and doesn't exit until its own message is sent or held back.
     with_interval(&host, "--name job true").run().expect_code(0);
-    wait_for_notification(&host);
 
     assert_eq!(take_events(&host), ["crashed"]);
 }
