@@ -12,6 +12,7 @@ mod commands;
 mod config;
 mod docs;
 mod fuzz;
+mod lua_modules;
 mod on_call;
 mod packaging;
 mod process;

@@ -7,7 +7,7 @@ use crate::model::record::{is_default, record};
 
 record! {
     /// What the `skips` counter doesn't say about the runs that were skipped between two grants. The
-    /// Lua counterpart is `lib/skips.lua`.
+    /// Lua counterpart is `lib/tally.lua`.
     pub struct SkipTally {
         /// How many runs were skipped for a reason other than a busy or paused lock, for example
         /// because the job was already done. `skips` leaves them out, because people alert on it.

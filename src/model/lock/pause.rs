@@ -12,7 +12,7 @@ use super::slot::starts_in_future;
 use crate::model::record::{is_default, record};
 use crate::text::duration::millis;
 
-/// The `who` and `reason` of a recovery pause, as in `lib/recovery.lua`.
+/// The `who` and `reason` of a recovery pause, as in `lib/pause.lua`.
 const RECOVERY_WHO: &str = "tasklock";
 const RECOVERY_REASON: &str = "Redis has lost its data";
 

@@ -173,7 +173,7 @@ impl Slot {
 /// The locking rules. These methods take the time as an argument, because a store applies them to
 /// stored records, in which `self.now` isn't set.
 impl Slot {
-    /// Works out the slot's state. The Lua counterpart is `slot_state` in `lib/slot.lua`.
+    /// Works out the slot's state. The Lua counterpart is `Slot.state` in `lib/slot.lua`.
     pub fn state(&self, now: u64) -> SlotState {
         if self.ends > now {
             if self.reserved_for.is_some() {

@@ -23,7 +23,7 @@ const REJECTION_GRACE: Duration = Duration::from_mins(1);
 /// slots in that time. Otherwise, the run would be skipped for their sake even if there are slots for all.
 const WAITERS_HEAD_START: Duration = Duration::from_millis(250);
 
-/// Long enough to sit out one recovery pause (see `lib/recovery.lua`) and to repeat the request.
+/// Long enough to sit out one recovery pause (see `lib/pause.lua`) and to repeat the request.
 const TIME_FOR_ONE_PAUSE: Duration = Duration::from_secs(3);
 
 /// The state of a run that is waiting for the lock.

@@ -86,13 +86,8 @@ mod tests {
             ("SLOTS_MAX", SLOTS_MAX.into()),
             ("SOURCES_MAX", SOURCES_MAX as u64),
         ] {
-            let definition = format!("local {name} = {value}");
-
-            // A definition may be followed by a Lua comment, so compare only the code.
-            let mut code = ACQUIRE
-                .text
-                .lines()
-                .filter_map(|line| line.split(" --").next());
+            let definition = format!("Limits.{name} = {value}");
+            let mut code = ACQUIRE.text.lines();
             assert!(code.any(|line| line == definition), "{definition}");
         }
     }

@@ -10,29 +10,30 @@
 -- Replies:
 --   done
 
---- @include "lib/request"
---- @include "lib/slot"
---- @include "lib/lock"
---- @include "lib/queue"
+local Lock = require('lib.lock')
+local Queue = require('lib.queue')
+local Reply = require('lib.reply')
+local Request = require('lib.request')
+local Slot = require('lib.slot')
 
 local function main()
-  local keys = read_keys(1)
-  local request = read_request()
-  local now = read_clock()
+  local keys = Request.read_keys(1)
+  local request = Request.read()
+  local now = Request.read_clock()
 
-  local lock = read_lock(keys, now)
-  start_writing(keys)
+  local lock = Lock.read(keys, now)
+  Request.start_writing(keys)
 
-  local slot = read_slot(keys, request.number, request.token, now)
-  if slot.token ~= request.token or not is_occupied(slot, now) then return finish(keys, now, 'done') end
+  local slot = Slot.read(keys, request.number, request.token, now)
+  if slot.token ~= request.token or not Slot.is_occupied(slot, now) then return Reply.finish(keys, now, 'done') end
 
   slot.ends = now
   slot.was_killed = true
-  save_slot(keys, slot, now)
-  if slot.slot == 0 then sync_lock_key(keys, lock.pause, slot, now) end
+  Slot.save(keys, slot, now)
+  if slot.slot == 0 then Slot.sync_lock_key(keys, lock.pause, slot, now) end
 
-  wake_first(keys, now)
-  return finish(keys, now, 'done')
+  Queue.wake_first(keys, now)
+  return Reply.finish(keys, now, 'done')
 end
 
 return main()

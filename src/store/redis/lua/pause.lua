@@ -1,5 +1,7 @@
 -- Pauses a lock, or resumes it.
 --
+-- The twin for lock files is local/state/pause.rs.
+--
 -- Keys: lock, state, queue, waiters (see lib/request.lua)
 --
 -- Request:
@@ -11,17 +13,18 @@
 --   done
 --   newer  Only a later version of tasklock may use this lock.
 
---- @include "lib/records"
---- @include "lib/request"
---- @include "lib/slot"
---- @include "lib/lock"
---- @include "lib/queue"
---- @include "lib/recovery"
+local Lock = require('lib.lock')
+local Pause = require('lib.pause')
+local Queue = require('lib.queue')
+local Records = require('lib.records')
+local Reply = require('lib.reply')
+local Request = require('lib.request')
+local Slot = require('lib.slot')
 
 --- Whether the pause that is nested in `current` belongs to another user and outlasts `new`.
 local function has_no_room_for(current, new)
-  local nested = table_or_empty(current.other)
-  local nested_until = natural(nested['until']) or 0
+  local nested = Records.table_or_empty(current.other)
+  local nested_until = Records.natural(nested['until']) or 0
   return nested.who ~= new.who and nested_until > new['until']
 end
 
@@ -36,16 +39,16 @@ local function begin_pause(keys, pause, length, current, now)
 
   local other = current or {}
   if other.who == pause.who then
-    other = table_or_empty(other.other)
+    other = Records.table_or_empty(other.other)
   elseif has_no_room_for(other, pause) then
     return current
   end
-  if (natural(other['until']) or 0) > pause['until'] then pause, other = other, pause end
+  if (Records.natural(other['until']) or 0) > pause['until'] then pause, other = other, pause end
 
   other.other = nil
   pause.other = nil
   if next(other) then pause.other = other end
-  redis.call('HSET', keys.state, 'pause', encode(pause))
+  redis.call('HSET', keys.state, 'pause', Records.encode(pause))
   return pause
 end
 
@@ -54,17 +57,17 @@ local function end_pause(keys, current, now)
   current['until'] = now
   current.other = nil
   redis.call('HDEL', keys.state, 'pause')
-  save_last_pause(keys, current)
+  Pause.save_last(keys, current)
 end
 
 local function main()
-  local keys = read_keys(1)
-  local request = read_request()
-  local now = read_clock()
+  local keys = Request.read_keys(1)
+  local request = Request.read()
+  local now = Request.read_clock()
 
-  local lock = read_lock(keys, now)
-  if lock.is_newer then return reply(keys, now, 'newer') end
-  start_writing(keys)
+  local lock = Lock.read(keys, now)
+  if lock.is_newer then return Reply.build(keys, now, 'newer') end
+  Request.start_writing(keys)
 
   local pause
   if request.action == 'pause' then
@@ -73,9 +76,9 @@ local function main()
     end_pause(keys, lock.pause, now)
   end
 
-  sync_lock_key(keys, pause, read_slot(keys, 0, nil, now), now)
-  wake_first(keys, now)
-  return finish(keys, now, 'done')
+  Slot.sync_lock_key(keys, pause, Slot.read(keys, 0, nil, now), now)
+  Queue.wake_first(keys, now)
+  return Reply.finish(keys, now, 'done')
 end
 
 return main()

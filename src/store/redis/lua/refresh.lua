@@ -17,13 +17,14 @@
 --                           taken_over(slot).
 --   error ERR               The URL is a Cluster URL, but this is a standalone server.
 
---- @include "lib/records"
---- @include "lib/request"
---- @include "lib/cluster"
---- @include "lib/slot"
---- @include "lib/lock"
---- @include "lib/own_slot"
---- @include "lib/retake"
+local Cluster = require('lib.cluster')
+local Lock = require('lib.lock')
+local OwnSlot = require('lib.own_slot')
+local Records = require('lib.records')
+local Reply = require('lib.reply')
+local Request = require('lib.request')
+local Restore = require('lib.restore')
+local Slot = require('lib.slot')
 
 --- How long a command may keep running after its lock is lost. tasklock kills the command within two
 --- seconds, and the third second is a safety margin.
@@ -35,7 +36,7 @@ local function stop_requester(slot)
 
   -- Trust `successor` only if it matches `stop`. Earlier versions of tasklock update only `stop`, so
   -- `successor` may be left over from a previous stop request.
-  local successor = table_or_empty(slot.successor)
+  local successor = Records.table_or_empty(slot.successor)
   if successor.who == slot.stop then return successor end
   return {who = slot.stop}
 end
@@ -44,10 +45,10 @@ end
 --- `slot` was granted, and must not carry on as if they hadn't. Their records have to stay, because a token
 --- that is only in the lock key would pass for a plain SET NX lock.
 local function mark_stale_holders(keys, slot, now)
-  for _, stale in ipairs(incompatible_slots(keys, slot, now)) do
+  for _, stale in ipairs(OwnSlot.incompatible_slots(keys, slot, now)) do
     if stale.token and stale.ends > 0 then
       stale.is_lost = true
-      save_slot(keys, stale, now)
+      Slot.save(keys, stale, now)
     end
   end
 end
@@ -56,53 +57,53 @@ end
 --- cover, so their exclusive runs would otherwise overlook a slot that was taken back.
 local function restore_summary(keys, lock, slot)
   local limit = lock.limit
-  if slot.slot >= limit or not lock.top then limit = math.max(limit, natural(slot.slots) or 1) end
+  if slot.slot >= limit or not lock.top then limit = math.max(limit, Records.natural(slot.slots) or 1) end
 
   local top = math.max(lock.top or limit, slot.slot + 1)
   redis.call('HSET', keys.state, 'limit', limit, 'top', top)
 end
 
 local function main()
-  local keys = read_keys(1)
-  local request = read_request()
-  local now = read_clock()
-  start_writing(keys)
+  local keys = Request.read_keys(1)
+  local request = Request.read()
+  local now = Request.read_clock()
+  Request.start_writing(keys)
 
-  local slot, was_forgotten = find_own_slot(keys, request, now)
+  local slot, was_forgotten = OwnSlot.find(keys, request, now)
   if not slot then
-    record_loss(keys, request.token, KILL_GRACE, now)
-    return finish(keys, now, {lost = explain_loss(keys, request, now)})
+    OwnSlot.record_loss(keys, request.token, KILL_GRACE, now)
+    return Reply.finish(keys, now, {lost = OwnSlot.explain_loss(keys, request, now)})
   end
-  if slot.is_lost then return finish(keys, now, {lost = 'freed'}) end
-  if not is_occupied(slot, now) then
+  if slot.is_lost then return Reply.finish(keys, now, {lost = 'freed'}) end
+  if not Slot.is_occupied(slot, now) then
     -- A run reports the loss of its lock itself, so the next run must not report a crash as well.
     if request.slot then
       slot.is_reported = true
-      save_slot(keys, slot, now)
+      Slot.save(keys, slot, now)
     end
-    return finish(keys, now, {lost = 'expired'})
+    return Reply.finish(keys, now, {lost = 'expired'})
   end
-  if was_forgotten and is_outside_cluster(keys, request.in_cluster) then return outside_cluster_error() end
+  if was_forgotten and Cluster.is_standalone(keys, request.in_cluster) then return Cluster.standalone_error() end
 
   -- After a stop request, a run keeps the lock until its command has exited. `tasklock refresh` has no
   -- command to stop, so it must not extend the lease.
   local requester = stop_requester(slot)
-  if requester and not request.slot then return finish(keys, now, {stop_requested = requester}) end
+  if requester and not request.slot then return Reply.finish(keys, now, {stop_requested = requester}) end
 
   local was_key_missing = slot.slot == 0 and redis.call('EXISTS', keys.lock) ~= 1
-  slot.ttl = request.ttl or slot.ttl or DEFAULT_TTL
-  extend_lease(keys, slot, now)
+  slot.ttl = request.ttl or slot.ttl or Slot.DEFAULT_TTL
+  Slot.extend_lease(keys, slot, now)
   if was_forgotten then
-    local lock = read_lock(keys, now)
+    local lock = Lock.read(keys, now)
     mark_stale_holders(keys, slot, now)
     restore_summary(keys, lock, slot)
-    restore_records(keys, request, lock, slot)
-    protect_other_holders(keys, lock, slot, now)
+    Restore.records(keys, request, lock, slot)
+    Restore.protect_other_holders(keys, lock, slot, now)
   end
 
-  if requester then return reply(keys, now, {stop_requested = requester}) end
-  if was_forgotten or was_key_missing then return reply(keys, now, 'retaken', slot) end
-  return reply(keys, now, 'held', slot)
+  if requester then return Reply.build(keys, now, {stop_requested = requester}) end
+  if was_forgotten or was_key_missing then return Reply.build(keys, now, 'retaken', slot) end
+  return Reply.build(keys, now, 'held', slot)
 end
 
 return main()

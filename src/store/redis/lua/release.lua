@@ -1,6 +1,8 @@
 -- Frees the caller's slot and records its result. If the caller has given up waiting, removes it from the
 -- queue instead.
 --
+-- The twin for lock files is local/state/release.rs.
+--
 -- Keys: lock, state, queue, waiters, released (see lib/request.lua)
 --
 -- While a Cluster is migrating the lock to another node, it refuses requests that name a missing key. The
@@ -29,20 +31,25 @@
 -- If the run's result is recorded, the reply's attachment is the length of the series of failures that the
 -- run belongs to or has ended.
 
---- @include "lib/limits"
---- @include "lib/records"
---- @include "lib/request"
---- @include "lib/slot"
---- @include "lib/lock"
---- @include "lib/own_slot"
---- @include "lib/history"
---- @include "lib/skips"
---- @include "lib/participants"
---- @include "lib/queue"
---- @include "lib/once"
---- @include "lib/pipeline"
---- @include "lib/schedule"
---- @include "lib/retake"
+local Counter = require('lib.counter')
+local History = require('lib.history')
+local Limits = require('lib.limits')
+local Lock = require('lib.lock')
+local Once = require('lib.once')
+local OwnSlot = require('lib.own_slot')
+local Participants = require('lib.participants')
+local Pause = require('lib.pause')
+local Pipeline = require('lib.pipeline')
+local Queue = require('lib.queue')
+local Records = require('lib.records')
+local Reply = require('lib.reply')
+local Request = require('lib.request')
+local Restore = require('lib.restore')
+local Schedule = require('lib.schedule')
+local Skips = require('lib.skips')
+local Slot = require('lib.slot')
+local Slots = require('lib.slots')
+local Tally = require('lib.tally')
 
 --- How many milliseconds a released token is barred from acquiring the lock again. The token is barred for
 --- longer if an acquire request went unanswered, because that request may still be in flight.
@@ -61,9 +68,9 @@ end
 --- Records why a run gave up before starting its command. Does nothing for other runs.
 local function record_giving_up(keys, request, slot, obstacle, now)
   if request.is_skipped and not slot then
-    record_skip(keys, request, obstacle, now)
-  elseif not request.outcome and not is_skip_recorded(keys, request.holder) then
-    record_request(keys, request, 'interrupted', nil, now)
+    Skips.record(keys, request, obstacle, now)
+  elseif not request.outcome and not Participants.is_skip_recorded(keys, request.holder) then
+    Participants.record_request(keys, request, 'interrupted', nil, now)
   end
 end
 
@@ -93,27 +100,27 @@ end
 --- Frees the caller's slot and returns the slot's new record.
 local function free_slot(keys, request, lock, slot, now)
   if request.outcome then
-    append_to_history(keys, slot, request, now)
+    History.append(keys, slot, request, now)
   else
     -- The run never used its grant. Give the lock back the count of skipped runs that the grant moved into
     -- the slot.
-    increment(keys, 'skips', slot.skips or 0)
-    add_to_tally(keys, checked_tally(slot.skip_tally))
+    Counter.increment(keys, 'skips', slot.skips or 0)
+    Tally.add(keys, Tally.checked(slot.skip_tally))
   end
 
   slot.ends = 0
   if not has_command_started(request) then slot.closed_until = 0 end
 
-  local reserved_until = natural(slot.reserved_until) or 0
+  local reserved_until = Records.natural(slot.reserved_until) or 0
   if request.outcome and request.holder.step_of then
-    slot = end_step(keys, request, slot, request.is_success, now)
+    slot = Pipeline.end_step(keys, request, slot, request.is_success, now)
   elseif request.holder.step_of and reserved_until > now then
     -- The step never used its grant, so its pipeline gets the rest of its reservation back.
-    slot = reserve(slot, request, reserved_until - now, now)
+    slot = Pipeline.reserve(slot, request, reserved_until - now, now)
   end
 
-  save_slot(keys, slot, now)
-  if slot.slot == 0 then sync_lock_key(keys, lock.pause, slot, now) end
+  Slot.save(keys, slot, now)
+  if slot.slot == 0 then Slot.sync_lock_key(keys, lock.pause, slot, now) end
   return slot
 end
 
@@ -135,9 +142,9 @@ local function record_success(keys, request, lock, now)
   if is_from_run(request) then success_started = latest_start(success_started, started_at, now) end
   redis.call('HSET', keys.state, 'success', now, 'success_started', success_started)
 
-  local pending = table_or_empty(once.pending)
+  local pending = Records.table_or_empty(once.pending)
   if pending.step_of and pending.step_of == request.holder.step_of then
-    once.succeeded = latest_start(once.succeeded, natural(pending.started) or 0, now)
+    once.succeeded = latest_start(once.succeeded, Records.natural(pending.started) or 0, now)
     once.pending = nil
   end
   if request.once_per or request.once_since then
@@ -150,20 +157,7 @@ end
 --- the job's attempt limit.
 local function defer_success(request, once, now)
   once.pending = {step_of = request.holder.step_of, started = now - request.waited}
-  uncount_attempt(once)
-end
-
---- Lets the success of the run in `slot` settle the due times within its minimum hold, like
---- `Schedule::settle_min_hold`.
-local function settle_min_hold(keys, lock, slot, now)
-  if not lock.once.scheduled or slot.closed_until <= now then return end
-
-  local schedule = decode(redis.call('HGET', keys.state, 'schedule'))
-  local late_after = natural(schedule.late_after)
-  if not late_after then return end
-
-  schedule.settled_until = math.min(slot.closed_until, (natural(slot.since) or 0) + late_after)
-  redis.call('HSET', keys.state, 'schedule', encode(schedule))
+  Once.uncount_attempt(once)
 end
 
 --- Updates the records for --once-per, --once-since and --once-key. A run that `was_replaced` doesn't use up
@@ -177,23 +171,23 @@ local function record_result(keys, request, lock, slot, was_replaced, now)
     once.key = request.once_key or once.key
     if completes_job then
       record_success(keys, request, lock, now)
-      settle_min_hold(keys, lock, slot, now)
+      Schedule.settle_min_hold(keys, lock, slot, now)
     elseif request.once_per then
       defer_success(request, once, now)
     end
   elseif request.once_per and not is_attempt then
-    uncount_attempt(once)
+    Once.uncount_attempt(once)
   elseif request.once_since and is_attempt then
-    count_failure(once, now)
+    Once.count_failure(once, now)
   end
 
-  if next(once) then save_once(keys, once) end
+  if next(once) then Once.save(keys, once) end
 end
 
 local function count_running(keys, now)
   local running = 0
-  for _, slot in ipairs(read_slot_records(keys)) do
-    if slot_state(slot, now) == 'held' then running = running + 1 end
+  for _, slot in ipairs(Slots.read_records(keys)) do
+    if Slot.state(slot, now) == 'held' then running = running + 1 end
   end
   return running
 end
@@ -202,10 +196,10 @@ end
 --- running don't count, so this may have to read the other slots to find them.
 local function exhausted_attempts_now(keys, request, lock, started_at, now)
   local running = 0
-  if request.once_per and is_same_period(lock.once.first, started_at, request.once_per, now) then
+  if request.once_per and Once.is_same_period(lock.once.first, started_at, request.once_per, now) then
     running = count_running(keys, now)
   end
-  return exhausted_attempts(request, lock.once, running, started_at, now)
+  return Once.exhausted_attempts(request, lock.once, running, started_at, now)
 end
 
 --- Returns the holder records of the runs that will try the failed job again. `slot` is the record that
@@ -220,25 +214,25 @@ local function find_retriers(keys, request, lock, slot, now)
 
   -- If this release is a duplicate, the first waiter may have acquired the lock since the original release.
   if not slot and request.slot then
-    local current = read_slot(keys, 0, request.token, now)
+    local current = Slot.read(keys, 0, request.token, now)
     if current.fence == request.slot.fence then
       slot = current
-    elseif table_or_empty(current.holder).command == command then
+    elseif Records.table_or_empty(current.holder).command == command then
       retriers[1] = current.holder
     end
   end
 
   -- If the slot is still under a minimum hold, the waiters will give up instead of retrying the job.
-  local is_still_taken = slot and taken_until(slot, now) > now
+  local is_still_taken = slot and Slot.taken_until(slot, now) > now
   if is_still_taken or not keys.queue then return retriers end
 
   for _, id in ipairs(redis.call('ZRANGE', keys.queue, 0, 99)) do
-    local waiter = read_waiter(keys, id)
-    local holder = table_or_empty(waiter.holder)
-    local started_at = natural(waiter.came) or natural(waiter.since) or now
+    local waiter = Queue.read_waiter(keys, id)
+    local holder = Records.table_or_empty(waiter.holder)
+    local started_at = Records.natural(waiter.came) or Records.natural(waiter.since) or now
 
     local has_other_key = waiter.once_key and waiter.once_key ~= request.once_key
-    local is_same_job = is_waiting(waiter, now) and holder.command == command and not has_other_key
+    local is_same_job = Queue.is_waiting(waiter, now) and holder.command == command and not has_other_key
     if is_same_job and not exhausted_attempts_now(keys, request, lock, started_at, now) then
       table.insert(retriers, holder)
     end
@@ -261,29 +255,29 @@ end
 local function series_length(keys, id)
   if id == '' then return nil end
 
-  local newest = natural(redis.call('HGET', keys.state, 'runs')) or 0
-  for number = newest, math.max(newest - HISTORY_MAX + 1, 1), -1 do
-    local run = read_run(keys, number)
-    if table_or_empty(run.holder).id == id then
-      return count_or_nil(run.failures) or count_or_nil(run.recovered_from) or 0
+  local newest = Records.natural(redis.call('HGET', keys.state, 'runs')) or 0
+  for number = newest, math.max(newest - Limits.HISTORY_MAX + 1, 1), -1 do
+    local run = History.read_run(keys, number)
+    if Records.table_or_empty(run.holder).id == id then
+      return Records.count_or_nil(run.failures) or Records.count_or_nil(run.recovered_from) or 0
     end
   end
   return nil
 end
 
 local function main()
-  local keys = read_keys(1)
-  local request = read_request()
-  local now = read_clock()
+  local keys = Request.read_keys(1)
+  local request = Request.read()
+  local now = Request.read_clock()
 
-  local lock = read_lock(keys, now)
-  local slot, was_forgotten = find_own_slot(keys, request, now)
-  if lock.is_newer and not slot then return reply(keys, now, 'newer') end
-  start_writing(keys)
+  local lock = Lock.read(keys, now)
+  local slot, was_forgotten = OwnSlot.find(keys, request, now)
+  if lock.is_newer and not slot then return Reply.build(keys, now, 'newer') end
+  Request.start_writing(keys)
 
   if request.keeps_slot then
     if slot then record_result(keys, request, lock, slot, false, now) end
-    return finish(keys, now, 'released')
+    return Reply.finish(keys, now, 'released')
   end
 
   local mark = keys.released and redis.call('GET', keys.released)
@@ -291,12 +285,12 @@ local function main()
   -- A run that gives up must not free a slot that a later or an earlier run has acquired with the same token.
   if slot and not request.outcome and (slot.holder.id ~= request.holder.id or slot.is_inherited) then
     if keys.released then bar_token(keys, request, mark, slot, false) end
-    return finish(keys, now, 'released')
+    return Reply.finish(keys, now, 'released')
   end
 
   -- A run's result is valid even if its lease has expired, because the run either stopped its command in
   -- time or was suspended. `tasklock release` can't guarantee that, so its result is recorded as lost.
-  local is_expired = slot and not is_occupied(slot, now)
+  local is_expired = slot and not Slot.is_occupied(slot, now)
   local is_late = is_expired and not is_from_run(request)
   if is_late then
     request.outcome = 'lost'
@@ -308,27 +302,27 @@ local function main()
 
   local occupied
   if keys.queue and not slot then
-    leave_queue(keys, request.holder.id)
-    occupied = find_occupied(keys, request.token, now)
+    Queue.leave(keys, request.holder.id)
+    occupied = Slots.find_occupied(keys, request.token, now)
   end
   local obstacle = {pause = lock.pause, occupied = occupied}
-  if occupied and is_recovery_pause(lock.pause) then obstacle.pause = nil end
+  if occupied and Pause.is_recovery(lock.pause) then obstacle.pause = nil end
   record_giving_up(keys, request, slot, obstacle, now)
   if keys.released then bar_token(keys, request, mark, slot, is_late) end
 
   if was_forgotten then
-    restore_records(keys, request, lock, slot)
-    protect_other_holders(keys, lock, slot, now)
+    Restore.records(keys, request, lock, slot)
+    Restore.protect_other_holders(keys, lock, slot, now)
   end
   if slot then
     record_result(keys, request, lock, slot, slot.successor ~= nil, now)
     slot = free_slot(keys, request, lock, slot, now)
   end
   local is_lost = not slot and not is_repeated
-  if is_lost then record_loss(keys, request.token, 0, now) end
-  if keys.queue then wake_first(keys, now) end
+  if is_lost then OwnSlot.record_loss(keys, request.token, 0, now) end
+  if keys.queue then Queue.wake_first(keys, now) end
 
-  if is_lost then return finish(keys, now, {lost = explain_loss(keys, request, now)}) end
+  if is_lost then return Reply.finish(keys, now, {lost = OwnSlot.explain_loss(keys, request, now)}) end
 
   local result = 'released'
   if is_expired then
@@ -336,7 +330,7 @@ local function main()
   elseif has_command_started(request) and not request.is_success then
     result = after_failure(keys, request, lock, slot, now)
   end
-  return finish(keys, now, result, request.outcome and series_length(keys, request.holder.id))
+  return Reply.finish(keys, now, result, request.outcome and series_length(keys, request.holder.id))
 end
 
 return main()

@@ -13,25 +13,26 @@
 --   current(digest)  Nothing was changed. The record follows, unless there is none.
 --   newer            Only a later version of tasklock may use this lock.
 
---- @include "lib/records"
---- @include "lib/request"
---- @include "lib/lock"
+local Lock = require('lib.lock')
+local Records = require('lib.records')
+local Reply = require('lib.reply')
+local Request = require('lib.request')
 
 local function main()
-  local keys = read_keys(1)
-  local request = read_request()
-  local now = read_clock()
+  local keys = Request.read_keys(1)
+  local request = Request.read()
+  local now = Request.read_clock()
 
   local minimum_reader, stored = unpack(redis.call('HMGET', keys.state, 'minimum_reader', 'reported'))
-  if needs_newer_version(minimum_reader) then return reply(keys, now, 'newer') end
+  if Lock.needs_newer_version(minimum_reader) then return Reply.build(keys, now, 'newer') end
 
-  local text = unless_oversized(stored)
+  local text = Records.unless_oversized(stored)
   local digest = redis.sha1hex(text or '')
-  if request.seen ~= digest then return {now, encode({current = digest}), text} end
+  if request.seen ~= digest then return {now, Records.encode({current = digest}), text} end
 
-  start_writing(keys)
+  Request.start_writing(keys)
   redis.call('HSET', keys.state, 'reported', request.replacement)
-  return finish(keys, now, 'replaced')
+  return Reply.finish(keys, now, 'replaced')
 end
 
 return main()

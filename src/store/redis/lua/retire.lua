@@ -10,22 +10,23 @@
 --   done
 --   newer  Only a later version of tasklock may use this lock.
 
---- @include "lib/records"
---- @include "lib/request"
---- @include "lib/lock"
---- @include "lib/participants"
+local Lock = require('lib.lock')
+local Participants = require('lib.participants')
+local Records = require('lib.records')
+local Reply = require('lib.reply')
+local Request = require('lib.request')
 
 local function main()
-  local keys = read_keys(1)
-  local participant = read_request().participant
-  local now = read_clock()
+  local keys = Request.read_keys(1)
+  local participant = Request.read().participant
+  local now = Request.read_clock()
 
-  local lock = read_lock(keys, now)
-  if lock.is_newer then return reply(keys, now, 'newer') end
-  start_writing(keys)
+  local lock = Lock.read(keys, now)
+  if lock.is_newer then return Reply.build(keys, now, 'newer') end
+  Request.start_writing(keys)
 
-  redis.call('HSET', keys.state, participant_field(participant.who), encode(participant))
-  return finish(keys, now, 'done')
+  redis.call('HSET', keys.state, Participants.field(participant.who), Records.encode(participant))
+  return Reply.finish(keys, now, 'done')
 end
 
 return main()

@@ -1,4 +1,6 @@
--- Reads the records of one or more locks. Its only write is in `expire_abandoned_records`.
+-- Reads the records of one or more locks. Its only write is in `Expiry.set_if_missing`.
+--
+-- The twin for lock files is local/state/status.rs.
 --
 -- Keys: lock, state, queue and waiters of each lock in turn (see lib/request.lua)
 --
@@ -14,14 +16,17 @@
 --   {limit, skips, success, pause, number of waiters, {waiters}, {runs}, {slots}, {participants},
 --    failures in a row, {sequences}, skip tally, schedule, the pause before a recovery pause}
 
---- @include "lib/limits"
---- @include "lib/records"
---- @include "lib/request"
---- @include "lib/slot"
---- @include "lib/lock"
---- @include "lib/history"
---- @include "lib/participants"
---- @include "lib/queue"
+local Expiry = require('lib.expiry')
+local History = require('lib.history')
+local Limits = require('lib.limits')
+local Lock = require('lib.lock')
+local Participants = require('lib.participants')
+local Pause = require('lib.pause')
+local Queue = require('lib.queue')
+local Records = require('lib.records')
+local Request = require('lib.request')
+local Slot = require('lib.slot')
+local Slots = require('lib.slots')
 
 local KEYS_PER_LOCK = 4
 local WAITERS_SHOWN = 100
@@ -36,7 +41,7 @@ local function read_waiters(keys, now)
 
   local waiters = {}
   for _, text in ipairs(redis.call('HMGET', keys.waiters, unpack(ids))) do
-    if is_waiting(decode(text), now) then table.insert(waiters, text) end
+    if Queue.is_waiting(Records.decode(text), now) then table.insert(waiters, text) end
   end
 
   if #ids < WAITERS_SHOWN then return waiters, #waiters end
@@ -47,20 +52,20 @@ end
 --- returns only the last run.
 local function read_history(keys, newest, period, now)
   local runs = {}
-  for number = newest, newest - HISTORY_MAX + 1, -1 do
-    local text = redis.call('HGET', keys.state, history_field(number))
+  for number = newest, newest - Limits.HISTORY_MAX + 1, -1 do
+    local text = redis.call('HGET', keys.state, History.field(number))
     if not text then break end
 
     -- Skip a damaged record, but keep reading the older ones.
-    local run = decode(text)
-    local started = natural(run.started)
+    local run = Records.decode(text)
+    local started = Records.natural(run.started)
     if started then
       table.insert(runs, 1, text)
       if not period then break end
 
       -- Don't stop at a crashed run. Its end time is unknown and it was added to the history late, so the
       -- records before it may still fall within the period.
-      local is_old = started + (natural(run.ms) or 0) < now - period and run.outcome ~= 'vanished'
+      local is_old = started + (Records.natural(run.ms) or 0) < now - period and run.outcome ~= 'vanished'
       if is_old then break end
     end
   end
@@ -70,34 +75,27 @@ end
 --- Returns two arrays: the slots that have a record or a holder, and a history record for each crashed run.
 --- Those records are built here because a crash isn't added to the history until the next run starts.
 local function describe_slots(keys, now)
-  local numbers, texts = read_slot_texts(keys)
+  local numbers, texts = Slots.read_texts(keys)
 
   local slots = {}
   local crashes = {}
   for index, text in ipairs(texts) do
     -- Slot 0 may have no record, because a plain SET NX lock can hold it without writing one.
-    local slot = load_slot(keys, numbers[index], text, nil, now)
-    if text or slot.ends > 0 then table.insert(slots, encode(slot)) end
-    if slot_state(slot, now) == 'crashed' then table.insert(crashes, encode(past_run(slot, {}, now))) end
+    local slot = Slot.load(keys, numbers[index], text, nil, now)
+    if text or slot.ends > 0 then table.insert(slots, Records.encode(slot)) end
+    if Slot.state(slot, now) == 'crashed' then
+      table.insert(crashes, Records.encode(History.past_run(slot, {}, now)))
+    end
   end
   return slots, crashes
-end
-
---- Lets the records of a lock expire after its lease or pause has run out. They had no expiry until then, and a
---- listing may be the only request that ever sees this lock again.
-local function expire_abandoned_records(keys, now)
-  if redis.call('PTTL', keys.state) ~= -1 then return end
-
-  local lifetime = records_lifetime(keys, now)
-  if lifetime then redis.call('PEXPIRE', keys.state, lifetime) end
 end
 
 --- Returns the highest build number of each source (as in --sequence SOURCE:N), as an array of JSON
 --- records.
 local function describe_sequences(text)
   local texts = {}
-  for _, granted in pairs(decode(text)) do
-    table.insert(texts, encode(granted))
+  for _, granted in pairs(Records.decode(text)) do
+    table.insert(texts, Records.encode(granted))
   end
   return texts
 end
@@ -106,7 +104,7 @@ end
 local function without_oversized(texts)
   local bounded = {}
   for index, text in ipairs(texts) do
-    bounded[index] = unless_oversized(text)
+    bounded[index] = Records.unless_oversized(text)
   end
   return bounded
 end
@@ -117,10 +115,10 @@ local function read_status(keys, request, now)
     'limit', 'skips', 'success', 'pause', 'runs', 'minimum_reader', 'last_pause', 'sequences', 'skip_tally', 'schedule')
   local limit, skips, success, pause, run_count, minimum_reader, last_pause, sequences_text, tally, schedule =
     unpack(without_oversized(texts))
-  if needs_newer_version(minimum_reader) then return 'newer', 1 end
+  if Lock.needs_newer_version(minimum_reader) then return 'newer', 1 end
 
   local waiters, waiter_count = read_waiters(keys, now)
-  local newest_run = natural(run_count) or 0
+  local newest_run = Records.natural(run_count) or 0
   local runs = read_history(keys, newest_run, request.history, now)
 
   local slots, crashes = describe_slots(keys, now)
@@ -129,15 +127,15 @@ local function read_status(keys, request, now)
   end
 
   -- Ignore errors, because a replica or a Redis user that may only read has to get its answer too.
-  local has_pause_expired = pause and not decode_pause(pause, now)
-  if #crashes > 0 or has_pause_expired then pcall(expire_abandoned_records, keys, now) end
+  local has_pause_expired = pause and not Pause.decode(pause, now)
+  if #crashes > 0 or has_pause_expired then pcall(Expiry.set_if_missing, keys, now) end
 
   local participants = {}
-  if request.with_participants then participants = without_oversized(select(2, read_participants(keys))) end
+  if request.with_participants then participants = without_oversized(select(2, Participants.read_all(keys))) end
 
-  local failures = failures_in_a_row(keys, newest_run) + #crashes
+  local failures = History.failures_in_a_row(keys, newest_run) + #crashes
   local sequences = describe_sequences(sequences_text)
-  local pause_before_recovery = is_recovery_pause(decode(pause)) and last_pause
+  local pause_before_recovery = Pause.is_recovery(Records.decode(pause)) and last_pause
 
   local entry = {
     limit, skips, success, pause or last_pause, waiter_count, waiters, runs, slots, participants, failures, sequences,
@@ -147,13 +145,13 @@ local function read_status(keys, request, now)
 end
 
 local function main()
-  local request = read_request()
-  local now = read_clock()
+  local request = Request.read()
+  local now = Request.read_clock()
 
   local entries = {now}
   local records_read = 0
   for first = 1, #KEYS, KEYS_PER_LOCK do
-    local entry, record_count = read_status(read_keys(first), request, now)
+    local entry, record_count = read_status(Request.read_keys(first), request, now)
     table.insert(entries, entry)
 
     records_read = records_read + record_count

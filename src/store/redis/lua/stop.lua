@@ -1,6 +1,8 @@
 -- Asks the holders of a lock to stop, or frees their slots by force. Both actions also cancel a pipeline's
 -- reservation.
 --
+-- The twin for lock files is local/state/stop.rs.
+--
 -- Keys: lock, state, queue, waiters (see lib/request.lua)
 --
 -- Request:
@@ -14,15 +16,16 @@
 --   done
 --   newer  Only a later version of tasklock may use this lock.
 
---- @include "lib/records"
---- @include "lib/request"
---- @include "lib/channel"
---- @include "lib/slot"
---- @include "lib/lock"
---- @include "lib/history"
---- @include "lib/queue"
---- @include "lib/pipeline"
---- @include "lib/replace"
+local Channel = require('lib.channel')
+local History = require('lib.history')
+local Lock = require('lib.lock')
+local Pipeline = require('lib.pipeline')
+local Queue = require('lib.queue')
+local Records = require('lib.records')
+local Replace = require('lib.replace')
+local Reply = require('lib.reply')
+local Request = require('lib.request')
+local Slot = require('lib.slot')
 
 local function is_unchanged(slot, seen)
   return seen.fence == slot.fence and seen.token == (slot.token or '')
@@ -31,7 +34,7 @@ end
 --- Makes the holder refresh its lease now, so that it notices the change to its slot. Earlier versions
 --- don't subscribe to wake-ups, so they notice the change at their next regular refresh.
 local function wake_holder(keys, holder)
-  wake(keys, text_or_nil(holder.id) or '')
+  Channel.wake(keys, Records.text_or_nil(holder.id) or '')
 end
 
 local function request_stop(keys, slot, requester, now)
@@ -39,76 +42,63 @@ local function request_stop(keys, slot, requester, now)
   slot.stop = requester.who
   slot.successor = nil
   if is_run then slot.successor = requester end
-  save_slot(keys, slot, now)
+  Slot.save(keys, slot, now)
   wake_holder(keys, slot.holder)
 end
 
---- Replaces `old_fence` with `new_fence` in the record of each pipeline's latest step. Freeing a slot by force
---- changes the slot's fencing token. Without this update, the pipeline's next step would conclude that
---- another run had held the lock in between.
-local function carry_over_steps(keys, old_fence, new_fence)
-  local steps = read_pipelines(keys, 'steps')
-  for pipeline, fence in pairs(steps) do
-    if fence == old_fence then
-      steps[pipeline] = new_fence
-      save_pipelines(keys, 'steps', steps)
-    end
-  end
-end
-
 local function free_by_force(keys, lock, slot, now)
-  if slot.token and slot.ends > 0 then append_to_history(keys, slot, {outcome = 'lost', is_neutral = true}, now) end
+  if slot.token and slot.ends > 0 then History.append(keys, slot, {outcome = 'lost', is_neutral = true}, now) end
 
   -- Increase the fencing token. Otherwise the old holder could assume that the server had lost its data,
   -- and take the slot back.
-  local fence = format_fence(tonumber(slot.fence) + 1)
-  save_slot(keys, {slot = slot.slot, fence = fence, ends = 0}, now)
-  carry_over_steps(keys, slot.fence, fence)
+  local fence = Records.format_fence(tonumber(slot.fence) + 1)
+  Slot.save(keys, {slot = slot.slot, fence = fence, ends = 0}, now)
+  Pipeline.carry_over_steps(keys, slot.fence, fence)
 
   if slot.holder then wake_holder(keys, slot.holder) end
-  if slot.slot == 0 then sync_lock_key(keys, lock.pause, {ends = 0, closed_until = 0}, now) end
+  if slot.slot == 0 then Slot.sync_lock_key(keys, lock.pause, {ends = 0, closed_until = 0}, now) end
 end
 
 --- Stores `replacement` in `replaced_by`, unless a newer run is already recorded there. `replacement.stops` is
 --- the pipeline that the run stops, now or after a pause, and isn't stored.
 local function record_replacement(keys, lock, replacement, slot_zero, now)
-  if is_newer(lock.replaced_by, replacement.came, now) then return end
+  if Replace.is_newer(lock.replaced_by, replacement.came, now) then return end
 
-  if is_occupied(slot_zero, now) and not slot_zero.successor then
-    local pipeline = slot_zero.reserved_for or table_or_empty(slot_zero.holder).step_of
+  if Slot.is_occupied(slot_zero, now) and not slot_zero.successor then
+    local pipeline = slot_zero.reserved_for or Records.table_or_empty(slot_zero.holder).step_of
     if pipeline ~= replacement.stops then replacement.spares = pipeline end
   end
   replacement.stops = nil
-  redis.call('HSET', keys.state, 'replaced_by', encode(replacement))
+  redis.call('HSET', keys.state, 'replaced_by', Records.encode(replacement))
 end
 
 local function main()
-  local keys = read_keys(1)
-  local request = read_request()
-  local now = read_clock()
+  local keys = Request.read_keys(1)
+  local request = Request.read()
+  local now = Request.read_clock()
 
-  local lock = read_lock(keys, now)
-  if lock.is_newer then return reply(keys, now, 'newer') end
-  start_writing(keys)
+  local lock = Lock.read(keys, now)
+  if lock.is_newer then return Reply.build(keys, now, 'newer') end
+  Request.start_writing(keys)
 
   local is_forced = request.action == 'force'
   local has_freed_slot = false
   for _, seen in ipairs(request.seen) do
-    local slot = read_slot(keys, seen.slot, nil, now)
+    local slot = Slot.read(keys, seen.slot, nil, now)
     if is_unchanged(slot, seen) then
-      if (is_forced or slot.reserved_for) and taken_until(slot, now) > now then
+      if (is_forced or slot.reserved_for) and Slot.taken_until(slot, now) > now then
         free_by_force(keys, lock, slot, now)
         has_freed_slot = true
-      elseif slot_state(slot, now) == 'held' then
+      elseif Slot.state(slot, now) == 'held' then
         request_stop(keys, slot, request.requester, now)
       end
     end
   end
 
-  if request.replacement then record_replacement(keys, lock, request.replacement, read_slot(keys, 0, nil, now), now) end
+  if request.replacement then record_replacement(keys, lock, request.replacement, Slot.read(keys, 0, nil, now), now) end
 
-  if is_forced or has_freed_slot then wake_first(keys, now) end
-  return finish(keys, now, 'done')
+  if is_forced or has_freed_slot then Queue.wake_first(keys, now) end
+  return Reply.finish(keys, now, 'done')
 end
 
 return main()

@@ -7,15 +7,16 @@
 -- Replies:
 --   done
 
---- @include "lib/request"
---- @include "lib/channel"
+local Channel = require('lib.channel')
+local Reply = require('lib.reply')
+local Request = require('lib.request')
 
 local function main()
-  local keys = read_keys(1)
-  local now = read_clock()
+  local keys = Request.read_keys(1)
+  local now = Request.read_clock()
 
-  wake_all(keys, find_possible_holders(keys, nil))
-  return reply(keys, now, 'done')
+  Channel.wake_all(keys, Channel.find_possible_holders(keys, nil))
+  return Reply.build(keys, now, 'done')
 end
 
 return main()

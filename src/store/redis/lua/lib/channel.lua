@@ -1,27 +1,29 @@
 -- Each run has a Pub/Sub channel, through which a script can make that run send its next request early.
 
+local Channel = {}
+
 --- A glob pattern that matches the id of a run.
 local ANY_ID = string.rep('[0-9a-f]', 16)
 
 --- Takes the lock's name from the state key, because not every request has the lock key; see `LockKeys::minimal`.
-local function channel_of(keys, id)
+function Channel.name(keys, id)
   return keys.state:match('{(.*)}') .. ':' .. id
 end
 
 --- Tells the run with this id to repeat its request now. Returns false if the run has no subscription. If the
 --- Redis user isn't allowed to publish, this assumes that it has one.
-local function wake(keys, id)
-  return redis.pcall('PUBLISH', channel_of(keys, id), 'ask') ~= 0
+function Channel.wake(keys, id)
+  return redis.pcall('PUBLISH', Channel.name(keys, id), 'ask') ~= 0
 end
 
---- Answers the same question as `wake`, but lets the run sleep.
-local function is_subscribed(keys, id)
-  return redis.pcall('PUBSUB', 'NUMSUB', channel_of(keys, id))[2] ~= 0
+--- Answers the same question as `Channel.wake`, but lets the run sleep.
+function Channel.is_subscribed(keys, id)
+  return redis.pcall('PUBSUB', 'NUMSUB', Channel.name(keys, id))[2] ~= 0
 end
 
---- Like `is_subscribed`, but returns false if the Redis user isn't allowed to find out.
-local function is_surely_subscribed(keys, id)
-  return (redis.pcall('PUBSUB', 'NUMSUB', channel_of(keys, id))[2] or 0) > 0
+--- Like `Channel.is_subscribed`, but returns false if the Redis user isn't allowed to find out.
+function Channel.is_surely_subscribed(keys, id)
+  return (redis.pcall('PUBSUB', 'NUMSUB', Channel.name(keys, id))[2] or 0) > 0
 end
 
 --- Returns the ids of the runs that may be holding the lock, judging by their channels alone. Unlike the lock's
@@ -30,8 +32,8 @@ end
 ---
 --- The server goes through all of its channels, so an ordinary request must not call this. Channels ignore the
 --- database number, so the runs may belong to a lock with the same name in another database.
-local function find_possible_holders(keys, own_id)
-  local prefix = channel_of(keys, '')
+function Channel.find_possible_holders(keys, own_id)
+  local prefix = Channel.name(keys, '')
   local escaped_prefix = prefix:gsub('[%*%?%[%]\\]', '\\%0')
 
   local ids = {}
@@ -43,8 +45,10 @@ local function find_possible_holders(keys, own_id)
   return ids
 end
 
-local function wake_all(keys, ids)
+function Channel.wake_all(keys, ids)
   for _, id in ipairs(ids) do
-    wake(keys, id)
+    Channel.wake(keys, id)
   end
 end
+
+return Channel

@@ -1,9 +1,11 @@
 -- Detects a Cluster URL that points at standalone servers. Each of those servers would grant the lock
 -- independently, so several runs could hold it at once.
 
+local Cluster = {}
+
 --- Whether this is a standalone server even though the caller has a Cluster URL. `server_count` is the
 --- number of servers in that URL, or nil for any other kind of URL.
-local function is_outside_cluster(keys, server_count)
+function Cluster.is_standalone(keys, server_count)
   if not server_count then return false end
   local name = keys.state:match('{(.*)}')
 
@@ -28,6 +30,8 @@ local function is_outside_cluster(keys, server_count)
   return type(redis.pcall('EXISTS', name .. 0, name .. 1)) == 'number'
 end
 
-local function outside_cluster_error()
+function Cluster.standalone_error()
   return redis.error_reply('ERR cluster support disabled')
 end
+
+return Cluster

@@ -1,17 +1,21 @@
 -- The history of finished runs, which is a ring buffer in the state hash.
+--
+-- The twin for lock files is local/state/history.rs.
 
---- @include "limits"
---- @include "records"
---- @include "lock"
---- @include "skips"
+local Counter = require('lib.counter')
+local Limits = require('lib.limits')
+local Records = require('lib.records')
+local Tally = require('lib.tally')
 
-local function history_field(number)
-  return 'run:' .. number % HISTORY_MAX
+local History = {}
+
+function History.field(number)
+  return 'run:' .. number % Limits.HISTORY_MAX
 end
 
 --- Builds the history record for the holder of `slot`. `result` has the fields of a release request
 --- that describe how the run finished. It is empty for a run that never released its slot.
-local function past_run(slot, result, now)
+function History.past_run(slot, result, now)
   local outcome = result.outcome
   if not outcome and slot.is_lost == true then outcome = 'lost' end
   if not outcome then outcome = 'vanished' end
@@ -27,7 +31,7 @@ local function past_run(slot, result, now)
     outcome = outcome,
     holder = slot.holder,
     skips = slot.skips or 0,
-    skip_tally = checked_tally(slot.skip_tally),
+    skip_tally = Tally.checked(slot.skip_tally),
     is_neutral = result.is_neutral or nil,
     stopped_by = slot.stop,
     blocked = slot.blocked,
@@ -48,36 +52,36 @@ local function is_neutral(run)
 end
 
 local function is_success(run)
-  local has_succeeded = run.outcome == 'released' or table_or_empty(run.outcome).exit == 0
+  local has_succeeded = run.outcome == 'released' or Records.table_or_empty(run.outcome).exit == 0
   return has_succeeded and not is_neutral(run)
 end
 
-local function read_run(keys, number)
-  return decode(redis.call('HGET', keys.state, history_field(number)))
+function History.read_run(keys, number)
+  return Records.decode(redis.call('HGET', keys.state, History.field(number)))
 end
 
 --- Returns the number of consecutive failed runs, counting back from run number `newest`.
 ---
 --- A run's record normally includes this count, so only one record is read. Versions up to 0.7 don't
 --- write the count, so their runs are counted one by one.
-local function failures_in_a_row(keys, newest)
+function History.failures_in_a_row(keys, newest)
   local failures = 0
-  for number = newest, math.max(newest - HISTORY_MAX + 1, 1), -1 do
-    local run = read_run(keys, number)
+  for number = newest, math.max(newest - Limits.HISTORY_MAX + 1, 1), -1 do
+    local run = History.read_run(keys, number)
     if not run.outcome or is_success(run) then break end
 
-    local recorded = natural(run.failures)
+    local recorded = Records.natural(run.failures)
     if recorded then return failures + recorded end
     if not is_neutral(run) then failures = failures + 1 end
   end
   return failures
 end
 
-local function append_to_history(keys, slot, result, now)
-  local number = increment(keys, 'runs', 1)
-  local run = past_run(slot, result, now)
+function History.append(keys, slot, result, now)
+  local number = Counter.increment(keys, 'runs', 1)
+  local run = History.past_run(slot, result, now)
 
-  local before = failures_in_a_row(keys, number - 1)
+  local before = History.failures_in_a_row(keys, number - 1)
   if is_neutral(run) then
     run.failures = before
   elseif not is_success(run) then
@@ -85,5 +89,27 @@ local function append_to_history(keys, slot, result, now)
   elseif before > 0 then
     run.recovered_from = before
   end
-  redis.call('HSET', keys.state, history_field(number), encode(run))
+  redis.call('HSET', keys.state, History.field(number), Records.encode(run))
 end
+
+--- Copies the count of blocked runs from `slot` to the history record of the slot's last run.
+function History.copy_blocked(keys, slot)
+  local newest = Records.natural(redis.call('HGET', keys.state, 'runs')) or 0
+
+  for number = newest, newest - Limits.HISTORY_MAX + 1, -1 do
+    local text = redis.call('HGET', keys.state, History.field(number))
+    if not text then return end
+
+    -- Search the raw JSON for the fencing token, to avoid decoding the other records.
+    local run = text:find('"' .. slot.fence .. '"', 1, true) and Records.decode(text)
+    if run and run.slot == slot.slot then
+      run.blocked = slot.blocked
+      run.blocked_at = slot.blocked_at
+      run.blocked_who = slot.blocked_who
+      redis.call('HSET', keys.state, History.field(number), Records.encode(run))
+      return
+    end
+  end
+end
+
+return History

@@ -8,14 +8,30 @@
 --                          fields `step_of` and `started`.
 --   reported_by            The id of the run that reported the last crash.
 --   scheduled              The lock has a --schedule; see schedule.lua.
+--
+-- The twin for lock files is local/state/once.rs.
 
---- @include "records"
---- @include "limits"
---- @include "slot"
+local Limits = require('lib.limits')
+local Records = require('lib.records')
+
+local Once = {}
+
+function Once.decode(text)
+  local once = Records.decode(text)
+  if not next(once) then return once end
+
+  once.succeeded = Records.natural(once.succeeded)
+  once.key = Records.text_or_nil(once.key)
+  once.first = Records.natural(once.first)
+  once.attempts = Records.count_or_nil(once.attempts)
+  once.failed = Records.natural(once.failed)
+  once.failed_before = Records.natural(once.failed_before)
+  return once
+end
 
 --- Whether the start times `earlier` and `started_at` belong to the same --once-per period. They do if
 --- they are less than half a period apart, which tolerates that much skew between the hosts' clocks.
-local function is_same_period(earlier, started_at, period, now)
+function Once.is_same_period(earlier, started_at, period, now)
   if not earlier then return false end
   local half = period / 2
 
@@ -24,8 +40,8 @@ local function is_same_period(earlier, started_at, period, now)
 end
 
 --- Whether the job has succeeded recently enough for --once-per or --once-since to skip this run.
-local function is_done_in_period(request, lock, started_at, now)
-  if request.once_per and is_same_period(lock.once.succeeded, started_at, request.once_per, now) then
+function Once.is_done_in_period(request, lock, started_at, now)
+  if request.once_per and Once.is_same_period(lock.once.succeeded, started_at, request.once_per, now) then
     return true
   end
   if not request.once_since then return false end
@@ -33,10 +49,10 @@ local function is_done_in_period(request, lock, started_at, now)
   -- Version 0.1 didn't write `success_started`, and recorded a run's start time only with --once-per.
   local success = math.max(lock.success_started or 0, lock.once.succeeded or 0)
   -- Ignore a success that is dated in the future: the clock must have been wrong.
-  return success >= started_at - request.once_since and success <= now + CLOCKS_DIFFER_MAX
+  return success >= started_at - request.once_since and success <= now + Limits.CLOCKS_DIFFER_MAX
 end
 
-local function is_done_for_key(request, once)
+function Once.is_done_for_key(request, once)
   return request.once_key ~= nil and request.once_key == once.key
 end
 
@@ -47,44 +63,44 @@ local function has_failed_twice(once, started_at, now)
 end
 
 --- Returns the number of attempts if the job may not be tried again, otherwise nil.
-local function exhausted_attempts(request, once, running, started_at, now)
-  if request.once_per and is_same_period(once.first, started_at, request.once_per, now) then
+function Once.exhausted_attempts(request, once, running, started_at, now)
+  if request.once_per and Once.is_same_period(once.first, started_at, request.once_per, now) then
     -- Attempts that are still running may yet succeed, so they don't count.
     if (once.attempts or 0) - running >= request.once_attempts then return once.attempts end
   end
-  if request.once_since and has_failed_twice(once, started_at, now) then return ATTEMPTS_MAX end
+  if request.once_since and has_failed_twice(once, started_at, now) then return Limits.ATTEMPTS_MAX end
   return nil
 end
 
 --- Resets the count of attempts if the run is the first of a new period.
-local function enter_period(once, started_at, period, now)
-  if once.attempts and is_same_period(once.first, started_at, period, now) then return end
+function Once.enter_period(once, started_at, period, now)
+  if once.attempts and Once.is_same_period(once.first, started_at, period, now) then return end
   once.first = started_at
   once.attempts = 0
 end
 
-local function count_failure(once, failed_at)
+function Once.count_failure(once, failed_at)
   once.failed_before = once.failed
   once.failed = failed_at
 end
 
-local function save_once(keys, once)
-  redis.call('HSET', keys.state, 'once', encode(once))
+function Once.save(keys, once)
+  redis.call('HSET', keys.state, 'once', Records.encode(once))
 end
 
 --- Erases the remembered --once-key when a deployment with another key begins. Even if that deployment fails
 --- or is stopped, it may have changed things, so the remembered key's work has to be done again.
-local function forget_other_key(keys, request, once)
+function Once.forget_other_key(keys, request, once)
   local is_deployment = request.replace or request.sequence
   if not is_deployment or not request.once_key or not once.key then return end
 
   once.key = nil
-  save_once(keys, once)
+  Once.save(keys, once)
 end
 
 --- Returns the attempt and failure fields of `once` as they would be if each `crashed` slot counted as a
---- failure. Unlike `count_crashes`, this doesn't modify its arguments.
-local function with_crashes(once, crashed)
+--- failure. Unlike `Once.count_crashes`, this doesn't modify its arguments.
+function Once.with_crashes(once, crashed)
   if #crashed == 0 then return once end
 
   local copy = {
@@ -94,19 +110,19 @@ local function with_crashes(once, crashed)
     failed_before = once.failed_before,
   }
   for _, slot in ipairs(crashed) do
-    if not slot.has_failed then count_failure(copy, slot.ends) end
+    if not slot.has_failed then Once.count_failure(copy, slot.ends) end
   end
   return copy
 end
 
 --- Counts each new crash as a failure at the time its lease expired. Returns the slots whose crashes
 --- hadn't been counted before. The caller has to save those slots and the `once` record.
-local function count_crashes(once, crashed)
+function Once.count_crashes(once, crashed)
   local new_crashes = {}
   for _, slot in ipairs(crashed) do
     if not slot.has_failed then
       slot.has_failed = true
-      count_failure(once, slot.ends)
+      Once.count_failure(once, slot.ends)
       table.insert(new_crashes, slot)
     end
   end
@@ -114,6 +130,8 @@ local function count_crashes(once, crashed)
 end
 
 --- Refunds the attempt that was counted when the run was granted the lock.
-local function uncount_attempt(once)
+function Once.uncount_attempt(once)
   once.attempts = math.max((once.attempts or 0) - 1, 0)
 end
+
+return Once

@@ -1,22 +1,24 @@
 -- Tolerant readers for stored JSON. A record may come from a later version or may have been edited
 -- by hand, so no field can be trusted to have the expected type. docs/formats.md has the rules.
 
---- @include "limits"
+local Limits = require('lib.limits')
+
+local Records = {}
 
 --- Larger records are treated as damaged. The limit is generous because --reason and --holder can each
 --- be 128 KiB long before JSON escaping.
-local RECORD_MAX_BYTES = 4000000
+Records.RECORD_MAX_BYTES = 4000000
 --- No version nests the tables of a record anywhere near this deep.
 local DEPTH_MAX = 100
 
 --- Returns the stored `text`, or false if it is missing or too large.
-local function unless_oversized(text)
-  return text and #text <= RECORD_MAX_BYTES and text
+function Records.unless_oversized(text)
+  return text and #text <= Records.RECORD_MAX_BYTES and text
 end
 
 --- Decodes a record. A missing or unreadable record becomes an empty table.
-local function decode(text)
-  if not unless_oversized(text) then return {} end
+function Records.decode(text)
+  if not Records.unless_oversized(text) then return {} end
 
   local is_json, record = pcall(cjson.decode, text)
   if is_json and type(record) == 'table' then return record end
@@ -25,7 +27,7 @@ end
 
 --- Returns a copy of `value` without infinite numbers, NaN, and tables that are nested too deep.
 local function encodable_part(value, depth)
-  if type(value) == 'number' and not (math.abs(value) < math.huge) then return nil end
+  if type(value) == 'number' then return math.abs(value) < math.huge and value or nil end
   if type(value) ~= 'table' then return value end
   if depth > DEPTH_MAX then return nil end
 
@@ -39,40 +41,40 @@ local function encodable_part(value, depth)
 end
 
 --- Encodes a record or a reply. cjson decodes some values that it can't encode, such as 1e999, so those are left out.
-local function encode(value)
+function Records.encode(value)
   local is_encoded, text = pcall(cjson.encode, value)
   if is_encoded then return text end
   return cjson.encode(encodable_part(value, 1) or {})
 end
 
---- Returns `value` as a natural number, capped at NEVER, or nil if it isn't a non-negative integer.
-local function natural(value)
+--- Returns `value` as a natural number, capped at Limits.NEVER, or nil if it isn't a non-negative integer.
+function Records.natural(value)
   local number = tonumber(value)
   if number and number >= 0 and number % 1 == 0 then
-    return math.min(number, NEVER)
+    return math.min(number, Limits.NEVER)
   end
   return nil
 end
 
---- Like `natural`, but capped at COUNT_MAX.
-local function count_or_nil(value)
-  local number = natural(value)
-  return number and math.min(number, COUNT_MAX)
+--- Like `Records.natural`, but capped at Limits.COUNT_MAX.
+function Records.count_or_nil(value)
+  local number = Records.natural(value)
+  return number and math.min(number, Limits.COUNT_MAX)
 end
 
-local function text_or_nil(value)
+function Records.text_or_nil(value)
   if type(value) == 'string' then return value end
   return nil
 end
 
-local function table_or_empty(value)
+function Records.table_or_empty(value)
   if type(value) == 'table' then return value end
   return {}
 end
 
 --- Returns the number of entries in `records`, and the key of the oldest entry. `time_of` gives the time of
 --- an entry. An entry without a valid time counts as the oldest.
-local function find_oldest(records, time_of)
+function Records.find_oldest(records, time_of)
   local count = 0
   local oldest_key, oldest_time
   for key, record in pairs(records) do
@@ -84,12 +86,14 @@ local function find_oldest(records, time_of)
 end
 
 --- Fencing tokens are stored as strings, because cjson would round such large numbers.
-local function format_fence(number)
+function Records.format_fence(number)
   return string.format('%.0f', number)
 end
 
-local function fence_or_nil(value)
-  if type(value) == 'number' then value = format_fence(value) end
+function Records.fence_or_nil(value)
+  if type(value) == 'number' then value = Records.format_fence(value) end
   if type(value) == 'string' and #value <= 16 and value:find('^%d+$') then return value end
   return nil
 end
+
+return Records

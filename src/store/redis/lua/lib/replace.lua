@@ -6,26 +6,34 @@
 --   spares    The pipeline that had the lock at the time, unless the run stops that pipeline.
 --
 -- Whether a run may replace anybody is decided in src/run/acquire/replace.rs, for both stores.
+--
+-- The twin for lock files is local/state/replace.rs.
 
---- @include "records"
---- @include "sequence"
+local Records = require('lib.records')
+local Sequence = require('lib.sequence')
+
+local Replace = {}
 
 --- Whether the run in the record `latest` started after `started_at`.
-local function is_newer(latest, started_at, now)
-  local latest_started_at = natural(latest.came) or 0
+function Replace.is_newer(latest, started_at, now)
+  local latest_started_at = Records.natural(latest.came) or 0
 
   -- Ignore a start time in the future: the clock must have been wrong.
   return latest_started_at > started_at and latest_started_at <= now
 end
 
 --- Returns the holder record of the newer run that replaces the requesting run, or nil.
-local function find_replacement(lock, request, started_at, now)
+function Replace.find_replacement(lock, request, started_at, now)
   local latest = lock.replaced_by
-  local newer_run = table_or_empty(latest.holder)
-  if not is_newer(latest, started_at, now) or newer_run.id == request.holder.id then return nil end
+  local newer_run = Records.table_or_empty(latest.holder)
+  if not Replace.is_newer(latest, started_at, now) or newer_run.id == request.holder.id then return nil end
 
   local pipeline = request.holder.step_of
   if pipeline and (pipeline == newer_run.step_of or pipeline == latest.spares) then return nil end
-  if request.sequence and is_after(request.sequence, table_or_empty(latest.sequence)) then return nil end
+  if request.sequence and Sequence.is_after(request.sequence, Records.table_or_empty(latest.sequence)) then
+    return nil
+  end
   return newer_run
 end
+
+return Replace

@@ -1,4 +1,4 @@
--- What every script receives and returns.
+-- What every script receives.
 --
 -- KEYS lists the keys of a lock in this order. Each script's header says how many it needs.
 --
@@ -31,22 +31,21 @@
 --   released  A string per token. "released" or "lost" bars the token from acquiring the lock again.
 --             Any other value is the id of a run that gave up, and bars only that run.
 --
--- ARGV[1] is the request as a JSON object. Every script except status.lua replies with an array:
--- the server's time, the result as JSON and, in some replies, an attachment as JSON.
+-- ARGV[1] is the request as a JSON object. lib/reply.lua describes the reply.
 --
 -- Durations are in milliseconds, and times are milliseconds since 1970 on the server's clock. A field or
 -- variable named `fence` is a fencing token, a number that increases with each grant.
 
---- @include "records"
+local Request = {}
 
 --- Returns one lock's keys by name, starting from KEYS[first].
-local function read_keys(first)
+function Request.read_keys(first)
   local lock, state, queue, waiters, released = unpack(KEYS, first, first + 4)
   return {lock = lock, state = state, queue = queue, waiters = waiters, released = released}
 end
 
 --- Decodes the request. Fields that are null are removed, because cjson.null is truthy.
-local function read_request()
+function Request.read()
   local request = cjson.decode(ARGV[1])
   for field, value in pairs(request) do
     if value == cjson.null then request[field] = nil end
@@ -55,19 +54,19 @@ local function read_request()
 end
 
 --- Returns the server's time in milliseconds and in microseconds.
-local function read_clock()
+function Request.read_clock()
   local time = redis.call('TIME')
   local micros = time[1] * 1000000 + time[2]
   return math.floor(micros / 1000), micros
 end
 
---- Builds the return value of a script. `result` has the form that serde gives an enum: either
---- 'variant' or {variant = data}. The `attachment` is optional. For a holder it is the slot, which
---- the holder sends back in later requests.
-local function reply(keys, now, result, attachment)
-  -- `tasklock doctor` uses a trial lock whose name contains the control character 127. Make that lock's
-  -- records expire soon, in case the command fails to delete them.
-  if keys.lock:find('\127', 1, true) then redis.call('PEXPIRE', keys.state, 60000) end
-
-  return {now, encode(result), attachment and encode(attachment)}
+--- Performs a no-op write. Call this before a script's real writes, for two reasons:
+---
+--- * On a replica, the script then fails before it has done anything.
+--- * A server that is out of memory checks only a script's first write. This write needs no memory, so
+---   the server accepts it and all the writes that follow.
+function Request.start_writing(keys)
+  redis.call('HDEL', keys.state, 'no such field')
 end
+
+return Request

@@ -1,8 +1,10 @@
 -- Stores a request's --schedule. See `Schedule` in src/model/lock/schedule.rs.
 
---- @include "limits"
---- @include "records"
---- @include "once"
+local Limits = require('lib.limits')
+local Once = require('lib.once')
+local Records = require('lib.records')
+
+local Schedule = {}
 
 local DUE_TIME_FIELDS = {'cron', 'zone', 'zone_rule', 'period'}
 
@@ -10,21 +12,21 @@ local function is_between(time, first, last)
   return time and time >= first and time <= last
 end
 
-local function save_schedule(keys, lock, schedule)
-  redis.call('HSET', keys.state, 'schedule', encode(schedule))
+function Schedule.save(keys, lock, schedule)
+  redis.call('HSET', keys.state, 'schedule', Records.encode(schedule))
 
-  -- Earlier versions keep a lock for KEPT_DAYS_ONCE if its `once` record isn't empty.
+  -- Earlier versions keep a lock for Limits.KEPT_DAYS_ONCE if its `once` record isn't empty.
   if not lock.once.scheduled then
     lock.once.scheduled = true
-    save_once(keys, lock.once)
+    Once.save(keys, lock.once)
   end
 end
 
 --- Replaces the lock's schedule with `requested`, like `Schedule::replacing`. `is_done` means that the run is
 --- being skipped because its work is already done.
-local function record_schedule(keys, lock, requested, is_done, now)
+function Schedule.record(keys, lock, requested, is_done, now)
   local text, success = unpack(redis.call('HMGET', keys.state, 'schedule', 'success'))
-  local schedule = decode(text)
+  local schedule = Records.decode(text)
 
   local has_changed = false
   for _, field in ipairs(DUE_TIME_FIELDS) do
@@ -33,19 +35,37 @@ local function record_schedule(keys, lock, requested, is_done, now)
   end
   schedule.late_after = requested.late_after
 
-  local since = natural(schedule.since) or 0
-  local is_new = since == 0 or since > now + CLOCKS_DIFFER_MAX
-  local was_done = is_between(natural(success), since, now) or is_between(natural(schedule.done_at), since, now)
+  local since = Records.natural(schedule.since) or 0
+  local is_new = since == 0 or since > now + Limits.CLOCKS_DIFFER_MAX
+  local was_done = is_between(Records.natural(success), since, now)
+    or is_between(Records.natural(schedule.done_at), since, now)
   if is_new or (has_changed and was_done) then schedule.since = now end
   if is_done then schedule.done_at = now end
-  save_schedule(keys, lock, schedule)
+  Schedule.save(keys, lock, schedule)
 end
 
 --- Returns the copy of the lock's schedule that goes into a new holder's slot, like `Schedule::for_holder`.
-local function schedule_for_holder(keys)
+function Schedule.for_holder(keys)
   local text, success = unpack(redis.call('HMGET', keys.state, 'schedule', 'success'))
-  local schedule = decode(text)
+  local schedule = Records.decode(text)
 
-  if natural(success) then schedule.done_at = math.max(natural(success), natural(schedule.done_at) or 0) end
+  if Records.natural(success) then
+    schedule.done_at = math.max(Records.natural(success), Records.natural(schedule.done_at) or 0)
+  end
   return schedule
 end
+
+--- Lets the success of the run in `slot` settle the due times within its minimum hold, like
+--- `Schedule::settle_min_hold`.
+function Schedule.settle_min_hold(keys, lock, slot, now)
+  if not lock.once.scheduled or slot.closed_until <= now then return end
+
+  local schedule = Records.decode(redis.call('HGET', keys.state, 'schedule'))
+  local late_after = Records.natural(schedule.late_after)
+  if not late_after then return end
+
+  schedule.settled_until = math.min(slot.closed_until, (Records.natural(slot.since) or 0) + late_after)
+  redis.call('HSET', keys.state, 'schedule', Records.encode(schedule))
+end
+
+return Schedule

@@ -1,13 +1,15 @@
 -- One slot of a lock: its record and its state. A lock without --slots uses only slot 0.
 
---- @include "limits"
---- @include "records"
+local Limits = require('lib.limits')
+local Records = require('lib.records')
+
+local Slot = {}
 
 --- The value of the lock key while the lock is paused or reserved. It can't be mistaken for a token,
 --- because tokens never contain a colon.
 local PAUSED = 'tasklock:paused'
 --- The length of a lease if neither the request nor the record gives one.
-local DEFAULT_TTL = 60000
+Slot.DEFAULT_TTL = 60000
 
 --- Returns the state of a slot:
 ---
@@ -17,8 +19,8 @@ local DEFAULT_TTL = 60000
 ---   'crashed'   The lease expired without a release. The next grant moves the run to the history.
 ---   'free'      The slot was released or has never been used.
 ---
---- A crashed or free slot may still be under a minimum hold; see `taken_until`.
-local function slot_state(slot, now)
+--- A crashed or free slot may still be under a minimum hold; see `Slot.taken_until`.
+function Slot.state(slot, now)
   if slot.ends > now then
     if slot.reserved_for then return 'reserved' end
     if slot.token then return 'held' end
@@ -29,16 +31,16 @@ local function slot_state(slot, now)
 end
 
 --- Whether the slot is held, reserved or foreign.
-local function is_occupied(slot, now)
-  local state = slot_state(slot, now)
+function Slot.is_occupied(slot, now)
+  local state = Slot.state(slot, now)
   return state ~= 'free' and state ~= 'crashed'
 end
 
 --- Returns when the slot becomes available: the end of its lease or of its minimum hold.
-local function taken_until(slot, now)
+function Slot.taken_until(slot, now)
   -- Ignore a minimum hold whose start time is in the future: the clock must have been wrong.
   local since = slot.since or 0
-  if slot.closed_until > since and since <= now + CLOCKS_DIFFER_MAX then
+  if slot.closed_until > since and since <= now + Limits.CLOCKS_DIFFER_MAX then
     return math.max(slot.ends, slot.closed_until)
   end
   return slot.ends
@@ -47,17 +49,17 @@ end
 --- Whether `slot` belongs to somebody who excludes all other runs, despite occupying only slot 0: a run
 --- without --slots, a pipeline, or a plain SET NX lock. Version 0.1 didn't record the holder's --slots, so
 --- its records fall back to `limit`, the --slots of the lock's last run.
-local function is_exclusive(slot, limit)
-  return slot.slot == 0 and (not slot.token or (natural(slot.slots) or limit) == 1)
+function Slot.is_exclusive(slot, limit)
+  return slot.slot == 0 and (not slot.token or (Records.natural(slot.slots) or limit) == 1)
 end
 
 --- Decodes a slot's record, keeping unknown fields. `text` is false if there is no record. A damaged
 --- record is marked `is_broken`.
-local function decode_slot(number, text)
-  local slot = decode(text)
-  local token = text_or_nil(slot.token)
-  local fence = fence_or_nil(slot.fence)
-  local ends = natural(slot.ends)
+function Slot.decode(number, text)
+  local slot = Records.decode(text)
+  local token = Records.text_or_nil(slot.token)
+  local fence = Records.fence_or_nil(slot.fence)
+  local ends = Records.natural(slot.ends)
 
   -- A record without a holder's token is valid, because `stop --force` leaves only the fencing token.
   local is_valid = fence and (slot.token == nil or (token and ends))
@@ -67,21 +69,21 @@ local function decode_slot(number, text)
   slot.token = token
   slot.fence = fence or '0'
   slot.ends = ends or 0
-  slot.since = natural(slot.since)
-  slot.waited = natural(slot.waited)
-  slot.ttl = natural(slot.ttl)
-  slot.closed_until = natural(slot.closed_until) or 0
-  slot.holder = table_or_empty(slot.holder)
-  slot.stop = text_or_nil(slot.stop)
-  slot.skips = natural(slot.skips)
+  slot.since = Records.natural(slot.since)
+  slot.waited = Records.natural(slot.waited)
+  slot.ttl = Records.natural(slot.ttl)
+  slot.closed_until = Records.natural(slot.closed_until) or 0
+  slot.holder = Records.table_or_empty(slot.holder)
+  slot.stop = Records.text_or_nil(slot.stop)
+  slot.skips = Records.natural(slot.skips)
   return slot
 end
 
 --- Caps the lease at one ttl from now. A lease can only end later than that if the clock has been set back,
 --- or if a previous master's clock was ahead. Sets `was_late` if the slot's times were wrong in this way.
-local function clamp_lease(slot, now)
-  local ends = math.min(slot.ends, now + (slot.ttl or NEVER))
-  local starts_in_future = (slot.since or 0) > now + CLOCKS_DIFFER_MAX
+function Slot.clamp_lease(slot, now)
+  local ends = math.min(slot.ends, now + (slot.ttl or Limits.NEVER))
+  local starts_in_future = (slot.since or 0) > now + Limits.CLOCKS_DIFFER_MAX
   slot.was_late = ends < slot.ends or starts_in_future or nil
   slot.ends = ends
 
@@ -94,9 +96,9 @@ end
 ---
 --- If the lock key was evicted or deleted, the record still counts until its lease ends. If the key
 --- contains an unknown token, a plain SET NX lock holds the slot.
-local function load_slot(keys, number, text, token, now)
-  local slot = decode_slot(number, text)
-  clamp_lease(slot, now)
+function Slot.load(keys, number, text, token, now)
+  local slot = Slot.decode(number, text)
+  Slot.clamp_lease(slot, now)
   slot.now = now
 
   local key = number == 0 and redis.call('GET', keys.lock)
@@ -106,7 +108,7 @@ local function load_slot(keys, number, text, token, now)
   if not is_foreign and not slot.is_broken then return slot end
 
   local ttl = redis.call('PTTL', keys.lock)
-  local ends = NEVER
+  local ends = Limits.NEVER
   if ttl >= 0 then ends = now + ttl end
   if is_foreign then
     return {slot = 0, fence = slot.fence, ends = ends, closed_until = 0, now = now}
@@ -118,65 +120,47 @@ local function load_slot(keys, number, text, token, now)
   return slot
 end
 
-local function read_slot(keys, number, token, now)
-  return load_slot(keys, number, redis.call('HGET', keys.state, number), token, now)
+function Slot.read(keys, number, token, now)
+  return Slot.load(keys, number, redis.call('HGET', keys.state, number), token, now)
 end
 
---- Returns two parallel arrays: the numbers of slot 0 and of every other slot that has a record, in
---- ascending order, and their undecoded records. The record of slot 0 is false if it is missing.
----
---- This lists the fields of the state hash instead of trusting `top` and `limit`, because those two can be
---- lost or out of date while a slot is held.
-local function read_slot_texts(keys)
-  local numbers = {0}
-  for _, field in ipairs(redis.call('HKEYS', keys.state)) do
-    local number = tonumber(field)
-    if number and number > 0 and number < SLOTS_MAX and number % 1 == 0 then table.insert(numbers, number) end
-  end
-
-  table.sort(numbers)
-  return numbers, redis.call('HMGET', keys.state, unpack(numbers))
-end
-
---- Returns slot 0 and every other slot that has a record, in ascending order.
-local function read_slots(keys, token, now)
-  local numbers, texts = read_slot_texts(keys)
-
-  local slots = {}
-  for index, number in ipairs(numbers) do
-    slots[index] = load_slot(keys, number, texts[index], token, now)
-  end
-  return slots
-end
-
---- Like `read_slots`, but ignores the lock key. Not every request can name that key; see `LockKeys::minimal`.
-local function read_slot_records(keys)
-  local numbers, texts = read_slot_texts(keys)
-
-  local slots = {}
-  for index, number in ipairs(numbers) do
-    slots[index] = decode_slot(number, texts[index])
-  end
-  return slots
-end
-
---- Stores a slot without the temporary fields that `load_slot` added. The `now` field is put back
+--- Stores a slot without the temporary fields that `Slot.load` added. The `now` field is put back
 --- afterwards, because replies include it.
-local function save_slot(keys, slot, now)
+function Slot.save(keys, slot, now)
   slot.is_broken = nil
   slot.was_late = nil
   slot.now = nil
-  redis.call('HSET', keys.state, slot.slot, encode(slot))
+  redis.call('HSET', keys.state, slot.slot, Records.encode(slot))
   slot.now = now
 end
 
 --- Starts a new lease of `slot.ttl` for the slot's holder. The lock's records don't expire while the
---- slot is held; see `records_lifetime`.
-local function extend_lease(keys, slot, now)
+--- slot is held; see lib/expiry.lua.
+function Slot.extend_lease(keys, slot, now)
   -- Run PERSIST first. If the server refuses that command, the script fails before it writes half a grant.
   redis.call('PERSIST', keys.state)
 
   slot.ends = now + slot.ttl
-  save_slot(keys, slot, now)
+  Slot.save(keys, slot, now)
   if slot.slot == 0 then redis.call('SET', keys.lock, slot.token, 'PX', slot.ttl) end
 end
+
+--- Updates the lock key if slot 0 has no holder. Plain SET NX locks and earlier versions look only at
+--- that key, so the key has to exist until any minimum hold, pause and reservation are over.
+function Slot.sync_lock_key(keys, pause, slot_zero, now)
+  local state = Slot.state(slot_zero, now)
+  if state == 'held' or state == 'foreign' then return end
+
+  local paused_until = 0
+  if pause then paused_until = pause['until'] end
+  local remaining = math.max(Slot.taken_until(slot_zero, now), paused_until) - now
+  if remaining <= 0 then
+    redis.call('DEL', keys.lock)
+  elseif pause or slot_zero.reserved_for then
+    redis.call('SET', keys.lock, PAUSED, 'PX', remaining)
+  else
+    redis.call('SET', keys.lock, slot_zero.token, 'PX', remaining)
+  end
+end
+
+return Slot
