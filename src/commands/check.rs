@@ -3,6 +3,7 @@
 use anyhow::Result;
 
 use super::held_lock::{self, HeldLock};
+use super::own_status;
 use crate::cli::TokenArgs;
 use crate::config::Settings;
 use crate::exit::Code;
@@ -10,7 +11,7 @@ use crate::model::Loss;
 
 pub fn run(args: &TokenArgs, settings: &Settings) -> Result<Code> {
     let lock = HeldLock::from_args(args)?;
-    let status = lock.read_status(&mut held_lock::connect(settings))?;
+    let status = own_status::read(&lock, &mut held_lock::connect(settings))?;
 
     // Find the caller's slot. It is held either by the background process that `acquire --while`
     // started, or with the caller's token.

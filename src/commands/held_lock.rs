@@ -10,13 +10,12 @@
 use std::env;
 
 use crate::cli::TokenArgs;
-use crate::commands::{Client, own_status};
+use crate::commands::Client;
 use crate::config::Settings;
 use crate::model::{Failure, FailureKind, Holder, LockName, Loss, Slot, Status, Token};
 use crate::output::{describe, shell};
 use crate::process::holder_process;
 use crate::process::nesting::inherited_runs;
-use crate::store;
 use crate::sys::Pid;
 use crate::text::printable;
 
@@ -47,6 +46,10 @@ impl<'a> HeldLock<'a> {
         self.name
     }
 
+    pub fn token(&self) -> Option<&'a Token> {
+        self.token
+    }
+
     /// Returns the caller's token.
     ///
     /// Call this only after ruling out a background holder (`acquire --while`), because the error
@@ -63,11 +66,6 @@ impl<'a> HeldLock<'a> {
         };
 
         Ok(token)
-    }
-
-    /// Reads the lock's status, after giving the holder time to restore a record that the store has lost.
-    pub fn read_status(&self, client: &mut Client) -> store::Result<Status> {
-        own_status::read(self.name, self.token, client)
     }
 
     /// The error for a caller whose token no longer holds the lock.

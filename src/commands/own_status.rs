@@ -8,7 +8,7 @@ use std::time::Duration;
 use std::{env, thread};
 
 use super::Client;
-use super::held_lock::{is_enclosing_run, is_holder_for_script, slot_of_script};
+use super::held_lock::{HeldLock, is_enclosing_run, is_holder_for_script, slot_of_script};
 use crate::model::{Detail, Fence, Holder, LockName, Slot, SlotState, Status, Token};
 use crate::process::holder_process;
 use crate::process::nesting::inherited_runs;
@@ -19,10 +19,11 @@ const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Reads the status. If the caller's record may yet be restored, this wakes the holder, and polls for
 /// up to the store timeout.
-pub fn read(name: &LockName, token: Option<&Token>, client: &mut Client) -> store::Result<Status> {
+pub fn read(lock: &HeldLock<'_>, client: &mut Client) -> store::Result<Status> {
+    let name = lock.name();
     let status = client.status(name)?;
     let first_read_at = status.now;
-    if !may_be_restored(name, token, &status, first_read_at) {
+    if !may_be_restored(lock, &status, first_read_at) {
         return Ok(status);
     }
 
@@ -33,7 +34,7 @@ pub fn read(name: &LockName, token: Option<&Token>, client: &mut Client) -> stor
     loop {
         let status =
             client.retry(|store, timeout| store.admin().status(name, Detail::Full, timeout))?;
-        if Tick::now() >= give_up_at || !may_be_restored(name, token, &status, first_read_at) {
+        if Tick::now() >= give_up_at || !may_be_restored(lock, &status, first_read_at) {
             return Ok(status);
         }
         thread::sleep(POLL_INTERVAL);
@@ -42,12 +43,10 @@ pub fn read(name: &LockName, token: Option<&Token>, client: &mut Client) -> stor
 
 /// Whether the caller may seem to have lost the lock only because the store has lost data.
 /// `first_read_at` is the store's time at our first request.
-fn may_be_restored(
-    name: &LockName,
-    token: Option<&Token>,
-    status: &Status,
-    first_read_at: u64,
-) -> bool {
+fn may_be_restored(lock: &HeldLock<'_>, status: &Status, first_read_at: u64) -> bool {
+    let name = lock.name();
+    let token = lock.token();
+
     let is_held_by_token = token.is_some_and(|token| status.slot_of(token).is_some());
     if is_held_by_token || slot_of_script(status).is_some() || has_own_run_ended(status) {
         return false;

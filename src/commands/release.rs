@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use anyhow::{Result, bail};
 
-use super::Client;
 use super::held_lock::{self, HeldLock};
+use super::{Client, own_status};
 use crate::cli::ReleaseArgs;
 use crate::config::Settings;
 use crate::exit::Code;
@@ -62,7 +62,7 @@ fn end_reservation(name: &LockName, pipeline: &str, settings: &Settings) -> Resu
 fn release_own_lock(args: &ReleaseArgs, settings: &Settings) -> Result<()> {
     let lock = HeldLock::from_args(&args.token)?;
     let mut client = held_lock::connect(settings);
-    let status = lock.read_status(&mut client);
+    let status = own_status::read(&lock, &mut client);
 
     let background_holder = match &status {
         Ok(status) => held_lock::slot_of_script(status).and_then(|slot| Pid::new(slot.holder.pid)),
