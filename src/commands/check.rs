@@ -13,13 +13,9 @@ pub fn run(args: &TokenArgs, settings: &Settings) -> Result<Code> {
     let lock = HeldLock::from_args(args)?;
     let status = own_status::read(&lock, &mut held_lock::connect(settings))?;
 
-    // Find the caller's slot. It is held either by the background process that `acquire --while`
-    // started, or with the caller's token.
-    let own_slot = match held_lock::slot_of_script(&status) {
-        Some(slot) => Some(slot),
-        None => status.slot_of(lock.require_token()?),
-    };
-    let Some(own_slot) = own_slot else {
+    let Some(own_slot) = lock.find_slot(&status) else {
+        lock.require_token()?;
+
         let loss = match status.held().next() {
             Some(slot) => Loss::TakenOver(slot.clone()),
             None => Loss::Expired,

@@ -5,7 +5,8 @@
 //! - It is a script that ran `tasklock acquire --while`, which started a process to hold the lock
 //!   on the script's behalf. That process is called the *background holder*.
 //! - It was started by a tasklock run (the *enclosing run*), which passes its token down in
-//!   `TASKLOCK_TOKEN`.
+//!   `TASKLOCK_TOKEN`. A nested run overwrites that token, so the outer runs are known only by their
+//!   IDs in `TASKLOCK_CHAIN`.
 
 use std::env;
 
@@ -66,6 +67,29 @@ impl<'a> HeldLock<'a> {
         };
 
         Ok(token)
+    }
+
+    /// Finds the slot that the caller holds, in any of the three ways.
+    pub fn find_slot<'s>(&self, status: &'s Status) -> Option<&'s Slot> {
+        let slot = slot_of_script(status).or_else(|| status.slot_of(self.token?));
+
+        // If the caller's own token has lost its slot, an outer run's slot is no substitute.
+        if slot.is_some() || self.has_token_for_this_lock() {
+            return slot;
+        }
+        status.held().find(|slot| is_enclosing_run(&slot.holder))
+    }
+
+    /// Whether the caller has a token, other than one that it has inherited for another lock.
+    fn has_token_for_this_lock(&self) -> bool {
+        let Some(token) = self.token else {
+            return false;
+        };
+
+        let is_inherited = env::var("TASKLOCK_TOKEN").is_ok_and(|value| value == token.as_str());
+        let is_in_other_lock =
+            env::var("TASKLOCK_NAME").is_ok_and(|value| value != self.name.as_str());
+        !(is_inherited && is_in_other_lock)
     }
 
     /// The error for a caller whose token no longer holds the lock.

@@ -8,7 +8,7 @@ use std::time::Duration;
 use std::{env, thread};
 
 use super::Client;
-use super::held_lock::{HeldLock, is_enclosing_run, is_holder_for_script, slot_of_script};
+use super::held_lock::{HeldLock, is_enclosing_run, is_holder_for_script};
 use crate::model::{Detail, Fence, Holder, LockName, Slot, SlotState, Status, Token};
 use crate::process::holder_process;
 use crate::process::nesting::inherited_runs;
@@ -47,8 +47,7 @@ fn may_be_restored(lock: &HeldLock<'_>, status: &Status, first_read_at: u64) -> 
     let name = lock.name();
     let token = lock.token();
 
-    let is_held_by_token = token.is_some_and(|token| status.slot_of(token).is_some());
-    if is_held_by_token || slot_of_script(status).is_some() || has_own_run_ended(status) {
+    if lock.find_slot(status).is_some() || has_own_run_ended(status) {
         return false;
     }
 

@@ -2,7 +2,7 @@
 
 use rstest::rstest;
 
-use crate::support::{Host, LockFiles, NO_SERVER, Redis, Store};
+use crate::support::{Host, Job, LockFiles, NO_SERVER, Redis, Store};
 
 /// `check` exits with 0 if its caller holds the lock. It finds the lock through the environment
 /// that a run gives its command, even in a nested run.
@@ -91,4 +91,31 @@ fn check_with_a_wrong_token_inside_a_run_does_not_wait_for_its_timeout(
     let run = host.tasklock("--name job tasklock check --token 12345678 --store-timeout 10m");
 
     run.run().expect_code(79);
+}
+
+/// With a free slot, a `check` that didn't recognize the outer run would wait for its timeout.
+#[rstest]
+fn check_confirms_an_outer_lock_until_it_is_lost(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let _stranger = Job::start(host.tasklock("--name other"));
+    let script = "tasklock check outer --store-timeout 10m; echo held $?
+        tasklock check other; echo not ours $?
+        tasklock stop --force outer >/dev/null; tasklock check outer; echo lost $?";
+
+    let run = host.tasklock("--name outer --slots 2 --on-lost continue -- tasklock --name inner");
+
+    run.sh(script)
+        .run()
+        .expect_exact_stdout("held 0\nnot ours 79\nlost 79\n");
+}
+
+#[rstest]
+fn an_outer_slot_does_not_hide_the_loss_of_an_inner_slot(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let options = "--name job --slots 2 --on-lost continue";
+    let script = "tasklock stop --force job --slot 1 >/dev/null; tasklock check; echo $?";
+
+    let run = host.tasklock(&format!("{options} -- tasklock {options}"));
+
+    run.sh(script).run().expect_exact_stdout("79\n");
 }
