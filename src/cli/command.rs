@@ -55,6 +55,11 @@ impl Command {
         Ok(self)
     }
 
+    /// The lock that a run or `acquire` tries to acquire, or `None` for any other subcommand.
+    pub fn acquired_lock(&self) -> Option<&LockName> {
+        self.log_args().map(|(_, name)| name)
+    }
+
     /// Returns the logging options and the lock name for `run` and `acquire`, and `None` for any
     /// other subcommand.
     pub fn log_args(&self) -> Option<(&LogArgs, &LockName)> {

@@ -111,6 +111,15 @@ impl Layers {
         stages
     }
 
+    /// A copy without the settings from the command line and the environment.
+    pub(super) fn only_files(&self) -> Layers {
+        Layers {
+            command_line: Vec::new(),
+            variables: Vec::new(),
+            ..self.clone()
+        }
+    }
+
     pub(super) fn has_url(&self, lock: Option<&str>) -> bool {
         self.winner(&options::URL, lock).is_some()
     }

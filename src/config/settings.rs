@@ -51,13 +51,14 @@ pub struct LockSettings {
 }
 
 /// Merges `layers`, which must have been loaded for `command_line`, and returns the subcommand and
-/// its settings.
+/// its settings. `enclosing_runs` are the IDs of the runs that this process is nested in.
 ///
 /// Only the options that the subcommand uses are parsed, so an invalid `ttl` in a file doesn't keep
 /// `tasklock status` from working.
 pub fn resolve(
     command_line: &CommandLine,
     layers: &Layers,
+    enclosing_runs: &[String],
 ) -> Result<(Command, Settings), Failure> {
     layers.check()?;
 
@@ -85,12 +86,6 @@ pub fn resolve(
     let store = StoreSettings::new(&merged)?;
     let location = store.locate(&layers)?;
 
-    // Don't enforce `--require-redis` for `config` and `doctor`, because users run them to find out
-    // why Redis isn't configured. They show a warning instead.
-    if !is_inspection {
-        store.ensure_redis_if_required(&location)?;
-    }
-
     let settings = Settings {
         location,
         store_timeout: store.timeout(),
@@ -100,6 +95,16 @@ pub fn resolve(
         merged,
         layers,
     };
+
+    // Don't enforce `--require-redis` for `config` and `doctor`, because users run them to find out
+    // why Redis isn't configured. They show a warning instead.
+    if !is_inspection
+        && !settings.inherits_exemption_from_redis(&command, command_line, enclosing_runs)
+    {
+        settings
+            .store
+            .ensure_redis_if_required(&settings.location)?;
+    }
     Ok((command, settings))
 }
 
