@@ -6,8 +6,8 @@ use anyhow::{Result, bail};
 use tracing::warn;
 
 use crate::cli::StopArgs;
-use crate::commands::batch;
 use crate::commands::client::{Client, wait};
+use crate::commands::{batch, foreign_keys};
 use crate::config::Settings;
 use crate::exit::Code;
 use crate::model::{EventCode, Failure, FailureKind, Holder, LockName, Locks, Status};
@@ -21,7 +21,7 @@ use crate::sys::Tick;
 pub fn run(args: &StopArgs, settings: &Settings) -> Result<Code> {
     let mut client = Client::open(settings);
     let deadline = args.wait_limit().deadline(Tick::now());
-    let locks = select_locks(args, &mut client)?;
+    let locks = select_locks(args, settings, &mut client)?;
 
     // Send all requests before waiting for any holder, so that the jobs stop in parallel.
     let mut requested = Locks::new();
@@ -56,8 +56,9 @@ pub fn run(args: &StopArgs, settings: &Settings) -> Result<Code> {
 
 /// Finds the locks to stop. If a pattern or `--force` would affect a held lock, this asks for
 /// confirmation first.
-fn select_locks(args: &StopArgs, client: &mut Client) -> Result<Locks> {
-    let mut locks = client.find_preferring_exact(&args.name)?;
+fn select_locks(args: &StopArgs, settings: &Settings, client: &mut Client) -> Result<Locks> {
+    let found = client.find_preferring_exact(&args.name)?;
+    let mut locks = foreign_keys::pass_over(found, &args.name, &settings.location);
     let is_pattern = !locks.contains_key(&args.name);
     if let Some(number) = args.slot {
         for lock in locks.values_mut() {

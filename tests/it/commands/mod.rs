@@ -3,6 +3,7 @@
 mod acquire;
 mod check;
 mod doctor;
+mod foreign_keys;
 mod forget;
 mod hidden_tokens;
 mod history;
