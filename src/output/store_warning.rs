@@ -47,6 +47,12 @@ pub fn log_store_warning(warning: StoreWarning) {
             printable::path(&directory)
         ),
 
+        StoreWarning::ReserveKept { directory } => warn!(
+            event = EventCode::DiskFull.as_str(),
+            "little space is left in {}: deleted the oldest history",
+            printable::path(&directory)
+        ),
+
         StoreWarning::RecordsDeleted { directory, names } => warn!(
             target: ALWAYS,
             event = EventCode::DiskFull.as_str(),

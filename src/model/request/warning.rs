@@ -25,6 +25,8 @@ pub enum StoreWarning {
     ResultOnFewReplicas { name: LockName, shortfall: String },
     /// The lock directory's file system was full, so we shortened the histories of other locks.
     HistoriesShortened { directory: PathBuf },
+    /// The disk was nearly full, so old records were deleted to leave room for other programs.
+    ReserveKept { directory: PathBuf },
     /// The lock directory's file system was full, so we deleted all records of the locks in
     /// `names`. None of those locks was held.
     RecordsDeleted {

@@ -180,6 +180,11 @@ impl StateFile {
         &self.path
     }
 
+    /// Whether the file had no state when it was opened.
+    pub fn is_new(&self) -> bool {
+        self.span.is_empty()
+    }
+
     pub fn state(&self) -> &State {
         &self.state
     }

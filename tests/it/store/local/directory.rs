@@ -232,3 +232,27 @@ fn the_cleanup_does_not_look_like_a_data_loss() {
     host.lose_data();
     assert!(messages_after_check().contains("has lost its data"));
 }
+
+/// A sweep deletes at most 100 files, and only a complete sweep is the last one of the day.
+#[test]
+fn the_next_run_continues_a_sweep_that_has_reached_its_limit() {
+    let host = Host::new(LockFiles);
+    expect_run_succeeds(&host, "job");
+    let state = host.locks.read("job.tasklock");
+    let add_old_lock = |number| {
+        let path = host.locks.write(&format!("old-{number}.tasklock"), &state);
+        set_age_in_days(&path, 101);
+        path
+    };
+    let paths = Vec::from_iter((0..150).map(add_old_lock));
+    set_age_in_days(&host.locks.file(".tasklock-cleaned"), 2);
+
+    for remaining in [50, 0] {
+        expect_run_succeeds(&host, "job");
+        assert_eq!(paths.iter().filter(|path| path.exists()).count(), remaining);
+    }
+
+    let for_tomorrow = add_old_lock(150);
+    expect_run_succeeds(&host, "job");
+    assert!(for_tomorrow.exists());
+}

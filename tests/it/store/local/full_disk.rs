@@ -5,7 +5,7 @@ use std::fs;
 use nix::sys::signal::Signal;
 use rstest::rstest;
 
-use super::{SmallDisk, expect_run_skipped, expect_run_succeeds, history_length};
+use super::{SmallDisk, expect_run_skipped, expect_run_succeeds, history_length, set_age_in_days};
 use crate::support::rights::needs;
 use crate::support::{Host, Job, LockFiles};
 
@@ -139,9 +139,10 @@ fn a_full_disk_costs_only_the_oldest_locks_their_records() {
     let _disk = SmallDisk::mount(&host);
     let job = Job::start(host.tasklock("--name held"));
 
-    // Each state file takes a page, and the disk has 16.
+    // Each state file takes a page, and another program leaves 8 of the disk's 16 pages.
+    host.locks.write("filler", [0; 32 * 1024]);
     let mut deleted = Vec::new();
-    for number in 0..20 {
+    for number in 0..12 {
         let run = host.tasklock(&format!("--name job-{number} -q"));
         let finished = run.arg("true").run();
         finished.expect_code(0);
@@ -225,4 +226,62 @@ fn a_file_size_limit_costs_no_other_lock_its_history() {
 
     assert_ne!(limited.code, Some(0), "{limited}");
     assert!(host.locks.file("other.tasklock").exists());
+}
+
+/// The disk has 256 pages, of which the reserve is 64. `old-0` is the oldest of the `count` other
+/// locks, which take a page each, and another program takes `foreign_pages`.
+#[rstest]
+#[case::enough_room("", 180, 0, 0)]
+#[case::many_names("", 200, 0, 11)]
+#[case::filled_by_another_program("", 100, 100, 0)]
+#[case::all_needed("--once-key v1", 200, 0, 0)]
+fn a_new_lock_leaves_room_for_other_programs(
+    #[case] options: &str,
+    #[case] count: u64,
+    #[case] foreign_pages: usize,
+    #[case] deleted: u64,
+) {
+    needs!(Root, Namespaces);
+    let host = Host::new(LockFiles);
+    let _disk = SmallDisk::mount_with_size(&host, "1m");
+    host.locks.write("filler", vec![0; foreign_pages * 4096]);
+    host.tasklock(&format!("--name old-0 {options} true"))
+        .run()
+        .expect_code(0);
+    let state = host.locks.read("old-0.tasklock");
+    let paths =
+        Vec::from_iter((0..count).map(|number| host.locks.file(&format!("old-{number}.tasklock"))));
+    for (number, path) in (0..).zip(&paths) {
+        fs::write(path, &state).unwrap();
+        set_age_in_days(path, count - number);
+    }
+
+    host.tasklock("-q --name new true")
+        .run()
+        .expect_code(0)
+        .expect_silent();
+
+    for (number, path) in (0..).zip(&paths) {
+        assert_eq!(path.exists(), number >= deleted, "old-{number}");
+    }
+}
+
+#[test]
+fn the_reserve_comes_out_of_long_histories_before_a_lock_loses_its_last_success() {
+    needs!(Root, Namespaces);
+    let host = Host::new(LockFiles);
+    let _disk = SmallDisk::mount_with_size(&host, "1m");
+    for name in ["short", "long"] {
+        expect_run_succeeds(&host, name);
+    }
+    let run = host.locks.read("long.tasklock");
+    host.locks
+        .write("long.tasklock", run.repeat(800 * 1024 / run.len()));
+
+    let new = host.tasklock("--name new true").run();
+
+    new.expect_code(0)
+        .expect_warning("little space is left in ");
+    assert_eq!(history_length(&host, "short"), 1);
+    assert_eq!(history_length(&host, "long"), 10);
 }

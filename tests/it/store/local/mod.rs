@@ -94,15 +94,19 @@ impl Drop for DefaultDirectories {
     }
 }
 
-/// A file system of 64 KiB (16 pages) on a host's lock directory, which is unmounted when dropped.
+/// A small file system on a host's lock directory, which is unmounted when dropped.
 struct SmallDisk<'a>(&'a Scratch);
 
 impl SmallDisk<'_> {
-    /// Mounts the disk, and records a success of the lock `once` with `--once-key v1` on it.
+    /// Mounts 64 KiB (16 pages), and records a success of the lock `once` with `--once-key v1` on it.
     fn mount(host: &Host) -> SmallDisk<'_> {
-        let mount = host
-            .command("mount")
-            .args(["-t", "tmpfs", "-o", "size=64k", "tmpfs"]);
+        SmallDisk::mount_with_size(host, "64k")
+    }
+
+    fn mount_with_size<'a>(host: &'a Host, size: &str) -> SmallDisk<'a> {
+        let mount =
+            host.command("mount")
+                .args(["-t", "tmpfs", "-o", &format!("size={size}"), "tmpfs"]);
         mount.arg(host.locks.path()).run().expect_code(0);
         let disk = SmallDisk(&host.locks);
 
