@@ -6,8 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::printable::is_printable;
-use super::secrets::Mask;
-use super::shell::before_killed_command;
+use super::secrets::{Mask, before_killed_command};
 
 /// The most that is saved of a single line, so that one line can't push out all the others.
 const LINE_BYTES: usize = 2000;

@@ -58,27 +58,6 @@ pub fn lines_with_arguments(text: &str) -> Vec<String> {
         .collect()
 }
 
-/// If a command of `-c` is killed, bash repeats it as in `bash: line 1: PID Killed   COMMAND`, and each
-/// further command of a pipeline as in `PID Done   | COMMAND`. If `line` has one of those forms, this
-/// returns the part before the command.
-pub fn before_killed_command(line: &str) -> Option<&str> {
-    const STATUS_WIDTH: usize = 24;
-
-    let parts = Vec::from_iter(line.splitn(3, ": "));
-    let report = match parts[..] {
-        [shell, _, report] if matches!(shell.rsplit('/').next(), Some("bash" | "sh")) => report,
-        _ if line.starts_with("     ") && line.contains("| ") => line,
-        _ => return None,
-    };
-
-    let (pid, rest) = report.trim_start().split_once(' ')?;
-    if pid.parse::<u32>().is_err() || !rest.starts_with(char::is_alphabetic) {
-        return None;
-    }
-    let command = rest.get(STATUS_WIDTH..)?;
-    line.strip_suffix(command).map(str::trim_end)
-}
-
 fn is_plain_assignment(word: &str) -> bool {
     let Some((name, value)) = word.split_once('=') else {
         return false;

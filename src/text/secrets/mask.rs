@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use super::secret_values::MIN_LENGTH;
-use super::{named_secrets, redact};
+use super::{killed_command, named_secrets, redact};
 
 pub struct Mask<'a> {
     /// The known secrets. They are sorted for a binary search, because a job's arguments can contain
@@ -15,7 +15,9 @@ pub struct Mask<'a> {
 impl<'a> Mask<'a> {
     /// Prepares to mask the lines of `output`, in which the known `secrets` may occur.
     pub fn new(output: &'a str, secrets: &'a [String]) -> Mask<'a> {
-        let lines = named_secrets::continuation_lines(output).into_iter();
+        let lines = named_secrets::continuation_lines(output)
+            .into_iter()
+            .chain(killed_command::continuation_lines(output));
         let mut values =
             Vec::from_iter(lines.map(str::trim).filter(|line| line.len() >= MIN_LENGTH));
         values.extend(

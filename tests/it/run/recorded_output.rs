@@ -2,7 +2,7 @@
 
 use rstest::rstest;
 
-use crate::support::rights::needs;
+use crate::support::rights::{leave_out, needs};
 use crate::support::{Finished, Host, LockFiles, Redis, Store};
 
 /// Runs a failing `command` with both streams in one file, as cron does, and then `tasklock logs`.
@@ -156,6 +156,9 @@ fn a_message_that_the_text_of_c_prints_stays_readable() {
 #[case::assignment("PASSWORD=hunter2  ./dump db >out && gzip out")]
 #[case::in_a_loop("for db in a; do ./dump -p'a&hunter2' $db 1>out; done")]
 #[case::in_a_pipeline("true -phunter2 | ./dump -phunter2")]
+#[case::in_a_long_pipeline("true | true -phunter2 | ./dump")]
+#[case::in_a_function("f() { ./dump -phunter2; }; f; exit 1")]
+#[case::on_several_lines("for db in a; do true -phunter2; done | ./dump")]
 fn the_command_that_bash_repeats_after_it_was_killed_is_masked(#[case] text: &str) {
     let host = Host::new(LockFiles);
     host.work.program("dump", "#!/bin/sh\nkill -KILL $$");
@@ -169,6 +172,37 @@ fn the_command_that_bash_repeats_after_it_was_killed_is_masked(#[case] text: &st
     logs.expect_in_stdout("Killed")
         .expect_not_printed("hunter2");
     assert!(!last_line_in_history(&host).contains("hunter2"));
+}
+
+#[rstest]
+fn a_translated_bash_does_not_reveal_the_command(
+    #[values("ca", "fi", "fr", "hu", "pt_BR", "ru", "zh_CN")] language: &str,
+    #[values("true -phunter2 | ./dump -phunter2", "./dump -phunter2 (")] text: &str,
+) {
+    let host = Host::new(LockFiles);
+    host.work.program("dump", "#!/bin/sh\nkill -KILL $$");
+    let hook = host.own_hook("printenv TASKLOCK_OUTPUT >sent");
+
+    let run = host
+        .tasklock("--name job --record-output")
+        .args(["--notify", &hook, "-c", text])
+        .env("SHELL", "/bin/bash")
+        .env("LC_ALL", "C.UTF-8")
+        .env("LANGUAGE", language)
+        .run();
+
+    if run.stderr.contains(": line ") {
+        return leave_out("bash's translations");
+    }
+    run.expect_in_stderr("hunter2");
+    let logs = host.tasklock("logs job").run();
+    for saved in [
+        &logs.stdout,
+        &host.work.read("sent"),
+        &last_line_in_history(&host),
+    ] {
+        assert!(!saved.is_empty() && !saved.contains("hunter2"), "{saved}");
+    }
 }
 
 #[test]
