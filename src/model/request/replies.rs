@@ -115,7 +115,8 @@ pub enum Skip {
     CrashedInPeriod(u32),
     /// A newer run with `--replace` has taken this run's place in the queue.
     Replaced(Holder),
-    /// Another run has held the lock since the previous step of this run's pipeline.
+    /// Another run has held the lock since the previous step of this run's pipeline, or a user has
+    /// cancelled the pipeline's reservation with `tasklock stop`.
     Overtaken(Holder),
     /// A run with a higher `--sequence` number has already been granted the lock.
     Outdated(GrantedSequence),

@@ -144,16 +144,16 @@ pub(super) fn explain(skip: &Skip, claim: &Claim, done_by: Option<&EarlierSucces
             format!("\"{name}\" was requested by a newer run (--replace): {run}{reason}")
         }
         Skip::Overtaken(run) => {
-            // `is_run()` is false if the store's record doesn't identify the other run.
-            let who = if run.is_run() {
-                run.to_string()
+            // The slot's record names no run after a stop, or while it is reserved for another pipeline.
+            let what = if run.is_run() {
+                format!("{run} has held \"{name}\"")
             } else {
-                "another run".to_owned()
+                format!("someone has stopped \"{name}\", or another run has held it,")
             };
             let reason = describe::because(run.reason.as_deref());
             format!(
-                "{who} has held \"{name}\" since the last step of this pipeline{reason}; start a \
-                 new pipeline"
+                "{what} since the last step of this pipeline{reason}; start a new pipeline, with a new \
+                 ID for --step-of"
             )
         }
         Skip::Outdated(later) => format!(

@@ -1,7 +1,7 @@
 //! Records a stop request, or frees a slot by force.
 
 use super::State;
-use crate::model::{Fence, Holder, RunOutcome, Slot};
+use crate::model::{Fence, Holder, RunOutcome, Slot, SlotState};
 
 /// Whether a slot still belongs to the holder that a caller has `seen`.
 fn is_unchanged(slot: &Slot, seen: &Slot) -> bool {
@@ -40,15 +40,36 @@ impl State {
         }
     }
 
-    /// Records the slot's run as having lost the lock, and resets the slot with a new fencing token.
+    /// Frees a reserved slot. A user who does that wants the pipeline to end, so the new fencing token
+    /// overtakes the pipeline. A run with `--replace` overtakes it only if that run gets the lock.
+    pub fn cancel_reservation(&mut self, number: u32, requester: &Holder) {
+        let (old_fence, new_fence) = self.reset_slot(number);
+        if requester.is_run() {
+            self.carry_over_steps(old_fence, new_fence);
+        }
+    }
+
+    /// Frees a slot for `stop --force`, and records its run as having lost the lock. If the slot is
+    /// reserved, its pipeline is overtaken.
     pub fn free_by_force(&mut self, number: u32, now: u64) {
+        let Some(slot) = self.slots.get(&number) else {
+            return;
+        };
+        let state = slot.state(now);
+
         if let Some(run) = self.append_to_history(number, RunOutcome::Lost, now) {
             run.is_neutral = true;
         }
-        let Some(slot) = self.slots.get_mut(&number) else {
-            return;
-        };
 
+        let (old_fence, new_fence) = self.reset_slot(number);
+        if state != SlotState::Reserved {
+            self.carry_over_steps(old_fence, new_fence);
+        }
+    }
+
+    /// Clears a slot's record, and increases its fencing token. Returns the old and the new token.
+    fn reset_slot(&mut self, number: u32) -> (Fence, Fence) {
+        let slot = self.slots.entry(number).or_default();
         let old_fence = slot.fence;
         let new_fence = Fence(old_fence.0.saturating_add(1));
         *slot = Slot {
@@ -56,6 +77,6 @@ impl State {
             fence: new_fence,
             ..Slot::default()
         };
-        self.carry_over_steps(old_fence, new_fence);
+        (old_fence, new_fence)
     }
 }

@@ -41,7 +41,8 @@
 --    7. skipped: done_for_key               The job already succeeded with this --once-key.
 --    8. skipped: failed_in_period(count)    The job has used up its attempts. The run that discovers
 --                or crashed_in_period       that the last attempt crashed gets the second form.
---    9. skipped: overtaken(holder)          Another run held the lock between two steps of this pipeline.
+--    9. skipped: overtaken(holder)          Another run held the lock between two steps of this pipeline,
+--                                           or `tasklock stop` cancelled its reservation.
 --   10. skipped: min_hold(ms)               A minimum hold blocks the run, and no holder does. Runs never
 --                                           wait for a minimum hold. A paused lock can give this reply too.
 --   11. skipped: paused(pause, held, now)   The lock was paused by a user, or because Redis lost data.

@@ -46,14 +46,19 @@ local function request_stop(keys, slot, requester, now)
   wake_holder(keys, slot.holder)
 end
 
-local function free_by_force(keys, lock, slot, now)
+local function free_by_force(keys, request, lock, slot, now)
   if slot.token and slot.ends > 0 then History.append(keys, slot, {outcome = 'lost', is_neutral = true}, now) end
 
   -- Increase the fencing token. Otherwise the old holder could assume that the server had lost its data,
   -- and take the slot back.
   local fence = Records.format_fence(tonumber(slot.fence) + 1)
   Slot.save(keys, {slot = slot.slot, fence = fence, ends = 0}, now)
-  Pipeline.carry_over_steps(keys, slot.fence, fence)
+
+  -- A user who cancels a reservation wants the pipeline to end, so let the new fencing token overtake it. A run
+  -- with --replace overtakes the pipeline only if it gets the lock.
+  local is_by_user = request.action == 'force' or request.requester.id == ''
+  local cancels_pipeline = is_by_user and slot.reserved_for
+  if not cancels_pipeline then Pipeline.carry_over_steps(keys, slot.fence, fence) end
 
   if slot.holder then wake_holder(keys, slot.holder) end
   if slot.slot == 0 then Slot.sync_lock_key(keys, lock.pause, {ends = 0, closed_until = 0}, now) end
@@ -87,7 +92,7 @@ local function main()
     local slot = Slot.read(keys, seen.slot, nil, now)
     if is_unchanged(slot, seen) then
       if (is_forced or slot.reserved_for) and Slot.taken_until(slot, now) > now then
-        free_by_force(keys, lock, slot, now)
+        free_by_force(keys, request, lock, slot, now)
         has_freed_slot = true
       elseif Slot.state(slot, now) == 'held' then
         request_stop(keys, slot, request.requester, now)

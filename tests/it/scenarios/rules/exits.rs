@@ -164,8 +164,12 @@ fn check_skip(history: &History, run: &PlayedRun, cause: &str) -> Verdict {
             run.sequence().is_some() && any_other(&|other| other.sequence() > run.sequence())
         }
         "overtaken" => {
-            any_other(&|other| other.shares_pipeline_with(run) && may_have_started(other))
-                && any_other(&|other| !other.shares_pipeline_with(run) && may_have_started(other))
+            let has_begun =
+                any_other(&|other| other.shares_pipeline_with(run) && may_have_started(other));
+            let has_rival =
+                any_other(&|other| !other.shares_pipeline_with(run) && may_have_started(other));
+            let was_stopped = history.happened(&[Verb::Stop, Verb::StopByForce], ..);
+            has_begun && (has_rival || was_stopped)
         }
         "done_in_period" => any_other(&may_have_succeeded),
         "failed_in_period" => {

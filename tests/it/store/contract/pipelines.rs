@@ -269,7 +269,7 @@ fn status_history_and_list_show_a_reservation(#[values(LockFiles, Redis)] store:
 /// A successful step with `--keep 1h` leaves the lock reserved for its pipeline, although no process
 /// holds the lock.
 #[rstest]
-fn unlock_cancels_a_reservation(
+fn unlock_cancels_a_reservation_and_the_rest_of_its_pipeline(
     #[values("unlock job", "unlock --force job")] unlock: &str,
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -280,8 +280,12 @@ fn unlock_cancels_a_reservation(
         .run()
         .expect_code(0)
         .expect_in_stdout("job: free");
+    host.tasklock("--name job --step-of 4711 -- echo deployed")
+        .run()
+        .expect_error(79, "someone has stopped \"job\"")
+        .expect_in_stderr("a new ID");
 
-    run_job_successfully(&host, "--step-of 4711 --keep 1h");
+    run_job_successfully(&host, "--step-of 4713 --keep 1h");
     let waiter = host
         .tasklock("--name job --wait 1h -- true")
         .start_waiting();
