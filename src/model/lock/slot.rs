@@ -66,6 +66,9 @@ record! {
         /// to 0.8 don't, and neither does a holder that was killed.
         #[serde(rename = "wakes", skip_serializing_if = "is_default")]
         pub wakes_waiters: bool,
+        /// The grant was counted as an attempt of `--once-per`, which `stop --force` has to refund.
+        #[serde(skip_serializing_if = "is_default")]
+        pub is_attempt: bool,
         /// The holder crashed, and the crash has already been counted as a failed attempt.
         #[serde(skip_serializing_if = "is_default")]
         pub has_failed: bool,

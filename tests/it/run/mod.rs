@@ -30,6 +30,7 @@ mod sequence;
 mod statistics;
 mod step_of;
 mod stop;
+mod stopped_attempts;
 mod store_errors;
 mod tls;
 mod token_rotation;

@@ -47,7 +47,7 @@ fn a_run_stops_nobody_if_a_higher_sequence_waits_ahead() {
     );
 }
 
-/// `--once-per` allows two attempts. `tasklock stop` stops the first (`a`), and `b` starts the second.
+/// `--once-per` allows two attempts. The first (`a`) fails, and `b` starts the second.
 /// `c` must replace `b` and start, instead of stopping `b` and then being skipped for lack of attempts.
 #[test]
 #[ignore = "slow"]
@@ -56,7 +56,7 @@ fn a_run_that_replaces_the_last_attempt_of_a_period_gets_to_start() {
         "on redis
         run a --once-per
         run b --wait --once-per
-        stop
+        fail a
         run c --wait --replace=running --once-per",
     );
 }

@@ -332,6 +332,7 @@ impl State {
             skips: mem::take(&mut self.skips),
             skip_tally: mem::take(&mut self.skip_tally),
             slots: claim.slots,
+            is_attempt: claim.once_per.is_some(),
             wakes_on_signal: true,
             wakes_waiters: true,
             reserved_until: reservation

@@ -107,16 +107,16 @@ impl State {
     }
 
     /// Updates the records for `--once-per`, `--once-since` and `--once-key`. A run that
-    /// `was_replaced` doesn't use up an attempt, because the newer run that stopped it would
-    /// otherwise have none left.
+    /// `was_stopped` doesn't use up an attempt, because the waiter or the newer run that takes over
+    /// could otherwise have none left.
     fn record_result(
         &mut self,
         claim: &Claim,
         reason: &ReleaseReason,
-        was_replaced: bool,
+        was_stopped: bool,
         now: u64,
     ) {
-        let is_attempt = finished_command(reason).is_some() && !was_replaced;
+        let is_attempt = finished_command(reason).is_some() && !was_stopped;
         match finished_command(reason) {
             Some(result) if result.outcome.is_success() => {
                 if claim.once_key.is_some() {
@@ -172,11 +172,11 @@ impl State {
         now: u64,
     ) -> Release {
         let stored = self.slots.get(&granted.slot);
-        let was_replaced =
-            stored.is_some_and(|slot| slot.token == granted.token && slot.successor.is_some());
+        let was_stopped = stored
+            .is_some_and(|slot| slot.token == granted.token && slot.stop_requested_by.is_some());
 
         self.free_slot(granted, claim, reason, next_step, now);
-        self.record_result(claim, reason, was_replaced, now);
+        self.record_result(claim, reason, was_stopped, now);
 
         let is_success = finished_command(reason).is_some_and(|run| run.outcome.is_success());
         if is_success

@@ -57,6 +57,10 @@ impl State {
         };
         let state = slot.state(now);
 
+        // The holder won't get to release its slot, so refund its attempt unless a new period has begun.
+        if state == SlotState::Held && slot.is_attempt && slot.since >= self.once.first {
+            self.once.uncount_attempt();
+        }
         if let Some(run) = self.append_to_history(number, RunOutcome::Lost, now) {
             run.is_neutral = true;
         }

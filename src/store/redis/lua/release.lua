@@ -160,11 +160,11 @@ local function defer_success(request, once, now)
   Once.uncount_attempt(once)
 end
 
---- Updates the records for --once-per, --once-since and --once-key. A run that `was_replaced` doesn't use up
---- an attempt, because the newer run that stopped it would otherwise have none left.
-local function record_result(keys, request, lock, slot, was_replaced, now)
+--- Updates the records for --once-per, --once-since and --once-key. A run that `was_stopped` doesn't use up
+--- an attempt, because the waiter or the newer run that takes over could otherwise have none left.
+local function record_result(keys, request, lock, slot, was_stopped, now)
   local once = lock.once
-  local is_attempt = has_command_started(request) and not was_replaced
+  local is_attempt = has_command_started(request) and not was_stopped
   local completes_job = not request.holder.step_of or request.keep == 0
 
   if request.is_success then
@@ -315,7 +315,7 @@ local function main()
     Restore.protect_other_holders(keys, lock, slot, now)
   end
   if slot then
-    record_result(keys, request, lock, slot, slot.successor ~= nil, now)
+    record_result(keys, request, lock, slot, slot.stop ~= nil, now)
     slot = free_slot(keys, request, lock, slot, now)
   end
   local is_lost = not slot and not is_repeated

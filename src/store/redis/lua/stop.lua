@@ -19,6 +19,7 @@
 local Channel = require('lib.channel')
 local History = require('lib.history')
 local Lock = require('lib.lock')
+local Once = require('lib.once')
 local Pipeline = require('lib.pipeline')
 local Queue = require('lib.queue')
 local Records = require('lib.records')
@@ -46,7 +47,16 @@ local function request_stop(keys, slot, requester, now)
   wake_holder(keys, slot.holder)
 end
 
+--- Refunds the --once-per attempt of a holder that won't get to release its slot, unless a new period has begun.
+local function refund_attempt(keys, once, slot)
+  if slot.is_attempt ~= true or (slot.since or 0) < (once.first or 0) then return end
+
+  Once.uncount_attempt(once)
+  Once.save(keys, once)
+end
+
 local function free_by_force(keys, request, lock, slot, now)
+  if Slot.state(slot, now) == 'held' then refund_attempt(keys, lock.once, slot) end
   if slot.token and slot.ends > 0 then History.append(keys, slot, {outcome = 'lost', is_neutral = true}, now) end
 
   -- Increase the fencing token. Otherwise the old holder could assume that the server had lost its data,

@@ -103,6 +103,7 @@ function Grant.vacant_slot(keys, request, lock, survey, vacancy, now, micros)
     -- Store the earlier run's crash, so that a repeated request gets the same reply.
     after_crash = after_crash,
   }
+  if request.once_per then slot.is_attempt = true end
   if vacancy.is_reserved and not vacancy.slot.is_handover then slot.reserved_until = vacancy.slot.ends end
   Slot.extend_lease(keys, slot, now)
   Participants.record_request(keys, request, nil, nil, now)
