@@ -44,6 +44,11 @@ impl Holder {
     pub fn is_run(&self) -> bool {
         !self.id.is_empty()
     }
+
+    /// The file name of the run's program, which is the same wherever a host has installed it.
+    pub fn program(&self) -> &str {
+        self.command.rsplit('/').next().unwrap_or_default()
+    }
 }
 
 /// Formats the run as `root@web3 pid 4121 (./deploy.sh, step of 4711)`.

@@ -27,6 +27,7 @@ mod report;
 mod requests;
 mod retries;
 mod sequence;
+mod shared_lock;
 mod statistics;
 mod step_of;
 mod stop;

@@ -159,7 +159,7 @@ impl State {
         let exhausted = self
             .once
             .exhausted_attempts(claim, self.running(now), started_at, now);
-        waiter.command == claim.holder.command && exhausted.is_none()
+        waiter.program() == claim.holder.program() && exhausted.is_none()
     }
 
     /// Frees the slot that the run was `granted`, and records how the run finished.

@@ -61,6 +61,12 @@ local function is_from_run(request)
   return request.holder.id ~= ''
 end
 
+--- Returns the file name of a holder's program, like `Holder::program`.
+local function program_of(holder)
+  local command = Records.text_or_nil(holder.command) or ''
+  return command:match('^.*/(.*)$') or command
+end
+
 local function has_command_started(request)
   return request.outcome ~= nil and request.outcome ~= 'not_started'
 end
@@ -209,7 +215,7 @@ local function find_retriers(keys, request, lock, slot, now)
   local is_scheduled = request.once_per or request.once_since or request.once_key
   if request.slots ~= 1 or not is_scheduled then return {} end
 
-  local command = request.holder.command
+  local program = program_of(request.holder)
   local retriers = {}
 
   -- If this release is a duplicate, the first waiter may have acquired the lock since the original release.
@@ -217,7 +223,7 @@ local function find_retriers(keys, request, lock, slot, now)
     local current = Slot.read(keys, 0, request.token, now)
     if current.fence == request.slot.fence then
       slot = current
-    elseif Records.table_or_empty(current.holder).command == command then
+    elseif program_of(Records.table_or_empty(current.holder)) == program then
       retriers[1] = current.holder
     end
   end
@@ -232,7 +238,7 @@ local function find_retriers(keys, request, lock, slot, now)
     local started_at = Records.natural(waiter.came) or Records.natural(waiter.since) or now
 
     local has_other_key = waiter.once_key and waiter.once_key ~= request.once_key
-    local is_same_job = Queue.is_waiting(waiter, now) and holder.command == command and not has_other_key
+    local is_same_job = Queue.is_waiting(waiter, now) and program_of(holder) == program and not has_other_key
     if is_same_job and not exhausted_attempts_now(keys, request, lock, started_at, now) then
       table.insert(retriers, holder)
     end
