@@ -84,6 +84,23 @@ impl Schedule {
         }
     }
 
+    /// The record to store when a holder restores this copy after a data loss.
+    ///
+    /// A run that was skipped since the loss has `stored` its schedule with a new clock, which would hide
+    /// that the job is late. So the two copies are merged, unless that run has changed the due times.
+    pub fn restoring(&self, stored: Option<Schedule>) -> Schedule {
+        match stored {
+            None => self.clone(),
+            Some(stored) if !self.has_due_times_of(&stored) => stored,
+            Some(stored) => Schedule {
+                since: stored.since.min(self.since),
+                done_at: stored.done_at.max(self.done_at),
+                settled_until: stored.settled_until.max(self.settled_until),
+                ..stored
+            },
+        }
+    }
+
     fn has_due_times_of(&self, other: &Schedule) -> bool {
         self.cron == other.cron
             && self.zone == other.zone

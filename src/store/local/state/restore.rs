@@ -20,10 +20,6 @@ impl State {
         }
         slot.ends = granted.ends;
 
-        // With the fencing token of an earlier step on record, the pipeline would seem overtaken.
-        if let Some(pipeline) = &granted.holder.step_of {
-            self.begin_step(pipeline, granted.fence);
-        }
         self.unreported_crash
             .take_if(|crashed| crashed.token == granted.token);
         if self.limit == 0 {
@@ -31,17 +27,19 @@ impl State {
         }
     }
 
-    /// Stores the run's `--sequence` and `--schedule` again, unless other runs have superseded them.
+    /// Stores the run's step, `--sequence` and `--schedule` again, unless other runs have superseded them.
     pub fn restore_records(&mut self, granted: &Slot, claim: &Claim) {
+        // With the fencing token of an earlier step on record, the pipeline would seem overtaken.
+        if let Some(pipeline) = &granted.holder.step_of {
+            self.begin_step(pipeline, granted.fence);
+        }
         if let Some(sequence) = &claim.sequence
             && self.outdated_by(sequence).is_none()
         {
             self.record_sequence(sequence, &claim.holder, granted.since);
         }
-        if let Some(schedule) = granted.schedule.as_deref()
-            && self.schedule.is_none()
-        {
-            self.schedule = Some(schedule.clone());
+        if let Some(schedule) = granted.schedule.as_deref() {
+            self.schedule = Some(schedule.restoring(self.schedule.take()));
             self.once.is_scheduled = true;
         }
     }

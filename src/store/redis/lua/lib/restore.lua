@@ -18,7 +18,7 @@ function Restore.records(keys, request, lock, slot)
   if request.sequence and not Sequence.outdated_by(lock, request.sequence) then
     Sequence.record(keys, lock, request.sequence, slot.holder, slot.since)
   end
-  if slot.schedule and not lock.has_schedule then Schedule.save(keys, lock, slot.schedule) end
+  if slot.schedule then Schedule.restore(keys, lock, slot.schedule) end
 end
 
 --- Lets the lock's other holders take their slots back. Once `slot` has a record again, a run that wasn't already

@@ -12,7 +12,21 @@ local function is_between(time, first, last)
   return time and time >= first and time <= last
 end
 
-function Schedule.save(keys, lock, schedule)
+local function has_same_due_times(schedule, other)
+  for _, field in ipairs(DUE_TIME_FIELDS) do
+    if schedule[field] ~= other[field] then return false end
+  end
+  return true
+end
+
+--- Returns the later of two stored times, either of which may be missing.
+local function later(time, other)
+  time, other = Records.natural(time), Records.natural(other)
+  if time and other then return math.max(time, other) end
+  return time or other
+end
+
+local function save(keys, lock, schedule)
   redis.call('HSET', keys.state, 'schedule', Records.encode(schedule))
 
   -- Earlier versions keep a lock for Limits.KEPT_DAYS_ONCE if its `once` record isn't empty.
@@ -28,9 +42,8 @@ function Schedule.record(keys, lock, requested, is_done, now)
   local text, success = unpack(redis.call('HMGET', keys.state, 'schedule', 'success'))
   local schedule = Records.decode(text)
 
-  local has_changed = false
+  local has_changed = not has_same_due_times(schedule, requested)
   for _, field in ipairs(DUE_TIME_FIELDS) do
-    if schedule[field] ~= requested[field] then has_changed = true end
     schedule[field] = requested[field]
   end
   schedule.late_after = requested.late_after
@@ -41,7 +54,7 @@ function Schedule.record(keys, lock, requested, is_done, now)
     or is_between(Records.natural(schedule.done_at), since, now)
   if is_new or (has_changed and was_done) then schedule.since = now end
   if is_done then schedule.done_at = now end
-  Schedule.save(keys, lock, schedule)
+  save(keys, lock, schedule)
 end
 
 --- Returns the copy of the lock's schedule that goes into a new holder's slot, like `Schedule::for_holder`.
@@ -49,10 +62,21 @@ function Schedule.for_holder(keys)
   local text, success = unpack(redis.call('HMGET', keys.state, 'schedule', 'success'))
   local schedule = Records.decode(text)
 
-  if Records.natural(success) then
-    schedule.done_at = math.max(Records.natural(success), Records.natural(schedule.done_at) or 0)
-  end
+  schedule.done_at = later(success, schedule.done_at)
   return schedule
+end
+
+--- Stores a holder's `copy` of the schedule after a data loss, like `Schedule::restoring`.
+function Schedule.restore(keys, lock, copy)
+  local schedule = Records.decode(redis.call('HGET', keys.state, 'schedule'))
+  if not next(schedule) then
+    schedule = copy
+  elseif has_same_due_times(schedule, copy) then
+    schedule.since = math.min(Records.natural(schedule.since) or 0, copy.since)
+    schedule.done_at = later(schedule.done_at, copy.done_at)
+    schedule.settled_until = later(schedule.settled_until, copy.settled_until)
+  end
+  save(keys, lock, schedule)
 end
 
 --- Lets the success of the run in `slot` settle the due times within its minimum hold, like

@@ -43,6 +43,8 @@ pub(super) enum Choice {
     OnceAttempts(u32),
     OnceSince(Duration),
     OnceKey(&'static str),
+    /// `--schedule` with this period, and `--late-after`.
+    Schedule(Duration, Duration),
     Replace(Replace),
     /// The run is a step of this pipeline, and keeps the lock for the next one.
     StepOf(&'static str, Duration),
@@ -87,6 +89,7 @@ fn choices() -> impl Strategy<Value = Vec<Choice>> {
         3 => Just(Choice::Wait),
         2 => (2..5u32).prop_map(Choice::Slots),
         2 => duration().prop_map(Choice::MinHold),
+        3 => (duration(), duration()).prop_map(|(period, late)| Choice::Schedule(period, late)),
         1 => select(vec![Replace::Waiting, Replace::Running]).prop_map(Choice::Replace),
         1 => (pipeline(), duration()).prop_map(|(id, keep)| Choice::StepOf(id, keep)),
         1 => duration().prop_map(Choice::Late),

@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use tasklock::config::url::TlsFiles;
 use tasklock::model::{
     Acquire, Attempt, AttemptOutcome, Claim, Detail, EndReservation, Forget, Grant, Holder,
-    LockName, Loss, PauseRequest, Queued, Refresh, Release, ReleaseReason, RunOutcome, Sequence,
-    Skip, Slot, Status,
+    LockName, Loss, PauseRequest, Queued, Refresh, Release, ReleaseReason, RunOutcome, Schedule,
+    Sequence, Skip, Slot, Status,
 };
 use tasklock::output::json::{LockView, PastRunView};
 use tasklock::run::applicant::Applicant;
@@ -329,6 +329,13 @@ impl World<'_> {
                 Choice::OnceAttempts(count) => claim.once_attempts = *count,
                 Choice::OnceSince(time) => (claim.once_per, claim.once_since) = (None, Some(*time)),
                 Choice::OnceKey(key) => claim.once_key = Some((*key).to_owned()),
+                Choice::Schedule(period, late_after) => {
+                    claim.schedule = Some(Schedule {
+                        period: Some(millis(*period)),
+                        late_after: millis(*late_after),
+                        ..Schedule::default()
+                    });
+                }
                 Choice::Replace(which) => claim.replace = Some(*which),
                 Choice::StepOf(id, keep) => {
                     (claim.holder.step_of, claim.keep) = (Some((*id).to_owned()), *keep);
@@ -355,6 +362,7 @@ impl World<'_> {
                 claim.once_per,
                 claim.once_since,
                 claim.once_key,
+                claim.schedule,
             ) = Default::default();
             (claim.holder.step_of, claim.keep) = Default::default();
             claim.holder.by_token = true;
@@ -596,6 +604,7 @@ fn shown(lock: &Status) -> Value {
     participants.sort_by(|a, b| a.who.cmp(&b.who));
     shown["participants"] = json!(participants);
     shown["sequences"] = json!(lock.sequences);
+    shown["stored_schedule"] = json!(lock.schedule);
     shown["failures_in_a_row"] = lock.failures_in_a_row.into();
     shown["waits"] = lock.runs.iter().map(|run| run.waited_ms).collect();
     shown["is_listed"] = lock.is_recorded().into();
