@@ -7,7 +7,7 @@ use wildmatch::WildMatch;
 use super::sections::Sections;
 use crate::cli::StatusArgs;
 use crate::commands::client::{Client, Unreadable, retry_within};
-use crate::config::Settings;
+use crate::config::{DeclaredSchedule, Settings};
 use crate::model::{Detail, Due, LockName, Status, StoreError};
 use crate::output::tokens;
 use crate::store::{self, Listed};
@@ -130,17 +130,29 @@ fn read_matching(
         detail(args)
     };
 
-    let listing: Vec<Listed> =
-        client.send(|store, timeout| store.list(pattern.as_str(), detail, timeout)?.collect())?;
+    let listing: Vec<Listed>;
     let mut lookups = Vec::new();
     if args.late {
-        match matching_sections(pattern, &listing, settings).watch(args.alert, client) {
+        let declared = settings.declared_schedules();
+        let names = declared
+            .iter()
+            .map(|section| section.name.clone())
+            .collect();
+        listing = client.send(|store, timeout| {
+            store.list_scheduled(pattern.as_str(), &names, detail, timeout)
+        })?;
+
+        match matching_sections(pattern, &listing, declared).watch(args.alert, client) {
             Ok(sections) => lookups = sections,
             Err(error) if error.is_outage() => return Err(error),
             // A user who has no access to the sections' clocks can still check the other jobs.
             Err(_) => {}
         }
+    } else {
+        listing = client
+            .send(|store, timeout| store.list(pattern.as_str(), detail, timeout)?.collect())?;
     }
+
     for listed in listing {
         match listed {
             Listed::Lock(_, lock) if args.late && lock.schedule.is_none() => {}
@@ -158,15 +170,19 @@ fn read_matching(
     Ok(lookups)
 }
 
-/// `listing` has the recorded locks that match `pattern`.
-fn matching_sections(pattern: &LockName, listing: &[Listed], settings: &Settings) -> Sections {
+/// `listing` includes each recorded lock that has a section and matches `pattern`.
+fn matching_sections(
+    pattern: &LockName,
+    listing: &[Listed],
+    declared: Vec<DeclaredSchedule>,
+) -> Sections {
     let pattern = WildMatch::new(pattern.as_str());
     let recorded = BTreeMap::from_iter(listing.iter().map(|listed| match listed {
         Listed::Lock(name, _) | Listed::Unreadable(name, _) => (name, listed),
     }));
 
     let mut sections = Sections::default();
-    for section in settings.declared_schedules() {
+    for section in declared {
         if pattern.matches(section.name.as_str()) {
             match recorded.get(&section.name) {
                 None => sections.add(section, None),

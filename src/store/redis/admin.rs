@@ -1,6 +1,7 @@
 //! The Redis implementation of [`LockAdmin`], which lets subcommands inspect and change locks that
 //! they don't hold.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use redis::cmd;
@@ -15,7 +16,7 @@ use crate::model::{
     Acquire, Attempt, Claim, Detail, EndReservation, Forget, Holder, LockName, OutputChange,
     Participant, Pause, PauseRequest, Replacement, Reported, SavedOutputs, Skip, Slot, Status,
 };
-use crate::store::{Listing, LockAdmin, Result, Sample};
+use crate::store::{Listed, Listing, LockAdmin, Result, Sample, collect_scheduled};
 use crate::sys::Tick;
 use crate::text::duration::millis;
 
@@ -26,6 +27,18 @@ impl LockAdmin for RedisStore {
 
     fn list(&mut self, pattern: &str, detail: Detail, timeout: Duration) -> Result<Listing<'_>> {
         Ok(Box::new(Locks::find(self, pattern, detail, None, timeout)?))
+    }
+
+    fn list_scheduled(
+        &mut self,
+        pattern: &str,
+        declared: &BTreeSet<LockName>,
+        detail: Detail,
+        timeout: Duration,
+    ) -> Result<Vec<Listed>> {
+        let mut locks = Locks::find(self, pattern, detail, None, timeout)?;
+        locks.skip_unscheduled(declared);
+        collect_scheduled(locks, declared)
     }
 
     fn sample(&mut self, deadline: Tick, timeout: Duration) -> Result<Sample<Listing<'_>>> {

@@ -1,6 +1,7 @@
 //! Reads the status of one lock, or of all locks that match a pattern.
 
-use std::collections::{BTreeMap, VecDeque, btree_map};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::iter;
 use std::time::{Duration, Instant};
 
 use redis::{cmd, from_redis_value};
@@ -11,7 +12,7 @@ use super::error::{Error, NetworkError, Result};
 use super::keys::Keyspace;
 use super::reply::ScriptReply;
 use super::request::{self, ScriptRequest};
-use super::script::Delivery;
+use super::script::{self, Delivery};
 use super::store::{RedisStore, retry_until_resolved};
 use crate::model::{Detail, LockName, Status, StoreErrorKind};
 use crate::store::{self, Listed, Sample};
@@ -21,6 +22,9 @@ use crate::sys::Tick;
 /// so batches are smaller when we read more than each lock's summary.
 const SUMMARY_BATCH_SIZE: usize = 100;
 const DETAILED_BATCH_SIZE: usize = 10;
+
+/// How many locks one request examines for a schedule, which takes a few milliseconds.
+const FILTER_BATCH_SIZE: usize = 500;
 
 /// How many keys the server examines for each `SCAN`.
 const SCAN_COUNT: u32 = 1000;
@@ -50,7 +54,7 @@ pub struct Locks<'a> {
     masters: Vec<Route>,
     is_complete: bool,
     /// The locks that haven't been read yet, each with the index of its server in `masters`.
-    unread: btree_map::IntoIter<LockName, usize>,
+    unread: BTreeMap<LockName, usize>,
     /// The locks in the current batch that haven't been yielded yet. A status of `None` means that
     /// the batch request didn't return it, so that lock has to be read separately.
     batch: VecDeque<(LockName, Option<Status>)>,
@@ -90,7 +94,7 @@ impl<'a> Locks<'a> {
             batch_size,
             masters,
             is_complete,
-            unread: locks.into_iter(),
+            unread: locks,
             batch: VecDeque::new(),
         })
     }
@@ -100,9 +104,41 @@ impl<'a> Locks<'a> {
         self.is_complete
     }
 
+    /// Has the server rule out locks that have no schedule, so that they needn't be read. The `declared`
+    /// locks are read in any case.
+    ///
+    /// This only saves time. In a Cluster and after an error, the remaining locks are read as usual, which
+    /// also shows whether the error concerns one lock or the whole store.
+    pub fn skip_unscheduled(&mut self, declared: &BTreeSet<LockName>) {
+        if self.store.route().is_cluster() {
+            return;
+        }
+        let [server] = &mut self.masters[..] else {
+            return;
+        };
+
+        let keyspace = self.store.keyspace();
+        let undeclared = self.unread.keys().filter(|name| !declared.contains(name));
+        let names: Vec<LockName> = undeclared.cloned().collect();
+
+        for batch in names.chunks(FILTER_BATCH_SIZE) {
+            let keys = Vec::from_iter(batch.iter().map(|name| keyspace.keys_of(name).state()));
+            let Some(picked) = pick_scheduled(server, &keys, self.timeout) else {
+                return;
+            };
+
+            for (name, key) in batch.iter().zip(&keys) {
+                if !picked.contains(key) {
+                    self.unread.remove(name);
+                }
+            }
+        }
+    }
+
     /// Reads the next few locks into `self.batch`, which stays empty if no locks are left.
     fn read_batch(&mut self) {
-        let locks: Vec<(LockName, usize)> = self.unread.by_ref().take(self.batch_size).collect();
+        let unread = iter::from_fn(|| self.unread.pop_first());
+        let locks: Vec<(LockName, usize)> = unread.take(self.batch_size).collect();
 
         // With several masters the batch size is 1, so a batch never spans two servers.
         let Some(&(_, master)) = locks.first() else {
@@ -169,6 +205,18 @@ impl Iterator for Locks<'_> {
             }
         }
     }
+}
+
+/// Runs `scheduled.lua` on these state keys. Returns the keys that it picks, or `None` after an error.
+fn pick_scheduled(
+    server: &mut Route,
+    keys: &[String],
+    timeout: Duration,
+) -> Option<BTreeSet<String>> {
+    // The script's text is shorter than a full batch of keys, so its digest would save little.
+    let command = script::SCHEDULED.command(Delivery::Text, keys, "{}");
+    let reply = server.query(&command, Instant::now() + timeout).ok()?;
+    from_redis_value(reply).ok()
 }
 
 /// The result of searching all masters for locks.

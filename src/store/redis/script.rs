@@ -21,6 +21,7 @@ pub static REFRESH: Script = script!("refresh.lua");
 pub static RELEASE: Script = script!("release.lua");
 pub static REPORTED: Script = script!("reported.lua");
 pub static RETIRE: Script = script!("retire.lua");
+pub static SCHEDULED: Script = script!("scheduled.lua");
 pub static STATUS: Script = script!("status.lua");
 pub static STOP: Script = script!("stop.lua");
 pub static WAKE: Script = script!("wake.lua");

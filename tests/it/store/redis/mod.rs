@@ -8,6 +8,7 @@ mod host_names;
 mod key_expiry;
 mod keys;
 mod killed_waiters;
+mod late_check;
 mod lateness;
 mod name_servers;
 mod queue;

@@ -15,17 +15,21 @@ local function is_for_alerts(keys)
   return keys.state:find('{alerts}}', 1, true) ~= nil
 end
 
+--- Whether the records include a --once-key or a --sequence. Losing either would let an old job run again.
+function Expiry.is_permanent(once_key, sequences_text)
+  return once_key or sequences_text
+end
+
 --- Returns how many milliseconds the lock's records have to be kept, or nil if they must not expire.
 ---
 --- Some eviction policies delete any key that has an expiry, so the records have none while their loss would free
---- a held lock, end a user's pause or hide a late job. Records that include a --once-key or a --sequence don't
---- expire either, because losing them would let an old job run again.
+--- a held lock, end a user's pause or hide a late job.
 local function records_lifetime(keys, now)
   -- Look at slot 0 first, because that settles most requests for a busy lock.
   if Slot.state(Slot.decode(0, redis.call('HGET', keys.state, 0)), now) == 'held' then return nil end
 
   local lock = Lock.read(keys, now)
-  if lock.is_newer or lock.once.key or lock.sequences_text then return nil end
+  if lock.is_newer or Expiry.is_permanent(lock.once.key, lock.sequences_text) then return nil end
   if Pause.is_by_user(lock.pause) or lock.has_schedule or is_for_alerts(keys) then return nil end
 
   local kept_until = now + Limits.KEPT_DAYS * Limits.DAY
