@@ -95,6 +95,11 @@ def etcd_server(port: str) -> Iterator[Process]:
             yield process
 
 
+def cpu_time(process: Process) -> float:
+    """Return for how many seconds the main thread of a process has worked."""
+    return int(pathlib.Path(f"/proc/{process.pid}/schedstat").read_text().split()[0]) / 1e9
+
+
 def output(*command: str) -> str:
     return subprocess.check_output(command, text=True).strip()
 
