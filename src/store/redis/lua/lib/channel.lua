@@ -30,8 +30,8 @@ end
 --- records, a channel survives FLUSHDB. The result leaves out the run `own_id`, and the queued waiters if the
 --- request has the queue's key. It is empty if the server refuses the search.
 ---
---- The server goes through all of its channels, so an ordinary request must not call this. Channels ignore the
---- database number, so the runs may belong to a lock with the same name in another database.
+--- The server goes through all of its channels, so call this only if data may have been lost. Channels ignore
+--- the database number, so the runs may belong to a lock with the same name in another database.
 function Channel.find_possible_holders(keys, own_id)
   local prefix = Channel.name(keys, '')
   local escaped_prefix = prefix:gsub('[%*%?%[%]\\]', '\\%0')

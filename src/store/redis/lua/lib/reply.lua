@@ -17,8 +17,8 @@ function Reply.build(keys, now, result, attachment)
   return {now, Records.encode(result), attachment and Records.encode(attachment)}
 end
 
---- Sets the expiry of the lock's records, and builds the script's reply. Every script that has called
---- `Request.start_writing` returns through this function, unless it has just started a lease or set its own expiry.
+--- Sets the expiry of the lock's records, and builds the script's reply. Every script that has changed those
+--- records returns through this function, unless it has just started a lease or set its own expiry.
 function Reply.finish(keys, now, result, attachment)
   Expiry.update(keys, now)
   return Reply.build(keys, now, result, attachment)

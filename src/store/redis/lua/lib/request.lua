@@ -1,4 +1,4 @@
--- What every script receives.
+-- What every script receives. src/store/redis/keys.rs names the keys, and request.rs beside it builds the requests.
 --
 -- KEYS lists the keys of a lock in this order. Each script's header says how many it needs.
 --
@@ -7,10 +7,10 @@
 --   state     A hash with all other records of the lock:
 --               0, 1, ...          one record per slot
 --               limit              the --slots of the last run
---               top                all slots from this number on are free; only earlier versions read it
+--               top                all slots from this number on are free; only earlier versions need it
 --               runs               how many runs have ever finished
 --               run:0 ... run:99   the last 100 of those runs
---               skips              how many runs were skipped since the last grant
+--               skips              how many runs have found the lock busy or paused since the last grant
 --               skip_tally         when they were skipped, and how many more for other reasons
 --               success            when the last successful run or pipeline finished
 --               success_started    when that run started

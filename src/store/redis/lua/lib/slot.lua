@@ -1,4 +1,7 @@
 -- One slot of a lock: its record and its state. A lock without --slots uses only slot 0.
+--
+-- `Slot` in src/model/lock/slot.rs describes the record. Its field `ends` is when the lease expires, or 0 after a
+-- release, and `closed_until` is when the minimum hold expires.
 
 local Limits = require('lib.limits')
 local Records = require('lib.records')
@@ -137,7 +140,7 @@ end
 --- Starts a new lease of `slot.ttl` for the slot's holder. The lock's records don't expire while the
 --- slot is held; see lib/expiry.lua.
 function Slot.extend_lease(keys, slot, now)
-  -- Run PERSIST first. If the server refuses that command, the script fails before it writes half a grant.
+  -- Run PERSIST first. If the server refuses that command, the script fails before the slot has a holder.
   redis.call('PERSIST', keys.state)
 
   slot.ends = now + slot.ttl
