@@ -14,12 +14,14 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [scenarios, random, torture, advisories, debian]
+        part: [scenarios, random, torture, advisories, debian, servers]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/install-rust
+      - if: matrix.part == 'servers'
+        uses: mamba-org/setup-micromamba@v2
       - run: tests/release-checks ${{ matrix.part }}
 
   # Some of the planted bugs are only caught by tests that need root.
