@@ -43,6 +43,7 @@ fn each_rule_notices_a_fault() {
         (2, "--slots=2", "--slots=1", "run a --slots=2; run b --slots=2 --wait"),
         (3, "--sequence=1", "--step-of=P", "run a --sequence=1; run b --wait; run c --wait --sequence=1"),
         (4, "--sequence=1", "--sequence=3", "run a --sequence=2; succeed a; run b --sequence=1"),
+        (4, "--sequence=1", "--sequence=3", "run a --sequence=2; flush; succeed a; run b --sequence=1"),
         (5, "--replace=*", "--replace=running", "run a; run b --wait --replace=waiting"),
         (6, "--slots=2", "--slots=3", "run a --slots=2; run b --slots=2"),
         (7, "--notify=*", "--notify=true", "run a --notify; fail a"),

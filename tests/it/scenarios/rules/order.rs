@@ -58,14 +58,12 @@ fn check_sequence(history: &History, run: &PlayedRun, newer: &PlayedRun) -> Verd
     }
 
     // The numbers have a backup, so deleting only the state file is no excuse.
-    let erasures = [
-        Verb::Forget,
-        Verb::LoseData,
-        Verb::Flush,
-        Verb::DeleteAllFiles,
-    ];
+    let erasures = [Verb::Forget, Verb::LoseData, Verb::DeleteAllFiles];
     let recorded = newer.start_round().unwrap_or(newer.launched.round);
     if history.happened(&erasures, recorded..) {
+        return Ok(());
+    }
+    if history.happened(&[Verb::Flush], recorded..) && !restores_after_flush(history, newer) {
         return Ok(());
     }
 
@@ -81,6 +79,22 @@ fn check_sequence(history: &History, run: &PlayedRun, newer: &PlayedRun) -> Verd
         );
     }
     Ok(())
+}
+
+/// Whether `run` held the lock at the latest flush, and nothing has kept it from restoring its number.
+fn restores_after_flush(history: &History, run: &PlayedRun) -> bool {
+    let Some(job) = &run.job else {
+        return false;
+    };
+    let has_finished_before = job
+        .finished
+        .is_some_and(|finished| history.happened(&[Verb::Flush], finished.round + 1..));
+
+    let since_start = |verbs: &[Verb]| history.happened(verbs, job.started.round..);
+    let is_hindered = since_start(&[Verb::Kill, Verb::Crash, Verb::StopByForce])
+        || since_start(&OUTAGES)
+        || history.ancestors(run).any(|outer| outer.lost.is_some());
+    !has_finished_before && !is_hindered
 }
 
 /// A run that `--once-key` skips records its number, unless another run holds or reserves the lock.
