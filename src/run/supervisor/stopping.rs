@@ -16,7 +16,8 @@ const GRACE_WITHOUT_LOCK: Duration = Duration::from_secs(2);
 const KILL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A process that survives this many SIGKILLs belongs to another user, or is stuck in the kernel.
-const KILLS_UNTIL_UNKILLABLE: u32 = 20;
+/// They have to take longer than the two seconds that sudo(8) needs to kill its command for us.
+const KILLS_UNTIL_UNKILLABLE: u32 = 30;
 
 #[derive(Debug)]
 pub struct Stopping {

@@ -210,7 +210,7 @@ fn a_process_that_survives_kill_keeps_the_lock_as_long_as_possible() {
     let actions = run.pass_without_store(60_000);
     assert_eq!(
         actions.last(),
-        Some(&(3900, finish(Outcome::Ran(RunOutcome::Lost))))
+        Some(&(4900, finish(Outcome::Ran(RunOutcome::Lost))))
     );
 
     let mut run = Run::running(limited(Some(seconds(1))));
