@@ -10,6 +10,7 @@
 CHECK(KINFO_PROC_SIZE == sizeof(struct kinfo_proc));
 CHECK(START_TIME_OFFSET == offsetof(struct kinfo_proc, kp_proc.p_starttime.tv_sec));
 CHECK(STAT_OFFSET == offsetof(struct kinfo_proc, kp_proc.p_stat));
+CHECK(COMM_OFFSET == offsetof(struct kinfo_proc, kp_proc.p_comm));
 CHECK(PPID_OFFSET == offsetof(struct kinfo_proc, kp_eproc.e_ppid));
 CHECK(SIGIGNORE_OFFSET == offsetof(struct kinfo_proc, kp_proc.p_sigignore));
 CHECK(sizeof(sigset_t) == 4);

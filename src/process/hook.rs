@@ -10,6 +10,7 @@ use std::process::ExitStatus;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::kill::{KillRound, RelaySignals};
 use super::table::scan;
 use crate::sys::final_wait::{FinalWait, WaitError};
 use crate::sys::spawn::{self, Gate, Inheritance, ProcessGroup, Program, Purpose, Variable};
@@ -140,14 +141,15 @@ fn try_reap(shell: Pid) -> Option<ExitStatus> {
 fn kill(shell: Pid) {
     // Stop the group first, so that it can't start more processes while we list them.
     Signal::STOP.send_to_group(shell);
-    let mut pids = Vec::new();
-    scan::walk(vec![shell], |pid| pids.push(pid));
+    let mut round = KillRound::default();
+    round.kill_trees(vec![shell]);
+    round.finish_stopped_group(shell);
 
-    Signal::KILL.send_to_group(shell);
-    for pid in &pids {
-        Signal::KILL.send(*pid);
+    let mut relay_signals = RelaySignals::default();
+    for &relay in round.relays() {
+        relay_signals.send_if_due(relay);
     }
 
-    scan::wait_for_exits(&pids, Tick::now() + KILL_TIMEOUT);
+    scan::wait_for_exits(&round.killed(), Tick::now() + KILL_TIMEOUT);
     wait::reap_all();
 }

@@ -22,7 +22,9 @@ use tracing::{debug, error};
 
 use super::helpers::holder_process;
 use super::helpers::witness::{NotKnownUntil, Witness};
+use super::kill::RelaySignals;
 use super::signals::arrivals::Arrivals;
+use super::signals::receivers::is_relay;
 use super::signals::shutdown::{Recipients, Shutdown, Stop};
 use super::signals::terminal::{Terminal, shares_our_group};
 use super::table::scan::{OutOfTime, describe};
@@ -54,6 +56,7 @@ pub struct Job {
     /// When the job is due to be killed unless the lease is renewed. A scan gives way at this time.
     kill_at: Option<Tick>,
     is_killed: bool,
+    relay_signals: RelaySignals,
     /// The process that the user was last told we won't signal.
     reported_suspect: Option<Pid>,
     poll_at: Option<Tick>,
@@ -120,6 +123,7 @@ impl Job {
             leftover: None,
             kill_at: None,
             is_killed: false,
+            relay_signals: RelaySignals::default(),
             reported_suspect: None,
             poll_at: Some(Tick::now()),
         }
@@ -365,11 +369,33 @@ impl Job {
         self.is_killed = true;
         self.kill_at = None;
 
-        let killed = match &mut self.main {
-            Main::Command(command) => command.kill(),
+        let round = match &mut self.main {
+            Main::Command(command) => command.kill(!self.relay_signals.is_empty()),
             Main::Script(script) => script.kill(),
         };
-        log_sent(Signal::KILL, &killed);
+        log_sent(Signal::KILL, &round.killed());
+
+        for &relay in round.relays() {
+            if let Some(signal) = self.relay_signals.due(relay) {
+                self.signal_relay(signal, relay.pid);
+                log_sent(signal, &[relay.pid]);
+            }
+        }
+    }
+
+    /// Signals a program such as sudo(8), through the guard if there is one. Older versions of sudo
+    /// ignore signals from their own process group, which tasklock may share but the guard never does.
+    fn signal_relay(&mut self, signal: Signal, relay: Pid) {
+        self.relay_signals.record(signal, relay);
+
+        let guard = match &self.main {
+            Main::Command(command) => command.guard(),
+            Main::Script(_) => None,
+        };
+        let result = guard.map(|guard| guard.signal_relay(signal, relay));
+        if result != Some(Ok(())) {
+            signal.send(relay);
+        }
     }
 
     /// Kills a job that tasklock can't supervise any longer. The guard then finishes the work and
@@ -411,7 +437,13 @@ impl Job {
         let processes = self.scan()?;
         let decision = self.shutdown.decide(&processes, Tick::now());
         for &(signal, pid) in &decision.signals {
-            send_or_complain(signal, pid);
+            let target = processes.get(pid);
+            if target.is_some_and(|target| target.may_be_signalled && is_relay(&processes, target))
+            {
+                self.signal_relay(signal, pid);
+            } else {
+                send_or_complain(signal, pid);
+            }
         }
         for batch in decision.signals.chunk_by(|a, b| a.0 == b.0) {
             let pids: Vec<_> = batch.iter().map(|&(_, pid)| pid).collect();

@@ -16,6 +16,7 @@
 use std::collections::{HashMap, HashSet};
 
 use crate::process::helpers::nesting::HELPER_NAME;
+use crate::process::kill::final_signal;
 use crate::process::table::snapshot::{Process, Snapshot};
 use crate::sys::process_table::PipeId;
 use crate::sys::{Pid, Signal};
@@ -29,8 +30,8 @@ const SHELLS: [&str; 11] = [
 
 /// Wrapper programs that we bypass by signalling their child directly. If we signalled the wrapper,
 /// it would forward the signal twice, not forward it at all, or follow it with SIGKILL two seconds
-/// later.
-const WRAPPERS: [&str; 5] = ["runuser", "su", "sudo", "timeout", "unshare"];
+/// later. A wrapper whose child we may not signal does get the signal; see [`is_relay`].
+const WRAPPERS: [&str; 6] = ["chronic", "runuser", "su", "sudo", "timeout", "unshare"];
 
 /// Programs that do nothing with their input but filter or record it.
 const LOGGERS: [&str; 10] = [
@@ -74,7 +75,7 @@ pub fn receivers<'a>(
         let has_children = tree.children(process.pid).next().is_some();
         let mut receiver = Receiver {
             process,
-            is_bypassed: is_wrapper(process) && has_children,
+            is_bypassed: is_wrapper(process) && has_children && !is_relay(tree, process),
             dependents: Vec::new(),
         };
 
@@ -93,12 +94,25 @@ pub fn receivers<'a>(
 /// Whether we have to signal the children of `process` ourselves, because it may not pass `signal`
 /// on to them.
 fn children_need_signal(tree: &Snapshot, process: &Process, signal: Signal) -> bool {
+    if is_relay(tree, process) {
+        return false;
+    }
+
     // At a terminal, Ctrl-C and Ctrl-\ reach every foreground process. Programs such as make(1)
     // rely on that and don't forward SIGINT or SIGQUIT to their children. A nested tasklock does.
     let relies_on_terminal =
         matches!(signal, Signal::INT | Signal::QUIT) && !is_tasklock(tree, process);
 
     is_shell(process) || is_wrapper(process) || relies_on_terminal || process.ignores(signal)
+}
+
+/// Whether `process` is a wrapper or a doas(1) whose command we may not signal, so that a signal can
+/// only reach the command through `process`. A chain of sudo processes, as with `use_pty`, counts as one.
+pub fn is_relay(tree: &Snapshot, process: &Process) -> bool {
+    let changes_user = final_signal(&process.program).is_some();
+    let needs_relay =
+        |child: &Process| !child.may_be_signalled || (changes_user && is_relay(tree, child));
+    (changes_user || is_wrapper(process)) && tree.children(process.pid).any(needs_relay)
 }
 
 /// Recognizes a nested tasklock by its guard, because the binary may have any name.
@@ -109,7 +123,7 @@ fn is_tasklock(tree: &Snapshot, process: &Process) -> bool {
 
 /// Whether to skip `child` because it is a shell's background job or log reader, which the shell's
 /// trap may still need.
-fn is_spared(
+pub fn is_spared(
     tree: &Snapshot,
     child: &Process,
     parent: &Process,
@@ -159,7 +173,7 @@ pub fn log_readers(tree: &Snapshot, is_source: impl Fn(&Process) -> bool) -> Has
 /// Whether the process `pid` does nothing but handle logs. A shell never counts, because it may be
 /// a loop that is only running such a program for the moment.
 pub fn is_known_logger(tree: &Snapshot, pid: Pid) -> bool {
-    let is_listed = |process: &Process| LOGGERS.contains(&process.program.as_str());
+    let is_listed = |process: &Process| LOGGERS.contains(&tool_name(process));
     tree.get(pid).is_some_and(is_listed) && tree.children(pid).next().is_none()
 }
 
@@ -215,5 +229,14 @@ pub fn is_shell(process: &Process) -> bool {
 }
 
 pub fn is_wrapper(process: &Process) -> bool {
-    WRAPPERS.contains(&process.program.as_str())
+    WRAPPERS.contains(&tool_name(process))
+}
+
+/// The name by which users know a tool, even if that tool is a `#!` script, as `timeout` and `tee` are
+/// with coreutils-single. A shell script counts as a shell whatever its name is, because it may have a trap.
+fn tool_name(process: &Process) -> &str {
+    match &process.script {
+        Some(script) if !is_shell(process) => script,
+        _ => &process.program,
+    }
 }

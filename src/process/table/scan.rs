@@ -2,11 +2,12 @@
 //! forked or orphaned during a scan may be missed.
 
 use std::collections::VecDeque;
+use std::ffi::OsString;
 use std::thread;
 use std::time::Duration;
 
 use super::snapshot::{Process, Snapshot};
-use crate::sys::{Pid, Tick, process_table};
+use crate::sys::{Pid, SendError, Tick, process_table};
 use crate::text::printable;
 
 /// A scan was abandoned because its deadline had passed.
@@ -15,13 +16,16 @@ pub struct OutOfTime;
 
 /// Reads one process, without linking it to a parent.
 pub fn read(pid: Pid) -> Process {
+    let arguments = process_table::arguments(pid);
     Process {
         pid,
         parent: None,
         group: pid.group(),
         session: pid.session(),
         state: process_table::state(pid),
-        program: program_name(pid),
+        program: program_in(&arguments, pid),
+        script: script_in(&arguments, pid),
+        may_be_signalled: pid.probe() != Err(SendError::NotPermitted),
         ignored_signals: process_table::ignored_signals(pid),
         stdin: process_table::pipe(pid, 0),
         stdout: process_table::pipe(pid, 1),
@@ -31,15 +35,41 @@ pub fn read(pid: Pid) -> Process {
 }
 
 pub fn program_name(pid: Pid) -> String {
-    let arguments = process_table::arguments(pid);
+    program_in(&process_table::arguments(pid), pid)
+}
+
+fn program_in(arguments: &[OsString], pid: Pid) -> String {
+    // macOS hides the arguments of a setuid program such as sudo(8), but not its name.
     let Some(called_as) = arguments.first() else {
-        return String::new();
+        return process_table::name(pid).unwrap_or_default();
     };
 
+    // npm replaces its arguments with a title, such as `npm exec ./deploy`.
     let called_as = called_as.to_string_lossy();
+    if called_as.starts_with("npm ") {
+        return "npm".to_owned();
+    }
+
     let name = called_as.rsplit('/').next().unwrap_or_default();
     // Strip the leading dash that, by convention, marks a login shell (`-bash`).
     name.trim_start_matches('-').to_owned()
+}
+
+/// Finds the name of a `#!` script, which the kernel runs as `INTERPRETER [OPTION] PATH ARGUMENT...`.
+fn script_in(arguments: &[OsString], pid: Pid) -> Option<String> {
+    let mut candidates = arguments
+        .iter()
+        .skip(1)
+        .take(2)
+        .map(|argument| argument.to_string_lossy());
+    let path = candidates.find(|argument| !argument.starts_with('-'))?;
+    let (_, name) = path.rsplit_once('/')?;
+
+    // `flock /run/timeout` has the same form, but Linux names a process after its script. That doesn't
+    // happen on macOS or with `#!/usr/bin/env`, so we also accept the interpreter of chronic(1).
+    let is_script = program_in(arguments, pid).starts_with("perl")
+        || process_table::name(pid).as_deref() == Some(name);
+    is_script.then(|| name.to_owned())
 }
 
 /// Adds `root` and its living descendants to `snapshot`, apart from the current process. Does

@@ -16,6 +16,10 @@ pub struct Process {
     pub state: State,
     /// The name of the program without its directory. For a script, this is the interpreter.
     pub program: String,
+    /// The name of the `#!` script that the program is running, if we can tell.
+    pub script: Option<String>,
+    /// Whether we have permission to signal the process, which we lack if it belongs to another user.
+    pub may_be_signalled: bool,
     pub ignored_signals: SignalSet,
     /// The pipes connected to the standard streams. A stream that isn't a pipe is `None`.
     pub stdin: Option<PipeId>,

@@ -1,6 +1,5 @@
 //! Keeps track of a command that tasklock has started, and of its descendants.
 
-use std::collections::HashSet;
 use std::ffi::OsString;
 use std::os::fd::BorrowedFd;
 use std::os::unix::process::ExitStatusExt;
@@ -10,6 +9,7 @@ use tracing::{debug, error};
 
 use crate::model::{EventCode, Failure};
 use crate::process::helpers::guard::{Guard, Report};
+use crate::process::kill::KillRound;
 use crate::process::program::spawn_failure;
 use crate::process::table::scan::{self, OutOfTime};
 use crate::process::table::snapshot::Snapshot;
@@ -135,7 +135,7 @@ impl Command {
         (self.has_own_group && self.is_running()).then_some(self.pid)
     }
 
-    fn guard(&self) -> Option<&Guard> {
+    pub fn guard(&self) -> Option<&Guard> {
         match &self.parent {
             Parent::Guard(guard) => Some(guard),
             Parent::Tasklock | Parent::TasklockAfterGuardDied => None,
@@ -304,24 +304,27 @@ impl Command {
         Ok(processes)
     }
 
-    /// Sends SIGKILL to every process of the job, and returns their PIDs. The lease may be about to
-    /// expire, so the fastest ways to reach a process come first.
-    pub fn kill(&mut self) -> Vec<Pid> {
-        if let Some(group) = self.own_group() {
-            Signal::KILL.send_to_group(group);
+    /// Sends SIGKILL to every process of the job, apart from a relay such as sudo(8).
+    ///
+    /// The lease may be about to expire, and the fastest way to halt the work is a signal for the
+    /// process group. That signal is SIGSTOP, because the group may turn out to contain a relay. If the
+    /// job `has_known_relay`, we leave the group alone, so that the relay can do its work.
+    pub fn kill(&mut self, has_known_relay: bool) -> KillRound {
+        let group = self.own_group().filter(|_| !has_known_relay);
+        if let Some(group) = group {
+            Signal::STOP.send_to_group(group);
         }
 
-        let mut killed = HashSet::new();
-        let mut kill = |pid| {
-            if killed.insert(pid) {
-                Signal::KILL.send(pid);
-            }
-        };
+        let mut round = KillRound::default();
         for _ in 0..PASSES {
-            scan::walk(self.adopted(), &mut kill);
+            round.kill_trees(self.adopted());
         }
-        scan::walk(self.orphans.search(), &mut kill);
-        killed.into_iter().collect()
+        round.kill_trees(self.orphans.search());
+
+        if let Some(group) = group {
+            round.finish_stopped_group(group);
+        }
+        round
     }
 
     /// Lists the command and the orphans that the guard, or else this process, has adopted.

@@ -26,6 +26,7 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use super::command::Change;
+use crate::process::kill::KillRound;
 use crate::process::signals::receivers::{is_in_foreground, is_shell};
 use crate::process::signals::shutdown::Stop;
 use crate::process::table::scan::{self, OutOfTime};
@@ -326,22 +327,17 @@ impl Script {
             && root.is_some_and(|root| is_in_foreground(tree, root, script))
     }
 
-    /// Sends SIGKILL to the script and everything that provably belongs to it, and returns the PIDs.
-    pub(in crate::process) fn kill(&mut self) -> Vec<Pid> {
-        let mut killed = HashSet::new();
-        let mut kill = |pid| {
-            if killed.insert(pid) {
-                Signal::KILL.send(pid);
-            }
-        };
-
+    /// Sends SIGKILL to the script and everything that provably belongs to it, apart from relays.
+    pub(in crate::process) fn kill(&mut self) -> KillRound {
+        let mut round = KillRound::default();
         if self.is_running() && self.identity.exists() {
-            scan::walk(vec![self.pid()], &mut kill);
+            round.kill_trees(vec![self.pid()]);
         }
-        scan::walk(self.strays(), &mut kill);
+        round.kill_trees(self.strays());
 
-        self.remember(killed.clone());
-        killed.into_iter().collect()
+        let relays = round.relays().iter().map(|relay| relay.pid);
+        self.remember(relays.chain(round.killed()).collect());
+        round
     }
 }
 

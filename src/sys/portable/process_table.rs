@@ -111,9 +111,8 @@ pub fn name(pid: Pid) -> Option<String> {
         return Some(name.to_owned());
     }
 
-    look_up(pid, basic_fields(), |process| {
-        process.name().to_string_lossy().into_owned()
-    })
+    let name_of = |process: &Process| process.name().to_string_lossy().into_owned();
+    native::name(pid).or_else(|| look_up(pid, basic_fields(), name_of))
 }
 
 /// Returns the title that one of our helper processes has set.

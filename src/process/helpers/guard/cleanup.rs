@@ -7,10 +7,11 @@
 //! the next run to acquire the outer lock finds the inner locks free.
 
 use std::collections::HashSet;
-use std::thread;
 use std::time::Duration;
+use std::{iter, thread};
 
 use crate::process::helpers::{holder_process, nesting};
+use crate::process::kill::{KillRound, RelaySignals};
 use crate::process::table::scan;
 use crate::sys::host::LOOKUP_PROCESS_NAME;
 use crate::sys::orphans::OrphanTracker;
@@ -30,7 +31,11 @@ const TIME_TO_FREE_LOCKS: Duration = Duration::from_secs(5);
 ///
 /// The lease isn't renewed during this loop, so a Redis lease can expire while an unkillable
 /// process is still running.
-pub(super) fn kill_all_descendants(command: Pid, orphans: &mut OrphanTracker) {
+pub(super) fn kill_all_descendants(
+    command: Pid,
+    orphans: &mut OrphanTracker,
+    mut relay_signals: RelaySignals,
+) {
     // Without /proc, we can't list our descendants. We can still reach the command, and its process
     // group if it has one. Skip a command that has been reaped, because its PID may have been reused.
     if !process_table::is_available() && wait::is_running_child(command) {
@@ -45,6 +50,7 @@ pub(super) fn kill_all_descendants(command: Pid, orphans: &mut OrphanTracker) {
     // process may fork after we list the descendants. A process that survives many rounds either
     // belongs to another user or is stuck in the kernel.
     while wait::reap_all() || !orphans.search().is_empty() {
+        let mut round = KillRound::default();
         let mut keepers = HashSet::new();
         let mut has_survivors = false;
         let mut kill = |pid| {
@@ -53,11 +59,17 @@ pub(super) fn kill_all_descendants(command: Pid, orphans: &mut OrphanTracker) {
                 keepers.insert(pid);
             } else {
                 has_survivors |= !process_table::state(pid).has_exited();
-                Signal::KILL.send(pid);
+                round.kill(pid);
             }
         };
         scan::walk(process_table::children(Pid::current()), &mut kill);
         scan::walk(orphans.search(), &mut kill);
+
+        for &relay in round.relays() {
+            if !has_nested_guard(relay.pid) {
+                relay_signals.send_if_due(relay);
+            }
+        }
 
         // Keep resetting the timer while any of the job's own processes is alive. A nested run's
         // lock must stay held until then, and its guard may be the only process with the lock file
@@ -77,6 +89,13 @@ pub(super) fn kill_all_descendants(command: Pid, orphans: &mut OrphanTracker) {
         thread::sleep(pause);
         pause = (pause * 2).min(LONGEST_PAUSE);
     }
+}
+
+/// Whether there is another guard between us and `relay`. That guard sends the relay's final signal.
+fn has_nested_guard(relay: Pid) -> bool {
+    let lineage = iter::successors(Some(relay), |&pid| process_table::parent(pid));
+    let mut below_us = lineage.take_while(|&pid| pid != Pid::current());
+    below_us.any(nesting::is_guard)
 }
 
 /// Whether `pid` is responsible for freeing a nested run's lock, or is looking up the address of

@@ -48,13 +48,13 @@ use serde_json::Value;
 
 pub use self::cleanup::is_lock_keeper;
 pub use self::protocol::{Grouping, Report};
-use self::protocol::{GuardMessage, StartCommand};
+use self::protocol::{GuardMessage, GuardRequest};
 use super::channel::Disconnected;
 use super::helper::Helper;
 use super::nesting;
 use crate::sys::orphans::Marker;
 use crate::sys::spawn::{Inheritance, Program};
-use crate::sys::{Pid, Tick, descriptor};
+use crate::sys::{Pid, Signal, Tick, descriptor};
 
 /// How long tasklock waits for the guard to clean up before it exits itself.
 const TIME_TO_TAKE_OVER: Duration = Duration::from_secs(2);
@@ -69,7 +69,7 @@ pub enum StartError {
 /// tasklock's handle to the guard process. Dropping the handle kills the guard.
 #[derive(Debug)]
 pub struct Guard {
-    helper: Helper<StartCommand, GuardMessage>,
+    helper: Helper<GuardRequest, GuardMessage>,
     is_connected: bool,
 }
 
@@ -117,7 +117,7 @@ impl Guard {
             return Err(StartError::Died);
         }
 
-        let request = (inheritance.clone(), slot.cloned());
+        let request = GuardRequest::StartCommand(inheritance.clone(), slot.cloned());
         let sent = self
             .helper
             .channel()
@@ -139,6 +139,12 @@ impl Guard {
             }
             Ok(Some(_)) | Err(Disconnected) => Err(StartError::Died),
         }
+    }
+
+    /// Tells the guard to send `signal` to a program such as sudo(8).
+    pub fn signal_relay(&self, signal: Signal, relay: Pid) -> Result<(), Disconnected> {
+        let request = GuardRequest::SignalRelay(signal, relay);
+        self.helper.channel().send(&request)
     }
 
     /// Returns the oldest unread report from the guard, if there is one.

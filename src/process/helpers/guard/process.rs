@@ -8,10 +8,11 @@ use std::os::unix::process::ExitStatusExt;
 use serde_json::Value;
 
 use super::cleanup::kill_all_descendants;
-use super::protocol::{Grouping, GuardMessage, Report, StartCommand};
-use crate::process::helpers::channel::Channel;
+use super::protocol::{Grouping, GuardMessage, GuardRequest, Report};
+use crate::process::helpers::channel::{Channel, Disconnected};
 use crate::process::helpers::helper::Helper;
 use crate::process::helpers::nesting;
+use crate::process::kill::RelaySignals;
 use crate::process::table::managers;
 use crate::sys::orphans::{Marker, OrphanTracker};
 use crate::sys::spawn::{self, ProcessGroup, Program, Purpose};
@@ -20,7 +21,7 @@ use crate::sys::{
     Delivery, Pid, Sender, Signal, SignalInbox, Tick, descriptor, fork, process_control,
 };
 
-type ToTasklock = Channel<GuardMessage, StartCommand>;
+type ToTasklock = Channel<GuardMessage, GuardRequest>;
 
 /// The guard's entry point. In a normal run it never returns, because tasklock kills the guard.
 pub(super) fn main(
@@ -36,7 +37,8 @@ pub(super) fn main(
     let signals = SignalInbox::open_after_fork();
 
     // If tasklock dies while it is still waiting for the lock, there is nothing to clean up.
-    let Ok(((mut inheritance, slot), fds)) = channel.receive_with_fds() else {
+    let Ok((GuardRequest::StartCommand(mut inheritance, slot), fds)) = channel.receive_with_fds()
+    else {
         return;
     };
     inheritance.set_fds(fds);
@@ -73,13 +75,14 @@ pub(super) fn main(
     let _ = channel.send(&GuardMessage::Started(Ok(command)));
 
     let mut orphans = OrphanTracker::new(command, marker.clone());
+    let mut relay_signals = RelaySignals::default();
     let watcher = Watcher {
         channel: &channel,
         tasklock,
         command,
     };
     if watcher
-        .watch_until_tasklock_dies(&mut signals, &mut orphans)
+        .watch_until_tasklock_dies(&mut signals, &mut orphans, &mut relay_signals)
         .is_err()
     {
         // We can't do our work. Our exit tells tasklock to kill the job.
@@ -99,7 +102,7 @@ pub(super) fn main(
         .chain(marker.fd())
         .collect();
     let _ = descriptor::discard_all_except(&kept);
-    kill_all_descendants(command, &mut orphans);
+    kill_all_descendants(command, &mut orphans, relay_signals);
 
     // An flock(2) lock belongs to the open file description, which we shared with tasklock and the
     // job. They are gone now, so closing our descriptor releases the lock.
@@ -153,14 +156,21 @@ impl Watcher<'_> {
         &self,
         signals: &mut SignalInbox,
         orphans: &mut OrphanTracker,
+        relay_signals: &mut RelaySignals,
     ) -> io::Result<()> {
         loop {
             let timeout = orphans.next_update().map(|time| time.since(Tick::now()));
 
-            // tasklock sends nothing after its one request, so the channel only becomes readable at
-            // EOF, when tasklock is gone.
             if signals.wait(&[self.channel.as_fd()], timeout)?.is_some() {
-                return Ok(());
+                match self.channel.receive() {
+                    Ok(GuardRequest::SignalRelay(signal, relay)) => {
+                        relay_signals.send(signal, relay)
+                    }
+                    Ok(GuardRequest::StartCommand(..)) => {
+                        return Err(io::ErrorKind::InvalidData.into());
+                    }
+                    Err(Disconnected) => return Ok(()),
+                }
             }
 
             while let Some(delivery) = signals.take() {

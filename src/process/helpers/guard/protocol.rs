@@ -17,13 +17,17 @@ pub enum Grouping {
     Shared,
 }
 
-/// The only request that tasklock sends to the guard: what the command inherits, and the slot to
-/// free if tasklock is killed.
-pub(super) type StartCommand = (Inheritance, Option<Value>);
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum GuardRequest {
+    /// Always the first request: what the command inherits, and the slot to free if tasklock is killed.
+    StartCommand(Inheritance, Option<Value>),
+    /// Send this signal to a program such as sudo(8). There is no reply.
+    SignalRelay(Signal, Pid),
+}
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(super) enum GuardMessage {
-    /// The reply to [`StartCommand`], which is always the first message. The error is an errno.
+    /// The reply to [`GuardRequest::StartCommand`], which is always the first message. The error is an errno.
     Started(Result<Pid, i32>),
     Report(Report),
 }

@@ -10,13 +10,14 @@ use crate::sys::{Pid, Signal, SignalSet};
 ///
 /// - `&`: a script started the process with `&`, so it ignores SIGINT and SIGQUIT.
 /// - `!`: the process ignores SIGTERM and SIGHUP.
+/// - `#`: the process belongs to another user, so we may not signal it.
 /// - `%`: the process has its own process group.
 /// - `@`: the process has its own process group and its own session.
 /// - `<p`, `>p`, `^p`: the process's stdin, stdout or stderr, respectively, is the pipe `p`.
 ///
 /// In the last column, `celery(worker)` means that `worker` is signalled too if `celery` dies.
 #[rustfmt::skip]
-const JOBS: [(&str, &str, Signal, &str); 30] = [
+const JOBS: [(&str, &str, Signal, &str); 36] = [
     ("a program", "sleep", Signal::TERM, "sleep"),
     ("one with workers", "celery .worker ..helper", Signal::TERM, "celery(worker helper)"),
     ("one that ignores the signal", "watch! .work", Signal::HUP, "watch work"),
@@ -37,6 +38,12 @@ const JOBS: [(&str, &str, Signal, &str); 30] = [
     ("setsid --wait work", "sh .setsid ..work@", Signal::TERM, "sh setsid(work)"),
     ("setsid work &", "sh .work@& .sleep", Signal::TERM, "sh sleep"),
     ("sudo, with a terminal of its own", "sh .sudo ..sudo@ ...work%", Signal::TERM, "sh work"),
+    ("a user's sudo", "sudo .sh# ..work#", Signal::TERM, "sudo(sh work)"),
+    ("a user's sudo, SIGINT", "sudo .work#", Signal::INT, "sudo(work)"),
+    ("a user's sudo with use_pty", "sh .sudo ..sudo@ ...work%#", Signal::TERM, "sh sudo(sudo work)"),
+    ("timeout 9 sudo work", "timeout% .sudo ..work#", Signal::TERM, "sudo(work)"),
+    ("a user's su", "su .work@#", Signal::TERM, "su(work)"),
+    ("a user's doas", "doas .work#", Signal::TERM, "doas(work)"),
     ("su -c 'work; true'", "su .bash@ ..work", Signal::TERM, "bash work"),
     ("pg_dump | psql", "sh .pg_dump>p .psql<p", Signal::TERM, "sh psql pg_dump"),
     ("deploy 2>&1 | tee log", "sh .deploy>p^p .tee<p", Signal::TERM, "sh deploy"),
@@ -93,6 +100,8 @@ fn process(pid: Pid, notation: &str, parent: Option<&Process>) -> Process {
         session: Some(pid),
         state: State::Running,
         program: program.to_owned(),
+        script: None,
+        may_be_signalled: !marks.contains('#'),
         ignored_signals,
         stdin: pipe('<'),
         stdout: pipe('>'),

@@ -13,7 +13,7 @@ const SESSION: i32 = 2;
 const MAIN: i32 = 10;
 
 /// The programs that the simulation uses. Of these, only `tee` is known to do nothing but log.
-const PROGRAMS: [&str; 6] = ["sh", "bash", "work", "deploy", "timeout", "tee"];
+const PROGRAMS: [&str; 7] = ["make", "sh", "bash", "work", "deploy", "timeout", "tee"];
 
 /// How a new process differs from its parent.
 #[derive(Clone, Debug)]
@@ -146,6 +146,8 @@ impl World {
             session: Some(pid(SESSION)),
             state: State::Running,
             program: spawn.program.to_owned(),
+            script: None,
+            may_be_signalled: true,
             ignored_signals: SignalSet::from_iter(spawn.ignored),
             stdin,
             stdout,

@@ -1,6 +1,6 @@
 //! Calls that only macOS has.
 
-use std::ffi::{c_char, c_int};
+use std::ffi::{CStr, c_char, c_int};
 use std::ptr;
 
 use nix::libc;
@@ -19,6 +19,7 @@ const KINFO_PROC_SIZE: usize = 648;
 const START_TIME_OFFSET: usize = 0;
 const STAT_OFFSET: usize = 36;
 const SIGIGNORE_OFFSET: usize = 232;
+const COMM_OFFSET: usize = 243;
 const PPID_OFFSET: usize = 560;
 const PIPE_FDINFO_SIZE: usize = 184;
 const PIPE_HANDLE_OFFSET: usize = 160;
@@ -58,6 +59,13 @@ pub fn status(pid: Pid) -> Option<Status> {
             _ => State::Running,
         },
     })
+}
+
+/// Returns the kernel's name for any process, including those of other users.
+pub fn name(pid: Pid) -> Option<String> {
+    let words = kinfo_proc(pid)?.map(u32::to_le_bytes);
+    let name = CStr::from_bytes_until_nul(&words.as_flattened()[COMM_OFFSET..]).ok()?;
+    Some(name.to_string_lossy().into_owned())
 }
 
 /// Returns the signals that a process ignores, or an empty set if the process doesn't exist.

@@ -53,6 +53,12 @@ pub fn status(_pid: Pid) -> Option<Status> {
     None
 }
 
+/// Returns the kernel's name for a process.
+pub fn name(pid: Pid) -> Option<String> {
+    let name = fs::read(format!("/proc/{pid}/comm")).ok()?;
+    Some(String::from_utf8_lossy(name.strip_suffix(b"\n")?).into_owned())
+}
+
 /// Returns the signals that a process ignores, or an empty set if we can't see the process.
 pub fn ignored_signals(pid: Pid) -> SignalSet {
     let status = fs::read(format!("/proc/{pid}/status")).unwrap_or_default();

@@ -1,0 +1,134 @@
+//! Kills processes without losing the means to stop those of another user.
+//!
+//! An ordinary user may signal sudo(8) or doas(1), but not the command that they run. Such a *relay*
+//! must never get SIGKILL, because its command would keep running with nothing left to stop it.
+//! Instead, a relay gets a *final signal*, which makes it kill its command two seconds later.
+
+use std::collections::HashSet;
+
+use super::table::scan;
+use crate::sys::process_table::{self, Identity, State};
+use crate::sys::{Pid, SendError, Signal};
+
+/// Returns the signal that makes `program` kill its command, if `program` can be a relay.
+pub fn final_signal(program: &str) -> Option<Signal> {
+    match program {
+        // sudo takes SIGALRM to mean that its `command_timeout` has expired.
+        "sudo" | "sudo-rs" | "sudo.ws" => Some(Signal::ALRM),
+        "doas" => Some(Signal::TERM),
+        _ => None,
+    }
+}
+
+#[derive(Clone, Copy)]
+pub struct Relay {
+    pub pid: Pid,
+    final_signal: Signal,
+}
+
+impl Relay {
+    /// Returns `None` unless `pid` is a sudo or doas whose command we may not signal. With `use_pty`,
+    /// there is a second sudo between the first one and the command.
+    fn at(pid: Pid) -> Option<Relay> {
+        let children = process_table::children(pid);
+        if children.is_empty() {
+            return None;
+        }
+
+        let final_signal = final_signal(&process_table::name(pid)?)?;
+        let needs_relay = |child: Pid| {
+            child.probe() == Err(SendError::NotPermitted) || Relay::at(child).is_some()
+        };
+        children
+            .into_iter()
+            .any(needs_relay)
+            .then_some(Relay { pid, final_signal })
+    }
+}
+
+/// One round of SIGKILL, which spares the relays.
+#[derive(Default)]
+pub struct KillRound {
+    killed: HashSet<Pid>,
+    spared: HashSet<Pid>,
+    outermost_relays: Vec<Relay>,
+}
+
+impl KillRound {
+    /// Kills `pid` unless it is a relay. Call this for a parent before its children.
+    pub fn kill(&mut self, pid: Pid) {
+        if self.killed.contains(&pid) || self.spared.contains(&pid) {
+            return;
+        }
+        let Some(relay) = Relay::at(pid) else {
+            Signal::KILL.send(pid);
+            self.killed.insert(pid);
+            return;
+        };
+
+        self.spared.insert(pid);
+        if !process_table::parent(pid).is_some_and(|parent| self.spared.contains(&parent)) {
+            self.outermost_relays.push(relay);
+        }
+        if process_table::state(pid) == State::Stopped {
+            Signal::CONT.send(pid);
+        }
+    }
+
+    /// Kills `roots` and their descendants.
+    pub fn kill_trees(&mut self, roots: Vec<Pid>) {
+        scan::walk(roots, |pid| self.kill(pid));
+    }
+
+    /// Kills the rest of a process group that the caller has stopped before this round. If a relay
+    /// may be in that group, this resumes the relays instead.
+    pub fn finish_stopped_group(&self, group: Pid) {
+        if self.spared.is_empty() {
+            Signal::KILL.send_to_group(group);
+        }
+        for &pid in &self.spared {
+            Signal::CONT.send(pid);
+        }
+    }
+
+    pub fn killed(&self) -> Vec<Pid> {
+        self.killed.iter().copied().collect()
+    }
+
+    /// The relays that need their final signal. Of a chain of relays, only the outermost does.
+    pub fn relays(&self) -> &[Relay] {
+        &self.outermost_relays
+    }
+}
+
+/// The signals that a job's relays have had. SIGKILL is repeated until the job is gone, but a final
+/// signal must not be, because each repeat delays sudo-rs by another two seconds.
+#[derive(Default)]
+pub struct RelaySignals(Vec<(Signal, Identity)>);
+
+impl RelaySignals {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub fn record(&mut self, signal: Signal, relay: Pid) {
+        self.0.push((signal, Identity::of_visible_or_hidden(relay)));
+    }
+
+    pub fn send(&mut self, signal: Signal, relay: Pid) {
+        self.record(signal, relay);
+        signal.send(relay);
+    }
+
+    /// Returns the final signal for `relay`, unless the relay has had that signal.
+    pub fn due(&self, relay: Relay) -> Option<Signal> {
+        let entry = (relay.final_signal, Identity::of(relay.pid)?);
+        (!self.0.contains(&entry)).then_some(relay.final_signal)
+    }
+
+    pub fn send_if_due(&mut self, relay: Relay) {
+        if let Some(signal) = self.due(relay) {
+            self.send(signal, relay.pid);
+        }
+    }
+}
