@@ -33,6 +33,7 @@ use std::time::Duration;
 
 use super::later_work::LaterWork;
 use super::receivers::{is_known_logger, is_started_with_ampersand, log_readers, receivers};
+use super::task_runners::PendingSteps;
 use crate::model::{Cleanup, Ending, Leftover, MainProcess};
 use crate::process::table::snapshot::{Process, Snapshot};
 use crate::sys::process_table::State;
@@ -99,6 +100,7 @@ pub struct Shutdown {
     log_readers: HashSet<Pid>,
     /// The descendants of the programs that we have just signalled.
     dependents: HashMap<Pid, Watch>,
+    pending_steps: PendingSteps,
     /// When the log readers run out of time, if they are all that is left.
     flush_until: Option<Tick>,
 }
@@ -129,6 +131,7 @@ impl Shutdown {
             signalled: HashSet::new(),
             log_readers: HashSet::new(),
             dependents: HashMap::new(),
+            pending_steps: PendingSteps::default(),
             flush_until: None,
         }
     }
@@ -201,13 +204,21 @@ impl Shutdown {
             Some(Cleanup::LeaveRunning) => !self.log_readers.is_empty(),
             Some(Cleanup::WaitBriefly | Cleanup::Terminate { .. }) => true,
         };
-        has_open_question || !self.requests.is_empty() || !self.dependents.is_empty()
+        has_open_question
+            || !self.requests.is_empty()
+            || !self.dependents.is_empty()
+            || self.pending_steps.next_due().is_some()
     }
 
     /// When to decide again. Also do so whenever the main process or an orphan exits.
     pub fn next_decision(&self, now: Tick) -> Option<Tick> {
         if self.dependents.is_empty() {
-            self.flush_until.or(self.later_work.next_snapshot())
+            let times = [
+                self.flush_until,
+                self.later_work.next_snapshot(),
+                self.pending_steps.next_due(),
+            ];
+            times.into_iter().flatten().min()
         } else {
             Some(now + WATCH_INTERVAL)
         }
@@ -226,6 +237,7 @@ impl Shutdown {
         for (signal, recipients) in mem::take(&mut self.requests) {
             signals.extend(self.pass_on(signal, recipients, processes, now));
         }
+        signals.extend(self.terminate_due_steps(processes, now));
 
         let mut leftover = None;
         if self.ending.is_some() {
@@ -265,6 +277,13 @@ impl Shutdown {
         self.dependents
             .retain(|&pid, watch| now < watch.until && processes.contains(pid));
         signals
+    }
+
+    /// Sends SIGTERM to the steps that keep a script under a task runner from running its trap.
+    fn terminate_due_steps(&mut self, processes: &Snapshot, now: Tick) -> Vec<(Signal, Pid)> {
+        let mut steps = self.pending_steps.take_due(processes, now);
+        steps.retain(|pid| !self.signalled.contains(pid));
+        self.signal_downwards(&steps, Signal::TERM, processes, now)
     }
 
     /// Passes on a termination signal that tasklock has received or has decided to send.
@@ -372,6 +391,11 @@ impl Shutdown {
             // A process that ignores this signal still needs SIGTERM if the job is cancelled.
             if signal == Signal::TERM || !receiver.process.ignores(signal) {
                 self.signalled.insert(pid);
+            }
+
+            if signal == Signal::TERM {
+                self.pending_steps
+                    .note(processes, receiver.process, &self.log_readers, now);
             }
 
             self.dependents.remove(&pid);

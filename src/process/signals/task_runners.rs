@@ -1,0 +1,84 @@
+//! Lets a script under a *task runner*, such as make(1), run its trap.
+//!
+//! A task runner passes SIGTERM only to the script's shell, which postpones its trap until its current
+//! step has exited. So we signal that step, but not at once: if the step died before the shell had its
+//! signal, the script would go on to its next line.
+//!
+//! We know task runners by name, because any other program that survives SIGTERM, such as Celery, may
+//! be letting its script finish on purpose.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use super::receivers::{is_shell, is_spared};
+use crate::process::table::snapshot::{Process, Snapshot};
+use crate::sys::{Pid, Tick};
+
+const TASK_RUNNERS: [&str; 5] = ["gmake", "gnumake", "make", "npm", "uv"];
+
+/// How long a chain of task runners gets to pass SIGTERM on to the shell, even on a busy host.
+const TIME_TO_PASS_ON: Duration = Duration::from_millis(250);
+
+/// The steps that were running when their task runner got SIGTERM.
+#[derive(Debug, Default)]
+pub struct PendingSteps {
+    steps: Vec<Step>,
+    /// The shells whose steps we have noted. Their later children may be the work of a trap.
+    shells: HashSet<Pid>,
+}
+
+#[derive(Debug)]
+struct Step {
+    pid: Pid,
+    shell: Pid,
+    due_at: Tick,
+}
+
+impl PendingSteps {
+    /// If `receiver`, which is about to get SIGTERM, is a task runner, notes the steps of its scripts.
+    pub fn note(
+        &mut self,
+        tree: &Snapshot,
+        receiver: &Process,
+        log_readers: &HashSet<Pid>,
+        now: Tick,
+    ) {
+        if !TASK_RUNNERS.contains(&receiver.program.as_str()) {
+            return;
+        }
+
+        for child in tree.children(receiver.pid) {
+            if !is_shell(child) {
+                self.note(tree, child, log_readers, now);
+            } else if self.shells.insert(child.pid) {
+                let steps = tree
+                    .children(child.pid)
+                    .filter(|step| !is_spared(tree, step, child, log_readers));
+                self.steps.extend(steps.map(|step| Step {
+                    pid: step.pid,
+                    shell: child.pid,
+                    due_at: now + TIME_TO_PASS_ON,
+                }));
+            }
+        }
+    }
+
+    pub fn next_due(&self) -> Option<Tick> {
+        self.steps.iter().map(|step| step.due_at).min()
+    }
+
+    /// Removes the steps whose time has come, and returns those that their shell is still waiting for.
+    /// If the shell has died, its step is an orphan like any other.
+    pub fn take_due(&mut self, tree: &Snapshot, now: Tick) -> Vec<Pid> {
+        let due = Vec::from_iter(self.steps.extract_if(.., |step| now >= step.due_at));
+
+        let is_awaited = |step: &Step| {
+            tree.get(step.pid)
+                .is_some_and(|process| process.parent == Some(step.shell))
+        };
+        due.into_iter()
+            .filter(is_awaited)
+            .map(|step| step.pid)
+            .collect()
+    }
+}
