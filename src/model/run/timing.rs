@@ -44,12 +44,13 @@ pub struct Timing {
     show_duration(self.ttl),
     show_duration(self.kill_after),
     show_duration(self.store_timeout),
-    self.smallest_ttl().as_secs()
+    self.smallest_ttl.as_secs()
 )]
 pub struct TtlTooShort {
     ttl: Duration,
     kill_after: Duration,
     store_timeout: Duration,
+    smallest_ttl: Duration,
 }
 
 impl Timing {
@@ -59,32 +60,41 @@ impl Timing {
         kill_after: Option<Duration>,
         store_timeout: Option<Duration>,
     ) -> Result<Timing, TtlTooShort> {
+        let timing = Timing::with_defaults(ttl, kill_after, store_timeout);
+        if timing.fits_into(ttl) {
+            return Ok(timing);
+        }
+
+        Err(TtlTooShort {
+            ttl,
+            kill_after: timing.kill_after,
+            store_timeout: timing.store_timeout,
+            smallest_ttl: smallest_ttl(kill_after, store_timeout),
+        })
+    }
+
+    fn with_defaults(
+        ttl: Duration,
+        kill_after: Option<Duration>,
+        store_timeout: Option<Duration>,
+    ) -> Timing {
         let kill_after = kill_after.unwrap_or(DEFAULT_KILL_AFTER.min(ttl / 5));
 
-        // Two thirds of the ttl must be enough for two refreshes to time out and for the command to
-        // be stopped. That way, two refreshes can fail before we have to stop the command.
-        let budget = ttl / 3 * 2;
-        let time_to_stop = time_to_stop(ttl, kill_after);
-
         // By default, split the rest of the budget between the two refreshes, to give a slow server
-        // as much time as possible. Don't go below ttl / 12, though. If that much doesn't fit, the
-        // check below reports an error.
-        let time_per_refresh = budget.saturating_sub(time_to_stop) / 2;
+        // as much time as possible. Don't go below ttl / 12, though, even if that much doesn't fit.
+        let time_per_refresh = budget(ttl).saturating_sub(time_to_stop(ttl, kill_after)) / 2;
         let default_timeout = time_per_refresh.max(ttl / 12).min(DEFAULT_STORE_TIMEOUT);
-        let store_timeout = store_timeout.unwrap_or(default_timeout);
 
-        if time_to_stop.saturating_add(store_timeout.saturating_mul(2)) > budget {
-            return Err(TtlTooShort {
-                ttl,
-                kill_after,
-                store_timeout,
-            });
-        }
-        Ok(Timing {
+        Timing {
             expiry: Expiry::After(ttl),
             kill_after,
-            store_timeout,
-        })
+            store_timeout: store_timeout.unwrap_or(default_timeout),
+        }
+    }
+
+    fn fits_into(&self, ttl: Duration) -> bool {
+        let two_refreshes = self.store_timeout.saturating_mul(2);
+        time_to_stop(ttl, self.kill_after).saturating_add(two_refreshes) <= budget(ttl)
     }
 
     /// The timing of a lock file. Any durations will do, because the lock doesn't expire.
@@ -112,16 +122,30 @@ impl Timing {
     }
 }
 
-impl TtlTooShort {
-    /// A ttl in whole seconds that is long enough for this kill-after and store-timeout. It assumes
-    /// the largest kill margin, so a slightly shorter ttl may work too.
-    fn smallest_ttl(&self) -> Duration {
-        // Solve `ttl * 2/3 >= kill_after + 2 * store_timeout + kill_margin + clock_drift` for the
-        // ttl. The margin is at most 1 s, and the drift is 150 ms plus 2% of the ttl.
-        let fixed = self.kill_after.as_secs_f64() + 2.0 * self.store_timeout.as_secs_f64() + 1.15;
-        let seconds = fixed / (2.0 / 3.0 - 0.02);
-        Duration::from_secs(seconds.ceil() as u64)
+/// The part of the ttl that must be enough for two refreshes to time out and for the command to be
+/// stopped. That way, two refreshes can fail before we have to stop the command.
+fn budget(ttl: Duration) -> Duration {
+    ttl / 3 * 2
+}
+
+/// The shortest ttl, in whole seconds, that [`Timing::for_lease`] accepts with these settings.
+///
+/// The defaults grow with the ttl, so each candidate needs its own timing. They grow more slowly than
+/// the budget, so every longer ttl fits too, which allows a binary search.
+fn smallest_ttl(kill_after: Option<Duration>, store_timeout: Option<Duration>) -> Duration {
+    let mut too_short = 0;
+    let mut long_enough = u64::MAX;
+
+    while long_enough - too_short > 1 {
+        let seconds = u64::midpoint(too_short, long_enough);
+        let ttl = Duration::from_secs(seconds);
+        if Timing::with_defaults(ttl, kill_after, store_timeout).fits_into(ttl) {
+            long_enough = seconds;
+        } else {
+            too_short = seconds;
+        }
     }
+    Duration::from_secs(long_enough)
 }
 
 /// The interval between successful refreshes of a lease.
@@ -146,6 +170,8 @@ fn time_to_stop(ttl: Duration, kill_after: Duration) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use proptest::{option, prop_oneof, proptest};
+
     use super::*;
     use crate::text::duration::parse_duration;
 
@@ -177,16 +203,31 @@ mod tests {
         assert!(new(60, 27_650).is_ok());
         let error = new(60, 27_651).unwrap_err().to_string();
         assert!(error.ends_with("a ttl of at least 61s"));
+    }
 
-        for (ttl, kill_after) in [(60, 30_000), (1, 5000), (10, 3_600_000)] {
-            let error = new(ttl, kill_after).unwrap_err().to_string();
-            let smallest = parse_duration(error.rsplit(' ').next().unwrap()).unwrap();
-            let kill_after = Some(Duration::from_millis(kill_after));
-            let store_timeout = Some(Duration::from_secs(ttl) / 12);
-            assert!(
-                Timing::for_lease(smallest, kill_after, store_timeout).is_ok(),
-                "{error}"
-            );
+    proptest! {
+        #[test]
+        fn a_ttl_is_accepted_exactly_if_it_is_at_least_as_long_as_advised(
+            kill_after in option::of(prop_oneof![0..60_000_u64, 0..86_400_000_u64]),
+            store_timeout in option::of(1..30_000_u64),
+            ttl in 1..60_u64,
+            extra in 1..100_u64,
+        ) {
+            let with_ttl = |seconds| {
+                Timing::for_lease(
+                    Duration::from_secs(seconds),
+                    kill_after.map(Duration::from_millis),
+                    store_timeout.map(Duration::from_millis),
+                )
+            };
+
+            if let Err(error) = with_ttl(ttl) {
+                let error = error.to_string();
+                let advised = parse_duration(error.rsplit(' ').next().unwrap()).unwrap().as_secs();
+                assert!(with_ttl(advised).is_ok(), "{error}");
+                assert!(with_ttl(advised + extra).is_ok(), "{error}");
+                assert!(with_ttl(advised - 1).is_err(), "{error}");
+            }
         }
     }
 }
