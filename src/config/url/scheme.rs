@@ -7,19 +7,50 @@ use crate::text::pasted::{self, NoValue};
 /// an application's environment file.
 pub fn extract_url(text: &str) -> Result<&str, InvalidSetting> {
     let trimmed = pasted::trim(text);
-    match pasted::find_value(text, has_form_of_store_url) {
+    match find_assigned_url(text) {
         Ok(url) => Ok(url),
         Err(NoValue::Ambiguous) => Err(UrlError::DifferentUrls.into()),
         Err(NoValue::Wrapped) => Err(UrlError::LineBreak.into()),
         Err(NoValue::Missing) if trimmed.contains('\n') => Err(UrlError::NoUrl.into()),
         // A single line is meant to be the URL, so let the parser say what is wrong with it.
-        Err(NoValue::Missing) => Ok(pasted::find_value(text, is_store_url).unwrap_or(trimmed)),
+        Err(NoValue::Missing) => {
+            Ok(pasted::find_value(text, |_, value| is_store_url(value)).unwrap_or(trimmed))
+        }
     }
 }
 
 /// Like [`extract_url`], but returns the whole text instead of an error.
 pub fn find_url(text: &str) -> &str {
     extract_url(text).unwrap_or_else(|_| pasted::trim(text))
+}
+
+/// Finds the only store URL in `text`. Other programs use `unix:` and `local:` too, as in
+/// `DOCKER_HOST=unix:///run/docker.sock`, so among several URLs, those count only under a fitting name.
+fn find_assigned_url(text: &str) -> Result<&str, NoValue> {
+    let found = pasted::find_value(text, |_, value| has_form_of_store_url(value));
+    if found != Err(NoValue::Ambiguous) {
+        return found;
+    }
+
+    let is_likely = |name: &str, value: &str| {
+        let (scheme, _) = split_scheme(value);
+        has_form_of_store_url(value) && (scheme.starts_with("redis") || suggests_store(name))
+    };
+    match pasted::find_value(text, is_likely) {
+        Err(NoValue::Missing) => Err(NoValue::Ambiguous),
+        likely => likely,
+    }
+}
+
+/// Whether a value with this `name` may be meant as the store, as is a value without a name.
+fn suggests_store(name: &str) -> bool {
+    const PROGRAMS: [&str; 3] = ["redis", "valkey", "tasklock"];
+    const PURPOSES: [&str; 6] = ["lock", "locks", "store", "cache", "broker", "queue"];
+
+    let name = name.to_ascii_lowercase();
+    matches!(name.as_str(), "" | "url")
+        || PROGRAMS.iter().any(|program| name.contains(program))
+        || name.split(['_', '-']).any(|word| PURPOSES.contains(&word))
 }
 
 /// Unlike [`is_store_url`], this rules out an image such as `redis:7-alpine`, and an address such as

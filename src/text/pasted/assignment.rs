@@ -14,7 +14,9 @@ pub enum NoValue {
 
 /// Finds the value that satisfies `is_wanted` in text such as
 /// `export TASKLOCK_URL="redis://host" # production`. The value may appear more than once.
-pub fn find_value(text: &str, is_wanted: impl Fn(&str) -> bool) -> Result<&str, NoValue> {
+///
+/// `is_wanted` gets the name and the value of each line. The name is empty if the line has none.
+pub fn find_value(text: &str, is_wanted: impl Fn(&str, &str) -> bool) -> Result<&str, NoValue> {
     let lines: Vec<&str> = text
         .lines()
         .map(trim)
@@ -23,8 +25,8 @@ pub fn find_value(text: &str, is_wanted: impl Fn(&str) -> bool) -> Result<&str, 
 
     let mut wanted = lines
         .iter()
-        .map(|line| value_of(line))
-        .filter(|value| is_wanted(value));
+        .filter(|line| is_wanted(split_assignment(line).0, value_of(line)))
+        .map(|line| value_of(line));
     let value = wanted.next().ok_or(NoValue::Missing)?;
     if wanted.any(|other| other != value) {
         return Err(NoValue::Ambiguous);
@@ -48,10 +50,7 @@ fn has_content(line: &str) -> bool {
 /// Extracts the value from a line such as `export NAME="value" # comment`. Everything but the value
 /// is optional.
 fn value_of(line: &str) -> &str {
-    let line = line.strip_prefix("export ").unwrap_or(line);
-    let value = strip_name(line, "=")
-        .or_else(|| strip_name(line, ": "))
-        .unwrap_or(line);
+    let (_name, value) = split_assignment(line);
 
     if let Some((quoted, _rest)) = split_quoted(value) {
         return quoted;
@@ -62,12 +61,20 @@ fn value_of(line: &str) -> &str {
     uncommented.trim()
 }
 
-/// If `line` has the form `NAME<separator>VALUE`, returns the trimmed value.
-fn strip_name<'a>(line: &'a str, separator: &str) -> Option<&'a str> {
+/// Splits `line` into a name, which may be empty, and the rest.
+fn split_assignment(line: &str) -> (&str, &str) {
+    let line = line.strip_prefix("export ").unwrap_or(line);
+    split_name(line, "=")
+        .or_else(|| split_name(line, ": "))
+        .unwrap_or(("", line))
+}
+
+/// If `line` has the form `NAME<separator>VALUE`, returns the trimmed name and value.
+fn split_name<'a>(line: &'a str, separator: &str) -> Option<(&'a str, &'a str)> {
     let (name, value) = line.split_once(separator)?;
     let is_name = name
         .trim()
         .chars()
         .all(|c| c.is_ascii_alphanumeric() || c == '_' || c == '-');
-    is_name.then_some(value.trim())
+    is_name.then_some((name.trim(), value.trim()))
 }

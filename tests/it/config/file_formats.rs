@@ -69,7 +69,7 @@ const URL_FILES: &[(&str, Expected)] = &[
         Err("they differ"),
     ),
     ("A=redis:/:hunter2@a\nB=redis://b\n", Err("they differ")),
-    ("A=local:\nB=redis://:hunter2@h\n", Err("they differ")),
+    ("LOCKS=local:\nB=redis://:hunter2@h\n", Err("they differ")),
     (
         "A=redis://h\nB=redis://h\n/5\n",
         Err("contains a line break"),
@@ -419,4 +419,42 @@ fn a_fifo_with_a_late_writer_is_read() {
         tasklock list --url-file fifo";
 
     host.shell(script).run().expect_code(0).expect_silent();
+}
+
+/// `config` only shows the store, and doesn't connect to it.
+#[test]
+fn among_several_urls_a_socket_or_a_directory_needs_a_name_that_suggests_a_store() {
+    let directory = Scratch::new();
+
+    for (text, expected) in [
+        (
+            "DOCKER_HOST=unix:///d\nANY=redis://127.0.0.1:1",
+            Some("redis://127.0.0.1:1"),
+        ),
+        (
+            "export REDIS_URL=unix:///r\nDOCKER_HOST=unix:///d",
+            Some("unix:///r"),
+        ),
+        (
+            "BLOCK_BACKUP=local:/b\nLOCK_URL=unix:///r",
+            Some("unix:///r"),
+        ),
+        ("ANY=unix:///r\nPORT=80", Some("unix:///r")),
+        ("ANY=unix:///r\nDOCKER_HOST=unix:///d", None),
+        ("TASKLOCK_URL=local:\nANY=redis://127.0.0.1:1", None),
+        ("CACHE_URL=unix:///r\nANY=redis://127.0.0.1:1", None),
+        ("unix:///r\nANY=redis://127.0.0.1:1", None),
+    ] {
+        let file = write_private(&directory.file(".env"), text);
+
+        let config = Cmd::tasklock()
+            .args(["config", "--url-file"])
+            .arg(file)
+            .run();
+
+        match expected {
+            Some(store) => config.expect_code(0).expect_in_stdout(store),
+            None => config.expect_error(78, "they differ"),
+        };
+    }
 }
