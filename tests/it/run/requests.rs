@@ -183,3 +183,18 @@ fn renewals_reuse_the_first_connection() {
         proxy.connections() == 1
     });
 }
+
+#[test]
+fn a_database_that_upstash_refuses_is_no_outage() {
+    let host = Host::new(Redis);
+    let proxy = Proxy::start(host.redis().address());
+    proxy.answer(
+        "SELECT",
+        "-ERR Only 0th database is supported! Selected DB: 5",
+    );
+    let url = format!("redis://{}/5", proxy.address());
+
+    let run = host.tasklock("--name job --on-unavailable run").url(&url);
+
+    expect_not_run(run, 78, "Only 0th database");
+}

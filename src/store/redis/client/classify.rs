@@ -42,7 +42,11 @@ const REJECTIONS: &[(Rejection, &[&str])] = &[
     ),
     (Rejection::Replica, &["READONLY"]),
     (Rejection::WrongType, &["WRONGTYPE"]),
-    (Rejection::NoSuchDatabase, &["DB index", "out of range"]),
+    // The last phrase is Upstash's.
+    (
+        Rejection::NoSuchDatabase,
+        &["DB index", "out of range", "Only 0th database"],
+    ),
     (Rejection::UnknownScript, &["NOSCRIPT"]),
     (Rejection::ScriptFailed, &[" user_script:"]),
     (Rejection::HashSlotMoving, &["TRYAGAIN"]),
