@@ -2,6 +2,8 @@
 # The options are read from --help. The wrapped command is completed as if tasklock weren't there,
 # but only after its first letter or "--" has been typed, because a list of every program would
 # bury the subcommands.
+#
+# This file has to work in macOS's bash 3.2, which has neither mapfile nor compopt.
 # shellcheck shell=bash
 
 _tasklock()
@@ -42,13 +44,19 @@ _tasklock()
     done
     [[ $cur != = ]] || cur=''
 
+    # Unlike later versions, bash 3.2 doesn't split the word at "=".
+    if ((i == COMP_CWORD)) && [[ ! $option && $cur =~ ^--[a-z-]+= ]]; then
+        option=${cur%%=*} cur=${cur#*=}
+        line=$(grep -E -e "^ +(-., )?${option}[ ,.]" <<<"$help")
+    fi
+
     if [[ $place == subcommand && ! $option && $cur != -* ]]; then
         option=operand
         line=$(grep -E '^  [[<]' <<<"$help")
     fi
     if [[ $option ]]; then
         case $line in
-            *'<FILE>'*) compopt -o filenames; _tasklock_offer -f ;;
+            *'<FILE>'*) _tasklock_has_compopt && compopt -o filenames && _tasklock_offer -f ;;
             *'<NAME>'* | *'[NAME]'* | *'[PATTERN]'*) _tasklock_locks ;;
             *'[possible values: '*)
                 line=${line##*'[possible values: '}
@@ -67,9 +75,23 @@ _tasklock()
         _comp_command_offset "$i"
     elif declare -F _command_offset >/dev/null; then
         _command_offset "$i"
-    else
+    elif _tasklock_has_compopt; then
         compopt -o default # file names
     fi
+}
+
+_tasklock_has_compopt()
+{
+    type compopt &>/dev/null
+}
+
+# Adds each line of $1 to the candidates, exactly as it is.
+_tasklock_add_lines()
+{
+    local candidate
+    while IFS= read -r candidate; do
+        COMPREPLY+=("$candidate")
+    done <<<"$1"
 }
 
 # Offers the candidates that start with $cur. Pass -f for files, or -W and a list of words.
@@ -78,7 +100,7 @@ _tasklock_offer()
 {
     local words
     # Process substitution would be simpler, but it needs /proc.
-    words=$(compgen "$@" -- "$cur") && mapfile -t -O "${#COMPREPLY[@]}" COMPREPLY <<<"$words"
+    words=$(compgen "$@" -- "$cur") && _tasklock_add_lines "$words"
 }
 
 # Condenses --help to one line per subcommand, operand and option: its name, its summary and its
@@ -126,7 +148,7 @@ _tasklock_locks()
         \") quoting='s/["$`\\]/\\&/g; s/!/"\\!"/g; s/.*/"&"/' ;;
         *) quoting='s/[][ !"#$&'\''()*;<>?\\^`{|}~]/\\&/g' ;;
     esac
-    mapfile -t COMPREPLY <<<"$(printf '%s\n' "${endings[@]}" | LC_ALL=C sed "$quoting")"
+    _tasklock_add_lines "$(printf '%s\n' "${endings[@]}" | LC_ALL=C sed "$quoting")"
 }
 
 # Reads the word in front of the cursor without evaluating it, and sets these variables of the caller:
@@ -169,4 +191,9 @@ _tasklock_read_word()
     [[ ! $has_expansion ]]
 }
 
-complete -F _tasklock tasklock
+if _tasklock_has_compopt; then
+    complete -F _tasklock tasklock
+else
+    # Let readline complete and quote a file name whenever there is no other candidate.
+    complete -o default -F _tasklock tasklock
+fi

@@ -68,13 +68,21 @@ impl Prompt {
     }
 }
 
-#[test]
-fn pressing_tab_in_bash_runs_no_name_and_hides_none() {
+#[rstest]
+#[case::current("")]
+#[case::with_the_builtins_of_version_3("enable -n mapfile readarray compopt; . ./completion")]
+fn pressing_tab_in_bash_runs_no_name_and_hides_none(#[case] setup: &str) {
     let mut prompt = Prompt::new("bash");
+    prompt.terminal.type_line(setup);
+    prompt.host.work.write("file;>marker", "");
     prompt.set_locks(&["a;>marker", "deploy-$(>marker)", "o'brien", "poll"]);
 
     prompt.expect_args("tasklock status po\t", "[status][poll]");
     prompt.expect_args("tasklock status a\t", "[status][a;>marker]");
+    prompt.expect_args("tasklock hist\t", "[history]");
+    prompt.expect_args("tasklock --config fil\t", "[--config][file;>marker]");
+    prompt.expect_args("tasklock -- cat fil\t", "[--][cat][file;>marker]");
+    assert!(!prompt.terminal.screen().contains("not found"));
 }
 
 #[rstest]
@@ -158,4 +166,16 @@ fn bash_completes_a_name_after_a_wrapper() {
             "[stop][db:a';>marker]",
         );
     }
+}
+
+#[test]
+fn bash_completes_a_value_that_version_3_leaves_attached_to_its_option() {
+    let host = Host::new(LockFiles);
+    let script = r#"eval "$(tasklock completions bash)"
+        COMP_LINE='tasklock --on-lost=c' COMP_WORDS=(tasklock --on-lost=c) COMP_CWORD=1
+        _tasklock; echo "${COMPREPLY[@]}""#;
+
+    let completed = host.command("bash").args(["-c", script]).run();
+
+    completed.expect_exact_stdout("continue\n");
 }
