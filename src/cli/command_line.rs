@@ -161,17 +161,18 @@ impl CommandLine {
     }
 
     /// The value of the first `--name`, even if a mistake before it makes it look like a part of the command.
-    pub fn probable_lock_name(&self) -> Option<&str> {
+    /// The name is empty if the option has no value, as in `--name $UNSET`.
+    pub fn probable_lock_name(&self) -> Option<String> {
         let before_command = self.args.iter().take_while(|arg| *arg != "--");
-        let mut from_option = before_command.skip_while(|arg| !usage::is_option(arg, "--name"));
+        let mut from_option = before_command
+            .skip_while(|arg| !usage::is_option(arg, "--name"))
+            .map(|arg| arg.to_string_lossy());
 
-        match from_option.next()?.to_str()?.split_once('=') {
-            Some((_, name)) => Some(name),
-            None => from_option
-                .next()?
-                .to_str()
-                .filter(|name| !name.starts_with('-')),
+        if let Some((_, name)) = from_option.next()?.split_once('=') {
+            return Some(name.to_owned());
         }
+        let name = from_option.next().filter(|name| !name.starts_with('-'));
+        Some(name.unwrap_or_default().into_owned())
     }
 
     /// What a report or a hook may show of the lock `name` if the run can't start. The mistake may be a

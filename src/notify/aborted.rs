@@ -13,7 +13,7 @@ use crate::model::{Failure, HookEvent};
 use crate::output::json::Report;
 use crate::text::secrets::redact;
 
-/// Does nothing unless `command_line` is a real run that names a lock, or is `status --alert`.
+/// Does nothing unless `command_line` is a real run with `--name`, or is `status --alert`.
 pub fn after_error(error: &anyhow::Error, command_line: &CommandLine, layers: &Layers) {
     let code = Code::of(error);
     let is_seen = code == Code::Usage && is_at_terminal();
@@ -30,8 +30,9 @@ pub fn after_error(error: &anyhow::Error, command_line: &CommandLine, layers: &L
         _ => Failure::config(format!("{cause:#}")),
     };
 
+    let probable_name = command_line.probable_lock_name();
     let (lock, notification) = if command_line.syntax().is_run() {
-        let Some(lock) = layers.lock_name().or(command_line.probable_lock_name()) else {
+        let Some(lock) = layers.lock_name().or(probable_name.as_deref()) else {
             return;
         };
         let name = command_line.public_name(lock);

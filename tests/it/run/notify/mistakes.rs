@@ -272,3 +272,21 @@ fn a_mistake_is_held_back_for_the_whole_interval(
 
     assert_eq!(sent_at, expected);
 }
+
+#[rstest]
+#[case::before_an_option("--name $UNSET --min-hold 4m -- true", "")]
+#[case::before_the_command("--name $UNSET -- true", "")]
+#[case::at_the_end("-c true --name $UNSET", "")]
+#[case::latin_1(r"--name $(printf 'caf\351') true", "caf\u{fffd}")]
+#[case::attached_latin_1(r"--name=$(printf 'caf\351') true", "caf\u{fffd}")]
+fn a_missing_or_unreadable_name_is_reported(#[case] args: &str, #[case] name: &str) {
+    let host = Host::new(LockFiles);
+
+    from_cron(&host, "", &format!("tasklock {args}"))
+        .run()
+        .expect_code(64);
+
+    let message = expect_one_notification(&host, "invalid command line");
+    assert_eq!(message["event"], "misconfigured");
+    assert_eq!(message["name"], name);
+}
