@@ -135,7 +135,10 @@ impl Section {
             ..Status::default()
         });
         let seen_at = self.first_seen_at(reported, now);
-        if seen_at.is_some_and(|seen_at| lock.was_requested_since(seen_at)) {
+
+        // A run can't store an invalid schedule, so that job stays unwatched however often it runs.
+        let is_valid = self.declared.schedule.is_ok();
+        if seen_at.is_some_and(|seen_at| lock.was_requested_since(seen_at)) && is_valid {
             return None;
         }
 

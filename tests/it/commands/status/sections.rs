@@ -341,6 +341,7 @@ fn a_pause_postpones_the_alarm_and_forget_restarts_the_clock(
 #[case::no_such_hour("'0 24 * * *'", Redis)]
 #[case::no_such_day("'0 0 30 2 *'", LockFiles)]
 #[case::no_such_zone("'0 2 * * * Europe/Atlantis'", LockFiles)]
+#[case::wrong_type("['1h']", LockFiles)]
 #[case::no_quotes("0 2 * * *", LockFiles)]
 #[case::secret("'redis://:hunter2@h'", LockFiles)]
 fn an_invalid_schedule_fails_the_check_and_is_reported_once(
@@ -369,8 +370,10 @@ fn an_invalid_schedule_fails_the_check_and_is_reported_once(
     );
     run("status --late o*").expect_code(0);
 
-    // A job that runs reports the mistake itself.
+    // The job stays unwatched until a run has stored a schedule.
     run("--name job true").expect_in_stderr("the job still runs");
+    run("status --late --alert").expect_code(1);
+    run("--name job --schedule 1h true").expect_code(0);
     run("status --late --alert").expect_code(0);
 }
 
