@@ -147,6 +147,12 @@ impl Entry {
             Finding::Overdue => format!("{name} is overdue"),
             Finding::Unchecked => format!("{name} could not be checked"),
             Finding::Unreadable => format!("{name} could not be read"),
+            Finding::StoreUnavailable => {
+                "the store is unavailable, so jobs cannot get their locks".to_owned()
+            }
+            Finding::StoreUnusable => {
+                "the store could not be read, so jobs may be unable to run".to_owned()
+            }
             Finding::NothingWatched if check.name.as_str() == "*" => {
                 "no job is being watched yet".to_owned()
             }

@@ -57,6 +57,10 @@ pub enum Finding {
     /// The lock has no schedule that this host can read.
     Unchecked,
     Unreadable,
+    /// The whole store has an outage.
+    StoreUnavailable,
+    /// The whole store has another problem, such as a wrong password.
+    StoreUnusable,
     /// The name is a pattern that matches no job with a schedule.
     NothingWatched,
 }

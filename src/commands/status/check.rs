@@ -81,7 +81,17 @@ pub(super) fn check<'a>(args: &StatusArgs, name: &'a LockName, lookup: &Lookup) 
         ),
         Lookup::Unreadable(error) => {
             let reason = Tokens::probably_in([name.as_str()]).hide(&error.message);
-            Check::new(name, Level::Unknown, Finding::Unreadable, reason)
+
+            // An alert from `--late` about the whole store holds back the jobs' own messages about
+            // that problem, so it has to speak for the jobs.
+            let finding = if !args.late || error.is_about_one_lock {
+                Finding::Unreadable
+            } else if error.is_unavailable() {
+                Finding::StoreUnavailable
+            } else {
+                Finding::StoreUnusable
+            };
+            Check::new(name, Level::Unknown, finding, reason)
         }
     }
 }

@@ -128,6 +128,12 @@ impl OnCall {
         let line = format!("MESSAGE {:?}: {}", message.event, message.text);
         if message.event == HookEvent::Unavailable {
             self.note(EVERYONE, line);
+            if message.name == "*" && !message.text.contains("jobs cannot") {
+                self.fail(
+                    EVERYONE,
+                    "the check doesn't say that the outage affects jobs",
+                );
+            }
             return self.receive_outage(host);
         }
 

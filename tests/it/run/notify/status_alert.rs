@@ -236,3 +236,17 @@ fn a_late_job_is_reported_once_while_redis_refuses_writes() {
         "second"
     );
 }
+
+#[test]
+fn a_late_check_that_cannot_use_the_store_says_that_jobs_are_affected() {
+    let host = Host::new(Redis);
+    let check = with_notify(&host, "status --late --alert");
+
+    let wrong_login = host.url.replace("//", "//nobody:wrong@");
+    check.clone().url(&wrong_login).run().expect_code(77);
+    expect_one_notification(&host, "so jobs may be unable to run (");
+
+    host.redis().kill();
+    check.arg("--store-timeout=0.1").run().expect_code(69);
+    expect_one_notification(&host, "so jobs cannot get their locks (");
+}
