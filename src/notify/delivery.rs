@@ -10,7 +10,7 @@ use tracing::{Level, enabled, error, info};
 
 use super::notification::Notification;
 use super::records::StoredRecords;
-use super::repeats::{Dispatch, Message, Repeats};
+use super::repeats::{Dispatch, Message, Receipt, Repeats};
 use super::webhook::Webhook;
 use super::{marker, nested};
 use crate::config::{Layers, Setting, Settings, secret_variables};
@@ -129,12 +129,14 @@ impl<'a> Recipient<'a> {
     }
 
     /// Posts to the hook if it is a URL, and otherwise runs it as a shell command.
-    fn deliver(&self, notification: &Notification) -> Result<(), HookError> {
+    fn deliver(&self, notification: &Notification) -> Result<Receipt, HookError> {
         let webhook = Webhook::parse(self.hook)
             .map_err(|error| HookError::MalformedUrl(error.to_string()))?;
 
         if let Some(webhook) = webhook {
-            webhook.post(notification, &self.exports)?;
+            webhook
+                .post(notification, &self.exports)
+                .map(Receipt::HttpStatus)
         } else {
             let input = notification
                 .json()
@@ -146,15 +148,19 @@ impl<'a> Recipient<'a> {
                 output: hook_output(),
             };
             command.run()?;
+            Ok(Receipt::CommandSucceeded)
         }
-        Ok(())
     }
 }
 
 /// Logs how a hook has fared, and returns whether the hook knows of the problem.
 pub fn log_result(result: Result<Dispatch, impl Display>) -> bool {
     match &result {
-        Ok(Dispatch::Sent) => info!(
+        Ok(Dispatch::Sent(Receipt::HttpStatus(status))) => info!(
+            event = EventCode::Notified.as_str(),
+            "the --notify hook has replied with HTTP status {status}"
+        ),
+        Ok(Dispatch::Sent(Receipt::CommandSucceeded)) => info!(
             event = EventCode::Notified.as_str(),
             "the --notify hook has succeeded"
         ),
@@ -171,7 +177,7 @@ pub fn log_result(result: Result<Dispatch, impl Display>) -> bool {
             "the --notify hook {error}"
         ),
     }
-    matches!(result, Ok(Dispatch::Sent | Dispatch::HeldBack))
+    matches!(result, Ok(Dispatch::Sent(_) | Dispatch::HeldBack))
 }
 
 /// The changes to make to the hook's environment, in order. A value of `None` unsets a variable.

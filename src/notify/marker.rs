@@ -12,7 +12,7 @@ use jiff::Timestamp;
 
 use super::fingerprint::{Fingerprint, Scope, digest};
 use super::notification::Notification;
-use super::repeats::{Dispatch, Message, Records, Repeats};
+use super::repeats::{Dispatch, Message, Receipt, Records, Repeats};
 use crate::model::limits::KEPT_DAYS;
 use crate::model::{HookEvent, expiry_in_days, random_id};
 use crate::output::json::Report;
@@ -30,7 +30,7 @@ pub(super) fn report_data_loss<E>(
     hook: &OsStr,
     store: &Location,
     records: &mut impl Records,
-    deliver: impl FnOnce(&Notification) -> Result<(), E>,
+    deliver: impl FnOnce(&Notification) -> Result<Receipt, E>,
 ) -> Option<Result<Dispatch, E>> {
     let id_on_host = id_on_host(hook, store);
     let current = renew(records, Scope::Store, ID_IN_STORE, &random_id().ok()?)?;
@@ -45,7 +45,7 @@ pub(super) fn report_data_loss<E>(
     };
     let result = Repeats::new(hook, KEPT_DAYS * DAY, records).send(&loss, deliver);
 
-    if matches!(result, Ok(Dispatch::Sent | Dispatch::HeldBack)) {
+    if matches!(result, Ok(Dispatch::Sent(_) | Dispatch::HeldBack)) {
         records.change(Scope::Host, |reported, now| {
             reported.set_marker(&id_on_host, &current, expiry(Scope::Host, now))
         });

@@ -38,6 +38,6 @@ pub use self::delivery::{Recipient, is_in_hook, log_result, validate};
 pub use self::fingerprint::{Fingerprint, Scope, digest};
 pub use self::notification::Notification;
 pub use self::records::{LONGEST_WAIT, STORE_TIMEOUT_MAX};
-pub use self::repeats::{Dispatch, Message, Records, Repeats};
+pub use self::repeats::{Dispatch, Message, Receipt, Records, Repeats};
 pub use self::webhook::Webhook;
 pub use self::wording::Facts;

@@ -67,11 +67,20 @@ pub trait Records {
 /// What has become of a message whose hook didn't fail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Dispatch {
-    Sent,
+    Sent(Receipt),
     /// The hook has already been told of every problem in the message.
     HeldBack,
     /// Another process is sending the same problem, and we couldn't wait for its result.
     LeftToOtherSender,
+}
+
+/// How a hook has answered a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Receipt {
+    CommandSucceeded,
+    /// A status from 200 to 299. That isn't proof of delivery, because some services, such as Feishu
+    /// and DingTalk, refuse a message with status 200.
+    HttpStatus(u16),
 }
 
 /// Holds back what one hook has already been told.
@@ -103,10 +112,10 @@ impl<'a, R: Records> Repeats<'a, R> {
     pub fn send<E>(
         &mut self,
         message: &impl Message,
-        deliver: impl FnOnce(&Notification) -> Result<(), E>,
+        deliver: impl FnOnce(&Notification) -> Result<Receipt, E>,
     ) -> Result<Dispatch, E> {
         let Some(sender) = random_id().ok().filter(|_| !self.interval.is_zero()) else {
-            return deliver(&message.compose(|_| true)).map(|()| Dispatch::Sent);
+            return deliver(&message.compose(|_| true)).map(Dispatch::Sent);
         };
 
         let fingerprints = message.fingerprints();
@@ -175,7 +184,7 @@ impl<'a, R: Records> Repeats<'a, R> {
         let result = deliver(&notification);
         for (scope, occurrences) in begun {
             self.records.change(scope, |reported, now| match result {
-                Ok(()) => reported.confirm(&occurrences, &sender, now),
+                Ok(_) => reported.confirm(&occurrences, &sender, now),
                 Err(_) => reported.withdraw(&sender),
             });
         }
@@ -185,7 +194,7 @@ impl<'a, R: Records> Repeats<'a, R> {
             self.records
                 .change(Scope::Store, |reported, _| reported.reset(&self.prefix));
         }
-        result.map(|()| Dispatch::Sent)
+        result.map(Dispatch::Sent)
     }
 
     /// Whether the hook was told of `problem` within the `period`, which mustn't exceed the interval.

@@ -59,18 +59,20 @@ pub(super) enum PostError {
     Tls(#[from] TlsSetupError),
 }
 
+/// Returns the HTTP status with which the server has accepted the request.
 pub(super) fn post(
     url: &Uri,
     body: &str,
     environment: &Environment,
     deadline: Tick,
-) -> Result<(), PostError> {
+) -> Result<u16, PostError> {
     let agent = agent(url, environment)?;
     let mut backoff = SHORTEST_PAUSE;
 
     loop {
-        let Err(error) = post_once(&agent, url, body, deadline) else {
-            return Ok(());
+        let error = match post_once(&agent, url, body, deadline) {
+            Ok(status) => return Ok(status),
+            Err(error) => error,
         };
         let time_left = (deadline - LAST_ATTEMPT).since(Tick::now());
         if !error.is_transient() || time_left.is_zero() {
@@ -94,7 +96,7 @@ pub(super) fn post(
     }
 }
 
-fn post_once(agent: &Agent, url: &Uri, body: &str, deadline: Tick) -> Result<(), PostError> {
+fn post_once(agent: &Agent, url: &Uri, body: &str, deadline: Tick) -> Result<u16, PostError> {
     let request = agent.post(url).content_type("application/json");
     let request = request
         .config()
@@ -102,7 +104,7 @@ fn post_once(agent: &Agent, url: &Uri, body: &str, deadline: Tick) -> Result<(),
         .build();
     let response = request.send(body).map_err(PostError::Connection)?;
     if response.status().is_success() {
-        return Ok(());
+        return Ok(response.status().as_u16());
     }
 
     let retry_after = response.headers().get(RETRY_AFTER);

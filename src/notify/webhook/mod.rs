@@ -100,12 +100,12 @@ impl Webhook {
     }
 
     /// Posts `notification`, and waits for the result as for a hook that is a command. `variables` are
-    /// the changes that such a hook's environment would have.
+    /// the changes that such a hook's environment would have. Returns the HTTP status.
     pub(super) fn post(
         &self,
         notification: &Notification,
         variables: &[Variable],
-    ) -> Result<(), HookError> {
+    ) -> Result<u16, HookError> {
         // Google Chat rejects a message with any field that it doesn't know.
         let text = chat::text(notification, Escaping::for_host(self.host()));
         let body = json!({ "text": text }).to_string();

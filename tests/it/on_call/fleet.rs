@@ -12,7 +12,7 @@ use tasklock::model::{
     Claim, Due, HookEvent, Incident, LockName, ReleaseReason, Reported, RunOutcome, Slot,
     StoreError,
 };
-use tasklock::notify::{Fingerprint, Message, Notification, Records, Repeats, Scope};
+use tasklock::notify::{Fingerprint, Message, Notification, Receipt, Records, Repeats, Scope};
 use tasklock::output::json::Report;
 use tasklock::store::Location;
 use tasklock::store::local::state::{Candidate, NextStep, Ruling, State, Vacancy};
@@ -290,7 +290,7 @@ impl Fleet {
                     return Err(());
                 }
                 self.on_call.receive(host, notification);
-                Ok(())
+                Ok(Receipt::CommandSucceeded)
             });
     }
 

@@ -448,3 +448,19 @@ fn doctor_notes_a_url_that_everyone_can_read(#[case] mode: u32, #[case] is_noted
     doctor.expect_code(0).expect_in_stdout("posts to localhost");
     assert_eq!(doctor.stdout.contains("can read the hook's URL"), is_noted);
 }
+
+#[test]
+fn verbose_shows_the_status_instead_of_claiming_success() {
+    let host = Host::new(LockFiles);
+    let chat = Chat::http(&[Status(202)]);
+    let run = |hook: &str| {
+        host.tasklock("-v --name job false")
+            .env("TASKLOCK_NOTIFY", hook)
+            .run()
+    };
+
+    run(&chat.url())
+        .expect_in_stderr("HTTP status 202")
+        .expect_not_printed("succeeded");
+    run("true").expect_in_stderr("the --notify hook has succeeded");
+}
