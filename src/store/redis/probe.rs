@@ -194,15 +194,18 @@ impl Probe {
         })
     }
 
-    /// Whether the server denies the command by which a run finds the holders after a flush.
-    pub fn forbids_channel_search(&mut self, lock: &LockName, timeout: Duration) -> bool {
+    /// Tries the search by which a run finds the holders after a flush. Like a run, this searches from
+    /// a script, because Kvrocks allows the command only outside scripts.
+    pub fn search_channels(&mut self, lock: &LockName, timeout: Duration) -> Result<()> {
+        const SCRIPT: &str = "return redis.call('PUBSUB', 'CHANNELS', ARGV[1])";
+
         let channel = self.store.keyspace().channel(lock, "doctor");
-        let result = query(
+        query(
             &mut self.store,
-            cmd("pubsub").arg("channels").arg(channel),
+            cmd("EVAL").arg(SCRIPT).arg(0).arg(channel),
             timeout,
-        );
-        result.is_err_and(|error| error.is_access_denied())
+        )?;
+        Ok(())
     }
 
     /// Tries the commands that tasklock needs only occasionally, and returns the ACL names of those

@@ -64,6 +64,7 @@ fn runs_and_subcommands_work_on_kvrocks() {
         ("status back*", "backup"),
         ("doctor", "ok       version       Kvrocks "),
         ("doctor", "unknown  eviction "),
+        ("doctor", "failed in a script: pubsub|channels"),
         ("pause back* 1m", "backup"),
         ("resume back*", "backup"),
         ("forget back*", "backup"),

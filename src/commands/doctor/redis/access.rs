@@ -101,12 +101,19 @@ pub fn permissions(
     }
 
     match stop_requests {
-        StopRequests::Pushed if probe.forbids_channel_search(lock, timeout) => Finding::new(
-            Level::Note,
-            "refused: pubsub|channels, which protects running jobs after FLUSHDB",
-            advice,
-        ),
-        StopRequests::Pushed => Finding::ok("all commands that tasklock uses are allowed"),
+        StopRequests::Pushed => match probe.search_channels(lock, timeout) {
+            Ok(()) => Finding::ok("all commands that tasklock uses are allowed"),
+            Err(error) if error.is_access_denied() => Finding::new(
+                Level::Note,
+                "refused: pubsub|channels, which protects running jobs after FLUSHDB",
+                advice,
+            ),
+            Err(_) => Finding::new(
+                Level::Note,
+                "failed in a script: pubsub|channels, which protects running jobs after FLUSHDB",
+                "don't flush this database while a job is running, or a second run can start beside it",
+            ),
+        },
         StopRequests::Polled => Finding::ok(
             "runs work, but Pub/Sub messages do not arrive, so stopping a run takes longer",
         ),

@@ -102,3 +102,18 @@ fn a_user_who_may_not_search_the_channels_gets_a_note_but_no_warning() {
     report.expect_code(0);
     finding(&report, "permissions").expect_in_text("pubsub|channels");
 }
+
+#[test]
+fn a_server_that_cannot_search_the_channels_gets_a_note_without_advice_on_users() {
+    let server = Server::with()
+        .persistent()
+        .config("rename-command", "PUBSUB HIDDEN")
+        .start();
+
+    let report = doctor(&server.url(), "");
+
+    report
+        .expect_code(0)
+        .expect_in_stdout("failed in a script: pubsub|channels")
+        .expect_not_printed("ACL SETUSER");
+}
