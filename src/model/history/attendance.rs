@@ -132,22 +132,17 @@ impl<'a> Attendance<'a> {
     pub fn shortfall(&self, wanted: usize, period: Option<Duration>) -> Option<Shortfall<'_>> {
         let active_hosts = self.hosts_holding_or_waiting();
 
-        let mut present = Vec::new();
+        let mut found = 0;
         let mut missing = Vec::new();
         for participant in self.latest_of_each_host() {
             let is_recent = period.is_some_and(|period| self.lock.ago(participant.at) <= period);
             if is_recent || active_hosts.contains(host(&participant.who)) {
-                present.push(participant);
+                found += 1;
             } else if !self.is_presumed_retired(participant) {
                 missing.push(participant);
             }
         }
 
-        // A one-off run, say from someone's laptop, must not hide that a regular host is missing.
-        // For each missing regular host, leave out one host that was seen on only one day.
-        let one_off_hosts = present.iter().filter(|host| host.days <= 1).count();
-        let missing_regulars = missing.iter().filter(|host| host.is_regular()).count();
-        let found = present.len() - one_off_hosts.min(missing_regulars);
         if found >= wanted {
             return None;
         }

@@ -3,6 +3,7 @@
 use rstest::rstest;
 
 use crate::commands::{json_lines, mark_as_unreadable_format, run_job_exiting_with};
+use crate::support::rights::needs;
 use crate::support::{Finished, Host, Job, LockFiles, Redis, Store};
 
 #[rstest]
@@ -185,4 +186,25 @@ fn vertical_bars_are_replaced_only_in_plugin_output(#[values(LockFiles, Redis)] 
     host.tasklock("status db|web")
         .run()
         .expect_in_stdout("db|web: held");
+}
+
+#[rstest]
+fn hosts_that_replace_regular_hosts_count_at_once(#[values(LockFiles, Redis)] store: Store) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    for (day, generation) in [(1, "old"), (2, "old"), (3, "old"), (4, "new")] {
+        host.clock().set(&format!("2019-01-0{day}T09:00Z"));
+        for number in [1, 2] {
+            let args = format!("--name job --holder app@{generation}{number} true");
+            host.tasklock(&args).run().expect_code(0);
+        }
+    }
+
+    let check = host.tasklock("status job --max-age 1h --min-hosts");
+    check.clone().arg("2").run().expect_code(0);
+    check
+        .arg("3")
+        .run()
+        .expect_code(1)
+        .expect_in_stdout("only 2 of 3 hosts");
 }

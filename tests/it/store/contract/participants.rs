@@ -180,8 +180,7 @@ fn a_host_that_misses_two_nights_is_reported_until_it_is_forgotten(
         assert!(!line.contains(','), "more than one host: {line}");
     }
 
-    // Today, web0, adm, web1 and web2 have requested the lock. They count as three hosts, because a
-    // one-off run on another host mustn't make up for web3.
+    // Today, web0, adm, web1 and web2 have requested the lock.
     request_now("root@web1");
     request_now("root@web2");
     for pattern in ["job", "jo?"] {
@@ -190,19 +189,19 @@ fn a_host_that_misses_two_nights_is_reported_until_it_is_forgotten(
                 .run()
         };
 
-        let enough = check("--min-hosts 3");
+        let enough = check("--min-hosts 4");
         enough.expect_code(0);
         assert!(
             enough.stdout.starts_with("OK: job: last success: "),
             "{enough}"
         );
-        check("--min-hosts 3 -q")
+        check("--min-hosts 4 -q")
             .expect_code(0)
             .expect_exact_stdout("");
 
-        let too_few = check("--min-hosts 4 -q");
+        let too_few = check("--min-hosts 5 -q");
         too_few.expect_code(1).expect_in_stdout(
-            ", only 3 of 4 hosts requested the lock in the last 1d2h, missing: root@web3 (20",
+            ", only 4 of 5 hosts requested the lock in the last 1d2h, missing: root@web3 (20",
         );
         assert!(
             too_few.stdout.starts_with("WARNING: job: last success: "),
@@ -214,7 +213,7 @@ fn a_host_that_misses_two_nights_is_reported_until_it_is_forgotten(
         .expect_in_stdout("  MISSING\n")
         .expect_in_stdout("  web3\n");
 
-    // Forgetting web3 clears every warning.
+    // Forgetting web3 removes it from every view.
     for (hostname, message) in [
         ("web9", "no host named web9 has requested these locks\n"),
         ("web3", "job: root@web3 forgotten\n"),
@@ -230,9 +229,10 @@ fn a_host_that_misses_two_nights_is_reported_until_it_is_forgotten(
         .expect_code(0)
         .expect_not_printed("MISSING");
     assert_eq!(missing_line("status job"), None);
-    host.tasklock("status --max-age 26h --min-hosts 4 job")
+    host.tasklock("status --max-age 26h --min-hosts 5 job")
         .run()
-        .expect_code(0);
+        .expect_code(1)
+        .expect_not_printed("web3");
 
     // A forgotten host can come back.
     request_now("root@web3");
