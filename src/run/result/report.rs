@@ -1,9 +1,10 @@
 //! `--report`: the outcome of a run as one line of JSON.
 
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io::{self, Read, Write};
 use std::os::fd::RawFd;
-use std::path::Path;
+use std::os::unix::fs::MetadataExt;
+use std::path::{self, Path, PathBuf};
 use std::time::Duration;
 
 use tracing::error;
@@ -83,9 +84,32 @@ pub fn write_failed(command_line: &CommandLine, layers: &Layers) {
 /// before anything has run.
 pub(crate) struct ReportFile {
     file: File,
-    /// Whether to truncate the file just before writing. It isn't truncated when it is opened, so
-    /// that the previous report stays readable during the run.
-    needs_truncation: bool,
+    /// The file's path, unless the destination is a stream. A regular file is only truncated just before
+    /// writing, so that the previous report stays readable during the run.
+    path: Option<ReportPath>,
+}
+
+/// Where to look for a regular file again after the job, which may have deleted or replaced it.
+struct ReportPath {
+    given: PathBuf,
+    /// A relative path leads nowhere once the job has recreated the working directory.
+    absolute: Option<PathBuf>,
+}
+
+impl ReportPath {
+    /// Returns the file that has this path now, which is normally still the file that was `opened`.
+    fn current_file(&self, opened: File) -> io::Result<File> {
+        let own = opened.metadata()?;
+        let is_own = |found: Metadata| (found.dev(), found.ino()) == (own.dev(), own.ino());
+        if self.given.metadata().is_ok_and(is_own) {
+            return Ok(opened);
+        }
+
+        reopen(&self.given).or_else(|error| match &self.absolute {
+            Some(absolute) if error.kind() == io::ErrorKind::NotFound => reopen(absolute),
+            _ => Err(error),
+        })
+    }
 }
 
 impl ReportFile {
@@ -114,20 +138,16 @@ impl ReportFile {
         if let Some(fd) = descriptor_named_by(path) {
             return Ok(ReportFile {
                 file: duplicate(fd)?,
-                needs_truncation: false,
+                path: None,
             });
         }
 
-        refuse_program(path)?;
-        let file = File::options()
-            .create(true)
-            .truncate(false)
-            .write(true)
-            .open(path)?;
-        Ok(ReportFile {
-            needs_truncation: file.metadata()?.is_file(),
-            file,
-        })
+        let file = open_or_create(path)?;
+        let path = file.metadata()?.is_file().then(|| ReportPath {
+            given: path.to_owned(),
+            absolute: path::absolute(path).ok(),
+        });
+        Ok(ReportFile { file, path })
     }
 
     pub(crate) fn would_block(&self) -> bool {
@@ -146,12 +166,30 @@ impl ReportFile {
     }
 
     fn try_write(mut self, report: &Report) -> io::Result<()> {
-        if self.needs_truncation {
+        if let Some(path) = &self.path {
+            self.file = path.current_file(self.file)?;
             self.file.set_len(0)?;
         }
         self.file
             .write_all((json::to_line(report)? + "\n").as_bytes())
     }
+}
+
+fn open_or_create(path: &Path) -> io::Result<File> {
+    refuse_program(path)?;
+    File::options()
+        .create(true)
+        .truncate(false)
+        .write(true)
+        .open(path)
+}
+
+/// Like [`open_or_create`], but refuses a FIFO, which would block tasklock until it has a reader.
+fn reopen(path: &Path) -> io::Result<File> {
+    if path.exists() && !path.is_file() {
+        return Err(io::Error::other("it is no longer a regular file"));
+    }
+    open_or_create(path)
 }
 
 /// Fails if `path` is a script or a native executable, because `--report $EMPTY ./job` would overwrite

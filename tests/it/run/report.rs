@@ -366,3 +366,39 @@ fn a_report_on_redirected_standard_output_keeps_its_place_among_other_output() {
     let rest = output.strip_prefix("a\nb\n").expect(&output);
     expect_report(rest.strip_suffix("c\n").expect(&output));
 }
+
+#[rstest]
+#[case::deleted("rm build/report", None)]
+#[case::replaced("mv build/report old; seq 1000 >build/report", None)]
+#[case::new_directory("rm -r build; mkdir build", None)]
+#[case::new_working_directory("cd ..; rm -r project; mkdir -p project/build", None)]
+#[case::no_directory("rm -r build", Some("cannot write the outcome"))]
+#[case::program(
+    "rm build/report; echo '#!/bin/sh' >build/report",
+    Some("it is a program")
+)]
+#[case::fifo(
+    "rm build/report; mkfifo build/report",
+    Some("no longer a regular file")
+)]
+fn the_report_goes_to_its_path_after_the_job_has_cleaned_up(
+    #[case] script: &str,
+    #[case] error: Option<&str>,
+) {
+    let host = Host::new(LockFiles);
+    fs::create_dir_all(host.work.file("project/build")).unwrap();
+
+    let run = host
+        .tasklock("--name job --report build/report")
+        .directory(&host.work.file("project"))
+        .sh(script)
+        .run();
+
+    run.expect_code(0);
+    if let Some(error) = error {
+        run.expect_in_stderr(error);
+    } else {
+        let report = expect_report(&host.work.read("project/build/report"));
+        assert_eq!(report["success"], true);
+    }
+}
