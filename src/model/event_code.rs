@@ -41,6 +41,7 @@ pub enum EventCode {
     NotifyIgnored,
     NotifyNotRemembered,
     OutputNotSaved,
+    OutputOmitted,
     Overlap,
     ProcessAwaited,
     RefreshFailed,

@@ -10,10 +10,12 @@ use tracing::{Event, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
 use super::{LogFormat, stderr};
+use crate::model::EventCode;
 use crate::output::json;
 use crate::output::tokens::Tokens;
 
 /// A `tracing` layer that writes each event to standard error as one line.
+#[derive(Clone)]
 pub struct MessageLayer {
     format: LogFormat,
     /// The lock name to include in JSON messages, if any.
@@ -27,6 +29,21 @@ impl MessageLayer {
             format,
             lock_name: lock_name.map(str::to_owned),
             tokens,
+        }
+    }
+
+    /// Formats a message that isn't a `tracing` event.
+    pub fn format_message(&self, event: EventCode, message: &str) -> String {
+        let mut fields = Map::new();
+        fields.insert("event".to_owned(), event.as_str().into());
+        fields.insert("message".to_owned(), message.into());
+        self.to_line(Fields(fields))
+    }
+
+    fn to_line(&self, fields: Fields) -> String {
+        match self.format {
+            LogFormat::Text => format!("tasklock: {}", self.tokens.hide(fields.message())),
+            LogFormat::Json => self.to_json(fields),
         }
     }
 
@@ -45,12 +62,7 @@ impl<S: Subscriber> Layer<S> for MessageLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let mut fields = Fields::default();
         event.record(&mut fields);
-
-        let line = match self.format {
-            LogFormat::Text => format!("tasklock: {}", self.tokens.hide(fields.message())),
-            LogFormat::Json => self.to_json(fields),
-        };
-        stderr::write_line(&line);
+        stderr::write_line(&self.to_line(fields));
     }
 }
 

@@ -12,6 +12,7 @@ pub mod status_line;
 mod stderr;
 
 use std::env;
+use std::sync::OnceLock;
 
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;
@@ -22,9 +23,13 @@ pub use self::layer::Json;
 use self::layer::MessageLayer;
 pub use self::stderr::{redirect, write_in_background};
 use super::tokens::Tokens;
+use crate::model::EventCode;
 
 /// The `target` for a message that isn't an error, but that `-q` must not hide.
 pub const ALWAYS: &str = "always";
+
+/// A copy of the layer that formats the messages, for [`format_message`].
+static LAYER: OnceLock<MessageLayer> = OnceLock::new();
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum LogFormat {
@@ -35,15 +40,25 @@ pub enum LogFormat {
 /// Starts showing messages. JSON messages include `lock_name`, if there is one. No message
 /// shows any of the `tokens`.
 pub fn start(level: LevelFilter, format: LogFormat, lock_name: Option<&str>, tokens: Tokens) {
+    let layer = LAYER.get_or_init(|| MessageLayer::new(format, lock_name, tokens));
     let filter = Targets::new()
         .with_default(level)
         .with_target(ALWAYS, LevelFilter::TRACE);
 
     // This only fails if logging has already been started, in which case messages are shown anyway.
     let _ = tracing_subscriber::registry()
-        .with(MessageLayer::new(format, lock_name, tokens))
+        .with(layer.clone())
         .with(filter)
         .try_init();
+}
+
+/// Formats a message as a line of the log, for a caller that has to write that line itself, such as a
+/// helper process or the panic hook.
+pub fn format_message(event: EventCode, message: &str) -> String {
+    match LAYER.get() {
+        Some(layer) => layer.format_message(event, message),
+        None => format!("tasklock: {message}"),
+    }
 }
 
 /// Removes the status line and waits for all messages to be written, unless standard error is

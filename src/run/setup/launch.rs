@@ -11,7 +11,7 @@ use crate::cli::RunArgs;
 use crate::config::Settings;
 use crate::model::{Claim, Grant, MainProcess, OnLost, Plan, Token};
 use crate::notify::Webhook;
-use crate::output::{log, tokens};
+use crate::output::log;
 use crate::process::nesting::CHAIN;
 use crate::process::{Capture, Grouping, Launcher, StoreAccess, Visibility};
 use crate::run::session::Session;
@@ -83,13 +83,13 @@ fn capture(args: &RunArgs, plan: &Plan, settings: &Settings) -> Option<Capture> 
 
     // With a short ttl, wait less, so that the wait uses up only a small part of the lease.
     let last_line_timeout = LAST_LINE_TIMEOUT.min(args.options.locking.ttl / 10);
-    let killed_message = format!("tasklock: \"{}\" failed: tasklock was killed\n", args.name);
     Some(Capture {
         visibility,
         last_line_timeout: records_last_line.then_some(last_line_timeout),
         keeps_tail: options.record_output,
         secrets: secrets(args, plan, settings),
-        killed_message: tokens::without_tokens(&killed_message),
+        killed_message: format!("\"{}\" failed: tasklock was killed", args.name),
+        format_message: log::format_message,
     })
 }
 

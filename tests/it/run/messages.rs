@@ -1,6 +1,8 @@
 //! What a run prints on standard error, and how `-q`, `-v` and `--log-format` change that.
 
+use nix::sys::signal::Signal;
 use rstest::rstest;
+use serde_json::Value;
 
 use crate::support::rights::needs;
 use crate::support::{Cmd, Host, Job, LockFiles, NO_SERVER, OwnLock, process};
@@ -169,4 +171,24 @@ fn a_usage_error_stays_text_if_log_format_is_an_argument_of_the_command(#[case] 
     let host = Host::new(LockFiles);
 
     host.tasklock(args).run().expect_error(64, "tasklock: ");
+}
+
+#[test]
+fn the_messages_among_held_back_output_are_json_too() {
+    let host = Host::new(LockFiles);
+    let tasklock = host.tasklock("--name job --log-format json --output-on-failure");
+    let expect_event = |stderr: &str, fragment: &str, event: &str| {
+        let line = stderr.lines().find(|line| line.contains(fragment)).unwrap();
+        let message: Value = serde_json::from_str(line).unwrap();
+        assert_eq!([&message["event"], &message["name"]], [event, "job"]);
+    };
+
+    let long = tasklock.clone().sh("seq 200000 >&2; false").run();
+    expect_event(&long.stderr, "are missing here", "output_omitted");
+
+    let job = Job::start(tasklock);
+    job.running.signal(Signal::SIGKILL);
+    let killed = job.wait();
+    killed.wait_until(|| killed.stderr_now().contains("was killed"));
+    expect_event(&killed.stderr_now(), "was killed", "command_failed");
 }

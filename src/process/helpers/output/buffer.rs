@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use crate::model::SAVED_OUTPUT_BYTES;
+use crate::model::{EventCode, SAVED_OUTPUT_BYTES};
 use crate::sys::Tick;
 use crate::text::{Excerpt, last_line};
 
@@ -34,12 +34,13 @@ impl OutputBuffer {
         self.omitted += excess;
     }
 
-    /// Returns the buffered output. If bytes were dropped, a marker line takes their place.
-    pub fn contents(&self) -> Vec<u8> {
+    /// Returns the buffered output. If bytes were dropped, a message takes their place.
+    pub fn contents(&self, format_message: fn(EventCode, &str) -> String) -> Vec<u8> {
         let mut contents = self.head.clone();
         if self.omitted > 0 {
             let kib = self.omitted.div_ceil(1024);
-            let gap = format!("\ntasklock: {kib} KiB of the output are missing here\n");
+            let message = format!("{kib} KiB of the output are missing here");
+            let gap = format!("\n{}\n", format_message(EventCode::OutputOmitted, &message));
             contents.extend_from_slice(gap.as_bytes());
         }
         contents.extend(&self.tail);

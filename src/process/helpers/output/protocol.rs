@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::EventCode;
 use crate::sys::descriptor;
 use crate::text::Excerpt;
 
@@ -23,8 +24,10 @@ pub struct Capture {
     pub keeps_tail: bool,
     /// The values to mask in the tail and in the last line, such as lock tokens.
     pub secrets: Vec<String>,
-    /// The line to print before the held-back output if tasklock is killed.
+    /// The message to print before the held-back output if tasklock is killed.
     pub killed_message: String,
+    /// Turns a message of the output reader into a line in the format of tasklock's log.
+    pub format_message: fn(EventCode, &str) -> String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,6 +11,7 @@ use super::protocol::{
     Capture, Captured, PIPE_CAPACITY, Reply, Request, Tail, TailRequest, Visibility,
     captures_stdout,
 };
+use crate::model::EventCode;
 use crate::process::helpers::channel::{Channel, Disconnected};
 use crate::sys::fork::{self, Forked};
 use crate::sys::{Pid, Tick, descriptor, poll};
@@ -108,7 +109,11 @@ impl Reader {
                 } else {
                     self.read_until_eof()?;
                 }
-                self.show_if_hidden(&self.capture.killed_message, &own_output);
+                let heading = (self.capture.format_message)(
+                    EventCode::CommandFailed,
+                    &self.capture.killed_message,
+                );
+                self.show_if_hidden(&(heading + "\n"), &own_output);
             }
         }
 
@@ -142,7 +147,9 @@ impl Reader {
     /// through.
     fn show_if_hidden(&self, heading: &str, own_output: &OutputBuffer) {
         if self.capture.visibility == Visibility::OnFailure {
-            let output = self.relevant_output(own_output).contents();
+            let output = self
+                .relevant_output(own_output)
+                .contents(self.capture.format_message);
             let _ = poll::write_all(io::stderr(), &[heading.as_bytes(), &output].concat());
         }
     }
