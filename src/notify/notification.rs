@@ -30,6 +30,8 @@ pub struct Notification {
     /// The recorded output of a failed command, which is already masked. It stays out of `text` and
     /// `json`, because hooks forward those to places where the output may not belong.
     pub output: Excerpt,
+    /// The recorded last line, which tells failures apart if there is no `output`. No hook gets it.
+    pub last_line: Option<String>,
     /// The secrets in the report, which include the `tokens`, are hidden by [`Notification::json`].
     report: Report,
     tokens: Tokens,
@@ -90,10 +92,11 @@ impl Notification {
     /// Lets the last line of the output tell this failure from others with the same exit code. Digits
     /// don't count, because they are mostly times and IDs. `last_success` is on the store's clock.
     pub fn add_symptom(&mut self, last_success: Option<u64>) {
-        let output = self
-            .output
-            .text
-            .replace(|character: char| character.is_ascii_digit(), "");
+        let output = match &self.last_line {
+            Some(line) if self.output.text.is_empty() => line,
+            _ => &self.output.text,
+        };
+        let output = output.replace(|character: char| character.is_ascii_digit(), "");
         let Some(line) = last_line(output.as_bytes(), &[]) else {
             return;
         };
@@ -144,6 +147,7 @@ impl Notification {
             fingerprints: Vec::new(),
             failures: None,
             output: Excerpt::default(),
+            last_line: None,
             report,
             tokens,
             checklist: None,

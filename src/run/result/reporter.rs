@@ -97,8 +97,12 @@ impl<'a> Reporter<'a> {
         }
 
         let done_by = find_earlier_success(&summary, &plan.claim, args, settings);
+        let last_line = session
+            .last_line()
+            .filter(|_| summary.outcome.is_failed_command());
         let mut finished = FinishedRun {
             done_by,
+            last_line: last_line.map(str::to_owned),
             command_pid: session.command_pid(),
             series_length: session.series_length(),
             ..FinishedRun::new(plan, self.started_at, summary)

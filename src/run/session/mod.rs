@@ -123,6 +123,11 @@ impl Session {
         self.worker.series_length()
     }
 
+    /// What the history says about a failure.
+    pub fn last_line(&self) -> Option<&str> {
+        self.last_line.as_deref()
+    }
+
     pub fn command_pid(&self) -> Option<Pid> {
         self.command_pid
     }

@@ -33,7 +33,8 @@ pub(super) fn read_status_if_needed(
     let interval = settings
         .layers()
         .notify_interval(Some(run.plan.claim.name.as_str()));
-    let needs_last_success = !interval.is_zero() && !run.output.text.is_empty();
+    let has_output = !run.output.text.is_empty() || run.last_line.is_some();
+    let needs_last_success = !interval.is_zero() && has_output;
     let is_needed = run.series_length.is_none() || needs_last_success;
     if !is_wanted || has_store_failed || !is_needed {
         return None;

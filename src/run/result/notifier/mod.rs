@@ -293,6 +293,7 @@ fn report_incidents(
     {
         notification.failures = history::count_failures(run, status.as_ref());
         notification.output = run.output.clone();
+        notification.last_line.clone_from(&run.last_line);
         notification.add_symptom(status.and_then(|status| status.last_success));
         if !notifier.recipient.send(&notification) {
             // Nobody has been notified, so give an enclosing run's hook the chance to do it.

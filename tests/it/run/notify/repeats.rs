@@ -454,6 +454,7 @@ fn an_outage_is_reported_once_more_after_90_minutes() {
 
 #[rstest]
 fn after_a_success_another_last_line_is_news_up_to_three_messages(
+    #[values("--record-output", "--record-last-line")] option: &str,
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
@@ -467,7 +468,7 @@ fn after_a_success_another_last_line_is_news_up_to_three_messages(
         (true, "deadlock", 1),
         (true, "bad input", 0),
     ] {
-        let job = with_interval(&host, "--name job --record-output");
+        let job = with_interval(&host, "--name job").arg(option);
         if follows_success {
             job.clone().sh("exit 0").run().expect_code(0);
         }
