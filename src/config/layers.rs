@@ -12,6 +12,7 @@ use super::input::{DEFAULT_TIMEOUT, Reader};
 use super::merged::Merged;
 use super::monitoring::IgnoredSetting;
 use super::setting::{RawSetting, Source};
+use super::toml_file::WrongType;
 use super::url;
 use crate::cli::options::{self, RunOption, StoreArgs};
 use crate::cli::{CommandLine, legacy};
@@ -196,8 +197,24 @@ impl Layers {
         let in_files = self.files.iter().filter_map(ConfigFile::mistake);
         match self.usage_error.iter().chain(in_files).next() {
             Some(mistake) => Err(mistake.clone()),
+            None => self.check_section(self.lock_name()),
+        }
+    }
+
+    /// Fails if a section of `lock` has a value of the wrong type, unless a run can do without it.
+    pub(super) fn check_section(&self, lock: Option<&str>) -> Result<(), Failure> {
+        let mut wrong_types = self.wrong_types(lock);
+        match wrong_types.find(|value| !options::FOR_MONITORING.contains(&value.option)) {
+            Some(value) => Err(value.mistake.failure.clone()),
             None => Ok(()),
         }
+    }
+
+    pub(super) fn wrong_types(&self, lock: Option<&str>) -> impl Iterator<Item = &WrongType> {
+        self.files
+            .iter()
+            .filter_map(move |file| Some(file.wrong_types(lock?)))
+            .flatten()
     }
 
     /// Merges the settings that apply to `lock`. If `lock` is `None`, the `[lock.NAME]` sections
@@ -315,8 +332,17 @@ impl Layers {
         }
     }
 
-    pub(super) fn ignored_lines(&self) -> impl Iterator<Item = &IgnoredSetting> {
-        self.files.iter().flat_map(ConfigFile::ignored_lines)
+    /// The unreadable lines about monitoring that the current run does without.
+    pub(super) fn ignored_lines(&self) -> impl Iterator<Item = IgnoredSetting> {
+        let for_all = self.files.iter().flat_map(ConfigFile::ignored_lines);
+        let for_this_lock = self
+            .wrong_types(self.lock_name())
+            .filter(|value| options::FOR_MONITORING.contains(&value.option))
+            .map(|value| IgnoredSetting {
+                option: value.option,
+                mistake: value.mistake.failure.clone(),
+            });
+        for_all.cloned().chain(for_this_lock)
     }
 
     pub(super) fn ignored_keys(&self) -> impl Iterator<Item = &IgnoredKey> {

@@ -61,6 +61,9 @@ pub fn resolve(
     enclosing_runs: &[String],
 ) -> Result<(Command, Settings), Failure> {
     layers.check()?;
+    for name in command_line.lock_names() {
+        layers.check_section(name.to_str())?;
+    }
 
     // `man` and `completions` need no settings, so an invalid environment variable must not make
     // them fail.
@@ -75,7 +78,7 @@ pub fn resolve(
     let command = command_line.parse()?;
     let is_inspection = matches!(command, Command::Config(_) | Command::Doctor(_));
 
-    let mut ignored = Vec::from_iter(layers.ignored_lines().cloned());
+    let mut ignored = Vec::from_iter(layers.ignored_lines());
     if !is_inspection && !command_line.is_dry_run() {
         ignored.extend(monitoring::remove_unusable(&mut merged));
     } else if let Some(line) = ignored.first() {
@@ -143,6 +146,10 @@ impl Settings {
     /// Validates and returns the settings for running a command under `lock`. If `lock` is `None`,
     /// the `[lock.NAME]` sections are ignored.
     pub fn for_lock(&self, lock: Option<&str>) -> Result<LockSettings, Failure> {
+        if let Some(value) = self.layers.wrong_types(lock).next() {
+            return Err(value.mistake.failure.clone());
+        }
+
         let merged = self.layers.merge(lock)?;
         let options = merged.parse(RunOptions::read)?;
 

@@ -37,6 +37,8 @@ pub(super) struct Sections {
     pub ignored_lines: Vec<IgnoredSetting>,
     /// Those of the ignored lines that were meant to set a schedule, by the name of their lock.
     pub broken_schedules: BTreeMap<String, Mistake>,
+    /// The values of the wrong type in each `[lock.NAME]` section. They don't affect other locks.
+    pub wrong_types: BTreeMap<String, Vec<WrongType>>,
 }
 
 impl Sections {
@@ -55,6 +57,13 @@ impl Sections {
 pub(super) struct Mistake {
     pub line: usize,
     pub failure: Failure,
+}
+
+/// A value of a type that its option can't take, such as `notify = true`.
+#[derive(Clone, Debug)]
+pub(super) struct WrongType {
+    pub option: &'static RunOption,
+    pub mistake: Mistake,
 }
 
 /// Parses `text`, which is the content of the file at `path`. Returns the settings that are intact,
@@ -217,31 +226,46 @@ impl<'a> Parser<'a> {
         for (key, value) in document.iter() {
             match value.get_ref() {
                 DeValue::Table(locks) if key.get_ref() == "lock" => {
-                    sections.by_lock = self.lock_sections(locks);
+                    self.add_lock_sections(locks, &mut sections);
                 }
-                _ => sections
-                    .for_all
-                    .extend(self.read_key(key, value, FileScope::Anywhere)),
+                _ => {
+                    if let Some(option) = self.read_key(key, value, FileScope::Anywhere) {
+                        let setting = self.setting(option, key, value.get_ref());
+                        sections.for_all.extend(self.note(setting));
+                    }
+                }
             }
         }
         sections
     }
 
-    fn lock_sections(&mut self, locks: &DeTable<'_>) -> BTreeMap<String, Vec<RawSetting>> {
-        let mut by_lock = BTreeMap::new();
-
+    fn add_lock_sections(&mut self, locks: &DeTable<'_>, sections: &mut Sections) {
         for (name, section) in locks.iter() {
             let Some(section) = self.note(self.lock_section(name, section.get_ref())) else {
                 continue;
             };
 
-            let mut settings = Vec::new();
+            let lock = name.get_ref().to_string();
+            let settings = sections.by_lock.entry(lock.clone()).or_default();
             for (key, value) in section.iter() {
-                settings.extend(self.read_key(key, value, FileScope::OneLock));
+                let Some(option) = self.read_key(key, value, FileScope::OneLock) else {
+                    continue;
+                };
+
+                match self.setting(option, key, value.get_ref()) {
+                    Ok(setting) => settings.push(setting),
+                    // A table such as `[lock.daily.report]` was probably meant for another lock,
+                    // `daily.report`, which must not run without its settings.
+                    Err(mistake) if value.get_ref().is_table() => {
+                        self.mistake.get_or_insert(mistake);
+                    }
+                    Err(mistake) => {
+                        let wrong_types = sections.wrong_types.entry(lock.clone()).or_default();
+                        wrong_types.push(WrongType { option, mistake });
+                    }
+                }
             }
-            by_lock.insert(name.get_ref().to_string(), settings);
         }
-        by_lock
     }
 
     /// Checks that `section` is a table and that `name` is a valid lock name.
@@ -262,14 +286,14 @@ impl<'a> Parser<'a> {
         Ok(section)
     }
 
-    /// Parses one key, in a place where it needs the scope `needed`. Returns `None` if the key has a
-    /// mistake, or if a syntax error casts doubt on it.
+    /// Finds the option of a key, in a place where it needs the scope `needed`. Returns `None` if the
+    /// key has a mistake, or if a syntax error casts doubt on it.
     fn read_key(
         &mut self,
         key: &Key<'_>,
         value: &Spanned<DeValue<'_>>,
         needed: FileScope,
-    ) -> Option<RawSetting> {
+    ) -> Option<&'static RunOption> {
         // A misspelled key keeps every job from running, and that still has to be reported, and only once.
         let exact = self.note(self.option(key, value.get_ref()));
         let option = exact.or_else(|| similar_key(key.get_ref()).filter(is_about_notifications))?;
@@ -297,7 +321,7 @@ impl<'a> Parser<'a> {
         if is_guess && option.kind == ValueKind::ShellCommand {
             return None;
         }
-        self.note(self.setting(option, key, value.get_ref()))
+        Some(option)
     }
 
     /// Looks up the option for `key`. If the key is unknown, the error suggests a similar one.

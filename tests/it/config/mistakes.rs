@@ -3,6 +3,7 @@
 use proptest::collection::vec;
 use proptest::prelude::{ProptestConfig, any, proptest};
 use proptest::test_runner::RngSeed;
+use rstest::rstest;
 
 use super::{ConfigFiles, write_private};
 
@@ -150,4 +151,36 @@ proptest! {
             }
         }
     }
+}
+
+#[rstest]
+#[case::hook("notify = true", 78)]
+#[case::store("url = ['local:']", 78)]
+#[case::time("once-since = 01:00:00", 78)]
+#[case::monitoring("schedule = [\n'5m',\n]", 0)]
+fn a_value_of_the_wrong_type_affects_only_its_lock(#[case] line: &str, #[case] code: i32) {
+    let files = ConfigFiles::new();
+    let url = files.local_url();
+    files.write_user_file(format!("url = '{url}'\n[lock.broken]\n{line}"));
+    let run = |args| files.tasklock(args).run();
+
+    run("--name other true").expect_code(0).expect_silent();
+    run("--name other --dry-run true").expect_code(0);
+    run("list").expect_code(0);
+
+    run("--name broken true")
+        .expect_code(code)
+        .expect_in_stderr("config.toml:3: ");
+    run("status other broken").expect_code(code);
+    run("config").expect_error(78, "config.toml:3: ");
+    run("doctor").expect_in_stdout("config.toml:3: ");
+}
+
+#[test]
+fn a_lock_whose_unquoted_name_ends_in_a_key_does_not_run_without_its_section() {
+    let files = ConfigFiles::with_user_file("[lock.daily.report]\nonce-per = '1d'");
+
+    let run = files.tasklock("--name daily.report true").run();
+
+    run.expect_error(78, "config.toml:1: ");
 }
