@@ -30,6 +30,8 @@ pub struct Notification {
     /// The recorded output of a failed command, which is already masked. It stays out of `text` and
     /// `json`, because hooks forward those to places where the output may not belong.
     pub output: Excerpt,
+    /// Whether `tasklock logs` has the `output` too.
+    pub is_output_saved: bool,
     /// The recorded last line, which tells failures apart if there is no `output`. No hook gets it.
     pub last_line: Option<String>,
     /// The secrets in the report, which include the `tokens`, are hidden by [`Notification::json`].
@@ -147,6 +149,7 @@ impl Notification {
             fingerprints: Vec::new(),
             failures: None,
             output: Excerpt::default(),
+            is_output_saved: false,
             last_line: None,
             report,
             tokens,

@@ -49,10 +49,12 @@ pub(super) fn text(notification: &Notification, escaping: Escaping) -> String {
         return shorten(text, MAX_BYTES, escaping);
     }
 
-    let heading = format!(
-        "\nLast output (for more, run: {}):\n",
-        defuse(&shell::command_for_chat("logs", name), escaping)
-    );
+    let heading = if notification.is_output_saved {
+        let command = defuse(&shell::command_for_chat("logs", name), escaping);
+        format!("\nLast output (for more, run: {command}):\n")
+    } else {
+        "\nLast output:\n".to_owned()
+    };
     let room = (MAX_BYTES - MIN_OUTPUT_BYTES).saturating_sub(heading.len());
     let start = shorten(text, room, escaping) + &heading + FENCE + "\n";
     let end = format!("\n{FENCE}");

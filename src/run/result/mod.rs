@@ -31,6 +31,8 @@ pub struct FinishedRun<'a> {
     pub series_length: Option<u32>,
     /// The end of a failed command's output, with `--record-output`.
     pub output: Excerpt,
+    /// Whether the store has accepted the `output`.
+    pub is_output_saved: bool,
     /// A failed command's last line, with `--record-last-line` or `--record-output`.
     pub last_line: Option<String>,
     /// Why some of the recorded output is missing from the job's own log.
@@ -48,6 +50,7 @@ impl<'a> FinishedRun<'a> {
             command_pid: None,
             series_length: None,
             output: Excerpt::default(),
+            is_output_saved: false,
             last_line: None,
             write_error: None,
         }

@@ -116,8 +116,8 @@ impl Recorder {
         }
     }
 
-    /// Saves the output of a run that hasn't succeeded.
-    pub fn fail(mut self, summary: &Summary, mut tail: Tail) {
+    /// Saves the output of a run that hasn't succeeded. Returns whether that has worked.
+    pub fn fail(mut self, summary: &Summary, mut tail: Tail) -> bool {
         let deadline = Tick::now() + FINISH_TIME;
         self.stop_uploads();
 
@@ -128,12 +128,12 @@ impl Recorder {
                 tail.excerpt = Excerpt::of(failure.message.as_bytes(), &[], SAVED_OUTPUT_BYTES);
                 RunOutcome::NotStarted
             }
-            _ => return,
+            _ => return false,
         };
 
         let destination = &self.destination;
         let record = destination.record(tail, Some(outcome), summary.ran_for);
-        destination.send(&OutputChange::Fail { record }, deadline.since(Tick::now()));
+        destination.send(&OutputChange::Fail { record }, deadline.since(Tick::now()))
     }
 
     /// Returns whether the run may have a live record.

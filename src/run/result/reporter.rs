@@ -161,7 +161,7 @@ fn finish_output(
         run.output = tail.excerpt.clone();
     }
     if let Some((recorder, tail)) = recorder.zip(captured.tail) {
-        recorder.fail(summary, tail);
+        run.is_output_saved = recorder.fail(summary, tail);
     }
     Ok(())
 }

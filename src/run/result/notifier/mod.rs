@@ -188,6 +188,9 @@ impl<'a> Notifier<'a> {
             &self.settings.location,
         );
         if let (Some(messenger), Some(mut notification)) = (&mut self.messenger, notification) {
+            // Only the holder of slot 0 saves its output before the run is over.
+            let grant = facts.summary.and_then(|summary| summary.grant.as_ref());
+            notification.is_output_saved = grant.is_some_and(|grant| grant.slot == 0);
             notification.output = self.output.get();
             messenger.send(&notification);
         }
@@ -293,6 +296,7 @@ fn report_incidents(
     {
         notification.failures = history::count_failures(run, status.as_ref());
         notification.output = run.output.clone();
+        notification.is_output_saved = run.is_output_saved;
         notification.last_line.clone_from(&run.last_line);
         notification.add_symptom(status.and_then(|status| status.last_success));
         if !notifier.recipient.send(&notification) {

@@ -327,3 +327,25 @@ fn the_program_of_c_is_only_named_if_no_other_can_have_failed() {
         assert_eq!(message.contains("command: "), is_named, "{message}");
     }
 }
+
+#[test]
+fn a_message_does_not_suggest_logs_if_the_output_could_not_be_saved() {
+    let host = Host::new(LockFiles);
+    let chat = Chat::http(&[]);
+    let obstacle = host.locks.file("job.tasklock-failed");
+
+    let run = host.tasklock(&format!(
+        "--name job --record-output --notify {}",
+        chat.url()
+    ));
+    run.env("OBSTACLE", obstacle)
+        .sh(r#"mkdir "$OBSTACLE"; echo disk full >&2; exit 3"#)
+        .run()
+        .expect_code(3);
+
+    let text = chat.only_message().text();
+    assert!(
+        text.ends_with("\nLast output:\n```\ndisk full\n```"),
+        "{text}"
+    );
+}
