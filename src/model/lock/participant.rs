@@ -6,6 +6,7 @@
 //! These types mirror the stored JSON (see `docs/formats.md`), which fixes their field names. Times
 //! are milliseconds since 1970 on the store's clock.
 
+use super::pause::shown_pause_reason;
 use crate::model::limits::{NEVER_MS, REGULAR_DAYS};
 use crate::model::record::{is_default, record};
 use crate::model::{Holder, Refusal, Skip};
@@ -110,6 +111,12 @@ impl Participant {
         let is_new_day = previous.at / DAY_MS < self.at / DAY_MS;
         self.days = previous.days.min(NEVER_MS) + u64::from(is_new_day);
         self
+    }
+
+    /// The `reason` in words for people; see [`shown_pause_reason`].
+    pub fn shown_reason(&self) -> Option<&str> {
+        let who = self.by.as_deref().unwrap_or_default();
+        shown_pause_reason(who, self.reason.as_deref())
     }
 
     /// Whether the participant has requested the lock on so many days that we expect it to return.

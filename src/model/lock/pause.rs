@@ -16,6 +16,17 @@ use crate::text::duration::millis;
 const RECOVERY_WHO: &str = "tasklock";
 const RECOVERY_REASON: &str = "Redis has lost its data";
 
+/// The reason to show for a pause that `who` has stored with this `reason`.
+///
+/// Every version recognizes a recovery pause by its stored reason, but that reason isn't always true.
+/// A running job with the same name in another database causes such a pause too.
+pub fn shown_pause_reason<'a>(who: &str, reason: Option<&'a str>) -> Option<&'a str> {
+    if who == RECOVERY_WHO && reason == Some(RECOVERY_REASON) {
+        return Some("checking whether another run still holds the lock");
+    }
+    reason
+}
+
 /// A request to pause a lock. It has a length rather than an end time, because the store's clock may
 /// differ from the caller's.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -113,6 +124,11 @@ impl Pause {
         self.who == RECOVERY_WHO
             && self.reason.as_deref() == Some(RECOVERY_REASON)
             && self.other.is_none()
+    }
+
+    /// See [`shown_pause_reason`].
+    pub fn shown_reason(&self) -> Option<&str> {
+        shown_pause_reason(&self.who, self.reason.as_deref())
     }
 
     /// The time until the pause expires.

@@ -101,7 +101,7 @@ fn refused(participant: &Participant, refusal: &Refusal) -> String {
         },
     };
 
-    let reason = because(participant.reason.as_deref());
+    let reason = because(participant.shown_reason());
     match participant.waited {
         Some(millis) => {
             let waited = show_duration(Duration::from_millis(millis));

@@ -29,6 +29,6 @@ pub fn until(pause: &Pause, now: u64) -> String {
         "until {} ({}){}",
         clock_time_in(left),
         show_duration(left),
-        because(pause.reason.as_deref())
+        because(pause.shown_reason())
     )
 }

@@ -20,14 +20,20 @@ pub fn queued(queue: &Queued) -> String {
 /// Like [`queued`], but only says who and why, as in `held by root@web3 (nightly)`.
 fn queued_briefly(queue: &Queued) -> String {
     let (who, reason) = match (&queue.pause, &queue.held) {
-        (Some(pause), _) => (format!("paused by {}", escape(&pause.who)), &pause.reason),
+        (Some(pause), _) => (
+            format!("paused by {}", escape(&pause.who)),
+            pause.shown_reason(),
+        ),
         (None, Some(slot)) => {
             let state = if slot.reserved_for.is_some() {
                 "reserved"
             } else {
                 "held"
             };
-            (format!("{state} by {}", holder(slot)), &slot.holder.reason)
+            (
+                format!("{state} by {}", holder(slot)),
+                slot.holder.reason.as_deref(),
+            )
         }
         (None, None) => return queued(queue),
     };

@@ -98,8 +98,16 @@ fn a_run_is_skipped_if_the_pause_outlasts_its_ttl() {
     let run = host.tasklock("--name job --slots 2 --ttl 3s true").run();
 
     run.expect_code(75)
-        .expect_in_stderr("Redis has lost its data");
+        .expect_in_stderr("checking whether another run still holds the lock");
     wait_until!(holder.status().skips == 1);
+
+    for args in ["status job", "list", "history"] {
+        let view = host.tasklock(args).run();
+        view.expect_in_stdout("paused")
+            .expect_not_printed("lost its data");
+    }
+    let stored = holder.status().pause.unwrap();
+    assert_eq!(stored.reason.unwrap(), "Redis has lost its data");
 }
 
 #[test]
