@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::tokens::without_tokens;
-use crate::model::{Due, LockName, Locks, Status};
+use crate::model::{Assessment, Due, LockName, Locks, Status};
 
 /// A gauge that has at most one sample for each lock.
 struct Metric {
@@ -45,7 +45,10 @@ const METRICS: &[Metric] = &[
     Metric {
         name: "tasklock_last_run_success",
         help: "Whether the last run succeeded.",
-        value: |lock| Some(f64::from(lock.last_run()?.outcome.is_success())),
+        value: |lock| match lock.last_run()?.assessment() {
+            Assessment::ScriptExited => None,
+            assessment => Some(f64::from(assessment.has_succeeded())),
+        },
     },
     Metric {
         name: "tasklock_last_run_exit_code",

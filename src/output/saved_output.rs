@@ -14,14 +14,17 @@ pub fn render(saved: &SavedOutputs, lock: &Status) -> Vec<String> {
 
     let failure = saved.latest_failure(lock);
     if let Some((run, record)) = &failure {
-        lines.extend(section(&failed(run, lock), record));
+        lines.extend(section(&unsuccessful(run, lock), record));
     }
 
     // Without this heading, the reader would take the output above for that of the latest failure.
     let shown_until = failure.map_or(0, |(run, _)| run.ended());
-    let latest = lock.runs.iter().rfind(|run| !run.outcome.is_success());
+    let latest = lock.runs.iter().rfind(|run| run.assessment().is_failure());
     if let Some(run) = latest.filter(|run| run.started > shown_until) {
-        lines.push(format!("== {}; no output saved ==", failed(run, lock)));
+        lines.push(format!(
+            "== {}; no output saved ==",
+            unsuccessful(run, lock)
+        ));
     }
 
     let live = saved.running(lock);
@@ -40,9 +43,14 @@ pub fn render(saved: &SavedOutputs, lock: &Status) -> Vec<String> {
     lines
 }
 
-fn failed(run: &PastRun, lock: &Status) -> String {
+fn unsuccessful(run: &PastRun, lock: &Status) -> String {
+    let verb = if run.assessment().is_failure() {
+        "failed"
+    } else {
+        "ran"
+    };
     format!(
-        "failed on {}: {}{}, started {}",
+        "{verb} on {}: {}{}, started {}",
         escape(&run.holder.who),
         describe::outcome(run),
         describe::took(run),

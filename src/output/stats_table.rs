@@ -92,7 +92,7 @@ fn room_for_trend(rows: &[Row<{ COLUMNS.len() }>], screen: Screen) -> usize {
 }
 
 /// Draws the last `length` runs. Each success is a bar, scaled so that the slowest success has the
-/// full height. Failures get the same markers as in the `tasklock history` chart.
+/// full height. Other runs get the same markers as in the `tasklock history` chart.
 fn sparkline(samples: &[Sample], length: usize) -> String {
     let shown = &samples[samples.len().saturating_sub(length)..];
     let successes = shown

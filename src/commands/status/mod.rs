@@ -95,9 +95,8 @@ fn print_details(
         }
 
         // A held lock is nothing unusual, so `--quiet` doesn't show it for that reason.
-        let has_failed = lock.last_run().is_some_and(|run| !run.outcome.is_success());
         let is_late = Due::of(lock).is_some_and(|due| due.is_late);
-        if args.quiet && !has_failed && !is_late {
+        if args.quiet && !lock.is_failing() && !is_late {
             continue;
         }
 

@@ -126,7 +126,7 @@ impl SavedOutputs {
         let records = left_behind.into_iter().chain(&self.failed);
         records
             .map(|record| (finished_run(record, lock), record))
-            .filter(|(run, _)| !run.outcome.is_success())
+            .filter(|(run, _)| !run.assessment().has_succeeded())
             .max_by_key(|(_, record)| record.saved_at)
     }
 }

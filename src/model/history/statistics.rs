@@ -54,7 +54,7 @@ impl Statistics {
     pub fn new(lock: &Status, max_age: Option<Duration>) -> Statistics {
         let runs: Vec<&PastRun> = lock.recent(max_age.unwrap_or(Duration::MAX)).collect();
         let failed = runs.iter().filter(|run| run.assessment().is_failure());
-        let successes = runs.iter().filter(|run| run.outcome.is_success());
+        let successes = runs.iter().filter(|run| run.assessment().has_succeeded());
         let durations = runs.iter().filter_map(|run| command_duration(run));
         let latest = &runs[runs.len().saturating_sub(TREND_LENGTH)..];
 

@@ -1,12 +1,12 @@
 //! Decides what the end of a run means.
 //!
-//! The hook, the number of failures in a row, `stats` and the colours of the history all follow the
-//! [`Assessment`], so that they can't disagree about a run.
+//! The hook, the number of failures in a row, the metrics and every subcommand that shows runs follow
+//! the [`Assessment`], so that they can't disagree about a run.
 
 use std::borrow::Borrow;
 
 use crate::model::limits::HISTORY_MAX;
-use crate::model::{PastRun, RunOutcome};
+use crate::model::{PastRun, RunOutcome, Status};
 
 /// What a run that was granted the lock says about the health of its job.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +46,11 @@ impl Assessment {
         }
     }
 
+    /// Whether the run did its work, which may be just one step of the job.
+    pub fn has_succeeded(self) -> bool {
+        matches!(self, Assessment::Success | Assessment::StepDone)
+    }
+
     pub fn is_failure(self) -> bool {
         matches!(self, Assessment::Failure | Assessment::Crash)
     }
@@ -82,6 +87,18 @@ impl PastRun {
     /// The length of the series of failures that the run belongs to or has ended.
     pub fn series_length(&self) -> u32 {
         self.failures.unwrap_or(self.recovered_from)
+    }
+}
+
+impl Status {
+    /// Whether the last run failed. A run that neither failed nor succeeded leaves the answer to the
+    /// runs before it.
+    pub fn is_failing(&self) -> bool {
+        match self.last_run().map(PastRun::assessment) {
+            Some(Assessment::Failure | Assessment::Crash) => true,
+            Some(Assessment::Stopped | Assessment::ScriptExited) => self.failures_in_a_row > 0,
+            Some(Assessment::Success | Assessment::StepDone) | None => false,
+        }
     }
 }
 

@@ -19,6 +19,7 @@ pub(super) mod symbols;
 mod track;
 
 use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use self::axis::Label;
@@ -89,21 +90,15 @@ impl Chart {
 
     /// Explains the symbols that occur in the chart, and counts the runs of each kind.
     fn legend(&self, screen: Screen) -> String {
-        const KINDS: [(Tone, &str); 4] = [
-            (Tone::Good, "ok"),
-            (Tone::Bad, "failed"),
-            (Tone::Unclear, "no result"),
-            (Tone::Running, "running"),
-        ];
+        let mut counts = BTreeMap::new();
+        for run in self.rows.iter().flat_map(|row| &row.runs) {
+            *counts.entry((run.legend_entry(), run.tone())).or_insert(0) += 1;
+        }
 
         let mut entries = Vec::new();
-        for (tone, meaning) in KINDS {
-            let runs = self.rows.iter().flat_map(|row| &row.runs);
-            let count = runs.filter(|run| run.tone == tone).count();
-            if count > 0 {
-                let symbol = symbols::paint(symbols::representative(tone), tone, screen);
-                entries.push(format!("{symbol} {count} {meaning}"));
-            }
+        for (((_position, meaning), tone), count) in counts {
+            let symbol = symbols::paint(symbols::representative(tone), tone, screen);
+            entries.push(format!("{symbol} {count} {meaning}"));
         }
         if self.rows.iter().any(|row| row.history_start.is_some()) {
             let symbol = symbols::paint(symbols::NOT_RECORDED, Tone::Faint, screen);

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use crate::model::limits::HISTORY_MAX;
-use crate::model::{LockName, PastRun, Slot, Status};
+use crate::model::{Assessment, LockName, PastRun, Slot, Status};
 use crate::output::describe;
 use crate::output::style::{Styled, Tone};
 use crate::text::duration::{show_age, show_duration};
@@ -25,12 +25,31 @@ pub struct Row {
     pub problem: Option<Problem>,
 }
 
-/// A run's start and end positions on the time axis, and its colour.
+/// A run's start and end positions on the time axis, and how it has turned out.
 #[derive(Debug)]
 pub struct Run {
     pub start: f64,
     pub end: f64,
-    pub tone: Tone,
+    /// `None` if the run hasn't finished.
+    pub assessment: Option<Assessment>,
+}
+
+impl Run {
+    pub fn tone(&self) -> Tone {
+        self.assessment.map_or(Tone::Running, Tone::of)
+    }
+
+    /// What the legend calls the run, preceded by the position of that entry in the legend.
+    pub fn legend_entry(&self) -> (u8, &'static str) {
+        match self.assessment {
+            Some(Assessment::Success | Assessment::StepDone) => (0, "ok"),
+            Some(Assessment::Failure) => (1, "failed"),
+            Some(Assessment::Crash) => (2, "no result"),
+            Some(Assessment::Stopped) => (3, "stopped"),
+            Some(Assessment::ScriptExited) => (4, "script exited"),
+            None => (5, "running"),
+        }
+    }
 }
 
 /// The latest run in the period that failed or crashed.
@@ -80,7 +99,7 @@ fn runs(lock: &Status, period: Duration) -> Vec<Run> {
         runs.push(Run {
             start: position(run.started, lock, period),
             end: position(run.ended(), lock, period),
-            tone: Tone::of(run.assessment()),
+            assessment: Some(run.assessment()),
         });
     }
 
@@ -95,7 +114,7 @@ fn runs(lock: &Status, period: Duration) -> Vec<Run> {
         runs.push(Run {
             start: position(started_at, lock, period),
             end: 1.0,
-            tone: Tone::Running,
+            assessment: None,
         });
     }
     runs
@@ -134,7 +153,7 @@ fn finished_state(run: &PastRun, lock: &Status, period: Duration) -> Styled {
     }
 
     let text = match run.duration_ms {
-        Some(millis) if run.outcome.is_success() => {
+        Some(millis) if run.assessment().has_succeeded() => {
             format!(
                 "{outcome} in {}",
                 show_duration(Duration::from_millis(millis))

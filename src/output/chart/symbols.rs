@@ -24,7 +24,8 @@ pub fn marker(tone: Tone) -> Option<char> {
         Tone::Running => Some('▶'),
         Tone::Unclear => Some('?'),
         Tone::Bad => Some('✗'),
-        Tone::Plain | Tone::Faint | Tone::Good => None,
+        Tone::Faint => Some('○'),
+        Tone::Plain | Tone::Good => None,
     }
 }
 

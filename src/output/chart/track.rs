@@ -69,9 +69,9 @@ fn add_run(slices: &mut [Slice], run: &Run) {
         let slice_start = column as f64;
         let overlap = end.min(slice_start + 1.0) - start.max(slice_start);
         slice.busy += overlap.max(0.0);
-        slice.worst_active = slice.worst_active.max(Some(run.tone));
+        slice.worst_active = slice.worst_active.max(Some(run.tone()));
     }
 
     let last_slice = &mut slices[last];
-    last_slice.worst_ending = last_slice.worst_ending.max(Some(run.tone));
+    last_slice.worst_ending = last_slice.worst_ending.max(Some(run.tone()));
 }

@@ -85,7 +85,14 @@ fn queue_lines(lock: &Status) -> Vec<String> {
 /// Describes the last run and, if that run didn't succeed, the last success.
 fn history_lines(lock: &Status) -> Vec<String> {
     match lock.last_run() {
-        Some(run) if run.outcome.is_success() => vec![last_run(lock, run)],
+        Some(run) if run.assessment().has_succeeded() => vec![last_run(lock, run)],
+        Some(run) if lock.is_failing() && !run.assessment().is_failure() => {
+            let failures = format!(
+                "failures in a row before that run: {}",
+                lock.failures_in_a_row
+            );
+            vec![last_run(lock, run), failures, last_success(lock)]
+        }
         Some(run) => vec![last_run(lock, run), last_success(lock)],
         // A mistyped name looks like a free lock, so point out that this lock has never been used.
         None if lock.is_free() => vec!["no run is recorded".to_owned()],
@@ -113,7 +120,7 @@ fn sequence_lines(lock: &Status) -> Vec<String> {
 pub fn health(lock: &Status) -> String {
     let mut parts = vec![last_success(lock)];
     if let Some(run) = lock.last_run()
-        && !run.outcome.is_success()
+        && !run.assessment().has_succeeded()
     {
         parts.push(format!("last run: {}", outcome(run)));
     }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::model::{Holder, PastRun, RunOutcome, Status};
+use crate::model::{Assessment, Holder, PastRun, RunOutcome, Status};
 use crate::output::time::clock_time;
 use crate::sys::Signal;
 use crate::text::duration::show_duration;
@@ -33,7 +33,9 @@ pub fn took(run: &PastRun) -> String {
 pub fn outcome(run: &PastRun) -> String {
     match (run.outcome, &run.stopped_by, run.exit_code) {
         (RunOutcome::Lost, Some(who), _) => format!("stopped by {}", escape(who)),
-        (RunOutcome::Vanished, ..) if run.is_neutral => "no result (script exited)".to_owned(),
+        (RunOutcome::Vanished, ..) if run.assessment() == Assessment::ScriptExited => {
+            "no result (script exited)".to_owned()
+        }
         // The command exited with one of its `--success-codes`.
         (RunOutcome::Exit(0), _, Some(code)) => format!("ok (exit {code})"),
         // The command has an exit code, so it handled the signal instead of being killed by it.
@@ -48,6 +50,7 @@ pub fn outcome(run: &PastRun) -> String {
 pub fn outcome_briefly(run: &PastRun) -> String {
     match (run.outcome, &run.stopped_by) {
         (RunOutcome::Exit(0), _) => "ok".to_owned(),
+        _ if run.assessment() == Assessment::ScriptExited => "script exited".to_owned(),
         (RunOutcome::Vanished, _) => "no result".to_owned(),
         (RunOutcome::Lost, Some(who)) => {
             let name = who.split_once(" (").map_or(who.as_str(), |(name, _)| name);

@@ -58,7 +58,7 @@ impl<'a> PastRunView<'a> {
             slot: run.slot,
             started_at: utc_time(run.started),
             stopped_by: run.stopped_by.as_deref(),
-            success: run.outcome.is_success(),
+            success: run.assessment().has_succeeded(),
             waited_ms: run.waited_ms,
         }
     }

@@ -2,6 +2,7 @@
 
 mod outcomes;
 mod overview;
+mod views;
 
 use rstest::rstest;
 use serde_json::Value;

@@ -1,0 +1,143 @@
+//! Every view agrees on whether a run has failed, and when.
+
+use nix::sys::signal::Signal;
+use rstest::rstest;
+use tasklock::model::Assessment::{self, Crash, Failure, ScriptExited, StepDone, Stopped, Success};
+
+use self::Ending::{Interrupted, Script, Signalled};
+use crate::support::{Host, Job, LockFiles, Redis, Store};
+
+/// How to make a run of the lock `job` end in a certain way.
+#[derive(Clone, Copy)]
+enum Ending<'a> {
+    /// A shell script takes the lock.
+    Script(&'a str),
+    /// This shell command runs while a job holds the lock.
+    Interrupted(&'a str),
+    /// tasklock gets this signal during the job.
+    Signalled(Signal),
+}
+
+impl Ending<'_> {
+    fn play(self, host: &Host) {
+        match self {
+            Script(script) => {
+                // Dropping the result would kill the background holder of `acquire --while`.
+                let _script = host.shell(script).run();
+                host.wait_until_free("job");
+            }
+            Interrupted(command) => {
+                let job = Job::start(host.tasklock("--name job"));
+                host.shell(command).run().expect_code(0);
+                job.wait();
+            }
+            Signalled(signal) => {
+                let job = Job::start(host.tasklock("--name job"));
+                job.running.signal(signal);
+                let _run = job.wait();
+                host.wait_until_free("job");
+            }
+        }
+    }
+}
+
+#[rstest]
+#[case::success(Script("tasklock --name job true"), Success, "ok")]
+#[case::success_code(Script("tasklock --name job --success-codes 1 false"), Success, "ok")]
+#[case::step(
+    Script("tasklock --name job --step-of $$ true; tasklock release job --step-of $$"),
+    StepDone,
+    "ok"
+)]
+#[case::exit_code(Script("tasklock --name job false"), Failure, "exit 1")]
+#[case::not_started(Script("tasklock --name job ./missing"), Failure, "not started")]
+#[case::timeout(
+    Script("tasklock --name job --max-runtime 50ms sleep 1000"),
+    Failure,
+    "timed out"
+)]
+#[case::killed_command(
+    Script("tasklock --name job -c 'kill -9 $$'"),
+    Failure,
+    "killed by KILL"
+)]
+#[case::terminated(Signalled(Signal::SIGTERM), Failure, "killed by TERM")]
+#[case::crash(Signalled(Signal::SIGKILL), Crash, "no result")]
+#[case::ctrl_c(Signalled(Signal::SIGINT), Stopped, "killed by INT")]
+#[case::stop(Interrupted("tasklock stop job"), Stopped, "stopped by")]
+#[case::script_exits(
+    Script("tasklock acquire job --while $$; true"),
+    ScriptExited,
+    "script exited"
+)]
+#[case::script_succeeds(
+    Script("tasklock acquire job --while $$; tasklock release job; true"),
+    Success,
+    "ok"
+)]
+#[case::script_fails(
+    Script("tasklock acquire job --while $$; tasklock release job --exit-code 3; true"),
+    Failure,
+    "exit 3"
+)]
+fn every_view_agrees_on_an_ending(
+    #[case] ending: Ending<'_>,
+    #[case] assessment: Assessment,
+    #[case] words: &str,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    expect_agreement(&Host::new(store), ending, assessment, words);
+}
+
+/// Plays the `ending` twice: on a new lock, and after a failure. `words` describe it in text.
+fn expect_agreement(host: &Host, ending: Ending<'_>, assessment: Assessment, words: &str) {
+    let (is_success, is_failure, legend, metric) = match assessment {
+        Success | StepDone => (true, false, "▆ 1 ok", Some("1")),
+        Failure => (false, true, "✗ 1 failed", Some("0")),
+        Crash => (false, true, "? 1 no result", Some("0")),
+        Stopped => (false, false, "○ 1 stopped", Some("0")),
+        ScriptExited => (false, false, "○ 1 script exited", None),
+    };
+    let view = |args| host.tasklock(args).env("COLUMNS", "200").run();
+
+    ending.play(host);
+
+    for args in ["status job", "list", "history", "history job"] {
+        view(args).expect_in_stdout(words);
+    }
+    view("history --format chart")
+        .expect_in_stdout(words)
+        .expect_in_stdout(&format!("\n{legend}\n"));
+    assert_eq!(view("status -q job").stdout.is_empty(), !is_failure);
+    view("status --max-age 1h job").expect_code((assessment != Success).into());
+
+    let run = &view("history --json").json()["runs"][0];
+    assert_eq!(run["success"], is_success);
+    for args in ["status --json job", "list --json"] {
+        assert_eq!(&view(args).json()["last_run"], run, "{args}");
+    }
+
+    let stats = view("stats --since 1h --json").json();
+    assert_eq!(stats["runs"], 1);
+    assert_eq!(stats["failures"], u8::from(is_failure));
+    assert_eq!(stats["failures_in_a_row"], u8::from(is_failure));
+    assert_eq!(stats["median_success_ms"].is_number(), is_success);
+
+    let metrics = view("list --format prometheus").stdout;
+    let sample = metrics
+        .lines()
+        .find_map(|line| line.strip_prefix("tasklock_last_run_success{name=\"job\"} "));
+    assert_eq!(sample, metric);
+
+    view("--name job --record-output false").expect_code(1);
+    host.client("clock").wait_for_clock_tick();
+    ending.play(host);
+
+    assert_eq!(view("status -q job").stdout.is_empty(), is_success);
+    let logs = view("logs job");
+    assert_eq!(
+        logs.stdout.matches("== failed on").count(),
+        1 + usize::from(is_failure),
+        "{logs}"
+    );
+}
