@@ -11,8 +11,8 @@ use crate::cli::ReleaseArgs;
 use crate::config::Settings;
 use crate::exit::Code;
 use crate::model::{
-    Claim, EndReservation, Failure, FailureKind, LockName, Release, ReleaseReason, RunOutcome,
-    Status,
+    Assessment, Circumstances, Claim, EndReservation, Failure, FailureKind, LockName, Release,
+    ReleaseReason, RunOutcome, RunResult, Status,
 };
 use crate::output::stdout::print;
 use crate::output::tokens::Tokens;
@@ -124,8 +124,21 @@ fn release_with_token(
         None => RunOutcome::Released,
     };
 
+    let circumstances = Circumstances {
+        was_stopped: was_asked_to_stop,
+        ..Circumstances::default()
+    };
+    let result = RunResult {
+        outcome,
+        is_neutral: Assessment::of(outcome, circumstances).is_neutral(),
+        waited: Duration::ZERO,
+        finished_at: None,
+        exit_code: None,
+        last_line: None,
+    };
+
     let claim = Claim::for_held_lock(name.clone(), token.clone());
-    let reason = ReleaseReason::ran(outcome, Duration::ZERO);
+    let reason = ReleaseReason::Ran(result);
     match client.retry(|store, timeout| store.release(&claim, &reason, timeout))? {
         Release::Lost(loss) => Err(with_advice(lock.lost(&loss), name, status).into()),
         _ => Ok(()),

@@ -33,6 +33,9 @@ pub fn took(run: &PastRun) -> String {
 pub fn outcome(run: &PastRun) -> String {
     match (run.outcome, &run.stopped_by, run.exit_code) {
         (RunOutcome::Lost, Some(who), _) => format!("stopped by {}", escape(who)),
+        (RunOutcome::Exit(code), Some(who), _) if run.assessment() == Assessment::Stopped => {
+            format!("stopped by {} (exit {code})", escape(who))
+        }
         (RunOutcome::Vanished, ..) if run.assessment() == Assessment::ScriptExited => {
             "no result (script exited)".to_owned()
         }
@@ -52,7 +55,7 @@ pub fn outcome_briefly(run: &PastRun) -> String {
         (RunOutcome::Exit(0), _) => "ok".to_owned(),
         _ if run.assessment() == Assessment::ScriptExited => "script exited".to_owned(),
         (RunOutcome::Vanished, _) => "no result".to_owned(),
-        (RunOutcome::Lost, Some(who)) => {
+        (_, Some(who)) if run.assessment() == Assessment::Stopped => {
             let name = who.split_once(" (").map_or(who.as_str(), |(name, _)| name);
             format!("stopped by {}", escape(name))
         }

@@ -89,6 +89,30 @@ fn every_view_agrees_on_an_ending(
     expect_agreement(&Host::new(store), ending, assessment, words);
 }
 
+#[rstest]
+#[case::released(false, "", Success, "released")]
+#[case::failed(false, "--exit-code 3", Failure, "exit 3")]
+#[case::stopped(true, "", Stopped, "stopped by")]
+#[case::stopped_with_a_code(true, "--exit-code 79", Stopped, "stopped by")]
+#[case::finished_in_spite_of_stop(true, "--exit-code 0", Success, "ok")]
+fn every_view_agrees_on_the_holder_of_a_token(
+    #[case] is_stopped: bool,
+    #[case] options: &str,
+    #[case] assessment: Assessment,
+    #[case] words: &str,
+) {
+    let script = format!(
+        "export $(tasklock acquire job --ttl 1h --format env)
+        if {is_stopped}; then
+            tasklock stop job &
+            while tasklock refresh job; do sleep 0.01; done
+        fi
+        tasklock release job {options}; wait"
+    );
+
+    expect_agreement(&Host::new(Redis), Script(&script), assessment, words);
+}
+
 /// Plays the `ending` twice: on a new lock, and after a failure. `words` describe it in text.
 fn expect_agreement(host: &Host, ending: Ending<'_>, assessment: Assessment, words: &str) {
     let (is_success, is_failure, legend, metric) = match assessment {
