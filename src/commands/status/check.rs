@@ -16,6 +16,26 @@ use crate::output::stdout::{print_json, print_lines};
 use crate::output::tokens::Tokens;
 use crate::text::duration::millis;
 
+/// Finds out which late jobs are running and have saved output, so that the advice can point to it.
+pub(super) fn find_output_of_late_jobs(lookups: &mut [(LockName, Lookup)], client: &mut Client) {
+    for (name, lookup) in lookups {
+        let Lookup::Lock(lock) = lookup else { continue };
+        if !lock.is_held() || !Due::of(lock).is_some_and(|due| due.is_late) {
+            continue;
+        }
+
+        let live = match client.send(|store, timeout| store.saved_output(name, timeout)) {
+            Ok(saved) => saved.live,
+            // Each further request would only delay the alert.
+            Err(error) if error.is_outage() => return,
+            Err(_) => None,
+        };
+        for slot in &mut lock.slots {
+            slot.has_saved_output = live.as_ref().is_some_and(|live| live.fence == slot.fence);
+        }
+    }
+}
+
 /// Checks each lock and prints the results in the format of a Nagios plugin. Lookup errors are
 /// printed too, because monitoring systems show only standard output.
 pub(super) fn print(

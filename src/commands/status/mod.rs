@@ -32,11 +32,15 @@ pub fn run(args: &StatusArgs, settings: &Settings) -> Result<Code> {
     }
 
     let mut client = Client::open(settings);
-    let lookups = if args.names.is_empty() {
+    let mut lookups = if args.names.is_empty() {
         look_up(&[ALL_LOCKS.parse()?], args, settings, &mut client)
     } else {
         look_up(&args.names, args, settings, &mut client)
     };
+    if args.late {
+        check::find_output_of_late_jobs(&mut lookups, &mut client);
+    }
+
     let printed = if is_check {
         check::print(args, &lookups, &mut client)
     } else {

@@ -102,6 +102,10 @@ record! {
         /// isn't stored.
         #[serde(skip)]
         pub is_killed: bool,
+        /// `tasklock logs` has output of the holder. Only `status --late` looks that up. This field
+        /// isn't stored.
+        #[serde(skip)]
+        pub has_saved_output: bool,
         /// How many runs were skipped because this holder had the slot.
         #[serde(skip_serializing_if = "is_default")]
         pub blocked: u32,

@@ -47,6 +47,7 @@ pub(super) fn schedule_line(lock: &Status) -> Option<String> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Advice {
     Hanging,
+    HangingWithOutput,
     Abandoned,
     Unrequested,
 }
@@ -61,6 +62,7 @@ impl Advice {
     pub fn for_several(self) -> String {
         let condition = match self {
             Advice::Hanging => "if a job is still running",
+            Advice::HangingWithOutput => "if a job is still running and records its output",
             Advice::Abandoned => "if nothing has started a job",
             Advice::Unrequested => "if a job has not reached the store",
         };
@@ -70,7 +72,8 @@ impl Advice {
     fn naming(self, name: &str) -> String {
         let command = |subcommand| shell::command_for_chat(subcommand, name);
         match self {
-            Advice::Hanging => format!(
+            Advice::Hanging => format!("to stop it, run: {}", command("stop")),
+            Advice::HangingWithOutput => format!(
                 "to see its output, run: {}; to stop it, run: {}",
                 command("logs"),
                 command("stop")
@@ -111,6 +114,11 @@ pub fn why_late(lock: &Status, due: Due) -> (String, Option<Advice>) {
             .as_ref()
             .map_or(0, |schedule| schedule.late_after);
         let has_time_left = lock.now < slot.since.saturating_add(late_after);
+        let advice = if slot.has_saved_output {
+            Advice::HangingWithOutput
+        } else {
+            Advice::Hanging
+        };
         return match last_attempt {
             Some(run) if has_time_left => (
                 format!("{}; it is running again: {}", unsuccessful(run), held(slot)),
@@ -120,10 +128,7 @@ pub fn why_late(lock: &Status, due: Due) -> (String, Option<Advice>) {
                 format!("it missed that time, but is running now: {}", held(slot)),
                 None,
             ),
-            _ => (
-                format!("it is still running: {}", held(slot)),
-                Some(Advice::Hanging),
-            ),
+            _ => (format!("it is still running: {}", held(slot)), Some(advice)),
         };
     }
 

@@ -4,10 +4,12 @@ use std::fs;
 use std::os::unix::fs::symlink;
 
 use rstest::rstest;
+use tasklock::model::{Fence, OutputChange, SavedOutput};
 
 use crate::commands::mark_as_unreadable_format;
 use crate::support::chat::Chat;
 use crate::support::rights::needs;
+use crate::support::store::{self, TIMEOUT};
 use crate::support::{Finished, Host, Job, LockFiles, Redis, Store};
 
 fn add_late_job(host: &Host, name: &str) {
@@ -52,7 +54,7 @@ fn a_message_leads_with_the_job_and_says_what_to_do(
     for (fragment, is_expected) in [
         ("schedule: 1h, last success: 09:00:", true),
         ("last run by root@web1", true),
-        ("tasklock logs job", hangs),
+        ("tasklock logs job", false),
         ("tasklock stop job", hangs),
         ("may have been moved or removed", !hangs),
         ("tasklock forget job", !hangs),
@@ -284,4 +286,30 @@ fn json_has_the_participants_of_a_job_that_is_on_time(#[values(LockFiles, Redis)
     let lock = host.tasklock("status --late --json").run().json();
 
     assert_eq!(lock["participants"][0]["who"], "root@web1");
+}
+
+#[rstest]
+fn logs_is_suggested_once_the_hung_run_has_saved_output(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
+    let hung = Job::start(host.tasklock("--name job --schedule 1h --late-after 1ms"));
+    let mut uploader = store::open(&host.url);
+
+    // The first record is what an earlier run has left behind.
+    for (fence, is_suggested) in [(hung.fence - 1, false), (hung.fence, true)] {
+        let record = SavedOutput {
+            fence: Fence(fence),
+            text: "dumping".to_owned(),
+            ..SavedOutput::default()
+        };
+        let upload = OutputChange::Upload { record };
+        uploader
+            .admin()
+            .change_output(&store::name("job"), &upload, TIMEOUT)
+            .unwrap();
+
+        let check = host.tasklock("status --late").run();
+
+        check.expect_in_stdout("tasklock stop job");
+        assert_eq!(check.stdout.contains("tasklock logs job"), is_suggested);
+    }
 }
