@@ -22,6 +22,10 @@ record! {
         /// How long the run held the lock. This is unknown if the run crashed.
         #[serde(rename = "ms", skip_serializing_if = "is_default")]
         pub duration_ms: Option<u64>,
+        /// For a run that left no result, a time by which it was gone: the end of its lease, or when
+        /// its absence was recorded. Versions up to 0.14 don't record this.
+        #[serde(skip_serializing_if = "is_default")]
+        pub gone_at: Option<u64>,
         /// How long the run waited for the lock. Versions up to 0.7 don't record this.
         #[serde(rename = "waited", skip_serializing_if = "is_default")]
         pub waited_ms: Option<u64>,
@@ -71,9 +75,12 @@ record! {
 }
 
 impl PastRun {
-    /// When the run finished. For a crashed run, this returns the start time instead.
+    /// When the run finished, or was found to be gone. If neither is known, this is the start time.
     pub fn ended(&self) -> u64 {
-        self.started.saturating_add(self.duration_ms.unwrap_or(0))
+        match self.duration_ms {
+            Some(duration) => self.started.saturating_add(duration),
+            None => self.gone_at.unwrap_or(0).max(self.started),
+        }
     }
 }
 

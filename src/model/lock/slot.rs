@@ -69,6 +69,10 @@ record! {
         /// The grant was counted as an attempt of `--once-per`, which `stop --force` has to refund.
         #[serde(skip_serializing_if = "is_default")]
         pub is_attempt: bool,
+        /// When the guard of a lock file's killed holder saw that the job was gone. A lock file has no
+        /// lease whose end could date the crash.
+        #[serde(skip_serializing_if = "is_default")]
+        pub gone_at: Option<u64>,
         /// The holder crashed, and the crash has already been counted as a failed attempt.
         #[serde(skip_serializing_if = "is_default")]
         pub has_failed: bool,
@@ -227,10 +231,10 @@ impl Slot {
 
     /// Builds the history entry for this slot's run, which finished at `now`.
     pub fn past_run(&self, outcome: RunOutcome, now: u64) -> PastRun {
-        let duration_ms = match outcome {
-            // Nobody knows when a crashed run stopped.
-            RunOutcome::Vanished => None,
-            _ => Some(now.saturating_sub(self.since)),
+        let (duration_ms, gone_at) = match outcome {
+            // Nobody knows exactly when a crashed run stopped.
+            RunOutcome::Vanished => (None, self.gone_at.or(Some(now))),
+            _ => (Some(now.saturating_sub(self.since)), None),
         };
 
         PastRun {
@@ -239,6 +243,7 @@ impl Slot {
             // If the clock was set back during the run, don't record a start time in the future.
             started: self.since.min(now),
             duration_ms,
+            gone_at,
             waited_ms: self.waited_ms,
             outcome,
             holder: self.holder.clone(),

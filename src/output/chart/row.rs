@@ -96,8 +96,13 @@ fn position(time: u64, lock: &Status, period: Duration) -> f64 {
 fn runs(lock: &Status, period: Duration) -> Vec<Run> {
     let mut runs = Vec::new();
     for run in lock.recent(period) {
+        // A crash may have been found long after it happened, so a bar would overstate the run.
+        let started_at = match run.assessment() {
+            Assessment::Crash => run.ended(),
+            _ => run.started,
+        };
         runs.push(Run {
-            start: position(run.started, lock, period),
+            start: position(started_at, lock, period),
             end: position(run.ended(), lock, period),
             assessment: Some(run.assessment()),
         });

@@ -218,6 +218,7 @@ impl LockAdmin for LocalStore {
                 && record.token == claim.token.as_str()
             {
                 record.wakes_waiters = false;
+                record.gone_at = Some(now());
             }
         })?)
     }

@@ -8,10 +8,13 @@ impl State {
     /// lock files, or a crashed run is reported as still running.
     pub fn status(self, now: u64) -> Status {
         // Add crashed runs to the report. They aren't saved to the history until the next run
-        // starts.
+        // starts. Only a stored time may date them, or a crash would always seem to have just happened.
         let crashes: Vec<PastRun> = self
             .crashed(now)
-            .map(|slot| slot.past_run(RunOutcome::Vanished, now))
+            .map(|slot| PastRun {
+                gone_at: slot.gone_at,
+                ..slot.past_run(RunOutcome::Vanished, now)
+            })
             .collect();
         let runs: Vec<PastRun> = self.ended.into_iter().chain(crashes).collect();
         let slots = self.slots.into_values().map(|slot| Slot { now, ..slot });

@@ -100,7 +100,7 @@ pub fn collect_history(newest_first: impl Iterator<Item = State>, since: u64) ->
                 run.blocked_who.clone_from(&slot.blocked_who);
             }
 
-            // A crashed run has no end time and is recorded late, so newer runs may precede it.
+            // A crashed run is recorded late, so newer runs may precede it.
             let is_old = run.ended() < since && run.outcome != RunOutcome::Vanished;
             runs.push(run);
             if is_old || runs.len() == HISTORY_MAX {

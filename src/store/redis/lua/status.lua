@@ -63,7 +63,7 @@ local function read_history(keys, newest, period, now)
       table.insert(runs, 1, text)
       if not period then break end
 
-      -- Don't stop at a crashed run. Its end time is unknown and it was added to the history late, so the
+      -- Don't stop at a crashed run. It was added to the history late, so the
       -- records before it may still fall within the period.
       local is_old = started + (Records.natural(run.ms) or 0) < now - period and run.outcome ~= 'vanished'
       if is_old then break end

@@ -5,7 +5,8 @@ use rstest::rstest;
 use tasklock::model::Assessment::{self, Crash, Failure, ScriptExited, StepDone, Stopped, Success};
 
 use self::Ending::{Interrupted, Script, Signalled};
-use crate::support::{Host, Job, LockFiles, Redis, Store};
+use crate::support::rights::needs;
+use crate::support::{Host, Job, LockFiles, Redis, Store, wait_until};
 
 /// How to make a run of the lock `job` end in a certain way.
 #[derive(Clone, Copy)]
@@ -164,4 +165,66 @@ fn expect_agreement(host: &Host, ending: Ending<'_>, assessment: Assessment, wor
         1 + usize::from(is_failure),
         "{logs}"
     );
+}
+
+/// Whether the last day has the run without a result, on which all views have to agree.
+#[track_caller]
+fn is_crash_recent(host: &Host) -> bool {
+    let answers = [
+        ("history", "no result"),
+        ("history --json", "\"held_ms\":null"),
+        ("history --format chart", "? 1 no result"),
+        ("stats --since 1d --json", "\"failures\":1"),
+    ]
+    .map(|(args, fragment)| host.tasklock(args).run().stdout.contains(fragment));
+
+    assert_eq!(answers, [answers[0]; 4]);
+    answers[0]
+}
+
+#[rstest]
+fn a_crash_is_dated_by_its_end(
+    #[values(false, true)] is_restarted: bool,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    host.clock().set("2019-01-01T09:00Z");
+    let worker = Job::start(host.tasklock("--name job --ttl 30d"));
+
+    host.clock().set("2019-01-04T09:00Z");
+    worker.running.signal(Signal::SIGKILL);
+    let _killed = worker.wait();
+    wait_until!(host.tasklock("history").run().stdout.contains("no result"));
+
+    host.clock().set("2019-01-04T21:00:30Z");
+    host.tasklock("list")
+        .run()
+        .expect_in_stdout("no result 12h");
+    if is_restarted {
+        host.tasklock("--name job true").run().expect_code(0);
+    }
+    assert!(is_crash_recent(&host));
+
+    host.clock().set("2019-01-05T10:00Z");
+    assert!(!is_crash_recent(&host));
+}
+
+/// After a host crash, nothing is left to record the time. Only a lease has a known end.
+#[rstest]
+#[case::by_the_next_run(LockFiles, true)]
+#[case::by_the_lease(Redis, false)]
+fn a_host_crash_is_dated_by_a_stored_time(#[case] store: Store, #[case] is_recent: bool) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    host.client("worker").holding().crash();
+
+    host.clock().shift(3 * 86_400);
+    host.wait_until_free("job");
+    assert!(!is_crash_recent(&host));
+
+    host.tasklock("--name job --wait 1m true")
+        .run()
+        .expect_code(0);
+    assert_eq!(is_crash_recent(&host), is_recent);
 }

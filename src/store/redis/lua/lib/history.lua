@@ -40,7 +40,11 @@ function History.past_run(slot, result, now)
     exit_code = result.exit_code,
     last_line = result.last_line,
   }
-  if outcome ~= 'vanished' then run.ms = math.max((result.ended_at or now) - started, 0) end
+  if outcome == 'vanished' then
+    run.gone_at = result.ended_at or math.min(slot.ends, now)
+  else
+    run.ms = math.max((result.ended_at or now) - started, 0)
+  end
   if result.is_success then run.once_key = result.once_key end
   return run
 end
