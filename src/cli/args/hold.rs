@@ -153,6 +153,7 @@ pub struct ReleaseArgs {
     /// Record N as the exit code of the work
     ///
     /// Without this option, the history shows a success, unless someone had asked the work to stop.
+    /// Work that was asked to stop never counts as a failure.
     #[arg(long, value_name = "N")]
     pub exit_code: Option<u8>,
 

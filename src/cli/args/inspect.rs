@@ -32,8 +32,8 @@ pub struct StatusArgs {
     /// section of a configuration file and none in the store, until the lock is requested after
     /// `status --late --alert` first saw this schedule. That job is due at its first due time, or one
     /// period, after that first sight. Before it, the job is listed as `PENDING:`, which doesn't affect
-    /// the exit code. An invalid schedule in such a section fails the check, and a schedule without a time
-    /// zone is read in the check's zone.
+    /// the exit code. An invalid schedule fails the check for as long as the store has no schedule for the
+    /// lock. A schedule without a time zone is read in the check's zone.
     #[arg(long, conflicts_with_all = ["max_age", "min_hosts"])]
     pub late: bool,
 
@@ -73,7 +73,8 @@ pub struct StatusArgs {
 
     /// Show only the locks that have a problem
     ///
-    /// A problem is a warning from a check or, without a check, a failed last run or a late job.
+    /// A problem is a warning from a check or, without a check, a failed last run or a late job. A run that
+    /// was stopped, or a script that exited without `release`, neither is a failure nor clears one.
     #[arg(id = "only_problems", short = 'q', long = "quiet")]
     pub quiet: bool,
 

@@ -31,6 +31,9 @@ options! {
         /// FILE contains just the URL, or is an environment file, such as an application's `.env`, in
         /// which all store URLs are the same.
         ///
+        /// If the URLs differ, tasklock ignores `unix:` and `local:` under a name that doesn't suggest a
+        /// store, such as DOCKER_HOST.
+        ///
         /// If Redis rejects the password, tasklock reads a regular file again, so you can rotate
         /// passwords while jobs are running.
         #[option(URL_FILE = "url-file", parser = PathBufValueParser::new(),
