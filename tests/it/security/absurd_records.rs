@@ -91,10 +91,24 @@ fn fields(value: &Value, path: &str) -> Vec<String> {
     }
 }
 
-/// Runs `command` with a hook, and checks what has to hold whatever is in the store. The hook's message is
-/// in the file `message` afterwards.
+/// The exit codes with which a subcommand describes a lock. Any other code means that a record has made it fail.
+fn ordinary_codes(host: &Host, args: &str) -> &'static [i32] {
+    match args.split(' ').next().unwrap() {
+        "status" if args.contains("--late") || args.contains("--max-age") => &[1],
+        "status" | "forget" => &[0, 75],
+        "logs" | "doctor" => &[0, 1],
+        "refresh" | "release" if host.location().is_local() && args.contains("--token") => &[78],
+        "check" | "refresh" | "release" => &[0, 79],
+        // Every job in these tests fails.
+        "-c" | "--name" => &[1, 75, 79],
+        _ => &[0],
+    }
+}
+
+/// Runs `command`, which calls tasklock with `args`, with a hook, and checks what has to hold whatever is in the
+/// store. The hook's message is in the file `message` afterwards.
 #[track_caller]
-fn run_safely(host: &Host, command: Cmd) -> Finished {
+fn run_safely(host: &Host, args: &str, command: Cmd) -> Finished {
     host.work.write("message", "");
     let hook = host.own_hook("printenv TASKLOCK_MESSAGE TASKLOCK_OUTPUT >>message");
     let run = command.env("TASKLOCK_NOTIFY", hook).run();
@@ -104,7 +118,8 @@ fn run_safely(host: &Host, command: Cmd) -> Finished {
     assert!(!shown.contains(is_raw), "{run}");
     assert!(!host.work.read("message").contains("\n~!"), "{run}");
     assert!(
-        run.code.is_some_and(|code| code != 70 && code < 100),
+        run.code
+            .is_some_and(|code| ordinary_codes(host, args).contains(&code)),
         "{run}"
     );
     expect_no_marker(host, &shown);
@@ -118,7 +133,7 @@ fn expect_victim_to_be_shown(host: &Host) -> String {
 
     let mut shown = String::new();
     for args in FOR_ALL_LOCKS {
-        shown += &run_safely(host, host.tasklock(args))
+        shown += &run_safely(host, args, host.tasklock(args))
             .expect_in_stdout("victim")
             .stdout;
     }
@@ -144,17 +159,19 @@ fn no_random_record_runs_anything_or_hides_another_lock(
         let mut commands = suggested_commands(&expect_victim_to_be_shown(&host));
         commands.extend(suggestions_of(
             &host,
+            "doctor",
             host.tasklock("doctor").env("COLUMNS", "1000"),
         ));
         for name in &names {
             for args in FOR_ONE_LOCK {
-                commands.extend(suggestions_of(&host, host.tasklock(args).arg(name)));
+                commands.extend(suggestions_of(&host, args, host.tasklock(args).arg(name)));
             }
         }
 
         assert!(!commands.is_empty());
         for command in commands {
-            run_safely(&host, host.shell(&command));
+            let args = command.strip_prefix("tasklock ").unwrap();
+            run_safely(&host, args, host.shell(&command));
         }
     }
 }
@@ -183,9 +200,8 @@ fn plant_poisoned_locks(host: &Host, poison: Poison, rng: &mut Rng) -> Vec<Strin
     names
 }
 
-fn suggestions_of(host: &Host, command: Cmd) -> BTreeSet<String> {
-    let run = run_safely(host, command);
-    assert_ne!(run.code, Some(64), "{run}");
+fn suggestions_of(host: &Host, args: &str, command: Cmd) -> BTreeSet<String> {
+    let run = run_safely(host, args, command);
     suggested_commands(&(host.work.read("message") + &run.stdout + &run.stderr))
 }
 
@@ -237,7 +253,7 @@ fn no_single_huge_number_hides_another_lock(#[values(LockFiles, Redis)] store: S
     }
 
     for args in FOR_ALL_LOCKS {
-        run_safely(&host, host.tasklock(args)).expect_in_stdout("victim");
+        run_safely(&host, args, host.tasklock(args)).expect_in_stdout("victim");
     }
 }
 
