@@ -112,6 +112,11 @@ pub(crate) fn installed(name: &str) -> Option<PathBuf> {
         .find(|file| file.is_file() && access(file, AccessFlags::X_OK).is_ok())
 }
 
+/// Finds `redis-cli`, or Valkey's name for the same program.
+pub(crate) fn redis_cli() -> Option<PathBuf> {
+    installed("redis-cli").or_else(|| installed("valkey-cli"))
+}
+
 fn locate(tool: &str) -> Option<PathBuf> {
     if tool.starts_with('/') {
         return Some(PathBuf::from(tool)).filter(|file| file.exists());
@@ -121,6 +126,10 @@ fn locate(tool: &str) -> Option<PathBuf> {
     let packaged = Path::new("/usr/bin").join(tool);
     if IS_LINUX && packaged.exists() {
         return Some(packaged);
+    }
+
+    if tool == "redis-cli" {
+        return redis_cli();
     }
 
     let program = installed(tool)?;

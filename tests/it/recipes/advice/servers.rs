@@ -11,7 +11,7 @@ use crate::recipes::shell::{bash, stub};
 use crate::support::proxy::Proxy;
 use crate::support::redis::{Builder, Server};
 use crate::support::sentinel::wait_for_copy;
-use crate::support::tools::installed;
+use crate::support::tools::redis_cli;
 use crate::support::{Cmd, Host, Job, process, wait_until};
 
 /// A master and its replica, with an application's data. tasklock connects through a proxy that follows a
@@ -42,7 +42,7 @@ impl ReplicatedRedis {
         let replica = server().config("replicaof", &master).start();
         let proxy = Proxy::start(host.redis().address());
 
-        let program = installed("redis-cli").unwrap();
+        let program = redis_cli().unwrap();
         let login = "-p $PORT --user harness --pass harness --no-auth-warning";
         stub(
             &host,
