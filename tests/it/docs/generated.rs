@@ -4,13 +4,15 @@
 use std::{env, fs};
 
 use clap::{Arg, ArgAction, Command};
+use strum::{EnumMessage, IntoEnumIterator};
 use tasklock::cli::environment;
 use tasklock::cli::exit_codes::{self, EXIT_CODES};
 use tasklock::cli::options::{self, FileScope};
 use tasklock::cli::topics::{self, Example, SUBCOMMANDS, Topic};
 use tasklock::cli::{Syntax, help};
+use tasklock::model::EventCode;
 
-use super::{file, man, markdown, roff, text};
+use super::{file, markdown, roff, text};
 
 /// A piece of a document. Its text is marked up as in the doc comments of `src/cli`.
 pub(super) enum Block {
@@ -94,7 +96,7 @@ fn section(name: &str) -> Vec<Block> {
         "exit codes" => exit_codes(),
         "environment" => environment(),
         "keys" => configuration_keys(),
-        "events" => vec![Block::Paragraph(code_list(man::events()))],
+        "events" => events(),
         _ => panic!("there is no generated section named {name:?}"),
     }
 }
@@ -202,6 +204,14 @@ fn exit_codes() -> Vec<Block> {
         paragraph(exit_codes::INTRODUCTION),
         Block::Table(["Code", "Meaning"], rows.to_vec()),
     ]
+}
+
+fn events() -> Vec<Block> {
+    let rows = EventCode::iter().map(|code| {
+        let meaning = code.get_documentation().unwrap();
+        (code.as_str().to_owned(), meaning.to_owned())
+    });
+    vec![Block::Table(["Code", "Meaning"], rows.collect())]
 }
 
 fn environment() -> Vec<Block> {
