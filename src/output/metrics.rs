@@ -39,7 +39,7 @@ const METRICS: &[Metric] = &[
     },
     Metric {
         name: "tasklock_skips",
-        help: "How many runs were skipped since the last start.",
+        help: "How many runs have found the lock busy or paused since the last start.",
         value: |lock| Some(f64::from(lock.skips)),
     },
     Metric {

@@ -25,15 +25,13 @@ pub struct StatusArgs {
     /// `status` checks the named locks, or else every lock that has a schedule. It says when each
     /// late job was due and why it is late, and exits with 1.
     ///
-    /// The output is as with --max-age. A named lock without a schedule fails the check, and so does
-    /// a pattern or a store without any.
+    /// The output is as with --max-age. The check also fails if a named lock has no schedule, or if it
+    /// finds no scheduled lock at all.
     ///
-    /// Without a name, or with a pattern, the check also covers each lock that has a `schedule` in its
-    /// section of a configuration file and none in the store, until the lock is requested after
-    /// `status --late --alert` first saw this schedule. That job is due at its first due time, or one
-    /// period, after that first sight. Before it, the job is listed as `PENDING:`, which doesn't affect
-    /// the exit code. An invalid schedule fails the check for as long as the store has no schedule for the
-    /// lock. A schedule without a time zone is read in the check's zone.
+    /// Without a name, or with a pattern, the check also covers a job that hasn't run yet, if the
+    /// lock's section in a configuration file has a `schedule`. Such a job is listed as `PENDING:`,
+    /// which doesn't affect the exit code, until a check with --alert starts to watch it. An invalid
+    /// schedule in the section fails the check, unless the store has a schedule for the lock.
     #[arg(long, conflicts_with_all = ["max_age", "min_hosts"])]
     pub late: bool,
 

@@ -56,9 +56,9 @@ options! {
         /// If a run with a higher N has had the lock, this run starts nothing and exits with 79.
         /// Numbers are only compared within one SOURCE, such as a project's name.
         ///
-        /// N is at most 99999999999999, and may be repeated. A higher N counts even if its run
-        /// failed, or was skipped by --once-key while the lock was free. --replace never replaces a
-        /// higher N. To roll back, leave the option out.
+        /// N has at most 14 digits. A run with the same N as the latest run may start, so you can retry
+        /// a build. A higher N counts even if its run failed, or was skipped by --once-key while the
+        /// lock was free. --replace never replaces a higher N. To roll back, leave the option out.
         #[option(SEQUENCE = "sequence", parser = Sequence::from_str,
             value_name = "[SOURCE:]N", kind = Identifier)]
         pub sequence: Option<Sequence>,
@@ -126,8 +126,8 @@ options! {
 
         /// Grace period between --signal and SIGKILL
         ///
-        /// The default is 10s, or a fifth of --ttl if that is less. With Redis, a long grace period
-        /// needs a longer --ttl, and tasklock tells you how long.
+        /// The default is 10s. With Redis, the grace period has to fit into the lease, so the default
+        /// is at most a fifth of --ttl, and tasklock tells you if DUR needs a longer --ttl.
         ///
         /// If the lock is already gone, as after `stop --force`, the grace period is at most two
         /// seconds.

@@ -205,7 +205,7 @@ fn the_download_script_fails_the_job_if_it_cannot_install_tasklock() {
 #[test]
 fn uninstalling_leaves_no_lasting_key_in_redis() {
     let host = Host::new(Redis);
-    stub(&host, "sudo", "echo \"$1\"");
+    stub(&host, "sudo", "echo \"$@\"");
     for args in [
         "--name release --once-key v1 --sequence 7 true",
         "--name late --schedule 1h --late-after 1ms --record-output ls missing",
@@ -221,7 +221,9 @@ fn uninstalling_leaves_no_lasting_key_in_redis() {
     let key = page.split('`').find_map(|code| code.strip_prefix("DEL "));
     host.redis().command(&["DEL", key.unwrap()]);
 
-    uninstall.expect_code(0).expect_in_stdout("rm\n");
+    uninstall
+        .expect_code(0)
+        .expect_in_stdout("rm -rf /usr/bin/tasklock ");
     let lasting_keys = "local count = 0
         for _, key in ipairs(redis.call('KEYS', '*')) do
             if redis.call('TTL', key) < 0 then count = count + 1 end
