@@ -25,6 +25,14 @@ pub(super) struct Rules {
     /// Whether the latest step has left a reservation only for the sake of a waiting step.
     is_handover: bool,
     last_success: Option<u64>,
+    /// The pipelines whose last step is done.
+    finished: BTreeSet<String>,
+    /// The unfinished pipelines whose reservation a user has cancelled with `stop`.
+    cancelled: BTreeSet<String>,
+    /// The IDs of the runs that a user has asked to stop.
+    asked_to_stop: BTreeSet<String>,
+    /// The IDs of the runs that `stop` has ended.
+    stopped: BTreeSet<String>,
     pub(super) was_set_back: bool,
 }
 
@@ -61,12 +69,48 @@ impl Rules {
         self.waiters.retain(|waiter| waiter.id != id);
     }
 
+    /// Notes whom a user's `stop` affects, for rule 10.
+    pub(super) fn stop(&mut self, before: &Status, is_forced: bool) {
+        for slot in before.held() {
+            if let Some(pipeline) = &slot.reserved_for {
+                if !self.finished.contains(pipeline) {
+                    self.cancelled.insert(pipeline.clone());
+                }
+            } else if is_forced {
+                self.stopped.insert(slot.holder.id.clone());
+            } else {
+                self.asked_to_stop.insert(slot.holder.id.clone());
+            }
+        }
+    }
+
+    /// Rule 10: a cancelled pipeline doesn't continue, and a stopped run uses up no attempt.
+    fn check_effects_of_stop(&self, claim: &Claim, reply: &Acquire) {
+        if let Some(pipeline) = &claim.holder.step_of
+            && self.cancelled.contains(pipeline)
+        {
+            assert!(
+                matches!(reply, Acquire::Skipped(_)),
+                "{pipeline} was cancelled: {reply:?}"
+            );
+        }
+
+        if let Acquire::Skipped(Skip::FailedInPeriod(attempts)) = reply {
+            let unstopped = self.granted.difference(&self.stopped).count();
+            assert!(
+                unstopped >= *attempts as usize,
+                "a stopped run has used up an attempt"
+            );
+        }
+    }
+
     pub(super) fn check_reply(&mut self, claim: &Claim, reply: &Acquire, change: &Change<'_>) {
         let id = &claim.holder.id;
         let is_first_request = !self.queue().contains(&id.as_str());
         self.check_sequence(claim, reply, change);
         self.check_key(claim, reply);
         self.check_stops(claim, reply, change);
+        self.check_effects_of_stop(claim, reply);
 
         match reply {
             Acquire::Granted(_) => {
@@ -231,6 +275,9 @@ impl Rules {
 
         let is_done = matches!(skip, Skip::DoneInPeriod | Skip::DoneForKey);
         if is_done && own_reservation(claim, change.before).is_some() {
+            if claim.keep.is_zero() {
+                self.finished.extend(claim.holder.step_of.clone());
+            }
             let keep = if self.is_handover {
                 Duration::ZERO
             } else {
@@ -247,7 +294,10 @@ impl Rules {
         let is_step = claim.holder.step_of.is_some();
         if is_success && (!is_step || claim.keep.is_zero()) {
             self.last_success = Some(after.now);
+            self.finished.extend(claim.holder.step_of.clone());
         }
+        self.stopped
+            .extend(self.asked_to_stop.take(&claim.holder.id));
 
         if is_success && claim.once_key.is_some() {
             self.done_key = claim.once_key.clone();
@@ -312,6 +362,8 @@ impl Rules {
 
     pub(super) fn forget(&mut self) {
         self.highest.clear();
+        self.finished.clear();
+        self.cancelled.clear();
         self.done_key = None;
         self.last_success = None;
     }

@@ -200,6 +200,9 @@ impl World<'_> {
                 self.has_crashed = true;
             }
             Step::Stop(by) => {
+                let before = self.status();
+                self.rules.stop(&before, by.is_none());
+
                 let by = by.map(|who| Holder::user(who.to_owned()));
                 self.send(|store, job| {
                     let slots = store.status(job, Detail::Summary, LONG)?.slots;
