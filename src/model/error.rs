@@ -1,6 +1,8 @@
 //! The error types that callers match on, and that `exit.rs` maps to exit codes. Any other error is
 //! reported through anyhow, and counts as a system error.
 
+use crate::model::Holder;
+
 /// An error that makes tasklock exit with a specific code.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{message}")]
@@ -37,6 +39,14 @@ impl Failure {
         Failure::usage(format!(
             "deadlock: a parent tasklock or script already holds \"{name}\"; take the lock only once, \
              or with --while $BASHPID in functions that run in parallel"
+        ))
+    }
+
+    /// A pipeline's last step is skipped for a `--once-key` that the earlier `step` has recorded.
+    pub fn key_of_earlier_step(step: &Holder) -> Failure {
+        Failure::usage(format!(
+            "the last step has the same --once-key as an earlier step, {step}, so it never runs; \
+             remove --once-key from the later steps"
         ))
     }
 

@@ -4,11 +4,12 @@
 //! ancestors and chooses whom `--replace` displaces.
 
 use std::io;
+use std::time::Duration;
 
 use anyhow::Result;
 
 use super::acquire::applicant::{Applicant, Prospect};
-use super::result::find_done_by;
+use super::result::done_by;
 use super::result::report::ReportFile;
 use super::setup::plan;
 use crate::cli::RunArgs;
@@ -45,13 +46,15 @@ pub fn run(args: &RunArgs, settings: &Settings) -> Result<Exit> {
         applicant.preview(store.admin(), plan.wait != Wait::No, timeout)
     });
 
-    let verdict = match prospect {
+    let mut verdict = match prospect {
         Ok(Prospect::Verdict(verdict)) => verdict,
         Ok(Prospect::Deadlock) => return Err(Failure::deadlock(&plan.claim.name).into()),
         Err(error) => judge_outage(error, &plan)?,
     };
-    let done_by = match &verdict {
-        Verdict::Skip(skip) => find_done_by(skip, &plan.claim, store.admin(), timeout),
+    let done_by = match &mut verdict {
+        Verdict::Skip(skip) => {
+            done_by::verify(skip, &plan.claim, Duration::ZERO, store.admin(), timeout)
+        }
         _ => None,
     };
 

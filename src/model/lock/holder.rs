@@ -49,6 +49,12 @@ impl Holder {
     pub fn program(&self) -> &str {
         self.command.rsplit('/').next().unwrap_or_default()
     }
+
+    /// Guesses whether two runs do the same job. The steps of a pipeline have different programs.
+    pub fn seems_same_job(&self, other: &Holder) -> bool {
+        let are_steps = self.step_of.is_some() && other.step_of.is_some();
+        are_steps || self.program() == other.program()
+    }
 }
 
 /// Formats the run as `root@web3 pid 4121 (./deploy.sh, step of 4711)`.

@@ -106,6 +106,9 @@ impl Summary {
             Outcome::Skipped(Skip::CrashedInPeriod(_)) => {
                 return Some(Incident::LastAttemptCrashed);
             }
+            Outcome::Skipped(Skip::KeyOfEarlierStep(step)) => {
+                return Some(Incident::NotStarted(Failure::key_of_earlier_step(step)));
+            }
             Outcome::Skipped(_) | Outcome::Interrupted(_) => return None,
         };
 

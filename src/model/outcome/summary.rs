@@ -44,10 +44,7 @@ impl Outcome {
 
     /// Whether the run was skipped because another run had already done the job.
     pub fn is_already_done(&self) -> bool {
-        matches!(
-            self,
-            Outcome::Skipped(Skip::DoneInPeriod | Skip::DoneForKey)
-        )
+        matches!(self, Outcome::Skipped(skip) if skip.means_done())
     }
 }
 

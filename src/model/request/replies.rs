@@ -107,8 +107,15 @@ pub enum Skip {
     MinHold(Duration),
     /// The job has already succeeded in the current period.
     DoneInPeriod,
+    /// Like `DoneInPeriod`, but no success in the period had `--once-since` or `--once-per`. Either
+    /// someone has run the job by hand, or another job shares the lock.
+    DoneByPlainRun,
     /// The last successful run had the same `--once-key`.
     DoneForKey,
+    /// This run is a pipeline's last step, but the given step, which wasn't a last step, has recorded its
+    /// `--once-key`. The store replies `DoneForKey`, and the run finds this out from the history.
+    #[serde(skip)]
+    KeyOfEarlierStep(Holder),
     /// The job has failed this many times in the current period, and has no attempts left.
     FailedInPeriod(u32),
     /// Like `FailedInPeriod`, but the last attempt crashed and this run is the first to notice.
@@ -130,6 +137,14 @@ pub enum Skip {
 }
 
 impl Skip {
+    /// Whether the run is skipped because its work counts as done.
+    pub fn means_done(&self) -> bool {
+        matches!(
+            self,
+            Skip::DoneInPeriod | Skip::DoneByPlainRun | Skip::DoneForKey
+        )
+    }
+
     /// Whether a run with `--wait` would wait instead of being skipped.
     pub fn is_obstacle(&self) -> bool {
         matches!(
@@ -152,8 +167,8 @@ impl Skip {
             Skip::WaitOver { .. } => Refusal::WaitOver,
             Skip::WaiterAhead(_) => Refusal::WaiterAhead,
             Skip::MinHold(_) => Refusal::MinHold,
-            Skip::DoneInPeriod => Refusal::DoneInPeriod,
-            Skip::DoneForKey => Refusal::DoneForKey,
+            Skip::DoneInPeriod | Skip::DoneByPlainRun => Refusal::DoneInPeriod,
+            Skip::DoneForKey | Skip::KeyOfEarlierStep(_) => Refusal::DoneForKey,
             Skip::FailedInPeriod(_) | Skip::CrashedInPeriod(_) => Refusal::FailedInPeriod,
             Skip::Replaced(_) => Refusal::Replaced,
             Skip::Overtaken(_) => Refusal::Overtaken,

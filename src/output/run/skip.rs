@@ -5,7 +5,7 @@ use std::time::Duration;
 use tracing::field::display;
 use tracing::warn;
 
-use crate::model::{Claim, EventCode, PastRun, Skip, Slot, Summary};
+use crate::model::{Claim, EventCode, Failure, PastRun, Skip, Slot, Summary};
 use crate::output::log::{ALWAYS, Json};
 use crate::output::time::clock_time;
 use crate::output::{describe, shell};
@@ -23,7 +23,7 @@ pub struct EarlierSuccess {
 /// problem was reported earlier. `done_by` is the earlier run that already did the job, if known.
 pub fn log(skip: &Skip, summary: &Summary, claim: &Claim, done_by: Option<&EarlierSuccess>) {
     let text = explain(skip, claim, done_by);
-    let is_important = summary.has_open_problem || needs_attention(skip, claim);
+    let is_important = summary.has_open_problem || needs_attention(skip, claim, done_by);
     log_text(skip, &text, is_important);
 }
 
@@ -31,9 +31,10 @@ pub fn log(skip: &Skip, summary: &Summary, claim: &Claim, done_by: Option<&Earli
 pub fn log_with_advice(skip: &Skip, claim: &Claim, done_by: Option<&EarlierSuccess>) {
     let command = |subcommand| shell::Suggestion::for_lock(subcommand, claim.name.as_str());
     let advice = match skip {
-        Skip::DoneInPeriod | Skip::FailedInPeriod(_) | Skip::CrashedInPeriod(_) => {
-            "; to run it anyway, add --once-per 0".to_owned()
-        }
+        Skip::DoneInPeriod
+        | Skip::DoneByPlainRun
+        | Skip::FailedInPeriod(_)
+        | Skip::CrashedInPeriod(_) => "; to run it anyway, add --once-per 0".to_owned(),
         Skip::DoneForKey => "; to run it anyway, give another --once-key".to_owned(),
         Skip::MinHold(_) => format!("; to run it anyway, first run {}", command("stop --force")),
         Skip::Paused { .. } => format!("; to run it anyway, first run {}", command("resume")),
@@ -79,14 +80,22 @@ fn log_text(skip: &Skip, text: &str, is_important: bool) {
 /// Whether the skip must be shown even with `--quiet`, because it points to a problem that no other
 /// run will report. `FailedInPeriod` doesn't qualify, because the last failed run has already
 /// reported the failures.
-fn needs_attention(skip: &Skip, claim: &Claim) -> bool {
+fn needs_attention(skip: &Skip, claim: &Claim, done_by: Option<&EarlierSuccess>) -> bool {
     match skip {
         Skip::Unavailable(_)
         | Skip::CrashedInPeriod(_)
         | Skip::Overtaken(_)
-        | Skip::Outdated(_) => true,
+        | Skip::Outdated(_)
+        | Skip::KeyOfEarlierStep(_) => true,
+        Skip::DoneByPlainRun => other_program(claim, done_by).is_some(),
         _ => is_missed_during_pause(skip, claim),
     }
+}
+
+/// The program of the earlier success, if that seems to have been another job.
+fn other_program<'a>(claim: &Claim, done_by: Option<&'a EarlierSuccess>) -> Option<&'a str> {
+    let holder = &done_by?.run.holder;
+    (!holder.seems_same_job(&claim.holder)).then_some(&holder.command)
 }
 
 /// Whether a scheduled job was missed: its wait timed out while the lock was paused, and no other
@@ -132,6 +141,23 @@ pub(super) fn explain(skip: &Skip, claim: &Claim, done_by: Option<&EarlierSucces
         ),
         Skip::DoneInPeriod | Skip::DoneForKey => {
             format!("\"{name}\" is done: {}", describe_success(done_by))
+        }
+        Skip::DoneByPlainRun => {
+            let mut text = format!("\"{name}\" is done: {}", describe_success(done_by));
+            if let Some(program) = other_program(claim, done_by) {
+                text += &format!(
+                    ", but with another program ({}); if that is a different job, give this job its own \
+                     --name, and take \"{name}\" with a nested tasklock",
+                    printable::escape(program)
+                );
+            }
+            text
+        }
+        Skip::KeyOfEarlierStep(step) => {
+            format!(
+                "\"{name}\" is not done: {}",
+                Failure::key_of_earlier_step(step)
+            )
         }
         Skip::FailedInPeriod(attempts) => format!("\"{name}\" failed {attempts} times"),
         Skip::CrashedInPeriod(attempts) => format!(

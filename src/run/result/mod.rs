@@ -3,18 +3,16 @@
 //!
 //! Start with `reporter.rs`, which calls the others. What counts as a failure is decided in `src/model/outcome`.
 
+pub(super) mod done_by;
 mod notifier;
 pub(super) mod recorder;
 pub mod report;
 pub(super) mod reporter;
 
-use std::time::Duration;
-
 use jiff::Timestamp;
 
-use crate::model::{Claim, Detail, Plan, RunOutcome, Skip, Summary};
+use crate::model::{Plan, Summary};
 use crate::output::run::skip::EarlierSuccess;
-use crate::store::LockAdmin;
 use crate::sys::Pid;
 use crate::text::Excerpt;
 
@@ -55,28 +53,4 @@ impl<'a> FinishedRun<'a> {
             write_error: None,
         }
     }
-}
-
-/// Looks up the success that has made a run unnecessary. Returns `None` for any other kind of `skip`.
-pub(super) fn find_done_by(
-    skip: &Skip,
-    claim: &Claim,
-    store: &mut dyn LockAdmin,
-    timeout: Duration,
-) -> Option<EarlierSuccess> {
-    if !matches!(skip, Skip::DoneInPeriod | Skip::DoneForKey) {
-        return None;
-    }
-    let status = store.status(&claim.name, Detail::Full, timeout).ok()?;
-
-    // With `--once-key`, look for a success with the same key. There may be none, because earlier
-    // versions didn't record the key in the history.
-    let needs_same_key = *skip == Skip::DoneForKey;
-    let run = status.runs.iter().rfind(|run| {
-        run.outcome == RunOutcome::Exit(0) && (!needs_same_key || run.once_key == claim.once_key)
-    })?;
-    Some(EarlierSuccess {
-        run: run.clone(),
-        age: status.ago(run.ended()),
-    })
 }

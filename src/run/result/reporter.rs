@@ -9,7 +9,7 @@ use tracing::{Level, enabled};
 use super::notifier::{self, Notifier};
 use super::recorder::Recorder;
 use super::report::{self, ReportFile};
-use super::{FinishedRun, find_done_by};
+use super::{FinishedRun, done_by};
 use crate::cli::RunArgs;
 use crate::cli::options::QUIET;
 use crate::config::{Settings, Source};
@@ -96,7 +96,7 @@ impl<'a> Reporter<'a> {
             args.suggest_subcommand(failure);
         }
 
-        let done_by = find_earlier_success(&summary, &plan.claim, args, settings);
+        let done_by = verify_earlier_success(&mut summary, &plan.claim, args, settings);
         let last_line = session
             .last_line()
             .filter(|_| summary.outcome.is_failed_command());
@@ -179,17 +179,18 @@ fn write_report(file: ReportFile, report: &Report, interrupted_by: Option<Signal
 }
 
 /// If the run was skipped because the job is already done, looks up who did it. That takes another
-/// request, so it is only done if a message or the report is going to show the answer.
-fn find_earlier_success(
-    summary: &Summary,
+/// request, so it is only done if a message or the report is going to show the answer, or if the
+/// success is doubtful. The answer may correct the outcome in `summary`.
+fn verify_earlier_success(
+    summary: &mut Summary,
     claim: &Claim,
     args: &RunArgs,
     settings: &Settings,
 ) -> Option<EarlierSuccess> {
-    let Outcome::Skipped(skip) = &summary.outcome else {
+    let Outcome::Skipped(skip) = &mut summary.outcome else {
         return None;
     };
-    if !summary.outcome.is_already_done() {
+    if !skip.means_done() {
         return None;
     }
 
@@ -200,12 +201,18 @@ fn find_earlier_success(
         || summary.has_open_problem
         || enabled!(Level::WARN)
         || is_quiet_by_file_at_terminal(args, settings);
-    if !is_shown {
+    if !is_shown && !done_by::is_doubtful(skip, claim) {
         return None;
     }
 
     let mut store = settings.location.open(log_store_warning);
-    find_done_by(skip, claim, store.admin(), settings.store_timeout)
+    done_by::verify(
+        skip,
+        claim,
+        summary.waited,
+        store.admin(),
+        settings.store_timeout,
+    )
 }
 
 /// Whether a person has started a job that a configuration file keeps quiet for cron's sake.

@@ -189,7 +189,7 @@ impl Decider<'_, '_> {
         if reason == Skip::DoneForKey {
             self.state.record_deployed_sequence(claim, now);
         }
-        if matches!(reason, Skip::DoneInPeriod | Skip::DoneForKey) {
+        if reason.means_done() {
             let next_step = self.queue.next_step(claim, self.state);
             self.state
                 .pass_reservation_on(self.candidate, next_step, now);

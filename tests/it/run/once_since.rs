@@ -60,7 +60,9 @@ impl Lock for SimulatedLock<'_> {
 
         match reply {
             Acquire::Granted(_) => true,
-            Acquire::Skipped(Skip::DoneInPeriod | Skip::FailedInPeriod(_)) => false,
+            Acquire::Skipped(
+                Skip::DoneInPeriod | Skip::DoneByPlainRun | Skip::FailedInPeriod(_),
+            ) => false,
             other => panic!("{now}: {other:?}"),
         }
     }

@@ -244,3 +244,19 @@ fn a_minimum_hold_keeps_other_runs_out_after_a_waiting_step_has_crashed() {
          run b --wait --step-of=P; crash b; succeed a; run c",
     );
 }
+
+/// `b` must report that `a` has used its key, and `d` is overtaken although no other run had the lock.
+#[test]
+#[ignore = "slow"]
+fn the_rules_cover_a_shared_key_and_a_stopped_pipeline() {
+    play_and_expect_no_broken_rule(
+        "on redis
+        run a --step-of=p --once-key=x
+        succeed a
+        run b --step-of=p --once-key=x --keep=0 --notify
+        run c --step-of=q
+        succeed c
+        stop
+        run d --step-of=q",
+    );
+}

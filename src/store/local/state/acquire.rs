@@ -131,8 +131,8 @@ impl State {
             return Some(Skip::Replaced(newer_run.clone()));
         }
 
-        if self.is_done_in_period(claim, started_at, now) {
-            return Some(Skip::DoneInPeriod);
+        if let Some(done) = self.done_in_period(claim, started_at, now) {
+            return Some(done);
         }
         if self.once.is_done_for_key(claim) {
             return Some(Skip::DoneForKey);
@@ -214,7 +214,7 @@ impl State {
         let is_out_of_attempts = matches!(ruling, Ruling::GiveUp(Skip::CrashedInPeriod(_)));
         let counts_crashes = match ruling {
             Ruling::GiveUp(Skip::Outdated(_) | Skip::Replaced(_)) => false,
-            Ruling::GiveUp(Skip::DoneInPeriod | Skip::DoneForKey) => false,
+            Ruling::GiveUp(skip) if skip.means_done() => false,
             _ => is_out_of_attempts || candidate.claim.once_since.is_some(),
         };
         if !counts_crashes {
@@ -236,7 +236,7 @@ impl State {
         let mut schedule = requested.replacing(self.schedule.take(), self.last_success, now);
         if matches!(
             ruling,
-            Ruling::GiveUp(Skip::DoneInPeriod | Skip::DoneForKey)
+            Ruling::GiveUp(skip) if skip.means_done()
         ) {
             schedule.done_at = Some(now);
         }

@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::State;
 use crate::model::limits::{ATTEMPTS_MAX, CLOCKS_DIFFER_MAX};
 use crate::model::record::{is_default, record};
-use crate::model::{Claim, Slot, SlotState};
+use crate::model::{Claim, Skip, Slot, SlotState};
 use crate::text::duration::millis;
 
 record! {
@@ -63,26 +63,31 @@ fn is_same_period(earlier: u64, started_at: u64, period: Duration, now: u64) -> 
 }
 
 impl State {
-    /// Whether an earlier success makes this run unnecessary under `--once-per` or `--once-since`.
-    pub(super) fn is_done_in_period(&self, claim: &Claim, started_at: u64, now: u64) -> bool {
+    /// Returns the reason to skip this run if an earlier success makes it unnecessary under `--once-per`
+    /// or `--once-since`.
+    pub(super) fn done_in_period(&self, claim: &Claim, started_at: u64, now: u64) -> Option<Skip> {
         if let Some(period) = claim.once_per
             && let Some(success) = self.once.succeeded
             && is_same_period(success, started_at, period, now)
         {
-            return true;
+            return Some(Skip::DoneInPeriod);
         }
-        let Some(max_age) = claim.once_since else {
-            return false;
-        };
+
+        // Ignore a success that is too far in the future: the clock must have been wrong.
+        let period_start = started_at.saturating_sub(millis(claim.once_since?));
+        let period = period_start..=now + millis(CLOCKS_DIFFER_MAX);
 
         // Version 0.1 didn't write `success_started`, so also check `once.succeeded`. That version
         // set it only for runs with `--once-per`.
-        let Some(success) = self.success_started.max(self.once.succeeded) else {
-            return false;
-        };
-        // Ignore a success that is too far in the future: the clock must have been wrong.
-        success >= started_at.saturating_sub(millis(max_age))
-            && success <= now + millis(CLOCKS_DIFFER_MAX)
+        let latest = self.success_started.max(self.once.succeeded)?;
+        if !period.contains(&latest) {
+            return None;
+        }
+
+        match self.once.succeeded {
+            Some(success) if period.contains(&success) => Some(Skip::DoneInPeriod),
+            _ => Some(Skip::DoneByPlainRun),
+        }
     }
 }
 

@@ -37,7 +37,8 @@
 --    3. error TIMEOUT                       The request arrived after `expires`.
 --    4. skipped: outdated(sequence)         A run with a higher --sequence has been granted the lock.
 --    5. skipped: replaced(holder)           A newer run with --replace takes this waiter's place.
---    6. skipped: done_in_period             The job already succeeded (--once-per, --once-since).
+--    6. skipped: done_in_period             The job already succeeded (--once-per, --once-since). The second
+--                or done_by_plain_run       form means that no success in the period had either option.
 --    7. skipped: done_for_key               The job already succeeded with this --once-key.
 --    8. skipped: failed_in_period(count)    The job has used up its attempts. The run that discovers
 --                or crashed_in_period       that the last attempt crashed gets the second form.
@@ -115,7 +116,8 @@ local function reason_to_give_up(keys, request, lock, survey, vacancy, now)
     if newer_run then return 'replaced', newer_run end
   end
 
-  if Once.is_done_in_period(request, lock, started_at, now) then return 'done_in_period' end
+  local done = Once.done_in_period(request, lock, started_at, now)
+  if done then return done end
   if Once.is_done_for_key(request, lock.once) then return 'done_for_key' end
 
   local unfinished = survey.running

@@ -66,6 +66,7 @@ fn check_own_problem(history: &History, run: &PlayedRun) -> Verdict {
             let event = only.event.as_str();
             let is_right = match run.exit_code() {
                 Some(69) => event == "unavailable",
+                Some(75) => event == "misconfigured",
                 Some(77) => event == "failed" || event == "misconfigured",
                 _ => event == "failed",
             };
@@ -78,7 +79,38 @@ fn check_own_problem(history: &History, run: &PlayedRun) -> Verdict {
     Ok(())
 }
 
+/// A last step that is skipped for its key has to report that if an earlier step recorded the key.
+fn shared_key_is_due(history: &History, last_step: &PlayedRun) -> Due {
+    let may_have_recorded_key = |other: &&PlayedRun| {
+        other.options.value(Flag::OnceKey) == last_step.options.value(Flag::OnceKey)
+            && history.was_told(other, &[Verb::Succeed])
+    };
+    let (earlier_steps, whole_jobs): (Vec<_>, Vec<_>) = history
+        .others(last_step)
+        .filter(may_have_recorded_key)
+        .partition(|other| other.has(Flag::StepOf) && !other.has(Flag::Keep));
+
+    // The run reads the history with a second request, which a mishap can precede.
+    let since = last_step.launched.round;
+    let may_have_missed_record = history.happened(&LOSSES, since..)
+        || history.happened(&OUTAGES, since..)
+        || history.happened(&[Verb::Forget], since..)
+        || history.was_cancelled(last_step);
+
+    if earlier_steps.is_empty() {
+        Due::No
+    } else if whole_jobs.is_empty() && !may_have_missed_record {
+        Due::Yes
+    } else {
+        Due::Unsure
+    }
+}
+
 fn problem_is_due(history: &History, run: &PlayedRun) -> Due {
+    if run.has(Flag::Keep) && run.was_skipped_as("done_for_key") {
+        return shared_key_is_due(history, run);
+    }
+
     let has_failed = run.exit_code() == Some(history.failure_code(run));
     let was_stopped = matches!(run.lost.as_deref(), Some("stop_requested" | "freed"));
     let has_lost_lock = run.lost.is_some() && !was_stopped;

@@ -38,12 +38,12 @@ fn any_success_that_started_after_the_time_of_day_counts(#[values(LockFiles, Red
     host.client("by hand")
         .holding()
         .succeed_as_if_started_ago(30 * MINUTE);
-    assert_eq!(nightly("b").skip_reason(), Some(Skip::DoneInPeriod));
+    assert_eq!(nightly("b").skip_reason(), Some(Skip::DoneByPlainRun));
     let reply = nightly("delayed").request(Attempt {
         waited: 20 * MINUTE,
         ..TRY
     });
-    assert_eq!(reply, Acquire::Skipped(Skip::DoneInPeriod));
+    assert_eq!(reply, Acquire::Skipped(Skip::DoneByPlainRun));
 
     // By contrast, --once-per counts only the runs that use it.
     assert_eq!(host.client("c").once_per(HOUR).skip_reason(), None);

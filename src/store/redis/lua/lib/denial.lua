@@ -16,7 +16,7 @@ local Denial = {}
 
 --- Whether a `reason` from `reason_to_give_up` says that the work is already done.
 function Denial.means_done(reason)
-  return reason == 'done_in_period' or reason == 'done_for_key'
+  return reason == 'done_in_period' or reason == 'done_by_plain_run' or reason == 'done_for_key'
 end
 
 --- Builds the `skipped` result for a reason from `reason_to_give_up`.
@@ -68,7 +68,9 @@ function Denial.give_up(keys, request, lock, survey, vacancy, reason, detail, no
 
   local blocker = detail
   if reason == 'outdated' then blocker = detail.holder end
-  Participants.record_request(keys, request, reason, blocker, now)
+  local cause = reason
+  if reason == 'done_by_plain_run' then cause = 'done_in_period' end
+  Participants.record_request(keys, request, cause, blocker, now)
   Queue.leave(keys, request.holder.id)
 
   -- This build's content is already deployed, so no older build may follow it. But don't strand a deployment

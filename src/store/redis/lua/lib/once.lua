@@ -39,17 +39,27 @@ function Once.is_same_period(earlier, started_at, period, now)
   return started_at - earlier < half and earlier - now < half
 end
 
---- Whether the job has succeeded recently enough for --once-per or --once-since to skip this run.
-function Once.is_done_in_period(request, lock, started_at, now)
-  if request.once_per and Once.is_same_period(lock.once.succeeded, started_at, request.once_per, now) then
-    return true
-  end
-  if not request.once_since then return false end
-
-  -- Version 0.1 didn't write `success_started`, and recorded a run's start time only with --once-per.
-  local success = math.max(lock.success_started or 0, lock.once.succeeded or 0)
+--- Whether `success`, the start time of a successful run, lies in the period of the run's --once-since.
+local function is_since(success, request, started_at, now)
   -- Ignore a success that is dated in the future: the clock must have been wrong.
   return success >= started_at - request.once_since and success <= now + Limits.CLOCKS_DIFFER_MAX
+end
+
+--- Returns the reason to skip this run if the job has succeeded recently enough for --once-per or --once-since,
+--- otherwise nil.
+function Once.done_in_period(request, lock, started_at, now)
+  if request.once_per and Once.is_same_period(lock.once.succeeded, started_at, request.once_per, now) then
+    return 'done_in_period'
+  end
+  if not request.once_since then return nil end
+
+  -- Version 0.1 didn't write `success_started`, and recorded a run's start time only with --once-per.
+  local with_once = lock.once.succeeded or 0
+  local latest = math.max(lock.success_started or 0, with_once)
+  if not is_since(latest, request, started_at, now) then return nil end
+
+  if is_since(with_once, request, started_at, now) then return 'done_in_period' end
+  return 'done_by_plain_run'
 end
 
 function Once.is_done_for_key(request, once)

@@ -266,15 +266,14 @@ impl Rules {
         if let Skip::Replaced(by) = skip {
             self.check_displacement(&by.id, &claim.holder.id);
         }
-        if *skip == Skip::DoneInPeriod {
+        if matches!(skip, Skip::DoneInPeriod | Skip::DoneByPlainRun) {
             assert!(
                 self.last_success.is_some(),
                 "the job is done without a success"
             );
         }
 
-        let is_done = matches!(skip, Skip::DoneInPeriod | Skip::DoneForKey);
-        if is_done && own_reservation(claim, change.before).is_some() {
+        if skip.means_done() && own_reservation(claim, change.before).is_some() {
             if claim.keep.is_zero() {
                 self.finished.extend(claim.holder.step_of.clone());
             }
