@@ -188,8 +188,8 @@ pub const STOP: Topic = Topic {
     description: &[
         "`stop` asks the holder, on whichever host it runs, to stop its command, and waits until \
          the lock has been released. The holder exits with 79. `stop` also cancels a pipeline's \
-         reservation, but ends a minimum hold only with --force. `unlock` is another name for \
-         `stop`.",
+         reservation, so that its next step exits with 79, but ends a minimum hold only with \
+         --force. `unlock` is another name for `stop`.",
     ],
     examples: &[
         Example {
@@ -320,7 +320,8 @@ pub const CHECK: Topic = Topic {
     summary: "Check that the caller still holds its lock",
     description: &[
         "`check` exits with 79 if the lock has been lost, or if someone has asked its holder to \
-         stop. Inside a command started by tasklock, it needs no arguments.",
+         stop. Inside a command started by tasklock, it needs no arguments. In nested runs, NAME \
+         can be the lock of any enclosing run in the same store.",
     ],
     examples: &[Example {
         purpose: "Exit from a script if its lock has been lost",

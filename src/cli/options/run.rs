@@ -106,6 +106,9 @@ options! {
         /// A success counts if it started after the latest occurrence of TIME, or up to two minutes
         /// earlier. After two failures, the waiting runs give up, but a run that is started later
         /// tries again.
+        ///
+        /// Any successful run of the lock counts. If that run had another program, and neither
+        /// --once-since nor --once-per, tasklock says so even with --quiet.
         #[option(ONCE_SINCE = "once-since", parser = TimeOfDay::from_str,
             value_name = "TIME", files = OneLock, alternative_to = &ONCE_PER, common)]
         once_since: Option<TimeOfDay>,
@@ -247,6 +250,8 @@ options! {
         /// Exit with 0 if the work has already been done
         ///
         /// This applies to runs that --once-since, --once-per or --once-key skips after a success.
+        ///
+        /// It doesn't apply to a pipeline's last step if an earlier step has recorded its --once-key.
         #[option(OK_IF_DONE = "ok-if-done", parser = values::boolean, files = Anywhere)]
         pub ok_if_done: bool,
 

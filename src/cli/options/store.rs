@@ -46,7 +46,8 @@ options! {
         /// Otherwise a missing URL selects lock files, which don't exclude other hosts.
         ///
         /// If this option comes from a file or an environment variable, `--url local:` overrides
-        /// it.
+        /// it. That carries over to the job's subcommands about its own lock, such as `check`, but not
+        /// to a nested run.
         #[option(REQUIRE_REDIS = "require-redis", parser = values::boolean,
             files = Anywhere, environment)]
         pub require_redis: bool,
