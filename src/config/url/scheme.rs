@@ -36,7 +36,17 @@ fn find_assigned_url(text: &str) -> Result<&str, NoValue> {
         let (scheme, _) = split_scheme(value);
         has_form_of_store_url(value) && (scheme.starts_with("redis") || suggests_store(name))
     };
+    // Lock files don't exclude other hosts, so a name such as `FILE_STORE` isn't enough to select them.
+    let is_named_for_locks = |url: &str| {
+        let is_wanted =
+            |name: &str, value: &str| value == url && name.to_ascii_lowercase().contains("lock");
+        pasted::find_value(text, is_wanted).is_ok()
+    };
+
     match pasted::find_value(text, is_likely) {
+        Ok(url) if split_scheme(url).0 == "local" && !is_named_for_locks(url) => {
+            Err(NoValue::Ambiguous)
+        }
         Err(NoValue::Missing) => Err(NoValue::Ambiguous),
         likely => likely,
     }
@@ -45,12 +55,13 @@ fn find_assigned_url(text: &str) -> Result<&str, NoValue> {
 /// Whether a value with this `name` may be meant as the store, as is a value without a name.
 fn suggests_store(name: &str) -> bool {
     const PROGRAMS: [&str; 3] = ["redis", "valkey", "tasklock"];
-    const PURPOSES: [&str; 6] = ["lock", "locks", "store", "cache", "broker", "queue"];
+    const PURPOSES: [&str; 7] = ["lock", "mutex", "store", "kv", "cache", "broker", "queue"];
 
+    let is_purpose = |word: &str| PURPOSES.iter().any(|purpose| word.starts_with(purpose));
     let name = name.to_ascii_lowercase();
     matches!(name.as_str(), "" | "url")
         || PROGRAMS.iter().any(|program| name.contains(program))
-        || name.split(['_', '-']).any(|word| PURPOSES.contains(&word))
+        || name.split(['_', '-']).any(is_purpose)
 }
 
 /// Unlike [`is_store_url`], this rules out an image such as `redis:7-alpine`, and an address such as

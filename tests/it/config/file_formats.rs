@@ -442,6 +442,9 @@ fn among_several_urls_a_socket_or_a_directory_needs_a_name_that_suggests_a_store
         ("ANY=unix:///r\nPORT=80", Some("unix:///r")),
         ("ANY=unix:///r\nDOCKER_HOST=unix:///d", None),
         ("TASKLOCK_URL=local:\nANY=redis://127.0.0.1:1", None),
+        ("TASKLOCK_URL=local:\nDOCKER_HOST=unix:///d", Some("local:")),
+        ("ANY=unix:///r\nFILE_STORE=local:/uploads", None),
+        ("LOCKING_URL=unix:///r\nANY=redis://127.0.0.1:1", None),
         ("CACHE_URL=unix:///r\nANY=redis://127.0.0.1:1", None),
         ("unix:///r\nANY=redis://127.0.0.1:1", None),
     ] {
