@@ -184,9 +184,10 @@ fn open_or_create(path: &Path) -> io::Result<File> {
         .open(path)
 }
 
-/// Like [`open_or_create`], but refuses a FIFO, which would block tasklock until it has a reader.
+/// Like [`open_or_create`], but refuses a FIFO, which would block tasklock until it has a reader, and a
+/// symbolic link, through which a job with fewer rights could have tasklock overwrite another file.
 fn reopen(path: &Path) -> io::Result<File> {
-    if path.exists() && !path.is_file() {
+    if path.symlink_metadata().is_ok_and(|found| !found.is_file()) {
         return Err(io::Error::other("it is no longer a regular file"));
     }
     open_or_create(path)

@@ -377,6 +377,10 @@ fn a_report_on_redirected_standard_output_keeps_its_place_among_other_output() {
     "rm build/report; echo '#!/bin/sh' >build/report",
     Some("it is a program")
 )]
+#[case::link(
+    "touch other; ln -sf ../other build/report",
+    Some("no longer a regular file")
+)]
 #[case::fifo(
     "rm build/report; mkfifo build/report",
     Some("no longer a regular file")
