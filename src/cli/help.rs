@@ -9,7 +9,7 @@ use clap::{Arg, Command};
 use super::AcquireArgs;
 use super::exit_codes::EXIT_CODES;
 use super::options::{self, NAME, URL, VERBOSE};
-use super::syntax::Syntax;
+use super::syntax::{RUN_USAGE, Syntax};
 use super::topics::{self, ALIASES, SUBCOMMANDS, Topic};
 
 /// The paragraph that explains the placeholder `DUR`.
@@ -64,6 +64,7 @@ pub(super) fn long_help(syntax: &Syntax) -> String {
         let subcommands = SUBCOMMANDS.map(|(name, topic)| Command::new(name).about(topic.summary));
         let aliases = ALIASES.map(|(alias, summary)| Command::new(alias).about(summary));
         shown = shown
+            .override_usage(format!("{RUN_USAGE}\n       tasklock --version"))
             .subcommands(subcommands)
             .subcommands(aliases)
             .subcommand_help_heading("Subcommands")
@@ -81,8 +82,8 @@ pub(super) fn long_help(syntax: &Syntax) -> String {
     format!("{}\n\n{}", text.trim_end(), examples_section(topic))
 }
 
-/// Returns the clap definition with `--help` and `--version` hidden, because the usage line already
-/// mentions them.
+/// Returns the clap definition with `--help` and `--version` hidden, because the usage lines of
+/// `--help` mention them.
 fn definition_for_help(syntax: &Syntax) -> Command {
     let mut definition = syntax.definition().clone();
     definition.build();

@@ -15,11 +15,10 @@ use super::{Command, RunArgs, StoreArgs, UsageError, name_option, topics, usage}
 /// even if the configuration is broken.
 const WITHOUT_STORE: [&str; 2] = ["completions", "man"];
 
-const RUN_USAGE: &str = "\
+pub(super) const RUN_USAGE: &str = "\
 tasklock [OPTIONS] --name NAME [--] COMMAND [ARG]...
        tasklock [OPTIONS] --name NAME -c TEXT
-       tasklock status|list|history|logs|stop|pause|config|doctor|... [--help]
-       tasklock --version";
+       tasklock status|list|history|logs|stop|pause|config|doctor|... [--help]";
 
 /// The options and operands accepted by one form of the command line: either a subcommand, or a
 /// *run* (`tasklock --name NAME COMMAND`).

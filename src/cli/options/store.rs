@@ -41,7 +41,7 @@ options! {
             alternative_to = &URL)]
         pub url_file: Option<PathBuf>,
 
-        /// Fail with exit code 78 unless Redis is configured
+        /// Exit with 78 unless Redis is configured
         ///
         /// Otherwise a missing URL selects lock files, which don't exclude other hosts.
         ///
@@ -49,7 +49,7 @@ options! {
         /// it. That carries over to the job's subcommands about its own lock, such as `check`, but not
         /// to a nested run.
         #[option(REQUIRE_REDIS = "require-redis", parser = values::boolean,
-            files = Anywhere, environment)]
+            files = Anywhere, environment, common)]
         pub require_redis: bool,
 
         /// Read FILE instead of the user's configuration file
@@ -67,8 +67,8 @@ options! {
         ///
         /// The default is 5s, or less with a short --ttl. Raise it if your server can be slow to answer.
         ///
-        /// Two requests and --kill-after have to fit into two thirds of --ttl. If they don't, tasklock
-        /// runs nothing and names the ttl that you need. The first lookup of the server's host name may take six times DUR.
+        /// If --ttl is too short for DUR and --kill-after, tasklock runs nothing and names the ttl that
+        /// you need. The first lookup of the server's host name may take six times DUR.
         #[option(STORE_TIMEOUT = "store-timeout", parser = values::nonzero_duration,
             value_name = "DUR", files = Anywhere, environment)]
         pub store_timeout: Option<Duration>,
