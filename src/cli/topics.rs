@@ -91,8 +91,9 @@ pub const RUN: Topic = Topic {
 pub const STATUS: Topic = Topic {
     summary: "Show who holds a lock and how its last run went",
     description: &[
-        "`status` exits with 0 if all the locks are free, and with 75 if any is held, reserved, \
-         paused or in its minimum hold. With --late, --max-age or --min-hosts, it is a monitoring \
+        "`status` exits with 75 if any of the locks is held, reserved, paused or in its minimum hold, \
+         and otherwise with 0. A lock with --slots counts as held only if no slot is \
+         available. With --late, --max-age or --min-hosts, it is a monitoring \
          check instead, and exits with 1 if the check fails.",
     ],
     examples: &[
@@ -216,7 +217,7 @@ pub const PAUSE: Topic = Topic {
             command: r#"tasklock pause --reason "disk replacement" backup 18:00"#,
         },
         Example {
-            purpose: "Pause all locks for two hours, and upgrade once the running jobs finish",
+            purpose: "Pause all existing locks for two hours, and upgrade once their jobs finish",
             command: "tasklock pause --wait 30m '*' 2h && ./upgrade.sh",
         },
     ],

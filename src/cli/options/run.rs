@@ -50,15 +50,17 @@ options! {
         ///
         /// This option requires --step-of. Pass `--keep 0` in the last step to release the lock.
         ///
-        /// Only that step counts as a success for --once-since, --once-per and `status --max-age`.
+        /// For --once-since, --once-per and the checks of `status`, a pipeline has succeeded only when
+        /// a step with `--keep 0` has.
         #[option(KEEP = "keep", parser = parse_duration,
             value_name = "DUR", default = "10m", requires = &STEP_OF)]
         pub keep: Duration,
 
-        /// What to do if Redis is unreachable at the start
+        /// What to do if an outage keeps the run from locking
         ///
-        /// Once any --wait is over, `fail` exits with 69, and `skip` with 75. `run` starts the
-        /// command without the lock, so several hosts may run it concurrently.
+        /// This applies if Redis is unreachable before the run has the lock, even if the run was
+        /// waiting for a holder. Once any --wait is over, `fail` exits with 69, and `skip` with 75.
+        /// `run` starts the command without the lock, so several hosts may run it concurrently.
         ///
         /// `run` can't be combined with --slots, --sequence, --once-since, --once-per or
         /// --once-key.
@@ -92,8 +94,8 @@ options! {
         /// Other runs are skipped until DUR after the job's start, even if the job has failed or
         /// they use --wait. For a job that runs every five minutes on several hosts, use 4m.
         ///
-        /// tasklock itself exits as soon as the command does. With --step-of, use this option only
-        /// in the last step.
+        /// tasklock itself exits as soon as the command does. With --step-of, use this option only in
+        /// the last step. With --slots, the minimum hold covers only the run's own slot.
         #[option(MIN_HOLD = "min-hold", parser = parse_duration,
             value_name = "DUR", default = "0", files = Anywhere, common)]
         pub min_hold: Duration,
@@ -127,7 +129,7 @@ options! {
         /// Skip if the job has already succeeded for KEY
         ///
         /// KEY identifies the work, as a date or a release number does. Only the latest successful
-        /// key is remembered.
+        /// key is remembered. With --slots, two runs with the same KEY can run in parallel.
         ///
         /// If a run has another KEY and also --replace or --sequence, the remembered key is erased as
         /// soon as that run gets the lock, because even a failed deployment may undo the earlier work.
@@ -137,7 +139,8 @@ options! {
 
         /// Delay the start by a random time of up to DUR
         ///
-        /// The delay spreads out the requests of many hosts, and doesn't count toward --wait.
+        /// The delay spreads out the requests of many hosts, and doesn't count toward --wait. Keep DUR
+        /// shorter than --min-hold, or a delayed host can repeat the job.
         #[option(JITTER = "jitter", parser = parse_duration,
             value_name = "DUR", default = "0", files = Anywhere)]
         pub jitter: Duration,
@@ -163,13 +166,9 @@ options! {
         /// A job with --schedule is late if it hasn't succeeded within DUR of being due, including its
         /// own duration. It stays late until it succeeds.
         ///
-        /// A skip because the work is already done counts as a success. A success covers the due times
-        /// within its --min-hold, for up to DUR. With five fields, it also covers the next two minutes,
-        /// because clocks differ.
-        ///
-        /// A new job is due at its first request. A changed schedule counts from its first request,
-        /// provided that the job has succeeded since the previous change. A paused job isn't late, and
-        /// DUR starts afresh when the pause ends.
+        /// A run that is skipped because its work is already done counts as a success. A new job is due
+        /// as soon as it first requests the lock. A paused job isn't late, and gets DUR again when the
+        /// pause ends.
         #[option(LATE_AFTER = "late-after", parser = values::nonzero_duration,
             value_name = "DUR", default = "90m", files = Anywhere)]
         late_after: Duration,
@@ -257,7 +256,8 @@ options! {
 
         /// Write the outcome to FILE as one line of JSON
         ///
-        /// Each run overwrites FILE, even after an error. The man page lists the fields.
+        /// tasklock overwrites FILE when it exits, even after an error. If tasklock is killed, FILE
+        /// keeps the previous report. The man page lists the fields.
         ///
         /// tasklock refuses to overwrite a script that begins with `#!`, or a native executable. A
         /// configuration file that every user can change can't set this option.
@@ -271,17 +271,14 @@ options! {
         /// runs HOOK through `/bin/sh -c`. It reports a failed or crashed job, a lost lock, an
         /// unreachable store and wrong settings. Add --record-output to include the job's last lines.
         ///
-        /// Nothing is sent for a success, an ordinary skip, or a stop that someone asked for. The next
-        /// run reports a crash as soon as it gets the lock. A failure is reported after the release, or
-        /// after --kill-after if leftover processes keep the lock. Pass an empty string to turn off a hook that is set elsewhere.
+        /// Nothing is sent for a success, an ordinary skip, or a stop that someone asked for. A crash
+        /// is reported by the next run that gets the lock. Pass an empty string to turn off a hook that
+        /// is set elsewhere.
         ///
         /// A URL gets a JSON object whose only field is `text`, with less than 1,900 bytes. tasklock
-        /// keeps trying after a connection error or status 429 or 5xx, and follows no redirects. It
-        /// trusts the system's certificates, never the store's TLS options, and uses the HTTP proxy in
-        /// `https_proxy`, `http_proxy` or `all_proxy` unless `no_proxy` lists the host, its domain or a
-        /// CIDR range with its address. It obeys `Retry-After`, and gives up if that wait exceeds its time
-        /// limit, except with Discord, which may mean milliseconds. The server's certificate must name
-        /// the URL's host, and only a trusted self-signed one may do so in its common name.
+        /// retries after a connection error or status 429 or 5xx, and follows no redirects. It trusts
+        /// the system's certificates, not --tls-ca, and honors `https_proxy`, `http_proxy`, `all_proxy`
+        /// and `no_proxy`.
         ///
         /// A command's standard input is the JSON of --report, plus the fields `event`, `retry` and
         /// `text`, and its environment has variables such as TASKLOCK_MESSAGE. Its output is
@@ -313,17 +310,17 @@ options! {
         /// A problem is reported at once, and its repeats are held back, on whichever host they happen.
         /// Choose less than a day, such as 12h. By default, or with 0, every occurrence is reported.
         ///
-        /// The same problem means the same hook, lock, program, incident, exit code and TASKLOCK_RETRY.
-        /// A success doesn't reset the interval, but a `recovered` message and `tasklock forget` do. After
-        /// a success, a failure is also reported if its recorded last line is new, digits aside, up to
-        /// three messages in all for each problem and interval.
+        /// Two failures are the same problem if they have the same hook, lock, program, cause, exit
+        /// code and TASKLOCK_RETRY. A success in between doesn't restart the interval. However, if the
+        /// job then fails with a different recorded last line, that is reported too, at most twice in
+        /// the interval.
         ///
         /// A problem that isn't about one lock, such as an unreachable store or a broken configuration
-        /// file, counts once for each host and user. An outage is over once no run there has met it for 30
-        /// minutes, and is reported once more if it lasts for 90 minutes.
+        /// file, is reported once for each host and user. An outage that lasts for 90 minutes is
+        /// reported a second time.
         ///
-        /// If a hook fails, or if tasklock can't remember a message, the next occurrence is sent. A run
-        /// that finds another run sending the same problem waits for the result.
+        /// A problem is reported again within DUR if the hook has failed, after a `recovered` message,
+        /// or if the lock's records were forgotten or lost.
         #[option(NOTIFY_INTERVAL = "notify-interval", parser = parse_duration,
             value_name = "DUR", default = "0", files = Anywhere, environment)]
         _notify_interval: Duration,

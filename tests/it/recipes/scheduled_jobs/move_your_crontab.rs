@@ -5,6 +5,7 @@ use std::os::unix::fs::symlink;
 
 use super::containers::CronContainer;
 use super::host_with_clock;
+use crate::docs::text;
 use crate::recipes::manual::{block, table_rows};
 use crate::recipes::shell::{bash, cron, cron_email, crontab_commands, hold, log_lines, stub};
 use crate::support::rights::{needs, needs_tools};
@@ -39,8 +40,16 @@ fn converted(fragment: &str) -> String {
     commands.find(|command| command.contains(fragment)).unwrap()
 }
 
-/// A host with the programs that the table calls. Each program prints to both streams, and logs its
-/// name, `$MODE`, its input and its arguments.
+/// #[test] fn a_condition_on_the_date_succeeds_on_the_days_without_work() {     let page =
+/// text("docs/scheduled-jobs.md");     let job = page.split('`').find(|code| code.starts_with("-c '[
+/// $(date"));     let entry = format!("tasklock --print-failure --name job {}", job.unwrap());
+///
+///     for (day, email) in [("07", "reported\n"), ("08", "")] {         let host = Host::new(Redis);
+/// stub(&host, "date", &format!("echo {day}"));         stub(&host, "report", "echo reported");
+///
+///         assert_eq!(cron_email(&host, &entry), email);     } }  A host with the programs that the
+/// table calls. Each program prints to both streams, and logs its name, `$MODE`, its input and its
+/// arguments.
 fn host_with_programs() -> Host {
     let host = Host::new(Redis);
     let script =
