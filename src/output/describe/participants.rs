@@ -88,6 +88,9 @@ fn refused(participant: &Participant, refusal: &Refusal) -> String {
         Refusal::FailedInPeriod => "too many failures".to_owned(),
         Refusal::MinHold => "--min-hold of the last run".to_owned(),
         Refusal::Replaced => format!("replaced by {blocker}"),
+        Refusal::Overtaken if participant.by.is_none() => {
+            "its pipeline was stopped or overtaken".to_owned()
+        }
         Refusal::Overtaken => format!("overtaken by {blocker}"),
         Refusal::Outdated => format!("outdated by {blocker}"),
         Refusal::Paused => format!("paused by {blocker}"),

@@ -43,10 +43,22 @@ impl State {
     /// Frees a reserved slot. A user who does that wants the pipeline to end, so the new fencing token
     /// overtakes the pipeline. A run with `--replace` overtakes it only if that run gets the lock.
     pub fn cancel_reservation(&mut self, number: u32, requester: &Holder) {
-        let (old_fence, new_fence) = self.reset_slot(number);
         if requester.is_run() {
+            let (old_fence, new_fence) = self.reset_slot(number);
             self.carry_over_steps(old_fence, new_fence);
+        } else {
+            self.cancel_pipeline(number);
         }
+    }
+
+    /// Frees a reserved slot so that its pipeline is overtaken, even if that is a rerun of a finished one.
+    fn cancel_pipeline(&mut self, number: u32) {
+        if let Some(slot) = self.slots.get(&number)
+            && let Some(pipeline) = &slot.reserved_for
+        {
+            self.finished.remove(pipeline);
+        }
+        self.reset_slot(number);
     }
 
     /// Frees a slot for `stop --force`, and records its run as having lost the lock. If the slot is
@@ -55,7 +67,9 @@ impl State {
         let Some(slot) = self.slots.get(&number) else {
             return;
         };
-        let state = slot.state(now);
+        if slot.state(now) == SlotState::Reserved {
+            return self.cancel_pipeline(number);
+        }
 
         // The holder won't get to release its slot, so refund its attempt unless a new period has begun.
         if state == SlotState::Held && slot.is_attempt && slot.since >= self.once.first {
@@ -66,9 +80,7 @@ impl State {
         }
 
         let (old_fence, new_fence) = self.reset_slot(number);
-        if state != SlotState::Reserved {
-            self.carry_over_steps(old_fence, new_fence);
-        }
+        self.carry_over_steps(old_fence, new_fence);
     }
 
     /// Clears a slot's record, and increases its fencing token. Returns the old and the new token.

@@ -67,8 +67,11 @@ local function free_by_force(keys, request, lock, slot, now)
   -- A user who cancels a reservation wants the pipeline to end, so let the new fencing token overtake it. A run
   -- with --replace overtakes the pipeline only if it gets the lock.
   local is_by_user = request.action == 'force' or request.requester.id == ''
-  local cancels_pipeline = is_by_user and slot.reserved_for
-  if not cancels_pipeline then Pipeline.carry_over_steps(keys, slot.fence, fence) end
+  if is_by_user and Slot.state(slot, now) == 'reserved' then
+    Pipeline.mark_unfinished(keys, slot.reserved_for)
+  else
+    Pipeline.carry_over_steps(keys, slot.fence, fence)
+  end
 
   if slot.holder then wake_holder(keys, slot.holder) end
   if slot.slot == 0 then Slot.sync_lock_key(keys, lock.pause, {ends = 0, closed_until = 0}, now) end

@@ -271,9 +271,13 @@ fn status_history_and_list_show_a_reservation(#[values(LockFiles, Redis)] store:
 #[rstest]
 fn unlock_cancels_a_reservation_and_the_rest_of_its_pipeline(
     #[values("unlock job", "unlock --force job")] unlock: &str,
+    #[values(false, true)] is_rerun: bool,
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
+    if is_rerun {
+        run_job_successfully(&host, "--step-of 4711 --keep 0");
+    }
 
     run_job_successfully(&host, "--step-of 4711 --keep 1h");
     host.tasklock(unlock)
@@ -284,6 +288,9 @@ fn unlock_cancels_a_reservation_and_the_rest_of_its_pipeline(
         .run()
         .expect_error(79, "someone has stopped \"job\"")
         .expect_in_stderr("a new ID");
+    host.tasklock("status job")
+        .run()
+        .expect_in_stdout("its pipeline was stopped");
 
     run_job_successfully(&host, "--step-of 4713 --keep 1h");
     let waiter = host

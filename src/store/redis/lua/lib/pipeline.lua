@@ -150,4 +150,13 @@ function Pipeline.carry_over_steps(keys, old_fence, new_fence)
   end
 end
 
+--- Lets `pipeline` be overtaken even if it is a rerun of a finished pipeline.
+function Pipeline.mark_unfinished(keys, pipeline)
+  local finished = read_pipelines(keys, 'finished')
+  if not finished[pipeline] then return end
+
+  finished[pipeline] = nil
+  save_pipelines(keys, 'finished', finished)
+end
+
 return Pipeline

@@ -25,7 +25,7 @@ pub(super) struct Rules {
     /// Whether the latest step has left a reservation only for the sake of a waiting step.
     is_handover: bool,
     last_success: Option<u64>,
-    /// The pipelines whose last step is done.
+    /// The pipelines whose last step is done, and that haven't been rerun since.
     finished: BTreeSet<String>,
     /// The unfinished pipelines whose reservation a user has cancelled with `stop`.
     cancelled: BTreeSet<String>,
@@ -107,6 +107,9 @@ impl Rules {
     pub(super) fn check_reply(&mut self, claim: &Claim, reply: &Acquire, change: &Change<'_>) {
         let id = &claim.holder.id;
         let is_first_request = !self.queue().contains(&id.as_str());
+        if let (Acquire::Granted(_), Some(pipeline)) = (reply, &claim.holder.step_of) {
+            self.finished.remove(pipeline);
+        }
         self.check_sequence(claim, reply, change);
         self.check_key(claim, reply);
         self.check_stops(claim, reply, change);
