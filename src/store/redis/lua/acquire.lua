@@ -1,10 +1,10 @@
 -- Grants a run the lowest available slot, queues the run, or says why the run is skipped. For an overview,
 -- start with `main` at the end of this file.
 --
--- All checks come before any write. In `main`, everything before `Request.start_writing` only reads, and
--- everything after it writes what the checks have decided.
+-- In `main`, the checks come before `Request.start_writing`, and everything after that call records what they have
+-- decided.
 --
--- The twin for lock files is local/state/acquire.rs.
+-- The twin for lock files is src/store/local/state/acquire.rs.
 --
 -- Keys: lock, state, queue, waiters, released (see lib/request.lua)
 --
@@ -14,7 +14,7 @@
 --                          queued only if the queue is long, and otherwise subscribes and asks again.
 --                  "queue": wait, and be woken through the channel.
 --                  "poll": wait without a channel.
---   token, holder  The run's secret and its public description.
+--   token, holder  The run's secret and its public description (`Holder` in src/model/lock/holder.rs).
 --   ttl            The length of the lease.
 --   waited         How long ago the run started.
 --   wait_limit     The run's --wait, if that has a limit.
@@ -56,7 +56,7 @@
 --
 -- Other replies:
 --   queued(position, ask_in, held, pause, now)  Sent instead of 11, 12 or 14 if the run joins the queue.
---   granted(fence, slot, after_crash)           The run holds the slot.
+--   granted(fence, slot, since, after_crash)    The run holds the slot, whose record is attached.
 --
 -- A token that already holds a slot is granted that slot again, right after check 4; see `is_repeated`.
 

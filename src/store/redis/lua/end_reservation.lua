@@ -3,7 +3,7 @@
 -- The pipeline isn't marked as finished. If another run takes the lock and a late step then does arrive,
 -- that step is skipped as overtaken.
 --
--- The twin for lock files is local/state/end_reservation.rs.
+-- The twin for lock files is src/store/local/state/end_reservation.rs.
 --
 -- Keys: lock, state, queue, waiters (see lib/request.lua)
 --

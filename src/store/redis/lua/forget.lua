@@ -1,6 +1,6 @@
 -- Deletes an unused lock's records. An active pause is kept, and so are the fencing tokens for a short time.
 --
--- The twin for lock files is local/state/forget.rs.
+-- The twin for lock files is src/store/local/state/forget.rs.
 --
 -- Keys: lock, state, queue, waiters (see lib/request.lua), and then the two keys of output.lua
 --

@@ -1,6 +1,6 @@
 -- Pauses a lock, or resumes it.
 --
--- The twin for lock files is local/state/pause.rs.
+-- The twin for lock files is src/store/local/state/pause.rs.
 --
 -- Keys: lock, state, queue, waiters (see lib/request.lua)
 --

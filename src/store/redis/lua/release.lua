@@ -1,7 +1,7 @@
 -- Frees the caller's slot and records its result. If the caller has given up waiting, removes it from the
 -- queue instead.
 --
--- The twin for lock files is local/state/release.rs.
+-- The twin for lock files is src/store/local/state/release.rs.
 --
 -- Keys: lock, state, queue, waiters, released (see lib/request.lua)
 --

@@ -1,6 +1,6 @@
 -- Reads the records of one or more locks. Its only write is in `Expiry.set_if_missing`.
 --
--- The twin for lock files is local/state/status.rs.
+-- The twin for lock files is src/store/local/state/status.rs.
 --
 -- Keys: lock, state, queue and waiters of each lock in turn (see lib/request.lua)
 --

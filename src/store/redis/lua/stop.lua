@@ -1,7 +1,7 @@
 -- Asks the holders of a lock to stop, or frees their slots by force. Both actions also cancel a pipeline's
 -- reservation.
 --
--- The twin for lock files is local/state/stop.rs.
+-- The twin for lock files is src/store/local/state/stop.rs.
 --
 -- Keys: lock, state, queue, waiters (see lib/request.lua)
 --

@@ -1,7 +1,7 @@
 -- Records that a run gets neither the lock nor a place in the queue, and builds the result that says why. A `reason`
 -- comes from `reason_to_give_up`, and an `obstacle` from `find_obstacle`, both in acquire.lua.
 --
--- The twin for lock files is local/state/acquire.rs.
+-- The twin for lock files is src/store/local/state/acquire.rs.
 
 local Participants = require('lib.participants')
 local Pause = require('lib.pause')

@@ -1,6 +1,6 @@
 -- How long the records of an unused lock are kept.
 --
--- The twin for lock files is local/state/forget.rs.
+-- The twin for lock files is src/store/local/state/forget.rs.
 
 local Limits = require('lib.limits')
 local Lock = require('lib.lock')

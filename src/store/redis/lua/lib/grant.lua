@@ -1,7 +1,7 @@
 -- Writes a grant, once the checks in acquire.lua have passed. The arguments `lock`, `survey` and `vacancy` are the
 -- results of `Lock.read`, `Survey.read` and `Vacancy.find`.
 --
--- The twin for lock files is local/state/acquire.rs.
+-- The twin for lock files is src/store/local/state/acquire.rs.
 
 local History = require('lib.history')
 local Limits = require('lib.limits')
@@ -86,6 +86,8 @@ function Grant.vacant_slot(keys, request, lock, survey, vacancy, now, micros)
   -- Basing the fencing token on the time keeps it increasing even if the lock's records were lost.
   local fence = math.max(tonumber(vacancy.slot.fence) + 1, micros)
   if fence > Limits.FENCE_MAX then fence = micros end
+
+  local skip_tally = Tally.take(keys)
   local slot = {
     slot = vacancy.slot.slot,
     token = request.token,
@@ -96,7 +98,7 @@ function Grant.vacant_slot(keys, request, lock, survey, vacancy, now, micros)
     closed_until = now + request.min_hold,
     holder = request.holder,
     skips = lock.skips,
-    skip_tally = Tally.take(keys),
+    skip_tally = skip_tally,
     slots = request.slots,
     nested_in = vacancy.nested_in,
     schedule = request.schedule and Schedule.for_holder(keys),

@@ -1,6 +1,6 @@
 -- The history of finished runs, which is a ring buffer in the state hash.
 --
--- The twin for lock files is local/state/history.rs.
+-- The twin for lock files is src/store/local/state/history.rs.
 
 local Counter = require('lib.counter')
 local Limits = require('lib.limits')

@@ -9,7 +9,7 @@
 --   reported_by            The id of the run that reported the last crash.
 --   scheduled              The lock has a --schedule; see schedule.lua.
 --
--- The twin for lock files is local/state/once.rs.
+-- The twin for lock files is src/store/local/state/once.rs.
 
 local Limits = require('lib.limits')
 local Records = require('lib.records')

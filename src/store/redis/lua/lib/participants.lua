@@ -1,6 +1,6 @@
 -- Tracks the participants: each user@host that has requested the lock, and why its latest run didn't start.
 --
--- The twin for lock files is local/state/participants.rs.
+-- The twin for lock files is src/store/local/state/participants.rs.
 
 local Counter = require('lib.counter')
 local Limits = require('lib.limits')

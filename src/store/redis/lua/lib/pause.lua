@@ -3,7 +3,7 @@
 -- The scripts themselves start a recovery pause, which gives the holders time to take their slots back after the
 -- server has lost data.
 --
--- The twin for lock files is local/state/pause.rs.
+-- The twin for lock files is src/store/local/state/pause.rs.
 
 local Limits = require('lib.limits')
 local Records = require('lib.records')

@@ -4,7 +4,7 @@
 --             fencing token in that slot means that another run has held the lock since.
 --   finished  The last step of each pipeline that has finished.
 --
--- The twin for lock files is local/state/pipeline.rs.
+-- The twin for lock files is src/store/local/state/pipeline.rs.
 
 local Channel = require('lib.channel')
 local Limits = require('lib.limits')

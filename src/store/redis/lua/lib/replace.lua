@@ -7,7 +7,7 @@
 --
 -- Whether a run may replace anybody is decided in src/run/acquire/replace.rs, for both stores.
 --
--- The twin for lock files is local/state/replace.rs.
+-- The twin for lock files is src/store/local/state/replace.rs.
 
 local Records = require('lib.records')
 local Sequence = require('lib.sequence')

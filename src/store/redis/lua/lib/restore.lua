@@ -1,6 +1,6 @@
 -- What a holder does besides saving its slot, when its renewal or release finds that the server has lost the grant.
 --
--- The twin for lock files is local/state/restore.rs.
+-- The twin for lock files is src/store/local/state/restore.rs.
 
 local Channel = require('lib.channel')
 local Pause = require('lib.pause')

@@ -5,7 +5,7 @@
 --   source, number  The two parts of the --sequence value.
 --   holder, at      The most recent run with that number, and when it was granted the lock.
 --
--- The twin for lock files is local/state/sequence.rs.
+-- The twin for lock files is src/store/local/state/sequence.rs.
 
 local Limits = require('lib.limits')
 local Records = require('lib.records')

@@ -1,6 +1,6 @@
 -- Counts the skipped runs, and records who was in their way.
 --
--- The twin for lock files is local/state/participants.rs.
+-- The twin for lock files is src/store/local/state/participants.rs.
 
 local Counter = require('lib.counter')
 local History = require('lib.history')

@@ -1,6 +1,6 @@
 -- All slots of a lock, as seen by a run that wants one of them.
 --
--- The twin for lock files is local/state/slots.rs.
+-- The twin for lock files is src/store/local/state/slots.rs.
 
 local Limits = require('lib.limits')
 local Slot = require('lib.slot')

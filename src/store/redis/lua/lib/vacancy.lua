@@ -1,6 +1,6 @@
 -- Finds the slot that a run could take. `survey` is the result of `Survey.read`.
 --
--- The twin for lock files is local/state/vacancy.rs.
+-- The twin for lock files is src/store/local/state/vacancy.rs.
 
 local Pipeline = require('lib.pipeline')
 local Slot = require('lib.slot')
