@@ -189,7 +189,7 @@ pub const STOP: Topic = Topic {
     description: &[
         "`stop` asks the holder, on whichever host it runs, to stop its command, and waits until \
          the lock has been released. The holder exits with 79. `stop` also cancels a pipeline's \
-         reservation, so that its next step exits with 79, but ends a minimum hold only with \
+         reservation, so that the next step exits with 79. Ending a minimum hold needs \
          --force. `unlock` is another name for `stop`.",
     ],
     examples: &[

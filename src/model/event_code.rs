@@ -59,7 +59,7 @@ pub enum EventCode {
     NotFound,
     /// A reboot will end the pause.
     NotKept,
-    /// A lock or a key was left out, or a pattern of `stats` matches no lock.
+    /// A subcommand has left out a lock or a Redis key, or `stats` found no lock.
     NotListed,
     /// The job couldn't be suspended.
     NotSuspended,

@@ -72,7 +72,7 @@ pub struct StatusArgs {
     /// Show only the locks that have a problem
     ///
     /// A problem is a warning from a check or, without a check, a failed last run or a late job. A run that
-    /// was stopped, or a script that exited without `release`, neither is a failure nor clears one.
+    /// was stopped, or a script that exited without `release`, doesn't count as the last run.
     #[arg(id = "only_problems", short = 'q', long = "quiet")]
     pub quiet: bool,
 

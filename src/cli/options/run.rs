@@ -109,8 +109,8 @@ options! {
         /// earlier. After two failures, the waiting runs give up, but a run that is started later
         /// tries again.
         ///
-        /// Any successful run of the lock counts. If that run had another program, and neither
-        /// --once-since nor --once-per, tasklock says so even with --quiet.
+        /// Any successful run of the lock counts. A skipped run prints a warning, even with --quiet, if
+        /// the success came from a different program that ran without --once-since or --once-per.
         #[option(ONCE_SINCE = "once-since", parser = TimeOfDay::from_str,
             value_name = "TIME", files = OneLock, alternative_to = &ONCE_PER, common)]
         once_since: Option<TimeOfDay>,
@@ -250,7 +250,7 @@ options! {
         ///
         /// This applies to runs that --once-since, --once-per or --once-key skips after a success.
         ///
-        /// It doesn't apply to a pipeline's last step if an earlier step has recorded its --once-key.
+        /// It doesn't apply to a pipeline's last step if an earlier step has used the same --once-key.
         #[option(OK_IF_DONE = "ok-if-done", parser = values::boolean, files = Anywhere)]
         pub ok_if_done: bool,
 
@@ -311,9 +311,9 @@ options! {
         /// Choose less than a day, such as 12h. By default, or with 0, every occurrence is reported.
         ///
         /// Two failures are the same problem if they have the same hook, lock, program, cause, exit
-        /// code and TASKLOCK_RETRY. A success in between doesn't restart the interval. However, if the
-        /// job then fails with a different recorded last line, that is reported too, at most twice in
-        /// the interval.
+        /// code and TASKLOCK_RETRY. A repeat is held back even if the job has succeeded in between.
+        /// However, if the job succeeds and then fails with a new last line of recorded output, that is
+        /// reported, up to twice per interval.
         ///
         /// A problem that isn't about one lock, such as an unreachable store or a broken configuration
         /// file, is reported once for each host and user. An outage that lasts for 90 minutes is
