@@ -140,10 +140,10 @@ fn try_reap(shell: Pid) -> Option<ExitStatus> {
 /// example, timeout(1) moves itself into a new group.
 fn kill(shell: Pid) {
     // Stop the group first, so that it can't start more processes while we list them.
-    Signal::STOP.send_to_group(shell);
     let mut round = KillRound::default();
+    round.stop_group(shell);
     round.kill_trees(vec![shell]);
-    round.finish_stopped_group(shell);
+    round.kill_stopped_group();
 
     let mut relay_signals = RelaySignals::default();
     for &relay in round.relays() {

@@ -52,16 +52,30 @@ pub struct KillRound {
     killed: HashSet<Pid>,
     spared: HashSet<Pid>,
     outermost_relays: Vec<Relay>,
+    stopped_group: Option<Pid>,
+    /// The members of the stopped group that have yet to be killed, each parent before its children.
+    stopped_members: Vec<Pid>,
 }
 
 impl KillRound {
+    /// Halts a whole process group at once, with SIGSTOP because it may contain a relay. Its members
+    /// are only killed by [`KillRound::kill_stopped_group`].
+    pub fn stop_group(&mut self, group: Pid) {
+        Signal::STOP.send_to_group(group);
+        self.stopped_group = Some(group);
+    }
+
     /// Kills `pid` unless it is a relay. Call this for a parent before its children.
     pub fn kill(&mut self, pid: Pid) {
         if self.killed.contains(&pid) || self.spared.contains(&pid) {
             return;
         }
         let Some(relay) = Relay::at(pid) else {
-            Signal::KILL.send(pid);
+            if self.stopped_group.is_some() && pid.group() == self.stopped_group {
+                self.stopped_members.push(pid);
+            } else {
+                Signal::KILL.send(pid);
+            }
             self.killed.insert(pid);
             return;
         };
@@ -80,14 +94,22 @@ impl KillRound {
         scan::walk(roots, |pid| self.kill(pid));
     }
 
-    /// Kills the rest of a process group that the caller has stopped before this round. If a relay
-    /// may be in that group, this resumes the relays instead.
-    pub fn finish_stopped_group(&self, group: Pid) {
+    /// Kills the stopped group, if there is one, apart from the relays, which are resumed.
+    pub fn kill_stopped_group(&mut self) {
+        let Some(group) = self.stopped_group.take() else {
+            return;
+        };
         if self.spared.is_empty() {
             Signal::KILL.send_to_group(group);
         }
-        for &pid in &self.spared {
-            Signal::CONT.send(pid);
+
+        // The leader goes last. Without a subreaper its exit orphans the group, and the kernel sends
+        // SIGHUP to an orphaned group that still has a stopped member.
+        for &relay in &self.spared {
+            Signal::CONT.send(relay);
+        }
+        while let Some(member) = self.stopped_members.pop() {
+            Signal::KILL.send(member);
         }
     }
 

@@ -307,23 +307,19 @@ impl Command {
     /// Sends SIGKILL to every process of the job, apart from a relay such as sudo(8).
     ///
     /// The lease may be about to expire, and the fastest way to halt the work is a signal for the
-    /// process group. That signal is SIGSTOP, because the group may turn out to contain a relay. If the
-    /// job `has_known_relay`, we leave the group alone, so that the relay can do its work.
+    /// process group. But if the job `has_known_relay`, we leave the group alone, so that the relay
+    /// can do its work.
     pub fn kill(&mut self, has_known_relay: bool) -> KillRound {
-        let group = self.own_group().filter(|_| !has_known_relay);
-        if let Some(group) = group {
-            Signal::STOP.send_to_group(group);
+        let mut round = KillRound::default();
+        if !has_known_relay && let Some(group) = self.own_group() {
+            round.stop_group(group);
         }
 
-        let mut round = KillRound::default();
         for _ in 0..PASSES {
             round.kill_trees(self.adopted());
         }
         round.kill_trees(self.orphans.search());
-
-        if let Some(group) = group {
-            round.finish_stopped_group(group);
-        }
+        round.kill_stopped_group();
         round
     }
 
