@@ -67,7 +67,8 @@ impl State {
         let Some(slot) = self.slots.get(&number) else {
             return;
         };
-        if slot.state(now) == SlotState::Reserved {
+        let state = slot.state(now);
+        if state == SlotState::Reserved {
             return self.cancel_pipeline(number);
         }
 
