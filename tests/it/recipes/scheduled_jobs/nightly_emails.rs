@@ -423,9 +423,6 @@ fn a_dead_host(fleet: &mut Fleet, day: i64) {
     expect_email(first, "");
     expect_email(second, "");
 
-    // A manual run on a fourth host must not hide that web3 is missing.
-    fleet.gate.open();
-    expect_email(fleet.cron("adm", "tasklock --name backup true"), "");
     fleet.advance_to(day, 9);
     let check = "tasklock status -q --max-age 12h --min-hosts 3 backup";
     expect_email(
@@ -433,4 +430,8 @@ fn a_dead_host(fleet: &mut Fleet, day: i64) {
         "WARNING: backup: last success: * (7h ago), only 2 of 3 hosts requested the lock in the last 12h, missing: \
          root@web3 (*)\n",
     );
+
+    // A new host takes the place of web3.
+    expect_email(fleet.cron("adm", "tasklock --name backup true"), "");
+    expect_email(fleet.cron("web1", check), "");
 }
