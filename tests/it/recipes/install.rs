@@ -221,9 +221,7 @@ fn uninstalling_leaves_no_lasting_key_in_redis() {
     let key = page.split('`').find_map(|code| code.strip_prefix("DEL "));
     host.redis().command(&["DEL", key.unwrap()]);
 
-    uninstall
-        .expect_code(0)
-        .expect_in_stdout("rm -rf /usr/bin/tasklock ");
+    uninstall.expect_code(0).expect_in_stdout("sh -c rm -rf ");
     let lasting_keys = "local count = 0
         for _, key in ipairs(redis.call('KEYS', '*')) do
             if redis.call('TTL', key) < 0 then count = count + 1 end

@@ -40,16 +40,25 @@ fn converted(fragment: &str) -> String {
     commands.find(|command| command.contains(fragment)).unwrap()
 }
 
-/// #[test] fn a_condition_on_the_date_succeeds_on_the_days_without_work() {     let page =
-/// text("docs/scheduled-jobs.md");     let job = page.split('`').find(|code| code.starts_with("-c '[
-/// $(date"));     let entry = format!("tasklock --print-failure --name job {}", job.unwrap());
-///
-///     for (day, email) in [("07", "reported\n"), ("08", "")] {         let host = Host::new(Redis);
-/// stub(&host, "date", &format!("echo {day}"));         stub(&host, "report", "echo reported");
-///
-///         assert_eq!(cron_email(&host, &entry), email);     } }  A host with the programs that the
-/// table calls. Each program prints to both streams, and logs its name, `$MODE`, its input and its
-/// arguments.
+#[test]
+fn a_condition_on_the_date_succeeds_on_the_days_without_work() {
+    let page = text("docs/scheduled-jobs.md");
+    let job = page
+        .split('`')
+        .find(|code| code.starts_with("-c '[ $(date"));
+    let entry = format!("tasklock --print-failure --name job {}", job.unwrap());
+
+    for (day, email) in [("07", "reported\n"), ("08", "")] {
+        let host = Host::new(Redis);
+        stub(&host, "date", &format!("echo {day}"));
+        stub(&host, "report", "echo reported");
+
+        assert_eq!(cron_email(&host, &entry), email);
+    }
+}
+
+/// A host with the programs that the table calls. Each program prints to both streams, and logs its
+/// name, `$MODE`, its input and its arguments.
 fn host_with_programs() -> Host {
     let host = Host::new(Redis);
     let script =
