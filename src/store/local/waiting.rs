@@ -104,7 +104,9 @@ impl Place {
             Vacancy::Found
         };
         let waiter_ahead = ahead.as_ref().map(|_| Holder::default());
-        let Ruling::Blocked(obstacle) = state.judge(candidate, vacancy, waiter_ahead, now) else {
+        let ruling = state.judge(candidate, vacancy, waiter_ahead, now);
+        state.record_schedule(claim, &ruling, now);
+        let Ruling::Blocked(obstacle) = ruling else {
             return None;
         };
 

@@ -223,3 +223,17 @@ fn a_waiting_step_moves_to_the_front_when_a_pause_expires() {
     ];
     play_on_both_stores(steps, |world| assert_eq!(holders(world), [WHO[WEB3]]));
 }
+
+/// WEB1 waits for the pause to end, and repeats its request after WEB2 has been skipped.
+#[test]
+fn each_request_of_a_waiter_stores_its_schedule() {
+    let schedule = |seconds| Choice::Schedule(Duration::from_secs(seconds), LONG_TIME);
+    let steps = [
+        Pause("ann@adm", LONG_TIME),
+        start(WEB1, vec![schedule(10), Wait]),
+        start(WEB2, vec![schedule(30)]),
+    ];
+    play_on_both_stores(steps, |world| {
+        assert_eq!(world.status().schedule.unwrap().period, Some(10_000));
+    });
+}
