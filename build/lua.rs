@@ -7,7 +7,7 @@
 //! - The module offers a name with `function OwnSlot.find(` or `OwnSlot.LIMIT =`, without indentation.
 //! - Comments have lines of their own, and there are no block comments or multi-line strings.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fs;
 use std::path::Path;
 
@@ -28,7 +28,7 @@ struct Linker<'a> {
     /// The files that are being loaded, each of which requires the next.
     ancestors: Vec<String>,
     /// The names that each module offers.
-    offers: HashMap<String, HashSet<String>>,
+    offers: HashMap<String, BTreeSet<String>>,
     modules_code: String,
 }
 
@@ -77,6 +77,14 @@ impl Linker<'_> {
 
         if !self.offers.contains_key(module) {
             let code = self.load(file)?;
+
+            // Redis builds every module again for each request. Naming the fields lets Lua allocate the
+            // module's table once, instead of growing it several times.
+            let fields =
+                Vec::from_iter(self.offers[module].iter().map(|name| format!("{name}=nil")));
+            let table = format!("local {module} = {{{}}}", fields.join(","));
+            let code = code.replacen(&format!("local {module} = {{}}"), &table, 1);
+
             self.modules_code += &format!("local {module} = (function()\n{code}end)()\n");
         }
         Ok(())
@@ -113,7 +121,7 @@ fn parse_require(line: &str) -> Option<(&str, String)> {
     Some((module, format!("{path}.lua")))
 }
 
-fn offered_names(source: &str, module: &str) -> HashSet<String> {
+fn offered_names(source: &str, module: &str) -> BTreeSet<String> {
     let names = source.lines().filter_map(|line| {
         let (defined, _) = match line.strip_prefix("function ") {
             Some(signature) => signature.split_once('(')?,

@@ -26,8 +26,9 @@ fn a_module_that_two_files_require_is_added_once() {
     let script = "local Queue = require('lib.queue')\nlocal Slot = require('lib.slot')\n-- Slot.old\nSlot.read(Slot.MAX)";
     let code = link(script, SLOT).unwrap();
 
-    assert!(code.starts_with(&format!("local Slot = (function()\n{SLOT}end)()\n")));
-    assert_eq!(code.matches(SLOT).count(), 1);
+    let slot = SLOT.replace("{}", "{MAX=nil,read=nil}");
+    assert!(code.starts_with(&format!("local Slot = (function()\n{slot}end)()\n")));
+    assert_eq!(code.matches(&slot).count(), 1);
     assert!(!code.contains("require"));
 }
 
