@@ -315,3 +315,31 @@ fn masking_a_value_does_not_keep_a_password_in_a_url_from_being_recognized() {
         .run()
         .expect_in_stdout("https://h/?…=…");
 }
+
+/// The job crashes while its last lines are still in tasklock's pipe, because the log is slow. Its worker
+/// survives SIGTERM and keeps the lock, so the hook is told before the run is over.
+#[test]
+#[ignore = "slow"]
+fn an_early_report_of_a_crash_has_the_output_that_was_still_on_its_way() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+    let mut log = host.work.gate("log");
+    host.work.write(
+        "worker",
+        "trap 'echo >signalled' TERM; touch ready; while :; do sleep 0.02; done",
+    );
+    // The numbers overflow one Linux pipe, but fit into two.
+    host.work.write(
+        "job",
+        "sh worker 2>/dev/null & until [ -e ready ]; do sleep 0.02; done
+        seq 16000; sleep 0.2; echo disk full; kill -KILL $$",
+    );
+    let script = "tasklock --name job --kill-after 3s --record-output \
+        --notify 'printenv TASKLOCK_OUTPUT | tail -n 1 >last' sh job 2>&1 | { read _ <log; cat >/dev/null; }";
+    let _run = host.shell(script).start();
+
+    host.work.wait_for_line("signalled");
+    log.open();
+
+    assert_eq!(host.work.wait_for_line("last"), "disk full");
+}

@@ -193,7 +193,12 @@ impl Reader {
             match poll::first_readable(&fds, None)? {
                 Some(0) => return Ok(self.channel.receive()),
                 Some(index) if index == pipe_index => self.read_chunk()?,
-                Some(_) => self.answer_recorder(),
+                Some(_) => {
+                    // The recorder asks as soon as the command has crashed, and the last lines may
+                    // still be in the pipe then.
+                    self.read_backlog()?;
+                    self.answer_recorder();
+                }
                 None => {}
             }
         }
