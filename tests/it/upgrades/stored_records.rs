@@ -5,7 +5,7 @@
 //! last about 100 years, so that they still apply. The files differ from the originals as follows:
 //!
 //! - JSON fields that change with the time of the request were removed.
-//! - The pauses of 0.7, which last at most 30 days, and the `{alerts}` of 0.12 and 0.13 were extended by
+//! - The pauses of 0.7, which last at most 30 days, and the `{alerts}` of 0.12 to 0.14 were extended by
 //!   100 years.
 //! - Releases 0.7 and 0.8 couldn't see who was waiting for a lock file. In their output, `waiting` is 0
 //!   instead of null, and killed waiters are `interrupted` instead of `waiting`.
@@ -431,17 +431,23 @@ fn a_check_keeps_the_marker_of_0_12(#[values(LockFiles, Redis)] store: Store) {
     assert!(!host.work.file("sent").exists());
 }
 
+/// The lock `never` has no records, whereas `unscheduled` ran once before it had a section.
 #[rstest]
-fn a_section_is_late_by_the_clock_that_0_13_has_started(#[values(LockFiles, Redis)] store: Store) {
-    let host = host_with_records_of("0.13", store);
+#[case::release_0_13("0.13", "never", "never reached the store")]
+#[case::release_0_14("0.14", "unscheduled", "has not reached the store since")]
+fn a_section_is_late_by_the_clock_that_the_release_has_started(
+    #[case] release: &str,
+    #[case] lock: &str,
+    #[case] reason: &str,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = host_with_records_of(release, store);
     let config = host.work.write(
         "config.toml",
-        "[lock.never]\nschedule = '1s'\nlate-after = '1s'",
+        format!("[lock.{lock}]\nschedule = '1s'\nlate-after = '1s'"),
     );
 
     let check = host.tasklock("status --late --config").arg(config).run();
 
-    check
-        .expect_code(1)
-        .expect_in_stdout("never reached the store");
+    check.expect_code(1).expect_in_stdout(reason);
 }
