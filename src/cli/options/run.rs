@@ -59,8 +59,8 @@ options! {
         /// What to do if an outage keeps the run from locking
         ///
         /// This applies if Redis is unreachable before the run has the lock, even if the run was
-        /// waiting for a holder. Once any --wait is over, `fail` exits with 69, and `skip` with 75.
-        /// `run` starts the command without the lock, so several hosts may run it concurrently.
+        /// waiting for a holder. Once any --wait is over, `fail` exits with 69, `skip` exits with 75,
+        /// and `run` starts the command without the lock, so several hosts may run it concurrently.
         ///
         /// `run` can't be combined with --slots, --sequence, --once-since, --once-per or
         /// --once-key.
