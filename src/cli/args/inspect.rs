@@ -72,8 +72,8 @@ pub struct StatusArgs {
     /// Show only the locks that have a problem
     ///
     /// A problem is a warning from a check or, without a check, a failed last run or a late job. A run
-    /// doesn't count as the last run if someone ended it with `stop`, --replace or Ctrl-C, or if it was a
-    /// script that exited without `release`.
+    /// is no problem, and doesn't hide an earlier failure either, if someone ended it with `stop`,
+    /// --replace or Ctrl-C, or if it was a script that exited without `release`.
     #[arg(id = "only_problems", short = 'q', long = "quiet")]
     pub quiet: bool,
 
