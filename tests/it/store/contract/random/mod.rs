@@ -25,7 +25,7 @@ use self::steps::{Step, steps};
 use self::world::World;
 use crate::support::clock::Clock;
 use crate::support::redis::Server;
-use crate::support::rights::needs;
+use crate::support::rights::{leave_out, needs};
 
 mod data_loss;
 mod exhaustive;
@@ -48,6 +48,12 @@ fn compare<T: PartialEq + Debug>(what: &str, [redis, files]: Both<T>) {
     );
 }
 
+/// Where Valkey reads the CPU's own counter, its time advances by microseconds in spite of [`Clock`].
+fn can_stop_clock_of(server: &Server) -> bool {
+    let info = server.info("server");
+    !info.contains_key("valkey_version") || info["monotonic_clock"].starts_with("POSIX")
+}
+
 /// Runs the current test again in a process of its own, and calls `test` there. The comparison stops the
 /// clock of its process, which would upset the other tests.
 fn in_own_process(test: impl FnOnce(&Clock, &Server)) {
@@ -55,6 +61,9 @@ fn in_own_process(test: impl FnOnce(&Clock, &Server)) {
     if env::var_os(ALONE).is_some() {
         let clock = Clock::new();
         let server = Server::with().preload(clock.library()).start();
+        if !can_stop_clock_of(&server) {
+            return leave_out("a server whose clock can be stopped");
+        }
         return test(&clock, &server);
     }
 
