@@ -190,7 +190,11 @@ fn the_launcher_is_told_once_to_kill_a_job_that_survives_sigterm(
 
     run_until(&host, &format!("--kill-after 500ms {args}"), place, ending);
 
-    assert_eq!(count_of(&host, sign), 1);
+    // With `--signal KILL`, the job can be dead before it has logged the sign. Only sudo may kill the
+    // job, so its death shows that sudo was told.
+    let minimum = usize::from(!args.contains("--signal KILL"));
+    let count = count_of(&host, sign);
+    assert!((minimum..=1).contains(&count), "{count} times {sign}");
 }
 
 #[rstest]
