@@ -22,7 +22,7 @@ use tracing::{debug, error};
 
 use super::helpers::holder_process;
 use super::helpers::witness::{NotKnownUntil, Witness};
-use super::kill::RelaySignals;
+use super::kill::{RelaySignals, final_signal};
 use super::signals::arrivals::Arrivals;
 use super::signals::receivers::is_relay;
 use super::signals::shutdown::{Recipients, Shutdown, Stop};
@@ -387,6 +387,11 @@ impl Job {
     /// ignore signals from their own process group, which tasklock may share but the guard never does.
     fn signal_relay(&mut self, signal: Signal, relay: Pid) {
         self.relay_signals.record(signal, relay);
+
+        if process_table::name(relay).and_then(|name| final_signal(&name)) == Some(signal) {
+            let children = process_table::children(relay);
+            self.shutdown.leave_to_relay(relay, &children);
+        }
 
         let guard = match &self.main {
             Main::Command(command) => command.guard(),

@@ -179,6 +179,16 @@ impl Shutdown {
         self.stop = Stop::Forced;
     }
 
+    /// Records that `relay` has been told to kill its `children`, so that none of these processes needs
+    /// a signal if it is orphaned. Another signal would cut short the time that the relay gives its
+    /// children. And doas(1) exits while its child is still dying, which is no reason for an alarm.
+    pub fn leave_to_relay(&mut self, relay: Pid, children: &[Pid]) {
+        for pid in children.iter().chain([&relay]) {
+            self.signalled.insert(*pid);
+            self.dependents.remove(pid);
+        }
+    }
+
     /// Records that the main process has exited, and returns what that means. `status` is `None` if
     /// it is unknown. The first verdict stands, so a later signal can't hide a failure.
     pub fn main_exited(&mut self, status: Option<ExitStatus>, now: Tick) -> Ending {

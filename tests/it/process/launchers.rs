@@ -190,11 +190,70 @@ fn the_launcher_is_told_once_to_kill_a_job_that_survives_sigterm(
 
     run_until(&host, &format!("--kill-after 500ms {args}"), place, ending);
 
-    // With `--signal KILL`, the job can be dead before it has logged the sign. Only sudo may kill the
-    // job, so its death shows that sudo was told.
-    let minimum = usize::from(!args.contains("--signal KILL"));
-    let count = count_of(&host, sign);
-    assert!((minimum..=1).contains(&count), "{count} times {sign}");
+    assert_eq!(count_of(&host, sign), 1);
+}
+
+/// Killing the script orphans the launcher, which must not get the SIGTERM that other orphans get.
+#[rstest]
+#[case::sudo("sudo", 0)]
+#[case::doas("doas", 1)]
+#[ignore = "slow"]
+fn a_launcher_that_is_killing_the_job_gets_no_further_sigterm(
+    #[case] launcher: &str,
+    #[case] sigterms: usize,
+) {
+    needs!(LinuxHost, Root, SetuidPrograms);
+    needs_tools!("sudo", "doas");
+    let host = host_with_job();
+    host.work.write("stubborn", "");
+
+    let args = format!("-vv --signal KILL -- sh script {launcher} ./job");
+    run_until(&host, &args, Place::Cron, Stop);
+
+    let log = host.work.read("log");
+    assert_eq!(log.matches("sent TERM").count(), sigterms, "{log}");
+}
+
+/// doas exits without waiting for the job that it has killed, and a large job takes a while to die.
+#[rstest]
+#[case::sigterm("", Sigterm)]
+#[case::stop("", Stop)]
+#[case::without_warning("--signal KILL", Stop)]
+#[ignore = "slow"]
+fn a_job_that_doas_has_killed_raises_no_alarm_while_it_dies(
+    #[case] options: &str,
+    #[case] ending: Ending,
+) {
+    needs!(LinuxHost, Root, SetuidPrograms);
+    needs_tools!("doas");
+    let host = host_with_job();
+    host.work.write("stubborn", "");
+    let large_job = "#!/usr/bin/perl\nvec($ballast, 200e6, 8) = 1; do './job'";
+    host.work.program("large-job", large_job);
+
+    let args = format!("{options} -- doas ./large-job");
+    run_until(&host, &args, Place::Cron, ending);
+
+    assert_eq!(logged_signals(&host), ["TERM"]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_step_that_doas_leaves_running_is_reported_and_keeps_the_lock() {
+    needs!(LinuxHost, Root, SetuidPrograms);
+    needs_tools!("doas");
+    let host = host_with_job();
+    let shell = host.shell("exec tasklock --name job -- doas sh script ./job 2>log");
+    let run = as_sudoer(&host, shell).start();
+    let step = host.work.wait_for_pid("pid");
+
+    run.signal(SIGTERM);
+
+    let alarm = format!("cannot send TERM to pid {step} (job) of another user");
+    wait_until!(host.work.read("log").contains(&alarm));
+    host.expect_held("job");
+    send(step, SIGKILL);
+    host.wait_until_free("job");
 }
 
 #[rstest]
