@@ -71,9 +71,10 @@ pub struct StatusArgs {
 
     /// Show only the locks that have a problem
     ///
-    /// A problem is a warning from a check or, without a check, a failed last run or a late job. A run
-    /// is no problem, and doesn't hide an earlier failure either, if someone ended it with `stop`,
-    /// --replace or Ctrl-C, or if it was a script that exited without `release`.
+    /// With --late, --max-age or --min-hosts, a problem is a warning from that check. Otherwise, it is a
+    /// late job or a failed last run. A run that was stopped with `stop`, --replace or Ctrl-C doesn't count
+    /// as the last run, so an earlier failure still shows. A script under `acquire --while` that exited
+    /// without `release` doesn't count either.
     #[arg(id = "only_problems", short = 'q', long = "quiet")]
     pub quiet: bool,
 
