@@ -321,17 +321,11 @@ impl History {
     /// doesn't reach the script's background jobs, and the scenarios start every nested run in the
     /// background.
     pub(super) fn was_cancelled(&self, run: &PlayedRun) -> bool {
-        // A stubborn job survives SIGTERM, which doesn't reach the runs that the job starts later.
-        let has_survived = |outer: &PlayedRun| {
-            self.steps.iter().any(|played| {
-                let is_earlier = played.began.round < run.launched.round;
-                is_earlier
-                    && played.step.verb == Verb::Terminate
-                    && played.step.target == outer.name
-            })
-        };
         let is_cancelled = |outer: &PlayedRun| {
-            let is_reached = !outer.has(Flag::Script) && !has_survived(outer);
+            // A stubborn job is a shell that survives SIGTERM, so it keeps its background jobs too.
+            let has_survived =
+                outer.has(Flag::Stubborn) && !self.was_told(outer, &[Verb::Kill, Verb::Crash]);
+            let is_reached = !outer.has(Flag::Script) && !has_survived;
             (self.was_signalled(outer) && is_reached) || outer.lost.is_some()
         };
         self.was_signalled(run) || self.ancestors(run).any(is_cancelled)

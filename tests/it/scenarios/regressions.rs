@@ -260,3 +260,11 @@ fn the_rules_cover_a_shared_key_and_a_stopped_pipeline() {
         run d --step-of=q",
     );
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_nested_run_finishes_normally_if_the_outer_job_survives_sigterm() {
+    play_and_expect_no_broken_rule(
+        "on redis; run a stubborn; run b --slots=2 inside=a; terminate a",
+    );
+}
