@@ -9,7 +9,7 @@ use std::fmt;
 use super::merged::Merged;
 use crate::cli::options::{self, RawValues, RunOption, RunOptions};
 use crate::model::{Failure, Schedule};
-use crate::text::secrets::Mask;
+use crate::text::secrets::{KnownSecrets, Mask};
 
 /// An option for monitoring that a run does without.
 #[derive(Clone, Debug)]
@@ -35,7 +35,7 @@ impl fmt::Display for IgnoredSetting {
 
 /// The message of `mistake` quotes the value, which may be a secret that was meant for another place.
 pub(super) fn masked(mistake: &Failure) -> String {
-    Mask::new(&mistake.message, &[]).apply(&mistake.message)
+    Mask::new(&mistake.message, &KnownSecrets::default()).apply(&mistake.message)
 }
 
 /// Removes the settings for monitoring that can't be used, so that their defaults apply.

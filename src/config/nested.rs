@@ -1,6 +1,6 @@
-//! The rules for a tasklock that inherits lock files from an enclosing run with `--url local:`.
+//! The rules for the settings that a nested tasklock inherits.
 //!
-//! That run passes its store on in `TASKLOCK_URL`, which overrides the configuration files.
+//! An enclosing run with `--url local:` passes its store on in `TASKLOCK_URL`, which overrides the configuration files.
 
 use std::env;
 
@@ -9,11 +9,30 @@ use tracing::warn;
 use super::setting::Source;
 use super::settings::Settings;
 use super::store::StoreSettings;
+use crate::cli::options::OutputArgs;
 use crate::cli::{Command, CommandLine, options};
 use crate::model::{Detail, EventCode, LockName};
 use crate::output::log::ALWAYS;
+use crate::sys::spawn::Variable;
 
 impl Settings {
+    /// The environment variables that keep nested runs from recording the job's output, if the lock's
+    /// section has turned recording off. A top-level value is only a default, which the section of a
+    /// nested run may override.
+    pub fn recording_opt_outs(&self, output: &OutputArgs) -> Vec<Variable> {
+        let recordings = [
+            (&options::RECORD_OUTPUT, output.record_output),
+            (&options::RECORD_LAST_LINE, output.record_last_line),
+        ];
+
+        let lock = self.layers.lock_name();
+        recordings
+            .into_iter()
+            .filter(|&(option, is_on)| !is_on && self.layers.section_sets(lock, &[option]))
+            .map(|(option, _)| (option.variable(), Some("false".into())))
+            .collect()
+    }
+
     /// Whether the store is a lock directory that comes from one of the `enclosing_runs`.
     fn inherits_lock_files(&self, enclosing_runs: &[String]) -> bool {
         let url = self.store.url.as_ref();

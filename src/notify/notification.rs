@@ -10,6 +10,7 @@ use crate::model::{Course, HookEvent, Incident, Retry};
 use crate::output::json::{self, Report};
 use crate::output::tokens::Tokens;
 use crate::store::Location;
+use crate::text::secrets::KnownSecrets;
 use crate::text::secrets::redact;
 use crate::text::{Excerpt, last_line};
 
@@ -99,7 +100,7 @@ impl Notification {
             _ => &self.output.text,
         };
         let output = output.replace(|character: char| character.is_ascii_digit(), "");
-        let Some(line) = last_line(output.as_bytes(), &[]) else {
+        let Some(line) = last_line(output.as_bytes(), &KnownSecrets::default()) else {
             return;
         };
 

@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::printable::is_printable;
-use super::secrets::{Mask, before_killed_command};
+use super::secrets::{KnownSecrets, Mask};
 
 /// The most that is saved of a single line, so that one line can't push out all the others.
 const LINE_BYTES: usize = 2000;
@@ -44,7 +44,7 @@ pub struct Excerpt {
 impl Excerpt {
     /// Takes as much from the end of `output` as fits into `max_bytes` of JSON. The values in
     /// `secrets` are masked, and so is any other secret that can be recognized.
-    pub fn of(output: &[u8], secrets: &[String], max_bytes: usize) -> Excerpt {
+    pub fn of(output: &[u8], secrets: &KnownSecrets, max_bytes: usize) -> Excerpt {
         let output = String::from_utf8_lossy(output.trim_ascii_end());
         let mask = Mask::new(&output, secrets);
         let newest_first = output.rsplit('\n').map(last_state);
@@ -108,7 +108,7 @@ impl Excerpt {
 }
 
 /// Returns the last line of `output` that contains a letter or digit, masked as in an [`Excerpt`].
-pub fn last_line(output: &[u8], secrets: &[String]) -> Option<String> {
+pub fn last_line(output: &[u8], secrets: &KnownSecrets) -> Option<String> {
     let output = String::from_utf8_lossy(output);
     let mask = Mask::new(&output, secrets);
     let lines = output.rsplit('\n').map(last_state);
@@ -197,14 +197,14 @@ fn last_state(line: &str) -> String {
 /// Hides the secrets that `mask` finds, and the text of `-c`.
 fn mask_secrets(line: &str, mask: &Mask<'_>) -> String {
     let line = if let Some(location) = before_shell_text(line) {
-        format!("{location}`…'")
-    } else if let Some(status) = before_killed_command(line) {
-        format!("{status} …")
+        mask.apply(&format!("{location}`…'"))
     } else {
-        shorten(line, SEARCHED_BYTES)
+        let (text, command) = mask.split_at_command(line);
+        mask.apply_with_command(
+            &shorten(text, SEARCHED_BYTES),
+            &shorten(command, SEARCHED_BYTES),
+        )
     };
-
-    let line = mask.apply(&line);
 
     // A nested run has a token of its own, which `env` or `set -x` shows in this form.
     match line.split_once(TOKEN_ASSIGNMENT) {
@@ -274,7 +274,10 @@ mod tests {
 
     #[test]
     fn an_excerpt_is_what_a_terminal_would_show_without_the_secrets() {
-        let tokens = ["0123456789".to_owned(), String::new()];
+        let tokens = KnownSecrets {
+            values: vec!["0123456789".to_owned(), String::new()],
+            ..KnownSecrets::default()
+        };
         for (output, text) in [
             ("one\r\n\r\n  two\r\n\n", "one\n\n  two"),
             ("start\n 10%\r 50%\r100%\r\u{1b}[K\nend", "start\n100%\nend"),
@@ -301,14 +304,14 @@ mod tests {
     fn a_password_is_masked_before_its_line_is_cut() {
         let line = format!("ftp://user:{}@host", "secret".repeat(5000));
         assert_eq!(
-            Excerpt::of(line.as_bytes(), &[], 100).text,
+            Excerpt::of(line.as_bytes(), &KnownSecrets::default(), 100).text,
             "ftp://user:…@host"
         );
     }
 
     #[test]
     fn whole_lines_are_dropped_from_the_start() {
-        let excerpt = Excerpt::of(b"first\nsecond\nthird\n", &[], 18);
+        let excerpt = Excerpt::of(b"first\nsecond\nthird\n", &KnownSecrets::default(), 18);
         assert_eq!(excerpt.text, "second\nthird");
         assert!(excerpt.is_cut);
     }
@@ -316,7 +319,7 @@ mod tests {
     #[test]
     fn a_long_line_loses_its_middle() {
         let output = format!("first\nupload {}: no space\nlast", "é".repeat(50_000));
-        let excerpt = Excerpt::of(output.as_bytes(), &[], 4000);
+        let excerpt = Excerpt::of(output.as_bytes(), &KnownSecrets::default(), 4000);
 
         for text in [excerpt.last_lines(400), excerpt.text] {
             assert_eq!(text.replace('é', ""), "first\nupload …: no space\nlast");
@@ -328,7 +331,7 @@ mod tests {
         let progress = "ok, failed=0\n".repeat(5000);
         let output = format!("error: old\nERROR:root:no ftp://u:pw@h\n{progress}1\n2\n\n3\n4\n5");
 
-        let excerpt = Excerpt::of(output.as_bytes(), &[], 4000).cut_to(3000);
+        let excerpt = Excerpt::of(output.as_bytes(), &KnownSecrets::default(), 4000).cut_to(3000);
 
         let start = "ERROR:root:no ftp://u:…@h\n…\n";
         assert!(excerpt.text.starts_with(&format!("{start}ok")));
@@ -338,13 +341,17 @@ mod tests {
     #[test]
     fn a_common_cause_counts_as_an_error_but_a_count_of_zero_does_not() {
         let output = format!("disk full\n{}", "done, 0 failed\n".repeat(30));
-        let excerpt = Excerpt::of(output.as_bytes(), &[], 4000);
+        let excerpt = Excerpt::of(output.as_bytes(), &KnownSecrets::default(), 4000);
         assert!(excerpt.last_lines(1000).starts_with("disk full\n…\n"));
     }
 
     #[test]
     fn an_error_among_the_last_lines_makes_earlier_errors_unnecessary() {
-        let excerpt = Excerpt::of(b"error: old\n1\n2\nOSError: full\n3\n4", &[], 100);
+        let excerpt = Excerpt::of(
+            b"error: old\n1\n2\nOSError: full\n3\n4",
+            &KnownSecrets::default(),
+            100,
+        );
         assert_eq!(excerpt.last_lines(1000), "1\n2\nOSError: full\n3\n4");
     }
 
@@ -355,7 +362,7 @@ mod tests {
             end in "(error |\n|\n|\"|(?s:.)){0,60}",
             max_bytes in 2..200_usize,
         ) {
-            let excerpt = Excerpt::of(&[start, end.into_bytes()].concat(), &[], max_bytes);
+            let excerpt = Excerpt::of(&[start, end.into_bytes()].concat(), &KnownSecrets::default(), max_bytes);
 
             prop_assert!(serde_json::to_string(&excerpt.text).unwrap().len() <= max_bytes);
             prop_assert!(excerpt.last_lines(max_bytes / 2).len() <= max_bytes / 2);

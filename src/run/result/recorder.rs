@@ -18,6 +18,7 @@ use crate::store::Location;
 use crate::sys::{self, Tick};
 use crate::text::Excerpt;
 use crate::text::duration::millis;
+use crate::text::secrets::KnownSecrets;
 
 const UPLOAD_INTERVAL: Duration = Duration::from_secs(10);
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(5);
@@ -125,7 +126,11 @@ impl Recorder {
             Outcome::Ran(outcome) => *outcome,
             // The command couldn't be started, so tasklock's message is all there is to read.
             Outcome::Failed(failure) => {
-                tail.excerpt = Excerpt::of(failure.message.as_bytes(), &[], SAVED_OUTPUT_BYTES);
+                tail.excerpt = Excerpt::of(
+                    failure.message.as_bytes(),
+                    &KnownSecrets::default(),
+                    SAVED_OUTPUT_BYTES,
+                );
                 RunOutcome::NotStarted
             }
             _ => return false,

@@ -1,7 +1,6 @@
 //! Translates a run's options into instructions for starting its command, including the environment
 //! variables that tell the command about its lock.
 
-use std::env;
 use std::ffi::OsString;
 use std::time::Duration;
 
@@ -9,16 +8,14 @@ use serde_json::Value;
 
 use crate::cli::RunArgs;
 use crate::config::Settings;
-use crate::model::{Claim, Grant, MainProcess, OnLost, Plan, Token};
-use crate::notify::Webhook;
+use crate::model::{Claim, Grant, MainProcess, OnLost, Plan};
 use crate::output::log;
 use crate::process::nesting::CHAIN;
 use crate::process::{Capture, Grouping, Launcher, StoreAccess, Visibility};
 use crate::run::session::Session;
 use crate::run::session::worker::Worker;
+use crate::run::setup::secrets;
 use crate::sys::spawn::{Program, Variable};
-use crate::text::secrets::secret_values;
-use crate::text::shell;
 
 /// How long to wait for a failed command's last line of output before releasing the lock. That line
 /// may still be passing through a program such as `tee`.
@@ -87,43 +84,10 @@ fn capture(args: &RunArgs, plan: &Plan, settings: &Settings) -> Option<Capture> 
         visibility,
         last_line_timeout: records_last_line.then_some(last_line_timeout),
         keeps_tail: options.record_output,
-        secrets: secrets(args, plan, settings),
+        secrets: secrets::collect(args, plan, settings),
         killed_message: format!("\"{}\" failed: tasklock was killed", args.name),
         format_message: log::format_message,
     })
-}
-
-/// The secrets that the command can find in its arguments, its environment or the configuration,
-/// and may therefore print.
-fn secrets(args: &RunArgs, plan: &Plan, settings: &Settings) -> Vec<String> {
-    let shell_text = args.shell_text().unwrap_or_default().to_string_lossy();
-    let mut secrets = shell::lines_with_arguments(&shell_text);
-
-    secrets.push(plan.claim.token.as_str().to_owned());
-
-    for hook in settings.all_hooks() {
-        if let Ok(Some(webhook)) = Webhook::parse(hook) {
-            secrets.extend(webhook.secrets());
-        }
-    }
-    // A very short line or query is no secret, and masking it would garble the output.
-    secrets.retain(|secret| secret.len() >= Token::MIN_LENGTH);
-
-    for (name, value) in env::vars_os() {
-        secrets.extend(secret_values::of_variable(
-            &name.to_string_lossy(),
-            &value.to_string_lossy(),
-        ));
-    }
-    let argv = Vec::from_iter(
-        args.argv()
-            .iter()
-            .map(|arg| arg.to_string_lossy().into_owned()),
-    );
-    secrets.extend(secret_values::assigned_in(&argv, |name| {
-        env::var(name).ok()
-    }));
-    secrets
 }
 
 /// The changes to make to the command's environment. `grant` is `None` if the command runs without
@@ -138,6 +102,7 @@ pub fn environment(
     settings: &Settings,
 ) -> Vec<Variable> {
     let mut variables = settings.exports.clone();
+    variables.extend(settings.recording_opt_outs(&args.options.output));
     variables.push(set("TASKLOCK_NAME", claim.name.as_str()));
 
     // The chain lists the IDs of the runs that hold a lock around the command, outermost first.

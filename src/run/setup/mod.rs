@@ -6,3 +6,4 @@
 pub mod identity;
 pub(super) mod launch;
 pub mod plan;
+mod secrets;

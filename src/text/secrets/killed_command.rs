@@ -1,5 +1,5 @@
-//! Finds the command that bash repeats after a signal has killed it, because the text of `-c` may
-//! contain a password. bash's report has a line for each stage of a pipeline:
+//! Recognizes bash's report of a killed command by its form. This covers the text that `command_words.rs`
+//! can't know, as in `bash -c "./dump -p$PASSWORD"`. The report has a line for each stage of a pipeline:
 //!
 //! ```text
 //! /bin/bash: line 1:  4121 Done                    ./list -pPASSWORD
@@ -10,8 +10,8 @@
 //! Translations change the words, their order and the punctuation, as in `bash : ligne 1 : ` and
 //! `bash: 第 1 行：`. So we go by what they all share: the shell's name, a line number and a PID.
 
-/// What bash calls itself. Inside a function that `-c` has defined, it is `environment`.
-const SHELL_NAMES: [&str; 4] = ["bash", "rbash", "sh", "environment"];
+/// What else bash calls itself. Inside a function that `-c` has defined, it is `environment`.
+const OTHER_NAMES: [&str; 2] = ["sh", "environment"];
 
 /// bash pads the PID and the status with spaces to at least this many bytes.
 const PID_WIDTH: usize = 5;
@@ -21,42 +21,37 @@ const STATUS_WIDTH: usize = 24;
 const SEARCHED_BYTES: usize = 64;
 
 /// If `line` is part of bash's report, returns what comes before the command.
-pub fn before_killed_command(line: &str) -> Option<&str> {
+pub(super) fn before_killed_command(line: &str) -> Option<&str> {
     let after_pid = after_first_pid(line).or_else(|| after_later_pid(line))?;
     let end = line.len() - after_pid.len() + status_length(after_pid);
     Some(line[..end].trim_end())
 }
 
-/// Returns the further lines of the repeated commands in `output`. bash spreads a loop or an `if` over
-/// several lines, each of which is indented or starts with a keyword.
-pub(super) fn continuation_lines(output: &str) -> Vec<&str> {
+/// Whether `line` can be a further line of a report. bash spreads a loop or an `if` over several lines,
+/// each of which is indented or starts with a keyword.
+pub(super) fn can_continue_report(line: &str) -> bool {
     const KEYWORDS: [&str; 5] = ["do", "done", "else", "esac", "fi"];
 
-    let mut lines = Vec::new();
-    let mut is_in_report = false;
-    for line in output.lines() {
-        let first_word = line.split([' ', ';']).next().unwrap_or_default();
-        let can_continue = line.starts_with("    ") || KEYWORDS.contains(&first_word);
-
-        is_in_report = (is_in_report && can_continue) || after_first_pid(line).is_some();
-        if is_in_report && before_killed_command(line).is_none() {
-            lines.push(line);
-        }
-    }
-    lines
+    let first_word = line.split([' ', ';']).next().unwrap_or_default();
+    line.starts_with("    ") || KEYWORDS.contains(&first_word)
 }
 
-/// Returns the status and the command from the first line of a report. The shell's path can be
-/// anywhere in `line`, because the job may have been killed in the middle of a line of its own.
+/// Returns the status and the command from the first line of a report.
+///
+/// `bash` can be anywhere, because the job may have been killed in the middle of a line of its own. The
+/// other names have to start the line or a file name, because ordinary text has them too, as in `flush`.
 fn after_first_pid(line: &str) -> Option<&str> {
-    let after_slashes = line.match_indices('/').map(|(index, _)| &line[index + 1..]);
-    let mut file_names = [line].into_iter().chain(after_slashes);
-    file_names.find_map(|text| {
-        let after_name = SHELL_NAMES
-            .iter()
-            .find_map(|name| text.strip_prefix(name))?;
-        after_location(after_name)
-    })
+    let after_each = |text: &'static str| {
+        line.match_indices(text)
+            .map(|(index, found)| &line[index + found.len()..])
+    };
+    let file_names = [line].into_iter().chain(after_each("/"));
+    let after_other_names =
+        file_names.filter_map(|text| OTHER_NAMES.iter().find_map(|name| text.strip_prefix(name)));
+
+    after_each("bash")
+        .chain(after_other_names)
+        .find_map(after_location)
 }
 
 /// Skips the line number and the PID in `text`, which follows the shell's name.
@@ -71,19 +66,21 @@ fn after_location(text: &str) -> Option<&str> {
     // number has more words, or doesn't pad that number.
     let words = word_count(before_line_number) + word_count(before_pid);
     let padding = before_pid.len() - before_pid.trim_end().len();
-    let is_report = words <= 2 && padding + pid.len() >= PID_WIDTH;
+    let follows_colon = before_pid.trim_end().ends_with([':', '：']);
+    let is_report = follows_colon && words <= 2 && padding + pid.len() >= PID_WIDTH;
     rest.strip_prefix(' ').filter(|_| is_report)
 }
 
 /// Returns the status and the command from the line for a later stage of a pipeline.
 fn after_later_pid(line: &str) -> Option<&str> {
-    let (padding, _, rest) = split_at_number(line.strip_prefix("     ")?)?;
+    let (padding, pid, rest) = split_at_number(line.strip_prefix("     ")?)?;
     let rest = rest.strip_prefix(' ')?;
+    let is_padded_pid = padding.trim().is_empty() && padding.len() + pid.len() >= PID_WIDTH;
 
     // The status is blank if it is the same as the first stage's. Unlike in a table's row or a compiler's
     // listing, the bar never comes before the end of the padded status.
     let command_start = rest.find("| ")? + "| ".len();
-    (padding.trim().is_empty() && command_start >= STATUS_WIDTH).then_some(rest)
+    (is_padded_pid && command_start >= STATUS_WIDTH).then_some(rest)
 }
 
 /// The length of the status, such as `Killed`, with which `text` starts.

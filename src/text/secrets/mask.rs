@@ -1,39 +1,78 @@
-//! Masks the secrets in a job's output: known values, values beside a secret's name, and passwords in
-//! URLs.
+//! Masks the secrets in a job's output: known values, values beside a secret's name, passwords in URLs,
+//! and a command that a shell has repeated.
 
+use std::collections::HashSet;
 use std::ops::Range;
 
+use super::command_words::CommandWords;
+use super::killed_command::{before_killed_command, can_continue_report};
 use super::secret_values::MIN_LENGTH;
-use super::{killed_command, named_secrets, redact};
+use super::{named_secrets, redact};
+
+/// What a job has been given, and may therefore print.
+#[derive(Clone, Debug, Default)]
+pub struct KnownSecrets {
+    /// The values to mask wherever they occur, such as lock tokens.
+    pub values: Vec<String>,
+    pub command_words: CommandWords,
+}
 
 pub struct Mask<'a> {
     /// The known secrets. They are sorted for a binary search, because a job's arguments can contain
     /// thousands of them, as in a list of signed URLs.
     values: Vec<&'a str>,
+    command_words: &'a CommandWords,
+    /// The further lines of each repeated command that spans several lines.
+    command_lines: HashSet<&'a str>,
 }
 
 impl<'a> Mask<'a> {
     /// Prepares to mask the lines of `output`, in which the known `secrets` may occur.
-    pub fn new(output: &'a str, secrets: &'a [String]) -> Mask<'a> {
-        let lines = named_secrets::continuation_lines(output)
-            .into_iter()
-            .chain(killed_command::continuation_lines(output));
+    pub fn new(output: &'a str, secrets: &'a KnownSecrets) -> Mask<'a> {
+        let lines = named_secrets::continuation_lines(output).into_iter();
         let mut values =
             Vec::from_iter(lines.map(str::trim).filter(|line| line.len() >= MIN_LENGTH));
-        values.extend(
-            secrets
-                .iter()
-                .map(String::as_str)
-                .filter(|secret| !secret.is_empty()),
-        );
+        let known = secrets.values.iter().map(String::as_str);
+        values.extend(known.filter(|secret| !secret.is_empty()));
         values.sort_unstable();
-        Mask { values }
+
+        Mask {
+            values,
+            command_words: &secrets.command_words,
+            command_lines: further_command_lines(output, &secrets.command_words),
+        }
+    }
+
+    /// Splits `line` where a repeated command starts. The second part is empty if there is no command.
+    pub fn split_at_command<'l>(&self, line: &'l str) -> (&'l str, &'l str) {
+        if self.command_lines.contains(line) {
+            return ("", line);
+        }
+
+        let before =
+            before_killed_command(line).or_else(|| self.command_words.before_command(line));
+        let Some(before) = before else {
+            return (line, "");
+        };
+        let space = usize::from(line[before.len()..].starts_with(' '));
+        line.split_at(before.len() + space)
     }
 
     pub fn apply(&self, line: &str) -> String {
-        let mut secrets = named_secrets::in_line(line);
-        secrets.extend(self.known_values_in(line));
-        redact::hide_passwords_and(line, secrets)
+        self.apply_with_command(line, "")
+    }
+
+    /// Masks the secrets in `text`, and all of the `command` that follows it. Both are searched together,
+    /// because a secret may reach from one into the other.
+    pub fn apply_with_command(&self, text: &str, command: &str) -> String {
+        let line = [text, command].concat();
+
+        let mut secrets = named_secrets::in_line(&line);
+        secrets.extend(self.known_values_in(&line));
+        if !command.is_empty() {
+            secrets.push(text.len()..line.len());
+        }
+        redact::hide_passwords_and(&line, secrets)
     }
 
     fn known_values_in(&self, line: &str) -> impl Iterator<Item = Range<usize>> {
@@ -62,4 +101,28 @@ impl<'a> Mask<'a> {
         }
         None
     }
+}
+
+/// Finds the lines of `output` that continue a repeated command, such as a loop or a here-document.
+fn further_command_lines<'a>(output: &'a str, words: &CommandWords) -> HashSet<&'a str> {
+    #[derive(Clone, Copy, PartialEq)]
+    enum FoundBy {
+        Form,
+        Words,
+    }
+
+    let mut lines = HashSet::new();
+    let mut command = None;
+    for line in output.lines() {
+        if before_killed_command(line).is_some() {
+            command = Some(FoundBy::Form);
+        } else if (command.is_some() && words.has_all_of(line))
+            || (command == Some(FoundBy::Form) && can_continue_report(line))
+        {
+            lines.insert(line);
+        } else {
+            command = words.before_command(line).map(|_| FoundBy::Words);
+        }
+    }
+    lines
 }

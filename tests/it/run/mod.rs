@@ -23,6 +23,7 @@ mod once_since;
 mod outage;
 mod recorded_output;
 mod release;
+mod repeated_command;
 mod report;
 mod requests;
 mod retries;

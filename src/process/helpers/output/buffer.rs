@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 
 use crate::model::{EventCode, SAVED_OUTPUT_BYTES};
 use crate::sys::Tick;
+use crate::text::secrets::KnownSecrets;
 use crate::text::{Excerpt, last_line};
 
 const HEAD_BYTES: usize = 64 << 10;
@@ -70,13 +71,13 @@ impl OutputBuffer {
     }
 
     /// Returns as much of the end of the output as can be saved, with `secrets` masked.
-    pub fn excerpt(&self, secrets: &[String]) -> Excerpt {
+    pub fn excerpt(&self, secrets: &KnownSecrets) -> Excerpt {
         let mut excerpt = Excerpt::of(&self.end(), secrets, SAVED_OUTPUT_BYTES);
         excerpt.is_cut |= self.omitted > 0;
         excerpt
     }
 
-    pub fn last_line(&self, secrets: &[String]) -> Option<String> {
+    pub fn last_line(&self, secrets: &KnownSecrets) -> Option<String> {
         last_line(&self.end(), secrets)
     }
 }

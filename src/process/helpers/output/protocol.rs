@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::EventCode;
 use crate::sys::descriptor;
 use crate::text::Excerpt;
+use crate::text::secrets::KnownSecrets;
 
 /// The size of the output pipe. On a busy host, the output reader may not be scheduled for several
 /// milliseconds, and a large pipe keeps a chatty command from blocking in the meantime.
@@ -22,8 +23,8 @@ pub struct Capture {
     pub last_line_timeout: Option<Duration>,
     /// Whether tasklock wants the [`Tail`] of the output.
     pub keeps_tail: bool,
-    /// The values to mask in the tail and in the last line, such as lock tokens.
-    pub secrets: Vec<String>,
+    /// What to mask in the tail and in the last line.
+    pub secrets: KnownSecrets,
     /// The message to print before the held-back output if tasklock is killed.
     pub killed_message: String,
     /// Turns a message of the output reader into a line in the format of tasklock's log.

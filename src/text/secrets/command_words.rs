@@ -1,0 +1,62 @@
+//! Finds a repeated command by its words, whatever the shell has printed in front of it.
+//!
+//! After a signal, bash prints a status, padding and then the command, which may contain a password:
+//!
+//! ```text
+//! Terminated                 ./dump -pPASSWORD > out.sql
+//! ```
+//!
+//! The start of that line differs between versions and languages, and bash reformats the command. But
+//! the command keeps its *words*, the runs of letters and digits, so we needn't parse any shell syntax.
+
+use std::collections::HashSet;
+
+/// bash writes `>&2` as `1>&2`, `|&` as `2>&1 |`, and `elif` as `else if`.
+const ADDED_BY_BASH: [&str; 4] = ["1", "2", "else", "if"];
+
+/// The words of a job's command line.
+#[derive(Clone, Debug, Default)]
+pub struct CommandWords(HashSet<String>);
+
+impl CommandWords {
+    pub fn of(args: &[String]) -> CommandWords {
+        let given = args.iter().flat_map(|arg| words(arg));
+        CommandWords(given.chain(ADDED_BY_BASH).map(str::to_owned).collect())
+    }
+
+    /// If `line` ends with padding and a part of the command, returns what comes before the padding.
+    pub(super) fn before_command<'a>(&self, line: &'a str) -> Option<&'a str> {
+        let (_, command) = self.known_end(line.trim()).split_once("  ")?;
+
+        // A lone word or path has no argument to hide, and is common in a table's last column.
+        let has_arguments = command.trim_start().contains(' ') && words(command).nth(1).is_some();
+        let before = line.trim_end().strip_suffix(command)?;
+        has_arguments.then(|| before.trim_end())
+    }
+
+    pub(super) fn has_all_of(&self, line: &str) -> bool {
+        words(line).all(|word| self.0.contains(word))
+    }
+
+    /// What follows the last unknown word in `line`. Searching from the end reads each word only once,
+    /// however many gaps the line has.
+    fn known_end<'a>(&self, line: &'a str) -> &'a str {
+        let mut unread = line;
+        loop {
+            unread = unread.trim_end_matches(is_separator);
+            let before_word = unread.trim_end_matches(char::is_alphanumeric);
+            if !self.0.contains(&unread[before_word.len()..]) {
+                return &line[unread.len()..];
+            }
+            unread = before_word;
+        }
+    }
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(is_separator).filter(|word| !word.is_empty())
+}
+
+fn is_separator(character: char) -> bool {
+    !character.is_alphanumeric()
+}
