@@ -14,6 +14,10 @@ use std::collections::HashSet;
 /// bash writes `>&2` as `1>&2`, `|&` as `2>&1 |`, and `elif` as `else if`.
 const ADDED_BY_BASH: [&str; 4] = ["1", "2", "else", "if"];
 
+/// bash also writes `<&3` as `0<&3`, and `[[ $a ]]` as `[[ -n $a ]]`. These words count only if the
+/// command has their operator, because many tables end in a row of zeros.
+const ADDED_TO_OPERATORS: [(&str, &str); 2] = [("<&", "0"), ("[[", "n")];
+
 /// The words of a job's command line.
 #[derive(Clone, Debug, Default)]
 pub struct CommandWords(HashSet<String>);
@@ -21,7 +25,13 @@ pub struct CommandWords(HashSet<String>);
 impl CommandWords {
     pub fn of(args: &[String]) -> CommandWords {
         let given = args.iter().flat_map(|arg| words(arg));
-        CommandWords(given.chain(ADDED_BY_BASH).map(str::to_owned).collect())
+        let mut known = Vec::from_iter(given.chain(ADDED_BY_BASH));
+        for (operator, word) in ADDED_TO_OPERATORS {
+            if args.iter().any(|arg| arg.contains(operator)) {
+                known.push(word);
+            }
+        }
+        CommandWords(known.into_iter().map(str::to_owned).collect())
     }
 
     /// If `line` ends with padding and a part of the command, returns what comes before the padding.

@@ -23,6 +23,7 @@ fn saved(given: &str, output: &str) -> String {
 #[rstest]
 #[case::redirection("db -pX7 >o", "Terminated      db -pX7 > o", "Terminated …")]
 #[case::pipefail("db -pX7|&gzip", "Done      db -pX7 2>&1 | gzip", "Done …")]
+#[case::added_words("[[ a ]] | db -pX7 <&-", "Done    [[ -n a ]] | db -pX7 0>&-", "Done …")]
 #[case::unfinished_line("db -pX7", " 5  9k  0Beendet    db -pX7", " 5  9k  0Beendet …")]
 #[case::coloured("db -pX7", "\x1b[31mTerminated    db -pX7\x1b[0m", "Terminated …")]
 #[case::spaces_in_quotes("db -pX7 'a  b c'", "Terminated    db -pX7 'a  b c'", "Terminated …")]
@@ -53,6 +54,7 @@ fn ordinary_lines_are_saved_whole() {
 step:  git pull failed
 file:  db.gz
 tool:  git -
+rows  0  0
       3 2026-12-31 02:00:01.123 | ERROR    | the disk is full
 environment: eu-1, 25000 rows rejected because the quota is full
 flush batch 7: 10000 rows rejected because the quota is full";
