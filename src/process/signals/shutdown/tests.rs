@@ -13,7 +13,12 @@ const SESSION: i32 = 2;
 const MAIN: i32 = 10;
 
 /// The programs that the simulation uses. Of these, only `tee` is known to do nothing but log.
-const PROGRAMS: [&str; 7] = ["make", "sh", "bash", "work", "deploy", "timeout", "tee"];
+const PROGRAMS: [&str; 10] = [
+    "make", "sh", "bash", "work", "deploy", "timeout", "tee", "sudo", "sudo-rs", "doas",
+];
+
+/// These programs run their children as another user, and pass their signals on to those children.
+const RELAYS: [&str; 3] = ["sudo", "sudo-rs", "doas"];
 
 /// How a new process differs from its parent.
 #[derive(Clone, Debug)]
@@ -94,6 +99,8 @@ struct Simulated {
     signals_from_tasklock: usize,
     /// Whether the process has received a termination signal that it doesn't ignore.
     is_told_to_exit: bool,
+    /// Whether tasklock has told the user that it may not signal the process.
+    is_reported: bool,
 }
 
 struct World {
@@ -166,6 +173,8 @@ impl World {
                 parent.session
             };
             process.is_suspect = spawn.is_suspect || parent.is_suspect;
+            process.may_be_signalled =
+                parent.may_be_signalled && !RELAYS.contains(&parent.program.as_str());
         }
 
         self.living.push(Simulated {
@@ -173,6 +182,7 @@ impl World {
             handles_signals: spawn.handles_signals,
             signals_from_tasklock: 0,
             is_told_to_exit: false,
+            is_reported: false,
         });
     }
 
@@ -200,7 +210,14 @@ impl World {
             return;
         };
         target.is_told_to_exit = true;
-        if !target.handles_signals {
+        let dies = !target.handles_signals;
+
+        if RELAYS.contains(&target.process.program.as_str()) {
+            for child in self.snapshot().children(pid) {
+                self.deliver(signal, child.pid);
+            }
+        }
+        if dies {
             self.exit(pid, signal.number());
         }
     }
@@ -275,9 +292,21 @@ impl World {
             self.is_released = true;
             self.check_release();
         }
+        let processes = self.snapshot();
         for (signal, pid) in decision.signals {
             self.check_signal(pid);
-            self.deliver(signal, pid);
+
+            let target = processes.get(pid).unwrap();
+            if target.may_be_signalled {
+                self.deliver(signal, pid);
+            } else if let Some(simulated) = self.find(pid) {
+                let parent = target.parent.and_then(|parent| processes.get(parent));
+                assert!(
+                    parent.is_none_or(|parent| !parent.may_be_signalled),
+                    "the relay of {pid} is bypassed"
+                );
+                simulated.is_reported = true;
+            }
         }
     }
 
@@ -363,7 +392,10 @@ proptest! {
         }
         if world.is_cancelled() && !world.is_released {
             let is_reason = |other: &Simulated| {
-                other.is_told_to_exit || other.process.is_suspect || other.process.program == "timeout"
+                other.is_told_to_exit
+                    || other.is_reported
+                    || other.process.is_suspect
+                    || other.process.program == "timeout"
             };
             prop_assert!(world.living.iter().any(is_reason), "{:?}", world.shutdown);
         }
