@@ -145,10 +145,7 @@ fn kill(shell: Pid) {
     round.kill_trees(vec![shell]);
     round.kill_stopped_group();
 
-    let mut relay_signals = RelaySignals::default();
-    for &relay in round.relays() {
-        relay_signals.send_if_due(relay);
-    }
+    RelaySignals::default().send_final(round.relays(), Signal::send);
 
     scan::wait_for_exits(&round.killed(), Tick::now() + KILL_TIMEOUT);
     wait::reap_all();

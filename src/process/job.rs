@@ -21,10 +21,11 @@ use std::time::Duration;
 use tracing::{debug, error};
 
 use super::helpers::holder_process;
+use super::helpers::keepers::LockKeepers;
 use super::helpers::witness::{NotKnownUntil, Witness};
-use super::kill::{RelaySignals, final_signal};
+use super::kill::RelaySignals;
+use super::known_launchers::{final_signal, is_relay};
 use super::signals::arrivals::Arrivals;
-use super::signals::receivers::is_relay;
 use super::signals::shutdown::{Recipients, Shutdown, Stop};
 use super::signals::terminal::{Terminal, shares_our_group};
 use super::table::scan::{OutOfTime, describe};
@@ -39,6 +40,9 @@ use crate::sys::{
 
 /// How often to check whether the job's processes have stopped after Ctrl-Z.
 const SUSPENSION_INTERVAL: Duration = Duration::from_millis(10);
+
+/// How often to repeat SIGKILL after the guard has died.
+const UNGUARDED_KILL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A main process and all of its descendants.
 ///
@@ -57,6 +61,7 @@ pub struct Job {
     kill_at: Option<Tick>,
     is_killed: bool,
     relay_signals: RelaySignals,
+    keepers: LockKeepers,
     /// The process that the user was last told we won't signal.
     reported_suspect: Option<Pid>,
     poll_at: Option<Tick>,
@@ -70,6 +75,26 @@ enum Main {
 }
 
 impl Main {
+    fn pid(&self) -> Pid {
+        match self {
+            Main::Command(command) => command.pid(),
+            Main::Script(script) => script.pid(),
+        }
+    }
+
+    /// Signals a program such as sudo(8), through the guard if there is one. Older versions of sudo
+    /// ignore signals from their own process group, which tasklock may share but the guard never does.
+    fn signal_relay(&self, signal: Signal, relay: Pid) {
+        let guard = match self {
+            Main::Command(command) => command.guard(),
+            Main::Script(_) => None,
+        };
+        let result = guard.map(|guard| guard.signal_relay(signal, relay));
+        if result != Some(Ok(())) {
+            signal.send(relay);
+        }
+    }
+
     fn scan(&mut self, stop: Stop, deadline: Option<Tick>) -> Result<Snapshot, OutOfTime> {
         match self {
             Main::Command(command) => command.scan(deadline),
@@ -115,6 +140,7 @@ impl Job {
 
     fn new(main: Main, shutdown: Shutdown) -> Job {
         Job {
+            keepers: LockKeepers::of_job(main.pid()),
             main,
             shutdown,
             terminal: None,
@@ -131,10 +157,7 @@ impl Job {
 
     /// The main process: the command or the script.
     pub fn pid(&self) -> Pid {
-        match &self.main {
-            Main::Command(command) => command.pid(),
-            Main::Script(script) => script.pid(),
-        }
+        self.main.pid()
     }
 
     /// The descriptors that become readable when the job needs polling.
@@ -205,6 +228,9 @@ impl Job {
         }
         events.extend(self.advance_suspension(signals));
         events.extend(self.advance_shutdown());
+        if self.keepers.are_awaited() {
+            events.push(JobEvent::FreeingNestedLocks);
+        }
         events
     }
 
@@ -370,37 +396,33 @@ impl Job {
         self.kill_at = None;
 
         let round = match &mut self.main {
-            Main::Command(command) => command.kill(!self.relay_signals.is_empty()),
-            Main::Script(script) => script.kill(),
+            Main::Command(command) => {
+                command.kill(&mut self.keepers, !self.relay_signals.is_empty())
+            }
+            Main::Script(script) => script.kill(&mut self.keepers),
         };
         log_sent(Signal::KILL, &round.killed());
 
-        for &relay in round.relays() {
-            if let Some(signal) = self.relay_signals.due(relay) {
-                self.signal_relay(signal, relay.pid);
-                log_sent(signal, &[relay.pid]);
-            }
+        for relay in round.relays() {
+            self.leave_to_relay(relay.pid);
         }
+        let relays = self.keepers.unguarded_relays(&round);
+        self.relay_signals.send_final(&relays, |signal, relay| {
+            self.main.signal_relay(signal, relay);
+            log_sent(signal, &[relay]);
+        });
+
+        // SIGTERM would make a nested guard give up freeing its lock.
+        self.shutdown.leave_alone(self.keepers.spared());
+        self.keepers.finish_round(&round);
     }
 
-    /// Signals a program such as sudo(8), through the guard if there is one. Older versions of sudo
-    /// ignore signals from their own process group, which tasklock may share but the guard never does.
-    fn signal_relay(&mut self, signal: Signal, relay: Pid) {
-        self.relay_signals.record(signal, relay);
-
-        if process_table::name(relay).and_then(|name| final_signal(&name)) == Some(signal) {
-            let children = process_table::children(relay);
-            self.shutdown.leave_to_relay(relay, &children);
-        }
-
-        let guard = match &self.main {
-            Main::Command(command) => command.guard(),
-            Main::Script(_) => None,
-        };
-        let result = guard.map(|guard| guard.signal_relay(signal, relay));
-        if result != Some(Ok(())) {
-            signal.send(relay);
-        }
+    /// Sends no more signals to a relay that is told to kill its children, or to those children. Another
+    /// signal would cut short the time that the relay gives them. And doas(1) exits while its child is
+    /// still dying, which is no reason for an alarm.
+    fn leave_to_relay(&mut self, relay: Pid) {
+        self.shutdown.leave_alone([relay]);
+        self.shutdown.leave_alone(process_table::children(relay));
     }
 
     /// Kills a job that tasklock can't supervise any longer. The guard then finishes the work and
@@ -443,9 +465,12 @@ impl Job {
         let decision = self.shutdown.decide(&processes, Tick::now());
         for &(signal, pid) in &decision.signals {
             let target = processes.get(pid);
-            if target.is_some_and(|target| target.may_be_signalled && is_relay(&processes, target))
-            {
-                self.signal_relay(signal, pid);
+            if target.is_some_and(|target| target.may_be_signalled && is_relay(&processes, pid)) {
+                if final_signal(pid) == Some(signal) {
+                    self.leave_to_relay(pid);
+                }
+                self.relay_signals.record(signal, pid);
+                self.main.signal_relay(signal, pid);
             } else {
                 send_or_complain(signal, pid);
             }
@@ -494,6 +519,7 @@ impl Job {
         {
             if !command.is_gone() {
                 self.kill();
+                self.poll_by(Tick::now() + UNGUARDED_KILL_INTERVAL);
                 return Vec::new();
             }
             // Without a subreaper, the command's own status is lost with the guard.

@@ -6,19 +6,10 @@
 
 use std::collections::HashSet;
 
+use super::known_launchers::{LiveProcesses, final_signal, is_relay};
 use super::table::scan;
 use crate::sys::process_table::{self, Identity, State};
-use crate::sys::{Pid, SendError, Signal};
-
-/// Returns the signal that makes `program` kill its command, if `program` can be a relay.
-pub fn final_signal(program: &str) -> Option<Signal> {
-    match program {
-        // sudo takes SIGALRM to mean that its `command_timeout` has expired.
-        "sudo" | "sudo-rs" | "sudo.ws" => Some(Signal::ALRM),
-        "doas" => Some(Signal::TERM),
-        _ => None,
-    }
-}
+use crate::sys::{Pid, Signal};
 
 #[derive(Clone, Copy)]
 pub struct Relay {
@@ -27,22 +18,10 @@ pub struct Relay {
 }
 
 impl Relay {
-    /// Returns `None` unless `pid` is a sudo or doas whose command we may not signal. With `use_pty`,
-    /// there is a second sudo between the first one and the command.
+    /// Returns `None` unless `pid` is a relay that can be told to kill its command.
     fn at(pid: Pid) -> Option<Relay> {
-        let children = process_table::children(pid);
-        if children.is_empty() {
-            return None;
-        }
-
-        let final_signal = final_signal(&process_table::name(pid)?)?;
-        let needs_relay = |child: Pid| {
-            child.probe() == Err(SendError::NotPermitted) || Relay::at(child).is_some()
-        };
-        children
-            .into_iter()
-            .any(needs_relay)
-            .then_some(Relay { pid, final_signal })
+        let final_signal = final_signal(pid)?;
+        is_relay(&LiveProcesses, pid).then_some(Relay { pid, final_signal })
     }
 }
 
@@ -142,15 +121,15 @@ impl RelaySignals {
         signal.send(relay);
     }
 
-    /// Returns the final signal for `relay`, unless the relay has had that signal.
-    pub fn due(&self, relay: Relay) -> Option<Signal> {
-        let entry = (relay.final_signal, Identity::of(relay.pid)?);
-        (!self.0.contains(&entry)).then_some(relay.final_signal)
-    }
-
-    pub fn send_if_due(&mut self, relay: Relay) {
-        if let Some(signal) = self.due(relay) {
-            self.send(signal, relay.pid);
+    /// Has `send` deliver the final signal to each of `relays` that hasn't had that signal.
+    pub fn send_final(&mut self, relays: &[Relay], mut send: impl FnMut(Signal, Pid)) {
+        for relay in relays {
+            if let Some(identity) = Identity::of(relay.pid)
+                && !self.0.contains(&(relay.final_signal, identity))
+            {
+                self.0.push((relay.final_signal, identity));
+                send(relay.final_signal, relay.pid);
+            }
         }
     }
 }

@@ -54,6 +54,9 @@ pub enum JobEvent {
         /// A process that is still running, if any.
         leftover: Option<Leftover>,
     },
+    /// SIGKILL has ended the job's work, but the guard of a nested run is still freeing its lock. This
+    /// event repeats for at most a few seconds.
+    FreeingNestedLocks,
     /// The main process and all of its descendants are gone, daemons included.
     TreeGone,
 }

@@ -27,7 +27,7 @@ use crate::sys::{
 pub const TITLE_PREFIX: &str = "lock-holder ";
 
 /// The prefix of a holder's process name. It is followed by the first characters of the run ID.
-const NAME_PREFIX: &str = "lock-hold:";
+pub(super) const NAME_PREFIX: &str = "lock-hold:";
 
 /// How long `tasklock release` waits for the holder to exit. This is longer than the holder spends
 /// retrying a failed release.
@@ -152,11 +152,6 @@ impl HolderProcess {
 /// the first five characters of the run ID.
 fn process_name(run_id: &str) -> String {
     format!("{NAME_PREFIX}{run_id:.5}")
-}
-
-/// Whether `pid` is a holder that has acquired its lock.
-pub(in crate::process) fn is_holder_process(pid: Pid) -> bool {
-    process_table::name(pid).is_some_and(|name| name.starts_with(NAME_PREFIX))
 }
 
 /// Whether process `run` is the background holder for `run_id`, and holds its lock on behalf of

@@ -14,11 +14,13 @@
 //!
 //! Start with `helper.rs`, which forks a helper and connects it to tasklock through `channel.rs`.
 //! `nesting.rs` names the guards, and recognizes the runs that enclose this process by those names.
+//! `keepers.rs` lets the helpers of nested runs free their locks when a job is killed.
 
 mod channel;
 pub mod guard;
 mod helper;
 pub mod holder_process;
+pub mod keepers;
 pub mod messenger;
 pub mod nesting;
 pub mod output;

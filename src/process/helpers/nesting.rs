@@ -18,7 +18,7 @@ pub const CHAIN: &str = "TASKLOCK_CHAIN";
 /// stable.
 pub(in crate::process) const HELPER_NAME: &str = "lock-guard";
 
-const GUARD_PREFIX: &str = "lock-guard:";
+pub(super) const GUARD_PREFIX: &str = "lock-guard:";
 
 /// The command line that a guard shows once its command has exited. It has to be short, because it
 /// overwrites tasklock's own command line.

@@ -7,7 +7,7 @@
 //! | `arrivals.rs` | whether the job has already received a signal that reached tasklock |
 //! | `shutdown.rs` | when a signal is due, and what happens to the processes that the command leaves behind |
 //! | `later_work.rs` | which of those processes were started after the command had survived a signal |
-//! | `task_runners.rs` | when the current step of a script under make, npm or uv gets SIGTERM |
+//! | `task_runners.rs` | when the current step of a script under a task runner such as make gets SIGTERM |
 //! | `terminal.rs` | how Ctrl-Z and `fg` suspend and resume the job |
 //! | `container.rs` | how the rest of a container is stopped if tasklock is its PID 1 |
 

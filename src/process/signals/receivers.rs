@@ -16,22 +16,13 @@
 use std::collections::{HashMap, HashSet};
 
 use crate::process::helpers::nesting::HELPER_NAME;
-use crate::process::kill::final_signal;
+use crate::process::known_launchers::{is_relay, is_wrapper};
 use crate::process::table::snapshot::{Process, Snapshot};
 use crate::sys::process_table::PipeId;
 use crate::sys::{Pid, Signal};
 
 #[cfg(test)]
 mod tests;
-
-const SHELLS: [&str; 11] = [
-    "ash", "bash", "busybox", "dash", "fish", "ksh", "ksh93", "mksh", "sh", "yash", "zsh",
-];
-
-/// Wrapper programs that we bypass by signalling their child directly. If we signalled the wrapper,
-/// it would forward the signal twice, not forward it at all, or follow it with SIGKILL two seconds
-/// later. A wrapper whose child we may not signal does get the signal; see [`is_relay`].
-const WRAPPERS: [&str; 6] = ["chronic", "runuser", "su", "sudo", "timeout", "unshare"];
 
 /// Programs that do nothing with their input but filter or record it.
 const LOGGERS: [&str; 10] = [
@@ -75,7 +66,7 @@ pub fn receivers<'a>(
         let has_children = tree.children(process.pid).next().is_some();
         let mut receiver = Receiver {
             process,
-            is_bypassed: is_wrapper(process) && has_children && !is_relay(tree, process),
+            is_bypassed: is_wrapper(process) && has_children && !is_relay(tree, process.pid),
             dependents: Vec::new(),
         };
 
@@ -94,7 +85,7 @@ pub fn receivers<'a>(
 /// Whether we have to signal the children of `process` ourselves, because it may not pass `signal`
 /// on to them.
 fn children_need_signal(tree: &Snapshot, process: &Process, signal: Signal) -> bool {
-    if is_relay(tree, process) {
+    if is_relay(tree, process.pid) {
         return false;
     }
 
@@ -103,16 +94,7 @@ fn children_need_signal(tree: &Snapshot, process: &Process, signal: Signal) -> b
     let relies_on_terminal =
         matches!(signal, Signal::INT | Signal::QUIT) && !is_tasklock(tree, process);
 
-    is_shell(process) || is_wrapper(process) || relies_on_terminal || process.ignores(signal)
-}
-
-/// Whether `process` is a wrapper or a doas(1) whose command we may not signal, so that a signal can
-/// only reach the command through `process`. A chain of sudo processes, as with `use_pty`, counts as one.
-pub fn is_relay(tree: &Snapshot, process: &Process) -> bool {
-    let changes_user = final_signal(&process.program).is_some();
-    let needs_relay =
-        |child: &Process| !child.may_be_signalled || (changes_user && is_relay(tree, child));
-    (changes_user || is_wrapper(process)) && tree.children(process.pid).any(needs_relay)
+    process.is_shell() || is_wrapper(process) || relies_on_terminal || process.ignores(signal)
 }
 
 /// Recognizes a nested tasklock by its guard, because the binary may have any name.
@@ -129,7 +111,8 @@ pub fn is_spared(
     parent: &Process,
     log_readers: &HashSet<Pid>,
 ) -> bool {
-    is_shell(parent) && (log_readers.contains(&child.pid) || !is_in_foreground(tree, child, parent))
+    parent.is_shell()
+        && (log_readers.contains(&child.pid) || !is_in_foreground(tree, child, parent))
 }
 
 /// Finds the *log readers*: processes that read the job's messages from a pipe and log them, such
@@ -173,7 +156,7 @@ pub fn log_readers(tree: &Snapshot, is_source: impl Fn(&Process) -> bool) -> Has
 /// Whether the process `pid` does nothing but handle logs. A shell never counts, because it may be
 /// a loop that is only running such a program for the moment.
 pub fn is_known_logger(tree: &Snapshot, pid: Pid) -> bool {
-    let is_listed = |process: &Process| LOGGERS.contains(&tool_name(process));
+    let is_listed = |process: &Process| LOGGERS.contains(&process.tool_name());
     tree.get(pid).is_some_and(is_listed) && tree.children(pid).next().is_none()
 }
 
@@ -214,7 +197,7 @@ pub fn is_in_foreground(tree: &Snapshot, process: &Process, shell: &Process) -> 
     // The process ignores SIGINT like a background job, but so does a foreground program that is
     // waiting in system(3). The difference is that the child of system(3) doesn't ignore SIGINT.
     let mut children = tree.children(process.pid);
-    !is_shell(process)
+    !process.is_shell()
         && children.any(|child| process.ignores(Signal::INT) && !child.ignores(Signal::INT))
 }
 
@@ -222,21 +205,4 @@ pub fn is_in_foreground(tree: &Snapshot, process: &Process, shell: &Process) -> 
 /// SIGINT and SIGQUIT ignored. We check only SIGINT, because bash always ignores SIGQUIT.
 pub fn is_started_with_ampersand(process: &Process, parent: &Process) -> bool {
     process.ignores(Signal::INT) && !parent.ignores(Signal::INT)
-}
-
-pub fn is_shell(process: &Process) -> bool {
-    SHELLS.contains(&process.program.as_str())
-}
-
-pub fn is_wrapper(process: &Process) -> bool {
-    WRAPPERS.contains(&tool_name(process))
-}
-
-/// The name by which users know a tool, even if that tool is a `#!` script, as `timeout` and `tee` are
-/// with coreutils-single. A shell script counts as a shell whatever its name is, because it may have a trap.
-fn tool_name(process: &Process) -> &str {
-    match &process.script {
-        Some(script) if !is_shell(process) => script,
-        _ => &process.program,
-    }
 }

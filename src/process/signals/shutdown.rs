@@ -179,13 +179,11 @@ impl Shutdown {
         self.stop = Stop::Forced;
     }
 
-    /// Records that `relay` has been told to kill its `children`, so that none of these processes needs
-    /// a signal if it is orphaned. Another signal would cut short the time that the relay gives its
-    /// children. And doas(1) exits while its child is still dying, which is no reason for an alarm.
-    pub fn leave_to_relay(&mut self, relay: Pid, children: &[Pid]) {
-        for pid in children.iter().chain([&relay]) {
-            self.signalled.insert(*pid);
-            self.dependents.remove(pid);
+    /// Records that `pids` are on their way out, so that they need no signal if they are orphaned.
+    pub fn leave_alone(&mut self, pids: impl IntoIterator<Item = Pid>) {
+        for pid in pids {
+            self.signalled.insert(pid);
+            self.dependents.remove(&pid);
         }
     }
 

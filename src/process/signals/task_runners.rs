@@ -3,18 +3,14 @@
 //! A task runner passes SIGTERM only to the script's shell, which postpones its trap until its current
 //! step has exited. So we signal that step, but not at once: if the step died before the shell had its
 //! signal, the script would go on to its next line.
-//!
-//! We know task runners by name, because any other program that survives SIGTERM, such as Celery, may
-//! be letting its script finish on purpose.
 
 use std::collections::HashSet;
 use std::time::Duration;
 
-use super::receivers::{is_shell, is_spared};
+use super::receivers::is_spared;
+use crate::process::known_launchers::is_task_runner;
 use crate::process::table::snapshot::{Process, Snapshot};
-use crate::sys::{Pid, Tick};
-
-const TASK_RUNNERS: [&str; 5] = ["gmake", "gnumake", "make", "npm", "uv"];
+use crate::sys::{Pid, Signal, Tick};
 
 /// How long a chain of task runners gets to pass SIGTERM on to the shell, even on a busy host.
 const TIME_TO_PASS_ON: Duration = Duration::from_millis(250);
@@ -43,17 +39,18 @@ impl PendingSteps {
         log_readers: &HashSet<Pid>,
         now: Tick,
     ) {
-        if !TASK_RUNNERS.contains(&receiver.program.as_str()) {
+        if !is_task_runner(receiver) {
             return;
         }
 
         for child in tree.children(receiver.pid) {
-            if !is_shell(child) {
+            if !child.is_shell() {
                 self.note(tree, child, log_readers, now);
             } else if self.shells.insert(child.pid) {
                 let steps = tree
                     .children(child.pid)
-                    .filter(|step| !is_spared(tree, step, child, log_readers));
+                    .filter(|step| !is_spared(tree, step, child, log_readers))
+                    .filter(|step| !is_background_program(step, child));
                 self.steps.extend(steps.map(|step| Step {
                     pid: step.pid,
                     shell: child.pid,
@@ -81,4 +78,20 @@ impl PendingSteps {
             .map(|step| step.pid)
             .collect()
     }
+}
+
+/// Whether `shell` has started `step` with `&`, although the step doesn't ignore SIGINT any more. The
+/// script's trap passes SIGTERM on to such a step, and a second signal could cut its cleanup short.
+///
+/// `&` also makes a program ignore SIGQUIT and read /dev/null. Most programs keep the first of those
+/// marks, but Node.js resets all signals. A mark says nothing if the shell has it too, as when systemd
+/// gives the whole job /dev/null.
+fn is_background_program(step: &Process, shell: &Process) -> bool {
+    let still_ignores_quit =
+        step.ignores(Signal::QUIT) && !step.ignores(Signal::INT) && !shell.ignores(Signal::INT);
+    let has_lost_input = step.reads_null && !shell.reads_null;
+
+    // bash ignores SIGQUIT in the foreground too.
+    !step.is_shell()
+        && (still_ignores_quit || (has_lost_input && step.caught_signals.contains(Signal::TERM)))
 }

@@ -21,9 +21,9 @@ use std::time::Duration;
 
 use tracing::{debug, error};
 
-use super::receivers::is_wrapper;
 use crate::model::EventCode;
-use crate::process::helpers::guard::is_lock_keeper;
+use crate::process::helpers::keepers::is_lock_keeper;
+use crate::process::known_launchers::is_wrapper;
 use crate::process::table::scan::describe;
 use crate::process::table::snapshot::{Process, Snapshot};
 use crate::sys::process_table::{self, State};

@@ -27,6 +27,8 @@ pub fn read(pid: Pid) -> Process {
         script: script_in(&arguments, pid),
         may_be_signalled: pid.probe() != Err(SendError::NotPermitted),
         ignored_signals: process_table::ignored_signals(pid),
+        caught_signals: process_table::caught_signals(pid),
+        reads_null: process_table::reads_null(pid),
         stdin: process_table::pipe(pid, 0),
         stdout: process_table::pipe(pid, 1),
         stderr: process_table::pipe(pid, 2),

@@ -5,6 +5,10 @@ use std::collections::HashMap;
 use crate::sys::process_table::{PipeId, State};
 use crate::sys::{Pid, Signal, SignalSet};
 
+const SHELLS: [&str; 11] = [
+    "ash", "bash", "busybox", "dash", "fish", "ksh", "ksh93", "mksh", "sh", "yash", "zsh",
+];
+
 /// What we know about one process. Fields that we can't read are left empty.
 #[derive(Clone, Debug)]
 pub struct Process {
@@ -21,6 +25,9 @@ pub struct Process {
     /// Whether we have permission to signal the process, which we lack if it belongs to another user.
     pub may_be_signalled: bool,
     pub ignored_signals: SignalSet,
+    pub caught_signals: SignalSet,
+    /// Whether standard input is /dev/null.
+    pub reads_null: bool,
     /// The pipes connected to the standard streams. A stream that isn't a pipe is `None`.
     pub stdin: Option<PipeId>,
     pub stdout: Option<PipeId>,
@@ -33,6 +40,19 @@ pub struct Process {
 impl Process {
     pub fn ignores(&self, signal: Signal) -> bool {
         self.ignored_signals.contains(signal)
+    }
+
+    pub fn is_shell(&self) -> bool {
+        SHELLS.contains(&self.program.as_str())
+    }
+
+    /// The name by which users know a tool, even if that tool is a `#!` script, as `timeout` and `tee` are
+    /// with coreutils-single. A shell script counts as a shell whatever its name is, because it may have a trap.
+    pub fn tool_name(&self) -> &str {
+        match &self.script {
+            Some(script) if !self.is_shell() => script,
+            _ => &self.program,
+        }
     }
 }
 

@@ -9,6 +9,7 @@ use tracing::{debug, error};
 
 use crate::model::{EventCode, Failure};
 use crate::process::helpers::guard::{Guard, Report};
+use crate::process::helpers::keepers::LockKeepers;
 use crate::process::kill::KillRound;
 use crate::process::program::spawn_failure;
 use crate::process::table::scan::{self, OutOfTime};
@@ -304,21 +305,21 @@ impl Command {
         Ok(processes)
     }
 
-    /// Sends SIGKILL to every process of the job, apart from a relay such as sudo(8).
+    /// Sends SIGKILL to every process of the job, apart from `keepers` and a relay such as sudo(8).
     ///
     /// The lease may be about to expire, and the fastest way to halt the work is a signal for the
     /// process group. But if the job `has_known_relay`, we leave the group alone, so that the relay
     /// can do its work.
-    pub fn kill(&mut self, has_known_relay: bool) -> KillRound {
+    pub fn kill(&mut self, keepers: &mut LockKeepers, has_known_relay: bool) -> KillRound {
         let mut round = KillRound::default();
         if !has_known_relay && let Some(group) = self.own_group() {
             round.stop_group(group);
         }
 
         for _ in 0..PASSES {
-            round.kill_trees(self.adopted());
+            keepers.kill_others(&mut round, self.adopted());
         }
-        round.kill_trees(self.orphans.search());
+        keepers.kill_others(&mut round, self.orphans.search());
         round.kill_stopped_group();
         round
     }

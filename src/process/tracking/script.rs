@@ -26,8 +26,9 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use super::command::Change;
+use crate::process::helpers::keepers::LockKeepers;
 use crate::process::kill::KillRound;
-use crate::process::signals::receivers::{is_in_foreground, is_shell};
+use crate::process::signals::receivers::is_in_foreground;
 use crate::process::signals::shutdown::Stop;
 use crate::process::table::scan::{self, OutOfTime};
 use crate::process::table::snapshot::{Process, Snapshot};
@@ -320,23 +321,28 @@ impl Script {
         // We recognize a background job by the fact that it ignores SIGINT. That only works if the
         // script is a shell and doesn't ignore SIGINT itself.
         let script = &self.process;
-        let can_tell = is_shell(script) && !script.ignores(Signal::INT);
+        let can_tell = script.is_shell() && !script.ignores(Signal::INT);
 
         let root = tree.get(root);
         (can_tell || script.pid == Pid::INIT)
             && root.is_some_and(|root| is_in_foreground(tree, root, script))
     }
 
-    /// Sends SIGKILL to the script and everything that provably belongs to it, apart from relays.
-    pub(in crate::process) fn kill(&mut self) -> KillRound {
+    /// Sends SIGKILL to the script and everything that provably belongs to it, apart from `keepers` and relays.
+    pub(in crate::process) fn kill(&mut self, keepers: &mut LockKeepers) -> KillRound {
         let mut round = KillRound::default();
         if self.is_running() && self.identity.exists() {
-            round.kill_trees(vec![self.pid()]);
+            keepers.kill_others(&mut round, vec![self.pid()]);
         }
-        round.kill_trees(self.strays());
+        keepers.kill_others(&mut round, self.strays());
 
         let relays = round.relays().iter().map(|relay| relay.pid);
-        self.remember(relays.chain(round.killed()).collect());
+        self.remember(
+            relays
+                .chain(keepers.spared())
+                .chain(round.killed())
+                .collect(),
+        );
         round
     }
 }

@@ -104,6 +104,8 @@ impl Stopping {
             }) => {
                 self.command.record_exit(status, ending, leftover);
             }
+            // A process that SIGKILL spares on purpose mustn't count as unkillable.
+            Event::Job(JobEvent::FreeingNestedLocks) => self.kills_sent = 1,
             Event::Job(JobEvent::TreeGone) => return Releasing::begin(self.lock, self.command, cx),
             _ => {}
         }

@@ -82,8 +82,17 @@ pub(super) fn thread_count(pid: Pid) -> Option<u32> {
 /// Returns the signals that a process ignores, or an empty set if we can't see the process in
 /// /proc.
 pub fn ignored_signals(pid: Pid) -> SignalSet {
+    signals_in_status(pid, "SigIgn")
+}
+
+/// Like [`ignored_signals`], but for the signals that have a handler.
+pub fn caught_signals(pid: Pid) -> SignalSet {
+    signals_in_status(pid, "SigCgt")
+}
+
+fn signals_in_status(pid: Pid, field: &str) -> SignalSet {
     let status = Status::read(pid);
-    let bits = status.and_then(|status| u64::from_str_radix(status.field("SigIgn")?, 16).ok());
+    let bits = status.and_then(|status| u64::from_str_radix(status.field(field)?, 16).ok());
     SignalSet::from_bits(bits.unwrap_or(0))
 }
 
@@ -176,6 +185,11 @@ pub fn cgroups(pid: Pid) -> Option<String> {
 /// Returns a path through which we can open the file that process `pid` has open as `fd`.
 pub fn descriptor_path(pid: Pid, fd: u8) -> Option<PathBuf> {
     Some(format!("/proc/{pid}/fd/{fd}").into())
+}
+
+/// Whether the standard input of `pid` is /dev/null.
+pub fn reads_null(pid: Pid) -> bool {
+    fs::read_link(format!("/proc/{pid}/fd/0")).is_ok_and(|target| target == Path::new("/dev/null"))
 }
 
 /// Identifies the pipe that process `pid` has open as `fd`. Returns `None` if `fd` isn't a pipe.

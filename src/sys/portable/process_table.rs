@@ -10,8 +10,8 @@ use sysinfo::{Process, ProcessRefreshKind, ProcessStatus, ProcessesToUpdate, Sys
 use super::label;
 use super::native::{self, Status};
 pub use super::native::{ignored_signals, pipe};
-use crate::sys::Pid;
 use crate::sys::process_table::{Identity, State};
+use crate::sys::{Pid, SignalSet};
 
 /// The prefix that the names of all our helper processes share.
 const HELPER_PREFIX: &str = "lock-";
@@ -42,6 +42,16 @@ pub fn cgroups(_pid: Pid) -> Option<String> {
 /// Returns `None`, because POSIX has no way to open another process's files.
 pub fn descriptor_path(_pid: Pid, _fd: u8) -> Option<PathBuf> {
     None
+}
+
+/// Returns `false`, because POSIX has no way to see another process's files.
+pub fn reads_null(_pid: Pid) -> bool {
+    false
+}
+
+/// Returns an empty set, because the handlers only matter together with [`reads_null`].
+pub fn caught_signals(_pid: Pid) -> SignalSet {
+    SignalSet::default()
 }
 
 pub fn state(pid: Pid) -> State {

@@ -103,6 +103,49 @@ fn an_outage_of_the_inner_store_does_not_keep_the_outer_lock() {
     assert!(has_ended(inner_guard));
 }
 
+const STUBBORN_WORK: &str = "trap '' TERM; echo $$ > pid; exec sleep 1000";
+
+#[rstest]
+#[case::run("exec tasklock --name outer -k 100ms -- tasklock --name inner -- sh work")]
+#[case::script("tasklock acquire outer -k 100ms --while $$; tasklock --name inner -- sh work; :")]
+fn the_sigkill_of_an_outer_run_frees_the_inner_lock(#[case] script: &str) {
+    let host = Host::new(Redis);
+    host.work.write("work", STUBBORN_WORK);
+    let _outer = host.shell(script).env("TASKLOCK_TTL", "10m").start();
+    let work = host.work.wait_for_pid("pid");
+
+    host.tasklock("stop outer").run().expect_code(0);
+
+    host.expect_free("inner");
+    assert!(!alive(work));
+}
+
+#[test]
+#[ignore = "slow"]
+fn an_inner_guard_without_its_store_is_killed_and_is_no_survivor() {
+    let host = Host::new(LockFiles);
+    host.work.write("work", STUBBORN_WORK);
+    let inner_store = Server::start();
+    let inner = format!(
+        "tasklock --name inner --ttl 10m --url {} -- sh work",
+        inner_store.url()
+    );
+    let outer = host
+        .tasklock("--name outer -k 100ms --log-format json")
+        .sh(&inner)
+        .start();
+    let inner_guard = guard_of(host.work.wait_for_pid("pid")).unwrap();
+    inner_store.kill();
+
+    host.tasklock("stop outer").run().expect_code(0);
+
+    assert!(has_ended(inner_guard));
+    outer
+        .wait()
+        .expect_code(79)
+        .expect_not_printed("unkillable");
+}
+
 /// Each script nests three holders of a lock that has at most two slots. The innermost run would wait
 /// forever for its own ancestors, so it exits with 64 (usage error).
 #[rstest]

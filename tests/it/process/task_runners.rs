@@ -8,7 +8,7 @@ use rstest::rstest;
 
 use super::fixtures::{let_job_finish, logged_signals};
 use crate::support::rights::{needs, needs_tools};
-use crate::support::{Host, LockFiles};
+use crate::support::{Host, LockFiles, Scratch};
 
 const MAKEFILE: &str = "
 direct:\n\t./script
@@ -90,4 +90,57 @@ fn the_script_of_another_program_gets_no_signal(#[values("perl worker", "make -s
     let_job_finish(&host);
 
     run.wait().expect_exact_stdout("finished\n");
+}
+
+/// make under another name passes SIGTERM on as these task runners do.
+#[rstest]
+#[ignore = "slow"]
+fn the_other_task_runners_are_known_by_name(#[values("just", "pixi", "micromamba")] name: &str) {
+    needs_tools!("make");
+    let tools = Scratch::new();
+    let runner = tools.program("runner", format!("#!/bin/bash\nexec -a {name} make"));
+    expect_clean_cancellation(runner.to_str().unwrap(), "sh step");
+}
+
+/// Cancels a script under make, whose `step` runs a worker that handles SIGINT and SIGTERM.
+fn expect_one_signal_for_worker(step: &str, input: &str) {
+    let host = Host::new(LockFiles);
+    host.work.write("Makefile", MAKEFILE);
+    let script = format!("#!/bin/bash\ntrap 'kill $!; wait; exit 143' TERM\n{step}");
+    host.work.program("script", script);
+    host.work.write(
+        "worker",
+        r#"$| = 1;
+        $SIG{INT} = $SIG{TERM} = sub { print "signal\n"; $stop = 1 };
+        $SIG{QUIT} = 'DEFAULT' if $ARGV[0] eq 'like-node';
+        print "ready\n";
+        select undef, undef, undef, 0.05 until $stop;
+        sleep 1"#,
+    );
+    let mut run = host
+        .shell(&format!("exec tasklock --name job -- make -s <{input}"))
+        .start();
+    run.wait_for_stdout("ready");
+
+    run.signal(SIGTERM);
+
+    run.wait().expect_exact_stdout("ready\nsignal\n");
+}
+
+#[rstest]
+#[ignore = "slow"]
+fn a_step_gets_one_signal_in_the_background_and_in_the_foreground(
+    #[values("perl worker & wait", "perl worker", "perl worker like-node")] step: &str,
+    #[values("/dev/null", "Makefile")] input: &str,
+) {
+    needs_tools!("make");
+    expect_one_signal_for_worker(step, input);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_background_step_that_resets_its_signals_is_known_by_its_input() {
+    needs!(OpenFilesOfOthers);
+    needs_tools!("make");
+    expect_one_signal_for_worker("perl worker like-node & wait", "Makefile");
 }

@@ -9,7 +9,7 @@
 //!    subtree, because it is a subreaper: any descendant whose parent exits becomes its child.
 //!    (On systems without subreapers, the guard has to search for those orphans instead, and
 //!    recognizes them by a [`Marker`] that they inherit from the command.)
-//!    The guards of nested runs get time to free their own locks; see [`cleanup`].
+//!    The guards of nested runs get time to free their own locks; see `keepers.rs`.
 //! 3. Once it has no children left, the guard frees the run's *slot*, which is one of the N places
 //!    in a lock with `--slots N` (a plain lock has just one). For a local lock, the guard closes
 //!    the lock file. In Redis, the slot is a *lease*, an entry that expires after a time to live
@@ -46,7 +46,6 @@ use std::{mem, thread};
 
 use serde_json::Value;
 
-pub use self::cleanup::is_lock_keeper;
 pub use self::protocol::{Grouping, Report};
 use self::protocol::{GuardMessage, GuardRequest};
 use super::channel::Disconnected;

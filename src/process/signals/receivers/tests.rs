@@ -17,7 +17,7 @@ use crate::sys::{Pid, Signal, SignalSet};
 ///
 /// In the last column, `celery(worker)` means that `worker` is signalled too if `celery` dies.
 #[rustfmt::skip]
-const JOBS: [(&str, &str, Signal, &str); 36] = [
+const JOBS: [(&str, &str, Signal, &str); 37] = [
     ("a program", "sleep", Signal::TERM, "sleep"),
     ("one with workers", "celery .worker ..helper", Signal::TERM, "celery(worker helper)"),
     ("one that ignores the signal", "watch! .work", Signal::HUP, "watch work"),
@@ -42,6 +42,7 @@ const JOBS: [(&str, &str, Signal, &str); 36] = [
     ("a user's sudo, SIGINT", "sudo .work#", Signal::INT, "sudo(work)"),
     ("a user's sudo with use_pty", "sh .sudo ..sudo@ ...work%#", Signal::TERM, "sh sudo(sudo work)"),
     ("timeout 9 sudo work", "timeout% .sudo ..work#", Signal::TERM, "sudo(work)"),
+    ("root's sudo-rs", "sudo-rs .sh ..work", Signal::TERM, "sh work"),
     ("a user's su", "su .work@#", Signal::TERM, "su(work)"),
     ("a user's doas", "doas .work#", Signal::TERM, "doas(work)"),
     ("su -c 'work; true'", "su .bash@ ..work", Signal::TERM, "bash work"),
@@ -101,6 +102,8 @@ fn process(pid: Pid, notation: &str, parent: Option<&Process>) -> Process {
         state: State::Running,
         program: program.to_owned(),
         script: None,
+        caught_signals: SignalSet::default(),
+        reads_null: false,
         may_be_signalled: !marks.contains('#'),
         ignored_signals,
         stdin: pipe('<'),

@@ -154,6 +154,8 @@ impl World {
             state: State::Running,
             program: spawn.program.to_owned(),
             script: None,
+            caught_signals: SignalSet::default(),
+            reads_null: false,
             may_be_signalled: true,
             ignored_signals: SignalSet::from_iter(spawn.ignored),
             stdin,
