@@ -434,11 +434,11 @@ impl Route {
 
         let masters = match result.map(|(reply, _)| reply) {
             Ok(reply) => cluster::masters(reply, &self.server()),
-            // A server that isn't in a Cluster rejects this command. The error text varies between
-            // servers and hosting services, so assume that any error other than an outage means
-            // "not a Cluster".
-            Err(error) if !self.is_cluster() && !error.kind().is_outage() => Vec::new(),
-            Err(error) => return Err(error),
+            // A server that isn't in a Cluster rejects this command, but so does a node whose ACL forbids
+            // it. The error text varies between servers and hosting services, so ask which it is.
+            Err(error) if self.is_cluster() || error.kind().is_outage() => return Err(error),
+            Err(error) if self.has_cluster_enabled(deadline)? => return Err(error),
+            Err(_) => Vec::new(),
         };
 
         // If there is only one master, keep using the address that just worked. The address that
@@ -447,6 +447,18 @@ impl Route {
             return Ok(vec![self.server()]);
         }
         Ok(masters)
+    }
+
+    /// Whether `INFO` says that the server is a Cluster node. A refusal counts as no.
+    fn has_cluster_enabled(&mut self, deadline: Instant) -> Result<bool> {
+        match self.send(&Command::optional(cmd("INFO").arg("cluster")), deadline) {
+            Ok((reply, _)) => {
+                let info: String = redis::from_redis_value(reply).unwrap_or_default();
+                Ok(info.contains("cluster_enabled:1"))
+            }
+            Err(error) if error.kind().is_outage() => Err(error),
+            Err(_) => Ok(false),
+        }
     }
 
     /// How many servers the URL claims to be nodes of one Cluster, or `None` if we aren't using a

@@ -5,7 +5,7 @@ use rstest::rstest;
 use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
 use crate::support::sentinel::{Fake, url_of};
-use crate::support::{DONE, Host, Job};
+use crate::support::{DONE, Host, Job, cluster};
 
 const REFUSALS: [&str; 3] = [
     "-ERR Cluster mode is not enabled",
@@ -102,4 +102,18 @@ fn a_command_that_scripts_may_not_call_is_not_an_outage() {
     run.expect_code(78)
         .expect_in_stderr("cannot store locks")
         .expect_exact_stdout("");
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_late_check_fails_if_a_cluster_node_refuses_to_name_the_others() {
+    let proxy = Proxy::start(cluster::shared().masters()[0].address());
+    proxy.answer(
+        "CLUSTER",
+        "-NOPERM this user has no permissions to run the 'cluster|slots' command",
+    );
+
+    let check = Host::with_url(&proxy.url()).tasklock("status --late").run();
+
+    check.expect_code(77).expect_in_stdout("UNKNOWN");
 }
