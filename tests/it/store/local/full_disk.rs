@@ -285,3 +285,22 @@ fn the_reserve_comes_out_of_long_histories_before_a_lock_loses_its_last_success(
     assert_eq!(history_length(&host, "short"), 1);
     assert_eq!(history_length(&host, "long"), 10);
 }
+
+#[test]
+fn making_room_deletes_a_failed_lock_last() {
+    needs!(Root, Namespaces);
+    let host = Host::new(LockFiles);
+    let disk = SmallDisk::mount(&host);
+    host.tasklock("--name failed false").run().expect_code(1);
+    expect_run_succeeds(&host, "healthy");
+    disk.fill();
+
+    // A schedule keeps each new lock from being deleted in its turn.
+    for deleted in ["healthy", "failed"] {
+        let new = host
+            .tasklock(&format!("--name after-{deleted} --schedule 1d true"))
+            .run();
+        new.expect_code(0)
+            .expect_in_stderr(&format!("history of \"{deleted}\""));
+    }
+}
