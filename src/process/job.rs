@@ -537,6 +537,10 @@ impl Job {
         };
 
         self.log_leftover(leftover);
+        let status = match &self.main {
+            Main::Script(script) => status.or(script.fatal_status()),
+            Main::Command(_) => status,
+        };
         let mut events = vec![JobEvent::Exited {
             status,
             ending,

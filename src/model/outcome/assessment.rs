@@ -20,7 +20,7 @@ pub enum Assessment {
     StepDone,
     /// Someone ended the run on purpose, with `tasklock stop`, `--replace` or Ctrl-C.
     Stopped,
-    /// A script under `acquire --while` exited. It isn't our child, so its exit code is unknown.
+    /// A script under `acquire --while` exited without `release`, and isn't known to have been killed.
     ScriptExited,
 }
 

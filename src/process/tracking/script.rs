@@ -127,6 +127,13 @@ impl Script {
         self.status
     }
 
+    /// The status of a script that is known to have died from a signal other than Ctrl-C. An exit code
+    /// says less, because a script that doesn't call `tasklock release` may not care about its code.
+    pub(in crate::process) fn fatal_status(&self) -> Option<ExitStatus> {
+        let signal = Signal::from_number(self.status?.signal()?);
+        self.status.filter(|_| signal != Signal::INT)
+    }
+
     pub(in crate::process) fn release(&mut self) {
         self.has_released = true;
     }

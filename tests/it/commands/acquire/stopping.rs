@@ -7,6 +7,7 @@ use nix::sys::signal::Signal;
 use rstest::rstest;
 
 use super::{ACQUIRE_JOB_AND_SLEEP, bash, helper_pid, start_until_ready};
+use crate::support::rights::needs;
 use crate::support::{Host, LockFiles, Redis, Store, process, wait_until};
 
 /// `acquire --while $$` leaves a helper process that holds the lock for the script. If the script
@@ -127,4 +128,31 @@ fn with_on_lost_continue_a_lost_lock_is_only_reported(#[values(LockFiles, Redis)
         .wait()
         .expect_code(0)
         .expect_exact_stdout("ready\n79\n79\n");
+}
+
+/// The script stays a zombie, because its parent never reaps it, so older kernels show its status too.
+#[rstest]
+#[case::killed("kill -KILL $$", true)]
+#[case::terminated("kill -TERM $$", true)]
+#[case::ctrl_c("kill -INT $$", false)]
+#[case::exit("exit 3", false)]
+fn a_script_without_release_has_failed_only_if_it_was_killed(
+    #[case] end: &str,
+    #[case] has_failed: bool,
+) {
+    needs!(Subreaper);
+    let host = Host::new(LockFiles);
+    host.work.write(
+        "script",
+        format!("tasklock acquire job --while $$; echo ready; {end}"),
+    );
+    let parent = host
+        .command("perl")
+        .args(["-e", "fork ? sleep : exec 'sh', 'script'"]);
+    let _parent = start_until_ready(parent);
+
+    host.wait_until_free("job");
+
+    let problems = host.tasklock("status -q job").run();
+    assert_eq!(!problems.stdout.is_empty(), has_failed, "{problems}");
 }
