@@ -64,19 +64,14 @@ fn locate(layers: &Layers, lock: Option<&str>) -> Option<Location> {
 }
 
 fn read_schedule(layers: &Layers, lock: &str, store: &Location) -> Option<DeclaredSchedule> {
-    let (path, line, schedule) = if let Some(setting) =
-        layers.winner(&options::SCHEDULE, Some(lock))
-    {
-        let Source::File { path, line } = &setting.origin.source else {
-            return None;
-        };
-        let schedule = monitoring::schedule(layers.merge(Some(lock)).ok()?);
-        (path.as_path(), *line, schedule.transpose()?)
-    } else {
-        let mut files = layers.files().iter().rev();
-        let (file, mistake) = files.find_map(|file| Some((file, file.broken_schedule(lock)?)))?;
-        (file.path(), mistake.line, Err(mistake.failure.clone()))
+    if !layers.section_sets(Some(lock), &[&options::SCHEDULE]) {
+        return None;
+    }
+    let setting = layers.winner(&options::SCHEDULE, Some(lock))?;
+    let Source::File { path, line } = &setting.origin.source else {
+        return None;
     };
+    let schedule = monitoring::schedule(layers.merge(Some(lock)).ok()?).transpose()?;
 
     // Each user has a default lock directory, and the system-wide file doesn't say whose job this is.
     if matches!(store, Location::Local(None)) && path == Path::new(SYSTEM_FILE) {

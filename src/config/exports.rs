@@ -24,7 +24,9 @@ pub(super) fn exports(merged: &Merged, layers: &Layers) -> Vec<Variable> {
         {
             // If the option's alternative is set instead (such as `url-file` instead of `url`),
             // `value` is `None`, which removes this option's variable.
-            let value = merged.get(option).map(|setting| setting.value.clone());
+            let value = merged
+                .get(option)
+                .and_then(|setting| setting.value.clone().ok());
             exports.push((option.variable(), value));
         }
     }
@@ -50,7 +52,7 @@ fn needs_export(setting: &RawSetting, layers: &Layers) -> bool {
         Source::File { path, .. } => {
             let mut files = layers.files().iter();
             let is_from_pipe = files.any(|file| file.path() == path && file.is_stream());
-            is_from_pipe && !has_password(&setting.value.to_string_lossy())
+            is_from_pipe && !has_password(&setting.text())
         }
     }
 }

@@ -10,9 +10,7 @@ use super::environment::{self, CronEnvironment};
 use super::file::{self, ConfigFile, FileState, Home, IgnoredKey};
 use super::input::{DEFAULT_TIMEOUT, Reader};
 use super::merged::Merged;
-use super::monitoring::IgnoredSetting;
-use super::setting::{RawSetting, Source};
-use super::toml_file::WrongType;
+use super::setting::{RawSetting, Setting, Source};
 use super::url;
 use crate::cli::options::{self, RunOption, StoreArgs};
 use crate::cli::{CommandLine, legacy};
@@ -135,8 +133,7 @@ impl Layers {
     /// but only from the command line or the environment, because the files haven't been read yet.
     fn fifo_timeout(&self) -> Duration {
         self.command_line_or_variable(&options::STORE_TIMEOUT)
-            .and_then(|timeout| timeout.value.to_str())
-            .and_then(|text| parse_duration(text).ok())
+            .and_then(|timeout| parse_duration(&timeout.text()).ok())
             .unwrap_or(DEFAULT_TIMEOUT)
     }
 
@@ -197,24 +194,8 @@ impl Layers {
         let in_files = self.files.iter().filter_map(ConfigFile::mistake);
         match self.usage_error.iter().chain(in_files).next() {
             Some(mistake) => Err(mistake.clone()),
-            None => self.check_section(self.lock_name()),
-        }
-    }
-
-    /// Fails if a section of `lock` has a value of the wrong type, unless a run can do without it.
-    pub(super) fn check_section(&self, lock: Option<&str>) -> Result<(), Failure> {
-        let mut wrong_types = self.wrong_types(lock);
-        match wrong_types.find(|value| !options::FOR_MONITORING.contains(&value.option)) {
-            Some(value) => Err(value.mistake.failure.clone()),
             None => Ok(()),
         }
-    }
-
-    pub(super) fn wrong_types(&self, lock: Option<&str>) -> impl Iterator<Item = &WrongType> {
-        self.files
-            .iter()
-            .filter_map(move |file| Some(file.wrong_types(lock?)))
-            .flatten()
     }
 
     /// Merges the settings that apply to `lock`. If `lock` is `None`, the `[lock.NAME]` sections
@@ -230,13 +211,25 @@ impl Layers {
         option: &'static RunOption,
         lock: Option<&str>,
     ) -> Option<&RawSetting> {
-        let mut settings = self.by_precedence(lock).into_iter().flatten();
-        settings.find(|setting| setting.option().choice() == option.choice())
+        self.candidates(option, lock).next()
+    }
+
+    /// Every setting of `option` or its alternative for `lock`, highest precedence first.
+    fn candidates(
+        &self,
+        option: &'static RunOption,
+        lock: Option<&str>,
+    ) -> impl Iterator<Item = &RawSetting> + use<'_> {
+        let settings = self.by_precedence(lock).into_iter().flatten();
+        settings.filter(|setting| setting.option().choice() == option.choice())
     }
 
     /// The lock name as the user gave it, or the first of several. It may be empty or invalid.
     pub fn raw_lock_name(&self) -> Option<&OsStr> {
-        Some(&self.command_line_or_variable(&options::NAME)?.value)
+        self.command_line_or_variable(&options::NAME)?
+            .value
+            .as_deref()
+            .ok()
     }
 
     /// Like [`Layers::raw_lock_name`], but also returns `None` if the name isn't valid UTF-8.
@@ -253,15 +246,17 @@ impl Layers {
             Err(_) => self.command_line_or_variable(&options::LOG_FORMAT),
         };
         match format {
-            Some(format) if format.value == "json" => LogFormat::Json,
+            Some(format) if format.text() == "json" => LogFormat::Json,
             _ => LogFormat::Text,
         }
     }
 
     /// The setting that gives `lock` its `--notify` hook, or `None` if the lock has no hook. An empty
-    /// value turns the hook off.
-    pub fn hook(&self, lock: Option<&str>) -> Option<&RawSetting> {
-        let hook = self.winner(&options::NOTIFY, lock)?;
+    /// value turns the hook off. A value that can't be read is passed over, so that it can be reported.
+    pub fn hook(&self, lock: Option<&str>) -> Option<Setting<&OsStr>> {
+        let hook = self
+            .candidates(&options::NOTIFY, lock)
+            .find_map(|hook| hook.readable().ok())?;
         (!hook.value.is_empty()).then_some(hook)
     }
 
@@ -271,16 +266,9 @@ impl Layers {
         const IF_INVALID: Duration = Duration::from_hours(1);
 
         let Some(interval) = self.winner(&options::NOTIFY_INTERVAL, lock) else {
-            let is_invalid = self
-                .ignored_lines()
-                .any(|line| *line.option == options::NOTIFY_INTERVAL);
-            return if is_invalid {
-                IF_INVALID
-            } else {
-                Duration::ZERO
-            };
+            return Duration::ZERO;
         };
-        parse_duration(&interval.value.to_string_lossy()).unwrap_or(IF_INVALID)
+        parse_duration(&interval.text()).unwrap_or(IF_INVALID)
     }
 
     /// The environment variables that a hook needs in addition to ours. A hook that comes from the
@@ -297,17 +285,15 @@ impl Layers {
 
     /// Every hook that is set for `lock`, including those that another source overrides.
     pub(super) fn hooks(&self, lock: Option<&str>) -> Vec<&OsStr> {
-        let settings = self.by_precedence(lock).into_iter().flatten();
-        settings
-            .filter(|setting| setting.option().choice() == options::NOTIFY.choice())
-            .map(|setting| setting.value.as_os_str())
+        self.candidates(&options::NOTIFY, lock)
+            .filter_map(|setting| setting.value.as_deref().ok())
             .collect()
     }
 
     /// Where the current run has to write its `--report`.
     pub fn report(&self) -> Option<PathBuf> {
         let report = self.winner(&options::REPORT, self.lock_name())?;
-        Some(legacy::expand_descriptor(report.value.clone().into()))
+        Some(legacy::expand_descriptor(report.value.clone().ok()?.into()))
     }
 
     /// Warns about each key that would have applied to the current run if its file were trusted.
@@ -330,19 +316,6 @@ impl Layers {
                 warn!(target: ALWAYS, event = EventCode::NotifyIgnored.as_str(), "{message}");
             }
         }
-    }
-
-    /// The unreadable lines about monitoring that the current run does without.
-    pub(super) fn ignored_lines(&self) -> impl Iterator<Item = IgnoredSetting> {
-        let for_all = self.files.iter().flat_map(ConfigFile::ignored_lines);
-        let for_this_lock = self
-            .wrong_types(self.lock_name())
-            .filter(|value| options::FOR_MONITORING.contains(&value.option))
-            .map(|value| IgnoredSetting {
-                option: value.option,
-                mistake: value.mistake.failure.clone(),
-            });
-        for_all.cloned().chain(for_this_lock)
     }
 
     pub(super) fn ignored_keys(&self) -> impl Iterator<Item = &IgnoredKey> {

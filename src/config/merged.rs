@@ -48,7 +48,7 @@ impl Merged {
     fn refuse_empty_url(&self) -> Result<(), Failure> {
         let problem = "the value is empty (set it, or remove it)";
         match self.get_choice(&options::URL) {
-            Some(url) if url.value.is_empty() => Err(url.origin.failure(problem)),
+            Some(url) if url.value == Ok(OsString::new()) => Err(url.origin.failure(problem)),
             _ => Ok(()),
         }
     }
@@ -58,8 +58,7 @@ impl Merged {
         for setting in self.by_choice.values() {
             let option = setting.option();
             if option.kind == ValueKind::Identifier && *option != options::KEY_PREFIX {
-                let value = setting.value.to_string_lossy();
-                setting.origin.refuse_store_password(&value)?;
+                setting.origin.refuse_store_password(&setting.text())?;
             }
         }
         Ok(())
@@ -75,6 +74,13 @@ impl Merged {
     /// `url` may return the `url-file` setting.
     pub(super) fn get_choice(&self, option: &'static RunOption) -> Option<&RawSetting> {
         self.by_choice.get(option.choice().key)
+    }
+
+    /// The settings as if only these `options` were set.
+    pub(super) fn only(&self, options: &[&RunOption]) -> Merged {
+        let mut by_choice = self.by_choice.clone();
+        by_choice.retain(|_, setting| options.contains(&setting.option()));
+        Merged { by_choice }
     }
 
     pub(super) fn remove(&mut self, option: &'static RunOption) {
@@ -114,10 +120,14 @@ impl Merged {
 
 impl RawValues for Merged {
     fn raw(&self, option: &'static RunOption) -> Option<OsString> {
-        let value = &self.get(option)?.value;
+        let value = self.get(option)?.value.as_ref().ok()?;
 
         // An empty list overrides the lists in other files, and leaves no item to parse.
         let is_empty_list = option.kind == ValueKind::List && value.is_empty();
         (!is_empty_list).then(|| value.clone())
+    }
+
+    fn why_unreadable(&self, option: &'static RunOption) -> Option<&str> {
+        Some(self.get(option)?.value.as_ref().err()?)
     }
 }

@@ -3,11 +3,10 @@
 //! Those options don't affect locking, so a run ignores a value that it can't use, and reports it. A dry
 //! run, `config` and `doctor` exist to find mistakes, and still fail.
 
-use std::ffi::OsString;
 use std::fmt;
 
 use super::merged::Merged;
-use crate::cli::options::{self, RawValues, RunOption, RunOptions};
+use crate::cli::options::{self, RunOption, RunOptions};
 use crate::model::{Failure, Schedule};
 use crate::text::secrets::{KnownSecrets, Mask};
 
@@ -93,21 +92,5 @@ fn check(option: &'static RunOption, merged: &Merged) -> Result<(), Failure> {
 }
 
 fn parse_only(options: &[&RunOption], merged: &Merged) -> Result<RunOptions, Failure> {
-    merged.parse(|merged| RunOptions::read(&Subset { options, merged }))
-}
-
-/// The settings as if only these `options` were set.
-struct Subset<'a> {
-    options: &'a [&'a RunOption],
-    merged: &'a Merged,
-}
-
-impl RawValues for Subset<'_> {
-    fn raw(&self, option: &'static RunOption) -> Option<OsString> {
-        if self.options.contains(&option) {
-            self.merged.raw(option)
-        } else {
-            None
-        }
-    }
+    merged.only(options).parse(RunOptions::read)
 }

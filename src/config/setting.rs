@@ -1,6 +1,7 @@
 //! A value together with the place where it was set.
 
-use std::ffi::OsString;
+use std::borrow::Cow;
+use std::ffi::{OsStr, OsString};
 use std::fmt;
 use std::path::{self, Path, PathBuf};
 
@@ -16,8 +17,10 @@ pub struct Setting<T> {
     pub origin: Origin,
 }
 
-/// A setting whose value hasn't been parsed yet.
-pub type RawSetting = Setting<OsString>;
+/// A setting whose value hasn't been parsed yet. If a file has a value that can't even be read as text,
+/// such as `6h` without quotes, the setting has the reason instead. Like any other bad value, that one
+/// takes part in the merge, and only causes an error when it is used.
+pub type RawSetting = Setting<Result<OsString, String>>;
 
 /// Which option was set, and where.
 ///
@@ -61,9 +64,25 @@ impl RawSetting {
             value
         };
         Setting {
-            value,
+            value: Ok(value),
             origin: Origin { option, source },
         }
+    }
+
+    /// The value as text, which is empty if the value can't be read.
+    pub(super) fn text(&self) -> Cow<'_, str> {
+        self.value.as_deref().unwrap_or_default().to_string_lossy()
+    }
+
+    /// Fails if the value can't be read.
+    pub(super) fn readable(&self) -> Result<Setting<&OsStr>, Failure> {
+        Ok(Setting {
+            value: self
+                .value
+                .as_deref()
+                .map_err(|reason| self.origin.failure(reason))?,
+            origin: self.origin.clone(),
+        })
     }
 
     pub(super) fn option(&self) -> &'static RunOption {

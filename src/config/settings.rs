@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsStr;
 use std::time::Duration;
 
 use rustls::pki_types::CertificateDer;
@@ -61,9 +61,6 @@ pub fn resolve(
     enclosing_runs: &[String],
 ) -> Result<(Command, Settings), Failure> {
     layers.check()?;
-    for name in command_line.lock_names() {
-        layers.check_section(name.to_str())?;
-    }
 
     // `man` and `completions` need no settings, so an invalid environment variable must not make
     // them fail.
@@ -78,12 +75,11 @@ pub fn resolve(
     let command = command_line.parse()?;
     let is_inspection = matches!(command, Command::Config(_) | Command::Doctor(_));
 
-    let mut ignored = Vec::from_iter(layers.ignored_lines());
-    if !is_inspection && !command_line.is_dry_run() {
-        ignored.extend(monitoring::remove_unusable(&mut merged));
-    } else if let Some(line) = ignored.first() {
-        return Err(line.mistake.clone());
-    }
+    let ignored = if is_inspection || command_line.is_dry_run() {
+        Vec::new()
+    } else {
+        monitoring::remove_unusable(&mut merged)
+    };
 
     let command = merged.parse(|values| command.with_settings(values))?;
     let store = StoreSettings::new(&merged)?;
@@ -146,10 +142,6 @@ impl Settings {
     /// Validates and returns the settings for running a command under `lock`. If `lock` is `None`,
     /// the `[lock.NAME]` sections are ignored.
     pub fn for_lock(&self, lock: Option<&str>) -> Result<LockSettings, Failure> {
-        if let Some(value) = self.layers.wrong_types(lock).next() {
-            return Err(value.mistake.failure.clone());
-        }
-
         let merged = self.layers.merge(lock)?;
         let options = merged.parse(RunOptions::read)?;
 
@@ -218,7 +210,7 @@ impl Settings {
     /// The values on the command line, including the lock name.
     pub fn arguments(&self) -> impl Iterator<Item = Cow<'_, str>> {
         let given = self.layers.command_line().iter();
-        given.map(|setting| setting.value.to_string_lossy())
+        given.map(|setting| setting.text())
     }
 
     /// The configuration files that tasklock looked for, lowest precedence first.
@@ -240,8 +232,16 @@ impl Settings {
 
     /// The hook for `lock`, or `None` if the lock has no hook. Pass `None` as `lock` to ask about the
     /// locks that have no section of their own. The value is a secret.
-    pub fn hook(&self, lock: Option<&str>) -> Option<&Setting<OsString>> {
+    pub fn hook(&self, lock: Option<&str>) -> Option<Setting<&OsStr>> {
         self.layers.hook(lock)
+    }
+
+    /// Fails if the hook for the locks without a section has a value that can't be read.
+    pub fn check_common_hook(&self) -> Result<(), Failure> {
+        if let Some(hook) = self.layers.winner(&options::NOTIFY, None) {
+            hook.readable()?;
+        }
+        Ok(())
     }
 
     /// The sources that these settings were resolved from.
@@ -258,7 +258,7 @@ impl Settings {
     /// The value that `option` was set to, as text without any secrets.
     pub fn redacted(&self, option: &'static RunOption) -> Option<Setting<String>> {
         let setting = self.merged.get(option)?;
-        let text = setting.value.to_string_lossy();
+        let text = setting.text();
 
         let value = match option.kind {
             ValueKind::StoreUrl => self.location.to_string(),

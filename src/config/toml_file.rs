@@ -4,26 +4,23 @@
 //! This module uses toml's low-level API instead of serde, because each setting has to remember its
 //! line number.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
 use std::fmt::Display;
-use std::mem;
 use std::path::{Path, PathBuf};
 
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};
 
-use super::monitoring::IgnoredSetting;
-use super::setting::{RawSetting, Source};
+use super::bad_lines::{self, BadLine, LineNumbers, SECTION_SYNTAX};
+use super::setting::{Origin, RawSetting, Source};
 use super::url;
 use crate::cli::legacy;
 use crate::cli::options::{self, FileScope, RunOption, ValueKind};
 use crate::model::{Failure, LockName};
 use crate::output::json::json_line;
 use crate::output::spelling;
-use crate::text::pasted;
 use crate::text::printable;
-
-const SECTION_SYNTAX: &str = "write [lock.NAME], or [lock.\"A.B\"] for the lock A.B";
 
 type Key<'a> = Spanned<DeString<'a>>;
 
@@ -34,11 +31,6 @@ pub(super) struct Sections {
     pub for_all: Vec<RawSetting>,
     /// The settings in each `[lock.NAME]` section.
     pub by_lock: BTreeMap<String, Vec<RawSetting>>,
-    pub ignored_lines: Vec<IgnoredSetting>,
-    /// Those of the ignored lines that were meant to set a schedule, by the name of their lock.
-    pub broken_schedules: BTreeMap<String, Mistake>,
-    /// The values of the wrong type in each `[lock.NAME]` section. They don't affect other locks.
-    pub wrong_types: BTreeMap<String, Vec<WrongType>>,
 }
 
 impl Sections {
@@ -52,104 +44,29 @@ impl Sections {
     }
 }
 
-/// What is wrong with a line, whose number counts from 1.
-#[derive(Clone, Debug)]
-pub(super) struct Mistake {
-    pub line: usize,
-    pub failure: Failure,
-}
-
-/// A value of a type that its option can't take, such as `notify = true`.
-#[derive(Clone, Debug)]
-pub(super) struct WrongType {
-    pub option: &'static RunOption,
-    pub mistake: Mistake,
-}
-
 /// Parses `text`, which is the content of the file at `path`. Returns the settings that are intact,
-/// and the first mistake if there is one.
-///
-/// A broken line that only serves monitoring, such as `late-after = 6h` without quotes, doesn't count as
-/// a mistake if the file is valid without that line.
+/// and the first mistake if there is one. A bad value isn't a mistake of the file; see [`RawSetting`].
 pub(super) fn parse(path: &Path, text: &str) -> (Sections, Option<Failure>) {
-    let (sections, mistake) = parse_strictly(path, text);
-    if mistake.is_some()
-        && let Some(sections) = parse_without_broken_monitoring(path, text)
+    let mut parser = Parser::new(path, text);
+    let sections = parser.parse();
+
+    if !parser.invalid_lines.is_empty()
+        && let Some(sections) = parse_repaired(path, text)
     {
         return (sections, None);
     }
-    (sections, mistake.map(|mistake| mistake.failure))
-}
-
-/// Returns `None` if the file has any other mistake.
-fn parse_without_broken_monitoring(path: &Path, text: &str) -> Option<Sections> {
-    let mut lines = Vec::from_iter(text.split('\n'));
-    let mut ignored_lines = Vec::new();
-    let mut broken_schedules = BTreeMap::new();
-    loop {
-        let (sections, mistake) = parse_strictly(path, &lines.join("\n"));
-        let Some(mistake) = mistake else {
-            return Some(Sections {
-                ignored_lines,
-                broken_schedules,
-                ..sections
-            });
-        };
-
-        // The line mustn't take anything else with it. If a newline is missing, the line ends with another
-        // setting, or with a section header, without which that section's keys would go to the wrong lock.
-        let line = mem::take(lines.get_mut(mistake.line - 1)?);
-        let (key, value) = line.split_once('=')?;
-        if value.contains('=') || ends_with_section_header(value) {
-            return None;
-        }
-
-        let option = options::FOR_MONITORING
-            .into_iter()
-            .find(|option| option.key == key.trim())?;
-        if *option == options::SCHEDULE
-            && let Some(lock) = lock_of_next_line(path, &lines[..mistake.line - 1])
-        {
-            broken_schedules.insert(lock, mistake.clone());
-        }
-        ignored_lines.push(IgnoredSetting {
-            option,
-            mistake: mistake.failure,
-        });
-    }
-}
-
-/// The lock to which a `schedule` after these `lines` would belong.
-fn lock_of_next_line(path: &Path, lines: &[&str]) -> Option<String> {
-    let (sections, _) = parse_strictly(path, &(lines.join("\n") + "\nschedule = ''"));
-    let added = Source::File {
-        path: path.to_owned(),
-        line: lines.len() + 1,
-    };
-
-    let mut by_lock = sections.by_lock.into_iter();
-    let (lock, _) = by_lock.find(|(_, settings)| {
-        settings
-            .iter()
-            .any(|setting| setting.origin.source == added)
-    })?;
-    Some(lock)
-}
-
-fn ends_with_section_header(text: &str) -> bool {
-    text.match_indices('[').any(|(start, _)| {
-        let table = DeTable::parse(text[start..].trim_end());
-        table.is_ok_and(|table| table.get_ref().contains_key("lock"))
-    })
-}
-
-fn parse_strictly(path: &Path, text: &str) -> (Sections, Option<Mistake>) {
-    let (document, errors) = DeTable::parse_recoverable(text);
-
-    let mut parser = Parser::new(path, text);
-    parser.note_syntax_errors(&errors);
-    let sections = parser.sections(document.get_ref());
     (sections, parser.mistake)
+}
+
+/// Returns `None` if the file has any mistake other than bad values.
+fn parse_repaired(path: &Path, text: &str) -> Option<Sections> {
+    let repaired = bad_lines::repair(text)?;
+    let mut parser = Parser::new(path, &repaired.text);
+    parser.bad_lines = repaired.bad_lines;
+    let sections = parser.parse();
+
+    // A placeholder that is left over wasn't a key, but has changed a string of several lines.
+    (parser.mistake.is_none() && parser.bad_lines.is_empty()).then_some(sections)
 }
 
 /// The line that starts the section of a lock, such as `[lock.backup]` or `[lock."a b"]`.
@@ -178,38 +95,38 @@ fn resolve_path(file: &Path, path: &str) -> PathBuf {
 struct Parser<'a> {
     path: &'a Path,
     text: &'a str,
-    /// The offset of each newline. A generated file can have thousands of keys, so recounting the
-    /// lines for each key would be too slow.
-    newlines: Vec<usize>,
+    lines: LineNumbers,
     /// The lines that aren't valid TOML. What the parser recovers from the first of them on is a guess.
-    invalid_lines: Vec<usize>,
-    mistake: Option<Mistake>,
+    invalid_lines: BTreeSet<usize>,
+    /// What the placeholders in a repaired `text` stand for, until they have been read.
+    bad_lines: BTreeMap<usize, BadLine>,
+    mistake: Option<Failure>,
 }
 
 impl<'a> Parser<'a> {
     fn new(path: &'a Path, text: &'a str) -> Parser<'a> {
-        let newlines = text.match_indices('\n').map(|(offset, _)| offset).collect();
         Parser {
             path,
             text,
-            newlines,
-            invalid_lines: Vec::new(),
+            lines: LineNumbers::of(text),
+            invalid_lines: BTreeSet::new(),
+            bad_lines: BTreeMap::new(),
             mistake: None,
         }
     }
 
-    fn note_syntax_errors(&mut self, errors: &[toml::de::Error]) {
-        // The error about a string that is never closed lies beyond the last line.
-        let last_byte = self.text.len().saturating_sub(1);
-        let offsets = errors
+    fn parse(&mut self) -> Sections {
+        let (document, errors) = DeTable::parse_recoverable(self.text);
+        self.invalid_lines = errors
             .iter()
-            .map(|error| error.span().map_or(0, |span| span.start.min(last_byte)));
-        self.invalid_lines = offsets.map(|offset| self.line_number(offset)).collect();
+            .map(|error| self.lines.of_error(error))
+            .collect();
         self.mistake = errors.first().map(|error| self.syntax_error(error));
+        self.sections(document.get_ref())
     }
 
     /// Returns the value of `result`, or remembers its error if it is the file's first mistake.
-    fn note<T>(&mut self, result: Result<T, Mistake>) -> Option<T> {
+    fn note<T>(&mut self, result: Result<T, Failure>) -> Option<T> {
         match result {
             Ok(value) => Some(value),
             Err(mistake) => {
@@ -228,12 +145,7 @@ impl<'a> Parser<'a> {
                 DeValue::Table(locks) if key.get_ref() == "lock" => {
                     self.add_lock_sections(locks, &mut sections);
                 }
-                _ => {
-                    if let Some(option) = self.read_key(key, value, FileScope::Anywhere) {
-                        let setting = self.setting(option, key, value.get_ref());
-                        sections.for_all.extend(self.note(setting));
-                    }
-                }
+                _ => self.add_setting(key, value, FileScope::Anywhere, &mut sections.for_all),
             }
         }
         sections
@@ -245,26 +157,63 @@ impl<'a> Parser<'a> {
                 continue;
             };
 
-            let lock = name.get_ref().to_string();
-            let settings = sections.by_lock.entry(lock.clone()).or_default();
+            let settings = sections
+                .by_lock
+                .entry(name.get_ref().to_string())
+                .or_default();
             for (key, value) in section.iter() {
-                let Some(option) = self.read_key(key, value, FileScope::OneLock) else {
-                    continue;
-                };
-
-                match self.setting(option, key, value.get_ref()) {
-                    Ok(setting) => settings.push(setting),
-                    // A table such as `[lock.daily.report]` was probably meant for another lock,
-                    // `daily.report`, which must not run without its settings.
-                    Err(mistake) if value.get_ref().is_table() => {
-                        self.mistake.get_or_insert(mistake);
-                    }
-                    Err(mistake) => {
-                        let wrong_types = sections.wrong_types.entry(lock.clone()).or_default();
-                        wrong_types.push(WrongType { option, mistake });
-                    }
-                }
+                self.add_setting(key, value, FileScope::OneLock, settings);
             }
+        }
+    }
+
+    /// Adds a key to the `settings` of a section in which it needs the scope `needed`.
+    fn add_setting(
+        &mut self,
+        key: &Key<'_>,
+        value: &Spanned<DeValue<'_>>,
+        needed: FileScope,
+        settings: &mut Vec<RawSetting>,
+    ) {
+        let line = self.lines.at(key.span().start);
+        let (option, mut raw) = match self.bad_lines.remove(&line) {
+            Some(BadLine { option, reason }) => (option, Err(reason)),
+            None => match self.read_key(key, value) {
+                Some(option) => (option, self.raw_value(option, value.get_ref())),
+                None => return,
+            },
+        };
+
+        if needed == FileScope::Anywhere && option.file_scope == FileScope::OneLock {
+            let problem = "can only be set for a single lock: move it to [lock.NAME]";
+            if !options::FOR_MONITORING.contains(&option) {
+                self.mistake
+                    .get_or_insert(self.error(key, format!("{} {problem}", option.key)));
+                return;
+            }
+            raw = Err(problem.to_owned());
+        }
+
+        let source = Source::File {
+            path: self.path.to_owned(),
+            line,
+        };
+        let setting = RawSetting {
+            value: raw,
+            origin: Origin { option, source },
+        };
+
+        // A table such as `[lock.daily.report]` was probably meant for another lock, `daily.report`,
+        // which must not run without its settings.
+        if value.get_ref().is_table() {
+            self.note(setting.readable());
+        }
+
+        // A placeholder can repeat a key. The bad line counts then, so that it is reported.
+        match settings.iter_mut().find(|other| other.option() == option) {
+            Some(other) if setting.value.is_err() => *other = setting,
+            Some(_) => {}
+            None => settings.push(setting),
         }
     }
 
@@ -273,7 +222,7 @@ impl<'a> Parser<'a> {
         &self,
         name: &Key<'_>,
         section: &'t DeValue<'i>,
-    ) -> Result<&'t DeTable<'i>, Mistake> {
+    ) -> Result<&'t DeTable<'i>, Failure> {
         let DeValue::Table(section) = section else {
             return Err(self.error(name, "the name of the lock is missing: [lock.NAME]"));
         };
@@ -286,32 +235,24 @@ impl<'a> Parser<'a> {
         Ok(section)
     }
 
-    /// Finds the option of a key, in a place where it needs the scope `needed`. Returns `None` if the
-    /// key has a mistake, or if a syntax error casts doubt on it.
+    /// Finds the option of a key. Returns `None` if the key has a mistake, or if a syntax error casts
+    /// doubt on it.
     fn read_key(
         &mut self,
         key: &Key<'_>,
         value: &Spanned<DeValue<'_>>,
-        needed: FileScope,
     ) -> Option<&'static RunOption> {
         // A misspelled key keeps every job from running, and that still has to be reported, and only once.
         let exact = self.note(self.option(key, value.get_ref()));
         let option = exact.or_else(|| similar_key(key.get_ref()).filter(is_about_notifications))?;
-        if needed == FileScope::Anywhere && option.file_scope == FileScope::OneLock {
-            let problem = format!(
-                "{} can only be set for a single lock: move it to [lock.NAME]",
-                option.key
-            );
-            return self.note(Err(self.error(key, problem)));
-        }
 
         // Never run a command that is only a guess. It could be cut short, or belong to another lock. At
         // worst, a URL from a valid line leads to the wrong channel.
-        let first_line = self.line_number(key.span().start);
-        let last_line = self.line_number(value.span().end.saturating_sub(1));
-        let has_error_from = |start| {
-            let mut lines = self.invalid_lines.iter();
-            lines.any(|line| (start..=last_line).contains(line))
+        let first_line = self.lines.at(key.span().start);
+        let last_line = self.lines.at(value.span().end.saturating_sub(1));
+        let has_error_from = |start: usize| {
+            let next_error = self.invalid_lines.range(start..).next();
+            next_error.is_some_and(|&line| line <= last_line)
         };
         let is_guess = if is_web_url(value.get_ref()) {
             has_error_from(first_line)
@@ -325,7 +266,7 @@ impl<'a> Parser<'a> {
     }
 
     /// Looks up the option for `key`. If the key is unknown, the error suggests a similar one.
-    fn option(&self, key: &Key<'_>, value: &DeValue<'_>) -> Result<&'static RunOption, Mistake> {
+    fn option(&self, key: &Key<'_>, value: &DeValue<'_>) -> Result<&'static RunOption, Failure> {
         let name = key.get_ref().as_ref();
         if let Some(option) = options::find(name)
             && option.file_scope != FileScope::Nowhere
@@ -343,68 +284,35 @@ impl<'a> Parser<'a> {
         Err(self.error(key, problem))
     }
 
-    /// Converts a TOML value to a raw setting that records its file and line.
-    fn setting(
-        &self,
-        option: &'static RunOption,
-        key: &Key<'_>,
-        value: &DeValue<'_>,
-    ) -> Result<RawSetting, Mistake> {
+    /// Converts a TOML value to its form on the command line, or says why that isn't possible.
+    fn raw_value(&self, option: &RunOption, value: &DeValue<'_>) -> Result<OsString, String> {
         let Some(text) = to_text(value, option.kind) else {
             let expected = match option.kind {
                 ValueKind::ShellCommand => "a URL or a shell command in quotes, or false",
                 _ => "a quoted string, a number, true or false",
             };
-            return Err(self.error(key, format!("{}: must be {expected}", option.key)));
+            return Err(format!("must be {expected}"));
         };
 
-        let value = match option.kind {
+        Ok(match option.kind {
             ValueKind::Path => resolve_path(self.path, &text).into_os_string(),
             _ => text.into(),
-        };
-        let source = Source::File {
-            path: self.path.to_owned(),
-            line: self.line_number(key.span().start),
-        };
-        Ok(RawSetting::new(option, value, source))
+        })
     }
 
-    /// Describes a syntax error without quoting the line, which may contain a password.
-    fn syntax_error(&self, error: &toml::de::Error) -> Mistake {
-        let offset = error.span().map_or(self.text.len(), |span| span.start);
-        let number = self.line_number(offset);
+    fn syntax_error(&self, error: &toml::de::Error) -> Failure {
+        let number = self.lines.of_error(error);
         let line = self.text.lines().nth(number - 1).unwrap_or_default();
-
-        // A pasted line may contain a typographic character, such as a curly quote. Blame that
-        // character only if the line parses once such characters are replaced with plain ASCII.
-        if let Some(character) = pasted::describe(line)
-            && DeTable::parse(&pasted::plain(line)).is_ok()
-        {
-            return self.error_in_line(number, format!("this line has {character}"));
-        }
-
-        let mut problem = printable::escape(error.message());
-        if line.trim().starts_with('[') {
-            problem += &format!(": {SECTION_SYNTAX}");
-        }
-        self.error_in_line(number, problem)
+        self.error_in_line(number, bad_lines::describe_error(line, error))
     }
 
-    fn error(&self, key: &Key<'_>, problem: impl Display) -> Mistake {
-        self.error_in_line(self.line_number(key.span().start), problem)
+    fn error(&self, key: &Key<'_>, problem: impl Display) -> Failure {
+        self.error_in_line(self.lines.at(key.span().start), problem)
     }
 
-    fn error_in_line(&self, number: usize, problem: impl Display) -> Mistake {
+    fn error_in_line(&self, number: usize, problem: impl Display) -> Failure {
         let path = printable::path(self.path);
-        Mistake {
-            line: number,
-            failure: Failure::config(format!("{path}:{number}: {problem}")),
-        }
-    }
-
-    /// The line that contains the byte at `offset`, counting from 1.
-    fn line_number(&self, offset: usize) -> usize {
-        self.newlines.partition_point(|newline| *newline < offset) + 1
+        Failure::config(format!("{path}:{number}: {problem}"))
     }
 }
 

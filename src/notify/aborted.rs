@@ -39,7 +39,7 @@ pub fn after_error(error: &anyhow::Error, command_line: &CommandLine, layers: &L
         (Some(lock), about_run(&name, &failure, code))
     } else if layers
         .hook(None)
-        .is_some_and(|hook| validate(hook).is_err())
+        .is_some_and(|hook| validate(&hook).is_err())
     {
         // A check fails on a malformed hook, so there is no need to say that twice.
         return;
@@ -63,7 +63,7 @@ pub fn after_error(error: &anyhow::Error, command_line: &CommandLine, layers: &L
 
 fn has_hook_other_than_url(layers: &Layers, lock: Option<&str>) -> bool {
     let hook = layers.hook(lock);
-    hook.is_some_and(|hook| !matches!(Webhook::parse(&hook.value), Ok(Some(_))))
+    hook.is_some_and(|hook| !matches!(Webhook::parse(hook.value), Ok(Some(_))))
 }
 
 fn about_run(name: &str, failure: &Failure, code: Code) -> Notification {

@@ -41,8 +41,8 @@ pub fn is_in_hook() -> bool {
 
 /// Fails if `hook` is a malformed URL. A real run doesn't check this beforehand, because a broken
 /// hook mustn't keep the job from running.
-pub fn validate(hook: &Setting<OsString>) -> Result<(), Failure> {
-    match Webhook::parse(&hook.value) {
+pub fn validate(hook: &Setting<&OsStr>) -> Result<(), Failure> {
+    match Webhook::parse(hook.value) {
         Ok(_) => Ok(()),
         Err(error) => Err(Failure::config(format!(
             "{}: malformed URL: {error}",
@@ -68,7 +68,7 @@ impl<'a> Recipient<'a> {
     pub fn find(layers: &'a Layers, lock: Option<&str>) -> Option<Recipient<'a>> {
         let hook = layers.hook(lock).filter(|_| !is_in_hook())?;
         Some(Recipient {
-            hook: &hook.value,
+            hook: hook.value,
             interval: layers.notify_interval(lock),
             exports: layers.hook_variables(),
             shared: None,

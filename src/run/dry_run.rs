@@ -33,7 +33,7 @@ pub fn run(args: &RunArgs, settings: &Settings) -> Result<Exit> {
     if let Some(path) = &args.options.output.report {
         ReportFile::check(path)?;
     }
-    if let Some(hook) = settings.hook(Some(args.name.as_str())) {
+    if let Some(hook) = &settings.hook(Some(args.name.as_str())) {
         notify::validate(hook)?;
     }
     names::warn_about_file_name(&plan.claim.name, &settings.location);

@@ -354,6 +354,10 @@ impl RunOption {
             problem,
         };
 
+        if let Some(reason) = values.why_unreadable(self) {
+            return Err(invalid(Problem::Reason(reason.to_owned())));
+        }
+
         let mut parsed = Vec::new();
         if let Some(raw) = values.raw(self).or_else(|| self.value_if_unset()) {
             // A parser wants a command for its error messages, but we write our own.
@@ -402,6 +406,11 @@ pub trait RawValues {
     /// The value of `option`, or `None` if it isn't set. A flag on the command line has the value
     /// `true`, and the items of a list are separated by commas.
     fn raw(&self, option: &'static RunOption) -> Option<OsString>;
+
+    /// The reason, if `option` is set but its value can't be read as text.
+    fn why_unreadable(&self, _option: &'static RunOption) -> Option<&str> {
+        None
+    }
 }
 
 impl RawValues for ArgMatches {

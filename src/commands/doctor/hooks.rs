@@ -4,7 +4,7 @@
 //! alert someone.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
+use std::ffi::OsStr;
 use std::os::unix::fs::PermissionsExt;
 
 use super::{Finding, Level, Report};
@@ -31,7 +31,7 @@ pub(super) fn check(lock: Option<&LockName>, settings: &Settings, report: &mut R
         let origin = hook.origin.to_string();
 
         let owner = lock.filter(|_| common.as_ref() != Some(&origin));
-        findings.insert(origin, examine(hook, &test_command(owner, settings)));
+        findings.insert(origin, examine(&hook, &test_command(owner, settings)));
     }
 
     for finding in findings.into_values().flatten() {
@@ -39,11 +39,11 @@ pub(super) fn check(lock: Option<&LockName>, settings: &Settings, report: &mut R
     }
 }
 
-fn examine(hook: &Setting<OsString>, test_command: &str) -> Vec<Finding> {
+fn examine(hook: &Setting<&OsStr>, test_command: &str) -> Vec<Finding> {
     let origin = &hook.origin;
     let advice = format!("to send a test message, run: {test_command}");
 
-    match Webhook::parse(&hook.value) {
+    match Webhook::parse(hook.value) {
         Ok(None) => vec![Finding::new(
             Level::Ok,
             format!("a hook is set ({origin})"),

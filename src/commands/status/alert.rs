@@ -26,11 +26,16 @@ pub(super) fn send(
     if notify::is_in_hook() {
         return Ok(());
     }
+    settings.check_common_hook()?;
     let recipient = Recipient::find(settings.layers(), None).ok_or_else(|| {
         Failure::config("--alert needs a hook: set TASKLOCK_NOTIFY, or notify at the top of a configuration file")
     })?;
     let recipient = recipient.with_store(settings, LockName::for_alerts());
-    settings.hook(None).map(notify::validate).transpose()?;
+    settings
+        .hook(None)
+        .as_ref()
+        .map(notify::validate)
+        .transpose()?;
 
     // During an outage, another request would only delay the alert.
     if args.late && !store_error(lookups).is_some_and(StoreError::is_outage) {

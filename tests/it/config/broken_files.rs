@@ -58,7 +58,7 @@ fn a_broken_file_still_supplies_its_hook() {
 fn a_hook_in_or_after_a_line_with_a_syntax_error_is_not_run() {
     let host = Host::new(LockFiles);
     for text in [
-        format!("ttl = 5m\n{NOTIFY_LINE}").as_bytes(),
+        format!("ttl = '5m\n{NOTIFY_LINE}").as_bytes(),
         format!("[lock.job]\n[lock.other\n{NOTIFY_LINE}").as_bytes(),
         b"notify = \"echo cut >sent \"short\"\"",
         b"notify = \"\"\"\necho x >sent\n\\q\"\"\"",

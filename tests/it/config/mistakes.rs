@@ -171,7 +171,7 @@ fn a_value_of_the_wrong_type_affects_only_its_lock(#[case] line: &str, #[case] c
     run("--name broken true")
         .expect_code(code)
         .expect_in_stderr("config.toml:3: ");
-    run("status other broken").expect_code(code);
+    run("status broken").expect_code(if line.starts_with("url") { 78 } else { 0 });
     run("config").expect_error(78, "config.toml:3: ");
     run("doctor").expect_in_stdout("config.toml:3: ");
 }
