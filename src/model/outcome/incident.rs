@@ -124,6 +124,8 @@ impl Summary {
             Assessment::Failure | Assessment::Crash => match (outcome, self.interrupted_by) {
                 (RunOutcome::Lost, _) => self.loss.clone().map(Incident::LockLost),
                 (RunOutcome::Timeout, _) | (_, None) => Some(Incident::CommandFailed(outcome)),
+                // After an OOM kill, systemd sends SIGTERM to the rest of the service, including us.
+                _ if is_sigkill(outcome) => Some(Incident::CommandFailed(outcome)),
                 (_, Some(signal)) => Some(Incident::Terminated(signal)),
             },
         }
@@ -145,6 +147,12 @@ impl Summary {
             Release::Released | Release::Lost(_) => None,
         }
     }
+}
+
+/// Whether SIGKILL has ended the command, or the step whose status a shell has passed on.
+fn is_sigkill(outcome: RunOutcome) -> bool {
+    let number = Signal::KILL.number();
+    outcome.signal() == Some(number) || outcome.code().map(i32::from) == Some(128 + number)
 }
 
 impl Grant {

@@ -169,3 +169,24 @@ fn only_a_waiter_with_the_same_key_counts_as_a_retry(#[values(LockFiles, Redis)]
         waiter.wait().expect_code(0);
     }
 }
+
+/// After an OOM kill, systemd's SIGTERM can reach tasklock before the job's exit does.
+#[rstest]
+#[case::killed("kill -KILL $$", "failed")]
+#[case::step_killed("exit 137", "failed")]
+#[case::stopped("exit 143", "terminated")]
+#[case::failed_cleanup("exit 1", "terminated")]
+fn a_job_that_sigkill_has_ended_has_failed_in_spite_of_sigterm(
+    #[case] end: &str,
+    #[case] event: &str,
+) {
+    let host = Host::new(LockFiles);
+    let script = format!("trap '{end}' TERM; echo ready; while :; do sleep 0.05; done");
+    let mut run = with_notify_all(&host, "--name job").sh(&script).start();
+    run.wait_for_stdout("ready");
+
+    run.signal(Signal::SIGTERM);
+
+    run.wait();
+    assert_eq!(expect_one_notification(&host, "")["event"], event);
+}
