@@ -263,7 +263,7 @@ impl Command {
         code == 0 || cx.plan().command.success_codes.contains(&code)
     }
 
-    fn interrupted_by(&self, cx: &Context) -> Option<Signal> {
+    pub fn interrupted_by(&self, cx: &Context) -> Option<Signal> {
         self.ending()?.interrupted_by(self.has_success_code(cx))
     }
 }

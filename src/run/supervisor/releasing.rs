@@ -7,8 +7,8 @@ use super::lock::Lock;
 use super::{Action, Context, Event, Phase, asks_to_hurry, earliest};
 use crate::model::lease::{Expiry, Lease};
 use crate::model::{
-    Loss, LossCause, Notice, Plan, Reaction, Refresh, Release, ReleaseFailure, ReleaseReason,
-    Reply, StoreError, Summary,
+    Loss, LossCause, Notice, Reaction, Refresh, Release, ReleaseFailure, ReleaseReason, Reply,
+    StoreError, Summary,
 };
 use crate::sys::Tick;
 
@@ -44,7 +44,7 @@ impl Releasing {
             return cx.finish(command.summary(&lock, cx));
         };
 
-        let mut give_up_at = now + time_limit(cx.plan());
+        let mut give_up_at = now + time_limit(&command, cx);
         match lease.deadline() {
             // There is no point in retrying once the lease has expired.
             Some(deadline) if now < deadline => give_up_at = give_up_at.min(deadline),
@@ -166,8 +166,12 @@ impl Releasing {
 }
 
 /// How long to keep retrying the release.
-fn time_limit(plan: &Plan) -> Duration {
-    let usual_limit = if plan.claim.is_depended_on() {
+fn time_limit(command: &Command, cx: &Context) -> Duration {
+    let plan = cx.plan();
+
+    // An interrupted job has to be repeated anyway. And at a shutdown, cron's jobs get their signal when
+    // the network is already down, so each retry would only delay the reboot.
+    let usual_limit = if plan.claim.is_depended_on() && command.interrupted_by(cx).is_none() {
         TIME_LIMIT_FOR_RESULT
     } else {
         TIME_LIMIT
