@@ -3,9 +3,10 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use super::local::{LocalRun, LocalStore};
+use super::local::{LocalRun, LocalStore, default_directory};
 use super::redis::{RedisRun, RedisStore, Target};
 use super::{LockClient, WarningHandler};
+use crate::sys::file_system;
 use crate::text::printable;
 
 /// The settings needed to open a store. `Display` shows them as a URL without credentials.
@@ -51,6 +52,16 @@ impl Location {
             Location::Redis { key_prefix, .. } => key_prefix,
             Location::Local(_) => "",
         }
+    }
+
+    /// Whether this is a lock directory that a reboot empties.
+    pub fn is_in_memory(&self) -> bool {
+        let Location::Local(directory) = self else {
+            return false;
+        };
+        let directory = directory.clone().or_else(|| default_directory().ok());
+        directory
+            .is_some_and(|directory| file_system::kind(&directory) == file_system::Kind::Memory)
     }
 
     pub fn is_local(&self) -> bool {

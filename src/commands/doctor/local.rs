@@ -5,7 +5,7 @@ use std::path::Path;
 use super::rehearsal::rehearse_run;
 use super::{Finding, Level};
 use crate::config::{Settings, lock_file_scope};
-use crate::model::{Claim, LockName, StoreErrorKind};
+use crate::model::{Claim, Detail, LockName, StoreErrorKind};
 use crate::store;
 use crate::store::local::{default_directory, find_inaccessible_file};
 use crate::sys::{file, file_system};
@@ -44,6 +44,13 @@ pub fn examine(
         return Ok(Finding::new(level, problem, advice));
     }
 
+    if let Some(name) = lock {
+        let mut store = settings.location.open(|_| {});
+        store
+            .admin()
+            .status(name, Detail::Summary, settings.store_timeout)?;
+    }
+
     if file::is_file_system_full(&directory) {
         return Ok(Finding::warning(
             format!("no space is left in {shown}: jobs that need a new lock file cannot start"),
@@ -62,11 +69,11 @@ pub fn examine(
         ),
         // This isn't a warning, because most jobs don't need their records to survive a reboot.
         file_system::Kind::Memory => Finding::new(
-            Level::Ok,
+            Level::Note,
             format!(
-                "{reach}; a reboot deletes the history and the records for --once-since and --once-key"
+                "{reach}, and are kept in memory, so a reboot deletes their schedules, history and successes"
             ),
-            "to keep them, use a directory on disk: --url local:/dir",
+            "to keep them, set url to a directory on disk: local:/DIR",
         ),
         file_system::Kind::Other => Finding::ok(reach),
     })

@@ -138,7 +138,7 @@ impl Message for Alert<'_> {
 fn fingerprint(name: &LockName, lookup: &Lookup, store: &Location) -> Fingerprint {
     match lookup {
         Lookup::Unreadable(error) => Fingerprint::of_store(error, store, name),
-        Lookup::NoMatch | Lookup::Unseen { .. } => Fingerprint::no_schedules(name),
+        Lookup::NoMatch { .. } | Lookup::Unseen { .. } => Fingerprint::no_schedules(name),
         Lookup::InvalidSchedule { .. } => Fingerprint::invalid_schedule(name),
         Lookup::Lock(lock) | Lookup::Unrequested { lock, .. } => match Due::of(lock) {
             Some(due) => Fingerprint::late(name, due.counted_from),
@@ -161,7 +161,7 @@ impl Urgency {
     fn of(args: &StatusArgs, lookup: &Lookup) -> Urgency {
         match lookup {
             Lookup::Unreadable(_) => Urgency::Unreadable,
-            Lookup::NoMatch
+            Lookup::NoMatch { .. }
             | Lookup::Unrequested { .. }
             | Lookup::Unseen { .. }
             | Lookup::InvalidSchedule { .. } => Urgency::NeverSucceeded,

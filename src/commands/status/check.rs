@@ -84,8 +84,12 @@ pub(super) fn check<'a>(args: &StatusArgs, name: &'a LockName, lookup: &Lookup) 
             let (level, description) = check_lock(args, lock);
             Check::new(name, level, Finding::Overdue, description)
         }
-        Lookup::NoMatch if args.late => {
-            let reason = "no job with a --schedule has run yet, or the store has lost its data";
+        Lookup::NoMatch { is_store_in_memory } if args.late => {
+            let reason = if *is_store_in_memory {
+                "the schedules are kept in memory, so a reboot erases them; set url to a directory on disk"
+            } else {
+                "no job with a --schedule has run yet, or the store has lost its data"
+            };
             Check::new(
                 name,
                 Level::Warning,
@@ -93,7 +97,7 @@ pub(super) fn check<'a>(args: &StatusArgs, name: &'a LockName, lookup: &Lookup) 
                 reason.to_owned(),
             )
         }
-        Lookup::NoMatch => Check::new(
+        Lookup::NoMatch { .. } => Check::new(
             name,
             Level::Warning,
             Finding::Overdue,

@@ -32,7 +32,9 @@ pub enum Lookup {
         mistake: String,
     },
     /// The pattern matches no lock, or with `--late`, none that has a schedule.
-    NoMatch,
+    NoMatch {
+        is_store_in_memory: bool,
+    },
     Unreadable(StoreError),
 }
 
@@ -42,7 +44,7 @@ impl Lookup {
             Lookup::Lock(lock)
             | Lookup::Unrequested { lock, .. }
             | Lookup::InvalidSchedule { lock, .. } => Some(lock),
-            Lookup::Unseen { .. } | Lookup::NoMatch | Lookup::Unreadable(_) => None,
+            Lookup::Unseen { .. } | Lookup::NoMatch { .. } | Lookup::Unreadable(_) => None,
         }
     }
 }
@@ -87,7 +89,8 @@ pub(super) fn look_up(
                     .iter()
                     .all(|(_, lookup)| matches!(lookup, Lookup::Unseen { .. }))
                 {
-                    lookups.push((name.clone(), Lookup::NoMatch));
+                    let is_store_in_memory = settings.location.is_in_memory();
+                    lookups.push((name.clone(), Lookup::NoMatch { is_store_in_memory }));
                 }
                 lookups.extend(found);
             }

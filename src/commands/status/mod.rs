@@ -85,7 +85,7 @@ fn print_details(
     for (name, lookup) in lookups {
         let lock = match lookup {
             Lookup::Lock(lock) => lock,
-            Lookup::NoMatch if !args.quiet && !args.json => {
+            Lookup::NoMatch { .. } if !args.quiet && !args.json => {
                 warn!(
                     event = EventCode::NotFound.as_str(),
                     "{name}: {NO_LOCK_FOUND}"

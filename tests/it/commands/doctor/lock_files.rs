@@ -59,3 +59,14 @@ fn a_file_system_without_flock_is_an_error() {
         .expect_code(69)
         .expect_in_stdout("/doctor.tasklock: no locks available");
 }
+
+#[test]
+fn a_corrupt_state_file_is_an_error_for_its_own_lock() {
+    let host = Host::new(LockFiles);
+    host.locks.write("job.tasklock", "half a line\n");
+
+    let report = host.tasklock("doctor job").run();
+
+    report.expect_code(78).expect_in_stdout("job.tasklock");
+    host.tasklock("doctor other").run().expect_code(0);
+}
