@@ -10,6 +10,7 @@ use super::hold::Hold;
 use super::queue::{Line, Queue};
 use super::reconcile::{mark_if_killed, reconcile_higher_slots, reconcile_slot};
 use super::state::{Candidate, Ruling, State, Vacancy};
+use super::store::finish_request;
 use super::waiting::{Holdup, Place};
 use super::{LocalStore, mark, now, slot_lock};
 use crate::model::{Queued, Refusal, Skip};
@@ -70,7 +71,7 @@ pub fn attempt(
     if matches!(decision, Decision::Queued(_)) {
         queue.save();
     } else {
-        queue.save_and_wake(state_file);
+        finish_request(state_file, queue);
     }
     Ok(decision)
 }

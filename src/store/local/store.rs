@@ -9,7 +9,7 @@ use super::queue::Queue;
 use super::reconcile::find_unrecorded_holders;
 use super::state::State;
 use super::state_file::StateFile;
-use super::{cleanup, directory};
+use super::{cleanup, directory, sync};
 use crate::model::{LockName, StoreWarning};
 use crate::store::WarningHandler;
 
@@ -69,7 +69,7 @@ impl LocalStore {
         let saved = self.save(&mut state_file);
 
         // Even if the state couldn't be saved, a lock file may have become free.
-        Queue::read(files).save_and_wake(state_file);
+        finish_request(state_file, Queue::read(files));
         saved
     }
 
@@ -88,4 +88,18 @@ impl LocalStore {
         change(state_file.state_mut());
         self.commit(&files, state_file)
     }
+}
+
+/// Unlocks a saved state file and wakes the waiters. Any sync comes after that, so that no other run has
+/// to wait for the disk.
+pub(super) fn finish_request(state_file: StateFile, queue: Queue<'_>) -> State {
+    let unsynced = state_file
+        .has_new_safeguards()
+        .then(|| state_file.path().to_owned());
+    let state = queue.save_and_wake(state_file);
+
+    if let Some(path) = unsynced {
+        sync::to_disk(&path);
+    }
+    state
 }

@@ -49,6 +49,7 @@ const OPTIONAL: &[&str] = &[
     "python3",
     "shasum",
     "sqlite3",
+    "strace",
     "sudo",
     "systemd-analyze",
     "zsh",

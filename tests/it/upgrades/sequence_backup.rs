@@ -51,7 +51,6 @@ fn the_numbers_survive_a_state_file_that_was_rewritten_without_them() {
         assert_eq!(status["sequences"][0]["number"], build);
         deploy(build - 1).expect_code(79);
     }
-    assert!(host.locks.read("job.tasklock-sequences").lines().count() <= 3);
 }
 
 /// `--sequence` records the highest build number, and refuses a lower one with exit code 79.
@@ -87,4 +86,15 @@ fn a_lock_without_numbers_has_no_backup_file_for_them() {
     host.tasklock("--name job -- true").run().expect_code(0);
 
     assert!(!host.locks.file("job.tasklock-sequences").exists());
+}
+
+#[test]
+fn the_backup_stays_within_one_page() {
+    let host = Host::new(LockFiles);
+    for number in 1..=30 {
+        host.tasklock(&format!("--name job --sequence {number} true"))
+            .run()
+            .expect_code(0);
+        assert!(host.locks.read("job.tasklock-sequences").len() <= 4096);
+    }
 }

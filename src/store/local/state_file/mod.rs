@@ -3,8 +3,10 @@
 //! Each change appends one line of JSON, and the last line is the current state. If a crash or a
 //! full disk cuts a write short, the previous state is therefore still intact. The usual
 //! alternative is to rename a new file into place, but a sticky directory doesn't allow replacing
-//! another user's file. Writes aren't synced to disk, since a power failure empties /run/lock
-//! anyway.
+//! another user's file.
+//!
+//! A power cut can lose the last lines, which mostly costs some history. So the file is only synced
+//! when it is rewritten, and when its [`Safeguards`] change.
 //!
 //! Start with [`StateFile`].
 
@@ -29,8 +31,8 @@ pub use self::watch::StateWatch;
 use super::error::{Action, Error, IoContext, Result};
 use super::files::LockFiles;
 use super::open::{AtPath, find_at_path, got_lock, open, open_or_create, protect_from_tmpfiles};
-use super::state::State;
-use super::{mark, now};
+use super::state::{Safeguards, State};
+use super::{mark, now, sync};
 use crate::model::limits::{HISTORY_MAX, PARTICIPANTS_MAX, SLOTS_MAX};
 use crate::model::record::READER;
 use crate::model::{Assessment, Detail, Participant, PastRun, RunOutcome, failures_in_a_row};
@@ -73,6 +75,8 @@ pub struct StateFile {
     /// `state.ended`, which holds only the runs that haven't been written yet.
     recorded_runs: Vec<PastRun>,
     state: State,
+    /// The safeguards that were read from the file.
+    stored_safeguards: Safeguards,
     /// A process that was suspended with the file locked would block every other request. This field
     /// comes after `file`, so that it is dropped once the file is closed.
     no_suspension: Option<NoSuspension>,
@@ -171,6 +175,7 @@ impl StateFile {
             length,
             span,
             recorded_runs,
+            stored_safeguards: state.safeguards(),
             state,
             no_suspension: None,
         })
@@ -191,6 +196,10 @@ impl StateFile {
 
     pub fn state_mut(&mut self) -> &mut State {
         &mut self.state
+    }
+
+    pub fn has_new_safeguards(&self) -> bool {
+        self.state.safeguards() != self.stored_safeguards
     }
 
     /// Unlocks the file, and returns the state.
@@ -320,6 +329,9 @@ impl StateFile {
 
         let end = offset + line.len() as u64;
         if end < self.length {
+            // A file system may store the new length long before the new content. A power cut in between
+            // would leave a mix of old and new blocks, without any intact state at the end.
+            sync::to_disk(&self.path);
             self.file.set_len(end)?;
         }
         self.length = end;

@@ -18,12 +18,16 @@ use crate::store::local::files::with_suffix;
 use crate::store::local::open::{open, open_or_create};
 use crate::store::local::state::State;
 
+/// The backup has no history to keep, so it stays within one page. Compacting it every time would hold
+/// up other runs for a sync.
+const COMPACT_ABOVE_BYTES: u64 = 3 * 1024;
+
 fn backup_path(state_path: &Path) -> PathBuf {
     with_suffix(state_path, "-sequences")
 }
 
-/// Copies the numbers from the backup that `state` lacks, or that are higher than its own. Neither
-/// file is synced to disk, so after a power failure either of them can be the older one.
+/// Copies the numbers from the backup that `state` lacks, or that are higher than its own. After a
+/// power failure, either file can be the older one.
 pub fn restore(state_path: &Path, state: &mut State) -> Result<()> {
     let backup = match StateFile::peek(backup_path(state_path)) {
         Ok(backup) => backup,
@@ -62,8 +66,7 @@ pub fn save(state_path: &Path, state: &State) -> Result<()> {
     backup.state.name.clone_from(&state.name);
     backup.state.sequences.clone_from(&state.sequences);
 
-    // The backup has no history to keep, so compact it whenever there is room.
-    if backup.try_compact(0) {
+    if backup.length > COMPACT_ABOVE_BYTES && backup.try_compact(0) {
         return Ok(());
     }
     backup.append().context(Action::Write, &backup.path)

@@ -16,6 +16,8 @@ mod full_disk;
 mod lost_files;
 #[cfg(target_os = "linux")] // inotify
 mod opened_files;
+#[cfg(target_os = "linux")] // strace
+mod power_cut;
 mod queue;
 mod release;
 mod state_file;
