@@ -189,7 +189,8 @@ impl CommandLine {
     pub fn is_dry_run(&self) -> bool {
         // An unknown option may take a value, and a schedule may lack its quotes. In both cases, it is
         // unclear where the command begins.
-        let may_lack_quotes = self.parsed.is_err() && self.scan.has(options::SCHEDULE.key);
+        let has_fields = self.scan.has(options::SCHEDULE.key) || self.scan.has(options::CRON.key);
+        let may_lack_quotes = self.parsed.is_err() && has_fields;
         if self.scan.has_unknown_option() || may_lack_quotes {
             let mut before_command = self.args.iter().take_while(|arg| *arg != "--");
             return before_command.any(|arg| arg == "--dry-run");

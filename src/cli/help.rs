@@ -24,6 +24,7 @@ pub const PATTERNS: &str = "In a pattern, `*` matches any text and `?` matches o
 const SEE_MAN_PAGE: &str = "For the details and the environment variables, run `tasklock man`.";
 
 const SHORT_NOTES_FOR_RUN: &str = "\
+WHEN repeats the five fields of the crontab entry, as in '*/5 * * * *'.
 DUR is a duration such as 30s or 5m. The exit code is the command's own, or
 75 (skipped), 79 (lock lost), 69 (store unreachable) or 124 (timed out).";
 

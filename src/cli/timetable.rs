@@ -1,4 +1,4 @@
-//! The value of `--schedule`.
+//! The values of `--schedule` and `--cron`.
 
 use std::str::FromStr;
 use std::time::Duration;
@@ -24,27 +24,62 @@ impl FromStr for Timetable {
     type Err = InvalidValue;
 
     fn from_str(text: &str) -> Result<Timetable, InvalidValue> {
-        // A period needs a unit, because a bare number is probably the first of five unquoted fields.
         let text = trim(text);
-        if text.ends_with(char::is_alphabetic) && parse_duration(text).is_ok() {
+        if is_period(text) {
             return values::at_least_a_second(text).map(Timetable::Period);
         }
 
-        let words = Vec::from_iter(text.split_whitespace());
-        let field_count = if text.starts_with('@') { 1 } else { 5 };
-        let (fields, zone) = words
-            .split_at_checked(field_count)
-            .ok_or(InvalidCron::FieldCount)?;
-        let zone = match zone {
-            [] => None,
-            [name] if name.starts_with(char::is_alphabetic) => Some(find_zone(name)?),
-            _ => return Err(InvalidCron::FieldCount.into()),
-        };
-
-        let fields = cron::normalize(&fields.join(" "));
+        let (fields, zone) = split_off_zone(text).ok_or(InvalidCron::FieldCount)?;
+        let zone = zone.map(find_zone).transpose()?;
         fields.parse::<Cron>()?.ensure_is_ever_due()?;
         Ok(Timetable::Cron(fields, zone))
     }
+}
+
+/// The value of `--cron`. Its fields decide about the lock, so they have to be valid. Its time zone only
+/// serves monitoring, and is judged when `text` is read as a [`Timetable`].
+#[derive(Clone, Debug)]
+pub struct CronTimes {
+    pub text: String,
+    pub shortest_gap: Duration,
+}
+
+impl FromStr for CronTimes {
+    type Err = InvalidValue;
+
+    fn from_str(text: &str) -> Result<CronTimes, InvalidValue> {
+        let text = trim(text);
+        if is_period(text) {
+            return Err(InvalidValue::CronPeriod);
+        }
+
+        let (fields, _zone) = split_off_zone(text).ok_or(InvalidValue::CronFieldCount)?;
+        let cron: Cron = fields.parse()?;
+        cron.ensure_is_ever_due()?;
+        Ok(CronTimes {
+            text: text.to_owned(),
+            shortest_gap: cron.shortest_gap(),
+        })
+    }
+}
+
+/// A period needs a unit, because a bare number is probably the first of five unquoted fields.
+fn is_period(text: &str) -> bool {
+    text.ends_with(char::is_alphabetic) && parse_duration(text).is_ok()
+}
+
+/// Returns the five fields or the shortcut, and the name of the time zone that follows them.
+fn split_off_zone(text: &str) -> Option<(String, Option<&str>)> {
+    let words = Vec::from_iter(text.split_whitespace());
+    let field_count = if text.starts_with('@') { 1 } else { 5 };
+    let (fields, rest) = words.split_at_checked(field_count)?;
+
+    let zone = match *rest {
+        [] => None,
+        [name] if name.starts_with(char::is_alphabetic) => Some(name),
+        _ => return None,
+    };
+    Some((cron::normalize(&fields.join(" ")), zone))
 }
 
 impl Timetable {

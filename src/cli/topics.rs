@@ -70,6 +70,10 @@ pub const RUN: Topic = Topic {
             command: "tasklock --name backup -- ./backup.sh",
         },
         Example {
+            purpose: "In every host's crontab, after the same five fields: run the job on one host",
+            command: "tasklock --name nightly --cron '0 2 * * *' -- ./nightly.sh",
+        },
+        Example {
             purpose: "Run a whole pipeline under the lock",
             command: "tasklock --name export -c './export.sh | gzip >export.gz'",
         },
@@ -120,7 +124,7 @@ pub const LIST: Topic = Topic {
     summary: "List all locks in the store",
     description: &[
         "The table shows each lock's state, holder, waiters and last run, and when a job with \
-         a --schedule is due. The held locks come first. `ls` is another name for `list`.",
+         a schedule is due. The held locks come first. `ls` is another name for `list`.",
     ],
     examples: &[
         Example {

@@ -30,6 +30,10 @@ pub enum InvalidValue {
     Time(#[from] InvalidTime),
     #[error("{0}")]
     Cron(#[from] InvalidCron),
+    #[error("expected five fields in quotes, as in '*/5 * * * *', or a shortcut such as @daily")]
+    CronFieldCount,
+    #[error("expected the crontab entry's five fields in quotes; for a period, use --once-per")]
+    CronPeriod,
     #[error("{0}, or \"forever\"")]
     WaitLimit(InvalidDuration),
     #[error("must be more than zero")]

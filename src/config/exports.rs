@@ -45,6 +45,8 @@ pub(super) fn exports(merged: &Merged, layers: &Layers) -> Vec<Variable> {
 fn needs_export(setting: &RawSetting, layers: &Layers) -> bool {
     match &setting.origin.source {
         Source::CommandLine | Source::VariableOf { .. } => true,
+        // `--cron` only changes a default, and only for its own run.
+        Source::CronOption => false,
         // Re-export paths in absolute form, because the command may change directory.
         Source::Variable => setting.option().kind == ValueKind::Path,
         // A nested tasklock can't read a pipe again, so settings from a pipe are exported. Passwords

@@ -83,6 +83,11 @@ impl Merged {
         Merged { by_choice }
     }
 
+    pub(super) fn insert(&mut self, setting: RawSetting) {
+        self.by_choice
+            .insert(setting.option().choice().key, setting);
+    }
+
     pub(super) fn remove(&mut self, option: &'static RunOption) {
         self.by_choice.remove(option.choice().key);
     }

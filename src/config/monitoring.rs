@@ -73,7 +73,7 @@ pub(super) fn check_late_after(merged: &Merged) -> Result<(), Failure> {
     if merged.get(&options::SCHEDULE).is_none()
         && late_after.is_some_and(|origin| origin.is_command_line())
     {
-        let failure = Failure::usage("--late-after needs --schedule");
+        let failure = Failure::usage("--late-after needs --schedule or --cron");
         return Err(failure.about(options::LATE_AFTER.key));
     }
     Ok(())

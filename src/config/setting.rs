@@ -35,6 +35,8 @@ pub struct Origin {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Source {
     CommandLine,
+    /// The value follows from `--cron`.
+    CronOption,
     Variable,
     /// A variable read from the environment of the cron daemon or PID 1, because cron doesn't pass
     /// its environment on to its jobs.
@@ -120,7 +122,8 @@ impl Origin {
     /// A mistake on the command line is a usage error, and any other is a configuration error.
     /// TASKLOCK_NAME counts as part of the command line, because it stands in for an operand.
     fn failure_kind(&self) -> FailureKind {
-        let is_argument = self.is_command_line() || *self.option == options::NAME;
+        let is_argument = matches!(self.source, Source::CommandLine | Source::CronOption)
+            || *self.option == options::NAME;
         if is_argument && !self.option.names_settings_file {
             FailureKind::Usage
         } else {
@@ -134,6 +137,7 @@ impl fmt::Display for Origin {
         let option = self.option;
         match &self.source {
             Source::CommandLine => write!(f, "--{}", option.key),
+            Source::CronOption => write!(f, "--{}", options::CRON.key),
             Source::Variable => write!(f, "{}", option.variable()),
             Source::VariableOf { process } => write!(f, "{} of {process}", option.variable()),
             Source::File { path, line } => {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use rustls::pki_types::CertificateDer;
 
+use super::cron;
 use super::exports::exports;
 use super::file::ConfigFile;
 use super::layers::Layers;
@@ -18,8 +19,8 @@ use super::url;
 use super::validate::{self, Purpose, StoreKind, validate};
 use crate::cli::options::{self, ChildArgs, RunOption, RunOptions, ValueKind, WaitArgs};
 use crate::cli::{Command, CommandLine};
-use crate::model::Failure;
 use crate::model::lease::Timing;
+use crate::model::{CronTiming, Failure};
 use crate::store::Location;
 use crate::sys::spawn::Variable;
 use crate::text::secrets::redact;
@@ -36,6 +37,7 @@ pub struct Settings {
     pub exports: Vec<Variable>,
     /// The settings for monitoring that can't be used, which a run has to report.
     pub ignored: Vec<IgnoredSetting>,
+    pub cron: Option<CronTiming>,
     pub(super) store: StoreSettings,
     pub(super) merged: Merged,
     pub(super) layers: Layers,
@@ -75,6 +77,7 @@ pub fn resolve(
     let command = command_line.parse()?;
     let is_inspection = matches!(command, Command::Config(_) | Command::Doctor(_));
 
+    let cron = cron::expand(&command, &mut merged)?;
     let ignored = if is_inspection || command_line.is_dry_run() {
         Vec::new()
     } else {
@@ -90,6 +93,7 @@ pub fn resolve(
         store_timeout: store.timeout(),
         exports: exports(&merged, &layers),
         ignored,
+        cron,
         store,
         merged,
         layers,

@@ -55,6 +55,7 @@ pub use self::request::replies::{
     Acquire, EndReservation, Forget, Grant, Loss, Queued, Refresh, Refusal, Release, Skip,
 };
 pub use self::request::warning::StoreWarning;
+pub use self::run::cron_timing::CronTiming;
 pub use self::run::event::{AttemptOutcome, JobEvent, Leftover, Reach, Reply};
 pub use self::run::lease;
 pub use self::run::notice::{Notice, Outage, Reaction, ReleaseFailure, Repeat};

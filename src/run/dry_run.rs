@@ -18,7 +18,7 @@ use crate::exit::{Code, Exit};
 use crate::model::{
     Displaced, Failure, OnUnavailable, Outcome, Plan, Skip, StoreError, Verdict, Wait,
 };
-use crate::output::run::dry_run::{Setup, log_setup, log_verdict, warn_about_truncation};
+use crate::output::run::dry_run::{Setup, log_cron, log_setup, log_verdict, warn_about_truncation};
 use crate::output::store_warning::log_store_warning;
 use crate::sys::descriptor::is_truncated_file;
 use crate::{notify, process, store};
@@ -70,6 +70,10 @@ pub fn run(args: &RunArgs, settings: &Settings) -> Result<Exit> {
             has_hook: settings.hook(Some(args.name.as_str())).is_some(),
         },
     );
+    if let Some(timing) = plan.cron {
+        let requires_redis = args.options.store.require_redis && !settings.location.is_local();
+        log_cron(timing, &plan, requires_redis);
+    }
 
     Ok(match verdict {
         Verdict::Run | Verdict::RunWithoutLock(_) => Code::Ok.into(),

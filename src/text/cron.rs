@@ -1,6 +1,7 @@
 //! The five time fields of a crontab entry, with the meaning that Vixie cron gives them.
 
 use std::str::FromStr;
+use std::time::Duration;
 
 use croner::parser::{CronParser, FixedTimeRule, Seconds, Year};
 use jiff::Timestamp;
@@ -76,6 +77,21 @@ impl Cron {
             .0
             .find_next_occurrence(&time.to_zoned_datetime(zone.clone()), is_inclusive);
         Some(next.ok()?.timestamp())
+    }
+
+    /// The shortest time between two starts, if the job ran every day and the clocks never changed.
+    pub fn shortest_gap(&self) -> Duration {
+        const MINUTES_PER_DAY: u32 = 24 * 60;
+
+        let fields = &self.0.pattern;
+        let mut starts = Vec::from_iter((0..MINUTES_PER_DAY).filter(|minute| {
+            fields.hour_match(minute / 60).unwrap_or(false)
+                && fields.minute_match(minute % 60).unwrap_or(false)
+        }));
+        starts.extend(starts.first().map(|first| first + MINUTES_PER_DAY));
+
+        let shortest = starts.windows(2).map(|pair| pair[1] - pair[0]).min();
+        Duration::from_mins(shortest.unwrap_or(MINUTES_PER_DAY).into())
     }
 
     /// Fails if the job would never be started, as on February 30.

@@ -1,8 +1,12 @@
 """docs/scheduled-jobs.md, Once a night and /etc/cron.daily: two hosts, whose users see only mails."""
 
 import itertools
+import os
 import pathlib
 import re
+import subprocess
+import time
+from typing import ClassVar
 
 from cases import Recipe, wait_for_waiter
 from host import Host, blocks, kill, wait_for
@@ -17,9 +21,11 @@ exec /bin/sh "$@"
 
 
 class Hosts(Recipe):
+    host_names = ("web1", "web2")
+
     def __init__(self) -> None:
         self.host = Host("server")
-        self.hosts = {name: Host(name) for name in ["web1", "web2"]}
+        self.hosts = {name: Host(name) for name in self.host_names}
         self.names = itertools.cycle(self.hosts)
         self.daemons = {}
         for host in self.hosts.values():
@@ -90,3 +96,48 @@ class Anacron(Hosts):
         if self.daemons[run].poll() is None:
             return "running"
         return self.read_mail(run)
+
+
+def each_job_runs_once_per_due_time_through_a_restart(recipe: "EveryMinute") -> None:
+    first_minute = int(time.time() + 10) // 60 + 1
+
+    def sleep_until(seconds: int) -> None:
+        time.sleep(max(0, first_minute * 60 + seconds - time.time()))
+
+    sleep_until(-10)
+    for host in recipe.hosts.values():
+        host.start("cron", "-f")
+
+    # Redis is down for 19 seconds around the second due time, and comes back without its data.
+    sleep_until(49)
+    subprocess.run(["redis-cli", "shutdown", "nosave"], check=True)
+    sleep_until(68)
+    subprocess.Popen(["redis-server", "--bind", "127.0.0.1", "--save", ""], stdout=subprocess.DEVNULL)
+    sleep_until(145)
+
+    for job in recipe.jobs:
+        starts = pathlib.Path(f"/srv/{job}").read_text().split()
+        assert [int(start) // 60 - first_minute for start in starts] == [0, 1, 2], f"{job} ran at {starts}"
+    assert [path.name for path in pathlib.Path("/srv").glob("mail-*")] == ["mail-web3"]
+
+
+class EveryMinute(Hosts):
+    """Two hosts with --cron, and one with the long entry, which runs EARLIER_TASKLOCK if that is set."""
+
+    host_names = ("web1", "web2", "web3")
+    jobs: ClassVar = {"instant": 0, "short": 2, "long": 20}
+    cases: ClassVar = {each_job_runs_once_per_due_time_through_a_restart: "jobs"}
+
+    def __init__(self) -> None:
+        super().__init__()
+        if earlier := os.environ.get("EARLIER_TASKLOCK"):
+            self.hosts["web3"].run("cp", earlier, "/usr/bin/tasklock")
+
+        for name, host in self.hosts.items():
+            options = "-q --require-redis --min-hold 50s --schedule" if name == "web3" else "--cron"
+            start = f"* * * * * root tasklock {options} '* * * * *'"
+            entries = [
+                f"{start} --name {job} -c 'date +\\%s >>/srv/{job}; sleep {seconds}'\n"
+                for job, seconds in self.jobs.items()
+            ]
+            host.write("/etc/crontab", "".join(entries))

@@ -15,7 +15,7 @@ use super::declaration::Writers::{NotEveryone, OnlyUserAndRoot};
 use super::declaration::options;
 use super::shared::SLOTS;
 use crate::cli::time_of_day::{self, TimeOfDay};
-use crate::cli::timetable::Timetable;
+use crate::cli::timetable::{CronTimes, Timetable};
 use crate::cli::values;
 use crate::model::Subscription;
 use crate::model::{Failure, OnUnavailable, Schedule};
@@ -89,15 +89,33 @@ options! {
     /// The options that decide whether a scheduled job is due.
     #[heading = "Schedule"]
     pub struct ScheduleArgs {
+        /// Run on one host each time cron starts the job
+        ///
+        /// WHEN repeats the crontab entry's five fields, as in `'*/5 * * * *'`, or its shortcut, such as
+        /// `@daily`. A time zone may follow. cron still starts the job; this option works out
+        /// --schedule, --min-hold, --quiet and --require-redis, and outlasts a Redis restart.
+        ///
+        /// The minimum hold is two thirds of the shortest gap between due times, and at most 30m. If the
+        /// store is unavailable, the run keeps trying for a third of that time, except at a terminal or
+        /// with `--on-unavailable run` or `skip`. --jitter and --wait have to fit into that third too,
+        /// and are shortened if a file sets them. With a `--once-*` option, there is no minimum hold, and
+        /// no limit on --jitter and --wait.
+        ///
+        /// The run isn't quiet at a terminal. To use lock files, add `--url local:`, or set
+        /// `require-redis = false`. You can't combine --cron with --schedule, --min-hold or --slots.
+        #[option(CRON = "cron", parser = CronTimes::from_str,
+            value_name = "WHEN", conflicts_with = &SLOTS, common)]
+        pub cron: Option<CronTimes>,
+
         /// Hold the lock for at least DUR
         ///
         /// Other runs are skipped until DUR after the job's start, even if the job has failed or
-        /// they use --wait. For a job that runs every five minutes on several hosts, use 4m.
+        /// they use --wait. In a crontab, --cron chooses DUR for you.
         ///
         /// tasklock itself exits as soon as the command does. With --step-of, use this option only in
         /// the last step. With --slots, the minimum hold covers only the run's own slot.
         #[option(MIN_HOLD = "min-hold", parser = parse_duration,
-            value_name = "DUR", default = "0", files = Anywhere, common)]
+            value_name = "DUR", default = "0", files = Anywhere)]
         pub min_hold: Duration,
 
         /// Skip if the job has succeeded since TIME
@@ -158,12 +176,12 @@ options! {
         /// A period counts from the end of the last success. Every run with this option stores the
         /// schedule with the lock, and only `tasklock forget` removes it.
         #[option(SCHEDULE = "schedule", parser = Timetable::from_str,
-            value_name = "WHEN", files = OneLock, common)]
+            value_name = "WHEN", files = OneLock)]
         timetable: Option<Timetable>,
 
         /// How long a due job may take to succeed
         ///
-        /// A job with --schedule is late if it hasn't succeeded within DUR of being due, including its
+        /// A job with a schedule is late if it hasn't succeeded within DUR of being due, including its
         /// own duration. It stays late until it succeeds.
         ///
         /// A run that is skipped because its work is already done counts as a success. A new job is due

@@ -6,6 +6,7 @@
 #[cfg(test)]
 mod tests;
 
+use std::iter;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -133,6 +134,16 @@ impl Schedule {
             }),
             ..lock
         })
+    }
+
+    /// The times after `time` at which cron starts the job. A period has none.
+    pub fn starts_after(&self, time: Timestamp) -> impl Iterator<Item = Timestamp> {
+        let rhythm = self.rhythm();
+        let times = iter::successors(Some(time), move |&previous| match &rhythm {
+            Some(Rhythm::Cron(cron, zone)) => cron.next_after(previous, zone),
+            Some(Rhythm::Period(_)) | None => None,
+        });
+        times.skip(1)
     }
 
     /// The schedule as a value for `--schedule`, as in `0 7 * * 1-5 Europe/Berlin`.

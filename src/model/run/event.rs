@@ -11,6 +11,7 @@ use crate::sys::{Pid, Signal, Tick};
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Reply {
     Acquired(Tick, Result<AttemptOutcome, StoreError>),
+    Probed(Tick, Result<(), StoreError>),
     Refreshed(Tick, Result<Refresh, StoreError>),
     Released(Result<Release, StoreError>),
 }

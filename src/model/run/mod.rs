@@ -3,6 +3,7 @@
 //! Start with `plan.rs`, which has a run's settings. `event.rs` lists what can happen to the run, and
 //! `notice.rs` what the user is told. `lease.rs` and `timing.rs` work out the deadlines.
 
+pub mod cron_timing;
 pub mod event;
 pub mod lease;
 pub mod notice;

@@ -2,8 +2,10 @@
 
 use std::time::Duration;
 
+use jiff::Timestamp;
+
 use super::lease::Timing;
-use crate::model::{Claim, Repeat};
+use crate::model::{Claim, CronTiming, Repeat};
 use crate::sys::Signal;
 
 /// Everything that the supervisor's decisions depend on, apart from events and the time.
@@ -17,6 +19,7 @@ pub struct Plan {
     pub store_timeout: Duration,
     /// How long to wait before the first request (`--jitter`).
     pub delay: Duration,
+    pub cron: Option<CronTiming>,
     pub on_unavailable: OnUnavailable,
     /// How often to log a reminder that the run is still waiting.
     pub reminders: Repeat,
@@ -27,6 +30,20 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// Whether a run that `started_at` this time is further from its latest due time than the minimum
+    /// hold of `--cron`, as when someone has edited the crontab entry but not the option.
+    pub fn is_off_schedule(&self, started_at: Timestamp) -> bool {
+        /// Some schedulers wake up just before the minute.
+        const EARLY_START: Duration = Duration::from_secs(5);
+
+        let hold = self.cron.and_then(|cron| cron.hold);
+        let Some((hold, schedule)) = hold.zip(self.claim.schedule.as_ref()) else {
+            return false;
+        };
+        let nearest = schedule.starts_after(started_at - hold).next();
+        nearest.is_some_and(|due_at| due_at > started_at + EARLY_START)
+    }
+
     /// How long the run keeps trying to acquire the lock, or `None` if it waits forever. Even a run
     /// that doesn't wait for the lock keeps retrying an unreachable store for a while.
     pub fn acquire_limit(&self) -> Option<Duration> {

@@ -3,13 +3,16 @@
 use std::fmt::Display;
 use std::path::PathBuf;
 
+use jiff::Timestamp;
 use tracing::{info, warn};
 
 use super::skip::EarlierSuccess;
 use super::skip::explain;
-use crate::model::{Claim, Displaced, EventCode, Verdict};
+use crate::model::{Claim, CronTiming, Displaced, EventCode, Plan, Verdict, Wait};
 use crate::output::describe;
 use crate::output::log::ALWAYS;
+use crate::output::time::store_time;
+use crate::text::duration::show_duration;
 use crate::text::printable;
 
 /// `done_by` is the earlier run that already did the job, if known.
@@ -85,6 +88,40 @@ pub fn log_setup(store: &impl Display, setup: &Setup) {
         text += "; the notification hook was not tested";
     }
     info!(target: ALWAYS, event = EventCode::DryRunSetup.as_str(), "dry run: {text}");
+}
+
+/// Says what `--cron` has derived, and when the job is due.
+pub fn log_cron(timing: CronTiming, plan: &Plan, requires_redis: bool) {
+    let window = show_duration(timing.window);
+    let mut derived = vec!["-q".to_owned()];
+    if requires_redis {
+        derived.push("--require-redis".to_owned());
+    }
+    derived.push(match timing.hold {
+        Some(hold) => format!("--min-hold {}", show_duration(hold)),
+        None => "no minimum hold".to_owned(),
+    });
+    if timing.retries {
+        derived.push(format!("{window} of retries if the store is unavailable"));
+    }
+    if timing.deadline().is_some() && (plan.wait != Wait::No || !plan.delay.is_zero()) {
+        derived.push(format!("at most {window} of jitter and waiting"));
+    }
+    let derived = derived.join(", ");
+    info!(target: ALWAYS, event = EventCode::DryRunSetup.as_str(), "dry run: --cron means {derived}");
+
+    if let Some(schedule) = &plan.claim.schedule {
+        let next = schedule.starts_after(Timestamp::now()).take(3);
+        let next =
+            Vec::from_iter(next.map(|time| store_time(time.as_millisecond().unsigned_abs())));
+        info!(
+            target: ALWAYS,
+            event = EventCode::DryRunSetup.as_str(),
+            "dry run: schedule {}, next due at {} (local time)",
+            printable::escape(&schedule.text()),
+            next.join(", ")
+        );
+    }
 }
 
 pub fn warn_about_truncation() {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tracing::field::display;
 use tracing::warn;
 
-use crate::model::{Claim, EventCode, Failure, PastRun, Skip, Slot, Summary};
+use crate::model::{Claim, EventCode, Failure, PastRun, Schedule, Skip, Slot, Summary};
 use crate::output::log::{ALWAYS, Json};
 use crate::output::time::clock_time;
 use crate::output::{describe, shell};
@@ -44,6 +44,23 @@ pub fn log_with_advice(skip: &Skip, claim: &Claim, done_by: Option<&EarlierSucce
         _ => String::new(),
     };
     log_text(skip, &(explain(skip, claim, done_by) + &advice), true);
+}
+
+/// Logs that the minimum hold of `--cron` has skipped a run that wasn't due.
+pub fn log_off_schedule(skip: &Skip, claim: &Claim) {
+    let text = format!(
+        "\"{}\" has just run, and is not due now according to --cron '{}'; give --cron the same fields \
+         as the crontab entry",
+        claim.name,
+        printable::escape(
+            &claim
+                .schedule
+                .as_ref()
+                .map(Schedule::text)
+                .unwrap_or_default()
+        )
+    );
+    log_text(skip, &text, true);
 }
 
 fn log_text(skip: &Skip, text: &str, is_important: bool) {

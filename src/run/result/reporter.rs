@@ -14,7 +14,7 @@ use crate::cli::RunArgs;
 use crate::cli::options::QUIET;
 use crate::config::{Settings, Source};
 use crate::exit::{Code, Exit};
-use crate::model::{Claim, Grant, Notice, Outcome, Plan, RunOutcome, Summary};
+use crate::model::{Claim, Grant, Notice, Outcome, Plan, RunOutcome, Skip, Summary};
 use crate::output::json::Report;
 use crate::output::log;
 use crate::output::run::closing::{self, ShowFailure};
@@ -235,6 +235,11 @@ fn log_result(finished: &FinishedRun<'_>, args: &RunArgs, settings: &Settings) {
 
     let done_by = finished.done_by.as_ref();
     match &summary.outcome {
+        Outcome::Skipped(reason @ Skip::MinHold(_))
+            if plan.is_off_schedule(finished.started_at) =>
+        {
+            skip::log_off_schedule(reason, &plan.claim);
+        }
         Outcome::Skipped(reason) if is_quiet_by_file_at_terminal(args, settings) => {
             skip::log_with_advice(reason, &plan.claim, done_by);
         }

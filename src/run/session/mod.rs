@@ -21,8 +21,8 @@ use super::supervisor::{Action, Event, Supervisor};
 use crate::cli::LogArgs;
 use crate::config::{Settings, names};
 use crate::model::{
-    EventCode, Failure, FailureKind, Grant, JobEvent, Notice, OnLost, Plan, Reach, ReleaseReason,
-    RunResult, Summary,
+    CronTiming, EventCode, Failure, FailureKind, Grant, JobEvent, Notice, OnLost, Plan, Reach,
+    ReleaseReason, RunResult, Summary,
 };
 use crate::output::log::{self, LogFormat, status_line};
 use crate::output::run::{RunLog, WaitDisplay};
@@ -265,6 +265,7 @@ impl Session {
             (Action::Announce(notice), _) => self.log.show(notice),
 
             (Action::Acquire(attempt), _) => self.worker.send(Request::Acquire(attempt)),
+            (Action::Probe, _) => self.worker.send(Request::Probe),
             (Action::Refresh, _) => self.worker.send(Request::Refresh),
             (Action::Release(ReleaseReason::Ran(result)), _) => self.release_after_job(result),
             (Action::Release(reason), _) => self.worker.send(Request::Release(reason)),
@@ -486,7 +487,11 @@ fn log_arrival(Delivery { signal, sender, .. }: Delivery) {
 fn acquire_timeout(plan: &Plan) -> Duration {
     const SHORTEST_CAP: Duration = Duration::from_secs(1);
 
-    match plan.acquire_limit() {
+    let limits = [
+        plan.acquire_limit(),
+        plan.cron.and_then(CronTiming::deadline),
+    ];
+    match limits.into_iter().flatten().min() {
         Some(limit) => plan.store_timeout.min(limit.max(SHORTEST_CAP)),
         None => plan.store_timeout,
     }

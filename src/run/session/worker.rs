@@ -26,6 +26,7 @@ use crate::sys::{self, Tick};
 #[derive(Clone, Debug)]
 pub enum Request {
     Acquire(Attempt),
+    Probe,
     Refresh,
     Release(ReleaseReason),
 }
@@ -216,7 +217,7 @@ impl Worker {
 fn blocking_limit(request: &Request) -> Duration {
     match request {
         // There is no lease to watch yet, but a signal shouldn't go unanswered for long.
-        Request::Acquire(_) => Duration::from_secs(1),
+        Request::Acquire(_) | Request::Probe => Duration::from_secs(1),
         // This is half of the smallest margin between SIGKILL and the lease's deadline, so the
         // command is still killed in time.
         Request::Refresh | Request::Release(_) => Duration::from_millis(50),
@@ -267,6 +268,16 @@ impl Task {
         let reply = match self.request {
             Request::Acquire(attempt) => {
                 acquire_after_lookup(&mut *store, applicant, attempt, timeout)
+            }
+            Request::Probe => {
+                // A preview needs no more rights than the request for the lock.
+                let sent_at = Tick::now();
+                let attempt = Attempt {
+                    waits: false,
+                    waited: Duration::ZERO,
+                };
+                let result = store.admin().preview(applicant.claim(), attempt, timeout);
+                Reply::Probed(sent_at, result.map(drop))
             }
             Request::Refresh => {
                 let sent_at = Tick::now();

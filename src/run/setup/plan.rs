@@ -79,6 +79,7 @@ pub fn for_lock(claim: Claim, timing: Timing, args: &WaitArgs, settings: &Settin
         wait,
         store_timeout: settings.store_timeout,
         delay: Duration::ZERO,
+        cron: settings.cron,
         on_unavailable: OnUnavailable::Fail,
         reminders,
         command: CommandPolicy::default(),

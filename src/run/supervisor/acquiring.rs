@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use super::limits::Limits;
 use super::lock::Lock;
 use super::{Action, Cancelling, Context, Event, Phase, Starting, earliest};
 use crate::model::lease::{Lease, RETRY_MAX, RETRY_MIN};
@@ -26,12 +27,18 @@ const WAITERS_HEAD_START: Duration = Duration::from_millis(250);
 /// Long enough to sit out one recovery pause (see `lib/pause.lua`) and to repeat the request.
 const TIME_FOR_ONE_PAUSE: Duration = Duration::from_secs(3);
 
+/// How long after an outage a run with `--cron` holds back its request. If Redis has lost its data, a job
+/// that is still running has to take its lock back first, which it tries every [`RETRY_MAX`].
+const HOLDERS_HEAD_START: Duration = Duration::from_secs(2);
+
 /// The state of a run that is waiting for the lock.
 #[derive(Debug)]
 pub struct Acquiring {
     request: Request,
-    /// When to stop waiting for the lock or for the store, or `None` if the run waits forever.
-    give_up_at: Option<Tick>,
+    limits: Limits,
+    /// Whether to give a holder its head start after an outage. A run that has been queued needn't,
+    /// because it has seen the holder, and starts a recovery pause if that holder's record is gone.
+    probes_after_outage: bool,
     /// When a recovery pause first delayed this run.
     delayed_since: Option<Tick>,
     backoff: Backoff,
@@ -51,6 +58,9 @@ enum Request {
     /// The first attempt, or a retry after an error or a recovery pause, is due at this time.
     Scheduled(Tick),
     InFlight,
+    /// The store has failed with this error, and a probe is due at this time.
+    ProbeScheduled(Tick, StoreError),
+    ProbeInFlight(StoreError),
     /// The run is in the queue. It retries after the delay given in the reply, or when it is woken.
     Queued {
         reply: Queued,
@@ -74,10 +84,10 @@ enum Rejections {
 
 impl Acquiring {
     pub fn new(plan: &Plan, now: Tick) -> Acquiring {
-        let first_attempt = now + plan.delay;
         Acquiring {
-            request: Request::Scheduled(first_attempt),
-            give_up_at: plan.acquire_limit().map(|limit| first_attempt + limit),
+            request: Request::Scheduled(now + plan.delay),
+            limits: Limits::new(plan, now),
+            probes_after_outage: plan.cron.is_some_and(|cron| cron.retries),
             delayed_since: None,
             backoff: Backoff::new(),
             rejections: Rejections::Fatal,
@@ -90,8 +100,8 @@ impl Acquiring {
 
     pub fn next_timer(&self) -> Option<Tick> {
         match &self.request {
-            Request::Scheduled(time) => Some(*time),
-            Request::InFlight => None,
+            Request::Scheduled(time) | Request::ProbeScheduled(time, _) => Some(*time),
+            Request::InFlight | Request::ProbeInFlight(_) => None,
             Request::Queued {
                 reply,
                 received_at,
@@ -118,7 +128,10 @@ impl Acquiring {
                 self.rejections = Rejections::Tolerated;
                 return self.answered(sent_at, outcome, cx);
             }
-            Event::Reply(Reply::Acquired(sent_at, Err(error))) => {
+            Event::Reply(Reply::Probed(_, Ok(()))) => return self.store_is_back(cx),
+            Event::Reply(
+                Reply::Acquired(sent_at, Err(error)) | Reply::Probed(sent_at, Err(error)),
+            ) => {
                 return self.failed(sent_at, error, cx);
             }
 
@@ -135,8 +148,13 @@ impl Acquiring {
 
     /// Sends the next request, or gives up if the run is queued and its `--wait` limit has passed.
     fn try_again(mut self, cx: &mut Context) -> Phase {
-        let waited = cx.elapsed();
+        if let Request::ProbeScheduled(_, error) = self.request {
+            cx.act(Action::Probe);
+            self.request = Request::ProbeInFlight(error);
+            return Phase::Acquiring(self);
+        }
 
+        let waited = cx.elapsed();
         if let Request::Queued {
             reply,
             received_at,
@@ -153,6 +171,19 @@ impl Acquiring {
         let waits = cx.plan().wait != Wait::No;
         cx.act(Action::Acquire(Attempt { waits, waited }));
         self.request = Request::InFlight;
+        Phase::Acquiring(self)
+    }
+
+    /// Schedules the request for the lock after a successful probe, unless that would be too late.
+    fn store_is_back(mut self, cx: &mut Context) -> Phase {
+        let request_at = cx.now() + HOLDERS_HEAD_START;
+        if let Request::ProbeInFlight(error) = self.request
+            && self.limits.within_deadline(request_at) < request_at
+        {
+            return give_up(error, cx);
+        }
+
+        self.request = Request::Scheduled(request_at);
         Phase::Acquiring(self)
     }
 
@@ -215,24 +246,29 @@ impl Acquiring {
     fn queued(mut self, reply: Queued, cx: &mut Context) -> Phase {
         let now = cx.now();
 
-        if !cx.is_due(self.give_up_at) {
+        let give_up_at = self.limits.for_lock();
+        if !cx.is_due(give_up_at) {
             let is_due = cx.plan().reminders.is_due(self.last_reminder, now);
             if is_due {
                 self.last_reminder = Some(now);
             }
             cx.announce(Notice::Waiting {
                 queued: reply.clone(),
-                until: self.give_up_at,
+                until: give_up_at,
                 is_due,
             });
         }
 
-        let mut leave_at = self.give_up_at;
+        let mut leave_at = give_up_at;
         if reply.pause.as_ref().is_some_and(Pause::is_recovery) {
             let delayed_since = *self.delayed_since.get_or_insert(now);
-            leave_at = leave_at.map(|time| time.max(delayed_since) + longest_delay(cx.plan()));
+            leave_at = leave_at.map(|time| {
+                self.limits
+                    .within_deadline(time.max(delayed_since) + longest_delay(cx.plan()))
+            });
         }
 
+        self.probes_after_outage = false;
         self.backoff = Backoff::for_waiter(&reply);
         self.request = Request::Queued {
             reply,
@@ -246,6 +282,7 @@ impl Acquiring {
     fn delayed(mut self, skip: Skip, cx: &mut Context) -> Phase {
         let now = cx.now();
         let limit = *self.delayed_since.get_or_insert(now) + longest_delay(cx.plan());
+        let limit = self.limits.within_deadline(limit);
         if now >= limit {
             return Cancelling::begin(Outcome::Skipped(skip), cx);
         }
@@ -255,7 +292,7 @@ impl Acquiring {
         self.request = Request::Scheduled(retry_at);
 
         // The pause must not use up the time that the run has for reaching the store.
-        self.give_up_at = cx.plan().acquire_limit().map(|limit| retry_at + limit);
+        self.limits.restart_at(retry_at, cx.plan());
 
         cx.announce(Notice::Delayed(retry_at.since(now)));
         Phase::Acquiring(self)
@@ -264,15 +301,19 @@ impl Acquiring {
     /// Handles a failed request by scheduling a retry or giving up.
     fn failed(mut self, sent_at: Tick, error: StoreError, cx: &mut Context) -> Phase {
         self.had_failure = true;
-        if !self.should_retry(&error, cx.now()) || cx.is_due(self.give_up_at) {
+        if !self.should_retry(&error, cx.now()) || cx.is_due(self.limits.for_store()) {
             return give_up(error, cx);
         }
 
         let mut retry_at = cx.now() + self.backoff.next_delay();
-        if let Some(give_up_at) = self.give_up_at {
+        if let Some(give_up_at) = self.limits.for_store() {
             retry_at = retry_at.min(give_up_at);
         }
-        self.request = Request::Scheduled(retry_at);
+        self.request = if self.probes_after_outage {
+            Request::ProbeScheduled(retry_at, error.clone())
+        } else {
+            Request::Scheduled(retry_at)
+        };
 
         self.report_outage(sent_at, error, cx);
         Phase::Acquiring(self)
@@ -307,7 +348,8 @@ impl Acquiring {
             return;
         }
 
-        let is_long = length >= timeout * TIMEOUTS_PER_LONG_OUTAGE;
+        let is_long =
+            length >= timeout * TIMEOUTS_PER_LONG_OUTAGE && !self.limits.is_outage_silent(cx.now());
         let notice = Notice::WaitingForStore {
             error,
             outage: Outage { since, is_long },

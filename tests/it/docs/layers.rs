@@ -124,6 +124,7 @@ fn the_supervisor_uses_only_plain_data_and_neither_logs_nor_reads_the_clock() {
     assert!(!uses.is_empty());
     for (path, found) in uses {
         let is_data = found == "crate::model" || found == "crate::sys";
-        assert!(is_data, "{path} has `{found}`");
+        let parses_test_input = found == "crate::text" && path.contains("/tests/");
+        assert!(is_data || parses_test_input, "{path} has `{found}`");
     }
 }

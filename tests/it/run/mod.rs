@@ -7,6 +7,7 @@ use crate::support::redis::Server;
 use crate::support::{Cmd, Finished, Host, wait_until};
 
 mod credential_rotation;
+mod cron;
 mod dry_run;
 mod environment;
 mod exclusion;

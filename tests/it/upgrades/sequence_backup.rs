@@ -38,7 +38,7 @@ fn the_numbers_survive_a_state_file_that_was_rewritten_without_them() {
             .run()
     };
 
-    // The numbers have a backup file. It takes several builds until that file is compacted.
+    // The numbers have a backup file.
     for build in 8..14 {
         deploy(build).expect_code(0);
         rewrite_like_0_1(&host.locks);

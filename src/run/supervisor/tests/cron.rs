@@ -1,0 +1,142 @@
+//! Tests for the retries and the deadline of `--cron`.
+
+use jiff::Timestamp;
+use jiff::tz::TimeZone;
+use proptest::prelude::*;
+use proptest::test_runner::RngSeed;
+
+use super::*;
+use crate::model::CronTiming;
+use crate::text::cron::Cron;
+
+/// The minimum hold is 200 seconds, and the window 66.
+fn every_five_minutes() -> Plan {
+    Plan {
+        cron: Some(CronTiming::for_gap(seconds(300))),
+        ..plan()
+    }
+}
+
+/// Plays a run until it gives up, and returns when it has requested the lock. The store is down until
+/// `back_at`, and from then on has one recovery pause after another.
+fn request_times(run: &mut Run, back_at: u64) -> Vec<u64> {
+    let mut times = Vec::new();
+    while let Some(timer) = run.supervisor.next_timer() {
+        run.now = fires_at(timer);
+        let store = if run.now < back_at {
+            Err(unavailable())
+        } else {
+            Ok(())
+        };
+
+        match run.event(Event::Timer)[..] {
+            [Action::Probe] => {
+                run.event(Event::Reply(Reply::Probed(at(run.now), store)));
+            }
+            [Action::Acquire(Attempt { waits, .. })] => {
+                times.push(run.now);
+                run.acquired(store.map(|()| {
+                    if waits {
+                        queued_for_recovery()
+                    } else {
+                        delayed()
+                    }
+                }));
+            }
+            _ => {}
+        }
+    }
+    times
+}
+
+fn queued_for_recovery() -> Acquire {
+    Acquire::Queued(Queued {
+        pause: Some(recovery_pause()),
+        retry_in: seconds(1),
+        position: Some(1),
+        held: None,
+        now: 0,
+    })
+}
+
+#[test]
+fn the_lock_is_requested_two_seconds_after_the_store_has_answered() {
+    let times = request_times(&mut Run::new(every_five_minutes()), 40_500);
+
+    assert_eq!(times[..2], [0, 42_500]);
+    assert_eq!(times.last(), Some(&66_000));
+}
+
+#[test]
+fn an_outage_is_silent_until_it_fails_the_run() {
+    // A store that is back in the last two seconds leaves a holder too little time.
+    for back_at in [u64::MAX, 65_000] {
+        let mut run = Run::new(every_five_minutes());
+
+        assert_eq!(request_times(&mut run, back_at), [0]);
+
+        let summary = run.summary.unwrap();
+        assert_eq!(summary.outcome, Outcome::Unavailable(unavailable()));
+        assert_eq!(summary.waited.as_secs(), 66);
+        assert!(!summary.has_open_problem);
+    }
+}
+
+#[test]
+fn without_a_hold_a_run_keeps_its_wait_and_reports_a_longer_outage() {
+    let cron = CronTiming {
+        hold: None,
+        ..CronTiming::for_gap(seconds(300))
+    };
+    let mut run = Run::new(Plan {
+        cron: Some(cron),
+        ..waiting(600)
+    });
+
+    request_times(&mut run, u64::MAX);
+
+    let summary = run.summary.unwrap();
+    assert_eq!(summary.waited.as_secs(), 600);
+    assert!(summary.has_open_problem);
+}
+
+fn field(count: u32) -> impl Strategy<Value = String> {
+    prop_oneof![
+        Just("*".to_owned()),
+        (1..=count).prop_map(|step| format!("*/{step}")),
+        (0..count, 1..count).prop_map(move |(first, step)| format!("{first}-{}/{step}", count - 1)),
+        prop::collection::vec((0..count).prop_map(|value| value.to_string()), 1..4)
+            .prop_map(|values| values.join(",")),
+    ]
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(16), ..ProptestConfig::default() })]
+
+    #[test]
+    fn the_retries_and_the_hold_end_before_the_next_due_time(
+        (minute, hour, weekday) in (field(60), field(24), field(7)),
+        wait in prop_oneof![Just(Wait::No), Just(Wait::Forever), Just(Wait::For(seconds(10)))],
+        jitter_percent in 0..=100_u32,
+        outage_percent in 0..120_u64,
+        start in 0..2_000_000_000_i64,
+    ) {
+        let cron: Cron = format!("{minute} {hour} * * {weekday}").parse().unwrap();
+        let timing = CronTiming::for_gap(cron.shortest_gap());
+        let hold = timing.hold.unwrap();
+        let delay = timing.window * jitter_percent / 100;
+        let mut run = Run::new(Plan { cron: Some(timing), wait, delay, ..plan() });
+
+        let times = request_times(&mut run, timing.window.as_secs() * 10 * outage_percent);
+
+        let latest_grant = Duration::from_millis(*times.last().unwrap()) + plan().store_timeout;
+        prop_assert!(latest_grant < hold, "the job can be repeated");
+        let next_after = |time| cron.next_after(time, &TimeZone::UTC).unwrap();
+        let mut due_at = next_after(Timestamp::from_second(start).unwrap());
+        for _ in 0..50 {
+            let next = next_after(due_at);
+            prop_assert!(due_at + latest_grant + hold < next, "the run at {next} is lost");
+            due_at = next;
+        }
+    }
+}
