@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::printable::is_printable;
+use super::control_codes::last_state;
 use super::secrets::{KnownSecrets, Mask};
 
 /// The most that is saved of a single line, so that one line can't push out all the others.
@@ -24,9 +24,6 @@ const MESSAGE_LINES: usize = 5;
 /// The line that stands for the lines between an error and the end of the output.
 const GAP: &str = "…";
 
-const ESCAPE: char = '\u{1b}';
-const BELL: char = '\u{7}';
-const BACKSPACE: char = '\u{8}';
 const TOKEN_ASSIGNMENT: &str = "TASKLOCK_TOKEN=";
 
 /// The last lines of a command's output, without control codes and known secrets.
@@ -185,15 +182,6 @@ fn json_size(character: char) -> usize {
     }
 }
 
-/// Returns what a terminal would finally show for `line`. A progress bar redraws itself after a
-/// carriage return, so only its last state is kept.
-fn last_state(line: &str) -> String {
-    let mut states = line.rsplit('\r').map(without_control_codes);
-    states
-        .find(|state| !state.trim().is_empty())
-        .unwrap_or_default()
-}
-
 /// Hides the secrets that `mask` finds, and the text of `-c`.
 fn mask_secrets(line: &str, mask: &Mask<'_>) -> String {
     let line = if let Some(location) = before_shell_text(line) {
@@ -222,48 +210,6 @@ fn before_shell_text(line: &str) -> Option<&str> {
     let (location, _) = line.split_once('`')?;
     let has_source = SOURCES.iter().any(|source| location.contains(source));
     (has_source && location.ends_with(": ")).then_some(location)
-}
-
-/// Strips escape sequences and all unprintable characters except tabs.
-fn without_control_codes(line: &str) -> String {
-    // U+009B is the short form of `ESC[`.
-    let line = line.replace('\u{9b}', "\u{1b}[");
-    let mut parts = line.split(ESCAPE);
-    let first_part = parts.next();
-    let texts = first_part
-        .into_iter()
-        .chain(parts.filter_map(after_escape_code));
-
-    let mut plain = String::new();
-    for character in texts.flat_map(str::chars) {
-        if character == '\t' || is_printable(character) {
-            plain.push(character);
-        } else if character == BACKSPACE {
-            plain.pop();
-        } else if character == '\0' || character.is_whitespace() {
-            plain.push(' ');
-        }
-    }
-    plain
-}
-
-/// Returns the text in `part`, which is what follows an escape character.
-fn after_escape_code(part: &str) -> Option<&str> {
-    let mut characters = part.chars();
-    let (_code, text) = match characters.next()? {
-        // A colour or a cursor movement, such as `ESC[31m`.
-        '[' => characters
-            .as_str()
-            .split_once(|c| ('@'..='~').contains(&c))?,
-        // A link, a window title or an image. It ends with a bell, or with the sequence `ESC\`.
-        ']' | 'P' | 'X' | '^' | '_' => characters.as_str().split_once(BELL)?,
-        // A character set, such as `ESC(B`.
-        ' '..='/' => characters
-            .as_str()
-            .split_once(|c| ('0'..='~').contains(&c))?,
-        _ => ("", characters.as_str()),
-    };
-    Some(text)
 }
 
 #[cfg(test)]

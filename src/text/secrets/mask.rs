@@ -8,6 +8,7 @@ use super::command_words::CommandWords;
 use super::killed_command::{before_killed_command, can_continue_report};
 use super::secret_values::MIN_LENGTH;
 use super::{named_secrets, redact};
+use crate::text::control_codes::last_state;
 
 /// What a job has been given, and may therefore print.
 #[derive(Clone, Debug, Default)]
@@ -22,8 +23,8 @@ pub struct Mask<'a> {
     /// thousands of them, as in a list of signed URLs.
     values: Vec<&'a str>,
     command_words: &'a CommandWords,
-    /// The further lines of each repeated command that spans several lines.
-    command_lines: HashSet<&'a str>,
+    /// The further lines of each repeated command that spans several lines, without control codes.
+    command_lines: HashSet<String>,
 }
 
 impl<'a> Mask<'a> {
@@ -104,7 +105,7 @@ impl<'a> Mask<'a> {
 }
 
 /// Finds the lines of `output` that continue a repeated command, such as a loop or a here-document.
-fn further_command_lines<'a>(output: &'a str, words: &CommandWords) -> HashSet<&'a str> {
+fn further_command_lines(output: &str, words: &CommandWords) -> HashSet<String> {
     #[derive(Clone, Copy, PartialEq)]
     enum FoundBy {
         Form,
@@ -119,7 +120,7 @@ fn further_command_lines<'a>(output: &'a str, words: &CommandWords) -> HashSet<&
         } else if (command.is_some() && words.has_all_of(line))
             || (command == Some(FoundBy::Form) && can_continue_report(line))
         {
-            lines.insert(line);
+            lines.insert(last_state(line));
         } else {
             command = words.before_command(line).map(|_| FoundBy::Words);
         }

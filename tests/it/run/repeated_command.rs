@@ -66,7 +66,7 @@ fn a_report_about_text_that_tasklock_was_not_given_is_masked(
     #[values("Dumping... bash", "-bash", "50%/bin/sh", "environment")] shell: &str,
 ) {
     let status = format!("{shell}: line 1:  4121 Done");
-    let report = format!("{status}    for a in b;\ndo\n    db -pX7;\ndone\nnext");
+    let report = format!("{status}    for a in b;\ndo\n    db -pX7 '\x01';\ndone\nnext");
     assert_eq!(saved("", &report), format!("{status} …\n…\n…\n…\nnext"));
 }
 
