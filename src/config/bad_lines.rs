@@ -67,6 +67,9 @@ impl BadLine {
 
         // The line mustn't take anything else with it. If a newline is missing, the line ends with another
         // setting, or with a section header, without which that section's keys would go to the wrong lock.
+        let value = value
+            .split_once(" #")
+            .map_or(value, |(value, _comment)| value);
         let may_have_header = value
             .split_once('[')
             .is_some_and(|(_, rest)| rest.contains("lock"));

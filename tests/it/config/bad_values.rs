@@ -27,6 +27,7 @@ fn tasklock(host: &Host, args: &str) -> Finished {
 #[case("late-after = 'soon'", 0)]
 #[case("late-after = 6h", 0)]
 #[case("late-after = 6h\r", 0)]
+#[case("late-after = 6h # as in [lock.other]", 0)]
 #[case("schedule = 0 2 * * *", 0)]
 #[case("once-since = 'never'", 78)]
 #[case("once-since = 01:00", 78)]
