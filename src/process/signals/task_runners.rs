@@ -15,6 +15,10 @@ use crate::sys::{Pid, Signal, Tick};
 /// How long a chain of task runners gets to pass SIGTERM on to the shell, even on a busy host.
 const TIME_TO_PASS_ON: Duration = Duration::from_millis(250);
 
+/// How long a step that may be in the background gets to act on the signal from its script's trap. If it is
+/// in the foreground after all, this leaves it half of the default `--kill-after`.
+const TIME_IN_DOUBT: Duration = Duration::from_secs(5);
+
 /// The steps that were running when their task runner got SIGTERM.
 #[derive(Debug, Default)]
 pub struct PendingSteps {
@@ -47,15 +51,17 @@ impl PendingSteps {
             if !child.is_shell() {
                 self.note(tree, child, log_readers, now);
             } else if self.shells.insert(child.pid) {
-                let steps = tree
-                    .children(child.pid)
-                    .filter(|step| !is_spared(tree, step, child, log_readers))
-                    .filter(|step| !is_background_program(step, child));
-                self.steps.extend(steps.map(|step| Step {
-                    pid: step.pid,
-                    shell: child.pid,
-                    due_at: now + TIME_TO_PASS_ON,
-                }));
+                for step in tree.children(child.pid) {
+                    if !is_spared(tree, step, child, log_readers)
+                        && let Some(delay) = delay_for(step, child)
+                    {
+                        self.steps.push(Step {
+                            pid: step.pid,
+                            shell: child.pid,
+                            due_at: now + delay,
+                        });
+                    }
+                }
             }
         }
     }
@@ -80,18 +86,24 @@ impl PendingSteps {
     }
 }
 
-/// Whether `shell` has started `step` with `&`, although the step doesn't ignore SIGINT any more. The
-/// script's trap passes SIGTERM on to such a step, and a second signal could cut its cleanup short.
+/// How long to hold back the signal for a `step` that doesn't ignore SIGINT, or `None` to send no signal.
 ///
-/// `&` also makes a program ignore SIGQUIT and read /dev/null. Most programs keep the first of those
-/// marks, but Node.js resets all signals. A mark says nothing if the shell has it too, as when systemd
-/// gives the whole job /dev/null.
-fn is_background_program(step: &Process, shell: &Process) -> bool {
-    let still_ignores_quit =
-        step.ignores(Signal::QUIT) && !step.ignores(Signal::INT) && !shell.ignores(Signal::INT);
-    let has_lost_input = step.reads_null && !shell.reads_null;
-
+/// `shell` may have started the step with `&` all the same. The script's trap passes SIGTERM on to such a
+/// step, and a second signal could cut its cleanup short. `&` leaves two more marks, which say nothing if
+/// the shell has them too, as when systemd gives the whole job /dev/null.
+fn delay_for(step: &Process, shell: &Process) -> Option<Duration> {
     // bash ignores SIGQUIT in the foreground too.
-    !step.is_shell()
-        && (still_ignores_quit || (has_lost_input && step.caught_signals.contains(Signal::TERM)))
+    if step.is_shell() {
+        return Some(TIME_TO_PASS_ON);
+    }
+    if step.ignores(Signal::QUIT) && !step.ignores(Signal::INT) && !shell.ignores(Signal::INT) {
+        return None;
+    }
+
+    // Node.js resets all signals, so only its input shows the `&`. But `node app </dev/null` in the
+    // foreground looks the same, and would keep the trap from ever running.
+    if step.reads_null && !shell.reads_null && step.caught_signals.contains(Signal::TERM) {
+        return Some(TIME_IN_DOUBT);
+    }
+    Some(TIME_TO_PASS_ON)
 }

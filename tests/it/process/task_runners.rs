@@ -144,3 +144,10 @@ fn a_background_step_that_resets_its_signals_is_known_by_its_input() {
     needs_tools!("make");
     expect_one_signal_for_worker("perl worker like-node & wait", "Makefile");
 }
+
+#[test]
+#[ignore = "slow"]
+fn a_foreground_step_that_reads_dev_null_gets_its_signal_in_the_end() {
+    needs_tools!("make");
+    expect_one_signal_for_worker("perl worker </dev/null", "Makefile");
+}
