@@ -119,7 +119,7 @@ pub const ALSO_READ: [(&str, &str); 9] = [
     ),
     (
         "NO_COLOR, TERM",
-        "Setting NO_COLOR, or setting TERM to `dumb`, turns off color in tables and charts.",
+        "Setting NO_COLOR, or setting TERM to `dumb`, turns off all color.",
     ),
     (
         "COLUMNS",

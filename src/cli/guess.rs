@@ -68,6 +68,41 @@ const FOREIGN_OPTIONS: &[ForeignOption] = &[
         hint: "use -n or --nonblock",
     },
     ForeignOption {
+        names: &["--no-wait"],
+        scope: WithOption("nonblock"),
+        hint: "not waiting is the default, and -n overrides a wait from a file",
+    },
+    ForeignOption {
+        names: &["--webhook"],
+        scope: WithOption("notify"),
+        hint: "--notify URL reports problems to a webhook",
+    },
+    ForeignOption {
+        names: &["--webhook"],
+        scope: In(&["status"]),
+        hint: "set notify in a configuration file, and use --alert",
+    },
+    ForeignOption {
+        names: &["--redis"],
+        scope: WithOption("url"),
+        hint: "--url URL or TASKLOCK_URL selects the Redis server",
+    },
+    ForeignOption {
+        names: &["--ping"],
+        scope: WithOption("command"),
+        hint: "call curl inside the job, as in -c './job.sh && curl -fsS URL'",
+    },
+    ForeignOption {
+        names: &["--for"],
+        scope: In(&["pause"]),
+        hint: "the duration comes last, as in: tasklock pause NAME DURATION",
+    },
+    ForeignOption {
+        names: &["--failed"],
+        scope: In(&["history"]),
+        hint: "to see the jobs that are failing, run: tasklock status -q '*'",
+    },
+    ForeignOption {
         names: &["--unlock"],
         scope: WithOption("nonblock"),
         hint: "tasklock release NAME frees a lock that tasklock acquire has taken",

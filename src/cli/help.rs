@@ -11,6 +11,7 @@ use super::exit_codes::EXIT_CODES;
 use super::options::{self, NAME, URL, VERBOSE};
 use super::syntax::{RUN_USAGE, Syntax};
 use super::topics::{self, ALIASES, SUBCOMMANDS, Topic};
+use crate::output::style::{Screen, Tone};
 
 /// The paragraph that explains the placeholder `DUR`.
 pub const DURATIONS: &str = "DUR is a duration such as `500ms`, `30s`, `5m`, `1h30m` or `7d`. A \
@@ -29,7 +30,7 @@ DUR is a duration such as 30s or 5m. The exit code is the command's own, or
 75 (skipped), 79 (lock lost), 69 (store unreachable) or 124 (timed out).";
 
 /// Renders `-h` for the main command or a subcommand.
-pub(super) fn short_help(syntax: &Syntax) -> String {
+pub fn short_help(syntax: &Syntax) -> String {
     let mut shown = definition_for_help(syntax).mut_args(|arg| {
         if arg.is_positional() {
             return arg;
@@ -81,6 +82,32 @@ pub(super) fn long_help(syntax: &Syntax) -> String {
 
     // Append the examples ourselves, because clap would wrap their commands in a narrow terminal.
     format!("{}\n\n{}", text.trim_end(), examples_section(topic))
+}
+
+/// Highlights the headings, the options and the examples in a rendered `help`. clap's own colours wouldn't
+/// reach the sections that we add.
+pub fn paint(help: &str, screen: Screen) -> String {
+    Vec::from_iter(help.lines().map(|line| paint_line(line, screen))).join("\n")
+}
+
+fn paint_line(line: &str, screen: Screen) -> String {
+    /// Any line with more indent continues a description.
+    const OPTION_INDENT: usize = 6;
+
+    let text = line.trim_start();
+    let indent = &line[..line.len() - text.len()];
+    let (tone, length) = match indent.len() {
+        0 if text.starts_with("Usage:") => (Tone::Heading, "Usage:".len()),
+        0 if text.ends_with(':') && !text.contains(',') => (Tone::Heading, text.len()),
+        1..=OPTION_INDENT if text.starts_with('-') => {
+            (Tone::Running, text.find("  ").unwrap_or(text.len()))
+        }
+        1..=OPTION_INDENT if text.starts_with('#') => (Tone::Faint, text.len()),
+        _ => return line.to_owned(),
+    };
+
+    let (painted, rest) = text.split_at(length);
+    format!("{indent}{}{rest}", screen.paint(tone, painted))
 }
 
 /// Returns the clap definition with `--help` and `--version` hidden, because the usage lines of

@@ -192,12 +192,13 @@ fn variables(notification: &Notification, exports: &[Variable]) -> Vec<Variable>
     }
 
     let event = serde_json::to_value(notification.event).unwrap_or_default();
+    let text = notification.text();
     let failures = notification.failures.map(|count| count.to_string());
     for (name, value) in [
         ("TASKLOCK_NAME", Some(notification.name.as_str())),
         ("TASKLOCK_EVENT", event.as_str()),
         ("TASKLOCK_RETRY", notification.retry.as_deref()),
-        (MESSAGE, Some(notification.text.as_str())),
+        (MESSAGE, Some(text.as_str())),
         ("TASKLOCK_OUTPUT", Some(notification.output.text.as_str())),
         (FAILURES, failures.as_deref()),
     ] {

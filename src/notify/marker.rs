@@ -108,8 +108,8 @@ impl Message for DataLoss<'_> {
     fn compose(&self, _is_news: impl Fn(&Fingerprint) -> bool) -> Notification {
         let store = self.store.to_string();
         let text = format!(
-            "{store} has lost its data, so jobs are unwatched until their next run; check \
-             whether a job has missed a run, and to look for the cause, run: tasklock doctor"
+            "{store} has lost its data, so jobs are unwatched until they run again; to find the cause, \
+             run: tasklock doctor"
         );
         Notification::new(
             HookEvent::Overdue,

@@ -1,4 +1,13 @@
 //! Builds what a hook is told, and hides the secrets in it.
+//!
+//! A message says what has happened and why, then the next step, and last whatever concerns the message
+//! itself. A chat gets each part on a line of its own:
+//!
+//! ```text
+//! "export" is late (due 03:26): still running on web2 after 6m
+//! For details, run: tasklock status --late
+//! checked on web2; repeats are held back for 12h
+//! ```
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
@@ -19,8 +28,11 @@ use crate::text::{Excerpt, last_line};
 pub struct Notification {
     pub name: String,
     pub event: HookEvent,
-    /// One line that says what has happened.
-    pub text: String,
+    pub(super) body: Body,
+    /// A command that tells the reader more.
+    pub(super) next_step: Option<String>,
+    /// The remarks for the end of the message, such as for how long repeats are held back.
+    pub(super) notes: Vec<String>,
     /// The value of `TASKLOCK_RETRY`.
     pub retry: Option<String>,
     /// What `--notify-interval` goes by. A message without fingerprints is never held back.
@@ -38,8 +50,13 @@ pub struct Notification {
     /// The secrets in the report, which include the `tokens`, are hidden by [`Notification::json`].
     report: Report,
     tokens: Tokens,
-    /// For a check, the parts of `text`, which a chat gets on separate lines.
-    checklist: Option<Checklist>,
+}
+
+/// What has happened. The text is masked already.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) enum Body {
+    Line(String),
+    Checks(Checklist),
 }
 
 /// The JSON on a hook's standard input.
@@ -62,9 +79,8 @@ impl Notification {
     /// Describes the failed checks of `status --alert`.
     pub fn of_checks(event: HookEvent, checklist: Checklist, report: Report) -> Notification {
         Notification {
-            // The checklist has masked its own text.
-            text: one_line(&checklist),
-            checklist: Some(checklist),
+            body: Body::Checks(checklist),
+            notes: vec![wording::checked_on()],
             ..Notification::new(event, "", report)
         }
     }
@@ -86,6 +102,7 @@ impl Notification {
             .iter()
             .filter_map(|incident| Fingerprint::of_incident(incident, claim, retry, store));
         Some(Notification {
+            next_step: wording::next_step(incidents, &claim.name),
             retry: retry.map(str::to_owned),
             fingerprints: fingerprints.collect(),
             ..Notification::hiding(Tokens::of(&claim.token), event, &text, report)
@@ -115,19 +132,31 @@ impl Notification {
         }
     }
 
-    /// Adds a `clause` such as `; failures in a row: 3` to the text.
-    pub(super) fn append(&mut self, clause: &str) {
-        if let Some(checklist) = &mut self.checklist {
-            checklist.suffix += clause;
-            self.text = one_line(checklist);
-        } else {
-            self.text += clause;
+    pub fn with_next_step(self, command: String) -> Notification {
+        Notification {
+            next_step: Some(command),
+            ..self
         }
     }
 
-    /// The text of a check with a line for each lock, in about `room` bytes. Other messages have no lines.
-    pub(super) fn lines(&self, room: usize) -> Option<String> {
-        Some(self.checklist.as_ref()?.render("\n", room))
+    /// The message as one line, for a hook that is a command. Such a line is often an email's subject, so
+    /// it only has the next step if it is a check's summary.
+    pub fn text(&self) -> String {
+        // A command may pass the text on to a chat too.
+        const MAX_BYTES: usize = 1_750;
+
+        let notes = String::from_iter(self.notes.iter().map(|note| format!("; {note}")));
+        match &self.body {
+            Body::Line(line) => format!("{line}{notes}"),
+            Body::Checks(checklist) => {
+                let next_step = self
+                    .next_step
+                    .as_ref()
+                    .map(|command| format!("; for details, run: {command}"));
+                let end = next_step.unwrap_or_default() + &notes;
+                checklist.render("; ", MAX_BYTES.saturating_sub(end.len())) + &end
+            }
+        }
     }
 
     /// The line for the hook's standard input.
@@ -136,7 +165,7 @@ impl Notification {
             report: &self.report,
             event: self.event,
             retry: self.retry.as_deref(),
-            text: to_raw_value(&self.text)?,
+            text: to_raw_value(&self.text())?,
         };
         Ok(json::to_line_with(&input, |text| without_secrets(text, &self.tokens))? + "\n")
     }
@@ -145,7 +174,9 @@ impl Notification {
         Notification {
             name: without_secrets(&report.name, &tokens),
             event,
-            text: without_secrets(text, &tokens),
+            body: Body::Line(without_secrets(text, &tokens)),
+            next_step: None,
+            notes: Vec::new(),
             retry: None,
             fingerprints: Vec::new(),
             failures: None,
@@ -154,7 +185,6 @@ impl Notification {
             last_line: None,
             report,
             tokens,
-            checklist: None,
         }
     }
 }
@@ -169,11 +199,4 @@ fn retry_name(retry: Retry) -> &'static str {
 /// Hides lock tokens and the passwords in URLs.
 fn without_secrets(text: &str, tokens: &Tokens) -> String {
     redact::hide_credentials(&tokens.hide(text))
-}
-
-fn one_line(checklist: &Checklist) -> String {
-    // A command may pass the text on to a chat too.
-    const MAX_BYTES: usize = 1_750;
-
-    checklist.render("; ", MAX_BYTES)
 }

@@ -158,24 +158,27 @@ impl<'a, R: Records> Repeats<'a, R> {
         if unwritable.is_some()
             && let Some(error) = self.records.store_error()
         {
-            notification.append(&format!("; cannot write to the store ({error})"));
+            notification
+                .notes
+                .push(format!("cannot write to the store: {error}"));
         }
         let is_recovery = notification.event == HookEvent::Recovered;
-        if let Some(failures @ 1..) = notification.failures
+        if let Some(failures @ 2..) = notification.failures
             && !is_recovery
         {
-            notification.append(&wording::failures_in_a_row(failures));
+            notification
+                .notes
+                .push(format!("{failures} failures in a row"));
         }
         if let Some(&duration) = news.values().flatten().max() {
-            notification.append(&format!(
-                "; the outage has lasted {}",
-                show_duration(duration)
-            ));
+            notification
+                .notes
+                .push(format!("the outage has lasted {}", show_duration(duration)));
         }
         if let Some((scope, _)) = begun.first()
             && message.can_repeat()
         {
-            notification.append(&wording::repeats_held_back(
+            notification.notes.push(wording::repeats_held_back(
                 self.interval,
                 *scope == Scope::Host,
             ));

@@ -1,13 +1,17 @@
 //! Builds the one-line message for a hook. An *incident* is something that the hook has to report,
 //! such as a failed command or a lost lock.
 
+use std::path::Path;
 use std::time::Duration;
 
 use crate::model::lease::Expiry;
-use crate::model::{Assessment, Failure, Incident, Plan, Retry, RunOutcome, Summary};
-use crate::output::describe;
+use crate::model::{
+    Assessment, Failure, Holder, Incident, LockName, Outcome, Plan, Retry, RunOutcome, Slot,
+    Summary,
+};
 use crate::output::run::describe_cause;
-use crate::output::time::clock_time;
+use crate::output::time::{clock_time, store_minute};
+use crate::output::{describe, shell};
 use crate::sys::host;
 use crate::text::duration::show_duration;
 use crate::text::printable::escape;
@@ -37,6 +41,10 @@ impl<'a> Facts<'a> {
 /// Describes a run's incidents, as in `"backup" on web3 failed: exit 3 after 12m, command: backup.sh`.
 /// `incidents` must not be empty.
 pub(super) fn for_run(incidents: &[Incident], facts: &Facts<'_>) -> String {
+    if let [Incident::PreviousRunCrashed(slot)] = incidents {
+        return for_crash(slot, facts.plan);
+    }
+
     // A run can succeed and still have an incident, such as running without the lock.
     let mut clauses = Vec::new();
     if let Some(summary) = facts.summary
@@ -52,6 +60,10 @@ pub(super) fn for_run(incidents: &[Incident], facts: &Facts<'_>) -> String {
     clauses.extend(incidents.iter().map(|incident| clause(incident, facts)));
 
     let claim = &facts.plan.claim;
+    let has_run = facts
+        .summary
+        .is_some_and(|summary| matches!(summary.outcome, Outcome::Ran(_)));
+    let program = has_run.then(|| program(&claim.holder, facts.plan));
     let retry = facts.summary.and_then(|summary| summary.retry(facts.plan));
     let leftover = facts.leftover.as_ref();
     let leftover =
@@ -61,10 +73,24 @@ pub(super) fn for_run(incidents: &[Incident], facts: &Facts<'_>) -> String {
         escape(claim.name.as_str()),
         host_and_holder(&claim.holder.who),
         clauses.join("; it "),
-        program(incidents, facts.plan),
+        program.unwrap_or_default(),
         describe::because(claim.holder.reason.as_deref()),
         retry.map(next_attempt).unwrap_or_default(),
         leftover.unwrap_or_default()
+    )
+}
+
+/// Describes the crash of the run in `slot`, which the current run has only found.
+fn for_crash(slot: &Slot, plan: &Plan) -> String {
+    format!(
+        "\"{}\" on {} {} (started {}){}{}; the next run started on {}",
+        escape(plan.claim.name.as_str()),
+        describe::host(&slot.holder.who),
+        crashed(plan),
+        store_minute(slot.since),
+        program(&slot.holder, plan),
+        describe::because(slot.holder.reason.as_deref()),
+        host_and_holder(&plan.claim.holder.who)
     )
 }
 
@@ -76,37 +102,45 @@ pub(super) fn for_error(name: &str, failure: &Failure) -> String {
 
 /// Describes why `status --alert` couldn't check anything.
 pub(super) fn for_check_error(failure: &Failure) -> String {
-    check_heading() + &escape(&failure.message)
+    escape(&format!("check on {} failed: {failure}", host::name()))
 }
 
-/// A clause for a message that stands for the repeats that `--notify-interval` has held back.
-pub(super) fn failures_in_a_row(count: u32) -> String {
-    format!("; failures in a row: {count}")
-}
-
-/// A clause that explains the silence that is going to follow a message.
-pub(super) fn repeats_held_back(interval: Duration, is_for_host: bool) -> String {
-    let interval = show_duration(interval);
-    if is_for_host {
-        format!("; this host holds back repeats of this problem for up to {interval}")
-    } else {
-        format!("; repeats are held back for {interval}")
+/// The command that tells more about a run's `incidents`, unless the message says all there is.
+pub(super) fn next_step(incidents: &[Incident], name: &LockName) -> Option<String> {
+    match incidents.first()? {
+        Incident::Recovered(_) | Incident::NotStarted(_) => None,
+        Incident::StoreFailed(_)
+        | Incident::RanUnlocked
+        | Incident::WaitingForStore(_)
+        | Incident::SuccessNotRecorded => Some("tasklock doctor".to_owned()),
+        Incident::CommandFailed(_)
+        | Incident::LockLost(_)
+        | Incident::Terminated(_)
+        | Incident::PreviousRunCrashed(_)
+        | Incident::LastAttemptCrashed => Some(shell::command_for_chat("history", name.as_str())),
     }
 }
 
-pub(super) fn check_heading() -> String {
-    format!("check on {} failed: ", escape(&host::name()))
+/// Explains the silence that is going to follow a message.
+pub(super) fn repeats_held_back(interval: Duration, is_for_host: bool) -> String {
+    let interval = show_duration(interval);
+    if is_for_host {
+        format!("this host holds back repeats for up to {interval}")
+    } else {
+        format!("repeats are held back for {interval}")
+    }
+}
+
+/// The host that has noticed a late job isn't the place to look, so it is only named at the end.
+pub(super) fn checked_on() -> String {
+    format!("checked on {}", escape(&host::name()))
 }
 
 /// Names the program that the message is about, because several jobs can share a lock. If `-c` runs
-/// several commands, we don't know which of them to blame, so none is named.
-fn program(incidents: &[Incident], plan: &Plan) -> String {
-    let holder = match incidents {
-        [Incident::PreviousRunCrashed(slot)] => &slot.holder,
-        _ => &plan.claim.holder,
-    };
+/// several commands, we don't know which of them to blame, so none is named. Nor is a nested tasklock.
+fn program(holder: &Holder, plan: &Plan) -> String {
     let is_unknown = plan.command.is_compound && holder.command == plan.claim.holder.command;
-    if holder.command.is_empty() || is_unknown {
+    if holder.command.is_empty() || is_unknown || Path::new(&holder.command).ends_with("tasklock") {
         return String::new();
     }
     format!(", command: {}", escape(&holder.command))
@@ -141,24 +175,21 @@ fn clause(incident: &Incident, facts: &Facts<'_>) -> String {
         Incident::StoreFailed(error) => format!("did not run: {}", escape(&error.message)),
         Incident::RanUnlocked => "ran without the lock, because the store was unreachable".into(),
         Incident::PreviousRunCrashed(slot) => {
-            let who = describe::holder(slot);
-            if has_lease(facts.plan) {
-                let started = slot
-                    .age()
-                    .map(|age| format!(", started {}", clock_time(age)));
-                let started = started.unwrap_or_default();
-                format!("found that the previous run ({who}{started}) {CRASHED_OR_CUT_OFF}")
-            } else {
-                format!("found that the previous run ({who}) had crashed")
-            }
+            format!(
+                "found that the previous run on {} {}",
+                describe::host(&slot.holder.who),
+                crashed(facts.plan)
+            )
         }
         Incident::LastAttemptCrashed => {
-            let crashed = match facts.crash_age {
-                _ if !has_lease(facts.plan) => "crashed".to_owned(),
-                Some(age) => format!("(started {}) {CRASHED_OR_CUT_OFF}", clock_time(age)),
-                None => CRASHED_OR_CUT_OFF.to_owned(),
-            };
-            format!("did not run: the previous run {crashed}, and the job has no attempts left")
+            let started = facts
+                .crash_age
+                .map(|age| format!(" (started {})", clock_time(age)));
+            format!(
+                "did not run: the previous run {}{}",
+                crashed(facts.plan),
+                started.unwrap_or_default()
+            )
         }
         Incident::Terminated(signal) => format!("was terminated by SIG{signal} after {duration}"),
         Incident::WaitingForStore(error) => {
@@ -173,10 +204,11 @@ fn clause(incident: &Incident, facts: &Facts<'_>) -> String {
 }
 
 /// An expired lease looks the same whether its run crashed or finished during an outage.
-const CRASHED_OR_CUT_OFF: &str = "had crashed or lost contact with the store";
-
-fn has_lease(plan: &Plan) -> bool {
-    plan.timing.expiry != Expiry::Never
+fn crashed(plan: &Plan) -> &'static str {
+    match plan.timing.expiry {
+        Expiry::Never => "crashed",
+        Expiry::After(_) => "crashed or lost contact with Redis",
+    }
 }
 
 fn not_started(failure: &Failure) -> String {
@@ -185,8 +217,8 @@ fn not_started(failure: &Failure) -> String {
 
 fn next_attempt(retry: Retry) -> String {
     match retry {
-        Retry::ByWaiter => "; another host is waiting and will retry".to_owned(),
-        Retry::NobodyWaits => "; no other host is waiting to retry".to_owned(),
+        Retry::ByWaiter => "; another host will retry".to_owned(),
+        Retry::NobodyWaits => "; no host is waiting to retry".to_owned(),
         Retry::OutOfAttempts(attempts) => format!("; gave up after {}", count(attempts, "attempt")),
     }
 }

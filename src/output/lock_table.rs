@@ -1,4 +1,6 @@
 //! The table that `tasklock list` prints, with one row for each lock.
+//!
+//! Scripts read the table from a pipe, so only a terminal gets the friendlier forms of two cells.
 
 use crate::model::{Due, LockName, Locks, Slot, Status};
 use crate::output::describe;
@@ -24,40 +26,42 @@ pub fn render(locks: &Locks, screen: Screen) -> impl Iterator<Item = String> {
     let held = locks.iter().filter(|(_, lock)| lock.is_held());
     let others = locks.iter().filter(|(_, lock)| !lock.is_held());
 
-    let rows = held.chain(others).map(|(name, lock)| row(name, lock));
+    let rows = held
+        .chain(others)
+        .map(|(name, lock)| row(name, lock, screen));
     table::render(&COLUMNS, rows.collect(), screen)
 }
 
-fn row(name: &LockName, lock: &Status) -> Row<{ COLUMNS.len() }> {
+fn row(name: &LockName, lock: &Status, screen: Screen) -> Row<{ COLUMNS.len() }> {
     // A semaphore may have several holders, but there is room for only the first.
     let slot = lock.held().next();
 
     let cells = [
         Styled::plain(name.to_string()),
-        state(lock),
+        state(lock, screen),
         Styled::optional(slot.and_then(Slot::age).map(show_age)),
         Styled::optional(slot.map(describe::holder)),
         Styled::optional(activity(lock)),
         count(lock.waiting.unwrap_or(0)),
         count(lock.skips),
-        last_run(lock),
+        last_run(lock, screen),
         due(lock),
         Styled::new(describe::missing_hosts(lock), Tone::Bad),
     ];
     Row { cells, note: None }
 }
 
-fn state(lock: &Status) -> Styled {
+fn state(lock: &Status, screen: Screen) -> Styled {
     match (lock.is_held(), lock.paused()) {
-        (true, Some(_)) => Styled::new(occupancy(lock) + ", paused", Tone::Running),
-        (true, None) => Styled::new(occupancy(lock), Tone::Running),
+        (true, Some(_)) => Styled::new(occupancy(lock, screen) + ", paused", Tone::Running),
+        (true, None) => Styled::new(occupancy(lock, screen), Tone::Running),
         (false, Some(_)) => Styled::plain("paused"),
-        (false, None) => Styled::plain(occupancy(lock)),
+        (false, None) => Styled::plain(occupancy(lock, screen)),
     }
 }
 
 /// The text for the STATE column, ignoring any pause, as in `free` or `2/3 held`.
-fn occupancy(lock: &Status) -> String {
+fn occupancy(lock: &Status, screen: Screen) -> String {
     if lock.capacity() > 1 {
         return format!("{}/{} held", lock.held().count(), lock.capacity());
     }
@@ -68,6 +72,7 @@ fn occupancy(lock: &Status) -> String {
         Some(_) => "held",
         None if lock.is_free() => "free",
         // Nobody holds the lock, but the last run's `--min-hold` still blocks new runs.
+        None if screen.is_terminal() => "just ran",
         None => "min-hold",
     };
     word.to_owned()
@@ -92,14 +97,18 @@ fn count(count: u32) -> Styled {
     }
 }
 
-fn last_run(lock: &Status) -> Styled {
+fn last_run(lock: &Status, screen: Screen) -> Styled {
     let Some(run) = lock.last_run() else {
         return Styled::default();
     };
 
     let outcome = describe::outcome_briefly(run);
     let age = show_age(lock.ago(run.ended()));
-    Styled::new(format!("{outcome} {age} ago"), Tone::of(run.assessment()))
+    let comma = if screen.is_terminal() { "," } else { "" };
+    Styled::new(
+        format!("{outcome}{comma} {age} ago"),
+        Tone::of(run.assessment()),
+    )
 }
 
 fn due(lock: &Status) -> Styled {

@@ -24,3 +24,4 @@ pub mod table;
 pub mod time;
 pub mod tokens;
 pub mod width;
+pub mod wrap;

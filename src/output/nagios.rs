@@ -3,6 +3,8 @@
 use std::cmp::Reverse;
 
 use super::describe::Advice;
+use super::style::{Screen, Tone};
+use super::wrap::wrap;
 use crate::model::LockName;
 
 /// How a check turned out, ordered from best to worst.
@@ -27,7 +29,9 @@ pub struct Check<'a> {
     /// A single line of text. It is printed without further escaping, so the caller must already
     /// have escaped any untrusted text in it.
     pub description: String,
-    /// A clause to follow the description, which an alert leaves out if it has no room. It may be empty.
+    /// The shorter description for an alert.
+    pub summary: String,
+    /// A clause to follow the description and the advice. It may be empty.
     pub background: String,
     pub advice: Option<Advice>,
 }
@@ -43,6 +47,7 @@ impl<'a> Check<'a> {
             name,
             level,
             finding,
+            summary: description.clone(),
             description,
             background: String::new(),
             advice: None,
@@ -53,7 +58,12 @@ impl<'a> Check<'a> {
 /// What is wrong with a lock if its check has failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Finding {
-    Overdue,
+    /// The job has missed the time at which it was due, or without such a time, its `--max-age`.
+    Late {
+        due_at: Option<u64>,
+    },
+    NotRunning,
+    TooFewHosts,
     /// The lock has no schedule that this host can read.
     Unchecked,
     Unreadable,
@@ -67,32 +77,39 @@ pub enum Finding {
 
 /// Returns one line for each check, such as `OK: backup: last success: 02:21:07 (6h ago)`. The
 /// worst results come first, because an alert shows only the first line. Checks with the same level
-/// keep their order.
-pub fn render(mut checks: Vec<Check<'_>>) -> Vec<String> {
+/// keep their order. At a terminal, a long line is wrapped.
+pub fn render(mut checks: Vec<Check<'_>>, screen: Screen) -> Vec<String> {
     checks.sort_by_key(|check| Reverse(check.level));
-    checks.iter().map(line).collect()
+    checks
+        .iter()
+        .flat_map(|check| lines(check, screen))
+        .collect()
 }
 
-fn line(check: &Check<'_>) -> String {
-    let label = match check.level {
-        Level::Pending => "PENDING",
-        Level::Ok => "OK",
-        Level::Warning => "WARNING",
-        Level::Unknown => "UNKNOWN",
+fn lines(check: &Check<'_>, screen: Screen) -> Vec<String> {
+    let (label, tone) = match check.level {
+        Level::Pending => ("PENDING", Tone::Faint),
+        Level::Ok => ("OK", Tone::Good),
+        Level::Warning => ("WARNING", Tone::Bad),
+        Level::Unknown => ("UNKNOWN", Tone::Unclear),
     };
 
     let advice = check
         .advice
-        .map(|advice| format!("; {}", advice.for_one(check.name)));
+        .map(|advice| format!("; {}", advice.for_lock(check.name)));
 
     // Nagios treats everything after a `|` as performance data, and has no way to escape that
     // character. So replace it with a broken bar, which looks similar.
-    format!(
-        "{label}: {}: {}{}{}",
+    let text = format!(
+        "{}: {}{}{}",
         check.name,
         check.description,
         advice.unwrap_or_default(),
         check.background
     )
-    .replace('|', "¦")
+    .replace('|', "¦");
+
+    let mut lines = wrap(&text, &format!("{label}: "), "    ", screen);
+    lines[0].replace_range(..label.len(), &screen.paint(tone, label));
+    lines
 }

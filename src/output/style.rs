@@ -1,7 +1,7 @@
-//! Decides whether and how to colour standard output, and how wide its lines may be.
+//! Decides whether and how to colour the output, and how wide its lines may be.
 
 use std::env;
-use std::io::{IsTerminal, stdout};
+use std::io::{IsTerminal, stderr, stdout};
 
 use anstyle::{AnsiColor, Style};
 
@@ -22,6 +22,7 @@ pub enum ColorMode {
 pub enum Tone {
     #[default]
     Plain,
+    Heading,
     Faint,
     Good,
     Running,
@@ -45,6 +46,7 @@ impl Tone {
     fn style(self) -> Style {
         match self {
             Tone::Plain => Style::new(),
+            Tone::Heading => Style::new().bold(),
             Tone::Faint => Style::new().dimmed(),
             Tone::Good => AnsiColor::Green.on_default(),
             Tone::Running => AnsiColor::Cyan.on_default(),
@@ -90,7 +92,7 @@ pub struct Screen {
 impl Screen {
     pub fn of_stdout(color: ColorMode) -> Screen {
         let has_color = match color {
-            ColorMode::Auto => stdout_supports_color(),
+            ColorMode::Auto => supports_color(&stdout()),
             ColorMode::Always => true,
             ColorMode::Never => false,
         };
@@ -98,6 +100,15 @@ impl Screen {
             has_color,
             max_width: width_limit(),
             is_terminal: stdout().is_terminal(),
+        }
+    }
+
+    /// Messages are never cut, so this screen has no width.
+    pub fn of_stderr() -> Screen {
+        Screen {
+            has_color: supports_color(&stderr()),
+            max_width: None,
+            is_terminal: stderr().is_terminal(),
         }
     }
 
@@ -132,10 +143,10 @@ impl Screen {
     }
 }
 
-fn stdout_supports_color() -> bool {
+fn supports_color(stream: &impl IsTerminal) -> bool {
     let is_disabled = env::var_os("NO_COLOR").is_some_and(|value| !value.is_empty());
 
     // If `TERM` is unset, we know nothing about the terminal, so assume that it has no colours.
     let terminal_has_color = env::var_os("TERM").is_some_and(|term| term != "dumb");
-    stdout().is_terminal() && terminal_has_color && !is_disabled
+    stream.is_terminal() && terminal_has_color && !is_disabled
 }

@@ -27,17 +27,32 @@ pub fn clock_time_in(delay: Duration) -> String {
 /// Formats milliseconds since 1970 as [`clock_time`] does, without adjusting them to this host's clock.
 /// A job that is due at 07:00:00 then shows as that.
 pub fn store_time(millis: u64) -> String {
+    show_time(&in_local_zone(millis))
+}
+
+/// Like [`store_time`], but without the seconds, as in `07:00`.
+pub fn store_minute(millis: u64) -> String {
+    let time = in_local_zone(millis);
+    let format = if is_today(&time) {
+        "%H:%M"
+    } else {
+        "%Y-%m-%d %H:%M"
+    };
+    time.strftime(format).to_string()
+}
+
+fn in_local_zone(millis: u64) -> ZonedDateTime {
     let time = Timestamp::UNIX_EPOCH.checked_add(Duration::from_millis(millis));
-    show_time(
-        &time
-            .unwrap_or(Timestamp::MAX)
-            .to_zoned_datetime(local_now().time_zone().clone()),
-    )
+    time.unwrap_or(Timestamp::MAX)
+        .to_zoned_datetime(local_now().time_zone().clone())
+}
+
+fn is_today(time: &ZonedDateTime) -> bool {
+    time.date() == local_now().date()
 }
 
 fn show_time(time: &ZonedDateTime) -> String {
-    let is_today = time.date() == local_now().date();
-    let format = if is_today { TIME } else { DATE_AND_TIME };
+    let format = if is_today(time) { TIME } else { DATE_AND_TIME };
     time.strftime(format).to_string()
 }
 

@@ -127,7 +127,8 @@ pub struct HistoryArgs {
     /// Show only recent runs
     ///
     /// Give a duration, or a time of day such as `18:00`. The default is 24 hours for a chart or if
-    /// you name no lock, and otherwise the whole history.
+    /// you name no lock, and otherwise the whole history. A default chart starts no earlier than the
+    /// first recorded run.
     #[arg(long, value_name = "DUR", value_parser = values::age)]
     since: Option<Span>,
 

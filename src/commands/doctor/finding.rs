@@ -4,6 +4,7 @@ use std::path::Path;
 
 use crate::exit::Code;
 use crate::model::StoreError;
+use crate::output::style::Tone;
 
 /// Where the tasklock packages install the Redis setup guide.
 const REDIS_GUIDE: &str = "/usr/share/doc/tasklock/docs/redis.md";
@@ -41,6 +42,10 @@ impl Finding {
         Finding::new(Level::Ok, text, "")
     }
 
+    pub fn note(text: impl Into<String>) -> Finding {
+        Finding::new(Level::Note, text, "")
+    }
+
     pub fn unknown(text: impl Into<String>) -> Finding {
         Finding::new(Level::Unknown, text, "")
     }
@@ -60,6 +65,15 @@ impl Level {
         match self {
             Level::Note => "note",
             level => level.name(),
+        }
+    }
+
+    pub fn tone(self) -> Tone {
+        match self {
+            Level::Error(_) => Tone::Bad,
+            Level::Warning | Level::Unknown => Tone::Unclear,
+            Level::Note => Tone::Running,
+            Level::Ok => Tone::Good,
         }
     }
 

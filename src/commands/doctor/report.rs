@@ -1,11 +1,11 @@
 //! Collects the findings of `tasklock doctor`, and turns them into output and an exit code.
 
-use std::mem;
-
 use serde_json::{Value, json};
 
 use super::{Finding, Level};
 use crate::exit::Code;
+use crate::output::style::{Screen, Tone};
+use crate::output::wrap::wrap;
 use crate::store::Location;
 use crate::text::printable;
 
@@ -59,25 +59,44 @@ impl Report {
         }
     }
 
-    /// With a `screen_width`, long texts continue on further lines.
-    pub fn to_lines(&self, screen_width: Option<usize>) -> Vec<String> {
+    pub fn to_lines(&self, screen: Screen) -> Vec<String> {
         let indent = " ".repeat(LEVEL_WIDTH + CHECK_WIDTH);
-        let room = screen_width.unwrap_or(usize::MAX);
         let mut lines = Vec::new();
 
         for Entry { check, finding } in &self.entries {
             let level = finding.level.label();
             let heading = format!("{level:LEVEL_WIDTH$}{check:CHECK_WIDTH$}");
-            lines.extend(wrap(&finding.text, &heading, &indent, room));
+            let mut text = wrap(&printable::escape(&finding.text), &heading, &indent, screen);
+            text[0].replace_range(..level.len(), &screen.paint(finding.level.tone(), level));
+            lines.extend(text);
 
             // The advice is written as a shell comment, because people paste whole lines into a
             // shell.
             if !finding.advice.is_empty() {
                 let comment = format!("{indent}# ");
-                lines.extend(wrap(&finding.advice, &comment, &comment, room));
+                lines.extend(wrap(
+                    &printable::escape(&finding.advice),
+                    &comment,
+                    &comment,
+                    screen,
+                ));
             }
         }
+
+        lines.push(screen.paint(Tone::Heading, self.verdict()));
         lines
+    }
+
+    /// This avoids the words `error` and `warning`, which scripts search the output for.
+    fn verdict(&self) -> &'static str {
+        let worst = self.entries.first().map(|entry| entry.finding.level);
+        match worst.unwrap_or(Level::Ok) {
+            Level::Error(_) => "Jobs cannot run. Fix the first problem above.",
+            Level::Warning => "Something needs your attention. Start at the top.",
+            Level::Unknown => "No problem found, but not everything could be checked.",
+            Level::Note => "No problem found. Each note names a risk that you may accept.",
+            Level::Ok => "No problem found.",
+        }
     }
 
     pub fn to_json(&self, store: &Location) -> Value {
@@ -95,42 +114,4 @@ impl Entry {
             "advice": self.finding.advice,
         })
     }
-}
-
-/// Breaks `text` into lines of at most `room` columns. The first line starts with `first_prefix`, and
-/// the others with `prefix`. A word or a command that is too long for any line gets a line to itself.
-fn wrap(text: &str, first_prefix: &str, prefix: &str, room: usize) -> Vec<String> {
-    let text = printable::escape(text);
-    let mut words = words_and_commands(&text).into_iter();
-    let mut lines = Vec::new();
-    let mut line = first_prefix.to_owned() + words.next().unwrap_or_default();
-
-    for word in words {
-        if printable::width(&line) + 1 + printable::width(word) <= room {
-            line.push(' ');
-        } else {
-            lines.push(mem::replace(&mut line, prefix.to_owned()));
-        }
-        line += word;
-    }
-    lines.push(line);
-    lines
-}
-
-/// Splits `text` at its spaces, but keeps each command whole so that it can be copied. A command is in
-/// double quotes, or follows `run:`.
-fn words_and_commands(text: &str) -> Vec<&str> {
-    let mut words = Vec::new();
-    let mut start = 0;
-    let mut is_quoted = false;
-
-    for (position, character) in text.char_indices() {
-        is_quoted ^= character == '"';
-        if character == ' ' && !is_quoted && words.last() != Some(&"run:") {
-            words.push(&text[start..position]);
-            start = position + 1;
-        }
-    }
-    words.push(&text[start..]);
-    words
 }

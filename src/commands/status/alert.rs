@@ -14,6 +14,7 @@ use crate::model::{Due, Failure, HookEvent, Incident, LockName, StoreError};
 use crate::notify::{self, Checklist, Fingerprint, Message, Notification, Recipient, nested};
 use crate::output::json::Report;
 use crate::output::nagios::{Check, Finding, Level};
+use crate::output::shell;
 use crate::store::Location;
 
 /// This fails without a usable hook even if all is well, so that the user finds out before the
@@ -65,8 +66,8 @@ pub(super) fn send(
 pub struct Alert<'a> {
     /// Worst first.
     failed: Vec<FailedCheck<'a>>,
-    /// The command that shows the details for which the message has no room.
-    command: Option<&'static str>,
+    is_late_check: bool,
+    has_names: bool,
     store_error: Option<&'a StoreError>,
     store: &'a Location,
 }
@@ -99,10 +100,32 @@ impl<'a> Alert<'a> {
 
         (!failed.is_empty()).then(|| Alert {
             failed,
-            command: args.late.then_some("tasklock status --late"),
+            is_late_check: args.late,
+            has_names: args.names.iter().any(|name| !name.is_pattern()),
             store_error: store_error(lookups),
             store,
         })
+    }
+
+    /// The command that says more about the failed `checks`.
+    fn next_step(&self, checks: &[&Check<'_>]) -> String {
+        match checks {
+            _ if self
+                .store_error
+                .is_some_and(|error| !error.is_about_one_lock) =>
+            {
+                "tasklock doctor".to_owned()
+            }
+            // Without a name, the check leaves out a lock that has no schedule.
+            [only] if self.is_late_check && self.has_names && !only.name.is_pattern() => {
+                shell::command_for_chat("status --late", only.name.shown())
+            }
+            _ if self.is_late_check => "tasklock status --late".to_owned(),
+            [only] if !only.name.is_pattern() => {
+                shell::command_for_chat("status", only.name.shown())
+            }
+            _ => "tasklock list".to_owned(),
+        }
     }
 }
 
@@ -126,7 +149,8 @@ impl Message for Alert<'_> {
 
         let worst = checks.first().map_or("", |check| check.name.shown());
         let report = Report::new(worst, Timestamp::now(), self.store.to_string());
-        Notification::of_checks(event, Checklist::new(&checks, self.command), report)
+        Notification::of_checks(event, Checklist::new(&checks), report)
+            .with_next_step(self.next_step(&checks))
     }
 
     fn checked_store(&self) -> Option<&Location> {

@@ -13,6 +13,7 @@ use crate::output::describe::{self, Advice};
 use crate::output::json::LockView;
 use crate::output::nagios::{self, Check, Finding, Level};
 use crate::output::stdout::{print_json, print_lines};
+use crate::output::style::{ColorMode, Screen};
 use crate::output::tokens::Tokens;
 use crate::text::duration::millis;
 
@@ -64,7 +65,7 @@ pub(super) fn print(
     }
 
     if !args.json {
-        print_lines(nagios::render(checks))?;
+        print_lines(nagios::render(checks, Screen::of_stdout(ColorMode::Auto)))?;
     }
     Ok(code)
 }
@@ -80,10 +81,7 @@ pub(super) fn check<'a>(args: &StatusArgs, name: &'a LockName, lookup: &Lookup) 
         Lookup::InvalidSchedule { mistake, .. } => {
             Check::new(name, Level::Warning, Finding::Unchecked, mistake.clone())
         }
-        Lookup::Lock(lock) => {
-            let (level, description) = check_lock(args, lock);
-            Check::new(name, level, Finding::Overdue, description)
-        }
+        Lookup::Lock(lock) => check_lock(args, name, lock),
         Lookup::NoMatch { is_store_in_memory } if args.late => {
             let reason = if *is_store_in_memory {
                 "the schedules are kept in memory, so a reboot erases them; set url to a directory on disk"
@@ -100,7 +98,7 @@ pub(super) fn check<'a>(args: &StatusArgs, name: &'a LockName, lookup: &Lookup) 
         Lookup::NoMatch { .. } => Check::new(
             name,
             Level::Warning,
-            Finding::Overdue,
+            Finding::Late { due_at: None },
             NO_LOCK_FOUND.to_owned(),
         ),
         Lookup::Unreadable(error) => {
@@ -135,16 +133,26 @@ fn check_schedule<'a>(name: &'a LockName, lock: &Status, lookup: &Lookup) -> Che
     } else {
         Level::Ok
     };
-    let mut check = Check::new(name, level, Finding::Overdue, describe::due(lock, due));
+    let finding = Finding::Late {
+        due_at: Some(due.at),
+    };
+    let mut check = Check::new(name, level, finding, describe::due(lock, due));
     if let Lookup::Unrequested {
         place, has_records, ..
     } = lookup
     {
         check.description = describe::unrequested(lock, due, place, *has_records);
+        check.summary = if *has_records {
+            "nothing has started it"
+        } else {
+            "it has never run"
+        }
+        .to_owned();
         check.advice = due.is_late.then_some(Advice::Unrequested);
     } else if due.is_late {
         let (reason, advice) = describe::why_late(lock, due);
         check.description += &format!(", {reason}");
+        check.summary = describe::alert::why_late(lock, due);
         check.advice = advice;
         check.background = describe::late_job_background(lock);
     }
@@ -155,36 +163,53 @@ fn check_schedule<'a>(name: &'a LockName, lock: &Status, lookup: &Lookup) -> Che
     check
 }
 
-/// Checks one lock against `--max-age` and `--min-hosts`, and describes the result.
-fn check_lock(args: &StatusArgs, lock: &Status) -> (Level, String) {
-    let (is_healthy, summary) = match args.max_age {
-        Some(max_age) => {
-            let is_recent = lock.last_success.is_some_and(|at| lock.ago(at) <= max_age);
-            (is_recent, describe::health(lock))
-        }
-        // Without `--max-age`, we are checking a daemon. A daemon never finishes, so it counts as
-        // healthy if it currently holds the lock.
-        None => (lock.is_held(), describe::state(lock)),
-    };
+/// Checks one lock against `--max-age` and `--min-hosts`.
+fn check_lock<'a>(args: &StatusArgs, name: &'a LockName, lock: &Status) -> Check<'a> {
+    // A success is routinely accompanied by skips on the other hosts. The success was meant to last for
+    // about `--max-age`, so only a skip in the second half of that time can belong to a run that is missing.
+    let success_and_age = lock.last_success.zip(args.max_age);
+    let missed_since = success_and_age.map_or(0, |(at, max_age)| at + millis(max_age) / 2);
+
+    // Without `--max-age`, we are checking a daemon. A daemon never finishes, so it counts as healthy if it
+    // currently holds the lock.
+    let is_healthy;
+    let mut check;
+    if let Some(max_age) = args.max_age {
+        is_healthy = lock.last_success.is_some_and(|at| lock.ago(at) <= max_age);
+        check = Check::new(
+            name,
+            Level::Warning,
+            Finding::Late { due_at: None },
+            describe::health(lock),
+        );
+        check.summary = describe::alert::why_old(lock, missed_since);
+    } else {
+        is_healthy = lock.is_held();
+        check = Check::new(
+            name,
+            Level::Warning,
+            Finding::NotRunning,
+            describe::state(lock),
+        );
+        check.summary = describe::alert::why_idle(lock);
+    }
 
     if let Some(min_hosts) = args.min_hosts
         && let Some(shortfall) = Attendance::of(lock).shortfall(min_hosts as usize, args.max_age)
     {
         let shortfall = describe::shortfall(lock, &shortfall, args.max_age);
-        return (Level::Warning, format!("{summary}, {shortfall}"));
+        check.description += &format!(", {shortfall}");
+        if is_healthy {
+            check.finding = Finding::TooFewHosts;
+            check.summary = shortfall + &describe::alert::pause(lock);
+        }
+    } else if is_healthy {
+        check.level = Level::Ok;
+    } else {
+        // The hosts that are missing or didn't get the lock often explain why the job hasn't run.
+        for absence in describe::absences(lock, missed_since) {
+            check.description += &format!(", {absence}");
+        }
     }
-    if is_healthy {
-        return (Level::Ok, summary);
-    }
-
-    // List the hosts that are missing or didn't get the lock, because that often explains why the
-    // job hasn't run. However, a success is routinely accompanied by skips on the other hosts. The
-    // success was meant to last for about `--max-age`, so only a skip in the second half of that time
-    // can belong to a run that is missing.
-    let success_and_age = lock.last_success.zip(args.max_age);
-    let missed_since = success_and_age.map_or(0, |(at, max_age)| at + millis(max_age) / 2);
-
-    let mut parts = vec![summary];
-    parts.extend(describe::absences(lock, missed_since));
-    (Level::Warning, parts.join(", "))
+    check
 }

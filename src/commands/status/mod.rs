@@ -19,10 +19,11 @@ use crate::commands::NO_LOCK_FOUND;
 use crate::commands::client::{ALL_LOCKS, Client};
 use crate::config::Settings;
 use crate::exit::Code;
-use crate::model::{Due, EventCode, Failure, LockName};
+use crate::model::{Due, EventCode, Failure, LockName, Status};
 use crate::notify::Webhook;
 use crate::output::describe;
 use crate::output::json::LockView;
+use crate::output::shell::Suggestion;
 use crate::output::stdout::{print, print_json};
 
 pub fn run(args: &StatusArgs, settings: &Settings) -> Result<Code> {
@@ -109,7 +110,23 @@ fn print_details(
         } else {
             let suggestion = describe::suggestion(client.similar_name(name, lock));
             print(&(describe::details(name, lock) + &suggestion))?;
+            if has_output_of_failure(name, lock, client) {
+                let logs = Suggestion::for_lock("logs", name.shown());
+                print(&format!("  to see the output, run: {logs}"))?;
+            }
         }
     }
     Ok(code)
+}
+
+/// Whether the last run has failed, and `tasklock logs` would show output from that run.
+fn has_output_of_failure(name: &LockName, lock: &Status, client: &mut Client) -> bool {
+    let Some(run) = lock.last_run().filter(|run| run.assessment().is_failure()) else {
+        return false;
+    };
+    let Ok(saved) = client.send(|store, timeout| store.saved_output(name, timeout)) else {
+        return false;
+    };
+    let mut records = saved.failed.iter().chain(&saved.live);
+    records.any(|record| record.fence == run.fence && !record.text.is_empty())
 }

@@ -3,7 +3,7 @@
 //! Chat services render Markdown and ping people, so a job's output can't be sent as it is. It goes
 //! into a code block, and zero-width spaces break up whatever could close that block or ping someone.
 
-use crate::notify::Notification;
+use crate::notify::notification::{Body, Notification};
 use crate::output::shell;
 use crate::text::Excerpt;
 
@@ -12,6 +12,9 @@ const MAX_BYTES: usize = 1_899;
 
 /// What a very long name or reason has to leave for the job's output.
 const MIN_OUTPUT_BYTES: usize = 600;
+
+/// The notes can quote a store's error, which may be of any length.
+const MAX_NOTES_BYTES: usize = 700;
 
 const ELLIPSIS: &str = "…";
 const FENCE: &str = "```";
@@ -38,29 +41,50 @@ impl Escaping {
 }
 
 pub(super) fn text(notification: &Notification, escaping: Escaping) -> String {
-    let Notification {
-        name, text, output, ..
-    } = notification;
-    if notification.lines(MAX_BYTES).is_some() {
-        let lines = |room| notification.lines(room).unwrap_or_default();
-        return fit(MAX_BYTES, |room| defuse(&lines(room), escaping));
+    let mut notes = String::new();
+    if !notification.notes.is_empty() {
+        notes = format!(
+            "\n{}",
+            shorten(&notification.notes.join("; "), MAX_NOTES_BYTES, escaping)
+        );
     }
+    let room = MAX_BYTES - notes.len();
+
+    let output = &notification.output;
     if output.text.is_empty() {
-        return shorten(text, MAX_BYTES, escaping);
+        let command = notification.next_step.as_ref();
+        let next_step =
+            command.map(|command| format!("\nFor details, run: {}", defuse(command, escaping)));
+        let next_step = next_step.unwrap_or_default();
+        return body(notification, room.saturating_sub(next_step.len()), escaping)
+            + &next_step
+            + &notes;
     }
 
     let heading = if notification.is_output_saved {
-        let command = defuse(&shell::command_for_chat("logs", name), escaping);
+        let command = defuse(
+            &shell::command_for_chat("logs", &notification.name),
+            escaping,
+        );
         format!("\nLast output (for more, run: {command}):\n")
     } else {
         "\nLast output:\n".to_owned()
     };
-    let room = (MAX_BYTES - MIN_OUTPUT_BYTES).saturating_sub(heading.len());
-    let start = shorten(text, room, escaping) + &heading + FENCE + "\n";
-    let end = format!("\n{FENCE}");
+    let room_for_body = room.saturating_sub(MIN_OUTPUT_BYTES + heading.len());
+    let start = body(notification, room_for_body, escaping) + &heading + FENCE + "\n";
+    let end = format!("\n{FENCE}{notes}");
 
     let room = MAX_BYTES.saturating_sub(start.len() + end.len());
     start + &last_lines(output, room, escaping) + &end
+}
+
+fn body(notification: &Notification, max_bytes: usize, escaping: Escaping) -> String {
+    match &notification.body {
+        Body::Line(line) => shorten(line, max_bytes, escaping),
+        Body::Checks(checklist) => fit(max_bytes, |room| {
+            defuse(&checklist.render("\n", room), escaping)
+        }),
+    }
 }
 
 fn last_lines(output: &Excerpt, max_bytes: usize, escaping: Escaping) -> String {

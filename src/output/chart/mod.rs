@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use self::axis::Label;
 use self::row::{Problem, Row};
-use crate::model::{LockName, Status};
+use crate::model::{LockName, Slot, Status};
 use crate::output::style::{Screen, Tone};
 use crate::output::time::{date_time, local_now};
 use crate::output::width::{cut, pad, width};
@@ -47,6 +47,8 @@ const MIN_TRACK_WIDTH: usize = 12;
 pub struct Chart {
     period: Duration,
     rows: Vec<Row>,
+    /// How long ago the oldest known run started, even if that was before the period.
+    oldest_age: Option<Duration>,
 }
 
 impl Chart {
@@ -55,6 +57,7 @@ impl Chart {
         Chart {
             period,
             rows: Vec::new(),
+            oldest_age: None,
         }
     }
 
@@ -62,6 +65,23 @@ impl Chart {
     /// 10,000 locks would take a gigabyte of memory.
     pub fn add(&mut self, name: &LockName, lock: &Status) {
         self.rows.push(Row::new(name, lock, self.period));
+
+        let finished = lock.runs.iter().map(|run| lock.ago(run.started));
+        let ages = finished.chain(lock.running().filter_map(Slot::age));
+        self.oldest_age = self.oldest_age.max(ages.max());
+    }
+
+    /// Shortens the period to the time since the first run, so that a new site fills the chart's width.
+    pub fn start_at_first_run(&mut self) {
+        /// A shorter axis would have hardly any labels.
+        const SHORTEST_PERIOD: Duration = Duration::from_mins(5);
+
+        let Some(age) = self.oldest_age else { return };
+        let period = age.max(SHORTEST_PERIOD).min(self.period);
+        for row in &mut self.rows {
+            row.zoom(self.period.div_duration_f64(period));
+        }
+        self.period = period;
     }
 
     pub fn is_empty(&self) -> bool {

@@ -83,6 +83,16 @@ impl Row {
             problem: latest_problem(name, lock, period),
         }
     }
+
+    /// Stretches the time axis by `factor`, while now stays at its end.
+    pub fn zoom(&mut self, factor: f64) {
+        let zoomed = |position: f64| (1.0 - (1.0 - position) * factor).max(0.0);
+        self.history_start = self.history_start.map(zoomed);
+        for run in &mut self.runs {
+            run.start = zoomed(run.start);
+            run.end = zoomed(run.end);
+        }
+    }
 }
 
 /// Converts a store timestamp (in milliseconds) to a position. Times before the start of the period

@@ -25,7 +25,7 @@ pub fn marker(tone: Tone) -> Option<char> {
         Tone::Unclear => Some('?'),
         Tone::Bad => Some('✗'),
         Tone::Faint => Some('○'),
-        Tone::Plain | Tone::Good => None,
+        Tone::Plain | Tone::Heading | Tone::Good => None,
     }
 }
 

@@ -4,7 +4,7 @@ use std::iter;
 
 use super::run::{last_success, time_and_age};
 use super::schedule::schedule_line;
-use super::{absences, held, outcome, paused, started_by, took};
+use super::{absences, held, last_line, outcome, paused, started_by, took};
 use crate::model::{LockName, PastRun, RunOutcome, Status};
 use crate::text::duration::show_duration;
 use crate::text::printable::escape;
@@ -42,8 +42,8 @@ fn occupancy(lock: &Status) -> String {
 }
 
 /// Describes the lock in full. The first line has its name and state. Indented lines follow for its
-/// slots, its waiters, its last run, its schedule, its `--sequence` numbers, and any hosts that were
-/// skipped or have stopped requesting it.
+/// slots, its waiters, its last run, its schedule, its `--sequence` numbers, any hosts that were
+/// skipped or have stopped requesting it, and a failure's last line of output.
 pub fn details(name: &LockName, lock: &Status) -> String {
     let mut lines = vec![format!("{name}: {}", state(lock))];
     lines.extend(slot_lines(lock));
@@ -52,6 +52,13 @@ pub fn details(name: &LockName, lock: &Status) -> String {
     lines.extend(schedule_line(lock));
     lines.extend(sequence_lines(lock));
     lines.extend(absences(lock, 0));
+
+    let failure = lock.last_run().filter(|run| run.assessment().is_failure());
+    lines.extend(
+        failure
+            .and_then(last_line)
+            .map(|line| format!("last output: {line}")),
+    );
     lines.join("\n  ")
 }
 

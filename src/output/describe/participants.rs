@@ -22,7 +22,28 @@ const SAME_TIME_MS: u64 = 60_000;
 /// `refused_since` are left out.
 pub fn absences(lock: &Status, refused_since: u64) -> Vec<String> {
     let attendance = Attendance::of(lock);
+    by_explanation(&attendance, refused_since)
+        .iter()
+        .map(|(explanation, members)| format!("{explanation}: {}", names_and_times(lock, members)))
+        .collect()
+}
 
+/// Like [`absences`] for an alert, as in `skipped (already done) on web1` or `no longer seen on 3 hosts`.
+pub(super) fn absences_briefly(lock: &Status, refused_since: u64) -> Vec<String> {
+    let attendance = Attendance::of(lock);
+    by_explanation(&attendance, refused_since)
+        .iter()
+        .map(|(explanation, members)| match members[..] {
+            [only] => format!("{explanation} on {}", host(&only.who)),
+            _ => format!("{explanation} on {} hosts", members.len()),
+        })
+        .collect()
+}
+
+fn by_explanation<'a>(
+    attendance: &'a Attendance<'_>,
+    refused_since: u64,
+) -> Vec<(String, Vec<&'a Participant>)> {
     let mut groups: Vec<(String, Vec<&Participant>)> = Vec::new();
     for (participant, absence) in attendance.absences() {
         let explanation = match absence {
@@ -35,11 +56,7 @@ pub fn absences(lock: &Status, refused_since: u64) -> Vec<String> {
             None => groups.push((explanation, vec![participant])),
         }
     }
-
     groups
-        .iter()
-        .map(|(explanation, members)| format!("{explanation}: {}", names_and_times(lock, members)))
-        .collect()
 }
 
 /// Lists the hosts that have stopped requesting the lock, as in `web3, web4`.

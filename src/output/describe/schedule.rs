@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::run::last_success;
 use super::{absences, held, outcome, started_by};
 use crate::model::limits::CLOCKS_DIFFER_MAX;
-use crate::model::{Due, LockName, PastRun, Status};
+use crate::model::{Due, LockName, PastRun, Slot, Status};
 use crate::output::shell;
 use crate::output::time::store_time;
 use crate::text::duration::{millis, show_age, show_duration};
@@ -44,7 +44,7 @@ pub(super) fn schedule_line(lock: &Status) -> Option<String> {
 }
 
 /// What the reader can do about a late job.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Advice {
     Hanging,
     HangingWithOutput,
@@ -54,23 +54,8 @@ pub enum Advice {
 
 impl Advice {
     /// The advice for the job `name`, as a clause to follow the reason why that job is late.
-    pub fn for_one(self, name: &LockName) -> String {
-        self.naming(name.shown())
-    }
-
-    /// The advice for several jobs, which says which of them it applies to.
-    pub fn for_several(self) -> String {
-        let condition = match self {
-            Advice::Hanging => "if a job is still running",
-            Advice::HangingWithOutput => "if a job is still running and records its output",
-            Advice::Abandoned => "if nothing has started a job",
-            Advice::Unrequested => "if a job has not reached the store",
-        };
-        format!("{condition}: {}", self.naming("NAME"))
-    }
-
-    fn naming(self, name: &str) -> String {
-        let command = |subcommand| shell::command_for_chat(subcommand, name);
+    pub fn for_lock(self, name: &LockName) -> String {
+        let command = |subcommand| shell::command_for_chat(subcommand, name.shown());
         match self {
             Advice::Hanging => format!("to stop it, run: {}", command("stop")),
             Advice::HangingWithOutput => format!(
@@ -93,20 +78,39 @@ impl Advice {
     }
 }
 
-/// Says why the job is late.
-pub fn why_late(lock: &Status, due: Due) -> (String, Option<Advice>) {
-    // With a short period, the allowance for the clocks would reach back to the last success.
-    let after_success = lock.last_success.map_or(0, |time| time + 1);
-    let since = due
-        .at
-        .saturating_sub(millis(CLOCKS_DIFFER_MAX))
-        .max(after_success);
-    let last_attempt = lock.last_run().filter(|run| run.ended() >= since);
+/// Why a job is late.
+pub(super) enum Cause<'a> {
+    /// A reservation or another program has the lock.
+    Blocked(&'a Slot),
+    RunningAgain(&'a PastRun, &'a Slot),
+    StartedLate(&'a Slot),
+    StillRunning(&'a Slot),
+    Unsuccessful(&'a PastRun),
+    /// The hosts have been skipped since this time, or have stopped requesting the lock.
+    Absences {
+        since: u64,
+    },
+    NotStarted,
+}
 
-    if let Some(slot) = lock.held().next() {
-        if slot.run().is_none() {
-            return (held(slot), None);
-        }
+impl Cause<'_> {
+    pub(super) fn of(lock: &Status, due: Due) -> Cause<'_> {
+        // With a short period, the allowance for the clocks would reach back to the last success.
+        let after_success = lock.last_success.map_or(0, |time| time + 1);
+        let since = due
+            .at
+            .saturating_sub(millis(CLOCKS_DIFFER_MAX))
+            .max(after_success);
+        let last_attempt = lock.last_run().filter(|run| run.ended() >= since);
+
+        let Some(slot) = lock.held().next() else {
+            return match last_attempt {
+                _ if due.is_abandoned => Cause::NotStarted,
+                Some(run) => Cause::Unsuccessful(run),
+                None if absences(lock, since).is_empty() => Cause::NotStarted,
+                None => Cause::Absences { since },
+            };
+        };
 
         // cron often starts the check together with the next run of a job that has failed or missed runs.
         let late_after = lock
@@ -114,35 +118,38 @@ pub fn why_late(lock: &Status, due: Due) -> (String, Option<Advice>) {
             .as_ref()
             .map_or(0, |schedule| schedule.late_after);
         let has_time_left = lock.now < slot.since.saturating_add(late_after);
-        let advice = if slot.has_saved_output {
-            Advice::HangingWithOutput
-        } else {
-            Advice::Hanging
-        };
-        return match last_attempt {
-            Some(run) if has_time_left => (
-                format!("{}; it is running again: {}", unsuccessful(run), held(slot)),
-                None,
-            ),
-            None if has_time_left && slot.since > due.late_at => (
-                format!("it missed that time, but is running now: {}", held(slot)),
-                None,
-            ),
-            _ => (format!("it is still running: {}", held(slot)), Some(advice)),
-        };
-    }
-
-    if !due.is_abandoned {
-        if let Some(run) = last_attempt {
-            return (unsuccessful(run), None);
-        }
-
-        let skips = absences(lock, since);
-        if !skips.is_empty() {
-            return (skips.join(", "), None);
+        match last_attempt {
+            _ if slot.run().is_none() => Cause::Blocked(slot),
+            Some(run) if has_time_left => Cause::RunningAgain(run, slot),
+            None if has_time_left && slot.since > due.late_at => Cause::StartedLate(slot),
+            _ => Cause::StillRunning(slot),
         }
     }
-    ("nothing has started it".to_owned(), Some(Advice::Abandoned))
+}
+
+/// Says why the job is late.
+pub fn why_late(lock: &Status, due: Due) -> (String, Option<Advice>) {
+    let cause = Cause::of(lock, due);
+    let reason = match cause {
+        Cause::Blocked(slot) => held(slot),
+        Cause::RunningAgain(run, slot) => {
+            format!("{}; it is running again: {}", unsuccessful(run), held(slot))
+        }
+        Cause::StartedLate(slot) => {
+            format!("it missed that time, but is running now: {}", held(slot))
+        }
+        Cause::StillRunning(slot) => format!("it is still running: {}", held(slot)),
+        Cause::Unsuccessful(run) => unsuccessful(run),
+        Cause::Absences { since } => absences(lock, since).join(", "),
+        Cause::NotStarted => "nothing has started it".to_owned(),
+    };
+    let advice = match cause {
+        Cause::StillRunning(slot) if slot.has_saved_output => Some(Advice::HangingWithOutput),
+        Cause::StillRunning(_) => Some(Advice::Hanging),
+        Cause::NotStarted => Some(Advice::Abandoned),
+        _ => None,
+    };
+    (reason, advice)
 }
 
 /// Describes a job that only has a schedule at this `place` in the configuration.

@@ -6,13 +6,16 @@ use jiff::Timestamp;
 use serde::Serialize;
 use serde_json::{Map, Value};
 use tracing::field::{Field, Visit};
-use tracing::{Event, Subscriber};
+use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer};
 
 use super::{LogFormat, stderr};
 use crate::model::EventCode;
 use crate::output::json;
+use crate::output::style::{Screen, Tone};
 use crate::output::tokens::Tokens;
+
+const PREFIX: &str = "tasklock:";
 
 /// A `tracing` layer that writes each event to standard error as one line.
 #[derive(Clone)]
@@ -37,12 +40,12 @@ impl MessageLayer {
         let mut fields = Map::new();
         fields.insert("event".to_owned(), event.as_str().into());
         fields.insert("message".to_owned(), message.into());
-        self.to_line(Fields(fields))
+        self.to_line(Fields(fields), PREFIX)
     }
 
-    fn to_line(&self, fields: Fields) -> String {
+    fn to_line(&self, fields: Fields, prefix: &str) -> String {
         match self.format {
-            LogFormat::Text => format!("tasklock: {}", self.tokens.hide(fields.message())),
+            LogFormat::Text => format!("{prefix} {}", self.tokens.hide(fields.message())),
             LogFormat::Json => self.to_json(fields),
         }
     }
@@ -62,7 +65,12 @@ impl<S: Subscriber> Layer<S> for MessageLayer {
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
         let mut fields = Fields::default();
         event.record(&mut fields);
-        stderr::write_line(&self.to_line(fields));
+
+        let prefix = match *event.metadata().level() {
+            Level::ERROR => Screen::of_stderr().paint(Tone::Bad, PREFIX),
+            _ => PREFIX.to_owned(),
+        };
+        stderr::write_line(&self.to_line(fields, &prefix));
     }
 }
 

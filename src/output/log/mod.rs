@@ -21,7 +21,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 pub use self::layer::Json;
 use self::layer::MessageLayer;
-pub use self::stderr::{redirect, write_in_background};
+pub use self::stderr::{redirect, write_in_background, write_line};
 use super::tokens::Tokens;
 use crate::model::EventCode;
 

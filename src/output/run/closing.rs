@@ -4,7 +4,7 @@ use tracing::{error, info};
 
 use super::skip::{self, EarlierSuccess};
 use crate::exit::NOTHING_RUN;
-use crate::model::{Claim, EventCode, Outcome, Plan, Release, RunOutcome, Summary};
+use crate::model::{Claim, EventCode, LossCause, Outcome, Plan, Release, RunOutcome, Summary};
 use crate::output::describe;
 use crate::output::log::ALWAYS;
 use crate::sys::Signal;
@@ -69,10 +69,13 @@ pub fn log_command_result(summary: &Summary, plan: &Plan, show_failure: ShowFail
     // cancelled the command themselves.
     let is_result_expected = summary.has_open_problem && !was_cancelled(outcome);
     if show_failure == ShowFailure::Always || is_result_expected {
+        let result = match (outcome, &summary.loss) {
+            (RunOutcome::Lost, Some(LossCause::StopRequested(_))) => "was stopped".to_owned(),
+            _ => format!("failed: {}", describe::ending(outcome)),
+        };
         error!(
             event = EventCode::CommandFailed.as_str(),
-            "\"{name}\" failed: {} after {duration}{}",
-            describe::ending(outcome),
+            "\"{name}\" {result} after {duration}{}",
             describe_next_attempt(summary, plan)
         );
     }

@@ -93,6 +93,10 @@ pub fn lost(
     pid: Option<Pid>,
     reaction: Reaction,
 ) {
+    let verb = match cause {
+        LossCause::StopRequested(_) => "stopped",
+        _ => "lost",
+    };
     error!(
         event = EventCode::Lost.as_str(),
         held_ms = millis(held_for),
@@ -100,7 +104,7 @@ pub fn lost(
         holder = cause.new_holder().map(|holder| display(Json(holder))),
         replaced_by = cause.replaced_by().map(|holder| display(Json(holder))),
         pid = pid.map(Pid::get),
-        "lost \"{name}\" after {}: {}; {}",
+        "{verb} \"{name}\" after {}: {}; {}",
         show_duration(held_for),
         describe_cause(cause),
         describe_reaction(reaction, pid)

@@ -3,9 +3,10 @@
 use super::{ConfigFiles, Settings, set_mode, write_private};
 use crate::support::rights::needs;
 use crate::support::{Finished, Host, LockFiles};
+use std::collections::BTreeSet;
 
 /// The lines that `config` prints for a lock's section, without their comments.
-fn section_lines(config: &Finished) -> Vec<&str> {
+fn section_lines(config: &Finished) -> BTreeSet<&str> {
     let lines = config
         .stdout
         .lines()
@@ -215,7 +216,7 @@ fn doctor_warns_about_an_unused_section_only_if_its_name_looks_like_a_typo() {
     doctor.expect_code(0);
     expect_finding_and_get_advice(
         &doctor,
-        "ok",
+        "note",
         "[lock.import]: no run of this lock is recorded",
     );
 

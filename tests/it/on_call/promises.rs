@@ -125,10 +125,10 @@ impl OnCall {
     }
 
     pub fn receive(&mut self, host: usize, message: &Notification) {
-        let line = format!("MESSAGE {:?}: {}", message.event, message.text);
+        let line = format!("MESSAGE {:?}: {}", message.event, message.text());
         if message.event == HookEvent::Unavailable {
             self.note(EVERYONE, line);
-            if message.name == "*" && !message.text.contains("jobs cannot") {
+            if message.name == "*" && !message.text().contains("jobs cannot") {
                 self.fail(
                     EVERYONE,
                     "the check doesn't say that the outage affects jobs",
@@ -138,7 +138,7 @@ impl OnCall {
         }
 
         let mut named = Vec::from_iter(CRONTAB.iter().map(|entry| entry.name));
-        named.retain(|job| message.text.contains(&format!("{job:?}")));
+        named.retain(|job| message.text().contains(&format!("{job:?}")));
         if named.is_empty() {
             self.fail(EVERYONE, &format!("no job is named in {line}"));
         }
@@ -185,7 +185,7 @@ impl OnCall {
                 topic += &format!(" on host {host}");
             }
             self.count(job, topic, OVERDUE_PER_JOB_BETWEEN_SUCCESSES);
-            self.expect_no_needless_stop(job, late_at, &message.text);
+            self.expect_no_needless_stop(job, late_at, &message.text());
         }
     }
 
@@ -211,7 +211,7 @@ impl OnCall {
         let has_time_left = self.now < started_at + entry.late_after;
         let (_, after_name) = text.split_once(&format!("{job:?}")).unwrap();
         let description = after_name.split('"').next().unwrap();
-        if began_late && has_time_left && description.contains("it is still running") {
+        if began_late && has_time_left && description.contains("still running") {
             self.fail(job, "a run that has only just started is taken for a hang");
         }
     }

@@ -157,11 +157,11 @@ fn the_daily_check_of_0_10_reports_a_hung_job_and_a_job_that_never_ran() {
 
     let text = chat.only_message().text();
     assert!(
-        text.contains("\"backup\" is overdue (no success is recorded, held by "),
+        text.contains("\"backup\" is late: no success is recorded, still running "),
         "{text}"
     );
     assert!(
-        text.contains("\"import\" is overdue (no success is recorded)"),
+        text.contains("\"import\" is late: no success is recorded"),
         "{text}"
     );
 
@@ -209,11 +209,11 @@ fn the_recommended_setup_reports_a_failing_job_and_a_removed_entry_once_each() {
     assert!(messages_at("08:15", &[&poll, &check]).is_empty());
 
     let [late] = messages_at("08:45", &[&poll, &check]).try_into().unwrap();
-    assert!(late.contains("\"report\" is overdue"), "{late}");
+    assert!(late.contains("\"report\" is late"), "{late}");
     expect_transcript(&host, &transcript);
 
     let [removed] = messages_at("10:30", &[&check]).try_into().unwrap();
-    assert!(removed.contains("tasklock forget poll"), "{removed}");
+    assert!(removed.starts_with("\"poll\" is late"), "{removed}");
     assert!(!removed.contains("report"), "{removed}");
     assert!(messages_at("10:45", &[&check]).is_empty());
 }

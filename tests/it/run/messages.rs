@@ -20,7 +20,7 @@ fn a_run_without_a_url_warns_even_with_quiet() {
             .expect_code(0)
             .expect_in_stderr("tasklock: no Redis is configured: ")
             .expect_in_stderr("covers only your own jobs ")
-            .expect_in_stderr(" (set url in ");
+            .expect_in_stderr(" (set TASKLOCK_URL, ");
         assert_eq!(finished.stderr.lines().count(), 1);
     }
 
@@ -41,7 +41,7 @@ fn the_warning_about_a_missing_url_mentions_the_container() {
     let run = Cmd::tasklock().args(["--name", &lock.0, "true"]);
     run.under(container)
         .run()
-        .expect_in_stderr("only your own jobs in this container (set url in ");
+        .expect_in_stderr("only your own jobs in this container (set TASKLOCK_URL, ");
 }
 
 #[test]

@@ -74,13 +74,7 @@ fn a_report_about_text_that_tasklock_was_not_given_is_masked(
 fn a_repeated_line_of_c_is_masked_whole_in_spite_of_a_gap_and_of_nesting() {
     let host = Host::new(LockFiles);
     let job = host.tasklock("--name job --record-output -- nice");
-    let job = job.args([
-        &TASKLOCK,
-        "--name",
-        "db",
-        "-qc",
-        "set -v\nfalse -pX7  a b\n",
-    ]);
+    let job = job.args([TASKLOCK, "--name", "db", "-qc", "set -v\nfalse -pX7  a b\n"]);
 
     job.env("SHELL", "/bin/bash").run().expect_in_stderr("X7");
 

@@ -94,6 +94,8 @@ fn fields(value: &Value, path: &str) -> Vec<String> {
 /// The exit codes with which a subcommand describes a lock. Any other code means that a record has made it fail.
 fn ordinary_codes(host: &Host, args: &str) -> &'static [i32] {
     match args.split(' ').next().unwrap() {
+        // An alert suggests this command, which may run after the late job has been forgotten.
+        "status" if args == "status --late" => &[0, 1],
         "status" if args.contains("--late") || args.contains("--max-age") => &[1],
         "status" | "forget" => &[0, 75],
         "logs" | "doctor" => &[0, 1],

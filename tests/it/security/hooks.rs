@@ -56,6 +56,6 @@ fn a_name_that_looks_like_a_secret_is_masked_and_hides_no_other_late_job(
         .run();
 
     let message = host.work.read("message");
-    assert!(message.contains("\"victim\" is overdue"), "{message}");
+    assert!(message.contains("\"victim\" is late"), "{message}");
     assert!(!message.contains("hunter2"), "{message}");
 }

@@ -29,13 +29,13 @@ pub(super) fn suggested_commands(text: &str) -> BTreeSet<String> {
     commands
 }
 
-/// Has a late check, `doctor` and `release` each suggest a command for the lock `name`, whose pipeline has
+/// Has a late check, an alert, `doctor` and `release` each suggest a command for the lock `name`, whose pipeline has
 /// that name too.
 fn commands_for(name: &str) -> BTreeSet<String> {
     let host = Host::new(Redis);
     plant(&host, name, &lock_records(false));
-    let check = host.tasklock("status --late --alert");
-    check
+    let check = host.tasklock("status --late").run();
+    host.tasklock("status --max-age 1ms --alert *")
         .env(
             "TASKLOCK_NOTIFY",
             host.own_hook("printenv TASKLOCK_MESSAGE >message"),
@@ -55,9 +55,9 @@ fn commands_for(name: &str) -> BTreeSet<String> {
     host.tasklock("pause * 1h").run().expect_code(0);
     let doctor = host.tasklock("doctor").env("COLUMNS", "1000").run();
 
-    let text = host.work.read("message") + &release.stderr + &doctor.stdout;
+    let text = host.work.read("message") + &check.stdout + &release.stderr + &doctor.stdout;
     let commands = suggested_commands(&text);
-    assert_eq!(commands.len(), 3, "{text}");
+    assert_eq!(commands.len(), 4, "{text}");
     commands
 }
 
@@ -75,7 +75,7 @@ fn paste(shell: &str, commands: &BTreeSet<String>) -> Vec<String> {
     let values = run
         .stdout
         .lines()
-        .filter(|arg| !["--", "--step-of"].contains(arg));
+        .filter(|arg| !["", "--", "--step-of"].contains(arg));
     values.map(|arg| arg.replace("--step-of=", "")).collect()
 }
 
@@ -92,7 +92,12 @@ fn a_suggestion_has_the_exact_value_or_a_placeholder(#[case] shells: [&str; 2]) 
 
         for shell in shells {
             let values = paste(shell, &commands);
-            assert_eq!(values.len(), 4, "{shell}: {commands:?}");
+            let count = if commands.contains("tasklock list") {
+                4
+            } else {
+                5
+            };
+            assert_eq!(values.len(), count, "{shell}: {commands:?}");
             for value in values {
                 let is_placeholder = ["NAME", "ID"].contains(&&*value) && !ordinary.contains(&name);
                 assert!(value == name || is_placeholder, "{shell}: {commands:?}");

@@ -114,7 +114,7 @@ pub fn permissions(
                 "don't flush this database while a job is running, or a second run can start beside it",
             ),
         },
-        StopRequests::Polled => Finding::ok(
+        StopRequests::Polled => Finding::note(
             "runs work, but Pub/Sub messages do not arrive, so stopping a run takes longer",
         ),
         StopRequests::NotTested => Finding::unknown(format!(

@@ -51,7 +51,7 @@ pub fn replicas(servers: &Servers, target: &Target) -> store::Result<Finding> {
 pub fn failover(probe: &mut Probe, timing: Timing) -> Finding {
     match probe.target().topology() {
         Topology::Standalone => {
-            Finding::ok("the URL names one server: no job can start while it is down")
+            Finding::note("the URL names one server: no job can start while it is down")
         }
         Topology::Sentinel => sentinel_failover(probe, timing),
         Topology::Cluster => cluster_failover(probe, timing),

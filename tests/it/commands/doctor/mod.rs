@@ -24,10 +24,12 @@ fn expect_all_ok(report: &Finished) {
         .expect_code(0)
         .expect_silent()
         .expect_in_stdout("ok ");
-    assert!(
-        report.stdout.lines().all(|line| line.starts_with("ok ")),
-        "{report}"
-    );
+    let is_fine = |line: &str| {
+        ["ok ", "note     failover ", "No problem found."]
+            .iter()
+            .any(|start| line.starts_with(start))
+    };
+    assert!(report.stdout.lines().all(is_fine), "{report}");
 }
 
 /// The result of one check.

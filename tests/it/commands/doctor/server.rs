@@ -118,7 +118,8 @@ fn a_server_that_a_run_cannot_use_is_an_error_with_the_exit_code_of_the_run() {
             .expect_silent()
             .expect_in_stdout(text);
         assert!(report.stdout.starts_with("error    reach "), "{report}");
-        assert_eq!(report.stdout.lines().count(), 1, "{report}");
+        let verdict = Vec::from_iter(report.stdout.lines().skip(1));
+        assert_eq!(verdict, ["Jobs cannot run. Fix the first problem above."]);
 
         Cmd::lock("job", url)
             .args(["--store-timeout", "2s", "true"])

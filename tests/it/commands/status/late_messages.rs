@@ -33,7 +33,7 @@ fn alert(host: &Host, names: &str) -> (Finished, String) {
 }
 
 #[rstest]
-fn a_message_leads_with_the_job_and_says_what_to_do(
+fn a_message_gives_the_reason_and_the_check_says_what_to_do(
     #[values(false, true)] hangs: bool,
     #[values(LockFiles, Redis)] store: Store,
 ) {
@@ -47,8 +47,17 @@ fn a_message_leads_with_the_job_and_says_what_to_do(
     host.clock().set("2019-01-07T12:00Z");
     let (check, message) = alert(&host, "");
 
+    let reason = if hangs {
+        "still running on"
+    } else {
+        "nothing has started it since 09:00"
+    };
     assert!(
-        message.starts_with("\"job\" is overdue (due 10:00:"),
+        message.starts_with(&format!("\"job\" is late (due 10:00): {reason}")),
+        "{message}"
+    );
+    assert!(
+        message.contains("run: tasklock status --late;"),
         "{message}"
     );
     for (fragment, is_expected) in [
@@ -59,11 +68,6 @@ fn a_message_leads_with_the_job_and_says_what_to_do(
         ("may have been moved or removed", !hangs),
         ("tasklock forget job", !hangs),
     ] {
-        assert_eq!(
-            message.contains(fragment),
-            is_expected,
-            "{fragment}: {message}"
-        );
         assert_eq!(
             check.stdout.contains(fragment),
             is_expected,
@@ -114,11 +118,12 @@ fn stopping_is_only_advised_for_a_run_that_may_be_the_cause(
     let _running = Job::start(host.tasklock("--name job --ttl 12h"));
 
     set_time(checked_at);
-    let (_, message) = alert(&host, "");
+    let (check, message) = alert(&host, "");
 
-    assert!(message.contains("held by"), "{message}");
+    check.expect_in_stdout("held by");
+    assert_eq!(message.contains("still running"), is_advised, "{message}");
     for fragment in ["still running", "tasklock stop job"] {
-        assert_eq!(message.contains(fragment), is_advised, "{message}");
+        assert_eq!(check.stdout.contains(fragment), is_advised, "{check}");
     }
 }
 
@@ -126,7 +131,7 @@ fn stopping_is_only_advised_for_a_run_that_may_be_the_cause(
 #[rstest]
 #[case::with_reasons(6, false)]
 #[case::cut(60, true)]
-fn a_webhook_gets_a_line_for_each_job_and_shared_advice_once(
+fn a_webhook_gets_a_line_for_each_job_and_the_next_step_once(
     #[case] count: usize,
     #[case] is_cut: bool,
 ) {
@@ -157,20 +162,20 @@ fn a_webhook_gets_a_line_for_each_job_and_shared_advice_once(
         "{text}"
     );
     assert!(
-        closing[closing.len() - 2].ends_with("tasklock forget NAME"),
+        closing[closing.len() - 2].ends_with("tasklock status --late"),
         "{text}"
     );
     assert!(text.ends_with("repeats are held back for 12h"), "{text}");
 
     assert_eq!(message.lines().count(), 1, "{message}");
     for text in [text, message] {
-        assert_eq!(text.matches("tasklock forget").count(), 1, "{text}");
+        assert_eq!(text.matches("run: tasklock").count(), 1, "{text}");
     }
 }
 
 #[rstest]
-#[case::all_jobs("", "no job is being watched yet (")]
-#[case::pattern("backup-*", "no job that matches \"backup-*\" is being watched yet (")]
+#[case::all_jobs("", "no job is being watched yet: ")]
+#[case::pattern("backup-*", "no job that matches \"backup-*\" is being watched yet: ")]
 fn a_new_setup_is_told_that_nothing_is_watched_yet(#[case] names: &str, #[case] start: &str) {
     let (check, message) = alert(&Host::new(LockFiles), names);
 
@@ -254,7 +259,7 @@ fn an_unreadable_lock_gets_its_own_line_and_hides_no_other(
         check.expect_in_stdout(line);
     }
     assert!(message.contains("\"a\" could not be read"), "{message}");
-    assert!(message.contains("\"b\" is overdue"), "{message}");
+    assert!(message.contains("\"b\" is late"), "{message}");
 }
 
 #[rstest]

@@ -79,25 +79,22 @@ fn a_job_is_first_due_after_the_check_has_seen_its_section(
     }
     assert_eq!(host.work.read("sent"), "");
 
-    for _ in 0..2 {
-        check_at(&host, late, &config)
-            .expect_code(1)
-            .expect_in_stdout("WARNING: job: due ");
-    }
-    let sent = host.work.read("sent");
     let place = format!(
         "schedule: {schedule} in {}:2",
         host.work.file("config.toml").display()
     );
-    assert_eq!(sent.lines().count(), 1, "{sent}");
-    for fragment in [
-        "\"job\" is overdue",
-        "never reached the store",
-        &place,
-        "move the schedule from the section to the entry",
-    ] {
-        assert!(sent.contains(fragment), "{fragment}: {sent}");
+    for _ in 0..2 {
+        check_at(&host, late, &config)
+            .expect_code(1)
+            .expect_in_stdout("WARNING: job: due ")
+            .expect_in_stdout("never reached the store")
+            .expect_in_stdout(&place)
+            .expect_in_stdout("move the schedule from the section to the entry");
     }
+    let sent = host.work.read("sent");
+    assert_eq!(sent.lines().count(), 1, "{sent}");
+    assert!(sent.starts_with("\"job\" is late"), "{sent}");
+    assert!(sent.contains("it has never run"), "{sent}");
 }
 
 #[rstest]
@@ -302,7 +299,7 @@ fn a_job_that_was_tried_by_hand_is_watched_until_it_is_requested_again(
     check_at(&host, "01-08T03:31", NIGHTLY)
         .expect_in_stdout("WARNING: job: due ")
         .expect_not_printed("never reached");
-    assert!(host.work.read("sent").starts_with("\"job\" is overdue"));
+    assert!(host.work.read("sent").starts_with("\"job\" is late"));
 
     host.shell(request).run();
     for time in ["01-08T03:45", "01-08T04:00", "01-20T09:00"] {

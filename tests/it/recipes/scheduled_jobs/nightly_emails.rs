@@ -347,9 +347,9 @@ fn a_hang(fleet: &mut Fleet, day: i64) {
     );
     expect_email(
         first,
-        "tasklock: lost \"backup\" after *s: *@* asked this run to stop; stopping pid * (TERM, KILL \
+        "tasklock: stopped \"backup\" after *s: *@* asked this run to stop; stopping pid * (TERM, KILL \
          in 10s)\n\
-         tasklock: \"backup\" failed: lost the lock after *s; no other host is waiting to retry\n",
+         tasklock: \"backup\" was stopped after *s; no other host is waiting to retry\n",
     );
 }
 

@@ -32,7 +32,7 @@ fn a_crash_is_reported_with_the_program_that_crashed() {
         .run()
         .expect_code(0);
 
-    expect_one_notification(&host, "had crashed, command: /bin/sh");
+    expect_one_notification(&host, ", command: /bin/sh; the next run started");
 }
 
 /// Output may be confidential, so only `--record-output` lets it reach a chat.

@@ -26,17 +26,16 @@ fn a_job_that_crashes_every_time_is_reported_every_time(#[values(LockFiles, Redi
     for failures in ["1", "2", "3"] {
         let job = Job::start(with_notify(&host, "--name job --holder root@web3"));
         wait_for_notification(&host);
-        let notification = expect_one_notification(&host, "found that the previous run (root@web3");
+        let notification = expect_one_notification(&host, "on web3 crashed");
         assert_eq!(notification["event"], "crashed");
         assert_eq!(notification["outcome"], "crashed");
         assert_eq!(notification["TASKLOCK_FAILURES"], failures);
 
         // With Redis, a crash can't be told from a lost connection.
         let text = notification["text"].as_str().unwrap();
-        let is_unsure =
-            text.ends_with("had crashed or lost contact with the store, command: /bin/sh");
+        let is_unsure = text.contains("crashed or lost contact with Redis");
         assert_eq!(is_unsure, store == Redis, "{text}");
-        assert_eq!(text.contains(", started "), is_unsure, "{text}");
+        assert!(text.contains(" (started "), "{text}");
 
         crash(&host, "job", job);
     }
@@ -61,7 +60,7 @@ fn the_hook_for_a_crash_delays_neither_the_start_nor_the_release(
 
     host.work.write("go", "");
     run.wait().expect_code(0).expect_silent();
-    let notification = expect_one_notification(&host, "had crashed");
+    let notification = expect_one_notification(&host, " crashed");
     assert_eq!(notification["TASKLOCK_FAILURES"], "1");
 
     // The hook isn't part of the job, so it gets no access to the lock.
@@ -120,7 +119,7 @@ fn a_crash_is_reported_again_after_the_job_if_the_hook_failed(
         .args(["--notify", &hook, "true"]);
     run.run().expect_code(0).expect_in_stderr("exited with 22");
 
-    let notification = expect_one_notification(&host, "; it found that the previous run");
+    let notification = expect_one_notification(&host, " crashed");
     assert_eq!(notification["event"], "crashed");
     assert_eq!(notification["TASKLOCK_FAILURES"], "1");
 }
@@ -139,7 +138,7 @@ fn a_crash_is_reported_even_if_tasklock_is_killed_meanwhile() {
     host.work.write("go", "");
 
     wait_for_notification(&host);
-    expect_one_notification(&host, "had crashed");
+    expect_one_notification(&host, " crashed");
 }
 
 /// If the hook that reports a crash fails, tasklock normally calls it again after the job.
@@ -172,7 +171,7 @@ fn only_one_of_many_waiters_reports_a_crash(#[values(LockFiles, Redis)] store: S
         waiter.wait().expect_code(0);
     }
 
-    let notification = expect_one_notification(&host, "the previous run (root@web3");
+    let notification = expect_one_notification(&host, "on web3 crashed");
     assert_eq!(notification["TASKLOCK_FAILURES"], "1");
 }
 
@@ -208,6 +207,6 @@ fn a_crash_that_uses_up_the_attempts_is_reported_once(#[values(LockFiles, Redis)
     }
     with_notify(&host, "--name job true").run().expect_code(0);
 
-    let notification = expect_one_notification(&host, "no attempts left");
+    let notification = expect_one_notification(&host, "gave up after 2 attempts");
     assert_eq!(notification["TASKLOCK_FAILURES"], "2");
 }

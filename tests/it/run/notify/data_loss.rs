@@ -11,7 +11,7 @@ use crate::support::redis::Server;
 use crate::support::rights::needs;
 use crate::support::{Cmd, Host, LockFiles, Redis, Store};
 
-const LOSS: &str = "has lost its data, so jobs are unwatched until their next run";
+const LOSS: &str = "has lost its data, so jobs are unwatched until they run again";
 
 /// Prepares the check, after a frequent job has made the store look healthy.
 fn check(host: &Host, machine: &str) -> Cmd {

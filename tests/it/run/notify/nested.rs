@@ -240,7 +240,7 @@ fn a_nested_run_does_not_claim_that_nobody_will_retry(#[values(LockFiles, Redis)
         .run()
         .expect_in_stderr("no other host");
     assert_eq!(
-        expect_one_notification(&host, "no other host")["retry"],
+        expect_one_notification(&host, "no host is waiting")["retry"],
         "no"
     );
 }

@@ -96,7 +96,7 @@ fn a_message_counts_the_failures_and_announces_the_silence(
     with_interval(&host, "--name job false").run();
     expect_one_notification(
         &host,
-        "; failures in a row: 2; repeats are held back for 12h",
+        "; 2 failures in a row; repeats are held back for 12h",
     );
 
     let repeat = with_interval(&host, "-v --name job false").run();
@@ -180,7 +180,7 @@ fn the_next_occurrence_is_sent_if_the_hook_has_failed(#[values(LockFiles, Redis)
     fs::remove_file(broken).unwrap();
 
     job.run().expect_silent();
-    expect_one_notification(&host, "failures in a row: 2");
+    expect_one_notification(&host, "2 failures in a row");
 }
 
 #[rstest]
@@ -340,9 +340,9 @@ fn three_simultaneous_checks_send_one_message_even_if_the_first_hook_fails(
         check.wait().expect_code(1);
     }
 
-    let message = expect_one_notification(&host, "its last run failed");
+    let message = expect_one_notification(&host, "with exit 1");
     let text = message["text"].as_str().unwrap();
-    assert_eq!(text.matches("is overdue").count(), 12, "{text}");
+    assert_eq!(text.matches("is late").count(), 12, "{text}");
     host.tasklock("list").run().expect_not_printed("alerts");
 }
 
@@ -383,7 +383,7 @@ fn the_other_checks_are_not_held_back() {
 
     for _ in 0..2 {
         with_interval(&host, "status --alert --max-age 1h job").run();
-        expect_one_notification(&host, "is overdue");
+        expect_one_notification(&host, "is late");
     }
 }
 
@@ -592,7 +592,7 @@ fn a_message_that_is_too_long_for_all_reasons_says_where_to_find_them() {
 
     with_interval(&host, "status --late --alert").run();
 
-    expect_one_notification(&host, "; for all reasons, run: tasklock status --late;");
+    expect_one_notification(&host, "; for details, run: tasklock status --late;");
 }
 
 #[test]

@@ -30,15 +30,14 @@ fn one_message_names_the_late_locks_worst_first(#[values(LockFiles, Redis)] stor
         .expect_code(1)
         .expect_in_stdout("WARNING: hung")
         .expect_silent();
-    let notification =
-        expect_one_notification(&host, "\"never\" is overdue (no success is recorded)");
+    let notification = expect_one_notification(&host, "\"never\" is late: no success is recorded");
     let parts = Vec::from_iter(notification["text"].as_str().unwrap().split("; "));
     assert!(
         parts[1].starts_with("\"old\"") && parts[1].contains("paused by"),
         "{notification}"
     );
     assert!(
-        parts[2].starts_with("\"hung\"") && parts[2].contains("held by"),
+        parts[2].starts_with("\"hung\"") && parts[2].contains("still running"),
         "{notification}"
     );
     assert_eq!(notification["event"], "overdue");
@@ -120,7 +119,7 @@ fn the_hook_has_to_be_set_for_all_locks() {
         format!("notify = '{RECORDING_HOOK}'\n[lock.job]\nnotify = false"),
     );
     host.tasklock(check).run().expect_code(1);
-    expect_one_notification(&host, "\"job\" is overdue");
+    expect_one_notification(&host, "\"job\" is late");
 }
 
 #[test]
@@ -133,13 +132,13 @@ fn a_message_about_many_locks_counts_those_that_it_leaves_out() {
         .run()
         .expect_code(1);
 
-    let notification = expect_one_notification(&host, "is overdue");
+    let notification = expect_one_notification(&host, "is late");
     let text = notification["text"].as_str().unwrap();
 
     // The text has to stay below the 2,000 characters that some chat services accept.
     let left_out = 300 - text.matches("job-").count();
     assert!(
-        text.len() < 1900 && text.ends_with(&format!("; and {left_out} more")),
+        text.len() < 1900 && text.contains(&format!("; and {left_out} more;")),
         "{text}"
     );
 }
@@ -152,7 +151,7 @@ fn a_skip_is_only_mentioned_if_it_can_explain_the_delay() {
     let tasklock = |args: &str| with_notify(&host, args).run();
     let alert = || {
         tasklock("status --alert --max-age 26h job").expect_code(1);
-        expect_one_notification(&host, "is overdue")["text"].to_string()
+        expect_one_notification(&host, "is late")["text"].to_string()
     };
     tasklock("--name job --holder web1 --min-hold 30d true").expect_code(0);
     tasklock("--name job --holder web2 true").expect_code(75);
@@ -161,7 +160,7 @@ fn a_skip_is_only_mentioned_if_it_can_explain_the_delay() {
     assert!(!alert().contains("skipped"));
 
     tasklock("--name job --holder web2 true").expect_code(75);
-    assert!(alert().contains("skipped (--min-hold of the last run): web2"));
+    assert!(alert().contains("skipped (--min-hold of the last run) on web2"));
 }
 
 #[rstest]
@@ -176,7 +175,7 @@ fn a_check_inside_a_run_sends_one_message(#[case] option: &str, #[case] command:
         .run()
         .expect_code(1);
 
-    expect_one_notification(&host, "\"job\" is overdue");
+    expect_one_notification(&host, "\"job\" is late");
 }
 
 #[rstest]
@@ -244,9 +243,9 @@ fn a_late_check_that_cannot_use_the_store_says_that_jobs_are_affected() {
 
     let wrong_login = host.url.replace("//", "//nobody:wrong@");
     check.clone().url(&wrong_login).run().expect_code(77);
-    expect_one_notification(&host, "so jobs may be unable to run (");
+    expect_one_notification(&host, "jobs may be unable to run: ");
 
     host.redis().kill();
     check.arg("--store-timeout=0.1").run().expect_code(69);
-    expect_one_notification(&host, "so jobs cannot get their locks (");
+    expect_one_notification(&host, "jobs cannot get their locks: ");
 }

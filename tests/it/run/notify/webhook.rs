@@ -206,7 +206,7 @@ fn a_crash_is_posted_while_the_next_job_runs() {
     let next = host.tasklock("--name job --notify").arg(chat.url());
     let job = Job::start(next.env("SSL_CERT_FILE", chat.ca()));
 
-    assert!(chat.wait_for_request().text().contains("had crashed"));
+    assert!(chat.wait_for_request().text().contains(" crashed"));
     job.succeed();
     assert!(chat.take_requests().is_empty());
 }

@@ -265,15 +265,14 @@ fn crash_reports(history: &History) -> impl Iterator<Item = &str> {
     reports.map(|report| report.message.as_str())
 }
 
-/// The message says "the previous run (NAME)", or "the previous run (NAME, started …)".
 fn names(report: &str, run: &PlayedRun) -> bool {
-    let rest = report.split_once("previous run (").map(|(_, rest)| rest);
-    rest.and_then(|rest| rest.split([',', ')']).next()) == Some(&run.name)
+    report.contains(&format!(" on {} crashed", run.name))
 }
 
 fn may_have_been_reported(history: &History, run: &PlayedRun) -> bool {
     // A run that is skipped because the last attempt crashed doesn't say whose attempt that was.
-    crash_reports(history).any(|report| names(report, run) || report.contains("no attempts left"))
+    crash_reports(history)
+        .any(|report| names(report, run) || report.contains("the previous run crashed"))
         || was_found_with_another_crash(history, run)
 }
 
