@@ -24,3 +24,4 @@ mod store;
 mod support;
 mod torture;
 mod upgrades;
+mod wording;
