@@ -60,7 +60,7 @@ impl UsageError {
             UsageError::InArgument { name, .. }
             | UsageError::TypographicDash { operand: name, .. } => {
                 match option_at_start(&replace_typography(name)) {
-                    Some(option) => format!("check {option}"),
+                    Some(option) => format!("correct its {option}"),
                     None => "an argument is invalid".to_owned(),
                 }
             }

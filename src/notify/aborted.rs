@@ -119,7 +119,7 @@ fn describe_usage_error(error: &anyhow::Error, command_line: &CommandLine) -> St
 
     let failure = error.downcast_ref::<Failure>();
     match failure.and_then(|failure| failure.option) {
-        Some(option) => format!("invalid command line: check --{option}"),
+        Some(option) => format!("invalid command line: correct its --{option}"),
         None => "invalid command line".to_owned(),
     }
 }

@@ -6,7 +6,7 @@
 //! ```text
 //! "export" is late (due 03:26): still running on web2 after 6m
 //! For details, run: tasklock status --late
-//! checked on web2; repeats are held back for 12h
+//! checked on web2; this alert's repeats are held back for 12h
 //! ```
 
 use serde::{Deserialize, Serialize};

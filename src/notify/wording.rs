@@ -125,9 +125,9 @@ pub(super) fn next_step(incidents: &[Incident], name: &LockName) -> Option<Strin
 pub(super) fn repeats_held_back(interval: Duration, is_for_host: bool) -> String {
     let interval = show_duration(interval);
     if is_for_host {
-        format!("this host holds back repeats for up to {interval}")
+        format!("this host holds back repeats of this alert for up to {interval}")
     } else {
-        format!("repeats are held back for {interval}")
+        format!("this alert's repeats are held back for {interval}")
     }
 }
 
@@ -170,7 +170,16 @@ fn clause(incident: &Incident, facts: &Facts<'_>) -> String {
         }
         Incident::NotStarted(failure) => not_started(failure),
         Incident::LockLost(cause) => {
-            format!("lost its lock after {duration}: {}", describe_cause(cause))
+            let status = facts.summary.and_then(|summary| summary.command_status);
+            let result = if status.is_some() {
+                " and has exited"
+            } else {
+                ""
+            };
+            format!(
+                "lost its lock after {duration}{result}: {}",
+                describe_cause(cause)
+            )
         }
         Incident::StoreFailed(error) => format!("did not run: {}", escape(&error.message)),
         Incident::RanUnlocked => "ran without the lock, because the store was unreachable".into(),

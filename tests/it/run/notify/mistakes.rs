@@ -148,32 +148,44 @@ fn a_file_that_is_broken_beyond_monitoring_stops_the_job(#[case] config: &str) {
 )]
 #[case::before_the_name("--min-hlod 4m --name job ./job s3cret", "--min-hlod")]
 #[case::attached_value("--name job --notifyhttps://127.0.0.1/s3cret ./job", "--notifyhttps")]
-#[case::invalid_value("--name job --ttl s3cret ./job", "check --ttl")]
-#[case::combination("--name job --replace running ./job s3cret", "check --replace")]
-#[case::unquoted_fields("--name job --schedule 0 ./job s3cret -c ./job", "check --schedule")]
-#[case::unquoted_before_dashes("--name job --schedule 0 ./job -- ./job", "check --schedule")]
-#[case::program_as_value("--name job --late-after $EMPTY cat ./job", "check --late-after")]
+#[case::invalid_value("--name job --ttl s3cret ./job", "correct its --ttl")]
+#[case::combination("--name job --replace running ./job s3cret", "correct its --replace")]
+#[case::unquoted_fields(
+    "--name job --schedule 0 ./job s3cret -c ./job",
+    "correct its --schedule"
+)]
+#[case::unquoted_before_dashes("--name job --schedule 0 ./job -- ./job", "correct its --schedule")]
+#[case::program_as_value("--name job --late-after $EMPTY cat ./job", "correct its --late-after")]
 #[case::job_as_hook("--name job --notify $EMPTY ./job", "missing COMMAND")]
-#[case::program_before_its_c("--name job --late-after $EMPTY cat -c ./job", "check --late-after")]
-#[case::program_before_its_dashes("--name job --schedule $EMPTY cat -- ./job", "check --schedule")]
+#[case::program_before_its_c(
+    "--name job --late-after $EMPTY cat -c ./job",
+    "correct its --late-after"
+)]
+#[case::program_before_its_dashes(
+    "--name job --schedule $EMPTY cat -- ./job",
+    "correct its --schedule"
+)]
 #[case::no_hook_before_monitoring(
     "--name job --notify $EMPTY --notify-interval 12h ./job s3cret",
-    "check --notify"
+    "correct its --notify"
 )]
 #[case::no_key_before_a_typo(
     "--name job --once-key $EMPTY --late-after 6hh nice ./job",
-    "check --once-key"
+    "correct its --once-key"
 )]
 #[case::job_with_c_as_hook("--name job --notify $EMPTY ./job --full -c s3cret", "--full")]
 #[case::job_as_hook_after_parsing(
     "--name job --replace running --notify-all $EMPTY ./job s3cret",
-    "check --replace"
+    "correct its --replace"
 )]
 #[case::malformed_url("--name job --notify htps://127.0.0.1/s3cret --typo ./job", "--typo")]
 #[case::quoted_with_the_name("'--name=job -- env PGPASSWORD=s3cret ./job'", "missing COMMAND")]
-#[case::quoted_as_the_name("--name 'job\t./job -ps3cret {}'", "check --name")]
+#[case::quoted_as_the_name("--name 'job\t./job -ps3cret {}'", "correct its --name")]
 #[case::check("status --lat --alert", "unknown option --lat")]
-#[case::check_with_url("status --late --alert https://127.0.0.1/s3cret", "check --alert")]
+#[case::check_with_url(
+    "status --late --alert https://127.0.0.1/s3cret",
+    "correct its --alert"
+)]
 fn an_invalid_command_line_is_reported_without_its_arguments(
     #[case] args: &str,
     #[case] fragment: &str,

@@ -96,7 +96,7 @@ fn a_message_counts_the_failures_and_announces_the_silence(
     with_interval(&host, "--name job false").run();
     expect_one_notification(
         &host,
-        "; 2 failures in a row; repeats are held back for 12h",
+        "; 2 failures in a row; this alert's repeats are held back for 12h",
     );
 
     let repeat = with_interval(&host, "-v --name job false").run();
