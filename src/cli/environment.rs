@@ -39,13 +39,11 @@ pub const SET_FOR_COMMAND: [(&str, &str); 7] = [
     ),
     (
         "TASKLOCK_CHAIN",
-        "The IDs of the tasklock runs that the command is nested in. If a nested run would have \
-         to wait for one of those runs, it exits with 64 instead of deadlocking.",
+        "Lets a nested run notice a deadlock. Pass it on.",
     ),
     (
         "TASKLOCK_NOTIFIED",
-        "Where a nested run notes what it has already reported, so that one failure doesn't cause \
-         two notifications. It is set only with --notify.",
+        "Keeps nested runs from reporting one failure twice. Pass it on.",
     ),
 ];
 
@@ -90,8 +88,8 @@ pub const SET_FOR_HOOK: [(&str, &str); 6] = [
 pub const ALSO_READ: [(&str, &str); 9] = [
     (
         "HOME",
-        "The directory that contains `.config/tasklock/config.toml`. If HOME isn't set, tasklock \
-         looks up the home directory in the system's user database.",
+        "The directory that contains `.config/tasklock/config.toml`. If HOME isn't set, or can't be \
+         entered while nothing else sets a URL, tasklock asks the user database.",
     ),
     (
         "PATH",

@@ -86,7 +86,7 @@ class Anacron(Hosts):
     def start(self) -> str:
         name = next(self.names)
         self.hosts[name].write(
-            "/etc/cron.daily/zz-backup", blocks("docs/scheduled-jobs.md", "`/etc/cron.daily`")[0], 0o755
+            "/etc/cron.daily/zz-backup", blocks("docs/other-schedulers.md", "`/etc/cron.daily`")[0], 0o755
         )
         pathlib.Path(f"/srv/mail-{name}").unlink(missing_ok=True)
         self.daemons[name] = self.hosts[name].start("anacron", "-dfnq", "cron.daily")

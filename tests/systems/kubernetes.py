@@ -1,4 +1,4 @@
-"""docs/scheduled-jobs.md, Kubernetes: there is no cluster here, but pods start and end as in one.
+"""docs/other-schedulers.md, Kubernetes: there is no cluster here, but pods start and end as in one.
 
 https://kubernetes.io/docs/concepts/workloads/pods/pod-termination/: the first process of a container gets TERM.
 https://kubernetes.io/docs/concepts/workloads/controllers/job/: up to backoffLimit other pods follow one that fails.
@@ -13,12 +13,12 @@ from host import Host, blocks
 
 
 class CronJob(Recipe):
-    tries = 1 + int(re.search(r"backoffLimit: (\d+)", blocks("docs/scheduled-jobs.md", "Kubernetes")[0])[1])
+    tries = 1 + int(re.search(r"backoffLimit: (\d+)", blocks("docs/other-schedulers.md", "Kubernetes")[0])[1])
 
     def __init__(self) -> None:
         self.host = Host("server")
         self.host.install_job("/srv/backup.sh")
-        command = re.search(r"command: \[(.*)\]", blocks("docs/scheduled-jobs.md", "Kubernetes")[0])[1]
+        command = re.search(r"command: \[(.*)\]", blocks("docs/other-schedulers.md", "Kubernetes")[0])[1]
         self.command = [word.strip('"') for word in command.split(", ")]
         # The pods of each run
         self.pods: list[list[Host]] = []

@@ -1,4 +1,4 @@
-"""docs/scheduled-jobs.md, Nomad: a server, and two clients."""
+"""docs/other-schedulers.md, Nomad: a server, and two clients."""
 
 import json
 import pathlib
@@ -79,7 +79,7 @@ class Nomad(Recipe):
         self.runs = 0
 
     def start(self) -> str:
-        task, limits = blocks("docs/scheduled-jobs.md", "Nomad")
+        task, limits = blocks("docs/other-schedulers.md", "Nomad")
         return self.submit(limits + task)
 
     def submit(self, group: str) -> str:
@@ -105,7 +105,7 @@ class Nomad(Recipe):
         return run
 
     def start_with_retry(self) -> str:
-        return self.submit(blocks("docs/scheduled-jobs.md", "Nomad")[0])
+        return self.submit(blocks("docs/other-schedulers.md", "Nomad")[0])
 
     def crash(self, run: str) -> str:
         """Return the run that is expected to do the work instead."""

@@ -1,4 +1,4 @@
-"""docs/scheduled-jobs.md, Slurm: a controller, and two nodes on one host."""
+"""docs/other-schedulers.md, Slurm: a controller, and two nodes on one host."""
 
 import re
 
@@ -32,7 +32,7 @@ class Slurm(Recipe):
     def __init__(self) -> None:
         self.host = Host("web1")
         self.host.write("/etc/slurm/slurm.conf", CONFIG)
-        self.host.write("/srv/train.sbatch", blocks("docs/scheduled-jobs.md", "Slurm")[0])
+        self.host.write("/srv/train.sbatch", blocks("docs/other-schedulers.md", "Slurm")[0])
         self.host.install_job("/srv/train.sh")
         self.host.run("sh", "-ec", "mkdir -p /run/munge /var/lib/slurm/n1 /var/lib/slurm/n2; chown munge /run/munge")
         self.host.run("setpriv", "--reuid=munge", "--regid=munge", "--clear-groups", "munged")

@@ -1,4 +1,4 @@
-"""docs/scheduled-jobs.md, systemd timers: two hosts, each with a systemd as its first process."""
+"""docs/other-schedulers.md, systemd timers: two hosts, each with a systemd as its first process."""
 
 import itertools
 import pathlib
@@ -39,7 +39,7 @@ class Systemd(Recipe):
         host.install_job("/usr/local/bin/backup.sh")
         wait_for("systemd", lambda: "running" in host.run("systemctl", "is-system-running", check=False))
         host.write("/usr/bin/mail", MAIL, 0o755)
-        for unit in blocks("docs/scheduled-jobs.md", "systemd timers"):
+        for unit in blocks("docs/other-schedulers.md", "systemd timers"):
             host.write(re.match(r"# (\S+)", unit)[1], unit)
         return host
 

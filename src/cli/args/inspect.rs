@@ -29,9 +29,8 @@ pub struct StatusArgs {
     /// finds no scheduled lock at all.
     ///
     /// Without a name, or with a pattern, the check also covers a job that hasn't run yet, if the
-    /// lock's section in a configuration file has a `schedule`. Such a job is listed as `PENDING:`,
-    /// which doesn't affect the exit code, until a check with --alert starts to watch it. An invalid
-    /// schedule in the section fails the check, unless the store has a schedule for the lock.
+    /// lock's section in a configuration file has a `schedule`. Until a check with --alert has
+    /// seen that section, the job is listed as `PENDING:`, which isn't a failure.
     #[arg(long, conflicts_with_all = ["max_age", "min_hosts"])]
     pub late: bool,
 
@@ -61,8 +60,7 @@ pub struct StatusArgs {
     /// The event is `overdue`, or `unavailable` or `misconfigured` if the locks couldn't be read.
     /// Like a run, the check first retries an unreachable store for --store-timeout.
     /// With `notify-interval`, --late leaves out the jobs that any host has reported within the
-    /// interval and since their last success. The other checks aren't held back. A webhook gets a line for
-    /// each lock, whereas TASKLOCK_MESSAGE is a single line.
+    /// interval and since their last success. The other checks aren't held back.
     ///
     /// With --late, the hosts also send one `overdue` between them if the store has lost its data. That
     /// doesn't change the exit code.
@@ -72,9 +70,7 @@ pub struct StatusArgs {
     /// Show only the locks that have a problem
     ///
     /// With --late, --max-age or --min-hosts, a problem is a warning from that check. Otherwise, it is a
-    /// late job or a failed last run. A run that was stopped with `stop`, --replace or Ctrl-C doesn't count
-    /// as the last run, so an earlier failure still shows. A script under `acquire --while` that exited
-    /// without `release` doesn't count either.
+    /// late job or a failed last run. A run that someone stopped doesn't count.
     #[arg(id = "only_problems", short = 'q', long = "quiet")]
     pub quiet: bool,
 
@@ -189,10 +185,7 @@ pub struct StatsArgs {
 
     /// Print JSON instead of text
     ///
-    /// Each lock is printed as one JSON object on its own line, with the fields `name`, `runs`,
-    /// `failures`, `failures_in_a_row`, `skips`, `median_ms`, `median_success_ms`, `last_ms`,
-    /// `max_waited_ms` and `since`, which is the start of the period that the figures cover. An
-    /// unknown value is null.
+    /// Each lock is one object on its own line.
     #[arg(long)]
     pub json: bool,
 

@@ -127,8 +127,7 @@ options! {
         /// earlier. After two failures, the waiting runs give up, but a run that is started later
         /// tries again.
         ///
-        /// Any successful run of the lock counts. A skipped run prints a warning, even with --quiet, if
-        /// the success came from a different program that ran without --once-since or --once-per.
+        /// Any successful run of the lock counts.
         #[option(ONCE_SINCE = "once-since", parser = TimeOfDay::from_str,
             value_name = "TIME", files = OneLock, alternative_to = &ONCE_PER, common)]
         once_since: Option<TimeOfDay>,
@@ -184,9 +183,9 @@ options! {
         /// A job with a schedule is late if it hasn't succeeded within DUR of being due, including its
         /// own duration. It stays late until it succeeds.
         ///
-        /// A run that is skipped because its work is already done counts as a success. A new job is due
-        /// as soon as it first requests the lock. A paused job isn't late, and gets DUR again when the
-        /// pause ends.
+        /// A run that is skipped because its work is already done counts as a success. A success also
+        /// settles the due times of the next two minutes. A new job is due as soon as it first requests
+        /// the lock. A paused job isn't late, and gets DUR again when the pause ends.
         #[option(LATE_AFTER = "late-after", parser = values::nonzero_duration,
             value_name = "DUR", default = "90m", files = Anywhere)]
         late_after: Duration,
@@ -255,7 +254,7 @@ options! {
 
 options! {
     /// The options that decide how a run reports its outcome.
-    #[heading = "Output"]
+    #[heading = "Output and alerts"]
     pub struct OutputArgs {
         /// Exit with N if the run is skipped
         ///
@@ -276,9 +275,6 @@ options! {
         ///
         /// tasklock overwrites FILE when it exits, even after an error. If tasklock is killed, FILE
         /// keeps the previous report. The man page lists the fields.
-        ///
-        /// tasklock refuses to overwrite a script that begins with `#!`, or a native executable. A
-        /// configuration file that every user can change can't set this option.
         #[option(REPORT = "report", parser = values::report_path(),
             value_name = "FILE", kind = Path, files = OneLock, writers = NotEveryone)]
         pub report: Option<PathBuf>,
@@ -315,9 +311,7 @@ options! {
         /// HOOK also hears about a success after failures, a job that SIGTERM or SIGHUP cut short,
         /// and an outage that delays a waiter for long or keeps a success from being recorded.
         ///
-        /// --notify and --notify-all are one setting, so either one on the command line overrides the
-        /// other in a file. Setting both on one command line, in one section of a file, or in the
-        /// environment is an error.
+        /// --notify and --notify-all are one setting.
         #[option(NOTIFY_ALL = "notify-all", parser = OsStringValueParser::new(),
             value_name = "HOOK", kind = ShellCommand, files = Anywhere, environment,
             writers = OnlyUserAndRoot, alternative_to = &NOTIFY, conflicts_with = &NOTIFY)]

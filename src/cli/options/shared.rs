@@ -164,7 +164,7 @@ impl ChildArgs {
 
 options! {
     /// The options for tasklock's own messages.
-    #[heading = "Output"]
+    #[heading = "Output and alerts"]
     pub struct LogArgs {
         /// Hide messages about waiting and skipped runs
         ///

@@ -31,9 +31,6 @@ options! {
         /// FILE contains just the URL, or is an environment file, such as an application's `.env`, in
         /// which all store URLs are the same.
         ///
-        /// Another program's socket or directory, as in `DOCKER_HOST=unix:///run/docker.sock`, doesn't
-        /// count as a second store URL.
-        ///
         /// If Redis rejects the password, tasklock reads a regular file again, so you can rotate
         /// passwords while jobs are running.
         #[option(URL_FILE = "url-file", parser = PathBufValueParser::new(),
@@ -46,8 +43,7 @@ options! {
         /// Otherwise a missing URL selects lock files, which don't exclude other hosts.
         ///
         /// If this option comes from a file or an environment variable, `--url local:` overrides
-        /// it. The override also applies when the job calls a subcommand such as `check` for its own
-        /// lock, but not to a nested run.
+        /// it, but not for a nested run.
         #[option(REQUIRE_REDIS = "require-redis", parser = values::boolean,
             files = Anywhere, environment, common)]
         pub require_redis: bool,

@@ -120,7 +120,12 @@ fn run_options() -> Vec<Block> {
     let mut blocks = vec![paragraph(help::DURATIONS)];
     for heading in headings {
         let group = documented_options(&run).filter(|arg| arg.get_help_heading() == Some(heading));
-        blocks.push(Block::Heading(format!("{heading} options")));
+        let noun = if heading.contains(' ') {
+            ""
+        } else {
+            " options"
+        };
+        blocks.push(Block::Heading(format!("{heading}{noun}")));
         blocks.extend(group.map(argument));
     }
     blocks

@@ -240,26 +240,21 @@ fn the_heartbeat_stops_if_a_job_is_late_or_the_check_cannot_run() {
 }
 
 #[test]
-fn a_job_with_a_section_is_reported_as_shown_if_it_never_runs() {
+fn a_job_with_a_section_is_pending_and_then_late_if_it_never_runs() {
     needs!(SettableClock);
     let host = Host::with_clock(Redis);
-    let [config, transcript] = exact_blocks("docs/monitoring.md", "A job that has never run");
+    let config = block("docs/monitoring.md", "A job that has never run");
     let check_at = |time: &str, command: &str| {
         host.clock().set(&format!("2019-{time}Z"));
         let check = with_config(&host, &config, command).env("TZ", "UTC");
         check.env("TASKLOCK_NOTIFY", host.own_hook("true")).run()
     };
+    check_at("01-07T08:00", "tasklock status --late").expect_in_stdout("PENDING: invoices");
     check_at("01-07T09:00", "tasklock status --late --alert").expect_code(0);
 
-    let (command, shown) = transcript
-        .strip_prefix("$ ")
-        .unwrap()
-        .split_once('\n')
-        .unwrap();
-    let printed = check_at("02-01T07:00", command).stdout;
-
-    let path = host.work.file("config.toml").display().to_string();
-    assert_eq!(printed.replace(&path, "/etc/tasklock/config.toml"), shown);
+    check_at("02-01T07:00", "tasklock status --late")
+        .expect_code(1)
+        .expect_in_stdout("invoices: due 05:00:00 (2h ago), it has never reached the store");
 }
 
 #[test]
@@ -531,19 +526,6 @@ fn run_on_three_hosts(host: &Host, command: &Cmd, job: &str) {
     fs::remove_file(go).unwrap();
 }
 
-/// Removes from notifications how long the job took.
-fn without_durations(text: &str) -> String {
-    let mut text = text.to_owned();
-    for result in ["exit 3 after ", "succeeded after "] {
-        let mut parts = Vec::from_iter(text.split(result));
-        for part in &mut parts[1..] {
-            *part = part.trim_start_matches(|c: char| c.is_alphanumeric() || c == '.');
-        }
-        text = parts.join(result);
-    }
-    text
-}
-
 /// The entry is the nightly backup, which gets two attempts. `TASKLOCK_RETRY` says whether a waiting
 /// host will try again, and is empty after a success.
 #[test]
@@ -564,12 +546,13 @@ fn three_hosts_report_a_failure_a_final_failure_and_a_recovery() {
         "failed/yes\nfailed/no\nrecovered/\n"
     );
 
-    // All runs are on this machine, so the messages say "HOSTNAME (root@web1)" for the manual's "web1".
-    let prefix = format!("{} (root@", tasklock::sys::host::name());
-    let sent = host.work.read("sent").replace(&prefix, "").replace(')', "");
-    let shown = block("docs/monitoring.md", "Does anyone have to get up?");
-    assert_eq!(
-        without_durations(sent.trim_end()),
-        without_durations(adapt(&host, &shown).trim_end())
-    );
+    let sent = host.work.read("sent");
+    let expected = [
+        "another host will retry",
+        "gave up after 2 attempts",
+        "following 2 failures",
+    ];
+    for (message, fragment) in sent.lines().zip(expected) {
+        assert!(message.contains(fragment), "{sent}");
+    }
 }

@@ -3,8 +3,10 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
+use rstest::rstest;
+
 use super::containers::CronContainer;
-use super::host_with_clock;
+use super::long_entry;
 use crate::docs::text;
 use crate::recipes::manual::{block, table_rows};
 use crate::recipes::shell::{bash, cron, cron_email, crontab_commands, hold, log_lines, stub};
@@ -17,6 +19,13 @@ fn poll_entries() -> [String; 2] {
     crontab_commands(&crontab).try_into().unwrap()
 }
 
+/// A host at a time when the guide's entries are due. At other times, a skipped run isn't quiet.
+fn host_at_0400() -> Host {
+    let host = Host::with_clock(Redis);
+    host.clock().set("2040-03-06T04:00Z");
+    host
+}
+
 fn stub_poll(host: &Host, script: &str) {
     fs::create_dir(host.work.file("app")).unwrap();
     stub(host, "app/poll", script);
@@ -26,7 +35,7 @@ fn stub_poll(host: &Host, script: &str) {
 fn conversions() -> Vec<[String; 2]> {
     let command = |cell: &str| {
         cell.trim_matches('`')
-            .replace('…', "-q --name job --min-hold 4m")
+            .replace('…', "--name job --cron '*/5 * * * *'")
     };
     let rows = table_rows("docs/scheduled-jobs.md", "| Rule | Before | After |");
     rows.iter()
@@ -43,10 +52,8 @@ fn converted(fragment: &str) -> String {
 #[test]
 fn a_condition_on_the_date_succeeds_on_the_days_without_work() {
     let page = text("docs/scheduled-jobs.md");
-    let job = page
-        .split('`')
-        .find(|code| code.starts_with("-c '[ $(date"));
-    let entry = format!("tasklock --print-failure --name job {}", job.unwrap());
+    let job = page.split('`').find(|code| code.starts_with("D=$(date"));
+    let entry = job.unwrap().replace('…', "--print-failure --name job");
 
     for (day, email) in [("07", "reported\n"), ("08", "")] {
         let host = Host::new(Redis);
@@ -57,10 +64,9 @@ fn a_condition_on_the_date_succeeds_on_the_days_without_work() {
     }
 }
 
-/// A host with the programs that the table calls. Each program prints to both streams, and logs its
+/// Adds the programs that the table calls. Each program prints to both streams, and logs its
 /// name, `$MODE`, its input and its arguments.
-fn host_with_programs() -> Host {
-    let host = Host::new(Redis);
+fn with_programs(host: Host) -> Host {
     let script =
         r#"printf '%s\n' "${0##*/}" "$MODE" "$(cat)" "$@" >>log; echo output; echo error >&2"#;
     for program in ["import", "cleanup", "report"] {
@@ -74,8 +80,9 @@ fn host_with_programs() -> Host {
 #[test]
 #[ignore = "slow"]
 fn each_converted_entry_does_on_two_hosts_exactly_what_the_original_did_on_one() {
+    needs!(SettableClock);
     let emails_and_files = |command: &str, runs: usize| {
-        let host = host_with_programs();
+        let host = with_programs(host_at_0400());
         host.work.write("primary", "");
 
         let mut emails = String::new();
@@ -105,7 +112,7 @@ fn two_real_cron_daemons_run_each_converted_entry_once_with_the_original_argumen
     needs!(Root, Namespaces);
     needs_tools!("/usr/sbin/cron");
     for [before, after] in conversions() {
-        let [original, converted] = [(); 2].map(|()| host_with_programs());
+        let [original, converted] = [(); 2].map(|()| with_programs(Host::new(Redis)));
         original.work.write("primary", "");
         converted.work.write("primary", "");
 
@@ -127,7 +134,7 @@ fn two_real_cron_daemons_run_each_converted_entry_once_with_the_original_argumen
 /// the first run took the lock, `--min-hold` would skip the second.
 #[test]
 fn a_host_that_fails_the_condition_leaves_the_job_to_the_host_that_meets_it() {
-    let host = host_with_programs();
+    let host = with_programs(Host::new(Redis));
     let entry = converted("/srv/primary");
     assert_eq!(cron_email(&host, &entry), "");
 
@@ -135,11 +142,12 @@ fn a_host_that_fails_the_condition_leaves_the_job_to_the_host_that_meets_it() {
     assert_eq!(cron_email(&host, &entry), "output\nerror\n");
 }
 
-/// Both entries append to `poll.log`. The converted entry has `--min-hold 4m`, which skips its second
+/// Both entries append to `poll.log`. The converted entry has a minimum hold, which skips its second
 /// run.
 #[test]
 fn the_first_example_logs_the_job_once_and_sends_no_email() {
-    let host = Host::new(Redis);
+    needs!(SettableClock);
+    let host = host_at_0400();
     stub_poll(&host, "echo output; echo error >&2");
     let [before, after] = poll_entries();
 
@@ -159,7 +167,7 @@ fn output_that_is_redirected_outside_the_quotes_is_both_logged_and_recorded() {
     stub_poll(&host, "echo disk full; exit 3");
     let [_, entry] = poll_entries();
 
-    cron(&host, &entry.replace("-q", "-q --record-output"))
+    cron(&host, &entry.replace("--name", "--record-output --name"))
         .run()
         .expect_code(3);
 
@@ -169,16 +177,24 @@ fn output_that_is_redirected_outside_the_quotes_is_both_logged_and_recorded() {
         .expect_in_stdout("disk full");
 }
 
-/// The entry runs every 300 seconds with `--min-hold 4m`. The runs at 90 and 390 are the late host's.
-#[test]
-fn a_host_that_is_90_seconds_late_does_not_repeat_the_job() {
-    needs!(LinuxHost);
-    let (host, clock) = host_with_clock();
+/// The entry runs every 300 seconds. The runs at 90 and 390 are the late host's.
+#[rstest]
+#[case::current(poll_entries()[1].clone())]
+#[case::version_0_15(long_entry("/srv/app"))]
+#[case::readme_of_0_15(long_entry("poll.sh"))]
+#[case::monitored_in_0_15(long_entry("--schedule"))]
+fn a_host_that_is_90_seconds_late_does_not_repeat_the_job(#[case] entry: String) {
+    needs!(SettableClock);
+    let host = host_at_0400();
     stub_poll(&host, "echo polled");
-    let [_, entry] = poll_entries();
+    stub(&host, "poll.sh", "echo polled >>poll.log");
 
     for (seconds, code) in [(0, 0), (90, 75), (300, 0), (390, 75), (600, 0)] {
-        clock.shift(seconds);
+        host.clock().set(&format!(
+            "2040-03-06T04:{:02}:{:02}Z",
+            seconds / 60,
+            seconds % 60
+        ));
         cron(&host, &entry).run().expect_code(code);
     }
 
@@ -189,12 +205,14 @@ fn a_host_that_is_90_seconds_late_does_not_repeat_the_job() {
 /// `--min-hold` skips doesn't truncate the file.
 #[test]
 fn a_skipped_run_leaves_the_output_of_a_pipe_intact() {
-    let host = Host::new(Redis);
+    needs!(SettableClock);
+    let host = host_at_0400();
     stub(&host, "pg_dump", "echo dump of $1");
     let entries = crontab_commands(&block("docs/scheduled-jobs.md", "Pipes"));
 
     for code in [0, 75] {
         cron(&host, &entries[1])
+            .env("TZ", "UTC")
             .run()
             .expect_code(code)
             .expect_silent();
@@ -213,7 +231,10 @@ fn a_failure_at_the_start_of_a_pipe_counts_only_with_pipefail() {
     let [plain, with_pipefail] = crontab_commands(&crontab).try_into().unwrap();
 
     cron(&host, &plain).run().expect_code(0);
-    cron(&host, &with_pipefail).run().expect_code(3);
+    for entry in [with_pipefail, long_entry("pipefail")] {
+        cron(&host, &entry).run().expect_code(3);
+        host.tasklock("stop --force dump").run().expect_code(0);
+    }
 }
 
 #[test]
@@ -225,7 +246,7 @@ fn an_entry_with_a_local_url_runs_while_another_host_holds_the_lock_in_redis() {
 
     cron(
         &host,
-        &entry.replace("--require-redis", "--url local:/run/lock"),
+        &entry.replace("--name", "--url local:/run/lock --name"),
     )
     .run()
     .expect_code(0);
@@ -233,7 +254,7 @@ fn an_entry_with_a_local_url_runs_while_another_host_holds_the_lock_in_redis() {
     assert_eq!(host.work.read("poll.log"), "polled\n");
 }
 
-/// The recipe has `--min-hold 4m`, so the lock is still held after the real run.
+/// The recipe has a minimum hold, so the lock is still held after the real run.
 #[test]
 fn a_dry_run_names_the_server_and_leaves_the_job_to_the_real_run() {
     let host = Host::new(Redis);
@@ -259,4 +280,25 @@ fn a_dry_run_names_the_server_and_leaves_the_job_to_the_real_run() {
         .expect_in_stderr(&host.url);
     real_run.expect_code(0).expect_exact_stdout("polled\n");
     after.expect_code(75).expect_in_stderr("would skip");
+}
+
+#[rstest]
+fn the_short_and_the_long_entry_hold_the_same_lock_for_the_same_time(#[values(0, 1)] first: usize) {
+    needs!(SettableClock);
+    let host = Host::with_clock(Redis);
+    stub(&host, "poll.sh", "exit 0");
+    let entries = crontab_commands(&block("docs/scheduled-jobs.md", "What `--cron` stands for"));
+
+    for (time, index, code) in [
+        ("00:00", first, 0),
+        ("03:19", 1 - first, 75),
+        ("03:21", 1 - first, 0),
+    ] {
+        host.clock()
+            .stop_for_programs(&format!("2040-03-06T09:{time}Z"));
+        cron(&host, &entries[index])
+            .run()
+            .expect_code(code)
+            .expect_silent();
+    }
 }

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use super::once_a_night::nightly_entry;
+use super::long_entry;
 use crate::recipes::shell::{adapt, crontab_command, log_lines, path_with_stubs, stub};
 use crate::support::clock::Clock;
 use crate::support::redis::Server;
@@ -47,7 +47,8 @@ impl Fleet {
             "backup.sh",
             &format!("cd {here}; echo ran >>log; read end <gate; eval \"$end\""),
         );
-        let backup_entry = nightly_entry();
+        // With `--cron`, the emails about an outage would take ten real minutes.
+        let backup_entry = long_entry("backup");
         let check_entry = crontab_command(include_str!("../earlier_manuals/daily-check.crontab"));
 
         let started = Timestamp::now().as_second();

@@ -5,6 +5,7 @@ use jiff::tz::TimeZone;
 use rstest::rstest;
 use tasklock::cli::time_of_day::once_since;
 
+use super::long_entry;
 use crate::docs::text;
 use crate::recipes::manual::{block, exact_blocks};
 use crate::recipes::shell::{bash, cron, cron_email, crontab_command, log_lines, run_bash, stub};
@@ -13,15 +14,16 @@ use crate::support::{Host, Job, Redis, wait_until};
 const PAGE: &str = "docs/scheduled-jobs.md";
 
 /// The command of the backup at 02:00.
-pub(super) fn nightly_entry() -> String {
+fn nightly_entry() -> String {
     crontab_command(&block("docs/scheduled-jobs.md", "Once a night"))
 }
 
-/// The entry has `-q --output-on-failure --once-since 01:00 --wait 6h`. Each run stands for a host.
-#[test]
-fn a_standby_retries_a_failed_backup_and_the_other_hosts_skip_it() {
+/// The entry has `--output-on-failure --once-since 01:00 --wait 6h`. Each run stands for a host.
+#[rstest]
+#[case::current(nightly_entry())]
+#[case::version_0_15(long_entry("backup"))]
+fn a_standby_retries_a_failed_backup_and_the_other_hosts_skip_it(#[case] backup: String) {
     let host = Host::new(Redis);
-    let backup = nightly_entry();
     let mut exit_code = host.work.gate("gate");
     stub(
         &host,
@@ -116,7 +118,7 @@ fn a_backup_that_is_scheduled_every_half_hour_is_retried_until_it_succeeds() {
 #[ignore = "slow"]
 fn max_runtime_lets_a_standby_take_over_from_a_hung_backup() {
     let host = Host::new(Redis);
-    assert!(text(PAGE).contains("add `--max-runtime 2h`, which stops the job"));
+    assert!(text(PAGE).contains("add a `--max-runtime`"));
     let backup = nightly_entry().replace(" -- ", " --max-runtime 1s -- ");
     let hangs_the_first_time = "mkdir hung 2>/dev/null && exec sleep 600; exit 0";
     stub(&host, "backup.sh", hangs_the_first_time);

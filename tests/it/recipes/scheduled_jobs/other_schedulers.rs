@@ -21,7 +21,7 @@ use crate::support::{Host, LockFiles, Redis, Store, wait_until};
 fn each_minute_of_a_framework_scheduler_runs_once_despite_a_slow_task() {
     needs!(LinuxHost);
     let (host, clock) = host_with_clock();
-    let entry = crontab_command(&block("docs/scheduled-jobs.md", "Framework schedulers"));
+    let entry = crontab_command(&block("docs/other-schedulers.md", "Framework schedulers"));
     stub(&host, "date", "echo $MINUTE");
     stub(
         &host,
@@ -51,7 +51,7 @@ fn a_failing_framework_scheduler_has_one_message_and_one_history(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    let mut entry = crontab_command(&block("docs/scheduled-jobs.md", "Framework schedulers"));
+    let mut entry = crontab_command(&block("docs/other-schedulers.md", "Framework schedulers"));
     if store == LockFiles {
         entry = entry.replace("--require-redis", "");
     }
@@ -79,7 +79,7 @@ const RUN_PARTS: &str = "run-parts --report cron.daily";
 
 fn host_with_daily_script_waiting(wait: &str) -> Host {
     let host = Host::new(Redis);
-    let script = block("docs/scheduled-jobs.md", "`/etc/cron.daily`").replace("6h", wait);
+    let script = block("docs/other-schedulers.md", "`/etc/cron.daily`").replace("6h", wait);
     fs::create_dir(host.work.file("cron.daily")).unwrap();
     host.work
         .program("cron.daily/zz-backup", adapt(&host, &script));
@@ -147,7 +147,7 @@ fn cron_daily_sends_an_email_if_a_host_gives_up_waiting() {
 #[ignore = "slow"]
 fn the_systemd_service_succeeds_only_once_the_backup_is_done() {
     let host = Host::new(Redis);
-    let [service, _, _] = exact_blocks("docs/scheduled-jobs.md", "systemd timers");
+    let [service, _, _] = exact_blocks("docs/other-schedulers.md", "systemd timers");
     assert!(!service.contains("SuccessExitStatus"));
     let command = exec_start(&service).replace("6h", "100ms");
     stub(&host, "backup.sh", "echo backing up");
@@ -170,7 +170,7 @@ fn the_systemd_service_succeeds_only_once_the_backup_is_done() {
 #[test]
 fn the_systemd_units_are_valid_and_email_the_journal_after_a_failure() {
     let host = Host::new(Redis);
-    let [service, timer, alert] = exact_blocks("docs/scheduled-jobs.md", "systemd timers");
+    let [service, timer, alert] = exact_blocks("docs/other-schedulers.md", "systemd timers");
     stub(&host, "journalctl", "echo \"log of $2\"");
     stub(&host, "mail", "echo \"$3: $2\"; cat");
 
@@ -197,7 +197,10 @@ fn each_translated_timer_is_due_when_systemd_would_start_it() {
     needs!(SettableClock);
     needs_tools!("systemd-analyze");
 
-    for row in table_rows("docs/scheduled-jobs.md", "| `OnCalendar` | `--schedule` |") {
+    for row in table_rows(
+        "docs/other-schedulers.md",
+        "| `OnCalendar` | `--schedule` |",
+    ) {
         let host = Host::with_clock(LockFiles);
         host.clock().set("2019-01-05T12:00Z");
         let run = |script: &str| bash(&host, script).env("TZ", "UTC").run();
@@ -218,7 +221,7 @@ fn each_translated_timer_is_due_when_systemd_would_start_it() {
 #[ignore = "slow"]
 fn a_kubernetes_pod_succeeds_only_once_the_backup_is_done() {
     let host = Host::new(Redis);
-    let cron_job = yaml(&block("docs/scheduled-jobs.md", "Kubernetes"));
+    let cron_job = yaml(&block("docs/other-schedulers.md", "Kubernetes"));
     assert_eq!(
         cron_job["spec"]["jobTemplate"]["spec"]["backoffLimit"].as_i64(),
         Some(1)
@@ -254,7 +257,7 @@ fn a_kubernetes_pod_succeeds_only_once_the_backup_is_done() {
 fn a_second_nomad_task_succeeds_without_repeating_the_backup() {
     let host = Host::new(Redis);
     stub(&host, "backup.sh", "echo backing up");
-    let [task, group] = exact_blocks("docs/scheduled-jobs.md", "Nomad");
+    let [task, group] = exact_blocks("docs/other-schedulers.md", "Nomad");
     let args = task
         .lines()
         .find_map(|line| line.trim().strip_prefix("args    = "));
@@ -279,7 +282,7 @@ fn a_cancelled_slurm_script_exits_only_after_the_job_has_cleaned_up() {
         "train.sh",
         "trap 'sleep 0.3; echo clean; exit 3' TERM; echo up; while sleep 0.1; do :; done",
     );
-    let mut batch_script = bash(&host, &block("docs/scheduled-jobs.md", "Slurm")).start();
+    let mut batch_script = bash(&host, &block("docs/other-schedulers.md", "Slurm")).start();
     batch_script.wait_for_stdout("up\n");
 
     // `scancel -b` signals only the batch script.

@@ -2,35 +2,42 @@
 
 use rstest::rstest;
 
-use crate::recipes::manual::exact_blocks;
+use super::long_entry;
+use crate::recipes::manual::block;
 use crate::recipes::shell::{cron, crontab_command, log_lines, stub};
 use crate::support::{Host, Job, LockFiles, Redis, Store};
 
-/// The commands of the crontab entry and of the forced rerun, for either store.
-fn entry_and_rerun() -> [String; 2] {
-    let [crontab, rerun] = exact_blocks("docs/scheduled-jobs.md", "Share a lock with other jobs");
-    [
-        crontab_command(&crontab).replace("--require-redis", ""),
-        rerun,
-    ]
+const RERUN: &str = "tasklock --name backup --once-per 0 -- \
+    tasklock --notify= --name db --wait forever -- /usr/local/bin/backup.sh";
+
+/// The command of the crontab entry, now or in the manual of 0.15, for either store.
+fn entry(is_current: bool) -> String {
+    if !is_current {
+        return long_entry("--name db").replace("--require-redis", "");
+    }
+    let crontab = block("docs/scheduled-jobs.md", "Share a lock with other jobs");
+    format!("TASKLOCK_REQUIRE_REDIS=false {}", crontab_command(&crontab))
 }
 
 #[rstest]
 fn the_backup_and_its_rerun_wait_for_a_deployment_and_then_run(
+    #[values(true, false)] is_current: bool,
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    let [entry, rerun] = entry_and_rerun();
+    let entry = entry(is_current);
     stub(&host, "backup.sh", "echo ran >>log");
 
-    for (earlier_backups, command) in [&entry, &rerun].into_iter().enumerate() {
+    for (earlier_backups, command) in [&entry, RERUN].into_iter().enumerate() {
         let deployment = Job::start(host.tasklock("--name db"));
         let backup = cron(&host, command).start();
         host.wait_for_waiters("db", 1);
         assert_eq!(log_lines(&host), earlier_backups);
 
         deployment.succeed();
-        backup.wait().expect_code(0);
+        let finished = backup.wait();
+        finished.expect_code(0);
+        assert_eq!(finished.stderr.is_empty(), command == entry, "{finished}");
     }
 
     cron(&host, &entry).run().expect_code(75).expect_silent();
@@ -38,9 +45,12 @@ fn the_backup_and_its_rerun_wait_for_a_deployment_and_then_run(
 }
 
 #[rstest]
-fn a_failure_is_reported_once_under_the_name_of_the_job(#[values(LockFiles, Redis)] store: Store) {
+fn a_failure_is_reported_once_under_the_name_of_the_job(
+    #[values(true, false)] is_current: bool,
+    #[values(LockFiles, Redis)] store: Store,
+) {
     let host = Host::new(store);
-    let [entry, _] = entry_and_rerun();
+    let entry = entry(is_current);
     stub(&host, "backup.sh", "exit 3");
 
     let backup = cron(&host, &entry).env(
