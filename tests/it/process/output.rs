@@ -84,9 +84,9 @@ fn the_output_is_shown_if_tasklock_is_pid_one() {
 }
 
 #[rstest]
-#[case::cancelled("kill $RUN", "killed by TERM")]
-#[case::lost("tasklock unlock job", "lost the lock")]
-fn a_cancelled_or_lost_run_shows_its_output(#[case] stop_command: &str, #[case] reason: &str) {
+#[case::cancelled("kill $RUN", "failed: killed by TERM")]
+#[case::stopped("tasklock unlock job", "was stopped")]
+fn a_cancelled_or_stopped_run_shows_its_output(#[case] stop_command: &str, #[case] reason: &str) {
     let host = Host::new(LockFiles);
     let run = host
         .tasklock("--name job --output-on-failure")
@@ -100,7 +100,7 @@ fn a_cancelled_or_lost_run_shows_its_output(#[case] stop_command: &str, #[case] 
         .run();
 
     let finished = run.wait();
-    finished.expect_in_stdout(&format!("failed: {reason} after "));
+    finished.expect_in_stdout(&format!("{reason} after "));
     assert!(finished.stdout.ends_with("\nbegun\n"), "{finished}");
 }
 
