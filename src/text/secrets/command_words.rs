@@ -14,9 +14,9 @@ use std::collections::HashSet;
 /// bash writes `>&2` as `1>&2`, `|&` as `2>&1 |`, and `elif` as `else if`.
 const ADDED_BY_BASH: [&str; 4] = ["1", "2", "else", "if"];
 
-/// bash also writes `<&3` as `0<&3`, and `[[ $a ]]` as `[[ -n $a ]]`. These words count only if the
-/// command has their operator, because many tables end in a row of zeros.
-const ADDED_TO_OPERATORS: [(&str, &str); 2] = [("<&", "0"), ("[[", "n")];
+/// bash also writes `<&3` as `0<&3`, `[[ $a ]]` as `[[ -n $a ]]`, and `for a` as `for a in "$@"`. These
+/// words count only if the command has their operator, because many tables end in a row of zeros.
+const ADDED_TO_OPERATORS: [(&str, &str); 3] = [("<&", "0"), ("[[", "n"), ("for ", "in")];
 
 /// The words of a job's command line.
 #[derive(Clone, Debug, Default)]
@@ -50,7 +50,7 @@ impl CommandWords {
 
     /// What follows the last unknown word in `line`. Searching from the end reads each word only once,
     /// however many gaps the line has.
-    fn known_end<'a>(&self, line: &'a str) -> &'a str {
+    pub(super) fn known_end<'a>(&self, line: &'a str) -> &'a str {
         let mut unread = line;
         loop {
             unread = unread.trim_end_matches(is_separator);

@@ -49,7 +49,9 @@ fn after_first_pid(line: &str) -> Option<&str> {
     let after_other_names =
         file_names.filter_map(|text| OTHER_NAMES.iter().find_map(|name| text.strip_prefix(name)));
 
+    let is_in_version = |c: char| c.is_ascii_digit() || "-.".contains(c);
     after_each("bash")
+        .map(|text| text.trim_start_matches(is_in_version))
         .chain(after_other_names)
         .find_map(after_location)
 }

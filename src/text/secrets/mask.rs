@@ -52,9 +52,15 @@ impl<'a> Mask<'a> {
 
         let before =
             before_killed_command(line).or_else(|| self.command_words.before_command(line));
-        let Some(before) = before else {
+        let Some(mut before) = before else {
             return (line, "");
         };
+
+        // A logger with an unquoted `echo $line` removes the padding, so the command starts earlier.
+        if !line[before.len()..].starts_with("  ") {
+            let known_start = line.len() - self.command_words.known_end(line).len();
+            before = &line[..before.len().min(known_start)];
+        }
         let space = usize::from(line[before.len()..].starts_with(' '));
         line.split_at(before.len() + space)
     }

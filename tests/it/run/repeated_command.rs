@@ -19,11 +19,21 @@ fn saved(given: &str, output: &str) -> String {
     lines.trim_end().to_owned()
 }
 
-/// These are the reports of bash 5.3, which have neither the shell's name nor a PID.
+/// Most of these are reports of bash 5.3, which have neither the shell's name nor a PID.
 #[rstest]
 #[case::redirection("db -pX7 >o", "Terminated      db -pX7 > o", "Terminated …")]
 #[case::pipefail("db -pX7|&gzip", "Done      db -pX7 2>&1 | gzip", "Done …")]
 #[case::added_words("[[ a ]] | db -pX7 <&-", "Done    [[ -n a ]] | db -pX7 0>&-", "Done …")]
+#[case::added_list(
+    "for a; do db -pX7; done",
+    "Done    for a in \"$@\";\ndo db -pX7",
+    "Done …\n…"
+)]
+#[case::squeezed_by_a_logger(
+    "db -pX7",
+    "bash: line 1: 4121 Killed db -pX7",
+    "bash: line 1: 4121 Killed …"
+)]
 #[case::unfinished_line("db -pX7", " 5  9k  0Beendet    db -pX7", " 5  9k  0Beendet …")]
 #[case::coloured("db -pX7", "\x1b[31mTerminated    db -pX7\x1b[0m", "Terminated …")]
 #[case::spaces_in_quotes("db -pX7 'a  b c'", "Terminated    db -pX7 'a  b c'", "Terminated …")]
@@ -63,7 +73,7 @@ flush batch 7: 10000 rows rejected because the quota is full";
 
 #[rstest]
 fn a_report_about_text_that_tasklock_was_not_given_is_masked(
-    #[values("Dumping... bash", "-bash", "50%/bin/sh", "environment")] shell: &str,
+    #[values("Dumping... bash", "-bash", "bash-5.3", "50%/bin/sh", "environment")] shell: &str,
 ) {
     let status = format!("{shell}: line 1:  4121 Done");
     let report = format!("{status}    for a in b;\ndo\n    db -pX7 '\x01';\ndone\nnext");
