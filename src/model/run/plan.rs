@@ -44,6 +44,19 @@ impl Plan {
         nearest.is_some_and(|due_at| due_at > started_at + EARLY_START)
     }
 
+    /// For someone who tries a `--cron` entry by hand: ends the minimum hold halfway to the next due
+    /// time at the latest. Otherwise the scheduled run would be skipped, and the job reported as late.
+    pub fn make_way_for_next_run(&mut self, now: Timestamp) {
+        let schedule = self.claim.schedule.as_ref();
+        let next = schedule.and_then(|schedule| schedule.starts_after(now).next());
+        if let Some(due_at) = next
+            && self.is_off_schedule(now)
+        {
+            let halfway = now.duration_until(due_at).unsigned_abs() / 2;
+            self.claim.min_hold = self.claim.min_hold.min(halfway);
+        }
+    }
+
     /// How long the run keeps trying to acquire the lock, or `None` if it waits forever. Even a run
     /// that doesn't wait for the lock keeps retrying an unreachable store for a while.
     pub fn acquire_limit(&self) -> Option<Duration> {

@@ -1,5 +1,6 @@
 //! Turns arguments and settings into the [`Plan`] that the supervisor follows.
 
+use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -28,6 +29,9 @@ pub fn for_command(args: &RunArgs, settings: &Settings) -> Result<Plan> {
     let mut plan = for_lock(claim, timing, &args.options.wait, settings);
     if let Some(limit) = &mut plan.claim.wait_limit {
         *limit += delay;
+    }
+    if plan.cron.is_some() && io::stderr().is_terminal() {
+        plan.make_way_for_next_run(Timestamp::now() + delay);
     }
 
     Ok(Plan {

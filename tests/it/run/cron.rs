@@ -149,6 +149,30 @@ fn a_skip_is_quiet_unless_the_fields_are_stale(#[case] time: &str, #[case] warns
     }
 }
 
+/// Without a terminal, the early run may come from an entry whose `--cron` is out of date.
+#[rstest]
+#[case::by_hand("01:40:00", true, 0)]
+#[case::on_time_at_a_terminal("01:59:57", true, 75)]
+#[case::without_a_terminal("01:40:00", false, 75)]
+fn trying_an_entry_by_hand_does_not_cancel_its_next_run(
+    #[case] time: &str,
+    #[case] is_at_terminal: bool,
+    #[case] code_when_due: i32,
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(Redis);
+    let job = || entry(&host, "0 2 * * * UTC", "true");
+    host.clock().set(&format!("2030-01-01T{time}Z"));
+    if is_at_terminal {
+        assert!(job().on_terminal().wait().success());
+    } else {
+        job().run().expect_code(0);
+    }
+
+    host.clock().set("2030-01-01T02:00:05Z");
+    job().run().expect_code(code_when_due);
+}
+
 #[test]
 fn a_person_at_a_terminal_hears_of_a_skip_and_of_an_outage() {
     let host = Host::new(Redis);
