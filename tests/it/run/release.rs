@@ -82,7 +82,9 @@ fn a_run_that_gives_up_on_a_frozen_server_leaves_no_lock_behind() {
     run.expect_code(69).expect_in_stderr("(nothing was run)");
     host.redis().thaw();
 
-    host.tasklock("--name job true")
+    // The server reads the long release script in pieces, and serves other clients in between. A lock
+    // that was left behind would outlast this wait.
+    host.tasklock("--name job -q --wait 3s true")
         .run()
         .expect_code(0)
         .expect_silent();
