@@ -390,7 +390,7 @@ fn the_setup_of_the_readme_delivers_a_failure_with_its_output_to_a_real_ntfy() {
         .replace('\u{200b}', "");
     assert!(message.contains(" failed: exit 3 "), "{message}");
     assert!(
-        message.ends_with("\n```\ncannot write <&> /var/backups/db.sql\n```"),
+        message.contains("\n```\ncannot write <&> /var/backups/db.sql\n```\n"),
         "{message}"
     );
 }
