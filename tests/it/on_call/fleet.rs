@@ -220,7 +220,10 @@ impl Fleet {
     }
 
     fn report_typo(&mut self, number: usize, host: usize) {
-        let text = format!("{:?} has a typo", self.jobs[number].entry.name);
+        let name = self.jobs[number].entry.name;
+        self.on_call.job_has_typo(name);
+
+        let text = format!("{name:?} has a typo");
         let mut message = Notification::new(HookEvent::Misconfigured, &text, Report::default());
         message.fingerprints.push(Fingerprint::of_error(&text));
         self.send(host, Some(number), &message);

@@ -32,6 +32,8 @@ pub(super) struct OnCall {
     pending: BTreeMap<&'static str, Pending>,
     /// When the latest run of each job began.
     started_at: BTreeMap<&'static str, Minutes>,
+    /// The latest job that cron started with an invalid command line, and when.
+    last_typo: Option<(&'static str, Minutes)>,
     last_store_outage: Spell,
     last_hook_outage: Spell,
     told_of_outage_at: Minutes,
@@ -112,6 +114,10 @@ impl OnCall {
         );
     }
 
+    pub fn job_has_typo(&mut self, job: &'static str) {
+        self.last_typo = Some((job, self.now));
+    }
+
     pub fn job_has_started(&mut self, job: &'static str) {
         self.started_at.insert(job, self.now);
     }
@@ -163,6 +169,11 @@ impl OnCall {
 
     fn receive_about(&mut self, job: &'static str, host: usize, message: &Notification) {
         let Some(pending) = self.pending.get_mut(job) else {
+            // A typo deserves a message even if another host has already done the work.
+            let has_typo = self.last_typo == Some((job, self.now));
+            if has_typo && message.event == HookEvent::Misconfigured {
+                return self.receive_typo(job, host);
+            }
             self.fail(job, "an alarm about a healthy job");
         };
         pending.is_named = true;
@@ -170,11 +181,7 @@ impl OnCall {
         if message.event == HookEvent::Failed {
             self.receive_error(job, message.output.text.split(':').next().unwrap());
         } else if message.event == HookEvent::Misconfigured {
-            self.count(
-                job,
-                format!("the typo in {job} on host {host}"),
-                MISCONFIGURED_PER_HOST_AND_JOB,
-            );
+            self.receive_typo(job, host);
         } else if self.now < pending.late_at {
             self.fail(job, "an alarm about a job that still has time");
         } else {
@@ -187,6 +194,11 @@ impl OnCall {
             self.count(job, topic, OVERDUE_PER_JOB_BETWEEN_SUCCESSES);
             self.expect_no_needless_stop(job, late_at, &message.text());
         }
+    }
+
+    fn receive_typo(&mut self, job: &'static str, host: usize) {
+        let topic = format!("the typo in {job} on host {host}");
+        self.count(job, topic, MISCONFIGURED_PER_HOST_AND_JOB);
     }
 
     /// A job that is watched through its section gets a new due time with its first run. If it misses
