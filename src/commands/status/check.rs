@@ -84,7 +84,8 @@ pub(super) fn check<'a>(args: &StatusArgs, name: &'a LockName, lookup: &Lookup) 
         Lookup::Lock(lock) => check_lock(args, name, lock),
         Lookup::NoMatch { is_store_in_memory } if args.late => {
             let reason = if *is_store_in_memory {
-                "the schedules are kept in memory, so a reboot erases them; set url to a directory on disk"
+                "no job with a --schedule has run yet, or the store has lost its data in a reboot; \
+                 it is kept in memory, so set url to a directory on disk"
             } else {
                 "no job with a --schedule has run yet, or the store has lost its data"
             };
