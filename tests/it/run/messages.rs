@@ -20,7 +20,8 @@ fn a_run_without_a_url_warns_even_with_quiet() {
             .expect_code(0)
             .expect_in_stderr("tasklock: no Redis is configured: ")
             .expect_in_stderr("covers only your own jobs ")
-            .expect_in_stderr(" (set TASKLOCK_URL, ");
+            // The advice depends on what has started the tests, such as sudo.
+            .expect_in_stderr(" (set ");
         assert_eq!(finished.stderr.lines().count(), 1);
     }
 

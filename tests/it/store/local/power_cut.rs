@@ -1,6 +1,7 @@
 //! Which writes are synced, so that they survive a reboot or a power cut.
 
 use std::fs;
+use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 
 use rstest::rstest;
@@ -13,12 +14,18 @@ use crate::support::{Cmd, Host, wait_until};
 struct DiskHost {
     host: Host,
     locks: TempDir,
+    /// The URL names a link in here, because the build directory's path may contain a space.
+    _links: TempDir,
 }
 
 impl DiskHost {
     fn new() -> Option<DiskHost> {
         let locks = TempDir::new_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-        let host = Host::with_url(&format!("local:{}", locks.path().display()));
+        let links = TempDir::new().unwrap();
+        let link = links.path().join("locks");
+        symlink(locks.path(), &link).unwrap();
+
+        let host = Host::with_url(&format!("local:{}", link.display()));
         let file_system = host
             .command("stat")
             .args(["-fc", "%T"])
@@ -28,7 +35,11 @@ impl DiskHost {
             leave_out("a disk");
             return None;
         }
-        Some(DiskHost { host, locks })
+        Some(DiskHost {
+            host,
+            locks,
+            _links: links,
+        })
     }
 
     fn state_path(&self) -> PathBuf {
@@ -146,6 +157,9 @@ fn the_check_says_if_a_reboot_erases_the_schedules() {
         .url(&format!("local:{}", memory.path().display()))
         .run();
 
-    in_memory.expect_code(1).expect_in_stdout("kept in memory");
+    in_memory
+        .expect_code(1)
+        .expect_in_stdout("no job with a --schedule has run yet, or the store has lost its data")
+        .expect_in_stdout("kept in memory");
     check().run().expect_code(1).expect_not_printed("memory");
 }
