@@ -389,10 +389,9 @@ fn the_setup_of_the_readme_delivers_a_failure_with_its_output_to_a_real_ntfy() {
         .unwrap()
         .replace('\u{200b}', "");
     assert!(message.contains(" failed: exit 3 "), "{message}");
-    assert!(
-        message.contains("\n```\ncannot write <&> /var/backups/db.sql\n```\n"),
-        "{message}"
-    );
+    let ending = "\n```\ncannot write <&> /var/backups/db.sql\n```\n\
+                  this alert's repeats are held back for 12h";
+    assert!(message.ends_with(ending), "{message}");
 }
 
 /// The lock's name and the reason are the same text, so it appears twice. The service refuses the
