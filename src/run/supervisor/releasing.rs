@@ -15,7 +15,7 @@ use crate::sys::Tick;
 /// How long to retry an ordinary release. This is long enough for Redis to restart.
 const TIME_LIMIT: Duration = Duration::from_secs(5);
 
-/// How long to retry a release if other runs depend on the result that it records.
+/// How long to retry a release if other runs or the late check depend on the result that it records.
 const TIME_LIMIT_FOR_RESULT: Duration = Duration::from_mins(1);
 
 /// How much longer to retry after a termination signal.
@@ -169,9 +169,12 @@ impl Releasing {
 fn time_limit(command: &Command, cx: &Context) -> Duration {
     let plan = cx.plan();
 
+    // Without its result, a job with a schedule would be reported as crashed, and then as late.
+    let is_result_needed = plan.claim.is_depended_on() || plan.claim.schedule.is_some();
+
     // An interrupted job has to be repeated anyway. And at a shutdown, cron's jobs get their signal when
     // the network is already down, so each retry would only delay the reboot.
-    let usual_limit = if plan.claim.is_depended_on() && command.interrupted_by(cx).is_none() {
+    let usual_limit = if is_result_needed && command.interrupted_by(cx).is_none() {
         TIME_LIMIT_FOR_RESULT
     } else {
         TIME_LIMIT
