@@ -17,13 +17,52 @@ const SHORTCUTS: [(&str, &str); 7] = [
     ("@annually", "0 0 1 1 *"),
 ];
 
-/// The name of each field, and its values in words.
-const FIELDS: [(&str, &str); 5] = [
-    ("minute", "0 to 59"),
-    ("hour", "0 to 23"),
-    ("day of the month", "1 to 31"),
-    ("month", "1 to 12, or jan to dec"),
-    ("day of the week", "0 to 7, or sun to sat"),
+struct Field {
+    name: &'static str,
+    /// The field's values in words.
+    values: &'static str,
+    first: usize,
+    last: usize,
+    /// The names of the values, starting with that of `first`.
+    value_names: &'static str,
+}
+
+const FIELDS: [Field; 5] = [
+    Field {
+        name: "minute",
+        values: "0 to 59",
+        first: 0,
+        last: 59,
+        value_names: "",
+    },
+    Field {
+        name: "hour",
+        values: "0 to 23",
+        first: 0,
+        last: 23,
+        value_names: "",
+    },
+    Field {
+        name: "day of the month",
+        values: "1 to 31",
+        first: 1,
+        last: 31,
+        value_names: "",
+    },
+    Field {
+        name: "month",
+        values: "1 to 12, or jan to dec",
+        first: 1,
+        last: 12,
+        value_names: "jan feb mar apr may jun jul aug sep oct nov dec",
+    },
+    Field {
+        name: "day of the week",
+        values: "0 to 7, or sun to sat",
+        first: 0,
+        last: 6,
+        value_names: "sun mon tue wed thu fri sat",
+    },
 ];
 
 const FULL_NAMES: &str = "january february march april may june july august september october \
@@ -44,6 +83,13 @@ pub enum InvalidCron {
     Field {
         name: &'static str,
         values: &'static str,
+    },
+    #[error(
+        "the {name} has a range that runs backwards: write {spelling}, in the crontab entry too"
+    )]
+    ReversedRange {
+        name: &'static str,
+        spelling: String,
     },
     #[error("the day of the month never occurs in that month")]
     NeverDue,
@@ -77,6 +123,16 @@ impl Cron {
             .0
             .find_next_occurrence(&time.to_zoned_datetime(zone.clone()), is_inclusive);
         Some(next.ok()?.timestamp())
+    }
+
+    /// The last time up to and including `time` at which cron starts the job, if its clock is in `zone`.
+    pub fn latest_up_to(&self, time: Timestamp, zone: &TimeZone) -> Option<Timestamp> {
+        let is_inclusive = true;
+        let whole_second = Timestamp::from_second(time.as_second()).ok()?;
+        let latest = self
+            .0
+            .find_previous_occurrence(&whole_second.to_zoned_datetime(zone.clone()), is_inclusive);
+        Some(latest.ok()?.timestamp())
     }
 
     /// The shortest time between two starts, if the job ran every day and the clocks never changed.
@@ -159,14 +215,69 @@ fn has_cron_syntax(field: &str) -> bool {
 
 /// croner's errors don't say which field is wrong, so this tries each field by itself.
 fn blame_field(fields: [&str; 5]) -> InvalidCron {
-    for (index, (name, values)) in FIELDS.into_iter().enumerate() {
-        let mut alone = ["*"; 5];
-        alone[index] = fields[index];
-        if parse(alone).is_none() {
-            return InvalidCron::Field { name, values };
+    for (index, field) in FIELDS.iter().enumerate() {
+        let is_valid = |text: &str| {
+            let mut alone = ["*"; 5];
+            alone[index] = text;
+            parse(alone).is_some()
+        };
+        if is_valid(fields[index]) {
+            continue;
         }
+
+        let Field { name, values, .. } = *field;
+        let items = fields[index].split(',').map(|item| {
+            let respelled = field.split_reversed_range(item).filter(|_| !is_valid(item));
+            respelled.unwrap_or_else(|| item.to_owned())
+        });
+        let spelling = Vec::from_iter(items).join(",");
+        return if is_valid(&spelling) {
+            InvalidCron::ReversedRange { name, spelling }
+        } else {
+            InvalidCron::Field { name, values }
+        };
     }
     InvalidCron::FieldCount
+}
+
+impl Field {
+    /// Turns a range such as `22-6` into `22-23,0-6`. Returns `None` if `item` isn't a reversed range.
+    fn split_reversed_range(&self, item: &str) -> Option<String> {
+        let (range, step) = item.split_once('/').unwrap_or((item, "1"));
+        let step: usize = step.parse().ok().filter(|step| *step > 0)?;
+        let (start, end) = range.split_once('-')?;
+        let start = self.number_of(start)?;
+        let end = self.number_of(end)?;
+        if start <= end {
+            return None;
+        }
+
+        // A step keeps its rhythm across the end of the field.
+        let values = (start..=self.last).chain(self.first..=end).step_by(step);
+        let (before_wrap, after_wrap): (Vec<usize>, Vec<usize>) =
+            values.partition(|value| *value >= start);
+
+        let parts = [before_wrap, after_wrap].into_iter().filter_map(|values| {
+            Some(match (values.first()?, values.last()?) {
+                (first, last) if first == last => first.to_string(),
+                (first, last) if step == 1 => format!("{first}-{last}"),
+                (first, last) => format!("{first}-{last}/{step}"),
+            })
+        });
+        Some(Vec::from_iter(parts).join(","))
+    }
+
+    fn number_of(&self, value: &str) -> Option<usize> {
+        let mut names = self.value_names.split_whitespace();
+        if let Some(index) = names.position(|name| name.eq_ignore_ascii_case(value)) {
+            return Some(self.first + index);
+        }
+
+        value
+            .parse()
+            .ok()
+            .filter(|number| (self.first..=self.last).contains(number))
+    }
 }
 
 #[cfg(test)]
