@@ -1,4 +1,4 @@
-//! Expands `--cron` into the settings of a safe crontab entry. The stores never learn of the option.
+//! Expands `--cron` into the settings of a safe crontab entry.
 
 use std::io::{self, IsTerminal};
 use std::time::Duration;
@@ -10,7 +10,8 @@ use crate::cli::options::{
     RunOption, RunOptions, SCHEDULE, WAIT,
 };
 use crate::cli::{Command, WaitLimit};
-use crate::model::{CronTiming, Failure, OnUnavailable};
+use crate::model::{CronTiming, Failure, OnUnavailable, Starter};
+use crate::sys::cron;
 use crate::text::duration::{millis, show_duration};
 
 /// Adds what `--cron` stands for to `merged`. Returns `None` if `command` doesn't have that option.
@@ -35,7 +36,13 @@ pub(super) fn expand(
     let in_effect = merged.only(&relevant).parse(RunOptions::read)?;
     let is_at_terminal = io::stderr().is_terminal();
 
-    let mut timing = CronTiming::for_gap(times.shortest_gap);
+    let starter = if cron::has_started_us() {
+        Starter::Cron
+    } else {
+        Starter::Other
+    };
+
+    let mut timing = CronTiming::for_gap(times.shortest_gap, starter);
     timing.retries = in_effect.locking.on_unavailable == OnUnavailable::Fail;
     // A dry run never retries, but says what the entry would do under cron.
     if is_at_terminal && !args.options.locking.dry_run {

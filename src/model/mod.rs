@@ -33,6 +33,7 @@ pub use self::history::saved_output::{
 };
 pub use self::history::skips::SkipTally;
 pub use self::history::{attendance, statistics};
+pub use self::lock::cron_mark::{Blocker, Clash, CronMark};
 pub use self::lock::holder::{GrantedSequence, Holder, Waiter};
 pub use self::lock::name::LockName;
 pub use self::lock::participant::Participant;
@@ -55,7 +56,7 @@ pub use self::request::replies::{
     Acquire, EndReservation, Forget, Grant, Loss, Queued, Refresh, Refusal, Release, Skip,
 };
 pub use self::request::warning::StoreWarning;
-pub use self::run::cron_timing::CronTiming;
+pub use self::run::cron_timing::{CronTiming, Starter, due_time_of};
 pub use self::run::event::{AttemptOutcome, JobEvent, Leftover, Reach, Reply};
 pub use self::run::lease;
 pub use self::run::notice::{Notice, Outage, Reaction, ReleaseFailure, Repeat};

@@ -14,6 +14,8 @@ pub struct Fingerprint {
     /// it is stored.
     identity: String,
     pub(super) course: Course,
+    /// Whether every job that uses the store has this problem, so that only the first job reports it.
+    pub(super) is_about_all_jobs: bool,
 }
 
 /// Who has to agree that a problem was reported.
@@ -73,10 +75,14 @@ impl Fingerprint {
             ""
         };
         let parts = [store_error_name(error.kind), &store.to_string(), lock];
-        if error.is_unavailable() {
+        let problem = if error.is_unavailable() {
             Fingerprint::of_outage(parts)
         } else {
             Fingerprint::of_host(parts)
+        };
+        Fingerprint {
+            is_about_all_jobs: !error.is_about_one_lock,
+            ..problem
         }
     }
 
@@ -84,6 +90,11 @@ impl Fingerprint {
     /// the line, so it is the same for all the jobs that one mistake affects.
     pub fn of_error(message: &str) -> Fingerprint {
         Fingerprint::of_host(["error", message])
+    }
+
+    /// Two crontab entries share the lock. It doesn't matter which of them is skipped, or on which host.
+    pub fn copied_entry() -> Fingerprint {
+        Fingerprint::new(Scope::Store, ["copied entry"])
     }
 
     /// A job is late, counting from this time. If it succeeds and is late again, that is a new problem.
@@ -131,6 +142,7 @@ impl Fingerprint {
     fn of_outage<const N: usize>(parts: [&str; N]) -> Fingerprint {
         Fingerprint {
             course: Course::Outage,
+            is_about_all_jobs: true,
             ..Fingerprint::of_host(parts)
         }
     }
@@ -144,6 +156,7 @@ impl Fingerprint {
             scope,
             identity: parts.join("\n"),
             course: Course::Steady,
+            is_about_all_jobs: false,
         }
     }
 }

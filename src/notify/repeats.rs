@@ -153,8 +153,9 @@ impl<'a, R: Records> Repeats<'a, R> {
             return Ok(without_news);
         }
 
-        let mut notification =
-            message.compose(|problem| news.contains_key(&self.id(&problem.avoiding(unwritable))));
+        let is_news =
+            |problem: &Fingerprint| news.contains_key(&self.id(&problem.avoiding(unwritable)));
+        let mut notification = message.compose(is_news);
         if unwritable.is_some()
             && let Some(error) = self.records.store_error()
         {
@@ -178,10 +179,15 @@ impl<'a, R: Records> Repeats<'a, R> {
         if let Some((scope, _)) = begun.first()
             && message.can_repeat()
         {
-            notification.notes.push(wording::repeats_held_back(
-                self.interval,
-                *scope == Scope::Host,
-            ));
+            let is_about_all_jobs = fingerprints
+                .iter()
+                .all(|problem| problem.is_about_all_jobs || !is_news(problem));
+            let note = if is_about_all_jobs {
+                wording::stands_for_all_jobs(self.interval)
+            } else {
+                wording::repeats_held_back(self.interval, *scope == Scope::Host)
+            };
+            notification.notes.push(note);
         }
 
         let result = deliver(&notification);

@@ -131,6 +131,14 @@ pub(super) fn repeats_held_back(interval: Duration, is_for_host: bool) -> String
     }
 }
 
+/// Explains why the host's other jobs are silent about a problem that they have too.
+pub(super) fn stands_for_all_jobs(interval: Duration) -> String {
+    format!(
+        "this alert stands for all of this host's jobs, and its repeats are held back for up to {}",
+        show_duration(interval)
+    )
+}
+
 /// The host that has noticed a late job isn't the place to look, so it is only named at the end.
 pub(super) fn checked_on() -> String {
     format!("checked on {}", escape(&host::name()))

@@ -9,6 +9,7 @@ mod zone;
 use std::ffi::OsString;
 use std::os::unix::fs::MetadataExt;
 
+pub use self::zone::has_started_us;
 pub(super) use self::zone::{ZoneSetting, zone_setting};
 use super::{Pid, process_table, user};
 

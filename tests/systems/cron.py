@@ -141,3 +141,58 @@ class EveryMinute(Hosts):
                 for job, seconds in self.jobs.items()
             ]
             host.write("/etc/crontab", "".join(entries))
+
+
+def only_the_copied_entry_is_reported(recipe: "TenEntries") -> None:
+    first_minute = int(time.time() + 10) // 60 + 1
+    time.sleep(max(0, first_minute * 60 - 10 - time.time()))
+    for host in recipe.hosts.values():
+        host.start("cron", "-f")
+    time.sleep(first_minute * 60 + 165 - time.time())
+
+    for job, (_, count) in recipe.entries.items():
+        starts = pathlib.Path(f"/srv/{job}").read_text().split()
+        assert len(starts) == count, f"{job} ran at {starts}"
+    assert not pathlib.Path("/srv/mail-web1").exists(), pathlib.Path("/srv/mail-web1").read_text()
+    alerts = pathlib.Path("/srv/alerts").read_text().splitlines()
+    assert len(alerts) == 1, alerts
+    assert alerts[0].startswith('misconfigured "copied" on web1 did not run'), alerts
+    assert pathlib.Path("/srv/copied.log").read_text().count("its own --name") == 3
+
+
+class TenEntries(Hosts):
+    """Two hosts with one name, and a third host that runs EARLIER_TASKLOCK if that is set. It needs 0.16 or later."""
+
+    host_names = ("web1", "web2", "web3")
+    cases: ClassVar = {only_the_copied_entry_is_reported: "entries"}
+    # What follows the five fields, and how often the job runs in three minutes.
+    entries: ClassVar = {
+        "instant": ("root TASKLOCK -- JOB 0", 3),
+        "other-user": ("nobody TASKLOCK -- JOB 2", 3),
+        "long": ("root TASKLOCK -- JOB 70 $(date +\\%N)", 2),
+        "with-date": ("root TASKLOCK -- JOB 0 $(date +\\%N)", 3),
+        "jitter": ("root TASKLOCK --jitter 10s -c 'cd /srv && JOB 0'", 3),
+        "waiting": ("root TASKLOCK --wait 10s -- JOB 2", 3),
+        "behind-a-sleep": ("root sleep 30; TASKLOCK -- JOB 0", 3),
+        "nested": ("root TASKLOCK -- tasklock --notify= --name db --wait 1m -- JOB 2", 3),
+        "once-per": ("root TASKLOCK --once-per 1d --wait 1m -- JOB 2 $(date +\\%N)", 1),
+        "once-key": ("root TASKLOCK --once-key week-1 -- JOB 0", 1),
+    }
+
+    def __init__(self) -> None:
+        super().__init__()
+        self.hosts["web2"].run("hostname", "web1")
+        if earlier := os.environ.get("EARLIER_TASKLOCK"):
+            self.hosts["web3"].run("cp", earlier, "/usr/bin/tasklock")
+
+        def entry(job: str, text: str) -> str:
+            text = text.replace("TASKLOCK", f"tasklock --name {job} --cron '* * * * *'")
+            return f"* * * * * {text.replace('JOB', f'/usr/bin/job {job}')}\n"
+
+        crontab = "".join(entry(job, text) for job, (text, _) in self.entries.items())
+        copies = "".join(entry("copied", f"root TASKLOCK -- JOB 0 {site} >>/srv/copied.log 2>&1") for site in "ab")
+        hook = """notify = 'echo "$TASKLOCK_EVENT $TASKLOCK_MESSAGE" >>/srv/alerts'\nnotify-interval = '12h'\n"""
+        for name, host in self.hosts.items():
+            host.write("/usr/bin/job", '#!/bin/sh\ndate +%s >>"/srv/$1"; sleep "$2"\n', 0o755)
+            host.write("/etc/crontab", crontab if name == "web3" else crontab + copies)
+            host.write("/etc/tasklock/config.toml", f'url = "redis://redis.example.com"\n{hook}')

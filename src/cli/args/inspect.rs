@@ -20,7 +20,7 @@ pub struct StatusArgs {
     #[arg(id = "name", value_name = "NAME")]
     pub names: Vec<LockName>,
 
-    /// Warn if a job with a --schedule is late
+    /// Warn if a job with --cron or --schedule is late
     ///
     /// `status` checks the named locks, or else every lock that has a schedule. It says when each
     /// late job was due and why it is late, and exits with 1.

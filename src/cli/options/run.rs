@@ -101,8 +101,10 @@ options! {
         /// and are shortened if a file sets them. With a `--once-*` option, there is no minimum hold, and
         /// no limit on --jitter and --wait.
         ///
-        /// At a terminal, the run isn't quiet, and a run that isn't due ends its hold before the next due
-        /// time. To use lock files, add `--url local:`, or set `require-redis = false`. You can't
+        /// Unless cron has started the run, its hold ends before the next due time. A skip is quiet, except
+        /// at a terminal or if it points to a mistake, such as two crontab entries with one --name.
+        ///
+        /// To use lock files, add `--url local:`, or set `require-redis = false`. You can't
         /// combine --cron with --schedule, --min-hold or --slots.
         #[option(CRON = "cron", parser = CronTimes::from_str,
             value_name = "WHEN", conflicts_with = &SLOTS, common)]

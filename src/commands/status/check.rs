@@ -84,10 +84,10 @@ pub(super) fn check<'a>(args: &StatusArgs, name: &'a LockName, lookup: &Lookup) 
         Lookup::Lock(lock) => check_lock(args, name, lock),
         Lookup::NoMatch { is_store_in_memory } if args.late => {
             let reason = if *is_store_in_memory {
-                "no job with a --schedule has run yet, or the store has lost its data in a reboot; \
+                "no job with --cron or --schedule has run yet, or the store has lost its data in a reboot; \
                  it is kept in memory, so set url to a directory on disk"
             } else {
-                "no job with a --schedule has run yet, or the store has lost its data"
+                "no job with --cron or --schedule has run yet, or the store has lost its data"
             };
             Check::new(
                 name,
@@ -124,7 +124,7 @@ fn check_schedule<'a>(name: &'a LockName, lock: &Status, lookup: &Lookup) -> Che
     let Some(due) = Due::of(lock) else {
         let reason = match lock.schedule {
             Some(_) => "this host cannot read its schedule or its time zone",
-            None => "no run with a --schedule is recorded",
+            None => "no run with --cron or --schedule is recorded",
         };
         return Check::new(name, Level::Warning, Finding::Unchecked, reason.to_owned());
     };

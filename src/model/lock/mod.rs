@@ -3,6 +3,7 @@
 //! Start with `slot.rs`, the record of one holder's place in a lock. `status.rs` combines all the records
 //! into the snapshot that subcommands read.
 
+pub mod cron_mark;
 pub mod holder;
 pub mod name;
 pub mod participant;

@@ -146,6 +146,14 @@ impl Schedule {
         times.skip(1)
     }
 
+    /// The last time up to `time` at which cron starts the job. A period has none.
+    pub fn latest_start(&self, time: Timestamp) -> Option<Timestamp> {
+        match self.rhythm()? {
+            Rhythm::Cron(cron, zone) => cron.latest_up_to(time, &zone),
+            Rhythm::Period(_) => None,
+        }
+    }
+
     /// The schedule as a value for `--schedule`, as in `0 7 * * 1-5 Europe/Berlin`.
     pub fn text(&self) -> String {
         let zone = self.zone();

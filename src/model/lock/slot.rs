@@ -12,7 +12,7 @@ use std::time::Duration;
 use crate::model::lease::refresh_every;
 use crate::model::limits::{CLOCKS_DIFFER_MAX, NEVER_MS};
 use crate::model::record::{is_default, record};
-use crate::model::{Fence, Holder, PastRun, RunOutcome, Schedule, SkipTally};
+use crate::model::{CronMark, Fence, Holder, PastRun, RunOutcome, Schedule, SkipTally};
 use crate::text::duration::millis;
 
 record! {
@@ -98,6 +98,9 @@ record! {
         /// What a holder with `--schedule` restores after a data loss; see [`Schedule::for_holder`].
         #[serde(skip_serializing_if = "is_default")]
         pub schedule: Option<Box<Schedule>>,
+        /// The mark of a holder with `--cron`. Versions up to 0.16 don't record this.
+        #[serde(skip_serializing_if = "is_default")]
+        pub cron_mark: Option<Box<CronMark>>,
         /// When the store read this slot. It is only set in a store's reply. This field isn't
         /// stored.
         #[serde(skip_serializing)]

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::model::limits::ATTEMPTS_MAX;
 use crate::model::record::{is_default, record};
-use crate::model::{Holder, LockName, RunOutcome, Schedule, Sequence, Token};
+use crate::model::{CronMark, Holder, LockName, RunOutcome, Schedule, Sequence, Token};
 use crate::sys::Tick;
 
 /// The lock that a run wants, and on what terms. A run sends its claim with every request.
@@ -33,6 +33,8 @@ pub struct Claim {
     pub once_key: Option<String>,
     /// When the job is due (`--schedule`). The store only records this.
     pub schedule: Option<Schedule>,
+    /// The mark that a run with `--cron` leaves on its slot. The store only records this.
+    pub cron_mark: Option<CronMark>,
     /// Skip this run if a later build has already been granted the lock (`--sequence`).
     pub sequence: Option<Sequence>,
     /// Which older runs have to make way for this run, if any (`--replace`).
@@ -70,6 +72,7 @@ impl Claim {
             once_since: None,
             once_key: None,
             schedule: None,
+            cron_mark: None,
             sequence: None,
             replace: None,
             wait_limit: None,

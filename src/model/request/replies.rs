@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::model::{Fence, GrantedSequence, Holder, Pause, Slot, StoreError};
+use crate::model::{Blocker, Fence, GrantedSequence, Holder, Pause, Slot, StoreError};
 use crate::text::duration::millis;
 
 /// The reply to a request for the lock.
@@ -102,14 +102,18 @@ pub enum Skip {
     },
     /// The lock is free, but the given waiter is ahead of this run in the queue.
     WaiterAhead(Holder),
-    /// The previous run's `--min-hold` is still in effect. The value is its remaining time.
-    #[serde(deserialize_with = "duration_from_millis")]
-    MinHold(Duration),
-    /// The job has already succeeded in the current period.
-    DoneInPeriod,
+    /// The minimum hold of the previous run is still in effect.
+    MinHold {
+        #[serde(deserialize_with = "duration_from_millis")]
+        left: Duration,
+        blocker: Option<Blocker>,
+    },
+    /// The job has already succeeded in the current period. The value is the successful run, if that run
+    /// has left a mark and was the last to hold the lock.
+    DoneInPeriod(Option<Blocker>),
     /// Like `DoneInPeriod`, but no success in the period had `--once-since` or `--once-per`. Either
     /// someone has run the job by hand, or another job shares the lock.
-    DoneByPlainRun,
+    DoneByPlainRun(Option<Blocker>),
     /// The last successful run had the same `--once-key`.
     DoneForKey,
     /// This run is a pipeline's last step, but the given step, which wasn't a last step, has recorded its
@@ -141,7 +145,7 @@ impl Skip {
     pub fn means_done(&self) -> bool {
         matches!(
             self,
-            Skip::DoneInPeriod | Skip::DoneByPlainRun | Skip::DoneForKey
+            Skip::DoneInPeriod(_) | Skip::DoneByPlainRun(_) | Skip::DoneForKey
         )
     }
 
@@ -166,8 +170,8 @@ impl Skip {
             Skip::Paused { .. } => Refusal::Paused,
             Skip::WaitOver { .. } => Refusal::WaitOver,
             Skip::WaiterAhead(_) => Refusal::WaiterAhead,
-            Skip::MinHold(_) => Refusal::MinHold,
-            Skip::DoneInPeriod | Skip::DoneByPlainRun => Refusal::DoneInPeriod,
+            Skip::MinHold { .. } => Refusal::MinHold,
+            Skip::DoneInPeriod(_) | Skip::DoneByPlainRun(_) => Refusal::DoneInPeriod,
             Skip::DoneForKey | Skip::KeyOfEarlierStep(_) => Refusal::DoneForKey,
             Skip::FailedInPeriod(_) | Skip::CrashedInPeriod(_) => Refusal::FailedInPeriod,
             Skip::Replaced(_) => Refusal::Replaced,
@@ -184,6 +188,17 @@ impl Skip {
             Skip::Paused { held, .. } => held.as_ref(),
             Skip::WaitOver { queued, .. } => queued.held.as_ref(),
             _ => None,
+        }
+    }
+
+    /// The run that is the reason for the skip, if that run has left a mark.
+    pub fn blocker(&self) -> Option<Blocker> {
+        match self {
+            Skip::MinHold { blocker, .. }
+            | Skip::DoneInPeriod(blocker)
+            | Skip::DoneByPlainRun(blocker) => blocker.clone(),
+            _ if self.pause_left().is_some() => None,
+            _ => Blocker::of(self.held()?),
         }
     }
 

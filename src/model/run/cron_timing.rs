@@ -10,8 +10,19 @@
 //! Every host requests the lock within the *window*. The earliest hold outlasts all windows, even that of
 //! a host whose clock is behind, so nobody repeats the job. The latest hold expires before the job is due
 //! again, so no run is lost.
+//!
+//! A person can start the job at any time, so the hold of such a run is shortened if it would reach the
+//! next due time. See [`CronTiming::hold_at`].
 
 use std::time::Duration;
+
+use jiff::Timestamp;
+
+use crate::model::Schedule;
+
+/// A run that is at most this early belongs to the coming due time, because some schedulers wake up just
+/// before the minute.
+const EARLY_START: Duration = Duration::from_secs(5);
 
 /// No clock is this far off, and a longer hold would only be in the way of a manual run.
 const LONGEST_HOLD: Duration = Duration::from_mins(30);
@@ -23,15 +34,26 @@ pub struct CronTiming {
     pub window: Duration,
     /// Whether the run keeps trying an unavailable store for the whole window.
     pub retries: bool,
+    pub starter: Starter,
+}
+
+/// Who has started a run with `--cron`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Starter {
+    /// A cron daemon is among the run's ancestors.
+    Cron,
+    /// A person, or a program that may act for a person, such as sshd or Ansible.
+    Other,
 }
 
 impl CronTiming {
-    pub fn for_gap(shortest_gap: Duration) -> CronTiming {
+    pub fn for_gap(shortest_gap: Duration, starter: Starter) -> CronTiming {
         let hold = LONGEST_HOLD.min(shortest_gap * 2 / 3);
         CronTiming {
             hold: Some(hold),
             window: Duration::from_secs(hold.as_secs() / 3),
             retries: true,
+            starter,
         }
     }
 
@@ -39,4 +61,38 @@ impl CronTiming {
     pub fn deadline(self) -> Option<Duration> {
         self.hold.map(|_| self.window)
     }
+
+    /// The minimum hold for a request that is sent at `now`.
+    ///
+    /// cron's own run keeps the whole hold, however early or late it is. The other hosts have the same
+    /// entry, so they are just as early or late, and would repeat the job after a shorter hold.
+    pub fn hold_at(self, now: Timestamp, schedule: &Schedule) -> Duration {
+        let hold = self.hold.unwrap_or_default();
+        if self.starter == Starter::Cron {
+            return hold;
+        }
+        let Some(next_due_at) = schedule.starts_after(now + EARLY_START).next() else {
+            return hold;
+        };
+
+        // The margin is for a host whose clock is ahead.
+        let time_left = now.duration_until(next_due_at).unsigned_abs();
+        let margin = (self.window / 2).min(time_left / 2);
+        hold.min(time_left - margin)
+    }
+
+    /// Whether a run that `started_at` this time is further from its due time than the minimum hold, as
+    /// when someone has edited the crontab entry but not the option.
+    pub fn is_off_schedule(self, started_at: Timestamp, schedule: &Schedule) -> bool {
+        let Some(hold) = self.hold else {
+            return false;
+        };
+        let nearest = schedule.starts_after(started_at - hold).next();
+        nearest.is_some_and(|due_at| due_at > started_at + EARLY_START)
+    }
+}
+
+/// The due time that a run belongs to if it `started_at` this time.
+pub fn due_time_of(started_at: Timestamp, schedule: &Schedule) -> Option<Timestamp> {
+    schedule.latest_start(started_at + EARLY_START)
 }

@@ -30,30 +30,17 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Whether a run that `started_at` this time is further from its latest due time than the minimum
-    /// hold of `--cron`, as when someone has edited the crontab entry but not the option.
+    /// Whether a run with `--cron` wasn't due when it `started_at` this time.
     pub fn is_off_schedule(&self, started_at: Timestamp) -> bool {
-        /// Some schedulers wake up just before the minute.
-        const EARLY_START: Duration = Duration::from_secs(5);
-
-        let hold = self.cron.and_then(|cron| cron.hold);
-        let Some((hold, schedule)) = hold.zip(self.claim.schedule.as_ref()) else {
-            return false;
-        };
-        let nearest = schedule.starts_after(started_at - hold).next();
-        nearest.is_some_and(|due_at| due_at > started_at + EARLY_START)
+        let cron = self.cron.zip(self.claim.schedule.as_ref());
+        cron.is_some_and(|(cron, schedule)| cron.is_off_schedule(started_at, schedule))
     }
 
-    /// For someone who tries a `--cron` entry by hand: ends the minimum hold halfway to the next due
-    /// time at the latest. Otherwise the scheduled run would be skipped, and the job reported as late.
-    pub fn make_way_for_next_run(&mut self, now: Timestamp) {
-        let schedule = self.claim.schedule.as_ref();
-        let next = schedule.and_then(|schedule| schedule.starts_after(now).next());
-        if let Some(due_at) = next
-            && self.is_off_schedule(now)
-        {
-            let halfway = now.duration_until(due_at).unsigned_abs() / 2;
-            self.claim.min_hold = self.claim.min_hold.min(halfway);
+    /// The minimum hold for a request that is sent at `now`. Only `--cron` makes it depend on the time.
+    pub fn min_hold_at(&self, now: Timestamp) -> Duration {
+        match (self.cron, &self.claim.schedule) {
+            (Some(cron), Some(schedule)) => cron.hold_at(now, schedule),
+            _ => self.claim.min_hold,
         }
     }
 

@@ -35,7 +35,7 @@ fn occupancy(lock: &Status) -> String {
         held(slot)
     } else if let Some(left) = lock.min_hold_left() {
         let left = show_duration(left);
-        format!("locked for another {left} (--min-hold of the last run)")
+        format!("locked for another {left} (minimum hold of the last run)")
     } else {
         "free".to_owned()
     }

@@ -19,7 +19,7 @@ pub use self::lock::{after_pause, after_resume, details, health, state, suggesti
 pub use self::participants::{absences, missing_hosts, shortfall};
 pub use self::pause::{paused, paused_and_held, until};
 pub use self::queue::{next_runs, position, queued, wait};
-pub use self::run::{ending, last_line, outcome, outcome_briefly, started_by, took};
+pub use self::run::{copied_entry, ending, last_line, outcome, outcome_briefly, started_by, took};
 pub use self::schedule::{
     Advice, due, due_briefly, late_job_background, unrequested, unseen, why_late,
 };

@@ -103,7 +103,7 @@ fn refused(participant: &Participant, refusal: &Refusal) -> String {
         Refusal::Interrupted => return "interrupted while waiting".to_owned(),
         Refusal::DoneInPeriod | Refusal::DoneForKey => return "skipped (already done)".to_owned(),
         Refusal::FailedInPeriod => "too many failures".to_owned(),
-        Refusal::MinHold => "--min-hold of the last run".to_owned(),
+        Refusal::MinHold => "minimum hold of the last run".to_owned(),
         Refusal::Replaced => format!("replaced by {blocker}"),
         Refusal::Overtaken if participant.by.is_none() => {
             "its pipeline was stopped or overtaken".to_owned()

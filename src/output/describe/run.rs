@@ -96,3 +96,17 @@ pub(super) fn last_success(lock: &Status) -> String {
 pub(super) fn time_and_age(age: Duration) -> String {
     format!("{} ({} ago)", clock_time(age), show_duration(age))
 }
+
+/// Says why `skipped` didn't start, if the `other` run of this host has the same lock name.
+pub fn copied_entry(other: &Holder, skipped: &Holder) -> String {
+    let other_job = if other.command == skipped.command {
+        "the same program with other arguments".to_owned()
+    } else {
+        escape(&other.command)
+    };
+    format!(
+        "did not run {}, because {other_job} uses that name on this host too; give each crontab entry its \
+         own --name",
+        escape(&skipped.command)
+    )
+}

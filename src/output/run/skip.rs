@@ -5,7 +5,7 @@ use std::time::Duration;
 use tracing::field::display;
 use tracing::warn;
 
-use crate::model::{Claim, EventCode, Failure, PastRun, Schedule, Skip, Slot, Summary};
+use crate::model::{Claim, Clash, EventCode, Failure, PastRun, Schedule, Skip, Slot, Summary};
 use crate::output::log::{ALWAYS, Json};
 use crate::output::time::clock_time;
 use crate::output::{describe, shell};
@@ -17,6 +17,13 @@ pub struct EarlierSuccess {
     pub run: PastRun,
     /// How long ago that run finished.
     pub age: Duration,
+}
+
+/// What may be wrong with a crontab entry whose run was skipped.
+pub enum Slip {
+    Clash(Clash),
+    /// A minimum hold has kept out a run that wasn't due.
+    OffSchedule,
 }
 
 /// Logs why the run was skipped. `--quiet` hides the message, unless the skip needs attention or a
@@ -31,12 +38,11 @@ pub fn log(skip: &Skip, summary: &Summary, claim: &Claim, done_by: Option<&Earli
 pub fn log_with_advice(skip: &Skip, claim: &Claim, done_by: Option<&EarlierSuccess>) {
     let command = |subcommand| shell::Suggestion::for_lock(subcommand, claim.name.as_str());
     let advice = match skip {
-        Skip::DoneInPeriod
-        | Skip::DoneByPlainRun
+        Skip::DoneInPeriod(_)
+        | Skip::DoneByPlainRun(_)
         | Skip::FailedInPeriod(_)
         | Skip::CrashedInPeriod(_) => "; to run it anyway, add --once-per 0".to_owned(),
         Skip::DoneForKey => "; to run it anyway, give another --once-key".to_owned(),
-        Skip::MinHold(_) => format!("; to run it anyway, first run {}", command("stop --force")),
         Skip::Paused { .. } => format!("; to run it anyway, first run {}", command("resume")),
         Skip::Held(_) | Skip::WaiterAhead(_) | Skip::WaitOver { .. } => {
             "; to wait for the lock, add --wait forever".to_owned()
@@ -46,21 +52,40 @@ pub fn log_with_advice(skip: &Skip, claim: &Claim, done_by: Option<&EarlierSucce
     log_text(skip, &(explain(skip, claim, done_by) + &advice), true);
 }
 
-/// Logs that the minimum hold of `--cron` has skipped a run that wasn't due.
-pub fn log_off_schedule(skip: &Skip, claim: &Claim) {
-    let text = format!(
-        "\"{}\" has just run, and is not due now according to --cron '{}'; give --cron the same fields \
-         as the crontab entry",
-        claim.name,
-        printable::escape(
-            &claim
-                .schedule
-                .as_ref()
-                .map(Schedule::text)
-                .unwrap_or_default()
-        )
-    );
+/// Logs a skip of a run with `--cron` that points to a `slip`, even with `--quiet`.
+pub fn log_slip(slip: &Slip, skip: &Skip, claim: &Claim) {
+    let name = &claim.name;
+    let schedule = claim.schedule.as_ref().map(Schedule::text);
+    let schedule = printable::escape(&schedule.unwrap_or_default());
+
+    let mut text = match slip {
+        Slip::Clash(Clash::CopiedEntry(other)) => {
+            format!(
+                "\"{name}\" {}",
+                describe::copied_entry(other, &claim.holder)
+            )
+        }
+        Slip::Clash(Clash::Repeat) => format!(
+            "\"{name}\" has just run on this host, so this is a rerun, its crontab entry runs more \
+             often than its --cron says, or cron is catching up"
+        ),
+        Slip::OffSchedule => format!(
+            "\"{name}\" has just run, and is not due now according to --cron '{schedule}'; give --cron \
+             the same fields as the crontab entry"
+        ),
+    };
+    if let Skip::MinHold { left, .. } = skip {
+        text += &format!("; it {}", stays_locked(*left, claim));
+    }
     log_text(skip, &text, true);
+}
+
+fn stays_locked(time_left: Duration, claim: &Claim) -> String {
+    format!(
+        "stays locked for another {} (minimum hold of the last run); to run it anyway, first run {}",
+        show_duration(time_left),
+        shell::Suggestion::for_lock("stop --force", claim.name.as_str())
+    )
 }
 
 fn log_text(skip: &Skip, text: &str, is_important: bool) {
@@ -104,7 +129,7 @@ fn needs_attention(skip: &Skip, claim: &Claim, done_by: Option<&EarlierSuccess>)
         | Skip::Overtaken(_)
         | Skip::Outdated(_)
         | Skip::KeyOfEarlierStep(_) => true,
-        Skip::DoneByPlainRun => other_program(claim, done_by).is_some(),
+        Skip::DoneByPlainRun(_) => other_program(claim, done_by).is_some(),
         _ => is_missed_during_pause(skip, claim),
     }
 }
@@ -152,14 +177,11 @@ pub(super) fn explain(skip: &Skip, claim: &Claim, done_by: Option<&EarlierSucces
         Skip::WaiterAhead(waiter) => {
             format!("\"{name}\" is free, but {waiter} is next in the queue")
         }
-        Skip::MinHold(time_left) => format!(
-            "\"{name}\" stays locked for another {} (--min-hold of the last run)",
-            show_duration(*time_left)
-        ),
-        Skip::DoneInPeriod | Skip::DoneForKey => {
+        Skip::MinHold { left, .. } => format!("\"{name}\" {}", stays_locked(*left, claim)),
+        Skip::DoneInPeriod(_) | Skip::DoneForKey => {
             format!("\"{name}\" is done: {}", describe_success(done_by))
         }
-        Skip::DoneByPlainRun => {
+        Skip::DoneByPlainRun(_) => {
             let mut text = format!("\"{name}\" is done: {}", describe_success(done_by));
             if let Some(program) = other_program(claim, done_by) {
                 text += &format!(

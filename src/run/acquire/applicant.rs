@@ -41,6 +41,10 @@ impl Applicant {
         &self.claim
     }
 
+    pub fn set_min_hold(&mut self, min_hold: Duration) {
+        self.claim.min_hold = min_hold;
+    }
+
     /// Requests the lock, and joins the queue if the lock isn't free and the run `waits`. `age`
     /// returns how long ago the run started.
     pub fn attempt(

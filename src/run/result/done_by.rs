@@ -11,7 +11,7 @@ use crate::store::LockAdmin;
 
 /// Whether the success behind `skip` may not have done this run's work.
 pub(super) fn is_doubtful(skip: &Skip, claim: &Claim) -> bool {
-    *skip == Skip::DoneByPlainRun || is_last_step_skipped_for_key(skip, claim)
+    matches!(skip, Skip::DoneByPlainRun(_)) || is_last_step_skipped_for_key(skip, claim)
 }
 
 fn is_last_step_skipped_for_key(skip: &Skip, claim: &Claim) -> bool {

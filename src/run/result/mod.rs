@@ -11,7 +11,7 @@ pub(super) mod reporter;
 
 use jiff::Timestamp;
 
-use crate::model::{Plan, Summary};
+use crate::model::{Clash, Outcome, Plan, Summary};
 use crate::output::run::skip::EarlierSuccess;
 use crate::sys::Pid;
 use crate::text::Excerpt;
@@ -52,5 +52,13 @@ impl<'a> FinishedRun<'a> {
             last_line: None,
             write_error: None,
         }
+    }
+
+    /// Whether, and how, another run of this host has kept the run from starting.
+    pub fn clash(&self) -> Option<Clash> {
+        let Outcome::Skipped(skip) = &self.summary.outcome else {
+            return None;
+        };
+        Clash::find(skip, &self.plan.claim)
     }
 }

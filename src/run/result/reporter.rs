@@ -14,11 +14,11 @@ use crate::cli::RunArgs;
 use crate::cli::options::QUIET;
 use crate::config::{Settings, Source};
 use crate::exit::{Code, Exit};
-use crate::model::{Claim, Grant, Notice, Outcome, Plan, RunOutcome, Skip, Summary};
+use crate::model::{Claim, Clash, Grant, Notice, Outcome, Plan, RunOutcome, Skip, Summary};
 use crate::output::json::Report;
 use crate::output::log;
 use crate::output::run::closing::{self, ShowFailure};
-use crate::output::run::skip::{self, EarlierSuccess};
+use crate::output::run::skip::{self, EarlierSuccess, Slip};
 use crate::output::store_warning::log_store_warning;
 use crate::process::Output;
 use crate::run::session::Session;
@@ -234,18 +234,29 @@ fn log_result(finished: &FinishedRun<'_>, args: &RunArgs, settings: &Settings) {
     };
 
     let done_by = finished.done_by.as_ref();
-    match &summary.outcome {
-        Outcome::Skipped(reason @ Skip::MinHold(_))
-            if plan.is_off_schedule(finished.started_at) =>
-        {
-            skip::log_off_schedule(reason, &plan.claim);
+    match (&summary.outcome, find_slip(finished)) {
+        // A person who tries an entry knows why it isn't due, and only wants to get the job started.
+        (Outcome::Skipped(reason), Some(_)) if io::stderr().is_terminal() => {
+            skip::log_with_advice(reason, &plan.claim, done_by);
         }
-        Outcome::Skipped(reason) if is_quiet_by_file_at_terminal(args, settings) => {
+        (Outcome::Skipped(reason), Some(slip)) => skip::log_slip(&slip, reason, &plan.claim),
+        (Outcome::Skipped(reason), None) if is_quiet_by_file_at_terminal(args, settings) => {
             skip::log_with_advice(reason, &plan.claim, done_by);
         }
         _ => closing::log_not_started(summary, &plan.claim, done_by),
     }
     closing::log_command_result(summary, plan, show_failure);
+}
+
+/// Finds out whether the run was skipped because of a mistake in a crontab entry.
+fn find_slip(run: &FinishedRun<'_>) -> Option<Slip> {
+    let is_off_schedule = matches!(run.summary.outcome, Outcome::Skipped(Skip::MinHold { .. }))
+        && run.plan.is_off_schedule(run.started_at);
+
+    match run.clash() {
+        None | Some(Clash::Repeat) if is_off_schedule => Some(Slip::OffSchedule),
+        clash => clash.map(Slip::Clash),
+    }
 }
 
 fn exit_status(outcome: &Outcome, args: &RunArgs) -> Exit {

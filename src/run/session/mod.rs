@@ -12,6 +12,7 @@ use std::ops::ControlFlow::{self, Break, Continue};
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow};
+use jiff::Timestamp;
 use tracing::debug;
 
 use self::events::{Events, Incoming};
@@ -264,7 +265,10 @@ impl Session {
         match (action, &mut self.stage) {
             (Action::Announce(notice), _) => self.log.show(notice),
 
-            (Action::Acquire(attempt), _) => self.worker.send(Request::Acquire(attempt)),
+            (Action::Acquire(attempt), _) => {
+                let min_hold = self.supervisor.plan().min_hold_at(Timestamp::now());
+                self.worker.send(Request::Acquire { attempt, min_hold });
+            }
             (Action::Probe, _) => self.worker.send(Request::Probe),
             (Action::Refresh, _) => self.worker.send(Request::Refresh),
             (Action::Release(ReleaseReason::Ran(result)), _) => self.release_after_job(result),

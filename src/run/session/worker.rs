@@ -25,7 +25,10 @@ use crate::sys::{self, Tick};
 /// A request to the store. `Refresh` renews the lease.
 #[derive(Clone, Debug)]
 pub enum Request {
-    Acquire(Attempt),
+    Acquire {
+        attempt: Attempt,
+        min_hold: Duration,
+    },
     Probe,
     Refresh,
     Release(ReleaseReason),
@@ -217,7 +220,7 @@ impl Worker {
 fn blocking_limit(request: &Request) -> Duration {
     match request {
         // There is no lease to watch yet, but a signal shouldn't go unanswered for long.
-        Request::Acquire(_) | Request::Probe => Duration::from_secs(1),
+        Request::Acquire { .. } | Request::Probe => Duration::from_secs(1),
         // This is half of the smallest margin between SIGKILL and the lease's deadline, so the
         // command is still killed in time.
         Request::Refresh | Request::Release(_) => Duration::from_millis(50),
@@ -266,7 +269,8 @@ impl Task {
         let timeout = self.timeout;
 
         let reply = match self.request {
-            Request::Acquire(attempt) => {
+            Request::Acquire { attempt, min_hold } => {
+                applicant.set_min_hold(min_hold);
                 acquire_after_lookup(&mut *store, applicant, attempt, timeout)
             }
             Request::Probe => {

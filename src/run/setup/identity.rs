@@ -1,11 +1,15 @@
 //! Builds the description of a run that others see when they inspect the lock.
 
 use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt;
 use std::{env, io, process};
 
-use crate::cli::WaitArgs;
-use crate::model::{Holder, random_id};
-use crate::sys::{host, user};
+use jiff::Timestamp;
+
+use crate::cli::{RunArgs, WaitArgs};
+use crate::model::{CronMark, Holder, Schedule, due_time_of, random_id};
+use crate::notify::digest;
+use crate::sys::{host, process_table, user};
 use crate::text::printable::shorten_for_record;
 use crate::text::secrets::redact;
 
@@ -24,6 +28,30 @@ pub fn holder(args: &WaitArgs, program: &OsStr) -> io::Result<Holder> {
         command: public_name(&program.to_string_lossy()),
         reason: args.reason.as_deref().map(shorten_for_record),
         ..Holder::default()
+    })
+}
+
+/// The mark of a run with `--cron`, or `None` if the system doesn't say which host this is.
+pub fn cron_mark(args: &RunArgs, schedule: Option<&Schedule>) -> Option<CronMark> {
+    let host = process_table::id()?;
+
+    // The shell for `-c` doesn't count, because cron's shell is rarely that of a person's login.
+    let argv = match args.shell_text() {
+        Some(text) => vec![text.to_owned()],
+        None => args.argv(),
+    };
+    let mut command = host.clone().into_bytes();
+    for arg in argv {
+        command.push(0);
+        command.extend(arg.as_bytes());
+    }
+
+    let due_at = schedule.and_then(|schedule| due_time_of(Timestamp::now(), schedule));
+    Some(CronMark {
+        due: due_at.and_then(|time| time.as_millisecond().try_into().ok()),
+        host: digest(host.as_bytes()),
+        command: digest(&command),
+        ..CronMark::default()
     })
 }
 

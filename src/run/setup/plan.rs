@@ -1,6 +1,5 @@
 //! Turns arguments and settings into the [`Plan`] that the supervisor follows.
 
-use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use anyhow::Result;
@@ -30,8 +29,8 @@ pub fn for_command(args: &RunArgs, settings: &Settings) -> Result<Plan> {
     if let Some(limit) = &mut plan.claim.wait_limit {
         *limit += delay;
     }
-    if plan.cron.is_some() && io::stderr().is_terminal() {
-        plan.make_way_for_next_run(Timestamp::now() + delay);
+    if plan.cron.is_some() {
+        plan.claim.cron_mark = identity::cron_mark(args, plan.claim.schedule.as_ref());
     }
 
     Ok(Plan {

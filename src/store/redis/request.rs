@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use super::keys::LockKeys;
 use super::script::{self, Script};
 use crate::model::{
-    Attempt, Claim, Detail, Fence, Holder, OutputChange, Participant, Pause, Replace, Replacement,
-    RunOutcome, Schedule, Sequence, Slot,
+    Attempt, Claim, CronMark, Detail, Fence, Holder, OutputChange, Participant, Pause, Replace,
+    Replacement, RunOutcome, Schedule, Sequence, Slot,
 };
 use crate::text::duration::millis;
 
@@ -48,6 +48,7 @@ pub struct Run<'a> {
     once_since: Option<u64>,
     once_key: Option<&'a str>,
     schedule: Option<&'a Schedule>,
+    cron_mark: Option<&'a CronMark>,
     sequence: Option<&'a Sequence>,
     replace: Option<Replace>,
     wait_limit: Option<u64>,
@@ -77,6 +78,7 @@ impl<'a> Run<'a> {
             once_since: claim.once_since.map(millis),
             once_key: claim.once_key.as_deref(),
             schedule: claim.schedule.as_ref(),
+            cron_mark: claim.cron_mark.as_ref(),
             sequence: claim.sequence.as_ref(),
             replace: claim.replace,
             wait_limit: claim.wait_limit.map(millis),

@@ -1,4 +1,4 @@
-//! Works out in which time zone the cron daemon reads its crontabs.
+//! Recognizes the cron daemon that started us, and works out in which time zone it reads its crontabs.
 //!
 //! The job's own `TZ` can mislead, because a `TZ=` line in a crontab reaches the job but doesn't move
 //! the schedule. A `CRON_TZ=` line does move the schedule, but only under some daemons.
@@ -27,11 +27,14 @@ pub enum ZoneSetting {
 
 /// Returns `None` if no cron daemon has started us, or if our own `TZ` is the best guess.
 pub fn zone_setting() -> Option<ZoneSetting> {
-    let daemon = process_table::ancestors()
-        .into_iter()
-        .find_map(Daemon::of)?;
+    let daemon = Daemon::find()?;
     let cron_tz = env::var_os("CRON_TZ").filter(|value| !value.is_empty());
     daemon.zone_for_job(cron_tz, process_table::is_in_container())
+}
+
+/// Whether a cron daemon is among our ancestors, whichever user it runs as.
+pub fn has_started_us() -> bool {
+    Daemon::find().is_some()
 }
 
 struct Daemon {
@@ -50,8 +53,12 @@ enum Kind {
 }
 
 impl Daemon {
+    fn find() -> Option<Daemon> {
+        process_table::ancestors().into_iter().find_map(Daemon::of)
+    }
+
     /// Returns `None` unless `pid` is a cron daemon. If the daemon runs as another user, we can only
-    /// see its name. That is no basis for trust, but it is enough to choose a time zone.
+    /// see its name. That is no basis for trust, but it is enough to choose a time zone or a hold.
     fn of(pid: Pid) -> Option<Daemon> {
         let kind_by_name = Kind::named(&process_table::name(pid)?)?;
         let Some((path, file)) = process_table::executable(pid) else {

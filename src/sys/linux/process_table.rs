@@ -30,6 +30,14 @@ pub fn is_in_container() -> bool {
     namespace.is_ok_and(|namespace| namespace != Path::new(HOST_PID_NAMESPACE))
 }
 
+/// Returns a text that is the same for all processes of this host or container until it restarts, and
+/// differs from that of any other host, even if the host names are equal.
+pub fn id() -> Option<String> {
+    let boot_id = fs::read_to_string("/proc/sys/kernel/random/boot_id").ok()?;
+    let namespace = fs::read_link("/proc/self/ns/pid").ok()?;
+    Some(format!("{boot_id}{}", namespace.display())).filter(|_| !boot_id.trim().is_empty())
+}
+
 pub fn state(pid: Pid) -> State {
     let Some(status) = Status::read(pid) else {
         return if pid.exists() {

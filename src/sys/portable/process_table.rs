@@ -28,6 +28,11 @@ pub fn is_in_container() -> bool {
     false
 }
 
+/// Returns `None`, because POSIX has no boot ID.
+pub fn id() -> Option<String> {
+    None
+}
+
 /// Returns an empty list, because only a process in a Linux container can have a parent outside its
 /// PID namespace.
 pub fn with_outside_parent() -> Vec<Pid> {

@@ -92,7 +92,8 @@ fn status_prints_every_phrase_that_the_page_explains() {
     let mut printed = status();
     for change in [
         "for run in 1 2; do tasklock --name backup --once-key a true; done; tasklock pause backup 1h",
-        "tasklock resume backup; tasklock --name backup --step-of 1 true",
+        "tasklock resume backup; tasklock --name backup --min-hold 1h true",
+        "tasklock stop --force backup; tasklock --name backup --step-of 1 true",
         "tasklock stop backup",
     ] {
         run_bash(&host, change).expect_code(0);

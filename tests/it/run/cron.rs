@@ -1,10 +1,13 @@
 //! What `--cron` derives from the fields of a crontab entry.
 
+use std::thread;
+use std::time::Duration;
+
 use rstest::rstest;
 
 use crate::support::proxy::Proxy;
 use crate::support::rights::needs;
-use crate::support::{Cmd, Host, Job, LockFiles, NO_SERVER, Redis};
+use crate::support::{Cmd, Host, Job, LockFiles, NO_SERVER, Redis, Store};
 
 fn entry(host: &Host, fields: &str, args: &str) -> Cmd {
     host.tasklock("--name job --cron")
@@ -49,6 +52,15 @@ fn a_dry_run_shows_what_was_derived(
 #[rstest]
 #[case("61 * * * *", "", "the minute is invalid")]
 #[case("61 * * * * Mars/Olympus", "", "the minute is invalid")]
+#[case(
+    "0 22-6 * * *",
+    "",
+    "the hour has a range that runs backwards: write 22-23,0-6,"
+)]
+#[case("0 12,23-6/2 * * *", "", "write 12,23,1-5/2,")]
+#[case("0 0 * nov-FEB *", "", "write 11-12,1-2,")]
+#[case("0 0 * * fri-mon", "", "write 5-6,0-1,")]
+#[case("0 25-6 * * *", "", "the hour is invalid")]
 #[case("*/5", "", "five fields in quotes")]
 #[case("", "", "five fields in quotes")]
 #[case("0 0 30 2 *", "", "never occurs")]
@@ -116,8 +128,13 @@ fn lock_files_have_to_be_chosen_on_purpose() {
 fn an_unknown_zone_warns_but_the_job_runs_once() {
     let host = Host::new(Redis);
 
-    for code in [0, 75] {
-        let run = entry(&host, "@yearly Mars/Olympus", "true").run();
+    for (who, code) in [("web1", 0), ("web2", 75)] {
+        let run = entry(
+            &host,
+            "@yearly Mars/Olympus",
+            &format!("--holder {who} true"),
+        )
+        .run();
         run.expect_code(code)
             .expect_in_stderr("--cron \"@yearly Mars/Olympus\": this host has no time zone");
         assert_eq!(run.stderr.lines().count(), 1, "{run}");
@@ -131,46 +148,119 @@ fn an_unknown_zone_warns_but_the_job_runs_once() {
 #[case::after_the_hold("02:30:01", true)]
 #[case::too_early("01:58:00", true)]
 fn a_skip_is_quiet_unless_the_fields_are_stale(#[case] time: &str, #[case] warns: bool) {
-    needs!(SettableClock);
+    needs!(SettableClock, LinuxHost);
     let host = Host::with_clock(Redis);
     host.clock().set(&format!("2030-01-01T{time}Z"));
-    entry(&host, "0 2 * * * UTC", "true")
-        .run()
-        .expect_code(0)
-        .expect_silent();
+    let job =
+        |who| entry(&host, "0 2 * * * UTC", &format!("--holder {who} true")).under(host.cron());
+    job("web1").run().expect_code(0).expect_silent();
 
-    let second = entry(&host, "0 2 * * * UTC", "true").run();
+    let second = job("web2").run();
 
     second.expect_code(75);
     if warns {
-        second.expect_error(75, "not due now according to --cron");
+        second
+            .expect_error(75, "not due now according to --cron")
+            .expect_in_stderr("stays locked for another ")
+            .expect_in_stderr("tasklock stop --force job");
     } else {
         second.expect_silent();
     }
 }
 
-/// Without a terminal, the early run may come from an entry whose `--cron` is out of date.
 #[rstest]
-#[case::by_hand("01:40:00", true, 0)]
-#[case::on_time_at_a_terminal("01:59:57", true, 75)]
-#[case::without_a_terminal("01:40:00", false, 75)]
-fn trying_an_entry_by_hand_does_not_cancel_its_next_run(
+#[case::by_hand("0 2 * * *", "01:45:00", false, 0)]
+#[case::within_the_hold_of_the_previous_due_time("*/15 * * * *", "01:52:00", false, 0)]
+#[case::seconds_before("0 2 * * *", "01:59:40", false, 0)]
+#[case::for_the_coming_due_time("0 2 * * *", "01:59:57", false, 75)]
+#[case::by_cron("0 2 * * *", "01:45:00", true, 75)]
+fn only_a_run_that_cron_has_started_keeps_its_hold_beyond_the_next_due_time(
+    #[case] fields: &str,
     #[case] time: &str,
-    #[case] is_at_terminal: bool,
+    #[case] is_started_by_cron: bool,
     #[case] code_when_due: i32,
+    #[values(LockFiles, Redis)] store: Store,
 ) {
-    needs!(SettableClock);
-    let host = Host::with_clock(Redis);
-    let job = || entry(&host, "0 2 * * * UTC", "true");
-    host.clock().set(&format!("2030-01-01T{time}Z"));
-    if is_at_terminal {
-        assert!(job().on_terminal().wait().success());
+    needs!(SettableClock, LinuxHost);
+    let host = Host::with_clock(store);
+    let job = || {
+        entry(&host, &format!("{fields} UTC"), "")
+            .url(&host.url)
+            .arg("true")
+    };
+    host.clock()
+        .stop_for_programs(&format!("2030-01-01T{time}Z"));
+    let first = if is_started_by_cron {
+        job().under(host.cron())
     } else {
-        job().run().expect_code(0);
-    }
+        job()
+    };
+    first.run().expect_code(0);
 
-    host.clock().set("2030-01-01T02:00:05Z");
-    job().run().expect_code(code_when_due);
+    host.clock().stop_for_programs("2030-01-01T02:00:01Z");
+    job().under(host.cron()).run().expect_code(code_when_due);
+}
+
+#[test]
+fn the_hold_of_a_run_by_hand_counts_from_the_end_of_its_wait() {
+    needs!(SettableClock, LinuxHost);
+    let host = Host::with_clock(Redis);
+    let job = |args| entry(&host, "0 2 * * * UTC", args);
+    host.clock().stop_for_programs("2030-01-01T01:20Z");
+    let holder = Job::start(host.tasklock("--name job --ttl 1h"));
+    let waiter = job("--wait 10m true").start();
+    host.wait_for_waiters("job", 1);
+
+    host.clock().stop_for_programs("2030-01-01T01:45Z");
+    holder.succeed();
+    waiter.wait().expect_code(0);
+
+    host.clock().stop_for_programs("2030-01-01T02:00:01Z");
+    job("true").under(host.cron()).run().expect_code(0);
+}
+
+#[test]
+fn whoever_reruns_a_failed_job_is_told_how_to_end_its_hold() {
+    needs!(LinuxHost);
+    let host = Host::new(Redis);
+    entry(&host, "@daily", "false")
+        .under(host.cron())
+        .run()
+        .expect_code(1);
+
+    let rerun = host.tasklock("--name job true").run();
+    let mut terminal = entry(&host, "@yearly", "false").on_terminal();
+
+    let advice =
+        "(minimum hold of the last run); to run it anyway, first run tasklock stop --force job";
+    rerun
+        .expect_error(75, advice)
+        .expect_not_printed("--min-hold");
+    terminal.wait_for(advice);
+    assert!(
+        !terminal.screen().contains("--cron"),
+        "{}",
+        terminal.screen()
+    );
+    host.tasklock("stop --force job").run().expect_code(0);
+    host.tasklock("--name job true").run().expect_code(0);
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_success_during_a_restart_is_recorded() {
+    let host = Host::new(Redis);
+    let mut job = Job::start(entry(&host, "@daily", ""));
+    host.redis().stop();
+
+    job.let_command_exit(0);
+    // Without a schedule, a run gives up after five seconds.
+    thread::sleep(Duration::from_secs(7));
+    host.redis().start_again();
+
+    job.wait().expect_code(0).expect_silent();
+    let status = host.tasklock("status --json job").run().json();
+    assert_eq!(status["last_run"]["success"], true, "{status}");
 }
 
 #[test]
@@ -217,11 +307,16 @@ fn a_retry_leaves_the_lock_to_the_job_that_has_outlived_a_restart() {
     let mut holder = Job::start(entry(&host, "@daily", "-vv"));
     holder.running.wait_for_stderr("renewed");
     host.redis().kill();
-    let mut retry = entry(&host, "@daily", "-v --store-timeout 1s true").start();
+    let mut retry = entry(
+        &host,
+        "@daily",
+        "-v --store-timeout 1s --report /dev/stdout true",
+    )
+    .start();
     retry.wait_for_stderr("trying again");
 
     host.redis().start_again();
 
-    retry.wait().expect_code(75).expect_in_stderr("is held by");
+    assert_eq!(retry.wait().expect_code(75).json()["cause"], "held");
     holder.succeed();
 }

@@ -61,7 +61,7 @@ impl Lock for SimulatedLock<'_> {
         match reply {
             Acquire::Granted(_) => true,
             Acquire::Skipped(
-                Skip::DoneInPeriod | Skip::DoneByPlainRun | Skip::FailedInPeriod(_),
+                Skip::DoneInPeriod(None) | Skip::DoneByPlainRun(None) | Skip::FailedInPeriod(_),
             ) => false,
             other => panic!("{now}: {other:?}"),
         }

@@ -128,6 +128,17 @@ impl Host {
         }
     }
 
+    /// The arguments for [`Cmd::under`] that make a run the child of a cron daemon, for which a shell stands in.
+    pub(crate) fn cron(&self) -> [String; 4] {
+        let daemon = self.work.file("cron");
+        if !daemon.exists() {
+            self.work.install("cron", Path::new("/bin/sh"));
+        }
+
+        // The final `exit` keeps the shell alive as the parent.
+        [daemon.to_str().unwrap(), "-c", "\"$@\"; exit", "cron"].map(str::to_owned)
+    }
+
     /// A client that sends single requests for the lock `job`, under the holder name `who`.
     #[track_caller]
     pub(crate) fn client(&self, who: &str) -> Client {

@@ -61,9 +61,10 @@ fn checks() {
 #[test]
 #[ignore = "slow"]
 fn runs() {
-    needs!(SettableClock, Root, Namespaces);
+    needs!(SettableClock, Root, Namespaces, BootId);
     let site = Site::empty();
     site.host.work.program("job.sh", "#!/bin/sh\neval \"$1\"");
+    site.host.cron();
     site.run("sync", "web3", "@daily").holding().kill();
     for host in ["web2", "web3"] {
         site.run("audit", host, "@daily")
@@ -89,6 +90,7 @@ fn runs() {
             "tasklock --name audit --once-per 1d ./job.sh # after two crashes",
             "tasklock --name report ./reprot.sh",
             "tasklock --name report --cron 5m ./job.sh",
+            "for job in ./job.sh true; do ./cron -c \"tasklock --name copy --cron @hourly $job; exit\"; done",
             "tasklock --name report --schedule 1d --late-after 0 -- ./job.sh",
             "tasklock --name report ./job.sh 'echo done' >/dev/full 2>&1",
         ],

@@ -1,18 +1,18 @@
-//! Tests for the retries and the deadline of `--cron`.
+//! Tests for the retries, the deadline and the hold of `--cron`.
 
-use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use jiff::{SignedDuration, Timestamp};
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::*;
-use crate::model::CronTiming;
+use crate::model::{CronTiming, Schedule, Starter, due_time_of};
 use crate::text::cron::Cron;
 
 /// The minimum hold is 200 seconds, and the window 66.
 fn every_five_minutes() -> Plan {
     Plan {
-        cron: Some(CronTiming::for_gap(seconds(300))),
+        cron: Some(CronTiming::for_gap(seconds(300), Starter::Cron)),
         ..plan()
     }
 }
@@ -86,7 +86,7 @@ fn an_outage_is_silent_until_it_fails_the_run() {
 fn without_a_hold_a_run_keeps_its_wait_and_reports_a_longer_outage() {
     let cron = CronTiming {
         hold: None,
-        ..CronTiming::for_gap(seconds(300))
+        ..CronTiming::for_gap(seconds(300), Starter::Cron)
     };
     let mut run = Run::new(Plan {
         cron: Some(cron),
@@ -122,7 +122,7 @@ proptest! {
         start in 0..2_000_000_000_i64,
     ) {
         let cron: Cron = format!("{minute} {hour} * * {weekday}").parse().unwrap();
-        let timing = CronTiming::for_gap(cron.shortest_gap());
+        let timing = CronTiming::for_gap(cron.shortest_gap(), Starter::Cron);
         let hold = timing.hold.unwrap();
         let delay = timing.window * jitter_percent / 100;
         let mut run = Run::new(Plan { cron: Some(timing), wait, delay, ..plan() });
@@ -137,6 +137,36 @@ proptest! {
             let next = next_after(due_at);
             prop_assert!(due_at + latest_grant + hold < next, "the run at {next} is lost");
             due_at = next;
+        }
+    }
+
+    #[test]
+    fn only_a_run_by_hand_ends_its_hold_before_the_due_time_after_its_own(
+        (minute, hour, weekday) in (field(60), field(24), field(7)),
+        start in 0..2_000_000_000_i64,
+        // Many requests come just before or after a due time.
+        offsets in prop::collection::vec(prop_oneof![-12_000..12_000_i64, -3_600_000..3_600_000_i64], 20),
+    ) {
+        let fields = format!("{minute} {hour} * * {weekday}");
+        let gap = fields.parse::<Cron>().unwrap().shortest_gap();
+        let schedule = Schedule { cron: Some(fields), zone: Some("UTC".to_owned()), ..Schedule::default() };
+        let next_after = |time| schedule.starts_after(time).next().unwrap();
+        let whole_hold = (gap * 2 / 3).min(seconds(1800));
+
+        for offset in offsets {
+            let now = next_after(Timestamp::from_second(start).unwrap()) + SignedDuration::from_millis(offset);
+            let own_due_at = due_time_of(now, &schedule).unwrap();
+            let next_due_at = next_after(own_due_at);
+            prop_assert!(own_due_at <= now + seconds(5) && now + seconds(5) < next_due_at);
+
+            prop_assert_eq!(CronTiming::for_gap(gap, Starter::Cron).hold_at(now, &schedule), whole_hold);
+
+            let timing = CronTiming::for_gap(gap, Starter::Other);
+            let hold = timing.hold_at(now, &schedule);
+            let halfway = now + now.duration_until(next_due_at) / 2;
+            let latest_end = halfway.max(next_due_at - timing.window / 2);
+            prop_assert!(now + hold < next_due_at - seconds(2), "the run at {next_due_at} is lost");
+            prop_assert_eq!(now + hold, latest_end.min(now + whole_hold));
         }
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::State;
 use super::pipeline::{NextStep, StepEnd};
 use crate::model::limits::{FENCE_MAX, NEVER_MS};
-use crate::model::{Claim, Fence, Holder, Participant, RunOutcome, Skip, Slot, SlotState};
+use crate::model::{Blocker, Claim, Fence, Holder, Participant, RunOutcome, Skip, Slot, SlotState};
 use crate::text::duration::millis;
 
 /// How much a run's start time can differ between its requests, which each calculate it anew. A crash that
@@ -163,7 +163,10 @@ impl State {
         }
 
         if vacancy == Vacancy::NotFound && self.occupied_for(claim, now).is_none() {
-            return self.min_hold_left(claim, now).map(Skip::MinHold);
+            return Some(Skip::MinHold {
+                left: self.min_hold_left(claim, now)?,
+                blocker: self.min_hold_for(claim, now).and_then(Blocker::of),
+            });
         }
         None
     }
@@ -340,6 +343,7 @@ impl State {
                 .map(|slot| slot.ends),
             nested_in: ancestor.map(|slot| slot.fence),
             schedule: schedule.map(|schedule| Box::new(schedule.for_holder(self.last_success))),
+            cron_mark: claim.cron_mark.clone().map(Box::new),
             ..Slot::default()
         };
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 use super::State;
 use crate::model::limits::{ATTEMPTS_MAX, CLOCKS_DIFFER_MAX};
 use crate::model::record::{is_default, record};
-use crate::model::{Claim, Skip, Slot, SlotState};
+use crate::model::{Blocker, Claim, Skip, Slot, SlotState};
 use crate::text::duration::millis;
 
 record! {
@@ -70,7 +70,7 @@ impl State {
             && let Some(success) = self.once.succeeded
             && is_same_period(success, started_at, period, now)
         {
-            return Some(Skip::DoneInPeriod);
+            return Some(Skip::DoneInPeriod(self.successful_blocker()));
         }
 
         // Ignore a success that is too far in the future: the clock must have been wrong.
@@ -85,9 +85,18 @@ impl State {
         }
 
         match self.once.succeeded {
-            Some(success) if period.contains(&success) => Some(Skip::DoneInPeriod),
-            _ => Some(Skip::DoneByPlainRun),
+            Some(success) if period.contains(&success) => {
+                Some(Skip::DoneInPeriod(self.successful_blocker()))
+            }
+            _ => Some(Skip::DoneByPlainRun(self.successful_blocker())),
         }
+    }
+
+    /// The run that has succeeded last, if it has left a mark and nobody has held the lock since.
+    fn successful_blocker(&self) -> Option<Blocker> {
+        let slot_zero = self.slots.get(&0)?;
+        let has_succeeded = slot_zero.ends == 0 && self.last_success? >= slot_zero.since;
+        Blocker::of(slot_zero).filter(|_| has_succeeded)
     }
 }
 

@@ -36,7 +36,7 @@ impl State {
     /// if the run was unnecessary (for example under `--once-per`).
     pub fn record_skip(&mut self, participant: Participant, claim: &Claim, skip: &Skip, now: u64) {
         match skip {
-            Skip::MinHold(_) => {
+            Skip::MinHold { .. } => {
                 let blocker = self.min_hold_for(claim, now).map(|slot| slot.slot);
                 self.count_skip(&participant.who, blocker, now);
             }

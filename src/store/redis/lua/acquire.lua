@@ -27,6 +27,7 @@
 --   ancestors      The ids of the runs that this run is nested in. Optional.
 --   is_preview     Reply as usual, but change nothing and never queue the run. A grant has no details.
 --   schedule       The run's --schedule, which is only recorded. Optional.
+--   cron_mark      The mark of a run with --cron, which is only recorded. Optional.
 --   in_cluster     For a Cluster URL, how many servers the URL names.
 --   slots, min_hold, keep, sequence, replace, once_per, once_attempts, once_since, once_key
 --                  The command-line options of the same names.
@@ -37,14 +38,14 @@
 --    3. error TIMEOUT                       The request arrived after `expires`.
 --    4. skipped: outdated(sequence)         A run with a higher --sequence has been granted the lock.
 --    5. skipped: replaced(holder)           A newer run with --replace takes this waiter's place.
---    6. skipped: done_in_period             The job already succeeded (--once-per, --once-since). The second
+--    6. skipped: done_in_period(blocker)    The job already succeeded (--once-per, --once-since). The second
 --                or done_by_plain_run       form means that no success in the period had either option.
 --    7. skipped: done_for_key               The job already succeeded with this --once-key.
 --    8. skipped: failed_in_period(count)    The job has used up its attempts. The run that discovers
 --                or crashed_in_period       that the last attempt crashed gets the second form.
 --    9. skipped: overtaken(holder)          Another run held the lock between two steps of this pipeline,
 --                                           or `tasklock stop` cancelled its reservation.
---   10. skipped: min_hold(ms)               A minimum hold blocks the run, and no holder does. Runs never
+--   10. skipped: min_hold(left, blocker)    A minimum hold blocks the run, and no holder does. Runs never
 --                                           wait for a minimum hold. A paused lock can give this reply too.
 --   11. skipped: paused(pause, held, now)   The lock was paused by a user, or because Redis lost data.
 --                                           Such a recovery pause is only reported if a slot is available.
@@ -117,7 +118,7 @@ local function reason_to_give_up(keys, request, lock, survey, vacancy, now)
   end
 
   local done = Once.done_in_period(request, lock, started_at, now)
-  if done then return done end
+  if done then return done, Denial.successful_blocker(lock, survey.by_number[0]) end
   if Once.is_done_for_key(request, lock.once) then return 'done_for_key' end
 
   local unfinished = survey.running
@@ -137,7 +138,7 @@ local function reason_to_give_up(keys, request, lock, survey, vacancy, now)
   end
 
   if survey.min_hold and not vacancy and not survey.occupied then
-    return 'min_hold', survey.min_hold.closed_until - now
+    return 'min_hold', {left = survey.min_hold.closed_until - now, blocker = Denial.blocker(survey.min_hold)}
   end
   return nil
 end

@@ -448,7 +448,7 @@ fn the_check_fails_if_there_is_no_schedule_to_check(#[values(LockFiles, Redis)] 
 
     check("")
         .expect_code(1)
-        .expect_in_stdout("no job with a --schedule has run yet");
+        .expect_in_stdout("no job with --cron or --schedule has run yet");
 
     let run = host.tasklock("--name job --schedule 1h true").run();
     run.expect_code(0);

@@ -119,7 +119,7 @@ fn nothing_but_the_check_for_all_jobs_or_a_pattern_shows_the_job(
         .expect_not_printed("job:");
     run("status --late job")
         .expect_code(1)
-        .expect_in_stdout("no run with a --schedule");
+        .expect_in_stdout("no run with --cron or --schedule");
     for args in [
         "list",
         "list --format prometheus",

@@ -26,6 +26,11 @@ fn host_at_0400() -> Host {
     host
 }
 
+/// Makes a run stand for the host with this number. A host that repeats its own run isn't quiet.
+fn on_host(number: i32, command: &str) -> String {
+    format!("export TASKLOCK_HOLDER=web{number}; {command}")
+}
+
 fn stub_poll(host: &Host, script: &str) {
     fs::create_dir(host.work.file("app")).unwrap();
     stub(host, "app/poll", script);
@@ -36,6 +41,7 @@ fn conversions() -> Vec<[String; 2]> {
     let command = |cell: &str| {
         cell.trim_matches('`')
             .replace('…', "--name job --cron '*/5 * * * *'")
+            .replace("\\|", "|")
     };
     let rows = table_rows("docs/scheduled-jobs.md", "| Rule | Before | After |");
     rows.iter()
@@ -72,6 +78,7 @@ fn with_programs(host: Host) -> Host {
     for program in ["import", "cleanup", "report"] {
         stub(&host, program, script);
     }
+    stub(&host, "logger", "cat >>import.log");
     host
 }
 
@@ -81,13 +88,13 @@ fn with_programs(host: Host) -> Host {
 #[ignore = "slow"]
 fn each_converted_entry_does_on_two_hosts_exactly_what_the_original_did_on_one() {
     needs!(SettableClock);
-    let emails_and_files = |command: &str, runs: usize| {
+    let emails_and_files = |command: &str, runs: i32| {
         let host = with_programs(host_at_0400());
         host.work.write("primary", "");
 
         let mut emails = String::new();
-        for _ in 0..runs {
-            emails += &cron_email(&host, command);
+        for number in 0..runs {
+            emails += &cron_email(&host, &on_host(number, command));
         }
 
         assert_ne!(log_lines(&host), 0, "no program ran: {command}");
@@ -154,8 +161,8 @@ fn the_first_example_logs_the_job_once_and_sends_no_email() {
     assert_eq!(cron_email(&host, &before), "");
     assert_eq!(host.work.read("poll.log"), "output\nerror\n");
 
-    for _ in 0..2 {
-        assert_eq!(cron_email(&host, &after), "");
+    for number in 0..2 {
+        assert_eq!(cron_email(&host, &on_host(number, &after)), "");
         assert_eq!(host.work.read("poll.log"), "output\nerror\n".repeat(2));
     }
 }
@@ -195,7 +202,7 @@ fn a_host_that_is_90_seconds_late_does_not_repeat_the_job(#[case] entry: String)
             seconds / 60,
             seconds % 60
         ));
-        cron(&host, &entry).run().expect_code(code);
+        cron(&host, &on_host(code, &entry)).run().expect_code(code);
     }
 
     assert_eq!(host.work.read("poll.log"), "polled\n".repeat(3));
@@ -211,7 +218,7 @@ fn a_skipped_run_leaves_the_output_of_a_pipe_intact() {
     let entries = crontab_commands(&block("docs/scheduled-jobs.md", "Pipes"));
 
     for code in [0, 75] {
-        cron(&host, &entries[1])
+        cron(&host, &on_host(code, &entries[1]))
             .env("TZ", "UTC")
             .run()
             .expect_code(code)

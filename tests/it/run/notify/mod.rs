@@ -9,6 +9,7 @@ use crate::support::{Cmd, Finished, Host, Job};
 
 mod configuration;
 mod content;
+mod copied_entry;
 mod crashes;
 mod data_loss;
 mod events;

@@ -582,7 +582,7 @@ fn a_store_without_any_schedule_is_reported_once_for_all_hosts(
         check.expect_code(1);
     }
 
-    expect_one_notification(&host, "no job with a --schedule has run yet");
+    expect_one_notification(&host, "no job with --cron or --schedule has run yet");
 }
 
 #[test]

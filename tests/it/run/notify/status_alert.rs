@@ -160,7 +160,7 @@ fn a_skip_is_only_mentioned_if_it_can_explain_the_delay() {
     assert!(!alert().contains("skipped"));
 
     tasklock("--name job --holder web2 true").expect_code(75);
-    assert!(alert().contains("skipped (--min-hold of the last run) on web2"));
+    assert!(alert().contains("skipped (minimum hold of the last run) on web2"));
 }
 
 #[rstest]

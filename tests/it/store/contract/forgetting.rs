@@ -24,7 +24,7 @@ fn only_the_fence_of_a_forgotten_lock_remains(
     let first = hourly("first").run_job(SUCCEEDED);
     assert_eq!(
         hourly("skipped").request(TRY),
-        Acquire::Skipped(Skip::DoneInPeriod)
+        Acquire::Skipped(Skip::DoneInPeriod(None))
     );
 
     assert_eq!(admin.forget(), Forget::KeyForgotten);

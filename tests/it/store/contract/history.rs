@@ -204,7 +204,7 @@ fn skips_are_counted_until_the_next_run(#[values(LockFiles, Redis)] store: Store
     // A skip during a minimum hold counts too.
     let reply = host.client("late").request(TRY);
     assert!(
-        matches!(reply, Acquire::Skipped(Skip::MinHold(_))),
+        matches!(reply, Acquire::Skipped(Skip::MinHold { .. })),
         "{reply:?}"
     );
     assert_eq!(next.status().skips, 1);

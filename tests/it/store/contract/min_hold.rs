@@ -14,7 +14,9 @@ use crate::support::{Host, LockFiles, Redis, Store, wait_until};
 #[track_caller]
 fn expect_skipped_by_min_hold(mut run: Client) -> Duration {
     match run.request(TRY) {
-        Acquire::Skipped(Skip::MinHold(remaining)) => remaining,
+        Acquire::Skipped(Skip::MinHold {
+            left: remaining, ..
+        }) => remaining,
         other => panic!("there is no minimum hold: {other:?}"),
     }
 }
@@ -51,7 +53,7 @@ fn a_minimum_hold_outlives_a_crash(#[values(LockFiles, Redis)] store: Store) {
         .crash();
 
     wait_until!(match host.client("late").request(TRY) {
-        Acquire::Skipped(Skip::MinHold(_)) => true,
+        Acquire::Skipped(Skip::MinHold { .. }) => true,
         // The crashed run's lease hasn't expired yet.
         Acquire::Skipped(Skip::Held(_)) => false,
         other => panic!("{other:?}"),
@@ -135,7 +137,7 @@ fn waiters_are_skipped_by_a_minimum_hold(#[values(LockFiles, Redis)] store: Stor
     for thread in waiters.map(|mut waiter| thread::spawn(move || waiter.wait())) {
         let reply = thread.join().unwrap();
         assert!(
-            matches!(reply, Acquire::Skipped(Skip::MinHold(_))),
+            matches!(reply, Acquire::Skipped(Skip::MinHold { .. })),
             "{reply:?}"
         );
     }

@@ -24,7 +24,7 @@ fn only_the_key_of_the_latest_success_is_done(#[values(LockFiles, Redis)] store:
     assert_eq!(with_key(monday).skip_reason(), None);
     assert_eq!(with_key("tuesday").skip_reason(), Some(Skip::DoneForKey));
     // Likewise, the new key has left the period in place.
-    assert_eq!(hourly().skip_reason(), Some(Skip::DoneInPeriod));
+    assert_eq!(hourly().skip_reason(), Some(Skip::DoneInPeriod(None)));
 }
 
 #[rstest]

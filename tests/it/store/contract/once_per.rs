@@ -40,7 +40,7 @@ fn three_hosts_run_a_job_once_per_period_or_twice_if_it_fails(
                     run.finish(ReleaseReason::ran(RunOutcome::Exit(exit_code), age()));
                     runs += 1;
                 }
-                Acquire::Skipped(Skip::DoneInPeriod | Skip::FailedInPeriod(_)) => {}
+                Acquire::Skipped(Skip::DoneInPeriod(None) | Skip::FailedInPeriod(_)) => {}
                 other => panic!("{other:?}"),
             }
         }
@@ -76,14 +76,14 @@ fn a_period_counts_from_the_start_of_a_run_not_from_its_grant_or_release(
         waited: 20 * MINUTE,
         ..TRY
     });
-    assert_eq!(reply, Acquire::Skipped(Skip::DoneInPeriod));
+    assert_eq!(reply, Acquire::Skipped(Skip::DoneInPeriod(None)));
 
     // A slow run from the previous period doesn't undo this period's success. It gets the option only
     // after the grant, because it would otherwise be skipped.
     hourly("d").run_job(SUCCEEDED);
     let mut slow = host.client("slow").holding().once_per(HOUR);
     slow.succeed_as_if_started_ago(50 * MINUTE);
-    assert_eq!(hourly("e").skip_reason(), Some(Skip::DoneInPeriod));
+    assert_eq!(hourly("e").skip_reason(), Some(Skip::DoneInPeriod(None)));
 }
 
 /// A period allows two attempts. All five runs get the lock, because only the two failures count.
@@ -148,10 +148,13 @@ fn a_waiter_whose_period_is_done_makes_way_for_the_next_waiter(
 
     holder.finish(SUCCEEDED);
 
-    assert_eq!(same_period.wait(), Acquire::Skipped(Skip::DoneInPeriod));
+    assert_eq!(
+        same_period.wait(),
+        Acquire::Skipped(Skip::DoneInPeriod(None))
+    );
     by_hand.wait_for_grant();
     // A later run is told that the period is done, rather than that the lock is held.
-    assert_eq!(hourly("late").skip_reason(), Some(Skip::DoneInPeriod));
+    assert_eq!(hourly("late").skip_reason(), Some(Skip::DoneInPeriod(None)));
 }
 
 #[rstest]

@@ -38,12 +38,12 @@ fn any_success_that_started_after_the_time_of_day_counts(#[values(LockFiles, Red
     host.client("by hand")
         .holding()
         .succeed_as_if_started_ago(30 * MINUTE);
-    assert_eq!(nightly("b").skip_reason(), Some(Skip::DoneByPlainRun));
+    assert_eq!(nightly("b").skip_reason(), Some(Skip::DoneByPlainRun(None)));
     let reply = nightly("delayed").request(Attempt {
         waited: 20 * MINUTE,
         ..TRY
     });
-    assert_eq!(reply, Acquire::Skipped(Skip::DoneByPlainRun));
+    assert_eq!(reply, Acquire::Skipped(Skip::DoneByPlainRun(None)));
 
     // By contrast, --once-per counts only the runs that use it.
     assert_eq!(host.client("c").once_per(HOUR).skip_reason(), None);
@@ -72,7 +72,7 @@ fn the_second_failure_skips_the_waiters_but_not_a_later_run(
     }
 
     nightly("repair").run_job(SUCCEEDED);
-    assert_eq!(nightly("e").skip_reason(), Some(Skip::DoneInPeriod));
+    assert_eq!(nightly("e").skip_reason(), Some(Skip::DoneInPeriod(None)));
 }
 
 /// The store derives a run's start from each request, so a delayed request makes the run look newer.

@@ -118,7 +118,7 @@ fn each_participant_is_shown_with_the_result_of_its_last_request(
             .expect_in_stdout(" (held by a@web3, reason: nightly): a@web5 (")
             .expect_in_stdout("  skipped (replaced by a@web7): a@web6 (")
             .expect_in_stdout(&paused)
-            .expect_in_stdout("  skipped (--min-hold of the last run): b@web1 (");
+            .expect_in_stdout("  skipped (minimum hold of the last run): b@web1 (");
     }
 }
 

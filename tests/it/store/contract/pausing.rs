@@ -451,6 +451,6 @@ fn a_minimum_hold_survives_pause_and_resume(
         host.tasklock("--name job -- true")
             .run()
             .expect_code(75)
-            .expect_in_stderr("--min-hold of the last run");
+            .expect_in_stderr("minimum hold of the last run");
     }
 }

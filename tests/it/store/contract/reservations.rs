@@ -99,7 +99,7 @@ fn only_the_last_step_of_a_pipeline_counts_as_a_success(#[values(LockFiles, Redi
     nightly(last_step(&host, "1")).run_job(SUCCEEDED);
     assert!(observer.status().last_success.is_some());
     let skip = nightly(reserving_step(&host, "2")).skip_reason();
-    assert_eq!(skip, Some(Skip::DoneInPeriod));
+    assert_eq!(skip, Some(Skip::DoneInPeriod(None)));
 }
 
 /// Only the earlier steps have `--once-per`, but the job counts as done when the last step succeeds.
@@ -116,7 +116,7 @@ fn a_period_is_done_once_the_pipeline_of_its_step_has_finished(
     last_step(&host, "1").run_job(SUCCEEDED);
 
     let skip = reserving_step(&host, "2").once_per(HOUR).skip_reason();
-    assert_eq!(skip, Some(Skip::DoneInPeriod));
+    assert_eq!(skip, Some(Skip::DoneInPeriod(None)));
 }
 
 /// A pipeline carries on after `--once-key` has skipped a step. Like a successful step, the skipped

@@ -159,7 +159,9 @@ fn the_check_says_if_a_reboot_erases_the_schedules() {
 
     in_memory
         .expect_code(1)
-        .expect_in_stdout("no job with a --schedule has run yet, or the store has lost its data")
+        .expect_in_stdout(
+            "no job with --cron or --schedule has run yet, or the store has lost its data",
+        )
         .expect_in_stdout("kept in memory");
     check().run().expect_code(1).expect_not_printed("memory");
 }

@@ -83,7 +83,10 @@ fn a_success_or_attempt_in_the_far_future_does_not_count_for_once_per() {
         run.finish(SUCCEEDED);
 
         assert!(
-            matches!(hourly().request(TRY), Acquire::Skipped(Skip::DoneInPeriod)),
+            matches!(
+                hourly().request(TRY),
+                Acquire::Skipped(Skip::DoneInPeriod(None))
+            ),
             "the period is done"
         );
     }
@@ -114,5 +117,8 @@ fn a_clock_that_is_set_back_during_a_run_breaks_no_record() {
         &format!(r#"{{"succeeded":{since}}}"#),
     ]);
     let mut next = host.client("next").once_per(Duration::from_secs(3600));
-    assert_eq!(next.request(TRY), Acquire::Skipped(Skip::DoneInPeriod));
+    assert_eq!(
+        next.request(TRY),
+        Acquire::Skipped(Skip::DoneInPeriod(None))
+    );
 }

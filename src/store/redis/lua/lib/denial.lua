@@ -19,6 +19,18 @@ function Denial.means_done(reason)
   return reason == 'done_in_period' or reason == 'done_by_plain_run' or reason == 'done_for_key'
 end
 
+--- Describes the run in `slot` for the runs that it keeps out, like `Blocker::of`. Returns null if the slot has no mark.
+function Denial.blocker(slot)
+  if not slot.cron_mark then return cjson.null end
+  return {holder = slot.holder, mark = slot.cron_mark}
+end
+
+--- Like `Denial.blocker`, but returns null unless the last holder of `slot_zero` has succeeded.
+function Denial.successful_blocker(lock, slot_zero)
+  local has_succeeded = slot_zero.ends == 0 and lock.success and slot_zero.since and lock.success >= slot_zero.since
+  return has_succeeded and Denial.blocker(slot_zero) or cjson.null
+end
+
 --- Builds the `skipped` result for a reason from `reason_to_give_up`.
 function Denial.result_for_reason(reason, detail)
   if detail then return {skipped = {[reason] = detail}} end

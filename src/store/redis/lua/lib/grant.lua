@@ -102,6 +102,7 @@ function Grant.vacant_slot(keys, request, lock, survey, vacancy, now, micros)
     slots = request.slots,
     nested_in = vacancy.nested_in,
     schedule = request.schedule and Schedule.for_holder(keys),
+    cron_mark = request.cron_mark,
     -- Store the earlier run's crash, so that a repeated request gets the same reply.
     after_crash = after_crash,
   }

@@ -15,9 +15,9 @@ end
 --- Reads the lock-wide fields of the state hash, which request.lua describes.
 function Lock.read(keys, now)
   local once, skips, limit, top, runs, success_started, minimum_reader, pause, replaced_by, sequences, last_queued,
-    schedule = unpack(redis.call('HMGET', keys.state,
+    schedule, success = unpack(redis.call('HMGET', keys.state,
       'once', 'skips', 'limit', 'top', 'runs', 'success_started', 'minimum_reader', 'pause', 'replaced_by',
-      'sequences', 'last_queued', 'schedule'))
+      'sequences', 'last_queued', 'schedule', 'success'))
 
   -- Delete an oversized record, because fetching it for every request would block the server.
   if once and #once > Records.RECORD_MAX_BYTES then redis.call('HDEL', keys.state, 'once') end
@@ -29,6 +29,7 @@ function Lock.read(keys, now)
     limit = limit,
     top = Records.natural(top),
     runs = Records.natural(runs) or 0,
+    success = Records.natural(success),
     success_started = Records.natural(success_started),
     is_newer = Lock.needs_newer_version(minimum_reader),
     pause = Pause.decode(pause, now),

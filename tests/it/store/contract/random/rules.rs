@@ -269,7 +269,7 @@ impl Rules {
         if let Skip::Replaced(by) = skip {
             self.check_displacement(&by.id, &claim.holder.id);
         }
-        if matches!(skip, Skip::DoneInPeriod | Skip::DoneByPlainRun) {
+        if matches!(skip, Skip::DoneInPeriod(None) | Skip::DoneByPlainRun(None)) {
             assert!(
                 self.last_success.is_some(),
                 "the job is done without a success"

@@ -1,0 +1,76 @@
+//! Finds out whether a run with `--cron` was kept out by a run of its own host.
+//!
+//! Most skips are healthy, because another host has done the job. But if someone copies a crontab entry
+//! and keeps its `--name`, one of the two jobs may never run. A holder's `who` can't reveal that, because
+//! hosts may have equal names, and the two entries may belong to different users. So each run leaves a
+//! [`CronMark`] on its slot, and the store returns that mark to the runs that it skips.
+
+use crate::model::record::{is_default, record};
+use crate::model::{Claim, Holder, Skip, Slot};
+
+record! {
+    /// Tells apart the runs with `--cron` that share a lock.
+    pub struct CronMark {
+        /// The due time that the run started for, in milliseconds since 1970 on its host's clock. It is
+        /// unknown if that host lacks the schedule's time zone.
+        #[serde(skip_serializing_if = "is_default")]
+        pub due: Option<u64>,
+        /// A digest of the kernel's boot ID and the PID namespace.
+        pub host: String,
+        /// A digest of the boot ID, the PID namespace, and the command with its arguments. The boot ID is
+        /// random and isn't stored, so a reader of the store can't test guesses of a password.
+        pub command: String,
+    }
+}
+
+record! {
+    /// A run with a mark, whose minimum hold or success has kept another run out.
+    pub struct Blocker {
+        pub holder: Holder,
+        pub mark: CronMark,
+    }
+}
+
+impl Blocker {
+    /// Returns `None` if the `slot` has no mark. The Lua counterpart is `Denial.blocker`.
+    pub fn of(slot: &Slot) -> Option<Blocker> {
+        Some(Blocker {
+            holder: slot.holder.clone(),
+            mark: slot.cron_mark.as_deref()?.clone(),
+            ..Blocker::default()
+        })
+    }
+}
+
+/// A skip that the run's own host has caused.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Clash {
+    /// This run has another command, so two crontab entries seem to share one lock name.
+    CopiedEntry(Holder),
+    /// The same user has started the same command again during its minimum hold. cron does that when it
+    /// catches up, so this isn't always a mistake.
+    Repeat,
+}
+
+impl Clash {
+    pub fn find(skip: &Skip, claim: &Claim) -> Option<Clash> {
+        let own = claim.cron_mark.as_ref()?;
+        let Blocker { holder, mark, .. } = skip.blocker()?;
+        if mark.host != own.host {
+            return None;
+        }
+
+        let is_same_command = mark.command == own.command;
+        let is_copy = match skip {
+            Skip::MinHold { .. } if is_same_command => {
+                return (holder.who == claim.holder.who).then_some(Clash::Repeat);
+            }
+            Skip::MinHold { .. } => true,
+            // A success counts for several due times, between which an argument such as a date may change.
+            _ if skip.means_done() => holder.program() != claim.holder.program(),
+            // For the same reason, a long job from an earlier due time may have other arguments.
+            _ => !is_same_command && own.due.is_some() && own.due == mark.due,
+        };
+        is_copy.then_some(Clash::CopiedEntry(holder))
+    }
+}
