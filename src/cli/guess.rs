@@ -25,6 +25,11 @@ const FOREIGN_SUBCOMMANDS: &[(&str, Equivalent)] = &[
     ("lock", Subcommand("acquire")),
     ("unpause", Subcommand("resume")),
     ("statistics", Subcommand("stats")),
+    ("version", Advice("did you mean tasklock --version?")),
+    (
+        "ping",
+        Advice("tasklock doctor checks that the store works"),
+    ),
     (
         "who",
         Advice("tasklock list --held shows who holds each lock"),
@@ -146,7 +151,17 @@ const FOREIGN_OPTIONS: &[ForeignOption] = &[
     ForeignOption {
         names: &["--password"],
         scope: WithOption("url"),
-        hint: "put the password in the URL, as in TASKLOCK_URL=redis://:PASSWORD@HOST",
+        hint: "use --password-file FILE, or TASKLOCK_URL=redis://:PASSWORD@HOST",
+    },
+    ForeignOption {
+        names: &["--host", "--port"],
+        scope: WithOption("url"),
+        hint: "--url redis://HOST:PORT selects the Redis server",
+    },
+    ForeignOption {
+        names: &["-f", "--force"],
+        scope: In(&["release"]),
+        hint: "to free a lock without its token, use tasklock stop NAME",
     },
     ForeignOption {
         names: &["--retry", "--retries"],

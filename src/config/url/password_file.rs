@@ -1,0 +1,56 @@
+//! Adds the password of `--password-file` to a login whose URL has none.
+
+use std::path::{Path, PathBuf};
+
+use super::error::InvalidSetting;
+use crate::cli::options::PASSWORD_FILE;
+use crate::config::input::Reader;
+use crate::store::redis::{Login, LoginHint};
+use crate::text::printable;
+
+/// What the settings say about a password file for one URL.
+#[derive(Clone, Debug, Default)]
+pub enum PasswordFile {
+    #[default]
+    None,
+    /// The file has a lower precedence than the URL, so its password may be that of another server.
+    Hidden(PathBuf),
+    Visible(PathBuf, Reader),
+}
+
+impl PasswordFile {
+    /// Completes the `login` from a URL. The file is only read if its password is needed.
+    pub(super) fn complete(&self, mut login: Login) -> Result<Login, InvalidSetting> {
+        let has_password = login.password.as_ref().is_some_and(|text| !text.is_empty());
+
+        match self {
+            PasswordFile::None => {}
+            PasswordFile::Hidden(path) | PasswordFile::Visible(path, _) if has_password => {
+                login.hint.get_or_insert(LoginHint::OverriddenFile(path.clone()));
+            }
+            PasswordFile::Hidden(path) => login.hint = Some(LoginHint::HiddenFile(path.clone())),
+            PasswordFile::Visible(path, reader) => {
+                login.password = Some(read(path, reader)?);
+                login.hint = Some(LoginHint::FromFile(path.clone()));
+            }
+        }
+        Ok(login)
+    }
+}
+
+/// A password can contain anything, so nothing is trimmed except for the line ending that an editor adds.
+fn read(path: &Path, reader: &Reader) -> Result<String, InvalidSetting> {
+    let shown = printable::path(path);
+    let invalid = |problem: String| InvalidSetting::new(&PASSWORD_FILE, problem);
+
+    let input = reader.read(path).map_err(|error| invalid(error.to_string()))?;
+    let input = input.ok_or_else(|| invalid(format!("no such file: {shown}")))?;
+    let text = String::from_utf8(input.bytes)
+        .map_err(|_| invalid(format!("{shown} is not valid UTF-8: save it in that encoding")))?;
+
+    let without_ending = text.strip_suffix("\r\n").or(text.strip_suffix('\n'));
+    match without_ending.unwrap_or(&text) {
+        "" => Err(invalid(format!("{shown} is empty"))),
+        password => Ok(password.to_owned()),
+    }
+}
