@@ -91,7 +91,11 @@ pub(super) enum UrlError {
 
     /// The message doesn't name the option, because the name may really be the second half of a
     /// password that contains an unescaped `&`.
-    #[error("the store URL has an unknown option: write {}", allowed.join(" or "))]
+    #[error(
+        "the store URL has an unknown option after its \"?\": remove that option, because tasklock \
+         only supports {}=…",
+        allowed.join("=…, ")
+    )]
     UnknownOption { allowed: &'static [&'static str] },
 
     #[error("TLS options need a store URL that begins with rediss{}", .0.scheme_suffix())]

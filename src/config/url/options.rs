@@ -43,7 +43,13 @@ const FOREIGN_OPTIONS: &[(&[&str], &str)] = &[
     ),
     (&["prefix", "key_prefix"], "use --key-prefix"),
     (
-        &["protocol", "client_name", "max_connections", "pool_size"],
+        &[
+            "protocol",
+            "client_name",
+            "max_connections",
+            "pool_size",
+            "family",
+        ],
         "remove it, because tasklock does not need it",
     ),
 ];
@@ -61,6 +67,10 @@ impl<'a> Options<'a> {
         let mut options = HashMap::new();
         for option in query.split('&').filter(|option| !option.is_empty()) {
             let (name, value) = option.split_once('=').unwrap_or((option, ""));
+            // Node's ioredis takes the IP version from this option. We try every address anyway.
+            if name == "family" && ["0", "4", "6"].contains(&value) {
+                continue;
+            }
             if !allowed.contains(&name) {
                 return Err(advice_for(name).unwrap_or(UrlError::UnknownOption { allowed }));
             }
