@@ -45,7 +45,7 @@ pub(super) fn repair(text: &str) -> Option<Repaired> {
         let count_before = bad_lines.len();
         for (number, error) in by_line {
             let line = lines.get_mut(number - 1)?;
-            if let Some(bad_line) = BadLine::of(line.trim_end(), error) {
+            if let Some(bad_line) = BadLine::of(line.trim_end(), error, &text) {
                 bad_lines.insert(number, bad_line);
                 *line = format!("placeholder-{number} = 0");
             }
@@ -60,7 +60,7 @@ pub(super) fn repair(text: &str) -> Option<Repaired> {
 }
 
 impl BadLine {
-    fn of(line: &str, error_in_file: &Error) -> Option<BadLine> {
+    fn of(line: &str, error_in_file: &Error, file: &str) -> Option<BadLine> {
         let (key, value) = line.split_once('=')?;
         let option =
             options::find(key.trim()).filter(|option| option.file_scope != FileScope::Nowhere)?;
@@ -73,7 +73,7 @@ impl BadLine {
         let may_have_header = value
             .split_once('[')
             .is_some_and(|(_, rest)| rest.contains("lock"));
-        if value.contains('=') || may_have_header {
+        if may_have_setting(value) || may_have_header {
             return None;
         }
 
@@ -82,15 +82,65 @@ impl BadLine {
         let is_for_monitoring = options::FOR_MONITORING.contains(&option);
         let is_unquoted = pasted::describe(line).is_none()
             && !value.trim_start().starts_with(['"', '\'', '[', '{']);
-        let is_repeated = error_in_file.message().starts_with("duplicate key");
 
         let reason = match DeTable::parse(line) {
             Err(error) if is_unquoted || is_for_monitoring => describe_error(line, &error),
-            Ok(_) if is_repeated && is_for_monitoring => describe_error(line, error_in_file),
+            Ok(_) if is_for_monitoring => describe_duplicate(file, error_in_file)?,
             _ => return None,
         };
         Some(BadLine { option, reason })
     }
+}
+
+/// Whether an unquoted `value` seems to run into another setting, as in `6h slots = 2`.
+fn may_have_setting(value: &str) -> bool {
+    value.match_indices('=').any(|(position, _)| {
+        let before = &value[..position];
+        let after = &value[position + 1..];
+
+        // A URL's parameter can have the name of a key too, as in `?wait=true`.
+        let word = before
+            .rsplit(char::is_whitespace)
+            .next()
+            .unwrap_or_default();
+        let is_url_parameter = word.contains('?') && !after.starts_with([' ', '"', '\'']);
+
+        let key = before.trim_end_matches([' ', '\t', '"', '\'']);
+        !is_url_parameter && options::all().any(|option| key.ends_with(option.key))
+    })
+}
+
+/// Names the key that `error` reports as repeated in `text`, and the line that has it first. Returns
+/// `None` for any other error.
+pub(super) fn describe_duplicate(text: &str, error: &Error) -> Option<String> {
+    if !error.message().starts_with("duplicate key") {
+        return None;
+    }
+    let span = error.span()?;
+    let key = text.get(span.clone())?.trim_matches(['"', '\'']);
+
+    // Other sections may have the key too, but the repeat's own section is the last one before it.
+    let line_start = text[..span.start].rfind('\n').unwrap_or(0);
+    let (before, _) = DeTable::parse_recoverable(&text[..line_start]);
+    let first_line = LineNumbers::of(text).at(last_offset_of(key, before.get_ref())?);
+
+    let key = printable::user_value(key);
+    Some(format!(
+        "duplicate key \"{key}\", which line {first_line} has too: keep only one of them"
+    ))
+}
+
+/// Where `key` last appears in `table` or in one of its sections.
+fn last_offset_of(key: &str, table: &DeTable<'_>) -> Option<usize> {
+    let offsets = table.iter().flat_map(|(name, value)| {
+        let own = (name.get_ref() == key).then(|| name.span().start);
+        let nested = value
+            .get_ref()
+            .as_table()
+            .and_then(|section| last_offset_of(key, section));
+        [own, nested]
+    });
+    offsets.flatten().max()
 }
 
 /// Describes a syntax error without quoting the line, which may contain a password.

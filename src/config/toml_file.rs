@@ -303,7 +303,9 @@ impl<'a> Parser<'a> {
     fn syntax_error(&self, error: &toml::de::Error) -> Failure {
         let number = self.lines.of_error(error);
         let line = self.text.lines().nth(number - 1).unwrap_or_default();
-        self.error_in_line(number, bad_lines::describe_error(line, error))
+        let problem = bad_lines::describe_duplicate(self.text, error)
+            .unwrap_or_else(|| bad_lines::describe_error(line, error));
+        self.error_in_line(number, problem)
     }
 
     fn error(&self, key: &Key<'_>, problem: impl Display) -> Failure {

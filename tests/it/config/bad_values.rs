@@ -33,6 +33,10 @@ fn tasklock(host: &Host, args: &str) -> Finished {
 #[case("once-since = 01:00", 78)]
 #[case("wait = 6h", 78)]
 #[case("notify = true", 78)]
+#[case("notify = http://127.0.0.1:1/sendMessage?chat_id=5", 78)]
+#[case("notify = http://127.0.0.1:1/topic?tpl=yes&m={{.text}}", 78)]
+#[case("notify = http://127.0.0.1:1/slack?wait=true&callback_url=x", 78)]
+#[case("notify = send text=failed", 78)]
 fn a_bad_value_affects_only_the_runs_of_its_lock(#[case] line: &str, #[case] code: i32) {
     let host = host_with(&format!("[lock.job]\n{line}\n[lock.other]\nslots = 2"));
 
@@ -51,7 +55,13 @@ fn a_bad_value_affects_only_the_runs_of_its_lock(#[case] line: &str, #[case] cod
 
 #[rstest]
 fn a_bad_url_never_selects_another_store(
-    #[values("url = redis://:sesame@127.0.0.1:1", "url = []", "url-file = /url")] line: &str,
+    #[values(
+        "url = redis://:sesame@127.0.0.1:1",
+        "url = redis://:sesame==@127.0.0.1:1?db=1",
+        "url = []",
+        "url-file = /url"
+    )]
+    line: &str,
 ) {
     let host = host_with(&format!("[lock.job]\n{line}"));
 
@@ -70,6 +80,9 @@ fn a_bad_url_never_selects_another_store(
 #[case::repeated_key("wait = '1h'\nwait = '2h'")]
 #[case::swallowed_header("wait = 6h[lock.other]")]
 #[case::swallowed_key("wait = 6h slots = 2")]
+#[case::key_without_spaces("wait = 6hslots=2")]
+#[case::key_after_a_query("notify = http://127.0.0.1:1/?id=5slots = 2")]
+#[case::quoted_value_after_a_query("notify = http://127.0.0.1:1/?id=5wait='1h'")]
 #[case::inside_a_string("reason = \"\"\"\nwait = \\q\n\"\"\"")]
 fn any_other_mistake_fails_the_whole_file(#[case] text: &str) {
     let host = host_with(&format!("[lock.job]\nlate-after = 6h\n{text}"));

@@ -98,7 +98,18 @@ const MISTAKES: &[(&str, &str)] = &[
         "/nonexistent",
     ),
     // What is not TOML.
-    ("ttl = 5\nttl = 6", ":2: duplicate key"),
+    (
+        "ttl = 5\n\n'ttl' = 6",
+        ":3: duplicate key \"ttl\", which line 1 has too",
+    ),
+    (
+        "ttl = 5\n[lock.a]\nttl = 6\n[lock.b]\nttl = 7\nttl = 8",
+        ":6: duplicate key \"ttl\", which line 5 has",
+    ),
+    (
+        "[lock.a]\n[lock.b]\n[lock.a]",
+        ":3: duplicate key \"a\", which line 1 has",
+    ),
     ("quiet = true\n[lock.x\nttl = 5", ":2: unclosed table"),
     ("redis://:hunter2@host", ":1: key with no value"),
 ];
