@@ -80,6 +80,41 @@ fn the_sandbox_avoids_a_directory_with_noexec(#[case] var_tmp_option: &str, #[ca
     assert_eq!(run.stderr.contains("set TMPDIR"), code != 0, "{run}");
 }
 
+#[rstest]
+#[case::template(r"printf '# Comment\n\n  #url = 1\n' >config.toml", "", 0)]
+#[case::no_file("true", "", 0)]
+#[case::settings("echo 'ttl = 5' >config.toml", "", 1)]
+#[case::unreadable_file("install -m 600 /dev/null config.toml", "", 1)]
+#[case::closed_directory("chmod 700 .", "", 1)]
+#[case::hidden_for_root("echo 'ttl = 5' >config.toml", "#", 0)]
+fn the_tests_do_not_start_if_they_would_see_the_hosts_settings(
+    #[case] setup: &str,
+    #[case] comment_out: &str,
+    #[case] code: i32,
+) {
+    needs!(Root);
+    let script = format!(
+        r#"mount -t tmpfs -o mode=755 tmpfs /etc && mkdir /etc/tasklock && cd /etc/tasklock && {setup}
+        {comment_out} set -- setpriv --reuid=65533 --regid=65530 --clear-groups
+        "$@" sh -c "$SANDBOX" sandbox sh -c '! grep -s ttl /etc/tasklock/config.toml'"#
+    );
+
+    let run = Cmd::new("unshare")
+        .arg("--mount")
+        .sh(&script)
+        .env("PATH", tools::machine_path())
+        .env("TMPDIR", env::temp_dir())
+        .env("SANDBOX", fs::read_to_string(SANDBOX).unwrap())
+        .run();
+
+    run.expect_code(code);
+    let refusals = run
+        .stderr
+        .lines()
+        .map(|line| line.contains("cannot hide /etc/tasklock/config.toml"));
+    assert_eq!(Vec::from_iter(refusals), vec![true; code as usize], "{run}");
+}
+
 /// Without the network namespace, other users can connect to root's servers.
 #[test]
 fn a_client_cannot_make_a_server_write_files_or_load_code() {
