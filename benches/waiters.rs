@@ -12,7 +12,7 @@ use std::{env, thread};
 
 use anyhow::{Result, anyhow, bail};
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
-use tasklock::config::url::{self, TlsFiles};
+use tasklock::config::url::{self, PasswordFile, TlsFiles};
 use tasklock::model::{Acquire, Attempt, Claim, Holder, Token, random_id};
 use tasklock::store::{Location, LockClient};
 
@@ -25,7 +25,7 @@ fn main() -> Result<()> {
     let [url, count] = &args[..] else {
         bail!("usage: waiters URL COUNT");
     };
-    let location = url::parse(url, &TlsFiles::default(), "task_lock:")?;
+    let location = url::parse(url, &TlsFiles::default(), &PasswordFile::None, "task_lock:")?;
     let count: usize = count.parse()?;
 
     let started_at = Instant::now();

@@ -10,16 +10,25 @@ use super::secrets::has_password;
 use super::setting::{RawSetting, Source};
 use super::url;
 use crate::cli::options::{self, ValueKind};
+use crate::store::Location;
 use crate::sys::spawn::Variable;
 
 /// Returns the environment variables to set for the command, so that a nested tasklock finds the
 /// same store. A value of `None` means that the variable must be removed. If TZ is unset, the
 /// result also includes the cron daemon's TZ.
-pub(super) fn exports(merged: &Merged, layers: &Layers) -> Vec<Variable> {
+pub(super) fn exports(merged: &Merged, layers: &Layers, location: &Location) -> Vec<Variable> {
     let mut exports = Vec::new();
 
+    let url = merged.get_choice(&options::URL);
+    let exports_url = url.is_some_and(|url| needs_export(url, layers));
+
     for option in options::for_store() {
-        if let Some(setting) = merged.get_choice(option)
+        if *option == options::PASSWORD_FILE && exports_url {
+            // As an environment variable, the URL would hide a password file in a configuration file, and
+            // no longer hide one in the environment. So the two travel together.
+            let path = location.password_file().map(|(path, _)| path.into());
+            exports.push((option.variable(), path));
+        } else if let Some(setting) = merged.get_choice(option)
             && needs_export(setting, layers)
         {
             // If the option's alternative is set instead (such as `url-file` instead of `url`),

@@ -312,6 +312,8 @@ impl Layers {
             let message = format!("{} ({})", key.problem(), key.remedy());
             if *option == options::REPORT {
                 warn!(target: ALWAYS, event = EventCode::ReportIgnored.as_str(), "{message}");
+            } else if *option == options::PASSWORD_FILE {
+                warn!(target: ALWAYS, event = EventCode::ConfigIgnored.as_str(), "{message}");
             } else {
                 warn!(target: ALWAYS, event = EventCode::NotifyIgnored.as_str(), "{message}");
             }

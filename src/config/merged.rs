@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
+use std::path::{Path, PathBuf};
 
 use super::setting::{Origin, RawSetting, Setting};
 use crate::cli::options::{self, InvalidOption, RawValues, RunOption, ValueKind};
@@ -14,6 +15,8 @@ pub(super) struct Merged {
     /// such as `url` and `url-file` form one choice and override each other. See
     /// [`RunOption::choice`].
     by_choice: BTreeMap<&'static str, RawSetting>,
+    /// A password file that doesn't apply, because it has a lower precedence than the URL.
+    hidden_password_file: Option<PathBuf>,
 }
 
 impl Merged {
@@ -21,12 +24,20 @@ impl Merged {
     /// sets two alternatives, unless a higher layer overrides them.
     pub(super) fn new(layers: &[&[RawSetting]]) -> Result<Merged, Failure> {
         let mut by_choice = BTreeMap::new();
+        let mut hidden_password_file = None;
 
         for layer in layers {
             let mut winners = BTreeMap::new();
             for setting in *layer {
                 let choice = setting.option().choice().key;
                 if by_choice.contains_key(choice) {
+                    continue;
+                }
+                // This password may be meant for another server than that of the URL in a higher layer.
+                if *setting.option() == options::PASSWORD_FILE
+                    && by_choice.contains_key(options::URL.key)
+                {
+                    hidden_password_file = hidden_password_file.or(setting.value.clone().ok());
                     continue;
                 }
                 if let Some(other) = winners.insert(choice, setting.clone()) {
@@ -37,7 +48,10 @@ impl Merged {
             by_choice.append(&mut winners);
         }
 
-        let merged = Merged { by_choice };
+        let merged = Merged {
+            by_choice,
+            hidden_password_file: hidden_password_file.map(PathBuf::from),
+        };
         merged.refuse_empty_url()?;
         merged.refuse_passwords_in_identifiers()?;
         Ok(merged)
@@ -80,7 +94,14 @@ impl Merged {
     pub(super) fn only(&self, options: &[&RunOption]) -> Merged {
         let mut by_choice = self.by_choice.clone();
         by_choice.retain(|_, setting| options.contains(&setting.option()));
-        Merged { by_choice }
+        Merged {
+            by_choice,
+            hidden_password_file: None,
+        }
+    }
+
+    pub(super) fn hidden_password_file(&self) -> Option<&Path> {
+        self.hidden_password_file.as_deref()
     }
 
     pub(super) fn insert(&mut self, setting: RawSetting) {

@@ -89,9 +89,9 @@ pub fn resolve(
     let location = store.locate(&layers)?;
 
     let settings = Settings {
+        exports: exports(&merged, &layers, &location),
         location,
         store_timeout: store.timeout(),
-        exports: exports(&merged, &layers),
         ignored,
         cron,
         store,

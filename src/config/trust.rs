@@ -1,15 +1,16 @@
 //! Finds out who else can change a configuration file.
 //!
-//! Some keys give power over the user who runs tasklock: `notify` runs any command, and `report`
-//! overwrites any file. Any user who can write to the file has that power, and so does one who can replace
-//! it. So, as ssh(1) does, we also check every directory and symlink on the way to the file.
+//! Some keys give power over the user who runs tasklock: `notify` runs any command, `report` overwrites
+//! any file, and `password-file` sends any file to a server. Any user who can write to the configuration
+//! file has that power, and so does one who can replace it. So, as ssh(1) does, we also check every
+//! directory and symlink on the way to the file.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File, Metadata};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{self, Path, PathBuf};
 
-use crate::cli::options::Writers;
+use crate::cli::options::{RunOption, Writers};
 use crate::output::shell;
 use crate::sys::{self, user};
 
@@ -80,11 +81,11 @@ impl Weaknesses {
         found
     }
 
-    /// Fails if more users than `writers` can change the file. The error names every path that has
-    /// to be fixed.
-    pub(super) fn check(&self, writers: Writers) -> Result<(), Untrusted> {
+    /// Fails if more users can change the file than `option` allows. The error names every path that
+    /// has to be fixed.
+    pub(super) fn check(&self, option: &RunOption) -> Result<(), Untrusted> {
         let by_everyone = self.quoted(Weakness::WritableByEveryone);
-        match writers {
+        match option.writers {
             Writers::Anyone => Ok(()),
             Writers::NotEveryone if by_everyone.is_empty() => Ok(()),
             Writers::NotEveryone => Err(Untrusted {
@@ -92,11 +93,11 @@ impl Weaknesses {
                 remedy: self.suggest("chmod o-w", &[Weakness::WritableByEveryone]),
             }),
             Writers::OnlyUserAndRoot if self.paths.is_empty() => Ok(()),
-            Writers::OnlyUserAndRoot => Err(self.describe_all()),
+            Writers::OnlyUserAndRoot => Err(self.describe_all(option)),
         }
     }
 
-    fn describe_all(&self) -> Untrusted {
+    fn describe_all(&self, option: &RunOption) -> Untrusted {
         let mut writable = self.quoted(Weakness::WritableByEveryone);
         writable.extend(self.quoted(Weakness::WritableBySome));
 
@@ -110,7 +111,10 @@ impl Weaknesses {
 
         let mut remedies = Vec::new();
         if !causes.is_empty() {
-            remedies.push("use a file that only you or root can change, or pass --notify".into());
+            remedies.push(format!(
+                "use a file that only you or root can change, or pass --{}",
+                option.key
+            ));
         }
         if !writable.is_empty() {
             causes.push(format!(

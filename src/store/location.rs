@@ -1,7 +1,7 @@
 //! Describes where the locks are stored, and opens a client for that store.
 
 use std::fmt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::local::{LocalRun, LocalStore, default_directory};
 use super::redis::{RedisRun, RedisStore, Target};
@@ -51,6 +51,14 @@ impl Location {
         match self {
             Location::Redis { key_prefix, .. } => key_prefix,
             Location::Local(_) => "",
+        }
+    }
+
+    /// The password file that is in use, and its password.
+    pub fn password_file(&self) -> Option<(&Path, &str)> {
+        match self {
+            Location::Redis { target, .. } => target.password_file(),
+            Location::Local(_) => None,
         }
     }
 

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::{RngSeed, contextualize_config};
 use tasklock::cli;
-use tasklock::config::url::{self, TlsFiles};
+use tasklock::config::url::{self, PasswordFile, TlsFiles};
 use tasklock::model::{Detail, Status, StoreError};
 use tasklock::store::LockAdmin;
 use tasklock::store::local::LocalStore;
@@ -208,7 +208,7 @@ proptest! {
 
     #[test]
     fn any_url_names_a_store_or_is_refused_without_its_password(url in mutated(URLS)) {
-        let text = match url::parse(&url, &TlsFiles::default(), PREFIX) {
+        let text = match url::parse(&url, &TlsFiles::default(), &PasswordFile::None, PREFIX) {
             Ok(location) => location.to_string(),
             Err(error) => error.message,
         };
@@ -231,7 +231,7 @@ proptest! {
         let login: String = format!("{login}{SECRET}").bytes().map(|byte| format!("%{byte:02X}")).collect();
         let url = format!("{scheme}://{login}:{login}@{hosts}{path}");
 
-        let shown = |url: &str| url::parse(url, &TlsFiles::default(), PREFIX).unwrap().to_string();
+        let shown = |url: &str| url::parse(url, &TlsFiles::default(), &PasswordFile::None, PREFIX).unwrap().to_string();
         prop_assert!(!shown(&url).contains('@'));
         prop_assert_eq!(shown(&shown(&url)), shown(&url));
     }

@@ -8,6 +8,7 @@ use clap::builder::{PathBufValueParser, StringValueParser};
 
 use super::declaration::FileScope::Anywhere;
 use super::declaration::ValueKind::{Identifier, Path, StoreUrl};
+use super::declaration::Writers::OnlyUserAndRoot;
 use super::declaration::options;
 use crate::cli::values;
 
@@ -31,12 +32,24 @@ options! {
         /// FILE contains just the URL, or is an environment file, such as an application's `.env`, in
         /// which all store URLs are the same.
         ///
-        /// If Redis rejects the password, tasklock reads a regular file again, so you can rotate
-        /// passwords while jobs are running.
+        /// If Redis rejects the password, tasklock reads a regular file again.
         #[option(URL_FILE = "url-file", parser = PathBufValueParser::new(),
             value_name = "FILE", kind = Path, settings_file, files = Anywhere, environment,
             alternative_to = &URL)]
         pub url_file: Option<PathBuf>,
+
+        /// Read the Redis password from FILE
+        ///
+        /// FILE contains just the password, without percent-encoding. It is used unless the URL has a
+        /// password of its own. A user name stays in the URL, as in `redis://USER@HOST`.
+        ///
+        /// A URL hides the password files of lower precedence, so that no password reaches another
+        /// server. If Redis rejects the password, tasklock reads a regular file again. Nested runs can't
+        /// read a pipe again.
+        #[option(PASSWORD_FILE = "password-file", parser = PathBufValueParser::new(),
+            value_name = "FILE", kind = Path, settings_file, files = Anywhere, environment,
+            writers = OnlyUserAndRoot)]
+        pub password_file: Option<PathBuf>,
 
         /// Exit with 78 unless Redis is configured
         ///

@@ -1,4 +1,4 @@
-//! Turns a store URL and the TLS options into a [`Location`].
+//! Turns a store URL, the TLS options and the password file into a [`Location`].
 //!
 //! We don't use a general URL parser, because these URLs may list several hosts, and because an error
 //! must never quote a part of the URL that could be a password.
@@ -8,6 +8,7 @@
 mod error;
 mod options;
 mod password;
+mod password_file;
 mod redis;
 mod scheme;
 #[cfg(test)]
@@ -19,22 +20,28 @@ use std::path::PathBuf;
 pub use self::error::InvalidSetting;
 use self::error::UrlError;
 pub use self::password::{Password, is_store_url_with_password, password};
+pub use self::password_file::PasswordFile;
 use self::scheme::split_scheme;
 pub use self::scheme::{extract_url, find_url, has_tls, is_store_url};
 pub use self::tls::{TlsFiles, read_certificates};
 use crate::store::Location;
 
-/// Parses `url`, and loads the TLS files if the URL calls for TLS. `key_prefix` applies only to
-/// Redis, and is ignored for a `local:` URL.
-pub fn parse(url: &str, tls: &TlsFiles, key_prefix: &str) -> Result<Location, InvalidSetting> {
+/// Parses `url`, and loads the TLS files and the password file if the URL calls for them. `key_prefix`
+/// applies only to Redis, and is ignored for a `local:` URL.
+pub fn parse(
+    url: &str,
+    tls: &TlsFiles,
+    password_file: &PasswordFile,
+    key_prefix: &str,
+) -> Result<Location, InvalidSetting> {
     check_characters(url)?;
 
     let (scheme, rest) = split_scheme(url);
     let target = match scheme.as_str() {
         "local" => return Ok(Location::Local(parse_directory(rest)?)),
-        "unix" => redis::parse_unix(rest)?,
+        "unix" => redis::parse_unix(rest, password_file)?,
         _ if has_variable_in_address(url) => return Err(UrlError::UnexpandedVariable.into()),
-        _ => redis::parse_tcp(&scheme, rest, tls)?,
+        _ => redis::parse_tcp(&scheme, rest, tls, password_file)?,
     };
 
     Ok(Location::Redis {

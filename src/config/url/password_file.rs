@@ -26,7 +26,9 @@ impl PasswordFile {
         match self {
             PasswordFile::None => {}
             PasswordFile::Hidden(path) | PasswordFile::Visible(path, _) if has_password => {
-                login.hint.get_or_insert(LoginHint::OverriddenFile(path.clone()));
+                login
+                    .hint
+                    .get_or_insert(LoginHint::OverriddenFile(path.clone()));
             }
             PasswordFile::Hidden(path) => login.hint = Some(LoginHint::HiddenFile(path.clone())),
             PasswordFile::Visible(path, reader) => {
@@ -43,10 +45,15 @@ fn read(path: &Path, reader: &Reader) -> Result<String, InvalidSetting> {
     let shown = printable::path(path);
     let invalid = |problem: String| InvalidSetting::new(&PASSWORD_FILE, problem);
 
-    let input = reader.read(path).map_err(|error| invalid(error.to_string()))?;
+    let input = reader
+        .read(path)
+        .map_err(|error| invalid(error.to_string()))?;
     let input = input.ok_or_else(|| invalid(format!("no such file: {shown}")))?;
-    let text = String::from_utf8(input.bytes)
-        .map_err(|_| invalid(format!("{shown} is not valid UTF-8: save it in that encoding")))?;
+    let text = String::from_utf8(input.bytes).map_err(|_| {
+        invalid(format!(
+            "{shown} is not valid UTF-8: save it in that encoding"
+        ))
+    })?;
 
     let without_ending = text.strip_suffix("\r\n").or(text.strip_suffix('\n'));
     match without_ending.unwrap_or(&text) {

@@ -4,6 +4,7 @@ use percent_encoding::percent_decode_str;
 
 use super::error::{Defect, InvalidSetting, UrlError};
 use super::options::Options;
+use super::password_file::PasswordFile;
 use super::tls::TlsFiles;
 use crate::store::redis::{Address, Login, LoginHint, Master, Server, Target, Topology};
 
@@ -11,7 +12,7 @@ const REDIS_PORT: u16 = 6379;
 const SENTINEL_PORT: u16 = 26379;
 
 /// Parses what follows `unix:`, which is `///path[?db=N&user=U&pass=P]`.
-pub fn parse_unix(rest: &str) -> Result<Target, UrlError> {
+pub fn parse_unix(rest: &str, password_file: &PasswordFile) -> Result<Target, InvalidSetting> {
     let (path, query) = rest.split_once('?').unwrap_or((rest, ""));
     let path = path
         .strip_prefix("//")
@@ -23,7 +24,7 @@ pub fn parse_unix(rest: &str) -> Result<Target, UrlError> {
     let password = options.get("pass").or(options.get("password"));
     let login = Login {
         database: parse_database(options.get("db").unwrap_or_default())?,
-        ..decode_login(username, password)
+        ..password_file.complete(decode_login(username, password))?
     };
 
     let address = Address::Unix(decode(path).into());
@@ -36,7 +37,12 @@ pub fn parse_unix(rest: &str) -> Result<Target, UrlError> {
 }
 
 /// Parses what follows `scheme:`, which is `//[user:pass@]host[:port][,host…][/path][?options]`.
-pub fn parse_tcp(scheme: &str, rest: &str, tls_files: &TlsFiles) -> Result<Target, InvalidSetting> {
+pub fn parse_tcp(
+    scheme: &str,
+    rest: &str,
+    tls_files: &TlsFiles,
+    password_file: &PasswordFile,
+) -> Result<Target, InvalidSetting> {
     let scheme = Scheme::parse(scheme)?;
     if !scheme.has_tls && !tls_files.is_empty() {
         return Err(UrlError::TlsOptionsWithoutTls(scheme.topology).into());
@@ -44,10 +50,13 @@ pub fn parse_tcp(scheme: &str, rest: &str, tls_files: &TlsFiles) -> Result<Targe
 
     let parts = Parts::split(&scheme, rest)?;
     let hosts = parse_hosts(&scheme, parts.hosts)?;
+    let credentials = password_file.complete(parse_credentials(parts.credentials))?;
     let (login, master) = match scheme.topology {
-        Topology::Standalone | Topology::Cluster => (parse_server_login(&parts)?, None),
+        Topology::Standalone | Topology::Cluster => {
+            (parse_server_login(&parts, credentials)?, None)
+        }
         Topology::Sentinel => {
-            let (login, master) = parse_sentinel_logins(&scheme, &parts)?;
+            let (login, master) = parse_sentinel_logins(&scheme, &parts, credentials)?;
             (login, Some(master))
         }
     };
@@ -195,14 +204,14 @@ fn is_bare_ipv6_address(host: &str) -> bool {
     host.matches(':').count() > 1 && host.chars().all(|c| c == ':' || c.is_ascii_hexdigit())
 }
 
-/// Parses the credentials and database number for a standalone server or a Cluster. The database
-/// number comes from the `db` option, or else from the URL's path.
-fn parse_server_login(parts: &Parts) -> Result<Login, UrlError> {
+/// Adds the database number to the `credentials` for a standalone server or a Cluster. The number
+/// comes from the `db` option, or else from the URL's path.
+fn parse_server_login(parts: &Parts, credentials: Login) -> Result<Login, UrlError> {
     let options = Options::parse(parts.query, &["db"])?;
 
     Ok(Login {
         database: parse_database(options.get("db").unwrap_or(parts.path))?,
-        ..parse_credentials(parts.credentials)
+        ..credentials
     })
 }
 
@@ -210,7 +219,11 @@ fn parse_server_login(parts: &Parts) -> Result<Login, UrlError> {
 ///
 /// The path of a Sentinel URL is `master[/db]`. The credentials before the `@` are for the master, and
 /// also for the Sentinels unless the options give separate credentials.
-fn parse_sentinel_logins(scheme: &Scheme, parts: &Parts) -> Result<(Login, Master), UrlError> {
+fn parse_sentinel_logins(
+    scheme: &Scheme,
+    parts: &Parts,
+    credentials: Login,
+) -> Result<(Login, Master), UrlError> {
     let options = Options::parse(parts.query, &["db", "sentinel_user", "sentinel_password"])?;
     let (name, database) = parts.path.split_once('/').unwrap_or((parts.path, ""));
 
@@ -221,14 +234,16 @@ fn parse_sentinel_logins(scheme: &Scheme, parts: &Parts) -> Result<(Login, Maste
         return Err(scheme.malformed(Defect::InvalidMasterName));
     }
 
-    let credentials = parse_credentials(parts.credentials);
     let sentinel_login = match (
         options.get("sentinel_user"),
         options.get("sentinel_password"),
     ) {
         (None, None) => credentials.clone(),
         (username, password) => Login {
-            hint: credentials.hint,
+            hint: credentials
+                .hint
+                .clone()
+                .filter(|hint| !hint.is_about_file()),
             ..decode_login(username, password)
         },
     };

@@ -43,7 +43,7 @@ fn text_without_exactly_one_url_is_left_unchanged() {
 }
 
 fn parse(url: &str) -> Result<Location, InvalidSetting> {
-    super::parse(url, &TlsFiles::default(), "")
+    super::parse(url, &TlsFiles::default(), &PasswordFile::None, "")
 }
 
 #[test]
@@ -135,6 +135,11 @@ fn an_invalid_url_is_explained_without_revealing_the_password() {
             "\"password\": put credentials before the host",
         ),
         ("redis://h?hunter2", "an unknown option"),
+        ("redis://h?family=hunter2", "\"family\": remove it"),
+        (
+            "redis://h?family=0&ssl=true",
+            "begin the URL with rediss://",
+        ),
         ("redis://h/hunter2", "not a number"),
         (
             "redis://a,b",
@@ -148,7 +153,7 @@ fn an_invalid_url_is_explained_without_revealing_the_password() {
         ("unix://hunter2", "no absolute path"),
         (
             "unix:///s?passwd=hunter2",
-            "unknown option: write db or user or pass or",
+            "remove that option, because tasklock only supports db=…, user=…, pass=…",
         ),
         ("local:run", "an absolute path"),
         ("local://h/run", "an absolute path"),
@@ -156,5 +161,16 @@ fn an_invalid_url_is_explained_without_revealing_the_password() {
         let error = parse(url).unwrap_err();
         assert!(error.message.contains(reason), "{url}: {error}");
         assert!(!error.message.contains("hunter"), "{url}: {error}");
+    }
+}
+
+#[test]
+fn an_applications_choice_of_the_ip_version_is_ignored() {
+    for url in [
+        "redis://h/1?family=0",
+        "redis://h?family=4&db=1",
+        "redis://h?db=1&family=6",
+    ] {
+        assert_eq!(parse(url).unwrap().to_string(), "redis://h:6379/1");
     }
 }

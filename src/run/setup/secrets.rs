@@ -29,6 +29,10 @@ pub fn collect(args: &RunArgs, plan: &Plan, settings: &Settings) -> KnownSecrets
     // A very short line or query is no secret, and masking it would garble the output.
     secrets.retain(|secret| secret.len() >= Token::MIN_LENGTH);
 
+    if let Some((_, password)) = settings.location.password_file() {
+        secrets.extend(password.lines().map(str::to_owned));
+        secrets.extend(secret_values::of_variable("PASSWORD", password));
+    }
     for (name, value) in env::vars_os() {
         secrets.extend(secret_values::of_variable(
             &name.to_string_lossy(),

@@ -140,7 +140,10 @@ fn a_job_that_may_not_read_cron_s_environment_runs_with_a_warning() {
 #[case::sudo("sudo", "sudo drops TASKLOCK_URL without --preserve-env=TASKLOCK_URL")]
 #[case::su("su", "su drops TASKLOCK_URL")]
 #[case::script_called_cron("cron", "cron drops TASKLOCK_URL")]
-#[case::other("script", "(set TASKLOCK_URL, or pass --url local:)")]
+#[case::other(
+    "script",
+    "(set url in /etc/tasklock/config.toml, or pass --url local:)"
+)]
 fn a_url_that_the_parent_process_dropped_is_not_used_but_gets_a_hint(
     #[case] parent_name: &str,
     #[case] hint: &str,

@@ -14,7 +14,16 @@ const FRAGMENT: &str = "41rd";
 
 fn server() -> Server {
     let server = Server::start();
-    server.command(&["ACL", "SETUSER", "jobs", "on", &format!(">{PASSWORD}"), "~*", "&*", "+@all"]);
+    server.command(&[
+        "ACL",
+        "SETUSER",
+        "jobs",
+        "on",
+        &format!(">{PASSWORD}"),
+        "~*",
+        "&*",
+        "+@all",
+    ]);
     server.command(&["CONFIG", "SET", "requirepass", PASSWORD]);
     server
 }
@@ -22,7 +31,10 @@ fn server() -> Server {
 /// A home directory with the password files `right` and `wrong`, and with this configuration file.
 fn files(config: &str) -> ConfigFiles {
     let files = ConfigFiles::with_user_file(config);
-    for directory in [files.home.path().to_owned(), files.home.file(".config/tasklock")] {
+    for directory in [
+        files.home.path().to_owned(),
+        files.home.file(".config/tasklock"),
+    ] {
         write_private(&directory.join("right"), format!("{PASSWORD}\n"));
         write_private(&directory.join("wrong"), "wrong\n");
     }
@@ -45,10 +57,18 @@ fn the_password_is_taken_literally(#[case] ending: &str, #[case] code: i32) {
     let files = files("");
     write_private(&files.home.file("secret"), format!("{PASSWORD}{ending}"));
 
-    let run = files.tasklock("--name job --password-file secret").url(&server.url()).arg("true").run();
+    let run = files
+        .tasklock("--name job --password-file secret")
+        .url(&server.url())
+        .arg("true")
+        .run();
 
     run.expect_code(code).expect_not_printed(FRAGMENT);
-    assert_eq!(run.stderr.contains("the password is from "), code != 0, "{run}");
+    assert_eq!(
+        run.stderr.contains("the password is from "),
+        code != 0,
+        "{run}"
+    );
 }
 
 #[test]
@@ -62,7 +82,11 @@ fn the_file_completes_any_url_without_a_password() {
         format!("redis://:@{address}"),
         server.unix_url(),
     ] {
-        let run = files("").tasklock("--name job --password-file right").url(&url).arg("true").run();
+        let run = files("")
+            .tasklock("--name job --password-file right")
+            .url(&url)
+            .arg("true")
+            .run();
         run.expect_code(0).expect_silent();
     }
 }
@@ -76,7 +100,9 @@ fn every_node_of_a_cluster_gets_the_password() {
 
     host.tasklock("--name job true").run().expect_code(77);
     for name in ["a", "b", "c", "d"] {
-        host.tasklock(&format!("--password-file secret --name {name} true")).run().expect_code(0);
+        host.tasklock(&format!("--password-file secret --name {name} true"))
+            .run()
+            .expect_code(0);
     }
     let list = host.tasklock("list --json --password-file secret").run();
     assert_eq!(list.expect_code(0).stdout.lines().count(), 4);
@@ -88,10 +114,17 @@ fn every_node_of_a_cluster_gets_the_password() {
 #[case::only_a_line_ending("newline", "newline is empty")]
 #[case::directory(".config", "cannot read ")]
 #[case::binary("binary", "is not valid UTF-8")]
-fn an_unusable_file_runs_nothing_unless_it_does_not_apply(#[case] name: &str, #[case] message: &str) {
+fn an_unusable_file_runs_nothing_unless_it_does_not_apply(
+    #[case] name: &str,
+    #[case] message: &str,
+) {
     let server = Server::with().password("secret").start();
     let files = files("");
-    for (name, content) in [("empty", &b""[..]), ("newline", b"\n"), ("binary", b"\xff41rd")] {
+    for (name, content) in [
+        ("empty", &b""[..]),
+        ("newline", b"\n"),
+        ("binary", b"\xff41rd"),
+    ] {
         files.home.write(name, content);
     }
     let run = |url: &str| {
@@ -105,7 +138,10 @@ fn an_unusable_file_runs_nothing_unless_it_does_not_apply(#[case] name: &str, #[
         .expect_not_printed(FRAGMENT);
     assert!(!files.home.file("ran").exists());
 
-    for url in [files.local_url(), format!("redis://:secret@{}", server.address())] {
+    for url in [
+        files.local_url(),
+        format!("redis://:secret@{}", server.address()),
+    ] {
         run(&url).expect_code(0).expect_silent();
     }
 }
@@ -125,15 +161,30 @@ fn a_url_hides_the_password_files_of_lower_precedence(
     #[values(Source::Top, Source::Section, Source::Variable, Source::Flag)] file_source: Source,
 ) {
     let server = server();
-    let settings = [("url", server.url(), url_source), ("password-file", "right".to_owned(), file_source)];
-    let from = |wanted| settings.iter().filter(move |(_, _, source)| *source == wanted);
-    let lines = |source| String::from_iter(from(source).map(|(key, value, _)| format!("{key} = '{value}'\n")));
+    let settings = [
+        ("url", server.url(), url_source),
+        ("password-file", "right".to_owned(), file_source),
+    ];
+    let from = |wanted| {
+        settings
+            .iter()
+            .filter(move |(_, _, source)| *source == wanted)
+    };
+    let lines = |source| {
+        String::from_iter(from(source).map(|(key, value, _)| format!("{key} = '{value}'\n")))
+    };
     let section = lines(Source::Section);
-    let files = files(&format!("{}[lock.job]\n{section}[lock.inner]\n{section}", lines(Source::Top)));
+    let files = files(&format!(
+        "{}[lock.job]\n{section}[lock.inner]\n{section}",
+        lines(Source::Top)
+    ));
 
     let mut run = files.tasklock("--name job");
     for (key, value, _) in from(Source::Variable) {
-        run = run.env(&format!("TASKLOCK_{}", key.to_uppercase().replace('-', "_")), value);
+        run = run.env(
+            &format!("TASKLOCK_{}", key.to_uppercase().replace('-', "_")),
+            value,
+        );
     }
     for (key, value, _) in from(Source::Flag) {
         run = run.arg(format!("--{key}={value}"));
@@ -152,12 +203,22 @@ fn a_url_hides_the_password_files_of_lower_precedence(
 fn a_nested_run_gets_no_password_that_the_outer_run_has_kept_from_the_server() {
     let open = Server::start();
     let protected = Server::with().password("secret").start();
+    open.command(&["CONFIG", "RESETSTAT"]);
 
-    for url in [open.url(), format!("redis://:secret@{}", protected.address())] {
+    for url in [
+        open.url(),
+        format!("redis://:secret@{}", protected.address()),
+    ] {
         let files = files("");
-        let run = files.tasklock("--name job").url(&url).env("TASKLOCK_PASSWORD_FILE", "wrong");
+        let run = files
+            .tasklock("--name job")
+            .url(&url)
+            .env("TASKLOCK_PASSWORD_FILE", "wrong");
 
-        with_nested_run(run).run().expect_code(0).expect_not_printed("PASSWORD_FILE");
+        with_nested_run(run)
+            .run()
+            .expect_code(0)
+            .expect_not_printed("PASSWORD_FILE");
     }
     assert!(!open.info("commandstats").contains_key("cmdstat_auth"));
 }
@@ -166,10 +227,17 @@ fn a_nested_run_gets_no_password_that_the_outer_run_has_kept_from_the_server() {
 fn a_rejected_login_says_which_password_was_sent() {
     let open = Server::start();
     let protected = server();
-    let run = |url: &str| files("").tasklock("--name job --password-file right").url(url).arg("true").run();
+    let run = |url: &str| {
+        files("")
+            .tasklock("--name job --password-file right")
+            .url(url)
+            .arg("true")
+            .run()
+    };
 
     run(&open.url()).expect_error(77, "(remove password-file)");
-    run(&format!("redis://:old@{}", protected.address())).expect_error(77, "the password in the URL overrides ");
+    run(&format!("redis://:old@{}", protected.address()))
+        .expect_error(77, "the password in the URL overrides ");
 }
 
 #[test]
@@ -178,25 +246,47 @@ fn the_file_may_be_a_pipe() {
     let script = format!("cat right | '{TASKLOCK}' --name job --password-file /dev/stdin true");
     let files = files("");
 
-    let run = Cmd::new("sh").args(["-c", &script]).directory(files.home.path());
+    let run = Cmd::new("sh")
+        .args(["-c", &script])
+        .directory(files.home.path());
 
-    run.env("TASKLOCK_URL", server.url()).run().expect_code(0).expect_silent();
+    run.env("TASKLOCK_URL", server.url())
+        .run()
+        .expect_code(0)
+        .expect_silent();
 }
 
 #[test]
 fn the_password_appears_in_no_output() {
     let server = server();
-    let files = files(&format!("url = '{}'\npassword-file = 'right'\nnotify = 'env >hook; cat >>hook'", server.url()));
+    let files = files(&format!(
+        "url = '{}'\npassword-file = 'right'\nnotify = 'env >hook; cat >>hook'",
+        server.url()
+    ));
 
     let job = "cat right >&2; set -x; : \"$(cat right)\"; exit 3";
-    files.tasklock("--name job --record-output").sh(job).run().expect_code(3);
+    files
+        .tasklock("--name job --record-output")
+        .sh(job)
+        .run()
+        .expect_code(3);
 
-    for args in ["config", "config --json", "doctor", "logs job", "history job", "-vv --name other env"] {
+    for args in [
+        "config",
+        "config --json",
+        "doctor",
+        "logs job",
+        "history job",
+        "-vv --name other env",
+    ] {
         files.tasklock(args).run().expect_not_printed(FRAGMENT);
     }
     files.tasklock("logs job").run().expect_in_stdout("…");
     let hook = files.home.read("hook");
-    assert!(hook.contains("TASKLOCK_OUTPUT=…") && !hook.contains(FRAGMENT), "{hook}");
+    assert!(
+        hook.contains("TASKLOCK_OUTPUT=…") && !hook.contains(FRAGMENT),
+        "{hook}"
+    );
 }
 
 #[test]
@@ -204,16 +294,38 @@ fn a_world_readable_file_is_mentioned_but_never_refused() {
     let server = Server::with().password("secret").start();
     let public = Scratch::world_readable();
     let file = public.write("password", "secret");
-    let files = files(&format!("url = 'redis://{}'\npassword-file = {file:?}", server.address()));
+    let files = files(&format!(
+        "url = 'redis://{}'\npassword-file = {file:?}",
+        server.address()
+    ));
     let mention = "other users can read the password in";
 
-    files.tasklock("--name job true").run().expect_code(0).expect_silent();
-    files.tasklock("config").run().expect_code(0).expect_in_stdout(mention);
-    let code = files.tasklock("doctor").run().expect_in_stdout(mention).code;
+    files
+        .tasklock("--name job true")
+        .run()
+        .expect_code(0)
+        .expect_silent();
+    files
+        .tasklock("config")
+        .run()
+        .expect_code(0)
+        .expect_in_stdout(mention);
+    let code = files
+        .tasklock("doctor")
+        .run()
+        .expect_in_stdout(mention)
+        .code;
 
     set_mode(&file, 0o600);
     files.tasklock("config").run().expect_not_printed(mention);
-    assert_eq!(files.tasklock("doctor").run().expect_not_printed(mention).code, code);
+    assert_eq!(
+        files
+            .tasklock("doctor")
+            .run()
+            .expect_not_printed(mention)
+            .code,
+        code
+    );
 }
 
 /// Otherwise, such a user could have any file of the job's user sent to a server of their own.
@@ -221,10 +333,14 @@ fn a_world_readable_file_is_mentioned_but_never_refused() {
 fn a_file_that_other_users_can_change_cannot_name_a_password_file() {
     needs!(LinuxHost);
     let server = server();
-    let files = files(&format!("url = '{}'\npassword-file = 'right'", server.url()));
+    let files = files(&format!(
+        "url = '{}'\npassword-file = 'right'",
+        server.url()
+    ));
     set_mode(&files.user_file(), 0o666);
 
     let run = files.tasklock("--name job true").run();
 
-    run.expect_code(77).expect_in_stderr("password-file is ignored, because other users can write to");
+    run.expect_code(77)
+        .expect_in_stderr("password-file is ignored, because other users can write to");
 }

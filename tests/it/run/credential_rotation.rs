@@ -18,10 +18,18 @@ enum Order {
     ServerFirst,
 }
 
-/// Writes the URL with this `password` to the private files `url` and `config.toml`.
+/// Writes the URL with this `password` to the private files `url` and `config.toml`, and the password
+/// alone to `password`.
 fn write_password_files(host: &Host, password: &str) {
     let url = host.url.replace("//", &format!("//:{password}@"));
-    for (name, text) in [("config.toml", format!("url = \"{url}\"\n")), ("url", url)] {
+    let config = format!("url = \"{url}\"\n");
+    let by_password = format!("url = '{}'\npassword-file = 'password'", host.url);
+    for (name, text) in [
+        ("config.toml", config),
+        ("url", url),
+        ("password", password.to_owned()),
+        ("by-password.toml", by_password),
+    ] {
         fs::set_permissions(host.work.write(name, text), Permissions::from_mode(0o600)).unwrap();
     }
 }
@@ -75,7 +83,7 @@ fn expect_holder_and_waiter_survive(
 #[rstest]
 #[ignore = "slow"]
 fn a_holder_and_a_waiter_survive_a_new_password(
-    #[values("--url-file url", "--config config.toml")] option: &str,
+    #[values("--url-file url", "--config config.toml", "--config by-password.toml")] option: &str,
     #[values(Order::FilesFirst, Order::ServerFirst)] order: Order,
 ) {
     let host = Host::with_server(Server::with().password("s3cret-old").start());

@@ -40,9 +40,9 @@ fn the_warning_about_a_missing_url_mentions_the_container() {
     container.extend(["sh", "-c", hide_locks, "sh"].map(str::to_owned));
 
     let run = Cmd::tasklock().args(["--name", &lock.0, "true"]);
-    run.under(container)
-        .run()
-        .expect_in_stderr("only your own jobs in this container (set TASKLOCK_URL, ");
+    run.under(container).run().expect_in_stderr(
+        "only your own jobs in this container (set url in /etc/tasklock/config.toml, ",
+    );
 }
 
 #[test]

@@ -62,8 +62,8 @@ impl fmt::Debug for Login {
     }
 }
 
-/// A likely mistake in a URL's credentials.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// A likely mistake in the credentials, or where to look for one.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LoginHint {
     NoPassword,
     EmptyPassword,
@@ -71,6 +71,19 @@ pub enum LoginHint {
     /// The URL has `name@host`, where the name may have been meant as the password.
     OnlyUsername,
     PercentSignInPassword,
+    /// The password comes from this password file.
+    FromFile(PathBuf),
+    /// This password file isn't used, because the URL has a higher precedence.
+    HiddenFile(PathBuf),
+    /// This password file isn't used, because the URL has a password.
+    OverriddenFile(PathBuf),
+}
+
+impl LoginHint {
+    pub fn is_about_file(&self) -> bool {
+        use LoginHint::{FromFile, HiddenFile, OverriddenFile};
+        matches!(self, FromFile(_) | HiddenFile(_) | OverriddenFile(_))
+    }
 }
 
 /// A server and the settings needed to connect to it.

@@ -1,10 +1,11 @@
 //! The servers listed in a store URL.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::{fmt, iter};
 
 use super::cluster::KnownNodes;
-use super::server::{Login, Server, Topology};
+use super::server::{Login, LoginHint, Server, Topology};
 
 /// A parsed Redis URL. `Display` shows the URL without credentials.
 #[derive(Clone, Debug)]
@@ -85,9 +86,26 @@ impl Target {
 
     /// The number of the database that holds the locks.
     pub fn database(&self) -> i64 {
+        self.login().database
+    }
+
+    /// The login for the server that holds the locks.
+    fn login(&self) -> &Login {
         match &self.master {
-            Some(master) => master.login.database,
-            None => self.first_server.login().database,
+            Some(master) => &master.login,
+            None => self.first_server.login(),
+        }
+    }
+
+    /// The password file that is in use, and the password that it had when it was read.
+    pub fn password_file(&self) -> Option<(&Path, &str)> {
+        match self.login() {
+            Login {
+                hint: Some(LoginHint::FromFile(path)),
+                password: Some(password),
+                ..
+            } => Some((path, password)),
+            _ => None,
         }
     }
 

@@ -4,6 +4,7 @@ use std::fmt;
 
 use crate::model::StoreErrorKind;
 use crate::store::redis::client::{LoginHint, Server, Topology};
+use crate::text::printable::path;
 
 /// What an error reply means.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,12 +63,16 @@ impl Rejection {
     /// The message for the user. `reply` is what the server said.
     pub(super) fn describe(self, server: &Server, reply: &str) -> String {
         match self {
-            Rejection::WrongCredentials => match server.login().hint {
+            Rejection::WrongCredentials => match &server.login().hint {
                 Some(hint) => format!("{server} rejected the credentials: {reply} ({hint})"),
                 None => format!("{server} rejected the credentials: {reply}"),
             },
             Rejection::NeedlessCredentials => {
-                format!("{server} rejected the credentials: {reply} (remove them from the URL)")
+                let advice = match server.login().hint {
+                    Some(LoginHint::FromFile(_)) => "remove password-file",
+                    _ => "remove them from the URL",
+                };
+                format!("{server} rejected the credentials: {reply} ({advice})")
             }
             Rejection::NoPermission => {
                 format!(
@@ -122,6 +127,18 @@ impl fmt::Display for LoginHint {
             LoginHint::UnexpandedVariable => "an environment variable in the URL was not expanded",
             LoginHint::OnlyUsername => "a password without a user is written :password@",
             LoginHint::PercentSignInPassword => "in the URL, a % in a password is written %25",
+            LoginHint::FromFile(file) => return write!(f, "the password is from {}", path(file)),
+            LoginHint::HiddenFile(file) => {
+                return write!(
+                    f,
+                    "the URL has no password, and hides {} because it has a higher precedence; set \
+                     password-file where you set the URL",
+                    path(file)
+                );
+            }
+            LoginHint::OverriddenFile(file) => {
+                return write!(f, "the password in the URL overrides {}", path(file));
+            }
         })
     }
 }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
 
-use tasklock::config::url::{self, TlsFiles};
+use tasklock::config::url::{self, PasswordFile, TlsFiles};
 use tasklock::model::StoreErrorKind::{Denied, NoPermission};
 
 use crate::store::{LOCK_KEY, SHORT_TIMEOUT, acquire_error};
@@ -208,7 +208,7 @@ fn a_tls_file_that_cannot_be_used_is_named() {
         ),
         (TlsFiles { key: None, ..files }, "url", "--tls-key"),
     ] {
-        let error = url::parse("rediss://host", &files, PREFIX).unwrap_err();
+        let error = url::parse("rediss://host", &files, &PasswordFile::None, PREFIX).unwrap_err();
         assert!(
             error.option.key == setting && error.message.contains(text),
             "{error}"

@@ -169,7 +169,27 @@ fn a_sentinel_may_have_the_password_of_the_master_or_none() {
         let mut run = Host::with_url(&url).client("run");
         run.acquire();
         run.finish(FAILED);
+
+        let host = Host::with_url(&url_of(&[sentinel.address()]));
+        host.work.write("password", "secret\n");
+        host.tasklock("--name job --password-file password true")
+            .run()
+            .expect_code(0);
     }
+}
+
+#[test]
+fn a_sentinel_with_a_password_of_its_own_does_not_get_that_of_the_password_file() {
+    let server = Server::with().password("secret").start();
+    let sentinel = sentinel_monitoring(server.address())
+        .password("other")
+        .start();
+    let host = Host::with_url(&(url_of(&[sentinel.address()]) + "?sentinel_password=other"));
+    host.work.write("password", "secret\n");
+
+    host.tasklock("--name job --password-file password true")
+        .run()
+        .expect_code(0);
 }
 
 /// One script acquires the lock and one releases it. Using Sentinel adds no command on the master.
