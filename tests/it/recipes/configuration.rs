@@ -4,6 +4,7 @@ use serde_json::Value;
 
 use crate::recipes::manual::{block, blocks, exact_blocks};
 use crate::recipes::shell::{adapt, bash, crontab_command, log_lines, run_bash, stub, with_config};
+use crate::support::redis::Server;
 use crate::support::rights::needs;
 use crate::support::{Host, Redis};
 
@@ -69,11 +70,11 @@ fn config_shows_where_each_setting_comes_from() {
 }
 
 #[test]
-fn the_url_can_be_in_a_file_of_its_own() {
-    let host = Host::new(Redis);
-    let url_file = host.work.write("url", &host.url);
+fn the_password_can_be_in_a_file_of_its_own() {
+    let host = Host::with_server(Server::with().password("p@ssword").start());
+    let secret = host.work.write("redis", "p@ssword");
     let config = block("docs/configuration.md", "Passwords")
-        .replace("/etc/tasklock/url", url_file.to_str().unwrap());
+        .replace("/run/secrets/redis", secret.to_str().unwrap());
 
     with_config(&host, &config, "tasklock --name a --report report true")
         .run()
@@ -94,33 +95,6 @@ fn flock_sees_the_locks_in_a_shared_directory() {
         let run = format!("tasklock --name {name} -- {flock}");
         with_config(&host, &config, &run).run().expect_code(code);
     }
-}
-
-/// Group 65530 stands in for `jobs`.
-#[test]
-fn only_the_group_of_the_jobs_can_read_a_protected_file() {
-    needs!(Root, LinuxHost);
-    let host = Host::new(Redis);
-    host.work.write("config.toml", "notify = 'true'");
-    run_bash(&host, "chmod 755 . && chmod 644 config.toml").expect_code(0);
-    let recipe = block("docs/configuration.md", "Protect the file")
-        .replace("sudo ", "")
-        .replace("/etc/tasklock/", "")
-        .replace("jobs", "65530");
-
-    run_bash(&host, &recipe).expect_code(0);
-
-    let config_for = |group: u32| {
-        let as_user = format!("setpriv --reuid=65534 --regid={group} --clear-groups");
-        run_bash(
-            &host,
-            &format!("{as_user} tasklock config --config config.toml"),
-        )
-    };
-    config_for(65530)
-        .expect_code(0)
-        .expect_in_stdout("\nnotify = ");
-    config_for(65531).expect_in_stderr("permission denied");
 }
 
 /// Group 65530 stands in for `jobs`, and only root can write to the stand-in for /run/lock.

@@ -14,6 +14,18 @@ use crate::support::redis::Server;
 use crate::support::rights::needs_tools;
 use crate::support::{Host, Job, LockFiles, Redis, wait_until};
 
+#[rstest]
+#[case::redis(include_str!("earlier_manuals/home-redis.txt"), "redis://")]
+#[case::single_host(include_str!("earlier_manuals/home-single-host.txt"), "/.local/state/tasklock")]
+fn a_file_in_the_home_directory_gives_cron_its_store(#[case] setup: &str, #[case] store: &str) {
+    let host = Host::new(Redis);
+    let entry = "env -u TASKLOCK_URL tasklock --name poll --cron @daily --report /dev/stdout true";
+
+    let run = run_bash(&host, &format!("{setup}{entry}"));
+
+    run.expect_code(0).expect_silent().expect_in_stdout(store);
+}
+
 /// The entry pipes `pg_dump` through gzip into a new file, and only a success renames that to
 /// `shop.gz`.
 #[test]

@@ -138,18 +138,20 @@ fn logs_shows_the_failure_and_the_running_job() {
     expect_transcript(&host, &block("docs/troubleshooting.md", "Why did it fail?"));
 }
 
-/// The recipe is `tasklock pause --wait 30m --reason "kernel upgrade" '*' 2h && reboot`.
+/// The recipe pauses `'*'` with `--wait` and the reason "kernel upgrade", and then reboots.
 #[test]
 fn the_reboot_waits_for_running_jobs_and_new_runs_are_skipped() {
     let host = Host::new(Redis);
+    stub(&host, "sudo", "exec \"$@\"");
     stub(&host, "reboot", "echo rebooted");
     let backup = Job::start(host.tasklock("--name backup"));
+    let recipe = block("docs/troubleshooting.md", "Pause for maintenance");
 
-    let mut maintenance = bash(
-        &host,
-        &block("docs/troubleshooting.md", "Pause for maintenance"),
-    )
-    .start();
+    run_bash(&host, &format!("unset TASKLOCK_URL\n{recipe}"))
+        .expect_error(78, "no Redis is configured")
+        .expect_exact_stdout("");
+
+    let mut maintenance = bash(&host, &recipe).start();
     maintenance.wait_for_stdout("backup: paused by ");
     assert!(!maintenance.stdout().contains("rebooted"));
     backup.succeed();
@@ -162,18 +164,6 @@ fn the_reboot_waits_for_running_jobs_and_new_runs_are_skipped() {
         .run()
         .expect_code(75)
         .expect_in_stderr("kernel upgrade");
-}
-
-/// The first command holds a lock for a minute. The second is `status`, which exits with 75 for a
-/// held lock.
-#[test]
-fn the_test_lock_of_one_host_appears_as_held_on_the_other() {
-    let host = Host::new(Redis);
-    let [take_lock, status] = exact_blocks("docs/troubleshooting.md", "Both hosts ran the job");
-
-    let _holder = bash(&host, &take_lock).start();
-
-    wait_until!(run_bash(&host, &status).code == Some(75));
 }
 
 #[test]

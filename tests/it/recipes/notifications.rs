@@ -7,7 +7,7 @@ use percent_encoding::percent_decode_str;
 use rstest::rstest;
 use serde_json::Value;
 
-use crate::recipes::manual::{block, blocks, exact_blocks};
+use crate::recipes::manual::{block, blocks};
 use crate::recipes::shell::{
     adapt, bash, cron, crontab_command, crontab_commands, run_bash, stub, with_config,
 };
@@ -39,8 +39,9 @@ notify = 'curl -fsS -m 8 --retry 3 --retry-connrefused --retry-max-time 20 --dat
 
 /// The README's settings for alerts, and the line that the monitoring guide adds.
 fn recommended_config() -> String {
-    let [config, _] = exact_blocks("README.md", "A job fails");
-    config + "record-output = true\n"
+    let file = block("README.md", "Several hosts");
+    let (_url, alerts) = file.split_once('\n').unwrap();
+    format!("{alerts}record-output = true\n")
 }
 
 /// Points a recipe at the mock, and makes sure that it names no other server.
@@ -443,7 +444,7 @@ fn the_ntfy_hook_of_0_9_sends_the_message_as_the_body() {
 fn the_test_message_can_be_repeated_verbosely_and_then_forgotten() {
     let chat = Chat::http(&[]);
     let host = host_posting_to(&chat, &recommended_config());
-    let [_, recipe] = exact_blocks("README.md", "A job fails");
+    let recipe = block("README.md", "A job fails");
 
     for command in ["tasklock", "tasklock -v"] {
         with_hook(&host, &recipe.replace("tasklock", command)).run();

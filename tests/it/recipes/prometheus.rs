@@ -46,7 +46,9 @@ fn expect_alerts(host: &Host, series: &[Value], alert: &str, expected: &[Value])
 }
 
 #[rstest]
-fn the_exported_metrics_raise_an_alert_for_the_late_job(#[values(LockFiles, Redis)] store: Store) {
+fn the_exported_metrics_raise_an_alert_for_the_failed_and_late_job(
+    #[values(LockFiles, Redis)] store: Store,
+) {
     needs_tools!("promtool");
     let host = Host::new(store);
     host.tasklock("--name late --schedule 1h --late-after 1ms false")
@@ -72,7 +74,9 @@ fn the_exported_metrics_raise_an_alert_for_the_late_job(#[values(LockFiles, Redi
         let (name, value) = sample.rsplit_once(' ').unwrap();
         json!({"series": name, "values": format!("{value}+0x30")})
     }));
-    expect_alerts(&host, &series, "JobLate", &[json!({"name": "late"})]);
+    for alert in ["JobFailed", "JobLate"] {
+        expect_alerts(&host, &series, alert, &[json!({"name": "late"})]);
+    }
 }
 
 /// Depending on its version, node_exporter labels a file with its name or with its path.
