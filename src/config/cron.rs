@@ -12,6 +12,7 @@ use crate::cli::options::{
 use crate::cli::{Command, WaitLimit};
 use crate::model::{CronTiming, Failure, OnUnavailable, Starter};
 use crate::sys::cron;
+use crate::sys::terminal::Tty;
 use crate::text::duration::{millis, show_duration};
 
 /// Adds what `--cron` stands for to `merged`. Returns `None` if `command` doesn't have that option.
@@ -36,7 +37,9 @@ pub(super) fn expand(
     let in_effect = merged.only(&relevant).parse(RunOptions::read)?;
     let is_at_terminal = io::stderr().is_terminal();
 
-    let starter = if cron::has_started_us() {
+    // In a container, cron may be PID 1, and so the ancestor of a login through sshd or tmux.
+    let is_login = is_at_terminal && Tty::open().is_some();
+    let starter = if !is_login && cron::has_started_us() {
         Starter::Cron
     } else {
         Starter::Other

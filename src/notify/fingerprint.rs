@@ -14,7 +14,7 @@ pub struct Fingerprint {
     /// it is stored.
     identity: String,
     pub(super) course: Course,
-    /// Whether every job that uses the store has this problem, so that only the first job reports it.
+    /// Whether this is an outage of the whole store, which only the first of the host's jobs reports.
     pub(super) is_about_all_jobs: bool,
 }
 
@@ -75,14 +75,13 @@ impl Fingerprint {
             ""
         };
         let parts = [store_error_name(error.kind), &store.to_string(), lock];
-        let problem = if error.is_unavailable() {
-            Fingerprint::of_outage(parts)
+        if error.is_unavailable() {
+            Fingerprint {
+                is_about_all_jobs: error.is_outage() && !error.is_about_one_lock,
+                ..Fingerprint::of_outage(parts)
+            }
         } else {
             Fingerprint::of_host(parts)
-        };
-        Fingerprint {
-            is_about_all_jobs: !error.is_about_one_lock,
-            ..problem
         }
     }
 

@@ -61,7 +61,7 @@ pub fn run(args: &RunArgs, settings: &Settings) -> Result<Exit> {
     // Look for the command even if it wouldn't start now, because a later run will need it.
     let program = process::find_program(&args.argv()[0])?;
 
-    log_verdict(&verdict, &plan.claim, done_by.as_ref());
+    log_verdict(&verdict, &plan, done_by.as_ref());
     log_setup(
         &settings.location,
         &Setup {

@@ -101,8 +101,11 @@ options! {
         /// and are shortened if a file sets them. With a `--once-*` option, there is no minimum hold, and
         /// no limit on --jitter and --wait.
         ///
-        /// Unless cron has started the run, its hold ends before the next due time. A skip is quiet, except
-        /// at a terminal or if it points to a mistake, such as two crontab entries with one --name.
+        /// If no cron daemon is among the run's ancestors, or at a terminal, the hold ends before the next
+        /// due time. A skip is quiet, except at a terminal, or if this host has run another command that
+        /// left the hold, is running for the same due time, or has another program and has done the job
+        /// of --once-since or --once-per. Under cron, that is also sent as `misconfigured`. A skip for
+        /// the hold is shown too if the run isn't due, or repeats this host's own run.
         ///
         /// To use lock files, add `--url local:`, or set `require-redis = false`. You can't
         /// combine --cron with --schedule, --min-hold or --slots.

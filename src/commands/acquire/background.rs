@@ -46,7 +46,7 @@ pub fn hold_while(raw_pid: i32, args: &AcquireArgs, settings: &Settings) -> Resu
             session.supervise(job)?
         }
     };
-    Ok(conclude(&summary, &session.plan().claim, args))
+    Ok(conclude(&summary, session.plan(), args))
 }
 
 /// Builds the plan (the claim on the lock, the timing and the policies) for holding the lock on

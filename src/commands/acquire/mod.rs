@@ -12,7 +12,7 @@ use tracing::warn;
 use crate::cli::{AcquireArgs, options};
 use crate::config::Settings;
 use crate::exit::Exit;
-use crate::model::{Claim, EventCode, Summary};
+use crate::model::{EventCode, Plan, Summary};
 use crate::output::run::closing;
 
 pub fn run(args: &AcquireArgs, settings: &Settings) -> Result<Exit> {
@@ -32,7 +32,7 @@ pub fn run(args: &AcquireArgs, settings: &Settings) -> Result<Exit> {
 }
 
 /// Logs the reason if the lock couldn't be acquired, and returns the exit status.
-fn conclude(summary: &Summary, claim: &Claim, args: &AcquireArgs) -> Exit {
-    closing::log_not_started(summary, claim, None);
+fn conclude(summary: &Summary, plan: &Plan, args: &AcquireArgs) -> Exit {
+    closing::log_not_started(summary, plan, None);
     Exit::of_run(&summary.outcome, args.conflict_exit_code)
 }

@@ -37,7 +37,7 @@ pub fn acquire(args: &AcquireArgs, settings: &Settings) -> Result<Exit> {
     let mut session = Session::new(plan(args, settings)?, settings, &args.log)?;
     let grant = match session.acquire(settings)? {
         Continue(grant) => grant.context("the lock was not granted")?,
-        Break(summary) => return Ok(conclude(&summary, &session.plan().claim, args)),
+        Break(summary) => return Ok(conclude(&summary, session.plan(), args)),
     };
 
     let problem = match try_print(&format_grant(&session.plan().claim, &grant, args)) {
@@ -50,7 +50,7 @@ pub fn acquire(args: &AcquireArgs, settings: &Settings) -> Result<Exit> {
     // that the job failed to start makes it release the lock.
     let message = format!("{problem}; the lock was released again");
     let summary = session.supervise(Err(Failure::new(FailureKind::System, message)))?;
-    Ok(conclude(&summary, &session.plan().claim, args))
+    Ok(conclude(&summary, session.plan(), args))
 }
 
 /// Checks that the caller will be able to use what we print.

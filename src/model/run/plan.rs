@@ -27,6 +27,8 @@ pub struct Plan {
     /// Whether the command shares tasklock's terminal and process group, and therefore receives
     /// Ctrl-C and Ctrl-Z directly.
     pub shares_terminal: bool,
+    /// The store without its credentials, if `--url` has selected it. A suggested command needs that too.
+    pub url_argument: Option<String>,
 }
 
 impl Plan {

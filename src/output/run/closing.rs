@@ -20,16 +20,16 @@ pub enum ShowFailure {
 
 /// Explains why the command wasn't started. Logs nothing if the command did start, or if the user
 /// interrupted the wait. `done_by` is the earlier run that already did the job, if known.
-pub fn log_not_started(summary: &Summary, claim: &Claim, done_by: Option<&EarlierSuccess>) {
+pub fn log_not_started(summary: &Summary, plan: &Plan, done_by: Option<&EarlierSuccess>) {
     // `tasklock acquire --ttl` has no command, so there is no need to say that nothing was run.
-    let note = if claim.holder.by_token {
+    let note = if plan.claim.holder.by_token {
         ""
     } else {
         NOTHING_RUN
     };
 
     match &summary.outcome {
-        Outcome::Skipped(reason) => skip::log(reason, summary, claim, done_by),
+        Outcome::Skipped(reason) => skip::log(reason, summary, plan, done_by),
         Outcome::Unavailable(error) => {
             error!(
                 event = EventCode::Unavailable.as_str(),

@@ -8,7 +8,7 @@ use tracing::{info, warn};
 
 use super::skip::EarlierSuccess;
 use super::skip::explain;
-use crate::model::{Claim, CronTiming, Displaced, EventCode, Plan, Verdict, Wait};
+use crate::model::{CronTiming, Displaced, EventCode, Plan, Verdict, Wait};
 use crate::output::describe;
 use crate::output::log::ALWAYS;
 use crate::output::time::store_time;
@@ -16,8 +16,8 @@ use crate::text::duration::show_duration;
 use crate::text::printable;
 
 /// `done_by` is the earlier run that already did the job, if known.
-pub fn log_verdict(verdict: &Verdict, claim: &Claim, done_by: Option<&EarlierSuccess>) {
-    let name = &claim.name;
+pub fn log_verdict(verdict: &Verdict, plan: &Plan, done_by: Option<&EarlierSuccess>) {
+    let name = &plan.claim.name;
     let (action, reason, text) = match verdict {
         Verdict::Run => ("run", None, format!("\"{name}\": the lock is available")),
         Verdict::RunWithoutLock(error) => (
@@ -26,12 +26,12 @@ pub fn log_verdict(verdict: &Verdict, claim: &Claim, done_by: Option<&EarlierSuc
             format!("\"{name}\" without the lock (--on-unavailable run): {error}"),
         ),
         Verdict::Wait { reason, displaced } => {
-            let why = explain(reason, claim, done_by);
+            let why = explain(reason, plan, done_by);
             let text = format!("for \"{name}\": {why}{}", describe_displaced(displaced));
             ("wait", Some(reason), text)
         }
         Verdict::Skip(reason) => {
-            let why = explain(reason, claim, done_by);
+            let why = explain(reason, plan, done_by);
             ("skip", Some(reason), format!("\"{name}\": {why}"))
         }
     };

@@ -5,7 +5,9 @@ use std::time::Duration;
 use tracing::field::display;
 use tracing::warn;
 
-use crate::model::{Claim, Clash, EventCode, Failure, PastRun, Schedule, Skip, Slot, Summary};
+use crate::model::{
+    Claim, Clash, EventCode, Failure, PastRun, Plan, Schedule, Skip, Slot, Summary,
+};
 use crate::output::log::{ALWAYS, Json};
 use crate::output::time::clock_time;
 use crate::output::{describe, shell};
@@ -28,15 +30,15 @@ pub enum Slip {
 
 /// Logs why the run was skipped. `--quiet` hides the message, unless the skip needs attention or a
 /// problem was reported earlier. `done_by` is the earlier run that already did the job, if known.
-pub fn log(skip: &Skip, summary: &Summary, claim: &Claim, done_by: Option<&EarlierSuccess>) {
-    let text = explain(skip, claim, done_by);
-    let is_important = summary.has_open_problem || needs_attention(skip, claim, done_by);
+pub fn log(skip: &Skip, summary: &Summary, plan: &Plan, done_by: Option<&EarlierSuccess>) {
+    let text = explain(skip, plan, done_by);
+    let is_important = summary.has_open_problem || needs_attention(skip, &plan.claim, done_by);
     log_text(skip, &text, is_important);
 }
 
 /// Tells a person why the run was skipped despite `quiet`, and how to run the job anyway.
-pub fn log_with_advice(skip: &Skip, claim: &Claim, done_by: Option<&EarlierSuccess>) {
-    let command = |subcommand| shell::Suggestion::for_lock(subcommand, claim.name.as_str());
+pub fn log_with_advice(skip: &Skip, plan: &Plan, done_by: Option<&EarlierSuccess>) {
+    let command = |subcommand| suggest(subcommand, plan);
     let advice = match skip {
         Skip::DoneInPeriod(_)
         | Skip::DoneByPlainRun(_)
@@ -49,11 +51,12 @@ pub fn log_with_advice(skip: &Skip, claim: &Claim, done_by: Option<&EarlierSucce
         }
         _ => String::new(),
     };
-    log_text(skip, &(explain(skip, claim, done_by) + &advice), true);
+    log_text(skip, &(explain(skip, plan, done_by) + &advice), true);
 }
 
 /// Logs a skip of a run with `--cron` that points to a `slip`, even with `--quiet`.
-pub fn log_slip(slip: &Slip, skip: &Skip, claim: &Claim) {
+pub fn log_slip(slip: &Slip, skip: &Skip, plan: &Plan) {
+    let claim = &plan.claim;
     let name = &claim.name;
     let schedule = claim.schedule.as_ref().map(Schedule::text);
     let schedule = printable::escape(&schedule.unwrap_or_default());
@@ -75,17 +78,26 @@ pub fn log_slip(slip: &Slip, skip: &Skip, claim: &Claim) {
         ),
     };
     if let Skip::MinHold { left, .. } = skip {
-        text += &format!("; it {}", stays_locked(*left, claim));
+        text += &format!("; it {}", stays_locked(*left, plan));
     }
     log_text(skip, &text, true);
 }
 
-fn stays_locked(time_left: Duration, claim: &Claim) -> String {
+fn stays_locked(time_left: Duration, plan: &Plan) -> String {
     format!(
         "stays locked for another {} (minimum hold of the last run); to run it anyway, first run {}",
         show_duration(time_left),
-        shell::Suggestion::for_lock("stop --force", claim.name.as_str())
+        suggest("stop --force", plan)
     )
+}
+
+/// The `subcommand` for the run's lock. Without the run's own `--url`, it would act on another store.
+fn suggest(subcommand: &str, plan: &Plan) -> shell::Suggestion {
+    let command = shell::Suggestion::for_lock(subcommand, plan.claim.name.as_str());
+    match &plan.url_argument {
+        Some(url) => command.option("--url", url, "URL"),
+        None => command,
+    }
 }
 
 fn log_text(skip: &Skip, text: &str, is_important: bool) {
@@ -150,9 +162,10 @@ fn is_missed_during_pause(skip: &Skip, claim: &Claim) -> bool {
 }
 
 /// Returns the text that follows `skipped: ` in the message.
-pub(super) fn explain(skip: &Skip, claim: &Claim, done_by: Option<&EarlierSuccess>) -> String {
+pub(super) fn explain(skip: &Skip, plan: &Plan, done_by: Option<&EarlierSuccess>) -> String {
+    let claim = &plan.claim;
     let name = &claim.name;
-    let command = |subcommand| shell::Suggestion::for_lock(subcommand, name.as_str());
+    let command = |subcommand| suggest(subcommand, plan);
 
     match skip {
         Skip::Held(slot) if claim.slots > 1 => format!(
@@ -177,7 +190,7 @@ pub(super) fn explain(skip: &Skip, claim: &Claim, done_by: Option<&EarlierSucces
         Skip::WaiterAhead(waiter) => {
             format!("\"{name}\" is free, but {waiter} is next in the queue")
         }
-        Skip::MinHold { left, .. } => format!("\"{name}\" {}", stays_locked(*left, claim)),
+        Skip::MinHold { left, .. } => format!("\"{name}\" {}", stays_locked(*left, plan)),
         Skip::DoneInPeriod(_) | Skip::DoneForKey => {
             format!("\"{name}\" is done: {}", describe_success(done_by))
         }

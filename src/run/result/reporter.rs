@@ -237,13 +237,13 @@ fn log_result(finished: &FinishedRun<'_>, args: &RunArgs, settings: &Settings) {
     match (&summary.outcome, find_slip(finished)) {
         // A person who tries an entry knows why it isn't due, and only wants to get the job started.
         (Outcome::Skipped(reason), Some(_)) if io::stderr().is_terminal() => {
-            skip::log_with_advice(reason, &plan.claim, done_by);
+            skip::log_with_advice(reason, plan, done_by);
         }
-        (Outcome::Skipped(reason), Some(slip)) => skip::log_slip(&slip, reason, &plan.claim),
+        (Outcome::Skipped(reason), Some(slip)) => skip::log_slip(&slip, reason, plan),
         (Outcome::Skipped(reason), None) if is_quiet_by_file_at_terminal(args, settings) => {
-            skip::log_with_advice(reason, &plan.claim, done_by);
+            skip::log_with_advice(reason, plan, done_by);
         }
-        _ => closing::log_not_started(summary, &plan.claim, done_by),
+        _ => closing::log_not_started(summary, plan, done_by),
     }
     closing::log_command_result(summary, plan, show_failure);
 }

@@ -178,7 +178,7 @@ fn an_unreadable_system_file_is_an_error_unless_the_store_is_set_elsewhere() {
         .run()
         .expect_error(78, denied)
         .expect_in_stderr("chmod 640")
-        .expect_in_stderr("url-file")
+        .expect_in_stderr("use sudo")
         .expect_not_printed("hunter2");
 
     files

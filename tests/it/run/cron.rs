@@ -202,6 +202,34 @@ fn only_a_run_that_cron_has_started_keeps_its_hold_beyond_the_next_due_time(
 }
 
 #[test]
+fn a_login_below_cron_counts_as_a_run_by_hand() {
+    needs!(SettableClock, LinuxHost);
+    let host = Host::with_clock(Redis);
+    let job = || entry(&host, "0 2 * * * UTC", "true").under(host.cron());
+    host.clock().stop_for_programs("2030-01-01T01:45Z");
+    assert!(job().on_terminal().wait().success());
+
+    host.clock().stop_for_programs("2030-01-01T02:00:01Z");
+    job().run().expect_code(0);
+}
+
+#[test]
+fn the_command_that_ends_a_hold_keeps_the_runs_own_store() {
+    let host = Host::new(Redis);
+    let url = format!("local:{}", host.locks.path().display());
+    let job = || entry(&host, "@daily", "--url").args([&url, "true"]).run();
+    job().expect_code(0);
+
+    let skipped = host.tasklock("--name job --url").args([&url, "true"]).run();
+    let (_, advice) = skipped.stderr.split_once("first run ").unwrap();
+    // A URL could be masked on its way to the reader, so the advice has a placeholder.
+    let advice = advice.replace("--url URL", &format!("--url '{url}'"));
+    host.shell(&advice).run().expect_code(0);
+
+    job().expect_code(0);
+}
+
+#[test]
 fn the_hold_of_a_run_by_hand_counts_from_the_end_of_its_wait() {
     needs!(SettableClock, LinuxHost);
     let host = Host::with_clock(Redis);

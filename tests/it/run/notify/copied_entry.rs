@@ -34,7 +34,7 @@ fn by_cron(host: &Host, args: &str) -> Cmd {
 #[case::another_program(
     "./backup",
     "./cleanup",
-    "did not run ./cleanup, because ./backup uses"
+    "did not run ./cleanup, because this host has used that name for ./backup;"
 )]
 #[case::other_arguments(
     "./backup shop",
