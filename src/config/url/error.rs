@@ -46,7 +46,7 @@ pub(super) enum UrlError {
     #[error("the store URL contains a line break")]
     LineBreak,
 
-    #[error("the store URL contains whitespace")]
+    #[error("the store URL contains whitespace: remove it, or write a space as %20")]
     Whitespace,
 
     #[error(
