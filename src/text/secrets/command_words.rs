@@ -36,7 +36,7 @@ impl CommandWords {
 
     /// If `line` ends with padding and a part of the command, returns what comes before the padding.
     pub(super) fn before_command<'a>(&self, line: &'a str) -> Option<&'a str> {
-        let (_, command) = self.known_end(line.trim()).split_once("  ")?;
+        let command = after_padding(self.known_end(line.trim()))?;
 
         // A lone word or path has no argument to hide, and is common in a table's last column.
         let has_arguments = command.trim_start().contains(' ') && words(command).nth(1).is_some();
@@ -60,6 +60,18 @@ impl CommandWords {
             }
             unread = before_word;
         }
+    }
+}
+
+/// What follows the first gap of two or more spaces. Exactly two spaces after a colon aren't padding, as in
+/// PostgreSQL's `ERROR:  replica is lagging` or bash's `line 1:  4092 Killed`.
+fn after_padding(mut text: &str) -> Option<&str> {
+    loop {
+        let (before, after) = text.split_once("  ")?;
+        if !before.ends_with(':') || after.starts_with(' ') {
+            return Some(after);
+        }
+        text = after;
     }
 }
 

@@ -34,6 +34,8 @@ fn saved(given: &str, output: &str) -> String {
     "bash: line 1: 4121 Killed db -pX7",
     "bash: line 1: 4121 Killed …"
 )]
+#[case::short_pid("db -pX7 4092", "1:  4092    db -pX7", "1:  4092 …")]
+#[case::padding_after_a_colon("db -pX7", "Killed:   db -pX7", "Killed: …")]
 #[case::unfinished_line("db -pX7", " 5  9k  0Beendet    db -pX7", " 5  9k  0Beendet …")]
 #[case::coloured("db -pX7", "\x1b[31mTerminated    db -pX7\x1b[0m", "Terminated …")]
 #[case::spaces_in_quotes("db -pX7 'a  b c'", "Terminated    db -pX7 'a  b c'", "Terminated …")]
@@ -62,6 +64,7 @@ fn ordinary_lines_are_saved_whole() {
     let output = "git pull failed
     git pull
 step:  git pull failed
+ERROR:  git pull
 file:  db.gz
 tool:  git -
 rows  0  0
