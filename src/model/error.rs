@@ -90,6 +90,8 @@ pub struct StoreError {
 pub enum StoreErrorKind {
     /// The server can't be reached, didn't reply in time, or is busy or still loading its data.
     Unavailable,
+    /// Other requests have kept a lock's state file locked, each of them briefly.
+    Busy,
     /// The server closed the connection.
     Closed,
     /// The TLS handshake timed out, so the server may not be using TLS.
@@ -146,10 +148,10 @@ impl StoreErrorKind {
 
     /// Whether the store can't serve any request at the moment, as opposed to refusing this request.
     pub fn is_outage(self) -> bool {
-        use StoreErrorKind::{Closed, Moving, ReadOnly, Resolving, Silent, Unavailable};
+        use StoreErrorKind::{Busy, Closed, Moving, ReadOnly, Resolving, Silent, Unavailable};
         matches!(
             self,
-            Unavailable | Closed | Silent | ReadOnly | Moving | Resolving
+            Unavailable | Busy | Closed | Silent | ReadOnly | Moving | Resolving
         )
     }
 }

@@ -50,3 +50,6 @@ pub const NEVER_MS: u64 = 99_999_999_999_999;
 /// The largest fencing token that is granted, because Lua can't count much further. Tokens follow the clock,
 /// which gets here in the year 2255, so a lock with such a token is damaged and starts over from the clock.
 pub const FENCE_MAX: u64 = 9_000_000_000_000_000;
+
+/// For how many store timeouts a request waits for a lock file's state while that keeps changing.
+pub const TIMEOUTS_WHILE_BUSY: u32 = 12;

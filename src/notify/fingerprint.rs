@@ -180,6 +180,7 @@ fn store_error_name(kind: StoreErrorKind) -> &'static str {
     match kind {
         // One outage shows as a refused connection, a timeout and a server that is loading, in turn.
         Kind::Unavailable
+        | Kind::Busy
         | Kind::Closed
         | Kind::Silent
         | Kind::ReadOnly

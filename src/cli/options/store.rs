@@ -77,7 +77,8 @@ options! {
         /// The default is 5s, or less with a short --ttl. Raise it if your server can be slow to answer.
         ///
         /// If --ttl is too short for DUR and --kill-after, tasklock runs nothing and names the ttl that
-        /// you need. The first lookup of the server's host name may take six times DUR.
+        /// you need. The first lookup of the server's host name may take six times DUR. If hundreds of runs
+        /// use one lock file at once, each may wait for its turn for twelve times DUR.
         #[option(STORE_TIMEOUT = "store-timeout", parser = values::nonzero_duration,
             value_name = "DUR", files = Anywhere, environment)]
         pub store_timeout: Option<Duration>,

@@ -216,6 +216,11 @@ impl Slot {
         self.is_occupied(now) || self.is_in_min_hold(now)
     }
 
+    /// Whether this record says that the run which was `granted` the slot still holds it.
+    pub fn is_held_as(&self, granted: &Slot, now: u64) -> bool {
+        self.token == granted.token && self.is_occupied(now)
+    }
+
     /// Whether the minimum hold is still in effect.
     pub fn is_in_min_hold(&self, now: u64) -> bool {
         // A grant without a minimum hold stores `min_hold_until == since`. Comparing with `since`

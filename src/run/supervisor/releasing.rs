@@ -6,9 +6,10 @@ use super::command::Command;
 use super::lock::Lock;
 use super::{Action, Context, Event, Phase, asks_to_hurry, earliest};
 use crate::model::lease::{Expiry, Lease};
+use crate::model::limits::TIMEOUTS_WHILE_BUSY;
 use crate::model::{
     Loss, LossCause, Notice, Reaction, Refresh, Release, ReleaseFailure, ReleaseReason, Reply,
-    StoreError, Summary,
+    StoreError, StoreErrorKind, Summary,
 };
 use crate::sys::Tick;
 
@@ -29,6 +30,7 @@ pub struct Releasing {
     command: Command,
     /// When to send the next request. Nothing is scheduled while a request is in flight.
     send_at: Option<Tick>,
+    began_at: Tick,
     give_up_at: Tick,
     last_error: Option<StoreError>,
     was_interrupted: bool,
@@ -60,6 +62,7 @@ impl Releasing {
             lock,
             command,
             send_at: Some(now),
+            began_at: now,
             give_up_at,
             last_error: None,
             was_interrupted: false,
@@ -127,6 +130,9 @@ impl Releasing {
         // may accept a rotated password in a moment. A lock file (`Expiry::Never`) is unlocked when
         // the run exits, so only transient errors are retried for it.
         let should_retry = error.is_transient() || cx.plan().timing.expiry != Expiry::Never;
+        if error.kind == StoreErrorKind::Busy && !self.was_interrupted {
+            self.extend_while_busy(cx);
+        }
         self.last_error = Some(error);
 
         if !should_retry {
@@ -134,6 +140,14 @@ impl Releasing {
         }
         self.send_at = Some(cx.now() + RETRY_DELAY);
         Phase::Releasing(self)
+    }
+
+    /// Restarts the usual time limit, because the release only has to wait for its turn at a lock file.
+    fn extend_while_busy(&mut self, cx: &Context) {
+        let timeout = cx.plan().timing.store_timeout;
+        let longest = self.began_at + timeout.saturating_mul(TIMEOUTS_WHILE_BUSY);
+        let restarted = cx.now() + TIME_LIMIT.max(timeout);
+        self.give_up_at = self.give_up_at.max(restarted.min(longest));
     }
 
     fn handle_loss(mut self, loss: Loss, cx: &mut Context) -> Phase {

@@ -10,6 +10,7 @@ use super::hold::Hold;
 use super::queue::{Line, Queue};
 use super::reconcile::{mark_if_killed, reconcile_higher_slots, reconcile_slot};
 use super::state::{Candidate, Ruling, State, Vacancy};
+use super::state_file::Patience;
 use super::store::finish_request;
 use super::waiting::{Holdup, Place};
 use super::{LocalStore, mark, now, slot_lock};
@@ -32,7 +33,7 @@ pub fn attempt(
     store: &LocalStore,
     candidate: &Candidate<'_>,
     place: &mut Place,
-    mut timeout: Duration,
+    mut patience: Patience,
 ) -> Result<Decision> {
     let name = &candidate.claim.name;
     let mut rehearsed_reply = None;
@@ -43,13 +44,13 @@ pub fn attempt(
             // have one to make, and if they all insisted, they would starve the run whose turn it is.
             Some(glance) => {
                 rehearsed_reply = Some(glance.reply);
-                timeout = Duration::ZERO;
+                patience = Patience::NONE;
             }
-            None => timeout = timeout.min(QUEUED_TIMEOUT),
+            None => patience = patience.capped(QUEUED_TIMEOUT),
         }
     }
 
-    let (files, mut state_file) = match (store.open(name, timeout), rehearsed_reply) {
+    let (files, mut state_file) = match (store.open(name, patience), rehearsed_reply) {
         (Err(Error::StateLocked { .. }), Some(reply)) => return Ok(Decision::Queued(reply)),
         (opened, _) => opened?,
     };
@@ -66,7 +67,7 @@ pub fn attempt(
     let decision = decider.decide()?;
 
     if *state_file.state() != stored {
-        store.save(&mut state_file)?;
+        store.save(&files, &mut state_file)?;
     }
     if matches!(decision, Decision::Queued(_)) {
         queue.save();

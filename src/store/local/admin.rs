@@ -10,6 +10,7 @@ use super::files::LockFiles;
 use super::queue::{Line, Queue};
 use super::reconcile::{read_state, reconcile};
 use super::state::State;
+use super::state_file::Patience;
 use super::stop::{StopKind, stop};
 use super::{LocalStore, now, output, preview, stop_request};
 use crate::model::{
@@ -72,7 +73,11 @@ impl LockAdmin for LocalStore {
     }
 
     fn reported(&mut self, name: &LockName, timeout: Duration) -> store::Result<(Reported, u64)> {
-        let state = read_state(&self.files(name)?, Detail::Summary, timeout)?;
+        let state = read_state(
+            &self.files(name)?,
+            Detail::Summary,
+            Patience::of_request(timeout),
+        )?;
         Ok((state.reported, now()))
     }
 
@@ -82,12 +87,12 @@ impl LockAdmin for LocalStore {
         change: &mut dyn FnMut(&mut Reported, u64),
         timeout: Duration,
     ) -> store::Result<()> {
-        let (_, mut state_file) = self.open(name, timeout)?;
+        let (files, mut state_file) = self.open(name, Patience::of_request(timeout))?;
         let stored = state_file.state().reported.clone();
 
         change(&mut state_file.state_mut().reported, now());
         if state_file.state().reported != stored {
-            self.save(&mut state_file)?;
+            self.save(&files, &mut state_file)?;
         }
         Ok(())
     }
@@ -165,7 +170,7 @@ impl LockAdmin for LocalStore {
             return Ok(EndReservation::NotReserved);
         }
 
-        let (files, mut state_file) = self.open(name, timeout)?;
+        let (files, mut state_file) = self.open(name, Patience::of_request(timeout))?;
         let state = state_file.state_mut();
         let now = now();
         reconcile(state, &files, now)?;
@@ -178,7 +183,7 @@ impl LockAdmin for LocalStore {
     }
 
     fn forget(&mut self, name: &LockName, timeout: Duration) -> store::Result<Forget> {
-        let (files, mut state_file) = self.open(name, timeout)?;
+        let (files, mut state_file) = self.open(name, Patience::of_request(timeout))?;
         let now = now();
         reconcile(state_file.state_mut(), &files, now)?;
 
@@ -252,7 +257,7 @@ fn read_status(
     detail: Detail,
     timeout: Duration,
 ) -> Result<(Option<LockName>, Status)> {
-    let state = read_state(files, detail, timeout)?;
+    let state = read_state(files, detail, Patience::of_request(timeout))?;
     let name = state.name.parse().ok();
     let (waiters, count) = Queue::read(files).describe(&state);
 

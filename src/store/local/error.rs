@@ -38,6 +38,12 @@ pub enum Error {
     #[error("another process keeps {} locked{}", printable::path(.path), name_process(*.process))]
     StateLocked { path: PathBuf, process: Option<Pid> },
 
+    #[error(
+        "too many runs are using {} at once: start fewer together, or raise --store-timeout",
+        printable::path(.0)
+    )]
+    StateBusy(PathBuf),
+
     #[error("{}", StoreError::needs_upgrade(.name))]
     NeedsUpgrade { name: String },
 
@@ -79,6 +85,7 @@ impl Error {
             | Error::CorruptState(_)
             | Error::NeedsUpgrade { .. } => StoreErrorKind::Misconfigured,
             Error::StateLocked { .. } => StoreErrorKind::Unavailable,
+            Error::StateBusy(_) => StoreErrorKind::Busy,
             Error::MayNotStop { .. } | Error::StopUnsupported { .. } => StoreErrorKind::Denied,
             Error::NotRecorded(_) => StoreErrorKind::NotRecorded,
         }

@@ -22,7 +22,7 @@ use super::mark::{self, Mark};
 use super::open::{AtPath, examine, find_at_path};
 use super::reconcile::{read_state, reconcile_holders};
 use super::state::State;
-use super::state_file::{StateFile, StateWatch};
+use super::state_file::{Patience, StateFile, StateWatch};
 use super::{LocalStore, now, stop_request};
 use crate::model::{Claim, Detail, Grant, Holder, Loss, Refresh, Slot, StoreWarning};
 use crate::sys::file::HAS_INDEPENDENT_RECORD_LOCKS;
@@ -109,8 +109,8 @@ impl Hold {
                 // it could call its hook.
                 self.mark = None;
 
-                let timeout = timeout.min(TIME_TO_EXPLAIN_LOSS);
-                let state = read_state(files, Detail::Summary, timeout).unwrap_or_default();
+                let patience = Patience::at_most(timeout.min(TIME_TO_EXPLAIN_LOSS));
+                let state = read_state(files, Detail::Summary, patience).unwrap_or_default();
                 return Ok(Refresh::Lost(self.explain_loss(&state)));
             }
             LockFile::Usurped => {
@@ -210,14 +210,16 @@ impl Hold {
         claim: &Claim,
         timeout: Duration,
     ) -> Result<Option<Slot>> {
-        let has_record = |state: &State| state.has_record_of(&self.slot, now());
-        if self.watch.check(files.state_path(), has_record)? {
+        if self
+            .watch
+            .has_record_of(files.state_path(), &self.slot, now())?
+        {
             return Ok(None);
         }
 
         // A forced unlock removes the record too. It does so with the state file locked, so we can
         // rule that out only now. The next refresh reports the loss.
-        let (files, mut state_file) = store.open(&claim.name, timeout)?;
+        let (files, mut state_file) = store.open(&claim.name, Patience::at_most(timeout))?;
         if find_at_path(&files.slot_path(self.slot.slot), &self.file)? != AtPath::SameFile {
             return Ok(None);
         }
@@ -290,7 +292,7 @@ impl Hold {
         // Check the state file to see whether the request came from a user or from a newer run with
         // `--replace`. The request may have changed before we locked that file, so read it again
         // afterwards.
-        let Ok(state_file) = StateFile::open(files.state_path(), timeout) else {
+        let Ok(state_file) = StateFile::open(files.state_path(), Patience::at_most(timeout)) else {
             return Ok(Some(Holder::user(who)));
         };
         let who = stop_request::find_requester(files, number, run_id)?.unwrap_or(who);

@@ -8,6 +8,7 @@ use super::open::check_creatable;
 use super::queue::{Line, Queue};
 use super::reconcile::{mark_if_killed, read_state, reconcile_higher_slots, reconcile_slot};
 use super::state::{Candidate, Ruling, State, Vacancy};
+use super::state_file::Patience;
 use super::waiting::Place;
 use super::{LocalStore, directory, now, slot_lock};
 use crate::model::{Attempt, Claim, Detail, Skip};
@@ -38,13 +39,14 @@ pub fn preview(
 
     // Probe the lock files while the state file is locked, so that no run can see the probe.
     let files = store.files(&claim.name)?;
+    let patience = Patience::of_request(timeout);
     if files.has_state_file()? {
-        let (files, mut state_file) = store.open(&claim.name, timeout)?;
+        let (files, mut state_file) = store.open(&claim.name, patience)?;
         return check(&files, state_file.state_mut(), &candidate);
     }
 
     check_creatable(&files.state_path())?;
-    let mut state = read_state(&files, Detail::Summary, timeout)?;
+    let mut state = read_state(&files, Detail::Summary, patience)?;
     check(&files, &mut state, &candidate)
 }
 

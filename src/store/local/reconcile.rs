@@ -2,19 +2,18 @@
 //! locking a file, or the clock being set back.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
 
 use super::error::Result;
 use super::files::LockFiles;
 use super::state::State;
-use super::state_file::StateFile;
+use super::state_file::{Patience, StateFile};
 use super::{mark, now, slot_lock};
 use crate::model::limits::SLOTS_MAX;
 use crate::model::{Claim, Detail, Slot};
 
 /// Reads and reconciles the state of a lock, without changing or creating any file.
-pub fn read_state(files: &LockFiles, detail: Detail, timeout: Duration) -> Result<State> {
-    StateFile::snapshot(files.state_path(), detail, timeout, |state| {
+pub fn read_state(files: &LockFiles, detail: Detail, patience: Patience) -> Result<State> {
+    StateFile::snapshot(files.state_path(), detail, patience, |state| {
         find_unrecorded_holders(state, files)?;
         reconcile(state, files, now())
     })

@@ -8,8 +8,8 @@ use super::files::LockFiles;
 use super::queue::Queue;
 use super::reconcile::find_unrecorded_holders;
 use super::state::State;
-use super::state_file::StateFile;
-use super::{cleanup, directory, sync};
+use super::state_file::{Patience, StateFile};
+use super::{cleanup, directory, mark, now, sync};
 use crate::model::{LockName, StoreWarning};
 use crate::store::WarningHandler;
 
@@ -51,22 +51,27 @@ impl LocalStore {
     pub(super) fn open(
         &self,
         name: &LockName,
-        timeout: Duration,
+        patience: Patience,
     ) -> Result<(LockFiles, StateFile)> {
         let files = self.files(name)?;
-        let mut state_file = StateFile::open(files.state_path(), timeout)?;
+        let mut state_file = StateFile::open(files.state_path(), patience)?;
         state_file.state_mut().name = name.as_str().to_owned();
         find_unrecorded_holders(state_file.state_mut(), &files)?;
         Ok((files, state_file))
     }
 
-    pub(super) fn save(&self, state_file: &mut StateFile) -> Result<()> {
+    pub(super) fn save(&self, files: &LockFiles, state_file: &mut StateFile) -> Result<()> {
+        // A holder keeps its mark for a while after `stop --force`, and only the slot's record shows that
+        // the mark is stale.
+        let has_mark = |number| mark::is_on_slot(files, number, None);
+        state_file.state_mut().drop_released_slots(has_mark, now());
+
         cleanup::save(state_file, self.on_warning)
     }
 
     /// Saves and unlocks the state file, and then wakes the waiters that may be able to start now.
     pub(super) fn commit(&self, files: &LockFiles, mut state_file: StateFile) -> Result<()> {
-        let saved = self.save(&mut state_file);
+        let saved = self.save(files, &mut state_file);
 
         // Even if the state couldn't be saved, a lock file may have become free.
         finish_request(state_file, Queue::read(files));
@@ -84,7 +89,7 @@ impl LocalStore {
         timeout: Duration,
         change: impl FnOnce(&mut State),
     ) -> Result<()> {
-        let (files, mut state_file) = self.open(name, timeout)?;
+        let (files, mut state_file) = self.open(name, Patience::of_request(timeout))?;
         change(state_file.state_mut());
         self.commit(&files, state_file)
     }

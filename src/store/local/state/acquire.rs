@@ -313,8 +313,10 @@ impl State {
     pub fn grant(&mut self, number: u32, claim: &Claim, started_at: u64, now: u64) -> &mut Slot {
         // A fencing token is at least the current time in microseconds, so that tokens keep
         // increasing even if the state file was deleted.
-        let last_fence = self.slots.get(&number).map(|slot| slot.fence.0);
-        let last_fence = last_fence.filter(|fence| *fence < FENCE_MAX).unwrap_or(0);
+        let recorded = self.slots.get(&number).map(|slot| slot.fence.0);
+        let earlier_fences = recorded.into_iter().chain([self.dropped_fence.0]);
+        let last_fence = earlier_fences.filter(|fence| *fence < FENCE_MAX).max();
+        let last_fence = last_fence.unwrap_or(0);
         let fence = Fence((last_fence + 1).max(now * 1000));
 
         let slot_zero = self.slots.get(&0);

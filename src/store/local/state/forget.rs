@@ -1,12 +1,12 @@
-//! Decides when an unused lock's state can be deleted, and which parts must be kept.
+//! Decides when a slot's record or an unused lock's state can be deleted, and which parts must be kept.
 
 use std::mem;
 use std::time::Duration;
 
 use super::State;
 use super::once::Once;
-use crate::model::Slot;
-use crate::model::limits::{KEPT_DAYS, KEPT_DAYS_ONCE};
+use crate::model::limits::{FENCE_MAX, KEPT_DAYS, KEPT_DAYS_ONCE};
+use crate::model::{Slot, SlotState};
 
 const DAY: Duration = Duration::from_hours(24);
 
@@ -39,10 +39,27 @@ impl State {
         (has_unfinished_pipeline || has_crash) && age < KEPT_DAYS * DAY
     }
 
-    /// Clears everything except the lock's name, an active pause, and each slot's fencing token.
+    /// Drops the records of the released slots, unless a slot `is_still_needed`. Every request parses and
+    /// writes all records, so a peak of many holders would otherwise slow down the lock for good.
+    ///
+    /// Slot 0 stays, because its fencing token shows whether a pipeline was overtaken.
+    pub fn drop_released_slots(&mut self, is_still_needed: impl Fn(u32) -> bool, now: u64) {
+        let dropped = self.slots.extract_if(1.., |&number, slot| {
+            let is_released = slot.state(now) == SlotState::Free && !slot.is_in_min_hold(now);
+            is_released && !is_still_needed(number)
+        });
+
+        let fences = dropped.map(|(_, slot)| slot.fence);
+        let fences = fences.chain([self.dropped_fence]);
+        let highest = fences.filter(|fence| fence.0 < FENCE_MAX).max();
+        self.dropped_fence = highest.unwrap_or_default();
+    }
+
+    /// Clears everything except the lock's name, an active pause, and the fencing tokens.
     pub fn forget(&mut self, now: u64) {
         let old = mem::take(self);
         self.name = old.name;
+        self.dropped_fence = old.dropped_fence;
         self.pause = old.pause.filter(|pause| !pause.is_over(now));
 
         for (number, slot) in old.slots {
@@ -59,6 +76,8 @@ impl State {
     /// fencing token that is ahead of the clock. Other tokens can be dropped, because a new token
     /// is never less than the current time in microseconds.
     pub fn has_essentials(&self, now: u64) -> bool {
-        self.pause.is_some() || self.slots.values().any(|slot| slot.fence.0 >= now * 1000)
+        let fences = self.slots.values().map(|slot| slot.fence);
+        let mut fences = fences.chain([self.dropped_fence]);
+        self.pause.is_some() || fences.any(|fence| fence.0 >= now * 1000)
     }
 }

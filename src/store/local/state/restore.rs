@@ -7,7 +7,7 @@ impl State {
     /// Whether the state still says that the run holds the slot that it was `granted`.
     pub fn has_record_of(&self, granted: &Slot, now: u64) -> bool {
         let record = self.slots.get(&granted.slot);
-        record.is_some_and(|slot| slot.token == granted.token && slot.is_occupied(now))
+        record.is_some_and(|slot| slot.is_held_as(granted, now))
     }
 
     /// Records again that the run holds the slot that it was `granted`.

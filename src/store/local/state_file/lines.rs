@@ -2,12 +2,20 @@
 //!
 //! Parsing is lenient: a field that is missing or has the wrong type gets its default value. An empty
 //! name or a start time of 0 therefore means that the record has no usable value for that field.
+//!
+//! A file has up to a hundred lines, and a line has up to 1,000 slots. Parsing all of that is most of
+//! what a request costs, so the readers of earlier lines parse only the fields that they need.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
 
+use memchr::{memchr_iter, memmem};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
 use crate::model::limits::HISTORY_MAX;
-use crate::model::{Participant, PastRun, RunOutcome};
+use crate::model::record::default_on_error;
+use crate::model::{Participant, PastRun, RunOutcome, Slot};
 use crate::store::local::state::State;
 
 /// How every line with a state begins. The file format requires `name` to be the first field, and
@@ -34,7 +42,7 @@ pub fn find_current_state(content: &[u8], offset: u64) -> Option<CurrentState> {
     let mut intact_until = None;
     let mut line_end = content.len();
 
-    for line in content.rsplit(|&byte| byte == b'\n') {
+    for line in split_lines(content).into_iter().rev() {
         let line_start = line_end - line.len();
 
         // Blank lines are skipped. The final newline yields one, and an editor may add more.
@@ -70,30 +78,96 @@ fn is_unfinished_first_line(content: &[u8]) -> bool {
     written.starts_with(STATE_PREFIX) || STATE_PREFIX.starts_with(written)
 }
 
-/// Parses each line as a state. Corrupt lines are skipped.
-pub fn states(content: &[u8]) -> impl DoubleEndedIterator<Item = State> {
-    content
-        .split(|&byte| byte == b'\n')
-        .filter_map(|line| serde_json::from_slice(line).ok())
+/// Splits at every newline, like `slice::split`, which would examine one byte at a time.
+fn split_lines(content: &[u8]) -> Vec<&[u8]> {
+    let mut lines = Vec::new();
+    let mut start = 0;
+    for end in memchr_iter(b'\n', content).chain([content.len()]) {
+        lines.push(&content[start..end]);
+        start = end + 1;
+    }
+    lines
+}
+
+/// What one line adds to the history.
+#[derive(Clone, Debug)]
+pub struct HistoryEntry {
+    /// The runs that have finished since the previous line, oldest first.
+    pub runs: Vec<PastRun>,
+    /// The slots that have kept other runs out.
+    blocking_slots: Vec<Slot>,
+}
+
+impl HistoryEntry {
+    pub fn new(runs: Vec<PastRun>, slots: &BTreeMap<u32, Slot>) -> HistoryEntry {
+        let blocking = slots.values().filter(|slot| slot.blocked > 0);
+        HistoryEntry {
+            runs,
+            blocking_slots: blocking.cloned().collect(),
+        }
+    }
+}
+
+/// Parses the history in each line. Corrupt lines are skipped.
+pub fn history(content: &[u8]) -> impl DoubleEndedIterator<Item = HistoryEntry> {
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Line<'a> {
+        #[serde(deserialize_with = "default_on_error")]
+        ended: Vec<PastRun>,
+        #[serde(borrow)]
+        slots: Option<&'a RawValue>,
+    }
+
+    split_lines(content).into_iter().filter_map(|line| {
+        let line: Line<'_> = serde_json::from_slice(line).ok()?;
+
+        // A slot's record has the field `blocked` only if its value isn't 0.
+        let slots = line.slots.map(RawValue::get);
+        let slots = slots.filter(|json| json.contains(r#""blocked""#));
+        let slots = slots.and_then(|json| serde_json::from_str(json).ok());
+        Some(HistoryEntry::new(line.ended, &slots.unwrap_or_default()))
+    })
+}
+
+/// Parses the participants' requests in all lines, oldest first. Corrupt lines are skipped.
+pub fn participants(content: &[u8]) -> impl Iterator<Item = (String, Participant)> {
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Line {
+        #[serde(deserialize_with = "default_on_error")]
+        participants: BTreeMap<String, Participant>,
+    }
+
+    // The line of a release lacks the field, and searching is much faster than parsing.
+    let field = memmem::Finder::new(r#""participants""#);
+    split_lines(content)
+        .into_iter()
+        .filter(move |line| field.find(line).is_some())
+        .filter_map(|line| serde_json::from_slice::<Line>(line).ok())
+        .flat_map(|line| line.participants)
 }
 
 /// Collects up to [`HISTORY_MAX`] of the most recent runs, back to and including the first run that
 /// finished before `since` (Unix time in milliseconds). The result is ordered from oldest to newest.
-pub fn collect_history(newest_first: impl Iterator<Item = State>, since: u64) -> Vec<PastRun> {
+pub fn collect_history(
+    newest_first: impl Iterator<Item = HistoryEntry>,
+    since: u64,
+) -> Vec<PastRun> {
     // A run's minimum hold can block other runs after the run was written to the history. Those skips
     // are counted only in the slot's record, so the newest such record overrides the history's count.
     let mut blocking_slots = BTreeMap::new();
     let mut runs = Vec::new();
 
-    'states: for state in newest_first {
-        for slot in state.slots.into_values().filter(|slot| slot.blocked > 0) {
+    'entries: for entry in newest_first {
+        for slot in entry.blocking_slots {
             blocking_slots
                 .entry((slot.slot, slot.fence))
                 .or_insert(slot);
         }
 
         // A start time of 0 means that the field is missing or damaged, so the run can't be shown.
-        for mut run in state.ended.into_iter().rev().filter(|run| run.started > 0) {
+        for mut run in entry.runs.into_iter().rev().filter(|run| run.started > 0) {
             if let Some(slot) = blocking_slots.get(&(run.slot, run.fence)) {
                 run.blocked = slot.blocked;
                 run.blocked_at = slot.blocked_at;
@@ -104,7 +178,7 @@ pub fn collect_history(newest_first: impl Iterator<Item = State>, since: u64) ->
             let is_old = run.ended() < since && run.outcome != RunOutcome::Vanished;
             runs.push(run);
             if is_old || runs.len() == HISTORY_MAX {
-                break 'states;
+                break 'entries;
             }
         }
     }

@@ -11,38 +11,38 @@
 //! Start with [`StateFile`].
 
 mod lines;
+mod locking;
 mod sequence_backup;
 #[cfg(test)]
 mod tests;
 mod watch;
 
 use std::collections::BTreeMap;
-use std::fs::{self, File, OpenOptions, TryLockError};
+use std::fs::{self, File, OpenOptions};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
-use std::{io, iter, mem, thread};
+use std::{io, iter, mem};
 
 use serde_json::Value;
 
-use self::lines::CurrentState;
+use self::lines::{CurrentState, HistoryEntry};
+pub use self::locking::Patience;
+use self::locking::lock_within;
 pub use self::watch::StateWatch;
 use super::error::{Action, Error, IoContext, Result};
 use super::files::LockFiles;
-use super::open::{AtPath, find_at_path, got_lock, open, open_or_create, protect_from_tmpfiles};
+use super::open::{AtPath, find_at_path, open, open_or_create, protect_from_tmpfiles};
 use super::state::{Safeguards, State};
 use super::{mark, now, sync};
 use crate::model::limits::{HISTORY_MAX, PARTICIPANTS_MAX, SLOTS_MAX};
 use crate::model::record::READER;
 use crate::model::{Assessment, Detail, Participant, PastRun, RunOutcome, failures_in_a_row};
-use crate::sys::Tick;
-use crate::sys::file::owner_of_flock;
 use crate::sys::file_system::current_length;
 use crate::sys::suspension::NoSuspension;
 use crate::text::duration::millis;
 
-/// A state file larger than this is compacted on the next write. The limit is low because Debian's
+/// A state file is only compacted if it is larger than this. The limit is low because Debian's
 /// /run/lock holds only 5 MB in total.
 const COMPACT_ABOVE_BYTES: u64 = 64 * 1024;
 /// How much of the file's end is read first. An ordinary state fits in this several times.
@@ -53,10 +53,6 @@ const READ_MAX_BYTES: u64 = 16 * 1024 * 1024;
 
 /// How many participants a shortened history keeps. That many fit in one page beside the state.
 const PARTICIPANTS_WHEN_SHORTENED: usize = 10;
-
-/// The minimum and maximum delay between attempts to lock the state file. Without exponential
-/// backoff, hundreds of runs starting at once would starve the file's current holder of CPU time.
-const LOCK_RETRY: Range<Duration> = Duration::from_millis(1)..Duration::from_millis(100);
 
 /// An open state file, which stays locked until this value is dropped.
 ///
@@ -71,9 +67,9 @@ pub struct StateFile {
     length: u64,
     /// The byte range that the current state was read from. The next line is written after it.
     span: Range<u64>,
-    /// The finished runs that were read from the current state's line. They are kept separate from
+    /// What the current state's line says about the history. Its runs are kept separate from
     /// `state.ended`, which holds only the runs that haven't been written yet.
-    recorded_runs: Vec<PastRun>,
+    recorded: HistoryEntry,
     state: State,
     /// The safeguards that were read from the file.
     stored_safeguards: Safeguards,
@@ -84,10 +80,10 @@ pub struct StateFile {
 
 impl StateFile {
     /// Opens and locks the file for writing, creating it if necessary.
-    pub fn open(path: PathBuf, timeout: Duration) -> Result<StateFile> {
+    pub fn open(path: PathBuf, patience: Patience) -> Result<StateFile> {
         loop {
             let file = open_or_create(&path, OpenOptions::new().read(true).write(true))?;
-            let no_suspension = lock_within(timeout, &path, &file, File::try_lock)?;
+            let no_suspension = lock_within(patience, &path, &file, File::try_lock)?;
 
             // `tasklock forget` or a cleanup may have deleted the file while we were waiting to
             // lock it.
@@ -110,7 +106,7 @@ impl StateFile {
     pub fn snapshot(
         path: PathBuf,
         detail: Detail,
-        timeout: Duration,
+        patience: Patience,
         reconcile: impl FnOnce(&mut State) -> Result<()>,
     ) -> Result<State> {
         let Some(file) = open(&path, OpenOptions::new().read(true))? else {
@@ -119,7 +115,7 @@ impl StateFile {
             reconcile(&mut state)?;
             return Ok(state);
         };
-        let _no_suspension = lock_within(timeout, &path, &file, File::try_lock_shared)?;
+        let _no_suspension = lock_within(patience, &path, &file, File::try_lock_shared)?;
         let mut state_file = StateFile::read(file, path)?;
         let path = &state_file.path;
         sequence_backup::restore(path, &mut state_file.state)?;
@@ -167,14 +163,14 @@ impl StateFile {
 
         // Take the runs and participants out of the state so that they aren't written again. Each
         // line lists only those added since the previous line.
-        let recorded_runs = mem::take(&mut state.ended);
+        let recorded = HistoryEntry::new(mem::take(&mut state.ended), &state.slots);
         state.participants.clear();
         Ok(StateFile {
             path,
             file,
             length,
             span,
-            recorded_runs,
+            recorded,
             stored_safeguards: state.safeguards(),
             state,
             no_suspension: None,
@@ -255,7 +251,7 @@ impl StateFile {
         }
 
         // If compacting fails, appending may still work, and the next write tries to compact again.
-        if self.span.end > COMPACT_ABOVE_BYTES && self.try_compact(HISTORY_MAX) {
+        if self.is_worth_compacting() && self.try_compact(HISTORY_MAX) {
             return Ok(());
         }
         match self.append() {
@@ -265,6 +261,22 @@ impl StateFile {
             }
             appended => appended,
         }
+    }
+
+    /// Whether the file is large, and compacting would free about half of it or more. With hundreds of
+    /// slots or long records, the file is large even right after a compaction.
+    fn is_worth_compacting(&self) -> bool {
+        if self.span.end <= COMPACT_ABOVE_BYTES {
+            return false;
+        }
+
+        // The result will be at least as long as the current state, and about as long as the last
+        // result, which is the file's first line.
+        let half = self.span.end / 2;
+        let is_state_short = self.span.end - self.span.start < half;
+        is_state_short
+            && read_range(&self.file, 0..half.min(READ_MAX_BYTES))
+                .is_ok_and(|start| start.contains(&b'\n') || half > READ_MAX_BYTES)
     }
 
     /// Builds a single line with the state, its last runs and its highest-ranked participants.
@@ -342,14 +354,12 @@ impl StateFile {
     /// includes runs that haven't been written yet. Unless the newest run was a success, its record
     /// includes the number of consecutive failures.
     fn history(&self, since: u64) -> io::Result<Vec<PastRun>> {
-        let current = State {
-            ended: [&self.recorded_runs[..], &self.state.ended[..]].concat(),
-            slots: self.state.slots.clone(),
-            ..State::default()
-        };
+        let unwritten = HistoryEntry::new(self.state.ended.clone(), &self.state.slots);
         let earlier_lines = read_range(&self.file, last_bytes(READ_MAX_BYTES, self.span.start))?;
 
-        let newest_first = iter::once(current).chain(lines::states(&earlier_lines).rev());
+        let newest_first = iter::once(unwritten)
+            .chain(iter::once(self.recorded.clone()))
+            .chain(lines::history(&earlier_lines).rev());
         let mut runs = lines::collect_history(newest_first, since);
 
         if let Some(newest) = runs.last_mut()
@@ -365,10 +375,10 @@ impl StateFile {
     /// written yet, but without the `left_out` newest runs.
     fn count_failures(&self, left_out: usize) -> io::Result<u32> {
         let earlier_lines = read_range(&self.file, last_bytes(READ_MAX_BYTES, self.span.start))?;
-        let earlier_runs = lines::states(&earlier_lines).flat_map(|state| state.ended);
+        let earlier_runs = lines::history(&earlier_lines).flat_map(|entry| entry.runs);
 
         let runs = earlier_runs
-            .chain(self.recorded_runs.iter().cloned())
+            .chain(self.recorded.runs.iter().cloned())
             .chain(self.state.ended.iter().cloned());
         Ok(failures_in_a_row(runs.rev().skip(left_out)))
     }
@@ -376,7 +386,7 @@ impl StateFile {
     /// Returns the latest request of up to `limit` participants, including unwritten requests.
     fn participants(&self, limit: usize) -> io::Result<BTreeMap<String, Participant>> {
         let content = read_range(&self.file, last_bytes(READ_MAX_BYTES, self.span.end))?;
-        let written = lines::states(&content).flat_map(|state| state.participants);
+        let written = lines::participants(&content);
         let unwritten = self.state.participants.clone();
         Ok(lines::collect_participants(written.chain(unwritten), limit))
     }
@@ -417,38 +427,4 @@ fn read_range(file: &File, range: Range<u64>) -> io::Result<Vec<u8>> {
     let mut content = vec![0; (range.end - range.start) as usize];
     file.read_exact_at(&mut content, range.start)?;
     Ok(content)
-}
-
-/// Repeats `try_lock` until it succeeds or `timeout` has passed. A blocking flock(2) call won't do,
-/// because it has no timeout.
-fn lock_within(
-    timeout: Duration,
-    path: &Path,
-    file: &File,
-    try_lock: fn(&File) -> std::result::Result<(), TryLockError>,
-) -> Result<NoSuspension> {
-    let started_at = Tick::now();
-    let modified_at = || file.metadata().and_then(|file| file.modified()).ok();
-    let mut first_modified_at = None;
-
-    loop {
-        let no_suspension = NoSuspension::begin();
-        if got_lock(try_lock(file), path)? {
-            return Ok(no_suspension);
-        }
-        drop(no_suspension);
-
-        let first_modified_at = *first_modified_at.get_or_insert_with(modified_at);
-        let waited = Tick::now().since(started_at);
-        if waited >= timeout {
-            // Name a process only if the file is stuck rather than busy. Finding that process holds up
-            // every flock(2) call on the host, which would make a busy file busier.
-            let is_stuck = !timeout.is_zero() && modified_at() == first_modified_at;
-            return Err(Error::StateLocked {
-                path: path.to_owned(),
-                process: is_stuck.then(|| owner_of_flock(file)).flatten(),
-            });
-        }
-        thread::sleep((waited / 4).clamp(LOCK_RETRY.start, LOCK_RETRY.end));
-    }
 }

@@ -2,7 +2,7 @@ use super::*;
 use crate::model::{Fence, Slot};
 
 fn open_now(path: &Path) -> StateFile {
-    StateFile::open(path.to_owned(), Duration::ZERO).unwrap()
+    StateFile::open(path.to_owned(), Patience::NONE).unwrap()
 }
 
 /// Records a successful run with this fencing token. Returns the state that the next reader should see.

@@ -1,16 +1,24 @@
-//! Lets a holder check the state once a second, without parsing the file each time.
+//! Lets a holder check its record once a second, without parsing the file each time.
 //!
 //! A lock with 1,000 slots has a large state and 1,000 holders. If each of them parsed that state with
 //! every renewal, they would keep several CPU cores busy.
 
+use std::fs::OpenOptions;
 use std::os::unix::fs::MetadataExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use super::StateFile;
+use memchr::{memmem, memrchr};
+use serde_json::Deserializer;
+
+use super::{READ_MAX_BYTES, StateFile, last_bytes, read_range};
+use crate::model::Slot;
 use crate::store::local::error::{Error, Result};
-use crate::store::local::open::examine;
-use crate::store::local::state::State;
+use crate::store::local::open::{examine, open};
+use crate::sys::file_system::current_length;
+
+/// How much of the file a search reads at once. A buffer of this size is reused instead of being mapped anew.
+const CHUNK_BYTES: u64 = 32 * 1024;
 
 /// For every so many bytes that the file has, one check is skipped. The file gets that large only if
 /// about a hundred slots are in use.
@@ -33,9 +41,9 @@ struct Revision {
 }
 
 impl StateWatch {
-    /// Returns whether the state at `path` meets `condition`, which must be the same in every call.
+    /// Returns whether the state at `path` still says that the run holds the slot that it was `granted`.
     /// If the file is large, the answer may be a few calls out of date.
-    pub fn check(&mut self, path: PathBuf, condition: impl FnOnce(&State) -> bool) -> Result<bool> {
+    pub fn has_record_of(&mut self, path: PathBuf, granted: &Slot, now: u64) -> Result<bool> {
         let revision = examine(&path)?.map(|file| Revision {
             inode: file.ino(),
             length: file.len(),
@@ -51,12 +59,80 @@ impl StateWatch {
         }
 
         *self = StateWatch::default();
-        let has_passed = match StateFile::peek(path) {
-            // The file may be in the middle of being rewritten. Only a reader that locks it can tell.
-            Err(Error::CorruptState(_)) => false,
-            state => condition(&state?),
-        };
+        let is_found = search_last_line(&path, granted.slot)
+            .is_some_and(|record| record.is_held_as(granted, now));
+        let has_passed = is_found
+            || match StateFile::peek(path) {
+                // The file may be in the middle of being rewritten. Only a reader that locks it can tell.
+                Err(Error::CorruptState(_)) => false,
+                state => state?.has_record_of(granted, now),
+            };
         self.passed = revision.filter(|_| has_passed);
         Ok(has_passed)
+    }
+}
+
+/// Finds the record of slot `number` in the file's last line, without parsing the other slots. This only
+/// finds a record that is formatted as tasklock writes it, so `None` proves nothing.
+fn search_last_line(path: &Path, number: u32) -> Option<Slot> {
+    // This can't be part of a string, such as a command, because its quotes would be escaped there.
+    let key = format!(r#""{number}":"#);
+    let record_start = format!(r#"{key}{{"slot":{number},"#);
+
+    let file = open(path, OpenOptions::new().read(true)).ok()??;
+    let line_end = current_length(&file).ok()?.checked_sub(1)?;
+
+    // Search backwards, in chunks that overlap by the length of what we are looking for.
+    let step = CHUNK_BYTES as usize - record_start.len();
+    for chunk_end in last_bytes(READ_MAX_BYTES, line_end + 1).rev().step_by(step) {
+        let range = last_bytes(CHUNK_BYTES, chunk_end);
+        let chunk = read_range(&file, range.clone()).ok()?;
+        let line_start = memrchr(b'\n', &chunk);
+        let skipped = line_start.unwrap_or(0);
+
+        if let Some(index) = memmem::find(&chunk[skipped..], record_start.as_bytes()) {
+            let offset = range.start + (skipped + index + key.len()) as u64;
+            let json = read_range(&file, offset..line_end.min(offset + CHUNK_BYTES)).ok()?;
+            return Deserializer::from_slice(&json).into_iter().next()?.ok();
+        }
+        if line_start.is_some() {
+            break;
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+    use crate::store::local::state::State;
+
+    fn line_with_slots(count: u32, token: &str) -> String {
+        let slot = |number| Slot {
+            slot: number,
+            token: token.to_owned(),
+            ..Slot::default()
+        };
+        let state = State {
+            slots: (0..count).map(|number| (number, slot(number))).collect(),
+            ..State::default()
+        };
+        serde_json::to_string(&state).unwrap() + "\n"
+    }
+
+    #[test]
+    fn every_slot_is_found_in_the_last_line_and_none_in_an_earlier_line() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let forged = r#""999":{"slot":999,"#;
+        let content = line_with_slots(1000, "old") + &line_with_slots(999, forged);
+        fs::write(&file, content).unwrap();
+
+        for number in 0..999 {
+            let record = search_last_line(file.path(), number).unwrap();
+            assert_eq!((record.slot, record.token.as_str()), (number, forged));
+        }
+        assert_eq!(search_last_line(file.path(), 999), None);
     }
 }

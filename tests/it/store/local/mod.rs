@@ -10,6 +10,7 @@ use std::time::{Duration, SystemTime};
 use crate::support::{Host, LockFiles, Scratch};
 
 mod crashes;
+mod crowd;
 mod directory;
 mod flock;
 mod full_disk;
