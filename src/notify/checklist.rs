@@ -8,8 +8,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::output::nagios::{Check, Finding};
-use crate::output::time::store_minute;
+use crate::model::LockName;
 use crate::output::tokens::without_tokens;
 use crate::text::secrets::redact::hide_credentials;
 
@@ -22,6 +21,16 @@ pub struct Checklist {
     entries: Vec<Entry>,
 }
 
+/// What an alert says about one failed check.
+pub struct ChecklistEntry {
+    /// The result of [`quoted_name`].
+    pub name: String,
+    /// A sentence such as `"backup" is late`. It must not contain unmasked text from the store.
+    pub statement: String,
+    /// This is masked, and shortened if necessary.
+    pub reason: String,
+}
+
 /// One failed check, at each length.
 #[derive(Clone, Serialize, Deserialize)]
 struct Entry {
@@ -30,10 +39,11 @@ struct Entry {
 }
 
 impl Checklist {
-    pub fn new(failed: &[&Check<'_>]) -> Checklist {
+    pub fn new(failed: Vec<ChecklistEntry>) -> Checklist {
+        let has_neighbours = failed.len() > 1;
         let entries = failed
-            .iter()
-            .map(|check| Entry::new(check, failed.len() > 1));
+            .into_iter()
+            .map(|entry| Entry::new(entry, has_neighbours));
         Checklist {
             entries: entries.collect(),
         }
@@ -83,36 +93,23 @@ impl Checklist {
 }
 
 impl Entry {
-    fn new(check: &Check<'_>, has_neighbours: bool) -> Entry {
-        let name = format!("\"{}\"", masked(&check.name.to_string()));
-        let statement = match check.finding {
-            Finding::Late { due_at: Some(time) } => {
-                format!("{name} is late (due {})", store_minute(time))
-            }
-            Finding::Late { due_at: None } => format!("{name} is late"),
-            Finding::NotRunning => format!("{name} is not running"),
-            Finding::TooFewHosts => format!("{name} has too few hosts"),
-            Finding::Unchecked => format!("{name} could not be checked"),
-            Finding::Unreadable => format!("{name} could not be read"),
-            Finding::StoreUnavailable => "jobs cannot get their locks".to_owned(),
-            Finding::StoreUnusable => "jobs may be unable to run".to_owned(),
-            Finding::NothingWatched if check.name.as_str() == "*" => {
-                "no job is being watched yet".to_owned()
-            }
-            Finding::NothingWatched => format!("no job that matches {name} is being watched yet"),
-        };
-
-        let mut reason = masked(&check.summary);
+    fn new(entry: ChecklistEntry, has_neighbours: bool) -> Entry {
+        let mut reason = masked(&entry.reason);
         if has_neighbours && reason.len() > REASON_MAX_BYTES {
             reason.truncate(reason.floor_char_boundary(REASON_MAX_BYTES));
             reason.push('…');
         }
 
         Entry {
-            name,
-            with_reason: format!("{statement}: {reason}"),
+            name: entry.name,
+            with_reason: format!("{}: {reason}", entry.statement),
         }
     }
+}
+
+/// A lock's name as an alert shows it.
+pub fn quoted_name(name: &LockName) -> String {
+    format!("\"{}\"", masked(&name.to_string()))
 }
 
 fn masked(text: &str) -> String {

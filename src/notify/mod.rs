@@ -33,7 +33,7 @@ mod webhook;
 mod wording;
 
 pub use self::aborted::after_error;
-pub use self::checklist::Checklist;
+pub use self::checklist::{Checklist, ChecklistEntry, quoted_name};
 pub use self::delivery::{Recipient, is_in_hook, log_result, validate};
 pub use self::fingerprint::{Fingerprint, Scope, digest};
 pub use self::notification::Notification;

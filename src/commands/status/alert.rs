@@ -5,15 +5,16 @@
 
 use jiff::Timestamp;
 
-use super::check::check;
-use super::{Lookup, store_error};
+use super::Check;
+use super::diagnosis::Diagnosis;
+use super::lookup::store_error;
 use crate::cli::StatusArgs;
 use crate::config::Settings;
 use crate::exit::Code;
-use crate::model::{Due, Failure, HookEvent, Incident, LockName, StoreError};
+use crate::model::{Failure, HookEvent, Incident, LockName, StoreError};
 use crate::notify::{self, Checklist, Fingerprint, Message, Notification, Recipient, nested};
 use crate::output::json::Report;
-use crate::output::nagios::{Check, Finding, Level};
+use crate::output::nagios::Level;
 use crate::output::shell;
 use crate::store::Location;
 
@@ -21,7 +22,7 @@ use crate::store::Location;
 /// first alert is lost.
 pub(super) fn send(
     args: &StatusArgs,
-    lookups: &[(LockName, Lookup)],
+    checks: &[Check<'_>],
     settings: &Settings,
 ) -> Result<(), Failure> {
     if notify::is_in_hook() {
@@ -39,16 +40,19 @@ pub(super) fn send(
         .transpose()?;
 
     // During an outage, another request would only delay the alert.
-    if args.late && !store_error(lookups).is_some_and(StoreError::is_outage) {
+    let store_error = store_error(checks.iter().map(|check| check.lookup));
+    if args.late && !store_error.is_some_and(StoreError::is_outage) {
         recipient.report_data_loss();
     }
 
-    let Some(mut alert) = Alert::new(args, lookups, &settings.location) else {
+    let Some(mut alert) = Alert::new(args, checks, &settings.location) else {
         return Ok(());
     };
 
     // The message about a data loss has already said that jobs are unwatched.
-    let is_unwatched = |failed: &FailedCheck<'_>| failed.check.finding == Finding::NothingWatched;
+    let is_unwatched = |failed: &FailedCheck<'_>| {
+        matches!(failed.check.diagnosis, Diagnosis::NothingWatched { .. })
+    };
     if alert.failed.iter().any(is_unwatched) && recipient.knows_of_data_loss() {
         alert.failed.retain(|failed| !is_unwatched(failed));
     }
@@ -73,7 +77,7 @@ pub struct Alert<'a> {
 }
 
 struct FailedCheck<'a> {
-    check: Check<'a>,
+    check: &'a Check<'a>,
     /// Only `--late` holds back repeats, because people run the other checks as often as they want to
     /// be reminded.
     fingerprint: Option<Fingerprint>,
@@ -83,26 +87,21 @@ impl<'a> Alert<'a> {
     /// Returns `None` if all is well.
     pub fn new(
         args: &StatusArgs,
-        lookups: &'a [(LockName, Lookup)],
+        checks: &'a [Check<'a>],
         store: &'a Location,
     ) -> Option<Alert<'a>> {
-        let mut by_urgency = Vec::from_iter(lookups);
-        by_urgency.sort_by_key(|(_, lookup)| Urgency::of(args, lookup));
-
         let mut failed = Vec::new();
-        for (name, lookup) in by_urgency {
-            let check = check(args, name, lookup);
-            if check.level > Level::Ok {
-                let fingerprint = args.late.then(|| fingerprint(name, lookup, store));
-                failed.push(FailedCheck { check, fingerprint });
-            }
+        for check in checks.iter().filter(|check| check.level() > Level::Ok) {
+            let fingerprint = check.fingerprint(store).filter(|_| args.late);
+            failed.push(FailedCheck { check, fingerprint });
         }
+        failed.sort_by_key(|failed| failed.check.urgency());
 
         (!failed.is_empty()).then(|| Alert {
             failed,
             is_late_check: args.late,
             has_names: args.names.iter().any(|name| !name.is_pattern()),
-            store_error: store_error(lookups),
+            store_error: store_error(checks.iter().map(|check| check.lookup)),
             store,
         })
     }
@@ -139,9 +138,9 @@ impl Message for Alert<'_> {
             .failed
             .iter()
             .filter(|failed| failed.fingerprint.as_ref().is_none_or(&is_news));
-        let checks = Vec::from_iter(news.map(|failed| &failed.check));
+        let checks = Vec::from_iter(news.map(|failed| failed.check));
 
-        let is_overdue = checks.iter().any(|check| check.level == Level::Warning);
+        let is_overdue = checks.iter().any(|check| check.level() == Level::Warning);
         let event = match self.store_error {
             Some(error) if !is_overdue => Incident::StoreFailed(error.clone()).event(),
             _ => HookEvent::Overdue,
@@ -149,52 +148,12 @@ impl Message for Alert<'_> {
 
         let worst = checks.first().map_or("", |check| check.name.shown());
         let report = Report::new(worst, Timestamp::now(), self.store.to_string());
-        Notification::of_checks(event, Checklist::new(&checks), report)
+        let entries = Vec::from_iter(checks.iter().map(|check| check.alert()));
+        Notification::of_checks(event, Checklist::new(entries), report)
             .with_next_step(self.next_step(&checks))
     }
 
     fn checked_store(&self) -> Option<&Location> {
         Some(self.store)
-    }
-}
-
-/// Identifies the reason why a lock has failed `--late`.
-fn fingerprint(name: &LockName, lookup: &Lookup, store: &Location) -> Fingerprint {
-    match lookup {
-        Lookup::Unreadable(error) => Fingerprint::of_store(error, store, name),
-        Lookup::NoMatch { .. } | Lookup::Unseen { .. } => Fingerprint::no_schedules(name),
-        Lookup::InvalidSchedule { .. } => Fingerprint::invalid_schedule(name),
-        Lookup::Lock(lock) | Lookup::Unrequested { lock, .. } => match Due::of(lock) {
-            Some(due) => Fingerprint::late(name, due.counted_from),
-            None => Fingerprint::unscheduled(name, store),
-        },
-    }
-}
-
-/// The order of the locks in an alert.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-enum Urgency {
-    Unreadable,
-    NeverSucceeded,
-    LastSucceededAt(u64),
-    /// A daemon is running, so at most its standby is missing.
-    Running,
-}
-
-impl Urgency {
-    fn of(args: &StatusArgs, lookup: &Lookup) -> Urgency {
-        match lookup {
-            Lookup::Unreadable(_) => Urgency::Unreadable,
-            Lookup::NoMatch { .. }
-            | Lookup::Unrequested { .. }
-            | Lookup::Unseen { .. }
-            | Lookup::InvalidSchedule { .. } => Urgency::NeverSucceeded,
-            Lookup::Lock(lock) if args.max_age.is_none() && !args.late && lock.is_held() => {
-                Urgency::Running
-            }
-            Lookup::Lock(lock) => lock
-                .last_success
-                .map_or(Urgency::NeverSucceeded, Urgency::LastSucceededAt),
-        }
     }
 }

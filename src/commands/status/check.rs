@@ -1,216 +1,245 @@
-//! `tasklock status` as a check for a monitoring system.
-
-use anyhow::Result;
+//! Everything that follows from a lock's [`Diagnosis`]: the line that `status` prints, the entry in an
+//! alert, the place of that entry, and the fingerprint that holds back its repeats.
 
 use super::Lookup;
+use super::diagnosis::{Diagnosis, Health};
 use crate::cli::StatusArgs;
 use crate::commands::NO_LOCK_FOUND;
-use crate::commands::client::Client;
-use crate::exit::Code;
-use crate::model::attendance::Attendance;
 use crate::model::{Due, LockName, Status};
-use crate::output::describe::{self, Advice};
-use crate::output::json::LockView;
-use crate::output::nagios::{self, Check, Finding, Level};
-use crate::output::stdout::{print_json, print_lines};
-use crate::output::style::{ColorMode, Screen};
+use crate::notify::{ChecklistEntry, Fingerprint, quoted_name};
+use crate::output::describe::{self, Advice, alert};
+use crate::output::nagios::{Level, Line};
+use crate::output::time::store_minute;
 use crate::output::tokens::Tokens;
-use crate::text::duration::millis;
+use crate::store::Location;
 
-/// Finds out which late jobs are running and have saved output, so that the advice can point to it.
-pub(super) fn find_output_of_late_jobs(lookups: &mut [(LockName, Lookup)], client: &mut Client) {
-    for (name, lookup) in lookups {
-        let Lookup::Lock(lock) = lookup else { continue };
-        if !lock.is_held() || !Due::of(lock).is_some_and(|due| due.is_late) {
-            continue;
-        }
-
-        let live = match client.send(|store, timeout| store.saved_output(name, timeout)) {
-            Ok(saved) => saved.live,
-            // Each further request would only delay the alert.
-            Err(error) if error.is_outage() => return,
-            Err(_) => None,
-        };
-        for slot in &mut lock.slots {
-            slot.has_saved_output = live.as_ref().is_some_and(|live| live.fence == slot.fence);
-        }
-    }
+/// The result of checking one lock.
+pub struct Check<'a> {
+    pub name: &'a LockName,
+    pub lookup: &'a Lookup,
+    pub diagnosis: Diagnosis<'a>,
 }
 
-/// Checks each lock and prints the results in the format of a Nagios plugin. Lookup errors are
-/// printed too, because monitoring systems show only standard output.
-pub(super) fn print(
-    args: &StatusArgs,
-    lookups: &[(LockName, Lookup)],
-    client: &mut Client,
-) -> Result<Code> {
-    let mut code = Code::Ok;
-    let mut checks = Vec::new();
-    for (name, lookup) in lookups {
-        let mut check = check(args, name, lookup);
-        if check.level > Level::Ok {
-            code = Code::Warning;
-        } else if args.quiet || (args.alert && check.level == Level::Pending) {
-            continue;
+/// The order of the locks in an alert.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Urgency {
+    Unreadable,
+    NeverSucceeded,
+    LastSucceededAt(u64),
+    /// A daemon is running, so at most its standby is missing.
+    Running,
+}
+
+impl<'a> Check<'a> {
+    pub fn all(args: &StatusArgs, lookups: &'a [(LockName, Lookup)]) -> Vec<Check<'a>> {
+        let checks = lookups.iter().map(|(name, lookup)| Check {
+            name,
+            lookup,
+            diagnosis: Diagnosis::of(args, lookup),
+        });
+        checks.collect()
+    }
+
+    pub(super) fn level(&self) -> Level {
+        match &self.diagnosis {
+            Diagnosis::Unseen { .. } => Level::Pending,
+            Diagnosis::OnTime { .. } => Level::Ok,
+            Diagnosis::Unrequested { due, .. } if !due.is_late => Level::Ok,
+            Diagnosis::Health(health) if health.is_working && health.shortfall.is_none() => {
+                Level::Ok
+            }
+            Diagnosis::Unreadable { .. } => Level::Unknown,
+            _ => Level::Warning,
+        }
+    }
+
+    /// The line for standard output. `suggestion` is a clause that names a similar lock, or is empty.
+    pub(super) fn line(&self, suggestion: &str) -> Line {
+        let mut text = format!("{}: {}{suggestion}", self.name, self.description());
+
+        let advice = match &self.diagnosis {
+            Diagnosis::Late { cause, .. } => cause.advice(),
+            Diagnosis::Unrequested { due, .. } => due.is_late.then_some(Advice::Unrequested),
+            _ => None,
+        };
+        if let Some(advice) = advice {
+            text += &format!("; {}", advice.for_lock(self.name));
+        }
+        if let Diagnosis::Late { lock, .. } = self.diagnosis {
+            text += &describe::late_job_background(lock);
         }
 
-        if let Some(lock) = lookup.status() {
-            if args.json {
-                print_json(&LockView::with_participants(name, lock))?;
-            } else if let Lookup::Lock(_) = lookup {
-                check.description += &describe::suggestion(client.similar_name(name, lock));
+        Line {
+            level: self.level(),
+            text,
+        }
+    }
+
+    /// What was found, in full. Any text from the store is escaped.
+    fn description(&self) -> String {
+        match &self.diagnosis {
+            Diagnosis::OnTime { lock, due } => describe::due(lock, *due) + &pause(lock),
+            Diagnosis::Late { lock, due, cause } => format!(
+                "{}, {}{}",
+                describe::due(lock, *due),
+                describe::why_late(lock, cause),
+                pause(lock)
+            ),
+            Diagnosis::Unrequested {
+                lock,
+                due,
+                place,
+                has_records,
+            } => describe::unrequested(lock, *due, place, *has_records) + &pause(lock),
+            Diagnosis::Unseen { schedule, place } => describe::unseen(schedule, place),
+            Diagnosis::InvalidSchedule { mistake } => (*mistake).to_owned(),
+            Diagnosis::Unscheduled {
+                has_schedule: true, ..
+            } => "this host cannot read its schedule or its time zone".to_owned(),
+            Diagnosis::Unscheduled { .. } => {
+                "no run with --cron or --schedule is recorded".to_owned()
+            }
+            Diagnosis::NothingWatched { is_store_in_memory } => {
+                let mut text =
+                    "no job with --cron or --schedule has run yet, or the store has lost its data"
+                        .to_owned();
+                if *is_store_in_memory {
+                    text += " in a reboot; it is kept in memory, so set url to a directory on disk";
+                }
+                text
+            }
+            Diagnosis::Health(health) => describe_health(health),
+            Diagnosis::NotFound => NO_LOCK_FOUND.to_owned(),
+            Diagnosis::Unreadable { error, .. } => {
+                Tokens::probably_in([self.name.as_str()]).hide(&error.message)
             }
         }
-        checks.push(check);
     }
 
-    if !args.json {
-        print_lines(nagios::render(checks, Screen::of_stdout(ColorMode::Auto)))?;
-    }
-    Ok(code)
-}
+    /// The entry in an alert about a check that has failed, as in `"backup" is late (due 02:00): failed on
+    /// web1 with exit 3`. The phrases for the reason are in `output/describe/alert.rs`.
+    pub(super) fn alert(&self) -> ChecklistEntry {
+        let name = quoted_name(self.name);
+        let is_late = |due: &Due| format!("{name} is late (due {})", store_minute(due.at));
 
-pub(super) fn check<'a>(args: &StatusArgs, name: &'a LockName, lookup: &Lookup) -> Check<'a> {
-    match lookup {
-        Lookup::Lock(lock) if args.late => check_schedule(name, lock, lookup),
-        Lookup::Unrequested { lock, .. } => check_schedule(name, lock, lookup),
-        Lookup::Unseen { schedule, place } => {
-            let description = describe::unseen(schedule, place);
-            Check::new(name, Level::Pending, Finding::Unchecked, description)
-        }
-        Lookup::InvalidSchedule { mistake, .. } => {
-            Check::new(name, Level::Warning, Finding::Unchecked, mistake.clone())
-        }
-        Lookup::Lock(lock) => check_lock(args, name, lock),
-        Lookup::NoMatch { is_store_in_memory } if args.late => {
-            let reason = if *is_store_in_memory {
-                "no job with --cron or --schedule has run yet, or the store has lost its data in a reboot; \
-                 it is kept in memory, so set url to a directory on disk"
-            } else {
-                "no job with --cron or --schedule has run yet, or the store has lost its data"
-            };
-            Check::new(
-                name,
-                Level::Warning,
-                Finding::NothingWatched,
-                reason.to_owned(),
-            )
-        }
-        Lookup::NoMatch { .. } => Check::new(
-            name,
-            Level::Warning,
-            Finding::Late { due_at: None },
-            NO_LOCK_FOUND.to_owned(),
-        ),
-        Lookup::Unreadable(error) => {
-            let reason = Tokens::probably_in([name.as_str()]).hide(&error.message);
+        let (statement, reason) = match &self.diagnosis {
+            Diagnosis::Late { lock, due, cause } => {
+                (is_late(due), alert::why_late(lock, *due, cause))
+            }
+            Diagnosis::Unrequested {
+                due, has_records, ..
+            } => (is_late(due), alert::why_unrequested(*has_records)),
 
-            // An alert from `--late` about the whole store holds back the jobs' own messages about
-            // that problem, so it has to speak for the jobs.
-            let finding = if !args.late || error.is_about_one_lock {
-                Finding::Unreadable
-            } else if error.is_unavailable() {
-                Finding::StoreUnavailable
-            } else {
-                Finding::StoreUnusable
-            };
-            Check::new(name, Level::Unknown, finding, reason)
-        }
-    }
-}
+            Diagnosis::Health(Health {
+                lock,
+                is_working: true,
+                shortfall,
+                ..
+            }) => (
+                format!("{name} has too few hosts"),
+                shortfall.clone().unwrap_or_default() + &alert::pause(lock),
+            ),
+            Diagnosis::Health(health) if health.is_daemon => (
+                format!("{name} is not running"),
+                alert::why_idle(health.lock),
+            ),
+            Diagnosis::Health(health) => (
+                format!("{name} is late"),
+                alert::why_old(health.lock, health.missed_since),
+            ),
+            Diagnosis::NotFound => (format!("{name} is late"), self.description()),
 
-/// Checks the `lock` of one `lookup` for `--late`.
-fn check_schedule<'a>(name: &'a LockName, lock: &Status, lookup: &Lookup) -> Check<'a> {
-    let Some(due) = Due::of(lock) else {
-        let reason = match lock.schedule {
-            Some(_) => "this host cannot read its schedule or its time zone",
-            None => "no run with --cron or --schedule is recorded",
+            Diagnosis::NothingWatched { .. } => {
+                let statement = match self.name.as_str() {
+                    "*" => "no job is being watched yet".to_owned(),
+                    _ => format!("no job that matches {name} is being watched yet"),
+                };
+                (statement, self.description())
+            }
+            Diagnosis::Unreadable {
+                error,
+                speaks_for_all_jobs,
+            } => {
+                let statement = if !speaks_for_all_jobs {
+                    format!("{name} could not be read")
+                } else if error.is_unavailable() {
+                    "jobs cannot get their locks".to_owned()
+                } else {
+                    "jobs may be unable to run".to_owned()
+                };
+                (statement, self.description())
+            }
+            Diagnosis::InvalidSchedule { .. }
+            | Diagnosis::Unscheduled { .. }
+            // These two never fail the check.
+            | Diagnosis::OnTime { .. }
+            | Diagnosis::Unseen { .. } => {
+                (format!("{name} could not be checked"), self.description())
+            }
         };
-        return Check::new(name, Level::Warning, Finding::Unchecked, reason.to_owned());
-    };
 
-    let level = if due.is_late {
-        Level::Warning
-    } else {
-        Level::Ok
-    };
-    let finding = Finding::Late {
-        due_at: Some(due.at),
-    };
-    let mut check = Check::new(name, level, finding, describe::due(lock, due));
-    if let Lookup::Unrequested {
-        place, has_records, ..
-    } = lookup
-    {
-        check.description = describe::unrequested(lock, due, place, *has_records);
-        check.summary = if *has_records {
-            "nothing has started it"
-        } else {
-            "it has never run"
+        ChecklistEntry {
+            name,
+            statement,
+            reason,
         }
-        .to_owned();
-        check.advice = due.is_late.then_some(Advice::Unrequested);
-    } else if due.is_late {
-        let (reason, advice) = describe::why_late(lock, due);
-        check.description += &format!(", {reason}");
-        check.summary = describe::alert::why_late(lock, due);
-        check.advice = advice;
-        check.background = describe::late_job_background(lock);
     }
 
-    if let Some(pause) = lock.paused() {
-        check.description += &format!(", {}", describe::paused(pause, lock.now));
+    /// Identifies the problem, so that its repeats can be held back. Only use it with `--late`.
+    pub(super) fn fingerprint(&self, store: &Location) -> Option<Fingerprint> {
+        let name = self.name;
+        match &self.diagnosis {
+            Diagnosis::Late { due, .. } | Diagnosis::Unrequested { due, .. } => {
+                Some(Fingerprint::late(name, due.counted_from))
+            }
+            Diagnosis::InvalidSchedule { .. } => Some(Fingerprint::invalid_schedule(name)),
+            Diagnosis::Unscheduled { .. } => Some(Fingerprint::unscheduled(name, store)),
+            Diagnosis::NothingWatched { .. } => Some(Fingerprint::no_schedules(name)),
+            Diagnosis::Unreadable { error, .. } => Some(Fingerprint::of_store(error, store, name)),
+            Diagnosis::OnTime { .. }
+            | Diagnosis::Unseen { .. }
+            | Diagnosis::Health(_)
+            | Diagnosis::NotFound => None,
+        }
     }
-    check
+
+    pub(super) fn urgency(&self) -> Urgency {
+        let last_success = match &self.diagnosis {
+            Diagnosis::Unreadable { .. } => return Urgency::Unreadable,
+            Diagnosis::Health(health) if health.is_daemon && health.is_working => {
+                return Urgency::Running;
+            }
+            Diagnosis::Health(Health { lock, .. }) | Diagnosis::Late { lock, .. } => {
+                lock.last_success
+            }
+            Diagnosis::Unscheduled { last_success, .. } => *last_success,
+            _ => None,
+        };
+        last_success.map_or(Urgency::NeverSucceeded, Urgency::LastSucceededAt)
+    }
 }
 
-/// Checks one lock against `--max-age` and `--min-hosts`.
-fn check_lock<'a>(args: &StatusArgs, name: &'a LockName, lock: &Status) -> Check<'a> {
-    // A success is routinely accompanied by skips on the other hosts. The success was meant to last for
-    // about `--max-age`, so only a skip in the second half of that time can belong to a run that is missing.
-    let success_and_age = lock.last_success.zip(args.max_age);
-    let missed_since = success_and_age.map_or(0, |(at, max_age)| at + millis(max_age) / 2);
-
-    // Without `--max-age`, we are checking a daemon. A daemon never finishes, so it counts as healthy if it
-    // currently holds the lock.
-    let is_healthy;
-    let mut check;
-    if let Some(max_age) = args.max_age {
-        is_healthy = lock.last_success.is_some_and(|at| lock.ago(at) <= max_age);
-        check = Check::new(
-            name,
-            Level::Warning,
-            Finding::Late { due_at: None },
-            describe::health(lock),
-        );
-        check.summary = describe::alert::why_old(lock, missed_since);
+fn describe_health(health: &Health<'_>) -> String {
+    let lock = health.lock;
+    let mut parts = vec![if health.is_daemon {
+        describe::state(lock)
     } else {
-        is_healthy = lock.is_held();
-        check = Check::new(
-            name,
-            Level::Warning,
-            Finding::NotRunning,
-            describe::state(lock),
-        );
-        check.summary = describe::alert::why_idle(lock);
-    }
+        describe::health(lock)
+    }];
 
-    if let Some(min_hosts) = args.min_hosts
-        && let Some(shortfall) = Attendance::of(lock).shortfall(min_hosts as usize, args.max_age)
-    {
-        let shortfall = describe::shortfall(lock, &shortfall, args.max_age);
-        check.description += &format!(", {shortfall}");
-        if is_healthy {
-            check.finding = Finding::TooFewHosts;
-            check.summary = shortfall + &describe::alert::pause(lock);
-        }
-    } else if is_healthy {
-        check.level = Level::Ok;
-    } else {
+    if let Some(shortfall) = &health.shortfall {
+        parts.push(shortfall.clone());
+    } else if !health.is_working {
         // The hosts that are missing or didn't get the lock often explain why the job hasn't run.
-        for absence in describe::absences(lock, missed_since) {
-            check.description += &format!(", {absence}");
-        }
+        parts.extend(describe::absences(lock, health.missed_since));
     }
-    check
+    parts.join(", ")
+}
+
+/// Returns a clause about the lock's pause, or an empty string if it has none.
+fn pause(lock: &Status) -> String {
+    match lock.paused() {
+        Some(pause) => format!(", {}", describe::paused(pause, lock.now)),
+        None => String::new(),
+    }
 }

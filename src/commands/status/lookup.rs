@@ -14,7 +14,11 @@ use crate::store::{self, Listed};
 
 /// The result of looking up a lock name. A pattern yields one result for each matching lock.
 pub enum Lookup {
-    Lock(Box<Status>),
+    Lock {
+        lock: Box<Status>,
+        /// This is `None` unless the lock has a schedule that this host can read.
+        due: Option<Due>,
+    },
     /// For `--late`, a lock that only has a schedule at this `place` in the configuration.
     Unrequested {
         lock: Box<Status>,
@@ -39,9 +43,26 @@ pub enum Lookup {
 }
 
 impl Lookup {
+    pub fn found(lock: Status) -> Lookup {
+        Lookup::Lock {
+            due: Due::of(&lock),
+            lock: Box::new(lock),
+        }
+    }
+
+    fn late_job(&mut self) -> Option<&mut Status> {
+        match self {
+            Lookup::Lock {
+                lock,
+                due: Some(due),
+            } if due.is_late => Some(lock),
+            _ => None,
+        }
+    }
+
     pub(super) fn status(&self) -> Option<&Status> {
         match self {
-            Lookup::Lock(lock)
+            Lookup::Lock { lock, .. }
             | Lookup::Unrequested { lock, .. }
             | Lookup::InvalidSchedule { lock, .. } => Some(lock),
             Lookup::Unseen { .. } | Lookup::NoMatch { .. } | Lookup::Unreadable(_) => None,
@@ -50,8 +71,10 @@ impl Lookup {
 }
 
 /// The last error. If the store as a whole has failed, this is the reason.
-pub(super) fn store_error(lookups: &[(LockName, Lookup)]) -> Option<&StoreError> {
-    lookups.iter().rev().find_map(|(_, lookup)| match lookup {
+pub(super) fn store_error<'a>(
+    lookups: impl DoubleEndedIterator<Item = &'a Lookup>,
+) -> Option<&'a StoreError> {
+    lookups.rev().find_map(|lookup| match lookup {
         Lookup::Unreadable(error) => Some(error),
         _ => None,
     })
@@ -115,7 +138,7 @@ fn read_named(
         .find(name, detail(args), Unreadable::Fail)?
         .into_iter();
     Ok(locks
-        .map(|(name, lock)| (name, Lookup::Lock(Box::new(lock))))
+        .map(|(name, lock)| (name, Lookup::found(lock)))
         .collect())
 }
 
@@ -159,7 +182,7 @@ fn read_matching(
     for listed in listing {
         match listed {
             Listed::Lock(_, lock) if args.late && lock.schedule.is_none() => {}
-            Listed::Lock(name, lock) => lookups.push((name, Lookup::Lock(Box::new(lock)))),
+            Listed::Lock(name, lock) => lookups.push((name, Lookup::found(lock))),
             Listed::Unreadable(name, error) => lookups.push((name, Lookup::Unreadable(error))),
         }
     }
@@ -201,13 +224,30 @@ fn matching_sections(
 /// Gives up at the first error, because the summary is enough to report a job.
 fn add_participants_of_late_jobs(lookups: &mut [(LockName, Lookup)], client: &mut Client) {
     for (name, lookup) in lookups {
-        if let Lookup::Lock(lock) = lookup
-            && Due::of(lock).is_some_and(|due| due.is_late)
-        {
+        if let Some(lock) = lookup.late_job() {
             match client.send(|store, timeout| store.status(name, Detail::Participants, timeout)) {
                 Ok(detailed) => lock.participants = detailed.participants,
                 Err(_) => return,
             }
+        }
+    }
+}
+
+/// Finds out which late jobs are running and have saved output, so that the advice can point to it.
+pub(super) fn find_output_of_late_jobs(lookups: &mut [(LockName, Lookup)], client: &mut Client) {
+    for (name, lookup) in lookups {
+        let Some(lock) = lookup.late_job().filter(|lock| lock.is_held()) else {
+            continue;
+        };
+
+        let live = match client.send(|store, timeout| store.saved_output(name, timeout)) {
+            Ok(saved) => saved.live,
+            // Each further request would only delay the alert.
+            Err(error) if error.is_outage() => return,
+            Err(_) => None,
+        };
+        for slot in &mut lock.slots {
+            slot.has_saved_output = live.as_ref().is_some_and(|live| live.fence == slot.fence);
         }
     }
 }

@@ -1,30 +1,35 @@
 //! `tasklock status`: shows who holds a lock, who is waiting for it, and how the last run finished.
 //!
-//! With `--late`, `--max-age` or `--min-hosts`, it acts as a check for a monitoring system instead. That
-//! part is in `check.rs`, and `alert.rs` sends its result to the hook. `sections.rs` adds the jobs that
-//! only the configuration knows of.
+//! With `--late`, `--max-age` or `--min-hosts`, it acts as a check for a monitoring system instead. Then
+//! `lookup.rs` reads each lock, `diagnosis.rs` decides what is wrong with it, `check.rs` puts that into
+//! words, and `alert.rs` sends them to the hook. `sections.rs` adds the jobs that only the configuration
+//! knows of.
 
 pub mod alert;
 mod check;
+mod diagnosis;
 mod lookup;
 pub mod sections;
 
 use anyhow::Result;
 use tracing::warn;
 
+pub use self::check::Check;
 pub use self::lookup::Lookup;
-use self::lookup::{look_up, store_error};
+use self::lookup::{find_output_of_late_jobs, look_up, store_error};
 use crate::cli::StatusArgs;
 use crate::commands::NO_LOCK_FOUND;
 use crate::commands::client::{ALL_LOCKS, Client};
 use crate::config::Settings;
 use crate::exit::Code;
-use crate::model::{Due, EventCode, Failure, LockName, Status};
+use crate::model::{EventCode, Failure, LockName, Status};
 use crate::notify::Webhook;
 use crate::output::describe;
 use crate::output::json::LockView;
+use crate::output::nagios::{self, Level};
 use crate::output::shell::Suggestion;
-use crate::output::stdout::{print, print_json};
+use crate::output::stdout::{print, print_json, print_lines};
+use crate::output::style::{ColorMode, Screen};
 
 pub fn run(args: &StatusArgs, settings: &Settings) -> Result<Code> {
     let is_check = args.late || args.max_age.is_some() || args.min_hosts.is_some();
@@ -39,22 +44,24 @@ pub fn run(args: &StatusArgs, settings: &Settings) -> Result<Code> {
         look_up(&args.names, args, settings, &mut client)
     };
     if args.late {
-        check::find_output_of_late_jobs(&mut lookups, &mut client);
+        find_output_of_late_jobs(&mut lookups, &mut client);
     }
 
     let printed = if is_check {
-        check::print(args, &lookups, &mut client)
+        let checks = Check::all(args, &lookups);
+        let printed = print_checks(args, &checks, &mut client);
+
+        // The alert has to go out even if printing has failed, as it does on a full disk.
+        if args.alert {
+            alert::send(args, &checks, settings)?;
+        }
+        printed
     } else {
         print_details(args, &lookups, &mut client)
     };
-
-    // The alert has to go out even if printing has failed, as it does on a full disk.
-    if args.alert {
-        alert::send(args, &lookups, settings)?;
-    }
     let code = printed?;
 
-    match store_error(&lookups) {
+    match store_error(lookups.iter().map(|(_, lookup)| lookup)) {
         Some(error) => Err(error.clone().into()),
         None => Ok(code),
     }
@@ -76,6 +83,36 @@ fn validate_alert(args: &StatusArgs, is_check: bool) -> Result<(), Failure> {
     Ok(())
 }
 
+/// Prints the results in the format of a Nagios plugin. Lookup errors are printed too, because monitoring
+/// systems show only standard output.
+fn print_checks(args: &StatusArgs, checks: &[Check<'_>], client: &mut Client) -> Result<Code> {
+    let mut code = Code::Ok;
+    let mut lines = Vec::new();
+    for check in checks {
+        let level = check.level();
+        if level > Level::Ok {
+            code = Code::Warning;
+        } else if args.quiet || (args.alert && level == Level::Pending) {
+            continue;
+        }
+
+        if !args.json {
+            let similar_name = match check.lookup {
+                Lookup::Lock { lock, .. } => client.similar_name(check.name, lock),
+                _ => None,
+            };
+            lines.push(check.line(&describe::suggestion(similar_name)));
+        } else if let Some(lock) = check.lookup.status() {
+            print_json(&LockView::with_participants(check.name, lock))?;
+        }
+    }
+
+    if !args.json {
+        print_lines(nagios::render(lines, Screen::of_stdout(ColorMode::Auto)))?;
+    }
+    Ok(code)
+}
+
 /// Describes each lock. The exit code says whether all of them are free.
 fn print_details(
     args: &StatusArgs,
@@ -84,8 +121,8 @@ fn print_details(
 ) -> Result<Code> {
     let mut code = Code::Ok;
     for (name, lookup) in lookups {
-        let lock = match lookup {
-            Lookup::Lock(lock) => lock,
+        let (lock, due) = match lookup {
+            Lookup::Lock { lock, due } => (lock, due),
             Lookup::NoMatch { .. } if !args.quiet && !args.json => {
                 warn!(
                     event = EventCode::NotFound.as_str(),
@@ -100,7 +137,7 @@ fn print_details(
         }
 
         // A held lock is nothing unusual, so `--quiet` doesn't show it for that reason.
-        let is_late = Due::of(lock).is_some_and(|due| due.is_late);
+        let is_late = due.is_some_and(|due| due.is_late);
         if args.quiet && !lock.is_failing() && !is_late {
             continue;
         }

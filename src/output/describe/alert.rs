@@ -10,8 +10,8 @@ use crate::text::duration::show_age;
 use crate::text::printable::escape;
 
 /// Says why the job is late, as in `still running on web2 after 6m`.
-pub fn why_late(lock: &Status, due: Due) -> String {
-    let reason = match Cause::of(lock, due) {
+pub fn why_late(lock: &Status, due: Due, cause: &Cause<'_>) -> String {
+    let reason = match *cause {
         Cause::Blocked(slot) | Cause::StillRunning(slot) => occupant(slot),
         Cause::RunningAgain(run, slot) => {
             format!(
@@ -39,6 +39,15 @@ pub fn why_late(lock: &Status, due: Due) -> String {
         }
     };
     reason + &pause(lock)
+}
+
+/// Says why a job is late that only has a schedule in the configuration.
+pub fn why_unrequested(has_records: bool) -> String {
+    if has_records {
+        "nothing has started it".to_owned()
+    } else {
+        "it has never run".to_owned()
+    }
 }
 
 /// Says when the job last succeeded, and what has kept it from succeeding since `missed_since`.

@@ -79,7 +79,7 @@ impl Advice {
 }
 
 /// Why a job is late.
-pub(super) enum Cause<'a> {
+pub enum Cause<'a> {
     /// A reservation or another program has the lock.
     Blocked(&'a Slot),
     RunningAgain(&'a PastRun, &'a Slot),
@@ -94,7 +94,7 @@ pub(super) enum Cause<'a> {
 }
 
 impl Cause<'_> {
-    pub(super) fn of(lock: &Status, due: Due) -> Cause<'_> {
+    pub fn of(lock: &Status, due: Due) -> Cause<'_> {
         // With a short period, the allowance for the clocks would reach back to the last success.
         let after_success = lock.last_success.map_or(0, |time| time + 1);
         let since = due
@@ -125,12 +125,20 @@ impl Cause<'_> {
             _ => Cause::StillRunning(slot),
         }
     }
+
+    pub fn advice(&self) -> Option<Advice> {
+        match self {
+            Cause::StillRunning(slot) if slot.has_saved_output => Some(Advice::HangingWithOutput),
+            Cause::StillRunning(_) => Some(Advice::Hanging),
+            Cause::NotStarted => Some(Advice::Abandoned),
+            _ => None,
+        }
+    }
 }
 
-/// Says why the job is late.
-pub fn why_late(lock: &Status, due: Due) -> (String, Option<Advice>) {
-    let cause = Cause::of(lock, due);
-    let reason = match cause {
+/// Says why the job is late, for the output of `status`. An alert uses [`super::alert::why_late`].
+pub fn why_late(lock: &Status, cause: &Cause<'_>) -> String {
+    match *cause {
         Cause::Blocked(slot) => held(slot),
         Cause::RunningAgain(run, slot) => {
             format!("{}; it is running again: {}", unsuccessful(run), held(slot))
@@ -142,14 +150,7 @@ pub fn why_late(lock: &Status, due: Due) -> (String, Option<Advice>) {
         Cause::Unsuccessful(run) => unsuccessful(run),
         Cause::Absences { since } => absences(lock, since).join(", "),
         Cause::NotStarted => "nothing has started it".to_owned(),
-    };
-    let advice = match cause {
-        Cause::StillRunning(slot) if slot.has_saved_output => Some(Advice::HangingWithOutput),
-        Cause::StillRunning(_) => Some(Advice::Hanging),
-        Cause::NotStarted => Some(Advice::Abandoned),
-        _ => None,
-    };
-    (reason, advice)
+    }
 }
 
 /// Describes a job that only has a schedule at this `place` in the configuration.

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use tasklock::cli::{Command, CommandLine, StatusArgs};
-use tasklock::commands::status::Lookup;
 use tasklock::commands::status::alert::Alert;
 use tasklock::commands::status::sections::Sections;
+use tasklock::commands::status::{Check, Lookup};
 use tasklock::config::DeclaredSchedule;
 use tasklock::model::{
     Claim, Due, HookEvent, Incident, LockName, ReleaseReason, Reported, RunOutcome, Slot,
@@ -237,7 +237,8 @@ impl Fleet {
             self.look_up_jobs(now)
         };
 
-        if let Some(alert) = Alert::new(&self.check_args, &lookups, &STORE) {
+        let checks = Check::all(&self.check_args, &lookups);
+        if let Some(alert) = Alert::new(&self.check_args, &checks, &STORE) {
             for host in 0..HOST_DELAYS.len() {
                 self.send(host, None, &alert);
             }
@@ -336,7 +337,7 @@ impl Job {
         let due_at = *self
             .due_at
             .get_or_insert_with(|| Due::of(&status()).unwrap().at);
-        (due_at <= now).then(|| (self.claim.name.clone(), Lookup::Lock(Box::new(status()))))
+        (due_at <= now).then(|| (self.claim.name.clone(), Lookup::found(status())))
     }
 }
 
