@@ -21,7 +21,7 @@ mod history;
 pub mod limits;
 mod lock;
 mod outcome;
-pub mod record;
+pub(crate) mod record;
 mod request;
 mod run;
 

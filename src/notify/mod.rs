@@ -25,7 +25,7 @@ mod checklist;
 mod delivery;
 mod fingerprint;
 mod marker;
-pub mod nested;
+pub(crate) mod nested;
 mod notification;
 mod records;
 mod repeats;

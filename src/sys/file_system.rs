@@ -17,6 +17,10 @@ pub const FALLBACK_FOR_LOCKS: &str = if cfg!(target_os = "linux") {
 pub enum Kind {
     /// The file system is in memory (tmpfs), so its files don't survive a reboot.
     Memory,
+    #[cfg_attr(
+        any(not(target_os = "linux"), feature = "portable"),
+        expect(dead_code, reason = "portable mode can't tell")
+    )]
     Network,
     /// The file system is on a local disk, or its type is unknown.
     Other,

@@ -12,26 +12,26 @@
 
 #![allow(unsafe_code, reason = "each block says why it is sound")]
 
-pub mod cron;
-pub mod descriptor;
-pub mod file;
-pub mod file_system;
-pub mod fork;
-pub mod group;
+pub(crate) mod cron;
+pub(crate) mod descriptor;
+pub(crate) mod file;
+pub(crate) mod file_system;
+pub(crate) mod fork;
+pub(crate) mod group;
 pub mod host;
-pub mod mailbox;
+pub(crate) mod mailbox;
 mod pid;
 pub mod poll;
-pub mod process_table;
-pub mod random;
+pub(crate) mod process_table;
+pub(crate) mod random;
 mod signal;
-pub mod spawn;
-pub mod terminal;
-pub mod thread;
+pub(crate) mod spawn;
+pub(crate) mod terminal;
+pub(crate) mod thread;
 mod tick;
-pub mod time_zone;
-pub mod user;
-pub mod wait;
+pub(crate) mod time_zone;
+pub(crate) mod user;
+pub(crate) mod wait;
 
 #[cfg(all(target_os = "linux", not(feature = "portable")))]
 #[path = "linux/mod.rs"]

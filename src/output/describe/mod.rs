@@ -6,7 +6,7 @@
 //!
 //! Start with `lock.rs`, which combines the phrases of the other files.
 
-pub mod alert;
+pub(crate) mod alert;
 mod lock;
 mod participants;
 mod pause;

@@ -8,7 +8,7 @@
 
 mod layer;
 mod line_writer;
-pub mod status_line;
+pub(crate) mod status_line;
 mod stderr;
 
 use std::env;

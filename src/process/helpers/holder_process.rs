@@ -38,7 +38,7 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Serialize, Deserialize)]
 struct Detached;
 
-/// Tells the caller of [`fork`] which of the two processes it is running in.
+/// Tells the caller of [`fork()`] which of the two processes it is running in.
 pub enum Role {
     /// The original process, which should now exit with this status.
     Foreground(ExitStatus),

@@ -140,7 +140,7 @@ impl Lock {
     }
 
     /// Handles the result of a refresh. Any error is retried, whatever its kind. If the run has to
-    /// give up the lock, this returns the reason, which the caller must pass to [`Lock::lose`].
+    /// give up the lock, this returns the reason, which the caller must pass to `Command::lose`.
     #[must_use]
     pub fn refreshed(
         &mut self,

@@ -10,6 +10,7 @@ use tasklock::cli::time_of_day::once_since;
 use tasklock::config::url::TlsFiles;
 use tasklock::model::{Acquire, Attempt, Claim, ReleaseReason, RunOutcome, Skip};
 use tasklock::store::Location;
+use tasklock::store::local::state::{Candidate, NextStep, Ruling, State, Vacancy};
 
 use super::expect_skipped;
 use crate::support::clock::Clock;
@@ -78,7 +79,68 @@ impl Lock for SimulatedLock<'_> {
     }
 }
 
-/// A unit test of the local store simulates the same year on lock files, in more time zones.
+/// The rules for lock files, without any files.
+#[derive(Default)]
+struct LocalRules(State);
+
+fn claim_of(run: Run) -> Claim {
+    Claim {
+        once_since: run.since,
+        ..claim("job", "a")
+    }
+}
+
+impl Lock for LocalRules {
+    fn since(&self, time: &str, now: Timestamp, zone: &TimeZone) -> Duration {
+        once_since(&time.parse().unwrap(), now, zone)
+    }
+
+    fn start(&mut self, run: Run, now: Timestamp) -> bool {
+        let [started_at, now] = [run.started, now].map(|time| time.as_millisecond() as u64);
+        let claim = claim_of(run);
+        let candidate = Candidate {
+            claim: &claim,
+            waits: false,
+            is_first: true,
+            started_at,
+            first_started_at: started_at,
+        };
+
+        let ruling = self.0.judge(&candidate, Vacancy::Found, None, now);
+        let may_start = matches!(ruling, Ruling::Start);
+        if may_start {
+            self.0.grant(0, &claim, started_at, now);
+        }
+        may_start
+    }
+
+    fn end(&mut self, run: Run, now: Timestamp, is_success: bool) {
+        let slot = self.0.slots[&0].clone();
+        let outcome = RunOutcome::Exit(u8::from(!is_success));
+        let reason = ReleaseReason::ran(outcome, now.duration_since(run.started).unsigned_abs());
+        let now = now.as_millisecond() as u64;
+
+        self.0
+            .release(&slot, &claim_of(run), &reason, NextStep::NotWaiting, now);
+        self.0.ended.clear();
+    }
+}
+
+#[test]
+fn a_simulated_year_on_lock_files_has_one_backup_each_night_and_one_report_each_day() {
+    let new_lock = LocalRules::default;
+    for zone in ZONES {
+        let zone = &TimeZone::posix(zone).unwrap();
+        assert_eq!(year::wrong_nights(&mut new_lock(), zone), [], "{zone:?}");
+        assert_eq!(
+            year::wrong_reports(&mut new_lock(), zone, 365),
+            [],
+            "{zone:?}"
+        );
+    }
+    assert_eq!(year::wrong_nights_in_two_zones(&mut new_lock()), []);
+}
+
 #[test]
 #[ignore = "slow"]
 fn a_simulated_year_on_redis_has_one_backup_each_night_and_one_report_each_day() {
