@@ -130,10 +130,12 @@ impl Releasing {
         // may accept a rotated password in a moment. A lock file (`Expiry::Never`) is unlocked when
         // the run exits, so only transient errors are retried for it.
         let should_retry = error.is_transient() || cx.plan().timing.expiry != Expiry::Never;
-        if error.kind == StoreErrorKind::Busy && !self.was_interrupted {
+        if error.kind == StoreErrorKind::Busy {
+            // This isn't the error to report, because the file may be stuck by the time we give up.
             self.extend_while_busy(cx);
+        } else {
+            self.last_error = Some(error);
         }
-        self.last_error = Some(error);
 
         if !should_retry {
             return self.give_up(cx);
@@ -144,6 +146,11 @@ impl Releasing {
 
     /// Restarts the usual time limit, because the release only has to wait for its turn at a lock file.
     fn extend_while_busy(&mut self, cx: &Context) {
+        // Whoever has sent a signal is waiting for tasklock to exit.
+        if self.was_interrupted || self.command.interrupted_by(cx).is_some() {
+            return;
+        }
+
         let timeout = cx.plan().timing.store_timeout;
         let longest = self.began_at + timeout.saturating_mul(TIMEOUTS_WHILE_BUSY);
         let restarted = cx.now() + TIME_LIMIT.max(timeout);

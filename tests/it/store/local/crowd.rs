@@ -150,7 +150,21 @@ fn a_signal_ends_the_wait_of_a_release_for_a_busy_state_file() {
         !job.running.is_running()
     });
 
-    job.wait().expect_in_stderr("could not be recorded");
+    job.wait().expect_in_stderr("could not");
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_release_of_a_cancelled_job_keeps_its_five_seconds() {
+    let host = Host::new(LockFiles);
+    let mut job = holder(&host, "");
+
+    let crowd = Crowd::arrive(&host);
+    send(job.running.pid(), Signal::SIGTERM);
+    crowd.stay_for(Duration::from_secs(10));
+
+    assert!(!job.running.is_running());
+    job.wait().expect_in_stderr("could not release");
 }
 
 #[test]
