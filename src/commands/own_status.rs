@@ -9,7 +9,7 @@ use std::{env, thread};
 
 use super::Client;
 use super::held_lock::{HeldLock, is_enclosing_run, is_holder_for_script};
-use crate::model::{Detail, Fence, Holder, LockName, Slot, SlotState, Status, Token};
+use crate::model::{Detail, Fence, Holder, LockName, Slot, SlotState, Status, StoreTime, Token};
 use crate::process::holder_process;
 use crate::process::nesting::inherited_runs;
 use crate::store;
@@ -43,7 +43,7 @@ pub fn read(lock: &HeldLock<'_>, client: &mut Client) -> store::Result<Status> {
 
 /// Whether the caller may seem to have lost the lock only because the store has lost data.
 /// `first_read_at` is the store's time at our first request.
-fn may_be_restored(lock: &HeldLock<'_>, status: &Status, first_read_at: u64) -> bool {
+fn may_be_restored(lock: &HeldLock<'_>, status: &Status, first_read_at: StoreTime) -> bool {
     let name = lock.name();
     let token = lock.token();
 

@@ -108,7 +108,7 @@ fn sort(locks: &mut [(LockName, Statistics)], order: StatsOrder) {
     match order {
         StatsOrder::Name => {}
         StatsOrder::Failures => locks.sort_by_key(|(_, lock)| Reverse(lock.failures)),
-        StatsOrder::Duration => locks.sort_by_key(|(_, lock)| Reverse(lock.median_success_ms)),
-        StatsOrder::Wait => locks.sort_by_key(|(_, lock)| Reverse(lock.max_waited_ms)),
+        StatsOrder::Duration => locks.sort_by_key(|(_, lock)| Reverse(lock.median_success)),
+        StatsOrder::Wait => locks.sort_by_key(|(_, lock)| Reverse(lock.max_waited)),
     }
 }

@@ -12,8 +12,7 @@
 //! | `history/` | past runs and their statistics |
 //!
 //! Types that are defined with the `record!` macro are stored as JSON, in the format that
-//! `docs/formats.md` describes. Their times are milliseconds since the Unix epoch, on the
-//! store's clock.
+//! `docs/formats.md` describes.
 
 mod error;
 mod event_code;
@@ -24,6 +23,7 @@ mod outcome;
 pub(crate) mod record;
 mod request;
 mod run;
+mod store_time;
 
 pub use self::error::{Failure, FailureKind, StoreError, StoreErrorKind};
 pub use self::event_code::EventCode;
@@ -61,3 +61,4 @@ pub use self::run::event::{AttemptOutcome, JobEvent, Leftover, Reach, Reply};
 pub use self::run::lease;
 pub use self::run::notice::{Notice, Outage, Reaction, ReleaseFailure, Repeat};
 pub use self::run::plan::{CommandPolicy, OnLost, OnUnavailable, Plan, Wait};
+pub use self::store_time::StoreTime;

@@ -3,7 +3,9 @@
 use serde::{Deserialize, Serialize};
 use sha1_smol::Sha1;
 
-use crate::model::{Claim, Course, FailureKind, Incident, LockName, StoreError, StoreErrorKind};
+use crate::model::{
+    Claim, Course, FailureKind, Incident, LockName, StoreError, StoreErrorKind, StoreTime,
+};
 use crate::store::Location;
 
 /// Identifies a problem.
@@ -97,10 +99,10 @@ impl Fingerprint {
     }
 
     /// A job is late, counting from this time. If it succeeds and is late again, that is a new problem.
-    pub fn late(name: &LockName, counted_from: u64) -> Fingerprint {
+    pub fn late(name: &LockName, counted_from: StoreTime) -> Fingerprint {
         Fingerprint::new(
             Scope::Store,
-            ["late", name.as_str(), &counted_from.to_string()],
+            ["late", name.as_str(), &counted_from.as_millis().to_string()],
         )
     }
 
@@ -259,7 +261,10 @@ mod tests {
             (of(Incident::StoreFailed(denied)), "749bcb75ef5f"),
             (of(Incident::StoreFailed(too_new)), "c1a9fa18c317"),
             (Fingerprint::of_error("typo"), "79f69ff99359"),
-            (Fingerprint::late(&name, 1000), "c3f81db663b2"),
+            (
+                Fingerprint::late(&name, StoreTime::from_millis(1000)),
+                "c3f81db663b2",
+            ),
             (Fingerprint::no_schedules(&name), "1d5d43d1389e"),
             (Fingerprint::unscheduled(&name, &store), "4af7d632d319"),
         ] {

@@ -14,7 +14,7 @@ use super::fingerprint::{Fingerprint, Scope, digest};
 use super::notification::Notification;
 use super::repeats::{Dispatch, Message, Receipt, Records, Repeats};
 use crate::model::limits::KEPT_DAYS;
-use crate::model::{HookEvent, expiry_in_days, random_id};
+use crate::model::{HookEvent, StoreTime, expiry_in_days, random_id};
 use crate::output::json::Report;
 use crate::store::Location;
 
@@ -77,7 +77,7 @@ fn renew(records: &mut impl Records, scope: Scope, id: &str, if_missing: &str) -
     })
 }
 
-fn expiry(scope: Scope, now: u64) -> u64 {
+fn expiry(scope: Scope, now: StoreTime) -> StoreTime {
     let days = match scope {
         Scope::Store => KEPT_DAYS,
         Scope::Host => DAYS_ON_HOST,

@@ -15,7 +15,7 @@ use serde_json::value::{RawValue, to_raw_value};
 use super::checklist::Checklist;
 use super::fingerprint::{Fingerprint, Scope, digest};
 use super::wording::{self, Facts};
-use crate::model::{Course, HookEvent, Incident, Retry};
+use crate::model::{Course, HookEvent, Incident, Retry, StoreTime};
 use crate::output::json::{self, Report};
 use crate::output::tokens::Tokens;
 use crate::store::Location;
@@ -111,7 +111,7 @@ impl Notification {
 
     /// Lets the last line of the output tell this failure from others with the same exit code. Digits
     /// don't count, because they are mostly times and IDs. `last_success` is on the store's clock.
-    pub fn add_symptom(&mut self, last_success: Option<u64>) {
+    pub fn add_symptom(&mut self, last_success: Option<StoreTime>) {
         let output = match &self.last_line {
             Some(line) if self.output.text.is_empty() => line,
             _ => &self.output.text,

@@ -13,7 +13,7 @@ use tracing::info;
 use super::fingerprint::Scope;
 use super::repeats::Records;
 use crate::config::Settings;
-use crate::model::{EventCode, LockName, Reported, SENDING_TIME, StoreError};
+use crate::model::{EventCode, LockName, Reported, SENDING_TIME, StoreError, StoreTime};
 use crate::store::{Location, LockClient, local};
 use crate::sys::Tick;
 use crate::sys::final_wait::{FinalWait, WaitError};
@@ -58,7 +58,7 @@ impl Records for StoredRecords {
     fn change<T>(
         &mut self,
         scope: Scope,
-        mut change: impl FnMut(&mut Reported, u64) -> T,
+        mut change: impl FnMut(&mut Reported, StoreTime) -> T,
     ) -> Option<T> {
         let (store, name) = match scope {
             Scope::Store => self.shared.as_mut()?,

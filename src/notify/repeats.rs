@@ -17,9 +17,9 @@ use serde::{Deserialize, Serialize};
 use super::fingerprint::{Fingerprint, Scope, digest};
 use super::notification::Notification;
 use super::wording;
-use crate::model::{HookEvent, News, Occurrence, Reported, StoreError, random_id};
+use crate::model::{HookEvent, News, Occurrence, Reported, StoreError, StoreTime, random_id};
 use crate::store::Location;
-use crate::text::duration::{millis, show_duration};
+use crate::text::duration::show_duration;
 
 /// Something to tell the hook, of which a part may have been sent before.
 pub trait Message {
@@ -54,8 +54,11 @@ impl Message for Notification {
 pub trait Records {
     /// Applies `change` atomically, passing it the time on the record's clock. It may be called more
     /// than once. Returns its last result, or `None` if the record is out of reach.
-    fn change<T>(&mut self, scope: Scope, change: impl FnMut(&mut Reported, u64) -> T)
-    -> Option<T>;
+    fn change<T>(
+        &mut self,
+        scope: Scope,
+        change: impl FnMut(&mut Reported, StoreTime) -> T,
+    ) -> Option<T>;
 
     /// Why the record of [`Scope::Store`] was out of reach, if it was.
     fn store_error(&self) -> Option<&StoreError>;
@@ -212,7 +215,7 @@ impl<'a, R: Records> Repeats<'a, R> {
         let is_recent = |reported: &mut Reported, now| {
             reported
                 .made_at(&id, now)
-                .is_some_and(|at| now < at + millis(period))
+                .is_some_and(|at| now < at + period)
         };
         self.records.change(problem.scope, is_recent) == Some(true)
     }

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::model::{LockName, PastRun, Pause, Slot, Status};
+use crate::model::{LockName, PastRun, Pause, Slot, Status, StoreTime};
 use crate::output::describe;
 use crate::output::style::{Screen, Styled, Tone};
 use crate::output::table::{self, Column, Row};
@@ -58,7 +58,7 @@ pub fn render_one_lock(
 #[derive(Debug, Default)]
 pub struct Timeline {
     /// Each row, paired with its start time ([`Entry::started_at`]) for sorting.
-    rows: Vec<(u64, HistoryRow)>,
+    rows: Vec<(StoreTime, HistoryRow)>,
 }
 
 impl Timeline {
@@ -117,8 +117,8 @@ fn or_dash(cell: Styled) -> Styled {
 /// The contents of one row.
 #[derive(Default)]
 struct Entry {
-    /// When the run or pause started, in milliseconds since the Unix epoch on the store's clock.
-    started_at: u64,
+    /// When the run or pause started.
+    started_at: StoreTime,
     waited: Option<Duration>,
     took: Option<Duration>,
     outcome: Styled,
@@ -170,7 +170,7 @@ impl Entry {
         }
     }
 
-    fn pause(pause: &Pause, now: u64) -> Entry {
+    fn pause(pause: &Pause, now: StoreTime) -> Entry {
         Entry {
             started_at: pause.since,
             outcome: Styled::plain(format!("paused {}", describe::until(pause, now))),

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::tokens::without_tokens;
-use crate::model::{Assessment, Due, LockName, Locks, Status};
+use crate::model::{Assessment, Due, LockName, Locks, Status, StoreTime};
 
 /// A gauge that has at most one sample for each lock.
 struct Metric {
@@ -24,13 +24,13 @@ const METRICS: &[Metric] = &[
         help: "When the lock was taken.",
         value: |lock| {
             let held_by_runs = lock.held().filter(|slot| slot.run().is_some());
-            held_by_runs.map(|slot| slot.since).min().map(seconds)
+            held_by_runs.map(|slot| slot.since).min().map(timestamp)
         },
     },
     Metric {
         name: "tasklock_paused_until_timestamp_seconds",
         help: "When the lock's pause ends.",
-        value: |lock| Some(seconds(lock.paused()?.until)),
+        value: |lock| Some(timestamp(lock.paused()?.until)),
     },
     Metric {
         name: "tasklock_waiting",
@@ -73,12 +73,12 @@ const METRICS: &[Metric] = &[
     Metric {
         name: "tasklock_last_success_timestamp_seconds",
         help: "When the last successful run finished.",
-        value: |lock| lock.last_success.map(seconds),
+        value: |lock| lock.last_success.map(timestamp),
     },
     Metric {
         name: "tasklock_due_timestamp_seconds",
         help: "When the scheduled job is next due.",
-        value: |lock| Some(seconds(Due::of(lock)?.at)),
+        value: |lock| Some(timestamp(Due::of(lock)?.at)),
     },
     Metric {
         name: "tasklock_late",
@@ -111,6 +111,10 @@ fn label_value(name: &LockName) -> String {
     without_tokens(name.as_str())
         .replace('\\', r"\\")
         .replace('"', r#"\""#)
+}
+
+fn timestamp(time: StoreTime) -> f64 {
+    seconds(time.as_millis())
 }
 
 fn seconds(millis: u64) -> f64 {

@@ -1,6 +1,6 @@
 //! The text of `tasklock logs`.
 
-use crate::model::{LockName, PastRun, SavedOutput, SavedOutputs, Slot, Status};
+use crate::model::{LockName, PastRun, SavedOutput, SavedOutputs, Slot, Status, StoreTime};
 use crate::output::describe;
 use crate::output::time::clock_time;
 use crate::text::duration::show_duration;
@@ -18,7 +18,7 @@ pub fn render(saved: &SavedOutputs, lock: &Status) -> Vec<String> {
     }
 
     // Without this heading, the reader would take the output above for that of the latest failure.
-    let shown_until = failure.map_or(0, |(run, _)| run.ended());
+    let shown_until = failure.map_or(StoreTime::UNSET, |(run, _)| run.ended());
     let latest = lock.runs.iter().rfind(|run| run.assessment().is_failure());
     if let Some(run) = latest.filter(|run| run.started > shown_until) {
         lines.push(format!(

@@ -7,7 +7,7 @@ use crate::model::statistics::{Sample, Statistics};
 use crate::output::chart::symbols;
 use crate::output::style::{Screen, Styled, Tone};
 use crate::output::table::{self, Column, Row};
-use crate::text::duration::{show_age, show_duration};
+use crate::text::duration::{millis, show_age, show_duration};
 
 const COLUMNS: [Column; 9] = [
     Column::new("NAME"),
@@ -69,18 +69,18 @@ fn row(name: &LockName, statistics: &Statistics) -> Row<{ COLUMNS.len() }> {
         Styled::plain(statistics.runs.to_string()),
         Styled::new(statistics.failures.to_string(), failure_tone),
         Styled::plain(statistics.skips.to_string()),
-        duration_cell(statistics.median_success_ms),
-        duration_cell(statistics.last_ms),
-        duration_cell(statistics.max_waited_ms),
+        duration_cell(statistics.median_success),
+        duration_cell(statistics.last),
+        duration_cell(statistics.max_waited),
         Styled::plain(period),
         Styled::default(),
     ];
     Row { cells, note: None }
 }
 
-fn duration_cell(millis: Option<u64>) -> Styled {
-    match millis {
-        Some(millis) => Styled::plain(show_duration(Duration::from_millis(millis))),
+fn duration_cell(duration: Option<Duration>) -> Styled {
+    match duration {
+        Some(duration) => Styled::plain(show_duration(duration)),
         None => Styled::plain(UNKNOWN),
     }
 }
@@ -98,13 +98,15 @@ fn sparkline(samples: &[Sample], length: usize) -> String {
     let successes = shown
         .iter()
         .filter(|sample| Tone::of(sample.assessment) == Tone::Good);
-    let slowest = successes.filter_map(|sample| sample.duration_ms).max();
+    let slowest = successes
+        .filter_map(|sample| sample.duration.map(millis))
+        .max();
 
     // Use at least 1 ms, to avoid dividing by zero.
     let full_height = slowest.unwrap_or(0).max(1) as f64;
 
     let symbol = |sample: &Sample| {
-        let share = sample.duration_ms.unwrap_or(0) as f64 / full_height;
+        let share = sample.duration.map(millis).unwrap_or(0) as f64 / full_height;
         symbols::marker(Tone::of(sample.assessment)).unwrap_or(symbols::bar(share))
     };
     shown.iter().map(symbol).collect()

@@ -8,6 +8,7 @@ use std::time::Duration;
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ZonedDateTime};
 
+use crate::model::StoreTime;
 use crate::sys::time_zone;
 
 const TIME: &str = "%H:%M:%S";
@@ -24,15 +25,15 @@ pub fn clock_time_in(delay: Duration) -> String {
     show_time(&local_now().saturating_add(delay))
 }
 
-/// Formats milliseconds since 1970 as [`clock_time`] does, without adjusting them to this host's clock.
+/// Formats `time` as [`clock_time`] does, without adjusting it to this host's clock.
 /// A job that is due at 07:00:00 then shows as that.
-pub fn store_time(millis: u64) -> String {
-    show_time(&in_local_zone(millis))
+pub fn store_time(time: StoreTime) -> String {
+    show_time(&in_local_zone(time))
 }
 
 /// Like [`store_time`], but without the seconds, as in `07:00`.
-pub fn store_minute(millis: u64) -> String {
-    let time = in_local_zone(millis);
+pub fn store_minute(time: StoreTime) -> String {
+    let time = in_local_zone(time);
     let format = if is_today(&time) {
         "%H:%M"
     } else {
@@ -41,9 +42,9 @@ pub fn store_minute(millis: u64) -> String {
     time.strftime(format).to_string()
 }
 
-fn in_local_zone(millis: u64) -> ZonedDateTime {
-    let time = Timestamp::UNIX_EPOCH.checked_add(Duration::from_millis(millis));
-    time.unwrap_or(Timestamp::MAX)
+fn in_local_zone(time: StoreTime) -> ZonedDateTime {
+    time.to_calendar()
+        .unwrap_or(Timestamp::MAX)
         .to_zoned_datetime(local_now().time_zone().clone())
 }
 
@@ -62,10 +63,10 @@ pub fn date_time(age: Duration) -> String {
     time.strftime(DATE_AND_TIME).to_string()
 }
 
-/// Formats milliseconds since 1970 as `2026-12-17T02:00:03.250Z`. Returns `None` if the time is
+/// Formats `time` as `2026-12-17T02:00:03.250Z`. Returns `None` if the time is
 /// out of range, which means after the year 9999.
-pub fn utc_time(millis: u64) -> Option<String> {
-    let time = Timestamp::from_millisecond(i64::try_from(millis).ok()?).ok()?;
+pub fn utc_time(time: StoreTime) -> Option<String> {
+    let time = time.to_calendar()?;
     Some(format!("{time:.3}"))
 }
 

@@ -5,7 +5,7 @@ use super::Lookup;
 use super::diagnosis::{Diagnosis, Health};
 use crate::cli::StatusArgs;
 use crate::commands::NO_LOCK_FOUND;
-use crate::model::{Due, LockName, Status};
+use crate::model::{Due, LockName, Status, StoreTime};
 use crate::notify::{ChecklistEntry, Fingerprint, quoted_name};
 use crate::output::describe::{self, Advice, alert};
 use crate::output::nagios::{Level, Line};
@@ -25,7 +25,7 @@ pub struct Check<'a> {
 pub(super) enum Urgency {
     Unreadable,
     NeverSucceeded,
-    LastSucceededAt(u64),
+    LastSucceededAt(StoreTime),
     /// A daemon is running, so at most its standby is missing.
     Running,
 }

@@ -3,9 +3,8 @@
 use super::Lookup;
 use crate::cli::StatusArgs;
 use crate::model::attendance::Attendance;
-use crate::model::{Due, Status, StoreError};
+use crate::model::{Due, Status, StoreError, StoreTime};
 use crate::output::describe::{self, Cause};
-use crate::text::duration::millis;
 
 pub enum Diagnosis<'a> {
     /// With `--late`, the job isn't late.
@@ -30,7 +29,7 @@ pub enum Diagnosis<'a> {
     /// With `--late`, the lock has no schedule that this host can read.
     Unscheduled {
         has_schedule: bool,
-        last_success: Option<u64>,
+        last_success: Option<StoreTime>,
     },
     /// With `--late`, the pattern matches no job with a schedule.
     NothingWatched { is_store_in_memory: bool },
@@ -55,7 +54,7 @@ pub struct Health<'a> {
     /// Says which hosts are missing, if there are fewer than `--min-hosts`.
     pub shortfall: Option<String>,
     /// From when on a skip can belong to a run that is missing.
-    pub missed_since: u64,
+    pub missed_since: StoreTime,
 }
 
 impl<'a> Diagnosis<'a> {
@@ -119,7 +118,8 @@ impl<'a> Health<'a> {
         // A success is routinely accompanied by skips on the other hosts. The success was meant to last for
         // about `--max-age`, so only the skips in the second half of that time count.
         let success_and_age = lock.last_success.zip(args.max_age);
-        let missed_since = success_and_age.map_or(0, |(at, max_age)| at + millis(max_age) / 2);
+        let missed_since =
+            success_and_age.map_or(StoreTime::UNSET, |(at, max_age)| at + max_age / 2);
 
         Health {
             lock,

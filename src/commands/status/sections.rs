@@ -12,7 +12,9 @@ use super::Lookup;
 use crate::commands::client::Client;
 use crate::config::DeclaredSchedule;
 use crate::model::limits::KEPT_DAYS;
-use crate::model::{Detail, EventCode, LockName, Reported, Schedule, Status, expiry_in_days};
+use crate::model::{
+    Detail, EventCode, LockName, Reported, Schedule, Status, StoreTime, expiry_in_days,
+};
 use crate::notify::digest;
 use crate::store;
 
@@ -53,7 +55,7 @@ impl Sections {
     }
 
     /// Starts the clocks of each section that is new, and drops those that no longer apply.
-    pub fn record_sightings(&self, reported: &mut Reported, now: u64) {
+    pub fn record_sightings(&self, reported: &mut Reported, now: StoreTime) {
         for name in &self.scheduled {
             drop_clocks(name, reported);
         }
@@ -72,7 +74,7 @@ impl Sections {
     }
 
     /// The locks whose sections count, or will count once a check has seen them.
-    pub fn look_up(&self, reported: &Reported, now: u64) -> Vec<(LockName, Lookup)> {
+    pub fn look_up(&self, reported: &Reported, now: StoreTime) -> Vec<(LockName, Lookup)> {
         let look_up = |section: &Section| {
             Some((
                 section.declared.name.clone(),
@@ -107,7 +109,7 @@ impl Sections {
     fn add_past_pauses(
         &mut self,
         reported: &Reported,
-        now: u64,
+        now: StoreTime,
         client: &mut Client,
     ) -> store::Result<()> {
         for section in &mut self.unscheduled {
@@ -128,7 +130,7 @@ impl Sections {
 
 impl Section {
     /// Returns `None` if the section no longer counts.
-    fn look_up(&self, reported: &Reported, now: u64) -> Option<Lookup> {
+    fn look_up(&self, reported: &Reported, now: StoreTime) -> Option<Lookup> {
         let lock = self.lock.clone().unwrap_or_else(|| Status {
             now,
             waiting: Some(0),
@@ -160,7 +162,7 @@ impl Section {
         })
     }
 
-    fn first_seen_at(&self, reported: &Reported, now: u64) -> Option<u64> {
+    fn first_seen_at(&self, reported: &Reported, now: StoreTime) -> Option<StoreTime> {
         let unrecorded = self.read(Clock::Unrecorded, reported, now);
         match self.lock {
             Some(_) => self.read(Clock::Recorded, reported, now).or(unrecorded),
@@ -168,7 +170,7 @@ impl Section {
         }
     }
 
-    fn read(&self, clock: Clock, reported: &Reported, now: u64) -> Option<u64> {
+    fn read(&self, clock: Clock, reported: &Reported, now: StoreTime) -> Option<StoreTime> {
         reported.made_at(&self.id(clock), now)
     }
 
@@ -190,12 +192,12 @@ fn drop_clocks(name: &LockName, reported: &mut Reported) {
     reported.reset(&id_prefix(Clock::Recorded, name));
 }
 
-fn read_clocks(client: &mut Client) -> store::Result<(Reported, u64)> {
+fn read_clocks(client: &mut Client) -> store::Result<(Reported, StoreTime)> {
     client.send(|store, timeout| store.reported(&LockName::for_alerts(), timeout))
 }
 
 /// An error isn't fatal, because a user who can't write can still check the jobs.
-fn change_clocks(client: &mut Client, mut change: impl FnMut(&mut Reported, u64)) {
+fn change_clocks(client: &mut Client, mut change: impl FnMut(&mut Reported, StoreTime)) {
     let alerts = LockName::for_alerts();
     if let Err(error) =
         client.send(|store, timeout| store.change_reported(&alerts, &mut change, timeout))

@@ -5,7 +5,7 @@
 //! The results are shown to users and monitoring systems, and never decide who gets a lock.
 //!
 //! A participant is a `user@host` that has requested the lock. Its `at` and `before` fields are the
-//! times of its latest and previous request, in milliseconds since 1970 on the store's clock.
+//! times of its latest and previous request.
 //!
 //! The interval between those requests is measured for each lock, so the same rule works for hourly and
 //! for weekly jobs without any configuration.
@@ -16,18 +16,17 @@ use std::time::Duration;
 
 use crate::model::limits::CLOCKS_DIFFER_MAX;
 use crate::model::{Participant, Refusal, Status};
-use crate::text::duration::millis;
 use crate::text::printable::escape;
 
-const MINUTE_MS: u64 = 60_000;
-const HOUR_MS: u64 = 60 * MINUTE_MS;
+const MINUTE: Duration = Duration::from_mins(1);
+const HOUR: Duration = Duration::from_hours(1);
 
-/// Report a refused request only if it came within this many milliseconds of the lock's latest
+/// Report a refused request only if it came within this time of the lock's latest
 /// request. Anything older belongs to an earlier scheduled run of the job.
-const SAME_ROUND_MS: u64 = 12 * HOUR_MS;
+const SAME_ROUND: Duration = Duration::from_hours(12);
 
 /// A host that has been missing for longer than this is assumed to be gone for good.
-const PRESUMED_RETIRED_MS: u64 = 30 * 24 * HOUR_MS;
+const PRESUMED_RETIRED: Duration = Duration::from_hours(30 * 24);
 
 /// The participants of one lock, and what can be concluded from their requests.
 #[derive(Debug)]
@@ -59,14 +58,17 @@ impl<'a> Attendance<'a> {
         let mut participants = latest_requests(lock);
 
         // Ignore requests dated in the future: the store's clock must have been wrong.
-        let latest_plausible = lock.now + millis(CLOCKS_DIFFER_MAX);
+        let latest_plausible = lock.now + CLOCKS_DIFFER_MAX;
         participants.retain(|participant| participant.at <= latest_plausible);
         participants.retain(|participant| !participant.is_retired);
 
         // Hosts that share a crontab entry arrive in random order within the same minute. Ignore the
         // seconds, so that their order is stable.
         participants.sort_by_key(|participant| {
-            (Reverse(participant.at / MINUTE_MS), participant.who.clone())
+            (
+                Reverse(participant.at.round_down(MINUTE)),
+                participant.who.clone(),
+            )
         });
         Attendance { lock, participants }
     }
@@ -109,7 +111,7 @@ impl<'a> Attendance<'a> {
             if missing.contains(&participant) {
                 absences.push((participant, Absence::Missing));
             } else if let Some(refusal) = self.refusal(participant)
-                && latest_request - participant.at <= SAME_ROUND_MS
+                && latest_request.since(participant.at) <= SAME_ROUND
                 && !self.is_waiting(participant)
             {
                 absences.push((participant, Absence::Refused(refusal)));
@@ -194,7 +196,7 @@ impl<'a> Attendance<'a> {
 
         // Hosts don't start at exactly the same time. Treat a request as part of the next scheduled
         // run if it comes at least half an interval after this participant's request.
-        let interval = interval_ms(participant);
+        let interval = interval(participant);
         let next_turn = participant.at + interval / 2;
         let turn_after_next = next_turn + interval;
         self.participants
@@ -203,8 +205,8 @@ impl<'a> Attendance<'a> {
     }
 
     fn is_presumed_retired(&self, participant: &Participant) -> bool {
-        let missing_since = participant.at + 2 * interval_ms(participant);
-        self.lock.now > missing_since + PRESUMED_RETIRED_MS
+        let missing_since = participant.at + 2 * interval(participant);
+        self.lock.now > missing_since + PRESUMED_RETIRED
     }
 }
 
@@ -235,9 +237,9 @@ fn latest_requests(lock: &Status) -> Vec<Participant> {
 }
 
 /// Estimates how often the participant's job is scheduled, from its last two requests.
-fn interval_ms(participant: &Participant) -> u64 {
-    let between_requests = participant.at.saturating_sub(participant.before);
-    between_requests.clamp(HOUR_MS, PRESUMED_RETIRED_MS)
+fn interval(participant: &Participant) -> Duration {
+    let between_requests = participant.at.since(participant.before);
+    between_requests.clamp(HOUR, PRESUMED_RETIRED)
 }
 
 /// Returns `web3.example.com` for `root@web3.example.com`.

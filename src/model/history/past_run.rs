@@ -1,15 +1,15 @@
 //! Finished runs, as they are kept in a lock's history.
 //!
-//! These types mirror the stored JSON (see `docs/formats.md`). Durations are in milliseconds, and
-//! times are milliseconds since 1970 on the store's clock.
+//! These types mirror the stored JSON (see `docs/formats.md`). Durations are in milliseconds.
 
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
+use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::model::record::{is_default, record};
-use crate::model::{Fence, Holder, SkipTally};
+use crate::model::{Fence, Holder, SkipTally, StoreTime};
 
 record! {
     /// A run that has finished.
@@ -18,14 +18,14 @@ record! {
         pub slot: u32,
         pub fence: Fence,
         /// When the run was granted the lock.
-        pub started: u64,
+        pub started: StoreTime,
         /// How long the run held the lock. This is unknown if the run crashed.
         #[serde(rename = "ms", skip_serializing_if = "is_default")]
         pub duration_ms: Option<u64>,
         /// For a run that left no result, a time by which it was gone: the end of its lease, or when
         /// its absence was recorded. Versions up to 0.14 don't record this.
         #[serde(skip_serializing_if = "is_default")]
-        pub gone_at: Option<u64>,
+        pub gone_at: Option<StoreTime>,
         /// How long the run waited for the lock. Versions up to 0.7 don't record this.
         #[serde(rename = "waited", skip_serializing_if = "is_default")]
         pub waited_ms: Option<u64>,
@@ -54,7 +54,7 @@ record! {
         pub blocked: u32,
         /// When a run was last skipped because this run held the lock.
         #[serde(skip_serializing_if = "is_default")]
-        pub blocked_at: Option<u64>,
+        pub blocked_at: Option<StoreTime>,
         /// Who started the last run that was skipped because this run held the lock.
         #[serde(skip_serializing_if = "is_default")]
         pub blocked_who: Option<String>,
@@ -76,10 +76,10 @@ record! {
 
 impl PastRun {
     /// When the run finished, or was found to be gone. If neither is known, this is the start time.
-    pub fn ended(&self) -> u64 {
+    pub fn ended(&self) -> StoreTime {
         match self.duration_ms {
-            Some(duration) => self.started.saturating_add(duration),
-            None => self.gone_at.unwrap_or(0).max(self.started),
+            Some(duration) => self.started + Duration::from_millis(duration),
+            None => self.gone_at.unwrap_or_default().max(self.started),
         }
     }
 }

@@ -4,12 +4,11 @@
 //! it when it finishes. A run that fails saves the *failed* record. A live record that outlasts its
 //! run therefore normally belongs to a crash, and the next upload moves it to the failed record. In
 //! Redis, a run that succeeded may have been unable to delete it, so `output.lua` checks the history.
-//!
-//! Times are milliseconds since 1970 on the store's clock.
 
 use crate::model::record::{is_default, record};
-use crate::model::{Fence, Holder, PastRun, RunOutcome, Slot, Status};
+use crate::model::{Fence, Holder, PastRun, RunOutcome, Slot, Status, StoreTime};
 use crate::text::Excerpt;
+use crate::text::duration::millis;
 
 /// The size limit of a record. A lock with both records takes up to 32 KB.
 pub const SAVED_OUTPUT_BYTES: usize = 16_000;
@@ -21,10 +20,10 @@ record! {
         /// The run's user and host.
         pub who: String,
         /// When the run finished, or else when it uploaded this record.
-        pub saved_at: u64,
+        pub saved_at: StoreTime,
         /// When the command last wrote anything.
         #[serde(skip_serializing_if = "is_default")]
-        pub written_at: Option<u64>,
+        pub written_at: Option<StoreTime>,
         /// This is `None` if the run hadn't finished when it saved the record.
         #[serde(skip_serializing_if = "is_default")]
         pub outcome: Option<RunOutcome>,
@@ -56,8 +55,8 @@ impl SavedOutput {
     }
 
     /// When the run was granted the lock. A fencing token is that time in microseconds.
-    pub fn started_at(&self) -> u64 {
-        self.fence.0 / 1000
+    pub fn started_at(&self) -> StoreTime {
+        StoreTime::from_millis(self.fence.0 / 1000)
     }
 }
 
@@ -82,7 +81,7 @@ pub struct SavedOutputs {
 impl SavedOutputs {
     /// Carries out `change`. A stored time that lies after `now` means that the clock has been set
     /// back, and never keeps a record from being replaced.
-    pub fn apply(&mut self, change: &OutputChange, now: u64) {
+    pub fn apply(&mut self, change: &OutputChange, now: StoreTime) {
         match change {
             OutputChange::Upload { record } => {
                 if let Some(other) = self.live.clone().filter(|live| live.fence != record.fence) {
@@ -103,7 +102,7 @@ impl SavedOutputs {
         }
     }
 
-    fn keep_as_failure(&mut self, record: SavedOutput, now: u64) {
+    fn keep_as_failure(&mut self, record: SavedOutput, now: StoreTime) {
         let is_more_recent =
             |failed: &SavedOutput| failed.saved_at > record.saved_at && failed.saved_at <= now;
         if !self.failed.as_ref().is_some_and(is_more_recent) {
@@ -139,7 +138,7 @@ fn finished_run(record: &SavedOutput, lock: &Status) -> PastRun {
         return run.clone();
     }
 
-    let duration = record.saved_at.saturating_sub(record.started_at());
+    let duration = millis(record.saved_at.since(record.started_at()));
     PastRun {
         fence: record.fence,
         started: record.started_at(),

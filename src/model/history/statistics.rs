@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use crate::model::limits::HISTORY_MAX;
-use crate::model::{Assessment, PastRun, RunOutcome, Status};
-use crate::text::duration::millis;
+use crate::model::{Assessment, PastRun, RunOutcome, Status, StoreTime};
 
 /// How many of a lock's latest runs are shown in the trend.
 const TREND_LENGTH: usize = 20;
@@ -20,13 +19,13 @@ pub struct Statistics {
     /// How many runs were skipped, for any reason.
     pub skips: u64,
     /// The median duration of the runs, or `None` if no run has a known duration.
-    pub median_ms: Option<u64>,
+    pub median: Option<Duration>,
     /// The median duration of the successful runs. Quick failures don't make a slow job look fast.
-    pub median_success_ms: Option<u64>,
+    pub median_success: Option<Duration>,
     /// The duration of the latest run, or `None` if it is unknown, as it is after a crash.
-    pub last_ms: Option<u64>,
+    pub last: Option<Duration>,
     /// The longest wait of any run that got the lock, or `None` if no run has recorded its wait.
-    pub max_waited_ms: Option<u64>,
+    pub max_waited: Option<Duration>,
     /// The period that the figures cover, or `None` if there are no runs and no period was
     /// requested.
     pub period: Option<Period>,
@@ -37,8 +36,7 @@ pub struct Statistics {
 /// A period that ends at the moment when the lock's status was read.
 #[derive(Clone, Copy, Debug)]
 pub struct Period {
-    /// Milliseconds since the Unix epoch, on the store's clock.
-    pub start: u64,
+    pub start: StoreTime,
     pub length: Duration,
 }
 
@@ -46,7 +44,7 @@ pub struct Period {
 #[derive(Clone, Copy, Debug)]
 pub struct Sample {
     pub assessment: Assessment,
-    pub duration_ms: Option<u64>,
+    pub duration: Option<Duration>,
 }
 
 impl Statistics {
@@ -63,10 +61,15 @@ impl Statistics {
             failures: failed.count(),
             failures_in_a_row: lock.failures_in_a_row,
             skips: count_skips(lock, &runs, max_age),
-            median_ms: median(durations.collect()),
-            median_success_ms: median(successes.filter_map(|run| run.duration_ms).collect()),
-            last_ms: runs.last().and_then(|run| command_duration(run)),
-            max_waited_ms: runs.iter().filter_map(|run| run.waited_ms).max(),
+            median: median(durations.collect()).map(Duration::from_millis),
+            median_success: median(successes.filter_map(|run| run.duration_ms).collect())
+                .map(Duration::from_millis),
+            last: runs.last().and_then(|run| Sample::of(run).duration),
+            max_waited: runs
+                .iter()
+                .filter_map(|run| run.waited_ms)
+                .max()
+                .map(Duration::from_millis),
             period: covered_period(lock, &runs, max_age),
             trend: latest.iter().map(|run| Sample::of(run)).collect(),
         }
@@ -77,7 +80,7 @@ impl Sample {
     fn of(run: &PastRun) -> Sample {
         Sample {
             assessment: run.assessment(),
-            duration_ms: command_duration(run),
+            duration: command_duration(run).map(Duration::from_millis),
         }
     }
 }
@@ -105,7 +108,7 @@ fn median(mut values: Vec<u64>) -> Option<u64> {
 /// Each skip is counted in one of three places: a finished run's record, a current holder's slot, or
 /// the lock itself.
 fn count_skips(lock: &Status, runs: &[&PastRun], max_age: Option<Duration>) -> u64 {
-    let start = max_age.map_or(0, |max_age| lock.now.saturating_sub(millis(max_age)));
+    let start = max_age.map_or(StoreTime::UNSET, |max_age| lock.now - max_age);
 
     let mut tallies = Vec::from_iter(runs.iter().map(|run| (run.skips, &run.skip_tally)));
     tallies.extend(lock.running().map(|slot| (slot.skips, &slot.skip_tally)));
@@ -117,7 +120,7 @@ fn count_skips(lock: &Status, runs: &[&PastRun], max_age: Option<Duration>) -> u
         .iter()
         .map(|participant| participant.at)
         .max();
-    if lock.skip_tally.last > 0 || last_request.is_none_or(|time| time >= start) {
+    if lock.skip_tally.last.is_set() || last_request.is_none_or(|time| time >= start) {
         tallies.push((lock.skips, &lock.skip_tally));
     }
 
@@ -132,7 +135,7 @@ fn count_skips(lock: &Status, runs: &[&PastRun], max_age: Option<Duration>) -> u
 /// dropped.
 fn covered_period(lock: &Status, runs: &[&PastRun], max_age: Option<Duration>) -> Option<Period> {
     let start = match max_age {
-        Some(max_age) if runs.len() < HISTORY_MAX => lock.now.saturating_sub(millis(max_age)),
+        Some(max_age) if runs.len() < HISTORY_MAX => lock.now - max_age,
         _ => runs.iter().map(|run| run.started).min()?,
     };
     Some(Period {

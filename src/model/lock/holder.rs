@@ -2,8 +2,8 @@
 
 use std::fmt;
 
-use crate::model::Sequence;
 use crate::model::record::{is_default, record};
+use crate::model::{Sequence, StoreTime};
 use crate::text::printable::escape;
 
 record! {
@@ -77,8 +77,8 @@ record! {
     /// A run in a lock's queue.
     pub struct Waiter {
         pub holder: Holder,
-        /// When the run joined the queue, in milliseconds since 1970.
-        pub since: u64,
+        /// When the run joined the queue.
+        pub since: StoreTime,
         /// The run's `--sequence`. Versions up to 0.8 don't record this.
         #[serde(skip_serializing_if = "is_default")]
         pub sequence: Option<Sequence>,
@@ -95,8 +95,8 @@ record! {
         pub number: u64,
         /// The most recent run with this number.
         pub holder: Holder,
-        /// When `holder` was granted the lock, in milliseconds since 1970.
-        pub at: u64,
+        /// When `holder` was granted the lock.
+        pub at: StoreTime,
     }
 }
 

@@ -3,15 +3,16 @@
 //! If ten hosts share a crontab entry, only one of them appears in the history. The participants
 //! show that the other nine are still trying.
 //!
-//! These types mirror the stored JSON (see `docs/formats.md`), which fixes their field names. Times
-//! are milliseconds since 1970 on the store's clock.
+//! These types mirror the stored JSON (see `docs/formats.md`), which fixes their field names.
+
+use std::time::Duration;
 
 use super::pause::shown_pause_reason;
 use crate::model::limits::{NEVER_MS, REGULAR_DAYS};
 use crate::model::record::{is_default, record};
-use crate::model::{Holder, Refusal, Skip};
+use crate::model::{Holder, Refusal, Skip, StoreTime};
 
-const DAY_MS: u64 = 24 * 3_600_000;
+const DAY: Duration = Duration::from_hours(24);
 
 record! {
     /// A participant's most recent request for the lock, and what came of it.
@@ -21,10 +22,10 @@ record! {
         /// The ID of the participant's most recent run.
         pub id: String,
         /// When the most recent run started.
-        pub at: u64,
-        /// When the participant's previous run started, or 0 if it has had only one run.
+        pub at: StoreTime,
+        /// When the participant's previous run started, or unset if it has had only one run.
         #[serde(skip_serializing_if = "is_default")]
-        pub before: u64,
+        pub before: StoreTime,
         /// The number of distinct days on which the participant has requested the lock. This is 0
         /// until [`Participant::after`] has merged the request with the participant's earlier
         /// record.
@@ -55,7 +56,7 @@ record! {
 impl Participant {
     /// Creates the record for a request by `run`. The request counts as granted unless the caller
     /// sets `cause` afterwards.
-    pub fn new(run: &Holder, started_at: u64) -> Participant {
+    pub fn new(run: &Holder, started_at: StoreTime) -> Participant {
         Participant {
             who: run.who.clone(),
             id: run.id.clone(),
@@ -108,7 +109,7 @@ impl Participant {
         };
 
         // The cap keeps a damaged count from overflowing. The Lua scripts cap it at the same value.
-        let is_new_day = previous.at / DAY_MS < self.at / DAY_MS;
+        let is_new_day = previous.at.round_down(DAY) < self.at.round_down(DAY);
         self.days = previous.days.min(NEVER_MS) + u64::from(is_new_day);
         self
     }
@@ -126,7 +127,7 @@ impl Participant {
 
     /// The sort key for eviction when a lock has too many participants. Occasional participants are
     /// evicted before regular ones, and ties are broken by evicting the least recently seen.
-    pub fn rank(&self) -> (u64, u64) {
+    pub fn rank(&self) -> (u64, StoreTime) {
         (self.days.min(REGULAR_DAYS), self.at)
     }
 }

@@ -1,6 +1,4 @@
 //! Pauses. While a lock is paused (`tasklock pause`), no new run can acquire it.
-//!
-//! Times are milliseconds since 1970 on the store's clock.
 
 use std::ops::Deref;
 use std::time::Duration;
@@ -9,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
 use super::slot::starts_in_future;
+use crate::model::StoreTime;
 use crate::model::record::{is_default, record};
-use crate::text::duration::millis;
 
 /// The `who` and `reason` of a recovery pause, as in `lib/pause.lua`.
 const RECOVERY_WHO: &str = "tasklock";
@@ -41,8 +39,8 @@ record! {
     /// A stored pause. Two users can pause a lock independently. In that case, this record
     /// describes whichever pause expires last, so it is enough to tell whether the lock is paused.
     pub struct Pause {
-        pub until: u64,
-        pub since: u64,
+        pub until: StoreTime,
+        pub since: StoreTime,
         /// Who paused the lock, as `user@host`.
         pub who: String,
         #[serde(skip_serializing_if = "is_default")]
@@ -83,9 +81,9 @@ impl Pause {
     /// A user's new pause replaces that user's earlier pause, but not another user's. The record has
     /// room for two pauses, so if a third user pauses the lock, it keeps the two that expire last.
     /// Of those two, the pause that expires first is nested in the `other` field.
-    pub fn begin(request: &PauseRequest, current: Option<Pause>, now: u64) -> Pause {
+    pub fn begin(request: &PauseRequest, current: Option<Pause>, now: StoreTime) -> Pause {
         let new = Pause {
-            until: now + millis(request.length),
+            until: now + request.length,
             since: now,
             who: request.who.clone(),
             reason: request.reason.clone(),
@@ -132,13 +130,13 @@ impl Pause {
     }
 
     /// The time until the pause expires.
-    pub fn left(&self, now: u64) -> Duration {
-        Duration::from_millis(self.until.saturating_sub(now))
+    pub fn left(&self, now: StoreTime) -> Duration {
+        self.until.since(now)
     }
 
     /// Whether the pause has expired. A pause whose start time is in the future also counts as
     /// over, because the clock must have been wrong.
-    pub fn is_over(&self, now: u64) -> bool {
+    pub fn is_over(&self, now: StoreTime) -> bool {
         self.until <= now || starts_in_future(self.since, now)
     }
 }

@@ -1,7 +1,7 @@
 //! When a job is due (`--schedule`), and whether it is late. Start with [`Due::judge`].
 //!
-//! A schedule never affects locking. Times are milliseconds since 1970 on the store's clock, so the
-//! clock and the time zone of the host that checks don't matter.
+//! A schedule never affects locking. It goes by the store's clock, so the clock and the time zone of the
+//! host that checks don't matter.
 
 #[cfg(test)]
 mod tests;
@@ -15,10 +15,10 @@ use jiff::tz::TimeZone;
 use super::slot::starts_in_future;
 use crate::model::limits::CLOCKS_DIFFER_MAX;
 use crate::model::record::{is_default, record};
-use crate::model::{Slot, Status};
+use crate::model::{Slot, Status, StoreTime};
 use crate::sys::time_zone::PortableZone;
 use crate::text::cron::Cron;
-use crate::text::duration::{millis, show_duration};
+use crate::text::duration::show_duration;
 
 record! {
     /// The schedule of the latest request that had one. It has either `cron` or `period`.
@@ -39,13 +39,13 @@ record! {
         pub late_after: u64,
         /// When the lock was first requested with a schedule, or when [`Schedule::replacing`] last
         /// restarted its clock. Nothing is due before this time. The store fills this in.
-        pub since: u64,
+        pub since: StoreTime,
         /// When such a request was last skipped because the work was done. The store fills this in.
         #[serde(skip_serializing_if = "is_default")]
-        pub done_at: Option<u64>,
+        pub done_at: Option<StoreTime>,
         /// The due times up to this one fell within the minimum hold of a success. The store fills this in.
         #[serde(skip_serializing_if = "is_default")]
-        pub settled_until: Option<u64>,
+        pub settled_until: Option<StoreTime>,
     }
 }
 
@@ -58,11 +58,11 @@ impl Schedule {
     pub fn replacing(
         &self,
         stored: Option<Schedule>,
-        last_success: Option<u64>,
-        now: u64,
+        last_success: Option<StoreTime>,
+        now: StoreTime,
     ) -> Schedule {
         let stored = stored.unwrap_or_default();
-        let is_new = stored.since == 0 || starts_in_future(stored.since, now);
+        let is_new = !stored.since.is_set() || starts_in_future(stored.since, now);
         let mut done_times = [last_success, stored.done_at].into_iter().flatten();
         let was_done = done_times.any(|time| (stored.since..=now).contains(&time));
         let restarts_clock = is_new || (was_done && !self.has_due_times_of(&stored));
@@ -78,7 +78,7 @@ impl Schedule {
 
     /// A copy that gives the same due time without the lock's other records. If a holder restored only
     /// its `--schedule`, a job that flushes the store would restart its clock with each failing run.
-    pub fn for_holder(&self, last_success: Option<u64>) -> Schedule {
+    pub fn for_holder(&self, last_success: Option<StoreTime>) -> Schedule {
         Schedule {
             done_at: self.done_at.max(last_success),
             ..self.clone()
@@ -102,6 +102,10 @@ impl Schedule {
         }
     }
 
+    pub fn late_after(&self) -> Duration {
+        Duration::from_millis(self.late_after)
+    }
+
     fn has_due_times_of(&self, other: &Schedule) -> bool {
         self.cron == other.cron
             && self.zone == other.zone
@@ -112,18 +116,18 @@ impl Schedule {
     /// Lets the success of the run in `slot` settle the due times within its minimum hold, because
     /// many sites start a job at a different minute on each host. Only `late_after` of the hold counts,
     /// so that a hold that is far too long still gets noticed.
-    pub fn settle_min_hold(&mut self, slot: &Slot, now: u64) {
+    pub fn settle_min_hold(&mut self, slot: &Slot, now: StoreTime) {
         if slot.min_hold_until > now {
-            let limit = slot.since.saturating_add(self.late_after);
+            let limit = slot.since + self.late_after();
             self.settled_until = Some(slot.min_hold_until.min(limit));
         }
     }
 
     /// Adds this schedule to a `lock` that no run has requested since the schedule was first seen in the
     /// configuration, at `seen_at`. The job is due at its first due time after that.
-    pub fn before_first_request(&self, seen_at: u64, lock: Status) -> Option<Status> {
+    pub fn before_first_request(&self, seen_at: StoreTime, lock: Status) -> Option<Status> {
         let first_due_at = match self.rhythm()? {
-            Rhythm::Period(period) => seen_at.saturating_add(period),
+            Rhythm::Period(period) => seen_at + period,
             Rhythm::Cron(cron, zone) => next_start(&cron, &zone, seen_at)?,
         };
 
@@ -180,7 +184,7 @@ impl Schedule {
     /// Returns `None` if the record is damaged, or if this host can't make sense of its time zone.
     fn rhythm(&self) -> Option<Rhythm> {
         let Some(cron) = &self.cron else {
-            return self.period.map(Rhythm::Period);
+            return self.period.map(Duration::from_millis).map(Rhythm::Period);
         };
         let zone = self.zone();
         Some(Rhythm::Cron(cron.parse().ok()?, zone.resolve()?))
@@ -190,19 +194,17 @@ impl Schedule {
 /// A schedule in the form in which it can be evaluated.
 enum Rhythm {
     Cron(Cron, TimeZone),
-    Period(u64),
+    Period(Duration),
 }
 
 impl Rhythm {
     /// When the job is due again if it was done at `time`, and nothing is due before `settled_until`.
-    fn next_after(&self, time: u64, settled_until: u64) -> Option<u64> {
+    fn next_after(&self, time: StoreTime, settled_until: StoreTime) -> Option<StoreTime> {
         match self {
-            Rhythm::Period(period) => Some(time.saturating_add(*period).max(settled_until)),
+            Rhythm::Period(period) => Some((time + *period).max(settled_until)),
             Rhythm::Cron(cron, zone) => {
                 // A host whose clock is ahead runs the job just before it is due on the store's clock.
-                let time = time
-                    .checked_add(millis(CLOCKS_DIFFER_MAX))?
-                    .max(settled_until);
+                let time = (time + CLOCKS_DIFFER_MAX).max(settled_until);
                 next_start(cron, zone, time)
             }
         }
@@ -210,22 +212,20 @@ impl Rhythm {
 }
 
 /// The first time after `time` at which cron starts the job.
-fn next_start(cron: &Cron, zone: &TimeZone, time: u64) -> Option<u64> {
-    let time = Timestamp::from_millisecond(time.try_into().ok()?).ok()?;
-    let next = cron.next_after(time, zone)?;
-    next.as_millisecond().try_into().ok()
+fn next_start(cron: &Cron, zone: &TimeZone, time: StoreTime) -> Option<StoreTime> {
+    StoreTime::from_calendar(cron.next_after(time.to_calendar()?, zone)?)
 }
 
 /// Where a scheduled job stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Due {
     /// The first due time that no success has settled. It is in the past while the job is pending.
-    pub at: u64,
+    pub at: StoreTime,
     /// When the job was last done, or else when it was first requested. This is the same for as long
     /// as the job is late.
-    pub counted_from: u64,
+    pub counted_from: StoreTime,
     /// When the job is late unless it has succeeded.
-    pub late_at: u64,
+    pub late_at: StoreTime,
     pub is_late: bool,
     /// Whether even the requests for the lock are late, as when the crontab entry is gone.
     pub is_abandoned: bool,
@@ -242,7 +242,7 @@ impl Due {
     /// excuse, because it may be hanging.
     fn judge(lock: &Status, schedule: &Schedule, rhythm: &Rhythm) -> Option<Due> {
         // A time in the future means that the clock was wrong.
-        let is_plausible = |time: &u64| !starts_in_future(*time, lock.now);
+        let is_plausible = |time: &StoreTime| !starts_in_future(*time, lock.now);
         let done_at = [lock.last_success, schedule.done_at]
             .into_iter()
             .flatten()
@@ -250,13 +250,13 @@ impl Due {
             .max();
         let settled_until = schedule
             .settled_until
-            .filter(|until| is_plausible(&until.saturating_sub(schedule.late_after)))
+            .filter(|&until| is_plausible(&(until - schedule.late_after())))
             .unwrap_or_default();
 
         // Nothing is due before the first request, and a job that was never done is due right then.
         let next = match done_at {
             Some(done_at) => rhythm.next_after(done_at, settled_until)?,
-            None => 0,
+            None => StoreTime::UNSET,
         };
         let at = next.max(schedule.since);
 
@@ -264,17 +264,15 @@ impl Due {
         let pause = lock
             .last_user_pause()
             .filter(|pause| is_plausible(&pause.since));
-        let pause_end = pause.map_or(0, |pause| pause.until);
-        let late_at = at.max(pause_end).saturating_add(schedule.late_after);
+        let pause_end = pause.map_or(StoreTime::UNSET, |pause| pause.until);
+        let late_at = at.max(pause_end) + schedule.late_after();
         let is_late = lock.now > late_at;
 
         let counted_from = done_at.unwrap_or_default().max(schedule.since);
-        let last_run_at = lock.last_run().map_or(0, |run| run.ended());
+        let last_run_at = lock.last_run().map_or(StoreTime::UNSET, |run| run.ended());
         let active_at = counted_from.max(last_run_at).max(lock.skip_tally.last);
-        let is_abandoned = lock.now
-            > rhythm
-                .next_after(active_at, settled_until)?
-                .saturating_add(schedule.late_after);
+        let is_abandoned =
+            lock.now > rhythm.next_after(active_at, settled_until)? + schedule.late_after();
 
         Some(Due {
             at,

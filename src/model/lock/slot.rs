@@ -5,14 +5,14 @@
 //! versions of tasklock also read and write. That format is frozen, which is why the struct has flat
 //! fields and special values instead of enums. [`Slot::state`] decodes them.
 //!
-//! Durations are in milliseconds, and times are milliseconds since 1970 on the store's clock.
+//! Durations are in milliseconds.
 
 use std::time::Duration;
 
 use crate::model::lease::refresh_every;
-use crate::model::limits::{CLOCKS_DIFFER_MAX, NEVER_MS};
+use crate::model::limits::CLOCKS_DIFFER_MAX;
 use crate::model::record::{is_default, record};
-use crate::model::{CronMark, Fence, Holder, PastRun, RunOutcome, Schedule, SkipTally};
+use crate::model::{CronMark, Fence, Holder, PastRun, RunOutcome, Schedule, SkipTally, StoreTime};
 use crate::text::duration::millis;
 
 record! {
@@ -25,7 +25,7 @@ record! {
         pub token: String,
         pub fence: Fence,
         /// When the slot was granted.
-        pub since: u64,
+        pub since: StoreTime,
         /// How long the holder had been running when it was granted the slot. In a reservation, this
         /// refers to the step that made the reservation.
         #[serde(rename = "waited", skip_serializing_if = "is_default")]
@@ -33,12 +33,12 @@ record! {
         /// The length of the lease. Lock files and plain `SET NX` locks don't record a length.
         #[serde(skip_serializing_if = "is_default")]
         pub ttl: Option<u64>,
-        /// When the lease expires. The stored format uses 0 for a released slot, and [`NEVER_MS`]
-        /// for a lock that doesn't expire.
-        pub ends: u64,
+        /// When the lease expires. The stored format uses [`StoreTime::UNSET`] for a released slot,
+        /// and [`StoreTime::NEVER`] for a lock that doesn't expire.
+        pub ends: StoreTime,
         /// When the minimum hold (`--min-hold`) expires.
         #[serde(rename = "closed_until")]
-        pub min_hold_until: u64,
+        pub min_hold_until: StoreTime,
         /// The current or most recent holder. If there is no such run, the holder has no ID, and
         /// [`Slot::run`] returns `None`.
         pub holder: Holder,
@@ -72,7 +72,7 @@ record! {
         /// When the guard of a lock file's killed holder saw that the job was gone. A lock file has no
         /// lease whose end could date the crash.
         #[serde(skip_serializing_if = "is_default")]
-        pub gone_at: Option<u64>,
+        pub gone_at: Option<StoreTime>,
         /// The holder crashed, and the crash has already been counted as a failed attempt.
         #[serde(skip_serializing_if = "is_default")]
         pub has_failed: bool,
@@ -90,7 +90,7 @@ record! {
         /// When the reservation that this grant has replaced would have expired. If the holder never
         /// uses its grant, the pipeline gets that reservation back.
         #[serde(skip_serializing_if = "is_default")]
-        pub reserved_until: Option<u64>,
+        pub reserved_until: Option<StoreTime>,
         /// The fencing token of the exclusive holder that this slot's holder is nested in. It shows
         /// that the two don't conflict if they have to take their slots back.
         #[serde(skip_serializing_if = "is_default")]
@@ -104,7 +104,7 @@ record! {
         /// When the store read this slot. It is only set in a store's reply. This field isn't
         /// stored.
         #[serde(skip_serializing)]
-        pub now: u64,
+        pub now: StoreTime,
         /// The holder was killed, but another process still has the lock file locked. This field
         /// isn't stored.
         #[serde(skip)]
@@ -118,7 +118,7 @@ record! {
         pub blocked: u32,
         /// When a run was last skipped because this holder had the slot.
         #[serde(skip_serializing_if = "is_default")]
-        pub blocked_at: Option<u64>,
+        pub blocked_at: Option<StoreTime>,
         /// Who started the last run that was skipped because this holder had the slot.
         #[serde(skip_serializing_if = "is_default")]
         pub blocked_who: Option<String>,
@@ -168,19 +168,19 @@ impl Slot {
     }
 
     /// The latest time at which the holder, or the step that reserved the slot, can have started.
-    pub fn started_at(&self) -> u64 {
-        self.since.saturating_sub(self.waited_ms.unwrap_or(0))
+    pub fn started_at(&self) -> StoreTime {
+        self.since - Duration::from_millis(self.waited_ms.unwrap_or(0))
     }
 
     /// When the lease was granted or last renewed.
-    pub fn renewed_at(&self) -> u64 {
-        self.ends.saturating_sub(self.ttl.unwrap_or(0))
+    pub fn renewed_at(&self) -> StoreTime {
+        self.ends - Duration::from_millis(self.ttl.unwrap_or(0))
     }
 
     /// Whether the record shows any use of the slot, past or present, even by another program. This
     /// is false for a new slot, and for a record that contains nothing but a fencing token.
     pub fn is_used(&self) -> bool {
-        self.ends > 0 || self.holder.is_run()
+        self.ends.is_set() || self.holder.is_run()
     }
 }
 
@@ -188,7 +188,7 @@ impl Slot {
 /// stored records, in which `self.now` isn't set.
 impl Slot {
     /// Works out the slot's state. The Lua counterpart is `Slot.state` in `lib/slot.lua`.
-    pub fn state(&self, now: u64) -> SlotState {
+    pub fn state(&self, now: StoreTime) -> SlotState {
         if self.ends > now {
             if self.reserved_for.is_some() {
                 SlotState::Reserved
@@ -197,7 +197,7 @@ impl Slot {
             } else {
                 SlotState::Foreign
             }
-        } else if self.holder.is_run() && self.ends > 0 {
+        } else if self.holder.is_run() && self.ends.is_set() {
             SlotState::Crashed
         } else {
             SlotState::Free
@@ -206,23 +206,23 @@ impl Slot {
 
     /// Whether a run, a pipeline or another program has the slot at `now`. A minimum hold doesn't
     /// count; see [`Slot::is_taken`].
-    pub fn is_occupied(&self, now: u64) -> bool {
+    pub fn is_occupied(&self, now: StoreTime) -> bool {
         !matches!(self.state(now), SlotState::Free | SlotState::Crashed)
     }
 
     /// Whether the slot is unavailable to a new run, because it is either occupied or still under
     /// its last holder's minimum hold.
-    pub fn is_taken(&self, now: u64) -> bool {
+    pub fn is_taken(&self, now: StoreTime) -> bool {
         self.is_occupied(now) || self.is_in_min_hold(now)
     }
 
     /// Whether this record says that the run which was `granted` the slot still holds it.
-    pub fn is_held_as(&self, granted: &Slot, now: u64) -> bool {
+    pub fn is_held_as(&self, granted: &Slot, now: StoreTime) -> bool {
         self.token == granted.token && self.is_occupied(now)
     }
 
     /// Whether the minimum hold is still in effect.
-    pub fn is_in_min_hold(&self, now: u64) -> bool {
+    pub fn is_in_min_hold(&self, now: StoreTime) -> bool {
         // A grant without a minimum hold stores `min_hold_until == since`. Comparing with `since`
         // keeps that from looking like a minimum hold after the clock has been set back.
         !starts_in_future(self.since, now) && self.min_hold_until > now.max(self.since)
@@ -230,19 +230,19 @@ impl Slot {
 
     /// The time left on the minimum hold, or `None` if the slot is occupied or has no minimum hold
     /// in effect.
-    pub fn min_hold_left(&self, now: u64) -> Option<Duration> {
+    pub fn min_hold_left(&self, now: StoreTime) -> Option<Duration> {
         if self.is_occupied(now) || !self.is_in_min_hold(now) {
             return None;
         }
-        Some(Duration::from_millis(self.min_hold_until - now))
+        Some(self.min_hold_until.since(now))
     }
 
     /// Builds the history entry for this slot's run, which finished at `now`.
-    pub fn past_run(&self, outcome: RunOutcome, now: u64) -> PastRun {
+    pub fn past_run(&self, outcome: RunOutcome, now: StoreTime) -> PastRun {
         let (duration_ms, gone_at) = match outcome {
             // Nobody knows exactly when a crashed run stopped.
             RunOutcome::Vanished => (None, self.gone_at.or(Some(now))),
-            _ => (Some(now.saturating_sub(self.since)), None),
+            _ => (Some(millis(now.since(self.since))), None),
         };
 
         PastRun {
@@ -270,7 +270,7 @@ impl Slot {
 /// the recipient can describe the slot without relying on its own clock.
 impl Slot {
     /// Takes a snapshot of the record at the store's time `now`.
-    pub fn read_at(&self, now: u64) -> Slot {
+    pub fn read_at(&self, now: StoreTime) -> Slot {
         Slot {
             now,
             ..self.clone()
@@ -280,15 +280,15 @@ impl Slot {
     /// How long the run had held the slot when the record was read. Returns `None` if the slot is
     /// reserved, unused, or held by another program.
     pub fn age(&self) -> Option<Duration> {
-        let age = Duration::from_millis(self.now.saturating_sub(self.since));
+        let age = self.now.since(self.since);
         self.holder.is_run().then_some(age)
     }
 
     /// The time from the snapshot until the lease expires, or `None` if the slot was released or
     /// never expires.
     pub fn lease_left(&self) -> Option<Duration> {
-        let has_lease = self.ends > 0 && self.ends < NEVER_MS;
-        has_lease.then(|| Duration::from_millis(self.ends.saturating_sub(self.now)))
+        let has_lease = self.ends.is_set() && self.ends < StoreTime::NEVER;
+        has_lease.then(|| self.ends.since(self.now))
     }
 
     /// Whether the holder is still renewing its lease, allowing for one missed renewal. If it is,
@@ -309,6 +309,6 @@ impl Slot {
 /// Whether a stored start time is so far in the future that the clock must have been wrong. A
 /// minimum hold or pause with such a start time is ignored, because it could otherwise block the
 /// lock for years.
-pub(super) fn starts_in_future(start: u64, now: u64) -> bool {
-    start > now + millis(CLOCKS_DIFFER_MAX)
+pub(super) fn starts_in_future(start: StoreTime, now: StoreTime) -> bool {
+    start > now + CLOCKS_DIFFER_MAX
 }

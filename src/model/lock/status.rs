@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::model::{
     GrantedSequence, LockName, Participant, PastRun, Pause, Schedule, Sequence, SkipTally, Slot,
-    Token, Waiter,
+    StoreTime, Token, Waiter,
 };
 
 /// Snapshots of several locks, sorted by name.
@@ -39,11 +39,11 @@ impl Detail {
     }
 }
 
-/// A snapshot of one lock. Times are milliseconds since 1970 on the store's clock.
+/// A snapshot of one lock.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
     /// The store's time when it took the snapshot.
-    pub now: u64,
+    pub now: StoreTime,
     /// The slots that have a record or a holder, whether or not they are occupied.
     pub slots: Vec<Slot>,
     /// How many runs may hold the lock concurrently, according to the last run's `--slots`. This
@@ -56,7 +56,7 @@ pub struct Status {
     /// The most recent runs, oldest first.
     pub runs: Vec<PastRun>,
     /// When the last successful run finished. In a pipeline, only the last step counts.
-    pub last_success: Option<u64>,
+    pub last_success: Option<StoreTime>,
     /// How many runs have failed or crashed since the last run that succeeded.
     pub failures_in_a_row: u32,
     /// The highest build number for each source (as in `--sequence SOURCE:N`), sorted by source.
@@ -75,8 +75,8 @@ pub struct Status {
 
 impl Status {
     /// How much time passed between a recorded `time` and the snapshot.
-    pub fn ago(&self, time: u64) -> Duration {
-        Duration::from_millis(self.now.saturating_sub(time))
+    pub fn ago(&self, time: StoreTime) -> Duration {
+        self.now.since(time)
     }
 
     pub fn last_run(&self) -> Option<&PastRun> {
@@ -104,7 +104,7 @@ impl Status {
     }
 
     /// Whether a run was granted the lock, was skipped or joined the queue at `time` or later.
-    pub fn was_requested_since(&self, time: u64) -> bool {
+    pub fn was_requested_since(&self, time: StoreTime) -> bool {
         self.slots.iter().any(|slot| slot.since >= time)
             || self.runs.iter().any(|run| run.started >= time)
             || self.waiters.iter().any(|waiter| waiter.since >= time)

@@ -3,7 +3,7 @@
 //!
 //! A sender first puts its ID on a problem, so that the runs that meet the problem in the same second
 //! don't all send it. After the hook has run, the sender confirms or withdraws that entry. If the sender
-//! dies, the entry expires. Times are milliseconds since 1970 on the store's clock.
+//! dies, the entry expires.
 //!
 //! A problem gets one message in each interval, plus the *follow-ups* that its [`Course`] allows. Each
 //! follow-up is an entry of its own, whose ID starts with the problem's ID. It can therefore be
@@ -14,9 +14,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::model::StoreTime;
 use crate::model::limits::CLOCKS_DIFFER_MAX;
 use crate::model::record::{is_default, record};
-use crate::text::duration::millis;
 
 /// How long a sender may take. This covers a hook's time limit, and the requests to the store around it.
 pub const SENDING_TIME: Duration = Duration::from_secs(40);
@@ -33,9 +33,9 @@ const MESSAGES_PER_FAILURE: usize = 3;
 
 /// When an entry that should last for about this many `days` expires. The time moves in whole days, so
 /// that only the first renewal of each day has to write to the store.
-pub fn expiry_in_days(days: u32, now: u64) -> u64 {
-    let day = millis(Duration::from_hours(24));
-    now - now % day + u64::from(days) * day
+pub fn expiry_in_days(days: u32, now: StoreTime) -> StoreTime {
+    let day = Duration::from_hours(24);
+    now.round_down(day) + days * day
 }
 
 /// The entries that still count, by their ID.
@@ -45,15 +45,15 @@ pub struct Reported(BTreeMap<String, ProblemReport>);
 record! {
     pub struct ProblemReport {
         /// When the sender began, or when a check first saw the section that this entry is about.
-        pub at: u64,
+        pub at: StoreTime,
         /// When this record stops counting.
-        pub until: u64,
+        pub until: StoreTime,
         /// The ID of the sender, until it has confirmed that the hook has succeeded.
         #[serde(skip_serializing_if = "is_default")]
         pub sender: Option<String>,
         /// When an outage was first reported, if this entry reports it again.
         #[serde(skip_serializing_if = "is_default")]
-        pub since: Option<u64>,
+        pub since: Option<StoreTime>,
         /// The digest of a failed job's last line.
         #[serde(skip_serializing_if = "is_default")]
         pub symptom: Option<String>,
@@ -65,8 +65,8 @@ record! {
 
 impl ProblemReport {
     /// An entry from the future doesn't count, because it means that the clock was wrong.
-    fn counts(&self, now: u64) -> bool {
-        now < self.until && self.at <= now + millis(CLOCKS_DIFFER_MAX)
+    fn counts(&self, now: StoreTime) -> bool {
+        now < self.until && self.at <= now + CLOCKS_DIFFER_MAX
     }
 }
 
@@ -87,7 +87,7 @@ pub enum Course {
     /// Most scripts exit with 1 for every error, so after a success, another `symptom` is news.
     Relapse {
         symptom: String,
-        last_success: Option<u64>,
+        last_success: Option<StoreTime>,
     },
 }
 
@@ -102,7 +102,7 @@ impl Reported {
         &mut self,
         occurrences: &[Occurrence],
         sender: &str,
-        now: u64,
+        now: StoreTime,
     ) -> Option<News> {
         self.0.retain(|_, report| report.counts(now));
 
@@ -121,7 +121,7 @@ impl Reported {
         for occurrence in occurrences {
             let first = self.0.get(&occurrence.id).cloned();
             let id = match &first {
-                Some(first) if now < first.at.saturating_add(millis(occurrence.interval)) => {
+                Some(first) if now < first.at + occurrence.interval => {
                     self.extend(occurrence, now);
                     self.follow_up(occurrence, first, now)
                 }
@@ -134,7 +134,7 @@ impl Reported {
 
             let mut report = ProblemReport {
                 at: now,
-                until: now + millis(SENDING_TIME),
+                until: now + SENDING_TIME,
                 sender: Some(sender.to_owned()),
                 ..ProblemReport::default()
             };
@@ -144,9 +144,7 @@ impl Reported {
                 Course::Relapse { symptom, .. } => report.symptom = Some(symptom.clone()),
             }
 
-            let duration = report
-                .since
-                .map(|since| Duration::from_millis(now.saturating_sub(since)));
+            let duration = report.since.map(|since| now.since(since));
             news.insert(occurrence.id.clone(), duration);
             self.0.insert(id, report);
         }
@@ -154,7 +152,7 @@ impl Reported {
     }
 
     /// Records that the hook has been told of the `occurrences` that were assigned to `sender`.
-    pub fn confirm(&mut self, occurrences: &[Occurrence], sender: &str, now: u64) {
+    pub fn confirm(&mut self, occurrences: &[Occurrence], sender: &str, now: StoreTime) {
         for report in self.0.values_mut() {
             report.sender.take_if(|id| id == sender);
         }
@@ -176,7 +174,7 @@ impl Reported {
         }
     }
 
-    pub fn marker(&self, id: &str, now: u64) -> Option<&str> {
+    pub fn marker(&self, id: &str, now: StoreTime) -> Option<&str> {
         self.0
             .get(id)
             .filter(|entry| now < entry.until)?
@@ -184,24 +182,24 @@ impl Reported {
             .as_deref()
     }
 
-    pub fn has_marker(&self, now: u64) -> bool {
+    pub fn has_marker(&self, now: StoreTime) -> bool {
         self.0.keys().any(|id| self.marker(id, now).is_some())
     }
 
-    pub fn set_marker(&mut self, id: &str, marker: &str, until: u64) {
+    pub fn set_marker(&mut self, id: &str, marker: &str, until: StoreTime) {
         let entry = self.0.entry(id.to_owned()).or_default();
         entry.marker = Some(marker.to_owned());
         entry.until = until;
     }
 
     /// When the entry `id` was made, if it still counts.
-    pub fn made_at(&self, id: &str, now: u64) -> Option<u64> {
+    pub fn made_at(&self, id: &str, now: StoreTime) -> Option<StoreTime> {
         let entry = self.0.get(id).filter(|entry| entry.counts(now))?;
         Some(entry.at)
     }
 
     /// Sets an entry that only says when something was first seen.
-    pub fn record_sighting(&mut self, id: &str, first_seen_at: u64, until: u64) {
+    pub fn record_sighting(&mut self, id: &str, first_seen_at: StoreTime, until: StoreTime) {
         let entry = self.0.entry(id.to_owned()).or_default();
         entry.at = first_seen_at;
         entry.until = until;
@@ -213,7 +211,7 @@ impl Reported {
         &self,
         occurrence: &Occurrence,
         first: &ProblemReport,
-        now: u64,
+        now: StoreTime,
     ) -> Option<String> {
         let sent = Vec::from_iter(self.entries(&occurrence.id).map(|(_, report)| report));
 
@@ -221,7 +219,7 @@ impl Reported {
             Course::Steady => false,
             Course::Outage => {
                 let was_reported_twice = sent.iter().any(|report| report.since.is_some());
-                !was_reported_twice && now >= first.at + millis(OUTAGE_REMINDER_AFTER)
+                !was_reported_twice && now >= first.at + OUTAGE_REMINDER_AFTER
             }
             Course::Relapse {
                 symptom,
@@ -238,15 +236,13 @@ impl Reported {
     }
 
     /// Sets until when the confirmed entries of a problem count, given that it was met `now`.
-    fn extend(&mut self, occurrence: &Occurrence, now: u64) {
+    fn extend(&mut self, occurrence: &Occurrence, now: StoreTime) {
         let Some(first) = self.0.get(&occurrence.id) else {
             return;
         };
         let until = match occurrence.course {
-            Course::Outage => now + millis(OUTAGE_OVER_AFTER),
-            Course::Steady | Course::Relapse { .. } => {
-                first.at.saturating_add(millis(occurrence.interval))
-            }
+            Course::Outage => now + OUTAGE_OVER_AFTER,
+            Course::Steady | Course::Relapse { .. } => first.at + occurrence.interval,
         };
 
         let from_first = self.0.range_mut(occurrence.id.clone()..);
@@ -268,7 +264,8 @@ impl Reported {
 mod tests {
     use super::*;
 
-    const MINUTE: u64 = 60_000;
+    const MINUTE: Duration = Duration::from_mins(1);
+    const START: StoreTime = StoreTime::from_millis(0);
 
     fn problem(course: Course) -> [Occurrence; 1] {
         [Occurrence {
@@ -286,12 +283,12 @@ mod tests {
         let mut sent = Vec::new();
         for minute in (0..24 * 60).step_by(step) {
             let news = reported
-                .begin_sending(&problem, "web1", minute * MINUTE)
+                .begin_sending(&problem, "web1", START + Duration::from_mins(minute))
                 .unwrap();
             if hook_fails_at.contains(&minute) {
                 reported.withdraw("web1");
             } else if !news.is_empty() {
-                reported.confirm(&problem, "web1", minute * MINUTE);
+                reported.confirm(&problem, "web1", START + Duration::from_mins(minute));
                 sent.push(minute);
             }
         }
@@ -320,28 +317,34 @@ mod tests {
                 .map(|news| news.len())
         };
 
-        assert_eq!(begin("web1", 0), Some(1));
-        assert_eq!(begin("web1", 0), Some(1));
-        assert_eq!(begin("web2", millis(SENDING_TIME) - 1), None);
-        assert_eq!(begin("web2", millis(SENDING_TIME)), Some(1));
+        assert_eq!(begin("web1", START), Some(1));
+        assert_eq!(begin("web1", START), Some(1));
+        assert_eq!(
+            begin("web2", START + SENDING_TIME - Duration::from_millis(1)),
+            None
+        );
+        assert_eq!(begin("web2", START + SENDING_TIME), Some(1));
     }
 
     #[test]
     fn an_entry_from_the_future_holds_nothing_back() {
         let problem = problem(Course::Steady);
         let mut reported = Reported::default();
-        reported.begin_sending(&problem, "web1", 60 * MINUTE);
-        reported.confirm(&problem, "web1", 60 * MINUTE);
+        reported.begin_sending(&problem, "web1", START + 60 * MINUTE);
+        reported.confirm(&problem, "web1", START + 60 * MINUTE);
 
         assert_eq!(
             reported
-                .begin_sending(&problem, "web2", 59 * MINUTE)
+                .begin_sending(&problem, "web2", START + 59 * MINUTE)
                 .unwrap()
                 .len(),
             0
         );
         assert_eq!(
-            reported.begin_sending(&problem, "web2", 0).unwrap().len(),
+            reported
+                .begin_sending(&problem, "web2", START)
+                .unwrap()
+                .len(),
             1
         );
     }

@@ -6,7 +6,7 @@ use serde::Serialize;
 
 use crate::model::limits::ATTEMPTS_MAX;
 use crate::model::record::{is_default, record};
-use crate::model::{CronMark, Holder, LockName, RunOutcome, Schedule, Sequence, Token};
+use crate::model::{CronMark, Holder, LockName, RunOutcome, Schedule, Sequence, StoreTime, Token};
 use crate::sys::Tick;
 
 /// The lock that a run wants, and on what terms. A run sends its claim with every request.
@@ -125,9 +125,9 @@ pub enum Replace {
 record! {
     /// The newest run with `--replace`. Waiters that started before it give up.
     pub struct Replacement {
-        /// The earliest time at which the run can have started, in milliseconds since 1970.
+        /// The earliest time at which the run can have started.
         #[serde(rename = "came")]
-        pub started_at: u64,
+        pub started_at: StoreTime,
         pub holder: Holder,
         /// The run's `--sequence`. Waiters with a higher number don't give up.
         #[serde(skip_serializing_if = "is_default")]

@@ -1,14 +1,13 @@
 //! A store's replies to each kind of request. The Lua scripts return these types as JSON.
 //!
-//! Every `now` field is the time of the reply, in milliseconds since 1970 on the store's clock.
+//! Every `now` field is the time of the reply.
 
 use std::fmt;
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::model::{Blocker, Fence, GrantedSequence, Holder, Pause, Slot, StoreError};
-use crate::text::duration::millis;
+use crate::model::{Blocker, Fence, GrantedSequence, Holder, Pause, Slot, StoreError, StoreTime};
 
 /// The reply to a request for the lock.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -62,7 +61,7 @@ pub struct Queued {
     pub held: Option<Slot>,
     /// A recovery pause is only included if the run has found an available slot.
     pub pause: Option<Pause>,
-    pub now: u64,
+    pub now: StoreTime,
     /// The run's place in the queue, counted from 1, if the store knows it.
     pub position: Option<u32>,
     /// How long to wait before the next attempt, unless the store wakes the run sooner.
@@ -74,15 +73,14 @@ impl Queued {
     /// Predicts the reply that the store would give once `elapsed` has passed. If the holder has been
     /// renewing its lease, it is assumed to keep doing so.
     pub fn after(&self, elapsed: Duration) -> Queued {
-        let elapsed = millis(elapsed);
         let mut later = self.clone();
-        later.now += elapsed;
+        later.now = later.now + elapsed;
 
         if let Some(held) = &mut later.held {
             if held.is_refreshed() {
-                held.ends += elapsed;
+                held.ends = held.ends + elapsed;
             }
-            held.now += elapsed;
+            held.now = held.now + elapsed;
         }
         later
     }
@@ -98,7 +96,7 @@ pub enum Skip {
     Paused {
         pause: Pause,
         held: Option<Slot>,
-        now: u64,
+        now: StoreTime,
     },
     /// The lock is free, but the given waiter is ahead of this run in the queue.
     WaiterAhead(Holder),
@@ -336,14 +334,14 @@ mod tests {
         };
         let slot = Slot {
             holder,
-            since: 1000,
-            now: 5000,
+            since: StoreTime::from_millis(1000),
+            now: StoreTime::from_millis(5000),
             ttl: Some(6000),
             ..Slot::default()
         };
         for (ends, left) in [(10_500, 5500), (7500, 500)] {
             let held = Some(Slot {
-                ends,
+                ends: StoreTime::from_millis(ends),
                 ..slot.clone()
             });
             let later = Queued {

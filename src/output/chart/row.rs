@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use crate::model::limits::HISTORY_MAX;
-use crate::model::{Assessment, LockName, PastRun, Slot, Status};
+use crate::model::{Assessment, LockName, PastRun, Slot, Status, StoreTime};
 use crate::output::describe;
 use crate::output::style::{Styled, Tone};
 use crate::text::duration::{show_age, show_duration};
@@ -97,7 +97,7 @@ impl Row {
 
 /// Converts a store timestamp (in milliseconds) to a position. Times before the start of the period
 /// become 0.
-fn position(time: u64, lock: &Status, period: Duration) -> f64 {
+fn position(time: StoreTime, lock: &Status, period: Duration) -> f64 {
     let since_start = period.saturating_sub(lock.ago(time));
     since_start.div_duration_f64(period)
 }

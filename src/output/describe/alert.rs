@@ -4,7 +4,7 @@
 use super::participants::absences_briefly;
 use super::schedule::Cause;
 use super::{because, holder, host, outcome_briefly};
-use crate::model::{Assessment, Due, PastRun, RunOutcome, Slot, Status};
+use crate::model::{Assessment, Due, PastRun, RunOutcome, Slot, Status, StoreTime};
 use crate::output::time::store_minute;
 use crate::text::duration::show_age;
 use crate::text::printable::escape;
@@ -51,7 +51,7 @@ pub fn why_unrequested(has_records: bool) -> String {
 }
 
 /// Says when the job last succeeded, and what has kept it from succeeding since `missed_since`.
-pub fn why_old(lock: &Status, missed_since: u64) -> String {
+pub fn why_old(lock: &Status, missed_since: StoreTime) -> String {
     let mut parts = vec![match lock.last_success {
         Some(time) => format!("no success since {}", store_minute(time)),
         None => "no success is recorded".to_owned(),

@@ -5,7 +5,7 @@ use std::iter;
 use super::run::{last_success, time_and_age};
 use super::schedule::schedule_line;
 use super::{absences, held, last_line, outcome, paused, started_by, took};
-use crate::model::{LockName, PastRun, RunOutcome, Status};
+use crate::model::{LockName, PastRun, RunOutcome, Status, StoreTime};
 use crate::text::duration::show_duration;
 use crate::text::printable::escape;
 
@@ -51,7 +51,7 @@ pub fn details(name: &LockName, lock: &Status) -> String {
     lines.extend(history_lines(lock));
     lines.extend(schedule_line(lock));
     lines.extend(sequence_lines(lock));
-    lines.extend(absences(lock, 0));
+    lines.extend(absences(lock, StoreTime::UNSET));
 
     let failure = lock.last_run().filter(|run| run.assessment().is_failure());
     lines.extend(

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{ANOTHER_PROGRAM, because, host, who};
 use crate::model::attendance::{Absence, Attendance, Shortfall};
-use crate::model::{Participant, Refusal, Status};
+use crate::model::{Participant, Refusal, Status, StoreTime};
 use crate::output::time::clock_time;
 use crate::text::duration::show_duration;
 use crate::text::printable::escape;
@@ -14,13 +14,13 @@ use crate::text::printable::escape;
 const MAX_NAMES: usize = 10;
 
 /// Adjacent participants in a list are shown with a single timestamp if they requested the lock
-/// within this many milliseconds of each other.
-const SAME_TIME_MS: u64 = 60_000;
+/// within this time of each other.
+const SAME_TIME: Duration = Duration::from_mins(1);
 
 /// Explains why participants didn't run. Participants with the same explanation share a line, as in
 /// `skipped (already done): root@web1, root@web2 (02:00:01)`. Requests from before the time
 /// `refused_since` are left out.
-pub fn absences(lock: &Status, refused_since: u64) -> Vec<String> {
+pub fn absences(lock: &Status, refused_since: StoreTime) -> Vec<String> {
     let attendance = Attendance::of(lock);
     by_explanation(&attendance, refused_since)
         .iter()
@@ -29,7 +29,7 @@ pub fn absences(lock: &Status, refused_since: u64) -> Vec<String> {
 }
 
 /// Like [`absences`] for an alert, as in `skipped (already done) on web1` or `no longer seen on 3 hosts`.
-pub(super) fn absences_briefly(lock: &Status, refused_since: u64) -> Vec<String> {
+pub(super) fn absences_briefly(lock: &Status, refused_since: StoreTime) -> Vec<String> {
     let attendance = Attendance::of(lock);
     by_explanation(&attendance, refused_since)
         .iter()
@@ -42,7 +42,7 @@ pub(super) fn absences_briefly(lock: &Status, refused_since: u64) -> Vec<String>
 
 fn by_explanation<'a>(
     attendance: &'a Attendance<'_>,
-    refused_since: u64,
+    refused_since: StoreTime,
 ) -> Vec<(String, Vec<&'a Participant>)> {
     let mut groups: Vec<(String, Vec<&Participant>)> = Vec::new();
     for (participant, absence) in attendance.absences() {
@@ -139,9 +139,12 @@ fn names_and_times(lock: &Status, participants: &[&Participant]) -> String {
     let mut entries = Vec::new();
     for (index, participant) in named.iter().enumerate() {
         let name = who(&participant.who);
-        let shares_time_with_next = named
-            .get(index + 1)
-            .is_some_and(|next| next.at.abs_diff(participant.at) <= SAME_TIME_MS);
+        let shares_time_with_next = named.get(index + 1).is_some_and(|next| {
+            next.at
+                .since(participant.at)
+                .max(participant.at.since(next.at))
+                <= SAME_TIME
+        });
         if shares_time_with_next {
             entries.push(name);
         } else {

@@ -5,10 +5,10 @@ use std::time::Duration;
 use super::run::last_success;
 use super::{absences, held, outcome, started_by};
 use crate::model::limits::CLOCKS_DIFFER_MAX;
-use crate::model::{Due, LockName, PastRun, Slot, Status};
+use crate::model::{Due, LockName, PastRun, Slot, Status, StoreTime};
 use crate::output::shell;
 use crate::output::time::store_time;
-use crate::text::duration::{millis, show_age, show_duration};
+use crate::text::duration::{show_age, show_duration};
 use crate::text::printable::escape;
 
 /// Says when the job is due, as in `due 07:00:00 (in 2h)` or `due 07:00:00 (5m ago)`.
@@ -88,7 +88,7 @@ pub enum Cause<'a> {
     Unsuccessful(&'a PastRun),
     /// The hosts have been skipped since this time, or have stopped requesting the lock.
     Absences {
-        since: u64,
+        since: StoreTime,
     },
     NotStarted,
 }
@@ -96,11 +96,10 @@ pub enum Cause<'a> {
 impl Cause<'_> {
     pub fn of(lock: &Status, due: Due) -> Cause<'_> {
         // With a short period, the allowance for the clocks would reach back to the last success.
-        let after_success = lock.last_success.map_or(0, |time| time + 1);
-        let since = due
-            .at
-            .saturating_sub(millis(CLOCKS_DIFFER_MAX))
-            .max(after_success);
+        let after_success = lock
+            .last_success
+            .map_or(StoreTime::UNSET, |time| time + Duration::from_millis(1));
+        let since = (due.at - CLOCKS_DIFFER_MAX).max(after_success);
         let last_attempt = lock.last_run().filter(|run| run.ended() >= since);
 
         let Some(slot) = lock.held().next() else {
@@ -116,8 +115,8 @@ impl Cause<'_> {
         let late_after = lock
             .schedule
             .as_ref()
-            .map_or(0, |schedule| schedule.late_after);
-        let has_time_left = lock.now < slot.since.saturating_add(late_after);
+            .map_or(Duration::ZERO, |schedule| schedule.late_after());
+        let has_time_left = lock.now < slot.since + late_after;
         match last_attempt {
             _ if slot.run().is_none() => Cause::Blocked(slot),
             Some(run) if has_time_left => Cause::RunningAgain(run, slot),
@@ -199,5 +198,5 @@ fn labelled_schedule(lock: &Status) -> Option<String> {
 }
 
 fn time_until(lock: &Status, due: Due) -> Option<Duration> {
-    due.at.checked_sub(lock.now).map(Duration::from_millis)
+    (due.at >= lock.now).then(|| due.at.since(lock.now))
 }

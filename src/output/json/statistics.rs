@@ -5,6 +5,7 @@ use serde::Serialize;
 use crate::model::LockName;
 use crate::model::statistics::Statistics;
 use crate::output::time::utc_time;
+use crate::text::duration::millis;
 
 /// One lock's [`Statistics`]. The fields are printed in this order, which is alphabetical, and a
 /// value that is unknown is null.
@@ -28,10 +29,10 @@ impl<'a> StatisticsView<'a> {
         StatisticsView {
             failures: statistics.failures,
             failures_in_a_row: statistics.failures_in_a_row,
-            last_ms: statistics.last_ms,
-            max_waited_ms: statistics.max_waited_ms,
-            median_ms: statistics.median_ms,
-            median_success_ms: statistics.median_success_ms,
+            last_ms: statistics.last.map(millis),
+            max_waited_ms: statistics.max_waited.map(millis),
+            median_ms: statistics.median.map(millis),
+            median_success_ms: statistics.median_success.map(millis),
             name: name.as_str(),
             runs: statistics.runs,
             since: statistics.period.and_then(|period| utc_time(period.start)),

@@ -8,7 +8,7 @@ use tracing::{info, warn};
 
 use super::skip::EarlierSuccess;
 use super::skip::explain;
-use crate::model::{CronTiming, Displaced, EventCode, Plan, Verdict, Wait};
+use crate::model::{CronTiming, Displaced, EventCode, Plan, StoreTime, Verdict, Wait};
 use crate::output::describe;
 use crate::output::log::ALWAYS;
 use crate::output::time::store_time;
@@ -112,8 +112,7 @@ pub fn log_cron(timing: CronTiming, plan: &Plan, requires_redis: bool) {
 
     if let Some(schedule) = &plan.claim.schedule {
         let next = schedule.starts_after(Timestamp::now()).take(3);
-        let next =
-            Vec::from_iter(next.map(|time| store_time(time.as_millisecond().unsigned_abs())));
+        let next = Vec::from_iter(next.filter_map(StoreTime::from_calendar).map(store_time));
         info!(
             target: ALWAYS,
             event = EventCode::DryRunSetup.as_str(),

@@ -19,10 +19,10 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::model::{
-    Acquire, Claim, Detail, Displaced, Replace, Replacement, Slot, SlotState, Status, Waiter,
+    Acquire, Claim, Detail, Displaced, Replace, Replacement, Slot, SlotState, Status, StoreTime,
+    Waiter,
 };
 use crate::store::{LockAdmin, Result};
-use crate::text::duration::millis;
 
 /// The state of a run with `--replace`.
 #[derive(Clone)]
@@ -32,14 +32,14 @@ pub struct Replacer {
     /// The store dates every other run by the arrival of its request, which gives the latest time
     /// at which that run can have started. However long a request or a reply is delayed, comparing
     /// the two therefore never makes this run look newer than it is.
-    started_at: u64,
+    started_at: StoreTime,
     /// The slots that were held or reserved when the run began.
     held_at_start: Vec<Slot>,
     /// The pipelines that we have seen holding the lock with a step that began before this run.
     older_pipelines: BTreeSet<String>,
     has_replaced_waiters: bool,
     /// When the store first replied that the run is in the queue.
-    queued_at: Option<u64>,
+    queued_at: Option<StoreTime>,
 }
 
 /// Whom a run displaces besides the older waiters.
@@ -57,7 +57,7 @@ impl Replacer {
     /// how long ago the run had started when that reply arrived.
     pub fn new(status: &Status, age: Duration) -> Replacer {
         Replacer {
-            started_at: status.now.saturating_sub(millis(age)),
+            started_at: status.now - age,
             held_at_start: status.held().cloned().collect(),
             older_pipelines: BTreeSet::new(),
             has_replaced_waiters: false,
@@ -88,7 +88,7 @@ impl Replacer {
 
         // Take a second reading of the clock, in case the reply with the first was delayed.
         if self.queued_at.is_none() {
-            let started_at = queued.now.saturating_sub(millis(age()));
+            let started_at = queued.now - age();
             self.started_at = self.started_at.max(started_at);
             self.queued_at = Some(queued.now);
         }
@@ -105,7 +105,7 @@ impl Replacer {
         // Nothing wakes the run when a minimum hold expires, and an older waiter could then start.
         for slot in &status.slots {
             if has_min_hold(slot, status.now) {
-                let left = Duration::from_millis(slot.min_hold_until - status.now);
+                let left = slot.min_hold_until.since(status.now);
                 queued.retry_in = queued.retry_in.min(left);
             }
         }
@@ -160,7 +160,7 @@ impl Replacer {
     }
 
     /// Whether this run began after the holder of `slot`, or after that holder's pipeline.
-    fn is_newer_than(&self, slot: &Slot, now: u64) -> bool {
+    fn is_newer_than(&self, slot: &Slot, now: StoreTime) -> bool {
         if slot
             .pipeline()
             .is_some_and(|pipeline| self.older_pipelines.contains(pipeline))
@@ -243,7 +243,7 @@ fn can_expect_to_start(claim: &Claim, status: &Status, age: Duration) -> bool {
     if let Some(pause) = status.paused()
         && let Some(limit) = claim.wait_limit
     {
-        let deadline = status.now + millis(limit.saturating_sub(age));
+        let deadline = status.now + limit.saturating_sub(age);
         if pause.until > deadline && ahead.iter().any(|waiter| outlasts(waiter, limit, deadline)) {
             return false;
         }
@@ -264,10 +264,9 @@ fn can_expect_to_start(claim: &Claim, status: &Status, age: Duration) -> bool {
 
 /// Whether `waiter` would still be waiting when a newer run with this `--wait` `limit` times out at
 /// `deadline`. Both times are estimates, so equal limits are compared directly.
-fn outlasts(waiter: &Waiter, limit: Duration, deadline: u64) -> bool {
-    waiter
-        .wait_limit
-        .is_none_or(|own| own > millis(limit) && waiter.since.saturating_add(own) > deadline)
+fn outlasts(waiter: &Waiter, limit: Duration, deadline: StoreTime) -> bool {
+    let own_limit = waiter.wait_limit.map(Duration::from_millis);
+    own_limit.is_none_or(|own| own > limit && waiter.since + own > deadline)
 }
 
 /// The holders that a run with `--replace running` can clear out of its way.
@@ -323,12 +322,12 @@ fn relevant_slots<'a>(claim: &Claim, status: &'a Status) -> impl Iterator<Item =
 
 /// Whether `slot` would stay unavailable even if its holder stopped. Lock files store a reservation
 /// as a minimum hold too, but cancelling the reservation ends both.
-fn has_min_hold(slot: &Slot, now: u64) -> bool {
+fn has_min_hold(slot: &Slot, now: StoreTime) -> bool {
     slot.is_in_min_hold(now) && slot.state(now) != SlotState::Reserved
 }
 
 /// Whether the run may stop an older holder of `slot`, and would gain by it.
-fn may_stop(claim: &Claim, slot: &Slot, now: u64) -> bool {
+fn may_stop(claim: &Claim, slot: &Slot, now: StoreTime) -> bool {
     // Another program, such as flock(1), would never see the request.
     let would_stop = slot.is_occupied(now) && slot.is_known() && slot.stop_requested_by.is_none();
     would_stop && !has_min_hold(slot, now) && !is_own(claim, slot)

@@ -17,7 +17,6 @@ use crate::process::{Tail, TailSource};
 use crate::store::Location;
 use crate::sys::{self, Tick};
 use crate::text::Excerpt;
-use crate::text::duration::millis;
 use crate::text::secrets::KnownSecrets;
 
 const UPLOAD_INTERVAL: Duration = Duration::from_secs(10);
@@ -206,11 +205,11 @@ impl Destination {
     /// Builds the record of a run that has held the lock for `age`.
     fn record(&self, tail: Tail, outcome: Option<RunOutcome>, age: Duration) -> SavedOutput {
         // Count from the fencing token, so that the hosts' clocks needn't agree with the store's.
-        let saved_at = self.empty_record.started_at() + millis(age);
+        let saved_at = self.empty_record.started_at() + age;
 
         let record = SavedOutput {
             saved_at,
-            written_at: tail.idle.map(|idle| saved_at.saturating_sub(millis(idle))),
+            written_at: tail.idle.map(|idle| saved_at - idle),
             outcome,
             is_stderr_only: tail.is_stderr_only,
             ..self.empty_record.clone()

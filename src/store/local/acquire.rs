@@ -14,7 +14,7 @@ use super::state_file::Patience;
 use super::store::finish_request;
 use super::waiting::{Holdup, Place};
 use super::{LocalStore, mark, now, slot_lock};
-use crate::model::{Queued, Refusal, Skip};
+use crate::model::{Queued, Refusal, Skip, StoreTime};
 use crate::sys::user;
 
 /// How long a queued run waits for the state file in one attempt. If another process keeps that file
@@ -169,7 +169,7 @@ impl Decider<'_, '_> {
         Ok(None)
     }
 
-    fn grant(&mut self, slot: LockedSlot, now: u64) -> Decision {
+    fn grant(&mut self, slot: LockedSlot, now: StoreTime) -> Decision {
         let candidate = self.candidate;
         self.leave_queue();
 
@@ -184,7 +184,7 @@ impl Decider<'_, '_> {
         Decision::Granted(Hold::new(self.files, record, slot.file, after_crash))
     }
 
-    fn give_up(&mut self, mut reason: Skip, now: u64) -> Decision {
+    fn give_up(&mut self, mut reason: Skip, now: StoreTime) -> Decision {
         let claim = self.candidate.claim;
         self.leave_queue();
 
@@ -206,7 +206,7 @@ impl Decider<'_, '_> {
         Decision::Skipped(reason)
     }
 
-    fn wait(&mut self, obstacle: Option<Skip>, now: u64) -> Decision {
+    fn wait(&mut self, obstacle: Option<Skip>, now: StoreTime) -> Decision {
         let candidate = self.candidate;
         let claim = candidate.claim;
         if candidate.is_first {

@@ -15,7 +15,8 @@ use super::stop::{StopKind, stop};
 use super::{LocalStore, now, output, preview, stop_request};
 use crate::model::{
     Attempt, Claim, Detail, EndReservation, Forget, Holder, LockName, OutputChange, Participant,
-    PauseRequest, Replacement, Reported, SavedOutputs, Skip, Slot, Status, StoreError, Waiter,
+    PauseRequest, Replacement, Reported, SavedOutputs, Skip, Slot, Status, StoreError, StoreTime,
+    Waiter,
 };
 use crate::store::{self, Listed, Listing, LockAdmin};
 
@@ -72,7 +73,11 @@ impl LockAdmin for LocalStore {
         Ok(output::change(&self.files(name)?.state_path(), change)?)
     }
 
-    fn reported(&mut self, name: &LockName, timeout: Duration) -> store::Result<(Reported, u64)> {
+    fn reported(
+        &mut self,
+        name: &LockName,
+        timeout: Duration,
+    ) -> store::Result<(Reported, StoreTime)> {
         let state = read_state(
             &self.files(name)?,
             Detail::Summary,
@@ -84,7 +89,7 @@ impl LockAdmin for LocalStore {
     fn change_reported(
         &mut self,
         name: &LockName,
-        change: &mut dyn FnMut(&mut Reported, u64),
+        change: &mut dyn FnMut(&mut Reported, StoreTime),
         timeout: Duration,
     ) -> store::Result<()> {
         let (files, mut state_file) = self.open(name, Patience::of_request(timeout))?;

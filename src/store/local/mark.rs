@@ -42,7 +42,7 @@ impl Mark {
 pub fn is_on_slot(files: &LockFiles, number: u32, record: Option<&Slot>) -> bool {
     match record {
         Some(slot) if slot.fence != Fence(0) => {
-            let is_released = slot.ends == 0;
+            let is_released = !slot.ends.is_set();
             !is_released && has_mark(files, byte_of_holder(files, slot))
         }
         _ => number < SLOTS_MAX && has_mark(files, bytes_of_slots(files, number..number + 1)),

@@ -12,7 +12,6 @@ use super::state_file::Patience;
 use super::waiting::Place;
 use super::{LocalStore, directory, now, slot_lock};
 use crate::model::{Attempt, Claim, Detail, Skip};
-use crate::text::duration::millis;
 
 /// Returns what would keep a new run from starting, or `None` if it would be granted the lock.
 pub fn preview(
@@ -28,7 +27,7 @@ pub fn preview(
         return Ok(None);
     }
 
-    let started_at = now().saturating_sub(millis(attempt.waited));
+    let started_at = now() - attempt.waited;
     let candidate = Candidate {
         claim,
         waits: attempt.waits,

@@ -9,7 +9,7 @@ use super::state::State;
 use super::state_file::{Patience, StateFile};
 use super::{mark, now, slot_lock};
 use crate::model::limits::SLOTS_MAX;
-use crate::model::{Claim, Detail, Slot};
+use crate::model::{Claim, Detail, Slot, StoreTime};
 
 /// Reads and reconciles the state of a lock, without changing or creating any file.
 pub fn read_state(files: &LockFiles, detail: Detail, patience: Patience) -> Result<State> {
@@ -37,7 +37,7 @@ pub fn find_unrecorded_holders(state: &mut State, files: &LockFiles) -> Result<(
     reconcile_marked_slots(state, files, now())
 }
 
-fn reconcile_marked_slots(state: &mut State, files: &LockFiles, now: u64) -> Result<()> {
+fn reconcile_marked_slots(state: &mut State, files: &LockFiles, now: StoreTime) -> Result<()> {
     for number in mark::find_marked_slots(files, 1..SLOTS_MAX) {
         reconcile_slot(state, files, number, now)?;
     }
@@ -45,7 +45,12 @@ fn reconcile_marked_slots(state: &mut State, files: &LockFiles, now: u64) -> Res
 }
 
 /// Updates a slot's record to match its lock file.
-pub fn reconcile_slot(state: &mut State, files: &LockFiles, number: u32, now: u64) -> Result<()> {
+pub fn reconcile_slot(
+    state: &mut State,
+    files: &LockFiles,
+    number: u32,
+    now: StoreTime,
+) -> Result<()> {
     let is_held = slot_lock::is_held(files, number, state.slots.get(&number))?;
     state.reconcile(number, is_held, now);
     Ok(())
@@ -56,7 +61,7 @@ pub fn reconcile_higher_slots(
     state: &mut State,
     files: &LockFiles,
     claim: &Claim,
-    now: u64,
+    now: StoreTime,
 ) -> Result<()> {
     reconcile_holders(state, files, 1, now)?;
 
@@ -70,7 +75,12 @@ pub fn reconcile_higher_slots(
 
 /// Updates the records that say that someone has locked the slot's file, beginning with slot
 /// `first`. The files of free slots are left alone, however many there are.
-pub fn reconcile_holders(state: &mut State, files: &LockFiles, first: u32, now: u64) -> Result<()> {
+pub fn reconcile_holders(
+    state: &mut State,
+    files: &LockFiles,
+    first: u32,
+    now: StoreTime,
+) -> Result<()> {
     let numbers = state.locked_slots(now).into_iter();
     for number in numbers.filter(|&number| number >= first) {
         reconcile_slot(state, files, number, now)?;
@@ -79,7 +89,7 @@ pub fn reconcile_holders(state: &mut State, files: &LockFiles, first: u32, now: 
 }
 
 /// Updates every slot's record to match its lock file.
-pub fn reconcile(state: &mut State, files: &LockFiles, now: u64) -> Result<()> {
+pub fn reconcile(state: &mut State, files: &LockFiles, now: StoreTime) -> Result<()> {
     state.restart_future_reservation(now);
 
     // Cap the number of slots, because in a shared directory another user may have written a huge
@@ -99,7 +109,7 @@ pub fn reconcile(state: &mut State, files: &LockFiles, now: u64) -> Result<()> {
 
 /// Flags `slot` if its tasklock process has been killed, but one of its descendants still holds the
 /// lock file.
-pub fn mark_if_killed(slot: &mut Slot, files: &LockFiles, now: u64) {
+pub fn mark_if_killed(slot: &mut Slot, files: &LockFiles, now: StoreTime) {
     // Skip slots without a `uid`, such as those written by tasklock 0.1. That version doesn't take the
     // fcntl(2) lock that we use to detect a live holder, so all of its runs would appear to have been
     // killed.

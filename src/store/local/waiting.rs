@@ -15,7 +15,7 @@ use super::queue::{Line, LiveTicket, Queue, Ticket, TicketRecord};
 use super::reconcile::{mark_if_killed, reconcile_holders};
 use super::state::{Candidate, Ruling, State, Vacancy};
 use super::state_file::StateFile;
-use crate::model::{Claim, Holder, Queued, Skip};
+use crate::model::{Claim, Holder, Queued, Skip, StoreTime};
 use crate::sys::Tick;
 use crate::text::duration::millis;
 
@@ -40,8 +40,8 @@ pub struct Glance {
 pub struct Place {
     /// This is `None` if the ticket's file couldn't be created.
     ticket: Option<Ticket>,
-    /// When the run joined the queue, in milliseconds since the Unix epoch.
-    since: Option<u64>,
+    /// When the run joined the queue.
+    since: Option<StoreTime>,
     /// Whether the run has been moved to the front. It returns there if it is passed over.
     goes_first: bool,
     /// The token of the killed holder that the last attempt with the state file locked has found.
@@ -140,7 +140,7 @@ impl Place {
     }
 
     /// Makes sure that the run has a valid ticket. The caller must have locked the state file.
-    pub fn take_ticket(&mut self, files: &LockFiles, queue: &mut Queue<'_>, now: u64) {
+    pub fn take_ticket(&mut self, files: &LockFiles, queue: &mut Queue<'_>, now: StoreTime) {
         if self.ticket.as_ref().is_some_and(Ticket::renew) {
             return;
         }
@@ -159,7 +159,7 @@ impl Place {
     }
 
     /// Puts the run into `queue`, if it has a ticket and isn't there already.
-    pub fn join(&mut self, state: &State, queue: &mut Queue<'_>, claim: &Claim, now: u64) {
+    pub fn join(&mut self, state: &State, queue: &mut Queue<'_>, claim: &Claim, now: StoreTime) {
         let Some(ticket) = self.ticket() else {
             return;
         };
@@ -256,7 +256,7 @@ pub struct Holdup {
     pub obstacle: Option<Skip>,
     /// A live waiter that is ahead of the run, if any.
     pub ahead: Option<LiveTicket>,
-    pub now: u64,
+    pub now: StoreTime,
 }
 
 impl Holdup {

@@ -15,6 +15,7 @@ use super::store::RedisStore;
 use crate::model::{
     Acquire, Attempt, Claim, Detail, EndReservation, Forget, Holder, LockName, OutputChange,
     Participant, Pause, PauseRequest, Replacement, Reported, SavedOutputs, Skip, Slot, Status,
+    StoreTime,
 };
 use crate::store::{Listed, Listing, LockAdmin, Result, Sample, collect_scheduled};
 use crate::sys::Tick;
@@ -87,9 +88,9 @@ impl LockAdmin for RedisStore {
         Ok(())
     }
 
-    fn reported(&mut self, name: &LockName, timeout: Duration) -> Result<(Reported, u64)> {
+    fn reported(&mut self, name: &LockName, timeout: Duration) -> Result<(Reported, StoreTime)> {
         // A record that stays the same isn't written.
-        let mut found = (Reported::default(), 0);
+        let mut found = (Reported::default(), StoreTime::UNSET);
         self.change_reported(
             name,
             &mut |reported, now| found = (reported.clone(), now),
@@ -101,7 +102,7 @@ impl LockAdmin for RedisStore {
     fn change_reported(
         &mut self,
         name: &LockName,
-        change: &mut dyn FnMut(&mut Reported, u64),
+        change: &mut dyn FnMut(&mut Reported, StoreTime),
         timeout: Duration,
     ) -> Result<()> {
         // Each further round means that another host has made its change, so the loop ends.

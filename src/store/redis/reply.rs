@@ -6,15 +6,14 @@ use redis::{FromRedisValue, Value, from_redis_value, from_redis_value_ref};
 use serde::de::DeserializeOwned;
 
 use super::error::{Error, Result};
-use crate::model::limits::NEVER_MS;
-use crate::model::{GrantedSequence, LockName, Slot, Status};
+use crate::model::{GrantedSequence, LockName, Slot, Status, StoreTime};
 
 /// What a script returns if the lock requires a newer version of tasklock.
 const NEEDS_UPGRADE: &[u8] = b"\"newer\"";
 
 /// The array that every script returns: the server's time, followed by the script's results.
 pub struct ScriptReply {
-    now: u64,
+    now: StoreTime,
     results: vec::IntoIter<Value>,
 }
 
@@ -26,15 +25,15 @@ impl ScriptReply {
         };
 
         let mut items = items.into_iter();
-        let now = from_redis_value(items.next()?).ok()?;
+        let now = StoreTime::from_millis(from_redis_value(items.next()?).ok()?);
         Some(ScriptReply {
             now,
             results: items,
         })
     }
 
-    /// The server's time when the script ran, in milliseconds since 1970.
-    pub fn now(&self) -> u64 {
+    /// The server's time when the script ran.
+    pub fn now(&self) -> StoreTime {
         self.now
     }
 
@@ -89,7 +88,8 @@ impl ScriptReply {
             limit: number(&limit).unwrap_or(1),
             skips: number(&skips).unwrap_or(0),
             skip_tally: record(skip_tally).unwrap_or_default(),
-            last_success: number(&last_success).map(|time: u64| time.min(NEVER_MS)),
+            last_success: number(&last_success)
+                .map(|time| StoreTime::from_millis(time).min(StoreTime::NEVER)),
             pause: record(pause),
             pause_before_recovery: record(pause_before_recovery),
             schedule: record(schedule),

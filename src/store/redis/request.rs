@@ -1,6 +1,6 @@
 //! The requests that the scripts receive as JSON. The header of each script describes its fields.
 //!
-//! Durations are in milliseconds, and times are milliseconds since 1970 on the server's clock.
+//! Durations are in milliseconds.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,7 +8,7 @@ use super::keys::LockKeys;
 use super::script::{self, Script};
 use crate::model::{
     Attempt, Claim, CronMark, Detail, Fence, Holder, OutputChange, Participant, Pause, Replace,
-    Replacement, RunOutcome, Schedule, Sequence, Slot,
+    Replacement, RunOutcome, Schedule, Sequence, Slot, StoreTime,
 };
 use crate::text::duration::millis;
 
@@ -61,11 +61,15 @@ pub struct Run<'a> {
     /// When the run started, on the server's clock. This is `None` until the first reply tells us
     /// the server's time.
     #[serde(rename = "came")]
-    started_at: Option<u64>,
+    started_at: Option<StoreTime>,
 }
 
 impl<'a> Run<'a> {
-    pub fn new(claim: &'a Claim, own_slot: Option<&'a Slot>, started_at: Option<u64>) -> Run<'a> {
+    pub fn new(
+        claim: &'a Claim,
+        own_slot: Option<&'a Slot>,
+        started_at: Option<StoreTime>,
+    ) -> Run<'a> {
         // This pattern has no `..`, so that a new field of `Claim` can't be forgotten here.
         let Claim {
             // The name is in the script's keys, and the client waits for the replicas afterwards.
@@ -124,9 +128,9 @@ pub struct Acquire<'a> {
     pub queued: u64,
     /// The time at which the run will stop waiting for the reply. The script won't grant the lock
     /// after that time.
-    pub expires: Option<u64>,
+    pub expires: Option<StoreTime>,
     /// The time of the previous reply, if that reply queued the run.
-    pub last_queued: Option<u64>,
+    pub last_queued: Option<StoreTime>,
     /// The slot that blocked the run's previous attempt to acquire the lock.
     #[serde(rename = "seen")]
     pub blocking_slot: Option<&'a Slot>,
@@ -255,7 +259,7 @@ pub struct RunResult<'a> {
     pub exit_code: Option<u8>,
     pub last_line: Option<&'a str>,
     #[serde(rename = "ended_at")]
-    pub finished_at: Option<u64>,
+    pub finished_at: Option<StoreTime>,
 }
 
 impl ScriptRequest for Release<'_> {

@@ -1,6 +1,4 @@
 //! The state that a run keeps between its requests to Redis.
-//!
-//! Times of type `u64` are milliseconds since 1970 on the server's clock.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +9,7 @@ use super::error::Result;
 use super::reply::ScriptReply;
 use super::request::{self, Mode};
 use crate::model::lease::refresh_every;
-use crate::model::{Acquire, Claim, Release, ReleaseReason, Slot};
+use crate::model::{Acquire, Claim, Release, ReleaseReason, Slot, StoreTime};
 use crate::sys::Tick;
 use crate::text::duration::millis;
 
@@ -32,7 +30,7 @@ const PROMPT_REPLY: Duration = Duration::from_millis(100);
 pub struct RunState {
     /// When the run started, on the server's clock. The first reply to an acquire request sets
     /// this.
-    started_at: Option<u64>,
+    started_at: Option<StoreTime>,
     /// Whether `started_at` comes from a prompt reply. A request that was delayed on its way makes
     /// the run look newer than it is, so until then, later replies may correct the time.
     is_start_exact: bool,
@@ -41,7 +39,7 @@ pub struct RunState {
     waiting_since: Option<Instant>,
     /// The time of the last reply, if that reply queued the run. The server stores this time too, so
     /// a server that has only an earlier time has lost data.
-    last_queued: Option<u64>,
+    last_queued: Option<StoreTime>,
     /// The slot that the run holds, as of the last reply.
     own_slot: Option<Slot>,
     /// The slot that blocked the last acquire request, if another run was holding it.
@@ -74,14 +72,14 @@ enum AcquireRequests {
 /// A snapshot of the server's clock, used to estimate the server's time later on.
 #[derive(Clone, Copy)]
 struct ServerClock {
-    reading: u64,
+    reading: StoreTime,
     read_at: Tick,
 }
 
 impl ServerClock {
     /// Converts a local `time` to the server's clock.
-    fn estimate(self, time: Tick) -> u64 {
-        self.reading + millis(time.since(self.read_at))
+    fn estimate(self, time: Tick) -> StoreTime {
+        self.reading + time.since(self.read_at)
     }
 }
 
@@ -129,7 +127,7 @@ impl RunState {
 
     /// Notes that an acquire request is about to be sent. Returns the request's expiry time, which
     /// is `deadline` converted to the server's clock, or `None` if that clock isn't known.
-    pub fn begin_acquire(&mut self, deadline: Instant) -> Option<u64> {
+    pub fn begin_acquire(&mut self, deadline: Instant) -> Option<StoreTime> {
         let clock = self.server_clock.take()?;
         Some(clock.estimate(Tick::now() + time_left(deadline)))
     }
@@ -139,7 +137,7 @@ impl RunState {
         claim: &'a Claim,
         mode: Mode,
         waited: Duration,
-        expires: Option<u64>,
+        expires: Option<StoreTime>,
         cluster_size: Option<usize>,
     ) -> request::Acquire<'a> {
         // The script treats 0 as "not queued", so a waiter must send at least 1.
@@ -180,7 +178,7 @@ impl RunState {
             && let Some(clock) = self.server_clock
         {
             if !self.is_start_exact {
-                let measured = clock.reading.saturating_sub(millis(waited));
+                let measured = clock.reading - waited;
                 self.started_at = Some(self.started_at.unwrap_or(measured).min(measured));
                 self.is_start_exact = round_trip < PROMPT_REPLY;
             }

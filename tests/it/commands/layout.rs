@@ -9,7 +9,9 @@ use proptest::sample::select;
 use proptest::test_runner::{RngSeed, contextualize_config};
 use rstest::rstest;
 use tasklock::model::statistics::Statistics;
-use tasklock::model::{Holder, LockName, Locks, PastRun, Pause, RunOutcome, Slot, Status};
+use tasklock::model::{
+    Holder, LockName, Locks, PastRun, Pause, RunOutcome, Slot, Status, StoreTime,
+};
 use tasklock::output::chart::Chart;
 use tasklock::output::history_table::{self, Timeline};
 use tasklock::output::stats_table::{self, Trend};
@@ -164,6 +166,10 @@ fn text() -> impl Strategy<Value = String> {
 }
 
 /// A time or a duration in milliseconds. Records can be damaged, so they may hold any number.
+fn time() -> impl Strategy<Value = StoreTime> {
+    millis().prop_map(StoreTime::from_millis)
+}
+
 fn millis() -> impl Strategy<Value = u64> {
     prop_oneof![
         0..5000_u64,
@@ -184,7 +190,7 @@ fn holder() -> impl Strategy<Value = Holder> {
 
 prop_compose! {
     fn past_run()(
-        started in millis(),
+        started in time(),
         duration_ms in option::of(millis()),
         waited_ms in option::of(millis()),
         outcome in prop_oneof![
@@ -207,9 +213,9 @@ prop_compose! {
 
 prop_compose! {
     fn slot()(
-        since in millis(),
-        ends in millis(),
-        min_hold_until in millis(),
+        since in time(),
+        ends in time(),
+        min_hold_until in time(),
         ttl in option::of(millis()),
         holder in holder(),
         reserved_for in option::of(text()),
@@ -227,14 +233,14 @@ prop_compose! {
         name in text(),
         runs in vec(past_run(), 0..4),
         slots in vec(slot(), 0..3),
-        pause in option::of((millis(), millis(), text(), option::of(text()))),
+        pause in option::of((time(), time(), text(), option::of(text()))),
         skips in any::<u32>(),
     ) -> (LockName, Status) {
         let name = name.replace(|c: char| c.is_control() || "{}".contains(c), "") + "x";
         let pause = pause.map(|(since, until, who, reason)| {
             Pause { since, until, who, reason, ..Pause::default() }
         });
-        let status = Status { now: NOW, runs, slots, pause, skips, ..Status::default() };
+        let status = Status { now: StoreTime::from_millis(NOW), runs, slots, pause, skips, ..Status::default() };
         (name.parse().unwrap(), status)
     }
 }

@@ -10,7 +10,7 @@ use tasklock::commands::status::{Check, Lookup};
 use tasklock::config::DeclaredSchedule;
 use tasklock::model::{
     Claim, Due, HookEvent, Incident, LockName, ReleaseReason, Reported, RunOutcome, Slot,
-    StoreError,
+    StoreError, StoreTime,
 };
 use tasklock::notify::{Fingerprint, Message, Notification, Receipt, Records, Repeats, Scope};
 use tasklock::output::json::Report;
@@ -49,7 +49,7 @@ struct Job {
     lock: State,
     run: Option<Run>,
     /// When tasklock says that the job is due, unless the lock has changed since.
-    due_at: Option<u64>,
+    due_at: Option<StoreTime>,
 }
 
 struct Run {
@@ -91,7 +91,11 @@ impl Fleet {
 
             let mut lock = State::default();
             if let Rollout::SectionAfterTrial { .. } = entry.rollout {
-                run_by_hand(&mut lock, &entry.claim(), millis(month.start - HOUR));
+                run_by_hand(
+                    &mut lock,
+                    &entry.claim(),
+                    StoreTime::from_millis(millis(month.start - HOUR)),
+                );
             }
             jobs.push(Job {
                 entry,
@@ -181,7 +185,11 @@ impl Fleet {
 
         let job = &mut self.jobs[number];
         job.due_at = None;
-        if let Some(slot) = acquire(&mut job.lock, &job.claim, millis(self.now)) {
+        if let Some(slot) = acquire(
+            &mut job.lock,
+            &job.claim,
+            StoreTime::from_millis(millis(self.now)),
+        ) {
             self.on_call.job_has_started(job.entry.name);
             job.run = Some(Run {
                 host,
@@ -202,8 +210,8 @@ impl Fleet {
 
         let job = &mut self.jobs[number];
         job.due_at = None;
-        let now = millis(self.now);
-        let reason = ReleaseReason::ran(outcome, Duration::from_millis(now - run.slot.since));
+        let now = StoreTime::from_millis(millis(self.now));
+        let reason = ReleaseReason::ran(outcome, now.since(run.slot.since));
         job.lock.ended.clear();
         job.lock
             .release(&run.slot, &job.claim, &reason, NextStep::NotWaiting, now);
@@ -212,7 +220,7 @@ impl Fleet {
         self.on_call.job_has_finished(name, outcome);
         if let (RunOutcome::Exit(_), Some(error)) = (outcome, run.error) {
             let mut message = job.describe(&Incident::CommandFailed(outcome));
-            message.output.text = format!("{error}: at {now}");
+            message.output.text = format!("{error}: at {}", now.as_millis());
             message.add_symptom(job.lock.last_success);
             self.send(run.host, Some(number), &message);
             self.on_call.expect_news_of_error(name, error);
@@ -230,7 +238,7 @@ impl Fleet {
     }
 
     fn check(&mut self) {
-        let now = millis(self.now);
+        let now = StoreTime::from_millis(millis(self.now));
         let lookups = if self.is_store_down() && !self.is_store_read_only() {
             vec![("*".parse().unwrap(), Lookup::Unreadable(outage()))]
         } else {
@@ -245,7 +253,7 @@ impl Fleet {
         }
     }
 
-    fn look_up_jobs(&mut self, now: u64) -> Vec<(LockName, Lookup)> {
+    fn look_up_jobs(&mut self, now: StoreTime) -> Vec<(LockName, Lookup)> {
         let mut lookups = Vec::new();
         let mut sections = Sections::default();
         for job in &mut self.jobs {
@@ -284,7 +292,7 @@ impl Fleet {
         let mut records = RecordsInMemory {
             store,
             host: &mut self.reported_by_host[host],
-            now: millis(self.now),
+            now: StoreTime::from_millis(millis(self.now)),
         };
 
         let interval = Duration::from_millis(millis(NOTIFY_INTERVAL));
@@ -332,7 +340,7 @@ impl Job {
     }
 
     /// Describing every idle job at every check would take most of the test's time.
-    fn look_up_if_due(&mut self, now: u64) -> Option<(LockName, Lookup)> {
+    fn look_up_if_due(&mut self, now: StoreTime) -> Option<(LockName, Lookup)> {
         let status = || self.lock.clone().status(now);
         let due_at = *self
             .due_at
@@ -341,7 +349,7 @@ impl Job {
     }
 }
 
-fn acquire(lock: &mut State, claim: &Claim, now: u64) -> Option<Slot> {
+fn acquire(lock: &mut State, claim: &Claim, now: StoreTime) -> Option<Slot> {
     let candidate = Candidate {
         claim,
         waits: false,
@@ -361,7 +369,7 @@ fn acquire(lock: &mut State, claim: &Claim, now: u64) -> Option<Slot> {
     matches!(ruling, Ruling::Start).then(|| lock.grant(0, claim, now, now).clone())
 }
 
-fn run_by_hand(lock: &mut State, claim: &Claim, now: u64) {
+fn run_by_hand(lock: &mut State, claim: &Claim, now: StoreTime) {
     let slot = acquire(lock, claim, now).unwrap();
     let reason = ReleaseReason::ran(RunOutcome::Exit(0), Duration::ZERO);
     lock.release(&slot, claim, &reason, NextStep::NotWaiting, now);
@@ -374,14 +382,14 @@ fn outage() -> StoreError {
 struct RecordsInMemory<'a> {
     store: Option<&'a mut Reported>,
     host: &'a mut Reported,
-    now: u64,
+    now: StoreTime,
 }
 
 impl Records for RecordsInMemory<'_> {
     fn change<T>(
         &mut self,
         scope: Scope,
-        mut change: impl FnMut(&mut Reported, u64) -> T,
+        mut change: impl FnMut(&mut Reported, StoreTime) -> T,
     ) -> Option<T> {
         match scope {
             Scope::Store => Some(change(self.store.as_mut()?, self.now)),

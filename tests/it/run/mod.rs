@@ -5,6 +5,7 @@ use std::fs;
 use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
 use crate::support::{Cmd, Finished, Host, wait_until};
+use tasklock::model::StoreTime;
 
 mod credential_rotation;
 mod cron;
@@ -79,7 +80,7 @@ fn wait_for_error_reply(server: &Server, code: &str) {
 #[track_caller]
 fn expect_released(server: &Server) {
     assert_eq!(server.text(&["GET", LOCK_KEY]), None);
-    assert_eq!(server.first_slot().ends, 0);
+    assert_eq!(server.first_slot().ends, StoreTime::UNSET);
 }
 
 #[track_caller]

@@ -8,7 +8,7 @@ use jiff::{Timestamp, ToSpan};
 use rstest::rstest;
 use tasklock::cli::time_of_day::once_since;
 use tasklock::config::url::TlsFiles;
-use tasklock::model::{Acquire, Attempt, Claim, ReleaseReason, RunOutcome, Skip};
+use tasklock::model::{Acquire, Attempt, Claim, ReleaseReason, RunOutcome, Skip, StoreTime};
 use tasklock::store::Location;
 use tasklock::store::local::state::{Candidate, NextStep, Ruling, State, Vacancy};
 
@@ -96,7 +96,8 @@ impl Lock for LocalRules {
     }
 
     fn start(&mut self, run: Run, now: Timestamp) -> bool {
-        let [started_at, now] = [run.started, now].map(|time| time.as_millisecond() as u64);
+        let [started_at, now] =
+            [run.started, now].map(|time| StoreTime::from_calendar(time).unwrap());
         let claim = claim_of(run);
         let candidate = Candidate {
             claim: &claim,
@@ -118,7 +119,7 @@ impl Lock for LocalRules {
         let slot = self.0.slots[&0].clone();
         let outcome = RunOutcome::Exit(u8::from(!is_success));
         let reason = ReleaseReason::ran(outcome, now.duration_since(run.started).unsigned_abs());
-        let now = now.as_millisecond() as u64;
+        let now = StoreTime::from_calendar(now).unwrap();
 
         self.0
             .release(&slot, &claim_of(run), &reason, NextStep::NotWaiting, now);

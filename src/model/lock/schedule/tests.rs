@@ -5,9 +5,9 @@ use crate::model::Pause;
 
 const MINUTE: u64 = 60_000;
 
-fn at(time: &str) -> u64 {
+fn at(time: &str) -> StoreTime {
     let time: Timestamp = format!("2019-{time}Z").parse().unwrap();
-    time.as_millisecond().cast_unsigned()
+    StoreTime::from_calendar(time).unwrap()
 }
 
 fn fields(cron: &str) -> Schedule {
@@ -55,7 +55,10 @@ fn expect_late_after(lock: &Status, time: &str) {
         .is_late
     };
     assert!(!is_late(at(time)), "already late at {time}");
-    assert!(is_late(at(time) + 1), "not late after {time}");
+    assert!(
+        is_late(at(time) + Duration::from_millis(1)),
+        "not late after {time}"
+    );
 }
 
 #[test]
@@ -121,7 +124,7 @@ fn a_new_job_is_due_at_its_first_request() {
 #[test]
 fn only_new_due_times_of_a_job_that_was_done_restart_the_clock() {
     let stored = Schedule {
-        since: 100,
+        since: StoreTime::from_millis(100),
         ..fields("@daily")
     };
     let more_patient = Schedule {
@@ -138,14 +141,16 @@ fn only_new_due_times_of_a_job_that_was_done_restart_the_clock() {
         (period(5), None, 100),
         (more_patient, Some(150), 100),
     ] {
-        let after_success = requested.replacing(Some(stored.clone()), done_at, 200);
+        let done_at = done_at.map(StoreTime::from_millis);
+        let [since, now] = [since, 200].map(StoreTime::from_millis);
+        let after_success = requested.replacing(Some(stored.clone()), done_at, now);
         assert_eq!(after_success.since, since, "{requested:?} {done_at:?}");
 
         let skipped = Schedule {
             done_at,
             ..stored.clone()
         };
-        let after_skip = requested.replacing(Some(skipped), None, 200);
+        let after_skip = requested.replacing(Some(skipped), None, now);
         assert_eq!(after_skip.since, since, "{requested:?} {done_at:?}");
     }
 }

@@ -54,7 +54,7 @@ use super::files::LockFiles;
 use super::now;
 use super::state::{NextStep, State};
 use super::state_file::StateFile;
-use crate::model::{Claim, Holder, Waiter};
+use crate::model::{Claim, Holder, StoreTime, Waiter};
 
 /// How many waiters `status` lists. Redis lists as many.
 const WAITERS_SHOWN: usize = 100;
@@ -75,7 +75,7 @@ pub enum Line {
 }
 
 impl Line {
-    pub fn of(claim: &Claim, state: &State, now: u64) -> Line {
+    pub fn of(claim: &Claim, state: &State, now: StoreTime) -> Line {
         if state.is_nested(claim, now) {
             return Line::Nested;
         }
@@ -140,11 +140,11 @@ impl<'a> Queue<'a> {
 
     /// Creates a ticket for the back of the queue. Returns `None` if its file can't be created. The
     /// run can still wait without a ticket, but every run that has one goes first.
-    pub fn new_ticket(&self, now: u64) -> Option<Ticket> {
+    pub fn new_ticket(&self, now: StoreTime) -> Option<Ticket> {
         // The number is at least the time in microseconds. It therefore comes after the numbers of
         // suspended waiters, which aren't in the list, and differs from those of leftover files.
         let last = self.stored.iter().map(|entry| entry.ticket).max();
-        let first = last.map_or(0, |last| last + 1).max(now * 1000);
+        let first = last.map_or(0, |last| last + 1).max(now.as_micros());
         (first..first + NUMBERS_TO_TRY).find_map(|number| Ticket::create(self.files, number))
     }
 
@@ -181,7 +181,7 @@ impl<'a> Queue<'a> {
 
     /// Moves the waiting steps of the pipeline that has the lock to the front. They stay there even
     /// if the pipeline's running step crashes or loses the lock.
-    pub fn move_steps_to_front(&mut self, state: &State, now: u64) {
+    pub fn move_steps_to_front(&mut self, state: &State, now: StoreTime) {
         let Some(pipeline) = state.current_pipeline(now) else {
             return;
         };

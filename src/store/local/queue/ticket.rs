@@ -8,16 +8,15 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::Read;
 use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime};
 
 use super::WAITERS_SHOWN;
 use super::bell::{self, Bell};
 use crate::model::record::{is_default, record};
-use crate::model::{Holder, Sequence};
+use crate::model::{Holder, Sequence, StoreTime};
 use crate::store::local::files::LockFiles;
 use crate::store::local::open::{AtPath, find_at_path, open, open_or_create};
 use crate::sys::file::available_bytes;
-use crate::text::duration::millis;
 
 /// Other runs pass over a waiter that hasn't renewed its ticket for this long. The manual promises
 /// five seconds, which leaves half a second for the next waiter to start.
@@ -35,11 +34,11 @@ record! {
     /// The content of a ticket file.
     pub struct TicketRecord {
         pub holder: Holder,
-        /// When the run started, in milliseconds since 1970.
+        /// When the run started.
         #[serde(rename = "came")]
-        pub started_at: u64,
-        /// When the run joined the queue, in milliseconds since 1970.
-        pub since: u64,
+        pub started_at: StoreTime,
+        /// When the run joined the queue.
+        pub since: StoreTime,
         #[serde(skip_serializing_if = "is_default")]
         pub sequence: Option<Sequence>,
         #[serde(skip_serializing_if = "is_default")]
@@ -152,11 +151,11 @@ impl LiveTicket {
         serde_json::from_slice(&content).ok()
     }
 
-    /// When the ticket was created, in milliseconds since 1970. Not every file system knows.
-    pub fn created_at(&self) -> u64 {
+    /// When the ticket was created. Not every file system knows.
+    pub fn created_at(&self) -> StoreTime {
         let time = self.file.metadata().and_then(|file| file.created());
         let time = time.unwrap_or_else(|_| SystemTime::now());
-        time.duration_since(UNIX_EPOCH).map_or(0, millis)
+        StoreTime::of_lock_files(time)
     }
 
     /// Who is waiting. The holder is anonymous if the waiter hasn't described itself.

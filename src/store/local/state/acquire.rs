@@ -6,13 +6,15 @@ use std::time::Duration;
 
 use super::State;
 use super::pipeline::{NextStep, StepEnd};
-use crate::model::limits::{FENCE_MAX, NEVER_MS};
-use crate::model::{Blocker, Claim, Fence, Holder, Participant, RunOutcome, Skip, Slot, SlotState};
+use crate::model::limits::FENCE_MAX;
+use crate::model::{
+    Blocker, Claim, Fence, Holder, Participant, RunOutcome, Skip, Slot, SlotState, StoreTime,
+};
 use crate::text::duration::millis;
 
 /// How much a run's start time can differ between its requests, which each calculate it anew. A crash that
 /// preceded a run is dated this much earlier, so that no request finds it to be after the run's start.
-const START_TOLERANCE_MS: u64 = 100;
+const START_TOLERANCE: Duration = Duration::from_millis(100);
 
 /// What the lock's rules say about one attempt.
 pub enum Ruling {
@@ -39,10 +41,10 @@ pub struct Candidate<'a> {
     pub is_first: bool,
     /// When the run started, calculated as the current time minus the time spent waiting. The value
     /// therefore shifts between attempts if the clock is adjusted.
-    pub started_at: u64,
+    pub started_at: StoreTime,
     /// The value of `started_at` at the run's first attempt. `--replace` orders runs by this time,
     /// because it doesn't change between attempts.
-    pub first_started_at: u64,
+    pub first_started_at: StoreTime,
 }
 
 impl Candidate<'_> {
@@ -56,9 +58,9 @@ impl Candidate<'_> {
     ///
     /// The exact time of a crash is never recorded. If this is the run's first attempt, the crash
     /// must have happened before the run started. Otherwise, it happened while the run was waiting.
-    fn crashed_by(&self, now: u64) -> u64 {
+    fn crashed_by(&self, now: StoreTime) -> StoreTime {
         if self.is_first {
-            self.started_at.saturating_sub(START_TOLERANCE_MS)
+            self.started_at - START_TOLERANCE
         } else {
             now
         }
@@ -74,7 +76,7 @@ impl State {
         candidate: &Candidate<'_>,
         vacancy: Vacancy,
         waiter_ahead: Option<Holder>,
-        now: u64,
+        now: StoreTime,
     ) -> Ruling {
         if let Some(reason) = self.reason_to_give_up(candidate, vacancy, now) {
             return Ruling::GiveUp(reason);
@@ -88,7 +90,7 @@ impl State {
     /// Whether slot 0 is held exclusively, which blocks this run from every slot. Other programs,
     /// such as flock(1), count as exclusive holders. So does a run without `--slots`, unless this
     /// run is nested inside it.
-    pub fn is_taken_alone(&self, claim: &Claim, now: u64) -> bool {
+    pub fn is_taken_alone(&self, claim: &Claim, now: StoreTime) -> bool {
         if self.exclusive_waiter.is_some() {
             return !self.is_nested(claim, now);
         }
@@ -114,7 +116,7 @@ impl State {
         &self,
         candidate: &Candidate<'_>,
         vacancy: Vacancy,
-        now: u64,
+        now: StoreTime,
     ) -> Option<Skip> {
         let claim = candidate.claim;
         let started_at = candidate.started_at;
@@ -178,7 +180,7 @@ impl State {
         claim: &Claim,
         vacancy: Vacancy,
         first_waiter: Option<Holder>,
-        now: u64,
+        now: StoreTime,
     ) -> Option<Skip> {
         let is_paused = self.paused(now).is_some();
         if vacancy == Vacancy::Found
@@ -204,7 +206,7 @@ impl State {
 
     /// Builds the reason for skipping a run because the lock is paused or held. `held` is the slot
     /// that is in the way, or `None` if no holder is known.
-    pub fn held_or_paused(&self, held: Option<Slot>, now: u64) -> Skip {
+    pub fn held_or_paused(&self, held: Option<Slot>, now: StoreTime) -> Skip {
         match self.paused(now).cloned() {
             Some(pause) => Skip::Paused { pause, held, now },
             None => Skip::Held(held.unwrap_or_default()),
@@ -213,7 +215,7 @@ impl State {
 
     /// Records newly found crashes as failed attempts. [`State::judge`] counts them without changing
     /// the state, so call this afterwards with its `ruling`.
-    pub fn record_crashes(&mut self, candidate: &Candidate<'_>, ruling: &Ruling, now: u64) {
+    pub fn record_crashes(&mut self, candidate: &Candidate<'_>, ruling: &Ruling, now: StoreTime) {
         let is_out_of_attempts = matches!(ruling, Ruling::GiveUp(Skip::CrashedInPeriod(_)));
         let counts_crashes = match ruling {
             Ruling::GiveUp(Skip::Outdated(_) | Skip::Replaced(_)) => false,
@@ -231,7 +233,7 @@ impl State {
     }
 
     /// Stores the run's `--schedule`, if it has one, whatever the `ruling`.
-    pub fn record_schedule(&mut self, claim: &Claim, ruling: &Ruling, now: u64) {
+    pub fn record_schedule(&mut self, claim: &Claim, ruling: &Ruling, now: StoreTime) {
         let Some(requested) = &claim.schedule else {
             return;
         };
@@ -255,7 +257,7 @@ impl State {
         &mut self,
         candidate: &Candidate<'_>,
         next_step: NextStep,
-        now: u64,
+        now: StoreTime,
     ) {
         let claim = candidate.claim;
         let Some(pipeline) = &claim.holder.step_of else {
@@ -271,7 +273,7 @@ impl State {
         } else {
             StepEnd::Done
         };
-        let waited = Duration::from_millis(now.saturating_sub(candidate.started_at));
+        let waited = now.since(candidate.started_at);
 
         self.end_reservation(pipeline, now);
         self.end_step(claim, end, next_step, waited, now);
@@ -279,7 +281,7 @@ impl State {
 
     /// Records the `--sequence` of a run that `--once-key` has skipped. The build's content is
     /// already deployed, so no older build may follow it.
-    pub fn record_deployed_sequence(&mut self, claim: &Claim, now: u64) {
+    pub fn record_deployed_sequence(&mut self, claim: &Claim, now: StoreTime) {
         let Some(sequence) = &claim.sequence else {
             return;
         };
@@ -296,7 +298,7 @@ impl State {
 
     /// Moves all crashed runs to the history. Returns the first one's slot record, so that the
     /// caller can report the crash.
-    pub fn clear_crashes(&mut self, now: u64) -> Option<Slot> {
+    pub fn clear_crashes(&mut self, now: StoreTime) -> Option<Slot> {
         let crashed: Vec<Slot> = self.crashed(now).cloned().collect();
         for slot in &crashed {
             self.append_to_history(slot.slot, RunOutcome::Vanished, now);
@@ -310,14 +312,20 @@ impl State {
     }
 
     /// Makes the run the holder of an available slot, and returns the slot's new record.
-    pub fn grant(&mut self, number: u32, claim: &Claim, started_at: u64, now: u64) -> &mut Slot {
+    pub fn grant(
+        &mut self,
+        number: u32,
+        claim: &Claim,
+        started_at: StoreTime,
+        now: StoreTime,
+    ) -> &mut Slot {
         // A fencing token is at least the current time in microseconds, so that tokens keep
         // increasing even if the state file was deleted.
         let recorded = self.slots.get(&number).map(|slot| slot.fence.0);
         let earlier_fences = recorded.into_iter().chain([self.dropped_fence.0]);
         let last_fence = earlier_fences.filter(|fence| *fence < FENCE_MAX).max();
         let last_fence = last_fence.unwrap_or(0);
-        let fence = Fence((last_fence + 1).max(now * 1000));
+        let fence = Fence((last_fence + 1).max(now.as_micros()));
 
         let slot_zero = self.slots.get(&0);
         let reservation = slot_zero.filter(|slot| slot.state(now) == SlotState::Reserved);
@@ -330,9 +338,9 @@ impl State {
             token: claim.token.as_str().to_owned(),
             fence,
             since: now,
-            waited_ms: Some(now.saturating_sub(started_at)),
-            ends: NEVER_MS,
-            min_hold_until: now + millis(claim.min_hold),
+            waited_ms: Some(millis(now.since(started_at))),
+            ends: StoreTime::NEVER,
+            min_hold_until: now + claim.min_hold,
             holder: claim.holder.clone(),
             skips: mem::take(&mut self.skips),
             skip_tally: mem::take(&mut self.skip_tally),

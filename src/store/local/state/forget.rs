@@ -6,13 +6,13 @@ use std::time::Duration;
 use super::State;
 use super::once::Once;
 use crate::model::limits::{FENCE_MAX, KEPT_DAYS, KEPT_DAYS_ONCE};
-use crate::model::{Slot, SlotState};
+use crate::model::{Slot, SlotState, StoreTime};
 
 const DAY: Duration = Duration::from_hours(24);
 
 impl State {
     /// Whether a later run depends on this state, given that the lock has been unused for `age`.
-    pub fn is_needed(&self, age: Duration, now: u64) -> bool {
+    pub fn is_needed(&self, age: Duration, now: StoreTime) -> bool {
         let is_taken = self.slots.values().any(|slot| slot.is_taken(now));
         // `--once-key` and `--sequence` have no time limit, so their records never expire.
         let is_kept_for_good = self.once.key.is_some() || !self.sequences.is_empty();
@@ -43,7 +43,7 @@ impl State {
     /// writes all records, so a peak of many holders would otherwise slow down the lock for good.
     ///
     /// Slot 0 stays, because its fencing token shows whether a pipeline was overtaken.
-    pub fn drop_released_slots(&mut self, is_still_needed: impl Fn(u32) -> bool, now: u64) {
+    pub fn drop_released_slots(&mut self, is_still_needed: impl Fn(u32) -> bool, now: StoreTime) {
         let dropped = self.slots.extract_if(1.., |&number, slot| {
             let is_released = slot.state(now) == SlotState::Free && !slot.is_in_min_hold(now);
             is_released && !is_still_needed(number)
@@ -56,7 +56,7 @@ impl State {
     }
 
     /// Clears everything except the lock's name, an active pause, and the fencing tokens.
-    pub fn forget(&mut self, now: u64) {
+    pub fn forget(&mut self, now: StoreTime) {
         let old = mem::take(self);
         self.name = old.name;
         self.dropped_fence = old.dropped_fence;
@@ -75,9 +75,9 @@ impl State {
     /// Whether anything left after [`State::forget`] still needs to be stored: a pause, or a
     /// fencing token that is ahead of the clock. Other tokens can be dropped, because a new token
     /// is never less than the current time in microseconds.
-    pub fn has_essentials(&self, now: u64) -> bool {
+    pub fn has_essentials(&self, now: StoreTime) -> bool {
         let fences = self.slots.values().map(|slot| slot.fence);
         let mut fences = fences.chain([self.dropped_fence]);
-        self.pause.is_some() || fences.any(|fence| fence.0 >= now * 1000)
+        self.pause.is_some() || fences.any(|fence| fence.0 >= now.as_micros())
     }
 }

@@ -1,7 +1,7 @@
 //! The history of finished runs.
 
 use super::State;
-use crate::model::{PastRun, RunOutcome};
+use crate::model::{PastRun, RunOutcome, StoreTime};
 
 impl State {
     /// Moves a slot's run to the history, and marks the slot as free. If the holder is another
@@ -12,13 +12,13 @@ impl State {
         &mut self,
         number: u32,
         outcome: RunOutcome,
-        now: u64,
+        now: StoreTime,
     ) -> Option<&mut PastRun> {
         let slot = self.slots.get_mut(&number)?;
 
         // In the stored format, an `ends` of 0 marks a slot that has been released.
-        let is_unrecorded_run = slot.ends > 0 && slot.run().is_some();
-        slot.ends = 0;
+        let is_unrecorded_run = slot.ends.is_set() && slot.run().is_some();
+        slot.ends = StoreTime::UNSET;
         if !is_unrecorded_run {
             return None;
         }

@@ -9,30 +9,28 @@ use std::time::Duration;
 use super::State;
 use crate::model::limits::{ATTEMPTS_MAX, CLOCKS_DIFFER_MAX};
 use crate::model::record::{is_default, record};
-use crate::model::{Blocker, Claim, Skip, Slot, SlotState};
+use crate::model::{Blocker, Claim, Skip, Slot, SlotState, StoreTime};
 use crate::text::duration::millis;
 
 record! {
-    /// The results of runs with `--once-per`, `--once-since` and `--once-key`. Times are in
-    /// milliseconds since the Unix epoch, and `first`, `failed` and `failed_before` are 0 until
-    /// set.
+    /// The results of runs with `--once-per`, `--once-since` and `--once-key`.
     pub struct Once {
         /// When the last successful run with `--once-per` or `--once-since` started.
         #[serde(skip_serializing_if = "is_default")]
-        pub succeeded: Option<u64>,
+        pub succeeded: Option<StoreTime>,
         /// The `--once-key` of the last successful run.
         #[serde(skip_serializing_if = "is_default")]
         pub key: Option<String>,
         /// When the first attempt of the current `--once-per` period started.
-        pub first: u64,
+        pub first: StoreTime,
         /// The number of attempts in the current `--once-per` period.
         pub attempts: u32,
         /// When the last failed run with `--once-since` finished.
         #[serde(skip_serializing_if = "is_default")]
-        pub failed: u64,
+        pub failed: StoreTime,
         /// When the second-to-last failed run with `--once-since` finished.
         #[serde(skip_serializing_if = "is_default")]
-        pub failed_before: u64,
+        pub failed_before: StoreTime,
         #[serde(skip_serializing_if = "is_default")]
         pub pending: Option<PendingSuccess>,
         /// The lock has a `--schedule`. This makes every version keep the lock's records for as long as
@@ -47,25 +45,35 @@ record! {
     pub struct PendingSuccess {
         pub step_of: String,
         /// When the step started.
-        pub started: u64,
+        pub started: StoreTime,
     }
 }
 
 /// Whether two start times, `earlier` and `started_at`, fall in the same `--once-per` period. They
 /// do if they are less than half a period apart. This works as long as the hosts' clocks differ by
 /// less than half a period.
-fn is_same_period(earlier: u64, started_at: u64, period: Duration, now: u64) -> bool {
-    let half = millis(period) / 2;
+fn is_same_period(
+    earlier: StoreTime,
+    started_at: StoreTime,
+    period: Duration,
+    now: StoreTime,
+) -> bool {
+    let half = Duration::from_millis(millis(period) / 2);
 
     // Ignore `earlier` if it is half a period or more in the future: the clock must have been
     // wrong.
-    started_at.saturating_sub(earlier) < half && earlier.saturating_sub(now) < half
+    started_at.since(earlier) < half && earlier.since(now) < half
 }
 
 impl State {
     /// Returns the reason to skip this run if an earlier success makes it unnecessary under `--once-per`
     /// or `--once-since`.
-    pub(super) fn done_in_period(&self, claim: &Claim, started_at: u64, now: u64) -> Option<Skip> {
+    pub(super) fn done_in_period(
+        &self,
+        claim: &Claim,
+        started_at: StoreTime,
+        now: StoreTime,
+    ) -> Option<Skip> {
         if let Some(period) = claim.once_per
             && let Some(success) = self.once.succeeded
             && is_same_period(success, started_at, period, now)
@@ -74,8 +82,8 @@ impl State {
         }
 
         // Ignore a success that is too far in the future: the clock must have been wrong.
-        let period_start = started_at.saturating_sub(millis(claim.once_since?));
-        let period = period_start..=now + millis(CLOCKS_DIFFER_MAX);
+        let period_start = started_at - claim.once_since?;
+        let period = period_start..=now + CLOCKS_DIFFER_MAX;
 
         // Version 0.1 didn't write `success_started`, so also check `once.succeeded`. That version
         // set it only for runs with `--once-per`.
@@ -95,7 +103,7 @@ impl State {
     /// The run that has succeeded last, if it has left a mark and nobody has held the lock since.
     fn successful_blocker(&self) -> Option<Blocker> {
         let slot_zero = self.slots.get(&0)?;
-        let has_succeeded = slot_zero.ends == 0 && self.last_success? >= slot_zero.since;
+        let has_succeeded = !slot_zero.ends.is_set() && self.last_success? >= slot_zero.since;
         Blocker::of(slot_zero).filter(|_| has_succeeded)
     }
 }
@@ -118,7 +126,7 @@ impl Once {
     /// Whether two runs have failed since `started_at`. If so, a run that has been waiting since
     /// then should give up. Failure times in the future are ignored, because the clock must have
     /// been wrong.
-    fn has_failed_twice(&self, started_at: u64, now: u64) -> bool {
+    fn has_failed_twice(&self, started_at: StoreTime, now: StoreTime) -> bool {
         self.failed_before > started_at && self.failed_before <= now
     }
 
@@ -128,8 +136,8 @@ impl Once {
         &self,
         claim: &Claim,
         running: u32,
-        started_at: u64,
-        now: u64,
+        started_at: StoreTime,
+        now: StoreTime,
     ) -> Option<u32> {
         if let Some(period) = claim.once_per {
             // Attempts that are still running may yet succeed, so they don't count.
@@ -144,7 +152,7 @@ impl Once {
     }
 
     /// Resets the count of attempts if the run is the first of a new period.
-    pub(super) fn enter_period(&mut self, started_at: u64, period: Duration, now: u64) {
+    pub(super) fn enter_period(&mut self, started_at: StoreTime, period: Duration, now: StoreTime) {
         if !is_same_period(self.first, started_at, period, now) {
             self.first = started_at;
             self.attempts = 0;
@@ -156,7 +164,7 @@ impl Once {
         self.attempts = self.attempts.saturating_sub(1);
     }
 
-    pub(super) fn count_failure(&mut self, failed_at: u64) {
+    pub(super) fn count_failure(&mut self, failed_at: StoreTime) {
         self.failed_before = self.failed;
         self.failed = failed_at;
     }
@@ -165,14 +173,14 @@ impl Once {
 impl State {
     /// The crashes that don't count as failures yet, including a crash whose slot another program has
     /// taken since.
-    pub(super) fn new_crashes(&self, now: u64) -> impl Iterator<Item = &Slot> {
+    pub(super) fn new_crashes(&self, now: StoreTime) -> impl Iterator<Item = &Slot> {
         let slots = self.unreported_crash.iter().chain(self.slots.values());
         slots.filter(move |slot| is_new_crash(slot, now))
     }
 
     /// Returns a copy of `self.once` in which new crashes count as failures. Unlike
     /// [`State::count_crashes`], this doesn't change the state.
-    pub(super) fn with_crashes(&self, crashed_by: u64, now: u64) -> Once {
+    pub(super) fn with_crashes(&self, crashed_by: StoreTime, now: StoreTime) -> Once {
         let mut once = self.once.clone();
         for slot in self.new_crashes(now) {
             once.count_failure(crash_time(slot, crashed_by));
@@ -182,7 +190,11 @@ impl State {
 
     /// Counts each new crash as a failure that happened no later than `crashed_by`. Marks the
     /// affected slots so that they aren't counted again, and returns them.
-    pub(super) fn count_crashes(&mut self, crashed_by: u64, now: u64) -> Vec<&mut Slot> {
+    pub(super) fn count_crashes(
+        &mut self,
+        crashed_by: StoreTime,
+        now: StoreTime,
+    ) -> Vec<&mut Slot> {
         let mut new_crashes = Vec::new();
         for slot in self
             .unreported_crash
@@ -199,11 +211,11 @@ impl State {
     }
 }
 
-fn is_new_crash(slot: &Slot, now: u64) -> bool {
+fn is_new_crash(slot: &Slot, now: StoreTime) -> bool {
     slot.state(now) == SlotState::Crashed && !slot.has_failed
 }
 
 /// Estimates when the run in `slot` crashed, which can't have been before it got the lock.
-fn crash_time(slot: &Slot, crashed_by: u64) -> u64 {
+fn crash_time(slot: &Slot, crashed_by: StoreTime) -> StoreTime {
     slot.ends.min(crashed_by.max(slot.since))
 }

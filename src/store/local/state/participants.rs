@@ -2,7 +2,7 @@
 //! participant.
 
 use super::State;
-use crate::model::{Claim, Participant, Refusal, Skip, SkipTally};
+use crate::model::{Claim, Participant, Refusal, Skip, SkipTally, StoreTime};
 
 impl State {
     /// Records a participant's latest request.
@@ -21,7 +21,7 @@ impl State {
 
     /// Counts a skipped run. If a particular slot blocked the run, `blocker` is its number, and the
     /// skip is counted in that slot's record too.
-    fn count_skip(&mut self, who: &str, blocker: Option<u32>, now: u64) {
+    fn count_skip(&mut self, who: &str, blocker: Option<u32>, now: StoreTime) {
         self.skips = self.skips.saturating_add(1);
         self.skip_tally.add(&SkipTally::one(false, now));
 
@@ -34,7 +34,13 @@ impl State {
 
     /// Records why a run was skipped. `skips` goes up only if the lock was unavailable, not
     /// if the run was unnecessary (for example under `--once-per`).
-    pub fn record_skip(&mut self, participant: Participant, claim: &Claim, skip: &Skip, now: u64) {
+    pub fn record_skip(
+        &mut self,
+        participant: Participant,
+        claim: &Claim,
+        skip: &Skip,
+        now: StoreTime,
+    ) {
         match skip {
             Skip::MinHold { .. } => {
                 let blocker = self.min_hold_for(claim, now).map(|slot| slot.slot);

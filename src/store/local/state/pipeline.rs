@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::State;
 use crate::model::limits::{NEXT_STEP_MAX, PIPELINES_MAX};
-use crate::model::{Claim, Fence, Holder, Slot, SlotState};
+use crate::model::{Claim, Fence, Holder, Slot, SlotState, StoreTime};
 use crate::text::duration::millis;
 
 /// A pipeline step's outcome, which determines whether the lock stays reserved for the pipeline.
@@ -40,28 +40,28 @@ fn record_pipeline(pipelines: &mut BTreeMap<String, Fence>, pipeline: &str, fenc
 }
 
 impl State {
-    pub fn is_reserved_for(&self, pipeline: &str, now: u64) -> bool {
+    pub fn is_reserved_for(&self, pipeline: &str, now: StoreTime) -> bool {
         self.slots.get(&0).is_some_and(|slot| {
             slot.state(now) == SlotState::Reserved && slot.reserved_for.as_deref() == Some(pipeline)
         })
     }
 
     /// Returns slot 0 if a step of `pipeline` holds it.
-    pub(super) fn running_step_of(&self, pipeline: &str, now: u64) -> Option<&Slot> {
+    pub(super) fn running_step_of(&self, pipeline: &str, now: StoreTime) -> Option<&Slot> {
         self.slots.get(&0).filter(|slot| {
             slot.state(now) == SlotState::Held && slot.holder.step_of.as_deref() == Some(pipeline)
         })
     }
 
     /// Whether the lock is reserved for a pipeline that `run` doesn't belong to.
-    pub(super) fn is_reserved_for_other(&self, run: &Holder, now: u64) -> bool {
+    pub(super) fn is_reserved_for_other(&self, run: &Holder, now: StoreTime) -> bool {
         self.slots.get(&0).is_some_and(|slot| {
             slot.state(now) == SlotState::Reserved && slot.reserved_for != run.step_of
         })
     }
 
     /// The pipeline that has the lock, either during a step or between two steps.
-    pub fn current_pipeline(&self, now: u64) -> Option<&str> {
+    pub fn current_pipeline(&self, now: StoreTime) -> Option<&str> {
         let slot_zero = self.slots.get(&0)?;
         slot_zero.pipeline().filter(|_| slot_zero.is_occupied(now))
     }
@@ -79,7 +79,7 @@ impl State {
 
     /// Records `waiter` in `next_step` if an earlier version, which doesn't read our queue, is running
     /// another step of its pipeline.
-    pub fn announce_next_step(&mut self, waiter: &Holder, now: u64) {
+    pub fn announce_next_step(&mut self, waiter: &Holder, now: StoreTime) {
         if let Some(pipeline) = &waiter.step_of
             && self.running_step_of(pipeline, now).is_some()
             && self.has_silent_holder(now)
@@ -118,10 +118,10 @@ impl State {
         step: &Holder,
         keep: Duration,
         waited: Duration,
-        now: u64,
+        now: StoreTime,
     ) -> &mut Slot {
         let slot = self.slots.entry(0).or_default();
-        let ends = slot.min_hold_until.max(now + millis(keep));
+        let ends = slot.min_hold_until.max(now + keep);
 
         *slot = Slot {
             fence: slot.fence,
@@ -150,7 +150,7 @@ impl State {
         end: StepEnd,
         next_step: NextStep,
         waited: Duration,
-        now: u64,
+        now: StoreTime,
     ) {
         let Some(pipeline) = &claim.holder.step_of else {
             return;
@@ -180,7 +180,7 @@ impl State {
 
     /// Restarts a reservation whose start time is in the future, which means that the clock was set
     /// back. The reservation keeps its length.
-    pub fn restart_future_reservation(&mut self, now: u64) {
+    pub fn restart_future_reservation(&mut self, now: StoreTime) {
         let Some(slot) = self.slots.get_mut(&0) else {
             return;
         };
@@ -188,7 +188,7 @@ impl State {
             return;
         }
 
-        let length = slot.min_hold_until.saturating_sub(slot.since);
+        let length = slot.min_hold_until.since(slot.since);
         slot.since = now;
         slot.ends = now + length;
         slot.min_hold_until = slot.ends;

@@ -5,12 +5,11 @@ use std::time::Duration;
 use super::State;
 use super::once::PendingSuccess;
 use super::pipeline::{NextStep, StepEnd};
-use crate::model::{Claim, Holder, Release, ReleaseReason, RunOutcome, RunResult, Slot};
-use crate::text::duration::millis;
+use crate::model::{Claim, Holder, Release, ReleaseReason, RunOutcome, RunResult, Slot, StoreTime};
 
 /// Returns the later of two start times. Ignores `recorded` if it is in the future, because the
 /// clock must have been wrong.
-fn latest_start(recorded: Option<u64>, started_at: u64, now: u64) -> u64 {
+fn latest_start(recorded: Option<StoreTime>, started_at: StoreTime, now: StoreTime) -> StoreTime {
     match recorded {
         Some(recorded) if recorded <= now => recorded.max(started_at),
         _ => started_at,
@@ -25,7 +24,7 @@ impl State {
         claim: &Claim,
         reason: &ReleaseReason,
         next_step: NextStep,
-        now: u64,
+        now: StoreTime,
     ) {
         // Prefer the stored slot record, because it counts the runs that this holder blocked. Fall
         // back to our own copy if the record is gone, for example because the state file was
@@ -38,18 +37,18 @@ impl State {
 
         // A minimum hold applies only if the command has actually run.
         if finished_command(reason).is_none() {
-            slot.min_hold_until = 0;
+            slot.min_hold_until = StoreTime::UNSET;
         }
         let ReleaseReason::Ran(result) = reason else {
             // The run never used its slot. Granting the lock reset the count of skipped runs, so
             // put the count back for the next holder to report.
-            slot.ends = 0;
+            slot.ends = StoreTime::UNSET;
             self.skips = self.skips.saturating_add(granted.skips);
             self.skip_tally.add(&granted.skip_tally);
 
             // If the run is a step, its pipeline gets the rest of its reservation back.
             if let Some(reserved_until) = granted.reserved_until.filter(|&until| until > now) {
-                let keep = Duration::from_millis(reserved_until - now);
+                let keep = reserved_until.since(now);
                 self.reserve(&claim.holder, keep, Duration::ZERO, now);
             }
             return;
@@ -80,7 +79,7 @@ impl State {
 
     /// Records that the whole job has succeeded: either a standalone run, or a pipeline's last
     /// step.
-    fn record_success(&mut self, claim: &Claim, started_at: u64, now: u64) {
+    fn record_success(&mut self, claim: &Claim, started_at: StoreTime, now: StoreTime) {
         self.last_success = Some(now);
         self.success_started = Some(latest_start(self.success_started, started_at, now));
 
@@ -97,7 +96,7 @@ impl State {
     /// Records that a pipeline step with `--once-per` has succeeded. The period isn't marked as
     /// done until the whole pipeline finishes. This also takes the step off the attempt count, so
     /// that the next step isn't treated as a retry.
-    fn defer_success(&mut self, claim: &Claim, started_at: u64) {
+    fn defer_success(&mut self, claim: &Claim, started_at: StoreTime) {
         self.once.pending = Some(PendingSuccess {
             step_of: claim.holder.step_of.clone().unwrap_or_default(),
             started: started_at,
@@ -114,7 +113,7 @@ impl State {
         claim: &Claim,
         reason: &ReleaseReason,
         was_stopped: bool,
-        now: u64,
+        now: StoreTime,
     ) {
         let is_attempt = finished_command(reason).is_some() && !was_stopped;
         match finished_command(reason) {
@@ -135,7 +134,7 @@ impl State {
     }
 
     /// Builds the reply for a failed run. The reply says whether the job may be tried again.
-    fn after_failure(&self, claim: &Claim, started_at: u64, now: u64) -> Release {
+    fn after_failure(&self, claim: &Claim, started_at: StoreTime, now: StoreTime) -> Release {
         let running = self.running(now);
         match self
             .once
@@ -148,14 +147,20 @@ impl State {
 
     /// Whether waiters may try the job again that a run has just released. Without a `--once-*`
     /// option, the waiters may be running different jobs. Under a minimum hold, they give up.
-    pub fn may_be_retried(&self, claim: &Claim, reason: &ReleaseReason, now: u64) -> bool {
+    pub fn may_be_retried(&self, claim: &Claim, reason: &ReleaseReason, now: StoreTime) -> bool {
         let has_failed = finished_command(reason).is_some_and(|run| !run.outcome.is_success());
         let is_taken = self.slots.get(&0).is_some_and(|slot| slot.is_taken(now));
         has_failed && claim.is_once() && claim.slots == 1 && !is_taken
     }
 
     /// Whether `waiter`, which started at `started_at`, will try the failed job of `claim` again.
-    pub fn will_retry(&self, claim: &Claim, waiter: &Holder, started_at: u64, now: u64) -> bool {
+    pub fn will_retry(
+        &self,
+        claim: &Claim,
+        waiter: &Holder,
+        started_at: StoreTime,
+        now: StoreTime,
+    ) -> bool {
         let exhausted = self
             .once
             .exhausted_attempts(claim, self.running(now), started_at, now);
@@ -169,7 +174,7 @@ impl State {
         claim: &Claim,
         reason: &ReleaseReason,
         next_step: NextStep,
-        now: u64,
+        now: StoreTime,
     ) -> Release {
         let stored = self.slots.get(&granted.slot);
         let was_stopped = stored
@@ -205,6 +210,6 @@ fn finished_command(reason: &ReleaseReason) -> Option<&RunResult> {
 
 /// Returns when the run started. Despite its name, `result.waited` is the run's total elapsed time,
 /// including the time spent running the command.
-fn started_at(result: &RunResult, now: u64) -> u64 {
-    now.saturating_sub(millis(result.waited))
+fn started_at(result: &RunResult, now: StoreTime) -> StoreTime {
+    now - result.waited
 }

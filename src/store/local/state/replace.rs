@@ -2,10 +2,10 @@
 //! waiters. Whether a run may replace anybody is decided in `run/acquire/replace.rs`, for both stores.
 
 use super::State;
-use crate::model::{Claim, Holder, Replacement};
+use crate::model::{Claim, Holder, Replacement, StoreTime};
 
 /// Whether the run in `latest` started after `started_at`.
-fn is_newer(latest: &Replacement, started_at: u64, now: u64) -> bool {
+fn is_newer(latest: &Replacement, started_at: StoreTime, now: StoreTime) -> bool {
     // Ignore a start time in the future: the clock must have been wrong.
     latest.started_at > started_at && latest.started_at <= now
 }
@@ -15,8 +15,8 @@ impl State {
     pub(super) fn find_replacement(
         &self,
         claim: &Claim,
-        started_at: u64,
-        now: u64,
+        started_at: StoreTime,
+        now: StoreTime,
     ) -> Option<&Holder> {
         let latest = self.replaced_by.as_ref()?;
         if !is_newer(latest, started_at, now) || latest.holder.id == claim.holder.id {
@@ -39,7 +39,7 @@ impl State {
 
     /// Stores `replacement`, which makes earlier waiters give up. Does nothing if a newer run is
     /// already recorded.
-    pub fn record_replacement(&mut self, replacement: &Replacement, now: u64) {
+    pub fn record_replacement(&mut self, replacement: &Replacement, now: StoreTime) {
         if let Some(latest) = &self.replaced_by
             && is_newer(latest, replacement.started_at, now)
         {

@@ -1,11 +1,11 @@
 //! Puts back the record of a holder after the state file has lost it.
 
 use super::State;
-use crate::model::{Claim, Slot, SlotState};
+use crate::model::{Claim, Slot, SlotState, StoreTime};
 
 impl State {
     /// Whether the state still says that the run holds the slot that it was `granted`.
-    pub fn has_record_of(&self, granted: &Slot, now: u64) -> bool {
+    pub fn has_record_of(&self, granted: &Slot, now: StoreTime) -> bool {
         let record = self.slots.get(&granted.slot);
         record.is_some_and(|slot| slot.is_held_as(granted, now))
     }
@@ -46,7 +46,7 @@ impl State {
 
     /// Returns the slot of a run that can't hold the lock together with the run that was `granted` a
     /// slot. There can be such a run only if one of the two was admitted while the other had no record.
-    pub fn find_rival(&self, granted: &Slot, now: u64) -> Option<Slot> {
+    pub fn find_rival(&self, granted: &Slot, now: StoreTime) -> Option<Slot> {
         self.occupied(now)
             .filter(|other| other.slot != granted.slot && other.state(now) == SlotState::Held)
             .find(|other| excludes(other, granted) || excludes(granted, other))

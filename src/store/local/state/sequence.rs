@@ -3,7 +3,7 @@
 
 use super::State;
 use crate::model::limits::SOURCES_MAX;
-use crate::model::{GrantedSequence, Holder, Sequence};
+use crate::model::{GrantedSequence, Holder, Sequence, StoreTime};
 
 impl State {
     /// The later build that makes a run with `sequence` outdated, if any.
@@ -14,7 +14,7 @@ impl State {
 
     /// Records `sequence` as its source's highest build. If there are too many sources, the
     /// least recently used source is dropped.
-    pub(super) fn record_sequence(&mut self, sequence: &Sequence, holder: &Holder, now: u64) {
+    pub(super) fn record_sequence(&mut self, sequence: &Sequence, holder: &Holder, now: StoreTime) {
         self.sequences.remove(&sequence.source);
 
         if self.sequences.len() >= SOURCES_MAX

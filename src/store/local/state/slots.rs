@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use super::State;
-use crate::model::limits::NEVER_MS;
-use crate::model::{Claim, RunOutcome, Slot, SlotState};
+use crate::model::{Claim, RunOutcome, Slot, SlotState, StoreTime};
 
 /// Whether `slot` can be in the run's way. A run without `--slots` (`claim.slots == 1`) excludes
 /// all other runs, so every slot is relevant to it.
@@ -15,7 +14,7 @@ fn is_relevant(claim: &Claim, slot: &Slot) -> bool {
 impl State {
     /// Updates a slot's record to match its lock file. The two can disagree, because neither a
     /// crashed run nor flock(1) updates the record.
-    pub fn reconcile(&mut self, number: u32, is_locked: bool, now: u64) {
+    pub fn reconcile(&mut self, number: u32, is_locked: bool, now: StoreTime) {
         if is_locked {
             self.reconcile_locked(number, now);
         } else {
@@ -23,7 +22,7 @@ impl State {
         }
     }
 
-    fn reconcile_unlocked(&mut self, number: u32, now: u64) {
+    fn reconcile_unlocked(&mut self, number: u32, now: StoreTime) {
         if number == 0 {
             self.exclusive_waiter = None;
         }
@@ -41,11 +40,11 @@ impl State {
             // reservations, and may have cleared `ends`.
             slot.ends = slot.min_hold_until;
         } else {
-            slot.ends = 0;
+            slot.ends = StoreTime::UNSET;
         }
     }
 
-    fn reconcile_locked(&mut self, number: u32, now: u64) {
+    fn reconcile_locked(&mut self, number: u32, now: StoreTime) {
         let recorded = self.slots.get(&number);
         if recorded.is_some_and(|slot| slot.is_occupied(now)) {
             return;
@@ -69,7 +68,7 @@ impl State {
         *slot = Slot {
             slot: number,
             fence: slot.fence,
-            ends: NEVER_MS,
+            ends: StoreTime::NEVER,
             min_hold_until: slot.min_hold_until,
             ..Slot::default()
         };
@@ -77,7 +76,7 @@ impl State {
 
     /// Returns copies of the slots that are held by a run, reserved for a pipeline, or locked by
     /// another program. Each copy is stamped with `now`.
-    pub fn occupied(&self, now: u64) -> impl Iterator<Item = Slot> {
+    pub fn occupied(&self, now: StoreTime) -> impl Iterator<Item = Slot> {
         self.slots
             .values()
             .filter(move |slot| slot.is_occupied(now))
@@ -85,14 +84,14 @@ impl State {
     }
 
     /// Whether a parent tasklock of this run holds one of the slots.
-    pub fn is_nested(&self, claim: &Claim, now: u64) -> bool {
+    pub fn is_nested(&self, claim: &Claim, now: StoreTime) -> bool {
         self.slots
             .values()
             .any(|slot| slot.state(now) == SlotState::Held && claim.is_nested_in(&slot.holder))
     }
 
     /// An occupied slot that is in the run's way.
-    pub fn occupied_for(&self, claim: &Claim, now: u64) -> Option<Slot> {
+    pub fn occupied_for(&self, claim: &Claim, now: StoreTime) -> Option<Slot> {
         // Prefer a slot held by a parent tasklock, so that the caller can detect the deadlock.
         let mut relevant = self.occupied(now).filter(|slot| is_relevant(claim, slot));
         let lowest = relevant.next();
@@ -103,7 +102,7 @@ impl State {
     /// Returns the slot whose minimum hold is blocking the run. An exclusive run needs every slot,
     /// so it waits for the last hold to expire. A run with `--slots` needs just one, so it waits
     /// for the first.
-    pub(super) fn min_hold_for(&self, claim: &Claim, now: u64) -> Option<&Slot> {
+    pub(super) fn min_hold_for(&self, claim: &Claim, now: StoreTime) -> Option<&Slot> {
         let candidates = self
             .slots
             .values()
@@ -117,7 +116,7 @@ impl State {
     }
 
     /// The time until the claim can be granted, if a minimum hold is in its way.
-    pub fn min_hold_left(&self, claim: &Claim, now: u64) -> Option<Duration> {
+    pub fn min_hold_left(&self, claim: &Claim, now: StoreTime) -> Option<Duration> {
         // A pipeline's next step gets its reservation, even if a run that was nested in the previous
         // step has left a minimum hold on another slot.
         if let Some(pipeline) = &claim.holder.step_of
@@ -129,14 +128,14 @@ impl State {
     }
 
     /// The slots whose holders have crashed since the lock was last granted.
-    pub fn crashed(&self, now: u64) -> impl Iterator<Item = &Slot> {
+    pub fn crashed(&self, now: StoreTime) -> impl Iterator<Item = &Slot> {
         self.slots
             .values()
             .filter(move |slot| slot.state(now) == SlotState::Crashed)
     }
 
     /// How many slots are held by runs.
-    pub(super) fn running(&self, now: u64) -> u32 {
+    pub(super) fn running(&self, now: StoreTime) -> u32 {
         let slots = self.slots.values();
         slots
             .filter(|slot| slot.state(now) == SlotState::Held)

@@ -1,12 +1,12 @@
 //! Builds the report that `tasklock status` and `tasklock list` show for a lock.
 
 use super::State;
-use crate::model::{PastRun, RunOutcome, Slot, Status, failures_in_a_row};
+use crate::model::{PastRun, RunOutcome, Slot, Status, StoreTime, failures_in_a_row};
 
 impl State {
     /// Converts the state into a status report. The caller must first reconcile the state with the
     /// lock files, or a crashed run is reported as still running.
-    pub fn status(self, now: u64) -> Status {
+    pub fn status(self, now: StoreTime) -> Status {
         // Add crashed runs to the report. They aren't saved to the history until the next run
         // starts. Only a stored time may date them, or a crash would always seem to have just happened.
         let crashes: Vec<PastRun> = self

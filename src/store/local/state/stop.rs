@@ -1,7 +1,7 @@
 //! Records a stop request, or frees a slot by force.
 
 use super::State;
-use crate::model::{Fence, Holder, RunOutcome, Slot, SlotState};
+use crate::model::{Fence, Holder, RunOutcome, Slot, SlotState, StoreTime};
 
 /// Whether a slot still belongs to the holder that a caller has `seen`.
 fn is_unchanged(slot: &Slot, seen: &Slot) -> bool {
@@ -63,7 +63,7 @@ impl State {
 
     /// Frees a slot for `stop --force`, and records its run as having lost the lock. If the slot is
     /// reserved, its pipeline is overtaken.
-    pub fn free_by_force(&mut self, number: u32, now: u64) {
+    pub fn free_by_force(&mut self, number: u32, now: StoreTime) {
         let Some(slot) = self.slots.get(&number) else {
             return;
         };

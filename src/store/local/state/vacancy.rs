@@ -5,11 +5,11 @@
 //! held exclusively.
 
 use super::State;
-use crate::model::{Claim, Slot, SlotState};
+use crate::model::{Claim, Slot, SlotState, StoreTime};
 
 impl State {
     /// The slots that the run could take, best first. A pause and the queue aren't considered.
-    pub fn vacant_slots(&self, claim: &Claim, now: u64) -> Vec<u32> {
+    pub fn vacant_slots(&self, claim: &Claim, now: StoreTime) -> Vec<u32> {
         if self.is_reserved_for_other(&claim.holder, now) {
             return Vec::new();
         }
@@ -34,7 +34,7 @@ impl State {
     }
 
     /// The slots whose files are locked, according to the records.
-    pub fn locked_slots(&self, now: u64) -> Vec<u32> {
+    pub fn locked_slots(&self, now: StoreTime) -> Vec<u32> {
         let is_locked = |number: u32, slot: &Slot| {
             matches!(slot.state(now), SlotState::Held | SlotState::Foreign)
                 || (number == 0 && self.exclusive_waiter.is_some())
@@ -48,7 +48,7 @@ impl State {
     }
 
     /// Whether slot 0 is held by a process that won't wake the first waiter when it releases the slot.
-    pub fn has_silent_holder(&self, now: u64) -> bool {
+    pub fn has_silent_holder(&self, now: StoreTime) -> bool {
         self.slots.get(&0).is_some_and(|slot| {
             matches!(slot.state(now), SlotState::Held | SlotState::Foreign) && !slot.wakes_waiters
         })

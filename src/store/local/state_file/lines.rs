@@ -15,7 +15,7 @@ use serde_json::value::RawValue;
 
 use crate::model::limits::HISTORY_MAX;
 use crate::model::record::default_on_error;
-use crate::model::{Participant, PastRun, RunOutcome, Slot};
+use crate::model::{Participant, PastRun, RunOutcome, Slot, StoreTime};
 use crate::store::local::state::State;
 
 /// How every line with a state begins. The file format requires `name` to be the first field, and
@@ -149,10 +149,10 @@ pub fn participants(content: &[u8]) -> impl Iterator<Item = (String, Participant
 }
 
 /// Collects up to [`HISTORY_MAX`] of the most recent runs, back to and including the first run that
-/// finished before `since` (Unix time in milliseconds). The result is ordered from oldest to newest.
+/// finished before `since`. The result is ordered from oldest to newest.
 pub fn collect_history(
     newest_first: impl Iterator<Item = HistoryEntry>,
-    since: u64,
+    since: StoreTime,
 ) -> Vec<PastRun> {
     // A run's minimum hold can block other runs after the run was written to the history. Those skips
     // are counted only in the slot's record, so the newest such record overrides the history's count.
@@ -167,7 +167,12 @@ pub fn collect_history(
         }
 
         // A start time of 0 means that the field is missing or damaged, so the run can't be shown.
-        for mut run in entry.runs.into_iter().rev().filter(|run| run.started > 0) {
+        for mut run in entry
+            .runs
+            .into_iter()
+            .rev()
+            .filter(|run| run.started.is_set())
+        {
             if let Some(slot) = blocking_slots.get(&(run.slot, run.fence)) {
                 run.blocked = slot.blocked;
                 run.blocked_at = slot.blocked_at;

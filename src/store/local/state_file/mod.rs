@@ -37,10 +37,11 @@ use super::state::{Safeguards, State};
 use super::{mark, now, sync};
 use crate::model::limits::{HISTORY_MAX, PARTICIPANTS_MAX, SLOTS_MAX};
 use crate::model::record::READER;
-use crate::model::{Assessment, Detail, Participant, PastRun, RunOutcome, failures_in_a_row};
+use crate::model::{
+    Assessment, Detail, Participant, PastRun, RunOutcome, StoreTime, failures_in_a_row,
+};
 use crate::sys::file_system::current_length;
 use crate::sys::suspension::NoSuspension;
-use crate::text::duration::millis;
 
 /// A state file is only compacted if it is larger than this. The limit is low because Debian's
 /// /run/lock holds only 5 MB in total.
@@ -120,7 +121,7 @@ impl StateFile {
         let path = &state_file.path;
         sequence_backup::restore(path, &mut state_file.state)?;
 
-        let since = now().saturating_sub(detail.history().map_or(0, millis));
+        let since = now() - detail.history().unwrap_or_default();
         let ended = state_file.history(since).context(Action::Read, path)?;
         let participants = if detail.includes_participants() {
             state_file
@@ -281,7 +282,7 @@ impl StateFile {
 
     /// Builds a single line with the state, its last runs and its highest-ranked participants.
     fn compacted_line(&self, run_count: usize, participant_count: usize) -> io::Result<String> {
-        let mut ended = self.history(0)?;
+        let mut ended = self.history(StoreTime::UNSET)?;
         ended.drain(..ended.len().saturating_sub(run_count));
         // Drop runs whose outcome only a newer tasklock understands. Parsing discarded the original
         // value, so we can't write it back.
@@ -350,10 +351,10 @@ impl StateFile {
         Ok(())
     }
 
-    /// Returns the run history from `since` (Unix time in milliseconds) onward, oldest first. This
+    /// Returns the run history from `since` onward, oldest first. This
     /// includes runs that haven't been written yet. Unless the newest run was a success, its record
     /// includes the number of consecutive failures.
-    fn history(&self, since: u64) -> io::Result<Vec<PastRun>> {
+    fn history(&self, since: StoreTime) -> io::Result<Vec<PastRun>> {
         let unwritten = HistoryEntry::new(self.state.ended.clone(), &self.state.slots);
         let earlier_lines = read_range(&self.file, last_bytes(READ_MAX_BYTES, self.span.start))?;
 

@@ -10,12 +10,12 @@ fn record_run(mut state_file: StateFile, fence: u64) -> State {
     let slot = Slot {
         fence: Fence(fence),
         token: "t".repeat(32),
-        since: 1,
+        since: StoreTime::from_millis(1),
         ..Slot::default()
     };
     let state = state_file.state_mut();
     state.name = "job".to_owned();
-    state.ended = vec![slot.past_run(RunOutcome::Exit(0), 1)];
+    state.ended = vec![slot.past_run(RunOutcome::Exit(0), slot.since)];
     state.slots.insert(0, slot);
 
     state_file.write().unwrap();
@@ -73,7 +73,7 @@ fn a_write_that_is_cut_off_anywhere_leaves_the_last_state() {
 
     // The last 100 runs survive the compactions, and trailing blank lines don't hide them.
     fs::write(&path, [&old_content[..], b"\n\n"].concat()).unwrap();
-    let runs = open_now(&path).history(0).unwrap();
+    let runs = open_now(&path).history(StoreTime::UNSET).unwrap();
     let fences: Vec<u64> = runs.iter().map(|run| run.fence.0).collect();
     assert_eq!(fences, Vec::from_iter(501..=600));
 }

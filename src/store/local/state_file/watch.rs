@@ -12,7 +12,7 @@ use memchr::{memmem, memrchr};
 use serde_json::Deserializer;
 
 use super::{READ_MAX_BYTES, StateFile, last_bytes, read_range};
-use crate::model::Slot;
+use crate::model::{Slot, StoreTime};
 use crate::store::local::error::{Error, Result};
 use crate::store::local::open::{examine, open};
 use crate::sys::file_system::current_length;
@@ -43,7 +43,7 @@ struct Revision {
 impl StateWatch {
     /// Returns whether the state at `path` still says that the run holds the slot that it was `granted`.
     /// If the file is large, the answer may be a few calls out of date.
-    pub fn has_record_of(&mut self, path: PathBuf, granted: &Slot, now: u64) -> Result<bool> {
+    pub fn has_record_of(&mut self, path: PathBuf, granted: &Slot, now: StoreTime) -> Result<bool> {
         let revision = examine(&path)?.map(|file| Revision {
             inode: file.ino(),
             length: file.len(),

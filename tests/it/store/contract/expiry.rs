@@ -1,6 +1,6 @@
 //! A lock's records in Redis expire unless a run holds the lock. Lock files are deleted by age instead.
 
-use tasklock::model::{Acquire, Holder, Participant, Refresh};
+use tasklock::model::{Acquire, Holder, Participant, Refresh, StoreTime};
 
 use crate::store::SHORT_TIMEOUT;
 use crate::support::store::{FAILED, QUEUE, TIMEOUT, TRY, name};
@@ -70,7 +70,7 @@ fn the_records_expire_while_runs_wait_for_a_plain_set_nx_lock() {
 fn retiring_a_participant_of_an_unknown_lock_leaves_no_permanent_key() {
     let host = Host::new(Redis);
     let mut client = host.client("admin");
-    let participant = Participant::new(&Holder::user("a".to_owned()), 1);
+    let participant = Participant::new(&Holder::user("a".to_owned()), StoreTime::from_millis(1));
 
     let admin = client.store.admin();
     admin.retire(&name("job"), &participant, TIMEOUT).unwrap();

@@ -38,7 +38,9 @@ fn a_finished_run_is_recorded_with_its_holder_times_and_outcome(
     assert_eq!(recorded.fence, grant.fence);
     assert_eq!(recorded.outcome, RunOutcome::Exit(3));
     assert_eq!(recorded.holder, run.claim.holder);
-    assert!(recorded.started <= status.now && recorded.started + MINUTE_MS > status.now);
+    assert!(
+        recorded.started <= status.now && recorded.started + Duration::from_mins(1) > status.now
+    );
     assert!(recorded.duration_ms.unwrap() < MINUTE_MS);
 }
 
@@ -169,7 +171,7 @@ fn a_failure_does_not_change_the_time_of_the_last_success(
     host.client("a").run_job(FAILED);
     let status = observer.status();
     assert_eq!(status.last_success, Some(succeeded_at));
-    assert!(succeeded_at <= status.now && succeeded_at + MINUTE_MS > status.now);
+    assert!(succeeded_at <= status.now && succeeded_at + Duration::from_mins(1) > status.now);
 }
 
 #[rstest]

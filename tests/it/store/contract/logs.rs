@@ -5,7 +5,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use nix::sys::signal::Signal;
 use rstest::rstest;
 use serde_json::{Value, json};
-use tasklock::model::{Fence, OutputChange, SavedOutput};
+use tasklock::model::{Fence, OutputChange, SavedOutput, StoreTime};
 
 use super::MINUTE;
 use crate::support::store::{FAILED, SUCCEEDED, TIMEOUT, name};
@@ -206,7 +206,7 @@ fn the_output_of_an_older_run_never_replaces_that_of_a_newer_run(
     let fence = |run: u64| Fence((start_ms + run) * 1000);
     let output = |run: u64| SavedOutput {
         fence: fence(run),
-        saved_at: start_ms + run,
+        saved_at: StoreTime::from_millis(start_ms + run),
         ..SavedOutput::default()
     };
     let upload = |run| OutputChange::Upload {

@@ -107,7 +107,10 @@ fn a_clock_that_is_set_back_during_a_run_breaks_no_record() {
     run.finish(SUCCEEDED);
 
     let run = &run.history()[0];
-    assert!(run.started < since && run.duration_ms == Some(0), "{run:?}");
+    assert!(
+        run.started.as_millis() < since && run.duration_ms == Some(0),
+        "{run:?}"
+    );
 
     // A success that is only a minute ahead still counts.
     host.redis().command(&[

@@ -17,7 +17,7 @@ const HOUR: u64 = 3_600_000;
 #[case::lifted(Some("last_pause"), "OK")]
 fn lateness_ignores_a_recovery_pause(#[case] user_pause: Option<&str>, #[case] level: &str) {
     let host = Host::new(Redis);
-    let now = host.client("clock").status().now;
+    let now = host.client("clock").status().now.as_millis();
     let schedule = json!({"period": HOUR, "late_after": HOUR, "since": now - 5 * HOUR});
     write_record(host.redis(), "schedule", &schedule.to_string());
     if let Some(field) = user_pause {

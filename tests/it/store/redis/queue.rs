@@ -252,7 +252,7 @@ fn a_waiter_that_notices_data_loss_pauses_the_lock_for_two_seconds_unless_it_is_
             if is_paused { "root@adm" } else { "tasklock" }
         );
         assert_eq!(
-            pauses[0].until - pauses[0].since,
+            pauses[0].until.since(pauses[0].since).as_millis(),
             if is_paused { 3_600_000 } else { 2000 }
         );
         assert_eq!(holder.refresh(), Refresh::Retaken);

@@ -168,7 +168,7 @@ fn runs_at_the_back_of_a_long_queue_spread_their_requests_over_a_fixed_cycle() {
         let queued = waiter.queue();
         let retry_in = queued.retry_in.as_millis() as u64;
         assert!((10_000..55_000).contains(&retry_in), "{queued:?}");
-        (queued.now + retry_in) % CYCLE_MS
+        (queued.now.as_millis() + retry_in) % CYCLE_MS
     };
 
     // Each waiter sticks to its point in the cycle, and most waiters have different points.

@@ -162,13 +162,13 @@ fn the_first_waiter_behind_a_holder_asks_again_when_the_pause_ends() {
     let mut pause = read_record(host.redis(), "pause");
 
     let mut queue_during_pause = || {
-        let until = holder.status().now + 1500;
+        let until = holder.status().now.as_millis() + 1500;
         pause["until"] = until.into();
         write_record(host.redis(), "pause", &pause.to_string());
         let queued = waiter.queue();
-        (queued.now < until).then_some((queued, until))
+        (queued.now.as_millis() < until).then_some((queued, until))
     };
     let (queued, until) = wait_for_some!(queue_during_pause());
 
-    assert_eq!(queued.now + queued.retry_in.as_millis() as u64, until + 1);
+    assert_eq!((queued.now + queued.retry_in).as_millis(), until + 1);
 }

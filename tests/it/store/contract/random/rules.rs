@@ -5,8 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tasklock::model::limits::NEXT_STEP_MAX;
-use tasklock::model::{Acquire, Claim, EndReservation, Skip, Slot, Status};
-use tasklock::text::duration::millis;
+use tasklock::model::{Acquire, Claim, EndReservation, Skip, Slot, Status, StoreTime};
 
 #[derive(Default)]
 pub(super) struct Rules {
@@ -24,7 +23,7 @@ pub(super) struct Rules {
     done_key: Option<String>,
     /// Whether the latest step has left a reservation only for the sake of a waiting step.
     is_handover: bool,
-    last_success: Option<u64>,
+    last_success: Option<StoreTime>,
     /// The pipelines whose last step is done, and that haven't been rerun since.
     finished: BTreeSet<String>,
     /// The unfinished pipelines whose reservation a user has cancelled with `stop`.
@@ -327,10 +326,7 @@ impl Rules {
         }
 
         match own_reservation(step, after) {
-            Some(slot) => assert!(
-                !keep.is_zero() && slot.ends >= after.now + millis(keep),
-                "{slot:?}"
-            ),
+            Some(slot) => assert!(!keep.is_zero() && slot.ends >= after.now + keep, "{slot:?}"),
             None => assert!(keep.is_zero(), "the lock is not reserved"),
         }
     }
@@ -419,7 +415,7 @@ fn holders(status: &Status) -> Vec<String> {
             stop_requested_by,
             ..
         } = slot;
-        format!("{fence} {ends} {holder} {reserved_for:?} {stop_requested_by:?}")
+        format!("{fence} {ends:?} {holder} {reserved_for:?} {stop_requested_by:?}")
     };
     status.held().map(describe).collect()
 }
