@@ -32,7 +32,8 @@ impl StoreTime {
         self.0
     }
 
-    /// Fencing tokens and ticket numbers are at least this, so that they keep growing after a data loss.
+    /// The current time in microseconds is the lower bound of a new fencing token or ticket number, so that
+    /// those keep growing after a data loss.
     pub const fn as_micros(self) -> u64 {
         self.0.saturating_mul(1000)
     }

@@ -33,7 +33,7 @@ pub struct Notification {
     pub(super) next_step: Option<String>,
     /// The remarks for the end of the message, such as for how long repeats are held back.
     pub(super) notes: Vec<String>,
-    /// The value of `TASKLOCK_RETRY`.
+    /// Whether a waiter will retry the failed job, as the hook's `TASKLOCK_RETRY` says it.
     pub retry: Option<String>,
     /// What `--notify-interval` goes by. A message without fingerprints is never held back.
     pub fingerprints: Vec<Fingerprint>,

@@ -1,5 +1,5 @@
 //! Everything that follows from a lock's [`Diagnosis`]: the line that `status` prints, the entry in an
-//! alert, the place of that entry, and the fingerprint that holds back its repeats.
+//! alert, the position of that entry, and the fingerprint that holds back its repeats.
 
 use super::Lookup;
 use super::diagnosis::{Diagnosis, Health};
@@ -26,7 +26,7 @@ pub(super) enum Urgency {
     Unreadable,
     NeverSucceeded,
     LastSucceededAt(StoreTime),
-    /// A daemon is running, so at most its standby is missing.
+    /// This comes last, because a daemon that is running can only lack its standby.
     Running,
 }
 
@@ -171,7 +171,7 @@ impl<'a> Check<'a> {
             }
             Diagnosis::InvalidSchedule { .. }
             | Diagnosis::Unscheduled { .. }
-            // These two never fail the check.
+            // The next two diagnoses never fail the check, and so never reach an alert.
             | Diagnosis::OnTime { .. }
             | Diagnosis::Unseen { .. } => {
                 (format!("{name} could not be checked"), self.description())

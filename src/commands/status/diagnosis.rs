@@ -1,4 +1,4 @@
-//! Decides what a check has found out about one lock. `check.rs` puts that into words.
+//! Decides what a check has found out about one lock. `check.rs` turns that into a line and an alert.
 
 use super::Lookup;
 use crate::cli::StatusArgs;
@@ -15,14 +15,18 @@ pub enum Diagnosis<'a> {
         due: Due,
         cause: Cause<'a>,
     },
-    /// With `--late`, the job only has a schedule at this `place` in the configuration. It may be late.
+    /// With `--late`, a `[lock.NAME]` section gives the job a schedule, but no run has stored a schedule
+    /// yet. The job is due from when a check first saw that section, so it may be late.
     Unrequested {
         lock: &'a Status,
         due: Due,
+        /// The file and the line of the schedule.
         place: &'a str,
+        /// Whether the store has any other record of the lock, such as an old run.
         has_records: bool,
     },
-    /// Like `Unrequested`, but no `status --late --alert` has seen the section yet.
+    /// Like `Unrequested`, but the job can't be due, because no `status --late --alert` has seen its
+    /// section yet.
     Unseen { schedule: &'a str, place: &'a str },
     /// With `--late`, the schedule in the lock's section has this `mistake`.
     InvalidSchedule { mistake: &'a str },
@@ -39,8 +43,8 @@ pub enum Diagnosis<'a> {
     NotFound,
     Unreadable {
         error: &'a StoreError,
-        /// An alert from `--late` about the whole store holds back the jobs' own messages about that
-        /// problem, so it has to speak for the jobs.
+        /// Whether the alert has to say that jobs can't run. Once `--late` has reported a problem of the
+        /// whole store, the jobs' own alerts about that problem are held back as repeats.
         speaks_for_all_jobs: bool,
     },
 }
@@ -53,7 +57,7 @@ pub struct Health<'a> {
     pub is_working: bool,
     /// Says which hosts are missing, if there are fewer than `--min-hosts`.
     pub shortfall: Option<String>,
-    /// From when on a skip can belong to a run that is missing.
+    /// The skips after this time may explain why the job has no recent success.
     pub missed_since: StoreTime,
 }
 
@@ -116,7 +120,7 @@ impl<'a> Health<'a> {
         });
 
         // A success is routinely accompanied by skips on the other hosts. The success was meant to last for
-        // about `--max-age`, so only the skips in the second half of that time count.
+        // about `--max-age`, so we ignore the skips in the first half of that time.
         let success_and_age = lock.last_success.zip(args.max_age);
         let missed_since =
             success_and_age.map_or(StoreTime::UNSET, |(at, max_age)| at + max_age / 2);

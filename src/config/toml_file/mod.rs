@@ -62,7 +62,8 @@ fn read_without_bad_lines(path: &Path, text: &str) -> Option<Sections> {
     let repaired = bad_lines::repair(text)?;
     let reading = read(path, &repaired.text, repaired.bad_lines);
 
-    // A placeholder that wasn't found as a key is inside a string of several lines, and has changed it.
+    // The repair has replaced each bad line with a placeholder key. If we didn't come across a placeholder,
+    // its line was part of a multi-line string, which the repair has therefore damaged.
     (reading.mistake.is_none() && reading.has_found_all_placeholders).then_some(reading.sections)
 }
 

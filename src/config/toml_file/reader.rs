@@ -31,7 +31,7 @@ pub(super) struct Reading {
 }
 
 /// Reads `text`, which belongs to the file at `path`. If [`bad_lines::repair`] has replaced any lines of that
-/// text with placeholders, `placeholders` has the original lines, by their numbers.
+/// text with placeholders, `placeholders` says what was wrong with each of those lines, by its number.
 pub(super) fn read(path: &Path, text: &str, placeholders: BTreeMap<usize, BadLine>) -> Reading {
     let (document, syntax_errors) = DeTable::parse_recoverable(text);
     let lines = LineNumbers::of(text);
@@ -152,7 +152,8 @@ impl Reader<'_> {
         };
 
         // A table is more than a bad value. `[lock.daily.report]` sets the option `report` of the lock
-        // `daily`, but was probably meant for the lock `daily.report`, which must not run without it.
+        // `daily`, but was probably meant for the lock `daily.report`, which must not run without
+        // its settings.
         if value.get_ref().is_table()
             && let Err(mistake) = setting.readable()
         {
@@ -275,6 +276,7 @@ fn similar_key(name: &str) -> Option<&'static RunOption> {
     options::find(spelling::closest(&name.to_lowercase(), known)?)
 }
 
+/// `choice` maps `notify-all` to `notify`, because the two are one setting.
 fn is_about_notifications(option: &&'static RunOption) -> bool {
     [&options::NOTIFY, &options::NOTIFY_INTERVAL].contains(&option.choice())
 }

@@ -137,7 +137,7 @@ pub enum Liveness {
 /// The ticket of another run that is actively waiting.
 pub struct LiveTicket {
     pub number: u64,
-    /// The waiter counts as stalled after this time, unless it renews its ticket.
+    /// How long from now the waiter counts as live, unless it renews its ticket.
     pub valid_for: Duration,
     file: File,
 }

@@ -48,6 +48,7 @@ impl Patience {
         }
     }
 
+    /// Waits for at most one store timeout or `limit`, even if the file is busy.
     pub fn capped(self, limit: Duration) -> Patience {
         Patience::at_most(self.if_stuck.min(limit))
     }
@@ -87,8 +88,8 @@ pub fn lock_within(
         }
 
         if now.since(changed_at.unwrap_or(started_at)) >= patience.if_stuck {
-            // Finding the process holds up every flock(2) call on the host. That isn't worth it
-            // without a wait, because the file may then just be busy.
+            // Finding the process reads /proc/locks, which holds up every flock(2) call on the host.
+            // That isn't worth it without a wait, because the file may then just be busy.
             let has_waited = !patience.if_stuck.is_zero();
             return Err(Error::StateLocked {
                 path: path.to_owned(),

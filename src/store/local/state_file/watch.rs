@@ -17,7 +17,8 @@ use crate::store::local::error::{Error, Result};
 use crate::store::local::open::{examine, open};
 use crate::sys::file_system::current_length;
 
-/// How much of the file a search reads at once. A buffer of this size is reused instead of being mapped anew.
+/// How much of the file a search reads at once. The allocator would get a much larger buffer from the
+/// kernel each time, which costs more than the search.
 const CHUNK_BYTES: u64 = 32 * 1024;
 
 /// For every so many bytes that the file has, one check is skipped. The file gets that large only if
@@ -25,7 +26,7 @@ const CHUNK_BYTES: u64 = 32 * 1024;
 const BYTES_PER_SKIPPED_CHECK: u64 = 128 * 1024;
 const SKIPPED_CHECKS_MAX: u64 = 10;
 
-/// Remembers the last time that the state passed a check.
+/// Remembers which revision of the file last passed a check.
 #[derive(Debug, Default)]
 pub struct StateWatch {
     passed: Option<Revision>,
@@ -42,7 +43,8 @@ struct Revision {
 
 impl StateWatch {
     /// Returns whether the state at `path` still says that the run holds the slot that it was `granted`.
-    /// If the file is large, the answer may be a few calls out of date.
+    /// If the file is large, `true` may be a few calls out of date. After `false`, the caller has to look
+    /// again with the file locked, because we read it without the lock.
     pub fn has_record_of(&mut self, path: PathBuf, granted: &Slot, now: StoreTime) -> Result<bool> {
         let revision = examine(&path)?.map(|file| Revision {
             inode: file.ino(),
@@ -63,7 +65,7 @@ impl StateWatch {
             .is_some_and(|record| record.is_held_as(granted, now));
         let has_passed = is_found
             || match StateFile::peek(path) {
-                // The file may be in the middle of being rewritten. Only a reader that locks it can tell.
+                // The file may only seem corrupt, because another process is rewriting it.
                 Err(Error::CorruptState(_)) => false,
                 state => state?.has_record_of(granted, now),
             };
@@ -72,8 +74,9 @@ impl StateWatch {
     }
 }
 
-/// Finds the record of slot `number` in the file's last line, without parsing the other slots. This only
-/// finds a record that is formatted as tasklock writes it, so `None` proves nothing.
+/// Finds the record of slot `number` in the file's last line, which is the current state as one JSON
+/// object. It doesn't parse the other slots. This only finds a record that is formatted as tasklock writes
+/// it, so `None` proves nothing.
 fn search_last_line(path: &Path, number: u32) -> Option<Slot> {
     // This can't be part of a string, such as a command, because its quotes would be escaped there.
     let key = format!(r#""{number}":"#);
@@ -84,7 +87,8 @@ fn search_last_line(path: &Path, number: u32) -> Option<Slot> {
 
     // Search backwards, in chunks that overlap by the length of what we are looking for.
     let step = CHUNK_BYTES as usize - record_start.len();
-    for chunk_end in last_bytes(READ_MAX_BYTES, line_end + 1).rev().step_by(step) {
+    let search_start = line_end.saturating_sub(READ_MAX_BYTES);
+    for chunk_end in (search_start..=line_end).rev().step_by(step) {
         let range = last_bytes(CHUNK_BYTES, chunk_end);
         let chunk = read_range(&file, range.clone()).ok()?;
         let line_start = memrchr(b'\n', &chunk);
