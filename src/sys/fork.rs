@@ -5,7 +5,7 @@ use std::io;
 use nix::libc;
 use nix::unistd::{self, ForkResult};
 
-use super::{Pid, os, thread};
+use super::{Pid, thread};
 
 pub enum Forked {
     Parent { child: Pid },
@@ -31,10 +31,7 @@ pub fn fork() -> io::Result<Forked> {
             // fork(2) gives the parent a positive PID, so this conversion never fails.
             child: Pid::from_nix(child).ok_or(io::ErrorKind::InvalidData)?,
         },
-        ForkResult::Child => {
-            os::after_fork();
-            Forked::Child
-        }
+        ForkResult::Child => Forked::Child,
     })
 }
 

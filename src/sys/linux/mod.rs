@@ -25,8 +25,6 @@ pub(super) const HAS_INDEPENDENT_RECORD_LOCKS: bool = true;
 
 pub(super) fn initialize() {}
 
-pub(super) fn after_fork() {}
-
 pub(super) fn is_real_time_signal(number: c_int) -> bool {
     (libc::SIGRTMIN()..=libc::SIGRTMAX()).contains(&number)
 }

@@ -1,21 +1,21 @@
-//! Resolves hostnames and loads trusted certificates, using a separate process where necessary.
+//! Resolves hostnames and loads trusted certificates, in a separate process.
 //!
 //! On macOS, getaddrinfo(3) and the Security framework start threads and talk to system daemons.
-//! They can crash in a child that has forked without calling exec, and all of our helper processes
-//! are such children. So if this process is a forked child or may fork later, we execute tasklock
-//! again with [`LOOKUP_PROCESS_NAME`] as its `argv[0]`, and that process prints the answer as JSON.
+//! Once that has happened, a child that forks without calling exec can crash, and all of our helper
+//! processes are such children. A run forks even after it has connected, for a command hook or to replace
+//! its guard. So we execute tasklock again with [`LOOKUP_PROCESS_NAME`] as its `argv[0]`, and that process
+//! prints the answer as JSON.
 //!
-//! After an upgrade, the new binary does the lookup. If the binary has been deleted, a helper can't
-//! look up Redis, and its lease is left to expire.
+//! After an upgrade, the new binary does the lookup. If that process can't be started, for example because
+//! the binary has been deleted, we take the risk and do the lookup ourselves.
 
 use std::env;
 use std::io::{self, Write};
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::os::unix::process::CommandExt;
 use std::path::{self, PathBuf};
-use std::process::{Command, ExitCode, Stdio};
+use std::process::{Child, Command, ExitCode, Stdio};
 use std::sync::OnceLock;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use rustls::pki_types::CertificateDer;
 use serde::de::DeserializeOwned;
@@ -24,7 +24,6 @@ use serde::{Deserialize, Serialize};
 use crate::sys::host::LOOKUP_PROCESS_NAME;
 
 static EXECUTABLE: OnceLock<PathBuf> = OnceLock::new();
-static IS_FORKED_CHILD: AtomicBool = AtomicBool::new(false);
 
 #[derive(Serialize, Deserialize)]
 enum Request {
@@ -41,45 +40,44 @@ pub(super) fn remember_executable() {
     }
 }
 
-pub(super) fn stop_resolving_in_this_process() {
-    IS_FORKED_CHILD.store(true, Ordering::Relaxed);
-}
-
 pub fn addresses(host: &str) -> io::Result<Vec<SocketAddr>> {
-    // The main process can use the resolver itself, because it connects only after its last fork.
-    if !IS_FORKED_CHILD.load(Ordering::Relaxed) {
+    let request = Request::Addresses {
+        host: host.to_owned(),
+    };
+    let Ok(process) = start_lookup(&request) else {
         return resolve(host);
-    }
+    };
 
-    let host = host.to_owned();
-    let answer: Result<_, String> = look_up_in_new_process(&Request::Addresses { host })?;
+    let answer: Result<_, String> = read_answer(process)?;
     answer.map_err(io::Error::other)
 }
 
 pub fn certificates() -> Vec<CertificateDer<'static>> {
-    // If the lookup process fails, load the certificates in this process, even though that may crash
-    // a helper that we fork later. Otherwise tasklock would have none of the system's CAs.
-    let certificates =
-        look_up_in_new_process(&Request::Certificates).unwrap_or_else(|_| load_certificates());
+    // After any failure, load the certificates in this process. Otherwise tasklock would have none of the
+    // system's CAs.
+    let answer = start_lookup(&Request::Certificates).and_then(read_answer);
+    let certificates = answer.unwrap_or_else(|_| load_certificates());
     certificates.into_iter().map(CertificateDer::from).collect()
 }
 
-/// Starts a new tasklock process, and returns its answer to `request`.
-fn look_up_in_new_process<Answer: DeserializeOwned>(request: &Request) -> io::Result<Answer> {
+/// Starts a new tasklock process that answers `request`.
+fn start_lookup(request: &Request) -> io::Result<Child> {
     let executable = EXECUTABLE.get().ok_or(io::ErrorKind::NotFound)?;
-    let mut child = Command::new(executable)
+    Command::new(executable)
         .arg0(LOOKUP_PROCESS_NAME)
         .arg(serde_json::to_string(request)?)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
-        .spawn()?;
+        .spawn()
+}
 
-    let stdout = child.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
+fn read_answer<Answer: DeserializeOwned>(mut process: Child) -> io::Result<Answer> {
+    let stdout = process.stdout.take().ok_or(io::ErrorKind::BrokenPipe)?;
     let answer = io::read_to_string(stdout);
 
     // Ignore the result, because the wait fails if the event loop has already reaped the child.
-    let _ = child.wait();
+    let _ = process.wait();
     Ok(serde_json::from_str(&answer?)?)
 }
 

@@ -35,10 +35,6 @@ pub(super) fn initialize() {
     lookup::remember_executable();
 }
 
-pub(super) fn after_fork() {
-    lookup::stop_resolving_in_this_process();
-}
-
 pub(super) fn is_real_time_signal(_number: c_int) -> bool {
     false
 }

@@ -240,3 +240,22 @@ fn a_job_follows_its_server_to_a_new_address_through_a_slow_name_server() {
     server.wait_for_renewal();
     job.finish().expect_code(DONE);
 }
+
+/// On macOS, a process that has resolved a name can no longer fork safely.
+#[test]
+#[cfg(feature = "portable")]
+fn portable_mode_resolves_names_in_a_separate_process() {
+    use crate::support::process::{command_line, descendants};
+
+    needs!(LinuxHost, Root);
+    let name_server = NameServer::start();
+    name_server.fall_silent();
+    let host = HostWithDns::with_resolv_conf(&(name_server.line() + "options timeout:30\n"));
+
+    let run = host.tasklock("redis://redis.test:1", "--name job true");
+    let run = run.start();
+    name_server.wait_for_query();
+
+    let mut processes = descendants(run.pid()).into_iter().map(command_line);
+    assert!(processes.any(|process| process.starts_with("lock-lookup")));
+}
