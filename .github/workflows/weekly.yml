@@ -21,7 +21,7 @@ jobs:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/install-rust
       - if: matrix.part == 'servers'
-        uses: mamba-org/setup-micromamba@v2
+        uses: mamba-org/setup-micromamba@v3
       - run: tests/release-checks ${{ matrix.part }}
 
   # Some of the planted bugs are only caught by tests that need root.
