@@ -175,8 +175,7 @@ fn subcommand(name: &str, topic: &'static Topic) -> Vec<Block> {
     blocks.extend(command.get_positionals().chain(own).map(argument));
     if !shared.is_empty() {
         let names = code_list(shared.into_iter().map(long_name));
-        let text =
-            format!("`{name}` also accepts these options, which are explained above: {names}");
+        let text = format!("`{name}` also accepts {names}");
         blocks.push(Block::Paragraph(text));
     }
     blocks.push(Block::Examples(topic.examples));

@@ -6,7 +6,8 @@ pub(super) const FORMAT: Format = Format {
     opening: ("<!-- generated: ", " -->"),
     closing: "<!-- end -->",
     render: |blocks| {
-        let rendered: Vec<_> = blocks.iter().map(render).collect();
+        let rendered = blocks.iter().map(render).filter(|text| !text.is_empty());
+        let rendered = Vec::from_iter(rendered);
         format!("\n{}\n\n", rendered.join("\n\n"))
     },
 };
@@ -27,16 +28,7 @@ fn render(block: &Block) -> String {
             }
             table
         }
-        Block::Examples(examples) => {
-            let mut list = "#### Examples\n".to_owned();
-            for example in *examples {
-                list += &format!(
-                    "\n- {}:\\\n  `{}`",
-                    mark_code(example.purpose),
-                    example.command
-                );
-            }
-            list
-        }
+        // The guides have fuller examples.
+        Block::Examples(_) => String::new(),
     }
 }
