@@ -19,7 +19,8 @@ function Denial.means_done(reason)
   return reason == 'done_in_period' or reason == 'done_by_plain_run' or reason == 'done_for_key'
 end
 
---- Describes the run in `slot` for the runs that it keeps out, like `Blocker::of`. Returns null if the slot has no mark.
+--- Describes the run in `slot` for the runs that it keeps out, like `Blocker::of`. Returns null if the
+--- slot has no mark.
 function Denial.blocker(slot)
   if not slot.cron_mark then return cjson.null end
   return {holder = slot.holder, mark = slot.cron_mark}
