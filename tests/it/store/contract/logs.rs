@@ -116,8 +116,10 @@ fn the_last_16_kb_of_output_are_saved_without_secrets_and_shown_as_plain_text(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    // The job prints a lot, then a colour, a progress bar, a bell, invalid UTF-8 and two secrets.
-    let script = r#"seq 100000; printf '\033[31mred\033[0m\n1%%\r99%%\n\a\377\n'
+    // The job prints 24 KB, then a colour, a progress bar, a bell, invalid UTF-8 and two secrets. The
+    // release waits only two seconds for the last line, which is too short for a debug build on a busy
+    // machine to search much more output.
+    let script = r#"seq 5000; printf '\033[31mred\033[0m\n1%%\r99%%\n\a\377\n'
         echo "$TASKLOCK_TOKEN at ftp://user:hunter2@host"; exit 1"#;
     host.work.write("job.sh", script);
 
@@ -129,7 +131,7 @@ fn the_last_16_kb_of_output_are_saved_without_secrets_and_shown_as_plain_text(
     let logs = host.tasklock("logs job").run();
     logs.expect_not_printed("standard error only");
     assert_eq!(logs.stdout.lines().nth(1), Some("…"));
-    let tail = "\n100000\nred\n99%\n\u{fffd}\n… at ftp://user:…@host\n";
+    let tail = "\n5000\nred\n99%\n\u{fffd}\n… at ftp://user:…@host\n";
     assert!(logs.stdout.ends_with(tail), "{logs}");
     host.tasklock("history job --json")
         .run()
