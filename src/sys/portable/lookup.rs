@@ -12,16 +12,21 @@
 use std::env;
 use std::io::{self, Write};
 use std::net::{SocketAddr, ToSocketAddrs};
-use std::os::unix::process::CommandExt;
+use std::os::unix::process::{CommandExt, parent_id};
 use std::path::{self, PathBuf};
-use std::process::{Child, Command, ExitCode, Stdio};
+use std::process::{self, Child, Command, ExitCode, Stdio};
 use std::sync::OnceLock;
+use std::thread::sleep;
+use std::time::Duration;
 
 use rustls::pki_types::CertificateDer;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::sys::host::LOOKUP_PROCESS_NAME;
+use crate::sys::thread;
+
+const PARENT_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 static EXECUTABLE: OnceLock<PathBuf> = OnceLock::new();
 
@@ -90,10 +95,26 @@ pub fn answer_lookup() -> Option<ExitCode> {
     }
     let request = serde_json::from_str(args.next()?.to_str()?).ok()?;
 
+    exit_with_parent();
     match print_answer(request) {
         Ok(()) => Some(ExitCode::SUCCESS),
         Err(_) => Some(ExitCode::FAILURE),
     }
+}
+
+/// Makes this process exit once the tasklock that wants the answer is gone. Otherwise, a silent name
+/// server would keep this process alive for up to a minute, with any descriptors that it has inherited.
+#[expect(clippy::exit, reason = "the main thread is blocked in the lookup")]
+fn exit_with_parent() {
+    let parent = parent_id();
+
+    // The lookup itself works without this thread.
+    let _ = thread::spawn("parent-check", move || {
+        while parent_id() == parent {
+            sleep(PARENT_CHECK_INTERVAL);
+        }
+        process::exit(1);
+    });
 }
 
 fn print_answer(request: Request) -> io::Result<()> {
