@@ -32,6 +32,7 @@ pub enum Diagnosis<'a> {
     InvalidSchedule { mistake: &'a str },
     /// With `--late`, the lock has no schedule that this host can read.
     Unscheduled {
+        /// Whether the lock does have a schedule, which this host can't read.
         has_schedule: bool,
         last_success: Option<StoreTime>,
     },

@@ -351,9 +351,9 @@ impl StateFile {
         Ok(())
     }
 
-    /// Returns the run history from `since` onward, oldest first. This
-    /// includes runs that haven't been written yet. Unless the newest run was a success, its record
-    /// includes the number of consecutive failures.
+    /// Returns the run history from `since` onward, oldest first. This includes runs that haven't been
+    /// written yet. Unless the newest run was a success, its record includes the number of consecutive
+    /// failures.
     fn history(&self, since: StoreTime) -> io::Result<Vec<PastRun>> {
         let unwritten = HistoryEntry::new(self.state.ended.clone(), &self.state.slots);
         let earlier_lines = read_range(&self.file, last_bytes(READ_MAX_BYTES, self.span.start))?;

@@ -17,12 +17,12 @@ use crate::store::local::error::{Error, Result};
 use crate::store::local::open::{examine, open};
 use crate::sys::file_system::current_length;
 
-/// How much of the file a search reads at once. The allocator would get a much larger buffer from the
-/// kernel each time, which costs more than the search.
+/// How much of the file a search reads at once. If the buffer were much larger, the allocator would
+/// request it from the kernel each time, which costs more than the search.
 const CHUNK_BYTES: u64 = 32 * 1024;
 
-/// For every so many bytes that the file has, one check is skipped. The file gets that large only if
-/// about a hundred slots are in use.
+/// A holder skips one check per 128 KiB of the file, a size that takes about a hundred slots in use. The
+/// holder then notices a lost record later, but its slot's file stays locked in the meantime.
 const BYTES_PER_SKIPPED_CHECK: u64 = 128 * 1024;
 const SKIPPED_CHECKS_MAX: u64 = 10;
 
@@ -44,7 +44,7 @@ struct Revision {
 impl StateWatch {
     /// Returns whether the state at `path` still says that the run holds the slot that it was `granted`.
     /// If the file is large, `true` may be a few calls out of date. After `false`, the caller has to look
-    /// again with the file locked, because we read it without the lock.
+    /// again with the state file locked, because we read that file without locking it.
     pub fn has_record_of(&mut self, path: PathBuf, granted: &Slot, now: StoreTime) -> Result<bool> {
         let revision = examine(&path)?.map(|file| Revision {
             inode: file.ino(),
@@ -69,7 +69,9 @@ impl StateWatch {
                 Err(Error::CorruptState(_)) => false,
                 state => state?.has_record_of(granted, now),
             };
-        self.passed = revision.filter(|_| has_passed);
+        if has_passed {
+            self.passed = revision;
+        }
         Ok(has_passed)
     }
 }

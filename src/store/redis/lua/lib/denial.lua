@@ -29,7 +29,8 @@ end
 --- Like `Denial.blocker`, but returns null unless the last holder of `slot_zero` has succeeded.
 function Denial.successful_blocker(lock, slot_zero)
   local has_succeeded = slot_zero.ends == 0 and lock.success and slot_zero.since and lock.success >= slot_zero.since
-  return has_succeeded and Denial.blocker(slot_zero) or cjson.null
+  if not has_succeeded then return cjson.null end
+  return Denial.blocker(slot_zero)
 end
 
 --- Builds the `skipped` result for a reason from `reason_to_give_up`.
