@@ -322,6 +322,16 @@ impl Finished {
         );
     }
 
+    /// Waits for a message from a surviving process, such as the background holder of `acquire --while`.
+    #[track_caller]
+    pub(crate) fn wait_for_stderr(&self, fragment: &str) {
+        self.home.wait_for_output(
+            &format!("{fragment:?} on stderr"),
+            || self.survivors().is_empty(),
+            || self.stderr_now().contains(fragment),
+        );
+    }
+
     pub(crate) fn survivors(&self) -> Vec<i32> {
         self.home.processes()
     }

@@ -59,7 +59,7 @@ fn a_stop_request_sends_sigterm_to_the_script(
     script
         .wait()
         .expect_signal(Signal::SIGTERM)
-        .expect_in_stderr(message);
+        .wait_for_stderr(message);
 }
 
 /// `acquire --while $$` leaves a helper process that holds the lock. On `stop`, it sends SIGTERM to
@@ -101,7 +101,7 @@ fn max_runtime_stops_the_script(#[values(LockFiles, Redis)] store: Store) {
 
     script
         .expect_signal(Signal::SIGTERM)
-        .expect_in_stderr("ran longer than --max-runtime 1s");
+        .wait_for_stderr("ran longer than --max-runtime 1s");
     host.wait_until_free("job");
     host.tasklock("status job")
         .run()

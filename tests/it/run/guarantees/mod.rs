@@ -99,7 +99,7 @@ fn a_run_that_loses_its_lock_is_stopped(#[values(LockFiles, Redis)] store: Store
         });
 
         wait_until!(has_ended(subject.shell) && has_ended(step));
-        subject.wait().expect_in_stderr("lost \"job\"");
+        subject.wait().wait_for_stderr("lost \"job\"");
         winner.renew();
     });
 }
