@@ -470,7 +470,11 @@ impl World<'_> {
 
         run.waits = matches!(replies[0], Acquire::Queued(_));
         match replies[0] {
-            Acquire::Granted(_) => {
+            Acquire::Granted(Grant { slot, .. }) => {
+                // If the clock went back before this grant, the stores would choose different fencing tokens.
+                if slot > 0 {
+                    self.ends.push(self.now);
+                }
                 if !claim.min_hold.is_zero() {
                     self.ends.push(self.now + millis(claim.min_hold));
                 }
