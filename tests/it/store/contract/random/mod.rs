@@ -12,7 +12,7 @@
 //! - `forget` deletes a state file, but keeps the fences of Redis for two minutes, in case its clock is set back. If
 //!   several runs hold the lock, it names any of them.
 //! - Redis keeps the last fencing token of each slot, but lock files keep only the highest token of the released slots
-//!   above slot 0. So the clock isn't set back before a grant of such a slot, and `fencing.rs` covers that case.
+//!   above slot 0. So the clock isn't set back past a grant of such a slot, and `fencing.rs` covers that case.
 
 use std::env;
 use std::fmt::Debug;

@@ -66,7 +66,7 @@ pub(super) struct World<'a> {
     now: u64,
     /// This goes on if the clock is set back.
     uptime: Duration,
-    /// When leases, minimum holds and fences have ended. They must not begin again.
+    /// The clock is never set back past any of these times, such as the end of a lease or a minimum hold.
     ends: Vec<u64>,
     has_crashed: bool,
     /// Without a start of its own, a token cannot be compared if the clock is set back.
@@ -471,7 +471,7 @@ impl World<'_> {
         run.waits = matches!(replies[0], Acquire::Queued(_));
         match replies[0] {
             Acquire::Granted(Grant { slot, .. }) => {
-                // If the clock went back before this grant, the stores would choose different fencing tokens.
+                // If the clock went back past this grant, the stores would choose different fencing tokens.
                 if slot > 0 {
                     self.ends.push(self.now);
                 }
