@@ -74,7 +74,7 @@ enum UrlPlace {
 
 /// A host whose hook is the block `index` below "Teams and Gotify".
 fn host_with_curl_hook(chat: &Chat, index: usize, url: &str, place: UrlPlace) -> Host {
-    let recipe = &blocks("docs/monitoring.md", "Teams and Gotify")[index];
+    let recipe = &blocks("docs/alerts.md", "Teams and Gotify")[index];
     assert!(!recipe.contains("://"), "ps would show the URL: {recipe}");
 
     let argument = match place {
@@ -116,7 +116,7 @@ fn fail_with_hostile_name_and_reason(host: &Host) {
 #[ignore = "slow"]
 fn a_failure_arrives_with_its_reason_although_the_service_refuses_and_disconnects() {
     let config = recommended_config();
-    let shown = block("docs/monitoring.md", "Notifications");
+    let shown = block("docs/alerts.md", "Notifications");
     let chat = Chat::https(&[Status(503), Disconnect]);
     let host = host_posting_to(&chat, &config);
     stub(
@@ -184,7 +184,7 @@ fn the_recommended_setup_reports_a_failing_job_and_a_removed_entry_once_each() {
     let host = Host::with_clock(Redis);
     let config = redirect(&recommended_config(), &chat);
     host.work.write("config.toml", config);
-    let transcript = block("docs/monitoring.md", "Is anything late?");
+    let transcript = block("docs/late-jobs.md", "Is anything late?");
     let crontab = include_str!("earlier_manuals/late-jobs.crontab");
     let [poll, report, check] = crontab_commands(crontab).try_into().unwrap();
     let messages_at = |time: &str, entries: &[&String]| {
@@ -244,7 +244,7 @@ fn the_heartbeat_stops_if_a_job_is_late_or_the_check_cannot_run() {
 fn a_job_with_a_section_is_pending_and_then_late_if_it_never_runs() {
     needs!(SettableClock);
     let host = Host::with_clock(Redis);
-    let config = block("docs/monitoring.md", "A job that has never run");
+    let config = block("docs/late-jobs.md", "A job that has never run");
     let check_at = |time: &str, command: &str| {
         host.clock().set(&format!("2019-{time}Z"));
         let check = with_config(&host, &config, command).env("TZ", "UTC");
@@ -261,11 +261,8 @@ fn a_job_with_a_section_is_pending_and_then_late_if_it_never_runs() {
 #[test]
 fn the_section_of_a_lock_turns_off_its_alerts() {
     let chat = Chat::http(&[]);
-    let config = recommended_config()
-        + &block(
-            "docs/monitoring.md",
-            "How do I turn off the alerts of one job?",
-        );
+    let config =
+        recommended_config() + &block("docs/alerts.md", "How do I turn off the alerts of one job?");
     let host = host_posting_to(&chat, &config);
 
     with_hook(
@@ -279,7 +276,7 @@ fn the_section_of_a_lock_turns_off_its_alerts() {
 
 /// Some `mail` programs execute a line that begins with `~`.
 #[rstest]
-#[case::current(&block("docs/monitoring.md", "A command as the hook"), "> ~!first\n> ~!second\n")]
+#[case::current(&block("docs/alerts.md", "A command as the hook"), "> ~!first\n> ~!second\n")]
 #[case::manual_of_0_13(include_str!("earlier_manuals/email.toml"), "~!first\n~!second\n")]
 fn an_email_has_the_message_as_its_subject_and_the_output_as_its_body(
     #[case] config: &str,
