@@ -1,10 +1,14 @@
 //! The nightly backup that nests the lock `db`, which deployments take too.
 
+use std::thread;
+use std::time::Duration;
+
 use rstest::rstest;
 
 use super::long_entry;
 use crate::recipes::manual::block;
 use crate::recipes::shell::{cron, crontab_command, log_lines, stub};
+use crate::support::redis::Server;
 use crate::support::{Host, Job, LockFiles, Redis, Store};
 
 const RERUN: &str = "tasklock --name backup --once-per 0 -- \
@@ -60,4 +64,26 @@ fn a_failure_is_reported_once_under_the_name_of_the_job(
 
     backup.run().expect_code(3);
     assert_eq!(host.work.read("sent"), "backup failed\n");
+}
+
+/// By default, a run without a schedule tries for only five seconds to record its result.
+#[test]
+#[ignore = "slow"]
+fn a_backup_that_finishes_during_a_redis_restart_is_a_success_for_both_locks() {
+    let host = Host::with_server(Server::with().persistent().start());
+    let mut gate = host.work.gate("gate");
+    stub(&host, "backup.sh", "echo up >up; read _ <gate");
+    let backup = cron(&host, &entry(true)).start();
+    host.work.wait_for_line("up");
+
+    host.redis().stop();
+    gate.open();
+    thread::sleep(Duration::from_secs(10));
+    host.redis().start_again();
+
+    backup.wait().expect_code(0).expect_silent();
+    for lock in ["backup", "db"] {
+        let status = host.tasklock("status").arg(lock).run();
+        status.expect_code(0).expect_in_stdout("last run: ok");
+    }
 }
