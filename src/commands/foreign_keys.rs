@@ -39,7 +39,7 @@ pub fn may_be_data(lock: &Status, store: &Location) -> bool {
 /// gave one to every key.
 fn was_requested(lock: &Status) -> bool {
     lock.slots.iter().any(Slot::is_known)
-        || !lock.runs.is_empty()
+        || lock.last_run.is_some()
         || !lock.waiters.is_empty()
         || lock.skips > 0
         || lock.schedule.is_some()

@@ -7,7 +7,7 @@ use crate::cli::LogsArgs;
 use crate::commands::Client;
 use crate::config::Settings;
 use crate::exit::Code;
-use crate::model::{Detail, EventCode};
+use crate::model::{EventCode, History};
 use crate::output::json::LogsView;
 use crate::output::stdout::{print_json, print_lines};
 use crate::output::{describe, saved_output, tokens};
@@ -17,8 +17,10 @@ pub fn run(args: &LogsArgs, settings: &Settings) -> Result<Code> {
 
     // Read the output first. If its run finishes in between, the history then has the result.
     let saved = client.send(|store, timeout| store.saved_output(&args.name, timeout))?;
-    let lock = client.send(|store, timeout| store.status(&args.name, Detail::Full, timeout))?;
-    let has_output = saved.latest_failure(&lock).is_some() || saved.running(&lock).is_some();
+    let history =
+        client.send(|store, timeout| store.history(&args.name, History::WHOLE, timeout))?;
+    let lock = &history.lock;
+    let has_output = saved.latest_failure(&history).is_some() || saved.running(lock).is_some();
 
     // An unknown name may be a secret token that was passed in the wrong place.
     let name = if lock.is_recorded() || has_output {
@@ -28,9 +30,9 @@ pub fn run(args: &LogsArgs, settings: &Settings) -> Result<Code> {
     };
 
     if args.json {
-        print_json(&LogsView::new(&name, &saved, &lock))?;
+        print_json(&LogsView::new(&name, &saved, &history))?;
     } else if has_output {
-        print_lines(saved_output::render(&saved, &lock))?;
+        print_lines(saved_output::render(&saved, &history))?;
     }
     if has_output {
         return Ok(Code::Ok);
@@ -40,10 +42,10 @@ pub fn run(args: &LogsArgs, settings: &Settings) -> Result<Code> {
         error!(
             event = EventCode::NoOutput.as_str(),
             "{}",
-            saved_output::explain_absence(&name, &lock)
+            saved_output::explain_absence(&name, lock)
         );
     } else {
-        let suggestion = describe::suggestion(client.similar_name(&name, &lock));
+        let suggestion = describe::suggestion(client.similar_name(&name, lock));
         error!(
             event = EventCode::NoOutput.as_str(),
             "the store has no lock \"{name}\"{suggestion}"

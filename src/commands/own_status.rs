@@ -9,7 +9,9 @@ use std::{env, thread};
 
 use super::Client;
 use super::held_lock::{HeldLock, is_enclosing_run, is_holder_for_script};
-use crate::model::{Detail, Fence, Holder, LockName, Slot, SlotState, Status, StoreTime, Token};
+use crate::model::{
+    Fence, History, Holder, LockName, PastRun, Slot, SlotState, Status, StoreTime, Token,
+};
 use crate::process::holder_process;
 use crate::process::nesting::inherited_runs;
 use crate::store;
@@ -23,7 +25,7 @@ pub fn read(lock: &HeldLock<'_>, client: &mut Client) -> store::Result<Status> {
     let name = lock.name();
     let status = client.status(name)?;
     let first_read_at = status.now;
-    if !may_be_restored(lock, &status, first_read_at) {
+    if !may_be_restored(lock, &status, status.last_run.as_slice(), first_read_at) {
         return Ok(status);
     }
 
@@ -32,9 +34,9 @@ pub fn read(lock: &HeldLock<'_>, client: &mut Client) -> store::Result<Status> {
     let _ = client.send(|store, timeout| store.wake_holders(name, timeout));
 
     loop {
-        let status =
-            client.retry(|store, timeout| store.admin().status(name, Detail::Full, timeout))?;
-        if Tick::now() >= give_up_at || !may_be_restored(lock, &status, first_read_at) {
+        let History { lock: status, runs } =
+            client.retry(|store, timeout| store.admin().history(name, History::WHOLE, timeout))?;
+        if Tick::now() >= give_up_at || !may_be_restored(lock, &status, &runs, first_read_at) {
             return Ok(status);
         }
         thread::sleep(POLL_INTERVAL);
@@ -42,12 +44,18 @@ pub fn read(lock: &HeldLock<'_>, client: &mut Client) -> store::Result<Status> {
 }
 
 /// Whether the caller may seem to have lost the lock only because the store has lost data.
-/// `first_read_at` is the store's time at our first request.
-fn may_be_restored(lock: &HeldLock<'_>, status: &Status, first_read_at: StoreTime) -> bool {
+/// `runs` are the finished runs that were read, and `first_read_at` is the store's time at our first
+/// request.
+fn may_be_restored(
+    lock: &HeldLock<'_>,
+    status: &Status,
+    runs: &[PastRun],
+    first_read_at: StoreTime,
+) -> bool {
     let name = lock.name();
     let token = lock.token();
 
-    if lock.find_slot(status).is_some() || has_own_run_ended(status) {
+    if lock.find_slot(status).is_some() || has_own_run_ended(status, runs) {
         return false;
     }
 
@@ -77,7 +85,7 @@ fn may_be_restored(lock: &HeldLock<'_>, status: &Status, first_read_at: StoreTim
 
 /// Whether the store knows that the caller's run is over, for example because the lock was freed by
 /// force.
-fn has_own_run_ended(status: &Status) -> bool {
+fn has_own_run_ended(status: &Status, runs: &[PastRun]) -> bool {
     // The history includes a run whose lease has merely expired. Unless that has been reported, the
     // lease may come from a snapshot that lacks the later renewals.
     let may_be_renewed = |run: &Holder| {
@@ -87,7 +95,7 @@ fn has_own_run_ended(status: &Status) -> bool {
         })
     };
 
-    let mut runs = status.runs.iter().map(|run| &run.holder);
+    let mut runs = runs.iter().map(|run| &run.holder);
     runs.any(|run| (is_enclosing_run(run) || is_holder_for_script(run)) && !may_be_renewed(run))
 }
 

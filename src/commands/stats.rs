@@ -11,11 +11,11 @@ use tracing::warn;
 
 use crate::cli::{StatsArgs, StatsOrder};
 use crate::commands::NO_LOCK_FOUND;
-use crate::commands::client::{ALL_LOCKS, Client, Unreadable};
+use crate::commands::client::{ALL_LOCKS, Client, LockStream};
 use crate::config::Settings;
 use crate::exit::Code;
 use crate::model::statistics::Statistics;
-use crate::model::{Detail, EventCode, LockName, Status};
+use crate::model::{EventCode, History, LockName};
 use crate::output::json::StatisticsView;
 use crate::output::stats_table::{self, Trend};
 use crate::output::stdout::{print, print_json, print_lines};
@@ -54,25 +54,14 @@ fn collect_statistics(
     max_age: Option<Duration>,
     client: &mut Client,
 ) -> store::Result<BTreeMap<LockName, Statistics>> {
-    let detail = max_age.map_or(Detail::Full, Detail::Recent);
+    let period = max_age.unwrap_or(History::WHOLE);
     if patterns.is_empty() {
-        return summarize(
-            client.list(ALL_LOCKS, detail, Unreadable::LeaveOut)?,
-            max_age,
-        );
+        return summarize(client.list_histories(ALL_LOCKS, period)?, max_age);
     }
 
     let mut by_name = BTreeMap::new();
     for pattern in patterns {
-        let found = if pattern.is_pattern() {
-            summarize(
-                client.list(pattern.as_str(), detail, Unreadable::LeaveOut)?,
-                max_age,
-            )?
-        } else {
-            let lock = client.find(pattern, detail, Unreadable::LeaveOut)?;
-            summarize(lock.into_iter().map(Ok), max_age)?
-        };
+        let found = summarize(client.find_histories(pattern, period)?, max_age)?;
 
         // With several patterns, a typo in one of them would otherwise go unnoticed.
         if found.is_empty() && patterns.len() > 1 {
@@ -89,14 +78,14 @@ fn collect_statistics(
 /// Computes the statistics of each lock that the store has records of. There may be thousands of
 /// locks, so each lock's history is dropped as soon as it has been counted.
 fn summarize(
-    locks: impl Iterator<Item = store::Result<(LockName, Status)>>,
+    locks: LockStream<'_, History>,
     max_age: Option<Duration>,
 ) -> store::Result<BTreeMap<LockName, Statistics>> {
     let mut by_name = BTreeMap::new();
     for entry in locks {
-        let (name, lock) = entry?;
-        if lock.is_recorded() {
-            by_name.insert(name, Statistics::new(&lock, max_age));
+        let (name, history) = entry?;
+        if history.lock.is_recorded() {
+            by_name.insert(name, Statistics::new(&history, max_age));
         }
     }
     Ok(by_name)

@@ -11,7 +11,7 @@ use super::settings::Settings;
 use super::store::StoreSettings;
 use crate::cli::options::OutputArgs;
 use crate::cli::{Command, CommandLine, options};
-use crate::model::{Detail, EventCode, LockName};
+use crate::model::{EventCode, History, LockName};
 use crate::output::log::ALWAYS;
 use crate::sys::spawn::Variable;
 
@@ -78,11 +78,14 @@ impl Settings {
         }
 
         let mut store = self.location.open(|_| {});
-        let Ok(lock) = store.admin().status(name, Detail::Full, self.store_timeout) else {
+        let Ok(history) = store
+            .admin()
+            .history(name, History::WHOLE, self.store_timeout)
+        else {
             return false;
         };
-        let holders = lock.slots.iter().map(|slot| &slot.holder);
-        let past_holders = lock.runs.iter().map(|run| &run.holder);
+        let holders = history.lock.slots.iter().map(|slot| &slot.holder);
+        let past_holders = history.runs.iter().map(|run| &run.holder);
         holders
             .chain(past_holders)
             .any(|run| enclosing_runs.contains(&run.id))

@@ -32,6 +32,7 @@ pub use self::history::saved_output::{
     OutputChange, SAVED_OUTPUT_BYTES, SavedOutput, SavedOutputs,
 };
 pub use self::history::skips::SkipTally;
+pub use self::history::snapshot::History;
 pub use self::history::{attendance, statistics};
 pub use self::lock::cron_mark::{Blocker, Clash, CronMark};
 pub use self::lock::holder::{GrantedSequence, Holder, Waiter};
@@ -41,7 +42,7 @@ pub use self::lock::pause::{Pause, PauseRequest};
 pub use self::lock::schedule::{Due, Schedule};
 pub use self::lock::sequence::{InvalidSequence, Sequence};
 pub use self::lock::slot::{Slot, SlotState};
-pub use self::lock::status::{Detail, Locks, Status};
+pub use self::lock::status::{Detail, Holders, Locks, Status};
 pub use self::lock::token::{Fence, Token, random_id};
 pub use self::outcome::assessment::{Assessment, Circumstances, failures_in_a_row};
 pub use self::outcome::ending::{Cleanup, Ending, MainProcess, TIME_TO_REACT};

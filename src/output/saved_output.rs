@@ -1,6 +1,8 @@
 //! The text of `tasklock logs`.
 
-use crate::model::{LockName, PastRun, SavedOutput, SavedOutputs, Slot, Status, StoreTime};
+use crate::model::{
+    History, LockName, PastRun, SavedOutput, SavedOutputs, Slot, Status, StoreTime,
+};
 use crate::output::describe;
 use crate::output::time::clock_time;
 use crate::text::duration::show_duration;
@@ -9,17 +11,21 @@ use crate::text::printable::escape;
 const TAB_AS_SPACES: &str = "    ";
 
 /// Shows the latest failure that has saved output, and then the running job.
-pub fn render(saved: &SavedOutputs, lock: &Status) -> Vec<String> {
+pub fn render(saved: &SavedOutputs, history: &History) -> Vec<String> {
+    let lock = &history.lock;
     let mut lines = Vec::new();
 
-    let failure = saved.latest_failure(lock);
+    let failure = saved.latest_failure(history);
     if let Some((run, record)) = &failure {
         lines.extend(section(&unsuccessful(run, lock), record));
     }
 
     // Without this heading, the reader would take the output above for that of the latest failure.
     let shown_until = failure.map_or(StoreTime::UNSET, |(run, _)| run.ended());
-    let latest = lock.runs.iter().rfind(|run| run.assessment().is_failure());
+    let latest = history
+        .runs
+        .iter()
+        .rfind(|run| run.assessment().is_failure());
     if let Some(run) = latest.filter(|run| run.started > shown_until) {
         lines.push(format!(
             "== {}; no output saved ==",

@@ -4,13 +4,13 @@
 
 pub mod wait;
 
-use std::thread;
 use std::time::Duration;
+use std::{iter, thread};
 
 use tracing::error;
 
 use crate::config::Settings;
-use crate::model::{Detail, EventCode, LockName, Locks, Status, StoreError};
+use crate::model::{Detail, EventCode, History, LockName, Locks, Status, StoreError};
 use crate::output::store_warning::log_store_warning;
 use crate::output::{spelling, tokens};
 use crate::store::{self, Listed, Listing, Location, LockAdmin, LockClient, Sample};
@@ -27,7 +27,7 @@ const TIME_TO_READ: Duration = Duration::from_secs(2);
 
 /// Locks that are read from the store as the iterator advances. An error means that the listing
 /// can't continue.
-pub type LockStream<'a> = Box<dyn Iterator<Item = store::Result<(LockName, Status)>> + 'a>;
+pub type LockStream<'a, T = Status> = Box<dyn Iterator<Item = store::Result<(LockName, T)>> + 'a>;
 
 /// What to do if a pattern matches a lock that can't be read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,15 +101,23 @@ impl Client {
             return self.list(name.as_str(), detail, unreadable)?.collect();
         }
 
-        // An unknown name may be a secret token that was passed in the wrong place, so keep it out
-        // of our output.
         let lock = self.send(|store, timeout| store.status(name, detail, timeout))?;
-        let name = if lock.is_recorded() {
-            name.clone()
-        } else {
-            tokens::conceal(name)
-        };
-        Ok(Locks::from([(name, lock)]))
+        Ok(Locks::from([(shown_name(name, &lock), lock)]))
+    }
+
+    /// Like [`Client::find`], but also reads the runs that finished within `period`.
+    pub fn find_histories(
+        &mut self,
+        name: &LockName,
+        period: Duration,
+    ) -> store::Result<LockStream<'_, History>> {
+        if name.is_pattern() {
+            return self.list_histories(name.as_str(), period);
+        }
+
+        let history = self.send(|store, timeout| store.history(name, period, timeout))?;
+        let name = shown_name(name, &history.lock);
+        Ok(Box::new(iter::once(Ok((name, history)))))
     }
 
     /// Like [`Client::find`], but for destructive subcommands. Lock names may contain `*` and `?`,
@@ -131,6 +139,19 @@ impl Client {
     ) -> store::Result<LockStream<'_>> {
         let listing = self.store.admin().list(pattern, detail, self.timeout)?;
         Ok(readable(listing, unreadable))
+    }
+
+    /// Lists the readable locks that match `pattern`, each with the runs that finished within `period`.
+    pub fn list_histories(
+        &mut self,
+        pattern: &str,
+        period: Duration,
+    ) -> store::Result<LockStream<'_, History>> {
+        let listing = self
+            .store
+            .admin()
+            .list_histories(pattern, period, self.timeout)?;
+        Ok(readable(listing, Unreadable::LeaveOut))
     }
 
     /// Returns the summaries of as many locks as can be found and read in a short time. Use this for
@@ -203,7 +224,17 @@ pub fn retry_within<T>(
     }
 }
 
-fn readable(listing: Listing<'_>, unreadable: Unreadable) -> LockStream<'_> {
+/// The name under which to show `lock`. An unknown name may be a secret token that was passed in the
+/// wrong place, so it is kept out of our output.
+fn shown_name(name: &LockName, lock: &Status) -> LockName {
+    if lock.is_recorded() {
+        name.clone()
+    } else {
+        tokens::conceal(name)
+    }
+}
+
+fn readable<'a, T: 'a>(listing: Listing<'a, T>, unreadable: Unreadable) -> LockStream<'a, T> {
     Box::new(listing.filter_map(move |listed| match listed {
         Ok(Listed::Lock(name, lock)) => Some(Ok((name, lock))),
         Ok(Listed::Unreadable(_, error)) if unreadable == Unreadable::LeaveOut => {

@@ -19,7 +19,7 @@ use tracing::warn;
 use super::Client;
 use crate::model::limits::HISTORY_MAX;
 use crate::model::{
-    Detail, EventCode, Failure, FailureKind, Holder, LockName, Slot, SlotState, Status,
+    EventCode, Failure, FailureKind, History, Holder, LockName, Slot, SlotState, Status,
 };
 use crate::output::describe;
 use crate::output::log::{self, ALWAYS};
@@ -250,7 +250,7 @@ impl AwaitedRun {
 
         // Another run has taken the slot, perhaps because the store had forgotten this run.
         let full =
-            client.retry(|store, timeout| store.admin().status(name, Detail::Full, timeout))?;
+            client.retry(|store, timeout| store.admin().history(name, History::WHOLE, timeout))?;
         let is_recorded = full.runs.iter().any(|run| run.fence == fence);
 
         // Newer runs may have pushed this run out of a full history, but they would have pushed out

@@ -226,7 +226,10 @@ fn add_participants_of_late_jobs(lookups: &mut [(LockName, Lookup)], client: &mu
     for (name, lookup) in lookups {
         if let Some(lock) = lookup.late_job() {
             match client.send(|store, timeout| store.status(name, Detail::Participants, timeout)) {
-                Ok(detailed) => lock.participants = detailed.participants,
+                Ok(detailed) => {
+                    lock.participants = detailed.participants;
+                    lock.inferred_participants = detailed.inferred_participants;
+                }
                 Err(_) => return,
             }
         }

@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
 use crate::model::limits::CLOCKS_DIFFER_MAX;
-use crate::model::{Participant, Refusal, Status};
+use crate::model::{Holder, Participant, PastRun, Refusal, Status, StoreTime};
 use crate::text::printable::escape;
 
 const MINUTE: Duration = Duration::from_mins(1);
@@ -213,27 +213,51 @@ impl<'a> Attendance<'a> {
 /// Returns each participant's latest request. Versions before 0.4 don't record participants, so
 /// their requests are reconstructed from the history, the slots and the queue.
 fn latest_requests(lock: &Status) -> Vec<Participant> {
-    let mut latest = BTreeMap::new();
-    for participant in &lock.participants {
-        latest.insert(&participant.who, participant.clone());
-    }
+    let mut latest = by_name(lock.participants.iter().chain(&lock.inferred_participants));
 
-    let finished = lock.runs.iter().map(|run| (&run.holder, run.started));
-    let holding = lock.held().map(|slot| (&slot.holder, slot.since));
-    let waiting = lock
-        .waiters
-        .iter()
-        .map(|waiter| (&waiter.holder, waiter.since));
-    for (run, started_at) in finished.chain(holding).chain(waiting) {
-        // An unknown participant gets a default record with `at` = 0, so any request is newer.
-        let known = latest.get(&run.who).cloned().unwrap_or_default();
-        if run.is_run() && known.at < started_at && known.id != run.id {
-            // `after` carries over the request history from the participant's earlier record.
-            let updated = Participant::new(run, started_at).after(&known);
-            latest.insert(&run.who, updated);
-        }
+    for slot in lock.held() {
+        add_request(&mut latest, &slot.holder, slot.since);
+    }
+    for waiter in &lock.waiters {
+        add_request(&mut latest, &waiter.holder, waiter.since);
     }
     latest.into_values().collect()
+}
+
+/// Returns the participants whose latest request is among the `runs`, but not among the `recorded`
+/// requests.
+pub(super) fn infer_participants(recorded: &[Participant], runs: &[PastRun]) -> Vec<Participant> {
+    let mut latest = by_name(recorded.iter());
+    for run in runs {
+        add_request(&mut latest, &run.holder, run.started);
+    }
+
+    latest.retain(|_, participant| !recorded.contains(participant));
+    latest.into_values().collect()
+}
+
+fn by_name<'a>(
+    participants: impl Iterator<Item = &'a Participant>,
+) -> BTreeMap<&'a str, Participant> {
+    participants
+        .map(|participant| (participant.who.as_str(), participant.clone()))
+        .collect()
+}
+
+/// Makes `run` the latest request of its participant, unless that run or a newer one is known.
+fn add_request<'a>(
+    latest: &mut BTreeMap<&'a str, Participant>,
+    run: &'a Holder,
+    started_at: StoreTime,
+) {
+    // An unknown participant gets a default record with `at` = 0, so any request is newer.
+    let unknown = Participant::default();
+    let known = latest.get(run.who.as_str()).unwrap_or(&unknown);
+    if run.is_run() && known.at < started_at && known.id != run.id {
+        // `after` carries over the request history from the participant's earlier record.
+        let updated = Participant::new(run, started_at).after(known);
+        latest.insert(&run.who, updated);
+    }
 }
 
 /// Estimates how often the participant's job is scheduled, from its last two requests.

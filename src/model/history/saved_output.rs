@@ -6,7 +6,7 @@
 //! Redis, a run that succeeded may have been unable to delete it, so `output.lua` checks the history.
 
 use crate::model::record::{is_default, record};
-use crate::model::{Fence, Holder, PastRun, RunOutcome, Slot, Status, StoreTime};
+use crate::model::{Fence, History, Holder, PastRun, RunOutcome, Slot, Status, StoreTime};
 use crate::text::Excerpt;
 use crate::text::duration::millis;
 
@@ -117,14 +117,17 @@ impl SavedOutputs {
         Some((slot, live))
     }
 
-    /// The most recent failure that has saved output. `lock` must include the whole history.
-    pub fn latest_failure(&self, lock: &Status) -> Option<(PastRun, &SavedOutput)> {
-        let left_behind = self.live.as_ref().filter(|_| self.running(lock).is_none());
+    /// The most recent failure that has saved output.
+    pub fn latest_failure(&self, history: &History) -> Option<(PastRun, &SavedOutput)> {
+        let left_behind = self
+            .live
+            .as_ref()
+            .filter(|_| self.running(&history.lock).is_none());
 
         // A run that succeeded during an outage may not have been able to delete its live record.
         let records = left_behind.into_iter().chain(&self.failed);
         records
-            .map(|record| (finished_run(record, lock), record))
+            .map(|record| (finished_run(record, history), record))
             .filter(|(run, _)| !run.assessment().has_succeeded())
             .max_by_key(|(_, record)| record.saved_at)
     }
@@ -132,8 +135,8 @@ impl SavedOutputs {
 
 /// Returns what is known about the run that saved `record`. The history knows more, for example who
 /// stopped the run, but it doesn't reach as far back, and it misses a result that an outage held up.
-fn finished_run(record: &SavedOutput, lock: &Status) -> PastRun {
-    let in_history = lock.runs.iter().rfind(|run| run.fence == record.fence);
+fn finished_run(record: &SavedOutput, history: &History) -> PastRun {
+    let in_history = history.runs.iter().rfind(|run| run.fence == record.fence);
     if let Some(run) = in_history.filter(|run| run.outcome != RunOutcome::Vanished) {
         return run.clone();
     }

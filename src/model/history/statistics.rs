@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::model::limits::HISTORY_MAX;
-use crate::model::{Assessment, PastRun, RunOutcome, Status, StoreTime};
+use crate::model::{Assessment, History, PastRun, RunOutcome, Status, StoreTime};
 
 /// How many of a lock's latest runs are shown in the trend.
 const TREND_LENGTH: usize = 20;
@@ -49,8 +49,9 @@ pub struct Sample {
 
 impl Statistics {
     /// Counts the runs that finished within `max_age`, or all recorded runs if there is no limit.
-    pub fn new(lock: &Status, max_age: Option<Duration>) -> Statistics {
-        let runs: Vec<&PastRun> = lock.recent(max_age.unwrap_or(Duration::MAX)).collect();
+    pub fn new(history: &History, max_age: Option<Duration>) -> Statistics {
+        let lock = &history.lock;
+        let runs: Vec<&PastRun> = history.recent(max_age.unwrap_or(History::WHOLE)).collect();
         let failed = runs.iter().filter(|run| run.assessment().is_failure());
         let successes = runs.iter().filter(|run| run.assessment().has_succeeded());
         let durations = runs.iter().filter_map(|run| command_duration(run));

@@ -4,24 +4,25 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::model::{
-    GrantedSequence, LockName, Participant, PastRun, Pause, Schedule, Sequence, SkipTally, Slot,
-    StoreTime, Token, Waiter,
+    GrantedSequence, Holder, LockName, Participant, PastRun, Pause, Schedule, Sequence, SkipTally,
+    Slot, StoreTime, Token, Waiter,
 };
 
 /// Snapshots of several locks, sorted by name.
 pub type Locks = BTreeMap<LockName, Status>;
 
-/// How much of a lock's records to read. Reading less makes long listings faster.
+/// The runs that hold a lock, by the number of their slot.
+pub type Holders = BTreeMap<u32, Holder>;
+
+/// Which participants to read with a lock's status. Reading less makes long listings faster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Detail {
     /// The slots, the queue, the pause and the last run.
     Summary,
     /// The summary and the participants.
     Participants,
-    /// The summary, the participants, and at least the runs that finished within this period.
+    /// The summary and the participants, including those that only show in the runs of this period.
     Recent(Duration),
-    /// All records.
-    Full,
 }
 
 impl Detail {
@@ -34,7 +35,6 @@ impl Detail {
         match self {
             Detail::Summary | Detail::Participants => None,
             Detail::Recent(period) => Some(period),
-            Detail::Full => Some(Duration::MAX),
         }
     }
 }
@@ -53,8 +53,9 @@ pub struct Status {
     pub waiting: Option<u32>,
     /// The first 100 waiters in the queue.
     pub waiters: Vec<Waiter>,
-    /// The most recent runs, oldest first.
-    pub runs: Vec<PastRun>,
+    /// The run that finished or crashed last. Only a [`History`](crate::model::History) has the
+    /// earlier runs.
+    pub last_run: Option<PastRun>,
     /// When the last successful run finished. In a pipeline, only the last step counts.
     pub last_success: Option<StoreTime>,
     /// How many runs have failed or crashed since the last run that succeeded.
@@ -71,6 +72,9 @@ pub struct Status {
     pub schedule: Option<Schedule>,
     /// Everyone who has tried to acquire the lock. This is empty with [`Detail::Summary`].
     pub participants: Vec<Participant>,
+    /// The requests that are missing from `participants` and were inferred from finished runs, because
+    /// versions before 0.4 don't record participants.
+    pub inferred_participants: Vec<Participant>,
 }
 
 impl Status {
@@ -80,20 +84,13 @@ impl Status {
     }
 
     pub fn last_run(&self) -> Option<&PastRun> {
-        self.runs.last()
-    }
-
-    /// The runs that finished within `period` before the snapshot.
-    pub fn recent(&self, period: Duration) -> impl Iterator<Item = &PastRun> {
-        self.runs
-            .iter()
-            .filter(move |run| self.ago(run.ended()) <= period)
+        self.last_run.as_ref()
     }
 
     /// Whether the store has any record of this lock. Fencing tokens don't count, because they
     /// remain after `tasklock forget`.
     pub fn is_recorded(&self) -> bool {
-        !self.runs.is_empty()
+        self.last_run.is_some()
             || self.last_success.is_some()
             || self.skips > 0
             || self.schedule.is_some()
@@ -106,7 +103,7 @@ impl Status {
     /// Whether a run was granted the lock, was skipped or joined the queue at `time` or later.
     pub fn was_requested_since(&self, time: StoreTime) -> bool {
         self.slots.iter().any(|slot| slot.since >= time)
-            || self.runs.iter().any(|run| run.started >= time)
+            || self.last_run().is_some_and(|run| run.started >= time)
             || self.waiters.iter().any(|waiter| waiter.since >= time)
             || self.skip_tally.last >= time
     }

@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 
 use crate::model::{
-    Assessment, Failure, FailureKind, Grant, Loss, LossCause, Outcome, Plan, Release, RunOutcome,
-    Skip, Slot, Status, StoreError, Summary,
+    Assessment, Failure, FailureKind, Grant, History, Loss, LossCause, Outcome, Plan, Release,
+    RunOutcome, Skip, Slot, StoreError, Summary,
 };
 use crate::sys::Signal;
 
@@ -192,14 +192,14 @@ impl Incident {
     /// The run gets the same reply from the store as it would if Redis had lost its data. To tell
     /// the two apart, this checks the lock's history, where a forced stop records the run as
     /// lost.
-    pub fn is_forced_stop(&self, run_id: &str, lock: &Status) -> bool {
+    pub fn is_forced_stop(&self, run_id: &str, history: &History) -> bool {
         let was_taken_away = match self {
             Incident::LockLost(LossCause::Gone(Loss::Freed)) => true,
             // A run whose lock key was overwritten by another program is recorded as lost too.
             Incident::LockLost(LossCause::Gone(Loss::TakenOver(slot))) => slot.is_known(),
             _ => false,
         };
-        let is_recorded_as_lost = lock
+        let is_recorded_as_lost = history
             .runs
             .iter()
             .any(|run| run.holder.id == run_id && run.outcome == RunOutcome::Lost);

@@ -24,7 +24,7 @@ use std::time::Duration;
 
 use self::axis::Label;
 use self::row::{Problem, Row};
-use crate::model::{LockName, Slot, Status};
+use crate::model::{History, LockName, Slot};
 use crate::output::style::{Screen, Tone};
 use crate::output::time::{date_time, local_now};
 use crate::output::width::{cut, pad, width};
@@ -63,10 +63,11 @@ impl Chart {
 
     /// Adds a row for a lock. The chart keeps only what it shows, because the full records of
     /// 10,000 locks would take a gigabyte of memory.
-    pub fn add(&mut self, name: &LockName, lock: &Status) {
-        self.rows.push(Row::new(name, lock, self.period));
+    pub fn add(&mut self, name: &LockName, history: &History) {
+        self.rows.push(Row::new(name, history, self.period));
 
-        let finished = lock.runs.iter().map(|run| lock.ago(run.started));
+        let lock = &history.lock;
+        let finished = history.runs.iter().map(|run| lock.ago(run.started));
         let ages = finished.chain(lock.running().filter_map(Slot::age));
         self.oldest_age = self.oldest_age.max(ages.max());
     }

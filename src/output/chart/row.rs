@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use crate::model::limits::HISTORY_MAX;
-use crate::model::{Assessment, LockName, PastRun, Slot, Status, StoreTime};
+use crate::model::{Assessment, History, LockName, PastRun, Slot, Status, StoreTime};
 use crate::output::describe;
 use crate::output::style::{Styled, Tone};
 use crate::text::duration::{show_age, show_duration};
@@ -65,9 +65,10 @@ pub struct Problem {
 }
 
 impl Row {
-    pub fn new(name: &LockName, lock: &Status, period: Duration) -> Row {
-        let history_start = match lock.runs.first() {
-            Some(oldest) if lock.runs.len() >= HISTORY_MAX => {
+    pub fn new(name: &LockName, history: &History, period: Duration) -> Row {
+        let lock = &history.lock;
+        let history_start = match history.runs.first() {
+            Some(oldest) if history.runs.len() >= HISTORY_MAX => {
                 Some(position(oldest.started, lock, period))
             }
             _ => None,
@@ -76,11 +77,11 @@ impl Row {
 
         Row {
             name: name.to_string(),
-            runs: runs(lock, period),
+            runs: runs(history, period),
             history_start,
             host: who.map(describe::host),
             state,
-            problem: latest_problem(name, lock, period),
+            problem: latest_problem(name, history, period),
         }
     }
 
@@ -103,9 +104,10 @@ fn position(time: StoreTime, lock: &Status, period: Duration) -> f64 {
 }
 
 /// Places the lock's recent and current runs on the time axis.
-fn runs(lock: &Status, period: Duration) -> Vec<Run> {
+fn runs(history: &History, period: Duration) -> Vec<Run> {
+    let lock = &history.lock;
     let mut runs = Vec::new();
-    for run in lock.recent(period) {
+    for run in history.recent(period) {
         // A crash may have been found long after it happened, so a bar would overstate the run.
         let started_at = match run.assessment() {
             Assessment::Crash => run.ended(),
@@ -180,8 +182,9 @@ fn finished_state(run: &PastRun, lock: &Status, period: Duration) -> Styled {
 }
 
 /// Describes the latest failed or crashed run in the period, or returns `None` if there was none.
-fn latest_problem(name: &LockName, lock: &Status, period: Duration) -> Option<Problem> {
-    let failures: Vec<&PastRun> = lock
+fn latest_problem(name: &LockName, history: &History, period: Duration) -> Option<Problem> {
+    let lock = &history.lock;
+    let failures: Vec<&PastRun> = history
         .recent(period)
         .filter(|run| run.assessment().is_failure())
         .collect();

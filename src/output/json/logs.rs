@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::model::{LockName, PastRun, SavedOutput, SavedOutputs, Status};
+use crate::model::{History, LockName, PastRun, SavedOutput, SavedOutputs};
 use crate::output::time::utc_time;
 
 #[derive(Debug, Serialize)]
@@ -13,9 +13,9 @@ pub struct LogsView<'a> {
 }
 
 impl<'a> LogsView<'a> {
-    pub fn new(name: &LockName, saved: &'a SavedOutputs, lock: &'a Status) -> Self {
-        let failure = saved.latest_failure(lock);
-        let running = saved.running(lock);
+    pub fn new(name: &LockName, saved: &'a SavedOutputs, history: &'a History) -> Self {
+        let failure = saved.latest_failure(history);
+        let running = saved.running(&history.lock);
         LogsView {
             failed: failure.map(|(run, record)| OutputView::new(record, Some(run))),
             name: name.to_string(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::nesting::{is_blocked_by_ancestors, is_waiting_for_us};
 use super::replace::Replacer;
-use crate::model::{Attempt, AttemptOutcome, Claim, Detail, Displaced, Slot, Verdict};
+use crate::model::{Attempt, AttemptOutcome, Claim, Detail, Displaced, Holder, Slot, Verdict};
 use crate::store::{LockAdmin, LockClient, Result};
 
 /// A run that wants the lock, and what it has learned in its attempts so far.
@@ -138,15 +138,15 @@ impl Applicant {
         }
 
         let known = self.claim.ancestors.len();
-        self.add_ancestors(held);
+        self.add_ancestors(held.and_then(Slot::run));
 
         // Read the other holders once, because a run that acquires the lock later can't have started
         // this one. Beside an exclusive holder, there are only runs that are nested in it.
         let is_outside_exclusive_holder =
             held.is_some_and(|slot| slot.is_exclusive() && !self.claim.is_nested_in(&slot.holder));
         if !self.has_checked_all_holders && !is_outside_exclusive_holder {
-            let status = store.status(&self.claim.name, Detail::Summary, timeout)?;
-            self.add_ancestors(status.running());
+            let holders = store.holders(&self.claim.name, timeout)?;
+            self.add_ancestors(holders.values());
         }
 
         self.has_checked_all_holders = true;
@@ -154,8 +154,8 @@ impl Applicant {
         Ok(self.claim.ancestors.len() > known)
     }
 
-    fn add_ancestors<'a>(&mut self, slots: impl IntoIterator<Item = &'a Slot>) {
-        for run in slots.into_iter().filter_map(Slot::run) {
+    fn add_ancestors<'a>(&mut self, holders: impl IntoIterator<Item = &'a Holder>) {
+        for run in holders {
             if !self.claim.is_nested_in(run) && is_waiting_for_us(run) {
                 self.claim.ancestors.push(run.id.clone());
             }

@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use crate::model::{Claim, Detail, Holder, Slot};
+use crate::model::{Claim, Holder, Slot};
 use crate::process::holder_process::is_for_ancestor;
 use crate::process::nesting::is_below_run;
 use crate::store::{self, LockAdmin};
@@ -36,9 +36,9 @@ pub fn is_blocked_by_ancestors(
         return Ok(true);
     }
 
-    let status = store.status(&claim.name, Detail::Summary, timeout)?;
-    let held_by_ancestors = status
-        .running()
-        .filter(|slot| slot.slot < claim.slots && claim.is_nested_in(&slot.holder));
+    let holders = store.holders(&claim.name, timeout)?;
+    let held_by_ancestors = holders
+        .range(..claim.slots)
+        .filter(|(_, run)| claim.is_nested_in(run));
     Ok(held_by_ancestors.count() == claim.slots as usize)
 }

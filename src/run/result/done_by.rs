@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::model::{Assessment, Claim, Detail, PastRun, RunOutcome, Skip, Status};
+use crate::model::{Assessment, Claim, History, PastRun, RunOutcome, Skip};
 use crate::output::run::skip::EarlierSuccess;
 use crate::store::LockAdmin;
 
@@ -32,11 +32,11 @@ pub(in crate::run) fn verify(
     if !skip.means_done() {
         return None;
     }
-    let status = store.status(&claim.name, Detail::Full, timeout).ok()?;
+    let history = store.history(&claim.name, History::WHOLE, timeout).ok()?;
 
     let run = match skip {
-        Skip::DoneForKey => success_for_key(&status, claim)?,
-        _ => success_in_period(&status, claim, waited)?,
+        Skip::DoneForKey => success_for_key(&history, claim)?,
+        _ => success_in_period(&history, claim, waited)?,
     };
     if is_last_step_skipped_for_key(skip, claim) && run.assessment() == Assessment::StepDone {
         *skip = Skip::KeyOfEarlierStep(run.holder.clone());
@@ -45,30 +45,30 @@ pub(in crate::run) fn verify(
 
     Some(EarlierSuccess {
         run: run.clone(),
-        age: status.ago(run.ended()),
+        age: history.lock.ago(run.ended()),
     })
 }
 
 /// There may be no such record, because earlier versions didn't keep the key in the history.
-fn success_for_key<'a>(status: &'a Status, claim: &Claim) -> Option<&'a PastRun> {
-    let mut runs = status.runs.iter();
+fn success_for_key<'a>(history: &'a History, claim: &Claim) -> Option<&'a PastRun> {
+    let mut runs = history.runs.iter();
     runs.rfind(|run| run.outcome == RunOutcome::Exit(0) && run.once_key == claim.once_key)
 }
 
 /// The job's own success in the period of `--once-since`, or else the latest success of any job.
 fn success_in_period<'a>(
-    status: &'a Status,
+    history: &'a History,
     claim: &Claim,
     waited: Duration,
 ) -> Option<&'a PastRun> {
     // The work under a token from `tasklock acquire` never counts for a period.
-    let mut successes = status
+    let mut successes = history
         .runs
         .iter()
         .filter(|run| run.assessment() == Assessment::Success && !run.holder.by_token);
 
     let own = successes.clone().rfind(|run| {
-        let age = status.ago(run.started).saturating_sub(waited);
+        let age = history.lock.ago(run.started).saturating_sub(waited);
         run.holder.seems_same_job(&claim.holder)
             && claim.once_since.is_some_and(|period| age <= period)
     });

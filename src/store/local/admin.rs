@@ -14,11 +14,11 @@ use super::state_file::Patience;
 use super::stop::{StopKind, stop};
 use super::{LocalStore, now, output, preview, stop_request};
 use crate::model::{
-    Attempt, Claim, Detail, EndReservation, Forget, Holder, LockName, OutputChange, Participant,
-    PauseRequest, Replacement, Reported, SavedOutputs, Skip, Slot, Status, StoreError, StoreTime,
-    Waiter,
+    Attempt, Claim, Detail, EndReservation, Forget, History, Holder, Holders, LockName,
+    OutputChange, Participant, PauseRequest, Replacement, Reported, SavedOutputs, Skip, Slot,
+    SlotState, Status, StoreError, StoreTime, Waiter,
 };
-use crate::store::{self, Listed, Listing, LockAdmin};
+use crate::store::{self, Listed, Listing, LockAdmin, without_runs};
 
 impl LockAdmin for LocalStore {
     fn status(
@@ -27,9 +27,32 @@ impl LockAdmin for LocalStore {
         detail: Detail,
         timeout: Duration,
     ) -> store::Result<Status> {
-        let (_name, status) =
-            read_status(&self.files(name)?, detail, timeout).map_err(about_one_lock)?;
-        Ok(status)
+        let (_name, history) =
+            read_lock(&self.files(name)?, detail, timeout).map_err(about_one_lock)?;
+        Ok(history.lock)
+    }
+
+    fn history(
+        &mut self,
+        name: &LockName,
+        period: Duration,
+        timeout: Duration,
+    ) -> store::Result<History> {
+        let detail = Detail::Recent(period);
+        let (_name, history) =
+            read_lock(&self.files(name)?, detail, timeout).map_err(about_one_lock)?;
+        Ok(history)
+    }
+
+    fn holders(&mut self, name: &LockName, timeout: Duration) -> store::Result<Holders> {
+        let patience = Patience::of_request(timeout);
+        let state =
+            read_state(&self.files(name)?, Detail::Summary, patience).map_err(about_one_lock)?;
+
+        let now = now();
+        let slots = state.slots.into_values();
+        let held = slots.filter(|slot| slot.state(now) == SlotState::Held);
+        Ok(held.map(|slot| (slot.slot, slot.holder)).collect())
     }
 
     fn list(
@@ -38,17 +61,16 @@ impl LockAdmin for LocalStore {
         detail: Detail,
         timeout: Duration,
     ) -> store::Result<Listing<'_>> {
-        let pattern = WildMatch::new(pattern);
-        let mut candidates = LockFiles::find_all(&self.lock_directory()?)?;
+        Ok(without_runs(read_matching(self, pattern, detail, timeout)?))
+    }
 
-        // Keep locks with hashed file names for now. We need to read their state files to get the
-        // real names before we can match the pattern.
-        candidates.retain(|name, files| files.has_hashed_name() || pattern.matches(name.as_str()));
-
-        let listing = candidates
-            .into_iter()
-            .filter_map(move |(name, files)| read_listed(name, &files, &pattern, detail, timeout));
-        Ok(Box::new(listing.map(Ok)))
+    fn list_histories(
+        &mut self,
+        pattern: &str,
+        period: Duration,
+        timeout: Duration,
+    ) -> store::Result<Listing<'_, History>> {
+        read_matching(self, pattern, Detail::Recent(period), timeout)
     }
 
     fn preview(
@@ -257,29 +279,47 @@ impl LockAdmin for LocalStore {
 }
 
 /// Reads a lock's state and its queue. Also returns the lock's name, if the state file has it.
-fn read_status(
+fn read_lock(
     files: &LockFiles,
     detail: Detail,
     timeout: Duration,
-) -> Result<(Option<LockName>, Status)> {
+) -> Result<(Option<LockName>, History)> {
     let state = read_state(files, detail, Patience::of_request(timeout))?;
     let name = state.name.parse().ok();
     let (waiters, count) = Queue::read(files).describe(&state);
 
-    let status = Status {
-        waiting: Some(count),
-        waiters: waiters.into_iter().map(Waiter::from).collect(),
-        ..state.status(now())
-    };
-    Ok((name, status))
+    let mut history = state.into_history(now());
+    history.lock.waiting = Some(count);
+    history.lock.waiters = waiters.into_iter().map(Waiter::from).collect();
+    Ok((name, history))
 }
 
-/// Converts an error of [`read_status`], which only touches the files of one lock.
+/// Converts an error of [`read_lock`], which only touches the files of one lock.
 fn about_one_lock(error: Error) -> StoreError {
     StoreError {
         is_about_one_lock: true,
         ..error.into()
     }
+}
+
+/// Lists the locks that match `pattern`, each with the runs that `detail` calls for.
+fn read_matching(
+    store: &mut LocalStore,
+    pattern: &str,
+    detail: Detail,
+    timeout: Duration,
+) -> store::Result<Listing<'static, History>> {
+    let pattern = WildMatch::new(pattern);
+    let mut candidates = LockFiles::find_all(&store.lock_directory()?)?;
+
+    // Keep locks with hashed file names for now. We need to read their state files to get the
+    // real names before we can match the pattern.
+    candidates.retain(|name, files| files.has_hashed_name() || pattern.matches(name.as_str()));
+
+    let listing = candidates
+        .into_iter()
+        .filter_map(move |(name, files)| read_listed(name, &files, &pattern, detail, timeout));
+    Ok(Box::new(listing.map(Ok)))
 }
 
 /// Reads one lock for a listing. Returns `None` if the lock doesn't match `pattern`, has no
@@ -290,8 +330,8 @@ fn read_listed(
     pattern: &WildMatch,
     detail: Detail,
     timeout: Duration,
-) -> Option<Listed> {
-    let (name, status) = match read_status(files, detail, timeout) {
+) -> Option<Listed<History>> {
+    let (name, history) = match read_lock(files, detail, timeout) {
         Ok(found) => found,
         // Many programs keep private files or symbolic links named `*.lock` in /run/lock.
         Err(_) if matches!(files.has_state_file(), Ok(false)) => return None,
@@ -299,6 +339,6 @@ fn read_listed(
     };
 
     let name = name.unwrap_or(name_from_file);
-    let is_wanted = status.is_recorded() && pattern.matches(name.as_str());
-    is_wanted.then_some(Listed::Lock(name, status))
+    let is_wanted = history.lock.is_recorded() && pattern.matches(name.as_str());
+    is_wanted.then_some(Listed::Lock(name, history))
 }

@@ -8,25 +8,45 @@ use redis::cmd;
 use serde::de::IgnoredAny;
 
 use super::error;
-use super::listing::{Locks, read_status};
+use super::listing::{Locks, read_lock};
 use super::request::{self, ChangePause, ScriptRequest, Stop, SwapReported, SwapResult};
 use super::script::Delivery;
 use super::store::RedisStore;
 use crate::model::{
-    Acquire, Attempt, Claim, Detail, EndReservation, Forget, Holder, LockName, OutputChange,
-    Participant, Pause, PauseRequest, Replacement, Reported, SavedOutputs, Skip, Slot, Status,
-    StoreTime,
+    Acquire, Attempt, Claim, Detail, EndReservation, Forget, History, Holder, Holders, LockName,
+    OutputChange, Participant, Pause, PauseRequest, Replacement, Reported, SavedOutputs, Skip,
+    Slot, Status, StoreTime,
 };
-use crate::store::{Listed, Listing, LockAdmin, Result, Sample, collect_scheduled};
+use crate::store::{Listed, Listing, LockAdmin, Result, Sample, collect_scheduled, without_runs};
 use crate::sys::Tick;
 use crate::text::duration::millis;
 
 impl LockAdmin for RedisStore {
     fn status(&mut self, name: &LockName, detail: Detail, timeout: Duration) -> Result<Status> {
-        Ok(read_status(self, name, detail, timeout)?)
+        Ok(read_lock(self, name, detail, timeout)?.lock)
+    }
+
+    fn history(&mut self, name: &LockName, period: Duration, timeout: Duration) -> Result<History> {
+        Ok(read_lock(self, name, Detail::Recent(period), timeout)?)
+    }
+
+    fn holders(&mut self, name: &LockName, timeout: Duration) -> Result<Holders> {
+        let reply = self.send_patiently(name, &request::Holders {}, timeout)?;
+        Ok(reply.into_holders()?)
     }
 
     fn list(&mut self, pattern: &str, detail: Detail, timeout: Duration) -> Result<Listing<'_>> {
+        let locks = Locks::find(self, pattern, detail, None, timeout)?;
+        Ok(without_runs(locks))
+    }
+
+    fn list_histories(
+        &mut self,
+        pattern: &str,
+        period: Duration,
+        timeout: Duration,
+    ) -> Result<Listing<'_, History>> {
+        let detail = Detail::Recent(period);
         Ok(Box::new(Locks::find(self, pattern, detail, None, timeout)?))
     }
 
@@ -39,14 +59,14 @@ impl LockAdmin for RedisStore {
     ) -> Result<Vec<Listed>> {
         let mut locks = Locks::find(self, pattern, detail, None, timeout)?;
         locks.skip_unscheduled(declared);
-        collect_scheduled(locks, declared)
+        collect_scheduled(without_runs(locks), declared)
     }
 
     fn sample(&mut self, deadline: Tick, timeout: Duration) -> Result<Sample<Listing<'_>>> {
         let locks = Locks::find(self, "*", Detail::Summary, Some(deadline), timeout)?;
         Ok(Sample {
             is_complete: locks.is_complete(),
-            locks: Box::new(locks),
+            locks: without_runs(locks),
         })
     }
 

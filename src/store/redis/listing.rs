@@ -14,7 +14,7 @@ use super::reply::ScriptReply;
 use super::request::{self, ScriptRequest};
 use super::script::{self, Delivery};
 use super::store::{RedisStore, retry_until_resolved};
-use crate::model::{Detail, LockName, Status, StoreErrorKind};
+use crate::model::{Detail, History, LockName, StoreErrorKind};
 use crate::store::{self, Listed, Sample};
 use crate::sys::Tick;
 
@@ -32,16 +32,17 @@ const SCAN_COUNT: u32 = 1000;
 /// How often a scan may start again on a new connection before the server counts as unreachable.
 const SCAN_RESTARTS_MAX: u32 = 2;
 
-/// Reads the status of one lock. Fails if the lock requires a newer version of tasklock.
-pub fn read_status(
+/// Reads the status of one lock, and the runs that `detail` calls for. Fails if the lock requires a
+/// newer version of tasklock.
+pub fn read_lock(
     store: &mut RedisStore,
     name: &LockName,
     detail: Detail,
     timeout: Duration,
-) -> Result<Status> {
+) -> Result<History> {
     let mut reply = store.send_patiently(name, &request::Status::new(detail), timeout)?;
     reply
-        .next_status()
+        .next_lock()
         .ok_or_else(|| Error::NeedsUpgrade(name.clone()))
 }
 
@@ -55,9 +56,9 @@ pub struct Locks<'a> {
     is_complete: bool,
     /// The locks that haven't been read yet, each with the index of its server in `masters`.
     unread: BTreeMap<LockName, usize>,
-    /// The locks in the current batch that haven't been yielded yet. A status of `None` means that
+    /// The locks in the current batch that haven't been yielded yet. A history of `None` means that
     /// the batch request didn't return it, so that lock has to be read separately.
-    batch: VecDeque<(LockName, Option<Status>)>,
+    batch: VecDeque<(LockName, Option<History>)>,
 }
 
 impl<'a> Locks<'a> {
@@ -162,8 +163,8 @@ impl<'a> Locks<'a> {
         let mut reply = result.ok().and_then(ScriptReply::parse);
 
         for (name, _) in locks {
-            let status = reply.as_mut().and_then(ScriptReply::next_status);
-            self.batch.push_back((name, status));
+            let history = reply.as_mut().and_then(ScriptReply::next_lock);
+            self.batch.push_back((name, history));
         }
     }
 
@@ -172,15 +173,15 @@ impl<'a> Locks<'a> {
     fn make_item(
         &mut self,
         name: LockName,
-        status: Option<Status>,
-    ) -> Option<store::Result<Listed>> {
-        let status = match status {
-            Some(status) => Ok(status),
-            None => read_status(self.store, &name, self.detail, self.timeout),
+        history: Option<History>,
+    ) -> Option<store::Result<Listed<History>>> {
+        let history = match history {
+            Some(history) => Ok(history),
+            None => read_lock(self.store, &name, self.detail, self.timeout),
         };
 
-        match status {
-            Ok(status) if status.is_recorded() => Some(Ok(Listed::Lock(name, status))),
+        match history {
+            Ok(history) if history.lock.is_recorded() => Some(Ok(Listed::Lock(name, history))),
             Ok(_) => None,
             // The keys belong to another program that happens to use the same prefix.
             Err(error) if error.kind() == StoreErrorKind::WrongType => None,
@@ -191,7 +192,7 @@ impl<'a> Locks<'a> {
 }
 
 impl Iterator for Locks<'_> {
-    type Item = store::Result<Listed>;
+    type Item = store::Result<Listed<History>>;
 
     fn next(&mut self) -> Option<Self::Item> {
         loop {
@@ -199,8 +200,8 @@ impl Iterator for Locks<'_> {
                 self.read_batch();
             }
 
-            let (name, status) = self.batch.pop_front()?;
-            if let Some(item) = self.make_item(name, status) {
+            let (name, history) = self.batch.pop_front()?;
+            if let Some(item) = self.make_item(name, history) {
                 return Some(item);
             }
         }

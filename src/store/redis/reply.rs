@@ -6,7 +6,9 @@ use redis::{FromRedisValue, Value, from_redis_value, from_redis_value_ref};
 use serde::de::DeserializeOwned;
 
 use super::error::{Error, Result};
-use crate::model::{GrantedSequence, LockName, Slot, Status, StoreTime};
+use crate::model::{
+    GrantedSequence, History, Holders, LockName, Slot, SlotState, Status, StoreTime,
+};
 
 /// What a script returns if the lock requires a newer version of tasklock.
 const NEEDS_UPGRADE: &[u8] = b"\"newer\"";
@@ -55,7 +57,7 @@ impl ScriptReply {
     ///
     /// Returns `None` if there are no more entries, or if the entry isn't the expected array. The
     /// latter happens when the lock requires a newer version of tasklock.
-    pub fn next_status(&mut self) -> Option<Status> {
+    pub fn next_lock(&mut self) -> Option<History> {
         let Value::Array(fields) = self.results.next()? else {
             return None;
         };
@@ -83,7 +85,7 @@ impl ScriptReply {
 
         let now = self.now;
         let slots = records(slots).into_iter().map(|slot| Slot { now, ..slot });
-        Some(Status {
+        let status = Status {
             now,
             limit: number(&limit).unwrap_or(1),
             skips: number(&skips).unwrap_or(0),
@@ -95,12 +97,28 @@ impl ScriptReply {
             schedule: record(schedule),
             waiting: number(&waiting),
             waiters: records(waiters),
-            runs: records(runs),
             slots: slots.collect(),
             participants: records(participants),
             failures_in_a_row: number(&failures_in_a_row).unwrap_or(0),
             sequences,
-        })
+            ..Status::default()
+        };
+        Some(History::new(status, records(runs)))
+    }
+
+    /// Decodes a reply from `holders.lua`, and skips the records that are damaged.
+    pub fn into_holders(mut self) -> Result<Holders> {
+        let arrays = (self.results.next(), self.results.next());
+        let (Some(Value::Array(numbers)), Some(Value::Array(slots))) = arrays else {
+            return Err(Error::DamagedRecord);
+        };
+
+        let holders = numbers.iter().zip(slots).filter_map(|(slot_number, slot)| {
+            let slot: Slot = record(slot)?;
+            let is_held = slot.state(self.now) == SlotState::Held;
+            is_held.then_some((number(slot_number)?, slot.holder))
+        });
+        Ok(holders.collect())
     }
 }
 

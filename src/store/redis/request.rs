@@ -329,6 +329,24 @@ impl ScriptRequest for Status {
     }
 }
 
+/// Reads the records of a lock's slots.
+#[derive(Serialize)]
+pub struct Holders {}
+
+impl ScriptRequest for Holders {
+    fn script(&self) -> &'static Script {
+        &script::HOLDERS
+    }
+
+    fn keys(&self, lock: &LockKeys) -> Vec<String> {
+        vec![lock.state(), lock.state()]
+    }
+
+    fn is_read_only(&self) -> bool {
+        true
+    }
+}
+
 /// Pauses or resumes a lock. The script sets the pause's start and end times from the server's
 /// clock.
 #[derive(Serialize)]

@@ -1,5 +1,6 @@
 //! Tables and charts with any text, on any screen.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proptest::collection::vec;
@@ -10,7 +11,7 @@ use proptest::test_runner::{RngSeed, contextualize_config};
 use rstest::rstest;
 use tasklock::model::statistics::Statistics;
 use tasklock::model::{
-    Holder, LockName, Locks, PastRun, Pause, RunOutcome, Slot, Status, StoreTime,
+    History, Holder, LockName, Locks, PastRun, Pause, RunOutcome, Slot, Status, StoreTime,
 };
 use tasklock::output::chart::Chart;
 use tasklock::output::history_table::{self, Timeline};
@@ -235,13 +236,13 @@ prop_compose! {
         slots in vec(slot(), 0..3),
         pause in option::of((time(), time(), text(), option::of(text()))),
         skips in any::<u32>(),
-    ) -> (LockName, Status) {
+    ) -> (LockName, History) {
         let name = name.replace(|c: char| c.is_control() || "{}".contains(c), "") + "x";
         let pause = pause.map(|(since, until, who, reason)| {
             Pause { since, until, who, reason, ..Pause::default() }
         });
-        let status = Status { now: StoreTime::from_millis(NOW), runs, slots, pause, skips, ..Status::default() };
-        (name.parse().unwrap(), status)
+        let status = Status { now: StoreTime::from_millis(NOW), slots, pause, skips, ..Status::default() };
+        (name.parse().unwrap(), History::new(status, runs))
     }
 }
 
@@ -251,16 +252,20 @@ fn period() -> impl Strategy<Value = Duration> {
         .prop_map(|(nanos, shift)| Duration::from_nanos(nanos >> shift))
 }
 
-fn tables(locks: &Locks, period: Duration, screen: Screen) -> Vec<String> {
-    let mut lines = Vec::from_iter(lock_table::render(locks, screen));
+fn tables(locks: &BTreeMap<LockName, History>, period: Duration, screen: Screen) -> Vec<String> {
+    let statuses = locks
+        .iter()
+        .map(|(name, history)| (name.clone(), history.lock.clone()));
+    let mut lines = Vec::from_iter(lock_table::render(&Locks::from_iter(statuses), screen));
     let mut timeline = Timeline::default();
     let mut statistics = Vec::new();
-    for (name, lock) in locks {
-        let runs = Vec::from_iter(&lock.runs);
+    for (name, history) in locks {
+        let lock = &history.lock;
+        let runs = Vec::from_iter(&history.runs);
         lines.extend(history_table::render_one_lock(lock, &runs, screen));
         timeline.add(name, lock, &runs);
         for max_age in [None, Some(period)] {
-            statistics.push((name.clone(), Statistics::new(lock, max_age)));
+            statistics.push((name.clone(), Statistics::new(history, max_age)));
         }
     }
     lines.extend(timeline.render(screen));
@@ -284,7 +289,7 @@ proptest! {
         is_terminal in any::<bool>(),
         period in period(),
     ) {
-        let locks = Locks::from_iter(locks);
+        let locks = BTreeMap::from_iter(locks);
         let screen = Screen::monochrome(max_width, is_terminal);
 
         let mut output = tables(&locks, period, screen);
@@ -294,9 +299,9 @@ proptest! {
         }
 
         let mut chart = Chart::new(period);
-        for (name, lock) in &locks {
-            chart.add(name, lock);
-            output.push(describe::details(name, lock));
+        for (name, history) in &locks {
+            chart.add(name, history);
+            output.push(describe::details(name, &history.lock));
         }
         output.extend(chart.render(screen));
         for line in output.iter().flat_map(|row| row.split('\n')) {

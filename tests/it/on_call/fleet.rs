@@ -269,7 +269,7 @@ impl Fleet {
                     },
                     place: "config.toml:1".to_owned(),
                 };
-                let lock = job.lock.clone().status(now);
+                let lock = job.lock.clone().into_history(now).lock;
                 sections.add(section, lock.is_recorded().then_some(&lock));
             }
         }
@@ -341,7 +341,7 @@ impl Job {
 
     /// Describing every idle job at every check would take most of the test's time.
     fn look_up_if_due(&mut self, now: StoreTime) -> Option<(LockName, Lookup)> {
-        let status = || self.lock.clone().status(now);
+        let status = || self.lock.clone().into_history(now).lock;
         let due_at = *self
             .due_at
             .get_or_insert_with(|| Due::of(&status()).unwrap().at);

@@ -14,7 +14,7 @@ use serde_json::Value;
 use tasklock::cli::Syntax;
 use tasklock::cli::options::{self, FileScope};
 use tasklock::cli::topics::{ALIASES, SUBCOMMANDS};
-use tasklock::model::{Detail, Holder, RunOutcome, Skip};
+use tasklock::model::{History, Holder, RunOutcome, Skip};
 
 use crate::docs::man;
 use crate::support::store::{TIMEOUT, open};
@@ -426,7 +426,7 @@ impl NameCollector {
         for name in ["job", "lost", "release"] {
             for run in open(&self.host.url)
                 .admin()
-                .status(&name.parse().unwrap(), Detail::Full, TIMEOUT)
+                .history(&name.parse().unwrap(), History::WHOLE, TIMEOUT)
                 .unwrap()
                 .runs
             {

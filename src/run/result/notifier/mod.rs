@@ -274,9 +274,9 @@ fn report_incidents(
     notifier.finish_early(&mut incidents, run.summary.interrupted_by);
 
     let claim = &run.plan.claim;
-    let status = history::read_status_if_needed(run, &incidents, notifier.subscription, settings);
-    if let Some(status) = &status {
-        incidents.retain(|incident| !incident.is_forced_stop(&claim.holder.id, status));
+    let history = history::read_history_if_needed(run, &incidents, notifier.subscription, settings);
+    if let Some(history) = &history {
+        incidents.retain(|incident| !incident.is_forced_stop(&claim.holder.id, history));
     }
 
     let mut unreported = incidents.clone();
@@ -290,18 +290,18 @@ fn report_incidents(
     }
 
     let facts = Facts {
-        crash_age: status.as_ref().and_then(history::last_crash_age),
+        crash_age: history.as_ref().and_then(history::last_crash_age),
         ..Facts::of(run.plan, Some(&run.summary))
     };
     let report = report::of_run(run, args, settings);
     if let Some(mut notification) =
         Notification::of_run(&unreported, &facts, report, &settings.location)
     {
-        notification.failures = history::count_failures(run, status.as_ref());
+        notification.failures = history::count_failures(run, history.as_ref());
         notification.output = run.output.clone();
         notification.is_output_saved = run.is_output_saved;
         notification.last_line.clone_from(&run.last_line);
-        notification.add_symptom(status.and_then(|status| status.last_success));
+        notification.add_symptom(history.and_then(|history| history.lock.last_success));
         if !notifier.recipient.send(&notification) {
             // Nobody has been notified, so give an enclosing run's hook the chance to do it.
             return;

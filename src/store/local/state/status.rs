@@ -1,12 +1,12 @@
 //! Builds the report that `tasklock status` and `tasklock list` show for a lock.
 
 use super::State;
-use crate::model::{PastRun, RunOutcome, Slot, Status, StoreTime, failures_in_a_row};
+use crate::model::{History, PastRun, RunOutcome, Slot, Status, StoreTime, failures_in_a_row};
 
 impl State {
     /// Converts the state into a status report. The caller must first reconcile the state with the
     /// lock files, or a crashed run is reported as still running.
-    pub fn status(self, now: StoreTime) -> Status {
+    pub fn into_history(self, now: StoreTime) -> History {
         // Add crashed runs to the report. They aren't saved to the history until the next run
         // starts. Only a stored time may date them, or a crash would always seem to have just happened.
         let crashes: Vec<PastRun> = self
@@ -19,10 +19,9 @@ impl State {
         let runs: Vec<PastRun> = self.ended.into_iter().chain(crashes).collect();
         let slots = self.slots.into_values().map(|slot| Slot { now, ..slot });
 
-        Status {
+        let status = Status {
             now,
             failures_in_a_row: failures_in_a_row(runs.iter().rev()),
-            runs,
             sequences: self.sequences.into_values().collect(),
             slots: slots.collect(),
             limit: self.limit,
@@ -33,6 +32,7 @@ impl State {
             schedule: self.schedule,
             participants: self.participants.into_values().collect(),
             ..Status::default()
-        }
+        };
+        History::new(status, runs)
     }
 }

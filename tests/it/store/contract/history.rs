@@ -23,7 +23,7 @@ fn a_finished_run_is_recorded_with_its_holder_times_and_outcome(
     let host = Host::new(store);
     let mut run = host.client("a");
     assert_eq!(run.history(), []);
-    assert_eq!(run.status().runs, []);
+    assert_eq!(run.status().last_run, None);
 
     let grant = run.acquire();
     assert_eq!(run.history(), [], "the run hasn't finished");
@@ -82,7 +82,7 @@ fn a_crashed_run_is_recorded_as_vanished(#[values(LockFiles, Redis)] store: Stor
     // The crash is shown even before another run has noticed it.
     assert_eq!(recorded_outcomes(&host), [RunOutcome::Vanished]);
     assert_eq!(
-        next.status().runs.pop().unwrap().outcome,
+        next.status().last_run.unwrap().outcome,
         RunOutcome::Vanished
     );
 

@@ -40,7 +40,7 @@ fn only_a_lower_number_of_the_same_source_is_outdated(#[values(LockFiles, Redis)
     let mut lower = build_with_sequence(&host, "shop:99999999999998");
     expect_outdated_by(highest, lower.request(TRY));
 
-    let status = lower.status_with(Detail::Full);
+    let status = lower.status_with(Detail::Participants);
     let recorded: Vec<_> = status
         .sequences
         .iter()

@@ -211,7 +211,7 @@ fn list_and_status_agree_on_expired_future_and_corrupt_records() {
                 let holders: Vec<_> = held.into_iter().map(|held| held.holder.clone()).collect();
                 (
                     holders,
-                    status.runs.clone(),
+                    status.last_run.clone(),
                     status.last_success,
                     status.is_free(),
                 )

@@ -7,9 +7,9 @@ use std::time::{Duration, SystemTime};
 use serde_json::{Value, json};
 use tasklock::config::url::TlsFiles;
 use tasklock::model::{
-    Acquire, Attempt, AttemptOutcome, Claim, Detail, EndReservation, Forget, Grant, Holder,
-    LockName, Loss, PauseRequest, Queued, Refresh, Release, ReleaseReason, RunOutcome, Schedule,
-    Sequence, Skip, Slot, Status,
+    Acquire, Attempt, AttemptOutcome, Claim, Detail, EndReservation, Forget, Grant, History,
+    Holder, LockName, Loss, PauseRequest, Queued, Refresh, Release, ReleaseReason, RunOutcome,
+    Schedule, Sequence, Skip, Slot, Status,
 };
 use tasklock::output::json::{LockView, PastRunView};
 use tasklock::run::applicant::Applicant;
@@ -124,11 +124,11 @@ impl World<'_> {
             while self.refresh() {
                 self.ask_waiters();
             }
-            let locks = self.send(|store, job| store.status(job, Detail::Recent(LONG), LONG));
-            self.rules.check_status(&locks[0]);
+            let locks = self.send(|store, job| store.history(job, LONG, LONG));
+            self.rules.check_status(&locks[0].lock);
             let holders = self.runs.iter().flatten().filter(|run| !run.waits);
             check_exclusion(&holders.map(|run| &run.claims[1]).collect::<Vec<_>>());
-            let locks = locks.map(|status| shown(&status));
+            let locks = locks.map(|history| shown(&history));
             for field in locks[0].as_object().unwrap().keys() {
                 compare(field, locks.each_ref().map(|lock| lock[field].to_string()));
             }
@@ -604,16 +604,23 @@ fn held(by: &Slot) -> Value {
 }
 
 /// What people see of a lock.
-fn shown(lock: &Status) -> Value {
+fn shown(history: &History) -> Value {
+    let lock = &history.lock;
     let mut shown = json!(LockView::new(&name("job"), lock));
-    shown["runs"] = json!(lock.runs.iter().map(PastRunView::new).collect::<Vec<_>>());
+    shown["runs"] = json!(
+        history
+            .runs
+            .iter()
+            .map(PastRunView::new)
+            .collect::<Vec<_>>()
+    );
     let mut participants = lock.participants.clone();
     participants.sort_by(|a, b| a.who.cmp(&b.who));
     shown["participants"] = json!(participants);
     shown["sequences"] = json!(lock.sequences);
     shown["stored_schedule"] = json!(lock.schedule);
     shown["failures_in_a_row"] = lock.failures_in_a_row.into();
-    shown["waits"] = lock.runs.iter().map(|run| run.waited_ms).collect();
+    shown["waits"] = history.runs.iter().map(|run| run.waited_ms).collect();
     shown["is_listed"] = lock.is_recorded().into();
     // Redis dates a waiter by the run's own monotonic clock, which these tests don't stop.
     for waiter in shown["waiters"].as_array_mut().unwrap() {
