@@ -6,6 +6,7 @@
 mod exclusion;
 mod history;
 mod interface;
+mod many_slots;
 mod pause_and_replace;
 mod pipelines;
 mod schedules;

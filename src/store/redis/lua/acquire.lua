@@ -201,6 +201,54 @@ local function find_obstacle(keys, request, lock, survey, vacancy, now)
   return obstacle
 end
 
+--- Applies the lock rules to the slots in `survey`. Returns a verdict, which is a table with that `survey`, the result
+--- of `Vacancy.find` as `vacancy`, and one of the following:
+---
+---   is_repeated     The token already holds a slot, and is granted that slot again.
+---   reason, detail  Why the run is skipped even if it is willing to wait (replies 4 to 10 in this file's header).
+---   obstacle        Whether anything else keeps the run from starting now (replies 11 to 14).
+local function judge(keys, request, lock, survey, now)
+  local vacancy = Vacancy.find(request, lock, survey, now)
+
+  local is_outdated = request.sequence and Sequence.outdated_by(lock, request.sequence)
+  if is_repeated(request, lock, survey.own) and not is_outdated then
+    return {survey = survey, vacancy = vacancy, is_repeated = true}
+  end
+
+  local reason, detail = reason_to_give_up(keys, request, lock, survey, vacancy, now)
+  if reason then return {survey = survey, vacancy = vacancy, reason = reason, detail = detail} end
+
+  return {survey = survey, vacancy = vacancy, obstacle = find_obstacle(keys, request, lock, survey, vacancy, now)}
+end
+
+--- Whether `verdict` may stand although it rests on only a few slots. That is true for a grant, and for a wait that
+--- would cost the run nothing even if one of the other slots were available.
+local function is_shortlist_enough(keys, request, verdict)
+  if verdict.is_repeated then return true end
+  if verdict.reason then return false end
+
+  local obstacle = verdict.obstacle
+  if obstacle.is_clear then return true end
+  if request.mode == 'try' or obstacle.data_loss then return false end
+
+  -- The run would jump the queue if one of its ancestors held any of the other slots.
+  if obstacle.first_waiter then return not request.ancestors end
+
+  -- The run is about to repeat its request, or it isn't the run's turn anyway.
+  if request.mode == 'look' then return true end
+  local first_id = redis.call('ZRANGE', keys.queue, 0, 0)[1]
+  return first_id ~= nil and first_id ~= request.holder.id
+end
+
+--- Returns the result of `judge`, after reading no more slots than necessary.
+local function read_and_judge(keys, request, lock, now)
+  local shortlist = Survey.read_shortlist(keys, request, lock, now)
+  local verdict = shortlist and judge(keys, request, lock, shortlist, now)
+  if verdict and is_shortlist_enough(keys, request, verdict) then return verdict end
+
+  return judge(keys, request, lock, Survey.read(keys, request, now), now)
+end
+
 --- Builds the result of a preview.
 local function preview(reason, detail, obstacle, now)
   if reason then return Denial.result_for_reason(reason, detail) end
@@ -244,29 +292,26 @@ local function main()
     return redis.error_reply('TIMEOUT the request came too late')
   end
 
-  local survey = Survey.read(keys, request, now)
-  local vacancy = Vacancy.find(request, lock, survey, now)
+  local verdict = read_and_judge(keys, request, lock, now)
+  local survey = verdict.survey
+  local vacancy = verdict.vacancy
+  local reason = verdict.reason
+  local detail = verdict.detail
+  local obstacle = verdict.obstacle
 
-  -- If the token already holds a slot, grant that slot again, unless the run is outdated.
-  local is_outdated = request.sequence and Sequence.outdated_by(lock, request.sequence)
-  if is_repeated(request, lock, survey.own) and not is_outdated then
+  if verdict.is_repeated then
     Request.start_writing(keys)
-    Survey.save_repairs(keys, survey.repairs, now)
+    Survey.save(keys, survey, now)
     return Reply.build(keys, now, Grant.again(keys, request, lock, survey.own, now), survey.own)
   end
 
-  -- Check whether to skip the run even if it is willing to wait (replies 4 to 10 in this file's header).
-  local reason, detail = reason_to_give_up(keys, request, lock, survey, vacancy, now)
-
-  -- Check whether anything else keeps the run from starting now (replies 11 to 14 in this file's header). A
-  -- run can wait for a pause, a holder or its turn, but a Cluster URL for a standalone server is an error.
-  local obstacle = not reason and find_obstacle(keys, request, lock, survey, vacancy, now)
+  -- A run can wait for a pause, a holder or its turn, but a Cluster URL for a standalone server is an error.
   if obstacle and obstacle.is_outside_cluster then return Cluster.standalone_error() end
 
   Request.start_writing(keys)
   if request.is_preview then return Reply.build(keys, now, preview(reason, detail, obstacle, now)) end
 
-  Survey.save_repairs(keys, survey.repairs, now)
+  Survey.save(keys, survey, now)
   record_crashes(keys, request, lock, survey, reason, now)
   if request.schedule then Schedule.record(keys, lock, request.schedule, Denial.means_done(reason), now) end
   if reason then

@@ -14,6 +14,7 @@ mod history;
 mod holding;
 mod listing;
 mod logs;
+mod many_slots;
 mod min_hold;
 mod once_key;
 mod once_per;

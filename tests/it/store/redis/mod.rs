@@ -19,4 +19,5 @@ mod refused_commands;
 mod retaking;
 mod retries;
 mod scanning;
+mod slot_summary;
 mod timeouts;

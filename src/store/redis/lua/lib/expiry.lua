@@ -27,6 +27,7 @@ end
 local function records_lifetime(keys, now)
   -- Look at slot 0 first, because that settles most requests for a busy lock.
   if Slot.state(Slot.decode(0, redis.call('HGET', keys.state, 0)), now) == 'held' then return nil end
+  if Slots.find_held_by_summary(keys, now) then return nil end
 
   local lock = Lock.read(keys, now)
   if lock.is_newer or Expiry.is_permanent(lock.once.key, lock.sequences_text) then return nil end

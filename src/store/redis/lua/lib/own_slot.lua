@@ -13,14 +13,9 @@ local OwnSlot = {}
 
 --- Returns the slot that was granted to `token` and hasn't been released, or nil. Its lease may have expired.
 local function find_slot_by_token(keys, token, now)
-  local numbers, texts = Slots.read_texts(keys)
-  for index, text in ipairs(texts) do
-    -- Search the raw JSON for the token, to avoid decoding up to 1,000 records. Always load slot 0, because
-    -- the lock key may still have the token even if the record doesn't.
-    if index == 1 or (text and text:find(token, 1, true)) then
-      local slot = Slot.load(keys, numbers[index], text, token, now)
-      if slot.token == token and slot.ends > 0 then return slot end
-    end
+  for _, number in ipairs(Slots.search_for_token(keys, token)) do
+    local slot = Slot.read(keys, number, token, now)
+    if slot.token == token and slot.ends > 0 then return slot end
   end
   return nil
 end

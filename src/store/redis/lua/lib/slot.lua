@@ -5,6 +5,7 @@
 
 local Limits = require('lib.limits')
 local Records = require('lib.records')
+local Summary = require('lib.summary')
 
 local Slot = {}
 
@@ -43,7 +44,7 @@ end
 function Slot.taken_until(slot, now)
   -- Ignore a minimum hold whose start time is in the future: the clock must have been wrong.
   local since = slot.since or 0
-  if slot.closed_until > since and since <= now + Limits.CLOCKS_DIFFER_MAX then
+  if (slot.closed_until or 0) > since and since <= now + Limits.CLOCKS_DIFFER_MAX then
     return math.max(slot.ends, slot.closed_until)
   end
   return slot.ends
@@ -127,6 +128,17 @@ function Slot.read(keys, number, token, now)
   return Slot.load(keys, number, redis.call('HGET', keys.state, number), token, now)
 end
 
+--- Returns the slot's entry for lib/summary.lua, and the time until which that entry stays true.
+function Slot.summary_entry(slot, now)
+  if slot.ends > now then return Summary.entry(Summary.OCCUPIED, slot.token), slot.ends end
+
+  local available_at = Slot.taken_until(slot, now)
+  local valid_until = available_at > now and available_at or Limits.NEVER
+  if Slot.state(slot, now) == 'crashed' then return Summary.entry(Summary.CRASHED), valid_until end
+  if available_at > now then return Summary.entry(Summary.MIN_HOLD), valid_until end
+  return Summary.entry(Summary.AVAILABLE), valid_until
+end
+
 --- Stores a slot without the temporary fields that `Slot.load` added. The `now` field is put back
 --- afterwards, because replies include it.
 function Slot.save(keys, slot, now)
@@ -135,6 +147,9 @@ function Slot.save(keys, slot, now)
   slot.now = nil
   redis.call('HSET', keys.state, slot.slot, Records.encode(slot))
   slot.now = now
+
+  local summary = Summary.read(keys)
+  if summary then Summary.update(keys, summary, slot.slot, Slot.summary_entry(slot, now)) end
 end
 
 --- Starts a new lease of `slot.ttl` for the slot's holder. The lock's records don't expire while the

@@ -1,10 +1,12 @@
--- All slots of a lock, as seen by a run that wants one of them.
+-- The slots of a lock, as seen by a run that wants one of them.
 --
 -- The twin for lock files is src/store/local/state/slots.rs.
 
 local Limits = require('lib.limits')
+local Shortlist = require('lib.shortlist')
 local Slot = require('lib.slot')
 local Slots = require('lib.slots')
+local Summary = require('lib.summary')
 
 local Survey = {}
 
@@ -33,7 +35,7 @@ local function has_lost_renewal(slot, seen, now)
 end
 
 --- Returns the slot, corrected if its record is damaged or was written while the clock was wrong. A
---- corrected slot is also appended to `repairs`, so that `Survey.save_repairs` can store it later.
+--- corrected slot is also appended to `repairs`, so that `Survey.save` can store it later.
 local function reconcile(request, slot, repairs, now)
   if slot.is_broken and slot.slot > 0 and not Slot.is_occupied(slot, now) then
     -- A run may still hold the slot, so block it for one lease. That run's next refresh restores the record.
@@ -47,8 +49,11 @@ local function reconcile(request, slot, repairs, now)
   return slot
 end
 
-function Survey.save_repairs(keys, repairs, now)
-  for _, slot in ipairs(repairs) do
+--- Stores the survey's new summary and its corrected slots.
+function Survey.save(keys, survey, now)
+  if survey.summary then Summary.save(keys, survey.summary) end
+
+  for _, slot in ipairs(survey.repairs) do
     Slot.save(keys, slot, now)
     if slot.slot == 0 then redis.call('PEXPIRE', keys.lock, Slot.taken_until(slot, now) - now) end
   end
@@ -69,9 +74,9 @@ local function is_unused_grant(request, slot, now)
   return Slot.state(slot, now) == 'crashed' and slot.holder.id == request.holder.id
 end
 
---- Reads and reconciles the slots, without writing anything. Returns a table with these fields:
+--- Reconciles `slots`, without writing anything. Returns a survey of those slots, which is a table with these fields:
 ---
----   by_number  Slot 0 and every other slot that has a record, by slot number.
+---   by_number  The slots, by slot number.
 ---   own        The slot that the request's token holds.
 ---   unused     The slot of an earlier grant to this run, if that grant has expired; see `is_unused_grant`.
 ---   occupied   An occupied slot that is in the run's way.
@@ -83,12 +88,12 @@ end
 ---   is_nested  Whether the run is nested in one of those runs.
 ---   top        All slots from this number on are available.
 ---   next_end   The earliest time at which a slot that is taken becomes available.
-function Survey.read(keys, request, now)
+local function examine(request, slots, now)
   -- A run without --slots excludes all other runs, so every slot can be in its way.
   local needs_all = request.slots == 1
   local survey = {by_number = {}, next_end = Limits.NEVER, top = 0, running = 0, crashed = {}, repairs = {}}
 
-  for _, stored in ipairs(Slots.read(keys, request.token, now)) do
+  for _, stored in ipairs(slots) do
     local slot = reconcile(request, stored, survey.repairs, now)
     if has_lost_renewal(slot, request.seen, now) then
       slot.ends = request.seen.ends
@@ -129,6 +134,33 @@ function Survey.read(keys, request, now)
       survey.min_hold = slot
     end
   end
+  return survey
+end
+
+--- Returns a survey of slot 0 and every other slot that has a record. It has two further fields:
+---
+---   is_complete  Always true.
+---   summary      A new summary of the slots, if the lock is large enough to need one.
+function Survey.read(keys, request, now)
+  local slots = Slots.read(keys, request.token, now)
+  -- The summary describes the stored records, so make it before `examine` corrects the slots.
+  local summary = Slots.summarize(slots, now)
+
+  local survey = examine(request, slots, now)
+  survey.is_complete = true
+  survey.summary = summary
+  return survey
+end
+
+--- Returns a survey of the slots that lib/shortlist.lua picks, or nil if all slots have to be read.
+function Survey.read_shortlist(keys, request, lock, now)
+  local slots, lapses_at = Shortlist.read(keys, request, now)
+  if not slots or not lock.top then return nil end
+
+  -- Allow for the slots that weren't read. Earlier versions would overlook their holders if `top` were too low.
+  local survey = examine(request, slots, now)
+  survey.top = math.max(survey.top, lock.top)
+  survey.next_end = math.min(survey.next_end, lapses_at)
   return survey
 end
 

@@ -1,4 +1,4 @@
--- Finds the slot that a run could take. `survey` is the result of `Survey.read`.
+-- Finds the slot that a run could take. `survey` is the result of `Survey.read` or `Survey.read_shortlist`.
 --
 -- The twin for lock files is src/store/local/state/vacancy.rs.
 
@@ -11,8 +11,9 @@ local Vacancy = {}
 --- Returns the lowest available slot numbered `first` or higher, or nil if there is none.
 local function next_available(request, survey, first, now)
   for number = first, request.slots - 1 do
-    local slot = survey.by_number[number] or Slot.decode(number, false)
-    if Slot.taken_until(slot, now) <= now then return slot end
+    -- A slot that a complete survey lacks has never been used. In any other survey, that slot may be held.
+    local slot = survey.by_number[number] or (survey.is_complete and Slot.decode(number, false))
+    if slot and Slot.taken_until(slot, now) <= now then return slot end
   end
   return nil
 end

@@ -35,6 +35,7 @@ mod fencing;
 mod rules;
 mod sequences;
 mod steps;
+mod summary;
 mod world;
 
 /// Set in the process that compares the stores.

@@ -104,6 +104,15 @@ pub(super) fn steps() -> impl Strategy<Value = Vec<Step>> {
     prop_oneof![choices(), deployment_choices()].prop_flat_map(|choices| vec(step(choices), 1..40))
 }
 
+/// Like [`steps`], but most runs have `--slots`, and many of them wait.
+pub(super) fn semaphore_steps() -> impl Strategy<Value = Vec<Step>> {
+    choices().prop_flat_map(|mut choices| {
+        choices.extend([2, 20, 3, 2].map(Choice::Slots));
+        choices.push(Choice::Wait);
+        vec(step(choices), 1..40)
+    })
+}
+
 fn step(choices: Vec<Choice>) -> impl Strategy<Value = Step> {
     let count = 0..=choices.len();
     let who = || 0..WHO.len();

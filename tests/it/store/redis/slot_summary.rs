@@ -1,0 +1,93 @@
+//! The summary that saves Redis from reading all slots of a large semaphore.
+
+use crate::store::{STATE_KEY, write_record};
+use crate::support::store::{Client, SUCCEEDED};
+use crate::support::{Host, Redis, wait_until};
+
+fn fill(host: &Host, slots: u32) -> Vec<Client> {
+    let holders = (0..slots).map(|_| host.client("holder").slots(slots).holding());
+    holders.collect()
+}
+
+fn summary(host: &Host) -> Option<String> {
+    host.redis().text(&["HGET", STATE_KEY, "slot_summary"])
+}
+
+/// Takes `action` as an earlier version would, which leaves the summary as it was.
+fn without_updating_summary(host: &Host, action: impl FnOnce()) {
+    let before = summary(host).unwrap();
+    action();
+    write_record(host.redis(), "slot_summary", &before);
+}
+
+/// How often the scripts list all slots during `action`.
+fn complete_reads(host: &Host, action: impl FnOnce()) -> usize {
+    let monitor = host.redis().monitor();
+    action();
+    let commands = monitor.in_scripts();
+    commands.iter().filter(|name| *name == "HKEYS").count()
+}
+
+#[test]
+fn only_a_lock_with_more_than_16_slots_has_a_summary() {
+    for (slots, has_summary) in [(16, false), (17, true)] {
+        let host = Host::new(Redis);
+        let _holders = fill(&host, slots);
+
+        host.client("late").slots(slots).expect_skipped();
+
+        assert_eq!(summary(&host).is_some(), has_summary);
+    }
+}
+
+/// The requests are repeated in case the summary lapses during a stall.
+#[test]
+fn a_grant_a_release_and_a_poll_behind_another_waiter_read_only_a_few_slots() {
+    let host = Host::new(Redis);
+    let run = || host.client("run").slots(30);
+    let mut holders = fill(&host, 30);
+    holders[0].finish(SUCCEEDED);
+
+    wait_until!(complete_reads(&host, || drop(run().run_job(SUCCEEDED))) == 0);
+
+    let _last_holder = run().holding();
+    let [mut first, mut second] = [run().waiting(), run().waiting()];
+    wait_until!({
+        first.expect_still_waiting();
+        complete_reads(&host, || second.expect_still_waiting()) == 0
+    });
+}
+
+#[test]
+fn a_token_keeps_the_slot_that_the_summary_lacks() {
+    let host = Host::new(Redis);
+    let mut holders = fill(&host, 20);
+    let acquire = || {
+        let command = host.tasklock("acquire job --slots 30 --ttl 1h --token 12345678");
+        command.run().expect_code(0);
+    };
+    without_updating_summary(&host, acquire);
+    holders[1].finish(SUCCEEDED);
+    holders[2].finish(SUCCEEDED);
+
+    acquire();
+
+    assert_eq!(holders[0].status().held().count(), 19);
+}
+
+#[test]
+fn the_records_expire_after_the_last_release_even_if_the_summary_shows_holders() {
+    let host = Host::new(Redis);
+    let mut holders = fill(&host, 20);
+    without_updating_summary(&host, || {
+        for holder in &mut holders[..18] {
+            holder.finish(SUCCEEDED);
+        }
+    });
+
+    holders[18].finish(SUCCEEDED);
+    assert_eq!(host.redis().number(&["PTTL", STATE_KEY]), -1);
+
+    holders[19].finish(SUCCEEDED);
+    assert!(host.redis().number(&["PTTL", STATE_KEY]) > 0);
+}
