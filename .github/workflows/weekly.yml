@@ -15,6 +15,12 @@ jobs:
       fail-fast: false
       matrix:
         part: [scenarios, random, torture, advisories, debian, servers]
+        # Nobody is waiting for these jobs, so they search twice as long as the checks before a release.
+        include:
+          - part: scenarios
+            setting: SCENARIO_SECONDS=600
+          - part: torture
+            setting: TORTURE_SECONDS=180
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
@@ -22,7 +28,7 @@ jobs:
       - uses: ./.github/actions/install-rust
       - if: matrix.part == 'servers'
         uses: mamba-org/setup-micromamba@v3
-      - run: tests/release-checks ${{ matrix.part }}
+      - run: env ${{ matrix.setting }} tests/release-checks ${{ matrix.part }}
 
   # Some of the planted bugs are only caught by tests that need root.
   bugs:

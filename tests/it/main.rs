@@ -17,6 +17,7 @@ mod on_call;
 mod packaging;
 mod process;
 mod recipes;
+mod release_checks;
 mod run;
 mod scenarios;
 mod security;

@@ -1,0 +1,79 @@
+//! How `tests/release-checks` keeps its results, with stand-ins for the checks themselves.
+
+use std::fs;
+
+use nix::sys::signal::Signal;
+
+use crate::docs::file;
+use crate::support::{Cmd, Scratch};
+
+/// A project in which the part `debian` runs `script`, and the part `bugs` passes.
+fn project(script: &str) -> Scratch {
+    let project = Scratch::new();
+    fs::create_dir(project.file("tests")).unwrap();
+    for path in [
+        "tests/release-checks",
+        "tests/run-in-parts",
+        "tests/releases.txt",
+    ] {
+        project.program(path, fs::read(file(path)).unwrap());
+    }
+
+    project.program("tests/on-new-debian", format!("#!/bin/sh\n{script}"));
+    project.program("tests/run", "#!/bin/sh\n");
+    project.program("tests/planted-bugs", "#!/bin/sh\necho all caught");
+    project
+}
+
+fn checks(project: &Scratch, parts: &str) -> Cmd {
+    let script = project.file("tests/release-checks");
+    Cmd::new(script.to_str().unwrap()).args(parts.split(' '))
+}
+
+#[test]
+fn a_failed_part_stops_no_other_and_is_the_only_part_to_repeat() {
+    let project = project("echo no space >&2; exit 3");
+    let kept = |name| project.read(&format!("target/release-checks/{name}"));
+
+    let run = checks(&project, "debian bugs").run();
+
+    run.expect_code(1);
+    assert!(
+        run.stdout.ends_with("\ntests/release-checks debian\n"),
+        "{run}"
+    );
+    assert_eq!(kept("bugs.log"), "all caught\n");
+    assert!(kept("bugs.result").starts_with("passed after "));
+
+    // Repeating one part keeps the results of the others.
+    checks(&project, "bugs").run().expect_code(0);
+    assert_eq!(kept("debian.log"), "no space\n");
+    assert!(kept("debian.result").starts_with("FAILED after "));
+}
+
+#[test]
+fn after_ctrl_c_the_current_part_and_the_remaining_parts_are_to_be_repeated() {
+    let project = project("echo working; exec sleep 600");
+    let mut running = checks(&project, "bugs debian torture").start();
+    running.wait_for_stdout("working\n");
+
+    running.signal_group(Signal::SIGINT);
+
+    let run = running.wait();
+    run.expect_code(130);
+    assert!(
+        run.stdout
+            .ends_with("\ntests/release-checks debian torture\n"),
+        "{run}"
+    );
+}
+
+#[test]
+fn a_misspelled_part_is_refused_before_any_part_runs() {
+    let project = project("echo ran");
+
+    let run = checks(&project, "debian tortrue").run();
+
+    run.expect_code(64).expect_exact_stdout("");
+    run.expect_in_stderr("there is no part tortrue");
+}
