@@ -50,6 +50,10 @@ impl ReadError {
             reason: printable::io_error(error),
         }
     }
+
+    pub(super) fn reason(&self) -> &str {
+        &self.reason
+    }
 }
 
 impl From<ReadError> for Failure {

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
+use std::path::Path;
 use std::time::Duration;
 
 use rustls::pki_types::CertificateDer;
@@ -268,6 +269,10 @@ impl Settings {
             ValueKind::StoreUrl => self.location.to_string(),
             ValueKind::ShellCommand | ValueKind::Token if !text.is_empty() => "(hidden)".to_owned(),
             ValueKind::Text => redact::hide_credentials(&text),
+            ValueKind::Path if *option == options::PASSWORD_FILE => {
+                let path = Path::new(setting.value.as_deref().unwrap_or_default());
+                redact::hide_secrets(&url::existing_part(path).to_string_lossy())
+            }
             _ => redact::hide_secrets(&text),
         };
         Some(Setting {

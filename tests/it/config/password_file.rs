@@ -344,3 +344,49 @@ fn a_file_that_other_users_can_change_cannot_name_a_password_file() {
     run.expect_code(77)
         .expect_in_stderr("password-file is ignored, because other users can write to");
 }
+
+#[rstest]
+#[case::plain("kT41rd")]
+#[case::base64("kT41rd/41rd==")]
+#[case::leading_slash("/kT41rd")]
+#[case::like_a_url("kT41rd://x")]
+#[case::too_long_for_a_file_name(&"kT41rd".repeat(50))]
+fn a_password_in_place_of_its_file_appears_in_no_output(#[case] password: &str) {
+    let server = server();
+    let (url, address) = (server.url(), server.address());
+    let files = files(&format!("url = '{url}'\nnotify = 'cat >>hook'"));
+
+    for (args, code) in [
+        ("--name job true", 78),
+        ("doctor", 78),
+        (&format!("--url {url} --name job true"), 77),
+        (&format!("--url redis://:old@{address} --name job true"), 77),
+        (
+            &format!("config --url local: --password-file {password}"),
+            0,
+        ),
+        (
+            &format!("config --json --url local: --password-file {password}"),
+            0,
+        ),
+    ] {
+        let run = files.tasklock(args).env("TASKLOCK_PASSWORD_FILE", password);
+        run.run().expect_code(code).expect_not_printed(FRAGMENT);
+    }
+
+    let hook = files.home.read("hook");
+    assert!(
+        hook.contains("TASKLOCK_PASSWORD_FILE: ") && !hook.contains(FRAGMENT),
+        "{hook}"
+    );
+}
+
+#[test]
+fn the_part_of_the_path_that_exists_is_shown() {
+    let files = files("url = 'redis://127.0.0.1:1'");
+    let config = |path| files.tasklock("config --password-file").arg(path).run();
+
+    config(".config/tasklock/right").expect_in_stdout("/.config/tasklock/right\"");
+    config(".config/tasklock/rihgt").expect_error(78, "/.config/tasklock/…");
+    config(".config/takslock/right").expect_error(78, "/.config/…");
+}
