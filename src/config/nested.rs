@@ -120,8 +120,8 @@ impl Settings {
             target: ALWAYS,
             event = EventCode::LocalOnly.as_str(),
             "\"{name}\" does not exclude other hosts: it inherits {} from the enclosing run, although \
-             its section names Redis (to use Redis, put \"env -u TASKLOCK_URL -u TASKLOCK_URL_FILE\" \
-             before the inner tasklock)",
+             its section names Redis (to use Redis, put \"env -u TASKLOCK_URL -u TASKLOCK_URL_FILE \
+             -u TASKLOCK_PASSWORD_FILE\" before the inner tasklock)",
             self.location
         );
     }

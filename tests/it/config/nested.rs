@@ -50,7 +50,7 @@ fn a_nested_run_warns_that_it_ignores_the_redis_of_its_section(
     let config = format!("[lock.publish]\n{setting}");
     let _other_host = Job::start(host.tasklock("--name publish"));
     let publish = "tasklock -q --name publish true";
-    let remedy = "env -u TASKLOCK_URL -u TASKLOCK_URL_FILE";
+    let remedy = "env -u TASKLOCK_URL -u TASKLOCK_URL_FILE -u TASKLOCK_PASSWORD_FILE";
 
     run_under_lock_files(&host, &config, publish)
         .expect_code(0)
