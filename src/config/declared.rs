@@ -8,7 +8,7 @@ use super::layers::Layers;
 use super::monitoring;
 use super::setting::Source;
 use super::settings::Settings;
-use super::store::StoreSettings;
+use super::store::uses_store;
 use crate::cli::options;
 use crate::model::{LockName, Schedule};
 use crate::store::Location;
@@ -32,10 +32,9 @@ impl Settings {
         let Some(last_stage) = stages.last() else {
             return Vec::new();
         };
-        let uses_our_store =
-            |layers, lock| locate(layers, lock).is_some_and(|store| store.is_same(&self.location));
+        let uses_our_store = |layers, lock| uses_store(layers, lock, &self.location);
 
-        // Loading certificates for each of a thousand sections would be slow.
+        // Parsing the same URL for each of a thousand sections would be slow.
         let is_common_store_ours = uses_our_store(last_stage, None);
 
         let files = stages.iter().flat_map(Layers::files);
@@ -55,12 +54,6 @@ impl Settings {
         }
         declared
     }
-}
-
-/// The store of `lock`, or `None` if its settings are invalid or out of this user's reach.
-fn locate(layers: &Layers, lock: Option<&str>) -> Option<Location> {
-    let merged = layers.merge(lock).ok()?;
-    StoreSettings::new(&merged).ok()?.locate(layers).ok()
 }
 
 fn read_schedule(layers: &Layers, lock: &str, store: &Location) -> Option<DeclaredSchedule> {

@@ -10,6 +10,7 @@ use serde_json::json;
 use crate::recipes::advice::recommended_user;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
+use crate::support::tls::Certificates;
 use crate::support::{Cmd, Finished, Host, LockFiles, Redis, RedisCluster, Store};
 
 const NIGHTLY: &str = "[lock.job]\nschedule = '0 2 * * *'";
@@ -208,6 +209,18 @@ fn the_clock_of_a_yearly_job_outlasts_other_records(#[values(LockFiles, Redis)] 
 #[case::url_of_the_check("url = 'URL/1'\n[lock.job]", "--url URL", false)]
 #[case::prefix_of_the_check("url = 'URL'\n[lock.job]", "--key-prefix a:", false)]
 #[case::missing_url_file("url = 'URL'\n[lock.job]\nurl-file = 'missing'", "", false)]
+#[case::missing_password_file("url = 'URL'\n[lock.job]\npassword-file = 'missing'", "", true)]
+#[case::unquoted_password_file("url = 'URL'\n[lock.job]\npassword-file = /missing", "", true)]
+#[case::missing_common_password_file(
+    "url = 'URL'\npassword-file = 'missing'\n[lock.job]",
+    "--url URL",
+    true
+)]
+#[case::missing_password_file_of_other_database(
+    "url = 'URL'\n[lock.job]\nurl = 'URL/1'\npassword-file = 'missing'",
+    "",
+    false
+)]
 fn only_a_section_whose_job_would_use_the_checked_store_counts(
     #[case] config: &str,
     #[case] options: &str,
@@ -427,4 +440,19 @@ fn under_the_cron_of_a_container_a_section_has_the_store_of_its_run(
     check
         .expect_silent()
         .expect_in_stdout(if counts { "OK: job" } else { "WARNING: *" });
+}
+
+#[rstest]
+#[case::ca("tls-ca = 'missing'", "OK: job")]
+#[case::client_certificate("tls-cert = 'missing'\ntls-key = 'missing'", "OK: job")]
+#[case::other_prefix("tls-ca = 'missing'\nkey-prefix = 'a:'", "WARNING: *")]
+fn a_section_s_tls_files_do_not_decide_whether_it_counts(#[case] keys: &str, #[case] result: &str) {
+    let certificates = Certificates::new();
+    let server = Server::with().tls(&certificates, "no").start();
+    let host = Host::with_url(&server.tls_url());
+    let config = format!("tls-ca = {:?}\n{NIGHTLY}\n{keys}", certificates.ca());
+
+    let check = tasklock(&host, &config, "status --late --alert").run();
+
+    check.expect_silent().expect_in_stdout(result);
 }
