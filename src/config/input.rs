@@ -197,7 +197,7 @@ fn read_file(file: &File, path: &Path) -> io::Result<Input> {
 
 /// Whether `path` names an open file descriptor. Such a path can't be read again, because the
 /// descriptor may refer to a different file by then.
-fn names_descriptor(path: &Path) -> bool {
+pub(super) fn names_descriptor(path: &Path) -> bool {
     let directory = path.parent().unwrap_or(path);
     path == "/dev/stdin" || DESCRIPTOR_DIRECTORIES.map(Path::new).contains(&directory)
 }

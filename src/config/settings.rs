@@ -11,6 +11,7 @@ use rustls::pki_types::CertificateDer;
 use super::cron;
 use super::exports::exports;
 use super::file::ConfigFile;
+use super::input::names_descriptor;
 use super::layers::Layers;
 use super::merged::Merged;
 use super::monitoring::{self, IgnoredSetting};
@@ -21,7 +22,7 @@ use super::validate::{self, Purpose, StoreKind, validate};
 use crate::cli::options::{self, ChildArgs, RunOption, RunOptions, ValueKind, WaitArgs};
 use crate::cli::{Command, CommandLine};
 use crate::model::lease::Timing;
-use crate::model::{CronTiming, Failure};
+use crate::model::{CronTiming, Failure, StoreArgument};
 use crate::store::Location;
 use crate::sys::spawn::Variable;
 use crate::text::secrets::redact;
@@ -216,6 +217,34 @@ impl Settings {
     pub fn arguments(&self) -> impl Iterator<Item = Cow<'_, str>> {
         let given = self.layers.command_line().iter();
         given.map(|setting| setting.text())
+    }
+
+    /// The options on the command line that name the store and its credentials. They belong together,
+    /// because `--password-file` without `--url-file` or `--config` would log in to another server.
+    pub fn store_arguments(&self) -> Vec<StoreArgument> {
+        options::for_store()
+            .filter_map(|option| self.store_argument(option))
+            .collect()
+    }
+
+    fn store_argument(&self, option: &'static RunOption) -> Option<StoreArgument> {
+        let placeholder = match option.kind {
+            ValueKind::StoreUrl => "URL",
+            ValueKind::Path => "FILE",
+            ValueKind::Identifier => "PREFIX",
+            _ => return None,
+        };
+        let Setting { mut value, origin } = self.redacted(option)?;
+
+        // A path such as /dev/fd/63 means nothing to another process.
+        if names_descriptor(Path::new(&value)) {
+            value = placeholder.to_owned();
+        }
+        origin.is_command_line().then(|| StoreArgument {
+            flag: origin.to_string(),
+            value,
+            placeholder,
+        })
     }
 
     /// The configuration files that tasklock looked for, lowest precedence first.

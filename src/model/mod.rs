@@ -61,5 +61,5 @@ pub use self::run::cron_timing::{CronTiming, Starter, due_time_of};
 pub use self::run::event::{AttemptOutcome, JobEvent, Leftover, Reach, Reply};
 pub use self::run::lease;
 pub use self::run::notice::{Notice, Outage, Reaction, ReleaseFailure, Repeat};
-pub use self::run::plan::{CommandPolicy, OnLost, OnUnavailable, Plan, Wait};
+pub use self::run::plan::{CommandPolicy, OnLost, OnUnavailable, Plan, StoreArgument, Wait};
 pub use self::store_time::StoreTime;

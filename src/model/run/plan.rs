@@ -27,8 +27,18 @@ pub struct Plan {
     /// Whether the command shares tasklock's terminal and process group, and therefore receives
     /// Ctrl-C and Ctrl-Z directly.
     pub shares_terminal: bool,
-    /// The store without its credentials, if `--url` has selected it. A suggested command needs that too.
-    pub url_argument: Option<String>,
+    /// The options on the command line that a suggested command needs to reach the same store.
+    pub store_arguments: Vec<StoreArgument>,
+}
+
+/// An option such as `--url` or `--password-file`.
+#[derive(Clone, Debug)]
+pub struct StoreArgument {
+    pub flag: String,
+    /// The value without any secrets.
+    pub value: String,
+    /// What to show if the value isn't safe to paste.
+    pub placeholder: &'static str,
 }
 
 impl Plan {

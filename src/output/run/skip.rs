@@ -91,13 +91,13 @@ fn stays_locked(time_left: Duration, plan: &Plan) -> String {
     )
 }
 
-/// The `subcommand` for the run's lock. Without the run's own `--url`, it would act on another store.
+/// The `subcommand` for the run's lock, in the run's store.
 fn suggest(subcommand: &str, plan: &Plan) -> shell::Suggestion {
-    let command = shell::Suggestion::for_lock(subcommand, plan.claim.name.as_str());
-    match &plan.url_argument {
-        Some(url) => command.option("--url", url, "URL"),
-        None => command,
+    let mut command = shell::Suggestion::for_lock(subcommand, plan.claim.name.as_str());
+    for argument in &plan.store_arguments {
+        command = command.option(&argument.flag, &argument.value, argument.placeholder);
     }
+    command
 }
 
 fn log_text(skip: &Skip, text: &str, is_important: bool) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::Result;
 use jiff::Timestamp;
 
-use crate::cli::{ChildArgs, RunArgs, WaitArgs, WaitLimit, options};
+use crate::cli::{ChildArgs, RunArgs, WaitArgs, WaitLimit};
 use crate::config::Settings;
 use crate::model::lease::Timing;
 use crate::model::{Claim, CommandPolicy, Holder, OnUnavailable, Plan, Repeat, Token, Wait};
@@ -76,10 +76,6 @@ pub fn for_lock(claim: Claim, timing: Timing, args: &WaitArgs, settings: &Settin
         Repeat::Never
     };
 
-    let url = settings
-        .redacted(&options::URL)
-        .filter(|url| url.origin.is_command_line());
-
     Plan {
         claim,
         timing,
@@ -91,7 +87,7 @@ pub fn for_lock(claim: Claim, timing: Timing, args: &WaitArgs, settings: &Settin
         reminders,
         command: CommandPolicy::default(),
         shares_terminal: false,
-        url_argument: url.map(|url| url.value),
+        store_arguments: settings.store_arguments(),
     }
 }
 

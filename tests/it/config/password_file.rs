@@ -6,7 +6,7 @@ use super::{ConfigFiles, set_mode, write_private};
 use crate::support::cluster::Cluster;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
-use crate::support::{Cmd, Host, Scratch, TASKLOCK};
+use crate::support::{Cmd, Host, LockFiles, Scratch, TASKLOCK};
 
 const PASSWORD: &str = " p@ss/w%41rd:#'x ";
 /// A part of the password that survives any quoting.
@@ -389,4 +389,50 @@ fn the_part_of_the_path_that_exists_is_shown() {
     config(".config/tasklock/right").expect_in_stdout("/.config/tasklock/right\"");
     config(".config/tasklock/rihgt").expect_error(78, "/.config/tasklock/…");
     config(".config/takslock/right").expect_error(78, "/.config/…");
+}
+
+#[rstest]
+#[case::configured_url("")]
+#[case::url("--url URL")]
+#[case::url_file("--url-file url")]
+#[case::config("--config other.toml")]
+#[case::key_prefix("--key-prefix other:")]
+fn a_suggested_command_logs_in_to_the_store_of_the_run(#[case] options: &str) {
+    let server = server();
+    let files = files(&format!("url = '{}'", server.url()));
+    let other_url = format!("redis://{}/1", server.address());
+    files.home.write("url", &other_url);
+    files
+        .home
+        .write("other.toml", format!("url = '{other_url}'"));
+    let run = |args: &str| {
+        files
+            .tasklock(&args.replace("--url URL", &format!("--url {other_url}")))
+            .run()
+    };
+    let job = format!("--name job --min-hold 1h --password-file right {options} true");
+    run(&job).expect_code(0);
+
+    let skipped = run(&job);
+    let (_, suggestion) = skipped.stderr.split_once("first run tasklock ").unwrap();
+    run(suggestion).expect_code(0);
+
+    run(&job).expect_code(0);
+}
+
+#[rstest]
+#[case::in_the_environment("", "--force job\n")]
+#[case::descriptor("--password-file /dev/stdin", "job --password-file FILE\n")]
+#[case::password("--password-file kT41rd", "job --password-file FILE\n")]
+fn a_suggested_command_repeats_only_a_path_that_it_needs_and_can_use(
+    #[case] option: &str,
+    #[case] ending: &str,
+) {
+    let host = Host::new(LockFiles);
+    let job = host
+        .tasklock(&format!("--name job --min-hold 1h {option} true"))
+        .env("TASKLOCK_PASSWORD_FILE", "right");
+    job.clone().run().expect_code(0);
+
+    job.run().expect_code(75).expect_in_stderr(ending);
 }
