@@ -5,8 +5,10 @@
 //! hosts may have equal names, and the two entries may belong to different users. So each run leaves a
 //! [`CronMark`] on its slot, and the store returns that mark to the runs that it skips.
 
+use jiff::{SignedDuration, Timestamp};
+
 use crate::model::record::{is_default, record};
-use crate::model::{Claim, Holder, Skip, Slot};
+use crate::model::{Claim, Holder, Schedule, Skip, Slot, due_time_of};
 
 record! {
     /// Tells apart the runs with `--cron` that share a lock.
@@ -15,11 +17,27 @@ record! {
         /// unknown if that host lacks the schedule's time zone.
         #[serde(skip_serializing_if = "is_default")]
         pub due: Option<u64>,
+        /// When the run started, before any jitter or wait, on the same clock. Version 0.17 doesn't
+        /// record this.
+        #[serde(skip_serializing_if = "is_default")]
+        pub started: Option<u64>,
         /// A digest of the kernel's boot ID and the PID namespace.
         pub host: String,
         /// A digest of the boot ID, the PID namespace, and the command with its arguments. The boot ID is
         /// random and isn't stored, so a reader of the store can't test guesses of a password.
         pub command: String,
+    }
+}
+
+impl CronMark {
+    /// The due time of `schedule` within whose minute the run started, if there is one.
+    fn started_for(&self, schedule: &Schedule) -> Option<u64> {
+        let started_at = Timestamp::from_millisecond(self.started?.try_into().ok()?).ok()?;
+        let due_at = due_time_of(started_at, schedule)?;
+        if started_at.duration_since(due_at) >= SignedDuration::from_mins(1) {
+            return None;
+        }
+        due_at.as_millisecond().try_into().ok()
     }
 }
 
@@ -47,8 +65,8 @@ impl Blocker {
 pub enum Clash {
     /// This run has another command, so two crontab entries seem to share one lock name.
     CopiedEntry(Holder),
-    /// The same user has started the same command again during its minimum hold. cron does that when it
-    /// catches up, so this isn't always a mistake.
+    /// The same job has started again during its minimum hold. That happens when cron catches up, or after
+    /// the entry was sped up, so this isn't always a mistake.
     Repeat,
 }
 
@@ -60,12 +78,25 @@ impl Clash {
             return None;
         }
 
+        // A blocker that started when this entry was due before is this entry's own run, even if the command
+        // has been edited since. The blocker's `due` can't tell, because a copy that starts at another time
+        // may have kept the original's `--cron`.
+        let started_for = claim
+            .schedule
+            .as_ref()
+            .and_then(|schedule| mark.started_for(schedule));
+        let is_earlier_run = started_for
+            .zip(own.due)
+            .is_some_and(|(theirs, ours)| theirs < ours);
+
         let is_same_command = mark.command == own.command;
         let is_copy = match skip {
             Skip::MinHold { .. } if is_same_command => {
                 return (holder.who == claim.holder.who).then_some(Clash::Repeat);
             }
+            Skip::MinHold { .. } if is_earlier_run => return Some(Clash::Repeat),
             Skip::MinHold { .. } => true,
+            _ if is_earlier_run => false,
             // A success counts for several due times, between which an argument such as a date may change.
             _ if skip.means_done() => holder.program() != claim.holder.program(),
             // For the same reason, a long job from an earlier due time may have other arguments.

@@ -94,5 +94,5 @@ impl CronTiming {
 
 /// The due time that a run belongs to if it `started_at` this time.
 pub fn due_time_of(started_at: Timestamp, schedule: &Schedule) -> Option<Timestamp> {
-    schedule.latest_start(started_at + EARLY_START)
+    schedule.latest_start(started_at.checked_add(EARLY_START).ok()?)
 }

@@ -46,9 +46,11 @@ pub fn cron_mark(args: &RunArgs, schedule: Option<&Schedule>) -> Option<CronMark
         command.extend(arg.as_bytes());
     }
 
-    let due_at = schedule.and_then(|schedule| due_time_of(Timestamp::now(), schedule));
+    let now = Timestamp::now();
+    let due_at = schedule.and_then(|schedule| due_time_of(now, schedule));
     Some(CronMark {
         due: due_at.and_then(|time| time.as_millisecond().try_into().ok()),
+        started: now.as_millisecond().try_into().ok(),
         host: digest(host.as_bytes()),
         command: digest(&command),
         ..CronMark::default()

@@ -128,6 +128,79 @@ fn a_healthy_skip_stays_quiet(
     expect_no_notification(&host);
 }
 
+/// The entry is due every hour, and its second run starts at 03:00.
+#[rstest]
+#[case::on_time("02:00:01", false)]
+#[case::just_early("01:59:58", false)]
+#[case::end_of_the_minute("02:00:59", false)]
+#[case::two_due_times_ago("01:00:01", false)]
+#[case::after_the_minute("02:01:00", true)]
+#[case::just_early_for_the_same_due_time("02:59:58", true)]
+fn another_program_is_no_copy_if_it_started_at_an_earlier_due_time(
+    #[case] first_start: &str,
+    #[case] is_copy: bool,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock, BootId);
+    let host = host_at_two(store);
+    host.clock()
+        .stop_for_programs(&format!("2030-01-01T{first_start}Z"));
+    by_cron(&host, "--once-per 1d ./backup")
+        .run()
+        .expect_code(0);
+
+    host.clock().stop_for_programs("2030-01-01T03:00:01Z");
+    let second = by_cron(&host, "--once-per 1d nice ./backup").run();
+
+    if is_copy {
+        second.expect_error(75, ADVICE);
+        expect_one_notification(&host, ADVICE);
+    } else {
+        second.expect_code(75).expect_silent();
+        expect_no_notification(&host);
+    }
+}
+
+#[rstest]
+fn an_entry_that_was_sped_up_shows_the_old_hold_but_sends_nothing(
+    #[values("./backup 0205", "--holder app@web1 ./backup 0205")] edited: &str,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock, BootId);
+    let host = host_at_two(store);
+    by_cron(&host, "./backup 0200").run().expect_code(0);
+
+    host.clock().stop_for_programs("2030-01-01T02:05:01Z");
+    let faster = by_cron(&host, "")
+        .args(["--cron", "*/5 * * * * UTC"])
+        .args(edited.split(' '));
+
+    faster
+        .run()
+        .expect_error(75, "stays locked for another 25m");
+    expect_no_notification(&host);
+}
+
+/// Version 0.17 records no start.
+#[test]
+fn without_a_start_in_the_mark_another_program_is_a_copy() {
+    needs!(SettableClock, BootId);
+    let host = host_at_two(Redis);
+    by_cron(&host, "--once-per 1d ./backup")
+        .run()
+        .expect_code(0);
+    let edit = "local slot = cjson.decode(redis.call('HGET', KEYS[1], '0'))
+        slot.cron_mark.started = nil
+        return redis.call('HSET', KEYS[1], '0', cjson.encode(slot))";
+    host.redis()
+        .command(&["EVAL", edit, "1", "{task_lock:job}:state"]);
+
+    host.clock().stop_for_programs("2030-01-01T03:00:01Z");
+    by_cron(&host, "--once-per 1d ./cleanup")
+        .run()
+        .expect_error(75, ADVICE);
+}
+
 #[rstest]
 fn only_a_marked_success_counts(#[values(LockFiles, Redis)] store: Store) {
     needs!(SettableClock, BootId);
