@@ -77,7 +77,10 @@ pub fn log_slip(slip: &Slip, skip: &Skip, plan: &Plan) {
              the same fields as the crontab entry"
         ),
     };
-    if let Skip::MinHold { left, .. } = skip {
+
+    // A copy needs its own name. Ending the hold would only help until the next due time.
+    let is_copy = matches!(slip, Slip::Clash(Clash::CopiedEntry(_)));
+    if !is_copy && let Skip::MinHold { left, .. } = skip {
         text += &format!("; it {}", stays_locked(*left, plan));
     }
     log_text(skip, &text, true);

@@ -59,7 +59,10 @@ fn a_copy_says_so_each_time_and_alerts_once(
     expect_no_notification(&host);
 
     for _ in 0..2 {
-        by_cron(&host, copy).run().expect_error(75, message);
+        by_cron(&host, copy)
+            .run()
+            .expect_error(75, message)
+            .expect_in_stderr(&format!("{ADVICE}\n"));
     }
     let alert = expect_one_notification(&host, message);
     assert_eq!(alert["event"], "misconfigured");
