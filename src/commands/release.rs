@@ -10,6 +10,7 @@ use super::{Client, own_status};
 use crate::cli::ReleaseArgs;
 use crate::config::Settings;
 use crate::exit::Code;
+use crate::model::limits::TIMEOUTS_WHILE_BUSY;
 use crate::model::{
     Assessment, Circumstances, Claim, EndReservation, Failure, FailureKind, LockName, Release,
     ReleaseReason, RunOutcome, RunResult, Status,
@@ -72,7 +73,9 @@ fn release_own_lock(args: &ReleaseArgs, settings: &Settings) -> Result<()> {
     };
 
     match background_holder {
-        Some(pid) => release_through_holder(pid, lock.name(), args.exit_code.unwrap_or(0))?,
+        Some(pid) => {
+            release_through_holder(pid, lock.name(), args.exit_code.unwrap_or(0), settings)?
+        }
         None => release_with_token(&lock, &status?, args.exit_code, &mut client, settings)?,
     }
     Ok(())
@@ -80,8 +83,19 @@ fn release_own_lock(args: &ReleaseArgs, settings: &Settings) -> Result<()> {
 
 /// Asks the background holder, which is the process that `acquire --while` started, to release its
 /// lock.
-fn release_through_holder(pid: Pid, name: &LockName, exit_code: u8) -> Result<(), Failure> {
-    holder_process::release(pid, exit_code).map_err(|error| match error {
+fn release_through_holder(
+    pid: Pid,
+    name: &LockName,
+    exit_code: u8,
+    settings: &Settings,
+) -> Result<(), Failure> {
+    let busy_limit = if settings.location.is_local() {
+        settings.store_timeout.saturating_mul(TIMEOUTS_WHILE_BUSY)
+    } else {
+        Duration::ZERO
+    };
+
+    holder_process::release(pid, exit_code, busy_limit).map_err(|error| match error {
         ReleaseError::NotPermitted => {
             Failure::usage(format!("only the user who holds \"{name}\" can release it"))
         }

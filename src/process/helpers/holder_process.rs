@@ -30,7 +30,7 @@ pub const TITLE_PREFIX: &str = "lock-holder ";
 pub(super) const NAME_PREFIX: &str = "lock-hold:";
 
 /// How long `tasklock release` waits for the holder to exit. This is longer than the holder spends
-/// retrying a failed release.
+/// retrying a failed release, apart from its wait for a busy lock file.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The holder's only message to `tasklock acquire`. It means that the holder has acquired the lock
@@ -194,15 +194,17 @@ pub enum ReleaseError {
 }
 
 /// Sends the script's exit code to a holder, and waits for the holder to release the lock and exit.
-pub fn release(holder: Pid, exit_code: u8) -> Result<(), ReleaseError> {
+/// `busy_limit` is how long the holder may have to wait for its turn at the store.
+pub fn release(holder: Pid, exit_code: u8, busy_limit: Duration) -> Result<(), ReleaseError> {
     if process_table::state(holder) == State::Stopped {
         Signal::CONT.send(holder);
     }
 
+    let deadline = Tick::now() + RELEASE_TIMEOUT.saturating_add(busy_limit);
     match process_control::send_with_value(Signal::URG, holder, exit_code) {
         Err(SendError::NotPermitted) => Err(ReleaseError::NotPermitted),
         Err(SendError::NoSuchProcess) => Ok(()),
-        Ok(()) if wait_for_exits(&[holder], Tick::now() + RELEASE_TIMEOUT) => Ok(()),
+        Ok(()) if wait_for_exits(&[holder], deadline) => Ok(()),
         Ok(()) => Err(ReleaseError::TimedOut),
     }
 }

@@ -1,5 +1,6 @@
 //! The outcome that `tasklock release` records.
 
+use std::fs::File;
 use std::thread::sleep;
 use std::time::Duration;
 
@@ -173,6 +174,35 @@ fn the_outcome_of_a_script_is_recorded_despite_an_outage_longer_than_the_store_t
     host.tasklock("status job")
         .run()
         .expect_code(0)
+        .expect_in_stdout("last run: ok");
+}
+
+/// The shared lock lets `release` read the state file, but keeps the background holder from writing it.
+#[test]
+#[ignore = "slow"]
+fn release_waits_while_its_holder_waits_for_the_lock_file() {
+    let host = Host::new(LockFiles);
+    let mut gate = host.work.gate("gate");
+    let script = "tasklock acquire job --while $$ || exit
+        echo ready; read _ < gate
+        tasklock release job; exit $?";
+    let mut script = host
+        .shell(script)
+        .env("TASKLOCK_STORE_TIMEOUT", "1m")
+        .start();
+    script.wait_for_stdout("ready");
+
+    let state_file = File::open(host.locks.file("job.tasklock")).unwrap();
+    state_file.lock_shared().unwrap();
+    gate.open();
+    // This outlasts the ten seconds that `release` allows on any store.
+    sleep(Duration::from_secs(11));
+    assert!(script.is_running());
+    state_file.unlock().unwrap();
+
+    script.wait().expect_code(0).expect_silent();
+    host.tasklock("status job")
+        .run()
         .expect_in_stdout("last run: ok");
 }
 
