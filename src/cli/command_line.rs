@@ -219,6 +219,12 @@ impl CommandLine {
         self.scan.values(URL.key).len() > 1
     }
 
+    /// Whether `option` was repeated with different values.
+    pub fn has_different_values(&self, option: &RunOption) -> bool {
+        let values = self.scan.values(option.key);
+        values.windows(2).any(|pair| pair[0] != pair[1])
+    }
+
     /// If `--name` was repeated with different values, returns the name that is used and one of the
     /// ignored names. Always returns `None` for a subcommand.
     pub fn ignored_name(&self) -> Option<IgnoredName> {
