@@ -13,6 +13,8 @@ enum Equivalent {
     Advice(&'static str),
 }
 
+const USE_WATCH: &str = "repeat the command with watch, as in: watch tasklock list";
+
 /// Subcommand names from other tools, each paired with its tasklock equivalent.
 const FOREIGN_SUBCOMMANDS: &[(&str, Equivalent)] = &[
     ("kill", Subcommand("stop")),
@@ -25,6 +27,8 @@ const FOREIGN_SUBCOMMANDS: &[(&str, Equivalent)] = &[
     ("lock", Subcommand("acquire")),
     ("unpause", Subcommand("resume")),
     ("statistics", Subcommand("stats")),
+    ("top", Advice(USE_WATCH)),
+    ("watch", Advice(USE_WATCH)),
     ("version", Advice("did you mean tasklock --version?")),
     (
         "ping",
@@ -88,7 +92,7 @@ const FOREIGN_OPTIONS: &[ForeignOption] = &[
         hint: "set notify in a configuration file, and use --alert",
     },
     ForeignOption {
-        names: &["--redis"],
+        names: &["--redis", "--redis-url"],
         scope: WithOption("url"),
         hint: "--url URL or TASKLOCK_URL selects the Redis server",
     },
@@ -186,7 +190,7 @@ const FOREIGN_OPTIONS: &[ForeignOption] = &[
     ForeignOption {
         names: &["--watch"],
         scope: In(&["status", "list", "history", "stats"]),
-        hint: "repeat the command with watch, as in: watch tasklock list",
+        hint: USE_WATCH,
     },
     ForeignOption {
         names: &["-f", "--follow", "--watch"],

@@ -141,6 +141,13 @@ fn a_habit_from_another_tool_gets_one_line_that_names_our_way() {
         ("list -ojson", "use --json"),
         ("--name a -o json true", "--report FILE"),
         ("status a --watch", "watch tasklock list"),
+        ("top", "watch tasklock list"),
+        ("watch a", "watch tasklock list"),
+        (
+            "list --redis-url=redis://:secret@db",
+            "--url URL or TASKLOCK_URL",
+        ),
+        ("--redis-url db --name a true", "--url URL or TASKLOCK_URL"),
         ("logs -f a", "watch tasklock logs NAME"),
         ("who a", "tasklock list --held"),
         ("wait a", "--name NAME --wait 10m COMMAND"),

@@ -290,3 +290,14 @@ fn redis_url_is_mentioned_only_if_it_is_set_and_no_store_is_configured() {
         files.tasklock(args).run().expect_not_printed("REDIS_URL");
     }
 }
+
+#[test]
+fn the_warning_about_a_missing_redis_names_a_guessed_environment_variable() {
+    let run = ConfigFiles::new()
+        .tasklock("--name job --dry-run true")
+        .env("TASKLOCK_REDIS_URL", "redis://:hunter2@127.0.0.1:1")
+        .run();
+
+    run.expect_in_stderr("does not read TASKLOCK_REDIS_URL")
+        .expect_not_printed("hunter2");
+}
