@@ -1,5 +1,6 @@
 //! The raw settings from every source, and their order of precedence.
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -283,9 +284,19 @@ impl Layers {
         }
     }
 
-    /// Every hook that is set for `lock`, including those that another source overrides.
-    pub(super) fn hooks(&self, lock: Option<&str>) -> Vec<&OsStr> {
-        self.candidates(&options::NOTIFY, lock)
+    /// Every hook that is set for any lock, including those that another source overrides.
+    pub(super) fn hooks(&self) -> BTreeSet<&OsStr> {
+        let sections = self
+            .files
+            .iter()
+            .flat_map(|file| file.locks().map(|lock| file.settings_for(lock)));
+        let settings = self
+            .by_precedence(None)
+            .into_iter()
+            .chain(sections)
+            .flatten();
+        settings
+            .filter(|setting| setting.option().choice() == options::NOTIFY.choice())
             .filter_map(|setting| setting.value.as_deref().ok())
             .collect()
     }

@@ -7,6 +7,7 @@ use super::url::{self, Password};
 use crate::model::Failure;
 use crate::output::shell;
 use crate::text::printable;
+use crate::text::secrets::redact::search_ranges;
 
 /// A world-readable file that contains a secret.
 pub struct PublicSecret {
@@ -102,11 +103,17 @@ pub(super) fn has_password(text: &str) -> bool {
 /// The URLs in a longer text, where each ends at whitespace, a quote or an angle bracket.
 fn urls_in(text: &str) -> impl Iterator<Item = &str> {
     let words = text.split(|c: char| c.is_whitespace() || "\"'<>`".contains(c));
-    words.flat_map(|word| {
-        word.match_indices("://").map(move |(end_of_scheme, _)| {
-            let is_scheme = |c: char| c.is_ascii_alphanumeric() || c == '+';
-            let before_url = word[..end_of_scheme].trim_end_matches(is_scheme);
-            &word[before_url.len()..]
-        })
-    })
+    words.flat_map(urls_in_word)
+}
+
+fn urls_in_word(word: &str) -> Vec<&str> {
+    let is_scheme = |c: char| c.is_ascii_alphanumeric() || c == '+';
+    let starts: Vec<_> = word
+        .match_indices("://")
+        .map(|(end_of_scheme, _)| word[..end_of_scheme].trim_end_matches(is_scheme).len())
+        .collect();
+
+    search_ranges(&starts, word.len())
+        .map(|range| &word[range])
+        .collect()
 }

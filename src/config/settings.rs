@@ -285,8 +285,7 @@ impl Settings {
 
     /// The hooks of all locks and from all sources, whether or not they apply. The values are secrets.
     pub fn all_hooks(&self) -> BTreeSet<&OsStr> {
-        let locks = self.locks_with_section().map(Some).chain([None]);
-        locks.flat_map(|lock| self.layers.hooks(lock)).collect()
+        self.layers.hooks()
     }
 
     /// The value that `option` was set to, as text without any secrets.

@@ -3,7 +3,7 @@
 //! What a TOML parser recovers after a syntax error is a guess. So we replace each such line with a
 //! placeholder, and parse the file again. That tells the line's section, and proves the rest intact.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use toml::de::{DeTable, Error};
 
@@ -33,19 +33,22 @@ pub(super) fn repair(text: &str) -> Option<Repaired> {
     let mut bad_lines = BTreeMap::new();
 
     for _ in 0..MAX_PASSES {
-        let (_, errors) = DeTable::parse_recoverable(&text);
+        let (document, errors) = DeTable::parse_recoverable(&text);
         if errors.is_empty() {
             return Some(Repaired { text, bad_lines });
         }
 
         let numbers = LineNumbers::of(&text);
+        let keys = KeyLines::of(document.get_ref(), &numbers);
         let by_line =
             BTreeMap::from_iter(errors.iter().map(|error| (numbers.of_error(error), error)));
         let mut lines = Vec::from_iter(text.split('\n').map(str::to_owned));
         let count_before = bad_lines.len();
         for (number, error) in by_line {
             let line = lines.get_mut(number - 1)?;
-            if let Some(bad_line) = BadLine::of(line.trim_end(), error, &text) {
+            let duplicate =
+                repeated_key(&text, error).and_then(|key| keys.describe_repeat(key, number));
+            if let Some(bad_line) = BadLine::of(line.trim_end(), duplicate) {
                 bad_lines.insert(number, bad_line);
                 *line = format!("placeholder-{number} = 0");
             }
@@ -60,7 +63,8 @@ pub(super) fn repair(text: &str) -> Option<Repaired> {
 }
 
 impl BadLine {
-    fn of(line: &str, error_in_file: &Error, file: &str) -> Option<BadLine> {
+    /// `duplicate` describes the mistake if the line repeats a key.
+    fn of(line: &str, duplicate: Option<String>) -> Option<BadLine> {
         let (key, value) = line.split_once('=')?;
         let option =
             options::find(key.trim()).filter(|option| option.file_scope != FileScope::Nowhere)?;
@@ -85,7 +89,7 @@ impl BadLine {
 
         let reason = match DeTable::parse(line) {
             Err(error) if is_unquoted || is_for_monitoring => describe_error(line, &error),
-            Ok(_) if is_for_monitoring => describe_duplicate(file, error_in_file)?,
+            Ok(_) if is_for_monitoring => duplicate?,
             _ => return None,
         };
         Some(BadLine { option, reason })
@@ -94,53 +98,75 @@ impl BadLine {
 
 /// Whether an unquoted `value` seems to run into another setting, as in `6h slots = 2`.
 fn may_have_setting(value: &str) -> bool {
-    value.match_indices('=').any(|(position, _)| {
-        let before = &value[..position];
-        let after = &value[position + 1..];
+    // A URL's parameter can have the name of a key too, as in `?wait=true`.
+    let mut is_in_query = false;
 
-        // A URL's parameter can have the name of a key too, as in `?wait=true`.
-        let word = before
-            .rsplit(char::is_whitespace)
-            .next()
-            .unwrap_or_default();
-        let is_url_parameter = word.contains('?') && !after.starts_with([' ', '"', '\'']);
-
-        let key = before.trim_end_matches([' ', '\t', '"', '\'']);
-        !is_url_parameter && options::all().any(|option| key.ends_with(option.key))
-    })
+    for (position, character) in value.char_indices() {
+        match character {
+            '?' => is_in_query = true,
+            '=' => {
+                let key = value[..position].trim_end_matches([' ', '\t', '"', '\'']);
+                let after = &value[position + 1..];
+                let is_url_parameter = is_in_query && !after.starts_with([' ', '"', '\'']);
+                if !is_url_parameter && options::all().any(|option| key.ends_with(option.key)) {
+                    return true;
+                }
+            }
+            _ if character.is_whitespace() => is_in_query = false,
+            _ => {}
+        }
+    }
+    false
 }
 
 /// Names the key that `error` reports as repeated in `text`, and the line that has it first. Returns
-/// `None` for any other error.
+/// `None` for any other error. This parses the text again, so it is too slow to call for every error.
 pub(super) fn describe_duplicate(text: &str, error: &Error) -> Option<String> {
+    let key = repeated_key(text, error)?;
+
+    // Parse only the earlier lines, because a repeated section would replace its first occurrence.
+    let line_start = text[..error.span()?.start].rfind('\n').unwrap_or(0);
+    let (before, _) = DeTable::parse_recoverable(&text[..line_start]);
+
+    let numbers = LineNumbers::of(text);
+    KeyLines::of(before.get_ref(), &numbers).describe_repeat(key, numbers.of_error(error))
+}
+
+fn repeated_key<'a>(text: &'a str, error: &Error) -> Option<&'a str> {
     if !error.message().starts_with("duplicate key") {
         return None;
     }
-    let span = error.span()?;
-    let key = text.get(span.clone())?.trim_matches(['"', '\'']);
-
-    // Other sections may have the key too, but the repeat's own section is the last one before it.
-    let line_start = text[..span.start].rfind('\n').unwrap_or(0);
-    let (before, _) = DeTable::parse_recoverable(&text[..line_start]);
-    let first_line = LineNumbers::of(text).at(last_offset_of(key, before.get_ref())?);
-
-    let key = printable::user_value(key);
-    Some(format!(
-        "duplicate key \"{key}\", which line {first_line} has too: keep only one of them"
-    ))
+    Some(text.get(error.span()?)?.trim_matches(['"', '\'']))
 }
 
-/// Where `key` last appears in `table` or in one of its sections.
-fn last_offset_of(key: &str, table: &DeTable<'_>) -> Option<usize> {
-    let offsets = table.iter().flat_map(|(name, value)| {
-        let own = (name.get_ref() == key).then(|| name.span().start);
-        let nested = value
-            .get_ref()
-            .as_table()
-            .and_then(|section| last_offset_of(key, section));
-        [own, nested]
-    });
-    offsets.flatten().max()
+/// The numbers of the lines that have each key, in any section.
+struct KeyLines(BTreeMap<String, BTreeSet<usize>>);
+
+impl KeyLines {
+    fn of(document: &DeTable<'_>, numbers: &LineNumbers) -> KeyLines {
+        let mut by_key: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+        let mut tables = vec![document];
+
+        while let Some(table) = tables.pop() {
+            for (key, value) in table {
+                let lines = by_key.entry(key.get_ref().to_string()).or_default();
+                lines.insert(numbers.at(key.span().start));
+                tables.extend(value.get_ref().as_table());
+            }
+        }
+        KeyLines(by_key)
+    }
+
+    /// The message for the line with this `number`, which repeats `key`.
+    fn describe_repeat(&self, key: &str, number: usize) -> Option<String> {
+        // Other sections may have the key too, but the repeat's own section is the last one before it.
+        let first_line = self.0.get(key)?.range(..number).next_back()?;
+
+        let key = printable::user_value(key);
+        Some(format!(
+            "duplicate key \"{key}\", which line {first_line} has too: keep only one of them"
+        ))
+    }
 }
 
 /// Describes a syntax error without quoting the line, which may contain a password.

@@ -77,10 +77,7 @@ pub(super) fn hide_passwords_and(text: &str, mut secrets: Vec<Range<usize>>) -> 
 ///
 /// A secret may contain what looks like the start of another one, but not many of those. Stopping after
 /// a few keeps the total time linear, even if a single word has thousands of URLs or assignments.
-pub(super) fn search_ranges(
-    starts: &[usize],
-    text_length: usize,
-) -> impl Iterator<Item = Range<usize>> {
+pub fn search_ranges(starts: &[usize], text_length: usize) -> impl Iterator<Item = Range<usize>> {
     const LOOKAHEAD: usize = 8;
 
     let ends = starts
