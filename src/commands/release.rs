@@ -117,8 +117,8 @@ fn release_with_token(
 ) -> Result<()> {
     let name = lock.name();
     let token = lock
-        .require_token()
-        .map_err(|failure| with_advice(failure, name, status))?;
+        .token()
+        .ok_or_else(|| not_held_by_script(name, status))?;
     held_lock::require_redis(settings)?;
 
     let slot = status.slot_of(token);
@@ -159,22 +159,43 @@ fn release_with_token(
     }
 }
 
-/// Adds a hint to the error for a caller who doesn't hold the lock. People often try `release` to
-/// free someone else's lock, so the hint gives the right command for that.
-fn with_advice(mut failure: Failure, name: &LockName, status: &Status) -> Failure {
-    let reserved_for = status.held().find_map(|slot| slot.reserved_for.as_deref());
+/// The error for a caller that has neither a token nor a background holder.
+fn not_held_by_script(name: &LockName, status: &Status) -> Failure {
+    let advice = if status
+        .held()
+        .any(|slot| slot.run().is_some_and(|run| run.by_token))
+    {
+        "to release a lock that a token holds, pass --token".to_owned()
+    } else if let Some(advice) = how_to_free(name, status) {
+        advice
+    } else {
+        let command = shell::Suggestion::for_lock("status", name.as_str());
+        format!("to see what became of the lock, run: {command}")
+    };
+    let message = format!("this script does not hold \"{name}\"; {advice}");
+    Failure::new(FailureKind::NotHeld, message)
+}
 
-    if let Some(pipeline) = reserved_for {
+fn with_advice(mut failure: Failure, name: &LockName, status: &Status) -> Failure {
+    if let Some(advice) = how_to_free(name, status) {
+        failure.message += &format!("; {advice}");
+    }
+    failure
+}
+
+/// People often try `release` to free someone else's lock, so this gives the right command for that.
+fn how_to_free(name: &LockName, status: &Status) -> Option<String> {
+    if let Some(pipeline) = status.held().find_map(|slot| slot.reserved_for.as_deref()) {
         let command = shell::Suggestion::for_lock("release", name.as_str()).option(
             "--step-of",
             pipeline,
             "ID",
         );
-        failure.message += &format!("; to end the reservation, run: {command}");
-    } else if status.held().any(|slot| slot.run().is_some()) {
-        failure.message += &format!("; {}", how_to_stop(name));
+        return Some(format!("to end the reservation, run: {command}"));
     }
-    failure
+
+    let is_running = status.held().any(|slot| slot.run().is_some());
+    is_running.then(|| how_to_stop(name))
 }
 
 fn how_to_stop(name: &LockName) -> String {

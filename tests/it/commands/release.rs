@@ -221,3 +221,27 @@ fn only_the_user_of_a_script_can_release_its_lock() {
         .expect_code(64)
         .expect_in_stderr("who holds \"job\" can release it");
 }
+
+#[rstest]
+#[case::free("", "to see what became of the lock, run: tasklock status job")]
+#[case::token(
+    "tasklock acquire job --ttl 5m;",
+    "to release a lock that a token holds, pass --token"
+)]
+#[case::run(
+    "tasklock --name job -- env -u TASKLOCK_TOKEN -u TASKLOCK_CHAIN",
+    "to stop the job that holds it, run: tasklock stop job"
+)]
+#[case::reserved(
+    "tasklock --name job --step-of 7 --keep 5m true;",
+    "to end the reservation, run: tasklock release job --step-of 7"
+)]
+fn a_script_without_the_lock_gets_one_next_step(#[case] before: &str, #[case] step: &str) {
+    let host = Host::new(Redis);
+
+    let script = host.shell(&format!("{before} tasklock release job")).run();
+
+    script.expect_code(79).expect_in_stderr(&format!(
+        "tasklock: this script does not hold \"job\"; {step}\n"
+    ));
+}
