@@ -39,13 +39,16 @@ const OPTIONAL: &[&str] = &[
     "doas",
     "fish",
     "groff",
+    "initdb",
     "jq",
     "make",
     "node",
     "npm",
     "openssl",
+    "postgres",
     "promtool",
     "ps",
+    "psql",
     "python3",
     "shasum",
     "sqlite3",
@@ -133,7 +136,7 @@ fn locate(tool: &str) -> Option<PathBuf> {
         return redis_cli();
     }
 
-    let program = installed(tool)?;
+    let program = in_debian_postgresql(tool).or_else(|| installed(tool))?;
     if tool != "python3" {
         return Some(program);
     }
@@ -143,6 +146,15 @@ fn locate(tool: &str) -> Option<PathBuf> {
     python.args(["-c", "import sys; print(sys.executable, end='')"]);
     let output = python.env("PATH", machine_path()).output().ok()?;
     Some(PathBuf::from(String::from_utf8(output.stdout).ok()?)).filter(|file| file.exists())
+}
+
+/// Debian keeps PostgreSQL's server programs off the `PATH`, in one directory for each version.
+fn in_debian_postgresql(tool: &str) -> Option<PathBuf> {
+    let versions = fs::read_dir("/usr/lib/postgresql").ok()?.flatten();
+    versions
+        .map(|version| version.path().join("bin").join(tool))
+        .filter(|program| program.exists())
+        .max()
 }
 
 fn test_directory() -> PathBuf {
