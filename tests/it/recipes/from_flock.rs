@@ -2,7 +2,7 @@
 
 use crate::recipes::manual::{block, exact_blocks};
 use crate::recipes::shell::{adapt, cron_email, crontab_command, run_bash, stub};
-use crate::support::{Finished, Host, Redis};
+use crate::support::{Finished, Host, LockFiles, Redis};
 
 /// Runs the recipe `inner` while the recipe `outer` holds its lock, and passes on its exit code.
 fn run_nested(host: &Host, outer: &str, inner: &str) -> Finished {
@@ -82,4 +82,20 @@ fn the_converted_entry_is_skipped_while_flock_holds_the_old_lock_file() {
     let under_flock = format!("flock /run/lock/backup.lock {}", converted_entry());
 
     run_bash(&host, &under_flock).expect_code(75);
+}
+
+/// procmail's `lockfile` creates a read-only file that contains a 0.
+#[test]
+fn a_lock_that_is_only_an_existing_path_does_not_exclude_tasklock() {
+    let [_, tasklock] = exact_blocks("docs/from-flock.md", "1. Replace flock on one host");
+
+    for take_lock in [
+        "mkdir backup.lock",
+        "printf 0 >backup.lock; chmod 444 backup.lock",
+    ] {
+        let host = Host::new(LockFiles);
+        stub(&host, "backup.sh", "echo ran");
+
+        run_bash(&host, &format!("{take_lock}\n{tasklock}")).expect_exact_stdout("ran\n");
+    }
 }

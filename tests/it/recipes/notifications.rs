@@ -7,7 +7,7 @@ use percent_encoding::percent_decode_str;
 use rstest::rstest;
 use serde_json::Value;
 
-use crate::recipes::manual::{block, blocks};
+use crate::recipes::manual::{block, blocks, exact_blocks};
 use crate::recipes::shell::{
     adapt, bash, cron, crontab_command, crontab_commands, run_bash, stub, with_config,
 };
@@ -37,10 +37,9 @@ const NTFY_CONFIG: &str = r#"
 notify = 'curl -fsS -m 8 --retry 3 --retry-connrefused --retry-max-time 20 --data-raw "$TASKLOCK_MESSAGE" https://ntfy.sh/YOUR-TOPIC'
 "#;
 
-/// The README's settings for alerts, and the line that the monitoring guide adds.
+/// The tutorial's settings for alerts, and the line that the monitoring guide adds.
 fn recommended_config() -> String {
-    let file = block("README.md", "Several hosts");
-    let (_url, alerts) = file.split_once('\n').unwrap();
+    let [alerts, _] = exact_blocks("docs/getting-started.md", "A job fails");
     format!("{alerts}record-output = true\n")
 }
 
@@ -223,7 +222,7 @@ fn the_recommended_setup_reports_a_failing_job_and_a_removed_entry_once_each() {
 fn the_heartbeat_stops_if_a_job_is_late_or_the_check_cannot_run() {
     let host = Host::new(Redis);
     stub(&host, "curl", "for url; do :; done; echo $url >>log");
-    let check = crontab_command(&block("README.md", "Cron is dead"));
+    let check = crontab_command(&block("docs/getting-started.md", "Cron is dead"));
     let pings = |hook: &str| {
         host.work.write("log", "");
         cron(&host, &check).env("TASKLOCK_NOTIFY", hook).run();
@@ -441,7 +440,7 @@ fn the_ntfy_hook_of_0_9_sends_the_message_as_the_body() {
 fn the_test_message_can_be_repeated_verbosely_and_then_forgotten() {
     let chat = Chat::http(&[]);
     let host = host_posting_to(&chat, &recommended_config());
-    let recipe = block("README.md", "A job fails");
+    let [_, recipe] = exact_blocks("docs/getting-started.md", "A job fails");
 
     for command in ["tasklock", "tasklock -v"] {
         with_hook(&host, &recipe.replace("tasklock", command)).run();

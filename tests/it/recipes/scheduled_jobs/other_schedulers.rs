@@ -142,6 +142,16 @@ fn cron_daily_sends_an_email_if_a_host_gives_up_waiting() {
     );
 }
 
+#[test]
+fn run_parts_is_silent_about_a_skip_that_exits_with_0() {
+    needs!(LinuxHost);
+    let host = host_with_daily_script_waiting("0 -E 0");
+    stub(&host, "backup.sh", "exit 3");
+    let _other_host = hold(&host, "backup");
+
+    assert_eq!(cron_email(&host, RUN_PARTS), "");
+}
+
 /// The service uses `--ok-if-done`. `SuccessExitStatus=75` would also hide a wait that has timed out.
 #[test]
 #[ignore = "slow"]
