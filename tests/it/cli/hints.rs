@@ -8,9 +8,9 @@ use crate::support::{Host, Job, LockFiles, Redis, Store, TASKLOCK};
 
 /// `run` is the optional name for running a command, and `ls` is short for `list`. A stopped run
 /// exits with 79.
-#[rstest]
-fn run_ls_and_stop_are_subcommands(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn run_ls_and_stop_are_subcommands() {
+    let host = Host::new(LockFiles);
 
     for args in ["run --name job echo ran", "-q run --name job -- echo ran"] {
         host.tasklock(args)

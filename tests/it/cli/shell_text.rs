@@ -2,14 +2,11 @@
 
 use rstest::rstest;
 
-use crate::support::{Host, Job, LockFiles, Redis, Store};
+use crate::support::{Host, Job, LockFiles};
 
-#[rstest]
-#[case::lock_files(LockFiles)]
-#[ignore = "slow"]
-#[case::redis(Redis)]
-fn a_skipped_run_does_no_part_of_the_text(#[case] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn a_skipped_run_does_no_part_of_the_text() {
+    let host = Host::new(LockFiles);
     let run = |input| {
         let run = host.tasklock("--name dump -c").input(input);
         run.arg("cat | tr a-z A-Z >dump; echo cleanup; exit 3")

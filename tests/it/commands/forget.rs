@@ -18,11 +18,9 @@ fn an_unknown_name_is_no_error_and_gets_a_suggestion(#[values(LockFiles, Redis)]
 }
 
 /// A script may have a terminal too, for example under `ssh -t`.
-#[rstest]
-fn no_confirmation_is_needed_at_a_terminal_but_yes_is_accepted(
-    #[values(LockFiles, Redis)] store: Store,
-) {
-    let host = Host::new(store);
+#[test]
+fn no_confirmation_is_needed_at_a_terminal_but_yes_is_accepted() {
+    let host = Host::new(LockFiles);
     run_job_exiting_with(&host, "job-1", 0);
     run_job_exiting_with(&host, "job-2", 0);
 

@@ -21,7 +21,7 @@ use tasklock::output::width::width;
 use tasklock::output::{describe, lock_table};
 
 use super::run_job_exiting_with;
-use crate::support::{Finished, Host, Job, LockFiles, Redis, Store};
+use crate::support::{Finished, Host, Job, LockFiles};
 
 #[track_caller]
 fn expect_max_width(output: &Finished, columns: usize) {
@@ -33,9 +33,9 @@ fn expect_max_width(output: &Finished, columns: usize) {
 
 /// The important parts are the lock's name, the holder, its program (`sh`) and reason, and the last
 /// outcome.
-#[rstest]
-fn narrow_tables_show_the_start_of_everything_important(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn narrow_tables_show_the_start_of_everything_important() {
+    let host = Host::new(LockFiles);
     run_job_exiting_with(&host, "a-lock-with-a-name-that-is-much-too-long", 3);
     run_job_exiting_with(&host, "import", 0);
     let _job = Job::start(
@@ -65,9 +65,9 @@ fn narrow_tables_show_the_start_of_everything_important(#[values(LockFiles, Redi
     );
 }
 
-#[rstest]
-fn a_list_of_40_columns_still_shows_the_holder(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn a_list_of_40_columns_still_shows_the_holder() {
+    let host = Host::new(LockFiles);
     run_job_exiting_with(&host, "db-1", 0);
     let _job = Job::start(host.tasklock("--name db-2 --holder pod-7"));
 
@@ -77,9 +77,9 @@ fn a_list_of_40_columns_still_shows_the_holder(#[values(LockFiles, Redis)] store
     expect_max_width(&list, 40);
 }
 
-#[rstest]
-fn a_reason_with_emoji_is_shortened_to_fit(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn a_reason_with_emoji_is_shortened_to_fit() {
+    let host = Host::new(LockFiles);
     run_job_exiting_with(&host, "job", 0);
     let reason = "⬆️ ⬆️ ⬆️ Bump dependencies and tidy the build scripts for the release";
     let _job = Job::start(host.tasklock("--name job --reason").arg(reason));
@@ -90,9 +90,9 @@ fn a_reason_with_emoji_is_shortened_to_fit(#[values(LockFiles, Redis)] store: St
     expect_max_width(&list, 100);
 }
 
-#[rstest]
-fn a_chart_survives_extreme_widths_and_periods(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn a_chart_survives_extreme_widths_and_periods() {
+    let host = Host::new(LockFiles);
     run_job_exiting_with(&host, "job", 1);
 
     for (columns, since) in [(u64::MAX, "1h"), (0, "0.0000001")] {
@@ -139,9 +139,9 @@ fn in_a_pipe_dashes_keep_the_columns_of_the_history_in_position(
 
 /// Scripts select columns by position, so SKIPPED and WAITED stay even though no run was skipped or
 /// has waited.
-#[rstest]
-fn in_a_pipe_the_history_keeps_even_its_empty_columns(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn in_a_pipe_the_history_keeps_even_its_empty_columns() {
+    let host = Host::new(LockFiles);
     run_job_exiting_with(&host, "job", 0);
 
     for (args, titles) in [

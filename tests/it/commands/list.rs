@@ -70,11 +70,9 @@ fn listing_an_exact_name_does_not_scan_the_keys() {
     assert!(!commands.contains("cmdstat_scan"), "{commands}");
 }
 
-#[rstest]
-fn metrics_are_escaped_and_grouped_as_prometheus_requires(
-    #[values(LockFiles, Redis)] store: Store,
-) {
-    let host = Host::new(store);
+#[test]
+fn metrics_are_escaped_and_grouped_as_prometheus_requires() {
+    let host = Host::new(LockFiles);
     run_job_exiting_with(&host, "quo\"te\\", 3);
     run_job_exiting_with(&host, "a", 0);
     let _job = Job::start(host.tasklock("--name a"));

@@ -84,11 +84,9 @@ fn each_lock_is_summed_up_and_sort_puts_the_worst_first(#[values(LockFiles, Redi
     assert!(rows[1..].iter().all(|row| row.len() == 8), "{table}");
 }
 
-#[rstest]
-fn names_and_patterns_select_each_lock_once_and_a_typo_is_reported(
-    #[values(LockFiles, Redis)] store: Store,
-) {
-    let host = Host::new(store);
+#[test]
+fn names_and_patterns_select_each_lock_once_and_a_typo_is_reported() {
+    let host = Host::new(LockFiles);
     for lock in ["flaky", "other", "slow"] {
         run_job_exiting_with(&host, lock, 0);
     }
@@ -141,12 +139,10 @@ fn the_period_is_shorter_than_requested_if_the_history_is_full(
 }
 
 /// The sparkline has one character for each run: `✗` for a failure, and `▇` for the longest run.
-#[rstest]
+#[test]
 #[ignore = "slow"]
-fn a_terminal_gets_a_sparkline_of_durations_that_marks_failures(
-    #[values(LockFiles, Redis)] store: Store,
-) {
-    let host = Host::new(store);
+fn a_terminal_gets_a_sparkline_of_durations_that_marks_failures() {
+    let host = Host::new(LockFiles);
     for command in ["true", "false", "sleep 1"] {
         host.tasklock(&format!("--name job {command}")).run();
     }

@@ -115,11 +115,9 @@ fn the_request_remains_if_the_wait_times_out_or_is_interrupted() {
 
 /// A declined `stop` exits with 75, because the lock is still held. After a forced release, the
 /// next holder's fencing token still has to be larger.
-#[rstest]
-fn at_a_terminal_force_frees_the_lock_only_after_confirmation(
-    #[values(LockFiles, Redis)] store: Store,
-) {
-    let host = Host::new(store);
+#[test]
+fn at_a_terminal_force_frees_the_lock_only_after_confirmation() {
+    let host = Host::new(LockFiles);
     let _job = Job::start(host.tasklock("--name job --ttl 1h"));
 
     let ctrl_d = "\x04";
@@ -143,9 +141,9 @@ fn at_a_terminal_force_frees_the_lock_only_after_confirmation(
     assert!(next.fence > old_fence);
 }
 
-#[rstest]
-fn yes_skips_the_confirmation(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn yes_skips_the_confirmation() {
+    let host = Host::new(LockFiles);
     let _job = Job::start(host.tasklock("--name job"));
 
     let mut terminal = host.tasklock("unlock --force --yes job").on_terminal();

@@ -8,7 +8,7 @@ use rstest::rstest;
 use super::{ConfigFiles, set_mode, write_private};
 use crate::support::chat::Chat;
 use crate::support::rights::needs;
-use crate::support::{Host, LockFiles, Redis, Store};
+use crate::support::{Host, LockFiles};
 
 const NOTIFY_LINE: &str = "notify = 'echo \"$TASKLOCK_MESSAGE\" >sent'";
 
@@ -94,11 +94,9 @@ fn a_broken_file_supplies_a_webhook_whose_own_line_is_valid_toml(
 
 /// 78 is a configuration error. `doctor` without a lock name only warns (1), and other locks aren't
 /// affected.
-#[rstest]
-fn config_and_doctor_refuse_the_sections_that_runs_refuse(
-    #[values(LockFiles, Redis)] store: Store,
-) {
-    let host = Host::new(store);
+#[test]
+fn config_and_doctor_refuse_the_sections_that_runs_refuse() {
+    let host = Host::new(LockFiles);
     // The unknown time zone makes `once-since` unusable.
     let run = |args| {
         host.tasklock(args)

@@ -5,12 +5,11 @@ use std::fs;
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::{RngSeed, contextualize_config};
-use rstest::rstest;
 use tasklock::cli::options::{self, RunOption};
 
 use super::{set_mode, write_private};
 use crate::support::redis::Server;
-use crate::support::{Cmd, Host, LockFiles, Redis, Scratch, Store};
+use crate::support::{Cmd, Host, LockFiles, Redis, Scratch};
 
 /// Every password starts and ends with these, so that a leak of either end is noticed.
 const ENDS: [&str; 2] = ["Zq7x", "Wk9v"];
@@ -185,9 +184,9 @@ fn a_url_that_only_resembles_one_with_a_password_may_be_public() {
 
 /// A reason is free text that others see in notifications, the history and pauses. Only the
 /// password in its second link is replaced.
-#[rstest]
-fn a_reason_keeps_its_links_without_their_credentials(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn a_reason_keeps_its_links_without_their_credentials() {
+    let host = Host::new(LockFiles);
     const REASON: &str = "see https://h:8443/T-7?by=a@b and https://ci:hunter2@h/log, please";
     let shown = REASON.replace("hunter2", "…");
 

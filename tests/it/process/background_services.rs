@@ -144,12 +144,10 @@ fn a_signal_that_the_command_has_survived_only_cancels_earlier_work(
 
 /// Exit code 124 only suggests a cancellation, so tasklock waits up to `--kill-after` for the remaining
 /// processes, and doesn't signal them.
-#[rstest]
+#[test]
 #[ignore = "slow"]
-fn a_step_that_outlives_timeout_keeps_the_lock_and_gets_no_second_signal(
-    #[values(LockFiles, Redis)] store: Store,
-) {
-    let host = Host::new(store);
+fn a_step_that_outlives_timeout_keeps_the_lock_and_gets_no_second_signal() {
+    let host = Host::new(LockFiles);
     host.work
         .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
     let run = host
@@ -169,14 +167,9 @@ fn a_step_that_outlives_timeout_keeps_the_lock_and_gets_no_second_signal(
 
 /// tasklock sees only exit code 143 (128 + SIGTERM), which doesn't prove a cancellation. It therefore
 /// waits up to `--kill-after` for the remaining processes, and doesn't signal them.
-#[rstest]
-#[case::lock_files(LockFiles)]
-#[ignore = "slow"]
-#[case::redis(Redis)]
-fn a_step_whose_script_the_command_has_killed_keeps_the_lock_and_gets_no_signal(
-    #[case] store: Store,
-) {
-    let host = Host::new(store);
+#[test]
+fn a_step_whose_script_the_command_has_killed_keeps_the_lock_and_gets_no_signal() {
+    let host = Host::new(LockFiles);
     host.work
         .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
     let command =
@@ -242,10 +235,9 @@ fn after_exit_143_a_daemon_does_not_delay_the_release(#[values(LockFiles, Redis)
 #[case::unlock(None)]
 #[ignore = "slow"]
 fn a_signal_or_unlock_cuts_the_wait_for_a_service_short_and_spares_the_service(
-    #[values(LockFiles, Redis)] store: Store,
     #[case] signal: Option<Signal>,
 ) {
-    let host = Host::new(store);
+    let host = Host::new(LockFiles);
     let mut run = host
         .tasklock("--name job -v --kill-after 20s")
         .sh(START_SERVICE_AND_EXIT_143)

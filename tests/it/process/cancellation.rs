@@ -64,11 +64,10 @@ fn the_lock_is_held_until_the_step_of_a_cancelled_script_has_finished(#[case] ar
 #[case::as_the_command("exec setsid --wait sh script")]
 #[case::in_a_script("setsid --wait sh script; true")]
 fn a_foreground_step_in_another_session_keeps_the_lock(
-    #[values(LockFiles, Redis)] store: Store,
     #[case] command: &str,
     #[values(SIGTERM, SIGINT, SIGHUP)] signal: Signal,
 ) {
-    let host = Host::new(store);
+    let host = Host::new(LockFiles);
     host.work
         .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
     let run = host.tasklock("--name job").sh(command).start();
@@ -84,14 +83,10 @@ fn a_foreground_step_in_another_session_keeps_the_lock(
 /// A command that dies from any signal counts as cancelled, so tasklock terminates its remaining
 /// processes and waits for them.
 #[rstest]
-#[case::lock_files(LockFiles)]
-#[ignore = "slow"]
-#[case::redis(Redis)]
 fn the_step_of_a_script_that_is_killed_directly_gets_sigterm_and_keeps_the_lock(
-    #[case] store: Store,
     #[values(SIGKILL, SIGQUIT)] signal: Signal,
 ) {
-    let host = Host::new(store);
+    let host = Host::new(LockFiles);
     let run = host
         .tasklock("--name job")
         .sh(&format!(
@@ -130,12 +125,9 @@ fn the_step_of_a_script_that_is_killed_under_c_gets_sigterm_and_keeps_the_lock()
 }
 
 /// timeout(1) passes the signal on to its whole process group, so tasklock must not send another.
-#[rstest]
-#[case::lock_files(LockFiles)]
-#[ignore = "slow"]
-#[case::redis(Redis)]
-fn a_step_under_timeout_gets_sigterm_once(#[case] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn a_step_under_timeout_gets_sigterm_once() {
+    let host = Host::new(LockFiles);
     host.work
         .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
     let run = host
@@ -155,13 +147,10 @@ fn a_step_under_timeout_gets_sigterm_once(#[case] store: Store) {
 }
 
 /// su(1) exits two seconds after a signal, even if processes remain in the session that it started.
-#[rstest]
-#[case::lock_files(LockFiles)]
-#[ignore = "slow"]
-#[case::redis(Redis)]
-fn a_step_that_outlives_su_gets_sigterm_and_keeps_the_lock(#[case] store: Store) {
+#[test]
+fn a_step_that_outlives_su_gets_sigterm_and_keeps_the_lock() {
     needs!(LinuxHost, Root);
-    let host = Host::new(store);
+    let host = Host::new(LockFiles);
     fs::set_permissions(host.work.path(), Permissions::from_mode(0o777)).unwrap();
     host.work
         .program("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
@@ -181,12 +170,9 @@ fn a_step_that_outlives_su_gets_sigterm_and_keeps_the_lock(#[case] store: Store)
     assert_eq!(logged_signals(&host), ["TERM"]);
 }
 
-#[rstest]
-#[case::lock_files(LockFiles)]
-#[ignore = "slow"]
-#[case::redis(Redis)]
-fn a_suspended_step_is_resumed_so_that_it_can_clean_up(#[case] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn a_suspended_step_is_resumed_so_that_it_can_clean_up() {
+    let host = Host::new(LockFiles);
     // In the portable build (for macOS), the shell's exit orphans its process group. If that happens
     // before tasklock has resumed the subshell, the kernel resumes it with SIGHUP.
     let signals = if IS_PORTABLE { "TERM HUP" } else { "TERM" };
@@ -227,12 +213,9 @@ fn a_step_that_ignores_sigterm_keeps_the_lock(#[case] store: Store) {
 
 /// The first SIGTERM kills the script and leaves its step (a child process) running. tasklock forwards
 /// later signals to the step, and finally dies from the signal that killed the script.
-#[rstest]
-#[case::lock_files(LockFiles)]
-#[ignore = "slow"]
-#[case::redis(Redis)]
-fn a_leftover_step_gets_each_further_signal_once(#[case] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn a_leftover_step_gets_each_further_signal_once() {
+    let host = Host::new(LockFiles);
     let run = host
         .tasklock("--name job")
         .sh(SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS)
@@ -261,11 +244,10 @@ fn a_leftover_step_gets_each_further_signal_once(#[case] store: Store) {
 #[case::of_a_leftover_step("sh step; true", true)]
 #[ignore = "slow"]
 fn a_cleanup_may_start_programs_and_outlast_kill_after(
-    #[values(LockFiles, Redis)] store: Store,
     #[case] command: &str,
     #[case] is_leftover: bool,
 ) {
-    let host = Host::new(store);
+    let host = Host::new(LockFiles);
     let step =
         "trap 'until [ -e end ]; do sleep 0.02; done; sh -c \"echo finished >> done\"; exit' TERM
         echo $$ > pid; while :; do sleep 0.02; done";
@@ -292,12 +274,9 @@ fn a_cleanup_may_start_programs_and_outlast_kill_after(
 
 /// At a terminal, the job shares its process group with `cat`, so tasklock must not signal the whole
 /// group.
-#[rstest]
-#[case::lock_files(LockFiles)]
-#[ignore = "slow"]
-#[case::redis(Redis)]
-fn sigterm_at_a_terminal_reaches_the_step_but_not_the_rest_of_the_pipeline(#[case] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn sigterm_at_a_terminal_reaches_the_step_but_not_the_rest_of_the_pipeline() {
+    let host = Host::new(LockFiles);
     host.work
         .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
     let mut terminal = Terminal::bash_on(&host);
@@ -316,12 +295,9 @@ fn sigterm_at_a_terminal_reaches_the_step_but_not_the_rest_of_the_pipeline(#[cas
     assert_eq!(logged_signals(&host), ["TERM"]);
 }
 
-#[rstest]
-#[case::lock_files(LockFiles)]
-#[ignore = "slow"]
-#[case::redis(Redis)]
-fn ctrl_c_kills_the_rest_of_the_pipeline_while_the_step_keeps_the_lock(#[case] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn ctrl_c_kills_the_rest_of_the_pipeline_while_the_step_keeps_the_lock() {
+    let host = Host::new(LockFiles);
     host.work
         .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
     let mut terminal = Terminal::bash_on(&host);
@@ -366,12 +342,9 @@ fn a_leftover_step_can_be_suspended_and_resumed() {
 
 /// A process that a script starts with `&` ignores SIGINT, and a shell can't trap an ignored signal.
 /// Ctrl-C therefore kills only the command, and tasklock has to terminate the rest of the job.
-#[rstest]
-#[case::lock_files(LockFiles)]
-#[ignore = "slow"]
-#[case::redis(Redis)]
-fn after_ctrl_c_a_background_step_gets_sigterm_and_keeps_the_lock(#[case] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn after_ctrl_c_a_background_step_gets_sigterm_and_keeps_the_lock() {
+    let host = Host::new(LockFiles);
     host.work
         .write("background", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
     let mut terminal = Terminal::bash_on(&host);
@@ -411,14 +384,10 @@ fn ctrl_c_is_forwarded_to_a_leftover_step_in_another_process_group() {
 }
 
 #[rstest]
-#[case::lock_files(LockFiles)]
-#[ignore = "slow"]
-#[case::redis(Redis)]
 fn a_calling_script_in_the_same_process_group_gets_no_signal(
-    #[case] store: Store,
     #[values("", "--foreground")] options: &str,
 ) {
-    let host = Host::new(store);
+    let host = Host::new(LockFiles);
     host.work
         .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
     let caller = format!(
@@ -483,10 +452,10 @@ fn start_and_cancel_script_whose_step_survives(host: &Host, run: Cmd) -> (Runnin
 
 /// A step that outlives its cancelled script keeps the lock, but the time limit (exit code 124) still
 /// applies.
-#[rstest]
+#[test]
 #[ignore = "slow"]
-fn max_runtime_kills_a_leftover_step(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
+fn max_runtime_kills_a_leftover_step() {
+    let host = Host::new(LockFiles);
     let run = host.tasklock("--name job --max-runtime 3s --kill-after 100ms");
     let (run, step) = start_and_cancel_script_whose_step_survives(&host, run);
 

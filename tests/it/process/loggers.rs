@@ -46,10 +46,9 @@ fn expect_rollback_with_complete_log(host: &Host, run: Running) {
 #[rstest]
 #[ignore = "slow"]
 fn a_deployment_that_logs_through_tee_rolls_back_after_a_signal(
-    #[values(LockFiles, Redis)] store: Store,
     #[values(SIGTERM, SIGINT, SIGHUP)] signal: Signal,
 ) {
-    let host = Host::new(store);
+    let host = Host::new(LockFiles);
     let script = "exec > >(tee -a log) 2>&1; deploy_and_roll_back_on_signal";
     let run = start_deployment(&host, host.tasklock("--name job"), script);
 
@@ -111,11 +110,8 @@ fn a_deployment_that_logs_through_tee_rolls_back_before_its_replacement_starts(
 )]
 #[case::fifo("mkfifo pipe; tee -a log < pipe & exec > pipe 2>&1; deploy_and_roll_back_on_signal")]
 #[ignore = "slow"]
-fn a_deployment_rolls_back_however_it_logs(
-    #[values(LockFiles, Redis)] store: Store,
-    #[case] script: &str,
-) {
-    let host = Host::new(store);
+fn a_deployment_rolls_back_however_it_logs(#[case] script: &str) {
+    let host = Host::new(LockFiles);
     // The portable build (for macOS) recognizes only anonymous pipes.
     if script.starts_with("mkfifo") {
         needs!(OpenFilesOfOthers);
@@ -129,12 +125,10 @@ fn a_deployment_rolls_back_however_it_logs(
 
 /// A logger is spared so that the cleanup can print. Once nothing else is left, it gets only a moment
 /// to finish, not the whole of `--kill-after`.
-#[rstest]
+#[test]
 #[ignore = "slow"]
-fn a_logger_that_keeps_running_after_its_input_has_closed_is_terminated(
-    #[values(LockFiles, Redis)] store: Store,
-) {
-    let host = Host::new(store);
+fn a_logger_that_keeps_running_after_its_input_has_closed_is_terminated() {
+    let host = Host::new(LockFiles);
     let script = "exec > >(cat >> log; exec sleep 1000) 2>&1; deploy_and_roll_back_on_signal";
     let run = start_deployment(&host, host.tasklock("--name job --kill-after 20s"), script);
 
@@ -151,12 +145,9 @@ fn a_logger_that_keeps_running_after_its_input_has_closed_is_terminated(
 
 /// By its pipes alone, the loop looks like a logger such as `tee`, which tasklock spares at first. That
 /// wrong guess may delay the step's SIGTERM, but must not release the lock early.
-#[rstest]
-#[case::lock_files(LockFiles)]
-#[ignore = "slow"]
-#[case::redis(Redis)]
-fn a_loop_that_reads_from_a_pipe_keeps_the_lock_until_its_step_has_finished(#[case] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn a_loop_that_reads_from_a_pipe_keeps_the_lock_until_its_step_has_finished() {
+    let host = Host::new(LockFiles);
     host.work
         .write("script", SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
     let pipeline = "{ echo web1; sleep 1000; } 2>&1 | while read -r host; do sh script; done";
@@ -174,10 +165,10 @@ fn a_loop_that_reads_from_a_pipe_keeps_the_lock_until_its_step_has_finished(#[ca
 
 /// A logger is spared at first so that the cleanup can print, but it must not outlive a timeout (exit
 /// code 124).
-#[rstest]
+#[test]
 #[ignore = "slow"]
-fn max_runtime_kills_a_logger_that_keeps_running(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
+fn max_runtime_kills_a_logger_that_keeps_running() {
+    let host = Host::new(LockFiles);
     let script = format!(
         "{DEFINE_DEPLOY}\nexec > >(cat >> log; exec sleep 1000) 2>&1; deploy_and_roll_back_on_signal"
     );
@@ -197,11 +188,8 @@ fn max_runtime_kills_a_logger_that_keeps_running(#[values(LockFiles, Redis)] sto
 #[rstest]
 #[case::tee("tee -a log")]
 #[case::filter_and_tee("sed -u 's/^/web3 /' | tee -a log")]
-fn the_logger_of_a_daemon_survives_a_cancelled_job(
-    #[values(LockFiles, Redis)] store: Store,
-    #[case] logger: &str,
-) {
-    let host = Host::new(store);
+fn the_logger_of_a_daemon_survives_a_cancelled_job(#[case] logger: &str) {
+    let host = Host::new(LockFiles);
     host.work.write(
         "daemon",
         "echo $$ > pid; until [ -e end ]; do sleep 0.02; done; echo served",

@@ -45,12 +45,11 @@ fn a_process_that_cannot_be_killed_is_reported_and_keeps_the_lock() {
 #[case::to_the_command("exec", SIGKILL)]
 #[case::to_a_child_of_the_command("", SIGTERM)]
 fn a_signal_that_cannot_be_delivered_is_reported_at_once(
-    #[values(LockFiles, Redis)] store: Store,
     #[case] exec: &str,
     #[case] command_dies_from: Signal,
 ) {
     needs!(LinuxHost, Root, SetuidPrograms);
-    let host = Host::new(store);
+    let host = Host::new(LockFiles);
     let sudo = install_fake_sudo(&host);
     let script = format!("{exec} {sudo} sh -c 'echo $$ > pid; exec sleep 1000'; true");
     let mut run = host

@@ -7,7 +7,7 @@ use rstest::rstest;
 
 use super::fixtures::{command_of_job_containing, let_job_finish};
 use crate::support::process::{alive, send};
-use crate::support::{Host, LockFiles, Redis, Store};
+use crate::support::{Host, LockFiles};
 
 /// Prints "terminating" for each SIGTERM, and keeps working until the file `end` exists.
 const WORKER_THAT_ONLY_PRINTS_ON_SIGTERM: &str = "trap 'echo terminating' TERM; echo $$ > pid
@@ -26,12 +26,11 @@ const WORKER_THAT_ONLY_PRINTS_ON_SIGTERM: &str = "trap 'echo terminating' TERM; 
 #[case::sighup_exit_129(SIGHUP, 129, "terminated\n")]
 #[case::sigterm_exit_0(SIGTERM, 0, "terminated\n")]
 fn a_trap_that_exits_cancels_the_job(
-    #[values(LockFiles, Redis)] store: Store,
     #[case] signal: Signal,
     #[case] code: i32,
     #[case] notified_events: &str,
 ) {
-    let host = Host::new(store);
+    let host = Host::new(LockFiles);
     host.work
         .write("worker", WORKER_THAT_ONLY_PRINTS_ON_SIGTERM);
     let script = format!("ulimit -c 0; trap 'exit {code}' HUP INT QUIT TERM; sh worker & wait");

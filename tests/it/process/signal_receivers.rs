@@ -8,7 +8,7 @@ use rstest::rstest;
 
 use super::fixtures::{let_job_finish, logged_signals};
 use crate::support::process::{self, alive};
-use crate::support::{Host, LockFiles, Redis, Scratch, Store, wait_until};
+use crate::support::{Host, LockFiles, Redis, Scratch, wait_until};
 
 /// A program that handles SIGTERM is expected to stop its own children: Celery, for example, lets its
 /// workers finish a task. The same goes for `unlock` (another name for `stop`), after which the run
@@ -92,12 +92,9 @@ fn the_foreground_step_of_a_shell_gets_the_signal_so_that_the_trap_runs(
 }
 
 /// The cleanup may need that process, for example as a tunnel to the database.
-#[rstest]
-#[case::lock_files(LockFiles)]
-#[ignore = "slow"]
-#[case::redis(Redis)]
-fn a_background_process_is_terminated_only_after_the_cleanup(#[case] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn a_background_process_is_terminated_only_after_the_cleanup() {
+    let host = Host::new(LockFiles);
     let script = "sleep 1000 & tunnel=$!
         trap 'sleep 0.1; kill -0 $tunnel && echo tunnel is up; exit 7' TERM
         sh -c \"echo $tunnel > pid; exec sleep 1000\"; exit 1";

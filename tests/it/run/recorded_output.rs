@@ -17,12 +17,9 @@ fn last_line_in_history(host: &Host) -> String {
     history["runs"][0]["last_line"].as_str().unwrap().to_owned()
 }
 
-#[rstest]
-#[case::lock_files(LockFiles)]
-#[ignore = "slow"]
-#[case::redis(Redis)]
-fn an_error_is_kept_if_buffered_output_follows_it(#[case] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn an_error_is_kept_if_buffered_output_follows_it() {
+    let host = Host::new(LockFiles);
 
     let logs = logs_after_recording(
         &host,

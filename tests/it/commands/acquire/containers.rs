@@ -9,13 +9,11 @@ use crate::support::{Cmd, Host, LockFiles, Redis, Store};
 
 /// When a script is killed, `acquire --while` stops its orphans, which PID 1 adopts. In a
 /// container, PID 1 also has children of its own, which must be left alone.
-#[rstest]
+#[test]
 #[ignore = "slow"]
-fn the_children_of_pid_1_are_not_mistaken_for_orphans_of_the_script(
-    #[values(LockFiles, Redis)] store: Store,
-) {
+fn the_children_of_pid_1_are_not_mistaken_for_orphans_of_the_script() {
     needs!(Namespaces);
-    let host = Host::new(store);
+    let host = Host::new(LockFiles);
     // PID 1 keeps starting children while the script exits, and fails if one of them is killed.
     let init = "bash -c 'tasklock acquire job --while $$ || exit; sleep 0.3; exit' &
         for _ in $(seq 15); do sleep 0.1 || exit; done

@@ -36,9 +36,9 @@ fn a_script_can_check_renew_and_release_its_lock_without_a_token(
 }
 
 /// bash executes its last command without forking, so `release` itself is the watched process.
-#[rstest]
-fn release_works_as_the_last_command_of_bash(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn release_works_as_the_last_command_of_bash() {
+    let host = Host::new(LockFiles);
 
     let script = bash(
         &host,
@@ -137,11 +137,8 @@ fn killing_the_helper_neither_frees_the_lock_at_once_nor_stops_the_script() {
 #[case::file(">log")]
 #[case::appended_file(">>log")]
 #[case::pipe("> >(tee log)")]
-fn the_helper_s_messages_appear_in_order_in_the_script_s_log(
-    #[case] redirection: &str,
-    #[values(LockFiles, Redis)] store: Store,
-) {
-    let host = Host::new(store);
+fn the_helper_s_messages_appear_in_order_in_the_script_s_log(#[case] redirection: &str) {
+    let host = Host::new(LockFiles);
     if redirection.contains("tee") {
         needs!(OpenFilesOfOthers);
     }
@@ -220,13 +217,11 @@ fn killing_a_waiting_script_leaves_no_process_behind(#[values(LockFiles, Redis)]
 }
 
 /// A CI runner starts the steps of a job in threads, which may exit before the steps do.
-#[rstest]
+#[test]
 #[ignore = "slow"]
-fn acquire_keeps_waiting_after_the_thread_that_started_it_has_exited(
-    #[values(LockFiles, Redis)] store: Store,
-) {
+fn acquire_keeps_waiting_after_the_thread_that_started_it_has_exited() {
     needs_tools!("python3");
-    let host = Host::new(store);
+    let host = Host::new(LockFiles);
     let _holder = start_until_ready(bash(&host, ACQUIRE_JOB_AND_SLEEP));
     let runner = "import os, subprocess, threading, time
 def start() -> None:

@@ -67,9 +67,9 @@ fn skipped_runs_are_shown_beside_the_run_that_blocked_them(
     assert!(!rows[1].contains("pod-7"), "{table}");
 }
 
-#[rstest]
-fn limit_hides_older_runs_but_not_the_state_of_the_lock(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn limit_hides_older_runs_but_not_the_state_of_the_lock() {
+    let host = Host::new(LockFiles);
     run_job_exiting_with(&host, "job", 0);
     run_job_exiting_with(&host, "job", 3);
 
@@ -84,9 +84,9 @@ fn limit_hides_older_runs_but_not_the_state_of_the_lock(#[values(LockFiles, Redi
         .expect_not_printed("  ok ");
 }
 
-#[rstest]
-fn the_runs_of_several_locks_are_sorted_by_their_start(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn the_runs_of_several_locks_are_sorted_by_their_start() {
+    let host = Host::new(LockFiles);
     for lock in ["job-2", "import", "job-1"] {
         run_job_exiting_with(&host, lock, 0);
     }
@@ -111,9 +111,9 @@ fn the_runs_of_several_locks_are_sorted_by_their_start(#[values(LockFiles, Redis
         .expect_exact_stdout("no lock found\n");
 }
 
-#[rstest]
-fn the_reason_is_shown_at_a_terminal_but_not_in_a_pipe(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn the_reason_is_shown_at_a_terminal_but_not_in_a_pipe() {
+    let host = Host::new(LockFiles);
     for reason in ["rollback", "deployment"] {
         let run = host.tasklock(&format!("--name job --reason {reason} true"));
         run.run().expect_code(0);

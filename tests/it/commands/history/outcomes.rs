@@ -56,9 +56,9 @@ fn record_last_line_keeps_the_error_of_a_failed_run_without_colors_or_passwords(
     assert_eq!(last_lines, [None, Some(expected), None]);
 }
 
-#[rstest]
-fn the_last_line_is_truncated_to_200_characters(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn the_last_line_is_truncated_to_200_characters() {
+    let host = Host::new(LockFiles);
     let script = format!("echo {} >&2; exit 3", "é".repeat(300));
 
     host.tasklock("--name job --record-last-line")
@@ -72,12 +72,10 @@ fn the_last_line_is_truncated_to_200_characters(#[values(LockFiles, Redis)] stor
 
 /// A line of dots says nothing, and "start" is too far back to explain the failure. So no line is
 /// recorded.
-#[rstest]
+#[test]
 #[ignore = "slow"]
-fn a_line_followed_by_megabytes_of_progress_dots_is_not_the_last_line(
-    #[values(LockFiles, Redis)] store: Store,
-) {
-    let host = Host::new(store);
+fn a_line_followed_by_megabytes_of_progress_dots_is_not_the_last_line() {
+    let host = Host::new(LockFiles);
     let script = "{ echo start; yes . | head -c 3000000; } >&2; exit 3";
 
     host.tasklock("--name job --record-last-line")

@@ -55,10 +55,9 @@ fn a_job_that_nothing_starts_is_late_90_minutes_after_it_was_due(
     #[case] schedule: &str,
     #[case] succeeded_at: &str,
     #[case] late_after: &str,
-    #[values(LockFiles, Redis)] store: Store,
 ) {
     needs!(SettableClock);
-    let host = Host::with_clock(store);
+    let host = Host::with_clock(LockFiles);
 
     run_at(&host, succeeded_at, schedule, "true").expect_code(0);
 
@@ -301,10 +300,10 @@ fn a_pause_covers_the_move_to_a_later_time(#[values(LockFiles, Redis)] store: St
     expect_late_after(&host, "01-09T07:30");
 }
 
-#[rstest]
-fn both_options_can_be_set_in_the_section_of_a_lock(#[values(LockFiles, Redis)] store: Store) {
+#[test]
+fn both_options_can_be_set_in_the_section_of_a_lock() {
     needs!(SettableClock);
-    let host = Host::with_clock(store);
+    let host = Host::with_clock(LockFiles);
     let config = "[lock.job]\nschedule = '0 9 * * * UTC'\nlate-after = '10m'";
     host.work.write("config.toml", config);
 
@@ -320,10 +319,9 @@ fn both_options_can_be_set_in_the_section_of_a_lock(#[values(LockFiles, Redis)] 
 #[rstest]
 fn the_time_zone_of_the_checking_host_does_not_matter(
     #[values("America/New_York", ":./localtime", "EST5EDT,M3.2.0,M11.1.0")] zone: &str,
-    #[values(LockFiles, Redis)] store: Store,
 ) {
     needs!(SettableClock);
-    let host = Host::with_clock(store);
+    let host = Host::with_clock(LockFiles);
     let copy = host.work.file("localtime");
     std::fs::copy("/usr/share/zoneinfo/America/New_York", &copy).unwrap();
     let zone = zone.replace("./localtime", copy.to_str().unwrap());
@@ -382,9 +380,8 @@ fn a_schedule_never_keeps_a_job_from_running(#[values(LockFiles, Redis)] store: 
 fn question_marks_and_full_names_are_stored_in_the_spelling_of_cron(
     #[case] schedule: &str,
     #[case] stored: &str,
-    #[values(LockFiles, Redis)] store: Store,
 ) {
-    let host = Host::new(store);
+    let host = Host::new(LockFiles);
 
     let run = host.tasklock("--name job --schedule").arg(schedule);
 

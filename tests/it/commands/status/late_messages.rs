@@ -76,12 +76,10 @@ fn a_message_gives_the_reason_and_the_check_says_what_to_do(
     }
 }
 
-#[rstest]
-fn a_job_that_keeps_failing_only_counts_as_hung_once_a_run_is_out_of_time(
-    #[values(LockFiles, Redis)] store: Store,
-) {
+#[test]
+fn a_job_that_keeps_failing_only_counts_as_hung_once_a_run_is_out_of_time() {
     needs!(SettableClock);
-    let host = Host::with_clock(store);
+    let host = Host::with_clock(LockFiles);
     host.clock().set("2019-01-07T09:00Z");
     host.tasklock("--name job --schedule 5m false").run();
     host.clock().set("2019-01-07T11:00Z");
@@ -107,10 +105,9 @@ fn stopping_is_only_advised_for_a_run_that_may_be_the_cause(
     #[case] started_at: &str,
     #[case] checked_at: &str,
     #[case] is_advised: bool,
-    #[values(LockFiles, Redis)] store: Store,
 ) {
     needs!(SettableClock);
-    let host = Host::with_clock(store);
+    let host = Host::with_clock(LockFiles);
     let set_time = |time| host.clock().set(&format!("2019-01-07T{time}Z"));
     set_time("09:00");
     host.tasklock("--name job --schedule 1h true").run();

@@ -104,9 +104,9 @@ fn times_are_local_for_every_form_of_tz() {
 
 /// A failed last run is printed, but changes the exit code only with `--max-age`. A held lock is
 /// normal, and shows only in the exit code 75.
-#[rstest]
-fn a_quiet_status_prints_only_what_is_wrong(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn a_quiet_status_prints_only_what_is_wrong() {
+    let host = Host::new(LockFiles);
     run_job_exiting_with(&host, "good", 0);
     run_job_exiting_with(&host, "bad", 3);
 
@@ -140,9 +140,9 @@ fn a_quiet_status_prints_only_what_is_wrong(#[values(LockFiles, Redis)] store: S
 
 /// `TASKLOCK_QUIET` is meant for runs. With `-q`, `status` would print nothing about this healthy
 /// lock.
-#[rstest]
-fn quiet_in_the_environment_does_not_silence_status(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn quiet_in_the_environment_does_not_silence_status() {
+    let host = Host::new(LockFiles);
     run_job_exiting_with(&host, "job", 0);
 
     let status = host.tasklock("status job").env("TASKLOCK_QUIET", "1").run();

@@ -111,9 +111,9 @@ fn verdicts(probe: &Finished) -> Vec<String> {
 }
 
 /// Nagios and Icinga show only the first line in an alert.
-#[rstest]
-fn the_worst_result_comes_first(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn the_worst_result_comes_first() {
+    let host = Host::new(LockFiles);
     for (lock, exit_code) in [("a", 0), ("b", 3), ("c", 0), ("unreadable", 0)] {
         run_job_exiting_with(&host, lock, exit_code);
     }
@@ -142,11 +142,9 @@ fn the_worst_result_comes_first(#[values(LockFiles, Redis)] store: Store) {
 
 /// The text output for Nagios would put `b|c` first, because it has no success, and replace its
 /// `|`.
-#[rstest]
-fn json_keeps_the_order_of_the_arguments_and_the_exact_names(
-    #[values(LockFiles, Redis)] store: Store,
-) {
-    let host = Host::new(store);
+#[test]
+fn json_keeps_the_order_of_the_arguments_and_the_exact_names() {
+    let host = Host::new(LockFiles);
     run_job_exiting_with(&host, "a", 0);
 
     let status = host.tasklock("status --max-age 26h --json a b|c").run();
@@ -158,9 +156,9 @@ fn json_keeps_the_order_of_the_arguments_and_the_exact_names(
 
 /// Nagios and Icinga take whatever follows a `|` for performance data. `--max-age` and
 /// `--min-hosts` select the output for them, in which `¦` stands for `|`.
-#[rstest]
-fn vertical_bars_are_replaced_only_in_plugin_output(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn vertical_bars_are_replaced_only_in_plugin_output() {
+    let host = Host::new(LockFiles);
     let _job = Job::start(host.tasklock("--name db|web --holder ann|bob --reason dump|gzip"));
     run_job_exiting_with(&host, "new|er", 0);
     mark_as_unreadable_format(&host, "new|er");

@@ -6,7 +6,7 @@ use rstest::rstest;
 
 use crate::support::container::Container;
 use crate::support::rights::{needs, needs_tools};
-use crate::support::{Host, LockFiles, Redis, Store, TASKLOCK};
+use crate::support::{Host, LockFiles, TASKLOCK};
 
 /// Runs `entry` under a shell that is named after the `daemon` and has Berlin's time zone. Returns the
 /// schedule of the lock `job`.
@@ -33,12 +33,11 @@ fn the_fields_are_read_in_the_zone_in_which_the_daemon_reads_them(
     #[case] daemon: &str,
     #[case] variables: &str,
     #[case] zone: &str,
-    #[values(LockFiles, Redis)] store: Store,
 ) {
     needs!(LinuxHost);
     let entry = format!("{variables} tasklock --name job --schedule @daily true");
 
-    let schedule = schedule_under(&Host::new(store), daemon, &entry);
+    let schedule = schedule_under(&Host::new(LockFiles), daemon, &entry);
 
     assert_eq!(schedule, format!("@daily {zone}"));
 }

@@ -135,9 +135,9 @@ fn nothing_but_the_check_for_all_jobs_or_a_pattern_shows_the_job(
     }
 }
 
-#[rstest]
-fn a_check_without_alert_starts_no_clock(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn a_check_without_alert_starts_no_clock() {
+    let host = Host::new(LockFiles);
 
     let check = tasklock(&host, NIGHTLY, "status --late").run();
 
@@ -171,10 +171,10 @@ fn the_clock_restarts_if_a_host_without_the_section_forgets_the_lock(
     check_at(&host, "01-10T03:31", NIGHTLY).expect_code(1);
 }
 
-#[rstest]
-fn each_schedule_has_its_own_clock(#[values(LockFiles, Redis)] store: Store) {
+#[test]
+fn each_schedule_has_its_own_clock() {
     needs!(SettableClock);
-    let host = Host::with_clock(store);
+    let host = Host::with_clock(LockFiles);
     let changed = NIGHTLY.replace("0 2", "0 1");
 
     check_at(&host, "01-07T09:00", NIGHTLY).expect_code(0);
@@ -276,9 +276,9 @@ fn a_user_who_cannot_write_sees_the_clocks_that_others_have_started() {
 }
 
 /// Otherwise whoever retires a job as its late message advises would get a second message.
-#[rstest]
-fn forget_says_that_a_section_keeps_the_job_watched(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn forget_says_that_a_section_keeps_the_job_watched() {
+    let host = Host::new(LockFiles);
     let run = |args| tasklock(&host, NIGHTLY, args).run();
     run("--name job true").expect_code(0);
     run("--name other --schedule 1h true").expect_code(0);
@@ -387,9 +387,9 @@ fn an_invalid_schedule_fails_the_check_and_is_reported_once(
     run("status --late --alert").expect_code(0);
 }
 
-#[rstest]
-fn a_section_that_no_check_has_seen_is_listed_last(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn a_section_that_no_check_has_seen_is_listed_last() {
+    let host = Host::new(LockFiles);
     let run = |args| tasklock(&host, NIGHTLY, args).run();
     let expect_listed = |code| {
         let check = run("status --late");

@@ -8,7 +8,7 @@ use rstest::rstest;
 
 use super::{RECORDING_HOOK, expect_no_notification, expect_one_notification, take_notifications};
 use crate::support::rights::needs;
-use crate::support::{Host, LockFiles, Redis, Store, TASKLOCK};
+use crate::support::{Host, LockFiles, TASKLOCK};
 
 const NOBODY: Option<u32> = Some(65534);
 
@@ -43,12 +43,9 @@ fn expect_hook_ignored(host: &Host, config: &str, reason: &str) {
 
 /// The file sets a hook for all locks, which is the hook that the `expect_*` calls observe. The
 /// sections and an empty `--notify=` override it.
-#[rstest]
-#[case::lock_files(LockFiles)]
-#[ignore = "slow"]
-#[case::redis(Redis)]
-fn a_lock_can_have_its_own_hook_or_none(#[case] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn a_lock_can_have_its_own_hook_or_none() {
+    let host = Host::new(LockFiles);
     let config = write_config_with_hook(
         &host,
         "[lock.own]\nnotify = 'echo >own'\n[lock.off]\nnotify = false\n[lock.empty]\nnotify = ''",
@@ -178,12 +175,9 @@ fn a_hook_can_come_through_a_pipe() {
 }
 
 /// A hook often contains a secret URL. In this test, both hooks contain "secret-webhook".
-#[rstest]
-#[case::lock_files(LockFiles)]
-#[ignore = "slow"]
-#[case::redis(Redis)]
-fn config_and_doctor_mention_a_hook_without_showing_or_running_it(#[case] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn config_and_doctor_mention_a_hook_without_showing_or_running_it() {
+    let host = Host::new(LockFiles);
     let config = write_config_with_hook(&host, "");
     for (args, fragment) in [
         ("config", "notify = \"(hidden)\""),

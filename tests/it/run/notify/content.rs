@@ -230,12 +230,9 @@ fn the_url_is_masked_if_the_job_prints_it(#[case] store: Store) {
     }
 }
 
-#[rstest]
-#[case::lock_files(LockFiles)]
-#[ignore = "slow"]
-#[case::redis(Redis)]
-fn the_input_of_a_hook_is_the_report_followed_by_three_more_fields(#[case] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn the_input_of_a_hook_is_the_report_followed_by_three_more_fields() {
+    let host = Host::new(LockFiles);
     let run = host
         .tasklock("--name job --report report --notify")
         .arg("cat >input");

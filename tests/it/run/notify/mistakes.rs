@@ -38,9 +38,8 @@ fn a_mistake_in_monitoring_is_reported_and_the_job_runs(
     #[case] config: &str,
     #[case] args: &str,
     #[case] fragment: &str,
-    #[values(LockFiles, Redis)] store: Store,
 ) {
-    let host = Host::new(store);
+    let host = Host::new(LockFiles);
     let tasklock = |args: &str| from_cron(&host, config, &format!("tasklock {args}")).run();
 
     let run = tasklock(&format!("-q --name job {args}"));

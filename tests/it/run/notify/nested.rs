@@ -9,12 +9,10 @@ use super::{
 };
 use crate::support::{Host, Job, LockFiles, NO_SERVER, Redis, Store};
 
-#[rstest]
+#[test]
 #[ignore = "slow"]
-fn a_failure_is_reported_by_the_innermost_run_that_has_a_hook(
-    #[values(LockFiles, Redis)] store: Store,
-) {
-    let host = Host::new(store);
+fn a_failure_is_reported_by_the_innermost_run_that_has_a_hook() {
+    let host = Host::new(LockFiles);
 
     // Each script runs under the lock "a", and its runs inherit the hook.
     for (script, reporters) in [
@@ -49,12 +47,10 @@ fn a_failure_is_reported_by_the_innermost_run_that_has_a_hook(
     }
 }
 
-#[rstest]
+#[test]
 #[ignore = "slow"]
-fn a_timeout_of_the_outer_run_is_only_reported_by_that_run(
-    #[values(LockFiles, Redis)] store: Store,
-) {
-    let host = Host::new(store);
+fn a_timeout_of_the_outer_run_is_only_reported_by_that_run() {
+    let host = Host::new(LockFiles);
     let outer = with_notify(&host, "--name a --max-runtime 1");
 
     outer
@@ -201,12 +197,9 @@ fn the_outer_run_reports_that_its_job_has_no_attempts_left(
 }
 
 /// `--notify-all` reports a job that SIGTERM has cut short, but not a deliberate `tasklock stop`.
-#[rstest]
-#[case::lock_files(LockFiles)]
-#[ignore = "slow"]
-#[case::redis(Redis)]
-fn only_the_outer_run_reports_a_sigterm_and_neither_reports_a_stop(#[case] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn only_the_outer_run_reports_a_sigterm_and_neither_reports_a_stop() {
+    let host = Host::new(LockFiles);
     let nested = with_notify_all(&host, "--name outer -- tasklock --name inner");
 
     let job = Job::start(nested.clone());

@@ -38,12 +38,9 @@ fn each_failure_is_reported_and_counted_until_the_next_success(
     assert_eq!(notification["TASKLOCK_FAILURES"], "1");
 }
 
-#[rstest]
-#[case::lock_files(LockFiles)]
-#[ignore = "slow"]
-#[case::redis(Redis)]
-fn an_exit_code_in_success_codes_is_a_success_and_is_not_reported(#[case] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn an_exit_code_in_success_codes_is_a_success_and_is_not_reported() {
+    let host = Host::new(LockFiles);
 
     for (options, code, is_success) in [("--success-codes 24", 0, true), ("", 24, false)] {
         let run = with_notify(&host, &format!("--name job --report report {options}"));

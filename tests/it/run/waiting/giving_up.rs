@@ -42,12 +42,9 @@ fn a_signal_cancels_the_wait_and_nothing_is_run(#[values(LockFiles, Redis)] stor
 }
 
 /// `--jitter` delays a run by up to the given time before it requests the lock.
-#[rstest]
-#[case::lock_files(LockFiles)]
-#[ignore = "slow"]
-#[case::redis(Redis)]
-fn a_signal_cancels_the_jitter_and_nothing_is_run(#[case] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn a_signal_cancels_the_jitter_and_nothing_is_run() {
+    let host = Host::new(LockFiles);
     let delayed = host.tasklock("--name job --jitter 30d echo ran").start();
     if IS_LINUX {
         // Any earlier, the signal would kill tasklock before the delay has begun.

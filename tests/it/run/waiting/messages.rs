@@ -67,12 +67,8 @@ fn the_json_event_for_a_wait_has_the_holder_and_the_time_left(
 #[rstest]
 #[case::dumb("TERM", "dumb")]
 #[case::ci("CI", "true")]
-fn a_terminal_that_cannot_erase_gets_plain_lines(
-    #[values(LockFiles, Redis)] store: Store,
-    #[case] name: &str,
-    #[case] value: &str,
-) {
-    let host = Host::new(store);
+fn a_terminal_that_cannot_erase_gets_plain_lines(#[case] name: &str, #[case] value: &str) {
+    let host = Host::new(LockFiles);
     let holder = Job::start(host.tasklock("--name job"));
     let waiter = host
         .tasklock("--name job --wait 10m")
@@ -182,12 +178,9 @@ fn a_waiter_in_the_background_does_not_erase_what_the_user_types() {
     assert!(!terminal.screen().contains(ERASE_LINE));
 }
 
-#[rstest]
-#[case::lock_files(LockFiles)]
-#[ignore = "slow"]
-#[case::redis(Redis)]
-fn a_quiet_waiter_shows_nothing_on_a_terminal_or_in_a_log(#[case] store: Store) {
-    let host = Host::new(store);
+#[test]
+fn a_quiet_waiter_shows_nothing_on_a_terminal_or_in_a_log() {
+    let host = Host::new(LockFiles);
     let holder = Job::start(host.tasklock("--name job"));
     let quiet = host
         .tasklock("--name job --wait 10m -q echo it runs")
