@@ -39,19 +39,21 @@ pub const SET_FOR_COMMAND: [(&str, &str); 7] = [
     ),
     (
         "TASKLOCK_CHAIN",
-        "Lets a nested run notice a deadlock. Pass it on.",
+        "Identifies the enclosing runs, so that a tasklock inside the command doesn't wait for its \
+         own parent. Keep this variable if your job clears its environment.",
     ),
     (
         "TASKLOCK_NOTIFIED",
-        "Keeps nested runs from reporting one failure twice. Pass it on.",
+        "Keeps a tasklock inside the command and this run from both reporting one failure. Keep \
+         this variable if your job clears its environment.",
     ),
 ];
 
 /// The paragraph that introduces [`SET_FOR_HOOK`].
-pub const HOOK_INTRODUCTION: &str = "The hook of --notify inherits tasklock's environment and the \
-    store options, but not tasklock's secrets: TASKLOCK_TOKEN and the hook itself are removed, and \
-    so is any TASKLOCK_ variable that contains a password. In addition, tasklock sets these \
-    variables:";
+pub const HOOK_INTRODUCTION: &str = "If the hook of --notify is a command, it inherits tasklock's \
+    environment and the store options, but not tasklock's secrets. TASKLOCK_TOKEN, TASKLOCK_NOTIFY \
+    and TASKLOCK_NOTIFY_ALL are removed, and so is any TASKLOCK_ variable that contains a \
+    password. In addition, tasklock sets these variables:";
 
 /// The variables that tell the `--notify` hook what happened, each with its description.
 pub const SET_FOR_HOOK: [(&str, &str); 6] = [
@@ -88,8 +90,9 @@ pub const SET_FOR_HOOK: [(&str, &str); 6] = [
 pub const ALSO_READ: [(&str, &str); 9] = [
     (
         "HOME",
-        "The directory that contains `.config/tasklock/config.toml`. If HOME isn't set, or can't be \
-         entered while nothing else sets a URL, tasklock asks the user database.",
+        "The directory that contains `.config/tasklock/config.toml`. If HOME isn't set, tasklock \
+         looks up the home directory in the user database. It also does so if it may not enter \
+         HOME and has no URL from another source.",
     ),
     (
         "PATH",
@@ -103,8 +106,8 @@ pub const ALSO_READ: [(&str, &str); 9] = [
     ),
     (
         "SUDO_USER, LOGNAME, USER",
-        "The holder's user name is SUDO_USER, or else comes from the user database, LOGNAME or \
-         USER.",
+        "The user name that is shown for a lock's holder. tasklock tries SUDO_USER, the user \
+         database, LOGNAME and USER, in that order.",
     ),
     (
         "SSL_CERT_FILE, SSL_CERT_DIR",
@@ -113,7 +116,8 @@ pub const ALSO_READ: [(&str, &str); 9] = [
     (
         "CI",
         "If CI is set to anything other than `false`, a waiting run prints a message every five \
-         minutes, because some CI services cancel jobs that stay silent.",
+         minutes, because some CI services cancel jobs that stay silent. Unless it is quiet, a run \
+         then also warns about a repeated --name, --cron or --schedule.",
     ),
     (
         "NO_COLOR, TERM",

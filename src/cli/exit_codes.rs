@@ -21,7 +21,8 @@ pub const EXIT_CODES: [(Code, &str); 13] = [
     ),
     (
         Code::Usage,
-        "The command line is invalid, or a nested run would deadlock.",
+        "The command line is invalid, or a parent tasklock holds the lock. Other deadlocks between \
+         [nested runs](#nested-runs) aren't detected.",
     ),
     (
         Code::Unavailable,
@@ -47,8 +48,9 @@ pub const EXIT_CODES: [(Code, &str); 13] = [
     ),
     (
         Code::Lost,
-        "The lock was lost, or the job was stopped or overtaken. An overtaken run (see --sequence \
-         and --step-of) doesn't start its command.",
+        "The lock was lost, or the job was stopped or overtaken. A run is overtaken, and doesn't \
+         start its command, if a higher --sequence number has had the lock, or if another run has \
+         had the lock between two steps of --step-of.",
     ),
     (
         Code::Timeout,

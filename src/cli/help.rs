@@ -24,6 +24,9 @@ pub const PATTERNS: &str = "In a pattern, `*` matches any text and `?` matches o
 
 const SEE_MAN_PAGE: &str = "For the details and the environment variables, run `tasklock man`.";
 
+/// clap's usual layout without its first blank line, so that the help fits into 24 lines.
+const SHORT_LAYOUT_FOR_RUN: &str = "{about}\n{usage-heading} {usage}\n\n{all-args}{after-help}";
+
 const SHORT_NOTES_FOR_RUN: &str = "\
 WHEN repeats the five fields of the crontab entry, as in '*/5 * * * *'.
 DUR is a duration such as 30s or 5m. The exit code is the command's own, or
@@ -40,7 +43,9 @@ pub fn short_help(syntax: &Syntax) -> String {
             .help_heading("Common options (--help shows all)")
     });
     if syntax.is_run() {
-        shown = shown.after_help(SHORT_NOTES_FOR_RUN);
+        shown = shown
+            .help_template(SHORT_LAYOUT_FOR_RUN)
+            .after_help(SHORT_NOTES_FOR_RUN);
     }
 
     shown.render_help().to_string()

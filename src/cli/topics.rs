@@ -70,7 +70,7 @@ pub const RUN: Topic = Topic {
             command: "tasklock --name backup -- ./backup.sh",
         },
         Example {
-            purpose: "In every host's crontab, after the same five fields: run the job on one host",
+            purpose: "Run a job on only one host, from the entry for 02:00 in every host's crontab",
             command: "tasklock --name nightly --cron '0 2 * * *' -- ./nightly.sh",
         },
         Example {
@@ -95,10 +95,10 @@ pub const RUN: Topic = Topic {
 pub const STATUS: Topic = Topic {
     summary: "Show who holds a lock and how its last run went",
     description: &[
-        "`status` exits with 75 if any of the locks is held, reserved, paused or in its minimum hold, \
-         and otherwise with 0. A lock with --slots counts as held only if no slot is \
-         available. With --late, --max-age or --min-hosts, it is a monitoring \
-         check instead, and exits with 1 if the check fails.",
+        "`status` exits with 75 if any of the locks is held, paused, reserved for a pipeline's \
+         next step or blocked by --min-hold, and otherwise with 0. A lock with --slots counts as \
+         held only if no slot is available. With --late, --max-age or --min-hosts, `status` is a \
+         monitoring check instead, and exits with 1 if the check fails.",
     ],
     examples: &[
         Example {
@@ -172,9 +172,9 @@ pub const LOGS: Topic = Topic {
 pub const STATS: Topic = Topic {
     summary: "Show which jobs fail most, take longest or wait longest",
     description: &[
-        "The figures cover each lock's last 100 runs, and PERIOD says how far back those go. A \
-         crash counts as a failure, but a stopped run doesn't. At a terminal, TREND draws the \
-         latest durations, oldest first, and marks the failures.",
+        "The figures cover each lock's last 100 runs, and the PERIOD column says how far back \
+         those go. A crash counts as a failure, but a stopped run doesn't. At a terminal, the \
+         TREND column draws the latest durations, oldest first, and marks the failures.",
     ],
     examples: &[
         Example {
@@ -192,9 +192,10 @@ pub const STOP: Topic = Topic {
     summary: "Stop the job that holds a lock",
     description: &[
         "`stop` asks the holder, on whichever host it runs, to stop its command, and waits until \
-         the lock has been released. The holder exits with 79. `stop` also cancels a pipeline's \
-         reservation, so that the next step exits with 79. Ending a minimum hold needs \
-         --force. `unlock` is another name for `stop`.",
+         the lock has been released. The holder exits with 79. If the lock is reserved between two \
+         steps of a pipeline, `stop` frees it, and the next step exits with 79. To free a lock \
+         that --min-hold or --cron keeps after its job has finished, add --force. `unlock` is \
+         another name for `stop`.",
     ],
     examples: &[
         Example {
@@ -267,12 +268,13 @@ pub const FORGET: Topic = Topic {
 pub const ACQUIRE: Topic = Topic {
     summary: "Acquire a lock for the rest of a script",
     description: &[
-        "Give --while to hold the lock while a script runs, or only --ttl to get a secret \
-         token for `refresh`, `check` and `release`. `acquire` exits with 75 if it can't get the \
-         lock. Options that stop a command, such as --max-runtime, require --while.",
-        "In a configuration file, `acquire` ignores every key that only a run has as an \
-         option, such as `schedule`, `late-after`, `min-hold`, `once-since`, `notify` and \
-         `record-output`. It warns about `schedule`, because `status --late` won't watch the script.",
+        "With --while, the lock is held for as long as a script runs. With --ttl instead, it is \
+         held for a fixed time, and `acquire` prints a secret token that you pass to `refresh`, \
+         `check` and `release`. `acquire` exits with 75 if it can't get the lock. Options that \
+         stop a command, such as --max-runtime, require --while.",
+        "`acquire` ignores the configuration keys for which it has no option, such as `schedule`, \
+         `late-after`, `min-hold`, `once-since`, `notify` and `record-output`. It warns if the \
+         lock has a `schedule`, because `status --late` won't watch the script.",
     ],
     examples: &[
         Example {
@@ -349,9 +351,9 @@ pub const DOCTOR: Topic = Topic {
     summary: "Check the store and suggest fixes",
     description: &[
         "`doctor` rehearses a run, and looks for risks such as a Redis server that evicts keys. \
-         Run it as the user who runs the jobs. It exits with 1 if it has warnings, and with a \
-         run's exit code if runs can't work at all. The warning that no Redis is configured \
-         only counts with --require-redis.",
+         Run it as the user who runs the jobs. It exits with 1 if it has warnings. If runs can't \
+         work at all, it exits with the code that a run would get, such as 69. A missing Redis URL \
+         only affects the exit code if you pass --require-redis.",
     ],
     examples: &[Example {
         purpose: "Check the configured store",
@@ -371,7 +373,8 @@ pub const COMPLETIONS: Topic = Topic {
 pub const MAN: Topic = Topic {
     summary: "Show the man page",
     description: &[
-        "The page is built into the binary. Into a pipe or a file, `man` prints its roff source.",
+        "The page is built into the binary. If the output is a pipe or a file, `tasklock man` \
+         prints the page's roff source.",
     ],
     examples: &[Example {
         purpose: "Save the man page",

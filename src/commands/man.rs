@@ -1,7 +1,6 @@
 //! `tasklock man`: shows or prints the man page, in case tasklock was installed without it.
 //!
-//! `tests/it/docs/generated.rs` generates the parts of the page that describe options and
-//! subcommands.
+//! `tests/it/docs/generated.rs` generates the page from the help and the manual.
 
 use std::io::{self, IsTerminal, Write};
 use std::process::{Command, Stdio};

@@ -99,7 +99,7 @@ pub enum EventCode {
     Retaken,
     /// The command runs without the lock, because of `--on-unavailable run`.
     RunsUnlocked,
-    /// A setting for monitoring is invalid, and the job runs anyway.
+    /// A setting for monitoring is invalid or repeated, and the job runs anyway.
     SettingIgnored,
     /// A signal wasn't forwarded.
     SignalIgnored,

@@ -67,7 +67,7 @@ impl Repository {
         };
 
         let copy = r#"set -e
-            for path in packaging Cargo.toml README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md LICENSE docs man completions; do
+            for path in packaging Cargo.toml README.md CHANGELOG.md CONTRIBUTING.md SECURITY.md LICENSE benches docs man completions; do
                 cp -R "$SOURCE/$path" .
             done"#;
         let copied = repository.script(copy).env("SOURCE", file("")).run();

@@ -38,9 +38,9 @@ pub struct AcquireArgs {
 
     /// Hold the lock for DUR and print a token
     ///
-    /// The lock expires unless you renew it with `tasklock refresh`. A token requires Redis, and
-    /// its ttl has to be on the command line. With --while there is no token, and DUR only says how
-    /// long a crashed host keeps the lock.
+    /// The lock expires unless you renew it with `tasklock refresh`. This use requires Redis, and
+    /// --ttl has to be on the command line, not in a configuration file. With --while, no token is
+    /// printed, and DUR only says how long the lock outlasts a host crash.
     #[arg(id = TTL.key, long = "ttl", value_name = "DUR", value_parser = values::at_least_a_second)]
     #[arg(required_unless_present = PROCESS)]
     pub ttl: Option<Duration>,
@@ -50,8 +50,8 @@ pub struct AcquireArgs {
     /// T has 8 to 128 letters, digits, dots, underscores or hyphens. Keep it secret, and don't
     /// reuse it, because the store refuses it for up to an hour after the release.
     ///
-    /// If T already holds the lock, even a failing `acquire` may renew the lease, so always call
-    /// `release` at the end.
+    /// If you repeat `acquire` with a token that already holds the lock, the lock may be renewed
+    /// even if that `acquire` fails. So always call `release` at the end.
     #[arg(long, value_name = "T")]
     pub token: Option<Token>,
 
@@ -152,14 +152,15 @@ pub struct RefreshArgs {
 pub struct ReleaseArgs {
     /// Record N as the exit code of the work
     ///
-    /// Without this option, the history shows a success, unless someone had asked the work to stop.
-    /// Work that was asked to stop never counts as a failure.
+    /// Without this option, the history shows a success. If someone has asked the holder to stop,
+    /// as with `tasklock stop`, no success is assumed, and no exit code counts as a failure.
     #[arg(long, value_name = "N")]
     pub exit_code: Option<u8>,
 
     /// Free the reservation of this pipeline
     ///
-    /// No token is needed, and no success is recorded. `release` exits with 0 even if nothing is
+    /// Use this option if a pipeline is cancelled while the lock is reserved for its next step. No
+    /// token is needed, and no success is recorded. `release` exits with 0 even if nothing is
     /// reserved for ID, and with 75 while a step of that pipeline is running.
     #[arg(long, value_name = "ID", value_parser = values::pipeline_id, conflicts_with = "exit_code")]
     pub step_of: Option<String>,

@@ -25,12 +25,14 @@ pub struct StatusArgs {
     /// `status` checks the named locks, or else every lock that has a schedule. It says when each
     /// late job was due and why it is late, and exits with 1.
     ///
-    /// The output is as with --max-age. The check also fails if a named lock has no schedule, or if it
-    /// finds no scheduled lock at all.
+    /// The check prints a line with `OK:` or `WARNING:` for each lock, in the same format as
+    /// --max-age. It also fails if a lock that you name has no schedule, or if it finds no lock
+    /// with a schedule at all.
     ///
-    /// Without a name, or with a pattern, the check also covers a job that hasn't run yet, if the
-    /// lock's section in a configuration file has a `schedule`. Until a check with --alert has
-    /// seen that section, the job is listed as `PENDING:`, which isn't a failure.
+    /// The check can also watch a job that has never run, if the job has a `schedule` in its
+    /// `[lock.NAME]` section of a configuration file. For that, give `status` a pattern or no name
+    /// at all. The job is listed as `PENDING:`, which isn't a failure, until the first check with
+    /// --alert starts to watch it.
     #[arg(long, conflicts_with_all = ["max_age", "min_hosts"])]
     pub late: bool,
 
@@ -39,15 +41,17 @@ pub struct StatusArgs {
     /// `status` prints a line with `OK:` or `WARNING:` for each lock, and exits with 1 if there is
     /// a warning.
     ///
-    /// As Nagios expects, the worst result comes first, and `|` is printed as `¦`. A lock that
-    /// can't be read gives `UNKNOWN:` and the error's exit code.
+    /// The output suits Nagios: the worst result comes first, and any `|` is printed as `¦`,
+    /// because Nagios reads `|` as the start of performance data. If a lock can't be read, its line
+    /// starts with `UNKNOWN:`, and `status` exits with that error's code.
     #[arg(long, value_name = "DUR", value_parser = values::nonzero_duration)]
     pub max_age: Option<Duration>,
 
     /// Warn if fewer than N hosts use the lock
     ///
     /// `status` exits with 1 if fewer than N hosts tried the lock within --max-age. Without
-    /// --max-age, it counts the current holders and waiters, and requires a holder.
+    /// --max-age, it counts the hosts that are holding or waiting for the lock now, and also fails
+    /// if nobody holds the lock.
     #[arg(long, value_name = "N")]
     #[arg(value_parser = clap::value_parser!(u32).range(1..=100))]
     pub min_hosts: Option<u32>,
@@ -57,13 +61,16 @@ pub struct StatusArgs {
     /// A failed --late, --max-age or --min-hosts check sends one message to the hook in TASKLOCK_NOTIFY, or
     /// in the top-level `notify` of a configuration file. Without a hook, `status` exits with 78.
     ///
-    /// The event is `overdue`, or `unavailable` or `misconfigured` if the locks couldn't be read.
-    /// Like a run, the check first retries an unreachable store for --store-timeout.
-    /// With `notify-interval`, --late leaves out the jobs that any host has reported within the
-    /// interval and since their last success. The other checks aren't held back.
+    /// The alert's event is normally `overdue`. If the check couldn't read the locks, the event is
+    /// `unavailable` or `misconfigured`. Before it reports an unreachable store, the check keeps
+    /// trying for --store-timeout.
     ///
-    /// With --late, the hosts also send one `overdue` between them if the store has lost its data. That
-    /// doesn't change the exit code.
+    /// If `notify-interval` is set, an alert from --late leaves out each job that any host has
+    /// already reported within that interval, unless the job has succeeded since. --max-age and
+    /// --min-hosts send an alert every time they fail.
+    ///
+    /// `status --late --alert` also sends an `overdue` alert if the store has lost its data. Only
+    /// one host sends that alert, and it doesn't change the check's exit code.
     #[arg(long)]
     pub alert: bool,
 
@@ -122,9 +129,9 @@ pub struct HistoryArgs {
 
     /// Show only recent runs
     ///
-    /// Give a duration, or a time of day such as `18:00`. The default is 24 hours for a chart or if
-    /// you name no lock, and otherwise the whole history. A default chart starts no earlier than the
-    /// first recorded run.
+    /// Give a duration, or a time of day such as `18:00`. By default, a table or JSON for the locks
+    /// that you name has their whole history, and any other output covers the last 24 hours.
+    /// Without this option, a chart starts no earlier than the first recorded run.
     #[arg(long, value_name = "DUR", value_parser = values::age)]
     since: Option<Span>,
 

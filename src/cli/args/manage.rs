@@ -24,7 +24,7 @@ pub struct LockArgs {
 pub struct StopArgs {
     /// Lock name, or a pattern such as 'backup-*'
     ///
-    /// If a lock has exactly this name, no other lock is selected.
+    /// If a lock's own name contains `*` or `?` and is exactly NAME, only that lock is stopped.
     pub name: LockName,
 
     /// Stop only the holder of slot N
@@ -36,8 +36,9 @@ pub struct StopArgs {
 
     /// Free the lock without waiting for its holder
     ///
-    /// The job can then overlap with the next run. Use this option only to end a minimum hold, or
-    /// if the holder can't respond or can't stop its job.
+    /// A running job can then overlap with the next run. Use this option only if the holder can't
+    /// respond or can't stop its job, or to free a lock that --min-hold or --cron keeps after the
+    /// job has finished.
     #[arg(long)]
     pub force: bool,
 
@@ -99,11 +100,12 @@ pub struct PauseArgs {
 
     /// Wait up to DUR for running jobs to finish
     ///
-    /// `pause` exits with 75 if a job is still running, or a pipeline still has its reservation,
-    /// after DUR. The pause remains in effect.
+    /// After DUR, `pause` exits with 75 if a job is still running, or if a lock is still reserved
+    /// for a pipeline's next step. The pause remains in effect.
     ///
-    /// To catch typos, nothing is paused if a pattern matches nothing, an unknown name resembles an
-    /// existing lock, or a lock can't be read.
+    /// A typo in a name could make you believe that a running job has finished. So `pause --wait`
+    /// fails without pausing anything if a pattern matches nothing, if an unknown name resembles an
+    /// existing lock, or if a lock can't be read.
     #[arg(id = "free_within", short = 'w', long = "wait", value_name = "DUR")]
     #[arg(value_parser = values::wait_limit)]
     wait: Option<WaitLimit>,

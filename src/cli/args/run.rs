@@ -22,8 +22,12 @@ pub struct RunArgs {
     /// Runs with the same name and the same store exclude each other. A name has 1 to 200
     /// characters, and no braces or control characters.
     ///
-    /// If you repeat --name, only the last name is used. To hold two locks, nest two runs, always
-    /// in the same order.
+    /// If you repeat --name, only the last name is used. To hold two locks, run one tasklock inside
+    /// another, and take the locks in the same order in every job.
+    ///
+    /// tasklock warns if --name, --cron or --schedule is repeated with different values. The
+    /// warning appears at a terminal, with --verbose, in a dry run, and in CI unless the run is
+    /// quiet.
     #[arg(id = NAME.key, long = NAME.key, value_name = "NAME")]
     pub name: LockName,
 

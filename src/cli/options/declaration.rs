@@ -20,7 +20,8 @@ use crate::cli::problem::{self, Problem};
 /// ///
 /// /// What it takes to use the option, for --help.
 /// ///
-/// /// The fine print, which only the man page and the reference add.
+/// /// The fine print, which only the man page and the reference add. It may have Markdown
+/// /// tables, and links that work from docs/reference.md.
 /// #[option(KILL_AFTER = "kill-after", parser = values::nonzero_duration,
 ///     short = 'k', value_name = "DUR", files = Anywhere)]
 /// pub kill_after: Option<Duration>,
@@ -304,7 +305,14 @@ impl RunOption {
     fn paragraphs(&self) -> impl Iterator<Item = String> {
         // Each line of a doc comment starts with a space, which separates the joined lines.
         let paragraphs = self.help.split(|line| line.is_empty());
-        paragraphs.map(|lines| lines.concat().trim_start().to_owned())
+        paragraphs.map(|lines| {
+            let is_table = lines.iter().all(|line| line.starts_with(" |"));
+            if is_table {
+                Vec::from_iter(lines.iter().map(|row| row.trim_start())).join("\n")
+            } else {
+                lines.concat().trim_start().to_owned()
+            }
+        })
     }
 
     /// Describes the option to clap, which parses the command line and renders the help.

@@ -25,14 +25,15 @@ options! {
     /// The options that decide how long a run keeps its lock, and whether it can do without one.
     #[heading = "Lock"]
     pub struct LockingArgs {
-        /// How long a crashed host keeps the lock
+        /// Lock expiry after a host crash
         ///
         /// A lock in Redis expires after DUR (at least 1s) unless it is renewed. tasklock renews it
         /// while the command runs, so DUR doesn't limit the job. Lock files ignore this option.
         ///
-        /// A longer ttl lets a job survive a longer Redis outage. The default covers 30 seconds.
+        /// A longer ttl lets a job survive a longer Redis outage, but blocks other hosts for longer
+        /// after a crash. With the default ttl, a job survives an outage of 30 seconds.
         #[option(TTL = "ttl", parser = values::at_least_a_second,
-            value_name = "DUR", default = "60s", files = Anywhere, environment)]
+            value_name = "DUR", default = "60s", files = Anywhere, environment, common)]
         pub ttl: Duration,
 
         /// Keep the lock between the steps of a pipeline
@@ -50,20 +51,23 @@ options! {
         ///
         /// This option requires --step-of. Pass `--keep 0` in the last step to release the lock.
         ///
-        /// For --once-since, --once-per and the checks of `status`, a pipeline has succeeded only when
-        /// a step with `--keep 0` has.
+        /// tasklock records a pipeline as successful only when a step with `--keep 0` succeeds.
+        /// Until then, --once-since, --once-per and the checks of `tasklock status` treat the job
+        /// as not done.
         #[option(KEEP = "keep", parser = parse_duration,
             value_name = "DUR", default = "10m", requires = &STEP_OF)]
         pub keep: Duration,
 
         /// What to do if an outage keeps the run from locking
         ///
-        /// This applies if Redis is unreachable before the run has the lock, even if the run was
-        /// waiting for a holder. Once any --wait is over, `fail` exits with 69, `skip` exits with 75,
-        /// and `run` starts the command without the lock, so several hosts may run it concurrently.
+        /// This option applies if Redis is unreachable before the run has the lock. A run with
+        /// --wait first keeps trying until its wait is over. Then `fail` exits with 69, and `skip`
+        /// exits with 75. `run` starts the command without the lock, so several hosts may run it
+        /// concurrently.
         ///
-        /// `run` can't be combined with --slots, --sequence, --once-since, --once-per or
-        /// --once-key.
+        /// `--on-unavailable run` starts the command even if another run was holding the lock when
+        /// the outage began. It can't be combined with --slots, --sequence, --once-since,
+        /// --once-per or --once-key.
         #[option(ON_UNAVAILABLE = "on-unavailable", parser = value_parser!(OnUnavailable),
             value_name = "WHAT", default = "fail", files = Anywhere)]
         pub on_unavailable: OnUnavailable,
@@ -73,7 +77,9 @@ options! {
         /// tasklock makes the checks of a real run, but runs and changes nothing. It exits with 0
         /// if the command would start now, and with 75 if the run would wait or be skipped.
         ///
-        /// Errors have their usual exit codes. Neither --replicas nor the text of `-c` is checked.
+        /// If a dry run meets an error, it exits with the same code as a real run, such as 69 for
+        /// an unreachable store. It doesn't check whether there are enough replicas for --replicas,
+        /// or whether the shell text of `-c` is valid.
         #[option(DRY_RUN = "dry-run", parser = values::boolean, common)]
         pub dry_run: bool,
 
@@ -91,24 +97,50 @@ options! {
     pub struct ScheduleArgs {
         /// Run on one host each time cron starts the job
         ///
-        /// WHEN repeats the crontab entry's five fields, as in `'*/5 * * * *'`, or its shortcut, such as
-        /// `@daily`. A time zone may follow. cron still starts the job; this option works out
-        /// --schedule, --min-hold, --quiet and --require-redis, and outlasts a Redis restart.
+        /// WHEN repeats the crontab entry's five fields, as in `'*/5 * * * *'`, or its shortcut,
+        /// such as `@daily`. A time zone may follow. cron still starts the job on every host, and
+        /// all hosts but one skip it. This option sets --schedule, --min-hold, --quiet and
+        /// --require-redis for you, and keeps trying for a while if Redis is down.
         ///
-        /// The minimum hold is two thirds of the shortest gap between due times, and at most 30m. If the
-        /// store is unavailable, the run keeps trying for a third of that time, except at a terminal or
-        /// with `--on-unavailable run` or `skip`. --jitter and --wait have to fit into that third too,
-        /// and are shortened if a file sets them. With a `--once-*` option, there is no minimum hold, and
-        /// no limit on --jitter and --wait.
+        /// tasklock derives two times from the schedule:
         ///
-        /// If no cron daemon is among the run's ancestors, or at a terminal, the hold ends before the next
-        /// due time. A skip is quiet, except at a terminal, or if this host has run another command that
-        /// left the hold, is running for the same due time, or has another program and has done the job
-        /// of --once-since or --once-per. Under cron, that is also sent as `misconfigured`. A skip for
-        /// the hold is shown too if the run isn't due, or repeats this host's own run.
+        /// | Time | Meaning |
+        /// |---|---|
+        /// | Minimum hold | How long after the job's start other runs are skipped, so that a host whose clock is behind doesn't repeat the job. It is two thirds of the shortest gap between scheduled starts, and at most 30 minutes. For a job that runs every five minutes, it is 200 seconds. |
+        /// | Start window | How long a run may keep trying to get the lock. It is a third of the minimum hold, so 66 seconds for the same job. |
         ///
-        /// To use lock files, add `--url local:`, or set `require-redis = false`. You can't
-        /// combine --cron with --schedule, --min-hold or --slots.
+        /// How long a run with --cron tries to get the lock, and how long it holds the lock, also
+        /// depend on the situation:
+        ///
+        /// | Situation | What happens |
+        /// |---|---|
+        /// | The store is unavailable | The run keeps trying for the start window (a third of the minimum hold). It doesn't do so at a terminal, or if --on-unavailable is `run` or `skip`. |
+        /// | The command line has --jitter or --wait | If their sum is longer than the start window, tasklock exits with 64. |
+        /// | A configuration file sets `jitter` or `wait` | They are shortened to fit into the start window. |
+        /// | The job has a `--once-*` option | There is no minimum hold, and no limit on --jitter and --wait. |
+        /// | The run is at a terminal, or wasn't started by a cron daemon | The minimum hold ends before the job is next due, so that a manual run doesn't block the scheduled run. |
+        ///
+        /// With --cron, a skipped run normally prints nothing, except at a terminal. However,
+        /// tasklock prints a message in the following cases, which suggest a mistake in the
+        /// crontab. If cron started the run, a copied entry (two entries with one --name) also
+        /// sends a `misconfigured` alert.
+        ///
+        /// | Why the run was skipped | Likely mistake |
+        /// |---|---|
+        /// | A different command on this host has just run, and its minimum hold is still in effect | A copied entry |
+        /// | A different command on this host is running for the same scheduled time | A copied entry |
+        /// | A different program on this host has succeeded, so --once-since or --once-per takes the job for done | A copied entry |
+        /// | The same command has just run on this host, and its minimum hold is still in effect | The entry runs more often than WHEN says |
+        /// | A minimum hold is in effect, and the job isn't due according to WHEN | WHEN differs from the entry's fields |
+        ///
+        /// Editing the command of a crontab entry doesn't cause an alert about a copied entry. If
+        /// the run that caused a skip started in the same minute as one of the job's earlier
+        /// scheduled times, tasklock takes it for a run of the same entry, even if its command
+        /// differs.
+        ///
+        /// --cron requires Redis by default. To use lock files instead, add `--url local:`, or set
+        /// `require-redis = false` in a configuration file. You can't combine --cron with
+        /// --schedule, --min-hold or --slots.
         #[option(CRON = "cron", parser = CronTimes::from_str,
             value_name = "WHEN", conflicts_with = &SLOTS, common)]
         pub cron: Option<CronTimes>,
@@ -118,8 +150,9 @@ options! {
         /// Other runs are skipped until DUR after the job's start, even if the job has failed or
         /// they use --wait. In a crontab, --cron chooses DUR for you.
         ///
-        /// tasklock itself exits as soon as the command does. With --step-of, use this option only in
-        /// the last step. With --slots, the minimum hold covers only the run's own slot.
+        /// tasklock doesn't wait for DUR to pass. It exits as soon as the command does, and the
+        /// store keeps the lock blocked. With --step-of, use this option only in the last step.
+        /// With --slots, only the run's own slot stays blocked.
         #[option(MIN_HOLD = "min-hold", parser = parse_duration,
             value_name = "DUR", default = "0", files = Anywhere)]
         pub min_hold: Duration,
@@ -129,22 +162,24 @@ options! {
         /// For a daily job, give a time shortly before its scheduled start, such as `01:00` or
         /// `'01:00 Europe/Berlin'`. Add --wait so that another host takes over if the job fails.
         ///
-        /// A success counts if it started after the latest occurrence of TIME, or up to two minutes
-        /// earlier. After two failures, the waiting runs give up, but a run that is started later
-        /// tries again.
+        /// The job counts as done if a successful run started after the clock last showed TIME, or
+        /// up to two minutes earlier. Any successful run of the lock counts, even a run without
+        /// this option.
         ///
-        /// Any successful run of the lock counts.
+        /// If the job fails twice, the runs that are waiting for it give up, so that a broken job
+        /// isn't repeated on every host. A run that is started after those failures tries again.
         #[option(ONCE_SINCE = "once-since", parser = TimeOfDay::from_str,
             value_name = "TIME", files = OneLock, alternative_to = &ONCE_PER, common)]
         once_since: Option<TimeOfDay>,
 
         /// Skip if the job has succeeded in this period
         ///
-        /// Set DUR to the job's interval, such as 1h. A success, or two failures, make tasklock
-        /// skip the runs that start less than half of DUR later.
+        /// Set DUR to the job's interval, such as 1h. A run is skipped if a successful run started
+        /// less than half of DUR ago. Only half counts, so that a late start doesn't block the next
+        /// period's run. After two failures, runs are also skipped for up to half of DUR.
         ///
-        /// Only runs with --once-per or --once-since count. Pass `--once-per 0` to force a run when
-        /// a configuration file sets either option.
+        /// An earlier run only counts if it had --once-per or --once-since too. If a configuration
+        /// file sets either option, pass `--once-per 0` to run the job anyway.
         #[option(ONCE_PER = "once-per", parser = values::period,
             value_name = "DUR", files = OneLock)]
         once_per: Option<Duration>,
@@ -154,8 +189,9 @@ options! {
         /// KEY identifies the work, as a date or a release number does. Only the latest successful
         /// key is remembered. With --slots, two runs with the same KEY can run in parallel.
         ///
-        /// If a run has another KEY and also --replace or --sequence, the remembered key is erased as
-        /// soon as that run gets the lock, because even a failed deployment may undo the earlier work.
+        /// Even a failed deployment may undo the previous one. So if a run with --replace or
+        /// --sequence gets the lock with a new KEY, tasklock forgets the previous key at once, and
+        /// the job can run for that key again.
         #[option(ONCE_KEY = "once-key", parser = values::once_key,
             value_name = "KEY", kind = Identifier, files = OneLock)]
         pub once_key: Option<String>,
@@ -173,25 +209,35 @@ options! {
         /// WHEN is the crontab entry's five fields in quotes, as in `'0 7 * * 1-5'`, a shortcut such as
         /// `@daily`, or a period such as `5m`. It doesn't affect locking, and starts nothing.
         ///
-        /// Fields and shortcuts are in the cron daemon's time zone, unless a zone follows, as in
-        /// `'@daily Europe/Berlin'`. A `TZ=` line in a crontab doesn't change that zone, but `CRON_TZ=`
-        /// does under cronie and supercronic. The job's local zone applies under other schedulers, and in
-        /// a container whose daemon runs as another user.
+        /// The first of these cases that applies gives the schedule's time zone:
         ///
-        /// A period counts from the end of the last success. Every run with this option stores the
-        /// schedule with the lock, and only `tasklock forget` removes it.
+        /// | Case | Time zone |
+        /// |---|---|
+        /// | WHEN ends with a zone, as in `'@daily Europe/Berlin'` | That zone |
+        /// | The crontab has a `CRON_TZ=` line, under cronie or supercronic | The zone of that line |
+        /// | The job runs in a container whose cron daemon runs as another user | The job's local zone |
+        /// | cron starts the job | The cron daemon's zone, even if the crontab has a `TZ=` line |
+        /// | Another scheduler starts the job | The job's local zone |
+        ///
+        /// If WHEN is a period, the job is due that long after its last successful run finished.
+        ///
+        /// Every run with --schedule stores the schedule with the lock. The schedule stays there if
+        /// you drop the option, until you remove it with `tasklock forget`.
         #[option(SCHEDULE = "schedule", parser = Timetable::from_str,
             value_name = "WHEN", files = OneLock)]
         timetable: Option<Timetable>,
 
         /// How long a due job may take to succeed
         ///
-        /// A job with a schedule is late if it hasn't succeeded within DUR of being due, including its
-        /// own duration. It stays late until it succeeds.
+        /// A job with --cron or --schedule is late if it hasn't succeeded within DUR of being due,
+        /// so DUR has to include the time that the job takes. The job stays late until it succeeds.
         ///
-        /// A run that is skipped because its work is already done counts as a success. A success also
-        /// settles the due times of the next two minutes. A new job is due as soon as it first requests
-        /// the lock. A paused job isn't late, and gets DUR again when the pause ends.
+        /// | Special case | What happens |
+        /// |---|---|
+        /// | A run is skipped because its work is already done | The skip counts as a success, so the job isn't late. |
+        /// | The job succeeds up to two minutes before it is due | The success counts for that due time, because the host's clock may be ahead. |
+        /// | The job is new | It is due as soon as it first requests the lock. |
+        /// | The lock is paused | The job isn't late, and has another DUR to succeed once the pause ends. |
         #[option(LATE_AFTER = "late-after", parser = values::nonzero_duration,
             value_name = "DUR", default = "90m", files = Anywhere)]
         late_after: Duration,
@@ -273,14 +319,18 @@ options! {
         ///
         /// This applies to runs that --once-since, --once-per or --once-key skips after a success.
         ///
-        /// It doesn't apply to a pipeline's last step if an earlier step has used the same --once-key.
+        /// If the last step of a --step-of pipeline is skipped because an earlier step has used the
+        /// same --once-key, the last step's own work hasn't been done. It therefore exits with 75
+        /// in spite of this option.
         #[option(OK_IF_DONE = "ok-if-done", parser = values::boolean, files = Anywhere)]
         pub ok_if_done: bool,
 
         /// Write the outcome to FILE as one line of JSON
         ///
         /// tasklock overwrites FILE when it exits, even after an error. If tasklock is killed, FILE
-        /// keeps the previous report. The man page lists the fields.
+        /// keeps the previous report.
+        ///
+        /// The section [Report](json-and-metrics.md#report) lists the fields of the JSON object.
         #[option(REPORT = "report", parser = values::report_path(),
             value_name = "FILE", kind = Path, files = OneLock, writers = NotEveryone)]
         pub report: Option<PathBuf>,
@@ -295,18 +345,21 @@ options! {
         /// is reported by the next run that gets the lock. Pass an empty string to turn off a hook that
         /// is set elsewhere.
         ///
-        /// A URL gets a JSON object whose only field is `text`, with less than 1,900 bytes. tasklock
-        /// retries after a connection error or status 429 or 5xx, and follows no redirects. It trusts
-        /// the system's certificates, not --tls-ca, and honors `https_proxy`, `http_proxy`, `all_proxy`
-        /// and `no_proxy`.
+        /// If HOOK is a URL, tasklock posts a JSON object whose only field is `text`, with a
+        /// message of less than 1,900 bytes. It retries after a connection error or HTTP status 429
+        /// or 5xx, and follows no redirects. It trusts the system's certificates, not --tls-ca, and
+        /// honors `https_proxy`, `http_proxy`, `all_proxy` and `no_proxy`.
         ///
-        /// A command's standard input is the JSON of --report, plus the fields `event`, `retry` and
-        /// `text`, and its environment has variables such as TASKLOCK_MESSAGE. Its output is
-        /// discarded, except at a terminal or with --verbose, where it goes to standard error.
+        /// If HOOK is a command, it gets [environment variables](#variables-set-for-the-hook) such
+        /// as TASKLOCK_MESSAGE. Its standard input is the JSON of --report, plus the fields
+        /// `event`, `retry` and `text`. Its output goes to standard error at a terminal or with
+        /// --verbose, and is otherwise discarded.
         ///
-        /// A hook is stopped after 30 seconds, or 5 seconds after SIGTERM, and never changes
-        /// tasklock's exit code. A configuration file can set a hook only if no other user can change
-        /// that file. `tasklock doctor` shows how to send a test message to a configured hook.
+        /// tasklock stops a hook that takes more than 30 seconds, or that is still running 5
+        /// seconds after tasklock has received SIGTERM. A hook never changes tasklock's exit code.
+        ///
+        /// A configuration file can set a hook only if no other user can change that file.
+        /// `tasklock doctor` shows how to send a test message to a configured hook.
         #[option(NOTIFY = "notify", parser = OsStringValueParser::new(),
             value_name = "HOOK", kind = ShellCommand, files = Anywhere, environment,
             writers = OnlyUserAndRoot, common)]
@@ -314,10 +367,12 @@ options! {
 
         /// Like --notify, but also report recoveries
         ///
-        /// HOOK also hears about a success after failures, a job that SIGTERM or SIGHUP cut short,
-        /// and an outage that delays a waiter for long or keeps a success from being recorded.
+        /// HOOK is also told when a job succeeds after failures, and when SIGTERM or SIGHUP cuts a
+        /// job short. It is told of a store outage too, if the outage holds up a waiting run or
+        /// keeps a success from being recorded.
         ///
-        /// --notify and --notify-all are one setting.
+        /// A run has only one hook, so --notify and --notify-all override each other. For example,
+        /// --notify-all on the command line replaces `notify` in a configuration file.
         #[option(NOTIFY_ALL = "notify-all", parser = OsStringValueParser::new(),
             value_name = "HOOK", kind = ShellCommand, files = Anywhere, environment,
             writers = OnlyUserAndRoot, alternative_to = &NOTIFY, conflicts_with = &NOTIFY)]
@@ -325,20 +380,25 @@ options! {
 
         /// Don't report the same problem again within DUR
         ///
-        /// A problem is reported at once, and its repeats are held back, on whichever host they happen.
-        /// Choose less than a day, such as 12h. By default, or with 0, every occurrence is reported.
+        /// A problem is reported at once. If it happens again within DUR, on any host, no alert is
+        /// sent. Choose less than a day, such as 12h. By default, or with 0, every occurrence is
+        /// reported.
         ///
-        /// Two failures are the same problem if they have the same hook, lock, program, cause, exit
-        /// code and TASKLOCK_RETRY. A repeat is held back even if the job has succeeded in between.
-        /// However, if the job succeeds and then fails with a new last line of recorded output, that is
-        /// reported, up to twice per interval.
+        /// Two failures are the same problem if they go to the same hook, and have the same lock,
+        /// program, cause and exit code. They also have to agree on whether another run will retry
+        /// the job (TASKLOCK_RETRY).
         ///
-        /// A problem that isn't about one lock, such as an unreachable store or a broken configuration
-        /// file, is reported once for each host and user. An outage that lasts for 90 minutes is
-        /// reported a second time.
+        /// | Within DUR of an alert | Another alert |
+        /// |---|---|
+        /// | The job fails in the same way, even after a success in between | No |
+        /// | The job succeeds, and then fails with a new last line of recorded output | Yes, up to twice per interval |
+        /// | The job fails again after --notify-all has reported its recovery | Yes |
+        /// | The problem recurs, and the hook had failed to deliver the first alert | Yes |
+        /// | The problem recurs after `tasklock forget`, or after the store has lost its data | Yes |
+        /// | A store outage has lasted for 90 minutes | Yes, once |
         ///
-        /// A problem is reported again within DUR if the hook has failed, after a `recovered` message,
-        /// or if the lock's records were forgotten or lost.
+        /// A problem that isn't about one lock, such as an unreachable store or a broken
+        /// configuration file, is reported once for each host and user.
         #[option(NOTIFY_INTERVAL = "notify-interval", parser = parse_duration,
             value_name = "DUR", default = "0", files = Anywhere, environment)]
         _notify_interval: Duration,
@@ -355,25 +415,28 @@ options! {
         /// With --quiet, cron then sends an email only about problems. A success's output is
         /// discarded, so don't use this option for a log file. It implies --print-failure.
         ///
-        /// tasklock keeps the first 64 KiB and the last 1 MiB, and discards what background
-        /// processes print after the run. Standard output is held back only if it goes to the same
-        /// place as standard error, and nothing is held back at a terminal.
+        /// Of a long output, tasklock keeps the first 64 KiB and the last 1 MiB. It discards
+        /// whatever background processes print after the run.
+        ///
+        /// This option hides standard output only if that goes to the same place as standard error,
+        /// as it does under cron or with `2>&1`. At a terminal, it hides nothing.
         #[option(OUTPUT_ON_FAILURE = "output-on-failure", parser = values::boolean,
             files = Anywhere, environment)]
         pub output_on_failure: bool,
 
         /// Save a failed command's last line of output
         ///
-        /// The line appears in `tasklock history`. The cautions for --record-output apply.
+        /// The line appears in `tasklock history`. Everyone with access to Redis can read it, and
+        /// tasklock masks only the secrets that it can recognize.
         #[option(RECORD_LAST_LINE = "record-last-line", parser = values::boolean,
             files = Anywhere, environment)]
         pub record_last_line: bool,
 
         /// Save the end of the output for tasklock logs
         ///
-        /// tasklock saves about 16 KB after a failure, and every 10 seconds during the job.
-        /// Everyone with access to Redis can read it, and tasklock masks only the secrets that it
-        /// can recognize, such as the value of PGPASSWORD.
+        /// tasklock saves the last 16 KB or so, every 10 seconds during the job and again after a
+        /// failure. Everyone with access to Redis can read that output, and tasklock masks only the
+        /// secrets that it can recognize, such as the value of PGPASSWORD.
         ///
         /// This option implies --record-last-line. Standard output is saved only if it goes to the
         /// same place as standard error, and nothing is saved at a terminal.

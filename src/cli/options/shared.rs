@@ -35,8 +35,9 @@ options! {
 
         /// Let up to N runs hold the lock concurrently
         ///
-        /// The lock becomes a semaphore with N slots (at most 1000). A run without --slots needs
-        /// the whole lock, like the writer of a reader-writer lock.
+        /// The lock becomes a semaphore with N slots (at most 1000). The command finds the number
+        /// of its slot, from 0 to N-1, in TASKLOCK_SLOT. A run without --slots needs the whole
+        /// lock, like the writer of a reader-writer lock.
         #[option(SLOTS = "slots", parser = value_parser!(u32).range(1..=SLOTS_MAX.into()),
             value_name = "N", files = OneLock, common)]
         pub slots: Option<u32>,
@@ -56,9 +57,12 @@ options! {
         /// If a run with a higher N has had the lock, this run starts nothing and exits with 79.
         /// Numbers are only compared within one SOURCE, such as a project's name.
         ///
-        /// N has at most 14 digits. A run with the same N as the latest run may start, so you can retry
-        /// a build. A higher N counts even if its run failed, or was skipped by --once-key while the
-        /// lock was free. --replace never replaces a higher N. To roll back, leave the option out.
+        /// The build number N has at most 14 digits. A run with the same N as the latest run may
+        /// start, so you can retry a build. To roll back to an older build, leave the option out.
+        ///
+        /// A build keeps lower numbers from running even if its command failed, or if --once-key
+        /// skipped it while the lock was free. A run with --replace never replaces a run that has a
+        /// higher number.
         #[option(SEQUENCE = "sequence", parser = Sequence::from_str,
             value_name = "[SOURCE:]N", kind = Identifier)]
         pub sequence: Option<Sequence>,
@@ -68,7 +72,8 @@ options! {
         /// A failover can lose a lock that hasn't been replicated. If fewer than N replicas
         /// confirm, tasklock exits with 69. Use this option only with Sentinel or Cluster.
         ///
-        /// With a single `redis://` server, losing a replica would also stop running jobs.
+        /// Don't use this option with a plain `redis://` URL for one master. There, losing a
+        /// replica would not only block new runs, but also stop the running jobs.
         #[option(REPLICAS = "replicas", parser = value_parser!(u32).range(0..=1000),
             value_name = "N", default = "0", files = Anywhere)]
         pub replicas: u32,
@@ -117,17 +122,20 @@ options! {
         /// tasklock stops the command after --max-runtime, `tasklock stop` or the loss of the lock.
         /// Give a name, such as INT, or a number.
         ///
-        /// A program that handles the signal has to stop its own children, unless it is a shell or
-        /// the signal is SIGINT or SIGQUIT. The SIGKILL after --kill-after reaches every
-        /// descendant.
+        /// If a program handles this signal, tasklock
+        /// [normally](signals.md#which-processes-receive-a-signal) leaves it to that program to
+        /// stop its own children. However, a shell's foreground program gets the signal too, and
+        /// SIGINT and SIGQUIT go to all foreground processes. The SIGKILL after --kill-after
+        /// reaches every descendant.
         #[option(SIGNAL = "signal", parser = Signal::from_str,
             value_name = "SIG", default = "TERM", files = Anywhere)]
         pub signal: Signal,
 
         /// Grace period between --signal and SIGKILL
         ///
-        /// The default is 10s. With Redis, the grace period has to fit into the lease, so the default
-        /// is at most a fifth of --ttl, and tasklock tells you if DUR needs a longer --ttl.
+        /// The default is 10s. With Redis, the job has to be dead before its lock expires, so the
+        /// default is at most a fifth of --ttl. If the DUR that you give needs a longer --ttl,
+        /// tasklock tells you.
         ///
         /// If the lock is already gone, as after `stop --force`, the grace period is at most two
         /// seconds.
@@ -137,7 +145,8 @@ options! {
 
         /// Treat additional exit codes as success
         ///
-        /// After one of these codes, as in `1,24`, tasklock records a success and exits with 0.
+        /// Separate several codes with commas, as in `1,24`. If the command exits with one of them,
+        /// tasklock records a success and exits with 0.
         #[option(SUCCESS_CODES = "success-codes", parser = values::exit_code,
             value_name = "N", kind = List, files = OneLock)]
         pub success_codes: Vec<u8>,
@@ -147,8 +156,8 @@ options! {
         /// With `continue`, the command may finish, even if another copy of the job starts. Either
         /// way, tasklock exits with 79.
         ///
-        /// With `continue`, the job also survives if tasklock is killed, and `tasklock stop` and
-        /// `--replace running` have to wait until the job finishes.
+        /// With `--on-lost continue`, the job also keeps running if tasklock is killed. `tasklock
+        /// stop` and `--replace running` can't stop such a job, and have to wait until it finishes.
         #[option(ON_LOST = "on-lost", parser = value_parser!(OnLost),
             value_name = "WHAT", default = "stop", files = Anywhere)]
         pub on_lost: OnLost,

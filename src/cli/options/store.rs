@@ -32,7 +32,8 @@ options! {
         /// FILE contains just the URL, or is an environment file, such as an application's `.env`, in
         /// which all store URLs are the same.
         ///
-        /// If Redis rejects the password, tasklock reads a regular file again.
+        /// If Redis rejects the password during a run, tasklock reads FILE again, so you can change
+        /// the password while jobs are running. That requires a regular file, not a pipe.
         #[option(URL_FILE = "url-file", parser = PathBufValueParser::new(),
             value_name = "FILE", kind = Path, settings_file, files = Anywhere, environment,
             alternative_to = &URL)]
@@ -40,12 +41,36 @@ options! {
 
         /// Read the Redis password from FILE
         ///
-        /// FILE contains just the password, without percent-encoding. It is used unless the URL has a
-        /// password of its own. A user name stays in the URL, as in `redis://USER@HOST`.
+        /// FILE contains just the password, without percent-encoding. It is used unless the URL has
+        /// a password of its own. A user name stays in the URL, as in `redis://USER@HOST`.
         ///
-        /// A URL hides the password files of lower precedence, so that no password reaches another
-        /// server. If Redis rejects the password, tasklock reads a regular file again. Nested runs can't
-        /// read a pipe again.
+        /// tasklock removes only a final line ending from the password. If Redis rejects the login,
+        /// the error says whether the password has another line break, a byte order mark, or a
+        /// space at either end.
+        ///
+        /// In case someone has passed the password itself as FILE, messages and `tasklock config`
+        /// show only the part of the path that exists, as in `/run/secrets/…`.
+        ///
+        /// A password file is ignored if the URL comes from a source of higher
+        /// [precedence](configuration.md#precedence):
+        ///
+        /// | Where the password file is named | Applies to |
+        /// |---|---|
+        /// | On the command line | Every URL. |
+        /// | In TASKLOCK_PASSWORD_FILE, even if that is inherited from an enclosing tasklock | Every URL, except one from --url or --url-file on the command line. |
+        /// | In the user's configuration file | A URL in that file, or in the system-wide file. |
+        /// | In the system-wide configuration file | A URL in that file. |
+        ///
+        /// If a lock's section in a configuration file has its own `url`, a `password-file` at the
+        /// top of that file doesn't apply to that lock.
+        ///
+        /// If Redis rejects the password during a run, tasklock reads FILE again, so you can
+        /// [change the password](redis.md#change-the-password) while jobs are running. That doesn't
+        /// work with systemd's credentials or Kubernetes' `subPath` mounts, which never change
+        /// during a run.
+        ///
+        /// If FILE is a pipe, it can be read only once. tasklock then can't pick up a new password,
+        /// and another tasklock inside the command can't read the password at all.
         #[option(PASSWORD_FILE = "password-file", parser = PathBufValueParser::new(),
             value_name = "FILE", kind = Path, settings_file, files = Anywhere, environment,
             writers = OnlyUserAndRoot)]
@@ -53,10 +78,12 @@ options! {
 
         /// Exit with 78 unless Redis is configured
         ///
-        /// Otherwise a missing URL selects lock files, which don't exclude other hosts.
+        /// Without this option, tasklock uses lock files if no URL is set, and lock files don't
+        /// exclude other hosts.
         ///
-        /// If this option comes from a file or an environment variable, `--url local:` overrides
-        /// it, but not for a nested run.
+        /// If you set this option in a configuration file or an environment variable, a single run
+        /// can still use lock files by passing `--url local:`. If that run's command calls tasklock
+        /// again, the inner call needs its own `--url local:`.
         #[option(REQUIRE_REDIS = "require-redis", parser = values::boolean,
             files = Anywhere, environment, common)]
         pub require_redis: bool,
@@ -66,8 +93,9 @@ options! {
         /// FILE replaces `~/.config/tasklock/config.toml`, and overrides
         /// `/etc/tasklock/config.toml`.
         ///
-        /// If FILE is a pipe, nested runs inherit its store settings, except for a URL with a
-        /// password.
+        /// If FILE is a pipe, another tasklock inside the command can't read it again. tasklock
+        /// therefore passes the file's store settings to the command as environment variables,
+        /// except for a URL that contains a password.
         #[option(CONFIG = "config", parser = PathBufValueParser::new(),
             value_name = "FILE", kind = Path, settings_file, environment)]
         pub config: Option<PathBuf>,
@@ -76,9 +104,13 @@ options! {
         ///
         /// The default is 5s, or less with a short --ttl. Raise it if your server can be slow to answer.
         ///
-        /// If --ttl is too short for DUR and --kill-after, tasklock runs nothing and names the ttl that
-        /// you need. The first lookup of the server's host name may take six times DUR. If hundreds of runs
-        /// use one lock file at once, each may wait for its turn for twelve times DUR.
+        /// A lock has to last long enough for tasklock to wait for a slow request and then stop the
+        /// job. If --ttl is too short for this timeout and --kill-after, tasklock runs nothing, and
+        /// tells you which ttl you need.
+        ///
+        /// Two steps may take longer than DUR. The first lookup of the server's host name may take
+        /// six times DUR. And if hundreds of runs use one lock file at once, each run may wait
+        /// twelve times DUR for its turn to update the file.
         #[option(STORE_TIMEOUT = "store-timeout", parser = values::nonzero_duration,
             value_name = "DUR", files = Anywhere, environment)]
         pub store_timeout: Option<Duration>,
@@ -94,6 +126,9 @@ options! {
         /// Trust the CA certificates in FILE
         ///
         /// This PEM file replaces the system's CAs. It may be the server's self-signed certificate.
+        ///
+        /// If FILE is the Redis server's own certificate, tasklock accepts that certificate under
+        /// any host name.
         #[option(TLS_CA = "tls-ca", parser = PathBufValueParser::new(),
             value_name = "FILE", kind = Path, files = Anywhere, environment)]
         pub tls_ca: Option<PathBuf>,

@@ -2,14 +2,27 @@
 
 use std::fs;
 
-use super::{documents, file, slug, text};
+use rstest::rstest;
+
+use super::{documents, file, markdown, slug, text};
+
+const OTHER_READMES: [&str; 3] = [
+    "benches/README.md",
+    "packaging/README.md",
+    "tests/it/scenarios/README.md",
+];
 
 #[test]
 fn every_link_leads_to_an_existing_file_and_heading() {
     let mut broken = Vec::new();
-    for page in documents() {
-        for link in relative_links(&text(&page)) {
-            if !target_exists(&page, link) {
+    for page in documents()
+        .into_iter()
+        .chain(OTHER_READMES.map(str::to_owned))
+    {
+        for link in markdown::links(&text(&page)) {
+            // The list of releases is a page on GitHub.
+            let is_external = link.contains("://") || link == "../../releases";
+            if !is_external && !target_exists(&page, &link) {
                 broken.push(format!("{page}: {link}"));
             }
         }
@@ -18,14 +31,17 @@ fn every_link_leads_to_an_existing_file_and_heading() {
     assert!(broken.is_empty(), "{broken:#?}");
 }
 
-/// The targets of the Markdown links that stay within the repository.
-fn relative_links(markdown: &str) -> impl Iterator<Item = &str> {
-    markdown
-        .split("](")
-        .skip(1)
-        .map(|rest| rest.split(')').next().unwrap())
-        // The list of releases is a page on GitHub.
-        .filter(|link| !link.contains("://") && *link != "../../releases")
+/// `doctor` and the packaged configuration file name these sections. Never remove a case, because an
+/// upgrade keeps an edited configuration file.
+#[rstest]
+#[case("docs/alerts.md", "Notifications")]
+#[case("docs/monitoring.md", "Notifications")]
+#[case("docs/redis.md", "A Redis user for tasklock")]
+#[case("docs/redis.md", "How do I move to another Redis server?")]
+#[case("docs/redis.md", "Turn off eviction")]
+#[case("docs/redis.md", "Turn on appendonly")]
+fn a_section_that_any_release_points_to_exists(#[case] page: &str, #[case] heading: &str) {
+    assert!(markdown::section(&text(page), &slug(heading)).is_some());
 }
 
 fn target_exists(page: &str, link: &str) -> bool {
@@ -39,9 +55,7 @@ fn target_exists(page: &str, link: &str) -> bool {
     }
 
     let content = fs::read_to_string(target).unwrap_or_default();
-    content
-        .lines()
-        .any(|line| line.starts_with('#') && slug(line) == anchor)
+    markdown::section(&content, anchor).is_some()
 }
 
 #[test]

@@ -1,34 +1,34 @@
-//! Formats generated sections for `docs/reference.md`.
+//! Finds the links and the sections of a Markdown page.
 
-use super::generated::{Block, Format, mark_code};
+use std::ops::Range;
 
-pub(super) const FORMAT: Format = Format {
-    opening: ("<!-- generated: ", " -->"),
-    closing: "<!-- end -->",
-    render: |blocks| {
-        let rendered = blocks.iter().map(render).filter(|text| !text.is_empty());
-        let rendered = Vec::from_iter(rendered);
-        format!("\n{}\n\n", rendered.join("\n\n"))
-    },
-};
+use pulldown_cmark::{Event, HeadingLevel, Options, Parser, Tag};
 
-fn render(block: &Block) -> String {
-    match block {
-        Block::Heading(title) => format!("### {title}"),
-        Block::Usage(usage) => format!("Usage: `{usage}`"),
-        Block::Paragraph(text) => mark_code(text),
-        Block::Argument(synopsis, paragraphs) => {
-            let paragraphs: Vec<_> = paragraphs.iter().map(|text| mark_code(text)).collect();
-            format!("#### `{synopsis}`\n\n{}", paragraphs.join("\n\n"))
-        }
-        Block::Table([term_title, meaning_title], rows) => {
-            let mut table = format!("| {term_title} | {meaning_title} |\n|---|---|");
-            for (term, meaning) in rows {
-                table += &format!("\n| `{term}` | {} |", mark_code(meaning));
-            }
-            table
-        }
-        // The guides have fuller examples.
-        Block::Examples(_) => String::new(),
-    }
+use super::slug;
+
+/// The targets of all links and images.
+pub(super) fn links(page: &str) -> Vec<String> {
+    let targets = Parser::new_ext(page, Options::ENABLE_TABLES).filter_map(|event| match event {
+        Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) => Some(dest_url),
+        _ => None,
+    });
+    targets.map(|target| target.to_string()).collect()
+}
+
+/// The text below the heading with this `anchor`, including its subsections.
+pub(super) fn section<'a>(page: &'a str, anchor: &str) -> Option<&'a str> {
+    let mut headings = headings(page);
+    let (level, heading) = headings.find(|(_, range)| slug(&page[range.clone()]) == anchor)?;
+    let next = headings.find(|(next_level, _)| *next_level <= level);
+
+    let end = next.map_or(page.len(), |(_, range)| range.start);
+    Some(&page[heading.end..end])
+}
+
+fn headings(page: &str) -> impl Iterator<Item = (HeadingLevel, Range<usize>)> {
+    let events = Parser::new(page).into_offset_iter();
+    events.filter_map(|(event, range)| match event {
+        Event::Start(Tag::Heading { level, .. }) => Some((level, range)),
+        _ => None,
+    })
 }

@@ -42,6 +42,7 @@ const OPTIONAL: &[&str] = &[
     "initdb",
     "jq",
     "make",
+    "mandoc",
     "node",
     "npm",
     "openssl",

@@ -16,7 +16,7 @@ use tasklock::cli::options::{self, FileScope};
 use tasklock::cli::topics::{ALIASES, SUBCOMMANDS};
 use tasklock::model::{History, Holder, RunOutcome, Skip};
 
-use crate::docs::man;
+use crate::docs::values;
 use crate::support::store::{TIMEOUT, open};
 use crate::support::{Cmd, Finished, Host, Job, Redis, process};
 
@@ -176,7 +176,7 @@ impl NameCollector {
                 self.add(format!("key {name}"));
             }
         }
-        for event in man::events() {
+        for event in values::events() {
             self.add(format!("event {event}"));
         }
     }
