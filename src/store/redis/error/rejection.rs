@@ -3,7 +3,7 @@
 use std::fmt;
 
 use crate::model::StoreErrorKind;
-use crate::store::redis::client::{LoginHint, Server, Topology};
+use crate::store::redis::client::{Login, LoginHint, Server, Topology};
 use crate::text::printable::path;
 
 /// What an error reply means.
@@ -63,7 +63,7 @@ impl Rejection {
     /// The message for the user. `reply` is what the server said.
     pub(super) fn describe(self, server: &Server, reply: &str) -> String {
         match self {
-            Rejection::WrongCredentials => match &server.login().hint {
+            Rejection::WrongCredentials => match describe_login(server.login()) {
                 Some(hint) => format!("{server} rejected the credentials: {reply} ({hint})"),
                 None => format!("{server} rejected the credentials: {reply}"),
             },
@@ -116,6 +116,31 @@ impl Rejection {
                 format!("{server} cannot serve requests now: {reply}")
             }
         }
+    }
+}
+
+/// Says what may be wrong with a `login` that the server has rejected.
+fn describe_login(login: &Login) -> Option<String> {
+    let hint = login.hint.as_ref()?;
+    let stray = login.password.as_deref().and_then(stray_character);
+
+    Some(match (hint, stray) {
+        (LoginHint::FromFile(_), Some(stray)) => format!("{hint}, and has {stray}"),
+        _ => hint.to_string(),
+    })
+}
+
+/// Names an invisible character that a template or an editor may have added to a password file. We can't
+/// just remove that character, because the server may have got its password from the same file.
+fn stray_character(password: &str) -> Option<&'static str> {
+    if password.contains('\u{feff}') {
+        Some("a byte order mark")
+    } else if password.contains(['\n', '\r']) {
+        Some("a line break")
+    } else if password.trim() != password {
+        Some("a space at its start or end")
+    } else {
+        None
     }
 }
 
