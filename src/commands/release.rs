@@ -169,8 +169,8 @@ fn not_held_by_script(name: &LockName, status: &Status) -> Failure {
     } else if let Some(advice) = how_to_free(name, status) {
         advice
     } else {
-        let command = shell::Suggestion::for_lock("status", name.as_str());
-        format!("to see what became of the lock, run: {command}")
+        let command = shell::Suggestion::for_lock("acquire", name.as_str()).flags("--while $$");
+        format!("to hold it, first run: {command}")
     };
     let message = format!("this script does not hold \"{name}\"; {advice}");
     Failure::new(FailureKind::NotHeld, message)

@@ -223,7 +223,7 @@ fn only_the_user_of_a_script_can_release_its_lock() {
 }
 
 #[rstest]
-#[case::free("", "to see what became of the lock, run: tasklock status job")]
+#[case::free("", "to hold it, first run: tasklock acquire job --while $$")]
 #[case::token(
     "tasklock acquire job --ttl 5m;",
     "to release a lock that a token holds, pass --token"
