@@ -2,13 +2,12 @@
 //! reference. The variables that set options are not listed here, because they are derived
 //! from the options themselves (see [`super::options`]).
 
-/// The introduction to the list of environment variables that correspond to options.
-pub const OPTIONS_INTRODUCTION: &str = "Each of the following environment variables sets the \
-    option of the same name. The command line overrides these variables. The variables in turn \
-    override the configuration files. For an option that takes no value, set the variable to \
-    `true` or `false`. Most variables count as unset when they are empty. An empty TASKLOCK_URL or \
-    TASKLOCK_URL_FILE, however, is an error, so that a missing CI secret can't turn a distributed \
-    lock into a local one.";
+/// The rules for the environment variables that correspond to options.
+pub const RULES_FOR_OPTIONS: &str = "An environment variable overrides the configuration files, \
+    and the command line overrides the variable. For an option that takes no value, set the \
+    variable to `true` or `false`. Most variables count as unset when they are empty. An empty \
+    TASKLOCK_URL or TASKLOCK_URL_FILE, however, is an error, so that a missing CI secret can't \
+    turn a distributed lock into a local one.";
 
 /// The paragraph that introduces [`SET_FOR_COMMAND`].
 pub const COMMAND_INTRODUCTION: &str = "The command inherits tasklock's environment, including any \

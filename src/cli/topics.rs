@@ -212,9 +212,9 @@ pub const STOP: Topic = Topic {
 pub const PAUSE: Topic = Topic {
     summary: "Block new runs temporarily, for example during maintenance",
     description: &[
-        "Until TIME or `tasklock resume`, new runs are skipped, and runs with --wait keep \
-         waiting. Running jobs aren't interrupted. flock(1) ignores pauses, and a reboot ends \
-         them if the lock directory is in memory.",
+        "Until TIME or `tasklock resume`, new runs are skipped, and runs with --wait keep waiting. \
+         Running jobs aren't interrupted. With lock files, a pause doesn't block flock(1), and a \
+         reboot ends the pause if the lock directory is in memory.",
     ],
     examples: &[
         Example {

@@ -73,8 +73,9 @@ pub struct AcquireArgs {
 
     /// How to print the token
     ///
-    /// `plain` prints the token, a space and the fencing token. `env` prints assignments to
-    /// TASKLOCK_NAME, TASKLOCK_TOKEN and TASKLOCK_FENCE.
+    /// `plain` prints the secret token, a space and the fencing token, which is a number that grows
+    /// with each new holder. `env` prints assignments to TASKLOCK_NAME, TASKLOCK_TOKEN and
+    /// TASKLOCK_FENCE.
     #[arg(long, value_name = "FORMAT", default_value = "plain")]
     pub format: HoldFormat,
 

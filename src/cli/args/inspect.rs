@@ -185,8 +185,8 @@ pub struct StatsArgs {
 
     /// How to order the locks
     ///
-    /// Except with `name`, the worst lock comes first. `duration` is the median of the successful
-    /// runs.
+    /// `failures`, `duration` and `wait` put the lock with the highest figure first. `duration` is
+    /// the median of the successful runs.
     #[arg(long, value_name = "KEY", default_value = "name")]
     pub sort: StatsOrder,
 

@@ -44,8 +44,8 @@ pub struct StopArgs {
 
     /// Don't ask for confirmation
     ///
-    /// At a terminal, a pattern or --force needs a confirmation. Without a terminal, a pattern
-    /// requires --yes.
+    /// At a terminal, `stop` asks first if you give a pattern of lock names or --force. Without a
+    /// terminal, it refuses a pattern unless you pass --yes.
     #[arg(short, long)]
     pub yes: bool,
 
@@ -131,7 +131,8 @@ pub struct ForgetArgs {
 
     /// Remove only HOST from the locks' records
     ///
-    /// A retired host is then no longer reported as missing.
+    /// Use this option after you retire a host, so that `tasklock status` no longer lists it as
+    /// missing from the hosts that request the lock.
     #[arg(long, value_name = "HOST")]
     pub host: Option<String>,
 

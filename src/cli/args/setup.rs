@@ -32,7 +32,8 @@ pub struct DoctorArgs {
 
     /// Check for runs that use this ttl
     ///
-    /// Pass the value that your jobs use.
+    /// `doctor` judges the store by the --ttl of your jobs, so pass that value if the jobs set it
+    /// on their command lines.
     #[arg(id = TTL.key, long = TTL.key, value_name = "DUR", default_value = TTL.default)]
     #[arg(value_parser = values::at_least_a_second)]
     pub ttl: Duration,

@@ -72,8 +72,9 @@ options! {
         /// A failover can lose a lock that hasn't been replicated. If fewer than N replicas
         /// confirm, tasklock exits with 69. Use this option only with Sentinel or Cluster.
         ///
-        /// Don't use this option with a plain `redis://` URL for one master. There, losing a
-        /// replica would not only block new runs, but also stop the running jobs.
+        /// If the URL names a single server instead of Sentinels or a Cluster, this option is
+        /// risky. Losing a replica would then not only block new runs, but also stop the running
+        /// jobs.
         #[option(REPLICAS = "replicas", parser = value_parser!(u32).range(0..=1000),
             value_name = "N", default = "0", files = Anywhere)]
         pub replicas: u32,

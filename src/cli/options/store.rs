@@ -29,8 +29,9 @@ options! {
 
         /// Read the store URL from FILE
         ///
-        /// FILE contains just the URL, or is an environment file, such as an application's `.env`, in
-        /// which all store URLs are the same.
+        /// FILE contains just the URL, or is an environment file, such as an application's `.env`.
+        /// In an environment file, tasklock finds the store URL whatever its variable is called, so
+        /// the file must not contain two different store URLs.
         ///
         /// If Redis rejects the password during a run, tasklock reads FILE again, so you can change
         /// the password while jobs are running. That requires a regular file, not a pipe.

@@ -136,9 +136,12 @@ fn subcommand(name: &str, topic: &'static Topic) -> Vec<Block> {
     let mut blocks = vec![
         Block::Heading(format!("tasklock {name}")),
         Block::Usage(usage(&command)),
-        Block::Paragraph(format!("{}.", topic.summary)),
+        Block::Paragraph(format!(
+            "{}. {}",
+            topic.summary,
+            topic.description.join("\n\n")
+        )),
     ];
-    blocks.extend(description(topic));
     if !shared.is_empty() {
         let links = Vec::from_iter(shared.into_iter().map(link));
         let text = format!("`{name}` also accepts {}.", links.join(", "));
@@ -196,8 +199,10 @@ fn environment() -> Vec<Block> {
 
     vec![
         Block::Heading("Variables that set options".to_owned()),
-        paragraph(environment::OPTIONS_INTRODUCTION),
-        Block::Paragraph(option_variables),
+        Block::Paragraph(format!(
+            "Each of these environment variables sets the option of the same name: {option_variables}"
+        )),
+        paragraph(environment::RULES_FOR_OPTIONS),
         Block::Heading("Variables set for the command".to_owned()),
         paragraph(environment::COMMAND_INTRODUCTION),
         table(&environment::SET_FOR_COMMAND),
