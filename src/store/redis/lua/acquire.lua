@@ -232,7 +232,7 @@ local function is_shortlist_enough(keys, request, verdict)
   if request.mode == 'try' or obstacle.data_loss then return false end
 
   -- The run would jump the queue if one of its ancestors held any of the other slots.
-  if obstacle.first_waiter then return not request.ancestors end
+  if request.ancestors then return false end
 
   -- The run is about to repeat its request, or it isn't the run's turn anyway.
   if request.mode == 'look' then return true end

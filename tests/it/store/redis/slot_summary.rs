@@ -1,7 +1,9 @@
 //! The summary that saves Redis from reading all slots of a large semaphore.
 
+use tasklock::model::Acquire;
+
 use crate::store::{STATE_KEY, write_record};
-use crate::support::store::{Client, SUCCEEDED};
+use crate::support::store::{Client, QUEUE, SUCCEEDED};
 use crate::support::{Host, Redis, wait_until};
 
 fn fill(host: &Host, slots: u32) -> Vec<Client> {
@@ -90,4 +92,32 @@ fn the_records_expire_after_the_last_release_even_if_the_summary_shows_holders()
 
     holders[19].finish(SUCCEEDED);
     assert!(host.redis().number(&["PTTL", STATE_KEY]) > 0);
+}
+
+#[test]
+fn a_nested_run_jumps_the_queue_even_if_the_summary_shows_no_free_slot() {
+    let host = Host::new(Redis);
+    let mut holders = fill(&host, 20);
+    let _writer = host.client("writer").waiting();
+    without_updating_summary(&host, || holders[18].finish(SUCCEEDED));
+
+    let mut nested = host.client("nested").slots(20).nested_in(&holders[5]);
+    let reply = nested.request(QUEUE);
+
+    assert!(matches!(reply, Acquire::Granted(_)), "{reply:?}");
+}
+
+#[test]
+fn a_run_behind_a_killed_waiter_does_not_sleep_on_the_word_of_the_summary() {
+    let host = Host::new(Redis);
+    let mut holders = fill(&host, 20);
+    without_updating_summary(&host, || holders[18].finish(SUCCEEDED));
+    host.redis()
+        .command(&["ZADD", "{task_lock:job}:queue", "1", "killed"]);
+
+    match host.client("next").slots(20).request(QUEUE) {
+        Acquire::Queued(queued) => assert_eq!(queued.retry_in.as_millis(), 1),
+        // The summary has lapsed during a stall.
+        reply => assert!(matches!(reply, Acquire::Granted(_)), "{reply:?}"),
+    }
 }

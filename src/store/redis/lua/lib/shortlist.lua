@@ -52,8 +52,7 @@ local function pick_numbers(keys, request, summary)
   return picked
 end
 
---- Returns the picked slots in ascending order, and the time at which the summary lapses. Returns nil if all slots
---- have to be read instead.
+--- Returns the picked slots in ascending order, or nil if all slots have to be read instead.
 function Shortlist.read(keys, request, now)
   if needs_all_slots(request) then return nil end
 
@@ -68,7 +67,7 @@ function Shortlist.read(keys, request, now)
   end
 
   table.sort(slots, function(a, b) return a.slot < b.slot end)
-  return slots, summary.lapses_at
+  return slots
 end
 
 return Shortlist

@@ -154,13 +154,14 @@ end
 
 --- Returns a survey of the slots that lib/shortlist.lua picks, or nil if all slots have to be read.
 function Survey.read_shortlist(keys, request, lock, now)
-  local slots, lapses_at = Shortlist.read(keys, request, now)
+  local slots = Shortlist.read(keys, request, now)
   if not slots or not lock.top then return nil end
-
-  -- Allow for the slots that weren't read. Earlier versions would overlook their holders if `top` were too low.
   local survey = examine(request, slots, now)
+
+  -- A slot that wasn't read may be held, and earlier versions would overlook its holder if `top` were too low.
   survey.top = math.max(survey.top, lock.top)
-  survey.next_end = math.min(survey.next_end, lapses_at)
+  -- Such a slot may also be available, so a waiter that turns out to be the first has to ask again at once.
+  survey.next_end = now
   return survey
 end
 
