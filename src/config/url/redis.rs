@@ -1,5 +1,7 @@
 //! Parses the URLs of Redis servers.
 
+use std::sync::Arc;
+
 use percent_encoding::percent_decode_str;
 
 use super::error::{Defect, InvalidSetting, UrlError};
@@ -75,6 +77,7 @@ pub fn parse_tcp(
         None
     };
 
+    let login = Arc::new(login);
     let mut servers = hosts
         .iter()
         .map(|host| Server::new(host.address(), scheme.topology, login.clone(), tls.clone()));

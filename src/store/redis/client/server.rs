@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use socket2::SockAddr;
 
@@ -93,7 +94,8 @@ impl LoginHint {
 pub struct Server {
     address: Address,
     topology: Topology,
-    login: Login,
+    /// All servers of a URL share their login, however many they are.
+    login: Arc<Login>,
     tls: Option<Tls>,
     /// The server that referred us to this server, or `None` if this server is listed in the URL.
     named_by: Option<Address>,
@@ -107,11 +109,16 @@ pub struct Endpoint {
 }
 
 impl Server {
-    pub fn new(address: Address, topology: Topology, login: Login, tls: Option<Tls>) -> Server {
+    pub fn new(
+        address: Address,
+        topology: Topology,
+        login: impl Into<Arc<Login>>,
+        tls: Option<Tls>,
+    ) -> Server {
         Server {
             address,
             topology,
-            login,
+            login: login.into(),
             tls,
             named_by: None,
         }
@@ -147,7 +154,10 @@ impl Server {
     }
 
     pub(super) fn with_login(self, login: Login) -> Server {
-        Server { login, ..self }
+        Server {
+            login: Arc::new(login),
+            ..self
+        }
     }
 
     pub(super) fn with_tls(self, tls: Option<Tls>) -> Server {
