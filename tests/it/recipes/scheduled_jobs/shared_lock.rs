@@ -7,7 +7,7 @@ use rstest::rstest;
 
 use super::long_entry;
 use crate::recipes::manual::block;
-use crate::recipes::shell::{cron, crontab_command, log_lines, stub};
+use crate::recipes::shell::{cron, crontab_command, crontab_commands, log_lines, stub};
 use crate::support::redis::Server;
 use crate::support::{Host, Job, LockFiles, Redis, Store};
 
@@ -86,4 +86,31 @@ fn a_backup_that_finishes_during_a_redis_restart_is_a_success_for_both_locks() {
         let status = host.tasklock("status").arg(lock).run();
         status.expect_code(0).expect_in_stdout("last run: ok");
     }
+}
+
+#[test]
+fn two_cron_jobs_take_turns_without_an_email() {
+    let host = Host::new(Redis);
+    let mut gate = host.work.gate("gate");
+    stub(
+        &host,
+        "import.sh",
+        "echo up >up; read _ <gate; echo import >>log",
+    );
+    stub(&host, "vacuum.sh", "echo vacuum >>log");
+    let entries = crontab_commands(&block(
+        "docs/scheduled-jobs.md",
+        "Two cron jobs that must not overlap",
+    ));
+
+    let import = cron(&host, &entries[0]).start();
+    host.work.wait_for_line("up");
+    let vacuum = cron(&host, &entries[1]).start();
+    host.wait_for_waiters("db", 1);
+    gate.open();
+
+    for job in [import, vacuum] {
+        job.wait().expect_code(0).expect_silent();
+    }
+    assert_eq!(host.work.read("log"), "import\nvacuum\n");
 }
