@@ -271,7 +271,7 @@ pub const ACQUIRE: Topic = Topic {
         "With --while, the lock is held for as long as a script runs. With --ttl instead, it is \
          held for a fixed time, and `acquire` prints a secret token that you pass to `refresh`, \
          `check` and `release`. `acquire` exits with 75 if it can't get the lock. Options that \
-         stop a command, such as --max-runtime, require --while.",
+         stop a command, such as --max-runtime, require `--while`.",
         "`acquire` ignores the configuration keys for which it has no option, such as `schedule`, \
          `late-after`, `min-hold`, `once-since`, `notify` and `record-output`. It warns if the \
          lock has a `schedule`, because `status --late` won't watch the script.",

@@ -38,9 +38,10 @@ pub struct AcquireArgs {
 
     /// Hold the lock for DUR and print a token
     ///
-    /// The lock expires unless you renew it with `tasklock refresh`. This use requires Redis, and
-    /// --ttl has to be on the command line, not in a configuration file. With --while, no token is
-    /// printed, and DUR only says how long the lock outlasts a host crash.
+    /// The token is a secret that proves to `refresh`, `check` and `release` that you hold the
+    /// lock. The lock expires unless you renew it with `tasklock refresh`. Holding a lock by token
+    /// requires Redis, and --ttl has to be on the command line, not in a configuration file. With
+    /// --while, no token is printed, and DUR only says how long the lock outlasts a host crash.
     #[arg(id = TTL.key, long = "ttl", value_name = "DUR", value_parser = values::at_least_a_second)]
     #[arg(required_unless_present = PROCESS)]
     pub ttl: Option<Duration>,
@@ -153,12 +154,13 @@ pub struct RefreshArgs {
 pub struct ReleaseArgs {
     /// Record N as the exit code of the work
     ///
-    /// Without this option, the history shows a success. If someone has asked the holder to stop,
-    /// as with `tasklock stop`, no success is assumed, and no exit code counts as a failure.
+    /// `tasklock history` shows N as your script's result. Without this option, `release` records a
+    /// success, unless someone has asked the script to stop, as with `tasklock stop`. After such a
+    /// request, the run doesn't count as a failure, whatever N is.
     #[arg(long, value_name = "N")]
     pub exit_code: Option<u8>,
 
-    /// Free the reservation of this pipeline
+    /// Free a lock reserved for pipeline ID
     ///
     /// Use this option if a pipeline is cancelled while the lock is reserved for its next step. No
     /// token is needed, and no success is recorded. `release` exits with 0 even if nothing is

@@ -16,7 +16,7 @@ use crate::output::style::ColorMode;
 pub struct StatusArgs {
     /// Lock names, or patterns such as 'backup-*'
     ///
-    /// Only --late works without a name.
+    /// `status` requires at least one name or pattern, unless you pass --late.
     #[arg(id = "name", value_name = "NAME")]
     pub names: Vec<LockName>,
 
@@ -25,14 +25,14 @@ pub struct StatusArgs {
     /// `status` checks the named locks, or else every lock that has a schedule. It says when each
     /// late job was due and why it is late, and exits with 1.
     ///
-    /// The check prints a line with `OK:` or `WARNING:` for each lock, in the same format as
-    /// --max-age. It also fails if a lock that you name has no schedule, or if it finds no lock
-    /// with a schedule at all.
+    /// `status --late` prints a line with `OK:` or `WARNING:` for each lock, in the same format as
+    /// --max-age. It exits with 1 if a job is late, if a lock that you name has no schedule, or if
+    /// it finds no lock with a schedule at all.
     ///
-    /// The check can also watch a job that has never run, if the job has a `schedule` in its
+    /// `status --late` can watch a job that has never run, if the job has a `schedule` in its
     /// `[lock.NAME]` section of a configuration file. For that, give `status` a pattern or no name
-    /// at all. The job is listed as `PENDING:`, which isn't a failure, until the first check with
-    /// --alert starts to watch it.
+    /// at all. The job is listed as `PENDING:`, which isn't a failure, until `status --late
+    /// --alert` runs for the first time. From then on, the job can be reported as late.
     #[arg(long, conflicts_with_all = ["max_age", "min_hosts"])]
     pub late: bool,
 
@@ -58,19 +58,21 @@ pub struct StatusArgs {
 
     /// Send a notification if the check fails
     ///
-    /// A failed --late, --max-age or --min-hosts check sends one message to the hook in TASKLOCK_NOTIFY, or
-    /// in the top-level `notify` of a configuration file. Without a hook, `status` exits with 78.
+    /// A failed --late, --max-age or --min-hosts check sends one message to the webhook or command
+    /// in TASKLOCK_NOTIFY, or in the top-level `notify` of a configuration file. If none is set,
+    /// `status` exits with 78.
     ///
-    /// The alert's event is normally `overdue`. If the check couldn't read the locks, the event is
-    /// `unavailable` or `misconfigured`. Before it reports an unreachable store, the check keeps
+    /// Each alert has an [event](alerts.md#events) that names the kind of problem. For `status
+    /// --alert`, the event is normally `overdue`. If `status` couldn't read the locks, the event is
+    /// `unavailable` or `misconfigured`. Before it reports an unreachable store, `status` keeps
     /// trying for --store-timeout.
     ///
     /// If `notify-interval` is set, an alert from --late leaves out each job that any host has
     /// already reported within that interval, unless the job has succeeded since. --max-age and
     /// --min-hosts send an alert every time they fail.
     ///
-    /// `status --late --alert` also sends an `overdue` alert if the store has lost its data. Only
-    /// one host sends that alert, and it doesn't change the check's exit code.
+    /// `status --late --alert` sends an `overdue` alert if the store has lost its data. Only one
+    /// host sends that alert, and it doesn't change the exit code of `status`.
     #[arg(long)]
     pub alert: bool,
 
@@ -96,7 +98,7 @@ pub struct ListArgs {
 
     /// List only the locks that are currently held
     ///
-    /// Otherwise, every lock with a record is listed.
+    /// Without this option, `list` also shows the free locks that the store has a record of.
     #[arg(long)]
     pub held: bool,
 
@@ -129,9 +131,9 @@ pub struct HistoryArgs {
 
     /// Show only recent runs
     ///
-    /// Give a duration, or a time of day such as `18:00`. By default, a table or JSON for the locks
-    /// that you name has their whole history, and any other output covers the last 24 hours.
-    /// Without this option, a chart starts no earlier than the first recorded run.
+    /// Give a duration, or a time of day such as `18:00`. By default, `history` covers the last 24
+    /// hours, and a chart starts no earlier than the first recorded run. However, if you name locks
+    /// and the output is a table or JSON, the default is their whole history.
     #[arg(long, value_name = "DUR", value_parser = values::age)]
     since: Option<Span>,
 
@@ -226,8 +228,9 @@ pub struct LogsArgs {
 
     /// Print JSON instead of text
     ///
-    /// The object has the fields `name`, `failed` and `running`. The last two are null, or have the
-    /// saved text in `output`.
+    /// The object has the fields `name`, `failed` and `running`. `failed` describes the latest
+    /// failure, and `running` the running job. Each is either null or an object with the saved text
+    /// in its field `output`.
     #[arg(long)]
     pub json: bool,
 }

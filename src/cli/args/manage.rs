@@ -24,7 +24,8 @@ pub struct LockArgs {
 pub struct StopArgs {
     /// Lock name, or a pattern such as 'backup-*'
     ///
-    /// If a lock's own name contains `*` or `?` and is exactly NAME, only that lock is stopped.
+    /// If NAME contains `*` or `?`, but a lock has exactly that name, `stop` acts only on that lock
+    /// instead of treating NAME as a pattern.
     pub name: LockName,
 
     /// Stop only the holder of slot N

@@ -30,10 +30,10 @@ pub struct DoctorArgs {
     /// Give a name if the lock has its own configuration section or Redis user.
     pub name: Option<LockName>,
 
-    /// Check for runs that use this ttl
+    /// Lock expiry that your jobs use
     ///
-    /// `doctor` judges the store by the --ttl of your jobs, so pass that value if the jobs set it
-    /// on their command lines.
+    /// Some of `doctor`'s checks depend on the --ttl of your jobs, so pass that value if the jobs
+    /// set it on their command lines.
     #[arg(id = TTL.key, long = TTL.key, value_name = "DUR", default_value = TTL.default)]
     #[arg(value_parser = values::at_least_a_second)]
     pub ttl: Duration,

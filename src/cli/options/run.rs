@@ -38,18 +38,23 @@ options! {
 
         /// Keep the lock between the steps of a pipeline
         ///
-        /// Give every step the same ID, and every pipeline a new ID. A successful step reserves the
-        /// lock for the next step (see --keep), and a failed step releases the lock.
+        /// A CI pipeline calls tasklock once in each step. Give every step the same ID, and every
+        /// pipeline a new ID. A successful step reserves the lock for the next step (see --keep),
+        /// and a failed step releases the lock.
         ///
-        /// If another run has held the lock since the previous step, the next step runs nothing and
-        /// exits with 79. You can't combine --step-of with --slots.
+        /// If another run has held the lock between two steps of a pipeline, the later step runs
+        /// nothing and exits with 79.
+        ///
+        /// You can't combine --step-of with --slots.
         #[option(STEP_OF = "step-of", parser = values::pipeline_id,
             value_name = "ID", kind = Identifier, conflicts_with = &SLOTS)]
         pub step_of: Option<String>,
 
         /// How long to reserve the lock for the next step
         ///
-        /// This option requires --step-of. Pass `--keep 0` in the last step to release the lock.
+        /// After a step of a --step-of pipeline succeeds, only that pipeline can take the lock for
+        /// DUR. This option requires --step-of. Pass `--keep 0` in the last step to release the
+        /// lock.
         ///
         /// tasklock records a pipeline as successful only when a step with `--keep 0` succeeds.
         /// Until then, --once-since, --once-per and the checks of `tasklock status` treat the job
@@ -109,8 +114,8 @@ options! {
         /// | Minimum hold | How long after the job's start other runs are skipped, so that a host whose clock is behind doesn't repeat the job. It is two thirds of the shortest gap between scheduled starts, and at most 30 minutes. For a job that runs every five minutes, it is 200 seconds. |
         /// | Start window | How long a run may keep trying to get the lock. It is a third of the minimum hold, so 66 seconds for the same job. |
         ///
-        /// How long a run with --cron tries to get the lock, and how long it holds the lock, also
-        /// depend on the situation:
+        /// The following situations affect how long a run with --cron tries to get the lock, and
+        /// how long it holds the lock:
         ///
         /// | Situation | What happens |
         /// |---|---|
@@ -122,7 +127,8 @@ options! {
         ///
         /// With --cron, a skipped run normally prints nothing, except at a terminal. However,
         /// tasklock prints a message in the following cases, which suggest a mistake in the
-        /// crontab. If cron started the run, a copied entry (two entries with one --name) also
+        /// crontab. One such mistake is a copied entry, which leaves two crontab entries with the
+        /// same --name. If tasklock suspects a copied entry in a run that cron started, it also
         /// sends a `misconfigured` alert.
         ///
         /// | Why the run was skipped | Likely mistake |
@@ -133,14 +139,16 @@ options! {
         /// | The same command has just run on this host, and its minimum hold is still in effect | The entry runs more often than WHEN says |
         /// | A minimum hold is in effect, and the job isn't due according to WHEN | WHEN differs from the entry's fields |
         ///
-        /// Editing the command of a crontab entry doesn't cause an alert about a copied entry. If
-        /// the run that caused a skip started in the same minute as one of the job's earlier
-        /// scheduled times, tasklock takes it for a run of the same entry, even if its command
-        /// differs.
+        /// After you edit a crontab entry's command, the old and the new command could look like
+        /// two entries that share a lock name. To tell an edit from a copy, a skipped run checks
+        /// when the run that blocked it started. If that was in the same minute as one of the job's
+        /// earlier scheduled times, tasklock treats both runs as coming from one entry, even if
+        /// their commands differ.
         ///
         /// --cron requires Redis by default. To use lock files instead, add `--url local:`, or set
-        /// `require-redis = false` in a configuration file. You can't combine --cron with
-        /// --schedule, --min-hold or --slots.
+        /// `require-redis = false` in a configuration file.
+        ///
+        /// You can't combine --cron with --schedule, --min-hold or --slots.
         #[option(CRON = "cron", parser = CronTimes::from_str,
             value_name = "WHEN", conflicts_with = &SLOTS, common)]
         pub cron: Option<CronTimes>,
@@ -151,8 +159,9 @@ options! {
         /// they use --wait. In a crontab, --cron chooses DUR for you.
         ///
         /// tasklock doesn't wait for DUR to pass. It exits as soon as the command does, and the
-        /// store keeps the lock blocked. With --step-of, use this option only in the last step.
-        /// With --slots, only the run's own slot stays blocked.
+        /// store keeps the lock blocked. With --slots, only the run's own slot stays blocked.
+        ///
+        /// In a pipeline that uses --step-of, pass --min-hold only in the last step.
         #[option(MIN_HOLD = "min-hold", parser = parse_duration,
             value_name = "DUR", default = "0", files = Anywhere)]
         pub min_hold: Duration,
@@ -178,8 +187,11 @@ options! {
         /// less than half of DUR ago. Only half counts, so that a late start doesn't block the next
         /// period's run. After two failures, runs are also skipped for up to half of DUR.
         ///
-        /// An earlier run only counts if it had --once-per or --once-since too. If a configuration
-        /// file sets either option, pass `--once-per 0` to run the job anyway.
+        /// An earlier success only causes a skip if that earlier run used --once-per or
+        /// --once-since.
+        ///
+        /// To rerun a job for which a configuration file sets `once-per` or `once-since`, pass
+        /// `--once-per 0`.
         #[option(ONCE_PER = "once-per", parser = values::period,
             value_name = "DUR", files = OneLock)]
         once_per: Option<Duration>,
@@ -189,9 +201,9 @@ options! {
         /// KEY identifies the work, as a date or a release number does. Only the latest successful
         /// key is remembered. With --slots, two runs with the same KEY can run in parallel.
         ///
-        /// Even a failed deployment may undo the previous one. So if a run with --replace or
-        /// --sequence gets the lock with a new KEY, tasklock forgets the previous key at once, and
-        /// the job can run for that key again.
+        /// If a run with --replace or --sequence gets the lock with a new KEY, tasklock immediately
+        /// forgets that the previous key succeeded. For example, a failed deployment of v2 may have
+        /// overwritten part of v1, so a new run with `--once-key v1` isn't skipped.
         #[option(ONCE_KEY = "once-key", parser = values::once_key,
             value_name = "KEY", kind = Identifier, files = OneLock)]
         pub once_key: Option<String>,
@@ -206,10 +218,12 @@ options! {
 
         /// Say when the job is due, for status --late
         ///
-        /// WHEN is the crontab entry's five fields in quotes, as in `'0 7 * * 1-5'`, a shortcut such as
-        /// `@daily`, or a period such as `5m`. It doesn't affect locking, and starts nothing.
+        /// WHEN is the crontab entry's five fields in quotes, as in `'0 7 * * 1-5'`, a shortcut
+        /// such as `@daily`, or a period such as `5m`. `tasklock status --late` uses the schedule
+        /// to find jobs that haven't succeeded on time. The schedule doesn't affect locking, and
+        /// doesn't start the job.
         ///
-        /// The first of these cases that applies gives the schedule's time zone:
+        /// tasklock takes the schedule's time zone from the first matching row of this table:
         ///
         /// | Case | Time zone |
         /// |---|---|
@@ -219,7 +233,8 @@ options! {
         /// | cron starts the job | The cron daemon's zone, even if the crontab has a `TZ=` line |
         /// | Another scheduler starts the job | The job's local zone |
         ///
-        /// If WHEN is a period, the job is due that long after its last successful run finished.
+        /// If WHEN is a period, such as `5m`, the job is due that long after its last successful
+        /// run finished.
         ///
         /// Every run with --schedule stores the schedule with the lock. The schedule stays there if
         /// you drop the option, until you remove it with `tasklock forget`.
@@ -317,11 +332,12 @@ options! {
 
         /// Exit with 0 if the work has already been done
         ///
-        /// This applies to runs that --once-since, --once-per or --once-key skips after a success.
+        /// When --once-since, --once-per or --once-key skips a run because the job has already
+        /// succeeded, tasklock exits with 0 instead of 75.
         ///
         /// If the last step of a --step-of pipeline is skipped because an earlier step has used the
-        /// same --once-key, the last step's own work hasn't been done. It therefore exits with 75
-        /// in spite of this option.
+        /// same --once-key, the last step's own work hasn't been done. That step therefore exits
+        /// with 75, even with --ok-if-done.
         #[option(OK_IF_DONE = "ok-if-done", parser = values::boolean, files = Anywhere)]
         pub ok_if_done: bool,
 
@@ -341,9 +357,12 @@ options! {
         /// runs HOOK through `/bin/sh -c`. It reports a failed or crashed job, a lost lock, an
         /// unreachable store and wrong settings. Add --record-output to include the job's last lines.
         ///
-        /// Nothing is sent for a success, an ordinary skip, or a stop that someone asked for. A crash
-        /// is reported by the next run that gets the lock. Pass an empty string to turn off a hook that
-        /// is set elsewhere.
+        /// tasklock sends nothing for a success, for an ordinary skip (as when another run holds
+        /// the lock), or for a stop that someone asked for. If tasklock or its host crashes, the
+        /// next run that gets the lock reports the crash.
+        ///
+        /// To turn off a hook that a configuration file or an environment variable sets, pass an
+        /// empty string as HOOK.
         ///
         /// If HOOK is a URL, tasklock posts a JSON object whose only field is `text`, with a
         /// message of less than 1,900 bytes. It retries after a connection error or HTTP status 429
@@ -359,6 +378,7 @@ options! {
         /// seconds after tasklock has received SIGTERM. A hook never changes tasklock's exit code.
         ///
         /// A configuration file can set a hook only if no other user can change that file.
+        ///
         /// `tasklock doctor` shows how to send a test message to a configured hook.
         #[option(NOTIFY = "notify", parser = OsStringValueParser::new(),
             value_name = "HOOK", kind = ShellCommand, files = Anywhere, environment,
@@ -384,9 +404,10 @@ options! {
         /// sent. Choose less than a day, such as 12h. By default, or with 0, every occurrence is
         /// reported.
         ///
-        /// Two failures are the same problem if they go to the same hook, and have the same lock,
-        /// program, cause and exit code. They also have to agree on whether another run will retry
-        /// the job (TASKLOCK_RETRY).
+        /// Two failures count as the same problem if they have the same lock, program, cause and
+        /// exit code, and their alerts go to the same webhook or command. However, a failure that
+        /// another run will retry and a failure that no run will retry count as different problems
+        /// (see TASKLOCK_RETRY).
         ///
         /// | Within DUR of an alert | Another alert |
         /// |---|---|
@@ -413,13 +434,16 @@ options! {
         /// Show the command's output only if it fails
         ///
         /// With --quiet, cron then sends an email only about problems. A success's output is
-        /// discarded, so don't use this option for a log file. It implies --print-failure.
+        /// discarded, so don't use this option if you want every run's output in a log file. This
+        /// option implies --print-failure.
         ///
-        /// Of a long output, tasklock keeps the first 64 KiB and the last 1 MiB. It discards
-        /// whatever background processes print after the run.
+        /// If a failed command's output is long, tasklock shows only the first 64 KiB and the last
+        /// 1 MiB. Anything that the command's background processes print after the run is
+        /// discarded.
         ///
-        /// This option hides standard output only if that goes to the same place as standard error,
-        /// as it does under cron or with `2>&1`. At a terminal, it hides nothing.
+        /// --output-on-failure hides the command's standard output only if that output goes to the
+        /// same place as standard error, as it does under cron or with `2>&1`. At a terminal, it
+        /// hides nothing.
         #[option(OUTPUT_ON_FAILURE = "output-on-failure", parser = values::boolean,
             files = Anywhere, environment)]
         pub output_on_failure: bool,
@@ -432,14 +456,19 @@ options! {
             files = Anywhere, environment)]
         pub record_last_line: bool,
 
-        /// Save the end of the output for tasklock logs
+        /// Save the end of the command's output
         ///
-        /// tasklock saves the last 16 KB or so, every 10 seconds during the job and again after a
-        /// failure. Everyone with access to Redis can read that output, and tasklock masks only the
-        /// secrets that it can recognize, such as the value of PGPASSWORD.
+        /// tasklock saves the last 16 KB or so with the lock, every 10 seconds during the job and
+        /// again after a failure. To see the saved output, run `tasklock logs NAME`. Everyone with
+        /// access to Redis can read that output, and tasklock masks only the secrets that it can
+        /// recognize, such as the value of PGPASSWORD.
         ///
-        /// This option implies --record-last-line. Standard output is saved only if it goes to the
-        /// same place as standard error, and nothing is saved at a terminal.
+        /// tasklock saves the command's standard error. It includes standard output only if both go
+        /// to the same place, as they do under cron or with `2>&1`. Output that goes to a terminal
+        /// isn't saved.
+        ///
+        /// --record-output also turns on --record-last-line, so `tasklock history` shows the last
+        /// line that a failed command printed.
         #[option(RECORD_OUTPUT = "record-output", parser = values::boolean,
             files = Anywhere, environment)]
         pub record_output: bool,

@@ -47,22 +47,26 @@ options! {
         /// With `waiting`, older waiters give up and exit with 75. With `running`, tasklock also
         /// stops the holder, which exits with 79. Either value requires --wait.
         ///
-        /// With --slots, only as many holders are stopped as it takes to free a slot.
+        /// If several runs hold the lock with --slots, `--replace running` stops only as many of
+        /// them as it takes to free a slot.
         #[option(REPLACE = "replace", parser = value_parser!(Replace),
             value_name = "WHAT", files = Anywhere)]
         pub replace: Option<Replace>,
 
         /// Refuse to run after a higher build number
         ///
+        /// N is the build's number, which keeps an old build from overwriting a newer deployment.
         /// If a run with a higher N has had the lock, this run starts nothing and exits with 79.
         /// Numbers are only compared within one SOURCE, such as a project's name.
         ///
         /// The build number N has at most 14 digits. A run with the same N as the latest run may
         /// start, so you can retry a build. To roll back to an older build, leave the option out.
         ///
-        /// A build keeps lower numbers from running even if its command failed, or if --once-key
-        /// skipped it while the lock was free. A run with --replace never replaces a run that has a
-        /// higher number.
+        /// Once build N has had the lock, builds with lower numbers are refused, even if build N
+        /// failed. They are also refused if build N found the lock free, but was skipped by
+        /// --once-key.
+        ///
+        /// A run with --replace never replaces a run that has a higher build number.
         #[option(SEQUENCE = "sequence", parser = Sequence::from_str,
             value_name = "[SOURCE:]N", kind = Identifier)]
         pub sequence: Option<Sequence>,
@@ -138,8 +142,8 @@ options! {
         /// default is at most a fifth of --ttl. If the DUR that you give needs a longer --ttl,
         /// tasklock tells you.
         ///
-        /// If the lock is already gone, as after `stop --force`, the grace period is at most two
-        /// seconds.
+        /// If the job has already lost its lock, as after `tasklock stop --force`, the grace period
+        /// before SIGKILL is at most two seconds.
         #[option(KILL_AFTER = "kill-after", parser = values::nonzero_duration,
             value_name = "DUR", short = 'k', files = Anywhere)]
         pub kill_after: Option<Duration>,

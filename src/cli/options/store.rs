@@ -62,8 +62,8 @@ options! {
         /// | In the user's configuration file | A URL in that file, or in the system-wide file. |
         /// | In the system-wide configuration file | A URL in that file. |
         ///
-        /// If a lock's section in a configuration file has its own `url`, a `password-file` at the
-        /// top of that file doesn't apply to that lock.
+        /// If a `[lock.NAME]` section in a configuration file has its own `url`, a `password-file`
+        /// at the top of that file doesn't apply to that lock.
         ///
         /// If Redis rejects the password during a run, tasklock reads FILE again, so you can
         /// [change the password](redis.md#change-the-password) while jobs are running. That doesn't
@@ -109,8 +109,8 @@ options! {
         /// job. If --ttl is too short for this timeout and --kill-after, tasklock runs nothing, and
         /// tells you which ttl you need.
         ///
-        /// Two steps may take longer than DUR. The first lookup of the server's host name may take
-        /// six times DUR. And if hundreds of runs use one lock file at once, each run may wait
+        /// Two operations may take longer than DUR. The first lookup of the server's host name may
+        /// take six times DUR. And if hundreds of runs use one lock file at once, each run may wait
         /// twelve times DUR for its turn to update the file.
         #[option(STORE_TIMEOUT = "store-timeout", parser = values::nonzero_duration,
             value_name = "DUR", files = Anywhere, environment)]
