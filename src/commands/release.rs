@@ -161,18 +161,17 @@ fn release_with_token(
 
 /// The error for a caller that has neither a token nor a background holder.
 fn not_held_by_script(name: &LockName, status: &Status) -> Failure {
-    let advice = if status
-        .held()
-        .any(|slot| slot.run().is_some_and(|run| run.by_token))
-    {
-        "to release a lock that a token holds, pass --token".to_owned()
-    } else if let Some(advice) = how_to_free(name, status) {
-        advice
+    let cause = if status.held().any(|slot| slot.holder.by_token) {
+        format!("cannot release \"{name}\" without its --token")
     } else {
+        format!("this script does not hold \"{name}\"")
+    };
+    let advice = how_to_free(name, status).unwrap_or_else(|| {
         let command = shell::Suggestion::for_lock("acquire", name.as_str()).flags("--while $$");
         format!("to hold it, first run: {command}")
-    };
-    let message = format!("this script does not hold \"{name}\"; {advice}");
+    });
+
+    let message = format!("{cause}; {advice}");
     Failure::new(FailureKind::NotHeld, message)
 }
 

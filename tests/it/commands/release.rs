@@ -224,10 +224,6 @@ fn only_the_user_of_a_script_can_release_its_lock() {
 
 #[rstest]
 #[case::free("", "to hold it, first run: tasklock acquire job --while $$")]
-#[case::token(
-    "tasklock acquire job --ttl 5m;",
-    "to release a lock that a token holds, pass --token"
-)]
 #[case::run(
     "tasklock --name job -- env -u TASKLOCK_TOKEN -u TASKLOCK_CHAIN",
     "to stop the job that holds it, run: tasklock stop job"
@@ -244,4 +240,16 @@ fn a_script_without_the_lock_gets_one_next_step(#[case] before: &str, #[case] st
     script.expect_code(79).expect_in_stderr(&format!(
         "tasklock: this script does not hold \"job\"; {step}\n"
     ));
+}
+
+/// The token may have been lost with a cancelled CI job.
+#[test]
+fn a_caller_without_the_token_is_told_how_else_to_free_the_lock() {
+    let host = Host::new(Redis);
+    host.tasklock("acquire job --ttl 5m").run().expect_code(0);
+
+    host.tasklock("release job").run().expect_error(
+        79,
+        "without its --token; to stop the job that holds it, run: tasklock stop job",
+    );
 }
