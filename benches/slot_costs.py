@@ -12,6 +12,7 @@ from collections.abc import Iterator
 from common import number, output
 
 SAMPLES = 21
+POLL_INTERVAL = 2  # seconds; see lib/retry.lua
 
 # The usual semaphore, whose members are the holders' tokens, scored by the end of their leases.
 SORTED_SET_ACQUIRE = (
@@ -88,7 +89,7 @@ def poll_times(pool: Pool) -> tuple[float, float]:
         with pool.waiters(4):
             time.sleep(1)
             pool.script_times()
-            time.sleep(11)
+            time.sleep(SAMPLES * POLL_INTERVAL)
             polls = pool.script_times()
 
     by_first = [took for took, command in polls if first_id in command]
