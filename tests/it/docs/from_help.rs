@@ -325,14 +325,13 @@ fn mark_code(text: &str) -> String {
 
     // Every other part lies outside backticks.
     for prose in parts.iter_mut().step_by(2) {
-        let words: Vec<_> = prose.split(' ').map(mark_word).collect();
-        *prose = words.join(" ");
+        *prose = prose.split_inclusive([' ', '\n']).map(mark_word).collect();
     }
     parts.join("`")
 }
 
 fn mark_word(word: &str) -> String {
-    let name = word.trim_matches(['(', ')', ',', '.', ';', ':']);
+    let name = word.trim_end().trim_matches(['(', ')', ',', '.', ';', ':']);
     if name.starts_with("--") || name.starts_with("TASKLOCK_") {
         word.replace(name, &format!("`{name}`"))
     } else {
