@@ -19,8 +19,8 @@ fn a_run_with_a_free_slot_starts_after_the_pause(#[case] options: &str, #[case] 
     let host = Host::new(Redis);
     let proxy = Proxy::start(host.redis().address());
     if loses_reply {
-        // This is the request for the status, which the client repeats on a new connection.
-        proxy.lose_reply_to("with_participants", Loss::Cut);
+        // Only the request for the holders is empty. The client repeats it on a new connection.
+        proxy.lose_reply_to("\r\n{}\r\n", Loss::Cut);
     }
     let _holder = start_pause(&host);
 
