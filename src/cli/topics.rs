@@ -95,7 +95,7 @@ pub const RUN: Topic = Topic {
 pub const STATUS: Topic = Topic {
     summary: "Show who holds a lock and how its last run went",
     description: &[
-        "`status` exits with 75 if any of the locks is held, paused, reserved for a pipeline's \
+        "`status` exits with 75 if any of the locks is held, paused, reserved for a CI pipeline's \
          next step or blocked by --min-hold, and otherwise with 0. A lock with --slots counts as \
          held only if no slot is available. With --late, --max-age or --min-hosts, `status` is a \
          monitoring check instead, and exits with 1 if the check fails.",
@@ -193,7 +193,8 @@ pub const STOP: Topic = Topic {
     description: &[
         "`stop` asks the holder, on whichever host it runs, to stop its command, and waits until \
          the lock has been released. The holder exits with 79. If the lock is reserved between two \
-         steps of a pipeline, `stop` frees it, and the next step exits with 79. To free a lock \
+         steps of a CI pipeline (see --step-of), `stop` frees the lock, and the pipeline's next step \
+         exits with 79. To free a lock \
          that --min-hold or --cron keeps after its job has finished, add --force. `unlock` is \
          another name for `stop`.",
     ],
@@ -301,7 +302,7 @@ pub const REFRESH: Topic = Topic {
 };
 
 pub const RELEASE: Topic = Topic {
-    summary: "Release a lock from acquire, or a pipeline's reservation",
+    summary: "Release a lock from acquire, or one kept by --step-of",
     description: &[
         "`release` exits with 79 if the caller no longer holds the lock. A lock from `acquire \
          --while` is also freed when the script exits, but the history then can't show whether \

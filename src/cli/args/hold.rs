@@ -162,7 +162,7 @@ pub struct ReleaseArgs {
 
     /// Free a lock reserved for pipeline ID
     ///
-    /// Use this option if a pipeline is cancelled while the lock is reserved for its next step. No
+    /// Use this option if a CI pipeline is cancelled while the lock is reserved for its next step. No
     /// token is needed, and no success is recorded. `release` exits with 0 even if nothing is
     /// reserved for ID, and with 75 while a step of that pipeline is running.
     #[arg(long, value_name = "ID", value_parser = values::pipeline_id, conflicts_with = "exit_code")]

@@ -102,7 +102,7 @@ pub struct PauseArgs {
     /// Wait up to DUR for running jobs to finish
     ///
     /// After DUR, `pause` exits with 75 if a job is still running, or if a lock is still reserved
-    /// for a pipeline's next step. The pause remains in effect.
+    /// for a CI pipeline's next step (see --step-of). The pause remains in effect.
     ///
     /// A typo in a name could make you believe that a running job has finished. So `pause --wait`
     /// fails without pausing anything if a pattern matches nothing, if an unknown name resembles an

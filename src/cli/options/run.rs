@@ -139,11 +139,10 @@ options! {
         /// | The same command has just run on this host, and its minimum hold is still in effect | The entry runs more often than WHEN says |
         /// | A minimum hold is in effect, and the job isn't due according to WHEN | WHEN differs from the entry's fields |
         ///
-        /// After you edit a crontab entry's command, the old and the new command could look like
-        /// two entries that share a lock name. To tell an edit from a copy, a skipped run checks
-        /// when the run that blocked it started. If that was in the same minute as one of the job's
-        /// earlier scheduled times, tasklock treats both runs as coming from one entry, even if
-        /// their commands differ.
+        /// If you edit a crontab entry's command, a run of the old command may still block the new
+        /// command, as if two entries had the same --name. tasklock recognizes such an edit if the
+        /// blocking run started in a minute in which the entry was previously due. The new run is
+        /// then still skipped, but sends no alert about a copied entry.
         ///
         /// --cron requires Redis by default. To use lock files instead, add `--url local:`, or set
         /// `require-redis = false` in a configuration file.
@@ -335,9 +334,9 @@ options! {
         /// When --once-since, --once-per or --once-key skips a run because the job has already
         /// succeeded, tasklock exits with 0 instead of 75.
         ///
-        /// If the last step of a --step-of pipeline is skipped because an earlier step has used the
-        /// same --once-key, the last step's own work hasn't been done. That step therefore exits
-        /// with 75, even with --ok-if-done.
+        /// In a CI pipeline with --step-of, give --once-key to only one step, because that step's
+        /// success marks the key as done. If the last step has the same key, it is skipped although
+        /// its own work hasn't been done, and so it exits with 75 even with --ok-if-done.
         #[option(OK_IF_DONE = "ok-if-done", parser = values::boolean, files = Anywhere)]
         pub ok_if_done: bool,
 
