@@ -20,7 +20,8 @@ pub const DURATIONS: &str = "DUR is a duration such as `500ms`, `30s`, `5m`, `1h
 /// The paragraph that explains patterns of lock names.
 pub const PATTERNS: &str = "In a pattern, `*` matches any text and `?` matches one character. \
     Quote the pattern, so that the shell doesn't expand it. tasklock compares the pattern with the \
-    name of every lock that has a record in the store, or whose lock file any program holds.";
+    name of every lock that the store knows about. With lock files, that includes a lock that \
+    another program, such as flock(1), currently holds.";
 
 const SEE_MAN_PAGE: &str = "For the details and the environment variables, run `tasklock man`.";
 

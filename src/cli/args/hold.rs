@@ -52,7 +52,8 @@ pub struct AcquireArgs {
     /// reuse it, because the store refuses it for up to an hour after the release.
     ///
     /// If you repeat `acquire` with a token that already holds the lock, the lock may be renewed
-    /// even if that `acquire` fails. So always call `release` at the end.
+    /// even if that `acquire` fails. So call `release` even after such a failure, or the lock may
+    /// stay held until it expires.
     #[arg(long, value_name = "T")]
     pub token: Option<Token>,
 

@@ -30,9 +30,10 @@ pub struct StatusArgs {
     /// it finds no lock with a schedule at all.
     ///
     /// `status --late` can watch a job that has never run, if the job has a `schedule` in its
-    /// `[lock.NAME]` section of a configuration file. For that, give `status` a pattern or no name
-    /// at all. The job is listed as `PENDING:`, which isn't a failure, until `status --late
-    /// --alert` runs for the first time. From then on, the job can be reported as late.
+    /// `[lock.NAME]` section of a configuration file. `status` only finds such a job if you give it
+    /// a pattern or no name at all. At first, it lists the job as `PENDING:`, which means that the
+    /// job isn't being watched yet, and doesn't count as a failure. The next `status --late
+    /// --alert` starts watching the job, which can then be reported as late.
     #[arg(long, conflicts_with_all = ["max_age", "min_hosts"])]
     pub late: bool,
 
@@ -43,7 +44,7 @@ pub struct StatusArgs {
     ///
     /// The output suits Nagios: the worst result comes first, and any `|` is printed as `¦`,
     /// because Nagios reads `|` as the start of performance data. If a lock can't be read, its line
-    /// starts with `UNKNOWN:`, and `status` exits with that error's code.
+    /// starts with `UNKNOWN:`, and `status` exits with the [exit code](#exit-codes) for that error.
     #[arg(long, value_name = "DUR", value_parser = values::nonzero_duration)]
     pub max_age: Option<Duration>,
 
@@ -71,8 +72,9 @@ pub struct StatusArgs {
     /// already reported within that interval, unless the job has succeeded since. --max-age and
     /// --min-hosts send an alert every time they fail.
     ///
-    /// `status --late --alert` sends an `overdue` alert if the store has lost its data. Only one
-    /// host sends that alert, and it doesn't change the exit code of `status`.
+    /// `status --late --alert` also sends an alert, with the event `overdue`, if it notices that
+    /// the store has lost its data. If several hosts run the check, only one of them sends that
+    /// alert. The data loss itself doesn't change the exit code of `status`.
     #[arg(long)]
     pub alert: bool,
 

@@ -104,9 +104,10 @@ pub struct PauseArgs {
     /// After DUR, `pause` exits with 75 if a job is still running, or if a lock is still reserved
     /// for a CI pipeline's next step (see --step-of). The pause remains in effect.
     ///
-    /// A typo in a name could make you believe that a running job has finished. So `pause --wait`
-    /// fails without pausing anything if a pattern matches nothing, if an unknown name resembles an
-    /// existing lock, or if a lock can't be read.
+    /// If you mistyped a name, `pause --wait` would find no running job, and you might believe that
+    /// the job has finished. So it fails without pausing anything if a pattern matches no lock, or
+    /// if a name is unknown but resembles the name of an existing lock. It fails in the same way if
+    /// it can't read a lock's state.
     #[arg(id = "free_within", short = 'w', long = "wait", value_name = "DUR")]
     #[arg(value_parser = values::wait_limit)]
     wait: Option<WaitLimit>,

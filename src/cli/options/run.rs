@@ -42,8 +42,9 @@ options! {
         /// pipeline a new ID. A successful step reserves the lock for the next step (see --keep),
         /// and a failed step releases the lock.
         ///
-        /// If another run has held the lock between two steps of a pipeline, the later step runs
-        /// nothing and exits with 79.
+        /// If a CI pipeline loses the lock between two steps, for example because --keep expires, a
+        /// run from outside the pipeline can take the lock. Once such a run has had the lock, the
+        /// pipeline's next step runs nothing and exits with 79.
         ///
         /// You can't combine --step-of with --slots.
         #[option(STEP_OF = "step-of", parser = values::pipeline_id,
@@ -56,7 +57,7 @@ options! {
         /// DUR. This option requires --step-of. Pass `--keep 0` in the last step to release the
         /// lock.
         ///
-        /// tasklock records a pipeline as successful only when a step with `--keep 0` succeeds.
+        /// tasklock records a CI pipeline as successful only when a step with `--keep 0` succeeds.
         /// Until then, --once-since, --once-per and the checks of `tasklock status` treat the job
         /// as not done.
         #[option(KEEP = "keep", parser = parse_duration,
@@ -126,10 +127,10 @@ options! {
         /// | The run is at a terminal, or wasn't started by a cron daemon | The minimum hold ends before the job is next due, so that a manual run doesn't block the scheduled run. |
         ///
         /// With --cron, a skipped run normally prints nothing, except at a terminal. However,
-        /// tasklock prints a message in the following cases, which suggest a mistake in the
-        /// crontab. One such mistake is a copied entry, which leaves two crontab entries with the
-        /// same --name. If tasklock suspects a copied entry in a run that cron started, it also
-        /// sends a `misconfigured` alert.
+        /// tasklock prints a message if the skip suggests a mistake in the crontab, as the table
+        /// below shows. A "copied entry" means that you have copied a crontab entry for another
+        /// job, but haven't changed its --name. If tasklock suspects that mistake in a run that
+        /// cron started, it also sends a `misconfigured` alert through --notify.
         ///
         /// | Why the run was skipped | Likely mistake |
         /// |---|---|
@@ -139,10 +140,10 @@ options! {
         /// | The same command has just run on this host, and its minimum hold is still in effect | The entry runs more often than WHEN says |
         /// | A minimum hold is in effect, and the job isn't due according to WHEN | WHEN differs from the entry's fields |
         ///
-        /// If you edit a crontab entry's command, a run of the old command may still block the new
-        /// command, as if two entries had the same --name. tasklock recognizes such an edit if the
-        /// blocking run started in a minute in which the entry was previously due. The new run is
-        /// then still skipped, but sends no alert about a copied entry.
+        /// After you edit a crontab entry's command, the old command may still hold the lock when
+        /// cron starts the new command, which is then skipped. If the old command started at one of
+        /// the entry's earlier scheduled times, tasklock treats both commands as the same job. It
+        /// therefore sends no alert about two entries that share a --name.
         ///
         /// --cron requires Redis by default. To use lock files instead, add `--url local:`, or set
         /// `require-redis = false` in a configuration file.
@@ -157,10 +158,12 @@ options! {
         /// Other runs are skipped until DUR after the job's start, even if the job has failed or
         /// they use --wait. In a crontab, --cron chooses DUR for you.
         ///
-        /// tasklock doesn't wait for DUR to pass. It exits as soon as the command does, and the
-        /// store keeps the lock blocked. With --slots, only the run's own slot stays blocked.
+        /// tasklock doesn't wait for DUR to pass. It exits as soon as the command does, but the
+        /// lock stays unavailable to other runs until DUR after the job's start. With --slots, only
+        /// the run's own slot stays unavailable.
         ///
-        /// In a pipeline that uses --step-of, pass --min-hold only in the last step.
+        /// In a CI pipeline that uses --step-of, pass --min-hold only in the last step. An earlier
+        /// step's --min-hold ends as soon as the next step starts.
         #[option(MIN_HOLD = "min-hold", parser = parse_duration,
             value_name = "DUR", default = "0", files = Anywhere)]
         pub min_hold: Duration,
@@ -171,11 +174,12 @@ options! {
         /// `'01:00 Europe/Berlin'`. Add --wait so that another host takes over if the job fails.
         ///
         /// The job counts as done if a successful run started after the clock last showed TIME, or
-        /// up to two minutes earlier. Any successful run of the lock counts, even a run without
-        /// this option.
+        /// up to two minutes before that, which allows for clock differences between hosts. Any
+        /// successful run of the lock counts, even a run without this option.
         ///
-        /// If the job fails twice, the runs that are waiting for it give up, so that a broken job
-        /// isn't repeated on every host. A run that is started after those failures tries again.
+        /// If the job fails twice, the runs that are waiting for its lock exit without running the
+        /// job, so that a broken job isn't repeated on every host. A run that is started after
+        /// those failures tries again.
         #[option(ONCE_SINCE = "once-since", parser = TimeOfDay::from_str,
             value_name = "TIME", files = OneLock, alternative_to = &ONCE_PER, common)]
         once_since: Option<TimeOfDay>,
@@ -186,11 +190,13 @@ options! {
         /// less than half of DUR ago. Only half counts, so that a late start doesn't block the next
         /// period's run. After two failures, runs are also skipped for up to half of DUR.
         ///
-        /// An earlier success only causes a skip if that earlier run used --once-per or
-        /// --once-since.
+        /// --once-per only counts the successes of runs that used --once-per or --once-since. For
+        /// example, a manual run without either option doesn't cause the next scheduled run to be
+        /// skipped.
         ///
-        /// To rerun a job for which a configuration file sets `once-per` or `once-since`, pass
-        /// `--once-per 0`.
+        /// If a configuration file sets `once-per` or `once-since`, and you want to rerun a job
+        /// that has already succeeded, pass `--once-per 0`. That turns off either setting for this
+        /// run.
         #[option(ONCE_PER = "once-per", parser = values::period,
             value_name = "DUR", files = OneLock)]
         once_per: Option<Duration>,
@@ -200,9 +206,10 @@ options! {
         /// KEY identifies the work, as a date or a release number does. Only the latest successful
         /// key is remembered. With --slots, two runs with the same KEY can run in parallel.
         ///
-        /// If a run with --replace or --sequence gets the lock with a new KEY, tasklock immediately
-        /// forgets that the previous key succeeded. For example, a failed deployment of v2 may have
-        /// overwritten part of v1, so a new run with `--once-key v1` isn't skipped.
+        /// A failed deployment of v2 may have overwritten part of v1, so a rollback with
+        /// `--once-key v1` must not be skipped. tasklock therefore forgets the previous key's
+        /// success as soon as a run with a new KEY gets the lock, provided that this run uses
+        /// --replace or --sequence.
         #[option(ONCE_KEY = "once-key", parser = values::once_key,
             value_name = "KEY", kind = Identifier, files = OneLock)]
         pub once_key: Option<String>,
@@ -235,8 +242,9 @@ options! {
         /// If WHEN is a period, such as `5m`, the job is due that long after its last successful
         /// run finished.
         ///
-        /// Every run with --schedule stores the schedule with the lock. The schedule stays there if
-        /// you drop the option, until you remove it with `tasklock forget`.
+        /// Every run with --schedule stores the schedule with the lock. If you later drop the
+        /// option, `tasklock status --late` keeps checking the job against the stored schedule,
+        /// until you remove the schedule with `tasklock forget`.
         #[option(SCHEDULE = "schedule", parser = Timetable::from_str,
             value_name = "WHEN", files = OneLock)]
         timetable: Option<Timetable>,
@@ -335,8 +343,9 @@ options! {
         /// succeeded, tasklock exits with 0 instead of 75.
         ///
         /// In a CI pipeline with --step-of, give --once-key to only one step, because that step's
-        /// success marks the key as done. If the last step has the same key, it is skipped although
-        /// its own work hasn't been done, and so it exits with 75 even with --ok-if-done.
+        /// success marks the key as done. If the pipeline's last step had the same key, tasklock
+        /// would skip that step. Since the step's own work wouldn't be done, tasklock would exit
+        /// with 75 even with --ok-if-done.
         #[option(OK_IF_DONE = "ok-if-done", parser = values::boolean, files = Anywhere)]
         pub ok_if_done: bool,
 
@@ -357,11 +366,11 @@ options! {
         /// unreachable store and wrong settings. Add --record-output to include the job's last lines.
         ///
         /// tasklock sends nothing for a success, for an ordinary skip (as when another run holds
-        /// the lock), or for a stop that someone asked for. If tasklock or its host crashes, the
-        /// next run that gets the lock reports the crash.
+        /// the lock), or for a job that someone has stopped on purpose (as with `tasklock stop`).
+        /// If tasklock or its host crashes, the next run that gets the lock reports the crash.
         ///
-        /// To turn off a hook that a configuration file or an environment variable sets, pass an
-        /// empty string as HOOK.
+        /// If a configuration file or an environment variable sets HOOK, you can turn off the
+        /// alerts for one run by passing an empty string as HOOK.
         ///
         /// If HOOK is a URL, tasklock posts a JSON object whose only field is `text`, with a
         /// message of less than 1,900 bytes. It retries after a connection error or HTTP status 429
@@ -373,12 +382,16 @@ options! {
         /// `event`, `retry` and `text`. Its output goes to standard error at a terminal or with
         /// --verbose, and is otherwise discarded.
         ///
-        /// tasklock stops a hook that takes more than 30 seconds, or that is still running 5
-        /// seconds after tasklock has received SIGTERM. A hook never changes tasklock's exit code.
+        /// HOOK has 30 seconds to deliver an alert before tasklock cancels the request or stops the
+        /// HOOK command. If tasklock receives SIGTERM, HOOK has at most 5 more seconds. A failure
+        /// of HOOK never changes tasklock's exit code.
         ///
-        /// A configuration file can set a hook only if no other user can change that file.
+        /// If another user can change a configuration file, tasklock ignores the file's `notify`
+        /// setting and prints a warning, because that user could otherwise run commands as you. To
+        /// use the setting, make the file writable only by you or root.
         ///
-        /// `tasklock doctor` shows how to send a test message to a configured hook.
+        /// `tasklock doctor` shows how to send a test message to the webhook or command that you
+        /// have configured.
         #[option(NOTIFY = "notify", parser = OsStringValueParser::new(),
             value_name = "HOOK", kind = ShellCommand, files = Anywhere, environment,
             writers = OnlyUserAndRoot, common)]
@@ -390,8 +403,9 @@ options! {
         /// job short. It is told of a store outage too, if the outage holds up a waiting run or
         /// keeps a success from being recorded.
         ///
-        /// A run has only one hook, so --notify and --notify-all override each other. For example,
-        /// --notify-all on the command line replaces `notify` in a configuration file.
+        /// A run sends its alerts to only one webhook or command, so --notify and --notify-all
+        /// override each other. For example, --notify-all on the command line replaces `notify` in
+        /// a configuration file.
         #[option(NOTIFY_ALL = "notify-all", parser = OsStringValueParser::new(),
             value_name = "HOOK", kind = ShellCommand, files = Anywhere, environment,
             writers = OnlyUserAndRoot, alternative_to = &NOTIFY, conflicts_with = &NOTIFY)]
@@ -404,9 +418,9 @@ options! {
         /// reported.
         ///
         /// Two failures count as the same problem if they have the same lock, program, cause and
-        /// exit code, and their alerts go to the same webhook or command. However, a failure that
-        /// another run will retry and a failure that no run will retry count as different problems
-        /// (see TASKLOCK_RETRY).
+        /// exit code, and their alerts go to the same webhook or command. However, after an alert
+        /// about a failure that another run will retry, you still get an alert about a failure that
+        /// no run will retry (see TASKLOCK_RETRY).
         ///
         /// | Within DUR of an alert | Another alert |
         /// |---|---|
@@ -418,7 +432,8 @@ options! {
         /// | A store outage has lasted for 90 minutes | Yes, once |
         ///
         /// A problem that isn't about one lock, such as an unreachable store or a broken
-        /// configuration file, is reported once for each host and user.
+        /// configuration file, is reported separately by each user on each host. You can therefore
+        /// get one alert from each of them within DUR.
         #[option(NOTIFY_INTERVAL = "notify-interval", parser = parse_duration,
             value_name = "DUR", default = "0", files = Anywhere, environment)]
         _notify_interval: Duration,
@@ -440,9 +455,9 @@ options! {
         /// 1 MiB. Anything that the command's background processes print after the run is
         /// discarded.
         ///
-        /// --output-on-failure hides the command's standard output only if that output goes to the
-        /// same place as standard error, as it does under cron or with `2>&1`. At a terminal, it
-        /// hides nothing.
+        /// --output-on-failure hides a successful command's standard error. It also hides standard
+        /// output if both go to the same place, as they do under cron or with `2>&1`. At a
+        /// terminal, it hides nothing.
         #[option(OUTPUT_ON_FAILURE = "output-on-failure", parser = values::boolean,
             files = Anywhere, environment)]
         pub output_on_failure: bool,

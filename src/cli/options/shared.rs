@@ -60,11 +60,12 @@ options! {
         /// Numbers are only compared within one SOURCE, such as a project's name.
         ///
         /// The build number N has at most 14 digits. A run with the same N as the latest run may
-        /// start, so you can retry a build. To roll back to an older build, leave the option out.
+        /// start, so you can retry a build. To roll back to an older build, run that build without
+        /// --sequence.
         ///
         /// Once build N has had the lock, builds with lower numbers are refused, even if build N
-        /// failed. They are also refused if build N found the lock free, but was skipped by
-        /// --once-key.
+        /// failed. Build N also counts as having had the lock if it found the lock free, but was
+        /// skipped because its --once-key had already succeeded.
         ///
         /// A run with --replace never replaces a run that has a higher build number.
         #[option(SEQUENCE = "sequence", parser = Sequence::from_str,
@@ -76,9 +77,9 @@ options! {
         /// A failover can lose a lock that hasn't been replicated. If fewer than N replicas
         /// confirm, tasklock exits with 69. Use this option only with Sentinel or Cluster.
         ///
-        /// If the URL names a single server instead of Sentinels or a Cluster, this option is
-        /// risky. Losing a replica would then not only block new runs, but also stop the running
-        /// jobs.
+        /// If the URL names a single server instead of Sentinels or a Cluster, tasklock can't tell
+        /// whether a missing replica has become the new master. So if fewer than N replicas
+        /// confirm, tasklock not only refuses new runs, but also stops the jobs that are running.
         #[option(REPLICAS = "replicas", parser = value_parser!(u32).range(0..=1000),
             value_name = "N", default = "0", files = Anywhere)]
         pub replicas: u32,
@@ -127,11 +128,12 @@ options! {
         /// tasklock stops the command after --max-runtime, `tasklock stop` or the loss of the lock.
         /// Give a name, such as INT, or a number.
         ///
-        /// If a program handles this signal, tasklock
-        /// [normally](signals.md#which-processes-receive-a-signal) leaves it to that program to
-        /// stop its own children. However, a shell's foreground program gets the signal too, and
-        /// SIGINT and SIGQUIT go to all foreground processes. The SIGKILL after --kill-after
-        /// reaches every descendant.
+        /// If the command has a handler for SIG, tasklock
+        /// [normally](signals.md#which-processes-receive-a-signal) signals only the command, which
+        /// has to stop its own children. If the command is a shell, tasklock also signals the
+        /// program that the shell is waiting for. SIGINT and SIGQUIT go to all of the job's
+        /// foreground processes, as they do at a terminal. The SIGKILL after --kill-after reaches
+        /// every descendant of the command.
         #[option(SIGNAL = "signal", parser = Signal::from_str,
             value_name = "SIG", default = "TERM", files = Anywhere)]
         pub signal: Signal,
@@ -142,8 +144,9 @@ options! {
         /// default is at most a fifth of --ttl. If the DUR that you give needs a longer --ttl,
         /// tasklock tells you.
         ///
-        /// If the job has already lost its lock, as after `tasklock stop --force`, the grace period
-        /// before SIGKILL is at most two seconds.
+        /// If the job has already lost its lock, as after `tasklock stop --force`, another run may
+        /// be starting. tasklock then waits at most two seconds before it sends SIGKILL, even if
+        /// DUR is longer.
         #[option(KILL_AFTER = "kill-after", parser = values::nonzero_duration,
             value_name = "DUR", short = 'k', files = Anywhere)]
         pub kill_after: Option<Duration>,

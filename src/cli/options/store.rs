@@ -45,15 +45,16 @@ options! {
         /// FILE contains just the password, without percent-encoding. It is used unless the URL has
         /// a password of its own. A user name stays in the URL, as in `redis://USER@HOST`.
         ///
-        /// tasklock removes only a final line ending from the password. If Redis rejects the login,
-        /// the error says whether the password has another line break, a byte order mark, or a
-        /// space at either end.
+        /// Everything in FILE is part of the password, except for a final line ending. If Redis
+        /// rejects the password, tasklock's error message points out characters that may be there
+        /// by accident: another line break, a byte order mark, or a space at either end.
         ///
-        /// In case someone has passed the password itself as FILE, messages and `tasklock config`
-        /// show only the part of the path that exists, as in `/run/secrets/…`.
+        /// If you pass the password itself as FILE by mistake, printing the path would reveal the
+        /// password. Messages and `tasklock config` therefore show only the part of the path that
+        /// exists on disk, as in `/run/secrets/…`.
         ///
-        /// A password file is ignored if the URL comes from a source of higher
-        /// [precedence](configuration.md#precedence):
+        /// tasklock ignores a password file if the URL is set in a place that takes
+        /// [precedence](configuration.md#precedence) over the place that names the password file:
         ///
         /// | Where the password file is named | Applies to |
         /// |---|---|
@@ -63,7 +64,8 @@ options! {
         /// | In the system-wide configuration file | A URL in that file. |
         ///
         /// If a `[lock.NAME]` section in a configuration file has its own `url`, a `password-file`
-        /// at the top of that file doesn't apply to that lock.
+        /// at the top of that file doesn't apply to that lock. If that URL needs a password file,
+        /// set `password-file` in the same section.
         ///
         /// If Redis rejects the password during a run, tasklock reads FILE again, so you can
         /// [change the password](redis.md#change-the-password) while jobs are running. That doesn't
@@ -71,7 +73,8 @@ options! {
         /// during a run.
         ///
         /// If FILE is a pipe, it can be read only once. tasklock then can't pick up a new password,
-        /// and another tasklock inside the command can't read the password at all.
+        /// and if the command calls tasklock again, that inner call can't read the password at all.
+        /// Use a regular file in either case.
         #[option(PASSWORD_FILE = "password-file", parser = PathBufValueParser::new(),
             value_name = "FILE", kind = Path, settings_file, files = Anywhere, environment,
             writers = OnlyUserAndRoot)]
@@ -94,9 +97,12 @@ options! {
         /// FILE replaces `~/.config/tasklock/config.toml`, and overrides
         /// `/etc/tasklock/config.toml`.
         ///
-        /// If FILE is a pipe, another tasklock inside the command can't read it again. tasklock
-        /// therefore passes the file's store settings to the command as environment variables,
-        /// except for a URL that contains a password.
+        /// If FILE is a pipe and the command calls tasklock again, that inner call can't read FILE.
+        /// tasklock therefore passes the file's [store options](#store-options) to the command as
+        /// environment variables. It leaves out a URL that contains a password, to keep the
+        /// password out of the environment. Without the URL, the inner call may use another store,
+        /// such as local lock files. To give it the URL, make FILE a regular file, or set
+        /// TASKLOCK_URL yourself.
         #[option(CONFIG = "config", parser = PathBufValueParser::new(),
             value_name = "FILE", kind = Path, settings_file, environment)]
         pub config: Option<PathBuf>,
@@ -105,9 +111,9 @@ options! {
         ///
         /// The default is 5s, or less with a short --ttl. Raise it if your server can be slow to answer.
         ///
-        /// A lock has to last long enough for tasklock to wait for a slow request and then stop the
-        /// job. If --ttl is too short for this timeout and --kill-after, tasklock runs nothing, and
-        /// tells you which ttl you need.
+        /// If a request to renew the lock gets no answer, tasklock needs time to stop the job
+        /// before the lock expires. So --ttl has to leave room for both --store-timeout and
+        /// --kill-after. If it doesn't, tasklock runs nothing, and tells you which --ttl you need.
         ///
         /// Two operations may take longer than DUR. The first lookup of the server's host name may
         /// take six times DUR. And if hundreds of runs use one lock file at once, each run may wait
@@ -128,8 +134,8 @@ options! {
         ///
         /// This PEM file replaces the system's CAs. It may be the server's self-signed certificate.
         ///
-        /// If FILE is the Redis server's own certificate, tasklock accepts that certificate under
-        /// any host name.
+        /// If FILE is the Redis server's own certificate, tasklock doesn't check that the
+        /// certificate matches the server's host name.
         #[option(TLS_CA = "tls-ca", parser = PathBufValueParser::new(),
             value_name = "FILE", kind = Path, files = Anywhere, environment)]
         pub tls_ca: Option<PathBuf>,
