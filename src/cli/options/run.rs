@@ -388,7 +388,8 @@ options! {
         ///
         /// If another user can change a configuration file, tasklock ignores the file's `notify`
         /// setting and prints a warning, because that user could otherwise run commands as you. To
-        /// use the setting, make the file writable only by you or root.
+        /// use the setting, make sure that only you or root can change the file and the directories
+        /// above it.
         ///
         /// `tasklock doctor` shows how to send a test message to the webhook or command that you
         /// have configured.
