@@ -159,9 +159,9 @@ pub const HISTORY: Topic = Topic {
 pub const LOGS: Topic = Topic {
     summary: "Show a failed or running job's last output",
     description: &[
-        "For a job that uses --record-output, `logs` shows the latest failure's output, even \
-         after a later success, and then the running job's output. It exits with 1 if no output \
-         is saved.",
+        "For a job that uses --record-output, `logs` shows the output of the latest failed run, \
+         even if the job has succeeded since. If the job is running now, the current run's output \
+         follows. `logs` exits with 1 if no output is saved.",
     ],
     examples: &[Example {
         purpose: "Find out why the backup failed, or what it is doing",
@@ -173,8 +173,9 @@ pub const STATS: Topic = Topic {
     summary: "Show which jobs fail most, take longest or wait longest",
     description: &[
         "The figures cover each lock's last 100 runs, and the PERIOD column says how far back \
-         those go. A crash counts as a failure, but a stopped run doesn't. At a terminal, the \
-         TREND column draws the latest durations, oldest first, and marks the failures.",
+         those go. A crash counts as a failure, but a run that someone stopped on purpose, as with \
+         `tasklock stop`, doesn't. At a terminal, the TREND column draws the latest durations, \
+         oldest first, and marks the failures.",
     ],
     examples: &[
         Example {
@@ -251,8 +252,8 @@ pub const FORGET: Topic = Topic {
     summary: "Delete the records of locks that are no longer in use",
     description: &[
         "`forget` deletes a lock's history, schedule, --sequence numbers and past successes, so a job \
-         that is done can run again. A pause remains. If the lock has a holder or a waiter, `forget` \
-         deletes nothing and exits with 75.",
+         that is done can run again. A paused lock stays paused. If the lock has a holder or a \
+         waiter, `forget` deletes nothing and exits with 75.",
     ],
     examples: &[
         Example {

@@ -48,8 +48,9 @@ pub struct AcquireArgs {
 
     /// Use T as the token instead of a random one
     ///
-    /// T has 8 to 128 letters, digits, dots, underscores or hyphens. Keep it secret, and don't
-    /// reuse it, because the store refuses it for up to an hour after the release.
+    /// T has 8 to 128 letters, digits, dots, underscores or hyphens. Keep T secret, because it
+    /// proves that you hold the lock. Don't reuse T, because the store refuses it for up to an hour
+    /// after you release the lock.
     ///
     /// If you repeat `acquire` with a token that already holds the lock, the lock may be renewed
     /// even if that `acquire` fails. So call `release` even after such a failure, or the lock may
@@ -163,9 +164,10 @@ pub struct ReleaseArgs {
 
     /// Free a lock reserved for pipeline ID
     ///
-    /// Use this option if a CI pipeline is cancelled while the lock is reserved for its next step. No
-    /// token is needed, and no success is recorded. `release` exits with 0 even if nothing is
-    /// reserved for ID, and with 75 while a step of that pipeline is running.
+    /// Use this option if a CI pipeline is cancelled while the lock is reserved for its next step.
+    /// You don't need --token, and tasklock doesn't record a success for the pipeline. `release`
+    /// exits with 0 even if nothing is reserved for ID, and with 75 while a step of that pipeline
+    /// is running.
     #[arg(long, value_name = "ID", value_parser = values::pipeline_id, conflicts_with = "exit_code")]
     pub step_of: Option<String>,
 

@@ -133,9 +133,9 @@ pub struct HistoryArgs {
 
     /// Show only recent runs
     ///
-    /// Give a duration, or a time of day such as `18:00`. By default, `history` covers the last 24
-    /// hours, and a chart starts no earlier than the first recorded run. However, if you name locks
-    /// and the output is a table or JSON, the default is their whole history.
+    /// Give a duration, or a time of day such as `18:00`. Without --since, a table or JSON shows
+    /// the whole history of the locks that you name, or the last 24 hours if you name none. A chart
+    /// shows the last 24 hours, or starts at the first recorded run if that is more recent.
     #[arg(long, value_name = "DUR", value_parser = values::age)]
     since: Option<Span>,
 
@@ -183,14 +183,16 @@ pub struct StatsArgs {
 
     /// Count only recent runs
     ///
-    /// Give a duration, or a time of day such as `18:00`.
+    /// Give a duration, such as `7d` for the last seven days, or a time of day, such as `18:00` for
+    /// the runs since then.
     #[arg(long, value_name = "DUR", value_parser = values::age)]
     since: Option<Span>,
 
     /// How to order the locks
     ///
-    /// `failures`, `duration` and `wait` put the lock with the highest figure first. `duration` is
-    /// the median of the successful runs.
+    /// `failures` sorts by the number of failed runs, `duration` by the median duration of the
+    /// successful runs, and `wait` by the longest wait for the lock. All three put the highest
+    /// value first.
     #[arg(long, value_name = "KEY", default_value = "name")]
     pub sort: StatsOrder,
 

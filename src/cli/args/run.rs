@@ -25,9 +25,9 @@ pub struct RunArgs {
     /// If you repeat --name, only the last name is used. To hold two locks, run one tasklock inside
     /// another, and take the locks in the same order in every job.
     ///
-    /// tasklock warns if --name, --cron or --schedule is repeated with different values. The
-    /// warning appears at a terminal, with --verbose, in a dry run, and in CI unless the run is
-    /// quiet.
+    /// tasklock warns if one command line repeats --name, --cron or --schedule with different
+    /// values. The warning appears at a terminal, with --verbose or in a dry run. It also appears
+    /// in CI, unless an option such as --quiet hides it.
     #[arg(id = NAME.key, long = NAME.key, value_name = "NAME")]
     pub name: LockName,
 

@@ -17,7 +17,7 @@ pub struct ConfigArgs {
 
     /// Print JSON instead of text
     ///
-    /// The object contains the store, the files and the settings.
+    /// The JSON object lists the store, the configuration files and the settings in effect.
     #[arg(long)]
     pub json: bool,
 }
@@ -40,7 +40,8 @@ pub struct DoctorArgs {
 
     /// Print JSON instead of text
     ///
-    /// The object lists each check's level, finding and advice.
+    /// For each check, the JSON has a level (`ok`, `unknown`, `warning` or `error`), what `doctor`
+    /// found, and what to do about it.
     #[arg(long)]
     pub json: bool,
 }

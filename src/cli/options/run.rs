@@ -104,9 +104,10 @@ options! {
         /// Run on one host each time cron starts the job
         ///
         /// WHEN repeats the crontab entry's five fields, as in `'*/5 * * * *'`, or its shortcut,
-        /// such as `@daily`. A time zone may follow. cron still starts the job on every host, and
-        /// all hosts but one skip it. This option sets --schedule, --min-hold, --quiet and
-        /// --require-redis for you, and keeps trying for a while if Redis is down.
+        /// such as `@daily`. WHEN may end with a time zone, as in `'0 7 * * * Europe/Berlin'`. cron
+        /// still starts the job on every host, and all hosts but one skip it. This option sets
+        /// --schedule, --min-hold, --quiet and --require-redis for you, and keeps trying for a
+        /// while if Redis is down.
         ///
         /// tasklock derives two times from the schedule:
         ///
@@ -141,9 +142,10 @@ options! {
         /// | A minimum hold is in effect, and the job isn't due according to WHEN | WHEN differs from the entry's fields |
         ///
         /// After you edit a crontab entry's command, the old command may still hold the lock when
-        /// cron starts the new command, which is then skipped. If the old command started at one of
-        /// the entry's earlier scheduled times, tasklock treats both commands as the same job. It
-        /// therefore sends no alert about two entries that share a --name.
+        /// cron starts the new command, which is then skipped. tasklock doesn't mistake the two
+        /// commands for different jobs that share a --name, provided that the old command started
+        /// at one of the entry's earlier scheduled times. Such a skip therefore causes no
+        /// `misconfigured` alert.
         ///
         /// --cron requires Redis by default. To use lock files instead, add `--url local:`, or set
         /// `require-redis = false` in a configuration file.
@@ -187,8 +189,9 @@ options! {
         /// Skip if the job has succeeded in this period
         ///
         /// Set DUR to the job's interval, such as 1h. A run is skipped if a successful run started
-        /// less than half of DUR ago. Only half counts, so that a late start doesn't block the next
-        /// period's run. After two failures, runs are also skipped for up to half of DUR.
+        /// less than half of DUR ago. With the full DUR, one late start would block the next
+        /// period's run. If two attempts fail, further runs are also skipped until half of DUR
+        /// after the first attempt started.
         ///
         /// --once-per only counts the successes of runs that used --once-per or --once-since. For
         /// example, a manual run without either option doesn't cause the next scheduled run to be
@@ -319,8 +322,9 @@ options! {
 
         /// Run the command in tasklock's own process group
         ///
-        /// Without a terminal, the command normally gets its own process group, so that a signal to
-        /// tasklock's group doesn't reach the command twice.
+        /// Without this option, the command gets a group of its own unless it runs at a terminal.
+        /// With this option, a signal that is sent to tasklock's group can reach the command twice:
+        /// once directly, and once forwarded by tasklock.
         #[option(FOREGROUND = "foreground", parser = values::boolean, files = Anywhere)]
         pub foreground: bool,
     }
@@ -343,9 +347,9 @@ options! {
         /// succeeded, tasklock exits with 0 instead of 75.
         ///
         /// In a CI pipeline with --step-of, give --once-key to only one step, because that step's
-        /// success marks the key as done. If the pipeline's last step had the same key, tasklock
-        /// would skip that step. Since the step's own work wouldn't be done, tasklock would exit
-        /// with 75 even with --ok-if-done.
+        /// success marks the key as done. tasklock would then skip every later step with the same
+        /// key, although their work hasn't been done. If the pipeline's last step is skipped for
+        /// that reason, it exits with 75 even with --ok-if-done.
         #[option(OK_IF_DONE = "ok-if-done", parser = values::boolean, files = Anywhere)]
         pub ok_if_done: bool,
 
@@ -400,9 +404,9 @@ options! {
 
         /// Like --notify, but also report recoveries
         ///
-        /// HOOK is also told when a job succeeds after failures, and when SIGTERM or SIGHUP cuts a
-        /// job short. It is told of a store outage too, if the outage holds up a waiting run or
-        /// keeps a success from being recorded.
+        /// A recovery is a job's first success after a failure. HOOK also gets an alert when
+        /// SIGTERM or SIGHUP cuts a job short, and when a store outage delays a run that is waiting
+        /// for the lock or keeps a success from being recorded.
         ///
         /// A run sends its alerts to only one webhook or command, so --notify and --notify-all
         /// override each other. For example, --notify-all on the command line replaces `notify` in
@@ -415,13 +419,14 @@ options! {
         /// Don't report the same problem again within DUR
         ///
         /// A problem is reported at once. If it happens again within DUR, on any host, no alert is
-        /// sent. Choose less than a day, such as 12h. By default, or with 0, every occurrence is
-        /// reported.
+        /// sent. Choose less than a day, such as 12h, so that a nightly job that keeps failing is
+        /// reported every night. By default, or with 0, every occurrence is reported.
         ///
         /// Two failures count as the same problem if they have the same lock, program, cause and
-        /// exit code, and their alerts go to the same webhook or command. However, after an alert
-        /// about a failure that another run will retry, you still get an alert about a failure that
-        /// no run will retry (see TASKLOCK_RETRY).
+        /// exit code, and their alerts go to the same webhook or command. However, if the first
+        /// alert said that a waiting run would retry the job, you get another alert if the job
+        /// fails with no retry to follow. The hook's environment variable TASKLOCK_RETRY tells the
+        /// two cases apart.
         ///
         /// | Within DUR of an alert | Another alert |
         /// |---|---|

@@ -78,8 +78,9 @@ options! {
         /// confirm, tasklock exits with 69. Use this option only with Sentinel or Cluster.
         ///
         /// If the URL names a single server instead of Sentinels or a Cluster, tasklock can't tell
-        /// whether a missing replica has become the new master. So if fewer than N replicas
-        /// confirm, tasklock not only refuses new runs, but also stops the jobs that are running.
+        /// whether a missing replica has become the new master, which could grant the lock to
+        /// another run. So with such a URL, tasklock not only refuses new runs, but also stops a
+        /// running job if fewer than N replicas confirm the renewals of its lock.
         #[option(REPLICAS = "replicas", parser = value_parser!(u32).range(0..=1000),
             value_name = "N", default = "0", files = Anywhere)]
         pub replicas: u32,
@@ -161,8 +162,8 @@ options! {
 
         /// What to do with the command if the lock is lost
         ///
-        /// With `continue`, the command may finish, even if another copy of the job starts. Either
-        /// way, tasklock exits with 79.
+        /// With `continue`, tasklock lets the command finish, even if another copy of the job
+        /// starts. With either value, tasklock exits with 79.
         ///
         /// With `--on-lost continue`, the job also keeps running if tasklock is killed. `tasklock
         /// stop` and `--replace running` can't stop such a job, and have to wait until it finishes.

@@ -94,8 +94,8 @@ options! {
 
         /// Read FILE instead of the user's configuration file
         ///
-        /// FILE replaces `~/.config/tasklock/config.toml`, and overrides
-        /// `/etc/tasklock/config.toml`.
+        /// tasklock then ignores `~/.config/tasklock/config.toml`. It still reads
+        /// `/etc/tasklock/config.toml`, but the settings in FILE take precedence.
         ///
         /// If FILE is a pipe and the command calls tasklock again, that inner call can't read FILE.
         /// tasklock therefore passes the file's [store options](#store-options) to the command as
