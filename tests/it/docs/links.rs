@@ -1,10 +1,13 @@
 //! The links and the source paths in the documents lead somewhere.
 
 use std::fs;
+use std::path::{Path, PathBuf};
 
 use rstest::rstest;
 
 use super::{documents, file, markdown, slug, text};
+use crate::packaging::Repository;
+use crate::support::rights::needs_tools;
 
 const OTHER_READMES: [&str; 3] = [
     "benches/README.md",
@@ -14,16 +17,32 @@ const OTHER_READMES: [&str; 3] = [
 
 #[test]
 fn every_link_leads_to_an_existing_file_and_heading() {
-    let mut broken = Vec::new();
-    for page in documents()
+    let pages = documents()
         .into_iter()
-        .chain(OTHER_READMES.map(str::to_owned))
-    {
-        for link in markdown::links(&text(&page)) {
-            // The list of releases is a page on GitHub.
-            let is_external = link.contains("://") || link == "../../releases";
-            if !is_external && !target_exists(&page, &link) {
-                broken.push(format!("{page}: {link}"));
+        .chain(OTHER_READMES.map(str::to_owned));
+
+    expect_working_links(pages.map(|page| file(&page)));
+}
+
+#[test]
+#[ignore = "slow"]
+fn every_link_in_the_tarball_leads_to_a_file_in_the_tarball() {
+    needs_tools!("shasum");
+    let repository = Repository::new();
+    repository.package("x86_64-unknown-linux-gnu");
+
+    let pages = repository.run(r#"cd dist && tar -xf *.tar.gz && find "$PWD" -name '*.md'"#);
+
+    pages.expect_code(0).expect_in_stdout("/docs/design.md");
+    expect_working_links(pages.stdout.lines().map(PathBuf::from));
+}
+
+fn expect_working_links(pages: impl Iterator<Item = PathBuf>) {
+    let mut broken = Vec::new();
+    for page in pages {
+        for link in markdown::links(&fs::read_to_string(&page).unwrap()) {
+            if !link.contains("://") && !target_exists(&page, &link) {
+                broken.push(format!("{}: {link}", page.display()));
             }
         }
     }
@@ -44,11 +63,11 @@ fn a_section_that_any_release_points_to_exists(#[case] page: &str, #[case] headi
     assert!(markdown::section(&text(page), &slug(heading)).is_some());
 }
 
-fn target_exists(page: &str, link: &str) -> bool {
+fn target_exists(page: &Path, link: &str) -> bool {
     let (path, anchor) = link.split_once('#').unwrap_or((link, ""));
     let target = match path {
-        "" => file(page),
-        path => file(page).parent().unwrap().join(path),
+        "" => page.to_owned(),
+        path => page.parent().unwrap().join(path),
     };
     if anchor.is_empty() {
         return target.exists();
