@@ -251,9 +251,10 @@ pub const RESUME: Topic = Topic {
 pub const FORGET: Topic = Topic {
     summary: "Delete the records of locks that are no longer in use",
     description: &[
-        "`forget` deletes a lock's history, schedule, --sequence numbers and past successes, so a job \
-         that is done can run again. A paused lock stays paused. If the lock has a holder or a \
-         waiter, `forget` deletes nothing and exits with 75.",
+        "`forget` deletes a lock's history, schedule, --sequence numbers and past successes, so \
+         the `--once-*` options no longer skip a job that has already succeeded. A paused lock \
+         stays paused. If the lock has a holder or a waiter, `forget` deletes nothing and exits \
+         with 75.",
     ],
     examples: &[
         Example {
@@ -275,8 +276,9 @@ pub const ACQUIRE: Topic = Topic {
          `check` and `release`. `acquire` exits with 75 if it can't get the lock. Options that \
          stop a command, such as --max-runtime, require `--while`.",
         "`acquire` ignores the configuration keys for which it has no option, such as `schedule`, \
-         `late-after`, `min-hold`, `once-since`, `notify` and `record-output`. It warns if the \
-         lock has a `schedule`, because `status --late` won't watch the script.",
+         `late-after`, `min-hold`, `once-since`, `notify` and `record-output`. If a configuration \
+         file sets a `schedule` for the lock, `acquire` warns that `status --late` won't check \
+         whether the script runs on time.",
     ],
     examples: &[
         Example {
@@ -293,8 +295,9 @@ pub const ACQUIRE: Topic = Topic {
 pub const REFRESH: Topic = Topic {
     summary: "Renew a lock that was acquired with a token",
     description: &[
-        "Only a lock from `acquire --ttl` needs `refresh`. The exit code is 79 if the lock has \
-         been lost, or if someone has asked its holder to stop.",
+        "Only a lock from `acquire --ttl` needs `refresh`, and the token is the secret that \
+         `acquire` printed. The exit code is 79 if the lock has been lost, or if someone has asked \
+         its holder to stop.",
     ],
     examples: &[Example {
         purpose: "Keep the lock for another 30 minutes",

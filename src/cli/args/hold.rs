@@ -52,9 +52,9 @@ pub struct AcquireArgs {
     /// proves that you hold the lock. Don't reuse T, because the store refuses it for up to an hour
     /// after you release the lock.
     ///
-    /// If you repeat `acquire` with a token that already holds the lock, the lock may be renewed
-    /// even if that `acquire` fails. So call `release` even after such a failure, or the lock may
-    /// stay held until it expires.
+    /// If T already holds the lock, running `acquire` again with T renews the lock. That second
+    /// `acquire` may renew the lock and then fail, so call `release` even after a failure.
+    /// Otherwise the lock may stay held until it expires.
     #[arg(long, value_name = "T")]
     pub token: Option<Token>,
 
@@ -143,7 +143,7 @@ impl TokenArgs {
 pub struct RefreshArgs {
     /// Make the lock expire DUR from now
     ///
-    /// The default is the lock's previous ttl.
+    /// The default is the --ttl with which the lock was acquired or last renewed.
     #[arg(id = LEASE, long = "ttl", value_name = "DUR", value_parser = values::at_least_a_second)]
     pub ttl: Option<Duration>,
 
@@ -156,9 +156,10 @@ pub struct RefreshArgs {
 pub struct ReleaseArgs {
     /// Record N as the exit code of the work
     ///
-    /// `tasklock history` shows N as your script's result. Without this option, `release` records a
-    /// success, unless someone has asked the script to stop, as with `tasklock stop`. After such a
-    /// request, the run doesn't count as a failure, whatever N is.
+    /// `tasklock history` shows N as the result of the script that held the lock. Without this
+    /// option, `release` normally records a success. If someone has asked the script to stop, as
+    /// with `tasklock stop`, the run doesn't count as a failure, whatever N is, and without this
+    /// option it counts as stopped.
     #[arg(long, value_name = "N")]
     pub exit_code: Option<u8>,
 

@@ -29,11 +29,11 @@ pub struct StatusArgs {
     /// --max-age. It exits with 1 if a job is late, if a lock that you name has no schedule, or if
     /// it finds no lock with a schedule at all.
     ///
-    /// `status --late` can watch a job that has never run, if the job has a `schedule` in its
+    /// `status --late` can report a job that has never run, if the job has a `schedule` in its
     /// `[lock.NAME]` section of a configuration file. `status` only finds such a job if you give it
-    /// a pattern or no name at all. At first, it lists the job as `PENDING:`, which means that the
-    /// job isn't being watched yet, and doesn't count as a failure. The next `status --late
-    /// --alert` starts watching the job, which can then be reported as late.
+    /// a pattern or no name at all. The job can only become late after `status --late --alert` has
+    /// seen that section. Until then, `status` lists the job as `PENDING:`, which doesn't make it
+    /// exit with 1.
     #[arg(long, conflicts_with_all = ["max_age", "min_hosts"])]
     pub late: bool,
 

@@ -64,7 +64,7 @@ pub struct StopArgs {
 
     /// Print JSON instead of text
     ///
-    /// The output is that of `status --json`.
+    /// The output is each lock's status after the stop request, in the format of `status --json`.
     #[arg(long)]
     pub json: bool,
 }
@@ -104,10 +104,10 @@ pub struct PauseArgs {
     /// After DUR, `pause` exits with 75 if a job is still running, or if a lock is still reserved
     /// for a CI pipeline's next step (see --step-of). The pause remains in effect.
     ///
-    /// If you mistyped a name, `pause --wait` would find no running job, and you might believe that
-    /// the job has finished. So it fails without pausing anything if a pattern matches no lock, or
-    /// if a name is unknown but resembles the name of an existing lock. It fails in the same way if
-    /// it can't read a lock's state.
+    /// `pause --wait` fails without pausing anything if a pattern matches no lock, or if a name is
+    /// unknown but resembles the name of an existing lock. Otherwise a mistyped name would make it
+    /// seem that the job had finished. `pause --wait` fails in the same way if it can't read a
+    /// lock's state.
     #[arg(id = "free_within", short = 'w', long = "wait", value_name = "DUR")]
     #[arg(value_parser = values::wait_limit)]
     wait: Option<WaitLimit>,
@@ -133,8 +133,9 @@ pub struct ForgetArgs {
 
     /// Remove only HOST from the locks' records
     ///
-    /// Use this option after you retire a host, so that `tasklock status` no longer lists it as
-    /// missing from the hosts that request the lock.
+    /// tasklock remembers which hosts request each lock, and `tasklock status` reports a host that
+    /// has stopped doing so as missing. Use this option after you retire a host, so that the host
+    /// is no longer reported.
     #[arg(long, value_name = "HOST")]
     pub host: Option<String>,
 

@@ -58,8 +58,8 @@ options! {
         /// lock.
         ///
         /// tasklock records a CI pipeline as successful only when a step with `--keep 0` succeeds.
-        /// Until then, --once-since, --once-per and the checks of `tasklock status` treat the job
-        /// as not done.
+        /// Until then, --once-since, --once-per and checks such as `tasklock status --max-age`
+        /// treat the job as not done.
         #[option(KEEP = "keep", parser = parse_duration,
             value_name = "DUR", default = "10m", requires = &STEP_OF)]
         pub keep: Duration,
@@ -142,10 +142,10 @@ options! {
         /// | A minimum hold is in effect, and the job isn't due according to WHEN | WHEN differs from the entry's fields |
         ///
         /// After you edit a crontab entry's command, the old command may still hold the lock when
-        /// cron starts the new command, which is then skipped. tasklock doesn't mistake the two
-        /// commands for different jobs that share a --name, provided that the old command started
-        /// at one of the entry's earlier scheduled times. Such a skip therefore causes no
-        /// `misconfigured` alert.
+        /// cron starts the new command, which is then skipped. That looks like two different jobs
+        /// that share a --name, which would cause a `misconfigured` alert. But if the old command
+        /// started when the entry was due on an earlier occasion, tasklock treats it as an earlier
+        /// run of the same job, and doesn't send that alert.
         ///
         /// --cron requires Redis by default. To use lock files instead, add `--url local:`, or set
         /// `require-redis = false` in a configuration file.
@@ -189,9 +189,9 @@ options! {
         /// Skip if the job has succeeded in this period
         ///
         /// Set DUR to the job's interval, such as 1h. A run is skipped if a successful run started
-        /// less than half of DUR ago. With the full DUR, one late start would block the next
-        /// period's run. If two attempts fail, further runs are also skipped until half of DUR
-        /// after the first attempt started.
+        /// less than half of DUR ago. The limit is only half of DUR so that a run that starts late
+        /// doesn't block the next period's run. If two attempts fail, further runs are also skipped
+        /// until half of DUR after the first attempt started.
         ///
         /// --once-per only counts the successes of runs that used --once-per or --once-since. For
         /// example, a manual run without either option doesn't cause the next scheduled run to be
@@ -209,8 +209,9 @@ options! {
         /// KEY identifies the work, as a date or a release number does. Only the latest successful
         /// key is remembered. With --slots, two runs with the same KEY can run in parallel.
         ///
-        /// A failed deployment of v2 may have overwritten part of v1, so a rollback with
-        /// `--once-key v1` must not be skipped. tasklock therefore forgets the previous key's
+        /// Suppose that you deploy release v1 with `--once-key v1`, and the deployment of v2 then
+        /// fails. It may have overwritten part of v1, so a rollback with `--once-key v1` must run,
+        /// although that key has already succeeded. tasklock therefore forgets the previous key's
         /// success as soon as a run with a new KEY gets the lock, provided that this run uses
         /// --replace or --sequence.
         #[option(ONCE_KEY = "once-key", parser = values::once_key,
@@ -219,8 +220,9 @@ options! {
 
         /// Delay the start by a random time of up to DUR
         ///
-        /// The delay spreads out the requests of many hosts, and doesn't count toward --wait. Keep DUR
-        /// shorter than --min-hold, or a delayed host can repeat the job.
+        /// The delay spreads out the requests of many hosts, and doesn't count toward --wait. If
+        /// you use --min-hold, keep DUR shorter than that hold. Otherwise a delayed host can find
+        /// the lock free again, and repeat a job that another host has already run.
         #[option(JITTER = "jitter", parser = parse_duration,
             value_name = "DUR", default = "0", files = Anywhere)]
         pub jitter: Duration,
@@ -346,10 +348,10 @@ options! {
         /// When --once-since, --once-per or --once-key skips a run because the job has already
         /// succeeded, tasklock exits with 0 instead of 75.
         ///
-        /// In a CI pipeline with --step-of, give --once-key to only one step, because that step's
-        /// success marks the key as done. tasklock would then skip every later step with the same
-        /// key, although their work hasn't been done. If the pipeline's last step is skipped for
-        /// that reason, it exits with 75 even with --ok-if-done.
+        /// In a CI pipeline with --step-of, give --once-key to only one step. If several steps have
+        /// the same key, the first step's success marks the key as done, and tasklock skips the
+        /// later steps although their work hasn't been done. If the pipeline's last step is skipped
+        /// for that reason, it exits with 75 even with --ok-if-done.
         #[option(OK_IF_DONE = "ok-if-done", parser = values::boolean, files = Anywhere)]
         pub ok_if_done: bool,
 

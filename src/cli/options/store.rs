@@ -53,8 +53,10 @@ options! {
         /// password. Messages and `tasklock config` therefore show only the part of the path that
         /// exists on disk, as in `/run/secrets/…`.
         ///
-        /// tasklock ignores a password file if the URL is set in a place that takes
-        /// [precedence](configuration.md#precedence) over the place that names the password file:
+        /// The URL and the password file can each be set on the command line, in the environment or
+        /// in a configuration file. If the URL's setting has the higher
+        /// [precedence](configuration.md#precedence), tasklock ignores the password file, because
+        /// its password may be meant for another server:
         ///
         /// | Where the password file is named | Applies to |
         /// |---|---|
