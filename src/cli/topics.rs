@@ -355,10 +355,10 @@ pub const CONFIG: Topic = Topic {
 pub const DOCTOR: Topic = Topic {
     summary: "Check the store and suggest fixes",
     description: &[
-        "`doctor` rehearses a run, and looks for risks such as a Redis server that evicts keys. \
-         Run it as the user who runs the jobs. It exits with 1 if it has warnings. If runs can't \
-         work at all, it exits with the code that a run would get, such as 69. A missing Redis URL \
-         only affects the exit code if you pass --require-redis.",
+        "`doctor` acquires and releases a test lock, and looks for risks such as a Redis server \
+         that evicts keys. Run it as the user who runs the jobs. It exits with 1 if it has \
+         warnings. If runs can't work at all, it exits with the code that a run would get, such as \
+         69. A missing Redis URL only affects the exit code if you pass --require-redis.",
     ],
     examples: &[Example {
         purpose: "Check the configured store",

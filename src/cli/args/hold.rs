@@ -41,7 +41,8 @@ pub struct AcquireArgs {
     /// The token is a secret that proves to `refresh`, `check` and `release` that you hold the
     /// lock. The lock expires unless you renew it with `tasklock refresh`. Holding a lock by token
     /// requires Redis, and --ttl has to be on the command line, not in a configuration file. With
-    /// --while, no token is printed, and DUR only says how long the lock outlasts a host crash.
+    /// --while, a background process renews the lock for you, so no token is printed, and DUR only
+    /// limits how long the lock stays held if the host crashes.
     #[arg(id = TTL.key, long = "ttl", value_name = "DUR", value_parser = values::at_least_a_second)]
     #[arg(required_unless_present = PROCESS)]
     pub ttl: Option<Duration>,
@@ -52,9 +53,9 @@ pub struct AcquireArgs {
     /// proves that you hold the lock. Don't reuse T, because the store refuses it for up to an hour
     /// after you release the lock.
     ///
-    /// If T already holds the lock, running `acquire` again with T renews the lock. That second
-    /// `acquire` may renew the lock and then fail, so call `release` even after a failure.
-    /// Otherwise the lock may stay held until it expires.
+    /// If T already holds the lock, running `acquire` again with T renews the lock. Even if that
+    /// second `acquire` exits with an error, it may have renewed the lock, so you still have to
+    /// call `release`. Otherwise the lock may stay held until it expires.
     #[arg(long, value_name = "T")]
     pub token: Option<Token>,
 
@@ -156,10 +157,10 @@ pub struct RefreshArgs {
 pub struct ReleaseArgs {
     /// Record N as the exit code of the work
     ///
-    /// `tasklock history` shows N as the result of the script that held the lock. Without this
-    /// option, `release` normally records a success. If someone has asked the script to stop, as
-    /// with `tasklock stop`, the run doesn't count as a failure, whatever N is, and without this
-    /// option it counts as stopped.
+    /// `tasklock history` shows N as the result of the script that held the lock. If someone has
+    /// asked the script to stop, as with `tasklock stop`, the run doesn't count as a failure,
+    /// whatever N is. Without --exit-code, `release` records such a run as stopped, and any other
+    /// run as a success.
     #[arg(long, value_name = "N")]
     pub exit_code: Option<u8>,
 

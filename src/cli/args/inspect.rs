@@ -30,10 +30,10 @@ pub struct StatusArgs {
     /// it finds no lock with a schedule at all.
     ///
     /// `status --late` can report a job that has never run, if the job has a `schedule` in its
-    /// `[lock.NAME]` section of a configuration file. `status` only finds such a job if you give it
-    /// a pattern or no name at all. The job can only become late after `status --late --alert` has
-    /// seen that section. Until then, `status` lists the job as `PENDING:`, which doesn't make it
-    /// exit with 1.
+    /// `[lock.NAME]` section of a configuration file. `status` finds such a job only if you pass a
+    /// pattern that matches its lock name, or no name at all. tasklock starts watching the job the
+    /// first time that `status --late --alert` finds it. Until then, the job can't be late:
+    /// `status` lists it as `PENDING:`, and doesn't exit with 1 because of it.
     #[arg(long, conflicts_with_all = ["max_age", "min_hosts"])]
     pub late: bool,
 
@@ -80,8 +80,9 @@ pub struct StatusArgs {
 
     /// Show only the locks that have a problem
     ///
-    /// With --late, --max-age or --min-hosts, a problem is a warning from that check. Otherwise, it is a
-    /// late job or a failed last run. A run that someone stopped doesn't count.
+    /// With --late, --max-age or --min-hosts, a problem is a warning from that check. Without those
+    /// options, a lock has a problem if its job is late or its last run failed. If someone stopped
+    /// the last run, the run before it counts instead.
     #[arg(id = "only_problems", short = 'q', long = "quiet")]
     pub quiet: bool,
 

@@ -105,9 +105,9 @@ pub struct PauseArgs {
     /// for a CI pipeline's next step (see --step-of). The pause remains in effect.
     ///
     /// `pause --wait` fails without pausing anything if a pattern matches no lock, or if a name is
-    /// unknown but resembles the name of an existing lock. Otherwise a mistyped name would make it
-    /// seem that the job had finished. `pause --wait` fails in the same way if it can't read a
-    /// lock's state.
+    /// unknown but resembles the name of an existing lock. Without this check, `pause --wait` would
+    /// find no job under a mistyped name, and return at once while the real job was still running.
+    /// `pause --wait` fails in the same way if it can't read a lock's state.
     #[arg(id = "free_within", short = 'w', long = "wait", value_name = "DUR")]
     #[arg(value_parser = values::wait_limit)]
     wait: Option<WaitLimit>,

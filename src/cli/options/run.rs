@@ -142,10 +142,9 @@ options! {
         /// | A minimum hold is in effect, and the job isn't due according to WHEN | WHEN differs from the entry's fields |
         ///
         /// After you edit a crontab entry's command, the old command may still hold the lock when
-        /// cron starts the new command, which is then skipped. That looks like two different jobs
-        /// that share a --name, which would cause a `misconfigured` alert. But if the old command
-        /// started when the entry was due on an earlier occasion, tasklock treats it as an earlier
-        /// run of the same job, and doesn't send that alert.
+        /// cron starts the new command, which is then skipped. As long as the old command started
+        /// at one of the entry's earlier scheduled times, tasklock treats both commands as the same
+        /// job, so it sends no `misconfigured` alert about two jobs that share a --name.
         ///
         /// --cron requires Redis by default. To use lock files instead, add `--url local:`, or set
         /// `require-redis = false` in a configuration file.
@@ -157,8 +156,8 @@ options! {
 
         /// Hold the lock for at least DUR
         ///
-        /// Other runs are skipped until DUR after the job's start, even if the job has failed or
-        /// they use --wait. In a crontab, --cron chooses DUR for you.
+        /// Until DUR after the job's start, other runs are skipped, including runs with --wait.
+        /// This applies even if the job has failed. In a crontab, --cron chooses DUR for you.
         ///
         /// tasklock doesn't wait for DUR to pass. It exits as soon as the command does, but the
         /// lock stays unavailable to other runs until DUR after the job's start. With --slots, only
@@ -189,9 +188,9 @@ options! {
         /// Skip if the job has succeeded in this period
         ///
         /// Set DUR to the job's interval, such as 1h. A run is skipped if a successful run started
-        /// less than half of DUR ago. The limit is only half of DUR so that a run that starts late
-        /// doesn't block the next period's run. If two attempts fail, further runs are also skipped
-        /// until half of DUR after the first attempt started.
+        /// less than half of DUR ago. If the limit were the whole of DUR, an hourly job that
+        /// started late, at 02:05, would be skipped at 03:00. After two failed attempts, further
+        /// runs are skipped too, until half of DUR has passed since the first attempt started.
         ///
         /// --once-per only counts the successes of runs that used --once-per or --once-since. For
         /// example, a manual run without either option doesn't cause the next scheduled run to be
@@ -407,8 +406,8 @@ options! {
         /// Like --notify, but also report recoveries
         ///
         /// A recovery is a job's first success after a failure. HOOK also gets an alert when
-        /// SIGTERM or SIGHUP cuts a job short, and when a store outage delays a run that is waiting
-        /// for the lock or keeps a success from being recorded.
+        /// SIGTERM or SIGHUP cuts a job short, when a store outage delays a waiting run, and when
+        /// an outage keeps tasklock from recording a job's success.
         ///
         /// A run sends its alerts to only one webhook or command, so --notify and --notify-all
         /// override each other. For example, --notify-all on the command line replaces `notify` in
@@ -424,11 +423,12 @@ options! {
         /// sent. Choose less than a day, such as 12h, so that a nightly job that keeps failing is
         /// reported every night. By default, or with 0, every occurrence is reported.
         ///
-        /// Two failures count as the same problem if they have the same lock, program, cause and
-        /// exit code, and their alerts go to the same webhook or command. However, if the first
-        /// alert said that a waiting run would retry the job, you get another alert if the job
-        /// fails with no retry to follow. The hook's environment variable TASKLOCK_RETRY tells the
-        /// two cases apart.
+        /// Two failures count as the same problem if the same program, whatever its arguments,
+        /// fails under the same lock for the same reason and with the same exit code, and both
+        /// alerts go to the same webhook or command. With a `--once-*` option, a run that is
+        /// waiting for the lock can retry a failed job. A failure that will be retried and a
+        /// failure that won't are different problems, so each gets an alert. The hook's environment
+        /// variable TASKLOCK_RETRY tells the two cases apart.
         ///
         /// | Within DUR of an alert | Another alert |
         /// |---|---|

@@ -55,9 +55,9 @@ options! {
 
         /// Refuse to run after a higher build number
         ///
-        /// N is the build's number, which keeps an old build from overwriting a newer deployment.
-        /// If a run with a higher N has had the lock, this run starts nothing and exits with 79.
-        /// Numbers are only compared within one SOURCE, such as a project's name.
+        /// This keeps an old build from overwriting a newer deployment. N is this run's build
+        /// number. If a run with a higher N has had the lock, this run starts nothing and exits
+        /// with 79. Numbers are only compared within one SOURCE, such as a project's name.
         ///
         /// The build number N has at most 14 digits. A run with the same N as the latest run may
         /// start, so you can retry a build. To roll back to an older build, run that build without
@@ -79,8 +79,9 @@ options! {
         ///
         /// If the URL names a single server instead of Sentinels or a Cluster, tasklock can't tell
         /// whether a missing replica has become the new master, which could grant the lock to
-        /// another run. So with such a URL, tasklock not only refuses new runs, but also stops a
-        /// running job if fewer than N replicas confirm the renewals of its lock.
+        /// another run. So with such a URL, N replicas have to confirm the renewals of a lock as
+        /// well as each new lock. If too few replicas confirm the renewals, tasklock stops the
+        /// running job.
         #[option(REPLICAS = "replicas", parser = value_parser!(u32).range(0..=1000),
             value_name = "N", default = "0", files = Anywhere)]
         pub replicas: u32,

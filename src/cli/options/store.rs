@@ -19,9 +19,10 @@ options! {
         /// Store for the locks, such as redis://HOST
         ///
         /// For Redis or Valkey, give `redis://[USER:PASSWORD@]HOST[:PORT][/DB]`, `unix:///PATH`,
-        /// `redis+sentinel://HOST,HOST/MASTER` or `redis+cluster://HOST,HOST`, with `rediss` for
-        /// TLS. For lock files, give `local:/DIR`, or `local:` (the default) for a private
-        /// directory. Keep passwords off the command line, which other users can see.
+        /// `redis+sentinel://HOST,HOST/MASTER` or `redis+cluster://HOST,HOST`. For TLS, start the
+        /// URL with `rediss` instead of `redis`. For lock files, give `local:/DIR`, or `local:`
+        /// (the default) for a private directory. Keep passwords off the command line, which other
+        /// users can see.
         #[option(URL = "url", parser = StringValueParser::new(),
             value_name = "URL", short = 'u', kind = StoreUrl, files = Anywhere, environment,
             common)]
