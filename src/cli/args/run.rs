@@ -26,8 +26,8 @@ pub struct RunArgs {
     /// another, and take the locks in the same order in every job.
     ///
     /// tasklock warns if one command line repeats --name, --cron or --schedule with different
-    /// values. The warning appears if standard error is a terminal, or if you pass --verbose or
-    /// --dry-run. It also appears in CI, unless an option such as --quiet hides it.
+    /// values. The warning appears in CI, if standard error is a terminal, or if you pass --verbose
+    /// or --dry-run. An option such as --quiet can hide it.
     #[arg(id = NAME.key, long = NAME.key, value_name = "NAME")]
     pub name: LockName,
 
