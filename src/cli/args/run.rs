@@ -26,8 +26,8 @@ pub struct RunArgs {
     /// another, and take the locks in the same order in every job.
     ///
     /// tasklock warns if one command line repeats --name, --cron or --schedule with different
-    /// values. The warning appears in CI, if standard error is a terminal, or if you pass --verbose
-    /// or --dry-run. An option such as --quiet can hide it.
+    /// values. Because cron would email that warning after every run, it only appears in CI, at a
+    /// terminal, and with --verbose or --dry-run. --quiet hides it.
     #[arg(id = NAME.key, long = NAME.key, value_name = "NAME")]
     pub name: LockName,
 
