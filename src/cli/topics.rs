@@ -233,8 +233,8 @@ pub const PAUSE: Topic = Topic {
 pub const RESUME: Topic = Topic {
     summary: "End a pause early",
     description: &[
-        "`resume` ends every pause on the locks, no matter who started it. Skipped runs aren't \
-         repeated.",
+        "`resume` ends every pause on the locks, no matter who started it. tasklock doesn't catch \
+         up on the runs that were skipped during the pause.",
     ],
     examples: &[
         Example {
@@ -308,9 +308,10 @@ pub const REFRESH: Topic = Topic {
 pub const RELEASE: Topic = Topic {
     summary: "Release a lock from acquire, or one kept by --step-of",
     description: &[
-        "`release` exits with 79 if the caller no longer holds the lock. A lock from `acquire \
-         --while` is also freed when the script exits, but the history then can't show whether \
-         the script succeeded. To free a lock that another job holds, use `tasklock stop`.",
+        "`release` exits with 79 if the caller no longer holds the lock. If a script takes a lock \
+         with `acquire --while` and exits without calling `release`, the lock is still freed, but \
+         the history can't show whether the script succeeded. To free a lock that another job \
+         holds, use `tasklock stop`.",
     ],
     examples: &[
         Example {
@@ -358,7 +359,8 @@ pub const DOCTOR: Topic = Topic {
         "`doctor` acquires and releases a test lock, and looks for risks such as a Redis server \
          that evicts keys. Run it as the user who runs the jobs. It exits with 1 if it has \
          warnings. If runs can't work at all, it exits with the code that a run would get, such as \
-         69. A missing Redis URL only affects the exit code if you pass --require-redis.",
+         69. If no Redis URL is configured, `doctor` checks the lock files instead, and the lack \
+         of a URL causes a nonzero exit code only if you pass --require-redis.",
     ],
     examples: &[Example {
         purpose: "Check the configured store",

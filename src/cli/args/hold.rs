@@ -120,12 +120,14 @@ pub enum HoldFormat {
 pub struct TokenArgs {
     /// Name of the lock
     ///
-    /// The default is TASKLOCK_NAME.
+    /// The default is the value of the environment variable TASKLOCK_NAME.
     pub name: Option<LockName>,
 
     /// Token printed by tasklock acquire
     ///
-    /// The default is TASKLOCK_TOKEN. A script that used `acquire --while` needs no token.
+    /// The token is a secret that proves that you hold the lock. By default, it comes from the
+    /// environment variable TASKLOCK_TOKEN. A script that took the lock with `acquire --while`
+    /// needs no token.
     #[arg(long, value_name = "T")]
     pub token: Option<Token>,
 }
@@ -159,8 +161,8 @@ pub struct ReleaseArgs {
     ///
     /// `tasklock history` shows N as the result of the script that held the lock. If someone has
     /// asked the script to stop, as with `tasklock stop`, the run doesn't count as a failure,
-    /// whatever N is. Without --exit-code, `release` records such a run as stopped, and any other
-    /// run as a success.
+    /// whatever N is. Without --exit-code, `tasklock release` records the run as stopped if the
+    /// script was asked to stop, and otherwise as a success.
     #[arg(long, value_name = "N")]
     pub exit_code: Option<u8>,
 

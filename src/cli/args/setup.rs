@@ -27,7 +27,8 @@ pub struct ConfigArgs {
 pub struct DoctorArgs {
     /// Run the checks with this lock's settings
     ///
-    /// Give a name if the lock has its own configuration section or Redis user.
+    /// Pass a lock's name to `tasklock doctor` if that lock has its own `[lock.NAME]` section in a
+    /// configuration file, or its own Redis user.
     pub name: Option<LockName>,
 
     /// Lock expiry that your jobs use

@@ -142,9 +142,10 @@ options! {
         /// | A minimum hold is in effect, and the job isn't due according to WHEN | WHEN differs from the entry's fields |
         ///
         /// After you edit a crontab entry's command, the old command may still hold the lock when
-        /// cron starts the new command, which is then skipped. As long as the old command started
-        /// at one of the entry's earlier scheduled times, tasklock treats both commands as the same
-        /// job, so it sends no `misconfigured` alert about two jobs that share a --name.
+        /// cron starts the new command, which is then skipped. That could look like two jobs that
+        /// share a --name by mistake. However, if the old command started at an earlier scheduled
+        /// time of the entry than the new command did, tasklock treats both as the same job, and
+        /// sends no `misconfigured` alert.
         ///
         /// --cron requires Redis by default. To use lock files instead, add `--url local:`, or set
         /// `require-redis = false` in a configuration file.
@@ -178,9 +179,9 @@ options! {
         /// up to two minutes before that, which allows for clock differences between hosts. Any
         /// successful run of the lock counts, even a run without this option.
         ///
-        /// If the job fails twice, the runs that are waiting for its lock exit without running the
-        /// job, so that a broken job isn't repeated on every host. A run that is started after
-        /// those failures tries again.
+        /// If the job fails twice while a run is waiting for its lock, that run exits without
+        /// running the job, so that a broken job isn't repeated on every host. A run that is
+        /// started after those failures tries again.
         #[option(ONCE_SINCE = "once-since", parser = TimeOfDay::from_str,
             value_name = "TIME", files = OneLock, alternative_to = &ONCE_PER, common)]
         once_since: Option<TimeOfDay>,
@@ -383,9 +384,10 @@ options! {
         /// honors `https_proxy`, `http_proxy`, `all_proxy` and `no_proxy`.
         ///
         /// If HOOK is a command, it gets [environment variables](#variables-set-for-the-hook) such
-        /// as TASKLOCK_MESSAGE. Its standard input is the JSON of --report, plus the fields
-        /// `event`, `retry` and `text`. Its output goes to standard error at a terminal or with
-        /// --verbose, and is otherwise discarded.
+        /// as TASKLOCK_MESSAGE. On its standard input, it gets the JSON object that --report
+        /// writes, plus [the fields `event`, `retry` and `text`](json-and-metrics.md#hook-input).
+        /// If you run tasklock at a terminal or with --verbose, HOOK's output goes to tasklock's
+        /// standard error. Otherwise that output is discarded.
         ///
         /// HOOK has 30 seconds to deliver an alert before tasklock cancels the request or stops the
         /// HOOK command. If tasklock receives SIGTERM, HOOK has at most 5 more seconds. A failure
@@ -439,9 +441,10 @@ options! {
         /// | The problem recurs after `tasklock forget`, or after the store has lost its data | Yes |
         /// | A store outage has lasted for 90 minutes | Yes, once |
         ///
-        /// A problem that isn't about one lock, such as an unreachable store or a broken
-        /// configuration file, is reported separately by each user on each host. You can therefore
-        /// get one alert from each of them within DUR.
+        /// If a problem isn't about one lock, such as an unreachable store or a broken
+        /// configuration file, tasklock applies DUR separately to each user account on each host.
+        /// For example, if two users run jobs on each of three hosts, you can get six alerts within
+        /// DUR.
         #[option(NOTIFY_INTERVAL = "notify-interval", parser = parse_duration,
             value_name = "DUR", default = "0", files = Anywhere, environment)]
         _notify_interval: Duration,
@@ -455,9 +458,9 @@ options! {
 
         /// Show the command's output only if it fails
         ///
-        /// With --quiet, cron then sends an email only about problems. A success's output is
-        /// discarded, so don't use this option if you want every run's output in a log file. This
-        /// option implies --print-failure.
+        /// If you also pass --quiet, cron sends an email only about problems. The output of a
+        /// successful run is discarded, so don't use this option if you want every run's output in
+        /// a log file. This option implies --print-failure.
         ///
         /// If a failed command's output is long, tasklock shows only the first 64 KiB and the last
         /// 1 MiB. Anything that the command's background processes print after the run is

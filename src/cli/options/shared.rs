@@ -143,8 +143,8 @@ options! {
         /// Grace period between --signal and SIGKILL
         ///
         /// The default is 10s. With Redis, the job has to be dead before its lock expires, so the
-        /// default is at most a fifth of --ttl. If the DUR that you give needs a longer --ttl,
-        /// tasklock tells you.
+        /// default drops to a fifth of --ttl if that is less than 10s. If you give a DUR that is
+        /// too long for --ttl, tasklock runs nothing, and tells you which --ttl you need.
         ///
         /// If the job has already lost its lock, as after `tasklock stop --force`, another run may
         /// be starting. tasklock then waits at most two seconds before it sends SIGKILL, even if
