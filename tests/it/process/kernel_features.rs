@@ -8,7 +8,7 @@ use super::fixtures::{
 };
 use crate::support::process::wait_for_end;
 use crate::support::rights::needs;
-use crate::support::{Host, LockFiles, TASKLOCK, wait_until};
+use crate::support::{Host, LockFiles, TASKLOCK, static_binary, wait_until};
 
 const KERNEL_TOO_OLD: &str = "this kernel is too old: tasklock needs Linux 3.17 or later";
 
@@ -130,7 +130,7 @@ fn a_kernel_without_getrandom_is_too_old_only_for_a_static_build() {
 
     assert_eq!(host.work.read("refused"), "getrandom");
     // tests/release-checks sets this environment variable to test the static binary.
-    let is_static = option_env!("PROGRAM_UNDER_TEST").is_some();
+    let is_static = static_binary().is_some();
     if is_static {
         finished.expect_error(71, KERNEL_TOO_OLD);
     } else {

@@ -3,23 +3,23 @@
 //! The tests put its path into shell scripts and crontabs, and run it as other users. The clone may have
 //! a space in its path, or be closed to those users, so the tests run a copy in a temporary directory.
 
+use std::env;
 use std::ffi::OsStr;
 use std::fmt::{self, Display};
 use std::fs::{self, Permissions};
 use std::ops::Deref;
 use std::os::unix::fs::PermissionsExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
 use nix::libc;
 
 use super::Scratch;
 
-/// The check of the packages points this to their static binary.
-const ORIGINAL: &str = match option_env!("PROGRAM_UNDER_TEST") {
-    Some(path) => path,
-    None => env!("CARGO_BIN_EXE_tasklock"),
-};
+/// The static binary, if the release checks have named one to test instead of cargo's build.
+pub(crate) fn static_binary() -> Option<PathBuf> {
+    env::var_os("PROGRAM_UNDER_TEST").map(PathBuf::from)
+}
 
 /// The path of the program under test. Use it like a `&str`.
 pub(crate) const TASKLOCK: &ProgramPath = &ProgramPath;
@@ -49,7 +49,8 @@ impl Deref for ProgramPath {
 
     fn deref(&self) -> &str {
         static COPY: LazyLock<String> = LazyLock::new(|| {
-            let copy = SHARED_PROGRAMS.install("tasklock", Path::new(ORIGINAL));
+            let original = static_binary().unwrap_or(env!("CARGO_BIN_EXE_tasklock").into());
+            let copy = SHARED_PROGRAMS.install("tasklock", &original);
             copy.display().to_string()
         });
         &COPY

@@ -10,7 +10,7 @@ use socket2::{Domain, Socket, Type};
 use crate::support::process::with_file;
 use crate::support::redis::Server;
 use crate::support::rights::{leave_out, needs};
-use crate::support::{DONE, Host, Job, Scratch, wait_for_some};
+use crate::support::{DONE, Host, Job, Scratch, static_binary, wait_for_some};
 
 /// Makes connections to `address` time out, as if its host were gone, by filling a listener's backlog.
 pub(super) fn swallow_connections(address: SocketAddr) -> (Socket, Vec<TcpStream>) {
@@ -94,7 +94,7 @@ fn a_server_that_is_slow_to_accept_is_reached_although_its_other_address_is_dead
 #[ignore = "slow"]
 fn a_dynamically_linked_build_finds_its_server_in_a_directory_service() {
     needs!(LinuxHost);
-    let is_static = option_env!("PROGRAM_UNDER_TEST").is_some();
+    let is_static = static_binary().is_some();
     if is_static {
         return leave_out("a dynamically linked program on Linux");
     }
