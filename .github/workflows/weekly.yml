@@ -15,12 +15,13 @@ jobs:
       fail-fast: false
       matrix:
         part: [scenarios, random, torture, advisories, debian, servers]
-        # Nobody is waiting for these jobs, so they search twice as long as the checks before a release.
+        # Nobody is waiting for these jobs, so they search twice as long as the checks before a release,
+        # and have time for a build of their own.
         include:
           - part: scenarios
-            setting: SCENARIO_SECONDS=600
+            setting: SCENARIO_SECONDS=600 CHECK_OVERFLOWS=1
           - part: torture
-            setting: TORTURE_SECONDS=180
+            setting: TORTURE_SECONDS=180 CHECK_OVERFLOWS=1
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:

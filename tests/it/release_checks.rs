@@ -1,6 +1,6 @@
 //! How `tests/release-checks` keeps its results, with stand-ins for the checks themselves.
 
-use std::fs;
+use std::{env, fs};
 
 use nix::sys::signal::Signal;
 
@@ -66,6 +66,47 @@ fn after_ctrl_c_the_current_part_and_the_remaining_parts_are_to_be_repeated() {
             .ends_with("\ntests/release-checks debian torture\n"),
         "{run}"
     );
+}
+
+/// Makes the background part `workflows` run `script`.
+fn with_actionlint(project: &Scratch, parts: &str, script: &str) -> Cmd {
+    project.program("actionlint", format!("#!/bin/sh\n{script}"));
+    let path = format!("{}:{}", project.path().display(), env::var("PATH").unwrap());
+    checks(project, parts).env("PATH", path)
+}
+
+#[test]
+fn a_background_part_runs_beside_the_others_and_its_failure_counts() {
+    // Each part waits until the other has started.
+    let project = project("touch debian; until [ -e linting ]; do sleep 0.1; done");
+    let lint = "touch linting; until [ -e debian ]; do sleep 0.1; done; echo typo; exit 1";
+
+    let run = with_actionlint(&project, "workflows debian", lint).run();
+
+    run.expect_code(1);
+    assert!(
+        run.stdout.ends_with("\ntests/release-checks workflows\n"),
+        "{run}"
+    );
+    assert_eq!(
+        project.read("target/release-checks/workflows.log"),
+        "typo\n"
+    );
+}
+
+#[test]
+fn ctrl_c_stops_a_background_part_too() {
+    let project = project("until [ -e linting ]; do sleep 0.1; done; echo working; exec sleep 600");
+    let lint = ": >linting; exec sleep 600";
+    let mut running = with_actionlint(&project, "workflows builds debian", lint).start();
+    running.wait_for_stdout("working\n");
+
+    running.signal_group(Signal::SIGINT);
+
+    running.wait().expect_code(130);
+    let result = |part| project.read(&format!("target/release-checks/{part}.result"));
+    assert_eq!(result("workflows"), "interrupted\n");
+    assert_eq!(result("builds"), "not run\n");
 }
 
 #[test]
