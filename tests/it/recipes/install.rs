@@ -87,7 +87,7 @@ fn the_package_commands_name_the_current_version() {
 fn the_packages_include_every_page_and_the_picture() {
     needs_tools!("shasum");
     assert!(text("README.md").contains("](docs/screenshot.svg)"));
-    for pattern in ["\"docs/*.md\"", "\"docs/*.svg\""] {
+    for pattern in ["\"target/manual/*.md\"", "\"target/manual/docs/*\""] {
         let deb_and_rpm = text("Cargo.toml").matches(pattern).count();
         assert_eq!(deb_and_rpm, 2, "{pattern}");
     }
