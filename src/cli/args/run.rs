@@ -27,7 +27,7 @@ pub struct RunArgs {
     ///
     /// tasklock warns if one command line repeats --name, --cron or --schedule with different
     /// values. Because cron would email that warning after every run, it only appears in CI, at a
-    /// terminal, and with --verbose or --dry-run. --quiet hides it.
+    /// terminal, and with --verbose or --dry-run. --quiet hides it, and in CI so does --cron.
     #[arg(id = NAME.key, long = NAME.key, value_name = "NAME")]
     pub name: LockName,
 
