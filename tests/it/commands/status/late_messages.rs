@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 
+use jiff::{SignedDuration, Timestamp};
 use rstest::rstest;
 use tasklock::model::{Fence, OutputChange, SavedOutput};
 
@@ -187,8 +188,11 @@ fn a_data_loss_explains_an_empty_store_for_a_while(
 ) {
     needs!(SettableClock);
     let host = Host::with_clock(store);
+    // All tests share the file in which the host remembers the store's marker. With a date in the distant past,
+    // any other test could delete our marker as expired.
+    let yesterday = (Timestamp::now() - SignedDuration::from_hours(24)).strftime("%F");
     let messages_at = |time: &str| {
-        host.clock().set(&format!("2019-01-07T{time}Z"));
+        host.clock().set(&format!("{yesterday}T{time}Z"));
         host.work.write("sent", "");
         let check = host
             .tasklock("status --late --alert")
