@@ -73,7 +73,14 @@ fn expect_holder_and_waiter_survive(
     host.redis().wait_for_renewal();
     let holder = holder.exit_with(7);
     holder.expect_code(7).expect_not_printed("s3cret");
-    assert_eq!(warnings(&holder).len(), expected_warnings);
+
+    let mut warnings = warnings(&holder);
+    if matches!(order, Order::ServerFirst) {
+        // During the outage, the holder keeps reading the files, so it may find them half replaced.
+        warnings.retain(|line| !line.ends_with("; the earlier settings stay in use"));
+    }
+    assert_eq!(warnings.len(), expected_warnings);
+
     waiter.wait().expect_code(0).expect_not_printed("s3cret");
     holder
 }
