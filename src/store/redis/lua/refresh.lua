@@ -72,7 +72,7 @@ local function main()
   local slot, was_forgotten = OwnSlot.find(keys, request, now)
   if not slot then
     OwnSlot.record_loss(keys, request.token, KILL_GRACE, now)
-    return Reply.finish(keys, now, {lost = OwnSlot.explain_loss(keys, request, now)})
+    return Reply.build(keys, now, {lost = OwnSlot.explain_loss(keys, request, now)})
   end
   if slot.is_lost then return Reply.finish(keys, now, {lost = 'freed'}) end
   if not Slot.is_occupied(slot, now) then

@@ -32,8 +32,8 @@
 -- run belongs to or has ended.
 
 local Counter = require('lib.counter')
+local Expiry = require('lib.expiry')
 local History = require('lib.history')
-local Limits = require('lib.limits')
 local Lock = require('lib.lock')
 local Once = require('lib.once')
 local OwnSlot = require('lib.own_slot')
@@ -72,8 +72,11 @@ local function has_command_started(request)
 end
 
 --- Records why a run gave up before starting its command. Does nothing for other runs.
-local function record_giving_up(keys, request, slot, obstacle, now)
+local function record_giving_up(keys, request, lock, slot, now)
   if request.is_skipped and not slot then
+    local occupied = keys.queue and Slots.find_occupied(keys, request.token, now)
+    local obstacle = {pause = lock.pause, occupied = occupied}
+    if occupied and Pause.is_recovery(lock.pause) then obstacle.pause = nil end
     Skips.record(keys, request, obstacle, now)
   elseif not request.outcome and not Participants.is_skip_recorded(keys, request.holder) then
     Participants.record_request(keys, request, 'interrupted', nil, now)
@@ -261,14 +264,9 @@ end
 local function series_length(keys, id)
   if id == '' then return nil end
 
-  local newest = Records.natural(redis.call('HGET', keys.state, 'runs')) or 0
-  for number = newest, math.max(newest - Limits.HISTORY_MAX + 1, 1), -1 do
-    local run = History.read_run(keys, number)
-    if Records.table_or_empty(run.holder).id == id then
-      return Records.count_or_nil(run.failures) or Records.count_or_nil(run.recovered_from) or 0
-    end
-  end
-  return nil
+  local run = History.find_run(keys, id)
+  if not run then return nil end
+  return Records.count_or_nil(run.failures) or Records.count_or_nil(run.recovered_from) or 0
 end
 
 local function main()
@@ -306,14 +304,8 @@ local function main()
 
   local is_repeated = not slot and mark == 'released'
 
-  local occupied
-  if keys.queue and not slot then
-    Queue.leave(keys, request.holder.id)
-    occupied = Slots.find_occupied(keys, request.token, now)
-  end
-  local obstacle = {pause = lock.pause, occupied = occupied}
-  if occupied and Pause.is_recovery(lock.pause) then obstacle.pause = nil end
-  record_giving_up(keys, request, slot, obstacle, now)
+  if keys.queue and not slot then Queue.leave(keys, request.holder.id) end
+  record_giving_up(keys, request, lock, slot, now)
   if keys.released then bar_token(keys, request, mark, slot, is_late) end
 
   if was_forgotten then
@@ -328,7 +320,12 @@ local function main()
   if is_lost then OwnSlot.record_loss(keys, request.token, 0, now) end
   if keys.queue then Queue.wake_first(keys, now) end
 
-  if is_lost then return Reply.finish(keys, now, {lost = OwnSlot.explain_loss(keys, request, now)}) end
+  -- A repeated release changes no record, and has to be cheap. If the server falls behind while many runs exit,
+  -- all of them repeat their releases, and by then the lock is idle, so `Expiry.update` would read every slot.
+  local has_given_up = not request.outcome
+  if slot or has_given_up then Expiry.update(keys, now) end
+
+  if is_lost then return Reply.build(keys, now, {lost = OwnSlot.explain_loss(keys, request, now)}) end
 
   local result = 'released'
   if is_expired then
@@ -336,7 +333,7 @@ local function main()
   elseif has_command_started(request) and not request.is_success then
     result = after_failure(keys, request, lock, slot, now)
   end
-  return Reply.finish(keys, now, result, request.outcome and series_length(keys, request.holder.id))
+  return Reply.build(keys, now, result, request.outcome and series_length(keys, request.holder.id))
 end
 
 return main()

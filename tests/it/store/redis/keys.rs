@@ -223,3 +223,23 @@ fn list_and_status_agree_on_expired_future_and_corrupt_records() {
         }
     }
 }
+
+#[test]
+fn the_records_expire_after_a_plain_lock_has_displaced_the_last_holder() {
+    let host = Host::new(Redis);
+    let mut run = host.client("run").holding();
+    host.redis().command(&["SET", LOCK_KEY, "plain"]);
+
+    run.release(FAILED);
+
+    assert!(host.redis().number(&["PTTL", STATE_KEY]) > 0);
+}
+
+#[test]
+fn the_record_of_a_waiter_that_gives_up_on_a_new_lock_expires() {
+    let host = Host::new(Redis);
+
+    host.client("waiter").release(ReleaseReason::Skipped);
+
+    assert!(host.redis().number(&["PTTL", STATE_KEY]) > 0);
+}

@@ -1,9 +1,10 @@
 //! The summary that saves Redis from reading all slots of a large semaphore.
 
-use tasklock::model::Acquire;
+use rstest::rstest;
+use tasklock::model::{Acquire, Loss, Refresh, Release, ReleaseReason};
 
 use crate::store::{STATE_KEY, write_record};
-use crate::support::store::{Client, QUEUE, SUCCEEDED};
+use crate::support::store::{Client, FAILED, QUEUE, SUCCEEDED};
 use crate::support::{Host, Redis, wait_until};
 
 fn fill(host: &Host, slots: u32) -> Vec<Client> {
@@ -58,6 +59,56 @@ fn a_grant_a_release_and_a_poll_behind_another_waiter_read_only_a_few_slots() {
         first.expect_still_waiting();
         complete_reads(&host, || second.expect_still_waiting()) == 0
     });
+}
+
+/// If the server falls a second behind, every run that is exiting repeats its release.
+#[rstest]
+fn a_repeated_release_of_an_idle_lock_reads_only_a_few_slots(
+    #[values(SUCCEEDED, FAILED)] outcome: ReleaseReason,
+) {
+    let host = Host::new(Redis);
+    let mut holders = fill(&host, 20);
+    for holder in &mut holders {
+        holder.finish(outcome.clone());
+    }
+    let series_length = holders[5].store.series_length();
+
+    assert_eq!(complete_reads(&host, || holders[5].finish(outcome)), 0);
+
+    assert_eq!(holders[5].store.series_length(), series_length);
+    assert!(host.redis().number(&["PTTL", STATE_KEY]) > 0);
+}
+
+/// `stop --force` wakes all holders at once.
+#[test]
+fn a_holder_that_was_forced_out_reads_only_a_few_slots() {
+    let host = Host::new(Redis);
+    let mut holders = fill(&host, 20);
+    host.client("admin").force_unlock();
+
+    let reads = complete_reads(&host, || {
+        assert_eq!(holders[5].refresh(), Refresh::Lost(Loss::Freed));
+        assert_eq!(holders[5].release(FAILED), Release::Lost(Loss::Freed));
+    });
+
+    assert_eq!(reads, 0);
+    assert!(host.redis().number(&["PTTL", STATE_KEY]) > 0);
+}
+
+#[test]
+fn a_waiter_that_gives_up_records_its_blocker_even_if_slot_0_is_free() {
+    let host = Host::new(Redis);
+    let mut holders = fill(&host, 20);
+    let mut writer = host.client("writer").waiting();
+    holders[0].finish(SUCCEEDED);
+
+    writer.release(ReleaseReason::Skipped);
+
+    let record = host
+        .redis()
+        .text(&["HGET", STATE_KEY, "participant:writer"])
+        .unwrap();
+    assert!(record.contains(r#""by":"holder""#), "{record}");
 }
 
 #[test]

@@ -42,7 +42,8 @@ local function records_lifetime(keys, now)
   return kept_until - now
 end
 
---- Sets or removes the expiry of the records after a script has changed them.
+--- Sets or removes the expiry of the records after a script has changed them. If nobody holds the lock, this reads
+--- every slot.
 function Expiry.update(keys, now)
   local lifetime = records_lifetime(keys, now)
   if lifetime then

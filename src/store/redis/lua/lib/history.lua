@@ -60,8 +60,21 @@ local function is_success(run)
   return has_succeeded and not is_neutral(run)
 end
 
-function History.read_run(keys, number)
+local function read_run(keys, number)
   return Records.decode(redis.call('HGET', keys.state, History.field(number)))
+end
+
+--- Returns the newest record of the run `id`, or nil if the history has none.
+function History.find_run(keys, id)
+  local newest = Records.natural(redis.call('HGET', keys.state, 'runs')) or 0
+
+  for number = newest, math.max(newest - Limits.HISTORY_MAX + 1, 1), -1 do
+    -- Search the raw JSON for the ID, to avoid decoding the other records.
+    local text = redis.call('HGET', keys.state, History.field(number))
+    local run = text and text:find(id, 1, true) and Records.decode(text)
+    if run and Records.table_or_empty(run.holder).id == id then return run end
+  end
+  return nil
 end
 
 --- Returns the number of consecutive failed runs, counting back from run number `newest`.
@@ -71,7 +84,7 @@ end
 function History.failures_in_a_row(keys, newest)
   local failures = 0
   for number = newest, math.max(newest - Limits.HISTORY_MAX + 1, 1), -1 do
-    local run = History.read_run(keys, number)
+    local run = read_run(keys, number)
     if not run.outcome or is_success(run) then break end
 
     local recorded = Records.natural(run.failures)

@@ -4,6 +4,7 @@
 -- `tasklock release` know only the token.
 
 local Channel = require('lib.channel')
+local Expiry = require('lib.expiry')
 local Lock = require('lib.lock')
 local Records = require('lib.records')
 local Slot = require('lib.slot')
@@ -112,6 +113,7 @@ function OwnSlot.record_loss(keys, token, grace, now)
   record.ends = math.min(record.ends, now + grace)
   record.is_lost = true
   Slot.save(keys, record, now)
+  Expiry.update(keys, now)
 end
 
 --- Returns why the caller no longer has its slot: {taken_over = slot} or 'freed'.

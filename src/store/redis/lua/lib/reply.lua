@@ -18,7 +18,7 @@ function Reply.build(keys, now, result, attachment)
 end
 
 --- Sets the expiry of the lock's records, and builds the script's reply. Every script that has changed those
---- records returns through this function, unless it has just started a lease or set its own expiry.
+--- records returns through this function, unless it has just started a lease or has set the expiry itself.
 function Reply.finish(keys, now, result, attachment)
   Expiry.update(keys, now)
   return Reply.build(keys, now, result, attachment)
