@@ -95,6 +95,28 @@ fn a_holder_that_was_forced_out_reads_only_a_few_slots() {
     assert!(host.redis().number(&["PTTL", STATE_KEY]) > 0);
 }
 
+/// A restart wakes all holders at once, and the summary is lost with the other records.
+#[test]
+fn after_a_data_loss_the_renewals_and_releases_read_only_a_few_slots() {
+    let host = Host::new(Redis);
+    let mut holders = fill(&host, 20);
+    host.redis().command(&["FLUSHALL"]);
+
+    let by_renewals = complete_reads(&host, || {
+        for holder in &mut holders {
+            assert_eq!(holder.refresh(), Refresh::Retaken);
+        }
+    });
+    let by_releases = complete_reads(&host, || {
+        for holder in &mut holders[..19] {
+            holder.finish(SUCCEEDED);
+        }
+    });
+
+    assert_eq!((by_renewals, by_releases), (0, 0));
+    assert_eq!(holders[19].status().held().count(), 1);
+}
+
 #[test]
 fn a_waiter_that_gives_up_records_its_blocker_even_if_slot_0_is_free() {
     let host = Host::new(Redis);

@@ -58,8 +58,12 @@ end
 function OwnSlot.incompatible_slots(keys, granted, now)
   local limit = Lock.read(keys, now).limit
 
+  -- A run that shares the lock can only conflict with an exclusive holder, which always has slot 0.
+  local others = {Slot.decode(0, redis.call('HGET', keys.state, 0))}
+  if Slot.is_exclusive(granted, limit) then others = Slots.read_records(keys) end
+
   local slots = {}
-  for _, other in ipairs(Slots.read_records(keys)) do
+  for _, other in ipairs(others) do
     local is_incompatible = excludes(other, granted, limit) or excludes(granted, other, limit)
     if other.slot ~= granted.slot and is_incompatible then table.insert(slots, other) end
   end

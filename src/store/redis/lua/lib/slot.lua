@@ -148,7 +148,9 @@ function Slot.save(keys, slot, now)
   redis.call('HSET', keys.state, slot.slot, Records.encode(slot))
   slot.now = now
 
+  -- After a data loss, the holders rebuild the summary as they take their slots back.
   local summary = Summary.read(keys)
+  if not summary and slot.slot >= Summary.FEW_SLOTS then summary = Summary.empty() end
   if summary then Summary.update(keys, summary, slot.slot, Slot.summary_entry(slot, now)) end
 end
 

@@ -44,6 +44,11 @@ function Summary.new(by_number, highest_number, next_end, now)
   return {made_at = now, lapses_at = math.min(next_end, now + LIFETIME), entries = table.concat(entries)}
 end
 
+--- Returns a summary without entries. It has already lapsed, because nobody has read the records for it.
+function Summary.empty()
+  return {made_at = 0, lapses_at = 0, entries = ''}
+end
+
 --- Returns the stored summary, or nil if it is missing or unreadable.
 function Summary.read(keys)
   local text = redis.call('HGET', keys.state, FIELD)
