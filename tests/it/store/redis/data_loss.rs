@@ -149,6 +149,34 @@ fn a_retaken_slot_restores_the_fields_that_earlier_versions_read_but_does_not_ne
     assert!(second.status().is_held());
 }
 
+/// The reader has `--slots`, and the writer doesn't. Each finds its own slot free, so it has to check the other's.
+#[rstest]
+fn of_a_reader_and_a_writer_only_the_later_one_retakes_its_lock(
+    #[values(false, true)] is_writer_later: bool,
+) {
+    let host = Host::new(Redis);
+    let start_and_lose_data = |is_writer: bool| {
+        let mut run = host.client("writer");
+        if is_writer {
+            run.acquire();
+        } else {
+            let mut in_slot_zero = host.client("other").slots(2).holding();
+            run = host.client("reader").slots(2).holding();
+            in_slot_zero.finish(SUCCEEDED);
+        }
+        run.wait_for_clock_tick();
+        host.redis().command(&["FLUSHALL"]);
+        run
+    };
+    let mut earlier = start_and_lose_data(!is_writer_later);
+    let mut later = start_and_lose_data(is_writer_later);
+
+    assert_eq!(later.refresh(), Refresh::Retaken);
+
+    let reply = earlier.refresh();
+    assert!(matches!(reply, Refresh::Lost(_)), "{reply:?}");
+}
+
 /// Readers share the lock with `--slots`, whereas a writer has no `--slots` and excludes everyone.
 /// The writer's restored record is older than the readers' grants, so the readers take their slots
 /// back instead of stopping.
