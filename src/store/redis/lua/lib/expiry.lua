@@ -42,8 +42,8 @@ local function records_lifetime(keys, now)
   return kept_until - now
 end
 
---- Sets or removes the expiry of the records after a script has changed them. If nobody holds the lock, this reads
---- every slot.
+--- Sets or removes the expiry of the records after a script has changed them. If nobody holds the lock, this may
+--- read every slot.
 function Expiry.update(keys, now)
   local lifetime = records_lifetime(keys, now)
   if lifetime then
