@@ -74,7 +74,10 @@ end
 --- Records why a run gave up before starting its command. Does nothing for other runs.
 local function record_giving_up(keys, request, lock, slot, now)
   if request.is_skipped and not slot then
-    local occupied = keys.queue and Slots.find_occupied(keys, request.token, now)
+    -- During a Cluster migration, the request has only two keys, and the skip is recorded without its blocker.
+    local occupied = nil
+    if keys.queue then occupied = Slots.find_occupied(keys, request.token, now) end
+
     local obstacle = {pause = lock.pause, occupied = occupied}
     if occupied and Pause.is_recovery(lock.pause) then obstacle.pause = nil end
     Skips.record(keys, request, obstacle, now)

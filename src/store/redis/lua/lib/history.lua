@@ -71,8 +71,10 @@ function History.find_run(keys, id)
   for number = newest, math.max(newest - Limits.HISTORY_MAX + 1, 1), -1 do
     -- Search the raw JSON for the ID, to avoid decoding the other records.
     local text = redis.call('HGET', keys.state, History.field(number))
-    local run = text and text:find(id, 1, true) and Records.decode(text)
-    if run and Records.table_or_empty(run.holder).id == id then return run end
+    if text and text:find(id, 1, true) then
+      local run = Records.decode(text)
+      if Records.table_or_empty(run.holder).id == id then return run end
+    end
   end
   return nil
 end
