@@ -10,6 +10,7 @@
 //! - Releases 0.7 and 0.8 couldn't see who was waiting for a lock file. In their output, `waiting` is 0
 //!   instead of null, and killed waiters are `interrupted` instead of `waiting`.
 //! - The named pipes of the killed waiters for the lock `abandoned` are missing, because Git can't store them.
+//! - The digest of the host in the `cron_mark` of 0.17 was replaced with zeros, so that it matches no real host.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -91,6 +92,7 @@ fn is_superset(new: &Value, old: &Value) -> bool {
 #[case::release_0_10("0.10", &["history", "status", "stats", "logs"])]
 #[case::release_0_11("0.11", &["history", "status"])]
 #[case::release_0_12("0.12", &["history", "status"])]
+#[case::release_0_17("0.17", &["history"])]
 #[ignore = "slow"]
 fn subcommands_print_everything_that_the_release_printed_about_its_records(
     #[case] release: &str,
@@ -450,4 +452,20 @@ fn a_section_is_late_by_the_clock_that_the_release_has_started(
     let check = host.tasklock("status --late --config").arg(config).run();
 
     check.expect_code(1).expect_in_stdout(reason);
+}
+
+/// In the fixture, a run with `--cron` on another host has done `nightly` for 100 years. Its mark has no start time.
+#[rstest]
+fn the_cron_mark_of_0_17_from_another_host_causes_a_quiet_skip(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = host_with_records_of("0.17", store);
+
+    host.tasklock("--name nightly --once-per 36500d")
+        .args(["--url", &host.url, "--cron", "0 2 * * * UTC"])
+        .sh("echo ran")
+        .run()
+        .expect_code(75)
+        .expect_silent()
+        .expect_exact_stdout("");
 }
