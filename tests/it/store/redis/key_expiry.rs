@@ -4,6 +4,7 @@ use rstest::rstest;
 
 use crate::store::{LOCK_KEY, STATE_KEY, read_record, write_record};
 use crate::support::redis::Server;
+use crate::support::store::SUCCEEDED;
 use crate::support::{Host, Redis, wait_until};
 
 const DAY: i64 = 86_400;
@@ -195,4 +196,20 @@ fn any_request_after_the_end_of_a_pause_lets_the_records_expire_again() {
             "{args}"
         );
     }
+}
+
+/// A shared holder starts a recovery pause, so the test has to wait until that pause is over.
+#[rstest]
+#[ignore = "slow"]
+fn the_records_that_a_release_restores_after_a_data_loss_expire_again(#[values(1, 2)] slots: u32) {
+    let host = Host::new(Redis);
+    let mut holder = host.client("holder").slots(slots).holding();
+    host.redis().command(&["FLUSHALL"]);
+
+    holder.finish(SUCCEEDED);
+
+    wait_until!({
+        host.tasklock("list").run().expect_code(0);
+        host.redis().number(&["TTL", STATE_KEY]) > 99 * DAY
+    });
 }

@@ -117,6 +117,26 @@ fn after_a_data_loss_the_renewals_and_releases_read_only_a_few_slots() {
     assert_eq!(holders[19].status().held().count(), 1);
 }
 
+/// Holders that exit before their next renewal find no slot held, although the lock isn't idle.
+#[test]
+fn after_a_data_loss_the_releases_of_forgotten_holders_read_only_a_few_slots() {
+    let host = Host::new(Redis);
+    let mut holders = fill(&host, 20);
+    host.redis().command(&["FLUSHALL"]);
+
+    let reads = complete_reads(&host, || {
+        for holder in &mut holders {
+            holder.finish(SUCCEEDED);
+        }
+    });
+
+    assert_eq!(reads, 0);
+    assert_eq!(
+        host.redis().text(&["HGET", STATE_KEY, "runs"]).unwrap(),
+        "20"
+    );
+}
+
 #[test]
 fn a_waiter_that_gives_up_records_its_blocker_even_if_slot_0_is_free() {
     let host = Host::new(Redis);
