@@ -213,8 +213,14 @@ impl Fleet {
         let now = StoreTime::from_millis(millis(self.now));
         let reason = ReleaseReason::ran(outcome, now.since(run.slot.since));
         job.lock.ended.clear();
-        job.lock
-            .release(&run.slot, &job.claim, &reason, NextStep::NotWaiting, now);
+        job.lock.release(
+            &run.slot,
+            &job.claim,
+            &reason,
+            NextStep::NotWaiting,
+            run.slot.since,
+            now,
+        );
 
         let name = job.entry.name;
         self.on_call.job_has_finished(name, outcome);
@@ -372,7 +378,7 @@ fn acquire(lock: &mut State, claim: &Claim, now: StoreTime) -> Option<Slot> {
 fn run_by_hand(lock: &mut State, claim: &Claim, now: StoreTime) {
     let slot = acquire(lock, claim, now).unwrap();
     let reason = ReleaseReason::ran(RunOutcome::Exit(0), Duration::ZERO);
-    lock.release(&slot, claim, &reason, NextStep::NotWaiting, now);
+    lock.release(&slot, claim, &reason, NextStep::NotWaiting, now, now);
 }
 
 fn outage() -> StoreError {

@@ -119,10 +119,17 @@ impl Lock for LocalRules {
         let slot = self.0.slots[&0].clone();
         let outcome = RunOutcome::Exit(u8::from(!is_success));
         let reason = ReleaseReason::ran(outcome, now.duration_since(run.started).unsigned_abs());
+        let started_at = StoreTime::from_calendar(run.started).unwrap();
         let now = StoreTime::from_calendar(now).unwrap();
 
-        self.0
-            .release(&slot, &claim_of(run), &reason, NextStep::NotWaiting, now);
+        self.0.release(
+            &slot,
+            &claim_of(run),
+            &reason,
+            NextStep::NotWaiting,
+            started_at,
+            now,
+        );
         self.0.ended.clear();
     }
 }

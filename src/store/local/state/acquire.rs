@@ -5,6 +5,7 @@ use std::mem;
 use std::time::Duration;
 
 use super::State;
+use super::once::attempts_start;
 use super::pipeline::{NextStep, StepEnd};
 use crate::model::limits::FENCE_MAX;
 use crate::model::{
@@ -140,13 +141,7 @@ impl State {
             return Some(Skip::DoneForKey);
         }
 
-        // `--once-since` counts the failures since the run started. A delayed attempt makes
-        // `started_at` too late, and a clock that was set back makes `first_started_at` too late, so
-        // use the earlier of the two.
-        let counts_from = match claim.once_since {
-            Some(_) => started_at.min(candidate.first_started_at),
-            None => started_at,
-        };
+        let counts_from = attempts_start(claim, started_at, candidate.first_started_at);
         let once = self.with_crashes(candidate.crashed_by(now), now);
         if let Some(attempts) = once.exhausted_attempts(claim, self.running(now), counts_from, now)
         {

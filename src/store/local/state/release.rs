@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::State;
-use super::once::PendingSuccess;
+use super::once::{PendingSuccess, attempts_start};
 use super::pipeline::{NextStep, StepEnd};
 use crate::model::{Claim, Holder, Release, ReleaseReason, RunOutcome, RunResult, Slot, StoreTime};
 
@@ -174,6 +174,7 @@ impl State {
         claim: &Claim,
         reason: &ReleaseReason,
         next_step: NextStep,
+        first_started_at: StoreTime,
         now: StoreTime,
     ) -> Release {
         let stored = self.slots.get(&granted.slot);
@@ -193,7 +194,8 @@ impl State {
 
         match finished_command(reason) {
             Some(result) if !result.outcome.is_success() => {
-                self.after_failure(claim, started_at(result, now), now)
+                let counts_from = attempts_start(claim, started_at(result, now), first_started_at);
+                self.after_failure(claim, counts_from, now)
             }
             _ => Release::Released,
         }

@@ -125,11 +125,7 @@ local function reason_to_give_up(keys, request, lock, survey, vacancy, now)
   if survey.unused then unfinished = unfinished + 1 end
   local once = Once.with_crashes(lock.once, survey.crashed)
 
-  -- --once-since counts the failures since the run started. A delayed request makes `started_at` too late,
-  -- and a clock that was set back makes `came` too late, so use the earlier of the two.
-  local counts_from = started_at
-  if request.once_since then counts_from = math.min(request.came or started_at, started_at) end
-  local attempts = Once.exhausted_attempts(request, once, unfinished, counts_from, now)
+  local attempts = Once.exhausted_attempts(request, once, unfinished, Once.attempts_start(request, now), now)
   if attempts then return 'failed_in_period', attempts end
 
   local pipeline = request.holder.step_of

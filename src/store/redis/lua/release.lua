@@ -257,7 +257,7 @@ local function after_failure(keys, request, lock, slot, now)
   local retriers = find_retriers(keys, request, lock, slot, now)
   if #retriers > 0 then return {retried = retriers} end
 
-  local attempts = exhausted_attempts_now(keys, request, lock, now - request.waited, now)
+  local attempts = exhausted_attempts_now(keys, request, lock, Once.attempts_start(request, now), now)
   if attempts then return {out_of_attempts = attempts} end
   return 'released'
 end

@@ -153,3 +153,29 @@ fn a_crash_is_reported_to_the_next_holder_even_if_another_waiter_notices_it_firs
     let grant = next.wait_for_grant();
     assert_eq!(grant.after_crash.unwrap().holder.who, "crashing");
 }
+
+/// The delay is simulated by a release that reports less elapsed time than has really passed.
+#[rstest]
+#[case::started_before_the_first_failure(true, Release::OutOfAttempts(2))]
+#[case::started_after_the_first_failure(false, Release::Released)]
+fn a_delayed_release_counts_the_failures_since_its_run_started(
+    #[case] has_waited: bool,
+    #[case] expected: Release,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let nightly = |who| host.client(who).once_since_ago(HOUR);
+    let mut first = nightly("a").holding();
+    let mut second = nightly("b");
+    if has_waited {
+        second = second.waiting();
+    }
+    first.wait_for_clock_tick();
+
+    first.finish(FAILED);
+    let reply = second.request(QUEUE);
+    assert!(matches!(reply, Acquire::Granted(_)), "{reply:?}");
+
+    let failure = ReleaseReason::ran(RunOutcome::Exit(1), Duration::ZERO);
+    assert_eq!(second.release(failure), expected);
+}

@@ -72,6 +72,16 @@ local function has_failed_twice(once, started_at, now)
   return once.failed_before ~= nil and once.failed_before > started_at and once.failed_before <= now
 end
 
+--- Returns the start time that decides which attempts count for the caller's run.
+function Once.attempts_start(request, now)
+  local started_at = now - request.waited
+  if not request.once_since then return started_at end
+
+  -- --once-since counts the failures since the run started. A delayed request makes `started_at` too late,
+  -- and a clock that was set back makes `came` too late, so use the earlier of the two.
+  return math.min(request.came or started_at, started_at)
+end
+
 --- Returns the number of attempts if the job may not be tried again, otherwise nil.
 function Once.exhausted_attempts(request, once, running, started_at, now)
   if request.once_per and Once.is_same_period(once.first, started_at, request.once_per, now) then
