@@ -64,6 +64,15 @@ pub(super) enum UrlError {
     #[error("local: takes an absolute path, as in local:/run/lock")]
     RelativeDirectory,
 
+    #[error("the lock directory contains a control character or whitespace other than a space")]
+    WhitespaceInDirectory,
+
+    #[error(
+        "the store URL seems to have text after the directory: remove that text, or choose a path \
+         without \"=\", \"://\" or \"#\" after a space"
+    )]
+    TextAfterDirectory,
+
     #[error(
         "the unix URL has no absolute path: write unix:///path/of/redis.sock[?db=N&user=U&pass=P]"
     )]

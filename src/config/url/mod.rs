@@ -34,11 +34,17 @@ pub fn parse(
     password_file: &PasswordFile,
     key_prefix: &str,
 ) -> Result<Location, InvalidSetting> {
-    check_characters(url)?;
+    if url.matches("://").count() > 1 {
+        return Err(UrlError::SeveralUrls.into());
+    }
+    if url.contains('\n') {
+        return Err(UrlError::LineBreak.into());
+    }
 
     let (scheme, rest) = split_scheme(url);
     let target = match scheme.as_str() {
         "local" => return Ok(Location::Local(parse_directory(rest)?)),
+        _ if url.contains(is_blank_or_control) => return Err(UrlError::Whitespace.into()),
         "unix" => redis::parse_unix(rest, password_file)?,
         _ if has_variable_in_address(url) => return Err(UrlError::UnexpandedVariable.into()),
         _ => redis::parse_tcp(&scheme, rest, tls, password_file)?,
@@ -50,17 +56,8 @@ pub fn parse(
     })
 }
 
-fn check_characters(url: &str) -> Result<(), UrlError> {
-    if url.matches("://").count() > 1 {
-        return Err(UrlError::SeveralUrls);
-    }
-    if url.contains('\n') {
-        return Err(UrlError::LineBreak);
-    }
-    if url.contains(|c: char| c.is_whitespace() || c.is_control()) {
-        return Err(UrlError::Whitespace);
-    }
-    Ok(())
+fn is_blank_or_control(c: char) -> bool {
+    c.is_whitespace() || c.is_control()
 }
 
 /// Whether the host or path of `url` contains a `$`. The credentials and the options aren't checked,
@@ -75,6 +72,20 @@ fn has_variable_in_address(url: &str) -> bool {
 fn parse_directory(text: &str) -> Result<Option<PathBuf>, UrlError> {
     if text.is_empty() {
         return Ok(None);
+    }
+
+    if text.contains(|c| c != ' ' && is_blank_or_control(c)) {
+        return Err(UrlError::WhitespaceInDirectory);
+    }
+
+    // The rest of a pasted line may hold a password, which messages would show as part of the path.
+    let from_first_space = text.find(' ').map_or("", |space| &text[space..]);
+    let markers = ["=", "://", " #"];
+    if markers
+        .iter()
+        .any(|marker| from_first_space.contains(marker))
+    {
+        return Err(UrlError::TextAfterDirectory);
     }
 
     // Reject `//host/path` as well as relative paths, because lock files can't be on another host.

@@ -1,4 +1,6 @@
-//! The default directory of lock files.
+//! The directory of lock files: the default, and the path in a `local:` URL.
+
+use std::fs;
 
 use rstest::rstest;
 
@@ -94,4 +96,62 @@ fn a_read_only_default_directory_fails_with_advice_that_works() {
         .expect_error(77, "--url local:/DIR")
         .expect_exact_stdout("");
     run("local:$PWD").expect_exact_stdout("ran\n");
+}
+
+#[rstest]
+#[case::space("my builds")]
+#[case::several_spaces("a  b c")]
+#[case::equals_sign_before_the_space("k=v w")]
+#[case::number_sign_in_a_word("my C# code")]
+#[case::literal_percent_sign("a%20b")]
+fn a_run_and_its_nested_run_use_the_directory_as_it_is_written(#[case] name: &str) {
+    let host = Host::new(LockFiles);
+    let directory = host.work.file(name);
+    fs::create_dir(&directory).unwrap();
+
+    host.tasklock("--name outer")
+        .url(&format!("local:{}", directory.display()))
+        .sh("tasklock --name inner -- true")
+        .run()
+        .expect_code(0)
+        .expect_silent();
+
+    assert!(directory.join("outer.lock").exists());
+    assert!(directory.join("inner.lock").exists());
+}
+
+#[rstest]
+#[case::assignment(" REDIS_PASSWORD=hunter2", "text after the directory")]
+#[case::later_assignment(" and more PASSWORD=hunter2", "text after the directory")]
+#[case::url(" redis://:hunter2@h", "text after the directory")]
+#[case::tab("\thunter2", "whitespace other than a space")]
+#[case::tab_after_a_space(" a\thunter2", "whitespace other than a space")]
+#[case::no_break_space("\u{a0}hunter2", "whitespace other than a space")]
+fn text_after_the_directory_is_refused_without_being_shown(
+    #[case] rest: &str,
+    #[case] reason: &str,
+) {
+    let host = Host::new(LockFiles);
+    let path = format!("{}{rest}", host.work.file("locks").display());
+    fs::create_dir_all(&path).unwrap();
+
+    host.tasklock("--name job -- true")
+        .env("TASKLOCK_URL", format!("local:{path}"))
+        .run()
+        .expect_error(78, reason)
+        .expect_not_printed("hunter2");
+}
+
+#[test]
+fn a_number_sign_after_a_space_starts_a_comment_or_is_refused_inside_quotes() {
+    let host = Host::new(LockFiles);
+    host.work.write("quoted", format!("\"{} #2\"", host.url));
+    host.work.write("plain", format!("{} # builds", host.url));
+
+    let quoted = host.tasklock("--name job --url-file quoted true").run();
+    let plain = host.tasklock("--name job --url-file plain true").run();
+
+    quoted.expect_error(78, "text after the directory");
+    plain.expect_code(0);
+    assert!(host.locks.file("job.lock").exists());
 }
