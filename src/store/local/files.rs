@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use super::error::{Action, IoContext, Result};
 use super::open::{
-    self, AtPath, ROOT, examine, find_at_path, got_lock, open, open_or_create,
+    self, AtPath, ROOT, STICKY, examine, find_at_path, got_lock, open, open_or_create,
     protect_from_tmpfiles,
 };
 use crate::model::{LockName, Slot};
@@ -140,6 +140,11 @@ impl LockFiles {
             .metadata()
             .ok()
             .map(|metadata| metadata.uid())
+    }
+
+    pub fn is_directory_sticky(&self) -> bool {
+        let metadata = self.directory.metadata();
+        metadata.is_ok_and(|metadata| metadata.mode() & STICKY != 0)
     }
 
     /// The users who may stop this user's runs: root, this user, and the owner of the directory.

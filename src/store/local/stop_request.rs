@@ -16,6 +16,9 @@ use crate::model::Slot;
 use crate::sys::file::{LockOwner, Problem, create_readable_symlink};
 use crate::sys::{Pid, SendError, user};
 
+/// In a user namespace, this user ID stands for every user who isn't mapped into it.
+const OVERFLOW_UID: u32 = 65534;
+
 /// Returns the tasklock process that holds `slot`, if its process ID can be determined (it may be
 /// in another container).
 pub fn holder_process(files: &LockFiles, slot: &Slot) -> Option<Pid> {
@@ -60,11 +63,14 @@ pub fn write_request(files: &LockFiles, slot: &Slot, requester: &str) -> Result<
     let uid = user::id();
     let target = format!("{} {requester}", slot.holder.id);
 
-    if uid != ROOT && slot.uid == Some(ROOT) {
-        // The holder says it is root, but it may be running in our own rootless container, where we
-        // appear as root. So also write the request under root's user ID. This is best effort, and
-        // a holder that really is root ignores the extra link.
-        let _ = replace_link(&files.stop_path(slot.slot, ROOT), &target);
+    // The holder may be our own run in another user namespace, where we have the user ID that it has
+    // recorded. So also write the request under that ID. This is best effort, and a holder that really
+    // is another user ignores the extra link, because it has the wrong owner.
+    if let Some(holder_uid) = slot.uid
+        && holder_uid != uid
+        && may_write_request_as(files, holder_uid)
+    {
+        let _ = replace_link(&files.stop_path(slot.slot, holder_uid), &target);
     }
 
     let path = files.stop_path(slot.slot, uid);
@@ -74,6 +80,16 @@ pub fn write_request(files: &LockFiles, slot: &Slot, requester: &str) -> Result<
         },
         _ => Error::io(Action::Create, &path, error),
     })
+}
+
+fn may_write_request_as(files: &LockFiles, uid: u32) -> bool {
+    match uid {
+        ROOT => true,
+        // Such a holder would take anybody's link for its own.
+        OVERFLOW_UID => false,
+        // In a sticky directory, our link would be in the way of that user's own requests for good.
+        _ => !files.is_directory_sticky(),
+    }
 }
 
 fn replace_link(path: &Path, target: &str) -> io::Result<()> {

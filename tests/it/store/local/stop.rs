@@ -132,6 +132,53 @@ fn the_user_of_a_rootless_container_can_stop_its_runs() {
     holder.wait().expect_code(79);
 }
 
+/// For `Cmd::under`: runs a command as `user`, in a user namespace in which that user has the ID `seen_as`.
+fn as_user_seen_as(user: u32, seen_as: Option<u32>) -> Vec<String> {
+    let mut wrapper = Vec::from(as_user(user));
+    if let Some(uid) = seen_as {
+        wrapper.extend(["unshare".to_owned(), format!("--map-user={uid}")]);
+    }
+    wrapper
+}
+
+#[rstest]
+#[case::holder_inside(Some(1234), None)]
+#[case::stop_inside(None, Some(1234))]
+#[case::both_inside(Some(1234), Some(1000))]
+fn a_user_can_stop_their_run_in_another_user_namespace(
+    #[case] holder_uid: Option<u32>,
+    #[case] stopping_uid: Option<u32>,
+) {
+    needs!(LinuxHost, Root, RootlessContainers);
+    let host = host_with_lock_directory(ANN, 0o700);
+    let run = host.tasklock("--name job");
+    let holder = Job::start(run.under(as_user_seen_as(ANN, holder_uid)));
+
+    let stop = host.tasklock("stop job");
+    let stop = stop.under(as_user_seen_as(ANN, stopping_uid));
+
+    stop.run().expect_code(0);
+    holder.wait().expect_code(79);
+}
+
+/// In a sticky directory, the holder's user could never replace another user's request. And a holder with
+/// the ID 65534 sees the files of all unmapped users as its own.
+#[rstest]
+#[case::sticky_directory(0o1777, 1234)]
+#[case::overflow_uid(0o777, 65534)]
+fn no_request_is_left_under_the_holder_s_uid(#[case] mode: u32, #[case] holder_uid: u32) {
+    needs!(LinuxHost, Root, RootlessContainers);
+    let host = host_with_lock_directory(ROOT, mode);
+    let run = host.tasklock("--name job");
+    let _holder = Job::start(run.under(as_user_seen_as(ANN, Some(holder_uid))));
+
+    host.tasklock("stop --no-wait job").run().expect_code(0);
+
+    let has_request = |uid| host.locks.file(&format!("job.stop.0.{uid}")).is_symlink();
+    assert!(has_request(ROOT));
+    assert!(!has_request(holder_uid));
+}
+
 /// `stop` creates a symbolic link, and `stop --force` replaces the lock file. A holder obeys only
 /// if the new file belongs to its own user, root or the directory's owner. `renew` panics if the
 /// holder was stopped.
