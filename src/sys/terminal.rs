@@ -1,12 +1,15 @@
 //! Access to the controlling terminal: its settings and its foreground process group.
 
 use std::fs::File;
+use std::io::IsTerminal;
 use std::os::fd::AsFd;
 
+use nix::libc;
 use nix::sys::termios::{SetArg, Termios, tcgetattr, tcsetattr};
 use nix::unistd::{getpgrp, tcgetpgrp, tcsetpgrp};
+use rustix::pty::ptsname;
 
-use super::Pid;
+use super::{Pid, descriptor};
 
 /// The controlling terminal, along with the settings it had when we opened it.
 #[derive(Debug)]
@@ -18,7 +21,12 @@ pub struct Tty {
 impl Tty {
     /// Opens the controlling terminal. Returns `None` if there isn't one, for example under cron.
     pub fn open() -> Option<Tty> {
-        let file = File::open("/dev/tty").ok()?;
+        let file = match File::open("/dev/tty") {
+            Ok(file) if file.is_terminal() => file,
+            Err(error) if error.raw_os_error() == Some(libc::ENXIO) => return None,
+            // A sandbox may leave out /dev/tty, deny it, or put /dev/null in its place.
+            _ => standard_stream_on_controlling_terminal()?,
+        };
         let saved_settings = tcgetattr(&file).ok()?;
         Some(Tty {
             file,
@@ -44,6 +52,20 @@ impl Tty {
     pub fn are_we_in_foreground(&self) -> bool {
         tcgetpgrp(&self.file) == Ok(getpgrp())
     }
+}
+
+fn standard_stream_on_controlling_terminal() -> Option<File> {
+    let streams = [libc::STDIN_FILENO, libc::STDOUT_FILENO, libc::STDERR_FILENO];
+    streams
+        .into_iter()
+        .filter_map(|number| descriptor::duplicate(number).ok())
+        .find(is_controlling_terminal)
+}
+
+/// tcgetpgrp(3) succeeds only on our controlling terminal, and on the master of any pty.
+fn is_controlling_terminal(file: &File) -> bool {
+    let is_master = ptsname(file, Vec::new()).is_ok();
+    tcgetpgrp(file).is_ok() && !is_master
 }
 
 /// Whether `fd` is our controlling terminal and we're running in the background, for example
