@@ -437,10 +437,10 @@ impl Job {
     fn terminate(&mut self, signal: Signal) {
         let mut recipients = Recipients::Nobody;
 
-        // Without /proc, the process group is the only way to reach the descendants.
+        // If we can't read /proc, the process group is the only way to reach the descendants.
         if let Main::Command(command) = &self.main
             && let Some(group) = command.own_group()
-            && !process_table::is_available()
+            && !process_table::can_list_children(command.pid())
         {
             signal.send_to_group(group);
             debug!(
@@ -503,8 +503,7 @@ impl Job {
         if let Main::Command(command) = &mut self.main
             && self.shutdown.is_cancelled()
             && processes.is_empty()
-            && command.guard_has_children()
-            && process_table::is_available()
+            && command.guard_has_visible_children()
         {
             return Ok(Some(Leftover::Unseen));
         }

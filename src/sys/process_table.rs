@@ -9,9 +9,9 @@ use std::iter;
 
 use super::Pid;
 pub use super::os::process_table::{
-    arguments, caught_signals, cgroups, children, descriptor_path, environment_variable,
-    executable, id, ignored_signals, is_available, is_in_container, name, owner, parent, pipe,
-    reads_null, start_time, state, title, with_outside_parent,
+    arguments, can_list_children, caught_signals, cgroups, children, descriptor_path,
+    environment_variable, executable, id, ignored_signals, is_available, is_in_container, name,
+    owner, parent, pipe, reads_null, start_time, state, title, with_outside_parent,
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

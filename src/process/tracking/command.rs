@@ -158,8 +158,10 @@ impl Command {
         matches!(self.parent, Parent::TasklockAfterGuardDied)
     }
 
-    pub fn guard_has_children(&self) -> bool {
-        self.has_guard() && !self.is_childless
+    /// Whether the guard has children left, which a scan should therefore find.
+    pub fn guard_has_visible_children(&self) -> bool {
+        let guard = self.guard().map(Guard::pid);
+        !self.is_childless && guard.is_some_and(process_table::can_list_children)
     }
 
     pub fn leave_to_guard(self) {

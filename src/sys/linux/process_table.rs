@@ -1,13 +1,14 @@
 //! Reads information about other processes from /proc.
 //!
-//! We can't find a job's descendants if /proc is missing or hides them, or under gVisor releases from 2022.
+//! We can't find a job's descendants if /proc is missing, denied or hides them, or under gVisor releases from 2022.
 
 use std::ffi::{OsStr, OsString};
-use std::fs;
+use std::fs::{self, File};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
 use std::path::{Path, PathBuf};
 
+use nix::libc;
 use rustix::fs::{AtFlags, CWD, FileType, StatxFlags, makedev, statx};
 
 use crate::sys::process_table::{PipeId, State};
@@ -22,6 +23,19 @@ const HOST_PID_NAMESPACE: &str = "pid:[4026531836]";
 pub fn is_available() -> bool {
     let own = fs::read_link("/proc/self");
     own.is_ok_and(|own| own == Path::new(&Pid::current().to_string()))
+}
+
+/// Whether [`children`] works for `pid`. It doesn't without /proc, or if a sandbox denies reading it.
+pub fn can_list_children(pid: Pid) -> bool {
+    // Landlock and AppArmor answer with EACCES. `hidepid` uses other errors, and only hides the processes
+    // of other users.
+    let is_denied = |path: String| {
+        File::open(path).is_err_and(|error| error.raw_os_error() == Some(libc::EACCES))
+    };
+
+    is_available()
+        && !is_denied(format!("/proc/{pid}/task"))
+        && !is_denied(format!("/proc/{pid}/task/{pid}/children"))
 }
 
 /// Whether we're running in a container, meaning any PID namespace other than the host's.

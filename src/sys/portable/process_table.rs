@@ -23,6 +23,11 @@ pub fn is_available() -> bool {
     Identity::of(Pid::current()).is_some()
 }
 
+/// Whether [`children`] works, which here is the same for every process.
+pub fn can_list_children(_: Pid) -> bool {
+    is_available()
+}
+
 /// Returns `false`, because PID namespaces exist only on Linux.
 pub fn is_in_container() -> bool {
     false

@@ -22,9 +22,9 @@ pub(super) fn kill_all_descendants(
     orphans: &mut OrphanTracker,
     mut relay_signals: RelaySignals,
 ) {
-    // Without /proc, we can't list our descendants. We can still reach the command, and its process
-    // group if it has one. Skip a command that has been reaped, because its PID may have been reused.
-    if !process_table::is_available() && wait::is_running_child(command) {
+    // If we can't list our descendants, we can still reach the command, and its process group if it
+    // has one. Skip a command that has been reaped, because its PID may have been reused.
+    if !process_table::can_list_children(command) && wait::is_running_child(command) {
         Signal::KILL.send_to_group(command);
         Signal::KILL.send(command);
     }
