@@ -183,7 +183,7 @@ impl Launcher {
 
         // Someone may have stopped or killed a helper during the wait.
         self.witness = self.witness.take().filter(Witness::resume);
-        if let Some(output) = &self.output
+        if let Some(output) = &mut self.output
             && let Err(error) = output.connect(&mut self.inheritance)
         {
             debug!(
@@ -331,9 +331,11 @@ impl Launcher {
         self.other_children = process_table::children(Pid::current());
         self.other_children.retain(|&child| Some(child) != guard);
 
-        // Add the witness explicitly, because without /proc the list of children is empty.
+        // Add the helpers explicitly, because the list of children is empty if we can't read /proc.
         self.other_children
             .extend(self.witness.as_ref().map(Witness::pid));
+        self.other_children
+            .extend(self.output.as_ref().map(Output::pid));
     }
 
     /// Creates the job for the process `pid`, which is waiting at `gate`.

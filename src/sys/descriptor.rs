@@ -4,7 +4,6 @@ use std::fs::{self, File};
 use std::io::{self, IoSlice, IoSliceMut};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd, RawFd};
 use std::os::unix::fs::MetadataExt;
-use std::os::unix::net::UnixStream;
 
 use nix::errno::Errno;
 use nix::fcntl::{FcntlArg, FdFlag, OFlag, fcntl};
@@ -18,17 +17,16 @@ const MAX_PER_MESSAGE: usize = 4;
 const USUAL_LIMIT: RawFd = 1024;
 
 /// Sends `bytes` over a Unix socket, along with copies of `fds`. Returns the number of bytes sent.
-pub fn send(socket: &UnixStream, bytes: &[u8], fds: &[BorrowedFd<'_>]) -> io::Result<usize> {
+pub fn send(socket: &File, bytes: &[u8], fds: &[BorrowedFd<'_>]) -> io::Result<usize> {
     let fds: Vec<_> = fds.iter().map(AsRawFd::as_raw_fd).collect();
-    let rights = [ControlMessage::ScmRights(&fds)];
-    let control: &[_] = if fds.is_empty() { &[] } else { &rights };
+    let control = [ControlMessage::ScmRights(&fds)];
 
     let bytes = [IoSlice::new(bytes)];
     let flags = MsgFlags::empty();
     Ok(sendmsg::<()>(
         socket.as_raw_fd(),
         &bytes,
-        control,
+        &control,
         flags,
         None,
     )?)
@@ -36,7 +34,7 @@ pub fn send(socket: &UnixStream, bytes: &[u8], fds: &[BorrowedFd<'_>]) -> io::Re
 
 /// Receives a message sent with [`send`]. Returns the number of bytes read into `buffer`, and the
 /// file descriptors that came with them.
-pub fn receive(socket: &UnixStream, buffer: &mut [u8]) -> io::Result<(usize, Vec<OwnedFd>)> {
+pub fn receive(socket: &File, buffer: &mut [u8]) -> io::Result<(usize, Vec<OwnedFd>)> {
     let mut buffers = [IoSliceMut::new(buffer)];
     let mut control = cmsg_space!([RawFd; MAX_PER_MESSAGE]);
     let flags = MsgFlags::empty();

@@ -25,6 +25,7 @@ pub mod poll;
 pub(crate) mod process_table;
 pub(crate) mod random;
 mod signal;
+pub(crate) mod socket_pair;
 pub(crate) mod spawn;
 pub(crate) mod terminal;
 pub(crate) mod thread;

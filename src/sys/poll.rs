@@ -1,12 +1,14 @@
 //! Waits for file descriptors to become ready, using poll(2).
 
+use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
-use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use nix::errno::Errno;
 use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+
+use super::socket_pair;
 
 /// Waits until one of `fds` is readable, and returns its index. A descriptor that is at EOF or has
 /// an error counts as readable, because reading from it wouldn't block.
@@ -91,15 +93,13 @@ fn rounded_up(timeout: Duration) -> PollTimeout {
 /// Lets one thread wake up another thread that is blocked in poll(2).
 #[derive(Debug)]
 pub struct Wakeup {
-    reader: UnixStream,
-    writer: UnixStream,
+    reader: File,
+    writer: File,
 }
 
 impl Wakeup {
     pub fn new() -> io::Result<Wakeup> {
-        let (reader, writer) = UnixStream::pair()?;
-        reader.set_nonblocking(true)?;
-        writer.set_nonblocking(true)?;
+        let (reader, writer) = socket_pair::nonblocking()?;
         Ok(Wakeup { reader, writer })
     }
 

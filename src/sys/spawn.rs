@@ -13,7 +13,6 @@ use std::ffi::OsString;
 use std::fs::File;
 use std::io::{self, Read, Write};
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd, RawFd};
-use std::os::unix::net::UnixStream;
 use std::sync::Arc;
 
 use nix::unistd::{self, ForkResult};
@@ -21,7 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use self::child::Child;
 pub use self::child::{ExecError, Executable, find_program};
-use super::{Pid, Signal, wait};
+use super::{Pid, socket_pair, wait};
 
 /// The name and value of an environment variable for the command. A value of `None` unsets it.
 pub type Variable = (String, Option<OsString>);
@@ -89,10 +88,10 @@ impl Inheritance {
     pub fn add_gate(&mut self) -> io::Result<Gate> {
         self.remove(Purpose::Gate);
 
-        let (own_end, child_end) = UnixStream::pair()?;
-        own_end.set_nonblocking(true)?;
+        let (own_end, child_end) = socket_pair::blocking()?;
+        socket_pair::set_nonblocking(&own_end)?;
         self.own_end_of_gate = Some(own_end.as_raw_fd());
-        self.insert(Purpose::Gate, Arc::new(OwnedFd::from(child_end).into()));
+        self.insert(Purpose::Gate, Arc::new(child_end));
         Ok(Gate(own_end))
     }
 
@@ -109,7 +108,7 @@ impl Inheritance {
 /// Holds a new child back before it executes its program. Signals for the child stay pending until
 /// the gate opens. If the gate is dropped while it is closed, the child exits.
 #[derive(Debug)]
-pub struct Gate(UnixStream);
+pub struct Gate(File);
 
 impl Gate {
     pub fn open(&self) {
@@ -157,8 +156,8 @@ pub fn spawn(program: &Program, inheritance: &Inheritance, group: ProcessGroup) 
         ProcessGroup::Inherit => Ok(()),
     };
     if let Err(error) = joined {
-        Signal::KILL.send(pid);
-        wait::for_exit(pid);
+        // If the child can't be killed, it exits when the caller drops the gate.
+        let _ = wait::kill_child(pid);
         return Err(error);
     }
     Ok(pid)

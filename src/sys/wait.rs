@@ -6,7 +6,7 @@ use std::process::ExitStatus;
 use nix::errno::Errno;
 use nix::libc::{self, c_int};
 
-use super::Pid;
+use super::{Pid, SendError, Signal};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Wait {
@@ -49,6 +49,16 @@ pub fn for_exit(pid: Pid) -> Option<ExitStatus> {
         Wait::Changed(_, status) => Some(status),
         Wait::NoneReady | Wait::NoChildren => None,
     }
+}
+
+/// Kills and reaps the child `pid`. If a sandbox refuses the signal, this returns without waiting.
+pub fn kill_child(pid: Pid) -> Result<(), SendError> {
+    // Once a child has been reaped, its pid may be reused by an unrelated process.
+    if is_running_child(pid) {
+        Signal::KILL.try_send(pid)?;
+        for_exit(pid);
+    }
+    Ok(())
 }
 
 /// Calls waitpid(2), retrying on `EINTR`. We can't use nix's wrapper, because it loses the status

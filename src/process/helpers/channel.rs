@@ -1,24 +1,24 @@
 //! Typed messages between tasklock and its helper processes.
 //!
-//! Messages are sent over a Unix socket as length-prefixed JSON, and can carry file descriptors.
+//! Messages are sent over a Unix socket as length-prefixed JSON, and can carry file descriptors. Only
+//! those that do need sendmsg(2) and recvmsg(2), which a sandbox may refuse.
 
+use std::fs::File;
 use std::io::{self, Read, Write};
 use std::marker::PhantomData;
-use std::net::Shutdown;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
-use std::os::unix::net::UnixStream;
 use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use socket2::SockRef;
 
-use crate::sys::{descriptor, poll};
+use crate::sys::{descriptor, poll, socket_pair};
 
 /// One end of a connection. It sends messages of type `Out`, and receives messages of type `In`.
 #[derive(Debug)]
 pub struct Channel<Out, In> {
-    socket: UnixStream,
+    socket: File,
     messages: PhantomData<fn(Out) -> In>,
 }
 
@@ -27,12 +27,12 @@ pub struct Channel<Out, In> {
 pub struct Disconnected;
 
 pub fn pair<A, B>() -> io::Result<(Channel<A, B>, Channel<B, A>)> {
-    let (first, second) = UnixStream::pair()?;
+    let (first, second) = socket_pair::blocking()?;
     Ok((Channel::new(first), Channel::new(second)))
 }
 
 impl<Out, In> Channel<Out, In> {
-    fn new(socket: UnixStream) -> Self {
+    fn new(socket: File) -> Self {
         Channel {
             socket,
             messages: PhantomData,
@@ -42,22 +42,29 @@ impl<Out, In> Channel<Out, In> {
 
 impl<Out: Serialize, In: DeserializeOwned> Channel<Out, In> {
     pub fn send(&self, message: &Out) -> Result<(), Disconnected> {
-        self.send_with_fds(message, &[])
+        let sent = frame(message).and_then(|frame| (&self.socket).write_all(&frame));
+        sent.map_err(|_| Disconnected)
     }
 
     /// Sends a message along with `fds`. The receiving process gets its own copies of the
     /// descriptors.
-    pub fn send_with_fds(&self, message: &Out, fds: &[BorrowedFd<'_>]) -> Result<(), Disconnected> {
-        self.write(message, fds).map_err(|_| Disconnected)
+    pub fn send_with_fds(&self, message: &Out, fds: &[BorrowedFd<'_>]) -> io::Result<()> {
+        let frame = frame(message)?;
+        let sent = descriptor::send(&self.socket, &frame, fds)?;
+        (&self.socket).write_all(&frame[sent..])
     }
 
     /// Blocks until a message arrives.
     pub fn receive(&self) -> Result<In, Disconnected> {
-        self.receive_with_fds().map(|(message, _)| message)
+        read_frame(&self.socket).map_err(|_| Disconnected)
     }
 
-    pub fn receive_with_fds(&self) -> Result<(In, Vec<OwnedFd>), Disconnected> {
-        self.read().map_err(|_| Disconnected)
+    pub fn receive_with_fds(&self) -> io::Result<(In, Vec<OwnedFd>)> {
+        // The descriptors come with the first byte of the message.
+        let mut first_byte = [0];
+        let (received, fds) = descriptor::receive(&self.socket, &mut first_byte)?;
+        let message = read_frame(first_byte[..received].chain(&self.socket))?;
+        Ok((message, fds))
     }
 
     /// Returns `None` if no message has arrived.
@@ -72,29 +79,20 @@ impl<Out: Serialize, In: DeserializeOwned> Channel<Out, In> {
     pub fn set_capacity(&self, bytes: usize) -> io::Result<()> {
         SockRef::from(&self.socket).set_send_buffer_size(bytes)
     }
+}
 
-    /// Makes the other process see EOF, as if this one had exited.
-    pub fn hang_up(&self) {
-        let _ = self.socket.shutdown(Shutdown::Both);
-    }
+fn frame(message: &impl Serialize) -> io::Result<Vec<u8>> {
+    let body = serde_json::to_vec(message)?;
+    Ok([&body.len().to_ne_bytes()[..], &body].concat())
+}
 
-    fn write(&self, message: &Out, fds: &[BorrowedFd<'_>]) -> io::Result<()> {
-        let body = serde_json::to_vec(message)?;
-        let frame = [&body.len().to_ne_bytes()[..], &body].concat();
+fn read_frame<Message: DeserializeOwned>(mut reader: impl Read) -> io::Result<Message> {
+    let mut length = [0; size_of::<usize>()];
+    reader.read_exact(&mut length)?;
 
-        let sent = descriptor::send(&self.socket, &frame, fds)?;
-        (&self.socket).write_all(&frame[sent..])
-    }
-
-    fn read(&self) -> io::Result<(In, Vec<OwnedFd>)> {
-        let mut length = [0; size_of::<usize>()];
-        let (received, fds) = descriptor::receive(&self.socket, &mut length)?;
-        (&self.socket).read_exact(&mut length[received..])?;
-
-        let mut body = vec![0; usize::from_ne_bytes(length)];
-        (&self.socket).read_exact(&mut body)?;
-        Ok((serde_json::from_slice(&body)?, fds))
-    }
+    let mut body = vec![0; usize::from_ne_bytes(length)];
+    reader.read_exact(&mut body)?;
+    Ok(serde_json::from_slice(&body)?)
 }
 
 /// The descriptor is readable when a message has arrived or the other process is gone.

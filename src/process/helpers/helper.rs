@@ -93,11 +93,7 @@ impl<Request, Reply> Helper<Request, Reply> {
 
 impl<Request, Reply> Drop for Helper<Request, Reply> {
     fn drop(&mut self) {
-        // Only kill a helper that is still running. Once it has been reaped, its pid may be reused
-        // by an unrelated process.
-        if wait::is_running_child(self.pid) {
-            Signal::KILL.send(self.pid);
-            wait::for_exit(self.pid);
-        }
+        // A helper that can't be killed exits when it sees EOF on its channel.
+        let _ = wait::kill_child(self.pid);
     }
 }

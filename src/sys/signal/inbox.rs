@@ -7,10 +7,10 @@
 
 use std::collections::VecDeque;
 use std::ffi::c_void;
+use std::fs::File;
 use std::io::{self, Read};
 use std::mem;
 use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
-use std::os::unix::net::UnixStream;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use nix::libc::{self, c_int, siginfo_t};
 
 use super::inherited::caught_signals;
 use super::{Signal, SignalSet, disposition, suspension};
-use crate::sys::{Pid, os, poll};
+use crate::sys::{Pid, os, poll, socket_pair};
 
 /// The socket that the signal handler writes to, or -1 if no inbox is open.
 static HANDLER_FD: AtomicI32 = AtomicI32::new(-1);
@@ -45,9 +45,9 @@ pub enum Sender {
 /// Receives the signals sent to this process. A process can have only one inbox open at a time.
 pub struct SignalInbox {
     caught: SignalSet,
-    reader: UnixStream,
+    reader: File,
     /// Keeps [`HANDLER_FD`] open.
-    _writer: UnixStream,
+    _writer: File,
     /// Signals that we've read from the socket but that the caller hasn't taken yet.
     queue: VecDeque<Delivery>,
 }
@@ -77,9 +77,7 @@ impl SignalInbox {
     /// Opens an inbox in a forked child whose parent already had one. The child inherits the signal
     /// handlers and the signal mask, so it only needs its own socket.
     pub fn open_after_fork() -> io::Result<SignalInbox> {
-        let (reader, writer) = UnixStream::pair()?;
-        reader.set_nonblocking(true)?;
-        writer.set_nonblocking(true)?;
+        let (reader, writer) = socket_pair::nonblocking()?;
         HANDLER_FD.store(writer.as_raw_fd(), Ordering::Relaxed);
 
         Ok(SignalInbox {
@@ -216,7 +214,7 @@ extern "C" fn forward_to_inbox(_: c_int, info: *mut siginfo_t, _: *mut c_void) {
     Errno::set_raw(errno_of_interrupted_code);
 }
 
-fn read_delivery(mut socket: &UnixStream) -> Option<Delivery> {
+fn read_delivery(mut socket: &File) -> Option<Delivery> {
     let mut bytes = [0; size_of::<siginfo_t>()];
     socket.read_exact(&mut bytes).ok()?;
     // SAFETY: `siginfo_t` is plain data, and the handler copied these bytes from a valid

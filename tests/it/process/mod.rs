@@ -34,6 +34,7 @@ mod outcomes;
 mod output;
 mod pid_one;
 mod resource_limits;
+mod sandboxes;
 mod signal_forwarding;
 mod signal_receivers;
 mod slow_store;

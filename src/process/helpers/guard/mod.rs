@@ -31,7 +31,8 @@
 //!
 //! Some runs have no guard, and tasklock itself is then the command's parent: runs with
 //! `--on-lost continue` (the command is meant to outlive tasklock), runs in which tasklock is PID 1
-//! (the kernel kills the whole container if PID 1 dies), and runs that hit a resource limit.
+//! (the kernel kills the whole container if PID 1 dies), runs that hit a resource limit, and runs in a
+//! sandbox that doesn't let us pass descriptors.
 //!
 //! This file implements tasklock's side of the protocol, and `process.rs` implements the guard's.
 
@@ -53,7 +54,7 @@ use super::helper::Helper;
 use super::nesting;
 use crate::sys::orphans::Marker;
 use crate::sys::spawn::{Inheritance, Program};
-use crate::sys::{Pid, Signal, Tick, descriptor};
+use crate::sys::{Pid, Signal, Tick, descriptor, wait};
 
 /// How long tasklock waits for the guard to clean up before it exits itself.
 const TIME_TO_TAKE_OVER: Duration = Duration::from_secs(2);
@@ -121,7 +122,10 @@ impl Guard {
             .helper
             .channel()
             .send_with_fds(&request, &inheritance.fds());
-        sent.map_err(|Disconnected| StartError::Died)
+        sent.map_err(|error| match error.kind() {
+            io::ErrorKind::PermissionDenied => StartError::Failed(error),
+            _ => StartError::Died,
+        })
     }
 
     /// Returns the command's PID, or `None` if the guard hasn't replied yet.
@@ -165,7 +169,7 @@ impl Guard {
 
     /// Makes the guard act as if tasklock had been killed, and gives it a moment to do so.
     pub fn take_over(self) {
-        self.helper.channel().hang_up();
+        let _ = self.helper.channel().send(&GuardRequest::TakeOver);
 
         let deadline = Tick::now() + TIME_TO_TAKE_OVER;
         while self.helper.resume() && Tick::now() < deadline {
@@ -174,5 +178,14 @@ impl Guard {
 
         // If the guard is still busy, it has to outlive us, and dropping the handle would kill it.
         mem::forget(self);
+    }
+}
+
+impl Drop for Guard {
+    fn drop(&mut self) {
+        // A guard that we can't kill would take the EOF on its channel for our death.
+        if wait::kill_child(self.pid()).is_err() {
+            let _ = self.helper.channel().send(&GuardRequest::Exit);
+        }
     }
 }

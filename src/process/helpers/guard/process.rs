@@ -169,7 +169,8 @@ impl Watcher<'_> {
                     Ok(GuardRequest::StartCommand(..)) => {
                         return Err(io::ErrorKind::InvalidData.into());
                     }
-                    Err(Disconnected) => return Ok(()),
+                    Ok(GuardRequest::Exit) => fork::exit_child(),
+                    Ok(GuardRequest::TakeOver) | Err(Disconnected) => return Ok(()),
                 }
             }
 

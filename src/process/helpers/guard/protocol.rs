@@ -23,6 +23,10 @@ pub(super) enum GuardRequest {
     StartCommand(Inheritance, Option<Value>),
     /// Send this signal to a program such as sudo(8). There is no reply.
     SignalRelay(Signal, Pid),
+    /// Kill the job and free its slot, as if tasklock had been killed.
+    TakeOver,
+    /// Exit, and leave the job's daemons and its slot alone.
+    Exit,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

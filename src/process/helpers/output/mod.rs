@@ -13,7 +13,7 @@ mod protocol;
 mod reader;
 
 use std::fs::{File, Permissions};
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, PipeWriter};
 use std::mem;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::os::unix::fs::PermissionsExt;
@@ -43,6 +43,8 @@ impl TailSource {
 /// tasklock's handle to the output reader process.
 pub struct Output {
     helper: Helper<Request, Reply>,
+    /// The write end of the output pipe, until the command gets it.
+    writer: Option<PipeWriter>,
     last_line_timeout: Option<Duration>,
     tail_source: Option<TailSource>,
 }
@@ -61,13 +63,15 @@ impl Output {
         let last_line_timeout = capture.last_line_timeout;
         let tail_channel = capture.keeps_tail.then(channel::pair).and_then(Result::ok);
         let (own_end, helper_end) = tail_channel.unzip();
+        let (pipe, writer) = io::pipe().ok()?;
 
         let helper = Helper::spawn("lock-output", |channel| {
             // Ignore errors, because the helper process has nowhere to report them.
-            let _ = reader::main(channel, helper_end, capture, dies_with_tasklock);
+            let _ = reader::main(channel, helper_end, pipe, capture, dies_with_tasklock);
         });
         Some(Output {
             helper: helper.ok()?,
+            writer: Some(writer),
             last_line_timeout,
             tail_source: own_end.map(TailSource),
         })
@@ -81,21 +85,14 @@ impl Output {
         self.helper.pid()
     }
 
-    /// Creates the output pipe, sends its read end to the helper process, and adds its write end to
-    /// what the command inherits.
-    pub(in crate::process) fn connect(&self, inheritance: &mut Inheritance) -> io::Result<()> {
-        let (reader, writer) = io::pipe()?;
-        process_control::set_pipe_capacity(&reader, PIPE_CAPACITY);
-
-        let channel = self.helper.channel();
-        if !self.helper.resume()
-            || channel
-                .send_with_fds(&Request::Start, &[reader.as_fd()])
-                .is_err()
-        {
+    /// Tells the output reader to start, and adds its pipe to what the command inherits.
+    pub(in crate::process) fn connect(&mut self, inheritance: &mut Inheritance) -> io::Result<()> {
+        let writer = self.writer.take().ok_or(io::ErrorKind::NotConnected)?;
+        if !self.helper.resume() || self.helper.channel().send(&Request::Start).is_err() {
             return Err(io::Error::other("lock-output has died"));
         }
 
+        process_control::set_pipe_capacity(&writer, PIPE_CAPACITY);
         let writer = Arc::new(File::from(OwnedFd::from(writer)));
 
         // On Linux, opening /dev/stderr opens the pipe anew, and a job that has dropped root needs

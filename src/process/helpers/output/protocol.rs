@@ -41,7 +41,7 @@ pub enum Visibility {
 
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Request {
-    /// The command is about to start. The read end of its output pipe is attached to this message.
+    /// The command is about to start.
     Start,
     /// Asks for a [`Reply::LastLine`].
     SendLastLine,

@@ -31,6 +31,7 @@ const CHUNK_BYTES: usize = 64 << 10;
 pub(super) fn main(
     channel: Channel<Reply, Request>,
     tail_channel: Option<Channel<Option<Tail>, TailRequest>>,
+    pipe: PipeReader,
     capture: Capture,
     dies_with_tasklock: bool,
 ) -> io::Result<()> {
@@ -41,16 +42,16 @@ pub(super) fn main(
     let _ = env::set_current_dir("/");
     let is_stderr_only = !captures_stdout();
     let stderr = io::stderr();
-    let mut needed = vec![channel.as_fd(), stderr.as_fd()];
+    let mut needed = vec![channel.as_fd(), pipe.as_fd(), stderr.as_fd()];
     needed.extend(tail_channel.as_ref().map(AsFd::as_fd));
     descriptor::discard_all_except(&needed)?;
 
     // If tasklock dies while it is still waiting for the lock, there is no output to show.
-    let Ok((Request::Start, mut fds)) = channel.receive_with_fds() else {
+    let Ok(Request::Start) = channel.receive() else {
         return Ok(());
     };
     let reader = Reader {
-        pipe: fds.pop().ok_or(io::ErrorKind::InvalidData)?.into(),
+        pipe,
         is_pipe_closed: false,
         buffer: OutputBuffer::default(),
         channel,

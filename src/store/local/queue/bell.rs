@@ -5,13 +5,13 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read, Write};
-use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::os::fd::{AsFd, BorrowedFd};
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
-use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 
 use crate::store::local::open::{AtPath, find_at_path, share};
 use crate::sys::file::{create_named_pipe, open_untrusted};
+use crate::sys::socket_pair;
 
 #[derive(Debug)]
 pub struct Bell {
@@ -40,14 +40,11 @@ impl Bell {
     }
 
     fn private() -> io::Result<Bell> {
-        let (reader, writer) = UnixStream::pair()?;
-        reader.set_nonblocking(true)?;
-        writer.set_nonblocking(true)?;
-
+        let (reader, writer) = socket_pair::nonblocking()?;
         Ok(Bell {
             path: None,
-            reader: OwnedFd::from(reader).into(),
-            writer: OwnedFd::from(writer).into(),
+            reader,
+            writer,
         })
     }
 

@@ -1,0 +1,282 @@
+//! Sandboxes that refuse system calls, deny reading /proc, or have no /dev/tty.
+
+use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
+use rstest::rstest;
+
+use super::fixtures::calling_script;
+use crate::support::process::{group, wait_for_end};
+use crate::support::rights::{leave_out, needs, needs_tools};
+use crate::support::{Host, Job, LockFiles, wait_until};
+
+/// The network calls that tasklock can do without.
+const UNNEEDED_CALLS: &str = "accept,accept4,bind,connect,getpeername,getsockname,getsockopt,listen,\
+    recvfrom,recvmmsg,sendmmsg,sendto,setsockopt,shutdown,socket";
+
+const WITH_OUTPUT_READER: &str = "--name job --record-output --output-on-failure";
+
+/// A script whose step writes its pid to `pid`, and dies from SIGTERM.
+const SCRIPT_WITH_STEP: &str = "sh -c 'echo $$ > pid; exec sleep 1000'; true";
+
+/// For `Cmd::under`: makes the system `calls` fail with EPERM.
+fn refusing(host: &Host, calls: &str) -> [String; 2] {
+    [host.work.compile("refuse"), calls.to_owned()]
+}
+
+/// For `Cmd::under`: denies reading the entries in /proc of `all` processes, or of the `others`.
+fn denying_proc(host: &Host, entries: &str) -> Option<[String; 2]> {
+    let sandbox = [host.work.compile("deny_proc"), entries.to_owned()];
+    if host.command("true").under(&sandbox).run().code == Some(125) {
+        leave_out("Landlock");
+        return None;
+    }
+    Some(sandbox)
+}
+
+#[test]
+fn if_any_network_call_is_refused_a_run_works_or_fails_with_a_message() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+    let refuse = host.work.compile("refuse");
+
+    for call in UNNEEDED_CALLS
+        .split(',')
+        .chain(["sendmsg", "recvmsg", "socketpair"])
+    {
+        let run = host
+            .tasklock(WITH_OUTPUT_READER)
+            .args(["--notify", &format!("printenv TASKLOCK_OUTPUT > {call}")])
+            .sh(&format!("echo without {call} >&2; exit 7"))
+            .under([&refuse, call])
+            .run();
+
+        host.expect_free("job");
+        if call == "socketpair" {
+            run.expect_code(71)
+                .expect_in_stderr("operation not permitted")
+                .expect_not_printed("without socketpair");
+            continue;
+        }
+
+        let output = format!("without {call}");
+        run.expect_code(7).expect_in_stderr(&output);
+        assert!(host.work.read(call).contains(&output));
+
+        let has_guard = !run.stderr.contains("running the command without it");
+        assert_eq!(has_guard, !["sendmsg", "recvmsg"].contains(&call), "{run}");
+    }
+}
+
+#[test]
+fn without_a_network_runs_take_turns_and_get_their_signals() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+    let sandbox = refusing(&host, UNNEEDED_CALLS);
+    let tasklock = |args| host.tasklock(args).under(&sandbox);
+
+    let holder = Job::start(tasklock("--name job"));
+    tasklock("--name job -- true").run().expect_code(75);
+    let waiter = tasklock("--name job --wait 10m -- echo ran").start_waiting();
+    assert_eq!(waiter.stdout(), "");
+
+    holder.running.signal(SIGTERM);
+
+    holder.wait().expect_signal(SIGTERM);
+    waiter.wait().expect_code(0).expect_exact_stdout("ran\n");
+}
+
+#[test]
+fn without_a_network_a_missing_command_is_reported() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+
+    host.tasklock("--name job -- no-such-program")
+        .under(refusing(&host, UNNEEDED_CALLS))
+        .run()
+        .expect_error(127, "no-such-program");
+}
+
+#[test]
+fn without_a_network_a_script_acquires_and_releases_a_lock() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+    let script = "tasklock acquire job --while $$ || exit
+        tasklock status job > /dev/null; echo $?
+        tasklock release job";
+
+    host.shell(script)
+        .under(refusing(&host, UNNEEDED_CALLS))
+        .run()
+        .expect_code(0)
+        .expect_exact_stdout("75\n");
+    host.expect_free("job");
+}
+
+#[test]
+fn without_a_network_the_guard_kills_the_job_of_a_killed_tasklock() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+    let run = host
+        .tasklock("--name job")
+        .sh(SCRIPT_WITH_STEP)
+        .under(refusing(&host, UNNEEDED_CALLS))
+        .start();
+    let step = host.work.wait_for_pid("pid");
+
+    run.signal(SIGKILL);
+
+    wait_for_end(step);
+    host.wait_until_free("job");
+}
+
+/// A guard that merely saw tasklock exit would stay, and keep trying to kill the daemon.
+#[test]
+fn without_kill_a_run_exits_and_leaves_nothing_but_its_daemon() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+    let script = "setsid sh -c 'echo $$ > pid; exec sleep 1000' > /dev/null 2>&1 &
+        until [ -s pid ]; do sleep 0.02; done; exit 7";
+
+    let run = host
+        .tasklock(WITH_OUTPUT_READER)
+        .args(["--notify", "touch alerted"])
+        .sh(script)
+        .under(refusing(&host, "kill"))
+        .run();
+
+    run.expect_code(7);
+    assert!(host.work.file("alerted").exists());
+    host.expect_free("job");
+    let daemon = host.work.wait_for_pid("pid");
+    wait_until!(run.survivors() == [daemon]);
+}
+
+#[test]
+fn without_kill_a_run_at_a_terminal_exits() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+
+    let mut terminal = host
+        .tasklock("--name job")
+        .sh("exit 7")
+        .under(refusing(&host, "kill"))
+        .on_terminal();
+
+    assert_eq!(terminal.wait().code(), Some(7));
+}
+
+#[test]
+fn without_kill_a_command_that_cannot_get_its_process_group_is_reported() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+
+    let run = host
+        .tasklock("--name job -- touch ran")
+        .under(refusing(&host, "kill,setpgid"))
+        .run();
+
+    run.expect_error(71, "cannot start a process for touch");
+    wait_until!(run.survivors().is_empty());
+    assert!(!host.work.file("ran").exists());
+}
+
+#[rstest]
+fn if_proc_is_denied_a_signal_reaches_the_children_of_the_job(
+    #[values("all", "others")] entries: &str,
+    #[values("SIGTERM", "SIGKILL")] signal: &str,
+) {
+    needs!(HiddenProcesses);
+    let host = Host::new(LockFiles);
+    let Some(sandbox) = denying_proc(&host, entries) else {
+        return;
+    };
+    let run = host.tasklock("--name job").sh(SCRIPT_WITH_STEP);
+    let run = run.under(sandbox).start();
+    let step = host.work.wait_for_pid("pid");
+
+    run.signal(signal.parse().unwrap());
+
+    wait_for_end(step);
+    run.wait().expect_silent();
+    host.wait_until_free("job");
+}
+
+#[rstest]
+#[case::with_guard("")]
+#[case::with_output_reader_as_sibling("--on-lost continue --record-output")]
+#[ignore = "slow"]
+fn if_proc_is_denied_a_time_limit_stops_the_children_of_the_job(#[case] options: &str) {
+    needs!(HiddenProcesses);
+    let host = Host::new(LockFiles);
+    let Some(sandbox) = denying_proc(&host, "all") else {
+        return;
+    };
+    let limits = "--max-runtime 2s --kill-after 1h";
+
+    let run = host.tasklock(&format!("--name job {limits} {options}"));
+    let run = run.sh(SCRIPT_WITH_STEP).under(sandbox).run();
+
+    run.expect_code(124);
+    wait_for_end(host.work.wait_for_pid("pid"));
+}
+
+/// The scripts that make /dev/tty unusable, in a mount namespace.
+const MISSING_TTY: &str = "mkdir dev && touch dev/null && mount --bind /dev/null dev/null &&
+    mount --rbind dev /dev";
+const DENIED_TTY: &str = "mount --bind /dev/tty /dev/tty && mount -o remount,bind,nodev /dev/tty";
+const NULL_AS_TTY: &str = "mount --bind /dev/null /dev/tty";
+
+/// For `Cmd::under`: runs `setup` in a mount namespace, and then tasklock with `redirections`.
+fn with_mounts(setup: &str, redirections: &str) -> Vec<String> {
+    let script = calling_script(&format!("{setup} && exec \"$@\" {redirections}"));
+    let unshare = ["unshare", "--mount"].map(str::to_owned);
+    [&unshare[..], &script].concat()
+}
+
+#[rstest]
+#[case::missing(MISSING_TTY, "", 0)]
+#[case::denied(DENIED_TTY, "", 0)]
+#[case::no_terminal(NULL_AS_TTY, "", 0)]
+#[case::only_on_stderr(NULL_AS_TTY, "< /dev/null > /dev/null", 2)]
+fn without_dev_tty_a_job_can_read_the_terminal(
+    #[case] setup: &str,
+    #[case] redirections: &str,
+    #[case] fd: u8,
+) {
+    needs!(Root, Namespaces);
+    let host = Host::new(LockFiles);
+    let mut terminal = host
+        .tasklock("--name job")
+        .sh(&format!("read answer <&{fd}; echo \"got $answer\" >&2"))
+        .under(with_mounts(setup, redirections))
+        .on_terminal();
+
+    terminal.type_line("yes");
+
+    terminal.wait_for("got yes");
+    assert_eq!(terminal.wait().code(), Some(0));
+}
+
+/// The pty is the controlling terminal of another session, so it has a foreground process group.
+#[rstest]
+fn another_session_s_pty_on_a_standard_stream_is_not_our_terminal(
+    #[values("master", "slave")] side: &str,
+) {
+    needs!(Root, Namespaces);
+    needs_tools!("python3");
+    let host = Host::new(LockFiles);
+    let with_pty = format!(
+        "import fcntl, os, subprocess, sys, termios
+master, slave = os.openpty()
+take_terminal = lambda: fcntl.ioctl(slave, termios.TIOCSCTTY, 0)
+subprocess.Popen(['sleep', '1000'], start_new_session=True, preexec_fn=take_terminal, pass_fds=[master])
+os.dup2({side}, 0)
+os.execvp(sys.argv[1], sys.argv[1:])"
+    );
+    let python = ["python3", "-c", &with_pty].map(str::to_owned);
+    let sandbox = [python.to_vec(), with_mounts(NULL_AS_TTY, "")].concat();
+
+    let job = Job::start(host.tasklock("--name job").under(sandbox));
+
+    assert_eq!(group(job.child), Some(job.child));
+    job.succeed();
+}
