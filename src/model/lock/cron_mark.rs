@@ -78,7 +78,7 @@ impl Clash {
             return None;
         }
 
-        // A blocker that started when this entry was due before is this entry's own run, even if the command
+        // A blocker that started when this entry was due before may be this entry's own run, even if the command
         // has been edited since. The blocker's `due` can't tell, because a copy that starts at another time
         // may have kept the original's `--cron`.
         let started_for = claim
@@ -96,10 +96,11 @@ impl Clash {
             }
             Skip::MinHold { .. } if is_earlier_run => return Some(Clash::Repeat),
             Skip::MinHold { .. } => true,
-            _ if is_earlier_run => false,
             // A success counts for several due times, between which an argument such as a date may change.
+            // Another program may be an edit too, but if it is a copy, it will never run.
             _ if skip.means_done() => holder.program() != claim.holder.program(),
-            // For the same reason, a long job from an earlier due time may have other arguments.
+            _ if is_earlier_run => false,
+            // A long job from an earlier due time may have other arguments too.
             _ => !is_same_command && own.due.is_some() && own.due == mark.due,
         };
         is_copy.then_some(Clash::CopiedEntry(holder))

@@ -105,8 +105,8 @@ pub fn copied_entry(other: &Holder, skipped: &Holder) -> String {
         escape(&other.command)
     };
     format!(
-        "did not run {}, because this host has used that name for {other_job}; if that is another job, \
-         give each crontab entry its own --name",
+        "did not run {}, because this host has used that name for {other_job}; unless that was this \
+         entry before an edit, give each crontab entry its own --name",
         escape(&skipped.command)
     )
 }

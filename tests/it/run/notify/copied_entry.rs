@@ -131,15 +131,43 @@ fn a_healthy_skip_stays_quiet(
     expect_no_notification(&host);
 }
 
-/// The entry is due every hour, and its second run starts at 03:00.
+/// The entry is due every hour. Another program can't be told from an edit, so the message allows for one.
 #[rstest]
-#[case::on_time("02:00:01", false)]
-#[case::just_early("01:59:58", false)]
-#[case::end_of_the_minute("02:00:59", false)]
-#[case::two_due_times_ago("01:00:01", false)]
-#[case::after_the_minute("02:01:00", true)]
-#[case::just_early_for_the_same_due_time("02:59:58", true)]
-fn another_program_is_no_copy_if_it_started_at_an_earlier_due_time(
+#[case::other_program("./cleanup", true)]
+#[case::wrapped_program("nice ./backup", true)]
+#[case::other_arguments("./backup --verbose", false)]
+fn a_job_that_was_done_at_an_earlier_due_time_is_a_copy_if_its_program_differs(
+    #[case] command: &str,
+    #[case] is_copy: bool,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock, BootId);
+    let host = host_at_two(store);
+    by_cron(&host, "--once-per 1d ./backup")
+        .run()
+        .expect_code(0);
+
+    host.clock().stop_for_programs("2030-01-01T03:00:01Z");
+    let second = by_cron(&host, &format!("--once-per 1d {command}")).run();
+
+    if is_copy {
+        second.expect_error(75, "before an edit");
+        expect_one_notification(&host, ADVICE);
+    } else {
+        second.expect_code(75).expect_silent();
+        expect_no_notification(&host);
+    }
+}
+
+/// The first run's minimum hold is still in effect at 02:10, when an entry for every five minutes is due.
+#[rstest]
+#[case::on_time("02:05:01", false)]
+#[case::just_early("02:04:58", false)]
+#[case::end_of_the_minute("02:05:59", false)]
+#[case::two_due_times_ago("02:00:01", false)]
+#[case::after_the_minute("02:06:00", true)]
+#[case::just_early_for_the_same_due_time("02:09:58", true)]
+fn a_minimum_hold_from_an_earlier_due_time_is_no_sign_of_a_copy(
     #[case] first_start: &str,
     #[case] is_copy: bool,
     #[values(LockFiles, Redis)] store: Store,
@@ -148,18 +176,18 @@ fn another_program_is_no_copy_if_it_started_at_an_earlier_due_time(
     let host = host_at_two(store);
     host.clock()
         .stop_for_programs(&format!("2030-01-01T{first_start}Z"));
-    by_cron(&host, "--once-per 1d ./backup")
-        .run()
-        .expect_code(0);
+    by_cron(&host, "./backup").run().expect_code(0);
 
-    host.clock().stop_for_programs("2030-01-01T03:00:01Z");
-    let second = by_cron(&host, "--once-per 1d nice ./backup").run();
+    host.clock().stop_for_programs("2030-01-01T02:10:01Z");
+    let second = by_cron(&host, "")
+        .args(["--cron", "*/5 * * * * UTC", "nice", "./backup"])
+        .run();
 
     if is_copy {
         second.expect_error(75, ADVICE);
         expect_one_notification(&host, ADVICE);
     } else {
-        second.expect_code(75).expect_silent();
+        second.expect_code(75).expect_not_printed(ADVICE);
         expect_no_notification(&host);
     }
 }
@@ -189,17 +217,16 @@ fn an_entry_that_was_sped_up_shows_the_old_hold_but_sends_nothing(
 fn without_a_start_in_the_mark_another_program_is_a_copy() {
     needs!(SettableClock, BootId);
     let host = host_at_two(Redis);
-    by_cron(&host, "--once-per 1d ./backup")
-        .run()
-        .expect_code(0);
+    by_cron(&host, "./backup").run().expect_code(0);
     let edit = "local slot = cjson.decode(redis.call('HGET', KEYS[1], '0'))
         slot.cron_mark.started = nil
         return redis.call('HSET', KEYS[1], '0', cjson.encode(slot))";
     host.redis()
         .command(&["EVAL", edit, "1", "{task_lock:job}:state"]);
 
-    host.clock().stop_for_programs("2030-01-01T03:00:01Z");
-    by_cron(&host, "--once-per 1d ./cleanup")
+    host.clock().stop_for_programs("2030-01-01T02:05:01Z");
+    by_cron(&host, "")
+        .args(["--cron", "*/5 * * * * UTC", "./cleanup"])
         .run()
         .expect_error(75, ADVICE);
 }
