@@ -15,6 +15,7 @@ use super::input::names_descriptor;
 use super::layers::Layers;
 use super::merged::Merged;
 use super::monitoring::{self, IgnoredSetting};
+use super::secret_file;
 use super::setting::Setting;
 use super::store::StoreSettings;
 use super::url;
@@ -297,9 +298,9 @@ impl Settings {
             ValueKind::StoreUrl => self.location.to_string(),
             ValueKind::ShellCommand | ValueKind::Token if !text.is_empty() => "(hidden)".to_owned(),
             ValueKind::Text => redact::hide_credentials(&text),
-            ValueKind::Path if *option == options::PASSWORD_FILE => {
+            ValueKind::Path if secret_file::OPTIONS.contains(&option) => {
                 let path = Path::new(setting.value.as_deref().unwrap_or_default());
-                redact::hide_secrets(&url::existing_part(path).to_string_lossy())
+                redact::hide_secrets(&secret_file::shown(path).to_string_lossy())
             }
             _ => redact::hide_secrets(&text),
         };

@@ -20,7 +20,7 @@ use std::path::PathBuf;
 pub use self::error::InvalidSetting;
 use self::error::UrlError;
 pub use self::password::{Password, is_store_url_with_password, password};
-pub use self::password_file::{PasswordFile, existing_part};
+pub use self::password_file::PasswordFile;
 use self::scheme::split_scheme;
 pub use self::scheme::{extract_url, find_url, has_tls, is_store_url};
 pub use self::tls::{TlsFiles, read_certificates};

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use super::error::InvalidSetting;
 use crate::cli::options::PASSWORD_FILE;
 use crate::config::input::Reader;
+use crate::config::secret_file;
 use crate::store::redis::{Login, LoginHint};
 use crate::text::printable;
 
@@ -28,10 +29,10 @@ impl PasswordFile {
             PasswordFile::Hidden(path) | PasswordFile::Visible(path, _) if has_password => {
                 login
                     .hint
-                    .get_or_insert(LoginHint::OverriddenFile(existing_part(path)));
+                    .get_or_insert(LoginHint::OverriddenFile(secret_file::shown(path)));
             }
             PasswordFile::Hidden(path) => {
-                login.hint = Some(LoginHint::HiddenFile(existing_part(path)))
+                login.hint = Some(LoginHint::HiddenFile(secret_file::shown(path)))
             }
             PasswordFile::Visible(path, reader) => {
                 login.password = Some(read(path, reader)?);
@@ -42,28 +43,12 @@ impl PasswordFile {
     }
 }
 
-/// What a message may show of a password file's `path`, as in `/run/secrets/…`. The part that doesn't
-/// exist may be the password itself, for example from a Kubernetes `secretKeyRef`.
-pub fn existing_part(path: &Path) -> PathBuf {
-    let mut existing = PathBuf::new();
-    for component in path.components() {
-        if existing.join(component).symlink_metadata().is_err() {
-            return existing.join("…");
-        }
-        existing.push(component);
-    }
-    existing
-}
-
 /// A password can contain anything, so nothing is trimmed except for the line ending that an editor adds.
 fn read(path: &Path, reader: &Reader) -> Result<String, InvalidSetting> {
-    let shown = printable::path(&existing_part(path));
+    let shown = printable::path(path);
     let invalid = |problem: String| InvalidSetting::new(&PASSWORD_FILE, problem);
 
-    let input = reader
-        .read(path)
-        .map_err(|error| invalid(format!("cannot read {shown}: {}", error.reason())))?;
-    let input = input.ok_or_else(|| invalid(format!("no such file: {shown}")))?;
+    let input = secret_file::read(path, reader).map_err(invalid)?;
     let text = String::from_utf8(input.bytes).map_err(|_| {
         invalid(format!(
             "{shown} is not valid UTF-8: save it in that encoding"

@@ -7,6 +7,7 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use super::error::{InvalidSetting, UrlError};
 use crate::cli::options::{RunOption, TLS_CA, TLS_CERT, TLS_KEY, URL};
 use crate::config::input::Reader;
+use crate::config::secret_file;
 use crate::sys::host;
 use crate::text::printable;
 use crate::tls::pem::{self, PemError};
@@ -64,7 +65,7 @@ impl TlsFiles {
         };
 
         let chain = read_certificates(&TLS_CERT, cert, &self.reader)?;
-        let key = read_private_key(&TLS_KEY, key, &self.reader)?;
+        let key = read_private_key(key, &self.reader)?;
         Ok(Some(ClientIdentity::new(chain, &key)?))
     }
 }
@@ -92,12 +93,12 @@ pub fn read_certificates(
 }
 
 fn read_private_key(
-    option: &'static RunOption,
     path: &Path,
     reader: &Reader,
 ) -> Result<PrivateKeyDer<'static>, InvalidSetting> {
-    let content = read_file(option, path, reader)?;
-    pem::private_key(&content).map_err(|error| invalid_content(option, path, error))
+    let input = secret_file::read(path, reader)
+        .map_err(|problem| InvalidSetting::new(&TLS_KEY, problem))?;
+    pem::private_key(&input.bytes).map_err(|error| invalid_content(&TLS_KEY, path, error))
 }
 
 fn read_file(

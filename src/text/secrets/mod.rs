@@ -3,7 +3,7 @@
 //! | Destination | Function | What it hides |
 //! |---|---|---|
 //! | an error message that repeats a value or a path | [`redact::hide_secrets`], through `printable::user_value` and `printable::path` | everything after `://`, `TASKLOCK_TOKEN=` or the start of a PEM block |
-//! | a message that names a password file | `existing_part` in `config/url/password_file.rs` | the part of the path that doesn't exist |
+//! | a message that names the file of a password, a private key or a store URL | `shown` in `config/secret_file.rs` | the part of the path that doesn't exist |
 //! | the program's name in the store, and in an error about starting it | [`redact::hide_assigned_value`] and [`redact::hide_secrets`] | also the value of `NAME=value` |
 //! | `--reason` and `--holder` in the store, and the text for a hook | [`redact::hide_credentials`] | the credentials in URLs, and what follows `TASKLOCK_TOKEN=` or the start of a private key |
 //! | a job's recorded output and last line, in the store or for a hook | [`Mask`], through `Excerpt::of` and `last_line` | the credentials in URLs, the values that `run/setup/secrets.rs` collects with `secret_values.rs`, and what `named_secrets.rs`, `command_words.rs` and `killed_command.rs` find |

@@ -449,7 +449,10 @@ fn paths_and_the_command_s_arguments_may_be_any_bytes() {
 
 #[rstest]
 #[case::blank("blank", "is empty")]
-#[case::missing("/nonexistent/url", "--url-file: no such file: /nonexistent/url")]
+#[case::missing(
+    "/nonexistent/url",
+    "--url-file: no such file: /…; this option takes a file's path"
+)]
 #[case::directory("/", "--url-file: cannot read /: is a directory")]
 fn a_url_file_without_a_url_is_refused(#[case] path: &str, #[case] message: &str) {
     let host = Host::new(LockFiles);

@@ -87,7 +87,7 @@ const MISTAKES: &[(&str, &str)] = &[
     ("url = \"\"", ":1: url: the value is empty"),
     (
         "url-file = \"/nonexistent/url\"",
-        ":1: url-file: no such file: /nonexistent/url",
+        ":1: url-file: no such file: /…",
     ),
     (
         "url = \"local:\"\nurl-file = \"/x\"",
