@@ -223,9 +223,16 @@ impl Settings {
     /// The options on the command line that name the store and its credentials. They belong together,
     /// because `--password-file` without `--url-file` or `--config` would log in to another server.
     pub fn store_arguments(&self) -> Vec<StoreArgument> {
-        options::for_store()
-            .filter_map(|option| self.store_argument(option))
-            .collect()
+        let with_values = options::for_store().filter_map(|option| self.store_argument(option));
+        let mut arguments = Vec::from_iter(with_values);
+
+        if let Some(insecure) = &self.store.tls_insecure
+            && insecure.value
+            && insecure.origin.is_command_line()
+        {
+            arguments.push(StoreArgument::TlsInsecure);
+        }
+        arguments
     }
 
     fn store_argument(&self, option: &'static RunOption) -> Option<StoreArgument> {
@@ -241,7 +248,7 @@ impl Settings {
         if names_descriptor(Path::new(&value)) {
             value = placeholder.to_owned();
         }
-        origin.is_command_line().then(|| StoreArgument {
+        origin.is_command_line().then(|| StoreArgument::WithValue {
             flag: origin.to_string(),
             value,
             placeholder,

@@ -31,14 +31,17 @@ pub struct Plan {
     pub store_arguments: Vec<StoreArgument>,
 }
 
-/// An option such as `--url` or `--password-file`.
 #[derive(Clone, Debug)]
-pub struct StoreArgument {
-    pub flag: String,
-    /// The value without any secrets.
-    pub value: String,
-    /// What to show if the value isn't safe to paste.
-    pub placeholder: &'static str,
+pub enum StoreArgument {
+    /// An option such as `--url` or `--password-file`.
+    WithValue {
+        flag: String,
+        /// The value without any secrets.
+        value: String,
+        /// What to show if the value isn't safe to paste.
+        placeholder: &'static str,
+    },
+    TlsInsecure,
 }
 
 impl Plan {

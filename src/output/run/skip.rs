@@ -6,7 +6,7 @@ use tracing::field::display;
 use tracing::warn;
 
 use crate::model::{
-    Claim, Clash, EventCode, Failure, PastRun, Plan, Schedule, Skip, Slot, Summary,
+    Claim, Clash, EventCode, Failure, PastRun, Plan, Schedule, Skip, Slot, StoreArgument, Summary,
 };
 use crate::output::log::{ALWAYS, Json};
 use crate::output::time::clock_time;
@@ -98,7 +98,14 @@ fn stays_locked(time_left: Duration, plan: &Plan) -> String {
 fn suggest(subcommand: &str, plan: &Plan) -> shell::Suggestion {
     let mut command = shell::Suggestion::for_lock(subcommand, plan.claim.name.as_str());
     for argument in &plan.store_arguments {
-        command = command.option(&argument.flag, &argument.value, argument.placeholder);
+        command = match argument {
+            StoreArgument::WithValue {
+                flag,
+                value,
+                placeholder,
+            } => command.option(flag, value, placeholder),
+            StoreArgument::TlsInsecure => command.flags("--tls-insecure"),
+        };
     }
     command
 }

@@ -219,3 +219,23 @@ fn a_scheme_that_does_not_suit_the_port_is_explained() {
         expect_not_run(run, 69, &format!("use {right_scheme} in the URL"));
     }
 }
+
+#[rstest]
+#[case::insecure("--tls-insecure", true)]
+#[case::verified("--tls-ca ca.pem", false)]
+fn a_suggested_command_checks_the_certificate_as_the_run_did(
+    #[case] option: &str,
+    #[case] is_insecure: bool,
+) {
+    let certificates = Certificates::new();
+    let host = tls_host("127.0.0.1", &certificates);
+    let job = host.tasklock(&format!("--name job --min-hold 1h {option} true"));
+    job.clone().run().expect_code(0);
+
+    let skipped = job.clone().run();
+    let (_, suggestion) = skipped.stderr.split_once("first run tasklock ").unwrap();
+    host.tasklock(suggestion).run().expect_code(0);
+
+    assert_eq!(suggestion.contains("--tls-insecure"), is_insecure);
+    job.run().expect_code(0);
+}
