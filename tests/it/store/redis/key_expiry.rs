@@ -1,6 +1,7 @@
 //! Every request sets the expiry of its keys, and many have to work on a server that is out of memory.
 
 use rstest::rstest;
+use tasklock::model::Refresh;
 
 use crate::store::{LOCK_KEY, STATE_KEY, read_record, write_record};
 use crate::support::redis::Server;
@@ -198,9 +199,8 @@ fn any_request_after_the_end_of_a_pause_lets_the_records_expire_again() {
     }
 }
 
-/// A shared holder starts a recovery pause, so the test has to wait until that pause is over.
+/// A shared holder starts a recovery pause.
 #[rstest]
-#[ignore = "slow"]
 fn the_records_that_a_release_restores_after_a_data_loss_expire_again(#[values(1, 2)] slots: u32) {
     let host = Host::new(Redis);
     let mut holder = host.client("holder").slots(slots).holding();
@@ -208,8 +208,23 @@ fn the_records_that_a_release_restores_after_a_data_loss_expire_again(#[values(1
 
     holder.finish(SUCCEEDED);
 
-    wait_until!({
-        host.tasklock("list").run().expect_code(0);
-        host.redis().number(&["TTL", STATE_KEY]) > 99 * DAY
-    });
+    assert!(host.redis().number(&["TTL", STATE_KEY]) > 99 * DAY);
+}
+
+/// Slot 16 is the first that only the summary leads to.
+#[rstest]
+fn a_release_during_a_recovery_pause_sets_no_expiry_while_another_slot_is_held(
+    #[values(1, 15, 16)] held: usize,
+) {
+    let host = Host::new(Redis);
+    let hold = |number| host.client(&format!("holder{number}")).slots(20).holding();
+    let mut holders = Vec::from_iter((0..=held).map(hold));
+    host.redis().command(&["FLUSHALL"]);
+    assert_eq!(holders[held].refresh(), Refresh::Retaken);
+
+    holders[0].finish(SUCCEEDED);
+    assert_eq!(host.redis().number(&["TTL", STATE_KEY]), -1);
+
+    holders[held].finish(SUCCEEDED);
+    assert!(host.redis().number(&["TTL", STATE_KEY]) > 99 * DAY);
 }

@@ -4,6 +4,7 @@
 
 local Limits = require('lib.limits')
 local Lock = require('lib.lock')
+local Pause = require('lib.pause')
 local Slot = require('lib.slot')
 local Slots = require('lib.slots')
 
@@ -22,8 +23,7 @@ end
 --- Returns how many milliseconds the lock's records have to be kept, or nil if they must not expire.
 ---
 --- Some eviction policies delete any key that has an expiry, so the records have none while their loss would free
---- a held lock, end a pause or hide a late job. A recovery pause counts too, because the lock may then have holders
---- that no record shows, and each of their releases would otherwise read every slot.
+--- a held lock, end a user's pause or hide a late job.
 local function records_lifetime(keys, now)
   -- Look at slot 0 first, because that settles most requests for a busy lock.
   if Slot.state(Slot.decode(0, redis.call('HGET', keys.state, 0)), now) == 'held' then return nil end
@@ -31,11 +31,15 @@ local function records_lifetime(keys, now)
 
   local lock = Lock.read(keys, now)
   if lock.is_newer or Expiry.is_permanent(lock.once.key, lock.sequences_text) then return nil end
-  if lock.pause or lock.has_schedule or is_for_alerts(keys) then return nil end
+  if Pause.is_by_user(lock.pause) or lock.has_schedule or is_for_alerts(keys) then return nil end
 
   local kept_until = now + Limits.KEPT_DAYS * Limits.DAY
   if next(lock.once) then kept_until = now + Limits.KEPT_DAYS_ONCE * Limits.DAY end
-  for _, slot in ipairs(Slots.read_records(keys)) do
+
+  -- During a recovery pause, a crowd of holders that no record shows may be exiting, and each of them would find
+  -- the lock idle and read every slot. After a data loss, the summary covers all slots but the first few.
+  local slots = Pause.is_recovery(lock.pause) and Slots.read_first_records(keys) or Slots.read_records(keys)
+  for _, slot in ipairs(slots) do
     if Slot.state(slot, now) == 'held' then return nil end
     kept_until = math.max(kept_until, Slot.taken_until(slot, now))
   end

@@ -44,6 +44,20 @@ function Slots.read_records(keys)
   return slots
 end
 
+--- Like `Slots.read_records`, but returns only the slots that a lock can use without having a summary.
+function Slots.read_first_records(keys)
+  local numbers = {}
+  for number = 0, Summary.FEW_SLOTS - 1 do
+    table.insert(numbers, number)
+  end
+
+  local slots = {}
+  for index, text in ipairs(redis.call('HMGET', keys.state, unpack(numbers))) do
+    if text then table.insert(slots, Slot.decode(numbers[index], text)) end
+  end
+  return slots
+end
+
 --- Returns a summary of the result of `Slots.read`, or nil if the lock is too small to need one.
 function Slots.summarize(slots, now)
   local highest_number = slots[#slots].slot
