@@ -78,6 +78,11 @@ pub(super) enum UrlError {
     )]
     RelativeSocket,
 
+    #[error(
+        "the socket's path seems to contain a password: put a \"?\" between the path and its options"
+    )]
+    PasswordInSocketPath,
+
     #[error("the store URL {defect}: write {scheme}://{}", syntax(*topology))]
     Malformed {
         defect: Defect,

@@ -21,6 +21,13 @@ pub fn parse_unix(rest: &str, password_file: &PasswordFile) -> Result<Target, In
         .filter(|path| path.starts_with('/'))
         .ok_or(UrlError::RelativeSocket)?;
 
+    // Messages and reports show the path, so it must not swallow a password that has lost its `?`.
+    let path = decode(path);
+    let lowercase = path.to_ascii_lowercase();
+    if lowercase.contains("pass=") || lowercase.contains("password=") {
+        return Err(UrlError::PasswordInSocketPath.into());
+    }
+
     let options = Options::parse(query, &["db", "user", "pass", "username", "password"])?;
     let username = options.get("user").or(options.get("username"));
     let password = options.get("pass").or(options.get("password"));
@@ -29,7 +36,7 @@ pub fn parse_unix(rest: &str, password_file: &PasswordFile) -> Result<Target, In
         ..password_file.complete(decode_login(username, password))?
     };
 
-    let address = Address::Unix(decode(path).into());
+    let address = Address::Unix(path.into());
     Ok(Target::single(Server::new(
         address,
         Topology::Standalone,

@@ -257,3 +257,30 @@ fn a_token_in_the_place_of_another_value_is_not_printed() {
             .expect_not_printed(token);
     }
 }
+
+#[test]
+fn a_password_that_has_become_part_of_a_socket_s_path_is_refused_without_being_shown() {
+    let host = Host::new(LockFiles);
+
+    for typo in ["pass=", "&pass=", "/password=", "%3Fpass=", "#db=1&PASS="] {
+        let run = host
+            .tasklock("--name job --report /dev/stdout --notify")
+            .args([RECORDING_HOOK, "true"])
+            .env("TASKLOCK_URL", format!("unix:///r.sock{typo}{}", ENDS[0]))
+            .run();
+
+        run.expect_code(78)
+            .expect_in_stderr("put a \"?\" between the path and its options")
+            .expect_not_printed(ENDS[0]);
+        assert!(!host.work.read("seen-by-hook").contains(ENDS[0]), "{typo}");
+    }
+}
+
+#[test]
+fn a_socket_s_path_may_contain_the_word_pass() {
+    let url = "unix:///run/passenger/password.sock";
+
+    let config = Cmd::tasklock().arg("config").url(url).run();
+
+    config.expect_code(0).expect_in_stdout(url);
+}
