@@ -11,6 +11,8 @@
 
 use std::collections::HashSet;
 
+use crate::text::control_codes::last_state;
+
 /// bash writes `>&2` as `1>&2`, `|&` as `2>&1 |`, and `elif` as `else if`.
 const ADDED_BY_BASH: [&str; 4] = ["1", "2", "else", "if"];
 
@@ -24,7 +26,11 @@ pub struct CommandWords(HashSet<String>);
 
 impl CommandWords {
     pub fn of(args: &[String]) -> CommandWords {
-        let given = args.iter().flat_map(|arg| words(arg));
+        // An invisible character splits a word in the command, but not in a line that has been cleaned.
+        let lines = args.iter().flat_map(|arg| arg.lines());
+        let cleaned = Vec::from_iter(lines.map(last_state));
+
+        let given = args.iter().chain(&cleaned).flat_map(|text| words(text));
         let mut known = Vec::from_iter(given.chain(ADDED_BY_BASH));
         for (operator, word) in ADDED_TO_OPERATORS {
             if args.iter().any(|arg| arg.contains(operator)) {

@@ -21,7 +21,7 @@ pub struct KnownSecrets {
 pub struct Mask<'a> {
     /// The known secrets. They are sorted for a binary search, because a job's arguments can contain
     /// thousands of them, as in a list of signed URLs.
-    values: Vec<&'a str>,
+    values: Vec<String>,
     command_words: &'a CommandWords,
     /// The further lines of each repeated command that spans several lines, without control codes.
     command_lines: HashSet<String>,
@@ -31,10 +31,12 @@ impl<'a> Mask<'a> {
     /// Prepares to mask the lines of `output`, in which the known `secrets` may occur.
     pub fn new(output: &'a str, secrets: &'a KnownSecrets) -> Mask<'a> {
         let lines = named_secrets::continuation_lines(output).into_iter();
-        let mut values =
-            Vec::from_iter(lines.map(str::trim).filter(|line| line.len() >= MIN_LENGTH));
+        let lines = lines.map(str::trim).filter(|line| line.len() >= MIN_LENGTH);
         let known = secrets.values.iter().map(String::as_str);
-        values.extend(known.filter(|secret| !secret.is_empty()));
+
+        // A line loses its invisible characters before it is masked, so a secret has to lose them too.
+        let mut values = Vec::from_iter(lines.chain(known).map(last_state));
+        values.retain(|secret| !secret.is_empty());
         values.sort_unstable();
 
         Mask {
@@ -92,9 +94,9 @@ impl<'a> Mask<'a> {
     /// The longest known value that `text` starts with.
     fn longest_prefix_of(&self, mut text: &str) -> Option<&str> {
         while !text.is_empty() {
-            let count = self.values.partition_point(|&value| value <= text);
+            let count = self.values.partition_point(|value| value.as_str() <= text);
             let nearest = self.values[..count].last()?;
-            if text.starts_with(nearest) {
+            if text.starts_with(nearest.as_str()) {
                 return Some(nearest);
             }
 

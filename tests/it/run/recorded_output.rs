@@ -340,3 +340,39 @@ fn an_early_report_of_a_crash_has_the_output_that_was_still_on_its_way() {
 
     assert_eq!(host.work.wait_for_line("last"), "disk full");
 }
+
+#[rstest]
+#[case::byte_order_mark("\u{feff}hunter2x")]
+#[case::zero_width_space("hunter2\u{200b}xyz")]
+#[case::no_break_space("hunter2\u{a0}xyz")]
+#[case::colour_code("hunter2\u{1b}[0mxyz")]
+#[case::carriage_return("xyz\rhunter2x")]
+fn a_secret_with_an_invisible_character_is_masked(#[case] secret: &str) {
+    let host = Host::new(LockFiles);
+
+    host.tasklock("--name job --record-output --record-last-line")
+        .sh("printf 'tried %s once\\n' \"$DB_PASSWORD\" >&2; exit 1")
+        .env("DB_PASSWORD", secret)
+        .run()
+        .expect_code(1);
+
+    let logs = host.tasklock("logs job").run();
+    logs.expect_in_stdout("… once")
+        .expect_not_printed("hunter2");
+    assert!(last_line_in_history(&host).contains("… once"));
+}
+
+#[test]
+fn a_repeated_command_with_an_invisible_character_is_masked() {
+    let host = Host::new(LockFiles);
+
+    host.tasklock("--name job --record-output")
+        .sh("echo \"Beendet      $0\" >&2; exit 1")
+        .arg("./dump -phunter2\u{200b}xyz db")
+        .run()
+        .expect_code(1);
+
+    let logs = host.tasklock("logs job").run();
+    logs.expect_in_stdout("Beendet")
+        .expect_not_printed("hunter2");
+}
