@@ -163,13 +163,16 @@ fn request_stop(
             // A supervised job is killed after its grace period, and --force would cut its cleanup
             // short. Nothing stops a script that holds the lock with a token.
             let outlook = if slot.holder.by_token {
-                "if the script that acquired it has exited, use --force"
+                " (if the script that acquired it has exited, use --force)"
+            } else if slot.has_stopped_renewing() {
+                // The wait explains this case.
+                ""
             } else {
-                "the job may take as long as its --kill-after allows"
+                " (the job may take as long as its --kill-after allows)"
             };
             warn!(
                 event = EventCode::Waiting.as_str(),
-                "asked {} to stop; waiting until \"{name}\" is released ({outlook})",
+                "asked {} to stop; waiting until \"{name}\" is released{outlook}",
                 describe::slot_holder(slot)
             );
         }

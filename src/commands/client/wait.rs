@@ -10,6 +10,7 @@
 //! The stop request or pause stays in effect even if we give up waiting. So the functions here take
 //! a `reminder`, which is the message that tells the user so.
 
+use std::collections::HashSet;
 use std::thread;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ use crate::model::{
 use crate::output::describe;
 use crate::output::log::{self, ALWAYS};
 use crate::sys::{Signal, Tick, die_by};
+use crate::text::duration::show_duration;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -133,6 +135,8 @@ struct Watch<'a> {
     name: &'a LockName,
     /// The runs that may still be running.
     runs: Vec<AwaitedRun>,
+    /// The IDs of the runs that we have reported for not renewing their leases.
+    reported: HashSet<String>,
     deadline: Option<Tick>,
     reminder: &'a str,
 }
@@ -147,6 +151,7 @@ impl<'a> Watch<'a> {
         Watch {
             name,
             runs: before.running().filter_map(AwaitedRun::new).collect(),
+            reported: HashSet::new(),
             deadline,
             reminder,
         }
@@ -192,8 +197,23 @@ impl<'a> Watch<'a> {
                 format!("\"{name}\" {state}")
             ));
         }
+
+        for slot in awaited {
+            if slot.has_stopped_renewing() && self.reported.insert(slot.holder.id.clone()) {
+                report_missed_renewals(name, slot);
+            }
+        }
         Ok(false)
     }
+}
+
+fn report_missed_renewals(name: &LockName, slot: &Slot) {
+    warn!(
+        event = EventCode::Waiting.as_str(),
+        "{} has stopped renewing \"{name}\", perhaps because its host is down; its lease expires in {}",
+        describe::slot_holder(slot),
+        show_duration(slot.lease_left().unwrap_or_default())
+    );
 }
 
 /// A run with a lease.

@@ -304,6 +304,12 @@ impl Slot {
         self.lease_left()
             .is_some_and(|left| left + refresh_every(ttl) * 2 >= ttl)
     }
+
+    /// Whether a run that should be renewing this occupied slot's lease has missed two renewals.
+    pub fn has_stopped_renewing(&self) -> bool {
+        let should_renew = self.holder.is_run() && !self.holder.by_token && self.ttl.is_some();
+        should_renew && self.lease_left().is_some() && !self.is_refreshed()
+    }
 }
 
 /// Whether a stored start time is so far in the future that the clock must have been wrong. A

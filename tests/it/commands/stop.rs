@@ -6,6 +6,7 @@ use nix::sys::signal::Signal;
 use rstest::rstest;
 
 use super::run_job_exiting_with;
+use crate::store::{LOCK_KEY, read_record, write_record};
 use crate::support::process::{freeze, thaw};
 use crate::support::{Host, Job, LockFiles, Redis, Store};
 
@@ -294,4 +295,56 @@ fn the_other_matches_are_stopped_even_if_one_holder_cannot_be() {
         .expect_exact_stdout("job-2: free\n")
         .expect_in_stderr("\"job-1\" is held by a program other than tasklock");
     job.wait().expect_code(79);
+}
+
+/// Makes the lease of the lock `job`, which has a ttl of 10 minutes, look as if it was renewed that long ago.
+fn backdate_renewal(host: &Host, seconds: u64) {
+    let mut slot = read_record(host.redis(), "0");
+    slot["ends"] = (slot["ends"].as_u64().unwrap() - seconds * 1000).into();
+    write_record(host.redis(), "0", &slot.to_string());
+    let left = (600 - seconds).to_string();
+    host.redis().command(&["EXPIRE", LOCK_KEY, &left]);
+}
+
+#[rstest]
+#[ignore = "slow"]
+fn a_wait_says_once_that_the_holder_has_stopped_renewing(
+    #[values("stop job --wait 2s", "pause job 1h --wait 2s")] args: &str,
+) {
+    let host = Host::new(Redis);
+    let job = Job::start(host.tasklock("--name job --ttl 10m"));
+    freeze(job.running.pid());
+    backdate_renewal(&host, 30);
+
+    let wait = host.tasklock(args).run();
+
+    wait.expect_code(75)
+        .expect_in_stderr("; its lease expires in 9m")
+        .expect_not_printed("--kill-after");
+    assert_eq!(wait.stderr.matches("has stopped renewing").count(), 1);
+}
+
+#[test]
+#[ignore = "slow"]
+fn one_missed_renewal_is_no_sign_of_a_dead_host() {
+    let host = Host::new(Redis);
+    let job = Job::start(host.tasklock("--name job --ttl 10m"));
+    freeze(job.running.pid());
+    backdate_renewal(&host, 11);
+
+    let stop = host.tasklock("stop job --wait 1s").run();
+
+    stop.expect_code(75).expect_not_printed("stopped renewing");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_token_is_not_expected_to_renew_its_lease() {
+    let host = Host::new(Redis);
+    host.tasklock("acquire job --ttl 10m").run().expect_code(0);
+    backdate_renewal(&host, 300);
+
+    let stop = host.tasklock("stop job --wait 1s").run();
+
+    stop.expect_code(75).expect_not_printed("stopped renewing");
 }

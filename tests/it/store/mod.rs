@@ -23,7 +23,7 @@ mod tls_policies;
 pub(crate) use self::sentinel::sentinel_monitoring;
 
 /// The Redis keys of the lock `job`. `docs/formats.md` describes their contents.
-const LOCK_KEY: &str = "task_lock:job";
+pub(crate) const LOCK_KEY: &str = "task_lock:job";
 const STATE_KEY: &str = "{task_lock:job}:state";
 
 /// The timeout of requests that cannot succeed.
@@ -58,7 +58,7 @@ fn acquire_error_with_tls(url: &str, files: &TlsFiles) -> StoreError {
 
 /// Reads a record of the lock `job`. The field of a slot's record is the slot's number.
 #[track_caller]
-fn read_record(server: &Server, field: &str) -> Value {
+pub(crate) fn read_record(server: &Server, field: &str) -> Value {
     serde_json::from_str(&server.text(&["HGET", STATE_KEY, field]).unwrap()).unwrap()
 }
 
