@@ -109,8 +109,9 @@ impl<'a> Diagnosis<'a> {
 
 impl<'a> Health<'a> {
     fn of(args: &StatusArgs, lock: &'a Status) -> Health<'a> {
+        let last_success = lock.plausible_success();
         let is_working = match args.max_age {
-            Some(max_age) => lock.last_success.is_some_and(|at| lock.ago(at) <= max_age),
+            Some(max_age) => last_success.is_some_and(|at| lock.ago(at) <= max_age),
             None => lock.is_held(),
         };
 
@@ -122,7 +123,7 @@ impl<'a> Health<'a> {
 
         // A success is routinely accompanied by skips on the other hosts. The success was meant to last for
         // about `--max-age`, so we ignore the skips in the first half of that time.
-        let success_and_age = lock.last_success.zip(args.max_age);
+        let success_and_age = last_success.zip(args.max_age);
         let missed_since =
             success_and_age.map_or(StoreTime::UNSET, |(at, max_age)| at + max_age / 2);
 

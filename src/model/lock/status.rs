@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use super::slot::starts_in_future;
 use crate::model::{
     GrantedSequence, Holder, LockName, Participant, PastRun, Pause, Schedule, Sequence, SkipTally,
     Slot, StoreTime, Token, Waiter,
@@ -81,6 +82,12 @@ impl Status {
     /// How much time passed between a recorded `time` and the snapshot.
     pub fn ago(&self, time: StoreTime) -> Duration {
         self.now.since(time)
+    }
+
+    /// The last success, unless a wrong clock has dated it in the future.
+    pub fn plausible_success(&self) -> Option<StoreTime> {
+        self.last_success
+            .filter(|&time| !starts_in_future(time, self.now))
     }
 
     pub fn last_run(&self) -> Option<&PastRun> {

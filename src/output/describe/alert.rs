@@ -2,6 +2,7 @@
 //! and the remedies are left to `tasklock status`.
 
 use super::participants::absences_briefly;
+use super::run::future_success;
 use super::schedule::Cause;
 use super::{because, holder, host, outcome_briefly};
 use crate::model::{Assessment, Due, PastRun, RunOutcome, Slot, Status, StoreTime};
@@ -53,6 +54,7 @@ pub fn why_unrequested(has_records: bool) -> String {
 /// Says when the job last succeeded, and what has kept it from succeeding since `missed_since`.
 pub fn why_old(lock: &Status, missed_since: StoreTime) -> String {
     let mut parts = vec![match lock.last_success {
+        Some(time) if lock.plausible_success().is_none() => future_success(time),
         Some(time) => format!("no success since {}", store_minute(time)),
         None => "no success is recorded".to_owned(),
     }];

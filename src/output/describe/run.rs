@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use crate::model::{Assessment, Holder, PastRun, RunOutcome, Status};
-use crate::output::time::clock_time;
+use crate::model::{Assessment, Holder, PastRun, RunOutcome, Status, StoreTime};
+use crate::output::time::{clock_time, store_minute};
 use crate::sys::Signal;
 use crate::text::duration::show_duration;
 use crate::text::printable::escape;
@@ -87,9 +87,17 @@ pub fn last_line(run: &PastRun) -> Option<String> {
 
 pub(super) fn last_success(lock: &Status) -> String {
     match lock.last_success {
+        Some(finished_at) if lock.plausible_success().is_none() => future_success(finished_at),
         Some(finished_at) => format!("last success: {}", time_and_age(lock.ago(finished_at))),
         None => "no success is recorded".to_owned(),
     }
+}
+
+pub(super) fn future_success(finished_at: StoreTime) -> String {
+    format!(
+        "the last success is ignored, because a wrong clock has dated it in the future ({})",
+        store_minute(finished_at)
+    )
 }
 
 /// Formats a time in the past as `02:00:03 (3h ago)`.

@@ -97,7 +97,7 @@ impl Cause<'_> {
     pub fn of(lock: &Status, due: Due) -> Cause<'_> {
         // With a short period, the allowance for the clocks would reach back to the last success.
         let after_success = lock
-            .last_success
+            .plausible_success()
             .map_or(StoreTime::UNSET, |time| time + Duration::from_millis(1));
         let since = (due.at - CLOCKS_DIFFER_MAX).max(after_success);
         let last_attempt = lock.last_run().filter(|run| run.ended() >= since);

@@ -206,3 +206,33 @@ fn hosts_that_replace_regular_hosts_count_at_once(#[values(LockFiles, Redis)] st
         .expect_code(1)
         .expect_in_stdout("only 2 of 3 hosts");
 }
+
+#[rstest]
+#[case::small_skew(60, true)]
+#[case::wrong_year(400 * 86_400, false)]
+fn max_age_ignores_a_success_that_a_wrong_clock_has_dated_in_the_future(
+    #[case] seconds_ahead: i64,
+    #[case] counts: bool,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    host.clock().shift(seconds_ahead);
+    run_job_exiting_with(&host, "job", 0);
+    host.clock().shift(0);
+
+    let check = host
+        .tasklock("status job --max-age 1h --alert")
+        .env("TASKLOCK_NOTIFY", "printenv TASKLOCK_MESSAGE >alert")
+        .run();
+
+    check.expect_code(if counts { 0 } else { 1 });
+    let reason = "a wrong clock has dated it in the future";
+    assert_eq!(check.stdout.contains(reason), !counts, "{check}");
+    assert_eq!(host.work.read("alert").contains(reason), !counts);
+
+    run_job_exiting_with(&host, "job", 0);
+    host.tasklock("status job --max-age 1h")
+        .run()
+        .expect_code(0);
+}
