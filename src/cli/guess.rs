@@ -129,13 +129,13 @@ const FOREIGN_OPTIONS: &[ForeignOption] = &[
     ForeignOption {
         names: &["--close"],
         scope: WithOption("command"),
-        hint: "leave it out, because the command never inherits the lock",
+        hint: "leave it out, because a daemon that the command leaves behind doesn't keep the lock",
     },
     ForeignOption {
         names: &["-o"],
         scope: WithOption("command"),
-        hint: "flock's -o isn't needed, because the command never inherits the lock; for JSON, use \
-               --report FILE",
+        hint: "flock's -o isn't needed, because a daemon that the command leaves behind doesn't keep \
+               the lock; for JSON, use --report FILE",
     },
     ForeignOption {
         names: &["--skip-exit-code"],

@@ -187,7 +187,7 @@ fn every_option_of_flock_is_accepted_or_gets_a_hint() {
         ("-s --shared -sn", "--slots 100"),
         ("--nb --nonblocking", "use -n or --nonblock"),
         ("--timeout=1", "--wait"),
-        ("-o --close", "never inherits the lock"),
+        ("-o --close", "leaves behind doesn't keep the lock"),
         ("-F --no-fork", "has to keep running"),
         ("--unlock", "tasklock release"),
         ("--fcntl --start=1 --length=1", "fcntl(2)"),
