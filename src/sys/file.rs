@@ -2,6 +2,7 @@
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
+use std::mem::offset_of;
 use std::ops::Range;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, symlink};
 use std::path::Path;
@@ -14,6 +15,10 @@ use nix::sys::statvfs::{FsFlags, fstatvfs, statvfs};
 use nix::unistd::{AccessFlags, access, mkfifo};
 
 use super::{Pid, os};
+
+/// The longest path that a Unix socket can have, without its terminating NUL.
+pub const SOCKET_PATH_MAX_BYTES: usize =
+    size_of::<libc::sockaddr_un>() - offset_of!(libc::sockaddr_un, sun_path) - 1;
 
 /// Whether a file can have both an flock(2) lock and a record lock. If it can't, then
 /// [`lock_byte`] fails for a file that we have locked with flock(2), and

@@ -11,7 +11,7 @@ use crate::support::listener::Listener;
 use crate::support::port::free_port;
 use crate::support::proxy::{Loss, Mode, Proxy};
 use crate::support::redis::Server;
-use crate::support::rights::needs;
+use crate::support::rights::{IS_LINUX, needs};
 use crate::support::script::ACQUIRE;
 use crate::support::store::reply_and_close;
 use crate::support::{Host, Job, Redis, some_within, wait_for_some};
@@ -117,14 +117,16 @@ fn a_key_of_another_type_is_a_configuration_error_and_is_left_alone() {
 fn an_impossible_database_or_path_is_a_configuration_error() {
     let host = Host::new(Redis);
     let long_path = host.work.file(&"x".repeat(300));
+    let socket_limit = if IS_LINUX {
+        "has at most 107 bytes"
+    } else {
+        "has at most 103 bytes"
+    };
 
     for (url, message) in [
         (format!("{}/99", host.url), "out of range"),
         (format!("{}/2147483648", host.url), "out of range"),
-        (
-            format!("unix://{}", long_path.display()),
-            "has at most 107 bytes",
-        ),
+        (format!("unix://{}", long_path.display()), socket_limit),
         (
             format!("local:{}", long_path.display()),
             "file name too long",

@@ -11,6 +11,7 @@ pub mod tls;
 pub use self::rejection::Rejection;
 use super::client::{Address, Server, Topology};
 use crate::model::{LockName, StoreError, StoreErrorKind};
+use crate::sys::file::SOCKET_PATH_MAX_BYTES;
 
 pub type Result<T> = std::result::Result<T, Error>;
 
@@ -256,7 +257,7 @@ impl NetworkError {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("the path of a socket has at most 107 bytes")]
+#[error("the path of a socket has at most {SOCKET_PATH_MAX_BYTES} bytes")]
 pub struct SocketPathTooLong;
 
 /// A write was acknowledged by fewer replicas than `--replicas` requires.
