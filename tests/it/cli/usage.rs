@@ -6,6 +6,7 @@ use std::os::unix::ffi::OsStringExt;
 
 use rstest::rstest;
 
+use crate::support::rights::needs;
 use crate::support::{Cmd, Host, LockFiles, Redis};
 
 /// The arguments, and a fragment of the error message.
@@ -432,18 +433,27 @@ fn invalid_utf_8_in_a_holder_or_reason_is_replaced() {
 }
 
 #[test]
-fn paths_and_the_command_s_arguments_may_be_any_bytes() {
+fn the_command_s_arguments_may_be_any_bytes() {
     let host = Host::new(LockFiles);
-    let report = host.work.path().join(with_invalid_byte("report"));
 
     let run = host
-        .tasklock("--name job --report")
-        .arg(&report)
-        .args(["printf", "%s"])
+        .tasklock("--name job printf %s")
         .arg(with_invalid_byte("x"))
         .run();
 
-    run.expect_code(0).expect_silent();
+    run.expect_code(0).expect_exact_stdout("x\u{fffd}");
+}
+
+/// A Mac's file systems refuse such a name.
+#[test]
+fn a_path_may_be_any_bytes() {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+    let report = host.work.path().join(with_invalid_byte("report"));
+
+    let run = host.tasklock("--name job --report").arg(&report);
+
+    run.arg("true").run().expect_code(0).expect_silent();
     assert!(report.exists());
 }
 
