@@ -91,12 +91,12 @@ fn test_command(lock: Option<&str>, settings: &Settings) -> String {
         command = command.flags("--notify-interval 0");
     }
 
-    // A failed run of the real lock would use up one of its attempts, or be skipped. A missing URL
-    // file reaches the hook without touching the store.
+    // A failed run of the real lock would use up one of its attempts, or be skipped. A missing lock
+    // directory reaches the hook without touching the store.
     command = match lock {
         Some(lock) => command
             .option("--name", lock, "NAME")
-            .flags("--url-file /notify-test --report /dev/null -- true"),
+            .flags("--url local:/notify-test --report /dev/null -- true"),
         None => command.flags("--name notify-test -- false"),
     };
     command.to_string()
