@@ -79,7 +79,7 @@ fn a_check_that_cannot_read_the_locks_says_why() {
     };
 
     check("--url-file missing").expect_code(78);
-    let notification = expect_one_notification(&host, "missing");
+    let notification = expect_one_notification(&host, "--url-file: no such file");
     assert_eq!(notification["event"], "misconfigured");
 
     check(&format!(
