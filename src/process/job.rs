@@ -499,11 +499,12 @@ impl Job {
         }
 
         // If we can't see a single process although the guard has children left, either its report
-        // is on the way or we are out of file descriptors. When in doubt, keep the lock.
+        // is on the way, or we can't read /proc or are out of file descriptors. When in doubt, keep the lock.
         if let Main::Command(command) = &mut self.main
             && self.shutdown.is_cancelled()
             && processes.is_empty()
-            && command.guard_has_visible_children()
+            && command.guard_has_children()
+            && process_table::is_available()
         {
             return Ok(Some(Leftover::Unseen));
         }

@@ -158,10 +158,8 @@ impl Command {
         matches!(self.parent, Parent::TasklockAfterGuardDied)
     }
 
-    /// Whether the guard has children left, which a scan should therefore find.
-    pub fn guard_has_visible_children(&self) -> bool {
-        let guard = self.guard().map(Guard::pid);
-        !self.is_childless && guard.is_some_and(process_table::can_list_children)
+    pub fn guard_has_children(&self) -> bool {
+        self.has_guard() && !self.is_childless
     }
 
     pub fn leave_to_guard(self) {

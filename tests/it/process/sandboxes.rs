@@ -3,7 +3,10 @@
 use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
 use rstest::rstest;
 
-use super::fixtures::calling_script;
+use super::fixtures::{
+    SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS, calling_script, command_of_job_containing,
+    expect_lock_held_then_let_step_finish, queue_next_run, wait_for_logged_signals,
+};
 use crate::support::process::{group, wait_for_end};
 use crate::support::rights::{leave_out, needs, needs_tools};
 use crate::support::{Host, Job, LockFiles, wait_until};
@@ -198,6 +201,25 @@ fn if_proc_is_denied_a_signal_reaches_the_children_of_the_job(
     wait_for_end(step);
     run.wait().expect_silent();
     host.wait_until_free("job");
+}
+
+#[test]
+fn if_proc_is_denied_the_step_of_a_cancelled_script_keeps_the_lock() {
+    needs!(HiddenProcesses);
+    let host = Host::new(LockFiles);
+    let Some(sandbox) = denying_proc(&host, "all") else {
+        return;
+    };
+    let run = host.tasklock("--name job").under(sandbox);
+    let run = run.sh(SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS).start();
+    let command = command_of_job_containing(host.work.wait_for_pid("pid"));
+    let next_run = queue_next_run(&host);
+
+    run.signal(SIGTERM);
+    wait_for_end(command);
+
+    expect_lock_held_then_let_step_finish(&host, run.pid(), next_run);
+    run.wait();
 }
 
 #[rstest]
