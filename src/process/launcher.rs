@@ -70,6 +70,7 @@ pub struct Launcher {
     /// What went wrong with the last guard, in words that follow "lock-guard".
     guard_problem: Option<String>,
     has_replaced_guard: bool,
+    messenger: Option<Pid>,
     witness: Option<Witness>,
     output: Option<Output>,
     inheritance: Inheritance,
@@ -118,6 +119,7 @@ impl Launcher {
         grouping: Grouping,
         run_id: &str,
         capture: Option<Capture>,
+        messenger: Option<Pid>,
         store: &impl StoreAccess,
     ) -> Launcher {
         let mut launcher = Launcher {
@@ -130,6 +132,7 @@ impl Launcher {
             guard: None,
             guard_problem: None,
             has_replaced_guard: false,
+            messenger,
             witness: None,
             output: None,
             inheritance: Inheritance::default(),
@@ -332,10 +335,12 @@ impl Launcher {
         self.other_children.retain(|&child| Some(child) != guard);
 
         // Add the helpers explicitly, because the list of children is empty if we can't read /proc.
-        self.other_children
-            .extend(self.witness.as_ref().map(Witness::pid));
-        self.other_children
-            .extend(self.output.as_ref().map(Output::pid));
+        let helpers = [
+            self.messenger,
+            self.witness.as_ref().map(Witness::pid),
+            self.output.as_ref().map(Output::pid),
+        ];
+        self.other_children.extend(helpers.into_iter().flatten());
     }
 
     /// Creates the job for the process `pid`, which is waiting at `gate`.

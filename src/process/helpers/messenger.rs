@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use super::helper::Helper;
 use crate::process::hook::{self, HookError};
 use crate::sys::final_wait::{allows_grace, is_interruption};
-use crate::sys::{Signal, SignalInbox, Tick, fork, process_control};
+use crate::sys::{Pid, Signal, SignalInbox, Tick, fork, process_control};
 
 /// How long the messenger may take for one message, in addition to the hook's time limit.
 const OVERHEAD: Duration = Duration::from_secs(5);
@@ -81,6 +81,10 @@ where
             time_per_message: longest_wait + hook::TIME_LIMIT + OVERHEAD,
             sent: 0,
         })
+    }
+
+    pub fn pid(&self) -> Pid {
+        self.helper.pid()
     }
 
     /// Passes `message` on without waiting for its hook.

@@ -74,7 +74,7 @@ enum Parent {
 pub struct OtherChildren {
     pub witness: Option<Pid>,
     pub output_reader: Option<Pid>,
-    /// The two helpers, and any processes inherited from a shell that ran `exec tasklock`.
+    /// The helpers, and any processes inherited from a shell that ran `exec tasklock`.
     pub all: Vec<Pid>,
 }
 
@@ -286,7 +286,9 @@ impl Command {
             _ if self.is_childless => false,
             Parent::Guard(_) => true,
             Parent::Tasklock | Parent::TasklockAfterGuardDied => {
-                self.others.all.is_empty() || !self.adopted().is_empty()
+                self.others.all.is_empty()
+                    || !self.adopted().is_empty()
+                    || self.has_unlisted_group()
             }
         };
         !has_children && self.orphans.search().is_empty()
@@ -322,6 +324,13 @@ impl Command {
         keepers.kill_others(&mut round, self.orphans.search());
         round.kill_stopped_group();
         round
+    }
+
+    /// Whether the command's process group has members, if that is all we can find out about our children.
+    fn has_unlisted_group(&self) -> bool {
+        self.has_own_group
+            && !process_table::can_list_children(Pid::current())
+            && self.pid.group_exists()
     }
 
     /// Lists the command and the orphans that the guard, or else this process, has adopted.

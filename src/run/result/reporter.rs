@@ -24,7 +24,7 @@ use crate::process::Output;
 use crate::run::session::Session;
 use crate::sys::final_wait::WaitError;
 use crate::sys::spawn::Variable;
-use crate::sys::{self, Signal};
+use crate::sys::{self, Pid, Signal};
 
 pub(crate) struct Reporter<'a> {
     plan: &'a Plan,
@@ -55,6 +55,10 @@ impl<'a> Reporter<'a> {
             notifier,
             report_file,
         })
+    }
+
+    pub fn messenger_pid(&self) -> Option<Pid> {
+        self.notifier.as_ref()?.messenger_pid()
     }
 
     /// Reports what can't wait for the end of the run. This is called by the event loop, so it must not block.

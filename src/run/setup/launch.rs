@@ -15,6 +15,7 @@ use crate::process::{Capture, Grouping, Launcher, StoreAccess, Visibility};
 use crate::run::session::Session;
 use crate::run::session::worker::Worker;
 use crate::run::setup::secrets;
+use crate::sys::Pid;
 use crate::sys::spawn::{Program, Variable};
 
 /// How long to wait for a failed command's last line of output before releasing the lock. That line
@@ -22,7 +23,12 @@ use crate::sys::spawn::{Program, Variable};
 const LAST_LINE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Forks the helper processes that will start and guard the command.
-pub fn prepare(session: &Session, args: &RunArgs, settings: &Settings) -> Launcher {
+pub fn prepare(
+    session: &Session,
+    args: &RunArgs,
+    settings: &Settings,
+    messenger: Option<Pid>,
+) -> Launcher {
     let plan = session.plan();
     let program = Program {
         args: args.argv(),
@@ -41,6 +47,7 @@ pub fn prepare(session: &Session, args: &RunArgs, settings: &Settings) -> Launch
         grouping(args, plan),
         run_id,
         capture(args, plan, settings),
+        messenger,
         session.worker(),
     )
 }

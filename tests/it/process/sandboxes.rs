@@ -222,23 +222,29 @@ fn if_proc_is_denied_the_step_of_a_cancelled_script_keeps_the_lock() {
     run.wait();
 }
 
+/// Without a guard, the helper processes are siblings of the job's orphans.
 #[rstest]
 #[case::with_guard("")]
-#[case::with_output_reader_as_sibling("--on-lost continue --record-output")]
+#[case::beside_the_output_reader("--on-lost continue --record-output")]
+#[case::beside_the_messenger("--on-lost continue --notify true")]
 #[ignore = "slow"]
-fn if_proc_is_denied_a_time_limit_stops_the_children_of_the_job(#[case] options: &str) {
+fn if_proc_is_denied_a_time_limit_stops_the_step_and_waits_for_it(#[case] options: &str) {
     needs!(HiddenProcesses);
     let host = Host::new(LockFiles);
     let Some(sandbox) = denying_proc(&host, "all") else {
         return;
     };
     let limits = "--max-runtime 2s --kill-after 1h";
-
     let run = host.tasklock(&format!("--name job {limits} {options}"));
-    let run = run.sh(SCRIPT_WITH_STEP).under(sandbox).run();
+    let run = run.sh(SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS);
+    let run = run.under(sandbox).start();
+    host.work.wait_for_pid("pid");
+    let next_run = queue_next_run(&host);
 
-    run.expect_code(124);
-    wait_for_end(host.work.wait_for_pid("pid"));
+    wait_for_logged_signals(&host, 1);
+
+    expect_lock_held_then_let_step_finish(&host, run.pid(), next_run);
+    run.wait().expect_code(124);
 }
 
 /// The scripts that make /dev/tty unusable, in a mount namespace.

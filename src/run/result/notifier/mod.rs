@@ -118,6 +118,10 @@ impl<'a> Notifier<'a> {
         self.output = output;
     }
 
+    pub fn messenger_pid(&self) -> Option<Pid> {
+        self.messenger.as_ref().map(Messenger::pid)
+    }
+
     /// Reports what can't wait for the end of the run. Call this for each notice.
     pub(crate) fn observe(&mut self, notice: &Notice) {
         match notice {
