@@ -20,6 +20,7 @@ use std::time::Duration;
 
 use tracing::{debug, error};
 
+use super::helpers::guard::Guard;
 use super::helpers::holder_process;
 use super::helpers::keepers::LockKeepers;
 use super::helpers::witness::{NotKnownUntil, Witness};
@@ -30,6 +31,7 @@ use super::signals::shutdown::{Recipients, Shutdown, Stop};
 use super::signals::terminal::{Terminal, shares_our_group};
 use super::table::scan::{OutOfTime, describe};
 use super::table::snapshot::Snapshot;
+use super::tracking::Main;
 use super::tracking::command::{Change, Command};
 use super::tracking::script::Script;
 use crate::model::{EventCode, JobEvent, Leftover, MainProcess, Reach};
@@ -49,7 +51,7 @@ const UNGUARDED_KILL_INTERVAL: Duration = Duration::from_millis(100);
 /// Dropping a job kills its guard, so any daemons that the job has started survive even if tasklock
 /// is killed afterwards. To give up on a job that is still running, call [`Job::abort`].
 pub struct Job {
-    main: Main,
+    main: Box<dyn Main>,
     shutdown: Shutdown,
     terminal: Option<Terminal>,
     arrivals: Arrivals,
@@ -65,42 +67,6 @@ pub struct Job {
     /// The process that the user was last told we won't signal.
     reported_suspect: Option<Pid>,
     poll_at: Option<Tick>,
-}
-
-enum Main {
-    /// tasklock has started the process.
-    Command(Command),
-    /// The process has called `tasklock acquire --while`.
-    Script(Script),
-}
-
-impl Main {
-    fn pid(&self) -> Pid {
-        match self {
-            Main::Command(command) => command.pid(),
-            Main::Script(script) => script.pid(),
-        }
-    }
-
-    /// Signals a program such as sudo(8), through the guard if there is one. Older versions of sudo
-    /// ignore signals from their own process group, which tasklock may share but the guard never does.
-    fn signal_relay(&self, signal: Signal, relay: Pid) {
-        let guard = match self {
-            Main::Command(command) => command.guard(),
-            Main::Script(_) => None,
-        };
-        let result = guard.map(|guard| guard.signal_relay(signal, relay));
-        if result != Some(Ok(())) {
-            signal.send(relay);
-        }
-    }
-
-    fn scan(&mut self, stop: Stop, deadline: Option<Tick>) -> Result<Snapshot, OutOfTime> {
-        match self {
-            Main::Command(command) => command.scan(deadline),
-            Main::Script(script) => script.scan(stop, deadline),
-        }
-    }
 }
 
 #[derive(Clone, Copy)]
@@ -122,7 +88,7 @@ impl Job {
         Job {
             arrivals: Arrivals::new(terminal.is_some(), witness),
             terminal,
-            ..Job::new(Main::Command(command), shutdown)
+            ..Job::new(Box::new(command), shutdown)
         }
     }
 
@@ -135,10 +101,10 @@ impl Job {
             script.session(),
             ignored,
         );
-        Job::new(Main::Script(script), shutdown)
+        Job::new(Box::new(script), shutdown)
     }
 
-    fn new(main: Main, shutdown: Shutdown) -> Job {
+    fn new(main: Box<dyn Main>, shutdown: Shutdown) -> Job {
         Job {
             keepers: LockKeepers::of_job(main.pid()),
             main,
@@ -162,19 +128,13 @@ impl Job {
 
     /// The descriptors that become readable when the job needs polling.
     pub fn wake_fds(&self) -> Vec<BorrowedFd<'_>> {
-        let main = match &self.main {
-            Main::Command(command) => command.wake_fd(),
-            Main::Script(script) => script.wake_fd(),
-        };
+        let main = self.main.wake_fd();
         main.into_iter().chain(self.arrivals.wake_fd()).collect()
     }
 
     /// When the job next needs polling, unless a descriptor or a signal comes first.
     pub fn next_poll(&self) -> Option<Tick> {
-        let main = match &self.main {
-            Main::Command(command) => command.next_update(),
-            Main::Script(script) => Some(script.next_update()),
-        };
+        let main = self.main.next_update();
         main.into_iter().chain(self.poll_at).min()
     }
 
@@ -187,8 +147,7 @@ impl Job {
     pub fn signal_arrived(&mut self, delivery: Delivery) {
         // `tasklock release` sends the script's exit code to its holder in the form of a signal.
         if let Some(exit_code) = holder_process::exit_code_in(delivery) {
-            if let Main::Script(script) = &mut self.main {
-                script.release();
+            if self.main.release() {
                 // A raw wait status stores the exit code in bits 8 to 15.
                 let status = Some(ExitStatus::from_raw(i32::from(exit_code) << 8));
                 self.exit = Some(Exit { status });
@@ -198,7 +157,7 @@ impl Job {
 
         // A signal for our process group may have been sent before the command joined it. If the
         // command did get it, the two copies merge while it waits at the gate.
-        let has_missed_job = matches!(&self.main, Main::Command(command) if command.is_at_gate());
+        let has_missed_job = self.main.is_at_gate();
         self.arrivals.push(delivery, has_missed_job);
     }
 
@@ -221,10 +180,8 @@ impl Job {
 
         // If we have been suspended since the supervisor last checked, the lease may have expired.
         let is_lease_over = self.kill_at.is_some_and(|time| Tick::now() >= time);
-        if let Main::Command(command) = &mut self.main
-            && !is_lease_over
-        {
-            command.open_gate();
+        if !is_lease_over {
+            self.main.open_gate();
         }
         events.extend(self.advance_suspension(signals));
         events.extend(self.advance_shutdown());
@@ -236,16 +193,10 @@ impl Job {
 
     /// Collects the changes to the main process and its helpers.
     fn update(&mut self) -> Vec<JobEvent> {
-        let changes = match &mut self.main {
-            Main::Command(command) => command.update(),
-            Main::Script(script) => {
-                let change = script.update(self.shutdown.stop());
-                if let Some(status) = script.status() {
-                    self.shutdown.script_exited(status, Tick::now());
-                }
-                Vec::from_iter(change)
-            }
-        };
+        let changes = self.main.update(self.shutdown.stop());
+        if let Some(status) = self.main.script_status() {
+            self.shutdown.script_exited(status, Tick::now());
+        }
 
         let mut events = Vec::new();
         for change in changes {
@@ -283,7 +234,7 @@ impl Job {
 
     /// Turns the queued signals into events, as far as we know who else has received them.
     fn report_signals(&mut self, signals: &mut SignalInbox) -> Vec<JobEvent> {
-        let has_guard = matches!(&self.main, Main::Command(command) if command.has_guard());
+        let has_guard = self.main.guard().is_some();
 
         let mut events = Vec::new();
         loop {
@@ -379,9 +330,7 @@ impl Job {
     /// Unlike [`Job::forward`], this doesn't spare the job's daemons.
     pub fn stop(&mut self, signal: Signal) {
         self.shutdown.force();
-        if let Main::Command(command) = &mut self.main {
-            command.abandon_gate();
-        }
+        self.main.abandon_gate();
 
         if signal == Signal::KILL {
             self.kill();
@@ -395,12 +344,8 @@ impl Job {
         self.is_killed = true;
         self.kill_at = None;
 
-        let round = match &mut self.main {
-            Main::Command(command) => {
-                command.kill(&mut self.keepers, !self.relay_signals.is_empty())
-            }
-            Main::Script(script) => script.kill(&mut self.keepers),
-        };
+        let has_known_relay = !self.relay_signals.is_empty();
+        let round = self.main.kill(&mut self.keepers, has_known_relay);
         log_sent(Signal::KILL, &round.killed());
 
         for relay in round.relays() {
@@ -408,7 +353,7 @@ impl Job {
         }
         let relays = self.keepers.unguarded_relays(&round);
         self.relay_signals.send_final(&relays, |signal, relay| {
-            self.main.signal_relay(signal, relay);
+            signal_relay(self.main.guard(), signal, relay);
             log_sent(signal, &[relay]);
         });
 
@@ -429,18 +374,15 @@ impl Job {
     /// frees the lock, as if tasklock had been killed.
     pub fn abort(mut self) {
         self.kill();
-        if let Main::Command(command) = self.main {
-            command.leave_to_guard();
-        }
+        self.main.leave_to_guard();
     }
 
     fn terminate(&mut self, signal: Signal) {
         let mut recipients = Recipients::Nobody;
 
         // If we can't read /proc, the process group is the only way to reach the descendants.
-        if let Main::Command(command) = &self.main
-            && let Some(group) = command.own_group()
-            && !process_table::can_list_children(command.pid())
+        if let Some(group) = self.main.own_group()
+            && !process_table::can_list_children(self.pid())
         {
             signal.send_to_group(group);
             debug!(
@@ -470,7 +412,7 @@ impl Job {
                     self.leave_to_relay(pid);
                 }
                 self.relay_signals.record(signal, pid);
-                self.main.signal_relay(signal, pid);
+                signal_relay(self.main.guard(), signal, pid);
             } else {
                 send_or_complain(signal, pid);
             }
@@ -500,10 +442,9 @@ impl Job {
 
         // If we can't see a single process although the guard has children left, either its report
         // is on the way, or we can't read /proc or are out of file descriptors. When in doubt, keep the lock.
-        if let Main::Command(command) = &mut self.main
-            && self.shutdown.is_cancelled()
+        if self.shutdown.is_cancelled()
             && processes.is_empty()
-            && command.guard_has_children()
+            && self.main.guard_has_children()
             && process_table::is_available()
         {
             return Ok(Some(Leftover::Unseen));
@@ -514,10 +455,8 @@ impl Job {
     /// Sends any signals that are due, and reports how far the job is from being over.
     fn advance_shutdown(&mut self) -> Vec<JobEvent> {
         // If tasklock were killed after its guard, nothing would be left to stop the job.
-        if let Main::Command(command) = &mut self.main
-            && command.has_lost_guard()
-        {
-            if !command.is_gone() {
+        if self.main.has_lost_guard() {
+            if !self.main.is_gone(self.leftover) {
                 self.kill();
                 self.poll_by(Tick::now() + UNGUARDED_KILL_INTERVAL);
                 return Vec::new();
@@ -537,29 +476,18 @@ impl Job {
         };
 
         self.log_leftover(leftover);
-        let status = match &self.main {
-            Main::Script(script) => status.or(script.fatal_status()),
-            Main::Command(_) => status,
-        };
         let mut events = vec![JobEvent::Exited {
-            status,
+            status: status.or(self.main.fatal_status()),
             ending,
             leftover,
         }];
-        if self.shutdown.stop() != Stop::NotRequested && self.is_gone(leftover) {
+        if self.shutdown.stop() != Stop::NotRequested && self.main.is_gone(leftover) {
             if let Some(terminal) = &self.terminal {
                 terminal.restore_settings(self.pid());
             }
             events.push(JobEvent::TreeGone);
         }
         events
-    }
-
-    fn is_gone(&mut self, leftover: Option<Leftover>) -> bool {
-        match &mut self.main {
-            Main::Command(command) => command.is_gone(),
-            Main::Script(_) => leftover.is_none(),
-        }
     }
 
     fn log_leftover(&mut self, leftover: Option<Leftover>) {
@@ -635,15 +563,20 @@ impl Job {
 
     /// Returns the main process, unless it has exited and its PID may have been reused.
     fn running_main(&self) -> Option<Pid> {
-        let is_running = match &self.main {
-            Main::Command(command) => command.is_running(),
-            Main::Script(script) => script.is_running(),
-        };
-        is_running.then(|| self.pid())
+        self.main.is_running().then(|| self.pid())
     }
 
     fn poll_by(&mut self, time: Tick) {
         self.poll_at = Some(self.poll_at.map_or(time, |earlier| earlier.min(time)));
+    }
+}
+
+/// Signals a program such as sudo(8), through the guard if there is one. Older versions of sudo
+/// ignore signals from their own process group, which tasklock may share but the guard never does.
+fn signal_relay(guard: Option<&Guard>, signal: Signal, relay: Pid) {
+    let result = guard.map(|guard| guard.signal_relay(signal, relay));
+    if result != Some(Ok(())) {
+        signal.send(relay);
     }
 }
 

@@ -7,11 +7,13 @@ use std::process::ExitStatus;
 
 use tracing::{debug, error};
 
-use crate::model::{EventCode, Failure};
+use super::Main;
+use crate::model::{EventCode, Failure, Leftover};
 use crate::process::helpers::guard::{Guard, Report};
 use crate::process::helpers::keepers::LockKeepers;
 use crate::process::kill::KillRound;
 use crate::process::program::spawn_failure;
+use crate::process::signals::shutdown::Stop;
 use crate::process::table::scan::{self, OutOfTime};
 use crate::process::table::snapshot::Snapshot;
 use crate::sys::orphans::{Marker, OrphanTracker};
@@ -99,103 +101,10 @@ impl Command {
         }
     }
 
-    pub fn pid(&self) -> Pid {
-        self.pid
-    }
-
-    pub fn is_running(&self) -> bool {
-        !matches!(self.stage, Stage::Exited)
-    }
-
-    pub fn is_at_gate(&self) -> bool {
-        matches!(self.stage, Stage::AtGate(_))
-    }
-
-    /// Lets the command start, unless it has already done so.
-    pub fn open_gate(&mut self) {
-        self.stage = match std::mem::replace(&mut self.stage, Stage::Exited) {
-            Stage::AtGate(_) if self.has_lost_guard() => Stage::TurnedBack,
-            Stage::AtGate(gate) => {
-                gate.open();
-                Stage::Running(gate)
-            }
-            stage => stage,
-        };
-    }
-
-    /// Makes sure that the command never starts, unless it has already done so.
-    pub fn abandon_gate(&mut self) {
-        if self.is_at_gate() {
-            self.stage = Stage::TurnedBack;
-        }
-    }
-
-    /// Returns the command's own process group, but only while the command is running. After that,
-    /// the group ID may have been reused.
-    pub fn own_group(&self) -> Option<Pid> {
-        (self.has_own_group && self.is_running()).then_some(self.pid)
-    }
-
-    pub fn guard(&self) -> Option<&Guard> {
-        match &self.parent {
-            Parent::Guard(guard) => Some(guard),
-            Parent::Tasklock | Parent::TasklockAfterGuardDied => None,
-        }
-    }
-
     fn guard_mut(&mut self) -> Option<&mut Guard> {
         match &mut self.parent {
             Parent::Guard(guard) => Some(guard),
             Parent::Tasklock | Parent::TasklockAfterGuardDied => None,
-        }
-    }
-
-    pub fn has_guard(&self) -> bool {
-        self.guard().is_some()
-    }
-
-    pub fn has_lost_guard(&self) -> bool {
-        matches!(self.parent, Parent::TasklockAfterGuardDied)
-    }
-
-    pub fn guard_has_children(&self) -> bool {
-        self.has_guard() && !self.is_childless
-    }
-
-    pub fn leave_to_guard(self) {
-        if let Parent::Guard(guard) = self.parent {
-            guard.take_over();
-        }
-    }
-
-    pub fn wake_fd(&self) -> Option<BorrowedFd<'_>> {
-        self.guard()?.wake_fd()
-    }
-
-    /// When to update again, on a system that doesn't report the command's orphans to us.
-    pub fn next_update(&self) -> Option<Tick> {
-        self.orphans.next_update()
-    }
-
-    /// Reaps our children and reads the guard's reports. Returns what has happened, oldest first.
-    pub fn update(&mut self) -> Vec<Change> {
-        let mut changes = Vec::new();
-        self.orphans.update_if_due();
-
-        loop {
-            let waited = wait::any_child();
-            // Read the guard's reports between reaping a child and handling it. If that child is
-            // the guard, `child_changed` drops the channel, and any unread reports would be lost.
-            self.read_reports(&mut changes);
-
-            match waited {
-                Wait::Changed(pid, status) => self.child_changed(pid, status, &mut changes),
-                Wait::NoneReady => return changes,
-                Wait::NoChildren => {
-                    self.is_childless = true;
-                    return changes;
-                }
-            }
         }
     }
 
@@ -279,53 +188,6 @@ impl Command {
         changes.push(Change::Exited(Some(status)));
     }
 
-    /// Whether the command and all of its descendants are gone, daemons included. Without
-    /// subreapers, this has to search for orphans.
-    pub fn is_gone(&mut self) -> bool {
-        let has_children = match self.parent {
-            _ if self.is_childless => false,
-            Parent::Guard(_) => true,
-            Parent::Tasklock | Parent::TasklockAfterGuardDied => {
-                self.others.all.is_empty()
-                    || !self.adopted().is_empty()
-                    || self.has_unlisted_group()
-            }
-        };
-        !has_children && self.orphans.search().is_empty()
-    }
-
-    pub fn scan(&mut self, deadline: Option<Tick>) -> Result<Snapshot, OutOfTime> {
-        let mut processes = Snapshot::default();
-        for _ in 0..PASSES {
-            for root in self.adopted() {
-                scan::add_tree(&mut processes, root, deadline)?;
-            }
-        }
-        for orphan in self.orphans.search() {
-            scan::add_tree(&mut processes, orphan, deadline)?;
-        }
-        Ok(processes)
-    }
-
-    /// Sends SIGKILL to every process of the job, apart from `keepers` and a relay such as sudo(8).
-    ///
-    /// The lease may be about to expire, and the fastest way to halt the work is a signal for the
-    /// process group. But if the job `has_known_relay`, we leave the group alone, so that the relay
-    /// can do its work.
-    pub fn kill(&mut self, keepers: &mut LockKeepers, has_known_relay: bool) -> KillRound {
-        let mut round = KillRound::default();
-        if !has_known_relay && let Some(group) = self.own_group() {
-            round.stop_group(group);
-        }
-
-        for _ in 0..PASSES {
-            keepers.kill_others(&mut round, self.adopted());
-        }
-        keepers.kill_others(&mut round, self.orphans.search());
-        round.kill_stopped_group();
-        round
-    }
-
     /// Whether the command's process group has members, if that is all we can find out about our children.
     fn has_unlisted_group(&self) -> bool {
         self.has_own_group
@@ -346,5 +208,136 @@ impl Command {
             children.push(self.pid);
         }
         children
+    }
+}
+
+impl Main for Command {
+    fn pid(&self) -> Pid {
+        self.pid
+    }
+
+    fn is_running(&self) -> bool {
+        !matches!(self.stage, Stage::Exited)
+    }
+
+    fn wake_fd(&self) -> Option<BorrowedFd<'_>> {
+        self.guard()?.wake_fd()
+    }
+
+    /// Only a system that doesn't report the command's orphans to us needs regular updates.
+    fn next_update(&self) -> Option<Tick> {
+        self.orphans.next_update()
+    }
+
+    /// Reaps our children and reads the guard's reports.
+    fn update(&mut self, _: Stop) -> Vec<Change> {
+        let mut changes = Vec::new();
+        self.orphans.update_if_due();
+
+        loop {
+            let waited = wait::any_child();
+            // Read the guard's reports between reaping a child and handling it. If that child is
+            // the guard, `child_changed` drops the channel, and any unread reports would be lost.
+            self.read_reports(&mut changes);
+
+            match waited {
+                Wait::Changed(pid, status) => self.child_changed(pid, status, &mut changes),
+                Wait::NoneReady => return changes,
+                Wait::NoChildren => {
+                    self.is_childless = true;
+                    return changes;
+                }
+            }
+        }
+    }
+
+    fn scan(&mut self, _: Stop, deadline: Option<Tick>) -> Result<Snapshot, OutOfTime> {
+        let mut processes = Snapshot::default();
+        for _ in 0..PASSES {
+            for root in self.adopted() {
+                scan::add_tree(&mut processes, root, deadline)?;
+            }
+        }
+        for orphan in self.orphans.search() {
+            scan::add_tree(&mut processes, orphan, deadline)?;
+        }
+        Ok(processes)
+    }
+
+    /// The lease may be about to expire, and the fastest way to halt the work is a signal for the
+    /// process group. But if the job `has_known_relay`, we leave the group alone, so that the relay
+    /// can do its work.
+    fn kill(&mut self, keepers: &mut LockKeepers, has_known_relay: bool) -> KillRound {
+        let mut round = KillRound::default();
+        if !has_known_relay && let Some(group) = self.own_group() {
+            round.stop_group(group);
+        }
+
+        for _ in 0..PASSES {
+            keepers.kill_others(&mut round, self.adopted());
+        }
+        keepers.kill_others(&mut round, self.orphans.search());
+        round.kill_stopped_group();
+        round
+    }
+
+    /// The command's daemons count too. Without subreapers, this has to search for orphans.
+    fn is_gone(&mut self, _: Option<Leftover>) -> bool {
+        let has_children = match self.parent {
+            _ if self.is_childless => false,
+            Parent::Guard(_) => true,
+            Parent::Tasklock | Parent::TasklockAfterGuardDied => {
+                self.others.all.is_empty()
+                    || !self.adopted().is_empty()
+                    || self.has_unlisted_group()
+            }
+        };
+        !has_children && self.orphans.search().is_empty()
+    }
+
+    fn is_at_gate(&self) -> bool {
+        matches!(self.stage, Stage::AtGate(_))
+    }
+
+    fn open_gate(&mut self) {
+        self.stage = match std::mem::replace(&mut self.stage, Stage::Exited) {
+            Stage::AtGate(_) if self.has_lost_guard() => Stage::TurnedBack,
+            Stage::AtGate(gate) => {
+                gate.open();
+                Stage::Running(gate)
+            }
+            stage => stage,
+        };
+    }
+
+    fn abandon_gate(&mut self) {
+        if self.is_at_gate() {
+            self.stage = Stage::TurnedBack;
+        }
+    }
+
+    fn guard(&self) -> Option<&Guard> {
+        match &self.parent {
+            Parent::Guard(guard) => Some(guard),
+            Parent::Tasklock | Parent::TasklockAfterGuardDied => None,
+        }
+    }
+
+    fn has_lost_guard(&self) -> bool {
+        matches!(self.parent, Parent::TasklockAfterGuardDied)
+    }
+
+    fn guard_has_children(&self) -> bool {
+        self.guard().is_some() && !self.is_childless
+    }
+
+    fn leave_to_guard(self: Box<Self>) {
+        if let Parent::Guard(guard) = self.parent {
+            guard.take_over();
+        }
+    }
+
+    fn own_group(&self) -> Option<Pid> {
+        (self.has_own_group && self.is_running()).then_some(self.pid)
     }
 }

@@ -25,7 +25,9 @@ use std::path::Path;
 use std::process::ExitStatus;
 use std::time::Duration;
 
+use super::Main;
 use super::command::Change;
+use crate::model::Leftover;
 use crate::process::helpers::keepers::LockKeepers;
 use crate::process::kill::KillRound;
 use crate::process::signals::receivers::is_in_foreground;
@@ -111,72 +113,8 @@ impl Script {
         script
     }
 
-    pub(in crate::process) fn pid(&self) -> Pid {
-        self.identity.pid
-    }
-
     pub(in crate::process) fn session(&self) -> Option<Pid> {
         self.process.session
-    }
-
-    pub(in crate::process) fn is_running(&self) -> bool {
-        self.stage == Stage::Running
-    }
-
-    pub(in crate::process) fn status(&self) -> Option<ExitStatus> {
-        self.status
-    }
-
-    /// The status of a script that is known to have died from a signal other than Ctrl-C. An exit code
-    /// says less, because a script that doesn't call `tasklock release` may not care about its code.
-    pub(in crate::process) fn fatal_status(&self) -> Option<ExitStatus> {
-        let signal = Signal::from_number(self.status?.signal()?);
-        self.status.filter(|_| signal != Signal::INT)
-    }
-
-    pub(in crate::process) fn release(&mut self) {
-        self.has_released = true;
-    }
-
-    pub(in crate::process) fn wake_fd(&self) -> Option<BorrowedFd<'_>> {
-        // Stop watching the pidfd once the script has exited, because it stays readable forever.
-        let exit_fd = self.exit_fd.as_ref()?;
-        self.is_running().then(|| exit_fd.as_fd())
-    }
-
-    pub(in crate::process) fn next_update(&self) -> Tick {
-        self.next_update
-    }
-
-    /// Looks at the script's children, and reports the script's exit once.
-    pub(in crate::process) fn update(&mut self, stop: Stop) -> Option<Change> {
-        self.next_update = Tick::now() + POLL_INTERVAL;
-
-        if self.is_running() {
-            // Both lists are only valid if the script is still alive afterwards.
-            let adopted = self.adopted();
-            let children = process_table::children(self.pid());
-            if !self.identity.has_exited() && !self.is_idle_container(stop) {
-                self.bystanders = adopted;
-                self.remember(children.into_iter().collect());
-                return None;
-            }
-
-            self.stage = Stage::Settling(self.next_update);
-            self.find_suspects();
-            let has_orphans = self.scan(stop, None).is_ok_and(|found| !found.is_empty());
-            if stop == Stop::Forced || !has_orphans {
-                self.stage = Stage::Settling(Tick::now());
-            }
-        }
-
-        match self.stage {
-            Stage::Settling(until) if Tick::now() >= until => {
-                self.stage = Stage::Exited;
-                Some(Change::Exited(None))
-            }
-            _ => None,
-        }
     }
 
     /// Lists the adopter's children. Until the holder has been orphaned, we don't know which process
@@ -248,31 +186,6 @@ impl Script {
                 .is_ok_and(|processes| processes.iter().count() == 1)
     }
 
-    /// Lists the processes that still matter to the lock.
-    pub(in crate::process) fn scan(
-        &mut self,
-        stop: Stop,
-        deadline: Option<Tick>,
-    ) -> Result<Snapshot, OutOfTime> {
-        let processes = self.scan_all(stop, deadline)?;
-        if !self.has_released {
-            return Ok(processes);
-        }
-
-        // The script has declared its work done. But if we are stopping it by force, its exit trap
-        // has done that, and its background jobs may still be working.
-        let mut background = Snapshot::default();
-        if stop == Stop::Forced {
-            for process in processes.iter().filter(|process| process.pid != self.pid()) {
-                let is_topmost = process.parent.is_none_or(|parent| parent == self.pid());
-                if is_topmost && !is_in_foreground(&processes, process, &self.process) {
-                    scan::add_tree(&mut background, process.pid, deadline)?;
-                }
-            }
-        }
-        Ok(background)
-    }
-
     fn scan_all(&mut self, stop: Stop, deadline: Option<Tick>) -> Result<Snapshot, OutOfTime> {
         let mut processes = Snapshot::default();
         if self.is_running() && self.identity.exists() {
@@ -334,9 +247,81 @@ impl Script {
         (can_tell || script.pid == Pid::INIT)
             && root.is_some_and(|root| is_in_foreground(tree, root, script))
     }
+}
+
+impl Main for Script {
+    fn pid(&self) -> Pid {
+        self.identity.pid
+    }
+
+    fn is_running(&self) -> bool {
+        self.stage == Stage::Running
+    }
+
+    fn wake_fd(&self) -> Option<BorrowedFd<'_>> {
+        // Stop watching the pidfd once the script has exited, because it stays readable forever.
+        let exit_fd = self.exit_fd.as_ref()?;
+        self.is_running().then(|| exit_fd.as_fd())
+    }
+
+    fn next_update(&self) -> Option<Tick> {
+        Some(self.next_update)
+    }
+
+    /// Looks at the script's children, and reports the script's exit once.
+    fn update(&mut self, stop: Stop) -> Vec<Change> {
+        self.next_update = Tick::now() + POLL_INTERVAL;
+
+        if self.is_running() {
+            // Both lists are only valid if the script is still alive afterwards.
+            let adopted = self.adopted();
+            let children = process_table::children(self.pid());
+            if !self.identity.has_exited() && !self.is_idle_container(stop) {
+                self.bystanders = adopted;
+                self.remember(children.into_iter().collect());
+                return Vec::new();
+            }
+
+            self.stage = Stage::Settling(self.next_update);
+            self.find_suspects();
+            let has_orphans = self.scan(stop, None).is_ok_and(|found| !found.is_empty());
+            if stop == Stop::Forced || !has_orphans {
+                self.stage = Stage::Settling(Tick::now());
+            }
+        }
+
+        match self.stage {
+            Stage::Settling(until) if Tick::now() >= until => {
+                self.stage = Stage::Exited;
+                vec![Change::Exited(None)]
+            }
+            _ => Vec::new(),
+        }
+    }
+
+    /// Lists the processes that still matter to the lock.
+    fn scan(&mut self, stop: Stop, deadline: Option<Tick>) -> Result<Snapshot, OutOfTime> {
+        let processes = self.scan_all(stop, deadline)?;
+        if !self.has_released {
+            return Ok(processes);
+        }
+
+        // The script has declared its work done. But if we are stopping it by force, its exit trap
+        // has done that, and its background jobs may still be working.
+        let mut background = Snapshot::default();
+        if stop == Stop::Forced {
+            for process in processes.iter().filter(|process| process.pid != self.pid()) {
+                let is_topmost = process.parent.is_none_or(|parent| parent == self.pid());
+                if is_topmost && !is_in_foreground(&processes, process, &self.process) {
+                    scan::add_tree(&mut background, process.pid, deadline)?;
+                }
+            }
+        }
+        Ok(background)
+    }
 
     /// Sends SIGKILL to the script and everything that provably belongs to it, apart from `keepers` and relays.
-    pub(in crate::process) fn kill(&mut self, keepers: &mut LockKeepers) -> KillRound {
+    fn kill(&mut self, keepers: &mut LockKeepers, _: bool) -> KillRound {
         let mut round = KillRound::default();
         if self.is_running() && self.identity.exists() {
             keepers.kill_others(&mut round, vec![self.pid()]);
@@ -351,6 +336,26 @@ impl Script {
                 .collect(),
         );
         round
+    }
+
+    fn is_gone(&mut self, leftover: Option<Leftover>) -> bool {
+        leftover.is_none()
+    }
+
+    fn release(&mut self) -> bool {
+        self.has_released = true;
+        true
+    }
+
+    fn script_status(&self) -> Option<ExitStatus> {
+        self.status
+    }
+
+    /// An exit code would say less, because a script that doesn't call `tasklock release` may not care
+    /// about its code.
+    fn fatal_status(&self) -> Option<ExitStatus> {
+        let signal = Signal::from_number(self.status?.signal()?);
+        self.status.filter(|_| signal != Signal::INT)
     }
 }
 
