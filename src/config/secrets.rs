@@ -7,7 +7,7 @@ use super::url::{self, Password};
 use crate::model::Failure;
 use crate::output::shell;
 use crate::text::printable;
-use crate::text::secrets::redact::search_ranges;
+use crate::text::secrets::search::search_ranges;
 
 /// A world-readable file that contains a secret.
 pub struct PublicSecret {

@@ -19,7 +19,9 @@ mod mask;
 mod named_secrets;
 mod quotes;
 pub mod redact;
+pub mod search;
 pub mod secret_values;
+mod url_credentials;
 
 pub use self::command_words::CommandWords;
 pub use self::mask::{KnownSecrets, Mask};

@@ -5,7 +5,8 @@
 use std::ops::Range;
 
 use super::quotes::{APOSTROPHES, Quoted, Quotes, can_follow_string, find_unescaped};
-use super::redact::{PEM_MARKER, is_secret_name, search_ranges};
+use super::redact::PEM_MARKER;
+use super::search::{is_secret_name, search_ranges};
 
 /// On their own, these names are usually harmless, as in `duplicate key=42`.
 const AMBIGUOUS_NAMES: [&str; 5] = ["key", "pass", "auth", "sig", "pwd"];

@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use super::quotes::Quotes;
-use super::redact::{is_secret_name, search_ranges};
+use super::search::{is_secret_name, search_ranges};
 
 /// Masking a shorter value, such as `1` or `true`, would garble the rest of the output.
 pub(super) const MIN_LENGTH: usize = 6;
