@@ -145,7 +145,7 @@ fn release_with_token(
     let result = RunResult {
         outcome,
         is_neutral: Assessment::of(outcome, circumstances).is_neutral(),
-        waited: Duration::ZERO,
+        elapsed: Duration::ZERO,
         finished_at: None,
         exit_code: None,
         last_line: None,

@@ -166,11 +166,11 @@ pub enum ReleaseReason {
 impl ReleaseReason {
     /// Builds the release reason for a command that has just finished. Only the outcome is
     /// recorded, with no further details.
-    pub const fn ran(outcome: RunOutcome, waited: Duration) -> ReleaseReason {
+    pub const fn ran(outcome: RunOutcome, elapsed: Duration) -> ReleaseReason {
         ReleaseReason::Ran(RunResult {
             is_neutral: false,
             outcome,
-            waited,
+            elapsed,
             finished_at: None,
             exit_code: None,
             last_line: None,
@@ -185,7 +185,7 @@ pub struct RunResult {
     /// Whether the run's [`Assessment`](crate::model::Assessment) is neutral.
     pub is_neutral: bool,
     /// How long ago the run started, counting both the wait for the lock and the command's runtime.
-    pub waited: Duration,
+    pub elapsed: Duration,
     /// When the command finished. During an outage, this can be long before the release reaches the
     /// store. `None` makes the store use the time of the release.
     pub finished_at: Option<Tick>,

@@ -214,7 +214,7 @@ impl Command {
         RunResult {
             outcome: recorded,
             is_neutral: self.assessment(lock, cx).is_neutral(),
-            waited: cx.elapsed(),
+            elapsed: cx.elapsed(),
             finished_at: self.finished_at,
             exit_code: if is_reinterpreted { real_code } else { None },
             last_line: None,

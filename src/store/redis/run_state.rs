@@ -226,7 +226,7 @@ impl RunState {
 
         if let ReleaseReason::Ran(result) = reason {
             let clock_and_time = self.server_clock.zip(result.finished_at);
-            request.waited = millis(result.waited);
+            request.waited = millis(result.elapsed);
             request.result = Some(request::RunResult {
                 outcome: result.outcome,
                 is_success: result.outcome.is_success(),

@@ -74,7 +74,7 @@ impl State {
         } else {
             StepEnd::Failed
         };
-        self.end_step(claim, step_end, next_step, result.waited, now);
+        self.end_step(claim, step_end, next_step, result.elapsed, now);
     }
 
     /// Records that the whole job has succeeded: either a standalone run, or a pipeline's last
@@ -210,8 +210,7 @@ fn finished_command(reason: &ReleaseReason) -> Option<&RunResult> {
     }
 }
 
-/// Returns when the run started. Despite its name, `result.waited` is the run's total elapsed time,
-/// including the time spent running the command.
+/// Returns when the run started.
 fn started_at(result: &RunResult, now: StoreTime) -> StoreTime {
-    now - result.waited
+    now - result.elapsed
 }

@@ -115,7 +115,7 @@ fn a_crash_from_before_a_run_started_does_not_use_up_that_runs_retry() {
     let ReleaseReason::Ran(mut result) = FAILED else {
         unreachable!("a failure has a result");
     };
-    result.waited = started_at.elapsed();
+    result.elapsed = started_at.elapsed();
 
     assert_eq!(
         failing.release(ReleaseReason::Ran(result)),
