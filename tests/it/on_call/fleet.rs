@@ -15,7 +15,7 @@ use tasklock::model::{
 use tasklock::notify::{Fingerprint, Message, Notification, Receipt, Records, Repeats, Scope};
 use tasklock::output::json::Report;
 use tasklock::store::Location;
-use tasklock::store::local::state::{Candidate, NextStep, Ruling, State, Vacancy};
+use tasklock::store::local::state::{Candidate, NextStep, ReleaseRequest, Ruling, State, Vacancy};
 
 use super::crontab::{self, CRONTAB, Entry, Rollout, millis};
 use super::mishaps::{self, Illness, Spell};
@@ -213,14 +213,13 @@ impl Fleet {
         let now = StoreTime::from_millis(millis(self.now));
         let reason = ReleaseReason::ran(outcome, now.since(run.slot.since));
         job.lock.ended.clear();
-        job.lock.release(
-            &run.slot,
-            &job.claim,
-            &reason,
-            NextStep::NotWaiting,
-            run.slot.since,
-            now,
-        );
+        let request = ReleaseRequest {
+            claim: &job.claim,
+            reason: &reason,
+            first_started_at: run.slot.since,
+        };
+        job.lock
+            .release(&run.slot, request, NextStep::NotWaiting, now);
 
         let name = job.entry.name;
         self.on_call.job_has_finished(name, outcome);
@@ -378,7 +377,12 @@ fn acquire(lock: &mut State, claim: &Claim, now: StoreTime) -> Option<Slot> {
 fn run_by_hand(lock: &mut State, claim: &Claim, now: StoreTime) {
     let slot = acquire(lock, claim, now).unwrap();
     let reason = ReleaseReason::ran(RunOutcome::Exit(0), Duration::ZERO);
-    lock.release(&slot, claim, &reason, NextStep::NotWaiting, now, now);
+    let request = ReleaseRequest {
+        claim,
+        reason: &reason,
+        first_started_at: now,
+    };
+    lock.release(&slot, request, NextStep::NotWaiting, now);
 }
 
 fn outage() -> StoreError {

@@ -10,7 +10,7 @@ use tasklock::cli::time_of_day::once_since;
 use tasklock::config::url::TlsFiles;
 use tasklock::model::{Acquire, Attempt, Claim, ReleaseReason, RunOutcome, Skip, StoreTime};
 use tasklock::store::Location;
-use tasklock::store::local::state::{Candidate, NextStep, Ruling, State, Vacancy};
+use tasklock::store::local::state::{Candidate, NextStep, ReleaseRequest, Ruling, State, Vacancy};
 
 use super::expect_skipped;
 use crate::support::clock::Clock;
@@ -122,14 +122,12 @@ impl Lock for LocalRules {
         let started_at = StoreTime::from_calendar(run.started).unwrap();
         let now = StoreTime::from_calendar(now).unwrap();
 
-        self.0.release(
-            &slot,
-            &claim_of(run),
-            &reason,
-            NextStep::NotWaiting,
-            started_at,
-            now,
-        );
+        let request = ReleaseRequest {
+            claim: &claim_of(run),
+            reason: &reason,
+            first_started_at: started_at,
+        };
+        self.0.release(&slot, request, NextStep::NotWaiting, now);
         self.0.ended.clear();
     }
 }

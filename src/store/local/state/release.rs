@@ -7,6 +7,15 @@ use super::once::{PendingSuccess, attempts_start};
 use super::pipeline::{NextStep, StepEnd};
 use crate::model::{Claim, Holder, Release, ReleaseReason, RunOutcome, RunResult, Slot, StoreTime};
 
+/// What a run tells the store when it releases its slot.
+#[derive(Clone, Copy)]
+pub struct ReleaseRequest<'a> {
+    pub claim: &'a Claim,
+    pub reason: &'a ReleaseReason,
+    /// When the run started, as worked out at its first request for the lock.
+    pub first_started_at: StoreTime,
+}
+
 /// Returns the later of two start times. Ignores `recorded` if it is in the future, because the
 /// clock must have been wrong.
 fn latest_start(recorded: Option<StoreTime>, started_at: StoreTime, now: StoreTime) -> StoreTime {
@@ -171,12 +180,16 @@ impl State {
     pub fn release(
         &mut self,
         granted: &Slot,
-        claim: &Claim,
-        reason: &ReleaseReason,
+        request: ReleaseRequest<'_>,
         next_step: NextStep,
-        first_started_at: StoreTime,
         now: StoreTime,
     ) -> Release {
+        let ReleaseRequest {
+            claim,
+            reason,
+            first_started_at,
+        } = request;
+
         let stored = self.slots.get(&granted.slot);
         let was_stopped = stored
             .is_some_and(|slot| slot.token == granted.token && slot.stop_requested_by.is_some());
