@@ -1,7 +1,7 @@
 -- Returns the records of a lock's slots, so that a blocked run can look for its ancestors among the holders. The
 -- caller decodes the records, because that takes much longer than sending them.
 --
--- Keys: state, twice (see lib/request.lua)
+-- Keys: state, twice (see `LockKeys::minimal` in src/store/redis/keys.rs)
 --
 -- Request: empty
 --
