@@ -199,11 +199,20 @@ impl<'a> Watch<'a> {
         }
 
         for slot in awaited {
-            if slot.has_stopped_renewing() && self.reported.insert(slot.holder.id.clone()) {
+            if slot.has_stopped_renewing()
+                && !self.has_lost_renewals(slot)
+                && self.reported.insert(slot.holder.id.clone())
+            {
                 report_missed_renewals(name, slot);
             }
         }
         Ok(false)
+    }
+
+    /// Whether Redis has gone back to an earlier lease of `slot`, which then says nothing about its holder.
+    fn has_lost_renewals(&self, slot: &Slot) -> bool {
+        let mut forgotten = self.runs.iter().filter(|run| run.forgotten_at.is_some());
+        forgotten.any(|run| is_same_holder(&run.slot, slot))
     }
 }
 

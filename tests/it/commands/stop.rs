@@ -348,3 +348,21 @@ fn a_token_is_not_expected_to_renew_its_lease() {
 
     stop.expect_code(75).expect_not_printed("stopped renewing");
 }
+
+/// This happens if Redis restarts from a snapshot.
+#[test]
+#[ignore = "slow"]
+fn a_renewal_that_redis_has_lost_is_no_sign_of_a_dead_host() {
+    let host = Host::new(Redis);
+    let job = Job::start(host.tasklock("--name job --ttl 10m"));
+    freeze(job.running.pid());
+    let mut stop = host.tasklock("stop job --wait 3s").start();
+    stop.wait_for_stderr("waiting until");
+
+    backdate_renewal(&host, 30);
+
+    stop.wait()
+        .expect_code(75)
+        .expect_in_stderr("lease expires in 9m")
+        .expect_not_printed("stopped renewing");
+}
