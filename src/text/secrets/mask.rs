@@ -6,7 +6,7 @@ use std::ops::Range;
 
 use super::command_words::CommandWords;
 use super::killed_command::{before_killed_command, can_continue_report};
-use super::secret_values::MIN_LENGTH;
+use super::secret_values::is_long_enough;
 use super::{named_secrets, redact};
 use crate::text::control_codes::last_state;
 
@@ -31,7 +31,7 @@ impl<'a> Mask<'a> {
     /// Prepares to mask the lines of `output`, in which the known `secrets` may occur.
     pub fn new(output: &'a str, secrets: &'a KnownSecrets) -> Mask<'a> {
         let lines = named_secrets::continuation_lines(output).into_iter();
-        let lines = lines.map(str::trim).filter(|line| line.len() >= MIN_LENGTH);
+        let lines = lines.map(str::trim).filter(|line| is_long_enough(line));
         let known = secrets.values.iter().map(String::as_str);
 
         // A line loses its invisible characters before it is masked, so a secret has to lose them too.

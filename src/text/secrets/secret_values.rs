@@ -5,9 +5,15 @@ use std::ops::Range;
 
 use super::quotes::Quotes;
 use super::search::{is_secret_name, search_ranges};
+use crate::text::control_codes::last_state;
 
 /// Masking a shorter value, such as `1` or `true`, would garble the rest of the output.
-pub(super) const MIN_LENGTH: usize = 6;
+const MIN_LENGTH: usize = 6;
+
+/// Whether enough of `line` is visible to mask it wherever it occurs.
+pub(super) fn is_long_enough(line: &str) -> bool {
+    last_state(line).len() >= MIN_LENGTH
+}
 
 /// The strings to mask for the variable `name`, or none if it doesn't hold a secret.
 pub fn of_variable(name: &str, value: &str) -> Vec<String> {
@@ -19,7 +25,7 @@ pub fn of_variable(name: &str, value: &str) -> Vec<String> {
     // Output is masked line by line, and a private key has several lines.
     let lines = value.lines().map(str::trim);
     let mut secrets = Vec::new();
-    for line in lines.filter(|line| line.len() >= MIN_LENGTH) {
+    for line in lines.filter(|line| is_long_enough(line)) {
         secrets.push(line.to_owned());
 
         // bash and zsh put a traced value in single quotes.

@@ -376,3 +376,17 @@ fn a_repeated_command_with_an_invisible_character_is_masked() {
     logs.expect_in_stdout("Beendet")
         .expect_not_printed("hunter2");
 }
+
+#[test]
+fn invisible_characters_do_not_make_a_short_value_a_secret() {
+    let host = Host::new(LockFiles);
+
+    host.tasklock("--name job --record-output")
+        .sh("echo 12 tests OK >&2; exit 1")
+        .env("LABEL_PASS", "\u{1b}[32mOK\u{1b}[0m")
+        .run()
+        .expect_code(1);
+
+    let logs = host.tasklock("logs job").run();
+    logs.expect_in_stdout("12 tests OK");
+}
