@@ -31,7 +31,9 @@ pub(super) fn read(path: &Path, reader: &Reader) -> Result<Input, String> {
     };
 
     if is_entirely_hidden(path) {
-        return Err(format!("{problem}; this option takes a file's path"));
+        return Err(format!(
+            "{problem}; this option takes a file's path, which is shown only as far as it exists"
+        ));
     }
     Err(problem)
 }
