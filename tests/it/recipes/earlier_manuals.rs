@@ -198,6 +198,29 @@ fn only_the_primary_database_runs_the_backup() {
     assert_eq!(host.work.read("log"), "standby=f\n");
 }
 
+/// The recipe runs `import.sh` under tasklock, and prints a verdict for the exit code.
+#[test]
+#[ignore = "slow"]
+fn the_exit_code_tells_a_success_a_failure_and_a_skip_apart() {
+    let host = Host::new(Redis);
+    let script = include_str!("earlier_manuals/exit-codes.txt").replace("10m", "100ms");
+
+    for (import, verdict) in [
+        ("exit 0", "imported\n"),
+        ("exit 3", "the import failed\n"),
+        (
+            "tasklock stop import >/dev/null; sleep 600",
+            "the import failed\n",
+        ),
+    ] {
+        stub(&host, "import.sh", import);
+        run_bash(&host, &script).expect_exact_stdout(verdict);
+    }
+
+    let _other = hold(&host, "import");
+    run_bash(&host, &script).expect_exact_stdout("skipped: another import is still running\n");
+}
+
 /// The recipe reads the report with jq.
 /// It runs `import.sh`, which doesn't exist at first.
 #[test]
