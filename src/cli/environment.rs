@@ -57,7 +57,10 @@ pub const HOOK_INTRODUCTION: &str = "If the hook of --notify is a command, it in
 
 /// The variables that tell the `--notify` hook what happened, each with its description.
 pub const SET_FOR_HOOK: [(&str, &str); 6] = [
-    ("TASKLOCK_NAME", "The name of the lock."),
+    (
+        "TASKLOCK_NAME",
+        "The name of the lock, or `*` in an alert that the store has lost its data.",
+    ),
     (
         "TASKLOCK_MESSAGE",
         "One line that names the job and the host, and says what happened.",
@@ -74,9 +77,9 @@ pub const SET_FOR_HOOK: [(&str, &str); 6] = [
     ),
     (
         "TASKLOCK_RETRY",
-        "`yes` if a waiting run will try the failed job again, `no` if the attempts are used up or \
-         nobody is waiting, and empty if tasklock can't tell, as for any run without --once-since, \
-         --once-per or --once-key.",
+        "`yes` if a waiting run will try the failed job again, and `no` if the attempts are used \
+         up or nobody is waiting. It is empty if tasklock can't tell: for a run without a \
+         `--once-*` option, and for a nested run that fails while nobody is waiting.",
     ),
     (
         "TASKLOCK_FAILURES",

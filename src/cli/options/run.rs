@@ -240,9 +240,9 @@ options! {
         /// |---|---|
         /// | WHEN ends with a zone, as in `'@daily Europe/Berlin'` | That zone |
         /// | The crontab has a `CRON_TZ=` line, under cronie or supercronic | The zone of that line |
-        /// | The job runs in a container whose cron daemon runs as another user | The job's local zone |
-        /// | cron starts the job | The cron daemon's zone, even if the crontab has a `TZ=` line |
-        /// | Another scheduler starts the job | The job's local zone |
+        /// | The cron daemon runs as the job's user, or Debian's `/etc/default/cron` sets `TZ` | The daemon's zone, even if the crontab has a `TZ=` line |
+        /// | cron or cronie runs as another user, outside a container | The host's zone. If the daemon has a `TZ` of its own, as from its systemd unit, add that zone to WHEN. |
+        /// | Anything else | The job's local zone |
         ///
         /// If WHEN is a period, such as `5m`, the job is due that long after its last successful
         /// run finished.
@@ -338,7 +338,8 @@ options! {
     pub struct OutputArgs {
         /// Exit with N if the run is skipped
         ///
-        /// Pass `-E 0` if a skip shouldn't count as a failure, or `-E 1` to match flock(1).
+        /// Pass `-E 0` if a skip shouldn't count as a failure, or `-E 1` to match flock(1). A run
+        /// that is outdated (--sequence) or overtaken (--step-of) still exits with 79.
         #[option(CONFLICT_EXIT_CODE = "conflict-exit-code", parser = value_parser!(u8),
             value_name = "N", short = 'E', default = "75", files = Anywhere, common)]
         pub conflict_exit_code: u8,

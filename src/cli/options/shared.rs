@@ -61,7 +61,7 @@ options! {
         ///
         /// The build number N has at most 14 digits. A run with the same N as the latest run may
         /// start, so you can retry a build. To roll back to an older build, run that build without
-        /// --sequence.
+        /// --sequence. A lock keeps the numbers of its 100 most recent sources.
         ///
         /// Once build N has had the lock, builds with lower numbers are refused, even if build N
         /// failed. Build N also counts as having had the lock if it found the lock free, but was
@@ -157,6 +157,10 @@ options! {
         ///
         /// Separate several codes with commas, as in `1,24`. If the command exits with one of them,
         /// tasklock records a success and exits with 0.
+        ///
+        /// This doesn't apply after tasklock has received SIGTERM or SIGINT. If systemd marks a
+        /// unit as failed because its job exits with 143 when you stop it, add
+        /// `SuccessExitStatus=143` to the unit.
         #[option(SUCCESS_CODES = "success-codes", parser = values::exit_code,
             value_name = "N", kind = List, files = OneLock)]
         pub success_codes: Vec<u8>,

@@ -36,6 +36,9 @@ options! {
         ///
         /// If Redis rejects the password during a run, tasklock reads FILE again, so you can change
         /// the password while jobs are running. That requires a regular file, not a pipe.
+        ///
+        /// If FILE is a named pipe, its writer has to open it within --store-timeout, and finish
+        /// within twelve times that limit.
         #[option(URL_FILE = "url-file", parser = PathBufValueParser::new(),
             value_name = "FILE", kind = Path, settings_file, files = Anywhere, environment,
             alternative_to = &URL)]
