@@ -48,10 +48,9 @@ pub const EXIT_CODES: [(Code, &str); 13] = [
     ),
     (
         Code::Lost,
-        "The lock was lost, or the job was stopped or overtaken. A run also exits with 79, without \
-         starting its command, if a higher --sequence number has had the lock (the run is \
-         outdated), or if another run has had the lock between two steps of --step-of (the \
-         pipeline is overtaken).",
+        "The lock was lost, or the job was stopped or overtaken. The command wasn't started if a \
+         higher --sequence number has had the lock (the run is outdated), or if another run has \
+         had the lock between two steps of --step-of (the pipeline is overtaken).",
     ),
     (
         Code::Timeout,

@@ -25,15 +25,12 @@ pub struct StatusArgs {
     /// `status` checks the named locks, or else every lock that has a schedule. It says when each
     /// late job was due and why it is late, and exits with 1.
     ///
-    /// `status --late` prints a line with `OK:` or `WARNING:` for each lock, in the same format as
-    /// --max-age. It exits with 1 if a job is late, if a lock that you name has no schedule, or if
-    /// it finds no lock with a schedule at all.
+    /// The output has the same format as with --max-age. The exit code is also 1 if a lock that you
+    /// name has no schedule, or if no lock has a schedule at all.
     ///
-    /// `status --late` can report a job that has never run, if the job has a `schedule` in its
-    /// `[lock.NAME]` section of a configuration file. `status` finds such a job only if you pass a
-    /// pattern that matches its lock name, or no name at all. tasklock starts watching the job the
-    /// first time that `status --late --alert` finds it. Until then, the job can't be late:
-    /// `status` lists it as `PENDING:`, and doesn't exit with 1 because of it.
+    /// If you pass a pattern or no name at all, `status` also finds [jobs that have never
+    /// run](late-jobs.md#a-job-that-has-never-run) but have a `schedule` in a configuration file. A
+    /// line with `PENDING:` for such a job isn't a failure.
     #[arg(long, conflicts_with_all = ["max_age", "min_hosts"])]
     pub late: bool,
 
@@ -63,18 +60,16 @@ pub struct StatusArgs {
     /// in TASKLOCK_NOTIFY, or in the top-level `notify` of a configuration file. If none is set,
     /// `status` exits with 78.
     ///
-    /// Each alert has an [event](alerts.md#events) that names the kind of problem. For `status
-    /// --alert`, the event is normally `overdue`. If `status` couldn't read the locks, the event is
-    /// `unavailable` or `misconfigured`. Before it reports an unreachable store, `status` keeps
-    /// trying for --store-timeout.
+    /// The alert's [event](alerts.md#events) is `overdue`, or `unavailable` or `misconfigured` if
+    /// the locks couldn't be read. Before it reports an unreachable store, `status` keeps trying
+    /// for --store-timeout.
     ///
     /// If `notify-interval` is set, an alert from --late leaves out each job that any host has
     /// already reported within that interval, unless the job has succeeded since. --max-age and
     /// --min-hosts send an alert every time they fail.
     ///
-    /// `status --late --alert` also sends an alert, with the event `overdue`, if it notices that
-    /// the store has lost its data. If several hosts run the check, only one of them sends that
-    /// alert. The data loss itself doesn't change the exit code of `status`.
+    /// With --late, one host also sends an `overdue` alert if it notices that the store has lost
+    /// its data. The loss itself doesn't change the exit code.
     #[arg(long)]
     pub alert: bool,
 

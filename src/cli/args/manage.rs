@@ -104,10 +104,9 @@ pub struct PauseArgs {
     /// After DUR, `pause` exits with 75 if a job is still running, or if a lock is still reserved
     /// for a CI pipeline's next step (see --step-of). The pause remains in effect.
     ///
-    /// `pause --wait` fails without pausing anything if a pattern matches no lock, or if a name is
-    /// unknown but resembles the name of an existing lock. Without this check, `pause --wait` would
-    /// find no job under a mistyped name, and return at once while the real job was still running.
-    /// `pause --wait` fails in the same way if it can't read a lock's state.
+    /// So that a typo doesn't look like a finished job, `pause --wait` fails without pausing
+    /// anything if a pattern matches no lock, or if an unknown name resembles an existing one. It
+    /// also does so if it can't read a lock's state.
     #[arg(id = "free_within", short = 'w', long = "wait", value_name = "DUR")]
     #[arg(value_parser = values::wait_limit)]
     wait: Option<WaitLimit>,

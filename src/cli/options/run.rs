@@ -42,9 +42,8 @@ options! {
         /// pipeline a new ID. A successful step reserves the lock for the next step (see --keep),
         /// and a failed step releases the lock.
         ///
-        /// If a CI pipeline loses the lock between two steps, for example because --keep expires, a
-        /// run from outside the pipeline can take the lock. Once such a run has had the lock, the
-        /// pipeline's next step runs nothing and exits with 79.
+        /// If another run has had the lock between two steps, for example because --keep expired,
+        /// the next step runs nothing and exits with 79. See [Pipelines](#pipelines).
         ///
         /// You can't combine --step-of with --slots.
         #[option(STEP_OF = "step-of", parser = values::pipeline_id,
@@ -57,9 +56,9 @@ options! {
         /// DUR. This option requires --step-of. Pass `--keep 0` in the last step to release the
         /// lock.
         ///
-        /// tasklock records a CI pipeline as successful only when a step with `--keep 0` succeeds.
-        /// Until then, --once-since, --once-per and checks such as `tasklock status --max-age`
-        /// treat the job as not done.
+        /// A pipeline counts as successful only when a step with `--keep 0` succeeds. Until then,
+        /// --once-since, --once-per and checks such as `tasklock status --max-age` treat the job as
+        /// not done.
         #[option(KEEP = "keep", parser = parse_duration,
             value_name = "DUR", default = "10m", requires = &STEP_OF)]
         pub keep: Duration,
@@ -109,29 +108,25 @@ options! {
         /// --schedule, --min-hold, --quiet and --require-redis for you, and keeps trying for a
         /// while if Redis is down.
         ///
-        /// tasklock derives two times from the schedule:
+        /// tasklock derives two times from the [schedule](#schedules):
         ///
-        /// | Time | Meaning |
-        /// |---|---|
-        /// | Minimum hold | How long after the job's start other runs are skipped, so that a host whose clock is behind doesn't repeat the job. It is two thirds of the shortest gap between scheduled starts, and at most 30 minutes. For a job that runs every five minutes, it is 200 seconds. |
-        /// | Start window | How long a run may keep trying to get the lock. It is a third of the minimum hold, so 66 seconds for the same job. |
-        ///
-        /// The following situations affect how long a run with --cron tries to get the lock, and
-        /// how long it holds the lock:
+        /// | Time | Length | For a job that runs every five minutes |
+        /// |---|---|---|
+        /// | Minimum hold (--min-hold) | Two thirds of the shortest gap between scheduled starts, and at most 30 minutes | 200 seconds |
+        /// | Start window, in which a run may keep trying to get the lock | A third of the minimum hold | 66 seconds |
         ///
         /// | Situation | What happens |
         /// |---|---|
-        /// | The store is unavailable | The run keeps trying for the start window (a third of the minimum hold). It doesn't do so at a terminal, or if --on-unavailable is `run` or `skip`. |
+        /// | The store is unavailable | The run keeps trying for the start window, except at a terminal, or if --on-unavailable is `run` or `skip`. |
         /// | The command line has --jitter or --wait | If their sum is longer than the start window, tasklock exits with 64. |
         /// | A configuration file sets `jitter` or `wait` | They are shortened to fit into the start window. |
         /// | The job has a `--once-*` option | There is no minimum hold, and no limit on --jitter and --wait. |
         /// | The run is at a terminal, or wasn't started by a cron daemon | The minimum hold ends before the job is next due, so that a manual run doesn't block the scheduled run. |
         ///
-        /// With --cron, a skipped run normally prints nothing, except at a terminal. However,
-        /// tasklock prints a message if the skip suggests a mistake in the crontab, as the table
-        /// below shows. A "copied entry" means that you have copied a crontab entry for another
-        /// job, but haven't changed its --name. If tasklock suspects that mistake in a run that
-        /// cron started, it also sends a `misconfigured` alert through --notify.
+        /// A skipped run prints nothing, unless it is at a terminal or the skip suggests a mistake
+        /// in the crontab. A "copied entry" is one that you have copied for another job without
+        /// changing its --name. If cron started the run, that mistake also causes a `misconfigured`
+        /// alert.
         ///
         /// | Why the run was skipped | Likely mistake |
         /// |---|---|
@@ -141,14 +136,8 @@ options! {
         /// | The same command has just run on this host, and its minimum hold is still in effect | The entry runs more often than WHEN says |
         /// | A minimum hold is in effect, and the job isn't due according to WHEN | WHEN differs from the entry's fields |
         ///
-        /// After you edit a crontab entry's command, the old command may still hold the lock when
-        /// cron starts the new command, which is then skipped. That could look like two jobs that
-        /// share a --name by mistake. However, if the old command started at an earlier scheduled
-        /// time of the entry than the new command did, tasklock treats both as the same job, and
-        /// sends no `misconfigured` alert.
-        ///
-        /// --cron requires Redis by default. To use lock files instead, add `--url local:`, or set
-        /// `require-redis = false` in a configuration file.
+        /// To use lock files instead of Redis, add `--url local:`, or set `require-redis = false`
+        /// in a configuration file.
         ///
         /// You can't combine --cron with --schedule, --min-hold or --slots.
         #[option(CRON = "cron", parser = CronTimes::from_str,
@@ -160,12 +149,11 @@ options! {
         /// Until DUR after the job's start, other runs are skipped, including runs with --wait.
         /// This applies even if the job has failed. In a crontab, --cron chooses DUR for you.
         ///
-        /// tasklock doesn't wait for DUR to pass. It exits as soon as the command does, but the
-        /// lock stays unavailable to other runs until DUR after the job's start. With --slots, only
-        /// the run's own slot stays unavailable.
+        /// tasklock itself exits as soon as the command does. With --slots, only the run's own slot
+        /// stays held.
         ///
-        /// In a CI pipeline that uses --step-of, pass --min-hold only in the last step. An earlier
-        /// step's --min-hold ends as soon as the next step starts.
+        /// With --step-of, pass --min-hold only in the last step, because an earlier step's hold
+        /// ends as soon as the next step starts.
         #[option(MIN_HOLD = "min-hold", parser = parse_duration,
             value_name = "DUR", default = "0", files = Anywhere)]
         pub min_hold: Duration,
@@ -193,13 +181,10 @@ options! {
         /// started late, at 02:05, would be skipped at 03:00. After two failed attempts, further
         /// runs are skipped too, until half of DUR has passed since the first attempt started.
         ///
-        /// --once-per only counts the successes of runs that used --once-per or --once-since. For
-        /// example, a manual run without either option doesn't cause the next scheduled run to be
-        /// skipped.
+        /// Only the successes of runs with --once-per or --once-since count, so a manual run
+        /// without either doesn't cause the next scheduled run to be skipped.
         ///
-        /// If a configuration file sets `once-per` or `once-since`, and you want to rerun a job
-        /// that has already succeeded, pass `--once-per 0`. That turns off either setting for this
-        /// run.
+        /// `--once-per 0` turns off a configuration file's `once-per` or `once-since` for this run.
         #[option(ONCE_PER = "once-per", parser = values::period,
             value_name = "DUR", files = OneLock)]
         once_per: Option<Duration>,
@@ -209,11 +194,9 @@ options! {
         /// KEY identifies the work, as a date or a release number does. Only the latest successful
         /// key is remembered. With --slots, two runs with the same KEY can run in parallel.
         ///
-        /// Suppose that you deploy release v1 with `--once-key v1`, and the deployment of v2 then
-        /// fails. It may have overwritten part of v1, so a rollback with `--once-key v1` must run,
-        /// although that key has already succeeded. tasklock therefore forgets the previous key's
-        /// success as soon as a run with a new KEY gets the lock, provided that this run uses
-        /// --replace or --sequence.
+        /// A run with --replace or --sequence erases the previous key as soon as it gets the lock
+        /// with a new one. A failed deployment of v2 may have overwritten part of v1, so a rollback
+        /// with `--once-key v1` must run again.
         #[option(ONCE_KEY = "once-key", parser = values::once_key,
             value_name = "KEY", kind = Identifier, files = OneLock)]
         pub once_key: Option<String>,
@@ -247,9 +230,8 @@ options! {
         /// If WHEN is a period, such as `5m`, the job is due that long after its last successful
         /// run finished.
         ///
-        /// Every run with --schedule stores the schedule with the lock. If you later drop the
-        /// option, `tasklock status --late` keeps checking the job against the stored schedule,
-        /// until you remove the schedule with `tasklock forget`.
+        /// Each run stores its schedule with the lock. If you later drop the option, the stored
+        /// schedule stays in effect until you run `tasklock forget`.
         #[option(SCHEDULE = "schedule", parser = Timetable::from_str,
             value_name = "WHEN", files = OneLock)]
         timetable: Option<Timetable>,
@@ -349,10 +331,8 @@ options! {
         /// When --once-since, --once-per or --once-key skips a run because the job has already
         /// succeeded, tasklock exits with 0 instead of 75.
         ///
-        /// In a CI pipeline with --step-of, give --once-key to only one step. If several steps have
-        /// the same key, the first step's success marks the key as done, and tasklock skips the
-        /// later steps although their work hasn't been done. If the pipeline's last step is skipped
-        /// for that reason, it exits with 75 even with --ok-if-done.
+        /// If the last step of a --step-of pipeline is skipped because an earlier step had the same
+        /// --once-key, it exits with 75 even with this option.
         #[option(OK_IF_DONE = "ok-if-done", parser = values::boolean, files = Anywhere)]
         pub ok_if_done: bool,
 
@@ -372,12 +352,9 @@ options! {
         /// runs HOOK through `/bin/sh -c`. It reports a failed or crashed job, a lost lock, an
         /// unreachable store and wrong settings. Add --record-output to include the job's last lines.
         ///
-        /// tasklock sends nothing for a success, for an ordinary skip (as when another run holds
-        /// the lock), or for a job that someone has stopped on purpose (as with `tasklock stop`).
-        /// If tasklock or its host crashes, the next run that gets the lock reports the crash.
-        ///
-        /// If a configuration file or an environment variable sets HOOK, you can turn off the
-        /// alerts for one run by passing an empty string as HOOK.
+        /// Nothing is sent for a success, an ordinary skip, or a job that someone has stopped on
+        /// purpose. If tasklock or its host crashes, the next run that gets the lock reports the
+        /// crash. An empty HOOK turns off the alerts for this run.
         ///
         /// If HOOK is a URL, tasklock posts a JSON object whose only field is `text`, with a
         /// message of less than 1,900 bytes. It retries after a connection error or HTTP status 429
@@ -385,22 +362,17 @@ options! {
         /// honors `https_proxy`, `http_proxy`, `all_proxy` and `no_proxy`.
         ///
         /// If HOOK is a command, it gets [environment variables](#variables-set-for-the-hook) such
-        /// as TASKLOCK_MESSAGE. On its standard input, it gets the JSON object that --report
-        /// writes, plus [the fields `event`, `retry` and `text`](json-and-metrics.md#hook-input).
-        /// If you run tasklock at a terminal or with --verbose, HOOK's output goes to tasklock's
-        /// standard error. Otherwise that output is discarded.
+        /// as TASKLOCK_MESSAGE, and [JSON](json-and-metrics.md#hook-input) on its standard input.
+        /// Its output goes to tasklock's standard error at a terminal or with --verbose, and is
+        /// otherwise discarded.
         ///
-        /// HOOK has 30 seconds to deliver an alert before tasklock cancels the request or stops the
-        /// HOOK command. If tasklock receives SIGTERM, HOOK has at most 5 more seconds. A failure
-        /// of HOOK never changes tasklock's exit code.
+        /// HOOK has 30 seconds to deliver an alert, and at most 5 more seconds once tasklock has
+        /// received SIGTERM. Its failure never changes tasklock's exit code.
         ///
-        /// If another user can change a configuration file, tasklock ignores the file's `notify`
-        /// setting and prints a warning, because that user could otherwise run commands as you. To
-        /// use the setting, make sure that only you or root can change the file and the directories
-        /// above it.
+        /// tasklock ignores `notify` in a configuration file that [another user can
+        /// change](configuration.md#who-can-set-a-hook).
         ///
-        /// `tasklock doctor` shows how to send a test message to the webhook or command that you
-        /// have configured.
+        /// `tasklock doctor` shows how to send a test message.
         #[option(NOTIFY = "notify", parser = OsStringValueParser::new(),
             value_name = "HOOK", kind = ShellCommand, files = Anywhere, environment,
             writers = OnlyUserAndRoot, common)]
@@ -412,9 +384,7 @@ options! {
         /// SIGTERM or SIGHUP cuts a job short, when a store outage delays a waiting run, and when
         /// an outage keeps tasklock from recording a job's success.
         ///
-        /// A run sends its alerts to only one webhook or command, so --notify and --notify-all
-        /// override each other. For example, --notify-all on the command line replaces `notify` in
-        /// a configuration file.
+        /// A run has only one hook, so --notify and --notify-all override each other.
         #[option(NOTIFY_ALL = "notify-all", parser = OsStringValueParser::new(),
             value_name = "HOOK", kind = ShellCommand, files = Anywhere, environment,
             writers = OnlyUserAndRoot, alternative_to = &NOTIFY, conflicts_with = &NOTIFY)]
@@ -426,12 +396,9 @@ options! {
         /// sent. Choose less than a day, such as 12h, so that a nightly job that keeps failing is
         /// reported every night. By default, or with 0, every occurrence is reported.
         ///
-        /// Two failures count as the same problem if the same program, whatever its arguments,
-        /// fails under the same lock for the same reason and with the same exit code, and both
-        /// alerts go to the same webhook or command. With a `--once-*` option, a run that is
-        /// waiting for the lock can retry a failed job. A failure that will be retried and a
-        /// failure that won't are different problems, so each gets an alert. The hook's environment
-        /// variable TASKLOCK_RETRY tells the two cases apart.
+        /// Two failures are the same problem if they have the same lock, program (whatever its
+        /// arguments), reason, exit code and hook. With a `--once-*` option, a failure that will be
+        /// retried and one that won't are different problems.
         ///
         /// | Within DUR of an alert | Another alert |
         /// |---|---|
@@ -443,9 +410,7 @@ options! {
         /// | A store outage has lasted for 90 minutes | Yes, once |
         ///
         /// If a problem isn't about one lock, such as an unreachable store or a broken
-        /// configuration file, tasklock applies DUR separately to each user account on each host.
-        /// For example, if two users run jobs on each of three hosts, you can get six alerts within
-        /// DUR.
+        /// configuration file, DUR applies separately to each user on each host.
         #[option(NOTIFY_INTERVAL = "notify-interval", parser = parse_duration,
             value_name = "DUR", default = "0", files = Anywhere, environment)]
         _notify_interval: Duration,
@@ -467,9 +432,8 @@ options! {
         /// 1 MiB. Anything that the command's background processes print after the run is
         /// discarded.
         ///
-        /// --output-on-failure hides a successful command's standard error. It also hides standard
-        /// output if both go to the same place, as they do under cron or with `2>&1`. At a
-        /// terminal, it hides nothing.
+        /// Standard output is hidden only if it goes to the same place as standard error, as it
+        /// does under cron or with `2>&1`. At a terminal, nothing is hidden.
         #[option(OUTPUT_ON_FAILURE = "output-on-failure", parser = values::boolean,
             files = Anywhere, environment)]
         pub output_on_failure: bool,
@@ -489,12 +453,9 @@ options! {
         /// access to Redis can read that output, and tasklock masks only the secrets that it can
         /// recognize, such as the value of PGPASSWORD.
         ///
-        /// tasklock saves the command's standard error. It includes standard output only if both go
-        /// to the same place, as they do under cron or with `2>&1`. Output that goes to a terminal
-        /// isn't saved.
-        ///
-        /// --record-output also turns on --record-last-line, so `tasklock history` shows the last
-        /// line that a failed command printed.
+        /// Standard output is saved only if it goes to the same place as standard error, as it does
+        /// under cron or with `2>&1`. Output that goes to a terminal isn't saved. This option
+        /// implies --record-last-line.
         #[option(RECORD_OUTPUT = "record-output", parser = values::boolean,
             files = Anywhere, environment)]
         pub record_output: bool,

@@ -63,9 +63,8 @@ options! {
         /// start, so you can retry a build. To roll back to an older build, run that build without
         /// --sequence. A lock keeps the numbers of its 100 most recent sources.
         ///
-        /// Once build N has had the lock, builds with lower numbers are refused, even if build N
-        /// failed. Build N also counts as having had the lock if it found the lock free, but was
-        /// skipped because its --once-key had already succeeded.
+        /// A build counts as having had the lock even if it failed, or if it found the lock free
+        /// but was skipped because its --once-key had already succeeded.
         ///
         /// A run with --replace never replaces a run that has a higher build number.
         #[option(SEQUENCE = "sequence", parser = Sequence::from_str,
@@ -77,11 +76,9 @@ options! {
         /// A failover can lose a lock that hasn't been replicated. If fewer than N replicas
         /// confirm, tasklock exits with 69. Use this option only with Sentinel or Cluster.
         ///
-        /// If the URL names a single server instead of Sentinels or a Cluster, tasklock can't tell
-        /// whether a missing replica has become the new master, which could grant the lock to
-        /// another run. So with such a URL, N replicas have to confirm the renewals of a lock as
-        /// well as each new lock. If too few replicas confirm the renewals, tasklock stops the
-        /// running job.
+        /// With the URL of a single server, tasklock can't tell whether a missing replica has
+        /// become the new master. N replicas then have to confirm each renewal too, or tasklock
+        /// stops the running job.
         #[option(REPLICAS = "replicas", parser = value_parser!(u32).range(0..=1000),
             value_name = "N", default = "0", files = Anywhere)]
         pub replicas: u32,
@@ -130,12 +127,8 @@ options! {
         /// tasklock stops the command after --max-runtime, `tasklock stop` or the loss of the lock.
         /// Give a name, such as INT, or a number.
         ///
-        /// If the command has a handler for SIG, tasklock
-        /// [normally](signals.md#which-processes-receive-a-signal) signals only the command, which
-        /// has to stop its own children. If the command is a shell, tasklock also signals the
-        /// program that the shell is waiting for. SIGINT and SIGQUIT go to all of the job's
-        /// foreground processes, as they do at a terminal. The SIGKILL after --kill-after reaches
-        /// every descendant of the command.
+        /// [Which of the job's processes get SIG](signals.md#which-processes-receive-a-signal)
+        /// depends on the command. The SIGKILL after --kill-after reaches all of them.
         #[option(SIGNAL = "signal", parser = Signal::from_str,
             value_name = "SIG", default = "TERM", files = Anywhere)]
         pub signal: Signal,
@@ -170,8 +163,8 @@ options! {
         /// With `continue`, tasklock lets the command finish, even if another copy of the job
         /// starts. With either value, tasklock exits with 79.
         ///
-        /// With `--on-lost continue`, the job also keeps running if tasklock is killed. `tasklock
-        /// stop` and `--replace running` can't stop such a job, and have to wait until it finishes.
+        /// With `continue`, the job also keeps running if tasklock is killed. `tasklock stop` and
+        /// `--replace running` can't stop such a job, and have to wait until it finishes.
         #[option(ON_LOST = "on-lost", parser = value_parser!(OnLost),
             value_name = "WHAT", default = "stop", files = Anywhere)]
         pub on_lost: OnLost,

@@ -34,8 +34,8 @@ options! {
         /// In an environment file, tasklock finds the store URL whatever its variable is called, so
         /// the file must not contain two different store URLs.
         ///
-        /// If Redis rejects the password during a run, tasklock reads FILE again, so you can change
-        /// the password while jobs are running. That requires a regular file, not a pipe.
+        /// You can [change the password](redis.md#change-the-password) in FILE while jobs are
+        /// running.
         ///
         /// If FILE is a named pipe, its writer has to open it within --store-timeout, and finish
         /// within twelve times that limit.
@@ -49,18 +49,11 @@ options! {
         /// FILE contains just the password, without percent-encoding. It is used unless the URL has
         /// a password of its own. A user name stays in the URL, as in `redis://USER@HOST`.
         ///
-        /// Everything in FILE is part of the password, except for a final line ending. If Redis
-        /// rejects the password, tasklock's error message points out characters that may be there
-        /// by accident: another line break, a byte order mark, or a space at either end.
+        /// Everything in FILE is part of the password, except for a final line ending.
         ///
-        /// If you pass the password itself as FILE by mistake, printing the path would reveal the
-        /// password. Messages and `tasklock config` therefore show only the part of the path that
-        /// exists on disk, as in `/run/secrets/…`.
-        ///
-        /// The URL and the password file can each be set on the command line, in the environment or
-        /// in a configuration file. If the URL's setting has the higher
-        /// [precedence](configuration.md#precedence), tasklock ignores the password file, because
-        /// its password may be meant for another server:
+        /// tasklock ignores a password file that has a lower
+        /// [precedence](configuration.md#precedence) than the URL, because its password may be
+        /// meant for another server:
         ///
         /// | Where the password file is named | Applies to |
         /// |---|---|
@@ -69,18 +62,12 @@ options! {
         /// | In the user's configuration file | A URL in that file, or in the system-wide file. |
         /// | In the system-wide configuration file | A URL in that file. |
         ///
-        /// If a `[lock.NAME]` section in a configuration file has its own `url`, a `password-file`
-        /// at the top of that file doesn't apply to that lock. If that URL needs a password file,
-        /// set `password-file` in the same section.
+        /// A `[lock.NAME]` section with its own `url` also needs its own `password-file`, because
+        /// the one at the top of the file doesn't apply to it.
         ///
-        /// If Redis rejects the password during a run, tasklock reads FILE again, so you can
-        /// [change the password](redis.md#change-the-password) while jobs are running. That doesn't
-        /// work with systemd's credentials or Kubernetes' `subPath` mounts, which never change
-        /// during a run.
-        ///
-        /// If FILE is a pipe, it can be read only once. tasklock then can't pick up a new password,
-        /// and if the command calls tasklock again, that inner call can't read the password at all.
-        /// Use a regular file in either case.
+        /// You can [change the password](redis.md#change-the-password) in FILE while jobs are
+        /// running. If the command calls tasklock again, FILE must not be a pipe, which can be read
+        /// only once.
         #[option(PASSWORD_FILE = "password-file", parser = PathBufValueParser::new(),
             value_name = "FILE", kind = Path, settings_file, files = Anywhere, environment,
             writers = OnlyUserAndRoot)]
@@ -103,12 +90,10 @@ options! {
         /// tasklock then ignores `~/.config/tasklock/config.toml`. It still reads
         /// `/etc/tasklock/config.toml`, but the settings in FILE take precedence.
         ///
-        /// If FILE is a pipe and the command calls tasklock again, that inner call can't read FILE.
-        /// tasklock therefore passes the file's [store options](#store-options) to the command as
-        /// environment variables. It leaves out a URL that contains a password, to keep the
-        /// password out of the environment. Without the URL, the inner call may use another store,
-        /// such as local lock files. To give it the URL, make FILE a regular file, or set
-        /// TASKLOCK_URL yourself.
+        /// A tasklock inside the command can't read a pipe again, so if FILE is a pipe, its [store
+        /// options](#store-options) are passed on as environment variables, except for a URL that
+        /// contains a password. The inner call may then use another store, such as local lock
+        /// files. To prevent that, make FILE a regular file, or set TASKLOCK_URL yourself.
         #[option(CONFIG = "config", parser = PathBufValueParser::new(),
             value_name = "FILE", kind = Path, settings_file, environment)]
         pub config: Option<PathBuf>,
@@ -117,9 +102,8 @@ options! {
         ///
         /// The default is 5s, or less with a short --ttl. Raise it if your server can be slow to answer.
         ///
-        /// If a request to renew the lock gets no answer, tasklock needs time to stop the job
-        /// before the lock expires. So --ttl has to leave room for both --store-timeout and
-        /// --kill-after. If it doesn't, tasklock runs nothing, and tells you which --ttl you need.
+        /// --ttl has to leave room for both --store-timeout and --kill-after. If it doesn't,
+        /// tasklock runs nothing, and tells you which --ttl you need.
         ///
         /// Two operations may take longer than DUR. The first lookup of the server's host name may
         /// take six times DUR. And if hundreds of runs use one lock file at once, each run may wait
