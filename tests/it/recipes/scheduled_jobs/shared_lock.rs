@@ -1,4 +1,4 @@
-//! The nightly backup that nests the lock `db`, which deployments take too.
+//! Scheduled jobs that nest the lock `db`, which other jobs take too.
 
 use std::thread;
 use std::time::Duration;
@@ -6,6 +6,7 @@ use std::time::Duration;
 use rstest::rstest;
 
 use super::long_entry;
+use crate::docs::text;
 use crate::recipes::manual::block;
 use crate::recipes::shell::{cron, crontab_command, crontab_commands, log_lines, stub};
 use crate::support::redis::Server;
@@ -14,22 +15,44 @@ use crate::support::{Host, Job, LockFiles, Redis, Store};
 const RERUN: &str = "tasklock --name backup --once-per 0 -- \
     tasklock --notify= --name db --wait forever -- /usr/local/bin/backup.sh";
 
-/// The command of the crontab entry, now or in the manual of 0.15, for either store.
-fn entry(is_current: bool) -> String {
-    if !is_current {
-        return long_entry("--name db").replace("--require-redis", "");
+#[derive(Clone, Copy, Debug)]
+enum Form {
+    /// As in the guide's code blocks.
+    Short,
+    /// With the options from the guide's closing notes, as in the manual of 0.18.
+    Long,
+    Version0_15,
+}
+
+/// Gives the inner run of each entry the options from the guide's closing notes.
+fn with_more_options(crontab: &str) -> String {
+    let options = ["--notify=", "--store-timeout 20s --ttl 2m"];
+    for option in options {
+        assert!(text("docs/scheduled-jobs.md").contains(&format!("`{option}`")));
     }
-    let crontab = block("docs/scheduled-jobs.md", "Share a lock with other jobs");
+
+    assert!(crontab.contains("--name db"), "{crontab}");
+    crontab.replace("--name db", &format!("--name db {}", options.join(" ")))
+}
+
+/// The command of the nightly backup, for either store.
+fn entry(form: Form) -> String {
+    let short = block("docs/scheduled-jobs.md", "A nightly job and deployments");
+    let crontab = match form {
+        Form::Short => short,
+        Form::Long => with_more_options(&short),
+        Form::Version0_15 => return long_entry("--name db").replace("--require-redis", ""),
+    };
     format!("TASKLOCK_REQUIRE_REDIS=false {}", crontab_command(&crontab))
 }
 
 #[rstest]
 fn the_backup_and_its_rerun_wait_for_a_deployment_and_then_run(
-    #[values(true, false)] is_current: bool,
+    #[values(Form::Short, Form::Long, Form::Version0_15)] form: Form,
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    let entry = entry(is_current);
+    let entry = entry(form);
     stub(&host, "backup.sh", "echo ran >>log");
 
     for (earlier_backups, command) in [&entry, RERUN].into_iter().enumerate() {
@@ -49,12 +72,16 @@ fn the_backup_and_its_rerun_wait_for_a_deployment_and_then_run(
 }
 
 #[rstest]
-fn a_failure_is_reported_once_under_the_name_of_the_job(
-    #[values(true, false)] is_current: bool,
+#[case::short(Form::Short, "db failed\n")]
+#[case::long(Form::Long, "backup failed\n")]
+#[case::version_0_15(Form::Version0_15, "backup failed\n")]
+fn a_failure_is_reported_once_by_the_innermost_run_with_a_hook(
+    #[case] form: Form,
+    #[case] alerts: &str,
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    let entry = entry(is_current);
+    let entry = entry(form);
     stub(&host, "backup.sh", "exit 3");
 
     let backup = cron(&host, &entry).env(
@@ -63,7 +90,7 @@ fn a_failure_is_reported_once_under_the_name_of_the_job(
     );
 
     backup.run().expect_code(3);
-    assert_eq!(host.work.read("sent"), "backup failed\n");
+    assert_eq!(host.work.read("sent"), alerts);
 }
 
 /// By default, a run without a schedule tries for only five seconds to record its result.
@@ -73,7 +100,7 @@ fn a_backup_that_finishes_during_a_redis_restart_is_a_success_for_both_locks() {
     let host = Host::with_server(Server::with().persistent().start());
     let mut gate = host.work.gate("gate");
     stub(&host, "backup.sh", "echo up >up; read _ <gate");
-    let backup = cron(&host, &entry(true)).start();
+    let backup = cron(&host, &entry(Form::Long)).start();
     host.work.wait_for_line("up");
 
     host.redis().stop();
@@ -88,8 +115,10 @@ fn a_backup_that_finishes_during_a_redis_restart_is_a_success_for_both_locks() {
     }
 }
 
-#[test]
-fn two_cron_jobs_take_turns_without_an_email() {
+#[rstest]
+#[case::short(str::to_owned)]
+#[case::long(with_more_options)]
+fn two_cron_jobs_take_turns_without_an_email(#[case] rewrite: fn(&str) -> String) {
     let host = Host::new(Redis);
     let mut gate = host.work.gate("gate");
     stub(
@@ -98,10 +127,11 @@ fn two_cron_jobs_take_turns_without_an_email() {
         "echo up >up; read _ <gate; echo import >>log",
     );
     stub(&host, "vacuum.sh", "echo vacuum >>log");
-    let entries = crontab_commands(&block(
+    let crontab = block(
         "docs/scheduled-jobs.md",
         "Two cron jobs that must not overlap",
-    ));
+    );
+    let entries = crontab_commands(&rewrite(&crontab));
 
     let import = cron(&host, &entries[0]).start();
     host.work.wait_for_line("up");
