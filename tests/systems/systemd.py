@@ -105,7 +105,8 @@ class Worker(Systemd):
 
     def add_host(self, name: str) -> Host:
         host = super().add_host(name)
-        unit, script = blocks("docs/scripts.md", "A worker with a standby")
+        [unit] = blocks("docs/scripts.md", "A worker with a standby")
+        [script] = blocks("docs/scripts.md", "A worker in a shell")
         host.write("/etc/systemd/system/worker.service", unit)
         host.write("/usr/local/bin/worker.sh", script.replace("./", "/srv/"), 0o755)
         host.install_job("/srv/next-item.sh")
