@@ -2,10 +2,11 @@
 
 use jiff::{Timestamp, ToSpan};
 use nix::sys::signal::Signal;
+use rstest::rstest;
 use serde_json::json;
 
 use crate::recipes::manual::{block, exact_blocks, table_rows};
-use crate::recipes::shell::{bash, hold, run_bash, stub};
+use crate::recipes::shell::{adapt, bash, hold, run_bash, stub};
 use crate::recipes::transcript::expect_transcript;
 use crate::support::{Cmd, Host, Job, Redis, Running, wait_until};
 
@@ -164,6 +165,46 @@ fn the_reboot_waits_for_running_jobs_and_new_runs_are_skipped() {
         .run()
         .expect_code(75)
         .expect_in_stderr("kernel upgrade");
+}
+
+/// A host whose `with-pings` is the recipe's script, and whose `curl` prints its URL.
+fn host_with_pings(backup: &str, curl_code: i32) -> Host {
+    let host = Host::new(Redis);
+    let script = block("docs/monitoring.md", "Pings for one job");
+    host.work.program("with-pings", adapt(&host, &script));
+    stub(&host, "backup.sh", backup);
+    let curl = format!("for url; do :; done; echo $url; exit {curl_code}");
+    stub(&host, "curl", &curl);
+    host
+}
+
+#[rstest]
+fn a_job_pings_its_start_and_its_exit_code_even_if_the_pings_fail(
+    #[values(0, 3)] code: i32,
+    #[values(0, 22)] curl_code: i32,
+) {
+    let host = host_with_pings(&format!("echo backup; exit {code}"), curl_code);
+
+    let run = run_bash(&host, "tasklock --name backup -- with-pings");
+
+    let url = "https://hc-ping.com/UUID";
+    run.expect_code(code)
+        .expect_exact_stdout(&format!("{url}/start\nbackup\n{url}/{code}\n"));
+}
+
+#[test]
+fn a_skipped_job_sends_no_ping_and_a_stopped_job_no_second_one() {
+    let host = host_with_pings("echo up; exec sleep 600", 0);
+    let backup = bash(&host, "tasklock --name backup -- with-pings");
+    let mut hung = backup.clone().start();
+    hung.wait_for_stdout("up\n");
+
+    backup.run().expect_code(75).expect_exact_stdout("");
+    host.tasklock("stop backup").run().expect_code(0);
+
+    hung.wait()
+        .expect_code(79)
+        .expect_exact_stdout("https://hc-ping.com/UUID/start\nup\n");
 }
 
 #[test]
