@@ -8,6 +8,7 @@ use serde_json::json;
 use crate::recipes::manual::{block, exact_blocks, table_rows};
 use crate::recipes::shell::{adapt, bash, hold, run_bash, stub};
 use crate::recipes::transcript::expect_transcript;
+use crate::support::rights::needs;
 use crate::support::{Cmd, Host, Job, Redis, Running, wait_until};
 
 /// The backup of the page's examples, as cron would start it on `hostname`.
@@ -96,6 +97,8 @@ fn status_prints_every_phrase_that_the_page_explains() {
         "tasklock resume backup; tasklock --name backup --min-hold 1h true",
         "tasklock stop --force backup; tasklock --name backup --step-of 1 true",
         "tasklock stop backup",
+        "tasklock acquire backup --ttl 1h",
+        "tasklock stop --force backup; tasklock --name backup --schedule @daily true",
     ] {
         run_bash(&host, change).expect_code(0);
         printed += &status();
@@ -113,6 +116,19 @@ fn status_prints_every_phrase_that_the_page_explains() {
             assert!(printed.contains(phrase), "{phrase}: {printed}");
         }
     }
+}
+
+#[test]
+fn a_job_that_runs_every_minute_is_due_three_minutes_after_a_success() {
+    needs!(SettableClock);
+    let host = Host::with_clock(Redis);
+    host.clock().set("2040-03-06T09:00:01Z");
+
+    run_bash(&host, "tasklock --name poll --cron '* * * * *' true").expect_code(0);
+
+    let status = host.tasklock("status --json poll").run().json();
+    let due_at: Timestamp = status["due_at"].as_str().unwrap().parse().unwrap();
+    assert_eq!(due_at.to_string(), "2040-03-06T09:03:00Z");
 }
 
 #[test]
