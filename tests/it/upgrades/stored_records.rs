@@ -11,11 +11,13 @@
 //!   instead of null, and killed waiters are `interrupted` instead of `waiting`.
 //! - The named pipes of the killed waiters for the lock `abandoned` are missing, because Git can't store them.
 //! - The digest of the host in the `cron_mark` of 0.17 was replaced with zeros, so that it matches no real host.
+//! - Only the Redis commands were kept for 0.18, whose one new record exists only there.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::PathBuf;
 
+use jiff::Timestamp;
 use rstest::rstest;
 use serde_json::Value;
 use tasklock::model::LockName;
@@ -23,7 +25,7 @@ use tasklock::model::LockName;
 use crate::docs::file;
 use crate::support::rights::needs;
 use crate::support::store::{TIMEOUT, open};
-use crate::support::{Host, Job, LockFiles, Redis, Store};
+use crate::support::{Host, Job, LockFiles, Redis, Store, wait_until};
 
 fn fixture(release: &str, name: &str) -> PathBuf {
     file(&format!("tests/it/upgrades/release-{release}/{name}"))
@@ -468,4 +470,31 @@ fn the_cron_mark_of_0_17_from_another_host_causes_a_quiet_skip(
         .expect_code(75)
         .expect_silent()
         .expect_exact_stdout("");
+}
+
+/// In the fixture, 17 of the 20 slots of `pool` are held, and slot 3 has been released. The summary has
+/// lapsed, so the test gives it new times.
+#[test]
+fn the_slot_summary_of_0_18_leads_to_the_free_slot() {
+    let host = host_with_records_of("0.18", Redis);
+    let key = "{task_lock:pool}:state";
+    let stored = host.redis().text(&["HGET", key, "slot_summary"]).unwrap();
+    let entries = stored.splitn(3, ' ').last().unwrap();
+
+    // The run is repeated in case the summary lapses again during a stall.
+    wait_until!({
+        let now = Timestamp::now().as_millisecond();
+        let summary = format!("{now} {} {entries}", now + 10_000);
+        host.redis()
+            .command(&["HSET", key, "slot_summary", &summary]);
+        let monitor = host.redis().monitor();
+
+        host.tasklock("--name pool --slots 20 printenv TASKLOCK_SLOT")
+            .run()
+            .expect_exact_stdout("3\n");
+
+        let has_read_all_slots = monitor.in_scripts().iter().any(|name| name == "HKEYS");
+        !has_read_all_slots
+    });
+    host.tasklock("--name pool true").run().expect_code(75);
 }
