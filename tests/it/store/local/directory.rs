@@ -109,7 +109,7 @@ fn the_man_page_names_the_default_directories() {
     let page = fs::read_to_string("man/tasklock.1").unwrap();
 
     assert!(page.contains("/run/lock/tasklock\\-UID"));
-    assert!(page.contains("\\fB/tmp\\fR for everyone else."));
+    assert!(page.contains("and \\fB/tmp\\fR."));
 }
 
 #[test]
