@@ -27,15 +27,15 @@ pub fn is_available() -> bool {
 
 /// Whether [`children`] works for `pid`. It doesn't without /proc, or if a sandbox denies reading it.
 pub fn can_list_children(pid: Pid) -> bool {
-    // Landlock and AppArmor answer with EACCES. `hidepid` uses other errors, and only hides the processes
-    // of other users.
-    let is_denied = |path: String| {
-        File::open(path).is_err_and(|error| error.raw_os_error() == Some(libc::EACCES))
-    };
-
     is_available()
-        && !is_denied(format!("/proc/{pid}/task"))
-        && !is_denied(format!("/proc/{pid}/task/{pid}/children"))
+        && !is_denied(&format!("/proc/{pid}/task"))
+        && !is_denied(&format!("/proc/{pid}/task/{pid}/children"))
+}
+
+/// Landlock and AppArmor answer with EACCES. `hidepid` uses other errors, and only hides the processes
+/// of other users.
+fn is_denied(path: &str) -> bool {
+    File::open(path).is_err_and(|error| error.raw_os_error() == Some(libc::EACCES))
 }
 
 /// Whether we're running in a container, meaning any PID namespace other than the host's.

@@ -20,6 +20,14 @@ function Expiry.is_permanent(once_key, sequences_text)
   return once_key or sequences_text
 end
 
+--- Reads the slots of a lock whose summary leads to no holder.
+local function read_slots(keys, lock)
+  -- During a recovery pause, a crowd of holders that no record shows may be exiting, and each of them would
+  -- read every slot. After a data loss, the summary covers all slots but the first few.
+  if Pause.is_recovery(lock.pause) then return Slots.read_first_records(keys) end
+  return Slots.read_records(keys)
+end
+
 --- Returns how many milliseconds the lock's records have to be kept, or nil if they must not expire.
 ---
 --- Some eviction policies delete any key that has an expiry, so the records have none while their loss would free
@@ -35,11 +43,7 @@ local function records_lifetime(keys, now)
 
   local kept_until = now + Limits.KEPT_DAYS * Limits.DAY
   if next(lock.once) then kept_until = now + Limits.KEPT_DAYS_ONCE * Limits.DAY end
-
-  -- During a recovery pause, a crowd of holders that no record shows may be exiting, and each of them would find
-  -- the lock idle and read every slot. After a data loss, the summary covers all slots but the first few.
-  local slots = Pause.is_recovery(lock.pause) and Slots.read_first_records(keys) or Slots.read_records(keys)
-  for _, slot in ipairs(slots) do
+  for _, slot in ipairs(read_slots(keys, lock)) do
     if Slot.state(slot, now) == 'held' then return nil end
     kept_until = math.max(kept_until, Slot.taken_until(slot, now))
   end
