@@ -17,6 +17,11 @@ pub(super) fn last_state(line: &str) -> String {
 
 /// Strips escape sequences and all unprintable characters except tabs.
 fn without_control_codes(line: &str) -> String {
+    // Most text has nothing to strip, and a job can have megabytes of secrets that pass through here.
+    if line.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+        return line.to_owned();
+    }
+
     // U+009B is the short form of `ESC[`.
     let line = line.replace('\u{9b}', "\u{1b}[");
     let mut parts = line.split(ESCAPE);

@@ -28,9 +28,11 @@ impl CommandWords {
     pub fn of(args: &[String]) -> CommandWords {
         // An invisible character splits a word in the command, but not in a line that has been cleaned.
         let lines = args.iter().flat_map(|arg| arg.lines());
-        let cleaned = Vec::from_iter(lines.map(last_state));
+        let cleaned = lines.map(|line| (line, last_state(line)));
+        let changed = cleaned.filter_map(|(line, cleaned)| (cleaned != line).then_some(cleaned));
+        let changed = Vec::from_iter(changed);
 
-        let given = args.iter().chain(&cleaned).flat_map(|text| words(text));
+        let given = args.iter().chain(&changed).flat_map(|text| words(text));
         let mut known = Vec::from_iter(given.chain(ADDED_BY_BASH));
         for (operator, word) in ADDED_TO_OPERATORS {
             if args.iter().any(|arg| arg.contains(operator)) {
