@@ -63,7 +63,7 @@ fn a_problem_that_one_version_has_reported_is_held_back_by_the_other(
             "--name job --record-output ls missing",
             "--name job ./missing",
             "--name job --url redis://127.0.0.1:1 --store-timeout 0.2 true",
-            "--name job --url-file missing true",
+            "--name job --config missing true",
             "status --late --alert",
         ] {
             version
