@@ -88,7 +88,8 @@ impl Fingerprint {
     }
 
     /// The settings are invalid, or another error has aborted tasklock. The `message` names the file and
-    /// the line, so it is the same for all the jobs that one mistake affects.
+    /// the line, so it is the same for all the jobs that one mistake affects. After an upgrade that rewords
+    /// the message, the host reports the mistake once more.
     pub fn of_error(message: &str) -> Fingerprint {
         Fingerprint::of_host(["error", message])
     }
