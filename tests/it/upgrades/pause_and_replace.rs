@@ -1,6 +1,6 @@
 //! `pause` and `--replace` in Redis, beside runs of an earlier release.
 
-use super::versions::earlier_tasklock;
+use super::versions::{earlier_release, earlier_tasklock};
 use crate::support::{Host, Job, Redis};
 
 /// A pause blocks new runs. It occupies the lock's Redis key, so it also blocks programs that know
@@ -10,17 +10,20 @@ use crate::support::{Host, Job, Redis};
 fn a_pause_keeps_out_an_earlier_version_and_a_plain_set_nx_lock() {
     let host = Host::new(Redis);
     let set_nx_succeeds = || host.redis().number(&["SETNX", "task_lock:job", "1"]) == 1;
+    let start_waiter = || earlier_tasklock(&host, "--name job --wait 1h touch ran").start_waiting();
     let holder = Job::start(earlier_tasklock(&host, "--name job"));
-
     host.tasklock("pause job 1h").run().expect_code(0);
-    let waiter = earlier_tasklock(&host, "--name job --wait 1h -- echo ran").start_waiting();
+
+    // Up to version 0.2, a release deletes the lock's key, so a run that is already waiting would start.
+    let early_waiter = (earlier_release() > (0, 2)).then(start_waiter);
     holder.succeed();
 
-    // An earlier version may delete the lock's key when it releases the lock. This request restores it.
+    // This request restores the key.
     host.tasklock("--name job true")
         .run()
         .expect_code(75)
         .expect_in_stderr("paused by ");
+    let waiter = early_waiter.unwrap_or_else(start_waiter);
     earlier_tasklock(&host, "--name job true")
         .run()
         .expect_code(75);
@@ -28,9 +31,11 @@ fn a_pause_keeps_out_an_earlier_version_and_a_plain_set_nx_lock() {
         .run()
         .expect_code(75);
     assert!(!set_nx_succeeds());
+    assert!(!host.work.file("ran").exists());
 
     host.tasklock("resume job").run().expect_code(0);
-    waiter.wait().expect_code(0).expect_exact_stdout("ran\n");
+    waiter.wait().expect_code(0);
+    assert!(host.work.file("ran").exists());
     assert!(set_nx_succeeds());
 }
 
