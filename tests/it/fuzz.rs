@@ -188,8 +188,8 @@ proptest! {
     fn any_arguments_give_a_result_or_a_clear_message(args in arguments()) {
         let host = Host::new(LockFiles);
 
-        // Nothing is on the PATH, so that a random argument can't start a dangerous program.
-        let command = host.tasklock("").args(args).env("PATH", "/nonexistent");
+        // There is no shell and nothing on the PATH, so that a random argument can't start a dangerous program.
+        let command = host.tasklock("").args(args).env("PATH", "/nonexistent").env("SHELL", "/nonexistent");
         let finished = command.env("TASKLOCK_STORE_TIMEOUT", "50ms").run();
 
         expect_known_code_and_clean_messages(&finished)?;
