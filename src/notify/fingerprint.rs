@@ -12,8 +12,8 @@ use crate::store::Location;
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Fingerprint {
     pub(super) scope: Scope,
-    /// Equal for all occurrences of the problem, on every host and in every version. Only a digest of
-    /// it is stored.
+    /// Equal for all occurrences of the problem, on every host and in every version, unless it contains
+    /// a message that a version rewords. Only a digest of it is stored.
     identity: String,
     pub(super) course: Course,
     /// Whether this is an outage of the whole store, which only the first of the host's jobs reports.
@@ -88,8 +88,7 @@ impl Fingerprint {
     }
 
     /// The settings are invalid, or another error has aborted tasklock. The `message` names the file and
-    /// the line, so it is the same for all the jobs that one mistake affects. After an upgrade that rewords
-    /// the message, the host reports the mistake once more.
+    /// the line, so it is the same for all the jobs that one mistake affects.
     pub fn of_error(message: &str) -> Fingerprint {
         Fingerprint::of_host(["error", message])
     }
