@@ -14,6 +14,7 @@ mod crowd;
 mod directory;
 mod flock;
 mod full_disk;
+mod hardened_service;
 mod lost_files;
 #[cfg(target_os = "linux")] // inotify
 mod opened_files;

@@ -269,3 +269,20 @@ fn users_of_a_sticky_directory_exclude_each_other() {
         .collect();
     assert_eq!(modes, [0o666; 7]);
 }
+
+#[test]
+fn a_group_shares_its_directory_even_without_the_setgid_bit() {
+    needs!(LinuxHost, Root);
+    const GROUP: u32 = 65521;
+
+    for mode in [0o770, 0o775] {
+        let host = host_with_lock_directory(GROUP, mode);
+        for uid in [ANN, BOB, ANN] {
+            let [setpriv, user, primary_group, _] = as_user(uid);
+            let member = [setpriv, user, primary_group, format!("--groups={GROUP}")];
+
+            let run = host.tasklock("--name job true").under(member).run();
+            run.expect_code(0).expect_silent();
+        }
+    }
+}
