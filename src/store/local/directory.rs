@@ -87,8 +87,17 @@ fn choose(uid: u32) -> Result<PathBuf> {
 
     // Any user can take root's path in /run/lock, but only root can create the one in /run. Other users
     // have no such place to turn to.
-    if uid == ROOT && is_taken_from_root(&Path::new("/run/lock").join(&name)) {
+    let in_run_lock = Path::new("/run/lock").join(&name);
+    if uid == ROOT && is_taken_from_root(&in_run_lock) {
         return Ok(in_run);
+    }
+
+    // Keep using the user's own directory, even if /run/lock has since stopped being writable for everybody.
+    if !in_run_lock.is_symlink()
+        && examine_candidate(&in_run_lock)?
+            .is_some_and(|metadata| is_private_directory(&metadata, uid))
+    {
+        return Ok(in_run_lock);
     }
 
     let mut parents = vec![Path::new("/run/lock"), Path::new("/run")];

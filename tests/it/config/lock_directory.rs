@@ -50,6 +50,37 @@ fn a_service_with_its_own_tmp_shares_the_locks_of_its_user(
         .expect_code(75);
 }
 
+/// A hardening script or an upgrade of systemd can close /run/lock without a reboot. Until then, any user
+/// could have put something at the path.
+#[rstest]
+#[case::own_directory("install -d -o 33 -m 700 $path", "/run/lock")]
+#[case::of_another_user("install -d -o 34 -m 755 $path", "/dev/shm")]
+#[case::writable_for_others("install -d -o 33 -m 777 $path", "/dev/shm")]
+#[case::file("install -o 33 -m 600 /dev/null $path", "/dev/shm")]
+#[case::link("install -d -o 33 -m 700 /run/own; ln -s /run/own $path", "/dev/shm")]
+#[case::circular_link("ln -s $path $path", "/dev/shm")]
+fn in_a_closed_run_lock_only_the_users_private_directory_stays_in_use(
+    #[case] create_path: &str,
+    #[case] expected_parent: &str,
+) {
+    needs!(Root, Namespaces);
+    let script = format!(
+        "set -e; mount -t tmpfs -o mode=755 tmpfs /run; mount -t tmpfs tmpfs /dev/shm
+        touch /run/program; mount --bind {TASKLOCK} /run/program
+        mkdir -m 755 /run/lock; path=/run/lock/tasklock-33; {create_path}
+
+        setpriv --reuid=33 --regid=65530 --clear-groups /run/program --url local: --name job true
+        find /run /dev/shm -name job.lock"
+    );
+
+    Cmd::new("unshare")
+        .arg("-m")
+        .sh(&script)
+        .env("PATH", tools::machine_path())
+        .run()
+        .expect_exact_stdout(&format!("{expected_parent}/tasklock-33/job.lock\n"));
+}
+
 /// Every user has a default directory, so the system-wide file can't say in which of them a job is due.
 #[test]
 fn the_check_of_the_default_directory_covers_only_the_sections_of_the_users_own_file() {
