@@ -440,13 +440,9 @@ impl Job {
             );
         }
 
-        // If we can't see a single process although the guard has children left, either its report
-        // is on the way, or we can't read /proc or are out of file descriptors. When in doubt, keep the lock.
-        if self.shutdown.is_cancelled()
-            && processes.is_empty()
-            && self.main.guard_has_children()
-            && process_table::is_available()
-        {
+        // If we can't see a single process although some are left, either the guard's report is on the
+        // way, or /proc is missing or denied, or we are out of file descriptors. When in doubt, keep the lock.
+        if self.shutdown.is_cancelled() && processes.is_empty() && self.main.has_processes_left() {
             return Ok(Some(Leftover::Unseen));
         }
         Ok(decision.leftover)

@@ -14,6 +14,13 @@ pub use super::os::process_table::{
     owner, parent, pipe, reads_null, start_time, state, title, with_outside_parent,
 };
 
+/// What a message calls the process table.
+pub const NAME: &str = if cfg!(target_os = "linux") {
+    "/proc"
+} else {
+    "the process table"
+};
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum State {
     Running,

@@ -18,7 +18,7 @@ use crate::model::{
 use crate::output::describe;
 use crate::output::log::{ALWAYS, Json};
 use crate::output::time::{clock_time, clock_time_in};
-use crate::sys::Pid;
+use crate::sys::{Pid, process_table};
 use crate::text::duration::{millis, show_duration};
 use crate::text::printable;
 
@@ -124,14 +124,23 @@ pub fn timed_out(name: &LockName, limit: Duration, pid: Option<Pid>, reaction: R
     );
 }
 
-/// Reports a process that is still alive after repeated SIGKILLs.
+/// Reports a process that is still alive after repeated SIGKILLs. Without a `pid`, we couldn't find the
+/// process, so none of them has reached it.
 pub fn unkillable(name: &LockName, pid: Option<Pid>) {
+    let process = describe_process(pid);
+    let problem = match pid {
+        Some(_) => format!(
+            "{process} survived SIGKILL (it is PID 1, belongs to another user, or is stuck in the kernel)"
+        ),
+        None => format!(
+            "cannot stop {process}, because {} does not show it",
+            process_table::NAME
+        ),
+    };
     error!(
         event = EventCode::Unkillable.as_str(),
         pid = pid.map(Pid::get),
-        "{} survived SIGKILL (it is PID 1, belongs to another user, or is stuck in the kernel); \
-         \"{name}\" stays locked as long as possible",
-        describe_process(pid)
+        "{problem}; \"{name}\" stays locked as long as possible"
     );
 }
 

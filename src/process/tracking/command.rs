@@ -327,8 +327,9 @@ impl Main for Command {
         matches!(self.parent, Parent::TasklockAfterGuardDied)
     }
 
-    fn guard_has_children(&self) -> bool {
-        self.guard().is_some() && !self.is_childless
+    /// All of a guard's children belong to the job. Ours may not, so we go by the process group.
+    fn has_processes_left(&self) -> bool {
+        !self.is_childless && (self.guard().is_some() || self.has_unlisted_group())
     }
 
     fn leave_to_guard(self: Box<Self>) {

@@ -63,8 +63,8 @@ pub(super) trait Main {
         false
     }
 
-    /// Whether the guard has children left, according to waitpid(2).
-    fn guard_has_children(&self) -> bool {
+    /// Whether the kernel says that processes are left, even if a scan can't find them.
+    fn has_processes_left(&self) -> bool {
         false
     }
 

@@ -1,13 +1,13 @@
-//! Sandboxes that refuse system calls, deny reading /proc, or have no /dev/tty.
+//! Sandboxes that refuse system calls, deny reading /proc, or lack /proc or /dev/tty.
 
 use nix::sys::signal::Signal::{SIGKILL, SIGTERM};
 use rstest::rstest;
 
 use super::fixtures::{
     SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS, calling_script, command_of_job_containing,
-    expect_lock_held_then_let_step_finish, queue_next_run, wait_for_logged_signals,
+    expect_lock_held_then_let_step_finish, let_job_finish, queue_next_run, wait_for_logged_signals,
 };
-use crate::support::process::{group, wait_for_end};
+use crate::support::process::{alive, group, parent, send, wait_for_end};
 use crate::support::rights::{leave_out, needs, needs_tools};
 use crate::support::{Host, Job, LockFiles, wait_until};
 
@@ -307,4 +307,91 @@ os.execvp(sys.argv[1], sys.argv[1:])"
 
     assert_eq!(group(job.child), Some(job.child));
     job.succeed();
+}
+
+const MISSING_PROC: &str = "mount -t tmpfs none /proc";
+
+#[rstest]
+#[case::with_guard("")]
+#[case::without_guard("--on-lost continue")]
+#[case::beside_the_messenger("--on-lost continue --notify true")]
+fn without_proc_the_step_of_a_cancelled_script_keeps_the_lock(#[case] options: &str) {
+    needs!(Root, Namespaces, HiddenProcesses);
+    let host = Host::new(LockFiles);
+    let run = host
+        .tasklock(&format!("--name job {options}"))
+        .sh(SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS)
+        .under(with_mounts(MISSING_PROC, ""))
+        .start();
+    let command = parent(host.work.wait_for_pid("pid")).unwrap();
+    let next_run = queue_next_run(&host);
+
+    run.signal(SIGTERM);
+    wait_for_end(command);
+
+    expect_lock_held_then_let_step_finish(&host, run.pid(), next_run);
+    run.wait().expect_signal(SIGTERM);
+}
+
+#[test]
+fn without_proc_a_script_that_is_cancelled_at_a_terminal_keeps_the_lock_for_its_step() {
+    needs!(Root, Namespaces, HiddenProcesses);
+    let host = Host::new(LockFiles);
+    let mut terminal = host
+        .tasklock("--name job")
+        .sh(SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS)
+        .under(with_mounts(&format!("{MISSING_PROC} && {MISSING_TTY}"), ""))
+        .on_terminal();
+    let command = parent(host.work.wait_for_pid("pid")).unwrap();
+    let next_run = queue_next_run(&host);
+
+    send(terminal.pid(), SIGTERM);
+    wait_for_end(command);
+
+    expect_lock_held_then_let_step_finish(&host, terminal.pid(), next_run);
+    terminal.wait();
+}
+
+#[rstest]
+fn without_proc_the_daemon_of_a_finished_job_does_not_keep_the_lock(
+    #[values("stop", "continue")] on_lost: &str,
+    #[values(0, 1)] code: i32,
+) {
+    needs!(Root, Namespaces, HiddenProcesses);
+    let host = Host::new(LockFiles);
+
+    let run = host
+        .tasklock(&format!("--name job --on-lost {on_lost}"))
+        .sh(&format!(
+            "sleep 1000 > /dev/null 2>&1 & echo $! > pid; exit {code}"
+        ))
+        .under(with_mounts(MISSING_PROC, ""))
+        .run();
+
+    run.expect_code(code).expect_silent();
+    host.expect_free("job");
+    assert!(alive(host.work.wait_for_pid("pid")));
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_process_that_proc_does_not_show_is_not_said_to_have_survived_sigkill() {
+    needs!(Root, Namespaces, HiddenProcesses);
+    let host = Host::new(LockFiles);
+    let mut run = host
+        .tasklock("--name job --kill-after 100ms")
+        .sh(SCRIPT_WHOSE_STEP_LOGS_AND_SURVIVES_SIGNALS)
+        .under(with_mounts(MISSING_PROC, ""))
+        .start();
+    host.work.wait_for_pid("pid");
+    run.signal(SIGTERM);
+    run.wait_for_stderr("is still running");
+
+    let stop = host.tasklock("stop job").start();
+
+    run.wait_for_stderr("because /proc does not show it");
+    host.expect_held("job");
+    let_job_finish(&host);
+    run.wait().expect_not_printed("survived");
+    stop.wait().expect_code(0);
 }
