@@ -47,7 +47,7 @@ impl ReadError {
     pub(super) fn new(path: &Path, error: &io::Error) -> ReadError {
         ReadError {
             path: printable::path(path),
-            reason: printable::io_error(error),
+            reason: printable::io_error(error) + &printable::tilde_hint(path),
         }
     }
 

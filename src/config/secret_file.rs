@@ -24,13 +24,14 @@ pub(super) fn shown(path: &Path) -> PathBuf {
 /// Returns the file's content, or a message that says why it can't be read.
 pub(super) fn read(path: &Path, reader: &Reader) -> Result<Input, String> {
     let shown = printable::path(&shown(path));
+    let tilde_hint = printable::tilde_hint(path);
     let problem = match reader.read(path) {
         Ok(Some(input)) => return Ok(input),
-        Ok(None) => format!("no such file: {shown}"),
+        Ok(None) => format!("no such file: {shown}{tilde_hint}"),
         Err(error) => format!("cannot read {shown}: {}", error.reason()),
     };
 
-    if is_entirely_hidden(path) {
+    if tilde_hint.is_empty() && is_entirely_hidden(path) {
         return Err(format!(
             "{problem}; this option takes a file's path, which is shown only as far as it exists"
         ));

@@ -129,6 +129,21 @@ pub fn path(path: &Path) -> String {
     }
 }
 
+/// What to tell someone whose path starts with `~/`. We don't expand it, because under sudo(8) it could
+/// mean either user's home directory.
+pub const TILDE_ADVICE: &str = "~ is not expanded here, so write the full path";
+
+/// Returns a clause with [`TILDE_ADVICE`] if `path` leads through a missing directory named `~`, and
+/// otherwise an empty string. The `~` needn't come first, because the path may have been made absolute.
+pub fn tilde_hint(path: &Path) -> String {
+    let is_missing_tilde = |part: &Path| part.ends_with("~") && part.symlink_metadata().is_err();
+    if path.ancestors().any(is_missing_tilde) {
+        format!("; {TILDE_ADVICE}")
+    } else {
+        String::new()
+    }
+}
+
 /// Formats an I/O error so that it fits in the middle of a sentence. The result is lowercase and
 /// has no error number, as in `no such file or directory`.
 pub fn io_error(error: &impl fmt::Display) -> String {

@@ -2,6 +2,7 @@
 
 use crate::cli::options::{RunOption, URL};
 use crate::store::redis::Topology;
+use crate::text::printable::TILDE_ADVICE;
 
 /// An invalid store URL, or a TLS file that can't be used.
 #[derive(Debug, thiserror::Error)]
@@ -63,6 +64,9 @@ pub(super) enum UrlError {
 
     #[error("local: takes an absolute path, as in local:/run/lock")]
     RelativeDirectory,
+
+    #[error("{TILDE_ADVICE}")]
+    UnexpandedTilde,
 
     #[error("the lock directory contains a control character or whitespace other than a space")]
     WhitespaceInDirectory,

@@ -42,7 +42,9 @@ pub fn parse(
     }
 
     let (scheme, rest) = split_scheme(url);
+    let has_tilde = rest.strip_prefix("//").unwrap_or(rest).starts_with('~');
     let target = match scheme.as_str() {
+        "local" | "unix" if has_tilde => return Err(UrlError::UnexpandedTilde.into()),
         "local" => return Ok(Location::Local(parse_directory(rest)?)),
         _ if url.contains(is_blank_or_control) => return Err(UrlError::Whitespace.into()),
         "unix" => redis::parse_unix(rest, password_file)?,

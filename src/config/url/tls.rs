@@ -109,7 +109,11 @@ fn read_file(
     match reader.read(path) {
         Ok(Some(input)) => Ok(input.bytes),
         Ok(None) => {
-            let message = format!("no such file: {}", printable::path(path));
+            let message = format!(
+                "no such file: {}{}",
+                printable::path(path),
+                printable::tilde_hint(path)
+            );
             Err(InvalidSetting::new(option, message))
         }
         Err(error) => Err(InvalidSetting::new(option, error)),

@@ -48,7 +48,7 @@ pub fn explain(program: &OsStr, error: ExecError) -> Failure {
     let reason = if shell::is_shell_word(&typed) {
         format!("it needs a shell: use -c '{typed} …'")
     } else {
-        reason.unwrap_or(system_reason)
+        reason.unwrap_or_else(|| system_reason + &printable::tilde_hint(program.as_ref()))
     };
 
     if shown.is_empty() || shown.contains(' ') {

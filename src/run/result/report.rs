@@ -127,8 +127,8 @@ impl ReportFile {
     }
 
     fn failure(path: &Path, error: &io::Error) -> Failure {
+        let error = printable::io_error(error) + &printable::tilde_hint(path);
         let path = printable::path(path);
-        let error = printable::io_error(error);
         Failure::config(format!("--report: cannot write {path}: {error}"))
     }
 
