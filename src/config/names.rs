@@ -8,7 +8,7 @@ use tracing::warn;
 use crate::model::{EventCode, LockName};
 use crate::output::log::ALWAYS;
 use crate::output::shell;
-use crate::store::Location;
+use crate::store::{Location, local};
 use crate::text::pasted::plain;
 use crate::text::printable;
 
@@ -29,15 +29,24 @@ pub fn warn_about_file_name(name: &LockName, location: &Location) {
         return;
     };
 
-    // The local store escapes slashes in its file names.
-    let own_file = directory.join(format!("{}.lock", name.as_str().replace('/', "%2F")));
+    let own_file = local::lock_file(directory, name);
     if flock_file.parent() == Some(directory) && flock_file.exists() && !own_file.exists() {
+        // The store escapes some characters, so a file such as `10%.lock` belongs to no name.
+        let is_reachable = intended_name
+            .parse()
+            .is_ok_and(|name| local::lock_file(directory, &name) == flock_file);
+        let remedy = if is_reachable {
+            shell::Suggestion::new("use")
+                .option("--name", intended_name, "NAME")
+                .to_string()
+        } else {
+            "keep flock in front of tasklock".to_owned()
+        };
         warn!(
             target: ALWAYS,
             event = EventCode::SimilarName.as_str(),
-            "\"{name}\" does not lock {}: to share that file with flock, use {}",
-            printable::path(&flock_file),
-            shell::Suggestion::new("").option("--name", intended_name, "NAME")
+            "\"{name}\" does not lock {}: to share that file with flock, {remedy}",
+            printable::path(&flock_file)
         );
     }
 }

@@ -84,16 +84,22 @@ fn a_mistyped_name_gets_a_suggestion_and_creates_no_lock(#[values(LockFiles, Red
 /// People who replace a flock command copy the name of its file. But tasklock adds `.lock` to a
 /// name, so it would lock another file. Repeating the warning would make cron send an email for
 /// every run.
-#[test]
-fn only_the_first_run_that_is_named_after_a_lock_file_gets_a_warning() {
+#[rstest]
+#[case::plain("backup", "use --name backup")]
+#[case::escaped("top-10%", "keep flock in front of tasklock")]
+fn only_the_first_run_that_is_named_after_a_lock_file_gets_a_warning(
+    #[case] stem: &str,
+    #[case] remedy: &str,
+) {
     let host = Host::new(LockFiles);
-    let file = host.locks.write("backup.lock", "").display().to_string();
+    let file_name = format!("{stem}.lock");
+    let file = host.locks.write(&file_name, "").display().to_string();
 
-    for name in ["backup.lock", &file] {
+    for name in [&file_name, &file] {
         let job = host.tasklock("-q --name").args([name, "true"]);
         let warning = format!(
             "tasklock: \"{name}\" does not lock {file}: \
-             to share that file with flock, use --name backup\n"
+             to share that file with flock, {remedy}\n"
         );
 
         job.clone().run().expect_warning(&warning);
