@@ -62,7 +62,9 @@ impl CommandLine {
         }
 
         let mut run = CommandLine::with_syntax(run_syntax, args.to_vec());
-        if let Some(error) = mistyped_subcommand(args, position) {
+        if !has_lock_file_for_name(&scan)
+            && let Some(error) = mistyped_subcommand(args, position)
+        {
             run.parsed = Err(error);
         }
         run
@@ -79,6 +81,14 @@ impl CommandLine {
             syntax.parse(&args).or_else(|error| {
                 leniency::parse_ignoring_monitoring(&mut syntax, &scan, &args).ok_or(error)
             })
+        });
+
+        parsed = parsed.map_err(|error| match error {
+            UsageError::Missing { .. } if syntax.is_run() && has_lock_file_for_name(&scan) => {
+                usage::lock_file_without_name()
+            }
+            UsageError::StrayToken if has_number_after_token(&scan) => usage::token_with_fence(),
+            error => error,
         });
 
         // The missing job may have been quoted together with a value, as in `tasklock "$ARGS"`.
@@ -289,6 +299,21 @@ fn mistyped_subcommand(args: &[OsString], position: usize) -> Option<UsageError>
         return Some(usage::name_without_option(word));
     }
     (position == 0).then(|| usage::unknown_subcommand(word, None))
+}
+
+/// Whether a run lacks `--name`, and starts with a lock file as flock(1) does.
+fn has_lock_file_for_name(scan: &Scan) -> bool {
+    let is_lock_file = |operand: &Operand| operand.value.as_encoded_bytes().ends_with(b".lock");
+    !scan.has(NAME.key) && scan.operands().first().is_some_and(is_lock_file)
+}
+
+/// Whether a number, such as a fencing token, directly follows the value of `--token`.
+fn has_number_after_token(scan: &Scan) -> bool {
+    let tokens = scan.spans(TOKEN.key);
+    scan.operands().iter().any(|operand| {
+        let follows_token = tokens.iter().any(|span| span.end == operand.position);
+        follows_token && operand.value.to_string_lossy().parse::<u64>().is_ok()
+    })
 }
 
 /// Reports the mistakes that clap would overlook, or would explain in a misleading way.

@@ -57,11 +57,14 @@ pub(super) fn needs_value() -> Problem {
 /// Says what is wrong with the argument that `error` is about.
 pub(super) fn problem(error: &clap::Error) -> Problem {
     let value = context(error, ContextKind::InvalidValue);
+    let choices = context(error, ContextKind::ValidValue);
 
     match error.kind() {
-        ErrorKind::InvalidValue if value.is_empty() => needs_value(),
+        ErrorKind::InvalidValue if value.is_empty() && choices.is_empty() => needs_value(),
+        ErrorKind::InvalidValue if value.is_empty() => {
+            Problem::Phrase(format!("needs a value: {choices}"))
+        }
         ErrorKind::InvalidValue => {
-            let choices = context(error, ContextKind::ValidValue);
             let reason = format!("must be {choices}");
             Problem::InvalidValue { value, reason }
         }
@@ -73,10 +76,6 @@ pub(super) fn problem(error: &clap::Error) -> Problem {
             Problem::InvalidValue { value, reason }
         }
         ErrorKind::TooManyValues => Problem::Phrase("takes no value".to_owned()),
-        ErrorKind::ArgumentConflict => {
-            let other = context(error, ContextKind::PriorArg);
-            Problem::Phrase(format!("cannot be used with {other}"))
-        }
         kind => Problem::Reason(kind.to_string()),
     }
 }

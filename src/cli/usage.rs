@@ -8,10 +8,10 @@ use std::ffi::{OsStr, OsString};
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 
 use super::guess;
-use super::options::TOKEN;
+use super::options::{CRON, SLOTS, TOKEN};
 use super::problem::{Problem, context, invalid_byte, join_list, problem};
 use super::scan::Operand;
-use crate::model::Failure;
+use crate::model::{Failure, InvalidToken};
 use crate::output::shell::Suggestion;
 use crate::text::pasted::{
     describe as describe_typographic_character, plain as replace_typography,
@@ -109,6 +109,7 @@ impl UsageError {
                 unknown_option(argument, definition)
             }
             ErrorKind::UnknownArgument => extra_operand(argument, definition),
+            ErrorKind::ArgumentConflict => conflict(bare_name(&argument), error),
             _ => {
                 let name = bare_name(&argument);
                 let mut problem = problem(error);
@@ -171,6 +172,26 @@ fn invalid_utf8(args: &[OsString]) -> Option<UsageError> {
     })
 }
 
+/// Names an argument that `error` reports as conflicting with the one called `name`.
+fn conflict(name: String, error: &clap::Error) -> UsageError {
+    let other = bare_name(&context(error, ContextKind::PriorArg));
+    let keys = [&name, &other].map(|flag| flag.trim_start_matches('-'));
+    let phrase = format!("cannot be used with {other}: {}", conflict_remedy(keys));
+    UsageError::InArgument {
+        name,
+        problem: Problem::Phrase(phrase),
+    }
+}
+
+/// What to do about the two options with these `keys`, which can't be combined.
+pub fn conflict_remedy(keys: [&str; 2]) -> &'static str {
+    if keys.contains(&CRON.key) && keys.contains(&SLOTS.key) {
+        "remove the slots to run the job on one host, or replace --cron with --schedule for parallel runs"
+    } else {
+        "remove one of them"
+    }
+}
+
 /// Lists the required arguments that `error` reports as missing.
 fn missing(error: &clap::Error, definition: &clap::Command, args: &[OsString]) -> UsageError {
     let required = match error.get(ContextKind::InvalidArg) {
@@ -190,6 +211,7 @@ fn missing(error: &clap::Error, definition: &clap::Command, args: &[OsString]) -
 
     let hint = match (definition.get_name(), missing_ttl) {
         _ if is_name_missing => missing_name_hint(args),
+        ("completions", _) => "bash, zsh or fish".to_owned(),
         ("status", _) => "to see all locks, run tasklock list".to_owned(),
         ("acquire", Some(ttl)) => {
             // clap lists only `--ttl` as required, but `--while` is a valid alternative.
@@ -225,6 +247,25 @@ pub(super) fn name_without_option(name: &str) -> UsageError {
     UsageError::Missing {
         arguments: "--name NAME".to_owned(),
         hint: format!("did you mean {option}?"),
+    }
+}
+
+/// The error for a command line that names a lock file, as flock(1) expects. As a `--name`, that path
+/// would lock another file.
+pub(super) fn lock_file_without_name() -> UsageError {
+    UsageError::Missing {
+        arguments: "--name NAME".to_owned(),
+        hint: "to share the file /DIR/NAME.lock with flock, replace its path with \
+               --url local:/DIR --name NAME"
+            .to_owned(),
+    }
+}
+
+/// The error for `--token $T`, if `T` is the whole line that `acquire` printed.
+pub(super) fn token_with_fence() -> UsageError {
+    UsageError::InArgument {
+        name: format!("--{}", TOKEN.key),
+        problem: Problem::Reason(InvalidToken::FollowedByFence.to_string()),
     }
 }
 

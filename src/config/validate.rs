@@ -9,6 +9,7 @@ use jiff::Timestamp;
 
 use super::merged::Merged;
 use super::monitoring;
+use crate::cli::conflict_remedy;
 use crate::cli::options::{self, RunOptions, WaitArgs};
 use crate::model::lease::Timing;
 use crate::model::{Failure, OnUnavailable};
@@ -83,7 +84,8 @@ fn check_conflicts(merged: &Merged) -> Result<(), Failure> {
         } else {
             (origin, other)
         };
-        let message = format!("{blamed} cannot be used with {other}");
+        let remedy = conflict_remedy([blamed.option.key, other.option.key]);
+        let message = format!("{blamed} cannot be used with {other}: {remedy}");
         return Err(Failure::config(message));
     }
     Ok(())

@@ -43,7 +43,7 @@ pub use self::lock::schedule::{Due, Schedule};
 pub use self::lock::sequence::{InvalidSequence, Sequence};
 pub use self::lock::slot::{Slot, SlotState};
 pub use self::lock::status::{Detail, Holders, Locks, Status};
-pub use self::lock::token::{Fence, Token, random_id};
+pub use self::lock::token::{Fence, InvalidToken, Token, random_id};
 pub use self::outcome::assessment::{Assessment, Circumstances, failures_in_a_row};
 pub use self::outcome::ending::{Cleanup, Ending, MainProcess, TIME_TO_REACT};
 pub use self::outcome::incident::{HookEvent, Incident, Retry, Subscription};

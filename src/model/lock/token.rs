@@ -36,8 +36,12 @@ impl Token {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("a token must be 8 to 128 characters from A-Z a-z 0-9 . _ -")]
-pub struct InvalidToken;
+pub enum InvalidToken {
+    #[error("a token must be 8 to 128 characters from A-Z a-z 0-9 . _ -")]
+    Malformed,
+    #[error("pass only the first word that acquire printed; the second is the fencing token")]
+    FollowedByFence,
+}
 
 impl FromStr for Token {
     type Err = InvalidToken;
@@ -45,9 +49,14 @@ impl FromStr for Token {
     fn from_str(text: &str) -> Result<Token, InvalidToken> {
         let has_valid_length = (Token::MIN_LENGTH..=Token::MAX_LENGTH).contains(&text.len());
         if has_valid_length && text.chars().all(is_token_character) {
-            Ok(Token(text.to_owned()))
-        } else {
-            Err(InvalidToken)
+            return Ok(Token(text.to_owned()));
+        }
+
+        match text.split_once(' ') {
+            Some((_, rest)) if rest.trim_end().parse::<u64>().is_ok() => {
+                Err(InvalidToken::FollowedByFence)
+            }
+            _ => Err(InvalidToken::Malformed),
         }
     }
 }

@@ -287,3 +287,60 @@ fn ctrl_z_says_when_the_lease_expires_if_there_is_one(#[values(LockFiles, Redis)
     let mentions_lease = screen.contains("the lease on \"job\" expires in ");
     assert_eq!(mentions_lease, store == Redis, "{screen}");
 }
+
+#[rstest]
+#[case(
+    "--name job --replace -- echo ran",
+    "--replace needs a value: waiting or running"
+)]
+#[case(
+    "--name job --on-lost= echo ran",
+    "--on-lost needs a value: stop or continue"
+)]
+#[case("list --format", "--format needs a value: table, json or prometheus")]
+#[case(
+    "--name job --ttl -- echo ran",
+    "--ttl needs a value (nothing was run)"
+)]
+#[case("completions", "missing SHELL (bash, zsh or fish)")]
+#[case("-n /run/lock/backup.lock echo ran", "--url local:/DIR --name NAME")]
+#[case("run -w 5 /run/lock/backup.lock -c ls", "--url local:/DIR --name NAME")]
+#[case("db.lock -- echo ran", "--url local:/DIR --name NAME")]
+#[case("-n cat Cargo.lock", "-n means --nonblock")]
+#[case(
+    "--name job --cron @daily --slots 2 echo ran",
+    "replace --cron with --schedule"
+)]
+#[case(
+    "--name job --slots 2 --cron @daily echo ran",
+    "replace --cron with --schedule"
+)]
+#[case(
+    "--name job --slots 2 --step-of 1 echo ran",
+    "with --step-of: remove one of them"
+)]
+fn a_usage_error_leads_to_the_right_command_line(#[case] args: &str, #[case] advice: &str) {
+    let run = Host::new(LockFiles).tasklock(args).run();
+
+    run.expect_error(64, advice).expect_exact_stdout("");
+}
+
+#[test]
+fn slots_from_a_file_get_the_same_advice_about_cron() {
+    let host = Host::new(Redis);
+    host.work.write("config.toml", "[lock.job]\nslots = 2");
+
+    host.tasklock("--config config.toml --name job --cron @daily true")
+        .run()
+        .expect_error(78, "replace --cron with --schedule");
+}
+
+#[test]
+fn with_a_name_a_program_may_end_in_dot_lock() {
+    let host = Host::new(LockFiles);
+    host.work.program("screen.lock", "#!/bin/sh\necho ran");
+
+    let run = host.tasklock("-n --name job ./screen.lock").run();
+
+    run.expect_code(0).expect_exact_stdout("ran\n");
+}

@@ -125,3 +125,37 @@ fn the_name_of_an_existing_lock_is_hidden_only_if_it_is_the_current_token(
         expect_hidden(host.tasklock(args).env("TASKLOCK_TOKEN", &token), &token);
     }
 }
+
+#[rstest]
+fn the_whole_output_of_acquire_is_refused_with_advice_that_works(
+    #[values("release", "refresh", "check")] subcommand: &str,
+) {
+    const ADVICE: &str = "pass only the first word";
+    let host = Host::new(Redis);
+    let acquired = host.tasklock("acquire job --ttl 5m").run();
+    let printed = acquired.stdout.trim_end();
+    let (token, _) = printed.split_once(' ').unwrap();
+    let tasklock = |args: &str| host.tasklock(&format!("{subcommand} {args}"));
+
+    for (command, code) in [
+        (tasklock("job --token").arg(printed), 64),
+        (tasklock(&format!("job --token {printed}")), 64),
+        (tasklock(&format!("--token={printed} job")), 64),
+        (tasklock("job").env("TASKLOCK_TOKEN", printed), 78),
+    ] {
+        command
+            .run()
+            .expect_error(code, ADVICE)
+            .expect_not_printed(token);
+    }
+
+    tasklock("job --token")
+        .arg("two words")
+        .run()
+        .expect_error(64, "8 to 128 characters");
+    tasklock("job")
+        .arg(token)
+        .run()
+        .expect_error(64, "pass a token with --token");
+    tasklock("job --token").arg(token).run().expect_code(0);
+}
