@@ -191,6 +191,11 @@ impl Settings {
         }
     }
 
+    /// Whether the URL is `local:`. No URL at all gives the same directory, but causes a warning.
+    pub fn names_default_directory(&self) -> bool {
+        self.store.url.is_some() && matches!(self.location, Location::Local(None))
+    }
+
     /// The store timeout, or `None` if the user hasn't set one.
     pub fn explicit_store_timeout(&self) -> Option<Duration> {
         self.store.timeout.as_ref().map(|timeout| timeout.value)
@@ -276,6 +281,11 @@ impl Settings {
     /// locks that have no section of their own. The value is a secret.
     pub fn hook(&self, lock: Option<&str>) -> Option<Setting<&OsStr>> {
         self.layers.hook(lock)
+    }
+
+    /// Whether a `jitter` is configured for `lock`.
+    pub fn has_jitter(&self, lock: Option<&str>) -> bool {
+        self.layers.winner(&options::JITTER, lock).is_some()
     }
 
     /// Fails if the hook for the locks without a section has a value that can't be read.

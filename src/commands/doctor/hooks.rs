@@ -90,6 +90,9 @@ fn test_command(lock: Option<&str>, settings: &Settings) -> String {
     if !settings.layers().notify_interval(lock).is_zero() {
         command = command.flags("--notify-interval 0");
     }
+    if settings.has_jitter(lock) {
+        command = command.flags("--jitter 0");
+    }
 
     // A failed run of the real lock would use up one of its attempts, or be skipped. A missing lock
     // directory reaches the hook without touching the store.

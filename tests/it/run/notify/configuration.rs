@@ -316,3 +316,21 @@ fn the_command_that_doctor_suggests_tests_the_hook_of_a_lock_and_leaves_no_recor
         .expect_not_printed("-a b");
     assert!(!host.work.file("report").exists());
 }
+
+#[rstest]
+fn the_command_that_doctor_suggests_does_not_wait_for_a_jitter(
+    #[values("", "[lock.job]")] section: &str,
+) {
+    let host = Host::new(LockFiles);
+    let hook = host.own_hook("touch alerted");
+    host.work.write(
+        "config.toml",
+        format!("{section}\njitter = '20d'\nnotify = '{hook}'"),
+    );
+    let doctor = host.tasklock("doctor --config config.toml").run();
+    let (_, advice) = doctor.stdout.split_once("message, run: ").unwrap();
+
+    host.shell(advice.lines().next().unwrap()).run();
+
+    assert!(host.work.file("alerted").exists());
+}
