@@ -3,7 +3,7 @@
 use anyhow::{Error, Result};
 use tracing::error;
 
-use crate::commands::NO_LOCK_FOUND;
+use crate::commands::{Client, NO_LOCK_FOUND};
 use crate::exit::Code;
 use crate::model::{EventCode, LockName, Locks, Status};
 use crate::output::stdout::print;
@@ -13,13 +13,17 @@ use crate::store;
 /// this prints a line that says so.
 pub fn collect(
     names: &[LockName],
-    mut find: impl FnMut(&LockName) -> store::Result<Locks>,
+    client: &mut Client,
+    mut find: impl FnMut(&mut Client, &LockName) -> store::Result<Locks>,
 ) -> Result<Locks> {
     let mut locks = Locks::new();
     for name in names {
-        let found = find(name)?;
+        let found = find(client, name)?;
         if found.is_empty() {
-            print(&format!("{name}: {NO_LOCK_FOUND}"))?;
+            print(&format!(
+                "{name}: {NO_LOCK_FOUND}{}",
+                client.other_users_hint()
+            ))?;
         }
         locks.extend(found);
     }

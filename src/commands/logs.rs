@@ -10,7 +10,7 @@ use crate::exit::Code;
 use crate::model::{EventCode, History};
 use crate::output::json::LogsView;
 use crate::output::stdout::{print_json, print_lines};
-use crate::output::{describe, saved_output, tokens};
+use crate::output::{saved_output, tokens};
 
 pub fn run(args: &LogsArgs, settings: &Settings) -> Result<Code> {
     let mut client = Client::open(settings);
@@ -45,10 +45,10 @@ pub fn run(args: &LogsArgs, settings: &Settings) -> Result<Code> {
             saved_output::explain_absence(&name, lock)
         );
     } else {
-        let suggestion = describe::suggestion(client.similar_name(&name, lock));
+        let hint = client.unknown_name_hint(&name, lock);
         error!(
             event = EventCode::NoOutput.as_str(),
-            "the store has no lock \"{name}\"{suggestion}"
+            "the store has no lock \"{name}\"{hint}"
         );
     }
     Ok(Code::Warning)

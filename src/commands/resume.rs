@@ -13,7 +13,7 @@ use crate::output::stdout::print;
 
 pub fn run(args: &LockArgs, settings: &Settings) -> Result<Code> {
     let mut client = Client::open(settings);
-    let locks = batch::collect(&args.names, |name| {
+    let locks = batch::collect(&args.names, &mut client, |client, name| {
         client.find(name, Detail::Summary, Unreadable::LeaveOut)
     })?;
 
@@ -26,6 +26,6 @@ fn resume(name: &LockName, before: &Status, client: &mut Client) -> Result<()> {
     let after = client.status(name)?;
 
     let state = describe::after_resume(before, &after);
-    let unknown_name_hint = describe::unknown_name(before, client.similar_name(name, before));
+    let unknown_name_hint = describe::unknown_name(before, &client.unknown_name_hint(name, before));
     print(&format!("{name}: {state}{unknown_name_hint}"))
 }

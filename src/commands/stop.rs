@@ -69,7 +69,11 @@ fn select_locks(args: &StopArgs, settings: &Settings, client: &mut Client) -> Re
         locks.retain(|_, lock| lock.is_held());
     }
     if locks.is_empty() && !args.json {
-        print(&format!("{}: no held lock found", args.name))?;
+        print(&format!(
+            "{}: no held lock found{}",
+            args.name,
+            client.other_users_hint()
+        ))?;
     }
 
     let is_risky = (is_pattern || args.force) && locks.values().any(Status::is_held);
@@ -214,6 +218,6 @@ fn print_result(
 
     // With `--slot`, `before` lacks the other slots, so it can't tell whether the lock is known.
     let known = if args.slot.is_some() { after } else { before };
-    let unknown_name_hint = describe::unknown_name(known, client.similar_name(name, known));
+    let unknown_name_hint = describe::unknown_name(known, &client.unknown_name_hint(name, known));
     print(&format!("{name}: {state}{unknown_name_hint}"))
 }

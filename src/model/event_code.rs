@@ -79,6 +79,8 @@ pub enum EventCode {
     OutputOmitted,
     /// Another job may be running, because the lock's files were replaced or lost.
     Overlap,
+    /// A pattern of `pause` has shortened an earlier pause.
+    PauseShortened,
     /// The lock is kept for a process that has outlived the command.
     ProcessAwaited,
     /// The lease couldn't be renewed.

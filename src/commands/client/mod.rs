@@ -12,7 +12,7 @@ use tracing::error;
 use crate::config::Settings;
 use crate::model::{Detail, EventCode, History, LockName, Locks, Status, StoreError};
 use crate::output::store_warning::log_store_warning;
-use crate::output::{spelling, tokens};
+use crate::output::{describe, spelling, tokens};
 use crate::store::{self, Listed, Listing, Location, LockAdmin, LockClient, Sample};
 use crate::sys::Tick;
 
@@ -44,6 +44,8 @@ pub struct Client {
     timeout: Duration,
     /// The names to suggest. They are fetched on first use and then kept, because listing them is slow.
     known_names: Option<Vec<LockName>>,
+    /// Whether the store has only this user's locks, and no warning has said so.
+    is_silently_private: bool,
 }
 
 impl Client {
@@ -52,13 +54,17 @@ impl Client {
             store: location.open(log_store_warning),
             timeout,
             known_names: None,
+            is_silently_private: false,
         }
     }
 
     /// Opens the configured store, and warns if the configuration seems incomplete.
     pub fn open(settings: &Settings) -> Client {
         settings.warn_if_incomplete();
-        Client::new(&settings.location, settings.store_timeout)
+        Client {
+            is_silently_private: settings.names_default_directory(),
+            ..Client::new(&settings.location, settings.store_timeout)
+        }
     }
 
     pub fn timeout(&self) -> Duration {
@@ -176,6 +182,23 @@ impl Client {
             sample.locks.insert(name, lock);
         }
         Ok(sample)
+    }
+
+    /// A clause for a search that has found nothing, if the lock may be another user's. Otherwise it is empty.
+    pub fn other_users_hint(&self) -> String {
+        if self.is_silently_private {
+            describe::separate_locks()
+        } else {
+            String::new()
+        }
+    }
+
+    /// A clause with the likely reasons why the store has no record of `lock`. It is empty for a known lock.
+    pub fn unknown_name_hint(&mut self, name: &LockName, lock: &Status) -> String {
+        if lock.is_recorded() {
+            return String::new();
+        }
+        self.other_users_hint() + &describe::suggestion(self.similar_name(name, lock))
     }
 
     /// If the store has no record of `lock`, returns the existing name that the user probably

@@ -53,9 +53,9 @@ impl<'a> Check<'a> {
         }
     }
 
-    /// The line for standard output. `suggestion` is a clause that names a similar lock, or is empty.
-    pub(super) fn line(&self, suggestion: &str) -> Line {
-        let mut text = format!("{}: {}{suggestion}", self.name, self.description());
+    /// The line for standard output. `hint` is a clause about an unknown name, or is empty.
+    pub(super) fn line(&self, hint: &str) -> Line {
+        let mut text = format!("{}: {}{hint}", self.name, self.description());
 
         let advice = match &self.diagnosis {
             Diagnosis::Late { cause, .. } => cause.advice(),
@@ -78,7 +78,7 @@ impl<'a> Check<'a> {
     /// What was found, in full. Any text from the store is escaped.
     fn description(&self) -> String {
         match &self.diagnosis {
-            Diagnosis::OnTime { lock, due } => describe::due(lock, *due) + &pause(lock),
+            Diagnosis::OnTime { lock, due } => describe::not_late(lock, *due),
             Diagnosis::Late { lock, due, cause } => format!(
                 "{}, {}{}",
                 describe::due(lock, *due),

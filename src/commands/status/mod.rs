@@ -97,11 +97,12 @@ fn print_checks(args: &StatusArgs, checks: &[Check<'_>], client: &mut Client) ->
         }
 
         if !args.json {
-            let similar_name = match check.lookup {
-                Lookup::Lock { lock, .. } => client.similar_name(check.name, lock),
-                _ => None,
+            let hint = match check.lookup {
+                Lookup::Lock { lock, .. } => client.unknown_name_hint(check.name, lock),
+                Lookup::NoMatch { .. } => client.other_users_hint(),
+                _ => String::new(),
             };
-            lines.push(check.line(&describe::suggestion(similar_name)));
+            lines.push(check.line(&hint));
         } else if let Some(lock) = check.lookup.status() {
             print_json(&LockView::with_participants(check.name, lock))?;
         }
@@ -126,7 +127,8 @@ fn print_details(
             Lookup::NoMatch { .. } if !args.quiet && !args.json => {
                 warn!(
                     event = EventCode::NotFound.as_str(),
-                    "{name}: {NO_LOCK_FOUND}"
+                    "{name}: {NO_LOCK_FOUND}{}",
+                    client.other_users_hint()
                 );
                 continue;
             }
@@ -145,8 +147,8 @@ fn print_details(
         if args.json {
             print_json(&LockView::with_participants(name, lock))?;
         } else {
-            let suggestion = describe::suggestion(client.similar_name(name, lock));
-            print(&(describe::details(name, lock) + &suggestion))?;
+            let hint = client.unknown_name_hint(name, lock);
+            print(&(describe::details(name, lock) + &hint))?;
             if has_output_of_failure(name, lock, client) {
                 let logs = Suggestion::for_lock("logs", name.shown());
                 print(&format!("  to see the output, run: {logs}"))?;

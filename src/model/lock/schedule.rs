@@ -209,6 +209,14 @@ impl Rhythm {
             }
         }
     }
+
+    /// The first time after `time` at which cron starts the job. A period has none.
+    fn start_after(&self, time: StoreTime) -> Option<StoreTime> {
+        match self {
+            Rhythm::Period(_) => None,
+            Rhythm::Cron(cron, zone) => next_start(cron, zone, time),
+        }
+    }
 }
 
 /// The first time after `time` at which cron starts the job.
@@ -221,6 +229,9 @@ fn next_start(cron: &Cron, zone: &TimeZone, time: StoreTime) -> Option<StoreTime
 pub struct Due {
     /// The first due time that no success has settled. It is in the past while the job is pending.
     pub at: StoreTime,
+    /// The due time for people to read. It is `at`, unless only the allowance for the clocks has settled
+    /// the job's next start. A job that starts every minute would otherwise seem to be due in three.
+    pub shown_at: StoreTime,
     /// When the job was last done, or else when it was first requested. This is the same for as long
     /// as the job is late.
     pub counted_from: StoreTime,
@@ -260,6 +271,11 @@ impl Due {
         };
         let at = next.max(schedule.since);
 
+        let shown_at = done_at
+            .filter(|&done_at| lock.now < done_at + CLOCKS_DIFFER_MAX)
+            .and_then(|_| rhythm.start_after(lock.now.max(settled_until)))
+            .map_or(at, |start| start.max(schedule.since));
+
         // A pause that is in effect ends in the future, so a paused job isn't late.
         let pause = lock
             .last_user_pause()
@@ -276,6 +292,7 @@ impl Due {
 
         Some(Due {
             at,
+            shown_at,
             counted_from,
             late_at,
             is_late,

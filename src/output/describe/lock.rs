@@ -6,6 +6,7 @@ use super::run::{last_success, time_and_age};
 use super::schedule::schedule_line;
 use super::{absences, held, last_line, outcome, paused, started_by, took};
 use crate::model::{LockName, PastRun, RunOutcome, Status, StoreTime};
+use crate::sys::user;
 use crate::text::duration::show_duration;
 use crate::text::printable::escape;
 
@@ -164,14 +165,22 @@ pub fn suggestion(similar_name: Option<&str>) -> String {
     }
 }
 
+/// Returns a clause such as `; each user has separate locks, and you are root`.
+pub fn separate_locks() -> String {
+    let user = match user::current() {
+        Some(user) => escape(&user.name),
+        None => format!("user {}", user::id()),
+    };
+    format!("; each user has separate locks, and you are {user}")
+}
+
 /// Returns a clause such as ` (no lock with this name was recorded: did you mean backup?)`, or an
 /// empty string if the store has a record of the lock.
-pub fn unknown_name(lock: &Status, similar_name: Option<&str>) -> String {
+pub fn unknown_name(lock: &Status, hint: &str) -> String {
     if lock.is_recorded() {
         return String::new();
     }
-    let suggestion = suggestion(similar_name);
-    format!(" (no lock with this name was recorded{suggestion})")
+    format!(" (no lock with this name was recorded{hint})")
 }
 
 /// Describes a lock that the user `who` has just paused, and mentions any earlier or longer pauses.

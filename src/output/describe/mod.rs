@@ -15,13 +15,15 @@ mod run;
 mod schedule;
 mod slot;
 
-pub use self::lock::{after_pause, after_resume, details, health, state, suggestion, unknown_name};
+pub use self::lock::{
+    after_pause, after_resume, details, health, separate_locks, state, suggestion, unknown_name,
+};
 pub use self::participants::{absences, missing_hosts, shortfall};
 pub use self::pause::{paused, paused_and_held, until};
 pub use self::queue::{next_runs, position, queued, wait};
 pub use self::run::{copied_entry, ending, last_line, outcome, outcome_briefly, started_by, took};
 pub use self::schedule::{
-    Advice, Cause, due, due_briefly, late_job_background, unrequested, unseen, why_late,
+    Advice, Cause, due, due_briefly, late_job_background, not_late, unrequested, unseen, why_late,
 };
 pub use self::slot::{command_and_reason, held, holder, reservation, slot_holder};
 use crate::model::attendance::short_host;

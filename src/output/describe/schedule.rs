@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::run::last_success;
-use super::{absences, held, outcome, started_by};
+use super::{absences, held, outcome, paused, started_by};
 use crate::model::limits::CLOCKS_DIFFER_MAX;
 use crate::model::{Due, LockName, PastRun, Slot, Status, StoreTime};
 use crate::output::shell;
@@ -14,7 +14,11 @@ use crate::text::printable::escape;
 /// Says when the job is due, as in `due 07:00:00 (in 2h)` or `due 07:00:00 (5m ago)`.
 pub fn due(lock: &Status, due: Due) -> String {
     match time_until(lock, due) {
-        Some(left) => format!("due {} (in {})", store_time(due.at), show_duration(left)),
+        Some(left) => format!(
+            "due {} (in {})",
+            store_time(due.shown_at),
+            show_duration(left)
+        ),
         None => format!(
             "due {} ({} ago)",
             store_time(due.at),
@@ -31,6 +35,30 @@ pub fn due_briefly(lock: &Status, due: Due) -> String {
         None if due.is_late => format!("late {age}"),
         None => format!("{age} ago"),
     }
+}
+
+/// Describes a job that isn't late. That doesn't mean that it has succeeded, so this adds whatever may
+/// yet make it late, as in `due 02:00:00 (20m ago), its last run failed: exit 3; without a success, it
+/// will be late at 03:30:00`.
+pub fn not_late(lock: &Status, state: Due) -> String {
+    let is_pending = time_until(lock, state).is_none();
+    let setback = lock.last_run().filter(|run| {
+        run.assessment().is_failure() || (is_pending && !run.assessment().has_succeeded())
+    });
+
+    let mut parts = vec![due(lock, state)];
+    parts.extend(setback.map(unsuccessful));
+    parts.extend(lock.held().next().map(held));
+    parts.extend(lock.paused().map(|pause| paused(pause, lock.now)));
+
+    let mut text = parts.join(", ");
+    if is_pending || setback.is_some() || lock.is_held() {
+        text += &format!(
+            "; without a success, it will be late at {}",
+            store_time(state.late_at)
+        );
+    }
+    text
 }
 
 /// The line for `tasklock status`, as in `schedule: 5m, late: due 07:00:00 (3h ago)`.
@@ -198,5 +226,5 @@ fn labelled_schedule(lock: &Status) -> Option<String> {
 }
 
 fn time_until(lock: &Status, due: Due) -> Option<Duration> {
-    (due.at >= lock.now).then(|| due.at.since(lock.now))
+    (due.shown_at >= lock.now).then(|| due.shown_at.since(lock.now))
 }

@@ -16,6 +16,7 @@ mod output;
 mod patterns;
 mod pause;
 mod release;
+mod separate_locks;
 mod stats;
 mod status;
 mod stop;

@@ -156,3 +156,33 @@ fn during_an_outage_a_change_to_many_locks_gives_up_after_the_first() {
         refused.expect_error(69, "NOREPLICAS");
     }
 }
+
+#[rstest]
+fn a_pattern_that_shortens_pauses_ends_with_a_warning_about_them(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    run_job_exiting_with(&host, "unpaused", 0);
+    for args in [
+        "pause purge vacuum named 7d --reason broken",
+        "pause brief 1h",
+    ] {
+        host.tasklock(args).run().expect_code(0);
+    }
+    let by_colleague = host.tasklock("pause lasting 7d").env("SUDO_USER", "other");
+    by_colleague.run().expect_code(0);
+
+    let pause = host.tasklock("pause * named 2h").run();
+
+    pause.expect_code(0);
+    let warning = pause.stderr.lines().last().unwrap();
+    let quoted_names = Vec::from_iter(warning.split('"').skip(1).step_by(2));
+    assert_eq!(quoted_names, ["purge", "vacuum"], "{pause}");
+    assert!(warning.contains("\"purge\" was paused until 2"), "{pause}");
+    assert!(warning.ends_with("reason: broken"), "{pause}");
+
+    host.tasklock("pause * 3h")
+        .run()
+        .expect_code(0)
+        .expect_not_printed("the pattern");
+}

@@ -500,3 +500,76 @@ fn list_status_and_the_metrics_show_what_is_due_and_what_is_late(
         .expect_in_stdout("tasklock_due_timestamp_seconds{name=\"job\"} 1546855200\n")
         .expect_not_printed("tasklock_late{name=\"plain\"}");
 }
+
+#[rstest]
+fn a_job_that_is_not_late_yet_shows_its_failure_its_run_and_its_deadline(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock);
+    const DEADLINE: &str = "; without a success, it will be late at 03:30:00\n";
+    let host = Host::with_clock(store);
+    let check = |args| host.tasklock(args).env("TZ", "UTC").run();
+    run_at(&host, "01-07T02:00", "0 2 * * *", "true").expect_code(0);
+
+    run_at(&host, "01-08T02:00", "0 2 * * *", "false").expect_code(1);
+    check("status --late")
+        .expect_code(0)
+        .expect_in_stdout("OK: job: due 02:00:00")
+        .expect_in_stdout(&format!("its last run failed: exit 1{DEADLINE}"));
+    check("status --late -q").expect_exact_stdout("");
+
+    let retry = Job::start(host.tasklock("--name job"));
+    check("status --late")
+        .expect_code(0)
+        .expect_in_stdout("exit 1, held by")
+        .expect_in_stdout(DEADLINE);
+
+    retry.succeed();
+    check("status --late")
+        .expect_in_stdout("OK: job: due 2019-01-09 02:00:00")
+        .expect_not_printed("exit")
+        .expect_not_printed("late");
+}
+
+/// The job succeeds at 09:00:01, which also settles the next two minutes.
+#[rstest]
+#[case::every_minute("* * * * *", "", "09:00:30", "09:01:00 (in 30s)", "09:03")]
+#[case::a_minute_later("* * * * *", "", "09:01:30", "09:02:00 (in 30s)", "09:03")]
+#[case::overdue("* * * * *", "", "09:05:00", "09:03:00 (2m ago)", "09:03")]
+#[case::every_five_minutes("*/5 * * * *", "", "09:01:00", "09:05:00 (in 4m)", "09:05")]
+#[case::minimum_hold(
+    "* * * * *",
+    "--min-hold 10m",
+    "09:01:00",
+    "09:11:00 (in 10m)",
+    "09:11"
+)]
+#[case::period("5m", "", "09:01:01", "09:05:01 (in 4m)", "09:05")]
+fn only_the_text_leaves_out_the_allowance_for_clocks(
+    #[case] schedule: &str,
+    #[case] options: &str,
+    #[case] now: &str,
+    #[case] text: &str,
+    #[case] in_json: &str,
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(LockFiles);
+    let tasklock = |args: &str| host.tasklock(args).env("TZ", "UTC");
+    host.clock().stop_for_programs("2019-01-07T09:00:01Z");
+    let run = tasklock(&format!("--name job {options} --schedule"));
+    run.args([schedule, "true"]).run().expect_code(0);
+
+    host.clock()
+        .stop_for_programs(&format!("2019-01-07T{now}Z"));
+
+    for args in ["status job", "status --late"] {
+        tasklock(args)
+            .run()
+            .expect_in_stdout(&format!("due {text}"));
+    }
+    let (_, briefly) = text.trim_end_matches(')').split_once('(').unwrap();
+    tasklock("list").run().expect_in_stdout(briefly);
+    tasklock("status --json job")
+        .run()
+        .expect_in_stdout(&format!("\"due_at\":\"2019-01-07T{in_json}"));
+}
