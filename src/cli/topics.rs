@@ -231,11 +231,8 @@ pub const PAUSE: Topic = Topic {
 };
 
 pub const RESUME: Topic = Topic {
-    summary: "End a pause early",
-    description: &[
-        "`resume` ends every pause on the locks, no matter who started it. tasklock doesn't catch \
-         up on the runs that were skipped during the pause.",
-    ],
+    summary: "End a lock's pauses early, including other people's",
+    description: &["tasklock doesn't catch up on the runs that were skipped during the pause."],
     examples: &[
         Example {
             purpose: "Allow backups again",
@@ -249,12 +246,12 @@ pub const RESUME: Topic = Topic {
 };
 
 pub const FORGET: Topic = Topic {
-    summary: "Delete the records of locks that are no longer in use",
+    summary: "Erase a lock's history, schedule and record of finished work",
     description: &[
-        "`forget` deletes a lock's history, schedule, --sequence numbers and past successes, so \
-         the `--once-*` options no longer skip a job that has already succeeded. A paused lock \
-         stays paused. If the lock has a holder or a waiter, `forget` deletes nothing and exits \
-         with 75.",
+        "Afterwards, a job with a `--once-*` option runs again even if it has already succeeded, \
+         and --sequence accepts old builds. A pattern covers every matching lock, however recently \
+         its job ran. A paused lock stays paused. If a lock has a holder or a waiter, it keeps its \
+         records, and `forget` exits with 75.",
     ],
     examples: &[
         Example {
@@ -272,9 +269,9 @@ pub const ACQUIRE: Topic = Topic {
     summary: "Acquire a lock for the rest of a script",
     description: &[
         "With --while, the lock is held for as long as a script runs. With --ttl instead, it is \
-         held for a fixed time, and `acquire` prints a secret token that you pass to `refresh`, \
-         `check` and `release`. `acquire` exits with 75 if it can't get the lock. Options that \
-         stop a command, such as --max-runtime, require `--while`.",
+         held for a fixed time, and `acquire` prints two words: a secret token that you pass to \
+         `refresh`, `check` and `release`, and the fencing token. `acquire` exits with 75 if it \
+         can't get the lock. Options that stop a command, such as --max-runtime, require `--while`.",
         "`acquire` ignores the configuration keys for which it has no option, such as `schedule`, \
          `late-after`, `min-hold`, `once-since`, `notify` and `record-output`. If a configuration \
          file sets a `schedule` for the lock, `acquire` warns that `status --late` won't check \
@@ -295,7 +292,7 @@ pub const ACQUIRE: Topic = Topic {
 pub const REFRESH: Topic = Topic {
     summary: "Renew a lock that was acquired with a token",
     description: &[
-        "Only a lock from `acquire --ttl` needs `refresh`, and the token is the secret that \
+        "Only a lock from `acquire --ttl` needs `refresh`, and the token is the first word that \
          `acquire` printed. The exit code is 79 if the lock has been lost, or if someone has asked \
          its holder to stop.",
     ],

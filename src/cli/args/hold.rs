@@ -36,13 +36,13 @@ pub struct AcquireArgs {
     #[arg(conflicts_with_all = [TOKEN.key, "format", "json"])]
     pub process: Option<i32>,
 
-    /// Hold the lock for DUR and print a token
+    /// Lock for DUR; print a token and a fencing token
     ///
-    /// The token is a secret that proves to `refresh`, `check` and `release` that you hold the
-    /// lock. The lock expires unless you renew it with `tasklock refresh`. Holding a lock by token
-    /// requires Redis, and --ttl has to be on the command line, not in a configuration file. With
-    /// --while, a background process renews the lock for you, so no token is printed, and DUR only
-    /// limits how long the lock stays held if the host crashes.
+    /// The first word is the token, a secret that proves to `refresh`, `check` and `release` that you
+    /// hold the lock. The lock expires unless you renew it with `tasklock refresh`. Holding a lock by
+    /// token requires Redis, and --ttl has to be on the command line, not in a configuration file.
+    /// With --while, a background process renews the lock for you, so nothing is printed, and DUR
+    /// only limits how long the lock stays held if the host crashes.
     #[arg(id = TTL.key, long = "ttl", value_name = "DUR", value_parser = values::at_least_a_second)]
     #[arg(required_unless_present = PROCESS)]
     pub ttl: Option<Duration>,
@@ -123,9 +123,9 @@ pub struct TokenArgs {
     /// The default is the value of the environment variable TASKLOCK_NAME.
     pub name: Option<LockName>,
 
-    /// Token printed by tasklock acquire
+    /// The first word that tasklock acquire printed
     ///
-    /// The token is a secret that proves that you hold the lock. By default, it comes from the
+    /// This token is a secret that proves that you hold the lock. By default, it comes from the
     /// environment variable TASKLOCK_TOKEN. A script that took the lock with `acquire --while`
     /// needs no token.
     #[arg(long, value_name = "T")]

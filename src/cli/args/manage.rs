@@ -14,7 +14,9 @@ use crate::model::limits::SLOTS_MAX;
 /// The names of the locks to act on. `tasklock resume` takes only these.
 #[derive(Clone, Debug, Args)]
 pub struct LockArgs {
-    /// Lock names, or patterns such as 'backup-*'
+    /// Lock names, or patterns that match existing locks
+    ///
+    /// A pattern such as 'backup-*' doesn't cover a job that first runs later.
     #[arg(id = "name", value_name = "NAME", required = true)]
     pub names: Vec<LockName>,
 }

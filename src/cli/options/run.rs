@@ -174,12 +174,12 @@ options! {
             value_name = "TIME", files = OneLock, alternative_to = &ONCE_PER, common)]
         once_since: Option<TimeOfDay>,
 
-        /// Skip if the job has succeeded in this period
+        /// Skip for half of DUR after a successful run starts
         ///
-        /// Set DUR to the job's interval, such as 1h. A run is skipped if a successful run started
-        /// less than half of DUR ago. If the limit were the whole of DUR, an hourly job that
-        /// started late, at 02:05, would be skipped at 03:00. After two failed attempts, further
-        /// runs are skipped too, until half of DUR has passed since the first attempt started.
+        /// For "once a day", use --once-since instead. Set DUR to the interval at which the job is
+        /// started, such as 1h. Only half of it counts, because an hourly job that started late, at
+        /// 02:05, would otherwise be skipped at 03:00. After two failed attempts, further runs are
+        /// skipped too, until half of DUR has passed since the first attempt started.
         ///
         /// Only the successes of runs with --once-per or --once-since count, so a manual run
         /// without either doesn't cause the next scheduled run to be skipped.
@@ -189,10 +189,10 @@ options! {
             value_name = "DUR", files = OneLock)]
         once_per: Option<Duration>,
 
-        /// Skip if the job has already succeeded for KEY
+        /// Skip if KEY is the latest key that has succeeded
         ///
-        /// KEY identifies the work, as a date or a release number does. Only the latest successful
-        /// key is remembered. With --slots, two runs with the same KEY can run in parallel.
+        /// KEY identifies the work, as a date or a release number does. Earlier keys are forgotten,
+        /// so their work can run again. With --slots, two runs with the same KEY can run in parallel.
         ///
         /// A run with --replace or --sequence erases the previous key as soon as it gets the lock
         /// with a new one. A failed deployment of v2 may have overwritten part of v1, so a rollback
@@ -446,12 +446,12 @@ options! {
             files = Anywhere, environment)]
         pub record_last_line: bool,
 
-        /// Save the end of the command's output
+        /// Save the last output of a running or failed job
         ///
         /// tasklock saves the last 16 KB or so with the lock, every 10 seconds during the job and
-        /// again after a failure. To see the saved output, run `tasklock logs NAME`. Everyone with
-        /// access to Redis can read that output, and tasklock masks only the secrets that it can
-        /// recognize, such as the value of PGPASSWORD.
+        /// again after a failure, but keeps nothing of a success. To see the saved output, run
+        /// `tasklock logs NAME`. Everyone with access to Redis can read that output, and tasklock
+        /// masks only the secrets that it can recognize, such as the value of PGPASSWORD.
         ///
         /// Standard output is saved only if it goes to the same place as standard error, as it does
         /// under cron or with `2>&1`. Output that goes to a terminal isn't saved. This option

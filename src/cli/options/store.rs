@@ -115,6 +115,9 @@ options! {
         /// Prefix for tasklock's keys in Redis
         ///
         /// Locks with different prefixes are independent, even if they have the same name.
+        ///
+        /// Quotation marks in the value of TASKLOCK_KEY_PREFIX, which `docker run --env-file` keeps,
+        /// count as part of the prefix. Change a prefix on all hosts together, while no job is running.
         #[option(KEY_PREFIX = "key-prefix", parser = values::key_prefix,
             value_name = "P", default = "task_lock:", kind = Identifier, files = Anywhere,
             environment)]
