@@ -484,3 +484,20 @@ fn an_ansible_task_recognises_a_finished_migration_by_the_message() {
         .expect_code(0)
         .expect_in_stderr("is done");
 }
+
+#[test]
+fn a_wrapper_for_builds_that_exports_its_url_shares_its_slot_with_nested_calls() {
+    let host = Host::new(Redis);
+    let directory = host.work.path().display().to_string();
+    let wrapper = include_str!("earlier_manuals/heavy.txt");
+    stub(
+        &host,
+        "heavy",
+        &wrapper.replace("/var/tmp/build-locks", &directory),
+    );
+
+    run_bash(&host, "heavy heavy heavy printenv TASKLOCK_SLOT")
+        .expect_code(0)
+        .expect_exact_stdout("0\n");
+    assert!(host.work.file("build.lock").exists());
+}

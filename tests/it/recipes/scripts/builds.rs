@@ -7,7 +7,7 @@ use rstest::rstest;
 use crate::recipes::manual::exact_blocks;
 use crate::recipes::shell::{adapt, bash, run_bash, stub};
 use crate::support::rights::{needs, needs_tools};
-use crate::support::{Host, NO_SERVER, Running};
+use crate::support::{Host, Job, NO_SERVER, Redis, Running};
 
 /// The recipe's commands, on a host that has the wrapper.
 struct Machine {
@@ -145,4 +145,22 @@ fn a_nested_call_in_a_sandbox_needs_the_chain(#[case] environment: &str, #[case]
     let mut build = bash(&machine.host, &machine.plain_build).start();
 
     build.wait_for_stdout(output);
+}
+
+#[rstest]
+fn a_tasklock_inside_a_build_uses_the_configured_redis(#[values(false, true)] require_redis: bool) {
+    let machine = Machine::new();
+    let other_host = Host::new(Redis);
+    let settings = format!(
+        "url = '{}'\nrequire-redis = {require_redis}",
+        other_host.url
+    );
+    let config = machine.host.work.write("config.toml", settings);
+    let build = bash(&machine.host, "heavy heavy heavy tasklock --name db true")
+        .env("TASKLOCK_CONFIG", config);
+    let holder = Job::start(other_host.tasklock("--name db"));
+
+    build.clone().run().expect_code(75);
+    holder.succeed();
+    build.run().expect_code(0).expect_silent();
 }
