@@ -5,6 +5,7 @@
 //! The program prints a line once all runs are queued for the lock `job`, and exits when none of them
 //! is waiting any more.
 #![allow(clippy::print_stdout, reason = "benches/scale reads the output")]
+#![allow(clippy::disallowed_methods, reason = "this program never forks")]
 
 use std::sync::Barrier;
 use std::time::{Duration, Instant};

@@ -23,8 +23,8 @@ pub fn fork() -> io::Result<Forked> {
         return Err(io::Error::new(io::ErrorKind::ResourceBusy, message));
     }
 
-    // SAFETY: a run starts all of its threads through `thread::spawn`, and we just checked that
-    // none of those threads is running.
+    // SAFETY: clippy.toml makes every thread start through our module `thread`, and we just checked
+    // that none of those threads is running.
     let result = unsafe { unistd::fork() }?;
     Ok(match result {
         ForkResult::Parent { child } => Forked::Parent {

@@ -1,8 +1,10 @@
-//! Spawns threads that don't interfere with signal handling or with [`fork`](super::fork::fork).
+//! Starts all of tasklock's threads, and counts them for [`fork`](super::fork::fork).
 
-use std::io;
+#![expect(clippy::disallowed_methods, reason = "these threads are counted")]
+
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{Builder, JoinHandle};
+use std::{io, mem};
 
 use super::{Signal, SignalSet};
 
@@ -24,7 +26,17 @@ pub fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<Joi
     thread
 }
 
-/// Whether any thread started by [`spawn`] is still running.
+/// Has a thread call `handler` after Ctrl-C. Fails if SIGINT is ignored or already has a handler.
+pub fn on_interrupt(handler: impl FnMut() + Send + 'static) -> io::Result<()> {
+    let counted = Counted::new();
+    ctrlc::try_set_handler(handler).map_err(io::Error::other)?;
+
+    // The thread never exits.
+    mem::forget(counted);
+    Ok(())
+}
+
+/// Whether any thread started by this module is still running.
 pub(super) fn any_running() -> bool {
     RUNNING.load(Ordering::Acquire) > 0
 }

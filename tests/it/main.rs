@@ -6,6 +6,7 @@
     clippy::print_stdout,
     reason = "a test that cannot go on has failed"
 )]
+#![allow(clippy::disallowed_methods, reason = "no test calls sys::fork")]
 
 mod cli;
 mod commands;

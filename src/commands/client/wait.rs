@@ -24,6 +24,7 @@ use crate::model::{
 };
 use crate::output::describe;
 use crate::output::log::{self, ALWAYS};
+use crate::sys::thread::on_interrupt;
 use crate::sys::{Signal, Tick, die_by};
 use crate::text::duration::show_duration;
 
@@ -298,7 +299,7 @@ pub fn remind_on_interrupt(reminder: String) {
     // Setting the handler fails if an earlier call has already set it, or if SIGINT is ignored, as
     // it is for a script's background jobs. In both cases, the current disposition is the right
     // one.
-    let _ = ctrlc::try_set_handler(move || {
+    let _ = on_interrupt(move || {
         warn!(target: ALWAYS, event = EventCode::Interrupted.as_str(), "{reminder}");
         log::finish();
         die_by(Signal::INT);
