@@ -5,9 +5,9 @@
 //!    job has received it too. That may take a word from the guard or the witness.
 //! 2. [`Job::poll`] reports the signal to the supervisor. Unless the job has it already, or it merely
 //!    repeats the last signal, the supervisor calls [`Job::forward`].
-//! 3. [`Job::decide`] takes a snapshot of the processes, and sends the signals that
+//! 3. [`Job::send_due_signals`] takes a snapshot of the processes, and sends the signals that
 //!    `signals/shutdown.rs` chooses.
-//! 4. Once the main process has exited, each poll decides again and reports what is left. When
+//! 4. Once the main process has exited, each poll repeats that step and reports what is left. When
 //!    nothing is left, the supervisor releases the lock.
 //!
 //! Nothing here blocks, because the event loop has to renew the lease. To wait for something, we
@@ -31,9 +31,9 @@ use super::signals::shutdown::{Recipients, Shutdown, Stop};
 use super::signals::terminal::{Terminal, shares_our_group};
 use super::table::scan::{OutOfTime, describe};
 use super::table::snapshot::Snapshot;
-use super::tracking::Main;
-use super::tracking::command::{Change, Command};
+use super::tracking::command::Command;
 use super::tracking::script::Script;
+use super::tracking::{Change, Main};
 use crate::model::{EventCode, JobEvent, Leftover, MainProcess, Reach};
 use crate::sys::{
     Delivery, Pid, SendError, Sender, Signal, SignalInbox, Tick, inherited_ignored_signals,
@@ -279,7 +279,7 @@ impl Job {
             self.shutdown.signal_received(signal, Tick::now());
             if recipients != Recipients::Nobody {
                 self.shutdown.terminate(signal, recipients);
-                let _ = self.decide();
+                let _ = self.send_due_signals();
             }
         }
 
@@ -393,12 +393,12 @@ impl Job {
         }
 
         self.shutdown.terminate(signal, recipients);
-        let _ = self.decide();
+        let _ = self.send_due_signals();
     }
 
     /// Takes a snapshot if there is anything to decide, and sends the signals that are due. Returns
     /// the process that the lock has to wait for.
-    fn decide(&mut self) -> Result<Option<Leftover>, OutOfTime> {
+    fn send_due_signals(&mut self) -> Result<Option<Leftover>, OutOfTime> {
         if !self.shutdown.needs_snapshot() {
             return Ok(None);
         }
@@ -463,11 +463,11 @@ impl Job {
         }
 
         let Some(Exit { status }) = self.exit else {
-            let _ = self.decide();
+            let _ = self.send_due_signals();
             return Vec::new();
         };
         let ending = self.shutdown.main_exited(status, Tick::now());
-        let Ok(leftover) = self.decide() else {
+        let Ok(leftover) = self.send_due_signals() else {
             return Vec::new();
         };
 

@@ -7,8 +7,8 @@ use std::process::ExitStatus;
 
 use tracing::{debug, error};
 
-use super::Main;
-use crate::model::{EventCode, Failure, Leftover};
+use super::{Change, Main};
+use crate::model::{EventCode, Leftover};
 use crate::process::helpers::guard::{Guard, Report};
 use crate::process::helpers::keepers::LockKeepers;
 use crate::process::kill::KillRound;
@@ -24,18 +24,6 @@ use crate::sys::{Pid, Signal, Tick, process_table};
 /// If a process exits during a pass over the tree, its children move up to the subreaper, whose
 /// children we have already listed. A second pass picks them up.
 const PASSES: usize = 2;
-
-/// Something that has happened to a job's main process, or to its guard.
-#[derive(Debug)]
-pub enum Change {
-    Stopped(Signal),
-    /// The process couldn't execute the command. `Exited` follows.
-    NotExecuted(Failure),
-    /// The status is `None` if it is unknown.
-    Exited(Option<ExitStatus>),
-    SignalForGuard(Signal),
-    ManagerSignalledGuard(Signal),
-}
 
 pub struct Command {
     pid: Pid,

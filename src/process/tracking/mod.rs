@@ -9,15 +9,26 @@ pub mod script;
 use std::os::fd::BorrowedFd;
 use std::process::ExitStatus;
 
-use self::command::Change;
 use super::helpers::guard::Guard;
 use super::helpers::keepers::LockKeepers;
 use super::kill::KillRound;
 use super::signals::shutdown::Stop;
 use super::table::scan::OutOfTime;
 use super::table::snapshot::Snapshot;
-use crate::model::Leftover;
-use crate::sys::{Pid, Tick};
+use crate::model::{Failure, Leftover};
+use crate::sys::{Pid, Signal, Tick};
+
+/// Something that has happened to a job's main process, or to its guard.
+#[derive(Debug)]
+pub enum Change {
+    Stopped(Signal),
+    /// The process couldn't execute the command. `Exited` follows.
+    NotExecuted(Failure),
+    /// The status is `None` if it is unknown.
+    Exited(Option<ExitStatus>),
+    SignalForGuard(Signal),
+    ManagerSignalledGuard(Signal),
+}
 
 /// What a job needs to know about its main process, which is a command or a script.
 pub(super) trait Main {

@@ -25,8 +25,7 @@ use std::path::Path;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use super::Main;
-use super::command::Change;
+use super::{Change, Main};
 use crate::model::Leftover;
 use crate::process::helpers::keepers::LockKeepers;
 use crate::process::kill::KillRound;
