@@ -2,9 +2,9 @@
 
 #![expect(clippy::disallowed_methods, reason = "these threads are counted")]
 
+use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{Builder, JoinHandle};
-use std::{io, mem};
 
 use super::{Signal, SignalSet};
 
@@ -28,11 +28,10 @@ pub fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<Joi
 
 /// Has a thread call `handler` after Ctrl-C. Fails if SIGINT is ignored or already has a handler.
 pub fn on_interrupt(handler: impl FnMut() + Send + 'static) -> io::Result<()> {
-    let counted = Counted::new();
     ctrlc::try_set_handler(handler).map_err(io::Error::other)?;
 
-    // The thread never exits.
-    mem::forget(counted);
+    // The thread never exits, so it stays in the count.
+    RUNNING.fetch_add(1, Ordering::AcqRel);
     Ok(())
 }
 

@@ -271,10 +271,14 @@ impl Due {
         };
         let at = next.max(schedule.since);
 
-        let shown_at = done_at
-            .filter(|&done_at| lock.now < done_at + CLOCKS_DIFFER_MAX)
-            .and_then(|_| rhythm.start_after(lock.now.max(settled_until)))
-            .map_or(at, |start| start.max(schedule.since));
+        let is_within_allowance = done_at.is_some_and(|time| lock.now < time + CLOCKS_DIFFER_MAX);
+        let shown_at = if is_within_allowance
+            && let Some(start) = rhythm.start_after(lock.now.max(settled_until))
+        {
+            start.max(schedule.since)
+        } else {
+            at
+        };
 
         // A pause that is in effect ends in the future, so a paused job isn't late.
         let pause = lock
