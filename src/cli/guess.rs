@@ -31,6 +31,10 @@ const FOREIGN_SUBCOMMANDS: &[(&str, Equivalent)] = &[
     ("watch", Advice(USE_WATCH)),
     ("version", Advice("did you mean tasklock --version?")),
     (
+        "delete",
+        Advice("tasklock forget erases a lock's records, and tasklock stop stops its job"),
+    ),
+    (
         "ping",
         Advice("tasklock doctor checks that the store works"),
     ),
@@ -40,7 +44,10 @@ const FOREIGN_SUBCOMMANDS: &[(&str, Equivalent)] = &[
     ),
     (
         "wait",
-        Advice("to wait for a lock, use tasklock --name NAME --wait 10m COMMAND"),
+        Advice(
+            "--name NAME --wait 10m COMMAND waits, but counts as a run of the job; to only wait, \
+             repeat tasklock status NAME until it exits with 0",
+        ),
     ),
 ];
 
@@ -196,6 +203,36 @@ const FOREIGN_OPTIONS: &[ForeignOption] = &[
         names: &["-f", "--follow", "--watch"],
         scope: In(&["logs"]),
         hint: "to follow the output, run: watch tasklock logs NAME",
+    },
+    ForeignOption {
+        names: &["--timezone"],
+        scope: WithOption("cron"),
+        hint: "the zone follows the time, as in --cron '0 7 * * * Europe/Berlin'",
+    },
+    ForeignOption {
+        names: &["--build"],
+        scope: WithOption("sequence"),
+        hint: "--sequence N refuses to run after a higher build number",
+    },
+    ForeignOption {
+        names: &["--namespace"],
+        scope: WithOption("key-prefix"),
+        hint: "--key-prefix P keeps sets of locks apart in Redis",
+    },
+    ForeignOption {
+        names: &["--fail-open"],
+        scope: WithOption("on-unavailable"),
+        hint: "--on-unavailable run starts the command without the lock if Redis is down",
+    },
+    ForeignOption {
+        names: &["--late", "--max-age", "--min-hosts"],
+        scope: In(&["check"]),
+        hint: "the check for monitoring is tasklock status",
+    },
+    ForeignOption {
+        names: &["--all"],
+        scope: In(&["status", "pause", "resume"]),
+        hint: "the pattern '*' matches all existing locks",
     },
 ];
 

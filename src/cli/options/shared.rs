@@ -57,11 +57,11 @@ options! {
         ///
         /// This keeps an old build from overwriting a newer deployment. N is this run's build
         /// number. If a run with a higher N has had the lock, this run starts nothing and exits
-        /// with 79. Numbers are only compared within one SOURCE, such as a project's name.
+        /// with 79. Numbers are only compared within one SOURCE, such as a project's name. To roll
+        /// back to an older build, run that build without --sequence.
         ///
         /// The build number N has at most 14 digits. A run with the same N as the latest run may
-        /// start, so you can retry a build. To roll back to an older build, run that build without
-        /// --sequence. A lock keeps the numbers of its 100 most recent sources.
+        /// start, so you can retry a build. A lock keeps the numbers of its 100 most recent sources.
         ///
         /// A build counts as having had the lock even if it failed, or if it found the lock free
         /// but was skipped because its --once-key had already succeeded.

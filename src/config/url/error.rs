@@ -57,7 +57,7 @@ pub(super) enum UrlError {
     UnexpandedVariable,
 
     #[error(
-        "the store URL has no known scheme: write local:, redis://host, rediss://host, \
+        "the store URL has no known scheme: write local:/directory, redis://host, rediss://host, \
          unix:///path, redis+sentinel://host/master or redis+cluster://host"
     )]
     UnknownScheme,

@@ -73,8 +73,8 @@ pub fn log_slip(slip: &Slip, skip: &Skip, plan: &Plan) {
              often than its --cron says, or cron is catching up"
         ),
         Slip::OffSchedule => format!(
-            "\"{name}\" has just run, and is not due now according to --cron '{schedule}'; give --cron \
-             the same fields as the crontab entry"
+            "\"{name}\" has just run, and is not due now according to --cron '{schedule}'; if cron \
+             started this run, give --cron the same fields as the crontab entry"
         ),
     };
 
@@ -245,7 +245,8 @@ pub(super) fn explain(skip: &Skip, plan: &Plan, done_by: Option<&EarlierSuccess>
             )
         }
         Skip::Outdated(later) => format!(
-            "this run is outdated: {} has already held \"{name}\" with --sequence {}",
+            "this run is outdated: {} has already held \"{name}\" with --sequence {}; to roll back on \
+             purpose, leave out that option",
             later.holder,
             later.sequence()
         ),

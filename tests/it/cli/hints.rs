@@ -150,7 +150,15 @@ fn a_habit_from_another_tool_gets_one_line_that_names_our_way() {
         ("--redis-url db --name a true", "--url URL or TASKLOCK_URL"),
         ("logs -f a", "watch tasklock logs NAME"),
         ("who a", "tasklock list --held"),
-        ("wait a", "--name NAME --wait 10m COMMAND"),
+        ("wait a", "--wait 10m COMMAND waits, but counts as a run"),
+        ("delete a", "tasklock forget erases"),
+        ("--name a --timezone UTC true", "the zone follows the time"),
+        ("--name a --build 10 true", "--sequence N"),
+        ("--name a --namespace staging true", "--key-prefix P"),
+        ("--name a --fail-open true", "--on-unavailable run"),
+        ("--name a --url /run/lock true", "local:/directory"),
+        ("check a --max-age 1h", "tasklock status"),
+        ("resume --all", "the pattern '*'"),
         // consul's option has nothing to do with --conflict-exit-code.
         ("--name a --child-exit-code true", "(see tasklock --help)"),
         (
