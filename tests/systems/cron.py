@@ -77,6 +77,8 @@ class Cron(Hosts):
 
     def kill_agent(self, run: str) -> str:
         self.start_daemon(run)
+        # Until the new daemon appears, `state` takes the old daemon's child for an idle daemon.
+        wait_for("the new daemon", lambda: self.state(run) == "running")
         return run
 
 
