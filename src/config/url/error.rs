@@ -129,6 +129,10 @@ pub(super) enum UrlError {
 pub(super) enum Defect {
     #[error("has no \"//\"")]
     NoSlashes,
+    #[error("seems to be a connection string with a password")]
+    ConnectionString,
+    #[error("has an encoded \"@\" in its host")]
+    EncodedLogin,
     #[error("needs brackets around the IPv6 address, as in [::1]:6379")]
     BareIpv6Address,
     #[error("has no valid host")]

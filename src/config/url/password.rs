@@ -13,6 +13,8 @@ pub enum Password {
     InPass,
     /// In another option, such as `password` or `sentinel_password`.
     InOtherOption,
+    /// In the place of a host, as in `redis://host,password=password`.
+    AmongHosts,
 }
 
 /// Finds the password of a store URL, or of any other URL.
@@ -44,6 +46,8 @@ pub fn password(url: &str) -> Option<Password> {
         .any(|name| name.contains("pass") || name == "auth")
     {
         Some(Password::InOtherOption)
+    } else if !is_path && has_password_among_hosts(rest.trim_start_matches('/')) {
+        Some(Password::AmongHosts)
     } else {
         None
     }
@@ -81,4 +85,29 @@ fn has_login_password(text: &str) -> bool {
     let credentials = text.rsplit_once('@').map(|(credentials, _)| credentials);
     let login = credentials.and_then(|credentials| credentials.split_once(':'));
     login.is_some_and(|(_user, password)| !password.is_empty())
+}
+
+/// Whether `text`, which follows the `//`, is like Azure's `HOST:PORT,password=KEY,ssl=True`. The key
+/// would be taken for a host, and messages show the hosts.
+pub(super) fn is_connection_string(text: &str) -> bool {
+    let before_options = text.split('?').next().unwrap_or_default();
+    let mut fields = before_options.split([',', ';', '&']);
+    fields.any(|field| field.to_ascii_lowercase().starts_with("password="))
+}
+
+/// Whether `user:password@` was percent-encoded together with its `@`, so that it looks like a part of
+/// one of the `hosts`. Between brackets, `%40` is the zone of an IPv6 address instead.
+pub(super) fn has_encoded_login(hosts: &str) -> bool {
+    let mut hosts = hosts.split(',');
+    hosts.any(|host| host.contains("%40") && !host.starts_with('['))
+}
+
+/// Whether `text`, which follows the `//`, has a password where tasklock expects a host.
+fn has_password_among_hosts(text: &str) -> bool {
+    let after_credentials = text.rsplit('@').next().unwrap_or_default();
+    let hosts = after_credentials
+        .split(['/', '?'])
+        .next()
+        .unwrap_or_default();
+    is_connection_string(text) || has_encoded_login(hosts)
 }

@@ -6,6 +6,7 @@ use percent_encoding::percent_decode_str;
 
 use super::error::{Defect, InvalidSetting, UrlError};
 use super::options::Options;
+use super::password::{has_encoded_login, is_connection_string};
 use super::password_file::PasswordFile;
 use super::tls::TlsFiles;
 use crate::store::redis::{Address, Login, LoginHint, Master, Server, Target, Topology};
@@ -147,6 +148,12 @@ impl<'a> Parts<'a> {
         let rest = rest
             .strip_prefix("//")
             .ok_or_else(|| scheme.malformed(Defect::NoSlashes))?;
+
+        // This comes first, because such a password may contain the `/` or `@` at which we split.
+        if is_connection_string(rest) {
+            return Err(scheme.malformed(Defect::ConnectionString));
+        }
+
         let authority_end = rest.find(['/', '?', '#']).unwrap_or(rest.len());
         let (authority, tail) = rest.split_at(authority_end);
 
@@ -199,6 +206,9 @@ impl Host<'_> {
 
 /// Parses a comma-separated list of `host[:port]`.
 fn parse_hosts<'a>(scheme: &Scheme, list: &'a str) -> Result<Vec<Host<'a>>, UrlError> {
+    if has_encoded_login(list) {
+        return Err(scheme.malformed(Defect::EncodedLogin));
+    }
     if list.split(',').any(is_bare_ipv6_address) {
         return Err(scheme.malformed(Defect::BareIpv6Address));
     }
