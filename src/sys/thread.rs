@@ -18,21 +18,27 @@ pub fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> io::Result<Joi
         drop(counted);
     };
 
-    // A new thread inherits its creator's signal mask, so block all signals while we spawn it.
-    let previous_mask = SignalSet::blocked();
-    SignalSet::from_iter(Signal::all()).block();
-    let thread = Builder::new().name(name.to_owned()).spawn(work);
-    previous_mask.set_as_mask();
-    thread
+    with_signals_blocked(|| Builder::new().name(name.to_owned()).spawn(work))
 }
 
 /// Has a thread call `handler` after Ctrl-C. Fails if SIGINT is ignored or already has a handler.
 pub fn on_interrupt(handler: impl FnMut() + Send + 'static) -> io::Result<()> {
-    ctrlc::try_set_handler(handler).map_err(io::Error::other)?;
+    with_signals_blocked(|| ctrlc::try_set_handler(handler)).map_err(io::Error::other)?;
 
     // The thread never exits, so it stays in the count.
     RUNNING.fetch_add(1, Ordering::AcqRel);
     Ok(())
+}
+
+/// Blocks all signals during `start_thread`, because a new thread inherits its creator's signal mask.
+/// Otherwise that thread would receive a signal that the main thread has to delay, such as SIGTSTP while
+/// a state file is locked.
+fn with_signals_blocked<T>(start_thread: impl FnOnce() -> T) -> T {
+    let previous_mask = SignalSet::blocked();
+    SignalSet::from_iter(Signal::all()).block();
+    let result = start_thread();
+    previous_mask.set_as_mask();
+    result
 }
 
 /// Whether any thread started by this module is still running.

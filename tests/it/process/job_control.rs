@@ -1,21 +1,22 @@
 //! Ctrl-Z and `fg`. A suspended tasklock can't renew its lease, so its whole job has to be suspended too.
 
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use nix::sys::signal::Signal::{SIGCONT, SIGKILL, SIGTSTP};
 use rstest::rstest;
 
 use super::fixtures::{
     WRITE_PID_AND_KEEP_LOGGING_SIGNALS, command_of_job_containing, expect_ctrl_z_and_fg_to_reach,
-    let_job_finish, pending_signals, signal_mask, tasklock_supervising, wait_for_signal_delivery,
+    let_job_finish, parse_signal_mask, pending_signals, signal_mask, tasklock_supervising,
+    wait_for_signal_delivery,
 };
 use crate::support::process::{
     self, alive, freeze, group, helpers_of, send, stopped, thaw, wait_for_end,
 };
 use crate::support::pty::{CTRL_C, CTRL_Z, Terminal};
 use crate::support::rights::needs;
-use crate::support::{Host, Job, LockFiles, Redis, wait_until};
+use crate::support::{Host, Job, LockFiles, Redis, wait_for, wait_until};
 
 #[test]
 fn a_job_can_be_suspended_and_resumed_and_then_reads_from_the_terminal() {
@@ -380,4 +381,31 @@ fn a_run_at_a_terminal_sleeps_between_renewals() {
 
     assert!((0..15).any(|_| sleeps_for_a_second()));
     assert!(alive(tasklock));
+}
+
+/// The main thread blocks SIGTSTP while it has a state file locked, which only helps if no other thread
+/// accepts that signal.
+#[rstest]
+fn only_the_main_thread_of_a_waiting_subcommand_accepts_ctrl_z(
+    #[values("stop --wait 10m job", "pause --wait 10m job 1h")] args: &str,
+) {
+    needs!(LinuxHost);
+    let host = Host::new(LockFiles);
+    let holder = Job::start(host.tasklock("--name job"));
+    process::freeze(holder.running.pid());
+    let subcommand = host.tasklock(args).start();
+    let threads = || {
+        let entries = fs::read_dir(format!("/proc/{}/task", subcommand.pid())).unwrap();
+        entries.filter_map(|entry| fs::read_to_string(entry.ok()?.path().join("status")).ok())
+    };
+
+    // The thread names itself once it has its final signal mask.
+    let status = wait_for("the thread for Ctrl-C", || {
+        threads().find(|status| status.starts_with("Name:\tctrl-c\n"))
+    });
+
+    assert_ne!(
+        parse_signal_mask(&status, "SigBlk") & signal_mask(&[SIGTSTP]),
+        0
+    );
 }
