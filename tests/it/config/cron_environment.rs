@@ -170,6 +170,7 @@ fn a_url_that_the_parent_process_dropped_is_not_used_but_gets_a_hint(
         .run();
 
     run.expect_warning("no Redis is configured: ")
+        .expect_in_stderr("pass --url local:)")
         .expect_in_stderr(hint)
         .expect_exact_stdout("")
         .expect_not_printed("secret");
