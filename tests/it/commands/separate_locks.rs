@@ -21,7 +21,6 @@ const HINT: &str = "each user has separate locks, and you are root";
 #[case("history job")]
 #[case("logs job")]
 #[case("forget job")]
-#[case("list")]
 fn only_the_chosen_default_directory_causes_a_hint_about_other_users(#[case] args: &str) {
     needs!(Root, Namespaces);
     let host = Host::new(LockFiles);
@@ -54,4 +53,15 @@ fn a_known_lock_json_and_a_quiet_status_have_no_such_hint() {
     let run = host.shell(script).under(["unshare", "--mount"]).run();
 
     run.expect_code(0).expect_not_printed(HINT);
+}
+
+#[rstest]
+fn an_empty_list_has_the_hint_only_at_a_terminal(#[values("list", "list --held")] args: &str) {
+    needs!(Root, Namespaces);
+    let host = Host::with_url("local:");
+    let script = format!("mount -t tmpfs none /run && tasklock {args}");
+    let list = host.shell(&script).under(["unshare", "--mount"]);
+
+    list.clone().run().expect_exact_stdout("no lock found\n");
+    list.on_terminal().wait_for(HINT);
 }
