@@ -9,6 +9,7 @@ use super::scan::{Operand, Scan};
 use super::syntax::Parsed;
 use super::time_of_day::Span;
 use super::{Command, Syntax, UsageError, guess, help, leniency, name_option, usage};
+use crate::model::Fence;
 use crate::output::tokens::Tokens;
 use crate::text::secrets::redact;
 
@@ -87,7 +88,7 @@ impl CommandLine {
             UsageError::Missing { .. } if syntax.is_run() && has_lock_file_for_name(&scan) => {
                 usage::lock_file_without_name()
             }
-            UsageError::StrayToken if has_number_after_token(&scan) => usage::token_with_fence(),
+            UsageError::StrayToken if has_fence_after_token(&scan) => usage::token_with_fence(),
             error => error,
         });
 
@@ -307,12 +308,12 @@ fn has_lock_file_for_name(scan: &Scan) -> bool {
     !scan.has(NAME.key) && scan.operands().first().is_some_and(is_lock_file)
 }
 
-/// Whether a number, such as a fencing token, directly follows the value of `--token`.
-fn has_number_after_token(scan: &Scan) -> bool {
+/// Whether a fencing token directly follows the value of `--token`.
+fn has_fence_after_token(scan: &Scan) -> bool {
     let tokens = scan.spans(TOKEN.key);
     scan.operands().iter().any(|operand| {
         let follows_token = tokens.iter().any(|span| span.end == operand.position);
-        follows_token && operand.value.to_string_lossy().parse::<u64>().is_ok()
+        follows_token && Fence::looks_granted(&operand.value.to_string_lossy())
     })
 }
 

@@ -53,7 +53,7 @@ impl FromStr for Token {
         }
 
         match text.split_once(' ') {
-            Some((_, rest)) if rest.trim_end().parse::<u64>().is_ok() => {
+            Some((_, rest)) if Fence::looks_granted(rest.trim_end()) => {
                 Err(InvalidToken::FollowedByFence)
             }
             _ => Err(InvalidToken::Malformed),
@@ -85,6 +85,14 @@ pub fn random_id() -> io::Result<String> {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(try_from = "Value", into = "String")]
 pub struct Fence(pub u64);
+
+impl Fence {
+    /// Whether `text` has the form of a fencing token that a store grants. Those start at the time in
+    /// microseconds, which has 16 digits.
+    pub fn looks_granted(text: &str) -> bool {
+        text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_digit())
+    }
+}
 
 impl TryFrom<Value> for Fence {
     type Error = &'static str;

@@ -149,6 +149,19 @@ fn the_whole_output_of_acquire_is_refused_with_advice_that_works(
             .expect_not_printed(token);
     }
 
+    // These numbers are meant as an exit code or a ttl.
+    for command in [
+        tasklock(&format!("job --token {token} 0")),
+        tasklock(&format!("job --token {token} 86400")),
+        tasklock("job --token").arg(format!("{token} 0")),
+    ] {
+        command
+            .run()
+            .expect_code(64)
+            .expect_not_printed(ADVICE)
+            .expect_not_printed(token);
+    }
+
     tasklock("job --token")
         .arg("two words")
         .run()
