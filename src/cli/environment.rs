@@ -16,7 +16,7 @@ pub const COMMAND_INTRODUCTION: &str = "The command inherits tasklock's environm
     tasklock sets these variables:";
 
 /// The variables that tell the command about its lock, each with its description.
-pub const SET_FOR_COMMAND: [(&str, &str); 7] = [
+pub const SET_FOR_COMMAND: [(&str, &str); 8] = [
     ("TASKLOCK_NAME", "The name of the lock."),
     (
         "TASKLOCK_FENCE",
@@ -40,6 +40,11 @@ pub const SET_FOR_COMMAND: [(&str, &str); 7] = [
         "TASKLOCK_CHAIN",
         "Identifies the enclosing runs, so that a tasklock inside the command doesn't wait for its \
          own parent. Keep this variable if your job clears its environment.",
+    ),
+    (
+        "_TASKLOCK_CHAIN_LOCKS",
+        "Identifies the locks of the enclosing runs, so that `tasklock check` fails at once for any \
+         other lock. Keep this variable together with TASKLOCK_CHAIN.",
     ),
     (
         "TASKLOCK_NOTIFIED",

@@ -17,6 +17,8 @@ use crate::model::{Failure, FailureKind, Holder, LockName, Loss, Slot, Status, T
 use crate::output::{describe, shell};
 use crate::process::holder_process;
 use crate::process::nesting::inherited_runs;
+use crate::run::setup::chain_locks;
+use crate::store::Location;
 use crate::sys::Pid;
 use crate::text::printable;
 
@@ -25,21 +27,30 @@ pub struct HeldLock<'a> {
     name: &'a LockName,
     /// `None` if the caller passed no token, as when a script uses `acquire --while`.
     token: Option<&'a Token>,
+    location: &'a Location,
 }
 
 impl<'a> HeldLock<'a> {
     /// Takes the lock name and the token from the arguments. Fails if the name is missing, or if
     /// the caller has no token and is part of a run that went ahead without the lock.
-    pub fn from_args(args: &'a TokenArgs) -> Result<HeldLock<'a>, Failure> {
+    pub fn from_args(args: &'a TokenArgs, location: &'a Location) -> Result<HeldLock<'a>, Failure> {
         let name = require_name(args)?;
 
         if args.token.is_none() && is_inside_unlocked_run(name) {
             let message = format!("this run does not hold \"{name}\" (--on-unavailable run)");
             return Err(Failure::new(FailureKind::NotHeld, message));
         }
+
+        // A run's token can't hold a second lock file, so the token of an unrelated run counts as none.
+        let is_unrelated = |token: &Token| {
+            location.is_local()
+                && chain_locks::has_token(token)
+                && !chain_locks::may_include(name, location)
+        };
         Ok(HeldLock {
             name,
-            token: args.token.as_ref(),
+            token: args.token.as_ref().filter(|token| !is_unrelated(token)),
+            location,
         })
     }
 
@@ -78,6 +89,19 @@ impl<'a> HeldLock<'a> {
             return slot;
         }
         status.held().find(|slot| is_enclosing_run(&slot.holder))
+    }
+
+    /// Whether a run may hold the lock for the caller, whatever the store says.
+    pub fn may_be_held_by_run(&self) -> bool {
+        if chain_locks::may_include(self.name, self.location) {
+            return true;
+        }
+
+        // Inside a run, the caller may have been given the token of another run that isn't in the chain.
+        let is_foreign_token = self
+            .token
+            .is_some_and(|token| !chain_locks::has_token(token));
+        is_foreign_token && self.has_token_for_this_lock() && !inherited_runs().is_empty()
     }
 
     /// Whether the caller has a token, other than one that it has inherited for another lock.

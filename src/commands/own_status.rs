@@ -13,7 +13,6 @@ use crate::model::{
     Fence, History, Holder, LockName, PastRun, Slot, SlotState, Status, StoreTime, Token,
 };
 use crate::process::holder_process;
-use crate::process::nesting::inherited_runs;
 use crate::store;
 use crate::sys::Tick;
 
@@ -68,8 +67,8 @@ fn may_be_restored(
         });
     }
 
-    // Nothing can restore a lock that only a token holds.
-    if inherited_runs().is_empty() {
+    // Only a run can restore the record, so there is nothing else to wait for.
+    if !lock.may_be_held_by_run() {
         return false;
     }
 

@@ -10,11 +10,11 @@ use crate::exit::Code;
 use crate::model::{Claim, Refresh};
 
 pub fn run(args: &RefreshArgs, settings: &Settings) -> Result<Code> {
-    let lock = HeldLock::from_args(&args.token)?;
+    let lock = HeldLock::from_args(&args.token, &settings.location)?;
 
     // Without a token, the caller can only be holding the lock through `acquire --while`. That
     // background process refreshes the lease itself, so just check that the lock is still held.
-    let Some(token) = &args.token.token else {
+    let Some(token) = lock.token() else {
         return check::run(&args.token, settings);
     };
     held_lock::require_redis(settings)?;

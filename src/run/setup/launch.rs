@@ -14,7 +14,7 @@ use crate::process::nesting::CHAIN;
 use crate::process::{Capture, Grouping, Launcher, StoreAccess, Visibility};
 use crate::run::session::Session;
 use crate::run::session::worker::Worker;
-use crate::run::setup::secrets;
+use crate::run::setup::{chain_locks, secrets};
 use crate::sys::Pid;
 use crate::sys::spawn::{Program, Variable};
 
@@ -120,6 +120,9 @@ pub fn environment(
         variables.push(set("TASKLOCK_TOKEN", claim.token.as_str()));
         variables.push(set("TASKLOCK_HELD", "1"));
         chain.push(claim.holder.id.clone());
+
+        let locks = chain_locks::for_command(claim, &settings.location);
+        variables.push(set(chain_locks::VARIABLE, locks));
     } else {
         variables.push(remove("TASKLOCK_FENCE"));
         variables.push(remove("TASKLOCK_TOKEN"));

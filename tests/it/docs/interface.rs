@@ -65,7 +65,7 @@ fn the_environment_variables_that_a_command_gets_are_documented() {
         .stdout
         .lines()
         .filter_map(|line| Some(line.split_once('=')?.0.to_owned()))
-        .filter(|name| name.starts_with("TASKLOCK_") && name != "TASKLOCK_URL")
+        .filter(|name| name.contains("TASKLOCK_") && name != "TASKLOCK_URL")
         .collect();
     let documented = SET_FOR_COMMAND.map(|(name, _)| name.to_owned());
     assert_eq!(received, BTreeSet::from(documented));
