@@ -64,7 +64,8 @@ pub struct AcquireArgs {
 
     /// Exit with N if the lock is held or paused
     ///
-    /// The exit codes for errors don't change.
+    /// A script takes 0 to mean that it holds the lock, so `acquire` ignores `conflict-exit-code = 0`
+    /// in a configuration file, and exits with 75. The exit codes for errors don't change.
     #[arg(id = CONFLICT_EXIT_CODE.key, short = 'E', long = CONFLICT_EXIT_CODE.key)]
     #[arg(value_name = "N", default_value = CONFLICT_EXIT_CODE.default)]
     pub conflict_exit_code: u8,
@@ -100,7 +101,13 @@ impl AcquireArgs {
         values: &impl RawValues,
     ) -> Result<(), InvalidOption> {
         self.wait = WaitArgs::read(values)?;
-        self.conflict_exit_code = CONFLICT_EXIT_CODE.read(values, value_parser!(u8))?;
+
+        // The field already has the value of `-E` or the default, so only a configured 0 is ignored.
+        let conflict_exit_code: u8 = CONFLICT_EXIT_CODE.read(values, value_parser!(u8))?;
+        if conflict_exit_code != 0 {
+            self.conflict_exit_code = conflict_exit_code;
+        }
+
         self.child = ChildArgs::read(values)?;
         self.log = LogArgs::read(values)?;
         Ok(())
