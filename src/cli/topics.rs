@@ -74,8 +74,8 @@ pub const RUN: Topic = Topic {
             command: "tasklock --name nightly --cron '0 2 * * *' -- ./nightly.sh",
         },
         Example {
-            purpose: "Run a whole pipeline under the lock",
-            command: "tasklock --name export -c './export.sh | gzip >export.gz'",
+            purpose: "Run a line of shell code under the lock",
+            command: "tasklock --name export -c 'cd /srv/app && ./export.sh >export.csv'",
         },
         Example {
             purpose: "Wait up to ten minutes for the lock, and tell others why it is held",
@@ -284,7 +284,7 @@ pub const ACQUIRE: Topic = Topic {
         },
         Example {
             purpose: "Hold a lock for 30 minutes, and export its token for later commands",
-            command: "lock=$(tasklock acquire deploy --ttl 30m --format env) && export $lock",
+            command: "lock=$(tasklock acquire deploy --ttl 30m --format env) && export ${lock:?}",
         },
     ],
 };

@@ -297,9 +297,9 @@ options! {
     pub struct LaunchArgs {
         /// Run TEXT in a shell, instead of COMMAND
         ///
-        /// Put the whole job in quotes, as in `-c './dump | gzip >db.gz'`, so that its pipes,
-        /// redirections and `&&` happen under the lock. TEXT runs in `$SHELL`, or in `/bin/sh` if
-        /// SHELL is unset, empty, `nologin`, `false` or `true`.
+        /// Put the whole job in quotes, as in `-c 'cd /srv/app && ./dump >db.sql'`, so that its
+        /// pipes, redirections and `&&` happen under the lock. TEXT runs in `$SHELL`, or in `/bin/sh`
+        /// if SHELL is unset, empty, `nologin`, `false` or `true`.
         #[option(COMMAND = "command", parser = values::shell_text(),
             value_name = "TEXT", short = 'c', kind = ShellCommand, common)]
         pub(in crate::cli) shell_text: Option<OsString>,
@@ -321,7 +321,9 @@ options! {
         /// Exit with N if the run is skipped
         ///
         /// Pass `-E 0` if a skip shouldn't count as a failure, or `-E 1` to match flock(1). A run
-        /// that is outdated (--sequence) or overtaken (--step-of) still exits with 79.
+        /// that is outdated (--sequence) or overtaken (--step-of) still exits with 79. In a
+        /// configuration file, put `conflict-exit-code = 0` into a job's section, because at the top
+        /// it also lets a skipped pipeline step or migration pass.
         #[option(CONFLICT_EXIT_CODE = "conflict-exit-code", parser = value_parser!(u8),
             value_name = "N", short = 'E', default = "75", files = Anywhere, common)]
         pub conflict_exit_code: u8,

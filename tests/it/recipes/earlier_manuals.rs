@@ -9,6 +9,7 @@ use rstest::rstest;
 use super::install::serve_release;
 use crate::recipes::manual::yaml;
 use crate::recipes::shell::{bash, cron, crontab_command, hold, log_lines, run_bash, stub};
+use crate::recipes::surroundings::Surroundings::{self, Alone, InAnotherRun, SkipsSucceed};
 use crate::recipes::transcript::{expect_terminal_transcript, shape};
 use crate::support::redis::Server;
 use crate::support::rights::needs_tools;
@@ -485,19 +486,77 @@ fn an_ansible_task_recognises_a_finished_migration_by_the_message() {
         .expect_in_stderr("is done");
 }
 
-#[test]
-fn a_wrapper_for_builds_that_exports_its_url_shares_its_slot_with_nested_calls() {
+#[rstest]
+#[case::exports_its_url(include_str!("earlier_manuals/heavy.txt"))]
+#[case::without_usage(include_str!("earlier_manuals/heavy-without-usage.txt"))]
+fn a_wrapper_for_builds_shares_its_slot_with_nested_calls(
+    #[case] wrapper: &str,
+    #[values(Alone, InAnotherRun, SkipsSucceed)] surroundings: Surroundings,
+) {
     let host = Host::new(Redis);
     let directory = host.work.path().display().to_string();
-    let wrapper = include_str!("earlier_manuals/heavy.txt");
     stub(
         &host,
         "heavy",
         &wrapper.replace("/var/tmp/build-locks", &directory),
     );
 
-    run_bash(&host, "heavy heavy heavy printenv TASKLOCK_SLOT")
+    surroundings
+        .bash(&host, "heavy heavy heavy printenv TASKLOCK_SLOT")
+        .run()
         .expect_code(0)
         .expect_exact_stdout("0\n");
     assert!(host.work.file("build.lock").exists());
+}
+
+/// The first line ends in `export $lock`, which would print the environment if `lock` were empty.
+#[rstest]
+fn a_token_is_exported_only_if_the_lock_was_acquired(
+    #[values(Alone, InAnotherRun, SkipsSucceed)] surroundings: Surroundings,
+) {
+    let host = Host::new(Redis);
+    let recipe = include_str!("earlier_manuals/token.txt");
+    let (acquire, _) = recipe.split_once('\n').unwrap();
+
+    surroundings
+        .bash(&host, recipe)
+        .run()
+        .expect_code(0)
+        .expect_silent();
+    host.expect_free("staging");
+
+    let _other = hold(&host, "staging");
+    surroundings
+        .bash(&host, acquire)
+        .run()
+        .expect_code(75)
+        .expect_exact_stdout("");
+}
+
+#[test]
+fn a_worker_loop_that_ignores_failures_finishes_its_item_after_sigterm() {
+    let host = Host::new(LockFiles);
+    host.work
+        .program("worker.sh", include_str!("earlier_manuals/worker-loop.txt"));
+    stub(
+        &host,
+        "next-item.sh",
+        "echo begin; sleep 0.2; echo end; exit 3",
+    );
+    let mut worker = host.tasklock("--name worker -- ./worker.sh").start();
+    worker.wait_for_stdout("end\nbegin\n");
+
+    worker.signal(Signal::SIGTERM);
+
+    assert_eq!(worker.wait().stdout.replace("begin\nend\n", ""), "");
+    host.expect_free("worker");
+}
+
+#[test]
+fn a_pipeline_in_quotes_runs_under_the_lock() {
+    let host = Host::new(LockFiles);
+    stub(&host, "export.sh", "tasklock check export && echo exported");
+    let example = "tasklock --name export -c './export.sh | gzip >export.gz'";
+
+    run_bash(&host, &format!("{example} && gzip -dc export.gz")).expect_exact_stdout("exported\n");
 }

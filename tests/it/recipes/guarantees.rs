@@ -3,8 +3,11 @@
 use std::thread::sleep;
 use std::time::Duration;
 
+use rstest::rstest;
+
 use crate::recipes::manual::exact_blocks;
 use crate::recipes::shell::{run_bash, stub};
+use crate::recipes::surroundings::Surroundings::{self, Alone, InAnotherRun, SkipsSucceed};
 use crate::support::rights::needs_tools;
 use crate::support::{Cmd, Host, Redis};
 
@@ -34,11 +37,16 @@ fn host_with_check_script() -> Host {
 
 /// `check.sh` calls `tasklock check`, which exits with 79 unless `TASKLOCK_TOKEN` is the holder's
 /// token.
-#[test]
-fn the_check_passes_only_for_the_holder() {
+#[rstest]
+fn the_check_passes_only_for_the_holder(
+    #[values(Alone, InAnotherRun, SkipsSucceed)] surroundings: Surroundings,
+) {
     let host = host_with_check_script();
+    let run = |script| surroundings.bash(&host, script).run();
 
-    run_bash(&host, "tasklock --name job ./check.sh").expect_code(0);
+    run("tasklock --name job ./check.sh").expect_code(0);
+    run("tasklock --name job env TASKLOCK_TOKEN=something ./check.sh").expect_code(79);
+    run("TASKLOCK_NAME=job ./check.sh").expect_code(79);
     run_bash(
         &host,
         "TASKLOCK_NAME=job TASKLOCK_TOKEN=something ./check.sh",

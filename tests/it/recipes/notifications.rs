@@ -273,6 +273,40 @@ fn the_section_of_a_lock_turns_off_its_alerts() {
     assert!(chat.only_message().text().starts_with("\"sync\""));
 }
 
+/// The job is due every five minutes, and the section's `late-after` is 20 minutes.
+#[test]
+fn only_a_job_that_keeps_failing_causes_an_alert() {
+    needs!(SettableClock);
+    let host = Host::with_clock(Redis);
+    let section = block(
+        "docs/alerts.md",
+        "How do I hear only about a job that keeps failing?",
+    );
+    let hook = host.own_hook("printenv TASKLOCK_EVENT >>alerts");
+    let config = format!("url = '{}'\nnotify = '{hook}'\n{section}", host.url);
+    let alerts_after = |time: &str, program: &str| {
+        host.clock().set(&format!("2040-03-06T{time}Z"));
+        let script = format!(
+            "tasklock --name poll --cron '*/5 * * * *' {program}; tasklock status --late --alert"
+        );
+        with_config(&host, &config, &script).env("TZ", "UTC").run();
+        host.work.read("alerts")
+    };
+
+    for (time, program) in [
+        ("09:00", "true"),
+        ("09:05", "false"),
+        ("09:10", "true"),
+        ("09:15", "false"),
+        ("09:20", "false"),
+        ("09:25", "false"),
+        ("09:30", "false"),
+    ] {
+        assert_eq!(alerts_after(time, program), "", "{time}");
+    }
+    assert_eq!(alerts_after("09:40", "false"), "overdue\n");
+}
+
 /// Some `mail` programs execute a line that begins with `~`.
 #[rstest]
 #[case::current(&block("docs/alerts.md", "A command as the hook"), "> ~!first\n> ~!second\n")]

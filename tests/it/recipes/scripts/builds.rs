@@ -6,6 +6,7 @@ use rstest::rstest;
 
 use crate::recipes::manual::exact_blocks;
 use crate::recipes::shell::{adapt, bash, run_bash, stub};
+use crate::recipes::surroundings::Surroundings::{self, Alone, InAnotherRun, SkipsSucceed};
 use crate::support::rights::{needs, needs_tools};
 use crate::support::{Host, Job, NO_SERVER, Redis, Running};
 
@@ -83,15 +84,19 @@ fn two_builds_run_with_different_ports_and_a_third_waits_for_the_first_to_finish
 }
 
 /// The other slot is taken, so a nested call that wanted a slot of its own would never finish.
-#[test]
-fn a_makefile_that_calls_the_wrapper_shares_the_slot_of_its_build() {
+#[rstest]
+fn a_makefile_that_calls_the_wrapper_shares_the_slot_of_its_build(
+    #[values(Alone, InAnotherRun, SkipsSucceed)] surroundings: Surroundings,
+) {
     needs_tools!("make");
     let machine = Machine::new();
     let makefile = "test: a b\na b:\n\t@heavy printenv TASKLOCK_SLOT\n";
     machine.host.work.write("Makefile", makefile);
     let _other = machine.fill_one_slot();
 
-    let build = bash(&machine.host, &machine.plain_build).env("MAKEFLAGS", "-j2");
+    let build = surroundings
+        .bash(&machine.host, &machine.plain_build)
+        .env("MAKEFLAGS", "-j2");
 
     build.run().expect_code(0).expect_exact_stdout("1\n1\n");
 }
@@ -118,6 +123,35 @@ fn a_daemon_that_a_build_leaves_behind_does_not_keep_its_slot() {
         .expect_exact_stdout("next\n");
     daemon_exit.open();
     host.work.wait_for_line("alive");
+}
+
+#[rstest]
+fn a_build_starts_at_once_and_has_its_own_exit_code(
+    #[values(Alone, InAnotherRun, SkipsSucceed)] surroundings: Surroundings,
+) {
+    let machine = Machine::new();
+    stub(&machine.host, "make", "echo $TASKLOCK_NAME $1; exit 3");
+
+    let build = surroundings.bash(&machine.host, &machine.plain_build).run();
+
+    build
+        .expect_code(3)
+        .expect_silent()
+        .expect_exact_stdout("build test\n");
+}
+
+/// Given no program, the wrapper's `env` would print the environment and exit with 0.
+#[rstest]
+fn a_call_without_a_program_fails_and_prints_no_environment(
+    #[values("heavy", "heavy heavy")] wrappers: &str,
+    #[values("$UNSET", "\"$UNSET\"", "-v", "CC=gcc $UNSET")] args: &str,
+) {
+    let machine = Machine::new();
+
+    run_bash(&machine.host, &format!("{wrappers} {args}"))
+        .expect_code(64)
+        .expect_in_stderr("usage: ")
+        .expect_exact_stdout("");
 }
 
 #[test]

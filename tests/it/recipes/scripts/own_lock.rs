@@ -6,7 +6,8 @@ use rstest::rstest;
 use super::expect_last_import;
 use crate::docs::text;
 use crate::recipes::manual::block;
-use crate::recipes::shell::{bash, hold, run_bash, stub, with_config};
+use crate::recipes::shell::{bash, hold, stub, with_config};
+use crate::recipes::surroundings::Surroundings::{self, Alone, InAnotherRun, SkipsSucceed};
 use crate::support::rights::needs_tools;
 use crate::support::{Host, LockFiles, NO_SERVER, Redis, Store};
 
@@ -37,33 +38,40 @@ fn few_lines() -> String {
 #[case::on_the_path("import.sh")]
 #[case::by_a_shell("bash import.sh")]
 #[case::under_its_lock("tasklock --name import ./import.sh")]
-#[ignore = "slow"]
-#[case::under_another_lock("tasklock --name other ./import.sh")]
 fn a_script_that_restarts_itself_is_locked_however_it_is_called(
     #[case] call: &str,
     #[values(LockFiles, Redis)] store: Store,
+    #[values(Alone, InAnotherRun, SkipsSucceed)] surroundings: Surroundings,
 ) {
     let host = host_with_script(store, &(restarting_script() + "echo \"$1\"; exit 3\n"));
 
-    run_bash(&host, &format!("{call} '--wait a b'"))
+    surroundings
+        .bash(&host, &format!("{call} '--wait a b'"))
+        .run()
         .expect_code(3)
         .expect_exact_stdout("held\nheld\n--wait a b\n");
     expect_last_import(&host, "exit 3");
 
     let _other = hold(&host, "import");
-    run_bash(&host, call)
-        .expect_code(75)
+    surroundings
+        .bash(&host, call)
+        .run()
+        .expect_code(surroundings.skip_code())
         .expect_exact_stdout("");
 }
 
-#[test]
-fn a_recursive_make_calls_the_script_again_under_the_same_lock() {
+#[rstest]
+fn a_recursive_make_calls_the_script_again_under_the_same_lock(
+    #[values(Alone, InAnotherRun, SkipsSucceed)] surroundings: Surroundings,
+) {
     needs_tools!("make");
     let host = host_with_script(Redis, &restarting_script());
     host.work.write("Makefile", "all:\n\t./import.sh\n");
     stub(&host, "fetch.sh", "test $MAKELEVEL = 2 || make -s");
 
-    run_bash(&host, "make -s")
+    surroundings
+        .bash(&host, "make -s")
+        .run()
         .expect_code(0)
         .expect_exact_stdout("held\nheld\n");
 }
@@ -82,21 +90,26 @@ fn an_outage_does_not_restart_the_script_endlessly() {
 fn only_the_lines_in_the_middle_need_the_lock(
     #[values("sh import.sh", "bash import.sh")] call: &str,
     #[values(LockFiles, Redis)] store: Store,
+    #[values(Alone, InAnotherRun, SkipsSucceed)] surroundings: Surroundings,
 ) {
     let host = host_with_script(store, &few_lines().replace("--wait 10m", ""));
 
-    run_bash(&host, call)
+    surroundings
+        .bash(&host, call)
+        .run()
         .expect_code(0)
         .expect_exact_stdout("free\nheld\nfree\n");
     expect_last_import(&host, "ok");
 
     stub(&host, "load.sh", "exit 3");
-    let failed = run_bash(&host, call);
+    let failed = surroundings.bash(&host, call).run();
     failed.expect_code(3).expect_exact_stdout("free\n");
     host.wait_until_free("import");
 
     let _other = hold(&host, "import");
-    run_bash(&host, call)
+    surroundings
+        .bash(&host, call)
+        .run()
         .expect_code(75)
         .expect_exact_stdout("held\n");
 }
@@ -125,13 +138,19 @@ fn after_sigterm_the_locked_line_finishes_under_the_lock() {
 #[rstest]
 #[case::trap_removed("trap - EXIT", 0)]
 #[case::trap_left("", 79)]
-fn an_early_release_has_to_remove_the_exit_trap(#[case] line: &str, #[case] code: i32) {
+fn an_early_release_has_to_remove_the_exit_trap(
+    #[case] line: &str,
+    #[case] code: i32,
+    #[values(Alone, InAnotherRun, SkipsSucceed)] surroundings: Surroundings,
+) {
     assert!(text("docs/scripts.md").contains(line));
     let recipe = block("docs/scripts.md", "The rest of a script");
     let script = format!("{recipe}{line}\ntasklock release import\n./report.sh\n");
     let host = host_with_script(LockFiles, &script);
 
-    run_bash(&host, "bash import.sh")
+    surroundings
+        .bash(&host, "bash import.sh")
+        .run()
         .expect_code(code)
         .expect_exact_stdout("held\nheld\nfree\n");
 }
