@@ -59,6 +59,7 @@ pub use self::request::replies::{
 pub use self::request::warning::StoreWarning;
 pub use self::run::cron_timing::{CronTiming, Starter, due_time_of};
 pub use self::run::event::{AttemptOutcome, JobEvent, Leftover, Reach, Reply};
+pub use self::run::held_slot::{HeldSlot, KnownHosts};
 pub use self::run::lease;
 pub use self::run::notice::{Notice, Outage, Reaction, ReleaseFailure, Repeat};
 pub use self::run::plan::{CommandPolicy, OnLost, OnUnavailable, Plan, StoreArgument, Wait};

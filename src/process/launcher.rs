@@ -21,7 +21,6 @@ use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde_json::Value;
 use tracing::{debug, error};
 
 use super::helpers::guard::{Grouping, Guard, StartError};
@@ -32,7 +31,7 @@ use super::job::Job;
 use super::program::spawn_failure;
 use super::signals::terminal::Terminal;
 use super::tracking::command::{Command, OtherChildren};
-use crate::model::{EventCode, Failure, MainProcess};
+use crate::model::{EventCode, Failure, HeldSlot, MainProcess};
 use crate::sys::orphans::Marker;
 use crate::sys::process_control::{self, Scheduling};
 use crate::sys::spawn::{
@@ -54,7 +53,7 @@ pub trait StoreAccess {
     fn stop_threads(&mut self);
 
     /// Frees the run's slot in the lock. Only the guard calls this, on its forked copy of `self`.
-    fn free_slot(&self, slot: Value);
+    fn free_slot(&self, slot: HeldSlot);
 }
 
 /// Owns the helper processes until the command's process exists. Dropping the launcher kills them.
@@ -74,7 +73,7 @@ pub struct Launcher {
     witness: Option<Witness>,
     output: Option<Output>,
     inheritance: Inheritance,
-    slot: Option<Value>,
+    slot: Option<HeldSlot>,
     other_children: Vec<Pid>,
     step: Step,
 }
@@ -176,7 +175,7 @@ impl Launcher {
         &mut self,
         variables: Vec<Variable>,
         lock_file: Option<Arc<File>>,
-        slot: Option<Value>,
+        slot: Option<HeldSlot>,
     ) {
         self.slot = slot;
         self.inheritance = Inheritance::new(variables);

@@ -5,6 +5,7 @@
 
 pub mod cron_timing;
 pub mod event;
+pub mod held_slot;
 pub mod lease;
 pub mod notice;
 pub mod plan;

@@ -16,18 +16,19 @@ use jiff::Timestamp;
 use tracing::debug;
 
 use self::events::{Events, Incoming};
-use self::worker::{Answer, HeldSlot, Request, Worker};
+use self::worker::{Answer, Request, Worker};
 use super::result::recorder::Recorder;
 use super::supervisor::{Action, Event, Supervisor};
 use crate::cli::LogArgs;
 use crate::config::{Settings, names};
 use crate::model::{
-    CronTiming, EventCode, Failure, FailureKind, Grant, JobEvent, Notice, OnLost, Plan, Reach,
-    ReleaseReason, RunResult, Summary,
+    CronTiming, EventCode, Failure, FailureKind, Grant, HeldSlot, JobEvent, Notice, OnLost, Plan,
+    Reach, ReleaseReason, RunResult, Summary,
 };
 use crate::output::log::{self, LogFormat, status_line};
 use crate::output::run::{RunLog, WaitDisplay};
 use crate::process::{Job, Launcher, Output};
+use crate::store::redis::known_hosts;
 use crate::sys::spawn::Variable;
 use crate::sys::{Delivery, Pid, Sender, Signal, Tick, wait};
 use crate::text::printable;
@@ -171,7 +172,10 @@ impl Session {
         variables: &[Variable],
         observe: impl FnMut(&Notice),
     ) -> Result<Summary> {
-        let slot = grant.and_then(|grant| serde_json::to_value(HeldSlot::new(grant.slot)).ok());
+        let slot = grant.map(|grant| HeldSlot {
+            number: grant.slot,
+            known_hosts: known_hosts(),
+        });
         launcher.begin(variables.to_vec(), self.worker.lock_file(), slot);
 
         self.stage = Stage::Launching(Box::new(launcher));

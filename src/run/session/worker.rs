@@ -11,13 +11,11 @@ use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-
 use crate::model::lease::RETRY_MAX;
-use crate::model::{Acquire, Attempt, AttemptOutcome, Claim, ReleaseReason, Reply};
+use crate::model::{Acquire, Attempt, AttemptOutcome, Claim, HeldSlot, ReleaseReason, Reply};
 use crate::output::store_warning::log_store_warning;
 use crate::run::acquire::applicant::Applicant;
-use crate::store::redis::KnownHosts;
+use crate::store::redis::adopt_hosts;
 use crate::store::{Location, LockClient, wait_for_lookups};
 use crate::sys::mailbox::MailboxSender;
 use crate::sys::{self, Tick};
@@ -38,24 +36,6 @@ pub enum Request {
 pub struct Answer {
     reply: Reply,
     store: Box<dyn LockClient>,
-}
-
-/// What the guard needs to know in order to free the slot of a run that was killed.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct HeldSlot {
-    number: u32,
-    /// The results of our DNS lookups. The guard was forked before we made them, and DNS may be
-    /// down by the time it needs the store.
-    known_hosts: KnownHosts,
-}
-
-impl HeldSlot {
-    pub fn new(number: u32) -> HeldSlot {
-        HeldSlot {
-            number,
-            known_hosts: KnownHosts::of_this_process(),
-        }
-    }
 }
 
 /// The main thread's handle to the store.
@@ -199,7 +179,7 @@ impl Worker {
     /// store is unreachable, it retries until the lease would have expired anyway, or until a signal
     /// terminates the guard.
     pub fn end_lease(&self, held: HeldSlot) {
-        held.known_hosts.adopt();
+        adopt_hosts(held.known_hosts);
 
         let claim = self.applicant.claim();
         let until = Tick::now() + claim.ttl.unwrap_or_default();

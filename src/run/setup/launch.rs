@@ -4,11 +4,9 @@
 use std::ffi::OsString;
 use std::time::Duration;
 
-use serde_json::Value;
-
 use crate::cli::RunArgs;
 use crate::config::Settings;
-use crate::model::{Claim, Grant, MainProcess, OnLost, Plan};
+use crate::model::{Claim, Grant, HeldSlot, MainProcess, OnLost, Plan};
 use crate::output::log;
 use crate::process::nesting::CHAIN;
 use crate::process::{Capture, Grouping, Launcher, StoreAccess, Visibility};
@@ -58,10 +56,8 @@ impl StoreAccess for Worker {
         log::finish();
     }
 
-    fn free_slot(&self, slot: Value) {
-        if let Ok(slot) = serde_json::from_value(slot) {
-            self.end_lease(slot);
-        }
+    fn free_slot(&self, slot: HeldSlot) {
+        self.end_lease(slot);
     }
 }
 

@@ -45,13 +45,12 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 use std::{mem, thread};
 
-use serde_json::Value;
-
 pub use self::protocol::{Grouping, Report};
 use self::protocol::{GuardMessage, GuardRequest};
 use super::channel::Disconnected;
 use super::helper::Helper;
 use super::nesting;
+use crate::model::HeldSlot;
 use crate::sys::orphans::Marker;
 use crate::sys::spawn::{Inheritance, Program};
 use crate::sys::{Pid, Signal, Tick, descriptor, wait};
@@ -84,7 +83,7 @@ impl Guard {
         run_id: &str,
         marker: &Marker,
         is_replacement: bool,
-        free_slot: impl FnOnce(Value),
+        free_slot: impl FnOnce(HeldSlot),
     ) -> io::Result<Guard> {
         let tasklock = Pid::current();
         let helper = Helper::spawn(&nesting::guard_name(run_id), |channel| {
@@ -110,7 +109,7 @@ impl Guard {
     pub fn start_command(
         &self,
         inheritance: &Inheritance,
-        slot: Option<&Value>,
+        slot: Option<&HeldSlot>,
     ) -> Result<(), StartError> {
         // Someone may have killed or stopped the guard while we were waiting for the lock.
         if !self.helper.resume() {

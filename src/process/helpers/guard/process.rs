@@ -5,10 +5,9 @@ use std::io;
 use std::os::fd::AsFd;
 use std::os::unix::process::ExitStatusExt;
 
-use serde_json::Value;
-
 use super::cleanup::kill_all_descendants;
 use super::protocol::{Grouping, GuardMessage, GuardRequest, Report};
+use crate::model::HeldSlot;
 use crate::process::helpers::channel::{Channel, Disconnected};
 use crate::process::helpers::helper::Helper;
 use crate::process::helpers::nesting;
@@ -30,7 +29,7 @@ pub(super) fn main(
     program: &Program,
     grouping: Grouping,
     marker: &Marker,
-    free_slot: impl FnOnce(Value),
+    free_slot: impl FnOnce(HeldSlot),
 ) {
     process_control::adopt_orphans();
     let group = leave_process_group(grouping);

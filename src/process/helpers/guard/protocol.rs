@@ -1,8 +1,8 @@
 //! What tasklock and its guard tell each other.
 
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 
+use crate::model::HeldSlot;
 use crate::sys::spawn::Inheritance;
 use crate::sys::{Pid, Signal};
 
@@ -20,7 +20,7 @@ pub enum Grouping {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum GuardRequest {
     /// Always the first request: what the command inherits, and the slot to free if tasklock is killed.
-    StartCommand(Inheritance, Option<Value>),
+    StartCommand(Inheritance, Option<HeldSlot>),
     /// Send this signal to a program such as sudo(8). There is no reply.
     SignalRelay(Signal, Pid),
     /// Kill the job and free its slot, as if tasklock had been killed.

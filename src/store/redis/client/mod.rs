@@ -24,7 +24,7 @@ mod stream;
 mod target;
 
 pub use self::connection::{Connection, ConnectionId};
-pub use self::resolver::{Freshness, KnownHosts};
+pub use self::resolver::{Freshness, adopt_hosts, known_hosts};
 pub use self::route::{Command, Receipt, Route};
 pub use self::router::Purpose;
 pub use self::sentinel::take_census;

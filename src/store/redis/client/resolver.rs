@@ -12,12 +12,12 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use serde::{Deserialize, Serialize};
 use socket2::SockAddr;
 
 use super::classify::classify;
 use super::deadline::{halfway, time_left};
 use super::server::{Address, Server};
+use crate::model::KnownHosts;
 use crate::store::redis::error::{self, LookupError, SocketPathTooLong};
 use crate::sys;
 use crate::text::printable;
@@ -72,24 +72,18 @@ pub enum Freshness {
     Awaited,
 }
 
-/// A serializable copy of this process's DNS cache, for passing to another process.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct KnownHosts(BTreeMap<String, Vec<SocketAddr>>);
+/// A copy of this process's DNS cache, for passing to another process.
+pub fn known_hosts() -> KnownHosts {
+    lock(&HOSTS)
+        .iter()
+        .filter_map(|(name, host)| Some((name.clone(), host.answer.clone().ok()?)))
+        .collect()
+}
 
-impl KnownHosts {
-    pub fn of_this_process() -> KnownHosts {
-        let hosts = lock(&HOSTS);
-        let known = hosts
-            .iter()
-            .filter_map(|(name, host)| Some((name.clone(), host.answer.clone().ok()?)));
-        KnownHosts(known.collect())
-    }
-
-    /// Remembers the addresses as if this process had looked them up.
-    pub fn adopt(self) {
-        for (name, addresses) in self.0 {
-            record_answer(&name, &Ok(addresses));
-        }
+/// Remembers the addresses of `hosts` as if this process had looked them up.
+pub fn adopt_hosts(hosts: KnownHosts) {
+    for (name, addresses) in hosts {
+        record_answer(&name, &Ok(addresses));
     }
 }
 
@@ -263,7 +257,7 @@ fn start_lookup(name: &str) -> Arc<Lookup> {
 /// a blocking lookup is safe. After that, the lease could expire while we block, so we return an
 /// error instead.
 fn look_up_without_thread(name: &str, error: &io::Error) -> Addresses {
-    if KnownHosts::of_this_process().0.is_empty() {
+    if known_hosts().is_empty() {
         return blocking_lookup(name);
     }
 
