@@ -8,7 +8,7 @@ breach() {
     if [ -e /proc/uptime ]; then
         read -r now _ < /proc/uptime
     else
-        now=$(perl -MTime::HiRes=clock_gettime,CLOCK_MONOTONIC -e 'print clock_gettime(CLOCK_MONOTONIC)')
+        now=$(perl -MTime::HiRes=clock_gettime,CLOCK_MONOTONIC_RAW -e 'print clock_gettime(CLOCK_MONOTONIC_RAW)')
     fi
     echo "$now $RUN ${other:-0} $1" >> "$DIR/breaches"
 }

@@ -10,8 +10,9 @@ use super::Status;
 use crate::sys::process_table::{PipeId, State};
 use crate::sys::{Pid, SignalSet};
 
-/// According to Apple's clock_gettime(3), this clock keeps running while the system is asleep.
-pub const CLOCK: ClockId = ClockId::CLOCK_MONOTONIC;
+/// This clock is `mach_continuous_time`, which keeps running while the system is asleep. So does
+/// `CLOCK_MONOTONIC`, but macOS derives that from the wall clock, so it can jump while the time is being set.
+pub const CLOCK: ClockId = ClockId::from_raw(libc::CLOCK_MONOTONIC_RAW);
 
 // The libc crate doesn't define the two structs that we need, so we read their fields by offset.
 // `tests/macos-layout.c` checks these numbers against Apple's headers.
