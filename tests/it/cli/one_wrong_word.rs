@@ -2,13 +2,13 @@
 
 use std::ffi::OsString;
 use std::fs;
-use std::path::Path;
 
 use rstest::rstest;
 use tasklock::cli::options::FOR_MONITORING;
 use tasklock::cli::{CommandLine, Syntax};
 
 use crate::support::rng::Rng;
+use crate::support::tools::installed;
 use crate::support::{Host, LockFiles};
 
 /// Each script logs its start. Only a command that runs under a lock has `TASKLOCK_HELD`.
@@ -117,7 +117,8 @@ fn host_with_programs() -> Host {
     for script in SCRIPTS {
         host.work.program(script, SCRIPT);
     }
-    host.work.install(WRAPPER, Path::new("/usr/bin/nice"));
+    // macOS may kill a copy of one of its own programs, so take the GNU tool that is first on the PATH.
+    host.work.install(WRAPPER, &installed("nice").unwrap());
     host
 }
 
