@@ -254,7 +254,7 @@ mod tests {
     use proptest::collection::vec;
     use proptest::prelude::*;
     use proptest::sample::select;
-    use proptest::test_runner::{RngSeed, TestRunner};
+    use proptest::test_runner::TestRunner;
 
     use super::*;
     use crate::cli::options::RunOption;
@@ -342,7 +342,6 @@ mod tests {
             let config = ProptestConfig {
                 cases: 300,
                 max_global_rejects: 10_000,
-                rng_seed: RngSeed::Fixed(1),
                 ..ProptestConfig::default()
             };
 

@@ -118,3 +118,25 @@ fn a_misspelled_part_is_refused_before_any_part_runs() {
     run.expect_code(64).expect_exact_stdout("");
     run.expect_in_stderr("there is no part tortrue");
 }
+
+#[test]
+fn the_part_random_gives_its_seed_to_every_module_with_a_property_test() {
+    let project = project("");
+    project.program(
+        "tests/run",
+        "#!/bin/sh\necho $PROPTEST_RNG_SEED; printf '%s\\n' \"$@\" | grep :: | sort",
+    );
+    for directory in ["src/text", "tests/it/month"] {
+        fs::create_dir_all(project.file(directory)).unwrap();
+    }
+    project.write("src/text/duration.rs", "proptest! {}");
+    project.write("src/text/plain.rs", "#[test]");
+    project.write("tests/it/month/mod.rs", "env::var(\"PROPTEST_RNG_SEED\")");
+
+    let run = checks(&project, "--part random")
+        .env("PROPTEST_RNG_SEED", "7")
+        .run();
+
+    run.expect_code(0)
+        .expect_exact_stdout("7\nmonth::\ntext::duration::\n");
+}

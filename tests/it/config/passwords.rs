@@ -2,9 +2,11 @@
 
 use std::fs;
 
+use proptest::collection::vec;
 use proptest::prelude::*;
 use proptest::sample::select;
-use proptest::test_runner::{RngSeed, contextualize_config};
+use proptest::strategy::ValueTree;
+use proptest::test_runner::TestRunner;
 use tasklock::cli::options::{self, RunOption};
 
 use super::{set_mode, write_private};
@@ -103,49 +105,47 @@ fn expect_no_password(text: &str, case: &str) {
     assert!(!ENDS.iter().any(|end| text.contains(end)), "{case}: {text}");
 }
 
-proptest! {
-    // Each case tries every option in every place, with another URL each time.
-    #![proptest_config(contextualize_config(ProptestConfig {
-        cases: 1,
-        max_shrink_iters: 0,
-        rng_seed: RngSeed::Fixed(1),
-        ..ProptestConfig::default()
-    }))]
+/// Gives each option a URL with a password: as an argument, in the environment and in a file.
+/// The password must not reach the output, the report, the `notify` hook or the store.
+#[test]
+#[ignore = "slow"]
+fn no_option_variable_or_key_reveals_a_password() {
+    // This starts hundreds of runs, so it takes only the seed from the environment, and not the number of cases.
+    let urls = vec(url(), 199)
+        .new_tree(&mut TestRunner::default())
+        .unwrap()
+        .current();
+    let mut urls = urls.iter().cycle();
+    let files = Host::new(LockFiles);
+    let redis = Host::new(Redis);
+    let address = redis.redis().address().to_string();
 
-    /// Gives each option a URL with a password: as an argument, in the environment and in a file.
-    /// The password must not reach the output, the report, the `notify` hook or the store.
-    #[test]
-    #[ignore = "slow"]
-    fn no_option_variable_or_key_reveals_a_password(urls in proptest::collection::vec(url(), 199)) {
-        let mut urls = urls.iter().cycle();
-        let files = Host::new(LockFiles);
-        let redis = Host::new(Redis);
-        let address = redis.redis().address().to_string();
+    for option in options::all().chain([&options::NAME, &options::TOKEN]) {
+        for place in PLACES {
+            let url = urls.next().unwrap().replace("HOST", &address);
+            let url = &url.replace("DIRECTORY", &files.work.path().to_string_lossy());
+            let mut commands = vec!["--name job", "config"];
+            if option.kind == options::ValueKind::Identifier || *option == options::TOKEN {
+                commands.extend(["check", "doctor job"]);
+            }
 
-        for option in options::all().chain([&options::NAME, &options::TOKEN]) {
-            for place in PLACES {
-                let url = urls.next().unwrap().replace("HOST", &address);
-                let url = &url.replace("DIRECTORY", &files.work.path().to_string_lossy());
-                let mut commands = vec!["--name job", "config"];
-                if option.kind == options::ValueKind::Identifier || *option == options::TOKEN {
-                    commands.extend(["check", "doctor job"]);
-                }
-
-                // A plain value is refused before it can reach a store.
-                let is_plain = option.kind == options::ValueKind::Plain;
-                for host in [&files, &redis].into_iter().take(if is_plain { 1 } else { 2 }) {
-                    let seen = outputs(host, &commands, option, place, url);
-                    expect_no_password(&seen, &format!("{} in {place:?}: {url}", option.key));
-                }
+            // A plain value is refused before it can reach a store.
+            let is_plain = option.kind == options::ValueKind::Plain;
+            for host in [&files, &redis]
+                .into_iter()
+                .take(if is_plain { 1 } else { 2 })
+            {
+                let seen = outputs(host, &commands, option, place, url);
+                expect_no_password(&seen, &format!("{} in {place:?}: {url}", option.key));
             }
         }
+    }
 
-        for host in [&files, &redis] {
-            let records = records(host);
-            prop_assert!(records.contains("job"));
-            expect_no_password(&records, &host.url);
-            prop_assert!(host.work.read("seen-by-hook").contains("TASKLOCK_MESSAGE="));
-        }
+    for host in [&files, &redis] {
+        let records = records(host);
+        assert!(records.contains("job"));
+        expect_no_password(&records, &host.url);
+        assert!(host.work.read("seen-by-hook").contains("TASKLOCK_MESSAGE="));
     }
 }
 
