@@ -306,4 +306,23 @@ mod tests {
             assert_eq!(found, format!("2030-{next}Z").parse().ok(), "{fields}");
         }
     }
+
+    /// Kubernetes and supercronic read such a step in the same way. The search starts on a Saturday.
+    #[test]
+    fn a_weekday_step_without_an_end_stops_before_sunday() {
+        for (weekdays, next) in [
+            ("1/2", "01-07"),
+            ("mon/2", "01-07"),
+            ("1-7/2", "01-06"),
+            ("0/2", "01-06"),
+        ] {
+            let cron: Cron = format!("0 0 * * {weekdays}").parse().unwrap();
+            let found = cron.next_after("2030-01-05T12:00Z".parse().unwrap(), &TimeZone::UTC);
+            assert_eq!(
+                found,
+                format!("2030-{next}T00:00Z").parse().ok(),
+                "{weekdays}"
+            );
+        }
+    }
 }
