@@ -80,11 +80,14 @@ fn inherited_entries() -> Vec<Entry> {
 }
 
 fn lock_digest(name: &LockName, location: &Location) -> String {
-    // One Redis server can have many URLs, so we don't try to tell servers apart.
-    let store = if location.is_local() {
-        location.to_string()
-    } else {
-        "redis".to_owned()
+    let store = match location {
+        Location::Local(None) => "default".to_owned(),
+        Location::Local(Some(directory)) => {
+            let resolved = directory.canonicalize();
+            resolved.as_ref().unwrap_or(directory).display().to_string()
+        }
+        // One server can have many URLs, so we don't try to tell servers apart.
+        Location::Redis { .. } => "redis".to_owned(),
     };
     digest(format!("{store}\n{name}").as_bytes())
 }

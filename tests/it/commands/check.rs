@@ -224,3 +224,21 @@ fn the_token_of_a_run_can_hold_a_second_lock_in_redis() {
 
     host.expect_free("import");
 }
+
+#[rstest]
+#[ignore = "slow"]
+fn check_waits_for_a_deleted_record_however_the_directory_is_spelled(
+    #[values("$LOCKS/", "$PWD/link")] directory: &str,
+) {
+    let host = Host::new(LockFiles);
+    let script = format!(
+        "ln -s $LOCKS link && rm link/job.tasklock && tasklock check --url local:{directory}"
+    );
+
+    let run = host
+        .tasklock("--name job")
+        .sh(&script)
+        .env("LOCKS", host.locks.path());
+
+    run.run().expect_code(0);
+}
