@@ -16,7 +16,8 @@ pub enum Forked {
 ///
 /// After a multithreaded process forks, the child may only make async-signal-safe calls, because
 /// another thread may have been holding a mutex at the time of the fork. Our helper processes do
-/// much more than that, so we fork all of them before starting any threads.
+/// much more than that, so no other thread may be running when we fork. Most helpers are forked before
+/// the first thread starts. To replace a guard later, the launcher stops the threads first.
 pub fn fork() -> io::Result<Forked> {
     if thread::any_running() {
         let message = "cannot fork while a thread is running";

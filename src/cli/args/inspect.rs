@@ -1,5 +1,5 @@
-//! The options of the subcommands that only read the store: `status`, `list`, `history` and
-//! `stats`.
+//! The options of the subcommands that only read the store: `status`, `list`, `history`, `logs`
+//! and `stats`.
 
 use std::time::Duration;
 

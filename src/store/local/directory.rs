@@ -71,8 +71,11 @@ pub fn missing_default() -> Result<Option<PathBuf>> {
 
 /// Chooses the path of a user's lock directory.
 ///
-/// All of the user's processes must pick the same path, even if their groups, capabilities and
-/// mounts differ. The choice therefore depends only on directory ownership and permission bits.
+/// All of the user's processes should pick the same path, even if their groups, capabilities and
+/// mounts differ. So we go by each directory's owner and permission bits, instead of trying to write to it.
+/// Groups and capabilities still matter if /run/lock is closed to others, because a process that can't
+/// enter it doesn't see the user's directory there, and moves on.
+///
 /// /tmp comes last, because a systemd service can have a private /tmp, but not a private /run or
 /// /dev/shm. macOS has none of the preferred directories, so it always uses the fallback.
 fn choose(uid: u32) -> Result<PathBuf> {

@@ -47,6 +47,13 @@ impl<'a> Mask<'a> {
     }
 
     /// Splits `line` where a repeated command starts. The second part is empty if there is no command.
+    ///
+    /// A shell repeats a command when it reports that a signal has killed it. For example, this line is
+    /// split after `Killed` and one space:
+    ///
+    /// ```text
+    /// bash: line 1:  4123 Killed                  ./dump -pPASSWORD
+    /// ```
     pub fn split_at_command<'l>(&self, line: &'l str) -> (&'l str, &'l str) {
         if self.command_lines.contains(line) {
             return ("", line);

@@ -20,14 +20,15 @@ impl State {
             return true;
         }
 
-        // Without the marker, the check for late jobs would report that all data is lost.
+        // The check for late jobs keeps a random value, its marker, among the reported problems. If
+        // the marker disappeared, that check would report that all data is lost (see `notify/marker.rs`).
         if self.reported.has_marker(now) {
             return true;
         }
 
         // Deleting the results of `--once-per` or `--once-since` too early would run the job again.
-        let has_schedule = self.once != Once::default();
-        if has_schedule {
+        let has_once_results = self.once != Once::default();
+        if has_once_results {
             return age < KEPT_DAYS_ONCE * DAY;
         }
 
