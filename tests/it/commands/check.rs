@@ -131,7 +131,7 @@ fn an_outer_slot_does_not_hide_the_loss_of_an_inner_slot(#[values(LockFiles, Red
 #[case::refresh("tasklock refresh import")]
 #[case::run_without_its_lock(
     "tasklock --name import --url redis://127.0.0.1:1 --store-timeout 100ms --on-unavailable run \
-     -- tasklock check other --url $TASKLOCK_URL"
+     -- tasklock check other --url $TASKLOCK_URL --store-timeout 10m"
 )]
 fn a_lock_that_no_enclosing_run_holds_is_reported_at_once(
     #[case] call: &str,
