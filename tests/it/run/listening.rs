@@ -48,6 +48,10 @@ fn a_holder_that_was_disconnected_listens_again_at_once() {
     let proxy = Proxy::start(host.redis().address());
     let mut job = Job::start(host.tasklock("--name job -vv").url(&proxy.url()));
     job.running.wait_for_stderr("renewed");
+    let finished_renewals = || {
+        let log = job.running.stderr();
+        log.matches("renewed").count() + log.matches("had vanished").count()
+    };
     let disconnections: &[(&str, Mishap)] = &[
         ("by the server", |server, _| {
             server.command(&["CLIENT", "KILL", "TYPE", "pubsub"]);
@@ -58,9 +62,13 @@ fn a_holder_that_was_disconnected_listens_again_at_once() {
 
     for (cause, disconnect) in disconnections {
         let old_connections = proxy.connections();
+        let old_renewals = finished_renewals();
         let disconnected_at = Instant::now();
         disconnect(host.redis(), &proxy);
 
+        // The next disconnection must not interrupt this renewal. If that happens twice in a row, the
+        // holder assumes that the proxy can't handle subscriptions, and stops trying for a while.
+        wait_until!(finished_renewals() > old_renewals);
         wait_until!(proxy.connections() > old_connections && host.redis().subscriber_count() == 1);
         // After SUBSCRIBE, the holder renews its lease in case it has missed a message.
         wait_until!(proxy.requests().last().unwrap()[0] == "EVALSHA");
