@@ -48,6 +48,7 @@ fn a_holder_that_was_disconnected_listens_again_at_once() {
     let proxy = Proxy::start(host.redis().address());
     let mut job = Job::start(host.tasklock("--name job -vv").url(&proxy.url()));
     job.running.wait_for_stderr("renewed");
+    // A renewal that takes the lock back logs "had vanished" instead of "renewed".
     let finished_renewals = || {
         let log = job.running.stderr();
         log.matches("renewed").count() + log.matches("had vanished").count()
@@ -66,11 +67,11 @@ fn a_holder_that_was_disconnected_listens_again_at_once() {
         let disconnected_at = Instant::now();
         disconnect(host.redis(), &proxy);
 
-        // The next disconnection must not interrupt this renewal. If that happens twice in a row, the
-        // holder assumes that the proxy can't handle subscriptions, and stops trying for a while.
+        // After SUBSCRIBE, the holder renews its lease in case it has missed a message. Let that
+        // renewal finish: if it is interrupted twice in a row, the holder assumes that the proxy
+        // can't handle subscriptions, and stops subscribing for a while.
         wait_until!(finished_renewals() > old_renewals);
         wait_until!(proxy.connections() > old_connections && host.redis().subscriber_count() == 1);
-        // After SUBSCRIBE, the holder renews its lease in case it has missed a message.
         wait_until!(proxy.requests().last().unwrap()[0] == "EVALSHA");
         assert!(disconnected_at.elapsed() < BEFORE_NEXT_RENEWAL, "{cause}");
     }
