@@ -162,6 +162,52 @@ fn a_value_ends_where_its_syntax_says(#[case] marked: &str) {
     expect_masked(marked);
 }
 
+#[rstest]
+fn a_redis_login_without_a_colon_is_a_password(
+    #[values("redis", "REDISS", "valkey", "valkeys+cluster", "redis+sentinel")] scheme: &str,
+) {
+    let forms: &[Form] = &[
+        ("NAME://«VALUE»@cache", "=@#?"),
+        ("REDIS_URL=NAME://«VALUE»@cache:6379/2", "=@#?'"),
+        ("+ redis-cli -u NAME://«VALUE»@[::1]:6379 ping", "=@#?<>"),
+        (r"+ redis-cli -u 'NAME://«VALUE'\''VALUE»@cache' ping", "&;"),
+        (
+            "no reply from NAME://«VALUE»@cache:$PORT for root@web1",
+            "=",
+        ),
+        (r#"{"dsn":"NAME:\/\/«VALUE»@cache","by":"root@web1"}"#, "="),
+        (
+            "tried ['NAME://«VALUE»@a','NAME://«VALUE»@b','me@web1']",
+            "=",
+        ),
+    ];
+
+    expect_masked(&generate(0, forms, &[scheme]));
+}
+
+/// The first `@` may also be part of a user name, with the password after it.
+#[rstest]
+#[case("at redis://«me»@mail.test:«pw»@cache")]
+#[case("at 'redis://«me»@mail.test:«p',w»@cache'")]
+#[case("redis://«me»@mail.test:«12 pw»@cache")]
+fn a_password_after_an_email_address_is_masked_too(#[case] marked: &str) {
+    expect_masked(marked);
+}
+
+#[test]
+fn a_user_name_that_cannot_be_a_password_stays_readable() {
+    expect_masked(
+        "at ssh://git@host/app and postgres://app@db/shop
+at redis://app:«pw»@cache
+redis://cache was flushed by root@web1
+tried ['redis://cache','root@web1']
+at redis://cache:6379/0?client_name=cron@web1
+at redis://@cache
+at unix:///run/redis@main.sock
+at ssh://git@redis.test/valkey",
+    );
+}
+
 /// Python puts a failed shell command in quotes without escaping the quotes in that command.
 #[test]
 fn a_quoted_password_in_a_quoted_command_may_start_with_any_punctuation() {
