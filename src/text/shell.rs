@@ -1,5 +1,7 @@
 //! The little that tasklock knows about shell syntax.
 
+use std::mem;
+
 /// Keywords and built-in commands, which only a shell can run.
 const SHELL_WORDS: [&str; 15] = [
     ".", "case", "cd", "eval", "exec", "export", "for", "if", "set", "source", "trap", "ulimit",
@@ -56,6 +58,56 @@ pub fn lines_with_arguments(text: &str) -> Vec<String> {
     lines
         .filter(|line| line.contains([' ', '\t', '=']))
         .collect()
+}
+
+/// Returns the values that the shell command `text` assigns, or `None` if it may also run a program.
+pub fn values_if_only_assignments(text: &str) -> Option<Vec<String>> {
+    if text.contains("$(") || text.contains('`') {
+        return None;
+    }
+
+    // After an unquoted `&`, a URL's parameter becomes a word of its own. `api-version=2` is no valid
+    // assignment, but it is no program either.
+    let is_name_character = |c: char| c.is_ascii_alphanumeric() || "_-".contains(c);
+
+    let words = unquoted_words(text);
+    let assignments = words.iter().filter(|word| *word != "export");
+    assignments
+        .map(|word| {
+            let (name, value) = word.split_once('=')?;
+            let is_name = name.chars().all(is_name_character);
+            is_name.then(|| value.to_owned())
+        })
+        .collect()
+}
+
+/// The words of all commands in `text`, without their quotes. Operators and comments are left out, and
+/// nothing is expanded.
+fn unquoted_words(text: &str) -> Vec<String> {
+    let mut words = Vec::new();
+    let mut word = String::new();
+    let mut quote = None;
+    let mut characters = text.chars();
+
+    while let Some(character) = characters.next() {
+        match (character, quote) {
+            (_, Some(open)) if character == open => quote = None,
+            ('\'' | '"', None) => quote = Some(character),
+            ('\\', None | Some('"')) => word.extend(characters.next().filter(|&next| next != '\n')),
+            ('#', None) if word.is_empty() => {
+                let (_comment, rest) = characters.as_str().split_once('\n').unwrap_or_default();
+                characters = rest.chars();
+            }
+            (_, None) if character.is_ascii_whitespace() || ";&|<>()".contains(character) => {
+                words.push(mem::take(&mut word));
+            }
+            _ => word.push(character),
+        }
+    }
+
+    words.push(word);
+    words.retain(|word| !word.is_empty());
+    words
 }
 
 fn is_plain_assignment(word: &str) -> bool {

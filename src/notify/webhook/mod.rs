@@ -25,6 +25,7 @@ use crate::sys::final_wait::FinalWait;
 use crate::sys::mailbox::Mailbox;
 use crate::sys::spawn::Variable;
 use crate::sys::{Tick, thread};
+use crate::text::{pasted, shell};
 
 /// This type has no `Debug` or `Display`, so that its URL can't be printed by accident.
 pub struct Webhook {
@@ -47,6 +48,9 @@ impl Webhook {
     pub fn parse(hook: &OsStr) -> Result<Option<Webhook>, MalformedUrl> {
         let hook = hook.to_string_lossy();
         let hook = hook.trim();
+        if only_assigns_url(hook) {
+            return Err(MalformedUrl::Scheme);
+        }
         if !looks_like_url(hook) {
             return Ok(None);
         }
@@ -130,6 +134,13 @@ impl Webhook {
             reason: error.to_string(),
         })
     }
+}
+
+/// Whether `hook` is a pasted line such as `export CHAT_URL="https://…"`. The shell would run it with
+/// success, and so every alert would count as delivered.
+fn only_assigns_url(hook: &str) -> bool {
+    shell::values_if_only_assignments(pasted::unquote(hook))
+        .is_some_and(|values| values.iter().any(|value| looks_like_url(value)))
 }
 
 /// Whether `hook` starts with a scheme or a host name, which no command does. A mistyped or quoted URL

@@ -392,7 +392,15 @@ fn a_malformed_url_is_reported_but_does_not_keep_the_job_from_running(
         "„localhost.test/s3cret“",
         "ntfy+h2://localhost/s3cret",
         "https://localhost:99999/s3cret",
-        "https://localhost/a s3cret"
+        "https://localhost/a s3cret",
+        "CHAT_URL=https://localhost/s3cret",
+        "export CHAT_URL=\"https://localhost/s3cret?a=1&b\"",
+        "CHAT_URL='https://localhost/s3cret'; # the team's channel\r\n",
+        "CHAT_URL=“https://localhost/s3cret”",
+        "\"export CHAT_URL=https://localhost/s3cret\"",
+        "CHAT_URL=https://localhost/?key=1&api-version=2&token=s3cret",
+        "CHAT_URL=https://localhost/${ROOM}/s3cret",
+        "# Chat\nROOM='on call'\nCHAT_URL=https://localhost/s3cret"
     )]
     url: &str,
 ) {
@@ -411,6 +419,34 @@ fn a_malformed_url_is_reported_but_does_not_keep_the_job_from_running(
             format!("{}{}", run.stdout, run.stderr).contains("malformed URL"),
             "{run}"
         );
+    }
+}
+
+#[test]
+fn a_hook_that_assigns_a_url_and_runs_a_program_is_a_command() {
+    for hook in [
+        "URL=https://localhost/x ./send",
+        "URL=https://localhost/x\t./send --to=ops",
+        "URL=https://localhost/x;./send",
+        "URL=https://localhost/x|./send",
+        "URL='https://localhost/x'&&./send",
+        "export URL=https://localhost/x\n./send",
+        "URL=https://localhost/x # the team's channel\n./send",
+        "URL=https://localhost/#x ./send",
+        r#"URL="https://localhost/\"" ./send "\"""#,
+        r"URL='https://localhost/\' ./send",
+        "URL=https://localhost/x \\\n./send",
+        "URL=\"https://localhost/$(./send)\"",
+        "URL=https://localhost/`./send`",
+        "URL=https://localhost/x >sent",
+    ] {
+        let host = Host::new(LockFiles);
+        host.work.program("send", "#!/bin/sh\ntouch sent");
+
+        let run = job_exiting_3_with_webhook(&host, hook).run();
+
+        assert!(host.work.file("sent").exists(), "{hook}");
+        run.expect_code(3).expect_silent();
     }
 }
 
