@@ -100,8 +100,9 @@ pub(super) enum UrlError {
     #[error("the database in the store URL is not a number")]
     InvalidDatabase,
 
-    /// The option is one that other Redis clients accept, but tasklock doesn't.
-    #[error("the store URL has the option \"{name}\": {advice}")]
+    /// The option is one that other Redis clients accept, but tasklock doesn't. The message doesn't say
+    /// to remove it, because the URL may be in the file of an application that needs the option.
+    #[error("tasklock needs a store URL without the option \"{name}\": {advice}")]
     ForeignOption {
         name: &'static str,
         advice: &'static str,
@@ -110,8 +111,7 @@ pub(super) enum UrlError {
     /// The message doesn't name the option, because the name may really be the second half of a
     /// password that contains an unescaped `&`.
     #[error(
-        "the store URL has an unknown option after its \"?\": remove that option, because tasklock \
-         only supports {}=…",
+        "tasklock needs a store URL without unknown options: after the \"?\", it only supports {}=…",
         allowed.join("=…, ")
     )]
     UnknownOption { allowed: &'static [&'static str] },

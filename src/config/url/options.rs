@@ -16,7 +16,7 @@ const FOREIGN_OPTIONS: &[(&[&str], &str)] = &[
             "verify_mode",
             "skip_verify",
         ],
-        "--tls-insecure accepts any certificate",
+        "with rediss://, tasklock verifies the certificate unless you pass --tls-insecure",
     ),
     (
         &["ssl_ca_certs", "ssl_ca_path", "ssl_ca_data", "cacert"],
@@ -50,7 +50,7 @@ const FOREIGN_OPTIONS: &[(&[&str], &str)] = &[
             "pool_size",
             "family",
         ],
-        "remove it, because tasklock does not need it",
+        "it manages its own connections",
     ),
 ];
 
@@ -63,12 +63,12 @@ impl<'a> Options<'a> {
     pub fn parse(
         query: &'a str,
         allowed: &'static [&'static str],
+        has_tls: bool,
     ) -> Result<Options<'a>, UrlError> {
         let mut options = HashMap::new();
         for option in query.split('&').filter(|option| !option.is_empty()) {
             let (name, value) = option.split_once('=').unwrap_or((option, ""));
-            // Node's ioredis takes the IP version from this option. We try every address anyway.
-            if name == "family" && ["0", "4", "6"].contains(&value) {
+            if is_redundant(name, value, has_tls) {
                 continue;
             }
             if !allowed.contains(&name) {
@@ -81,6 +81,17 @@ impl<'a> Options<'a> {
 
     pub fn get(&self, name: &str) -> Option<&'a str> {
         self.0.get(name).copied()
+    }
+}
+
+/// Whether another client's option only asks for what tasklock does anyway.
+fn is_redundant(name: &str, value: &str, has_tls: bool) -> bool {
+    match (name, value) {
+        // Node's ioredis takes the IP version from this option. We try every address.
+        ("family", "0" | "4" | "6") => true,
+        // Celery needs this option in a URL with TLS. Without TLS, we would verify no certificate.
+        ("ssl_cert_reqs", "required" | "CERT_REQUIRED") => has_tls,
+        _ => false,
     }
 }
 

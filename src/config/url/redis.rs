@@ -29,7 +29,9 @@ pub fn parse_unix(rest: &str, password_file: &PasswordFile) -> Result<Target, In
         return Err(UrlError::PasswordInSocketPath.into());
     }
 
-    let options = Options::parse(query, &["db", "user", "pass", "username", "password"])?;
+    let has_tls = false;
+    let allowed = &["db", "user", "pass", "username", "password"];
+    let options = Options::parse(query, allowed, has_tls)?;
     let username = options.get("user").or(options.get("username"));
     let password = options.get("pass").or(options.get("password"));
     let login = Login {
@@ -63,7 +65,7 @@ pub fn parse_tcp(
     let credentials = password_file.complete(parse_credentials(parts.credentials))?;
     let (login, master) = match scheme.topology {
         Topology::Standalone | Topology::Cluster => {
-            (parse_server_login(&parts, credentials)?, None)
+            (parse_server_login(&scheme, &parts, credentials)?, None)
         }
         Topology::Sentinel => {
             let (login, master) = parse_sentinel_logins(&scheme, &parts, credentials)?;
@@ -226,8 +228,12 @@ fn is_bare_ipv6_address(host: &str) -> bool {
 
 /// Adds the database number to the `credentials` for a standalone server or a Cluster. The number
 /// comes from the `db` option, or else from the URL's path.
-fn parse_server_login(parts: &Parts, credentials: Login) -> Result<Login, UrlError> {
-    let options = Options::parse(parts.query, &["db"])?;
+fn parse_server_login(
+    scheme: &Scheme,
+    parts: &Parts,
+    credentials: Login,
+) -> Result<Login, UrlError> {
+    let options = Options::parse(parts.query, &["db"], scheme.has_tls)?;
 
     Ok(Login {
         database: parse_database(options.get("db").unwrap_or(parts.path))?,
@@ -244,7 +250,8 @@ fn parse_sentinel_logins(
     parts: &Parts,
     credentials: Login,
 ) -> Result<(Login, Master), UrlError> {
-    let options = Options::parse(parts.query, &["db", "sentinel_user", "sentinel_password"])?;
+    let allowed = &["db", "sentinel_user", "sentinel_password"];
+    let options = Options::parse(parts.query, allowed, scheme.has_tls)?;
     let (name, database) = parts.path.split_once('/').unwrap_or((parts.path, ""));
 
     // Allow only the characters that Sentinel allows in a master name. Otherwise, if the user

@@ -127,15 +127,15 @@ fn an_invalid_url_is_explained_without_revealing_the_password() {
         ("redis://:hunter?2@h", "contains \"?\": write it as %3F"),
         (
             "rediss://:hunter2@h?ssl_cert_reqs=none",
-            "\"ssl_cert_reqs\": --tls-insecure accepts",
+            "\"ssl_cert_reqs\": with rediss://, tasklock verifies",
         ),
         ("redis://h?timeout=5", "\"timeout\": use --store-timeout"),
         (
             "redis://h?password=hunter2",
             "\"password\": put credentials before the host",
         ),
-        ("redis://h?hunter2", "an unknown option"),
-        ("redis://h?family=hunter2", "\"family\": remove it"),
+        ("redis://h?hunter2", "without unknown options"),
+        ("redis://h?family=hunter2", "without the option \"family\""),
         (
             "redis://h?family=0&ssl=true",
             "begin the URL with rediss://",
@@ -153,7 +153,7 @@ fn an_invalid_url_is_explained_without_revealing_the_password() {
         ("unix://hunter2", "no absolute path"),
         (
             "unix:///s?passwd=hunter2",
-            "remove that option, because tasklock only supports db=…, user=…, pass=…",
+            "it only supports db=…, user=…, pass=…",
         ),
         ("local:run", "an absolute path"),
         ("local://h/run", "an absolute path"),

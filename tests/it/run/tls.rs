@@ -53,6 +53,19 @@ fn a_certificate_for_the_host_name_is_accepted() {
 }
 
 #[test]
+fn a_url_from_celery_connects_only_if_the_certificate_is_valid() {
+    let certificates = Certificates::new();
+    let mut host = tls_host("localhost", &certificates);
+    host.url += "/0?ssl_cert_reqs=required";
+
+    expect_not_run(host.tasklock("--name job"), 78, "--tls-ca");
+    let run = host.tasklock("--name job --tls-ca ca.pem true").run();
+
+    run.expect_code(0).expect_silent();
+    expect_released(host.redis());
+}
+
+#[test]
 fn the_system_cas_are_used_even_if_one_file_is_broken() {
     let certificates = Certificates::new();
     let host = tls_host("127.0.0.1", &certificates);
