@@ -284,7 +284,7 @@ pub const ACQUIRE: Topic = Topic {
         },
         Example {
             purpose: "Hold a lock for 30 minutes, and export its token for later commands",
-            command: "lock=$(tasklock acquire deploy --ttl 30m --format env) && export ${lock:?}",
+            command: r#"lock=$(tasklock acquire deploy --ttl 30m --format env) && : "${lock:?}" && export $(echo "$lock")"#,
         },
     ],
 };

@@ -510,12 +510,14 @@ fn a_wrapper_for_builds_shares_its_slot_with_nested_calls(
 }
 
 /// The first line ends in `export $lock`, which would print the environment if `lock` were empty.
+/// The manual of 0.21.0 has `export ${lock:?}` instead.
 #[rstest]
 fn a_token_is_exported_only_if_the_lock_was_acquired(
+    #[values("$lock", "${lock:?}")] variables: &str,
     #[values(Alone, InAnotherRun, SkipsSucceed)] surroundings: Surroundings,
 ) {
     let host = Host::new(Redis);
-    let recipe = include_str!("earlier_manuals/token.txt");
+    let recipe = &include_str!("earlier_manuals/token.txt").replace("$lock", variables);
     let (acquire, _) = recipe.split_once('\n').unwrap();
 
     surroundings
