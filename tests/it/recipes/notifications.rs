@@ -7,6 +7,7 @@ use percent_encoding::percent_decode_str;
 use rstest::rstest;
 use serde_json::Value;
 
+use crate::docs::text;
 use crate::recipes::manual::{block, blocks, exact_blocks};
 use crate::recipes::shell::{
     adapt, bash, cron, crontab_command, crontab_commands, run_bash, stub, with_config,
@@ -274,10 +275,17 @@ fn the_section_of_a_lock_turns_off_its_alerts() {
 }
 
 /// The job is due every five minutes, and the section's `late-after` is 20 minutes.
-#[test]
-fn only_a_job_that_keeps_failing_causes_an_alert() {
+#[rstest]
+fn only_a_job_that_keeps_failing_causes_an_alert(#[values("--cron", "--schedule")] option: &str) {
     needs!(SettableClock);
     let host = Host::with_clock(Redis);
+
+    // Without a schedule, the section silences the job, so the text above it has to ask for one.
+    let page = text("docs/alerts.md");
+    let (_, recipe) = page.split_once("a job that keeps failing?\n").unwrap();
+    let (conditions, _) = recipe.split_once("```").unwrap();
+    assert!(conditions.contains(&format!("`{option}`")), "{conditions}");
+
     let section = block(
         "docs/alerts.md",
         "How do I hear only about a job that keeps failing?",
@@ -287,7 +295,7 @@ fn only_a_job_that_keeps_failing_causes_an_alert() {
     let alerts_after = |time: &str, program: &str| {
         host.clock().set(&format!("2040-03-06T{time}Z"));
         let script = format!(
-            "tasklock --name poll --cron '*/5 * * * *' {program}; tasklock status --late --alert"
+            "tasklock --name poll {option} '*/5 * * * *' {program}; tasklock status --late --alert"
         );
         with_config(&host, &config, &script).env("TZ", "UTC").run();
         host.work.read("alerts")
