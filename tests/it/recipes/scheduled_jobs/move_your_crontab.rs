@@ -8,8 +8,9 @@ use rstest::rstest;
 use super::containers::CronContainer;
 use super::long_entry;
 use crate::docs::text;
-use crate::recipes::manual::{block, table_rows};
+use crate::recipes::manual::{block, exact_blocks, table_rows};
 use crate::recipes::shell::{bash, cron, cron_email, crontab_commands, hold, log_lines, stub};
+use crate::recipes::surroundings::Surroundings::{self, Alone, InAnotherRun};
 use crate::support::rights::{needs, needs_tools};
 use crate::support::{Host, Redis, TASKLOCK};
 
@@ -215,7 +216,8 @@ fn a_skipped_run_leaves_the_output_of_a_pipe_intact() {
     needs!(SettableClock);
     let host = host_at_0400();
     stub(&host, "pg_dump", "echo dump of $1");
-    let entries = crontab_commands(&block("docs/scheduled-jobs.md", "Pipes"));
+    let [crontab, _] = exact_blocks("docs/scheduled-jobs.md", "Pipes");
+    let entries = crontab_commands(&crontab);
 
     for code in [0, 75] {
         cron(&host, &on_host(code, &entries[1]))
@@ -234,7 +236,7 @@ fn a_skipped_run_leaves_the_output_of_a_pipe_intact() {
 fn a_failure_at_the_start_of_a_pipe_counts_only_with_pipefail() {
     let host = Host::new(Redis);
     stub(&host, "pg_dump", "exit 3");
-    let crontab = block("docs/scheduled-jobs.md", "Pipes");
+    let [crontab, _] = exact_blocks("docs/scheduled-jobs.md", "Pipes");
     let [plain, with_pipefail] = crontab_commands(&crontab).try_into().unwrap();
 
     cron(&host, &plain).run().expect_code(0);
@@ -242,6 +244,64 @@ fn a_failure_at_the_start_of_a_pipe_counts_only_with_pipefail() {
         cron(&host, &entry).run().expect_code(3);
         host.tasklock("stop --force dump").run().expect_code(0);
     }
+}
+
+/// The commands that end in `grep -v INFO`, before and after the conversion.
+fn filter_entries() -> [String; 2] {
+    let [_, crontab] = exact_blocks("docs/scheduled-jobs.md", "Pipes");
+    crontab_commands(&crontab).try_into().unwrap()
+}
+
+#[rstest]
+#[case::quiet("echo INFO; echo INFO >&2", 0, "")]
+#[case::chatty("echo INFO; echo done", 0, "done\n")]
+#[case::broken("echo INFO; echo error >&2; exit 3", 3, "error\n")]
+#[case::broken_in_silence("exit 1", 1, "")]
+fn a_filtered_job_keeps_its_log_and_alerts_only_if_it_fails(
+    #[case] job: &str,
+    #[case] code: i32,
+    #[case] log: &str,
+    #[values(Alone, InAnotherRun)] surroundings: Surroundings,
+) {
+    let host = Host::new(Redis);
+    stub(&host, "import", job);
+    let [before, after] = filter_entries();
+    let hook = host.own_hook("echo $TASKLOCK_NAME >>alerts");
+
+    cron(&host, &before).run();
+    let run = surroundings
+        .bash(&host, &format!("export TASKLOCK_NOTIFY='{hook}'; {after}"))
+        .run();
+
+    run.expect_code(code).expect_exact_stdout("");
+    assert_eq!(host.work.read("import.log"), log.repeat(2));
+    let alerts = if code == 0 { "" } else { "import\n" };
+    assert_eq!(host.work.read("alerts"), alerts);
+}
+
+#[test]
+fn a_filter_that_is_itself_broken_fails_the_job() {
+    let host = Host::new(Redis);
+    stub(&host, "import", "exit 0");
+    let [_, entry] = filter_entries();
+
+    let run = cron(&host, &entry.replace("INFO", "$EMPTY")).run();
+
+    run.expect_code(1);
+    assert!(host.work.read("import.log").contains("grep"));
+}
+
+#[test]
+fn a_filtered_line_is_not_recorded() {
+    let host = Host::new(Redis);
+    stub(&host, "import", "echo INFO hunter2; echo error; exit 3");
+    let [_, entry] = filter_entries();
+
+    let entry = entry.replace("--name", "--record-output --name");
+    cron(&host, &entry).run().expect_code(3);
+
+    let logs = host.tasklock("logs import").run();
+    logs.expect_in_stdout("error").expect_not_printed("hunter2");
 }
 
 #[test]
