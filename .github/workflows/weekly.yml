@@ -23,7 +23,7 @@ jobs:
           - part: torture
             setting: TORTURE_SECONDS=180 CHECK_OVERFLOWS=1
     runs-on: ubuntu-24.04
-    timeout-minutes: 60
+    timeout-minutes: ${{ matrix.part == 'random' && 120 || 60 }}
     steps:
       - uses: actions/checkout@v7
       - uses: ./.github/actions/install-rust
