@@ -19,6 +19,7 @@ mod mask;
 mod named_secrets;
 mod quotes;
 pub mod redact;
+mod redis_logins;
 pub mod search;
 pub mod secret_values;
 mod url_credentials;

@@ -5,6 +5,7 @@
 
 use std::ops::Range;
 
+use super::redis_logins::BEFORE_HOST_LIST;
 use super::url_credentials::{InDoubt, Scheme, secrets_in_urls};
 
 const TOKEN_MARKER: &str = "TASKLOCK_TOKEN=";
@@ -38,7 +39,14 @@ pub fn hide_credentials(text: &str) -> String {
 /// Whether a function in this file could start to hide something within `text`, depending on what
 /// surrounds that text in a message.
 pub fn may_start_secret(text: &str) -> bool {
-    let markers = [TOKEN_MARKER, PEM_MARKER, ":/", r":\/", "jdbc:"];
+    let markers = [
+        TOKEN_MARKER,
+        PEM_MARKER,
+        ":/",
+        r":\/",
+        "jdbc:",
+        BEFORE_HOST_LIST,
+    ];
     markers.iter().any(|marker| text.contains(marker))
 }
 

@@ -4,6 +4,7 @@
 use std::ops::Range;
 
 use super::quotes::Quotes;
+use super::redis_logins;
 use super::search::{is_secret_name, search_ranges};
 
 /// The characters that may surround a URL in a longer text.
@@ -19,7 +20,7 @@ pub(super) enum InDoubt {
 pub(super) fn secrets_in_urls(text: &str, in_doubt: InDoubt) -> Vec<Range<usize>> {
     let quotes = Quotes::of(text);
     let mut secrets = secrets_in_logins(text, &quotes, in_doubt);
-    secrets.extend(lone_redis_passwords(text, &quotes));
+    secrets.extend(redis_logins::secrets(text, &quotes));
     secrets.extend(secrets_in_oracle_logins(text, &quotes));
 
     let mut offset = 0;
@@ -75,31 +76,6 @@ fn search_login(
     Some(start + secret.start..start + secret.end)
 }
 
-/// Finds the password in each `redis://PASSWORD@HOST`, which is how redis-cli and Symfony read a login
-/// without a colon. Both accept an unescaped `/`, `?` or `#` in that password.
-///
-/// This is a search of its own, because [`secrets_in_logins`] may still find a password later in the
-/// same URL, as in `redis://me@mail.test:PASSWORD@HOST`.
-fn lone_redis_passwords(text: &str, quotes: &Quotes) -> Vec<Range<usize>> {
-    let mut secrets = Vec::new();
-
-    for Range { start, end } in search_ranges(&authority_starts(text), text.len()) {
-        let (before, _slashes) = text[..start].rsplit_once(':').unwrap_or_default();
-        if !is_redis_or_valkey(&scheme_name_at_end_of(before)) {
-            continue;
-        }
-
-        let enclosed = &text[start..quotes.limit(start, end)];
-        let mut parts = enclosed.split(|c: char| c == ':' || c.is_whitespace());
-        if let Some((password, _host)) = parts.next().unwrap_or_default().rsplit_once('@')
-            && !password.is_empty()
-        {
-            secrets.push(start..start + password.len());
-        }
-    }
-    secrets
-}
-
 /// Finds the password in each `jdbc:oracle:DRIVER:USER/PASSWORD@HOST`, a URL that has no `://`.
 fn secrets_in_oracle_logins(text: &str, quotes: &Quotes) -> Vec<Range<usize>> {
     let starts = Vec::from_iter(text.match_indices("jdbc:oracle:").map(|(start, _)| start));
@@ -146,27 +122,18 @@ pub(super) enum Scheme {
 
 impl Scheme {
     pub(super) fn at_end_of(text: &str) -> Scheme {
-        let name = scheme_name_at_end_of(text);
+        let mut words = text.rsplit(|c: char| !c.is_ascii_alphanumeric() && c != '+');
+        let name = words.next().unwrap_or_default().to_ascii_lowercase();
 
         // The last part of a scheme such as `git+https` is the protocol.
         if matches!(name.rsplit('+').next(), Some("http" | "https")) {
             Scheme::Web
-        } else if is_redis_or_valkey(&name) || name == "unix" {
+        } else if name.contains("redis") || name.contains("valkey") || name == "unix" {
             Scheme::Store
         } else {
             Scheme::Other
         }
     }
-}
-
-/// The scheme in lowercase, if `text` is what precedes a URL's `://`.
-fn scheme_name_at_end_of(text: &str) -> String {
-    let mut words = text.rsplit(|c: char| !c.is_ascii_alphanumeric() && c != '+');
-    words.next().unwrap_or_default().to_ascii_lowercase()
-}
-
-fn is_redis_or_valkey(scheme_name: &str) -> bool {
-    scheme_name.contains("redis") || scheme_name.contains("valkey")
 }
 
 /// Finds the password in `text`, which is what follows a URL's `://`.

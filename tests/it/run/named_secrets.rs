@@ -164,7 +164,7 @@ fn a_value_ends_where_its_syntax_says(#[case] marked: &str) {
 
 #[rstest]
 fn a_redis_login_without_a_colon_is_a_password(
-    #[values("redis", "REDISS", "valkey", "valkeys+cluster", "redis+sentinel")] scheme: &str,
+    #[values("redis", "REDISS", "valkey", "valkeys+cluster", "redis-sentinel")] scheme: &str,
 ) {
     let forms: &[Form] = &[
         ("NAME://«VALUE»@cache", "=@#?"),
@@ -183,6 +183,16 @@ fn a_redis_login_without_a_colon_is_a_password(
     ];
 
     expect_masked(&generate(0, forms, &[scheme]));
+}
+
+#[test]
+fn a_login_before_symfonys_list_of_hosts_is_masked() {
+    expect_masked(
+        "REDIS_URL=redis:«p/w»@?host[a:26379]&host[b:26379]&redis_sentinel=main
+at 'rediss:«default:p@w»@?host[a]&redis_cluster=1' for root@web1
+at redis://«pw»@?host[a]
+at redis://app:«pw»@?host[a]",
+    );
 }
 
 /// The first `@` may also be part of a user name, with the password after it.
@@ -204,6 +214,8 @@ tried ['redis://cache','root@web1']
 at redis://cache:6379/0?client_name=cron@web1
 at redis://@cache
 at unix:///run/redis@main.sock
+pulled redis:7@sha256:abc
+redis: who is root@?
 at ssh://git@redis.test/valkey",
     );
 }
