@@ -60,25 +60,20 @@ pub fn lines_with_arguments(text: &str) -> Vec<String> {
         .collect()
 }
 
-/// Returns the values that the shell command `text` assigns, or `None` if it may also run a program.
-pub fn values_if_only_assignments(text: &str) -> Option<Vec<String>> {
+/// Whether the shell command `text` assigns variables, and certainly runs no program.
+pub fn only_assigns_variables(text: &str) -> bool {
     if text.contains("$(") || text.contains('`') {
-        return None;
+        return false;
     }
 
     // After an unquoted `&`, a URL's parameter becomes a word of its own. `api-version=2` is no valid
     // assignment, but it is no program either.
     let is_name_character = |c: char| c.is_ascii_alphanumeric() || "_-".contains(c);
+    let is_assignment = |word: &String| word.trim_start_matches(is_name_character).starts_with('=');
 
-    let words = unquoted_words(text);
-    let assignments = words.iter().filter(|word| *word != "export");
-    assignments
-        .map(|word| {
-            let (name, value) = word.split_once('=')?;
-            let is_name = name.chars().all(is_name_character);
-            is_name.then(|| value.to_owned())
-        })
-        .collect()
+    let mut words = unquoted_words(text);
+    words.retain(|word| word != "export");
+    !words.is_empty() && words.iter().all(is_assignment)
 }
 
 /// The words of all commands in `text`, without their quotes. Operators and comments are left out, and

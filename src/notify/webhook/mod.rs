@@ -37,6 +37,10 @@ pub struct Webhook {
 pub enum MalformedUrl {
     #[error("it has to start with https:// or http://")]
     Scheme,
+    #[error(
+        "it only sets a variable, so replace it with a URL that starts with https:// or http://"
+    )]
+    Assignment,
     #[error("its host name or port is invalid")]
     Address,
     #[error("it has no host name, or a character that must be percent-encoded, such as a space")]
@@ -48,8 +52,11 @@ impl Webhook {
     pub fn parse(hook: &OsStr) -> Result<Option<Webhook>, MalformedUrl> {
         let hook = hook.to_string_lossy();
         let hook = hook.trim();
-        if only_assigns_url(hook) {
-            return Err(MalformedUrl::Scheme);
+
+        // The shell would run a pasted line such as `export CHAT_URL="https://…"` with success, so every
+        // alert would count as delivered.
+        if shell::only_assigns_variables(pasted::unquote(hook)) {
+            return Err(MalformedUrl::Assignment);
         }
         if !looks_like_url(hook) {
             return Ok(None);
@@ -134,13 +141,6 @@ impl Webhook {
             reason: error.to_string(),
         })
     }
-}
-
-/// Whether `hook` is a pasted line such as `export CHAT_URL="https://…"`. The shell would run it with
-/// success, and so every alert would count as delivered.
-fn only_assigns_url(hook: &str) -> bool {
-    shell::values_if_only_assignments(pasted::unquote(hook))
-        .is_some_and(|values| values.iter().any(|value| looks_like_url(value)))
 }
 
 /// Whether `hook` starts with a scheme or a host name, which no command does. A mistyped or quoted URL

@@ -400,6 +400,9 @@ fn a_malformed_url_is_reported_but_does_not_keep_the_job_from_running(
         "\"export CHAT_URL=https://localhost/s3cret\"",
         "CHAT_URL=https://localhost/?key=1&api-version=2&token=s3cret",
         "CHAT_URL=https://localhost/${ROOM}/s3cret",
+        "Environment=CHAT_URL=https://localhost/s3cret",
+        "CHAT_URL=",
+        "MAILTO=s3cret@localhost",
         "# Chat\nROOM='on call'\nCHAT_URL=https://localhost/s3cret"
     )]
     url: &str,
