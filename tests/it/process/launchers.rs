@@ -119,6 +119,9 @@ fn run_until(host: &Host, args: &str, place: Place, ending: Ending) {
         assert_eq!(process::name(outer).unwrap(), "sudo");
     }
 
+    // doas installs its handler for SIGTERM after it has started the job, and then goes to sleep. An
+    // earlier SIGTERM would kill doas, and leave the job running.
+    wait_until!(parent(job).is_some_and(process::is_asleep));
     ending.bring_about(host, tasklock_supervising(job));
 
     if ending != LostLease {
