@@ -50,7 +50,7 @@ const FOREIGN_OPTIONS: &[(&[&str], &str)] = &[
             "pool_size",
             "family",
         ],
-        "it manages its own connections",
+        "tasklock manages its own connections",
     ),
 ];
 

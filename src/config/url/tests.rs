@@ -135,7 +135,7 @@ fn an_invalid_url_is_explained_without_revealing_the_password() {
             "\"password\": put credentials before the host",
         ),
         ("redis://h?hunter2", "without unknown options"),
-        ("redis://h?family=hunter2", "without the option \"family\""),
+        ("redis://h?family=hunter2", "\"family\": tasklock manages"),
         (
             "redis://h?family=0&ssl=true",
             "begin the URL with rediss://",

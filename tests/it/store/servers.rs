@@ -326,7 +326,7 @@ fn other_spellings_of_a_url_are_accepted(#[case] url: &str, #[case] finding: &st
 }
 
 #[rstest]
-#[case::protocol("?protocol=3", "without the option \"protocol\"")]
+#[case::protocol("?protocol=3", "\"protocol\": tasklock manages")]
 #[case::timeout("?timeout=5", "use --store-timeout")]
 #[ignore = "slow"]
 fn url_parameters_of_other_clients_are_refused(#[case] query: &str, #[case] advice: &str) {
