@@ -36,14 +36,18 @@ fn ends_with_redis_scheme(text: &str) -> bool {
     scheme.contains("redis") || scheme.contains("valkey")
 }
 
+/// Finds the secret in `text`, which is what follows `redis:`.
 fn secret_after_scheme(text: &str) -> Option<Range<usize>> {
     let url = text.split(char::is_whitespace).next()?;
 
     // PHP's JSON escapes slashes.
-    let Some(authority) = url.strip_prefix("//").or(url.strip_prefix(r"\/\/")) else {
+    let after_slashes = url.strip_prefix("//").or(url.strip_prefix(r"\/\/"));
+    let Some(authority) = after_slashes else {
+        // Only Symfony's form has no slashes. Its whole login is hidden.
         return Some(0..url.rfind(BEFORE_HOST_LIST)?);
     };
 
+    // An `@` after a colon ends an ordinary login, whose user name stays readable.
     let start = url.len() - authority.len();
     let before_colon = authority.split(':').next()?;
     Some(start..start + before_colon.rfind('@')?)
