@@ -15,8 +15,13 @@ use crate::text::pasted::trim;
 
 #[derive(Clone, Debug)]
 pub enum Timetable {
-    /// Five valid fields or a shortcut, and the time zone that followed them.
-    Cron(String, Option<TimeZone>),
+    Cron {
+        /// Five valid fields or a shortcut.
+        fields: String,
+        cron: Box<Cron>,
+        /// The time zone that followed the fields.
+        zone: Option<TimeZone>,
+    },
     Period(Duration),
 }
 
@@ -31,13 +36,14 @@ impl FromStr for Timetable {
 
         let (fields, zone) = split_off_zone(text).ok_or(InvalidCron::FieldCount)?;
         let zone = zone.map(find_zone).transpose()?;
-        fields.parse::<Cron>()?.ensure_is_ever_due()?;
-        Ok(Timetable::Cron(fields, zone))
+        let cron: Box<Cron> = Box::new(fields.parse()?);
+        cron.ensure_is_ever_due()?;
+        Ok(Timetable::Cron { fields, cron, zone })
     }
 }
 
-/// The value of `--cron`. Its fields decide about the lock, so they have to be valid. Its time zone only
-/// serves monitoring, and is judged when `text` is read as a [`Timetable`].
+/// The value of `--cron`. Its fields decide about the lock, so they have to be valid. Its time zone may
+/// only serve monitoring, and is judged when `text` is read as a [`Timetable`].
 #[derive(Clone, Debug)]
 pub struct CronTimes {
     pub text: String,
@@ -82,6 +88,12 @@ fn split_off_zone(text: &str) -> Option<(String, Option<&str>)> {
     Some((cron::normalize(&fields.join(" ")), zone))
 }
 
+/// The time zone in which crontab fields are read: the one that was `named` after them, or else the
+/// scheduler's.
+pub(super) fn zone_of_fields(named: Option<&TimeZone>) -> Result<TimeZone, InvalidTime> {
+    named.cloned().map_or_else(scheduler_zone, Ok)
+}
+
 impl Timetable {
     /// The record for the store. Fails if the local time zone is needed, but this host has no data for it.
     pub fn to_schedule(&self, late_after: Duration) -> Result<Schedule, InvalidTime> {
@@ -92,8 +104,8 @@ impl Timetable {
 
         match self {
             Timetable::Period(period) => schedule.period = Some(millis(*period)),
-            Timetable::Cron(fields, named_zone) => {
-                let zone = PortableZone::of(&named_zone.clone().map_or_else(scheduler_zone, Ok)?);
+            Timetable::Cron { fields, zone, .. } => {
+                let zone = PortableZone::of(&zone_of_fields(zone.as_ref())?);
                 schedule.cron = Some(fields.clone());
                 schedule.zone = zone.name;
                 schedule.zone_rule = zone.rule;

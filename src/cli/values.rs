@@ -36,6 +36,8 @@ pub enum InvalidValue {
     CronPeriod,
     #[error("{0}, or \"forever\"")]
     WaitLimit(InvalidDuration),
+    #[error("{0}, or \"due\" to follow --schedule or --cron")]
+    OnceSince(InvalidTime),
     #[error("must be more than zero")]
     Zero,
     #[error("must be at least 1s")]

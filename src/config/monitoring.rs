@@ -1,7 +1,7 @@
 //! Keeps a mistake in the options for monitoring from stopping a job.
 //!
-//! Those options don't affect locking, so a run ignores a value that it can't use, and reports it. A dry
-//! run, `config` and `doctor` exist to find mistakes, and still fail.
+//! As long as such an option doesn't affect locking, a run ignores a value that it can't use, and reports
+//! it. A dry run, `config` and `doctor` exist to find mistakes, and still fail.
 
 use std::fmt;
 
@@ -42,6 +42,7 @@ pub(super) fn remove_unusable(merged: &mut Merged) -> Vec<IgnoredSetting> {
     let mut ignored = Vec::new();
     for option in options::FOR_MONITORING {
         if merged.get(option).is_some()
+            && !affects_locking(option, merged)
             && let Err(mistake) = check(option, merged)
         {
             ignored.push(IgnoredSetting { option, mistake });
@@ -55,6 +56,13 @@ pub(super) fn remove_unusable(merged: &mut Merged) -> Vec<IgnoredSetting> {
         merged.remove(&options::LATE_AFTER);
     }
     ignored
+}
+
+/// With `--once-since due`, the schedule decides whether the job runs, so a mistake in it is an error.
+fn affects_locking(option: &RunOption, merged: &Merged) -> bool {
+    *option == options::SCHEDULE
+        && parse_only(&[&options::ONCE_SINCE], merged)
+            .is_ok_and(|parsed| parsed.schedule.is_once_since_due())
 }
 
 /// The schedule that a run with these settings would store, whatever is wrong with its other settings.

@@ -9,8 +9,8 @@ use jiff::Timestamp;
 
 use super::merged::Merged;
 use super::monitoring;
-use crate::cli::conflict_remedy;
 use crate::cli::options::{self, RunOptions, WaitArgs};
+use crate::cli::{UnknownPeriod, conflict_remedy};
 use crate::model::lease::Timing;
 use crate::model::{Failure, OnUnavailable};
 use crate::store::Location;
@@ -58,9 +58,9 @@ pub(super) fn validate(
     check_conflicts(merged)?;
     let timing = timing(options, merged, store)?;
     check_on_unavailable(options, merged)?;
+    check_once_since(options, merged, purpose)?;
 
-    // These fail if they need a time zone that this host doesn't have.
-    options.schedule.once_since(Timestamp::now())?;
+    // This fails if it needs a time zone that this host doesn't have.
     options.schedule.schedule()?;
 
     monitoring::check_late_after(merged)?;
@@ -140,6 +140,31 @@ fn check_on_unavailable(options: &RunOptions, merged: &Merged) -> Result<(), Fai
         return Err(origin.failure(format!("\"run\" cannot be combined with {conflicting}")));
     }
     Ok(())
+}
+
+/// Refuses a `--once-since` that doesn't say when the current period began.
+fn check_once_since(
+    options: &RunOptions,
+    merged: &Merged,
+    purpose: Purpose,
+) -> Result<(), Failure> {
+    let Err(problem) = options.schedule.once_since(Timestamp::now()) else {
+        return Ok(());
+    };
+    let since = merged.origin(&options::ONCE_SINCE);
+    let schedule = merged.origin(&options::SCHEDULE);
+
+    match (&problem, since, schedule) {
+        // A section may leave the schedule to the job's command line, so that is where it is missing.
+        (UnknownPeriod::NoSchedule, ..) if purpose != Purpose::Acquire => Ok(()),
+        (UnknownPeriod::NoSchedule, Some(since), _) => {
+            Err(Failure::usage(format!("{since} {problem}")).about(options::SCHEDULE.key))
+        }
+        (UnknownPeriod::NoFields | UnknownPeriod::NeverDue, _, Some(schedule)) => {
+            Err(schedule.failure(problem))
+        }
+        _ => Err(Failure::config(problem.to_string())),
+    }
 }
 
 /// Refuses `--replace` without `--wait`, because the replaced runs need time to make way.

@@ -95,6 +95,7 @@ pub enum InvalidCron {
     NeverDue,
 }
 
+#[derive(Clone, Debug)]
 pub struct Cron(croner::Cron);
 
 impl FromStr for Cron {

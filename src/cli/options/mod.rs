@@ -35,7 +35,8 @@ pub static NAME: RunOption = RunOption::new("name").kind(ValueKind::Identifier);
 /// `--token`, which only subcommands have.
 pub static TOKEN: RunOption = RunOption::new("token").kind(ValueKind::Token);
 
-/// The options that only serve monitoring, so that a mistake in them mustn't stop a job.
+/// The options that normally only serve monitoring, so that a mistake in them mustn't stop a job.
+/// `config/monitoring.rs` has the exception.
 pub static FOR_MONITORING: [&RunOption; 3] = [&SCHEDULE, &LATE_AFTER, &NOTIFY_INTERVAL];
 
 /// The parsed value of every option of a run.

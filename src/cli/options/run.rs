@@ -14,7 +14,7 @@ use super::declaration::ValueKind::{Identifier, Path, ShellCommand};
 use super::declaration::Writers::{NotEveryone, OnlyUserAndRoot};
 use super::declaration::options;
 use super::shared::SLOTS;
-use crate::cli::time_of_day::{self, TimeOfDay};
+use crate::cli::once_since::{OnceSince, UnknownPeriod};
 use crate::cli::timetable::{CronTimes, Timetable};
 use crate::cli::values;
 use crate::model::Subscription;
@@ -161,18 +161,22 @@ options! {
         /// Skip if the job has succeeded since TIME
         ///
         /// For a daily job, give a time shortly before its scheduled start, such as `01:00` or
-        /// `'01:00 Europe/Berlin'`. Add --wait so that another host takes over if the job fails.
+        /// `'01:00 Europe/Berlin'`. For any other job, give `due`, which stands for the time when the
+        /// job was last due according to --schedule or --cron. Add --wait so that another host takes
+        /// over if the job fails.
         ///
         /// The job counts as done if a successful run started after the clock last showed TIME, or
-        /// up to two minutes before that, which allows for clock differences between hosts. Any
-        /// successful run of the lock counts, even a run without this option.
+        /// up to two minutes before that, which allows for clock differences between hosts. With
+        /// `due`, that margin is at most a third of the schedule's shortest gap, and a run that starts
+        /// within it already counts for the coming due time. Any successful run of the lock counts,
+        /// even a run without this option.
         ///
         /// If the job fails twice while a run is waiting for its lock, that run exits without
         /// running the job, so that a broken job isn't repeated on every host. A run that is
         /// started after those failures tries again.
-        #[option(ONCE_SINCE = "once-since", parser = TimeOfDay::from_str,
+        #[option(ONCE_SINCE = "once-since", parser = OnceSince::from_str,
             value_name = "TIME", files = OneLock, alternative_to = &ONCE_PER, common)]
-        once_since: Option<TimeOfDay>,
+        once_since: Option<OnceSince>,
 
         /// Skip for half of DUR after a successful run starts
         ///
@@ -214,8 +218,8 @@ options! {
         ///
         /// WHEN is the crontab entry's five fields in quotes, as in `'0 7 * * 1-5'`, a shortcut
         /// such as `@daily`, or a period such as `5m`. `tasklock status --late` uses the schedule
-        /// to find jobs that haven't succeeded on time. The schedule doesn't affect locking, and
-        /// doesn't start the job.
+        /// to find jobs that haven't succeeded on time. The schedule doesn't start the job, and
+        /// affects locking only with `--once-since due`.
         ///
         /// tasklock takes the schedule's time zone from the first matching row of this table:
         ///
@@ -260,21 +264,21 @@ impl ScheduleArgs {
     }
 
     /// Returns how far back from `now` to look for a successful run, or `None` without
-    /// `--once-since`. Fails if the local time zone is needed but isn't in this host's time zone
-    /// database.
-    pub fn once_since(&self, now: Timestamp) -> Result<Option<Duration>, Failure> {
-        let Some(time) = &self.once_since else {
+    /// `--once-since`.
+    pub fn once_since(&self, now: Timestamp) -> Result<Option<Duration>, UnknownPeriod> {
+        let Some(since) = &self.once_since else {
             return Ok(None);
         };
-
-        let zone = time
-            .zone()
-            .map_err(|error| Failure::config(error.to_string()))?;
-        Ok(Some(time_of_day::once_since(time, now, &zone)))
+        since.look_back(self.timetable.as_ref(), now).map(Some)
     }
 
-    /// The `--schedule` and `--late-after` for the store. Like [`ScheduleArgs::once_since`], this fails
-    /// if the local time zone is needed but unknown.
+    /// Whether `--once-since due` makes the schedule decide about the lock.
+    pub fn is_once_since_due(&self) -> bool {
+        matches!(self.once_since, Some(OnceSince::Due))
+    }
+
+    /// The `--schedule` and `--late-after` for the store. Fails if the local time zone is needed but
+    /// isn't in this host's time zone database.
     pub fn schedule(&self) -> Result<Option<Schedule>, Failure> {
         let schedule = self
             .timetable

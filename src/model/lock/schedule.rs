@@ -1,7 +1,7 @@
 //! When a job is due (`--schedule`), and whether it is late. Start with [`Due::judge`].
 //!
-//! A schedule never affects locking. It goes by the store's clock, so the clock and the time zone of the
-//! host that checks don't matter.
+//! The stored schedule never affects locking. It goes by the store's clock, so the clock and the time zone
+//! of the host that checks don't matter.
 
 #[cfg(test)]
 mod tests;

@@ -81,7 +81,7 @@ impl Lock for SimulatedLock<'_> {
 
 /// The rules for lock files, without any files.
 #[derive(Default)]
-struct LocalRules(State);
+pub(super) struct LocalRules(State);
 
 fn claim_of(run: Run) -> Claim {
     Claim {
