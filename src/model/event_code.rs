@@ -11,6 +11,8 @@ pub enum EventCode {
     Acquired,
     /// The previous run left no result.
     AfterCrash,
+    /// The shell is dash, so the `&>` in its text starts a command in the background.
+    BackgroundCommand,
     /// The command has failed.
     CommandFailed,
     /// The command is starting.

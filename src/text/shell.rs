@@ -1,6 +1,6 @@
 //! The little that tasklock knows about shell syntax.
 
-use std::mem;
+use std::{iter, mem};
 
 /// Keywords and built-in commands, which only a shell can run.
 const SHELL_WORDS: [&str; 15] = [
@@ -76,33 +76,72 @@ pub fn only_assigns_variables(text: &str) -> bool {
     !words.is_empty() && words.iter().all(is_assignment)
 }
 
-/// The words of all commands in `text`, without their quotes. Operators and comments are left out, and
-/// nothing is expanded.
+/// Whether `text` has the operator `&>`, which bash reads as a redirection, but dash as `&` and `>`.
+///
+/// The search ends at `<<`, because a here-document may be a script for another shell.
+pub fn has_ampersand_redirection(text: &str) -> bool {
+    let runs = tokens(text).into_iter().filter_map(|token| match token {
+        Token::Operators(run) => Some(run),
+        Token::Word(_) => None,
+    });
+    let operators = Vec::from_iter(runs).join(" ");
+
+    let before_here_document = operators.split("<<").next().unwrap_or_default();
+    before_here_document.replace("&&", " ").contains("&>")
+}
+
+/// The words of all commands in `text`, without their quotes.
 fn unquoted_words(text: &str) -> Vec<String> {
-    let mut words = Vec::new();
+    let words = tokens(text).into_iter().filter_map(|token| match token {
+        Token::Word(word) if !word.is_empty() => Some(word),
+        _ => None,
+    });
+    words.collect()
+}
+
+enum Token {
+    /// A word without its quotes, which may be empty.
+    Word(String),
+    /// Operators that have nothing between them, as in `);` or `&&>`.
+    Operators(String),
+}
+
+/// Splits the shell command `text` into words and operators. Comments are left out, and nothing is expanded.
+fn tokens(text: &str) -> Vec<Token> {
+    let is_operator = |character: &char| ";&|<>()".contains(*character);
+
+    let mut tokens = Vec::new();
     let mut word = String::new();
-    let mut quote = None;
-    let mut characters = text.chars();
+    // The characters that close the open quotes, innermost last. Quotes nest in `"$(echo "a b")"`.
+    let mut closers = Vec::new();
+    let mut characters = text.chars().peekable();
 
     while let Some(character) = characters.next() {
-        match (character, quote) {
-            (_, Some(open)) if character == open => quote = None,
-            ('\'' | '"', None) => quote = Some(character),
-            ('\\', None | Some('"')) => word.extend(characters.next().filter(|&next| next != '\n')),
+        match (character, closers.last()) {
+            (_, Some(&closer)) if character == closer => closers.truncate(closers.len() - 1),
+            (_, Some('\'')) => word.push(character),
+            ('\\', _) => word.extend(characters.next().filter(|&next| next != '\n')),
+            ('\'' | '"', None | Some(')')) | ('`', Some('"')) => closers.push(character),
+            ('$', Some('"')) if characters.next_if_eq(&'(').is_some() => closers.push(')'),
+            ('(', Some(')')) => closers.push(')'),
             ('#', None) if word.is_empty() => {
-                let (_comment, rest) = characters.as_str().split_once('\n').unwrap_or_default();
-                characters = rest.chars();
+                while characters.next_if(|&next| next != '\n').is_some() {}
             }
-            (_, None) if character.is_ascii_whitespace() || ";&|<>()".contains(character) => {
-                words.push(mem::take(&mut word));
+            (_, None) if character.is_ascii_whitespace() => {
+                tokens.push(Token::Word(mem::take(&mut word)));
+            }
+            (_, None) if is_operator(&character) => {
+                let mut run = String::from(character);
+                run.extend(iter::from_fn(|| characters.next_if(is_operator)));
+                tokens.push(Token::Word(mem::take(&mut word)));
+                tokens.push(Token::Operators(run));
             }
             _ => word.push(character),
         }
     }
 
-    words.push(word);
-    words.retain(|word| !word.is_empty());
-    words
+    tokens.push(Token::Word(word));
+    tokens
 }
 
 fn is_plain_assignment(word: &str) -> bool {

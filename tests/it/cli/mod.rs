@@ -1,6 +1,7 @@
 //! The command line: options, help, and what is said about mistakes.
 
 mod after_mistake;
+mod dash;
 mod help;
 mod hints;
 mod legacy_options;
