@@ -3,10 +3,7 @@
 use nix::sys::signal::Signal::{self, SIGKILL, SIGTERM, SIGTSTP};
 use rstest::rstest;
 
-use super::fixtures::{
-    AS_NOBODY, expect_ctrl_z_and_fg_to_reach, install_fake_sudo, tasklock_supervising,
-    wait_until_idle,
-};
+use super::fixtures::{AS_NOBODY, install_fake_sudo, tasklock_supervising, wait_until_idle};
 use crate::support::process::{alive, freeze, guard_of, has_ended, send, stopped};
 use crate::support::pty::Terminal;
 use crate::support::rights::needs;
@@ -84,7 +81,7 @@ fn a_command_that_proc_hides_can_be_suspended_and_resumed() {
     let as_nobody = AS_NOBODY.join(" ");
     let script = format!(
         "mount -t proc -o hidepid=2 proc /proc
-        exec {as_nobody} tasklock --name job -- {sudo} sh -c 'echo $$ > pid; exec sleep 1000'"
+        exec {as_nobody} tasklock -vv --name job --ttl 1h -- {sudo} sh -c 'echo $$ > pid; exec sleep 1000'"
     );
     host.work.write("script", script);
     let mut terminal = Terminal::bash_on(&host);
@@ -92,17 +89,27 @@ fn a_command_that_proc_hides_can_be_suspended_and_resumed() {
     let command = host.work.wait_for_pid("pid");
     let tasklock = tasklock_supervising(command);
 
+    // Until tasklock has handled the SIGCONT of `fg`, it takes any report from the guard for outdated, and
+    // would miss a Ctrl-Z. No person is that quick, but this test is, so it waits for the renewal that follows.
+    let resume = |terminal: &mut Terminal| {
+        terminal.type_line("fg");
+        terminal.wait_for("renewed \"job\"");
+        wait_until!(!stopped(tasklock) && !stopped(command));
+    };
+
     // Suspend the command while tasklock is frozen, so that the guard's report is outdated after `fg`.
     freeze(tasklock);
     terminal.wait_for_prompt();
     send(command, SIGTSTP);
     wait_until!(stopped(command));
     wait_until_idle(guard_of(command).unwrap());
-    terminal.type_line("fg");
-    terminal.wait_for("sh script");
-    wait_until_idle(tasklock);
+    resume(&mut terminal);
 
-    expect_ctrl_z_and_fg_to_reach(&mut terminal, &[tasklock, command]);
+    for _ in 0..3 {
+        terminal.suspend_with_ctrl_z();
+        wait_until!(stopped(tasklock) && stopped(command));
+        resume(&mut terminal);
+    }
     send(command, SIGKILL);
     terminal.wait_for_prompt();
 }
