@@ -93,7 +93,7 @@ pub enum EventCode {
     ReleaseFailed,
     /// The lock was released.
     Released,
-    /// A cancelled job's process is still running after --kill-after.
+    /// A process keeps the lock after its job was cancelled, or exited as if it had been.
     Remains,
     /// The file of --report couldn't be written.
     ReportFailed,
