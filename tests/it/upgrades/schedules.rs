@@ -1,5 +1,6 @@
 //! `--schedule` and `--notify-interval`, beside runs of an earlier release.
 
+use jiff::{Timestamp, ToSpan};
 use rstest::rstest;
 
 use super::versions::{
@@ -161,4 +162,38 @@ fn checks_of_both_versions_report_each_missing_job_once_and_no_healthy_one(
     assert_eq!(mentions_at("01-08T03:25"), [0; 4]);
     assert_eq!(mentions_at("01-08T03:35"), [1, 1, 0, 0]);
     assert_eq!(mentions_at("01-10T09:00"), [1, 1, 0, 0]);
+}
+
+/// The successes are stored as for a time of day, so both forms of the option see them.
+#[rstest]
+#[ignore = "needs an earlier release: tests/release-checks"]
+fn an_earlier_version_refuses_due_but_shares_its_successes(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    if earlier_release() < (0, 11) {
+        return leave_out("release 0.11 or later");
+    }
+    let host = Host::new(store);
+    let start = Timestamp::now() - 12.hours();
+    let schedule = start.strftime("%M %H * * * UTC").to_string();
+    let with_due = |version: Version, name: &str| {
+        let run = version.command(&host, "--once-since due --name");
+        run.args([name, "--schedule", &schedule, "--", "true"])
+            .run()
+    };
+    let with_time = |name: &str| {
+        let time = start.strftime("%H:%M UTC").to_string();
+        let run = earlier_tasklock(&host, "--name");
+        run.args([name, "--once-since", &time, "true"]).run()
+    };
+
+    if earlier_release() < (0, 22) {
+        with_due(Version::Earlier, "a").expect_code(64);
+    }
+
+    with_due(Version::Current, "a").expect_code(0);
+    with_time("a").expect_code(75);
+
+    with_time("b").expect_code(0);
+    with_due(Version::Current, "b").expect_code(75);
 }
