@@ -562,3 +562,68 @@ fn a_pipeline_in_quotes_runs_under_the_lock() {
 
     run_bash(&host, &format!("{example} && gzip -dc export.gz")).expect_exact_stdout("exported\n");
 }
+
+/// Up to version 0.21, these scripts relied on `set -e` to stop after a skip.
+#[rstest]
+#[case::rest(include_str!("earlier_manuals/rest-of-a-script.txt"), "held\nheld\n")]
+#[case::few_lines(include_str!("earlier_manuals/few-lines.txt"), "held\n")]
+fn a_script_without_exit_after_acquire_works_only_under_the_lock(
+    #[case] recipe: &str,
+    #[case] output: &str,
+    #[values(Alone, InAnotherRun, SkipsSucceed)] surroundings: Surroundings,
+) {
+    let host = Host::new(Redis);
+    for step in ["fetch.sh", "load.sh", "report.sh"] {
+        stub(
+            &host,
+            step,
+            "! tasklock check import 2>/dev/null || echo held",
+        );
+    }
+    let run = || {
+        surroundings
+            .bash(&host, &recipe.replace("--wait 10m", ""))
+            .run()
+    };
+
+    run().expect_code(0).expect_exact_stdout(output);
+
+    // Dropping this run would kill its `lock-holder`, which may not have released the lock yet.
+    stub(&host, "load.sh", "exit 3");
+    let failed = run();
+    failed.expect_code(3);
+    host.wait_until_free("import");
+
+    let _other = hold(&host, "import");
+    run().expect_code(75).expect_exact_stdout("");
+}
+
+/// Up to version 0.21, a script's own cleanup came after `tasklock release`.
+#[test]
+fn a_trap_that_releases_first_still_records_the_exit_code_and_cleans_up() {
+    let host = Host::new(Redis);
+    stub(&host, "fetch.sh", "exit 3");
+    let recipe = include_str!("earlier_manuals/rest-of-a-script.txt");
+
+    let run = run_bash(&host, &recipe.replace("$?'", "$?; echo cleaned'"));
+
+    run.expect_code(3).expect_exact_stdout("cleaned\n");
+    let status = host.tasklock("status import").run();
+    status.expect_code(0).expect_in_stdout("last run: exit 3");
+}
+
+/// Up to version 0.21, the replacement for `( flock 9; … ) 9>FILE` ended in `tasklock release`.
+#[test]
+fn a_subshell_between_acquire_and_release_frees_the_lock_before_the_script_goes_on() {
+    let host = Host::new(LockFiles);
+    stub(&host, "fetch.sh", "true");
+    stub(&host, "load.sh", "tasklock check import && echo held");
+    let recipe = include_str!("earlier_manuals/few-lines.txt").replace("./report.sh", "");
+
+    let run = run_bash(
+        &host,
+        &format!("(\n{recipe})\ntasklock --name import echo free"),
+    );
+
+    run.expect_code(0).expect_exact_stdout("held\nfree\n");
+}

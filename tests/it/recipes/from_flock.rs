@@ -99,3 +99,25 @@ fn a_lock_that_is_only_an_existing_path_does_not_exclude_tasklock() {
         run_bash(&host, &format!("{take_lock}\n{tasklock}")).expect_exact_stdout("ran\n");
     }
 }
+
+/// The last paragraph of "Jobs that lock with `SET` in Redis".
+#[test]
+fn only_the_subcommands_that_change_a_lock_pass_over_a_key_under_another_prefix() {
+    let host = Host::new(Redis);
+    host.redis().command(&["SET", "jobs:backup", "1"]);
+    let run = |args| {
+        host.tasklock(args)
+            .env("TASKLOCK_KEY_PREFIX", "jobs:")
+            .run()
+    };
+
+    for args in ["list back*", "status back*"] {
+        run(args).expect_in_stdout("backup");
+    }
+    for args in ["stop --yes --force back*", "pause back* 1h", "forget back*"] {
+        run(args).expect_in_stderr("passed over");
+    }
+
+    run("stop --force backup").expect_code(0);
+    assert_eq!(host.redis().text(&["GET", "jobs:backup"]), None);
+}

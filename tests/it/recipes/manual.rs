@@ -51,6 +51,19 @@ pub(super) fn block(page: &str, heading: &str) -> String {
     block
 }
 
+/// The first code span on a page that begins with `start`.
+#[track_caller]
+pub(super) fn inline_code(page: &str, start: &str) -> String {
+    let source = text(page);
+    let mut spans = source
+        .lines()
+        .flat_map(|line| line.split('`').skip(1).step_by(2));
+
+    let span = spans.find(|span| span.starts_with(start));
+    span.unwrap_or_else(|| panic!("{page} has no code that begins with {start:?}"))
+        .to_owned()
+}
+
 /// The cells in each row of the table that has this header line.
 #[track_caller]
 pub(super) fn table_rows(page: &str, header: &str) -> Vec<Vec<String>> {

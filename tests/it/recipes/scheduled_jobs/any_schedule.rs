@@ -2,8 +2,7 @@
 
 use rstest::rstest;
 
-use crate::docs::text;
-use crate::recipes::manual::block;
+use crate::recipes::manual::{block, inline_code};
 use crate::recipes::shell::{bash, log_lines, stub};
 use crate::recipes::surroundings::Surroundings;
 use crate::support::rights::needs;
@@ -148,9 +147,7 @@ fn the_job_is_reported_as_late_unless_it_has_the_long_limit(
 ) {
     needs!(SettableClock);
     let host = host_with_job(Redis);
-    let page = text("docs/alerts.md");
-    let (_, advice) = page.split_once("long limit instead, such as `").unwrap();
-    let (option, _) = advice.split_once('`').unwrap();
+    let option = inline_code("docs/alerts.md", "--late-after ");
     let mut recipe = recipe(Redis);
     if has_limit {
         recipe = recipe.replace("--wait", &format!("{option} --wait"));

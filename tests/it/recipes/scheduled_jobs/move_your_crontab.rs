@@ -46,8 +46,17 @@ fn conversions() -> Vec<[String; 2]> {
     };
     let rows = table_rows("docs/scheduled-jobs.md", "| Rule | Before | After |");
     rows.iter()
-        .map(|row| [command(&row[1]), command(&row[2])])
+        .map(|row| [as_meant(command(&row[1])), command(&row[2])])
         .collect()
+}
+
+/// An entry with `&>` was written for bash, and its conversion corrects what dash makes of it.
+fn as_meant(original: String) -> String {
+    if original.contains("&>") {
+        format!("bash -c '{original}'")
+    } else {
+        original
+    }
 }
 
 /// The converted command of the table row that contains `fragment`.
@@ -148,6 +157,53 @@ fn a_host_that_fails_the_condition_leaves_the_job_to_the_host_that_meets_it() {
 
     host.work.write("primary", "");
     assert_eq!(cron_email(&host, &entry), "output\nerror\n");
+}
+
+/// The entries come from the rows for a final `||` and for `&>`. `tasklock check` only succeeds under the lock.
+#[rstest]
+#[case::healthy_with_handler("page-admin", 0, 0, "output\n")]
+#[case::broken_with_handler("page-admin", 3, 1, "output\npaged\n")]
+#[case::healthy_in_silence("/dev/null", 0, 0, "")]
+#[case::broken_in_silence("/dev/null", 3, 3, "")]
+fn a_job_with_a_handler_or_without_output_is_locked_and_alerts_only_if_it_fails(
+    #[case] fragment: &str,
+    #[case] job_code: i32,
+    #[case] code: i32,
+    #[case] output: &str,
+    #[values(Alone, InAnotherRun)] surroundings: Surroundings,
+) {
+    let host = Host::new(Redis);
+    let job = format!("tasklock check job && echo ran >log; echo output; exit {job_code}");
+    stub(&host, "import", &job);
+    stub(&host, "page-admin", "echo paged");
+    let hook = host.own_hook("echo $TASKLOCK_NAME >>alerts");
+    let entry = format!("export TASKLOCK_NOTIFY='{hook}'; {}", converted(fragment));
+
+    let run = surroundings.bash(&host, &entry).env("SHELL", "/bin/dash");
+
+    run.run()
+        .expect_code(code)
+        .expect_exact_stdout(output)
+        .expect_not_printed("&>");
+    assert_eq!(log_lines(&host), 1);
+    let alerts = if code == 0 { "" } else { "job\n" };
+    assert_eq!(host.work.read("alerts"), alerts);
+}
+
+/// The shell opens a log outside the quotes before the job can create its directory.
+#[test]
+fn a_log_outside_the_quotes_needs_a_directory_that_exists() {
+    let host = with_programs(Host::new(Redis));
+    let entry = converted("import.log")
+        .replace("cd /srv", "mkdir -p /srv/logs")
+        .replace("import.log", "logs/import.log");
+
+    assert!(cron_email(&host, &entry).contains("logs/import.log"));
+    assert_eq!(log_lines(&host), 0);
+
+    fs::create_dir(host.work.file("logs")).unwrap();
+    assert_eq!(cron_email(&host, &entry), "");
+    assert_eq!(host.work.read("logs/import.log"), "output\nerror\n");
 }
 
 /// Both entries append to `poll.log`. The converted entry has a minimum hold, which skips its second
@@ -279,6 +335,23 @@ fn a_filtered_job_keeps_its_log_and_alerts_only_if_it_fails(
     assert_eq!(host.work.read("alerts"), alerts);
 }
 
+#[rstest]
+#[case::first_filter_prints_nothing("echo INFO", 0)]
+#[case::second_filter_prints_nothing("echo DEBUG", 0)]
+#[case::broken("echo DEBUG; exit 3", 3)]
+fn a_job_with_two_filters_fails_only_if_the_job_does(#[case] job: &str, #[case] code: i32) {
+    let host = Host::new(Redis);
+    stub(&host, "import", job);
+    let [_, entry] = filter_entries();
+    let filter = &entry[entry.find("| {").unwrap()..=entry.find('}').unwrap()];
+
+    let both = format!("{filter} {}", filter.replace("INFO", "DEBUG"));
+
+    cron(&host, &entry.replace(filter, &both))
+        .run()
+        .expect_code(code);
+}
+
 #[test]
 fn a_filter_that_is_itself_broken_fails_the_job() {
     let host = Host::new(Redis);
@@ -347,6 +420,27 @@ fn a_dry_run_names_the_server_and_leaves_the_job_to_the_real_run() {
         .expect_in_stderr(&host.url);
     real_run.expect_code(0).expect_exact_stdout("polled\n");
     after.expect_code(75).expect_in_stderr("would skip");
+}
+
+#[rstest]
+#[case("/bin/bash", false)]
+#[case("/bin/dash", true)]
+fn a_dry_run_with_the_crontabs_shell_judges_the_text_for_that_shell(
+    #[case] shell: &str,
+    #[case] warns: bool,
+) {
+    let host = Host::new(Redis);
+    symlink(TASKLOCK, host.work.file("tasklock")).unwrap();
+    let variables = format!("env -i SHELL={shell} TASKLOCK_URL={}", host.url);
+    let recipe = block("docs/scheduled-jobs.md", "Test a new job")
+        .replace("env -i", &variables)
+        .replace("./poll", "./poll &>/dev/null");
+
+    let run = bash(&host, &recipe).run();
+
+    run.expect_code(0)
+        .expect_in_stderr(&format!("command {shell}"));
+    assert_eq!(run.stderr.contains("&> starts"), warns, "{run}");
 }
 
 #[rstest]

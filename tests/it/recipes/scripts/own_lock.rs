@@ -3,7 +3,7 @@
 use nix::sys::signal::Signal;
 use rstest::rstest;
 
-use super::expect_last_import;
+use super::{expect_last_import, rest_of_a_script};
 use crate::docs::text;
 use crate::recipes::manual::block;
 use crate::recipes::shell::{bash, hold, stub, with_config};
@@ -58,6 +58,16 @@ fn a_script_that_restarts_itself_is_locked_however_it_is_called(
         .run()
         .expect_code(surroundings.skip_code())
         .expect_exact_stdout("");
+}
+
+#[test]
+fn a_line_above_the_restart_runs_twice_and_at_first_without_the_lock() {
+    let script = restarting_script().replace("#!/bin/sh\n", "#!/bin/sh\n./report.sh\n");
+    let host = host_with_script(LockFiles, &script);
+
+    let run = bash(&host, "./import.sh").run();
+
+    run.expect_exact_stdout("free\nheld\nheld\nheld\n");
 }
 
 #[rstest]
@@ -144,7 +154,7 @@ fn an_early_release_has_to_remove_the_exit_trap(
     #[values(Alone, InAnotherRun, SkipsSucceed)] surroundings: Surroundings,
 ) {
     assert!(text("docs/scripts.md").contains(line));
-    let recipe = block("docs/scripts.md", "The rest of a script");
+    let recipe = rest_of_a_script();
     let script = format!("{recipe}{line}\ntasklock release import\n./report.sh\n");
     let host = host_with_script(LockFiles, &script);
 

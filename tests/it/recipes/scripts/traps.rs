@@ -1,0 +1,160 @@
+//! The `acquire` line and its traps, in scripts that are unlike the manual's example.
+
+use nix::sys::signal::Signal;
+use rstest::rstest;
+
+use super::{expect_last_import, rest_of_a_script};
+use crate::recipes::manual::{block, exact_blocks, inline_code};
+use crate::recipes::shell::{adapt, bash, hold, stub};
+use crate::recipes::surroundings::Surroundings::{self, Alone, InAnotherRun, SkipsSucceed};
+use crate::support::rights::needs_tools;
+use crate::support::{Host, LockFiles, Redis, Store};
+
+/// A host with `script` in `import.sh`, which doesn't wait for its lock. Each step of the manual's scripts
+/// prints its name, and so does `rm`, which adds whether the lock is held.
+fn host_with_script(store: Store, script: &str) -> Host {
+    let host = Host::new(store);
+    let script = adapt(&host, &script.replace("--wait 10m", ""));
+    host.work.write("import.sh", script);
+
+    for step in ["fetch", "load", "report"] {
+        stub(&host, &format!("{step}.sh"), &format!("echo {step}"));
+    }
+    stub(
+        &host,
+        "rm",
+        "tasklock check import && echo rm under the lock",
+    );
+    host
+}
+
+/// The recipe for a script with an `EXIT` trap of its own, which calls `rm`.
+fn with_cleanup() -> String {
+    let [_, recipe] = exact_blocks("docs/scripts.md", "The rest of a script");
+    recipe
+}
+
+/// The shell ignores `set -e` wherever a status is tested.
+#[rstest]
+#[case::rest(rest_of_a_script(), "")]
+#[case::cleanup(with_cleanup() + "./load.sh\n", "")]
+#[case::few_lines(block("docs/scripts.md", "A few lines of a script"), "fetch\n")]
+fn a_skipped_script_does_no_work_even_where_its_status_is_tested(
+    #[case] recipe: String,
+    #[case] output: &str,
+    #[values("(\nRECIPE) || exit", "work() {\nRECIPE}\nwork || exit")] script: &str,
+    #[values("sh", "bash")] shell: &str,
+) {
+    let host = host_with_script(LockFiles, &script.replace("RECIPE", &recipe));
+    let _other = hold(&host, "import");
+
+    let run = SkipsSucceed
+        .bash(&host, &format!("{shell} import.sh"))
+        .run();
+
+    run.expect_code(75).expect_exact_stdout(output);
+}
+
+#[rstest]
+fn an_empty_variable_as_the_name_ends_the_script_before_its_work_and_its_cleanup(
+    #[values("$EMPTY", "\"$EMPTY\"")] name: &str,
+    #[values(rest_of_a_script(), with_cleanup())] recipe: String,
+) {
+    let script = recipe.replace("acquire import", &format!("acquire {name}")) + "./load.sh\n";
+    let host = host_with_script(LockFiles, &script.replace("set -e", ""));
+
+    let run = bash(&host, "sh import.sh").run();
+
+    run.expect_code(64).expect_exact_stdout("");
+}
+
+#[rstest]
+#[case::success("true", 0, "ok")]
+#[case::exit("exit 3", 3, "exit 3")]
+#[case::failed_step("set -e; (exit 4); ./load.sh", 4, "exit 4")]
+#[case::sigterm("kill $$; ./load.sh", 143, "exit 143")]
+fn a_scripts_own_cleanup_runs_under_the_lock_and_keeps_the_exit_code(
+    #[case] work: &str,
+    #[case] code: i32,
+    #[case] outcome: &str,
+    #[values(("sh", LockFiles, Alone), ("bash", Redis, Alone), ("bash", LockFiles, InAnotherRun))]
+    setup: (&str, Store, Surroundings),
+) {
+    let (shell, store, surroundings) = setup;
+    let host = host_with_script(store, &(with_cleanup() + work));
+
+    let run = surroundings
+        .bash(&host, &format!("{shell} import.sh"))
+        .run();
+
+    run.expect_code(code)
+        .expect_exact_stdout("rm under the lock\n");
+    expect_last_import(&host, outcome);
+}
+
+#[rstest]
+fn after_sigterm_a_script_keeps_the_lock_for_its_background_process(
+    #[values("sh", "bash")] shell: &str,
+) {
+    let trap = inline_code("docs/scripts.md", "'wait $pid");
+    let script = rest_of_a_script()
+        .replace("'exit 143'", &trap)
+        .replace("./fetch.sh", "./fetch.sh & pid=$!; echo up; wait $pid");
+    let host = host_with_script(LockFiles, &script.replace("'wait", "'echo trap; wait"));
+    let mut gate = host.work.gate("gate");
+    stub(
+        &host,
+        "fetch.sh",
+        "read _ <gate; tasklock check import && echo fetched",
+    );
+    let mut run = bash(&host, &format!("exec {shell} import.sh")).start();
+    run.wait_for_stdout("up\n");
+
+    run.signal(Signal::SIGTERM);
+    run.wait_for_stdout("trap\n");
+    host.expect_held("import");
+    gate.open();
+
+    run.wait()
+        .expect_code(143)
+        .expect_exact_stdout("up\ntrap\nfetched\n");
+    expect_last_import(&host, "exit 143");
+}
+
+/// Converts `( flock 9; … ) 9>FILE` as docs/from-flock.md says, with the ID that begins with `pid` for `$$`.
+fn expect_subshell_to_keep_its_status(shell: &str, pid: &str, surroundings: Surroundings) {
+    let pid = inline_code("docs/from-flock.md", pid);
+    let subshell = rest_of_a_script().replace("$$", &pid);
+    let script = format!("(\n{subshell})\necho $?; tasklock --name import echo free");
+    let host = host_with_script(LockFiles, &script);
+    let run = || {
+        surroundings
+            .bash(&host, &format!("{shell} import.sh"))
+            .run()
+    };
+
+    stub(&host, "load.sh", "tasklock check import && exit 3");
+    run().expect_exact_stdout("fetch\n3\nfree\n");
+    let history = host.tasklock("history import").run();
+    history.expect_in_stdout("exit 3");
+
+    let _other = hold(&host, "import");
+    run().expect_exact_stdout("75\n");
+}
+
+#[rstest]
+#[case("bash", "$BASHPID")]
+#[case("sh", "$(exec")]
+fn a_subshell_holds_the_lock_until_it_exits_and_keeps_its_status(
+    #[case] shell: &str,
+    #[case] pid: &str,
+    #[values(Alone, InAnotherRun)] surroundings: Surroundings,
+) {
+    expect_subshell_to_keep_its_status(shell, pid, surroundings);
+}
+
+#[test]
+fn a_subshell_of_zsh_holds_the_lock_until_it_exits_and_keeps_its_status() {
+    needs_tools!("zsh");
+    expect_subshell_to_keep_its_status("zsh", "$(exec", Alone);
+}
