@@ -71,6 +71,24 @@ fn a_weekly_job_is_done_until_it_is_due_again(#[case] options: &str) {
     );
 }
 
+/// On March 31, the clocks in Berlin skip from 02:00 to 03:00, which is 01:00 in UTC. So the job that is due
+/// at 02:59 starts a minute after the one at 01:59.
+#[test]
+fn due_times_that_a_clock_change_brings_within_the_margin_count_as_one() {
+    needs!(SettableClock);
+
+    expect_codes(
+        &Host::with_clock(LockFiles),
+        "--schedule '59 1,2 * * * Europe/Berlin'",
+        &[
+            ("03-31T00:59", 0),
+            ("03-31T01:00", 75),
+            ("03-31T23:59", 0),
+            ("04-01T00:59", 0),
+        ],
+    );
+}
+
 #[test]
 fn a_schedule_without_a_zone_follows_the_local_time() {
     needs!(SettableClock);
