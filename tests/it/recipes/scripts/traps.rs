@@ -92,15 +92,30 @@ fn a_scripts_own_cleanup_runs_under_the_lock_and_keeps_the_exit_code(
     expect_last_import(&host, outcome);
 }
 
+/// The recipe with `fetch.sh` in the background, as the manual advises. Its trap says when it runs.
+fn with_background_process() -> String {
+    let start = inline_code("docs/scripts.md", "work & ").replace("work", "./fetch.sh");
+    let trap = inline_code("docs/scripts.md", "'wait $pid").replace("'wait", "'echo trap; wait");
+    let lines = format!("{start}\ntrap {trap} HUP INT TERM\necho up; wait $pid");
+    rest_of_a_script().replace("./fetch.sh", &lines)
+}
+
+/// If the trap were set before `$pid`, its `wait` would wait for `cat`, which waits for the script.
+#[test]
+fn a_script_with_a_logger_exits_after_a_sigterm_before_its_background_process() {
+    let script = with_background_process().replace("./fetch.sh", "kill $$; ./fetch.sh");
+    let host = host_with_script(LockFiles, &format!("exec > >(cat)\n{script}"));
+
+    bash(&host, "bash import.sh").run().expect_code(143);
+
+    expect_last_import(&host, "exit 143");
+}
+
 #[rstest]
 fn after_sigterm_a_script_keeps_the_lock_for_its_background_process(
     #[values("sh", "bash")] shell: &str,
 ) {
-    let trap = inline_code("docs/scripts.md", "'wait $pid");
-    let script = rest_of_a_script()
-        .replace("'exit 143'", &trap)
-        .replace("./fetch.sh", "./fetch.sh & pid=$!; echo up; wait $pid");
-    let host = host_with_script(LockFiles, &script.replace("'wait", "'echo trap; wait"));
+    let host = host_with_script(LockFiles, &with_background_process());
     let mut gate = host.work.gate("gate");
     stub(
         &host,
