@@ -6,6 +6,7 @@
 use std::fmt;
 
 use super::merged::Merged;
+use crate::cli::Command;
 use crate::cli::options::{self, RunOption, RunOptions};
 use crate::model::{Failure, Schedule};
 use crate::text::secrets::{KnownSecrets, Mask};
@@ -37,12 +38,27 @@ pub(super) fn masked(mistake: &Failure) -> String {
     Mask::new(&mistake.message, &KnownSecrets::default()).apply(&mistake.message)
 }
 
-/// Removes the settings for monitoring that can't be used, so that their defaults apply.
-pub(super) fn remove_unusable(merged: &mut Merged) -> Vec<IgnoredSetting> {
+/// The options that `command` can do without. If a run has `--once-since due`, its schedule decides
+/// whether the job starts, so a mistake in that is an error.
+pub(super) fn dispensable(command: &Command, merged: &Merged) -> Vec<&'static RunOption> {
+    let mut dispensable = options::FOR_MONITORING.to_vec();
+    if matches!(command, Command::Run(_))
+        && let Ok(parsed) = parse_only(&[&options::ONCE_SINCE], merged)
+        && parsed.schedule.is_once_since_due()
+    {
+        dispensable.retain(|option| **option != options::SCHEDULE);
+    }
+    dispensable
+}
+
+/// Removes those `dispensable` settings that can't be used, so that their defaults apply.
+pub(super) fn remove_unusable(
+    merged: &mut Merged,
+    dispensable: &[&'static RunOption],
+) -> Vec<IgnoredSetting> {
     let mut ignored = Vec::new();
-    for option in options::FOR_MONITORING {
+    for &option in dispensable {
         if merged.get(option).is_some()
-            && !affects_locking(option, merged)
             && let Err(mistake) = check(option, merged)
         {
             ignored.push(IgnoredSetting { option, mistake });
@@ -58,18 +74,11 @@ pub(super) fn remove_unusable(merged: &mut Merged) -> Vec<IgnoredSetting> {
     ignored
 }
 
-/// With `--once-since due`, the schedule decides whether the job runs, so a mistake in it is an error.
-fn affects_locking(option: &RunOption, merged: &Merged) -> bool {
-    *option == options::SCHEDULE
-        && parse_only(&[&options::ONCE_SINCE], merged)
-            .is_ok_and(|parsed| parsed.schedule.is_once_since_due())
-}
-
 /// The schedule that a run with these settings would store, whatever is wrong with its other settings.
 pub(super) fn schedule(mut merged: Merged) -> Result<Option<Schedule>, Failure> {
     check(&options::SCHEDULE, &merged)?;
 
-    remove_unusable(&mut merged);
+    remove_unusable(&mut merged, &options::FOR_MONITORING);
     let parsed = parse_only(&[&options::SCHEDULE, &options::LATE_AFTER], &merged)?;
     parsed.schedule.schedule()
 }

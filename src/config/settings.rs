@@ -84,7 +84,8 @@ pub fn resolve(
     let ignored = if is_inspection || command_line.is_dry_run() {
         Vec::new()
     } else {
-        monitoring::remove_unusable(&mut merged)
+        let dispensable = monitoring::dispensable(&command, &merged);
+        monitoring::remove_unusable(&mut merged, &dispensable)
     };
 
     let command = merged.parse(|values| command.with_settings(values))?;

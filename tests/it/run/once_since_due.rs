@@ -218,6 +218,21 @@ fn a_mistake_that_only_affects_monitoring_is_still_ignored(
 }
 
 #[rstest]
+fn acquire_ignores_due_and_any_mistake_in_the_schedule(
+    #[values("", "schedule = '5m'", "schedule = '@daily Mars/Base'")] schedule: &str,
+) {
+    let host = Host::new(LockFiles);
+    let section = format!("once-since = 'due'\n{schedule}");
+
+    with_section(
+        &host,
+        &section,
+        "acquire job --while $$ && tasklock release job",
+    )
+    .expect_code(0);
+}
+
+#[rstest]
 #[case("once-since = 'due'", "--schedule @yearly")]
 #[case("once-since = 'due'", "--cron @yearly")]
 #[case("once-since = 'due'\nschedule = '@yearly'", "")]
