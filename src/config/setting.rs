@@ -104,8 +104,13 @@ impl Origin {
 
     /// An error whose `message` names this setting already.
     pub(super) fn blame(&self, message: String) -> Failure {
+        let option = match self.source {
+            Source::CommandLine => Some(self.option.key),
+            Source::CronOption => Some(options::CRON.key),
+            _ => None,
+        };
         Failure {
-            option: self.is_command_line().then_some(self.option.key),
+            option,
             ..Failure::new(self.failure_kind(), message)
         }
     }

@@ -185,6 +185,25 @@ fn due_in_a_section_needs_usable_fields_too(
     with_section(&host, "once-since = 'due'", &args).expect_error(code, message);
 }
 
+#[rstest]
+fn the_alert_about_an_unknown_zone_names_the_option(
+    #[values("--schedule", "--cron")] option: &str,
+) {
+    let host = Host::new(LockFiles);
+    let run = host
+        .tasklock("--name job --once-since due")
+        .args([option, "@daily Mars/Base", "--", "true"])
+        .env("TASKLOCK_NOTIFY", "echo \"$TASKLOCK_MESSAGE\" >>alerts");
+
+    run.run().expect_code(64);
+
+    let alerts = host.work.read("alerts");
+    assert!(
+        alerts.contains(&format!("correct its {option}")),
+        "{alerts}"
+    );
+}
+
 #[test]
 fn an_unknown_local_zone_stops_the_job_and_is_reported() {
     let host = Host::new(LockFiles);
