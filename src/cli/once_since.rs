@@ -19,7 +19,8 @@ use crate::text::pasted::trim;
 #[derive(Clone, Debug)]
 pub enum OnceSince {
     Time(TimeOfDay),
-    /// The time when the job was last due according to its schedule.
+    /// The time when the job was last due according to its schedule. The value can't be a schedule itself,
+    /// because runs would be skipped without a message whenever that copy differed from the one in `--cron`.
     Due,
 }
 
@@ -43,8 +44,6 @@ impl FromStr for OnceSince {
     type Err = InvalidValue;
 
     fn from_str(text: &str) -> Result<OnceSince, InvalidValue> {
-        // A schedule isn't accepted as the value, because runs would be skipped without a message whenever
-        // that copy differed from the one in `--cron`.
         if trim(text) == "due" {
             return Ok(OnceSince::Due);
         }

@@ -42,8 +42,8 @@ impl FromStr for Timetable {
     }
 }
 
-/// The value of `--cron`. Its fields decide about the lock, so they have to be valid. Its time zone may
-/// only serve monitoring, and is judged when `text` is read as a [`Timetable`].
+/// The value of `--cron`. Its fields decide about the lock, so they have to be valid. Its time zone
+/// normally only serves monitoring, and is judged when `text` is read as a [`Timetable`].
 #[derive(Clone, Debug)]
 pub struct CronTimes {
     pub text: String,

@@ -82,7 +82,7 @@ impl BadLine {
         }
 
         // An unclosed quote or bracket is a syntax error rather than a bad value. But no mistake in the
-        // options for monitoring may stop a job, not even a repeated key.
+        // options for monitoring may fail the whole file, not even a repeated key.
         let is_for_monitoring = options::FOR_MONITORING.contains(&option);
         let is_unquoted = pasted::describe(line).is_none()
             && !value.trim_start().starts_with(['"', '\'', '[', '{']);

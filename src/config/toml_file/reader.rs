@@ -134,7 +134,7 @@ impl Reader<'_> {
         if place == Place::Top && option.file_scope == FileScope::OneLock {
             let problem = "can only be set for a single lock: move it to [lock.NAME]";
 
-            // An option for monitoring must never stop a job, so for these it is only a bad value.
+            // A run can usually do without an option for monitoring, so for these it is only a bad value.
             if !options::FOR_MONITORING.contains(&option) {
                 self.note_mistake(key, format!("{} {problem}", option.key));
                 return None;

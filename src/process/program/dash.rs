@@ -1,4 +1,4 @@
-//! Finds a command that has dash run a text with bash's `&>`.
+//! Detects a `dash -c` command whose text uses bash's `&>`.
 //!
 //! dash is `/bin/sh` on Debian and Ubuntu. It runs `job &>/dev/null` as `job &` and `>/dev/null`, and so
 //! exits with 0 at once, which releases the lock while the job is still running.
