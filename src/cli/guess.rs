@@ -239,7 +239,7 @@ const FOREIGN_OPTIONS: &[ForeignOption] = &[
 impl Scope {
     fn includes(&self, definition: &clap::Command) -> bool {
         match self {
-            WithOption(name) => documented_options(definition).any(|option| option == *name),
+            WithOption(name) => long_options(definition).any(|option| option == *name),
             In(subcommands) => subcommands.contains(&definition.get_name()),
         }
     }
@@ -271,15 +271,13 @@ pub(super) fn option_hint(typed: &str, definition: &clap::Command) -> Option<Str
     // Beyond a typo or an abbreviation, a similar name is more likely another tool's option with
     // another meaning.
     let typed = typed.strip_prefix("--")?;
-    let similar = closest(typed, documented_options(definition))?;
+    let similar = closest(typed, long_options(definition))?;
     (is_typo(typed, similar) || similar.starts_with(typed))
         .then(|| format!("did you mean --{similar}?"))
 }
 
-/// The long options that a hint may name. Nobody could look up what a hidden option does.
-fn documented_options(definition: &clap::Command) -> impl Iterator<Item = &str> {
-    let documented = definition.get_arguments().filter(|arg| !arg.is_hide_set());
-    documented.filter_map(Arg::get_long)
+fn long_options(definition: &clap::Command) -> impl Iterator<Item = &str> {
+    definition.get_arguments().filter_map(Arg::get_long)
 }
 
 /// Whether `arg` is a plain word, and so could be a subcommand. Returns false for paths and for

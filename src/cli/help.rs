@@ -141,10 +141,8 @@ fn is_common(syntax: &Syntax, id: &str) -> bool {
 }
 
 fn takes_duration(arg: &Arg) -> bool {
-    let is_duration = arg
-        .get_value_names()
-        .is_some_and(|names| names.first().is_some_and(|name| name == "DUR"));
-    is_duration && !arg.is_hide_set()
+    arg.get_value_names()
+        .is_some_and(|names| names.first().is_some_and(|name| name == "DUR"))
 }
 
 fn takes_pattern(operand: &Arg) -> bool {

@@ -1,14 +1,10 @@
 //! Parsers for option values.
 
 use std::ffi::OsString;
-use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::builder::{
-    BoolishValueParser, OsStringValueParser, PathBufValueParser, TypedValueParser,
-};
+use clap::builder::{BoolishValueParser, OsStringValueParser, TypedValueParser};
 
-use super::legacy;
 use super::time_of_day::{InvalidTime, Span};
 use crate::sys::Tick;
 use crate::text::cron::InvalidCron;
@@ -80,7 +76,7 @@ impl WaitLimit {
 
 pub(super) fn wait_limit(text: &str) -> Result<WaitLimit, InvalidValue> {
     match text {
-        "forever" | legacy::FOREVER => Ok(WaitLimit::Forever),
+        "forever" => Ok(WaitLimit::Forever),
         _ => parse_duration(text)
             .map(WaitLimit::UpTo)
             .map_err(InvalidValue::WaitLimit),
@@ -187,8 +183,4 @@ pub(super) fn shell_text() -> impl TypedValueParser<Value = OsString> {
         }
         Ok(text)
     })
-}
-
-pub(super) fn report_path() -> impl TypedValueParser<Value = PathBuf> {
-    PathBufValueParser::new().map(legacy::expand_descriptor)
 }

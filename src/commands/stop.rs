@@ -36,7 +36,7 @@ pub fn run(args: &StopArgs, settings: &Settings) -> Result<Code> {
     })?;
 
     let wait_code = batch::for_each(requested, |name, before| {
-        let after = if args.waits_for_holder() && !args.force {
+        let after = if !args.force {
             let user = Holder::user(user_at_host());
             wait::until_stopped(
                 &mut client,
@@ -159,27 +159,25 @@ fn request_stop(
             bail!(Failure::new(FailureKind::Busy, message));
         }
 
-        if args.waits_for_holder() {
-            // Install the Ctrl-C handler first, because the user may press Ctrl-C on seeing the
-            // message.
-            wait::remind_on_interrupt(reminder(&args.name));
+        // Install the Ctrl-C handler first, because the user may press Ctrl-C on seeing the
+        // message.
+        wait::remind_on_interrupt(reminder(&args.name));
 
-            // A supervised job is killed after its grace period, and --force would cut its cleanup
-            // short. Nothing stops a script that holds the lock with a token.
-            let outlook = if slot.holder.by_token {
-                " (if the script that acquired it has exited, use --force)"
-            } else if slot.has_stopped_renewing() {
-                // The wait explains this case.
-                ""
-            } else {
-                " (the job may take as long as its --kill-after allows)"
-            };
-            warn!(
-                event = EventCode::Waiting.as_str(),
-                "asked {} to stop; waiting until \"{name}\" is released{outlook}",
-                describe::slot_holder(slot)
-            );
-        }
+        // A supervised job is killed after its grace period, and --force would cut its cleanup
+        // short. Nothing stops a script that holds the lock with a token.
+        let outlook = if slot.holder.by_token {
+            " (if the script that acquired it has exited, use --force)"
+        } else if slot.has_stopped_renewing() {
+            // The wait explains this case.
+            ""
+        } else {
+            " (the job may take as long as its --kill-after allows)"
+        };
+        warn!(
+            event = EventCode::Waiting.as_str(),
+            "asked {} to stop; waiting until \"{name}\" is released{outlook}",
+            describe::slot_holder(slot)
+        );
     }
     Ok(())
 }
@@ -203,7 +201,7 @@ fn print_result(
 
     // A waiter may already have taken the lock. If so, make it clear that the request still
     // succeeded.
-    let was_released = before.is_held() && args.waits_for_holder();
+    let was_released = before.is_held();
     let mut state = describe::state(after);
     match args.slot {
         Some(slot) if was_released => state = format!("slot {slot} was released; {state}"),

@@ -13,8 +13,8 @@ use super::input::{DEFAULT_TIMEOUT, Reader};
 use super::merged::Merged;
 use super::setting::{RawSetting, Setting, Source};
 use super::url;
+use crate::cli::CommandLine;
 use crate::cli::options::{self, RunOption, StoreArgs};
-use crate::cli::{CommandLine, legacy};
 use crate::model::{EventCode, Failure};
 use crate::output::log::{ALWAYS, LogFormat};
 use crate::sys::spawn::Variable;
@@ -304,7 +304,7 @@ impl Layers {
     /// Where the current run has to write its `--report`.
     pub fn report(&self) -> Option<PathBuf> {
         let report = self.winner(&options::REPORT, self.lock_name())?;
-        Some(legacy::expand_descriptor(report.value.clone().ok()?.into()))
+        Some(report.value.clone().ok()?.into())
     }
 
     /// Warns about each key that would have applied to the current run if its file were trusted.

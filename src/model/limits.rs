@@ -36,7 +36,7 @@ pub const KEPT_DAYS: u32 = 100;
 /// yearly job still finds its last success.
 pub const KEPT_DAYS_ONCE: u32 = 400;
 
-/// The default number of attempts that a failing job gets in each `--once-per` period. With
+/// The number of attempts that a failing job gets in each `--once-per` period. With
 /// `--once-since`, a run gives up once this many runs have failed since it started.
 pub const ATTEMPTS_MAX: u32 = 2;
 

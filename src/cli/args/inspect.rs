@@ -135,10 +135,6 @@ pub struct HistoryArgs {
     #[arg(long, value_name = "DUR", value_parser = values::age)]
     since: Option<Span>,
 
-    // For old scripts: show only this many runs of each lock.
-    #[arg(long, hide = true)]
-    limit: Option<usize>,
-
     /// Output format
     ///
     /// The default is `chart` at a terminal if you name no lock, and otherwise `table`.
@@ -150,11 +146,6 @@ pub struct HistoryArgs {
 }
 
 impl HistoryArgs {
-    /// How many of each lock's most recent runs to show, or `None` to show them all.
-    pub fn max_runs(&self) -> Option<usize> {
-        self.limit
-    }
-
     /// How far back from `now` the history should go, if `--since` was given.
     pub fn max_age(&self, now: Timestamp) -> Option<Duration> {
         self.since.as_ref().map(|since| since.before(now))

@@ -60,10 +60,6 @@ pub struct StopArgs {
     #[arg(value_parser = values::wait_limit)]
     wait: Option<WaitLimit>,
 
-    // For old scripts: ask the holder to stop, and exit with 0 immediately.
-    #[arg(long, hide = true, conflicts_with = "force")]
-    no_wait: bool,
-
     /// Print JSON instead of text
     ///
     /// The output is each lock's status after the stop request, in the format of `status --json`.
@@ -72,11 +68,6 @@ pub struct StopArgs {
 }
 
 impl StopArgs {
-    /// Whether `stop` should wait for the holder after asking it to stop.
-    pub fn waits_for_holder(&self) -> bool {
-        !self.no_wait
-    }
-
     /// How long to wait for the holder to stop.
     pub fn wait_limit(&self) -> WaitLimit {
         self.wait.unwrap_or(WaitLimit::Forever)
@@ -139,8 +130,4 @@ pub struct ForgetArgs {
     /// is no longer reported.
     #[arg(long, value_name = "HOST")]
     pub host: Option<String>,
-
-    // For old scripts, and ignored because `forget` doesn't ask for confirmation.
-    #[arg(short, long, hide = true)]
-    yes: bool,
 }

@@ -112,8 +112,6 @@ pub struct RunOption {
     pub has_variable: bool,
     /// Whether `-h` shows the option.
     pub is_common: bool,
-    /// Whether the option is left out of the help and all documentation.
-    pub is_hidden: bool,
     /// Whether the option's value is a file with more settings.
     pub names_settings_file: bool,
     /// The lines of the option's doc comment.
@@ -178,7 +176,6 @@ impl RunOption {
             writers: Writers::Anyone,
             has_variable: false,
             is_common: false,
-            is_hidden: false,
             names_settings_file: false,
             help: &[],
             short: None,
@@ -244,11 +241,6 @@ impl RunOption {
     /// `-h`, which has to fit on one screen, shows the option.
     pub(in crate::cli) const fn common(mut self) -> Self {
         self.is_common = true;
-        self
-    }
-
-    pub(in crate::cli) const fn hidden(mut self) -> Self {
-        self.is_hidden = true;
         self
     }
 
@@ -321,7 +313,6 @@ impl RunOption {
             .long(self.key)
             .short(self.short)
             .short_aliases(self.short_alias)
-            .hide(self.is_hidden)
             .conflicts_with_all(self.conflicts_with.map(|other| other.key));
         if self.alternative_to != self.conflicts_with {
             arg = arg.overrides_with_all(self.alternative_to.map(|other| other.key));
@@ -329,10 +320,8 @@ impl RunOption {
         if let Some(other) = self.requires {
             arg = arg.requires(other.key);
         }
-        if !self.is_hidden {
-            let explanation = Vec::from_iter(self.paragraphs()).join("\n\n");
-            arg = arg.help(self.summary()).long_help(explanation);
-        }
+        let explanation = Vec::from_iter(self.paragraphs()).join("\n\n");
+        arg = arg.help(self.summary()).long_help(explanation);
 
         if self.value_name.is_some() {
             arg = arg

@@ -11,7 +11,6 @@
 //! Start with `run.rs`, which has most of the options.
 
 mod declaration;
-mod legacy;
 mod run;
 mod shared;
 mod store;
@@ -19,11 +18,9 @@ mod store;
 use clap::Args;
 
 pub use self::declaration::{FileScope, InvalidOption, RawValues, RunOption, ValueKind, Writers};
-use self::legacy::LegacyRunArgs;
 pub use self::run::*;
 pub use self::shared::*;
 pub use self::store::*;
-use crate::model::limits::ATTEMPTS_MAX;
 
 /// The name of the lock: `--name` in a run, and an operand of most subcommands.
 ///
@@ -59,8 +56,6 @@ pub struct RunOptions {
     pub output: OutputArgs,
     #[command(flatten)]
     pub log: LogArgs,
-    #[command(flatten)]
-    legacy: LegacyRunArgs,
 }
 
 impl RunOptions {
@@ -74,18 +69,7 @@ impl RunOptions {
             store: StoreArgs::read(values)?,
             output: OutputArgs::read(values)?,
             log: LogArgs::read(values)?,
-            legacy: LegacyRunArgs::read(values)?,
         })
-    }
-
-    /// The exit code that replaces 79 if the lock is lost.
-    pub fn lost_exit_code(&self) -> Option<u8> {
-        self.legacy.lost_exit_code
-    }
-
-    /// How many times a failing job may be attempted in one `--once-per` period.
-    pub fn once_attempts(&self) -> u32 {
-        self.legacy.once_attempts.unwrap_or(ATTEMPTS_MAX)
     }
 }
 
@@ -100,7 +84,6 @@ pub fn all() -> impl Iterator<Item = &'static RunOption> {
         StoreArgs::OPTIONS,
         OutputArgs::OPTIONS,
         LogArgs::OPTIONS,
-        LegacyRunArgs::OPTIONS,
     ];
     groups.into_iter().flatten().copied()
 }
@@ -110,9 +93,9 @@ pub fn find(key: &str) -> Option<&'static RunOption> {
     all().find(|option| option.key == key)
 }
 
-/// The documented options that a configuration file can set.
+/// The options that a configuration file can set.
 pub fn keys() -> impl Iterator<Item = &'static RunOption> {
-    all().filter(|option| option.file_scope != FileScope::Nowhere && !option.is_hidden)
+    all().filter(|option| option.file_scope != FileScope::Nowhere)
 }
 
 /// The options that an environment variable can set.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use clap::builder::OsStringValueParser;
+use clap::builder::{OsStringValueParser, PathBufValueParser};
 use clap::value_parser;
 use jiff::Timestamp;
 
@@ -348,7 +348,7 @@ options! {
         /// keeps the previous report.
         ///
         /// The section [Report](json-and-metrics.md#report) lists the fields of the JSON object.
-        #[option(REPORT = "report", parser = values::report_path(),
+        #[option(REPORT = "report", parser = PathBufValueParser::new(),
             value_name = "FILE", kind = Path, files = OneLock, writers = NotEveryone)]
         pub report: Option<PathBuf>,
 

@@ -6,7 +6,6 @@ use std::path::{Path, PathBuf};
 
 use toml::de::DeValue;
 
-use crate::cli::legacy;
 use crate::cli::options::ValueKind;
 
 /// Converts a `value` from the configuration file `file`, or says why an option of this `kind` can't take it.
@@ -30,12 +29,11 @@ pub(super) fn to_argument(
 }
 
 /// Resolves a `path` that appears in the configuration file `file`. Relative paths are resolved
-/// against that file's directory, and `fd:N` stands for `/dev/fd/N`.
+/// against that file's directory.
 fn resolve_path(file: &Path, path: &str) -> PathBuf {
-    let path = legacy::expand_descriptor(path.into());
     match file.parent() {
         Some(directory) => directory.join(path),
-        None => path,
+        None => path.into(),
     }
 }
 

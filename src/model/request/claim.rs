@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use serde::Serialize;
 
-use crate::model::limits::ATTEMPTS_MAX;
 use crate::model::record::{is_default, record};
 use crate::model::{CronMark, Holder, LockName, RunOutcome, Schedule, Sequence, StoreTime, Token};
 use crate::sys::Tick;
@@ -25,8 +24,6 @@ pub struct Claim {
     pub keep: Duration,
     /// The job only needs to succeed once in each period of this length (`--once-per`).
     pub once_per: Option<Duration>,
-    /// How many times a failing job may be attempted in one `once_per` period.
-    pub once_attempts: u32,
     /// Skip this run if a successful run started no more than this long before it (`--once-since`).
     pub once_since: Option<Duration>,
     /// Skip this run if the last successful run had the same key (`--once-key`).
@@ -68,7 +65,6 @@ impl Claim {
             min_hold: Duration::ZERO,
             keep: Duration::ZERO,
             once_per: None,
-            once_attempts: ATTEMPTS_MAX,
             once_since: None,
             once_key: None,
             schedule: None,

@@ -14,7 +14,7 @@ use crate::cli::RunArgs;
 use crate::cli::options::QUIET;
 use crate::config::{Settings, Source};
 use crate::exit::{Code, Exit};
-use crate::model::{Claim, Clash, Grant, Notice, Outcome, Plan, RunOutcome, Skip, Summary};
+use crate::model::{Claim, Clash, Grant, Notice, Outcome, Plan, Skip, Summary};
 use crate::output::json::Report;
 use crate::output::log;
 use crate::output::run::closing::{self, ShowFailure};
@@ -264,11 +264,7 @@ fn find_slip(run: &FinishedRun<'_>) -> Option<Slip> {
 }
 
 fn exit_status(outcome: &Outcome, args: &RunArgs) -> Exit {
-    if *outcome == Outcome::Ran(RunOutcome::Lost)
-        && let Some(code) = args.options.lost_exit_code()
-    {
-        Exit::Code(code)
-    } else if outcome.is_already_done() && args.options.output.ok_if_done {
+    if outcome.is_already_done() && args.options.output.ok_if_done {
         Code::Ok.into()
     } else {
         Exit::of_run(outcome, args.options.output.conflict_exit_code)

@@ -123,7 +123,6 @@ fn claim(args: &RunArgs) -> Result<Claim> {
         keep,
         min_hold: schedule.min_hold,
         once_per: schedule.once_per(),
-        once_attempts: args.options.once_attempts(),
         once_since: schedule.once_since(Timestamp::now())?,
         once_key: schedule.once_key.clone(),
         schedule: schedule.schedule()?,

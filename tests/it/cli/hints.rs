@@ -219,7 +219,7 @@ fn every_option_of_flock_is_accepted_or_gets_a_hint() {
 
 #[test]
 #[ignore = "slow"]
-fn a_typo_leads_to_an_option_unless_that_option_is_hidden() {
+fn a_typo_leads_to_its_option() {
     let host = Host::new(LockFiles);
 
     for subcommand in ["run", "history"] {
@@ -231,8 +231,7 @@ fn a_typo_leads_to_an_option_unless_that_option_is_hidden() {
 
             let typo = host.tasklock(&format!("{subcommand} --{name}x")).run();
 
-            let is_suggested = typo.stderr.contains(&format!("did you mean --{name}?"));
-            assert_eq!(is_suggested, !option.is_hide_set(), "{typo}");
+            typo.expect_in_stderr(&format!("did you mean --{name}?"));
         }
     }
 }

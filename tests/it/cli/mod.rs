@@ -4,7 +4,6 @@ mod after_mistake;
 mod dash;
 mod help;
 mod hints;
-mod legacy_options;
 mod names;
 mod one_wrong_word;
 mod options;

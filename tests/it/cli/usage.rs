@@ -5,6 +5,8 @@ use std::fs;
 use std::os::unix::ffi::OsStringExt;
 
 use rstest::rstest;
+use tasklock::cli::Syntax;
+use tasklock::cli::topics::SUBCOMMANDS;
 
 use crate::support::rights::needs;
 use crate::support::{Cmd, Host, LockFiles, Redis};
@@ -475,4 +477,17 @@ fn a_url_file_without_a_url_is_refused(#[case] path: &str, #[case] message: &str
     run.expect_error(78, "--url-file: ")
         .expect_in_stderr(message);
     expect_no_lock_files(&host);
+}
+
+#[test]
+fn every_option_is_in_the_help() {
+    let subcommands = SUBCOMMANDS
+        .iter()
+        .map(|(name, ..)| Syntax::subcommand(name).unwrap());
+
+    for syntax in subcommands.chain([Syntax::run()]) {
+        for option in syntax.definition().get_opts() {
+            assert!(!option.is_hide_set(), "{option} is hidden");
+        }
+    }
 }

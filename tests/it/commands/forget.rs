@@ -28,8 +28,8 @@ fn no_confirmation_is_needed_at_a_terminal_but_yes_is_accepted() {
     terminal.wait_for("job-1: forgotten\r\njob-2: forgotten\r\n");
     assert_eq!(terminal.wait().code(), Some(0));
 
-    host.tasklock("forget nosuch --yes").run().expect_code(0);
-    host.tasklock("forget -y nosuch*").run().expect_code(0);
+    host.tasklock("forget nosuch").run().expect_code(0);
+    host.tasklock("forget nosuch*").run().expect_code(0);
 }
 
 /// `forget` deletes a lock's records, including the success that makes `--once-key` skip the job.

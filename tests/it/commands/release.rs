@@ -134,7 +134,7 @@ fn after_a_stop_request_only_an_explicit_exit_code_records_a_success(
     host.tasklock("acquire job --ttl 5m --token some-token")
         .run()
         .expect_code(0);
-    host.tasklock("stop --no-wait job").run().expect_code(0);
+    host.ask_to_stop("job");
     host.tasklock("check job --token some-token")
         .run()
         .expect_code(79);

@@ -78,7 +78,7 @@ fn run_options() -> Vec<Block> {
 
     // Like `--help`, list the groups in the order of their first options.
     let mut headings = Vec::new();
-    for heading in documented_options(&run).filter_map(Arg::get_help_heading) {
+    for heading in run.get_opts().filter_map(Arg::get_help_heading) {
         if !headings.contains(&heading) {
             headings.push(heading);
         }
@@ -86,7 +86,9 @@ fn run_options() -> Vec<Block> {
 
     let mut blocks = vec![paragraph(help::DURATIONS)];
     for heading in headings {
-        let group = documented_options(&run).filter(|arg| arg.get_help_heading() == Some(heading));
+        let group = run
+            .get_opts()
+            .filter(|arg| arg.get_help_heading() == Some(heading));
         let noun = if heading.contains(' ') {
             ""
         } else {
@@ -126,10 +128,11 @@ fn subcommand(name: &str, topic: &'static Topic) -> Vec<Block> {
         |arg: &Arg| options::for_store().any(|option| *arg.get_id() == option.key);
     let shared_options = shared_options();
     let is_explained_above = |arg: &&Arg| {
-        let mut above = documented_options(&run).chain(&shared_options);
+        let mut above = run.get_opts().chain(&shared_options);
         above.any(|other| explanation(other) == explanation(arg))
     };
-    let (shared, own): (Vec<_>, Vec<_>) = documented_options(&command)
+    let (shared, own): (Vec<_>, Vec<_>) = command
+        .get_opts()
         .filter(|arg| !is_store_option(arg))
         .partition(is_explained_above);
 
@@ -242,11 +245,6 @@ fn configuration_keys() -> Vec<Block> {
         ]
     })
     .collect()
-}
-
-/// The options of `command`, except for the hidden ones that only old scripts use.
-fn documented_options(command: &Command) -> impl Iterator<Item = &Arg> {
-    command.get_opts().filter(|arg| !arg.is_hide_set())
 }
 
 fn argument(arg: &Arg) -> Block {

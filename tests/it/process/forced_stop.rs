@@ -68,7 +68,7 @@ fn a_command_that_handles_sigterm_has_time_to_clean_up() {
         .start();
     host.work.wait_for_pid("pid");
 
-    host.tasklock("unlock --no-wait job").run().expect_code(0);
+    host.ask_to_stop("job");
     run.wait_for_stdout("cleaning up");
     gate.open();
 
@@ -84,7 +84,7 @@ fn the_stop_signal_can_be_chosen() {
     let run = host.tasklock("--name job --signal INT").sh(script).start();
     host.work.wait_for_pid("pid");
 
-    host.tasklock("unlock --no-wait job").run().expect_code(0);
+    host.ask_to_stop("job");
 
     run.wait().expect_code(79).expect_exact_stdout("INT\n");
 }
@@ -187,7 +187,7 @@ fn a_signal_during_a_stop_is_forwarded_and_does_not_shorten_kill_after() {
         .sh(script)
         .start();
     host.work.wait_for_pid("pid");
-    host.tasklock("unlock --no-wait job").run().expect_code(0);
+    host.ask_to_stop("job");
     run.wait_for_stdout("TERM");
 
     run.signal(SIGUSR1);

@@ -57,7 +57,7 @@ impl Ending {
             Sigterm => send(tasklock, SIGTERM),
             MaxRuntime => {}
             Stop => {
-                host.tasklock("stop --no-wait job").run().expect_code(0);
+                host.ask_to_stop("job");
             }
             LostLease => {
                 host.redis().command(&["SET", "task_lock:job", "thief"]);

@@ -37,7 +37,7 @@ fn the_worker_of_a_program_that_handles_sigterm_gets_no_signal(
             host.work.wait_for_pid("pid");
 
             if uses_unlock {
-                host.tasklock("unlock --no-wait job").run();
+                host.ask_to_stop("job");
             } else {
                 run.signal(SIGTERM);
             }

@@ -41,7 +41,7 @@ const FOR_ONE_LOCK: [&str; 11] = [
     "resume",
     "stop --force --yes",
     "-c false --schedule 1h --once-per 1h --sequence ci:2 --step-of 7 --name",
-    "forget --yes",
+    "forget",
 ];
 
 const NUMBERS: [&str; 6] = [

@@ -157,6 +157,14 @@ impl Host {
         format!("{hook} # {}", self.work.path().display())
     }
 
+    /// Asks the holders of `lock` to stop, without waiting for them.
+    #[track_caller]
+    pub(crate) fn ask_to_stop(&self, lock: &str) {
+        let stop = self.tasklock("stop --wait 0").arg(lock).run();
+        // `stop` exits with 75 unless the holders are quicker.
+        assert!(matches!(stop.code, Some(0 | 75)), "{stop}");
+    }
+
     /// Empties the store, as a reboot or a restart without persistence does.
     pub(crate) fn lose_data(&self) {
         match &self.server {

@@ -158,7 +158,7 @@ impl Once {
         if let Some(period) = claim.once_per {
             // Attempts that are still running may yet succeed, so they don't count.
             let is_exhausted = is_same_period(self.first, started_at, period, now)
-                && self.attempts.saturating_sub(running) >= claim.once_attempts;
+                && self.attempts.saturating_sub(running) >= ATTEMPTS_MAX;
             return is_exhausted.then_some(self.attempts);
         }
         if claim.once_since.is_some() && self.has_failed_twice(started_at, now) {

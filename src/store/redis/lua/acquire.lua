@@ -29,7 +29,7 @@
 --   schedule       The run's --schedule, which is only recorded. Optional.
 --   cron_mark      The mark of a run with --cron, which is only recorded. Optional.
 --   in_cluster     For a Cluster URL, how many servers the URL names.
---   slots, min_hold, keep, sequence, replace, once_per, once_attempts, once_since, once_key
+--   slots, min_hold, keep, sequence, replace, once_per, once_since, once_key
 --                  The command-line options of the same names.
 --
 -- Replies that deny the lock, in the order in which they are checked:

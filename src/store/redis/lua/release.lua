@@ -18,7 +18,7 @@
 --   is_skipped     Whether the run gave up because its --wait ran out.
 --   is_answered    Whether all of the run's acquire requests were answered, so that none can still arrive.
 --   keeps_slot     Only update the records for the --once-* options, and let the lease run out.
---   waited, came, ttl, slots, keep, ancestors, once_per, once_attempts, once_since, once_key, sequence
+--   waited, came, ttl, slots, keep, ancestors, once_per, once_since, once_key, sequence
 --                  As for acquire.lua.
 --
 -- Replies:

@@ -68,23 +68,6 @@ fn skipped_runs_are_shown_beside_the_run_that_blocked_them(
 }
 
 #[test]
-fn limit_hides_older_runs_but_not_the_state_of_the_lock() {
-    let host = Host::new(LockFiles);
-    run_job_exiting_with(&host, "job", 0);
-    run_job_exiting_with(&host, "job", 3);
-
-    let no_runs = host.tasklock("history --limit 0 job").run();
-    let one_run = host.tasklock("history --limit 1 job").run();
-
-    assert!(no_runs.stdout.starts_with("job: free\n"), "{no_runs}");
-    no_runs.expect_not_printed("  ok ");
-    one_run
-        .expect_in_stdout("job: free\n")
-        .expect_in_stdout("  exit 3 ")
-        .expect_not_printed("  ok ");
-}
-
-#[test]
 fn the_runs_of_several_locks_are_sorted_by_their_start() {
     let host = Host::new(LockFiles);
     for lock in ["job-2", "import", "job-1"] {

@@ -58,19 +58,20 @@ fn a_crash_counts_as_a_failure_and_only_one_run_learns_of_it(
     assert_eq!(first.store.series_length(), Some(3));
 }
 
-/// The crash uses the period's only attempt. The skipped run is the first to notice, and its reply
+/// The crash uses the period's last attempt. The skipped run is the first to notice, and its reply
 /// tells it to report the crash. The next holder mustn't send a second notification.
 #[rstest]
 fn the_next_holder_learns_that_a_skipped_run_has_already_reported_the_crash(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
-    let hourly = |who| host.client(who).once_per(HOUR).once_attempts(1);
+    let hourly = |who| host.client(who).once_per(HOUR);
+    hourly("failing").run_job(FAILED);
     hourly("crashing").holding().kill();
 
     let reply = hourly("skipped").request(TRY);
     let grant = host.client("next").acquire();
 
-    assert_eq!(reply, Acquire::Skipped(Skip::CrashedInPeriod(1)));
+    assert_eq!(reply, Acquire::Skipped(Skip::CrashedInPeriod(2)));
     assert!(grant.after_crash.unwrap().is_reported);
 }

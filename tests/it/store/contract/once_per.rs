@@ -222,7 +222,7 @@ fn attempts_that_are_still_running_do_not_count_as_failures(
 #[rstest]
 fn a_crash_in_another_slot_counts_as_a_failure(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
-    let hourly = |who| host.client(who).once_per(HOUR).once_attempts(2).slots(2);
+    let hourly = |who| host.client(who).once_per(HOUR).slots(2);
     let crashing = hourly("crashing").ttl(SHORT_TTL).holding();
     let mut last = hourly("last").holding();
 

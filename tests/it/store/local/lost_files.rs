@@ -396,7 +396,7 @@ fn with_hook_writing_events_file(run: Cmd) -> Cmd {
 }
 
 /// A run whose lock file is replaced has lost its lock, so it exits with 79 and records no result.
-/// The next run therefore reports a crash, and is skipped because the only attempt is used up.
+/// The next run therefore reports a crash, and is skipped because the last attempt is used up.
 #[rstest]
 #[case::noticed_while_running(Job::wait)]
 #[case::noticed_at_release(Job::finish)]
@@ -404,9 +404,10 @@ fn a_run_whose_lock_file_is_replaced_calls_its_hook_and_uses_up_an_attempt(
     #[case] wait_for_exit: fn(Job) -> Finished,
 ) {
     let host = Host::new(LockFiles);
-    let run = with_hook_writing_events_file(
-        host.tasklock("--name job --once-per 1000d --once-attempts 1"),
-    );
+    let run = with_hook_writing_events_file(host.tasklock("--name job --once-per 1000d"));
+    host.tasklock("--name job --once-per 1000d false")
+        .run()
+        .expect_code(1);
     let holder = Job::start(run.clone());
 
     replace_lock_file(&host);

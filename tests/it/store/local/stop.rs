@@ -10,10 +10,10 @@ use crate::support::{Host, Job, LockFiles};
 /// A run checks its files only once a second, so `stop` sends it SIGURG. The supervisor's unit tests
 /// show that this signal causes an immediate check.
 #[rstest]
-#[case::request("--name job", "unlock --no-wait job")]
-#[case::semaphore("--name job --slots 2", "unlock --no-wait job")]
-#[case::forced("--name job", "unlock --force job")]
-fn a_stop_wakes_the_holder(#[case] run_args: &str, #[case] stop_args: &str) {
+#[case::request("--name job", "unlock --wait 0 job", 75)]
+#[case::semaphore("--name job --slots 2", "unlock --wait 0 job", 75)]
+#[case::forced("--name job", "unlock --force job", 0)]
+fn a_stop_wakes_the_holder(#[case] run_args: &str, #[case] stop_args: &str, #[case] code: i32) {
     let host = Host::new(LockFiles);
     // The gate keeps the run alive, in case a regular check finds the request before the signal is sent.
     let mut cleanup = host.work.gate("cleanup");
@@ -22,7 +22,7 @@ fn a_stop_wakes_the_holder(#[case] run_args: &str, #[case] stop_args: &str) {
     let mut job = run.sh(script).start();
     job.wait_for_stdout("ready");
 
-    host.tasklock(stop_args).run().expect_code(0);
+    host.tasklock(stop_args).run().expect_code(code);
 
     job.wait_for_stderr("received URG");
     cleanup.open();
@@ -56,7 +56,7 @@ fn a_job_that_cleans_up_after_a_stop_request_is_not_shown_as_killed() {
     let mut job = host.tasklock("--name job").sh(script).start();
     job.wait_for_stdout("ready");
 
-    host.tasklock("unlock --no-wait job").run().expect_code(0);
+    host.ask_to_stop("job");
     job.wait_for_stdout("stopped");
 
     for (args, code) in [("status job", 75), ("list", 0), ("unlock --wait 0 job", 75)] {
@@ -172,7 +172,7 @@ fn no_request_is_left_under_the_holder_s_uid(#[case] mode: u32, #[case] holder_u
     let run = host.tasklock("--name job");
     let _holder = Job::start(run.under(as_user_seen_as(ANN, Some(holder_uid))));
 
-    host.tasklock("stop --no-wait job").run().expect_code(0);
+    host.ask_to_stop("job");
 
     let has_request = |uid| host.locks.file(&format!("job.stop.0.{uid}")).is_symlink();
     assert!(has_request(ROOT));

@@ -144,8 +144,7 @@ fn a_stop_request_that_cannot_be_read_is_reported_and_read_again() {
         let mut job = Job::start(run.under(&fault.wrapper));
 
         fault.start();
-        let unlock = host.tasklock("unlock --no-wait job").run();
-        unlock.expect_code(0);
+        host.ask_to_stop("job");
         job.running.wait_for_stderr(IO_ERROR);
 
         drop(fault);

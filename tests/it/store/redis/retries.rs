@@ -77,7 +77,7 @@ fn a_repeated_request_still_reports_the_crash_that_used_up_the_attempts() {
     let [mut first, mut second, mut third, mut fourth] = ["first", "second", "third", "fourth"]
         .map(|who| {
             let mut run = host.client(who);
-            (run.claim.once_per, run.claim.once_attempts) = (Some(Duration::from_hours(1)), 2);
+            run.claim.once_per = Some(Duration::from_hours(1));
             run.claim.ttl = Some(Duration::from_millis(40));
             run
         });
@@ -102,11 +102,8 @@ fn a_repeated_request_still_reports_the_crash_that_used_up_the_attempts() {
 #[ignore = "slow"]
 fn a_grant_that_expires_while_its_run_keeps_trying_is_not_a_crash() {
     let host = Host::new(Redis);
-    let [mut crashing, mut run, mut late] = ["crashing", "run", "late"].map(|who| {
-        host.client(who)
-            .once_per(Duration::from_hours(1))
-            .once_attempts(2)
-    });
+    let [mut crashing, mut run, mut late] =
+        ["crashing", "run", "late"].map(|who| host.client(who).once_per(Duration::from_hours(1)));
     let wait_for_expiry = || wait_until!(host.redis().number(&["EXISTS", LOCK_KEY]) == 0);
 
     // A holder causes one skip, shortens its lease by repeating its request, and crashes.

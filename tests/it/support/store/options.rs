@@ -33,11 +33,6 @@ impl Client {
         self
     }
 
-    pub(crate) fn once_attempts(mut self, attempts: u32) -> Client {
-        self.claim.once_attempts = attempts;
-        self
-    }
-
     /// `--once-since` with the time of day that was this long before the run started.
     pub(crate) fn once_since_ago(mut self, ago: Duration) -> Client {
         self.claim.once_since = Some(ago);

@@ -86,7 +86,7 @@ end
 function Once.exhausted_attempts(request, once, running, started_at, now)
   if request.once_per and Once.is_same_period(once.first, started_at, request.once_per, now) then
     -- Attempts that are still running may yet succeed, so they don't count.
-    if (once.attempts or 0) - running >= request.once_attempts then return once.attempts end
+    if (once.attempts or 0) - running >= Limits.ATTEMPTS_MAX then return once.attempts end
   end
   if request.once_since and has_failed_twice(once, started_at, now) then return Limits.ATTEMPTS_MAX end
   return nil

@@ -40,7 +40,6 @@ pub(super) enum Choice {
     Slots(u32),
     MinHold(Duration),
     OncePer(Duration),
-    OnceAttempts(u32),
     OnceSince(Duration),
     OnceKey(&'static str),
     /// `--schedule` with this period, and `--late-after`.
@@ -83,7 +82,6 @@ fn choices() -> impl Strategy<Value = Vec<Choice>> {
         duration().prop_map(Choice::OncePer),
         duration().prop_map(Choice::OnceSince),
         select(vec!["x", "y"]).prop_map(Choice::OnceKey),
-        (1..4u32).prop_map(Choice::OnceAttempts),
     ];
     let other = prop_oneof![
         3 => Just(Choice::Wait),

@@ -329,7 +329,6 @@ impl World<'_> {
                 Choice::Slots(count) => claim.slots = *count,
                 Choice::MinHold(time) => claim.min_hold = *time,
                 Choice::OncePer(time) => (claim.once_per, claim.once_since) = (Some(*time), None),
-                Choice::OnceAttempts(count) => claim.once_attempts = *count,
                 Choice::OnceSince(time) => (claim.once_per, claim.once_since) = (None, Some(*time)),
                 Choice::OnceKey(key) => claim.once_key = Some((*key).to_owned()),
                 Choice::Schedule(period, late_after) => {
