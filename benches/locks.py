@@ -59,9 +59,8 @@ def tasklock_in_files(binary: str) -> Lock:
     os.mkdir(directory)
 
     def count_waiters() -> int:
-        # Each waiter has a ticket file. Versions up to 0.7 have no queue, and block on the lock file instead.
-        tickets = list(pathlib.Path(directory).glob(f"{name}.wait.*"))
-        return len(tickets) or file_waiters(f"{directory}/{name}.lock")
+        # Each waiter has a ticket file.
+        return len(list(pathlib.Path(directory).glob(f"{name}.wait.*")))
 
     return tasklock(binary, name, f"local:{directory}", count_waiters)
 

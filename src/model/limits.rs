@@ -25,10 +25,6 @@ pub const PIPELINES_MAX: usize = 100;
 /// recently used are forgotten first.
 pub const SOURCES_MAX: usize = 100;
 
-/// When a pipeline step finishes and the next step is already waiting, the lock stays reserved for
-/// that step for this long.
-pub const NEXT_STEP_MAX: Duration = Duration::from_secs(5);
-
 /// How many days the records of an unused lock are kept.
 pub const KEPT_DAYS: u32 = 100;
 

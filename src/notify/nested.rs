@@ -26,8 +26,7 @@ pub const VARIABLE: &str = "TASKLOCK_NOTIFIED";
 
 const FILE_NAME: &str = "tasklock-notified";
 
-/// Something that a run has dealt with. Each note is one line of JSON. Version 0.8 reads and writes
-/// `Exit`, `Loss` and `Outage` too.
+/// Something that a run has dealt with. Each note is one line of JSON.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Note {

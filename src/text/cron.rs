@@ -159,7 +159,7 @@ impl Cron {
 }
 
 /// Replaces `?` with `*`, and abbreviates names such as `Monday`. Some schedulers accept those
-/// spellings, but version 0.11 couldn't read them in a stored schedule.
+/// spellings. A stored schedule has only one, so that hosts can compare it as text.
 pub fn normalize(fields: &str) -> String {
     let mut normalized = String::new();
     for piece in fields.split_inclusive(SEPARATORS) {

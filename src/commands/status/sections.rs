@@ -34,8 +34,8 @@ struct Section {
 
 #[derive(Clone, Copy)]
 enum Clock {
-    /// Applies to a lock without records. Every check, including that of version 0.13, deletes this clock
-    /// when the lock has records, so it starts afresh if those records vanish.
+    /// Applies to a lock without records. A check deletes this clock when the lock has records, so it
+    /// starts afresh if those records vanish.
     Unrecorded,
     /// Applies to a lock with records. Until the lock has any, this is a copy of the other clock.
     Recorded,

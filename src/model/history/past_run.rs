@@ -35,7 +35,6 @@ record! {
         pub is_neutral: bool,
         /// How many runs in a row had failed when this run finished, unless it was a success. Not
         /// every run records this number, so use [`Status::failures_in_a_row`](crate::model::Status) instead.
-        /// A counter outside the history would go wrong whenever an older version recorded a run.
         #[serde(skip_serializing_if = "is_default")]
         pub failures: Option<u32>,
         /// For a success, how many runs in a row had failed before it.
@@ -59,7 +58,7 @@ record! {
         #[serde(skip_serializing_if = "is_default")]
         pub blocked_who: Option<String>,
         /// The command's actual exit code, if it differs from `outcome`. For example, a code listed
-        /// in `--success-codes` has the outcome `Exit(0)`, so that older versions see a success
+        /// in `--success-codes` has the outcome `Exit(0)`, so that every reader sees a success
         /// too. Conversely, a command that handles SIGTERM by exiting with 0 has the outcome
         /// `Signal`.
         #[serde(skip_serializing_if = "is_default")]
@@ -100,8 +99,7 @@ pub enum RunOutcome {
     Released,
     /// The run never released the lock, because it was killed or its host crashed.
     Vanished,
-    /// An outcome that was added in a later version. This variant is never written, because version
-    /// 0.1 would reject the record.
+    /// An outcome that was added in a later version. This variant is never written.
     #[default]
     #[serde(skip)]
     Unknown,

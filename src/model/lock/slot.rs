@@ -1,7 +1,7 @@
 //! The slots of a lock. A lock used with `--slots N` is a semaphore with N slots, and any other lock
 //! has only slot 0.
 //!
-//! [`Slot`] mirrors the stored JSON record (see `docs/formats.md`), which the Lua scripts and older
+//! [`Slot`] mirrors the stored JSON record (see `docs/formats.md`), which the Lua scripts and other
 //! versions of tasklock also read and write. That format is frozen, which is why the struct has flat
 //! fields and special values instead of enums. [`Slot::state`] decodes them.
 //!
@@ -58,12 +58,8 @@ record! {
         /// The user ID of a lock file's holder. Version 0.1 doesn't record it.
         #[serde(skip_serializing_if = "is_default")]
         pub uid: Option<u32>,
-        /// Whether a lock file's holder checks for stop requests when it receives SIGURG. Other
-        /// holders must not be sent that signal, because older versions forward it to their command.
-        #[serde(rename = "hears", skip_serializing_if = "is_default")]
-        pub wakes_on_signal: bool,
-        /// Whether a lock file's holder wakes the first waiter when it releases the slot. Versions up
-        /// to 0.8 don't, and neither does a holder that was killed.
+        /// Whether a lock file's holder wakes the first waiter when it releases the slot. A holder that
+        /// was killed doesn't.
         #[serde(rename = "wakes", skip_serializing_if = "is_default")]
         pub wakes_waiters: bool,
         /// The grant was counted as an attempt of `--once-per`, which `stop --force` has to refund.
@@ -83,10 +79,6 @@ record! {
         /// The pipeline whose next step gets the slot. No other run can take it until `ends`.
         #[serde(skip_serializing_if = "is_default")]
         pub reserved_for: Option<String>,
-        /// The reservation only keeps the turn of a step that was already waiting. The pipeline's
-        /// previous step had failed, or was its last.
-        #[serde(skip_serializing_if = "is_default")]
-        pub is_handover: bool,
         /// When the reservation that this grant has replaced would have expired. If the holder never
         /// uses its grant, the pipeline gets that reservation back.
         #[serde(skip_serializing_if = "is_default")]

@@ -38,8 +38,8 @@ pub struct Replacer {
     /// The pipelines that we have seen holding the lock with a step that began before this run.
     older_pipelines: BTreeSet<String>,
     has_replaced_waiters: bool,
-    /// When the store first replied that the run is in the queue.
-    queued_at: Option<StoreTime>,
+    /// Whether the store has replied that the run is in the queue.
+    was_queued: bool,
 }
 
 /// Whom a run displaces besides the older waiters.
@@ -61,7 +61,7 @@ impl Replacer {
             held_at_start: status.held().cloned().collect(),
             older_pipelines: BTreeSet::new(),
             has_replaced_waiters: false,
-            queued_at: None,
+            was_queued: false,
         }
     }
 
@@ -87,10 +87,10 @@ impl Replacer {
         };
 
         // Take a second reading of the clock, in case the reply with the first was delayed.
-        if self.queued_at.is_none() {
+        if !self.was_queued {
             let started_at = queued.now - age();
             self.started_at = self.started_at.max(started_at);
-            self.queued_at = Some(queued.now);
+            self.was_queued = true;
         }
         if self.has_replaced_waiters && claim.replace == Some(Replace::Waiting) {
             return Ok(());
@@ -168,13 +168,8 @@ impl Replacer {
             return true;
         }
 
-        // Versions up to 0.7 don't record when a run started. If such a run has got the lock since
-        // this run joined the queue, it was waiting ahead of this run.
-        let was_ahead =
-            slot.waited_ms.is_none() && self.queued_at.is_some_and(|time| slot.since >= time);
-
         // A start time in the future says nothing about the order, because the clock was set back.
-        was_ahead || slot.started_at() < self.started_at || slot.started_at() > now
+        slot.started_at() < self.started_at || slot.started_at() > now
     }
 
     /// Says whom a queued run would displace right now.

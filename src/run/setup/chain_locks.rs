@@ -4,8 +4,8 @@
 //! whether one of those runs is about to restore that record, or never held the lock at all.
 //!
 //! So each run adds `ID:LOCK:TOKEN` to a second list, with digests of its lock and its token. A run can
-//! be missing from that list, because it has an earlier version, or because a sandbox has kept only
-//! `TASKLOCK_CHAIN`. Such a run may hold any lock.
+//! be missing from that list, because a sandbox has kept only `TASKLOCK_CHAIN`. Such a run may hold any
+//! lock.
 
 use std::env;
 
@@ -14,8 +14,7 @@ use crate::notify::digest;
 use crate::process::nesting::inherited_runs;
 use crate::store::Location;
 
-/// The environment variable with the list. The underscore hides it from the `doctor` of earlier
-/// versions, which would report an unknown `TASKLOCK_` variable as a mistake.
+/// The environment variable with the list. The underscore marks it as internal.
 pub const VARIABLE: &str = "_TASKLOCK_CHAIN_LOCKS";
 
 /// What one run has passed on.

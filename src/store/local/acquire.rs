@@ -99,7 +99,6 @@ impl Decider<'_, '_> {
 
         // If the clock was set back, a pipeline's reservation may start in the future.
         self.state.restart_future_reservation(now());
-        self.queue.remove_earlier_waiters(self.state);
 
         let slot = self.lock_slot()?;
         let vacancy = match slot {
@@ -192,9 +191,7 @@ impl Decider<'_, '_> {
             self.state.record_deployed_sequence(claim, now);
         }
         if reason.means_done() {
-            let next_step = self.queue.next_step(claim, self.state);
-            self.state
-                .pass_reservation_on(self.candidate, next_step, now);
+            self.state.pass_reservation_on(self.candidate, now);
         }
         if let Skip::Held(held)
         | Skip::Paused {

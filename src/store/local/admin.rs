@@ -220,7 +220,7 @@ impl LockAdmin for LocalStore {
         }
 
         let mut queue = Queue::read(&files);
-        let (waiters, count) = queue.describe(state);
+        let (waiters, count) = queue.describe();
         if count > 0 {
             let first = waiters.into_iter().next().unwrap_or_default();
             return Ok(Forget::Awaited(first.holder));
@@ -286,7 +286,7 @@ fn read_lock(
 ) -> Result<(Option<LockName>, History)> {
     let state = read_state(files, detail, Patience::of_request(timeout))?;
     let name = state.name.parse().ok();
-    let (waiters, count) = Queue::read(files).describe(&state);
+    let (waiters, count) = Queue::read(files).describe();
 
     let mut history = state.into_history(now());
     history.lock.waiting = Some(count);

@@ -1,4 +1,4 @@
-//! Waits in flock(2) for a holder that won't wake the next waiter: flock(1), or an earlier version.
+//! Waits in flock(2) for a holder that won't wake the next waiter: flock(1), or a killed run.
 //!
 //! Polling would notice that holder's release too, but it would lose every time against other
 //! programs that are blocked in flock(2). So the first waiter blocks as they do, in a thread.

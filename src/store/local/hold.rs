@@ -192,7 +192,7 @@ impl Hold {
         let (file, is_locked) = files.open_and_try_lock(self.slot.slot)?;
         if is_locked {
             self.file = file;
-            // While the file was missing, an earlier version may have recorded this run as crashed.
+            // While the file was missing, a run that saw no mark may have recorded this run as crashed.
             self.watch = StateWatch::default();
             // The whole directory may be new as well.
             self.mark = Mark::new(files, &self.slot);

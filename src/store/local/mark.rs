@@ -49,8 +49,8 @@ pub fn is_on_slot(files: &LockFiles, number: u32, record: Option<&Slot>) -> bool
     }
 }
 
-/// Whether the holder in `record` is of a version that marks its slot and repairs deleted files. No field
-/// records that, but those are the same versions that wake their waiters.
+/// Whether the holder in `record` marks its slot and repairs deleted files. Every run does, unless it was
+/// killed, and those are the same holders that wake their waiters.
 pub fn is_left_by(record: &Slot) -> bool {
     record.wakes_waiters
 }

@@ -53,7 +53,6 @@ fn check(files: &LockFiles, state: &mut State, candidate: &Candidate<'_>) -> Res
     let claim = candidate.claim;
     let mut queue = Queue::read(files);
     state.restart_future_reservation(now());
-    queue.remove_earlier_waiters(state);
 
     let vacancy = find_vacancy(files, state, claim)?;
     let now = now();

@@ -26,8 +26,8 @@ pub fn find_unrecorded_holders(state: &mut State, files: &LockFiles) -> Result<(
         return Ok(());
     }
 
-    // Holders of earlier versions have no marks. Runs take the lowest free slot, so the first missing
-    // file is normally the end of the search for them.
+    // A holder has no mark if it was killed, or if the system has no marks. Runs take the lowest free
+    // slot, so the first missing file is normally the end of the search for such holders.
     for number in 1..SLOTS_MAX {
         if !files.has_lock_file(number)? {
             break;
@@ -110,9 +110,8 @@ pub fn reconcile(state: &mut State, files: &LockFiles, now: StoreTime) -> Result
 /// Flags `slot` if its tasklock process has been killed, but one of its descendants still holds the
 /// lock file.
 pub fn mark_if_killed(slot: &mut Slot, files: &LockFiles, now: StoreTime) {
-    // Skip slots without a `uid`, such as those written by tasklock 0.1. That version doesn't take the
-    // fcntl(2) lock that we use to detect a live holder, so all of its runs would appear to have been
-    // killed.
+    // Only a run has a `uid`. Other holders don't take the fcntl(2) lock that shows a live holder, so
+    // they would all appear to have been killed.
     if slot.uid.is_some() && slot.is_occupied(now) {
         slot.is_killed = files.find_holder_process(slot).is_none();
     }

@@ -43,8 +43,8 @@ pub fn check_permission(files: &LockFiles, slot: &Slot) -> Result<()> {
 /// Whether the current user is root or owns the process that holds `slot`.
 fn has_authority_over(files: &LockFiles, slot: &Slot) -> bool {
     let Some(holder_uid) = slot.uid else {
-        // Version 0.1 recorded only the process ID.
-        return Pid::new(slot.holder.pid).is_none_or(may_signal);
+        // The holder is another program, whose user isn't recorded.
+        return true;
     };
 
     match holder_process(files, slot) {

@@ -115,7 +115,7 @@ impl Place {
             ahead,
             now,
         };
-        let mut reply = self.settle_down(files, &mut state, &queue, candidate, holdup);
+        let mut reply = self.settle_down(files, &state, &queue, candidate, holdup);
         let mut is_update_due = state != stored || queue.has_changed();
 
         // A holder that has finished since we read the state looks as if it had been killed. Only an
@@ -187,7 +187,7 @@ impl Place {
     pub fn settle_down(
         &mut self,
         files: &LockFiles,
-        state: &mut State,
+        state: &State,
         queue: &Queue<'_>,
         candidate: &Candidate<'_>,
         holdup: Holdup,
@@ -199,7 +199,6 @@ impl Place {
         let position_in_line = position_in(Line::of(claim, state, now));
 
         if let Some(ticket) = &self.ticket {
-            state.announce_next_step(&claim.holder, now);
             if position.is_some_and(|position| ticket.should_describe(position)) {
                 ticket.describe(&TicketRecord {
                     holder: claim.holder.clone(),

@@ -63,8 +63,7 @@ mod tests {
     use super::*;
     use crate::model::limits::{
         ATTEMPTS_MAX, CLOCKS_DIFFER_MAX, FENCE_MAX, HISTORY_MAX, KEPT_DAYS, KEPT_DAYS_ONCE,
-        NEVER_MS, NEXT_STEP_MAX, PARTICIPANTS_MAX, PIPELINES_MAX, REGULAR_DAYS, SLOTS_MAX,
-        SOURCES_MAX,
+        NEVER_MS, PARTICIPANTS_MAX, PIPELINES_MAX, REGULAR_DAYS, SLOTS_MAX, SOURCES_MAX,
     };
     use crate::model::record::READER;
     use crate::text::duration::millis;
@@ -80,7 +79,6 @@ mod tests {
             ("KEPT_DAYS", KEPT_DAYS.into()),
             ("KEPT_DAYS_ONCE", KEPT_DAYS_ONCE.into()),
             ("NEVER", NEVER_MS),
-            ("NEXT_STEP_MAX", millis(NEXT_STEP_MAX)),
             ("PARTICIPANTS_MAX", PARTICIPANTS_MAX as u64),
             ("PIPELINES_MAX", PIPELINES_MAX as u64),
             ("READER", READER),

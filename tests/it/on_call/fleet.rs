@@ -15,7 +15,7 @@ use tasklock::model::{
 use tasklock::notify::{Fingerprint, Message, Notification, Receipt, Records, Repeats, Scope};
 use tasklock::output::json::Report;
 use tasklock::store::Location;
-use tasklock::store::local::state::{Candidate, NextStep, ReleaseRequest, Ruling, State, Vacancy};
+use tasklock::store::local::state::{Candidate, ReleaseRequest, Ruling, State, Vacancy};
 
 use super::crontab::{self, CRONTAB, Entry, Rollout, millis};
 use super::mishaps::{self, Illness, Spell};
@@ -218,8 +218,7 @@ impl Fleet {
             reason: &reason,
             first_started_at: run.slot.since,
         };
-        job.lock
-            .release(&run.slot, request, NextStep::NotWaiting, now);
+        job.lock.release(&run.slot, request, now);
 
         let name = job.entry.name;
         self.on_call.job_has_finished(name, outcome);
@@ -382,7 +381,7 @@ fn run_by_hand(lock: &mut State, claim: &Claim, now: StoreTime) {
         reason: &reason,
         first_started_at: now,
     };
-    lock.release(&slot, request, NextStep::NotWaiting, now);
+    lock.release(&slot, request, now);
 }
 
 fn outage() -> StoreError {

@@ -10,7 +10,7 @@ use tasklock::cli::time_of_day::once_since;
 use tasklock::config::url::TlsFiles;
 use tasklock::model::{Acquire, Attempt, Claim, ReleaseReason, RunOutcome, Skip, StoreTime};
 use tasklock::store::Location;
-use tasklock::store::local::state::{Candidate, NextStep, ReleaseRequest, Ruling, State, Vacancy};
+use tasklock::store::local::state::{Candidate, ReleaseRequest, Ruling, State, Vacancy};
 
 use super::expect_skipped;
 use crate::support::clock::Clock;
@@ -127,7 +127,7 @@ impl Lock for LocalRules {
             reason: &reason,
             first_started_at: started_at,
         };
-        self.0.release(&slot, request, NextStep::NotWaiting, now);
+        self.0.release(&slot, request, now);
         self.0.ended.clear();
     }
 }

@@ -32,9 +32,9 @@ pub(super) fn lock_records(is_busy: bool) -> Value {
     let slot = json!({
         "slot": 0, "token": "planted-token", "fence": fence, "since": past, "waited": 1, "ttl": 3_600_000,
         "ends": if is_busy { until } else { 0 }, "closed_until": past, "holder": holder, "stop": "ann@web2",
-        "successor": other, "skips": 1, "skip_tally": tally, "slots": 1, "uid": 0, "hears": false,
+        "successor": other, "skips": 1, "skip_tally": tally, "slots": 1, "uid": 0,
         "wakes": false, "has_failed": false, "is_reported": false, "reserved_for": is_busy.then_some("7"),
-        "is_handover": false, "reserved_until": past, "nested_in": fence, "blocked": 1, "blocked_at": past,
+        "reserved_until": past, "nested_in": fence, "blocked": 1, "blocked_at": past,
         "blocked_who": "root@web2", "schedule": {"period": 1000, "since": past},
     });
     let run = json!({
@@ -77,7 +77,7 @@ pub(super) fn lock_records(is_busy: bool) -> Value {
         "sequences": {"ci": {"source": "ci", "number": 1, "holder": other, "at": past}},
         "steps": {"7": fence}, "finished": {"6": fence}, "limit": 1, "skips": 1, "runs": 1, "top": 1,
         "last_success": past, "success_started": past, "last_queued": past, "minimum_reader": 1,
-        "next": null, "next_step": null, "unreported_crash": null, "queue": null,
+        "unreported_crash": null,
     })
 }
 

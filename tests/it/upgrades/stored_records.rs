@@ -12,6 +12,8 @@
 //! - The named pipes of the killed waiters for the lock `abandoned` are missing, because Git can't store them.
 //! - The digest of the host in the `cron_mark` of 0.17 was replaced with zeros, so that it matches no real host.
 //! - Only the Redis commands were kept for 0.18, whose one new record exists only there.
+//! - The reservation of 0.22 was extended by 100 years, and its state files were given the fields `next` and
+//!   `next_step`, as earlier releases wrote them.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
@@ -300,23 +302,6 @@ fn the_records_of_0_8_refuse_outdated_builds_and_other_pipelines(
     }
 }
 
-/// In the fixture, two runs were killed while they waited for the lock `abandoned`. The last line
-/// of a state file is the current state.
-#[test]
-fn a_run_removes_the_killed_waiters_of_0_8_from_the_state_file() {
-    let host = host_with_records_of("0.8", LockFiles);
-    let queue_length = || {
-        let state_file = host.locks.read("abandoned.tasklock");
-        let state: Value = serde_json::from_str(state_file.lines().last().unwrap()).unwrap();
-        state["queue"].as_object().map_or(0, |queue| queue.len())
-    };
-    assert_eq!(queue_length(), 2);
-
-    host.tasklock("--name abandoned true").run().expect_code(0);
-
-    assert_eq!(queue_length(), 0);
-}
-
 /// In the fixture, `nightly` is done for 100 years, and `abandoned` has the record of a killed
 /// waiter. `--keep 0` ends a pipeline's reservation, and `--sequence` refuses a lower build number
 /// with 79.
@@ -410,7 +395,7 @@ fn the_problems_that_0_11_has_reported_are_held_back(#[values(LockFiles, Redis)]
     assert!(is_sent("--name rare false"));
 }
 
-/// Hosts that still run 0.12 would take a new marker for a data loss.
+/// Other hosts would take a new marker for a data loss.
 #[rstest]
 fn a_check_keeps_the_marker_of_0_12(#[values(LockFiles, Redis)] store: Store) {
     let host = host_with_records_of("0.12", store);
@@ -497,4 +482,29 @@ fn the_slot_summary_of_0_18_leads_to_the_free_slot() {
         !has_read_all_slots
     });
     host.tasklock("--name pool true").run().expect_code(75);
+}
+
+/// The fixture has the fields that are no longer written: `top`, `hears`, `is_handover`, `next` and `next_step`.
+/// `handover` is reserved for a step of pipeline 4711 that was killed while it waited.
+#[rstest]
+fn the_records_of_0_22_open_with_the_fields_that_are_no_longer_written(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = host_with_records_of("0.22", store);
+
+    for (args, code) in [
+        ("--name handover", 75),
+        ("--name handover --step-of 4711 --keep 0", 0),
+        ("--name handover", 0),
+        ("--name pool --slots 2", 0),
+        ("--name pool", 0),
+    ] {
+        host.tasklock(args).arg("true").run().expect_code(code);
+    }
+
+    for lock in ["handover", "pool"] {
+        let history = host.tasklock("history --json").arg(lock).run();
+        let runs = history.expect_silent().json()["runs"].take();
+        assert_eq!(runs.as_array().unwrap().len(), 3, "{history}");
+    }
 }

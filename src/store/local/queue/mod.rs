@@ -40,7 +40,6 @@
 //!    its entry, under its old number.
 
 mod bell;
-mod earlier;
 mod list;
 mod ticket;
 
@@ -52,7 +51,7 @@ use self::ticket::Liveness;
 pub use self::ticket::{LiveTicket, Ticket, TicketRecord};
 use super::files::LockFiles;
 use super::now;
-use super::state::{NextStep, State};
+use super::state::State;
 use super::state_file::StateFile;
 use crate::model::{Claim, Holder, StoreTime, Waiter};
 
@@ -254,19 +253,6 @@ impl<'a> Queue<'a> {
         first
     }
 
-    /// Finds out whether a live step of the pipeline that `claim` belongs to is waiting.
-    pub fn next_step(&mut self, claim: &Claim, state: &State) -> NextStep {
-        match &claim.holder.step_of {
-            Some(pipeline)
-                if self.first(Line::steps_of(pipeline)).is_some()
-                    || earlier::has_step_of(pipeline, self.files, state) =>
-            {
-                NextStep::Waiting
-            }
-            _ => NextStep::NotWaiting,
-        }
-    }
-
     /// Saves the queue, unlocks the state file, and wakes the waiters that may be able to start now,
     /// which are the first of each line. Returns the state.
     ///
@@ -289,7 +275,7 @@ impl<'a> Queue<'a> {
     }
 
     /// Describes the live waiters at the front, and counts all waiters.
-    pub fn describe(&self, state: &State) -> (Vec<TicketRecord>, u32) {
+    pub fn describe(&self) -> (Vec<TicketRecord>, u32) {
         let mut records = Vec::new();
         let mut live = 0;
 
@@ -303,17 +289,7 @@ impl<'a> Queue<'a> {
             }
         }
 
-        let earlier = earlier::describe(self.files, state);
-        let count = live + unexamined.len() + earlier.len();
-        records.extend(earlier.into_iter().flatten());
-        records.truncate(WAITERS_SHOWN);
-        (records, count as u32)
-    }
-
-    /// Removes the waiters of version 0.8 that are gone from `state`.
-    pub fn remove_earlier_waiters(&mut self, state: &mut State) {
-        self.killed
-            .extend(earlier::remove_killed(self.files, state));
+        (records, (live + unexamined.len()) as u32)
     }
 
     fn index_of(&self, ticket: u64) -> Option<usize> {

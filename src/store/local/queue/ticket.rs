@@ -151,13 +151,6 @@ impl LiveTicket {
         serde_json::from_slice(&content).ok()
     }
 
-    /// When the ticket was created. Not every file system knows.
-    pub fn created_at(&self) -> StoreTime {
-        let time = self.file.metadata().and_then(|file| file.created());
-        let time = time.unwrap_or_else(|_| SystemTime::now());
-        StoreTime::of_lock_files(time)
-    }
-
     /// Who is waiting. The holder is anonymous if the waiter hasn't described itself.
     pub fn holder(&self) -> Holder {
         self.read().unwrap_or_default().holder

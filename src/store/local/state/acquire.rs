@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use super::State;
 use super::once::attempts_start;
-use super::pipeline::{NextStep, StepEnd};
 use crate::model::limits::FENCE_MAX;
 use crate::model::{
     Blocker, Claim, Fence, Holder, Participant, RunOutcome, Skip, Slot, SlotState, StoreTime,
@@ -91,10 +90,7 @@ impl State {
     /// Whether slot 0 is held exclusively, which blocks this run from every slot. Other programs,
     /// such as flock(1), count as exclusive holders. So does a run without `--slots`, unless this
     /// run is nested inside it.
-    pub fn is_taken_alone(&self, claim: &Claim, now: StoreTime) -> bool {
-        if self.exclusive_waiter.is_some() {
-            return !self.is_nested(claim, now);
-        }
+    pub fn is_taken_alone(&self, claim: &Claim) -> bool {
         let Some(slot_zero) = self.slots.get(&0) else {
             return false;
         };
@@ -185,17 +181,6 @@ impl State {
             return first_waiter.map(Skip::WaiterAhead);
         }
 
-        // If an exclusive run is waiting for all slots to become free, it has priority over runs
-        // that use `--slots`.
-        let is_slot_zero_occupied = self.slots.get(&0).is_some_and(|slot| slot.is_occupied(now));
-        if let Some(exclusive_waiter) = &self.exclusive_waiter
-            && claim.slots != 1
-            && !is_slot_zero_occupied
-            && !is_paused
-        {
-            return Some(Skip::WaiterAhead(exclusive_waiter.clone()));
-        }
-
         Some(self.held_or_paused(self.occupied_for(claim, now), now))
     }
 
@@ -245,15 +230,8 @@ impl State {
     }
 
     /// Handles a pipeline step that was skipped because its work is already done. The pipeline's
-    /// reservation is extended or ended, just as if the step had succeeded. A handover is never
-    /// extended, because the pipeline had finished or failed, and the lock was only being kept for
-    /// this step's turn.
-    pub fn pass_reservation_on(
-        &mut self,
-        candidate: &Candidate<'_>,
-        next_step: NextStep,
-        now: StoreTime,
-    ) {
+    /// reservation is extended or ended, just as if the step had succeeded.
+    pub fn pass_reservation_on(&mut self, candidate: &Candidate<'_>, now: StoreTime) {
         let claim = candidate.claim;
         let Some(pipeline) = &claim.holder.step_of else {
             return;
@@ -262,16 +240,8 @@ impl State {
             return;
         }
 
-        let is_handover = self.slots.get(&0).is_some_and(|slot| slot.is_handover);
-        let end = if is_handover && !claim.keep.is_zero() {
-            StepEnd::Failed
-        } else {
-            StepEnd::Done
-        };
-        let waited = now.since(candidate.started_at);
-
         self.end_reservation(pipeline, now);
-        self.end_step(claim, end, next_step, waited, now);
+        self.complete_step(claim, now.since(candidate.started_at), now);
     }
 
     /// Records the `--sequence` of a run that `--once-key` has skipped. The build's content is
@@ -341,11 +311,8 @@ impl State {
             skip_tally: mem::take(&mut self.skip_tally),
             slots: claim.slots,
             is_attempt: claim.once_per.is_some(),
-            wakes_on_signal: true,
             wakes_waiters: true,
-            reserved_until: reservation
-                .filter(|slot| !slot.is_handover)
-                .map(|slot| slot.ends),
+            reserved_until: reservation.map(|slot| slot.ends),
             nested_in: ancestor.map(|slot| slot.fence),
             schedule: schedule.map(|schedule| Box::new(schedule.for_holder(self.last_success))),
             cron_mark: claim.cron_mark.clone().map(Box::new),
@@ -353,9 +320,6 @@ impl State {
         };
 
         self.limit = claim.slots;
-        if number == 0 {
-            self.exclusive_waiter = None;
-        }
         if let Some(period) = claim.once_per {
             self.once.enter_period(started_at, period, now);
             self.once.attempts = self.once.attempts.saturating_add(1);

@@ -33,8 +33,7 @@ record! {
         pub failed_before: StoreTime,
         #[serde(skip_serializing_if = "is_default")]
         pub pending: Option<PendingSuccess>,
-        /// The lock has a `--schedule`. This makes every version keep the lock's records for as long as
-        /// those of `--once-since`.
+        /// The lock has a `--schedule`. Its records are then kept for as long as those of `--once-since`.
         #[serde(rename = "scheduled", skip_serializing_if = "is_default")]
         pub is_scheduled: bool,
     }

@@ -2,19 +2,11 @@
 //! participant.
 
 use super::State;
-use crate::model::{Claim, Participant, Refusal, Skip, SkipTally, StoreTime};
+use crate::model::{Claim, Participant, Skip, SkipTally, StoreTime};
 
 impl State {
     /// Records a participant's latest request.
     pub fn record_request(&mut self, participant: Participant) {
-        let is_waiting = participant.cause == Some(Refusal::Waiting);
-        if !is_waiting {
-            // The run is no longer waiting, so remove any record that says it is.
-            self.exclusive_waiter
-                .take_if(|waiter| waiter.id == participant.id);
-            self.next_step.take_if(|step| step.id == participant.id);
-        }
-
         self.participants
             .insert(participant.who.clone(), participant);
     }

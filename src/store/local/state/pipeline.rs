@@ -8,24 +8,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::State;
-use crate::model::limits::{NEXT_STEP_MAX, PIPELINES_MAX};
+use crate::model::limits::PIPELINES_MAX;
 use crate::model::{Claim, Fence, Holder, Slot, SlotState, StoreTime};
 use crate::text::duration::millis;
-
-/// A pipeline step's outcome, which determines whether the lock stays reserved for the pipeline.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum StepEnd {
-    /// The step has succeeded, or was skipped because it is unnecessary.
-    Done,
-    Failed,
-}
-
-/// Whether the queue has a live step of the pipeline whose step is finishing.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum NextStep {
-    Waiting,
-    NotWaiting,
-}
 
 /// Sets the fencing token of `pipeline`. If there are too many pipelines, the oldest is dropped.
 fn record_pipeline(pipelines: &mut BTreeMap<String, Fence>, pipeline: &str, fence: Fence) {
@@ -77,23 +62,6 @@ impl State {
         is_overtaken.then_some(&slot_zero.holder)
     }
 
-    /// Records `waiter` in `next_step` if an earlier version, which doesn't read our queue, is running
-    /// another step of its pipeline.
-    pub fn announce_next_step(&mut self, waiter: &Holder, now: StoreTime) {
-        if let Some(pipeline) = &waiter.step_of
-            && self.running_step_of(pipeline, now).is_some()
-            && self.has_silent_holder(now)
-            && !self.is_next_step_of(pipeline)
-        {
-            self.next_step = Some(waiter.clone());
-        }
-    }
-
-    fn is_next_step_of(&self, pipeline: &str) -> bool {
-        let next_step = self.next_step.as_ref();
-        next_step.is_some_and(|step| step.step_of.as_deref() == Some(pipeline))
-    }
-
     /// Records a new step's fencing token.
     pub(super) fn begin_step(&mut self, pipeline: &str, fence: Fence) {
         record_pipeline(&mut self.steps, pipeline, fence);
@@ -119,7 +87,7 @@ impl State {
         keep: Duration,
         waited: Duration,
         now: StoreTime,
-    ) -> &mut Slot {
+    ) {
         let slot = self.slots.entry(0).or_default();
         let ends = slot.min_hold_until.max(now + keep);
 
@@ -128,8 +96,7 @@ impl State {
             since: now,
             waited_ms: Some(millis(waited)),
             ends,
-            // Versions before 0.7 don't know about reservations, but they do respect a minimum
-            // hold.
+            // `ends` follows the lock file, which nobody locks between two steps.
             min_hold_until: ends,
             reserved_for: step.step_of.clone(),
             holder: Holder {
@@ -139,43 +106,20 @@ impl State {
             },
             ..Slot::default()
         };
-        slot
     }
 
-    /// Updates the pipeline after one of its steps has released the lock, and reserves the lock if
-    /// more steps will follow. Does nothing if `claim` isn't for a pipeline step.
-    pub(super) fn end_step(
-        &mut self,
-        claim: &Claim,
-        end: StepEnd,
-        next_step: NextStep,
-        waited: Duration,
-        now: StoreTime,
-    ) {
+    /// Finishes the pipeline after its last step, and otherwise reserves the lock for its next step.
+    /// The step has succeeded, or was skipped as unnecessary. Does nothing if `claim` isn't for a step.
+    pub(super) fn complete_step(&mut self, claim: &Claim, waited: Duration, now: StoreTime) {
         let Some(pipeline) = &claim.holder.step_of else {
             return;
         };
 
-        let keep = match end {
-            StepEnd::Done => claim.keep,
-            StepEnd::Failed => Duration::ZERO,
-        };
-        if end == StepEnd::Done && keep.is_zero() {
+        if claim.keep.is_zero() {
             self.finish_pipeline(pipeline);
+        } else {
+            self.reserve(&claim.holder, claim.keep, waited, now);
         }
-
-        // If another step of this pipeline is waiting, reserve the lock for it. Its place in the
-        // queue isn't enough, because older tasklock versions ignore the queue.
-        if next_step == NextStep::Waiting || self.is_next_step_of(pipeline) {
-            let reservation = self.reserve(&claim.holder, keep.max(NEXT_STEP_MAX), waited, now);
-            reservation.is_handover = keep.is_zero();
-        } else if !keep.is_zero() {
-            self.reserve(&claim.holder, keep, waited, now);
-        }
-
-        // Clearing this is safe: a waiter of an earlier version that is still alive will set it again on its
-        // next request.
-        self.next_step = None;
     }
 
     /// Restarts a reservation whose start time is in the future, which means that the clock was set

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use super::State;
 use super::once::{PendingSuccess, attempts_start};
-use super::pipeline::{NextStep, StepEnd};
 use crate::model::{Claim, Holder, Release, ReleaseReason, RunOutcome, RunResult, Slot, StoreTime};
 
 /// What a run tells the store when it releases its slot.
@@ -27,14 +26,7 @@ fn latest_start(recorded: Option<StoreTime>, started_at: StoreTime, now: StoreTi
 
 impl State {
     /// Frees the slot that the run was `granted`.
-    fn free_slot(
-        &mut self,
-        granted: &Slot,
-        claim: &Claim,
-        reason: &ReleaseReason,
-        next_step: NextStep,
-        now: StoreTime,
-    ) {
+    fn free_slot(&mut self, granted: &Slot, claim: &Claim, reason: &ReleaseReason, now: StoreTime) {
         // Prefer the stored slot record, because it counts the runs that this holder blocked. Fall
         // back to our own copy if the record is gone, for example because the state file was
         // deleted.
@@ -78,12 +70,9 @@ impl State {
             };
         }
 
-        let step_end = if result.outcome.is_success() {
-            StepEnd::Done
-        } else {
-            StepEnd::Failed
-        };
-        self.end_step(claim, step_end, next_step, result.elapsed, now);
+        if result.outcome.is_success() {
+            self.complete_step(claim, result.elapsed, now);
+        }
     }
 
     /// Records that the whole job has succeeded: either a standalone run, or a pipeline's last
@@ -181,7 +170,6 @@ impl State {
         &mut self,
         granted: &Slot,
         request: ReleaseRequest<'_>,
-        next_step: NextStep,
         now: StoreTime,
     ) -> Release {
         let ReleaseRequest {
@@ -194,7 +182,7 @@ impl State {
         let was_stopped = stored
             .is_some_and(|slot| slot.token == granted.token && slot.stop_requested_by.is_some());
 
-        self.free_slot(granted, claim, reason, next_step, now);
+        self.free_slot(granted, claim, reason, now);
         self.record_result(claim, reason, was_stopped, now);
 
         let is_success = finished_command(reason).is_some_and(|run| run.outcome.is_success());

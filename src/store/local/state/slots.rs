@@ -23,9 +23,6 @@ impl State {
     }
 
     fn reconcile_unlocked(&mut self, number: u32, now: StoreTime) {
-        if number == 0 {
-            self.exclusive_waiter = None;
-        }
         let Some(slot) = self.slots.get_mut(&number) else {
             return;
         };
@@ -36,8 +33,7 @@ impl State {
             // is how crashes look in the Redis store too.
             slot.ends = slot.ends.min(now);
         } else if slot.reserved_for.is_some() && slot.is_in_min_hold(now) {
-            // Restore the reservation's expiry time. Versions before 0.7 don't know about
-            // reservations, and may have cleared `ends`.
+            // A reservation lasts although nobody has the file locked.
             slot.ends = slot.min_hold_until;
         } else {
             slot.ends = StoreTime::UNSET;
@@ -47,15 +43,6 @@ impl State {
     fn reconcile_locked(&mut self, number: u32, now: StoreTime) {
         let recorded = self.slots.get(&number);
         if recorded.is_some_and(|slot| slot.is_occupied(now)) {
-            return;
-        }
-
-        // An exclusive run keeps slot 0's file locked while it waits for the other slots to become
-        // free. Don't treat it as a holder.
-        if number == 0
-            && self.exclusive_waiter.is_some()
-            && self.occupied(now).any(|slot| slot.slot > 0)
-        {
             return;
         }
 

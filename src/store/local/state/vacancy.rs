@@ -5,7 +5,7 @@
 //! held exclusively.
 
 use super::State;
-use crate::model::{Claim, Slot, SlotState, StoreTime};
+use crate::model::{Claim, SlotState, StoreTime};
 
 impl State {
     /// The slots that the run could take, best first. A pause and the queue aren't considered.
@@ -24,8 +24,7 @@ impl State {
                 .get(number)
                 .is_some_and(|slot| slot.is_taken(now))
         };
-        let is_slot_zero_in_use = is_taken(&0) || self.exclusive_waiter.is_some();
-        if is_slot_zero_in_use && self.is_taken_alone(claim, now) {
+        if is_taken(&0) && self.is_taken_alone(claim) {
             return Vec::new();
         }
         (0..claim.slots)
@@ -35,14 +34,9 @@ impl State {
 
     /// The slots whose files are locked, according to the records.
     pub fn locked_slots(&self, now: StoreTime) -> Vec<u32> {
-        let is_locked = |number: u32, slot: &Slot| {
-            matches!(slot.state(now), SlotState::Held | SlotState::Foreign)
-                || (number == 0 && self.exclusive_waiter.is_some())
-        };
-
-        let slots = self.slots.iter();
-        slots
-            .filter(|(number, slot)| is_locked(**number, slot))
+        self.slots
+            .iter()
+            .filter(|(_, slot)| matches!(slot.state(now), SlotState::Held | SlotState::Foreign))
             .map(|(number, _)| *number)
             .collect()
     }

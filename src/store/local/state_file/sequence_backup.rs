@@ -1,9 +1,7 @@
 //! The file `NAME.tasklock-sequences`, which is a backup of a lock's `--sequence` numbers.
 //!
-//! Version 0.1 drops the numbers whenever it writes to the state file, and versions up to 0.7 delete
-//! a state file that looks unused to them. A power failure can cut off the last lines. Each of
-//! these would let an outdated deployment run. Versions up to 0.7 don't touch the backup, so the
-//! numbers can be restored from there.
+//! A power failure can cut off the last lines of the state file, and the file can be deleted. Either
+//! would let an outdated deployment run, so the numbers are restored from the backup.
 //!
 //! The backup has the same format as a state file. It isn't locked itself, because only a process
 //! that has locked the state file writes to it.

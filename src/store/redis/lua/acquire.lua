@@ -238,7 +238,7 @@ end
 
 --- Returns the result of `judge`, after reading no more slots than necessary.
 local function read_and_judge(keys, request, lock, now)
-  local shortlist = Survey.read_shortlist(keys, request, lock, now)
+  local shortlist = Survey.read_shortlist(keys, request, now)
   local verdict = shortlist and judge(keys, request, lock, shortlist, now)
   if verdict and is_shortlist_enough(keys, request, verdict) then return verdict end
 

@@ -34,8 +34,7 @@ local KILL_GRACE = 3000
 local function stop_requester(slot)
   if not slot.stop then return nil end
 
-  -- Trust `successor` only if it matches `stop`. Earlier versions of tasklock update only `stop`, so
-  -- `successor` may be left over from a previous stop request.
+  -- `successor` describes the requester if that is a run.
   local successor = Records.table_or_empty(slot.successor)
   if successor.who == slot.stop then return successor end
   return {who = slot.stop}
@@ -53,14 +52,10 @@ local function mark_stale_holders(keys, slot, now)
   end
 end
 
---- Makes sure that `top` and `limit` cover `slot`. Earlier versions read only the slots that those two fields
---- cover, so their exclusive runs would otherwise overlook a slot that was taken back.
-local function restore_summary(keys, lock, slot)
-  local limit = lock.limit
-  if slot.slot >= limit or not lock.top then limit = math.max(limit, Records.natural(slot.slots) or 1) end
-
-  local top = math.max(lock.top or limit, slot.slot + 1)
-  redis.call('HSET', keys.state, 'limit', limit, 'top', top)
+--- Makes sure that `limit` covers a slot that was taken back, so that `tasklock status` shows the semaphore's size.
+local function restore_limit(keys, lock, slot)
+  local slots = Records.natural(slot.slots) or 1
+  if slots > lock.limit then redis.call('HSET', keys.state, 'limit', slots) end
 end
 
 local function main()
@@ -96,7 +91,7 @@ local function main()
   if was_forgotten then
     local lock = Lock.read(keys, now)
     mark_stale_holders(keys, slot, now)
-    restore_summary(keys, lock, slot)
+    restore_limit(keys, lock, slot)
     Restore.records(keys, request, lock, slot)
     Restore.protect_other_holders(keys, lock, slot, now)
   end

@@ -124,9 +124,9 @@ local function free_slot(keys, request, lock, slot, now)
   if not has_command_started(request) then slot.closed_until = 0 end
 
   local reserved_until = Records.natural(slot.reserved_until) or 0
-  if request.outcome and request.holder.step_of then
-    slot = Pipeline.end_step(keys, request, slot, request.is_success, now)
-  elseif request.holder.step_of and reserved_until > now then
+  if request.holder.step_of and request.is_success then
+    slot = Pipeline.complete_step(keys, request, slot, now)
+  elseif request.holder.step_of and not request.outcome and reserved_until > now then
     -- The step never used its grant, so its pipeline gets the rest of its reservation back.
     slot = Pipeline.reserve(slot, request, reserved_until - now, now)
   end

@@ -32,8 +32,7 @@ local function is_unchanged(slot, seen)
   return seen.fence == slot.fence and seen.token == (slot.token or '')
 end
 
---- Makes the holder refresh its lease now, so that it notices the change to its slot. Earlier versions
---- don't subscribe to wake-ups, so they notice the change at their next regular refresh.
+--- Makes the holder refresh its lease now, so that it notices the change to its slot.
 local function wake_holder(keys, holder)
   Channel.wake(keys, Records.text_or_nil(holder.id) or '')
 end

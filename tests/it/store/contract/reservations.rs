@@ -205,47 +205,39 @@ fn waiting_steps_go_first_even_if_the_running_step_is_aborted(
     outsider.finish(SUCCEEDED);
 }
 
-/// When a step finishes, the lock is reserved for its pipeline if another of its steps is still
-/// waiting. This test leaves out Redis, which would drop a waiter that doesn't repeat its request when
-/// woken.
-#[test]
-fn a_step_keeps_its_turn_when_another_step_stops_waiting() {
-    let host = Host::new(LockFiles);
+/// The other run is ahead of `waiter` in the order of arrival.
+#[rstest]
+fn a_step_keeps_its_turn_when_another_step_stops_waiting(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
     let step = |who| host.client(who).step_of("4711");
     let mut running = step("running").holding();
-    // During a pause, the kernel doesn't hand the lock file to a waiter, which would hide the reservation.
-    host.client("admin").pause(HOUR);
-    let _waiter = step("waiter").waiting();
+    let mut other = host.client("other").waiting();
+    let mut waiter = step("waiter").waiting();
 
     step("cancelled")
         .waiting()
         .release(ReleaseReason::Cancelled);
     running.finish(SUCCEEDED);
 
-    let slot = first_slot(running.store.admin(), "job");
-    assert_eq!(slot.reserved_for.as_deref(), Some("4711"));
+    other.expect_still_waiting();
+    waiter.wait_for_grant();
 }
 
-/// When a step finishes, the lock is reserved for its pipeline if another of its steps is waiting, even
-/// if that step joined the queue before the pipeline had the lock. This test leaves out Redis, which
-/// would drop a waiter that doesn't repeat its request when woken.
-#[test]
-fn a_step_that_waited_behind_another_run_keeps_its_turn() {
-    let host = Host::new(LockFiles);
-    let mut admin = host.client("admin");
+/// Both steps join the queue before their pipeline has the lock, and the other run arrives between them.
+#[rstest]
+fn a_step_that_waited_behind_another_run_keeps_its_turn(#[values(LockFiles, Redis)] store: Store) {
+    let host = Host::new(store);
     let mut outsider = host.client("outsider").holding();
-    // During a pause, the kernel doesn't hand the lock file to a waiter, which would hide the reservation.
-    admin.pause(HOUR);
     let mut first = host.client("first").step_of("4711").waiting();
-    let _second = host.client("second").step_of("4711").waiting();
+    let mut other = host.client("other").waiting();
+    let mut second = host.client("second").step_of("4711").waiting();
 
     outsider.finish(SUCCEEDED);
-    admin.resume();
     first.wait_for_grant();
     first.finish(SUCCEEDED);
 
-    let slot = first_slot(first.store.admin(), "job");
-    assert_eq!(slot.reserved_for.as_deref(), Some("4711"));
+    other.expect_still_waiting();
+    second.wait_for_grant();
 }
 
 /// A successful step reserves the lock for its pipeline. `tasklock release --step-of PIPELINE` ends

@@ -397,36 +397,3 @@ fn the_status_includes_the_sequence_number_of_a_waiter() {
 
     assert_eq!(holder.status().waiters[0].sequence, waiter.claim.sequence);
 }
-
-#[test]
-fn the_waiters_of_version_0_8_are_shown_while_they_live() {
-    let host = Host::new(LockFiles);
-
-    // Version 0.8 lists its waiters in the state file. Each keeps a ticket file locked, and touches it.
-    let holder = r#"{"id":"1","who":"old@host","pid":1,"command":"x"}"#;
-    let state = format!(r#"{{"name":"job","queue":{{"0":{{"holder":{holder}}},"1":{{}}}}}}"#);
-    host.locks.write("job.tasklock", state + "\n");
-    let tickets = ["job.wait.0", "job.wait.1"].map(|name| {
-        let ticket = File::create(host.locks.file(name)).unwrap();
-        ticket.lock().unwrap();
-        ticket
-    });
-
-    wait_until!({
-        for ticket in &tickets {
-            ticket.set_modified(SystemTime::now()).unwrap();
-        }
-        expect_run_succeeds(&host, "job");
-        let status = host.tasklock("status job").run();
-        status.stdout.contains("old@host") && count_waiters(&host) == 2
-    });
-
-    // Once the waiters have exited, the next run removes their traces.
-    for ticket in tickets {
-        ticket.unlock().unwrap();
-    }
-    expect_run_succeeds(&host, "job");
-    let state = host.locks.read("job.tasklock");
-    assert!(!state.lines().last().unwrap().contains("queue"), "{state}");
-    assert_eq!(queue_files(&host), [] as [PathBuf; 0]);
-}

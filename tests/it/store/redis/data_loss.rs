@@ -124,11 +124,9 @@ fn a_grant_that_no_replica_received_does_not_free_the_lock_after_a_failover() {
     holder.renew();
 }
 
-/// Earlier versions look only at the slots that the fields `top` and `limit` cover, so they would
-/// overlook the holder without them. The "writer" has no `--slots`, so it needs every slot to be
-/// free.
+/// The "writer" has no `--slots`, so it needs every slot to be free.
 #[test]
-fn a_retaken_slot_restores_the_fields_that_earlier_versions_read_but_does_not_need_them() {
+fn a_retaken_slot_restores_the_number_of_slots_and_excludes_a_writer_without_it() {
     let host = Host::new(Redis);
     let [mut first, mut second] = ["first", "second"].map(|who| host.client(who).slots(2));
     first.acquire();
@@ -138,11 +136,8 @@ fn a_retaken_slot_restores_the_fields_that_earlier_versions_read_but_does_not_ne
 
     assert_eq!(second.refresh(), Refresh::Retaken);
 
-    for field in ["top", "limit"] {
-        assert_eq!(host.redis().text(&["HGET", STATE_KEY, field]).unwrap(), "2");
-        // Version 0.8 takes a slot back without these fields.
-        host.redis().command(&["HDEL", STATE_KEY, field]);
-    }
+    assert_eq!(second.status().limit, 2);
+    host.redis().command(&["HDEL", STATE_KEY, "limit"]);
     // The recovery pause would keep the writer out anyway.
     host.redis().command(&["HDEL", STATE_KEY, "pause"]);
     assert!(second.holds(&host.client("writer").expect_skipped()));

@@ -360,7 +360,7 @@ fn a_slot_of_a_full_semaphore_is_available_as_soon_as_it_is_released() {
         assert_eq!(waiter.acquire().slot, number as u32);
     }
 
-    // An earlier version releases slot 17, and changes nothing else but the number of runs.
+    // Slot 17 is released behind the back of the summary.
     new_client("late").expect_skipped();
     let mut slot = read_record(host.redis(), "17");
     slot["ends"] = 0.into();

@@ -144,6 +144,7 @@ fn a_waiter_notices_the_loss_of_a_holder_that_it_has_never_seen(
     if is_reserved {
         for client in &mut clients {
             client.claim.holder.step_of = Some("A".to_owned());
+            client.claim.keep = Duration::from_hours(1);
         }
     }
     let [mut holder, mut first, mut second] = clients;

@@ -16,7 +16,7 @@ fn summary(host: &Host) -> Option<String> {
     host.redis().text(&["HGET", STATE_KEY, "slot_summary"])
 }
 
-/// Takes `action` as an earlier version would, which leaves the summary as it was.
+/// Takes `action`, and leaves the summary as it was.
 fn without_updating_summary(host: &Host, action: impl FnOnce()) {
     let before = summary(host).unwrap();
     action();
@@ -154,14 +154,14 @@ fn a_waiter_that_gives_up_records_its_blocker_even_if_slot_0_is_free() {
 }
 
 #[test]
-fn a_token_keeps_the_slot_that_the_summary_lacks() {
+fn a_token_keeps_its_slot_when_a_lower_one_is_free() {
     let host = Host::new(Redis);
     let mut holders = fill(&host, 20);
     let acquire = || {
         let command = host.tasklock("acquire job --slots 30 --ttl 1h --token 12345678");
         command.run().expect_code(0);
     };
-    without_updating_summary(&host, acquire);
+    acquire();
     holders[1].finish(SUCCEEDED);
     holders[2].finish(SUCCEEDED);
 

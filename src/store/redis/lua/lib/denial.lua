@@ -51,13 +51,10 @@ function Denial.result_for_obstacle(obstacle, now)
 end
 
 --- Handles a pipeline step that is skipped because its work is already done. The pipeline's reservation is
---- extended or ended, just as if the step had run and succeeded. A handover is never extended, because the
---- pipeline had finished or failed, and the lock was only being kept for this step's turn.
+--- extended or ended, just as if the step had run and succeeded.
 local function pass_reservation_on(keys, request, lock, reservation, now)
-  local is_done = request.keep == 0 or not reservation.is_handover
-
   reservation.ends = 0
-  local slot_zero = Pipeline.end_step(keys, request, reservation, is_done, now)
+  local slot_zero = Pipeline.complete_step(keys, request, reservation, now)
   Slot.save(keys, slot_zero, now)
   Slot.sync_lock_key(keys, lock.pause, slot_zero, now)
 end

@@ -107,13 +107,12 @@ function Grant.vacant_slot(keys, request, lock, survey, vacancy, now, micros)
     after_crash = after_crash,
   }
   if request.once_per then slot.is_attempt = true end
-  if vacancy.is_reserved and not vacancy.slot.is_handover then slot.reserved_until = vacancy.slot.ends end
+  if vacancy.is_reserved then slot.reserved_until = vacancy.slot.ends end
   Slot.extend_lease(keys, slot, now)
   Participants.record_request(keys, request, nil, nil, now)
 
-  local top = math.max(survey.top, slot.slot + 1)
-  if lock.limit ~= request.slots or lock.skips > 0 or top ~= lock.top then
-    redis.call('HSET', keys.state, 'limit', request.slots, 'skips', 0, 'top', top)
+  if lock.limit ~= request.slots or lock.skips > 0 then
+    redis.call('HSET', keys.state, 'limit', request.slots, 'skips', 0)
   end
   if request.once_per then
     Once.enter_period(lock.once, now - request.waited, request.once_per, now)

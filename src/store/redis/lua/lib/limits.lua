@@ -22,8 +22,6 @@ Limits.SOURCES_MAX = 100
 
 --- A run with --once-since gives up once this many runs have failed since it started.
 Limits.ATTEMPTS_MAX = 2
---- How long the lock stays reserved for a pipeline step that is already waiting.
-Limits.NEXT_STEP_MAX = 5000
 --- A participant (a user@host) counts as regular once it has requested the lock on this many days.
 Limits.REGULAR_DAYS = 3
 --- How many days an unused lock's records are kept.

@@ -14,9 +14,9 @@ end
 
 --- Reads the lock-wide fields of the state hash, which request.lua describes.
 function Lock.read(keys, now)
-  local once, skips, limit, top, runs, success_started, minimum_reader, pause, replaced_by, sequences, last_queued,
+  local once, skips, limit, runs, success_started, minimum_reader, pause, replaced_by, sequences, last_queued,
     schedule, success = unpack(redis.call('HMGET', keys.state,
-      'once', 'skips', 'limit', 'top', 'runs', 'success_started', 'minimum_reader', 'pause', 'replaced_by',
+      'once', 'skips', 'limit', 'runs', 'success_started', 'minimum_reader', 'pause', 'replaced_by',
       'sequences', 'last_queued', 'schedule', 'success'))
 
   -- Delete an oversized record, because fetching it for every request would block the server.
@@ -27,7 +27,6 @@ function Lock.read(keys, now)
     once = Once.decode(once),
     skips = Records.natural(skips) or 0,
     limit = limit,
-    top = Records.natural(top),
     runs = Records.natural(runs) or 0,
     success = Records.natural(success),
     success_started = Records.natural(success_started),

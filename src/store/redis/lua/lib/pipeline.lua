@@ -6,7 +6,6 @@
 --
 -- The twin for lock files is src/store/local/state/pipeline.rs.
 
-local Channel = require('lib.channel')
 local Limits = require('lib.limits')
 local Queue = require('lib.queue')
 local Records = require('lib.records')
@@ -55,29 +54,17 @@ function Pipeline.is_overtaken(keys, pipeline, slot_zero)
   return not read_pipelines(keys, 'finished')[pipeline]
 end
 
---- Returns the ids of the waiting steps of `pipeline`.
-local function waiting_steps(keys, pipeline, now)
-  local ids = {}
-  -- While a Cluster moves the lock to another node, a release has no access to the queue.
-  if not keys.queue then return ids end
-
-  for _, text in ipairs(redis.call('HVALS', keys.waiters)) do
-    local waiter = Records.decode(text)
-    local holder = Records.table_or_empty(waiter.holder)
-    if holder.step_of == pipeline and Records.text_or_nil(holder.id) and Queue.is_waiting(waiter, now) then
-      table.insert(ids, holder.id)
-    end
-  end
-  return ids
-end
-
 --- Records the fencing token of a pipeline's new step, and moves the pipeline's waiting steps to the front
 --- of the queue. They then stay ahead of other pipelines even if this step crashes or loses the lock.
 function Pipeline.begin_step(keys, pipeline, fence, now)
   record_pipeline(keys, 'steps', pipeline, fence)
 
-  for _, id in ipairs(waiting_steps(keys, pipeline, now)) do
-    Queue.move_to_front(keys, id)
+  for _, text in ipairs(redis.call('HVALS', keys.waiters)) do
+    local waiter = Records.decode(text)
+    local holder = Records.table_or_empty(waiter.holder)
+    if holder.step_of == pipeline and Records.text_or_nil(holder.id) and Queue.is_waiting(waiter, now) then
+      Queue.move_to_front(keys, holder.id)
+    end
   end
 end
 
@@ -97,7 +84,7 @@ end
 
 --- Returns a record for slot 0 that keeps the lock for the pipeline of the requesting step, for at least as
 --- long as the step's minimum hold. The record has no token, because an expired record with a token would
---- look like a crash, to older versions too.
+--- look like a crash.
 function Pipeline.reserve(slot, request, keep, now)
   local step = request.holder
   local ends = math.max(now + keep, slot.closed_until)
@@ -114,27 +101,13 @@ function Pipeline.reserve(slot, request, keep, now)
   }
 end
 
---- Finishes a pipeline step after it has freed `slot`. Returns the slot's new record, which is a
---- reservation if the pipeline continues. `is_done` says whether the step has succeeded or was unnecessary.
-function Pipeline.end_step(keys, request, slot, is_done, now)
-  local pipeline = request.holder.step_of
-  local keep = 0
-  if is_done then keep = request.keep end
-  if is_done and keep == 0 then finish_pipeline(keys, pipeline, slot.fence) end
+--- Finishes the pipeline after its last step, and otherwise reserves the lock for its next step. The step has
+--- succeeded or was unnecessary, and has freed `slot`. Returns the slot's new record.
+function Pipeline.complete_step(keys, request, slot, now)
+  if request.keep > 0 then return Pipeline.reserve(slot, request, request.keep, now) end
 
-  local waiting = waiting_steps(keys, pipeline, now)
-  if #waiting == 0 and keep == 0 then return slot end
-  if #waiting == 0 then return Pipeline.reserve(slot, request, keep, now) end
-
-  -- Another step is already waiting, so reserve the lock for it. Its place in the queue isn't enough,
-  -- because earlier versions of tasklock don't move waiting steps to the front. They do respect a
-  -- reservation.
-  for _, id in ipairs(waiting) do
-    Channel.wake(keys, id)
-  end
-  local reservation = Pipeline.reserve(slot, request, math.max(keep, Limits.NEXT_STEP_MAX), now)
-  if keep == 0 then reservation.is_handover = true end
-  return reservation
+  finish_pipeline(keys, request.holder.step_of, slot.fence)
+  return slot
 end
 
 --- Replaces `old_fence` with `new_fence` in the record of each pipeline's latest step. Freeing a slot by force

@@ -7,7 +7,6 @@
 --   state     A hash with all other records of the lock:
 --               0, 1, ...          one record per slot
 --               limit              the --slots of the last run
---               top                all slots from this number on are free; only earlier versions need it
 --               slot_summary       which slots of a large semaphore are worth reading
 --               runs               how many runs have ever finished
 --               run:0 ... run:99   the last 100 of those runs

@@ -29,7 +29,7 @@ end
 local function save(keys, lock, schedule)
   redis.call('HSET', keys.state, 'schedule', Records.encode(schedule))
 
-  -- Earlier versions keep a lock for Limits.KEPT_DAYS_ONCE if its `once` record isn't empty.
+  -- The flag saves a release from reading the schedule of a lock that has none.
   if not lock.once.scheduled then
     lock.once.scheduled = true
     Once.save(keys, lock.once)

@@ -6,7 +6,6 @@
 -- from causing a skip.
 
 local Slot = require('lib.slot')
-local Slots = require('lib.slots')
 local Summary = require('lib.summary')
 
 local Shortlist = {}
@@ -38,16 +37,9 @@ local function pick_numbers(keys, request, summary)
     picked[number] = true
   end
 
-  -- A repeated request has to get the slot that its token already holds. The token of `tasklock acquire` may
-  -- have got that slot through an earlier version, so the summary may not have that token.
-  if request.holder.by_token then
-    for _, number in ipairs(Slots.search_for_token(keys, request.token)) do
-      picked[number] = true
-    end
-  else
-    for number in Summary.find_all(summary, Summary.entry(Summary.OCCUPIED, request.token)) do
-      picked[number] = true
-    end
+  -- A repeated request has to get the slot that its token already holds.
+  for number in Summary.find_all(summary, Summary.entry(Summary.OCCUPIED, request.token)) do
+    picked[number] = true
   end
   return picked
 end

@@ -165,8 +165,8 @@ function Slot.extend_lease(keys, slot, now)
   if slot.slot == 0 then redis.call('SET', keys.lock, slot.token, 'PX', slot.ttl) end
 end
 
---- Updates the lock key if slot 0 has no holder. Plain SET NX locks and earlier versions look only at
---- that key, so the key has to exist until any minimum hold, pause and reservation are over.
+--- Updates the lock key if slot 0 has no holder. Plain SET NX locks look only at that key, so the key
+--- has to exist until any minimum hold, pause and reservation are over.
 function Slot.sync_lock_key(keys, pause, slot_zero, now)
   local state = Slot.state(slot_zero, now)
   if state == 'held' or state == 'foreign' then return end

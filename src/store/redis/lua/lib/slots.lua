@@ -9,8 +9,8 @@ local Slots = {}
 --- Returns two parallel arrays: the numbers of slot 0 and of every other slot that has a record, in
 --- ascending order, and their undecoded records. The record of slot 0 is false if it is missing.
 ---
---- This lists the fields of the state hash instead of trusting `top` and `limit`, because those two can be
---- lost or out of date while a slot is held.
+--- This lists the fields of the state hash instead of trusting `limit`, because that can be lost or out of date
+--- while a slot is held.
 function Slots.read_texts(keys)
   local numbers = {0}
   for _, field in ipairs(redis.call('HKEYS', keys.state)) do

@@ -1,8 +1,8 @@
 -- A summary of the slots of a large semaphore, which tells a script which records are worth reading. Decoding
 -- 1,000 records would block the server for over 10 milliseconds.
 --
--- The summary never decides anything (lock rule 6 in docs/design.md). Any part of it may be wrong, because earlier
--- versions change slots without updating it.
+-- The summary never decides anything (lock rule 6 in docs/design.md). It may be incomplete after a data loss, or
+-- damaged.
 --
 -- A decoded summary is a table with these fields:
 --
@@ -18,7 +18,7 @@ local Summary = {}
 local FIELD = 'slot_summary'
 --- A lock needs no summary until it has used more slots than this.
 Summary.FEW_SLOTS = 16
---- How many milliseconds a summary is used for. This limits how long a change by an earlier version can go unnoticed.
+--- How many milliseconds a summary is used for. This limits how long a wrong entry can go unnoticed.
 local LIFETIME = 10000
 
 --- An entry is one of the symbols below, followed by the end of the holder's token or by padding. A token contains

@@ -86,12 +86,12 @@ end
 ---   restored   The slot whose lease the server had lost, and the run has put back; see `has_lost_renewal`.
 ---   running    How many slots are held by runs.
 ---   is_nested  Whether the run is nested in one of those runs.
----   top        All slots from this number on are available.
+---   is_in_use  Whether any slot is occupied or under a minimum hold.
 ---   next_end   The earliest time at which a slot that is taken becomes available.
 local function examine(request, slots, now)
   -- A run without --slots excludes all other runs, so every slot can be in its way.
   local needs_all = request.slots == 1
-  local survey = {by_number = {}, next_end = Limits.NEVER, top = 0, running = 0, crashed = {}, repairs = {}}
+  local survey = {by_number = {}, next_end = Limits.NEVER, running = 0, crashed = {}, repairs = {}}
 
   for _, stored in ipairs(slots) do
     local slot = reconcile(request, stored, survey.repairs, now)
@@ -113,7 +113,7 @@ local function examine(request, slots, now)
     survey.by_number[slot.slot] = slot
 
     if available_at > now then
-      survey.top = slot.slot + 1
+      survey.is_in_use = true
       survey.next_end = math.min(survey.next_end, available_at)
     end
 
@@ -153,14 +153,12 @@ function Survey.read(keys, request, now)
 end
 
 --- Returns a survey of the slots that lib/shortlist.lua picks, or nil if all slots have to be read.
-function Survey.read_shortlist(keys, request, lock, now)
+function Survey.read_shortlist(keys, request, now)
   local slots = Shortlist.read(keys, request, now)
-  if not slots or not lock.top then return nil end
+  if not slots then return nil end
   local survey = examine(request, slots, now)
 
-  -- A slot that wasn't read may be held, and earlier versions would overlook its holder if `top` were too low.
-  survey.top = math.max(survey.top, lock.top)
-  -- Such a slot may also be available, so a waiter that turns out to be the first has to ask again at once.
+  -- A slot that wasn't read may be available, so a waiter that turns out to be the first has to ask again at once.
   survey.next_end = now
   return survey
 end

@@ -40,7 +40,7 @@ function Vacancy.find(request, lock, survey, now)
   end
 
   -- A run without --slots needs every slot to be available.
-  if request.slots == 1 and survey.top > 0 then return nil end
+  if request.slots == 1 and survey.is_in_use then return nil end
 
   local slot = next_available(request, survey, 0, now)
   if not slot then return nil end

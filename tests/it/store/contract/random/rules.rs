@@ -4,7 +4,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use tasklock::model::limits::NEXT_STEP_MAX;
 use tasklock::model::{Acquire, Claim, EndReservation, Skip, Slot, Status, StoreTime};
 
 #[derive(Default)]
@@ -21,8 +20,6 @@ pub(super) struct Rules {
     highest: BTreeMap<String, u64>,
     /// The `--once-key` whose work is done.
     done_key: Option<String>,
-    /// Whether the latest step has left a reservation only for the sake of a waiting step.
-    is_handover: bool,
     last_success: Option<StoreTime>,
     /// The pipelines whose last step is done, and that haven't been rerun since.
     finished: BTreeSet<String>,
@@ -279,12 +276,7 @@ impl Rules {
             if claim.keep.is_zero() {
                 self.finished.extend(claim.holder.step_of.clone());
             }
-            let keep = if self.is_handover {
-                Duration::ZERO
-            } else {
-                claim.keep
-            };
-            self.check_reservation(claim, keep, change.after);
+            Self::check_reservation(claim, claim.keep, change.after);
         } else {
             assert_eq!(holders(change.before), holders(change.after));
         }
@@ -310,21 +302,12 @@ impl Rules {
             } else {
                 Duration::ZERO
             };
-            self.check_reservation(claim, keep, after);
+            Self::check_reservation(claim, keep, after);
         }
     }
 
-    /// Checks that the lock is reserved for `keep` after a step, or long enough for a waiting step.
-    fn check_reservation(&mut self, step: &Claim, mut keep: Duration, after: &Status) {
-        self.is_handover = keep.is_zero();
-        if self
-            .waiters
-            .iter()
-            .any(|waiter| waiter.step_of == step.holder.step_of)
-        {
-            keep = keep.max(NEXT_STEP_MAX);
-        }
-
+    /// Checks that the lock is reserved for `keep` after a step.
+    fn check_reservation(step: &Claim, keep: Duration, after: &Status) {
         match own_reservation(step, after) {
             Some(slot) => assert!(!keep.is_zero() && slot.ends >= after.now + keep, "{slot:?}"),
             None => assert!(keep.is_zero(), "the lock is not reserved"),

@@ -42,7 +42,7 @@ enum Step {
 #[derive(Clone, Debug)]
 enum Mishap {
     None,
-    /// The step was taken by an earlier version, which doesn't update the summary.
+    /// The summary has missed the step.
     Stale,
     Missing,
     /// The entries from this slot on are replaced with this text.
@@ -148,9 +148,6 @@ fn a_stale_damaged_or_missing_summary_causes_no_overlap_and_no_wrong_skip() {
                 take(step, &host, &mut holders);
                 spoil_summary(server, mishap, before_step);
 
-                // Earlier versions overlook the slots from `top` on.
-                let top = server.text(&["HGET", STATE_KEY, "top"]).unwrap();
-                assert_eq!(holders.range(top.parse::<u32>().unwrap()..).count(), 0);
                 let expires = server.number(&["PTTL", STATE_KEY]) > 0;
                 assert_eq!(expires, holders.is_empty());
             }
