@@ -49,18 +49,14 @@ jobs:
 
   test-upgrades:
     needs: check-tag
-    strategy:
-      fail-fast: false
-      matrix:
-        release: [first-release, latest-release]
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
       - uses: actions/checkout@v7
         with:
-          fetch-depth: 0 # the earlier releases are built from the history
+          fetch-depth: 0 # the latest release is built from the history
       - uses: ./.github/actions/install-rust
-      - run: tests/release-checks ${{ matrix.release }}
+      - run: tests/release-checks latest-release
 
   test-macos:
     needs: check-tag

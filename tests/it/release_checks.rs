@@ -11,11 +11,7 @@ use crate::support::{Cmd, Scratch};
 fn project(script: &str) -> Scratch {
     let project = Scratch::new();
     fs::create_dir(project.file("tests")).unwrap();
-    for path in [
-        "tests/release-checks",
-        "tests/run-in-parts",
-        "tests/releases.txt",
-    ] {
+    for path in ["tests/release-checks", "tests/run-in-parts"] {
         project.program(path, fs::read(file(path)).unwrap());
     }
 

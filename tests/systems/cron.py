@@ -163,7 +163,7 @@ def only_the_copied_entry_is_reported(recipe: "TenEntries") -> None:
 
 
 class TenEntries(Hosts):
-    """Two hosts with one name, and a third host that runs EARLIER_TASKLOCK if that is set. It needs 0.16 or later."""
+    """Two hosts with one name, and a third host that runs EARLIER_TASKLOCK if that is set."""
 
     host_names = ("web1", "web2", "web3")
     cases: ClassVar = {only_the_copied_entry_is_reported: "entries"}

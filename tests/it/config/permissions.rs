@@ -129,8 +129,8 @@ fn a_file_in_a_private_directory_is_not_public() {
     }
 }
 
-/// A world-readable file with a password is normally refused. Earlier releases accepted these kinds
-/// of secret, so they only get advice from `doctor` and `config`.
+/// A world-readable file with a password is normally refused. These kinds of secret only
+/// get advice from `doctor` and `config`.
 #[test]
 #[ignore = "slow"]
 fn doctor_reports_the_public_secrets_that_do_not_stop_a_run() {

@@ -25,19 +25,6 @@ const HOSTILE_NAME: &str = "@/etc/passwd <!channel> & *$(touch injected)* \"\\";
 /// Refusals that are worth retrying.
 const BUSY: [Reply; 2] = [Status(429), Status(503)];
 
-/// The script for Slack from the manual of 0.9.0, which people have copied.
-const SLACK_SCRIPT: &str = r#"#!/bin/sh
-jq '{text: (.text | gsub("&"; "&amp;") | gsub("<"; "&lt;") | gsub(">"; "&gt;")), mrkdwn: false}' |
-    curl -fsS -m 8 --retry 3 --retry-connrefused --retry-max-time 20 \
-        -H 'Content-Type: application/json' --data-binary @- \
-        https://hooks.slack.com/services/T000/B000/XXXX
-"#;
-
-/// The hook for ntfy from the same manual.
-const NTFY_CONFIG: &str = r#"
-notify = 'curl -fsS -m 8 --retry 3 --retry-connrefused --retry-max-time 20 --data-raw "$TASKLOCK_MESSAGE" https://ntfy.sh/YOUR-TOPIC'
-"#;
-
 /// The tutorial's settings for alerts, and the line that the monitoring guide adds.
 fn recommended_config() -> String {
     let [alerts, _] = exact_blocks("docs/getting-started.md", "A job fails");
@@ -55,35 +42,22 @@ fn redirect(recipe: &str, chat: &Chat) -> String {
     recipe.replace("<origin>", &chat.origin)
 }
 
-/// A host whose configuration file is `config`, and whose script `send-alert` posts to `chat`.
+/// A host whose configuration file is `config`, with `chat` in place of its webhook.
 fn host_posting_to(chat: &Chat, config: &str) -> Host {
     let host = Host::new(Redis);
-    host.work
-        .program("send-alert", redirect(SLACK_SCRIPT, chat));
     host.work
         .write("config.toml", adapt(&host, &redirect(config, chat)));
     host
 }
 
-/// Where a hook that calls curl has its URL.
-enum UrlPlace {
-    PrivateFile,
-    /// As in the manual up to 0.13.0, which people have copied.
-    CommandLine,
-}
-
 /// A host whose hook is the block `index` below "Teams and Gotify".
-fn host_with_curl_hook(chat: &Chat, index: usize, url: &str, place: UrlPlace) -> Host {
+fn host_with_curl_hook(chat: &Chat, index: usize, url: &str) -> Host {
     let recipe = &blocks("docs/alerts.md", "Teams and Gotify")[index];
     assert!(!recipe.contains("://"), "ps would show the URL: {recipe}");
 
-    let argument = match place {
-        UrlPlace::PrivateFile => "-K hook.curl".to_owned(),
-        UrlPlace::CommandLine => format!("\"{url}\""),
-    };
     let host = host_posting_to(
         chat,
-        &recipe.replace("-K /etc/tasklock/hook.curl", &argument),
+        &recipe.replace("-K /etc/tasklock/hook.curl", "-K hook.curl"),
     );
     host.work
         .write("hook.curl", redirect(&format!("url = \"{url}\"\n"), chat));
@@ -142,16 +116,15 @@ fn a_failure_arrives_with_its_reason_although_the_service_refuses_and_disconnect
 
 #[test]
 #[ignore = "slow"]
-fn the_daily_check_of_0_10_reports_a_hung_job_and_a_job_that_never_ran() {
+fn a_check_with_max_age_reports_a_hung_job_and_a_job_that_never_ran() {
     // The chat server accepts the message only at the third attempt.
     let chat = Chat::https(&[Disconnect, Status(429)]);
     let config = &recommended_config();
     let host = host_posting_to(&chat, config);
-    let check = crontab_command(include_str!("earlier_manuals/daily-alert.crontab"));
-    // The check covers the locks `backup` and `import`.
+    let check = "tasklock status -q --alert --max-age 26h backup import";
     let hung = Job::start(host.tasklock("--name backup"));
 
-    under_cron(&host, &chat, &check)
+    under_cron(&host, &chat, check)
         .run()
         .expect_code(1)
         .expect_silent();
@@ -169,7 +142,7 @@ fn the_daily_check_of_0_10_reports_a_hung_job_and_a_job_that_never_ran() {
     // Once both jobs have succeeded, the check sends nothing.
     hung.succeed();
     host.tasklock("--name import true").run().expect_code(0);
-    under_cron(&host, &chat, &check)
+    under_cron(&host, &chat, check)
         .run()
         .expect_code(0)
         .expect_exact_stdout("");
@@ -185,7 +158,10 @@ fn the_recommended_setup_reports_a_failing_job_and_a_removed_entry_once_each() {
     let config = redirect(&recommended_config(), &chat);
     host.work.write("config.toml", config);
     let transcript = block("docs/late-jobs.md", "Is anything late?");
-    let crontab = include_str!("earlier_manuals/late-jobs.crontab");
+    let crontab = "\
+        */5 * * * * tasklock -q --name poll --min-hold 4m --schedule 5m -c 'cd /srv/app && ./poll'
+        0 7 * * 1-5 tasklock -q --name report --min-hold 30m --schedule '0 7 * * 1-5' -c /srv/app/report
+        */15 * * * * tasklock status --late --alert >/dev/null";
     let [poll, report, check] = crontab_commands(crontab).try_into().unwrap();
     let messages_at = |time: &str, entries: &[&String]| {
         host.clock().set(&format!("2019-01-07T{time}Z"));
@@ -316,13 +292,9 @@ fn only_a_job_that_keeps_failing_causes_an_alert(#[values("--cron", "--schedule"
 }
 
 /// Some `mail` programs execute a line that begins with `~`.
-#[rstest]
-#[case::current(&block("docs/alerts.md", "A command as the hook"), "> ~!first\n> ~!second\n")]
-#[case::manual_of_0_13(include_str!("earlier_manuals/email.toml"), "~!first\n~!second\n")]
-fn an_email_has_the_message_as_its_subject_and_the_output_as_its_body(
-    #[case] config: &str,
-    #[case] body: &str,
-) {
+#[test]
+fn an_email_has_the_message_as_its_subject_and_the_output_as_its_body() {
+    let config = block("docs/alerts.md", "A command as the hook");
     let host = Host::new(Redis);
     host.work.write("config.toml", config);
     // The hook calls `mail -s SUBJECT`.
@@ -334,17 +306,15 @@ fn an_email_has_the_message_as_its_subject_and_the_output_as_its_body(
         .expect_code(3);
 
     assert!(host.work.read("subject").contains(" failed: exit 3 "));
-    assert_eq!(host.work.read("body"), body);
+    assert_eq!(host.work.read("body"), "> ~!first\n> ~!second\n");
 }
 
-#[rstest]
+#[test]
 #[ignore = "slow"]
-fn the_hook_for_teams_sends_the_message_as_plain_text_in_an_adaptive_card(
-    #[values(UrlPlace::PrivateFile, UrlPlace::CommandLine)] place: UrlPlace,
-) {
+fn the_hook_for_teams_sends_the_message_as_plain_text_in_an_adaptive_card() {
     needs_tools!("curl", "jq");
     let chat = Chat::http(&BUSY);
-    let host = host_with_curl_hook(&chat, 0, "https://teams.example.com/WORKFLOW", place);
+    let host = host_with_curl_hook(&chat, 0, "https://teams.example.com/WORKFLOW");
 
     fail_with_hostile_name_and_reason(&host);
 
@@ -364,19 +334,12 @@ fn the_hook_for_teams_sends_the_message_as_plain_text_in_an_adaptive_card(
     );
 }
 
-#[rstest]
+#[test]
 #[ignore = "slow"]
-fn the_hook_for_gotify_sends_the_message_as_a_form_field(
-    #[values(UrlPlace::PrivateFile, UrlPlace::CommandLine)] place: UrlPlace,
-) {
+fn the_hook_for_gotify_sends_the_message_as_a_form_field() {
     needs_tools!("curl");
     let chat = Chat::http(&BUSY);
-    let host = host_with_curl_hook(
-        &chat,
-        1,
-        "https://gotify.example.com/message?token=TOKEN",
-        place,
-    );
+    let host = host_with_curl_hook(&chat, 1, "https://gotify.example.com/message?token=TOKEN");
 
     fail_with_hostile_name_and_reason(&host);
 
@@ -433,51 +396,6 @@ fn the_setup_of_the_readme_delivers_a_failure_with_its_output_to_a_real_ntfy() {
     assert!(message.ends_with(ending), "{message}");
 }
 
-/// The lock's name and the reason are the same text, so it appears twice. The service refuses the
-/// first two requests, which the script has to retry.
-#[test]
-#[ignore = "slow"]
-fn the_slack_script_of_0_9_sends_names_and_reasons_as_plain_text() {
-    needs_tools!("curl", "jq");
-    let chat = Chat::http(&BUSY);
-    let host = host_posting_to(&chat, "notify = '/usr/local/bin/send-alert'");
-
-    fail_with_hostile_name_and_reason(&host);
-
-    let Request { head, body, .. } = chat.only_message();
-    assert!(head.starts_with("POST /services/"), "{head}");
-    assert!(
-        head.contains("Content-Type: application/json\r\n"),
-        "{head}"
-    );
-
-    let message: Value = serde_json::from_str(&body).unwrap();
-    let escaped = "@/etc/passwd &lt;!channel&gt; &amp; *$(touch injected)* \"\\";
-    assert_eq!(
-        message["text"].as_str().unwrap().matches(escaped).count(),
-        2,
-        "{body}"
-    );
-    assert_eq!(message["mrkdwn"], false);
-}
-
-#[test]
-#[ignore = "slow"]
-fn the_ntfy_hook_of_0_9_sends_the_message_as_the_body() {
-    needs_tools!("curl");
-    let chat = Chat::http(&BUSY);
-    let host = host_posting_to(&chat, NTFY_CONFIG);
-
-    fail_with_hostile_name_and_reason(&host);
-
-    let Request { head, body, .. } = chat.only_message();
-    assert!(head.starts_with("POST /YOUR-TOPIC "), "{head}");
-    assert!(
-        body.starts_with(&format!("\"{HOSTILE_NAME}\" on ")),
-        "{body}"
-    );
-}
-
 #[test]
 fn the_test_message_can_be_repeated_verbosely_and_then_forgotten() {
     let chat = Chat::http(&[]);
@@ -491,54 +409,6 @@ fn the_test_message_can_be_repeated_verbosely_and_then_forgotten() {
 
     run_bash(&host, "tasklock forget notify-test").expect_code(0);
     run_bash(&host, "tasklock list").expect_in_stdout("no lock found");
-}
-
-#[test]
-#[ignore = "slow"]
-fn the_threshold_hook_of_0_10_waits_for_the_third_failure_but_reports_an_outage_at_once() {
-    needs_tools!("curl", "jq");
-    let chat = Chat::http(&[]);
-    let host = host_posting_to(&chat, include_str!("earlier_manuals/threshold.toml"));
-
-    for _ in 0..3 {
-        assert!(chat.take_requests().is_empty());
-        with_hook(&host, "tasklock --name poll false")
-            .run()
-            .expect_silent();
-    }
-    chat.only_message();
-
-    host.redis().kill();
-    with_hook(&host, "tasklock --name poll --store-timeout 0.1 true").run();
-    chat.only_message();
-}
-
-/// After it has delivered a message about an outage, the hook drops such messages for 15 minutes.
-#[test]
-#[ignore = "slow"]
-fn the_throttling_hook_of_0_10_reports_an_outage_once_and_other_problems_every_time() {
-    needs_tools!("curl", "jq");
-    let chat = Chat::http(&[Status(200), Status(200), Status(403)]);
-    let host = host_posting_to(&chat, include_str!("earlier_manuals/throttle.toml"));
-
-    // Each failed job causes a message.
-    for _ in 0..2 {
-        with_hook(&host, "tasklock --name job false")
-            .run()
-            .expect_silent();
-        chat.only_message();
-    }
-
-    // In an outage, the service refuses the message about job a. So job b reports, and job c doesn't.
-    host.redis().kill();
-    let jobs = "for job in a b c; do tasklock --name $job --store-timeout 0.1 true; done";
-    let outage = with_hook(&host, jobs).run();
-    assert_eq!(outage.stderr.matches("hook").count(), 1, "{outage}");
-    assert!(chat.only_message().body.contains(r#"\"b\" on "#));
-
-    // A configuration error is reported even during the outage.
-    with_hook(&host, "tasklock --name job --url-file missing true").run();
-    chat.only_message();
 }
 
 /// Starts a crontab command as web1, web2 and web3, in this order, and waits until all three have exited.

@@ -67,9 +67,8 @@ pub(super) struct Draw {
 }
 
 impl Draw {
-    /// Even seeds use Redis, and odd seeds use lock files. The scenario leaves out the options in
-    /// `unsupported`.
-    pub(super) fn new(seed: u64, unsupported: &[Flag]) -> Draw {
+    /// Even seeds use Redis, and odd seeds use lock files.
+    pub(super) fn new(seed: u64) -> Draw {
         let mut rng = Rng::new(seed, 0);
         let is_redis = seed.is_multiple_of(2);
 
@@ -81,10 +80,6 @@ impl Draw {
                 features.push(feature);
             }
         }
-
-        features.retain(
-            |feature| !matches!(feature, Feature::Option(flag) if unsupported.contains(flag)),
-        );
 
         let of_store: &[Verb] = if is_redis {
             &MISHAPS_OF_REDIS

@@ -89,7 +89,6 @@ pub(super) struct Exit {
 }
 
 pub(super) struct Notification {
-    /// Versions up to 0.8 leave this empty.
     pub(super) event: String,
     pub(super) message: String,
 }

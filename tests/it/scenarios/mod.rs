@@ -10,7 +10,6 @@
 use std::env;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use self::history::Pace;
@@ -18,7 +17,7 @@ use self::kind::Kind;
 use self::play::replay;
 use self::search::{Search, describe};
 use self::shrink::confirm;
-use self::step::{Flag, Scenario};
+use self::step::Scenario;
 use crate::support::rights::needs;
 use crate::support::{Scratch, TASKLOCK};
 
@@ -65,19 +64,6 @@ impl Program {
             path: directory.program("tasklock", content).display().to_string(),
             _directory: directory,
         }
-    }
-
-    /// The options that came after version 0.8, unless the program has them.
-    fn unsupported_options(&self) -> Vec<Flag> {
-        let help = Command::new(&self.path).arg("--help").output().unwrap();
-        let help = String::from_utf8(help.stdout).unwrap();
-
-        let options = [
-            (Flag::NotifyAll, "--notify-all"),
-            (Flag::AfterDryRun, "--dry-run"),
-        ];
-        let missing = options.into_iter().filter(|(_, word)| !help.contains(word));
-        missing.map(|(flag, _)| flag).collect()
     }
 }
 
@@ -130,7 +116,6 @@ fn random_scenarios_keep_the_rules() {
 
     let search = Search {
         program: &program.path,
-        unsupported: program.unsupported_options(),
         known: Kind::parse_list(&fs::read_to_string(known_failures).unwrap()),
         deadline: seconds.map(|seconds| Instant::now() + Duration::from_secs(seconds)),
         threads: number_from_environment("SCENARIO_THREADS").unwrap_or(6) as usize,

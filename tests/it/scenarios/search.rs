@@ -11,12 +11,10 @@ use super::history::Pace;
 use super::kind::Kind;
 use super::play::{Failure, play};
 use super::shrink::{confirm, shrink};
-use super::step::Flag;
 
 pub(super) struct Search<'a> {
     pub(super) program: &'a str,
     /// The options that the program is too old for.
-    pub(super) unsupported: Vec<Flag>,
     pub(super) known: Vec<Kind>,
     /// No new seed is played after this time, but the failures so far are still shrunk.
     pub(super) deadline: Option<Instant>,
@@ -83,7 +81,7 @@ impl Search<'_> {
             let Some(seed) = lock(tally).seeds.next() else {
                 return;
             };
-            let mut draw = Draw::new(seed, &self.unsupported);
+            let mut draw = Draw::new(seed);
             let failures = play(self.program, draw.store, Pace::Quick, |history| {
                 draw.next_step(history)
             });

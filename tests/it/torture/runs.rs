@@ -14,7 +14,7 @@ use super::store::TorturedStore;
 use super::{NAMES, Round, SLOTTED, TTL_MAX};
 use crate::support::rng::Rng;
 use crate::support::{Cmd, process};
-use crate::upgrades::versions::{earlier_binary, earlier_release, has_earlier_binary};
+use crate::upgrades::versions::{earlier_binary, has_earlier_binary};
 
 /// How the command starts other programs: see `job.sh`.
 const KINDS: [&str; 6] = ["plain", "plain", "stubborn", "forking", "daemon", "closing"];
@@ -32,10 +32,6 @@ pub(super) struct TorturedRun {
     frozen_until: Option<Instant>,
     /// The signals that tasklock or the command was sent.
     signals: Vec<i32>,
-    /// 0.1 has no guard: if it is killed, only its command dies with it.
-    has_no_guard: bool,
-    /// Up to 0.2, a run does not try again if a part of a TLS stream is lost.
-    has_old_tls: bool,
     /// The command was killed, and not what it has started.
     has_lost_command: bool,
 }
@@ -60,21 +56,16 @@ impl Round {
             let kind = *rng.pick(&KINDS);
             let code = rng.below(60) as i32; // tasklock's own codes start at 64.
 
-            // Half of the runs use the earlier release, if there is one. Jobs that close the lock file
-            // never do, because they would continue without the lock if version 0.1 is killed.
-            let uses_earlier = has_earlier_binary() && kind != "closing" && rng.one_in(2);
+            // Half of the runs use the earlier release, if there is one.
+            let uses_earlier = has_earlier_binary() && rng.one_in(2);
             let number = {
                 let mut runs = self.runs.lock().unwrap();
                 let number = runs.len();
-                let has_no_guard = uses_earlier && earlier_release() == (0, 1);
-                let has_old_tls = uses_earlier && earlier_release() <= (0, 2);
                 runs.push(TorturedRun {
                     number,
                     lock,
                     kind,
                     code,
-                    has_no_guard,
-                    has_old_tls,
                     ..TorturedRun::default()
                 });
                 number
@@ -165,7 +156,6 @@ impl Round {
             (Some(75), _) => !has_started,
             (Some(69), _) if self.store.can_fail() => !has_started,
             (Some(69), _) => !has_started && self.was_blocked_by_frozen_run(&run, started_at),
-            (Some(78), _) => !has_started && self.store.can_fail() && run.has_old_tls,
             (Some(79), _) => run.was_frozen() || self.store.can_fail(),
             (_, Some(signal)) => run.signals.contains(&signal),
             _ => false,
@@ -231,8 +221,7 @@ impl Round {
                     ];
                     let signal = *rng.pick(&signals);
                     run.signals.push(signal as i32);
-                    run.has_lost_command |=
-                        signal == Signal::SIGKILL && (pid != tasklock || run.has_no_guard);
+                    run.has_lost_command |= signal == Signal::SIGKILL && pid != tasklock;
                     process::send(pid, signal);
                     self.count_fault(signal.as_str());
                 }

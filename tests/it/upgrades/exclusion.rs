@@ -3,8 +3,7 @@
 use rstest::rstest;
 
 use super::versions::Version::{Current, Earlier};
-use super::versions::{Version, earlier_release, earlier_tasklock};
-use crate::support::rights::leave_out;
+use super::versions::{Version, earlier_tasklock};
 use crate::support::{Host, Job, LockFiles, Redis, Store, wait_until};
 
 #[rstest]
@@ -74,8 +73,7 @@ fn either_version_can_stop_a_job_of_the_other(
 ) {
     let host = Host::new(store);
 
-    // `unlock` is the name for `stop` that every release knows.
-    for stop in ["unlock job", "unlock --force job"] {
+    for stop in ["stop job", "stop --force job"] {
         let job = Job::start(version.command(&host, "--name job --ttl 6s"));
 
         version.other().command(&host, stop).run().expect_code(0);
@@ -119,9 +117,6 @@ fn a_token_from_one_version_is_valid_in_the_other(#[values(Earlier, Current)] ve
 #[test]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn a_run_that_arrives_after_a_flush_leaves_the_lock_to_a_holder_of_the_earlier_release() {
-    if earlier_release() < (0, 13) {
-        return leave_out("version 0.13 or later");
-    }
     let host = Host::new(Redis);
     let holder = Job::start(earlier_tasklock(&host, "--name job"));
     wait_until!(host.redis().subscriber_count() == 1);

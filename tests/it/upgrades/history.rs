@@ -4,7 +4,7 @@ use nix::sys::signal::Signal;
 use rstest::rstest;
 
 use super::versions::Version::{Current, Earlier};
-use super::versions::{Version, earlier_release, earlier_tasklock};
+use super::versions::{Version, earlier_tasklock};
 use crate::support::{Host, Job, LockFiles, Redis, Store};
 
 #[rstest]
@@ -116,7 +116,6 @@ fn failures_in_a_row_include_the_runs_of_both_versions(#[values(LockFiles, Redis
     assert_eq!(failures_in_a_row(), 0);
 }
 
-/// Releases before 0.9 lack `--record-output`, and refuse it with a usage error (64).
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn either_version_shows_the_output_that_the_other_has_saved(
@@ -124,12 +123,6 @@ fn either_version_shows_the_output_that_the_other_has_saved(
     #[values(Earlier, Current)] version: Version,
 ) {
     let host = Host::new(store);
-    if earlier_release() < (0, 9) {
-        earlier_tasklock(&host, "--name job --record-output true")
-            .run()
-            .expect_code(64);
-        return;
-    }
 
     version
         .command(&host, "--name job --record-output")
@@ -145,12 +138,12 @@ fn either_version_shows_the_output_that_the_other_has_saved(
         .expect_in_stdout("disk full");
 }
 
-/// The current version stores everything that the earlier release may not know: a reservation
+/// The current version stores a reservation
 /// (which skips a run with 75), a sequence number (which refuses a lower one with 79), and saved
 /// output.
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
-fn newer_options_leave_the_records_of_an_earlier_version_intact(
+fn other_options_leave_the_records_of_an_earlier_version_intact(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
@@ -246,10 +239,7 @@ fn the_statistics_and_the_history_cover_the_runs_of_both_versions(
         .json();
     let waits = [0, 1, 2].map(|run| history["runs"][run]["waited_ms"].clone());
     assert_eq!(waits[1], waited);
-    let earlier_records_waits = earlier_release() >= (0, 8);
-    for wait in [&waits[0], &waits[2]] {
-        assert_eq!(wait.is_null(), !earlier_records_waits, "{history}");
-    }
+    assert!(waits.iter().all(|wait| wait.is_u64()), "{history}");
 
     let stats = host
         .tasklock("stats --json job")
@@ -259,7 +249,7 @@ fn the_statistics_and_the_history_cover_the_runs_of_both_versions(
     assert_eq!(stats["runs"], 3);
     assert_eq!(stats["failures"], 1);
     assert_eq!(stats["skips"], 1);
-    assert_eq!(stats["max_waited_ms"], waited);
+    assert!(stats["max_waited_ms"].as_u64() >= waited.as_u64());
 }
 
 /// web1 is skipped because the lock is reserved for pipeline 4711. `participants` lists the hosts

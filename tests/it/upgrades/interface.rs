@@ -1,10 +1,9 @@
-//! What earlier releases offer keeps working: options, variables, configuration keys, exit codes,
-//! the fields of JSON, metrics, and the codes of messages.
+//! The names that scripts, alerts and dashboards use: options, environment variables, configuration keys,
+//! exit codes, the fields of JSON, metrics, and the codes of messages.
 //!
-//! Scripts, alerts and dashboards use these names. `interface/names.txt` lists them as this test found them in
-//! 0.12.0, which has all names of the releases before it. With `--nocapture`, the test prints the names that
-//! are not listed yet, which belong in the file once they are released. `interface/lines.txt` has what
-//! command lines do.
+//! `interface/names.txt` lists today's names, so that none is dropped or renamed by accident. With
+//! `--nocapture`, the test prints the names that are not listed yet. `interface/lines.txt` has what command
+//! lines do.
 
 use std::collections::BTreeSet;
 
@@ -24,7 +23,7 @@ mod lines;
 
 const RELEASED_NAMES: &str = include_str!("interface/names.txt");
 
-/// Version 0.1 can read no other outcome, so a new one does not compile here: put what is new into a
+/// The previous release can read no other outcome, so a new one does not compile here: put what is new into a
 /// field of its own.
 fn stored_name(outcome: RunOutcome) -> &'static str {
     match outcome {
@@ -74,7 +73,7 @@ fn every_released_name_still_exists_and_there_is_no_new_outcome() {
     for outcome in found.0.iter().filter_map(|name| outcome_in(name)) {
         assert!(
             released_outcomes.contains(outcome),
-            "version 0.1 can't read the outcome {outcome}: use a new field"
+            "the previous release can't read the outcome {outcome}: use a new field"
         );
     }
 }

@@ -1,12 +1,10 @@
-//! A large semaphore that two versions share, of which only one may keep the summary of the slots up to date.
+//! A large semaphore that two versions share.
 
 use std::fs;
 
 use rstest::rstest;
 
 use super::versions::Version::{Current, Earlier};
-use super::versions::earlier_release;
-use crate::support::rights::leave_out;
 use crate::support::rng::Rng;
 use crate::support::sentinel::Watched;
 use crate::support::{Host, Job, Redis, RedisCluster, Store, wait_until};
@@ -22,9 +20,8 @@ fn both_versions_fill_40_slots_and_reuse_each_others() {
     jobs.remove(30).succeed();
     jobs.push(Job::start(Current.command(&host, args)));
 
-    // Versions 0.3 to 0.6 trust a cache of their own for a second.
     jobs.remove(21).succeed();
-    jobs.push(Job::start(Earlier.command(&host, args).arg("--wait=1m")));
+    jobs.push(Job::start(Earlier.command(&host, args)));
 
     let mut slots = Vec::from_iter(jobs.iter().map(|job| job.slot.unwrap()));
     slots.sort_unstable();
@@ -75,10 +72,6 @@ fn expect_no_overlap_in_a_crowd(host: &Host) {
 #[case::sentinel(None)]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn a_crowd_never_has_41_holders_or_a_holder_beside_an_exclusive_run(#[case] store: Option<Store>) {
-    if earlier_release() < (0, 17) {
-        return leave_out("version 0.17 or later");
-    }
-
     match store {
         Some(store) => expect_no_overlap_in_a_crowd(&Host::new(store)),
         None => {

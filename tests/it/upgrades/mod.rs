@@ -1,7 +1,8 @@
-//! Compatibility with earlier releases, which share locks with this version until every host is upgraded.
+//! What has to keep working: today's interface, the records of every release, and running beside the
+//! previous release.
 //!
-//! Most modules run an earlier release beside this version, so `tests/run` skips them by name.
-//! `tests/release-checks 0.9.0` builds that release, and runs them.
+//! Most modules run that release beside this version, so `tests/run` skips them by name.
+//! `tests/release-checks latest-release` builds it, and runs them.
 
 mod exclusion;
 mod history;
@@ -10,7 +11,6 @@ mod many_slots;
 mod pause_and_replace;
 mod pipelines;
 mod schedules;
-mod sequence_backup;
 mod sequences;
 mod stored_records;
 pub(crate) mod versions;

@@ -1,6 +1,6 @@
 //! `pause` and `--replace` in Redis, beside runs of an earlier release.
 
-use super::versions::{earlier_release, earlier_tasklock};
+use super::versions::earlier_tasklock;
 use crate::support::{Host, Job, Redis};
 
 /// A pause blocks new runs. It occupies the lock's Redis key, so it also blocks programs that know
@@ -10,20 +10,16 @@ use crate::support::{Host, Job, Redis};
 fn a_pause_keeps_out_an_earlier_version_and_a_plain_set_nx_lock() {
     let host = Host::new(Redis);
     let set_nx_succeeds = || host.redis().number(&["SETNX", "task_lock:job", "1"]) == 1;
-    let start_waiter = || earlier_tasklock(&host, "--name job --wait 1h touch ran").start_waiting();
     let holder = Job::start(earlier_tasklock(&host, "--name job"));
     host.tasklock("pause job 1h").run().expect_code(0);
 
-    // Up to version 0.2, a release deletes the lock's key, so a run that is already waiting would start.
-    let early_waiter = (earlier_release() > (0, 2)).then(start_waiter);
+    let waiter = earlier_tasklock(&host, "--name job --wait 1h touch ran").start_waiting();
     holder.succeed();
 
-    // This request restores the key.
     host.tasklock("--name job true")
         .run()
         .expect_code(75)
         .expect_in_stderr("paused by ");
-    let waiter = early_waiter.unwrap_or_else(start_waiter);
     earlier_tasklock(&host, "--name job true")
         .run()
         .expect_code(75);
@@ -76,7 +72,5 @@ fn replace_running_displaces_the_holder_and_the_waiter_of_an_earlier_version() {
 
     newest.expect_code(0).expect_exact_stdout("ran\n");
     holder.wait().expect_code(79);
-    // Since version 0.3, a waiter gives up its place. Older waiters get the lock, and are then stopped.
-    let waiter = waiter.wait();
-    assert!(matches!(waiter.code, Some(75 | 79)), "{waiter}");
+    waiter.wait().expect_code(75);
 }

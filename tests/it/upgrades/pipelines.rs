@@ -1,33 +1,10 @@
-//! `--step-of` beside an earlier release, which has to respect reservations even if it can't run a step.
+//! `--step-of` beside the previous release.
 
 use rstest::rstest;
 
 use super::versions::Version::{Current, Earlier};
-use super::versions::{
-    Version, earlier_release, earlier_release_keeps_unknown_fields, earlier_tasklock,
-};
-use crate::support::rights::leave_out;
+use super::versions::{Version, earlier_tasklock};
 use crate::support::{Host, Job, LockFiles, Redis, Store};
-
-fn earlier_release_has_steps() -> bool {
-    earlier_release() >= (0, 7)
-}
-
-/// `--step-of` reserves the lock between the steps of a pipeline. A release that lacks the option
-/// has to fail with a usage error (64), because ignoring it would leave the pipeline unprotected.
-#[test]
-#[ignore = "needs an earlier release: tests/release-checks"]
-fn an_earlier_release_runs_a_step_only_if_it_supports_step_of() {
-    let host = Host::new(LockFiles);
-
-    let step = earlier_tasklock(&host, "--name job --step-of 4711 -- echo ran").run();
-
-    if earlier_release_has_steps() {
-        step.expect_code(0).expect_exact_stdout("ran\n");
-    } else {
-        step.expect_code(64).expect_exact_stdout("");
-    }
-}
 
 /// `--step-of ID --keep 1h` reserves the lock for that pipeline's next step, and the last step
 /// frees it with `--keep 0`.
@@ -37,9 +14,6 @@ fn either_version_continues_the_pipeline_of_the_other(
     #[values(LockFiles, Redis)] store: Store,
     #[values(Earlier, Current)] version: Version,
 ) {
-    if !earlier_release_has_steps() {
-        return leave_out("an earlier release with --step-of");
-    }
     let host = Host::new(store);
     let step = "--name job --step-of 4711 --keep 1h true";
     version.command(&host, step).run().expect_code(0);
@@ -76,9 +50,6 @@ fn both_versions_refuse_the_next_step_of_an_overtaken_pipeline(
     #[values(LockFiles, Redis)] store: Store,
     #[values(Earlier, Current)] version: Version,
 ) {
-    if !earlier_release_has_steps() {
-        return leave_out("an earlier release with --step-of");
-    }
     let host = Host::new(store);
     version
         .command(&host, "--name job --step-of 4711 --keep 1h true")
@@ -114,9 +85,6 @@ fn a_waiting_step_of_the_holders_pipeline_goes_first_across_versions(
     #[values(LockFiles, Redis)] store: Store,
     #[values(Earlier, Current)] version: Version,
 ) {
-    if !earlier_release_has_steps() {
-        return leave_out("an earlier release with --step-of");
-    }
     let host = Host::new(store);
     let holder = Job::start(version.command(&host, "--name job --step-of old --keep 0"));
     let waiters = ["new", "old"].map(|pipeline| {
@@ -137,17 +105,11 @@ fn a_waiting_step_of_the_holders_pipeline_goes_first_across_versions(
 }
 
 /// `--step-of ID --keep 1h` reserves the lock for that pipeline's next step, and the last step
-/// frees it with `--keep 0`. A release without steps sees the reservation as another program's
-/// lock.
+/// frees it with `--keep 0`.
 #[test]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn an_earlier_version_waits_for_the_last_step_in_redis() {
     let host = Host::new(Redis);
-    let obstacle = if earlier_release_has_steps() {
-        "reserved for the next step of 4711"
-    } else {
-        "held by a program other than tasklock"
-    };
 
     host.tasklock("--name job --step-of 4711 --keep 1h true")
         .run()
@@ -155,7 +117,7 @@ fn an_earlier_version_waits_for_the_last_step_in_redis() {
     earlier_tasklock(&host, "--name job true")
         .run()
         .expect_code(75)
-        .expect_in_stderr(obstacle);
+        .expect_in_stderr("reserved for the next step of 4711");
     let waiter = earlier_tasklock(&host, "--name job --wait 1h true").start_waiting();
 
     host.tasklock("--name job --step-of 4711 --keep 0 true")
@@ -198,15 +160,6 @@ fn an_earlier_version_cannot_take_a_reserved_lock_file_until_the_last_step() {
     earlier_tasklock(&host, "--name job --wait 1s true")
         .run()
         .expect_code(75);
-    if !earlier_release_keeps_unknown_fields(LockFiles) {
-        // That run has erased the pipeline's ID, so the next step would be skipped too.
-        return leave_out("an earlier release that keeps unknown fields");
-    }
-
-    // Before 0.7, the reservation looks like a minimum hold, which only `unlock --force` ends.
-    if !earlier_release_has_steps() {
-        earlier_tasklock(&host, "unlock job").run().expect_code(0);
-    }
     host.tasklock("--name job true")
         .run()
         .expect_code(75)
@@ -221,28 +174,19 @@ fn an_earlier_version_cannot_take_a_reserved_lock_file_until_the_last_step() {
 }
 
 /// `--step-of ID --keep 1h` reserves the lock for the pipeline's next step, and
-/// `release --step-of ID` cancels that. Version 0.1 drops the ID when it rewrites a state file.
+/// `release --step-of ID` cancels that.
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn releasing_a_reservation_lets_an_earlier_version_run(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let step = "--name job --step-of 4711 --keep 1h -- true";
-    if earlier_release_has_steps() {
-        earlier_tasklock(&host, step).run().expect_code(0);
-    } else {
-        host.tasklock(step).run().expect_code(0);
-    }
+    earlier_tasklock(&host, step).run().expect_code(0);
     earlier_tasklock(&host, "--name job -- true")
         .run()
         .expect_code(75);
 
     let release = host.tasklock("release job --step-of 4711").run();
     release.expect_code(0);
-    if !earlier_release_keeps_unknown_fields(store) {
-        // The skipped run has turned the reservation into a minimum hold.
-        host.tasklock("--name job -- true").run().expect_code(75);
-        host.tasklock("stop --force job").run().expect_code(0);
-    }
 
     earlier_tasklock(&host, "--name job -- true")
         .run()

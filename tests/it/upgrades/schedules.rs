@@ -3,10 +3,8 @@
 use jiff::{Timestamp, ToSpan};
 use rstest::rstest;
 
-use super::versions::{
-    Version, earlier_release, earlier_release_keeps_unknown_fields, earlier_tasklock,
-};
-use crate::support::rights::{leave_out, needs};
+use super::versions::{Version, earlier_tasklock};
+use crate::support::rights::needs;
 use crate::support::{Host, LockFiles, Redis, Store};
 
 #[rstest]
@@ -14,9 +12,6 @@ use crate::support::{Host, LockFiles, Redis, Store};
 fn an_earlier_version_keeps_the_schedule_and_the_reported_problems(
     #[values(LockFiles, Redis)] store: Store,
 ) {
-    if !earlier_release_keeps_unknown_fields(store) {
-        return leave_out("an earlier release that keeps unknown fields");
-    }
     let host = Host::new(store);
     let fail_and_check = || {
         for args in [
@@ -52,9 +47,6 @@ fn a_problem_that_one_version_has_reported_is_held_back_by_the_other(
     #[values(Version::Earlier, Version::Current)] first: Version,
     #[values(LockFiles, Redis)] store: Store,
 ) {
-    if earlier_release() < (0, 11) {
-        return leave_out("release 0.11 or later");
-    }
     let host = Host::new(store);
     let hook = host.own_hook("echo $TASKLOCK_EVENT >>events");
 
@@ -85,9 +77,6 @@ fn a_problem_that_one_version_has_reported_is_held_back_by_the_other(
 fn an_earlier_check_keeps_the_clock_of_a_section_and_raises_no_alarm_about_it(
     #[values(LockFiles, Redis)] store: Store,
 ) {
-    if earlier_release() < (0, 11) {
-        return leave_out("release 0.11 or later");
-    }
     let host = Host::new(store);
     let config = host
         .work
@@ -113,7 +102,6 @@ fn an_earlier_check_keeps_the_clock_of_a_section_and_raises_no_alarm_about_it(
     assert_eq!(host.work.read("named"), "late\n");
 }
 
-/// The check of 0.13 deletes its own clock of every lock that has records.
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn checks_of_both_versions_report_each_missing_job_once_and_no_healthy_one(
@@ -121,9 +109,6 @@ fn checks_of_both_versions_report_each_missing_job_once_and_no_healthy_one(
     #[values(LockFiles, Redis)] store: Store,
 ) {
     needs!(SettableClock);
-    if earlier_release() < (0, 11) {
-        return leave_out("release 0.11 or later");
-    }
     let host = Host::with_clock(store);
     let jobs = ["never", "tried", "requested", "tried-and-requested"];
     let sections = jobs.map(|job| format!("[lock.{job}]\nschedule = '0 2 * * * UTC'\n"));
@@ -167,12 +152,7 @@ fn checks_of_both_versions_report_each_missing_job_once_and_no_healthy_one(
 /// The successes are stored as for a time of day, so both forms of the option see them.
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
-fn an_earlier_version_refuses_due_but_shares_its_successes(
-    #[values(LockFiles, Redis)] store: Store,
-) {
-    if earlier_release() < (0, 11) {
-        return leave_out("release 0.11 or later");
-    }
+fn an_earlier_version_shares_the_successes_of_due(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let start = Timestamp::now() - 12.hours();
     let schedule = start.strftime("%M %H * * * UTC").to_string();
@@ -187,11 +167,8 @@ fn an_earlier_version_refuses_due_but_shares_its_successes(
         run.args([name, "--once-since", &time, "true"]).run()
     };
 
-    if earlier_release() < (0, 22) {
-        with_due(Version::Earlier, "a").expect_code(64);
-    }
-
     with_due(Version::Current, "a").expect_code(0);
+    with_due(Version::Earlier, "a").expect_code(75);
     with_time("a").expect_code(75);
 
     with_time("b").expect_code(0);

@@ -1,7 +1,4 @@
 //! Waiters of two versions for one lock.
-//!
-//! All versions share the queue in Redis. With lock files, version 0.8 has a queue of its own, and the
-//! versions before it have none.
 
 use std::time::{Duration, Instant};
 
@@ -10,16 +7,9 @@ use rstest::rstest;
 use serde_json::Value;
 
 use super::versions::Version::{Current, Earlier};
-use super::versions::{
-    Version, earlier_release, earlier_release_keeps_unknown_fields, earlier_tasklock,
-};
+use super::versions::{Version, earlier_tasklock};
 use crate::support::process::freeze;
-use crate::support::rights::leave_out;
 use crate::support::{Host, Job, LockFiles, Redis, Store, wait_until};
-
-fn earlier_release_has_queue() -> bool {
-    earlier_release() >= (0, 8)
-}
 
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
@@ -48,10 +38,7 @@ fn a_holder_excludes_the_other_version_and_hands_over_to_the_waiters_of_both(
     for waiter in waiters {
         waiter.wait().expect_code(0);
     }
-    // Only Redis has one queue for all versions.
-    if store == Redis {
-        assert_eq!(host.work.read("log"), "1\n2\n3\n");
-    }
+    assert_eq!(host.work.read("log"), "1\n2\n3\n");
 }
 
 #[rstest]
@@ -78,36 +65,6 @@ fn a_frozen_waiter_in_redis_delays_the_next_waiter_only_briefly(
     next.wait().expect_code(0);
     let delay = released_at.elapsed();
     assert!(delay < Duration::from_secs(10), "{delay:?}");
-}
-
-/// With lock files, versions may not share a queue, and releases before 0.8 have none. So the order
-/// is only checked within each version.
-#[rstest]
-#[ignore = "needs an earlier release: tests/release-checks"]
-fn waiters_for_a_lock_file_run_one_by_one_and_each_version_keeps_its_order(
-    #[values(Earlier, Current)] holder_version: Version,
-) {
-    let host = Host::new(LockFiles);
-    let holder = Job::start(holder_version.command(&host, "--name job"));
-    let mut waiters = Vec::new();
-    for position in 1..=3 {
-        for (version, log) in [(Earlier, "earlier.log"), (Current, "current.log")] {
-            // mkdir fails if another job is running.
-            let script = format!("mkdir busy && echo {position} >> {log} && rmdir busy");
-            let waiter = version.command(&host, "--name job --wait 1h").sh(&script);
-            waiters.push(waiter.start_waiting());
-        }
-    }
-
-    holder.succeed();
-
-    for waiter in waiters {
-        waiter.wait().expect_code(0);
-    }
-    assert_eq!(host.work.read("current.log"), "1\n2\n3\n");
-    if earlier_release_has_queue() {
-        assert_eq!(host.work.read("earlier.log"), "1\n2\n3\n");
-    }
 }
 
 #[rstest]
@@ -137,7 +94,7 @@ fn a_killed_waiter_for_a_lock_file_blocks_nobody(
 }
 
 /// The earlier version rewrites the lock's records when it skips a run and when it releases the
-/// lock. With lock files, version 0.1 drops the queue in doing so.
+/// lock.
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn waiters_keep_their_order_when_an_earlier_version_updates_the_lock(
@@ -158,21 +115,12 @@ fn waiters_keep_their_order_when_an_earlier_version_updates_the_lock(
     for waiter in waiters {
         waiter.wait().expect_code(0);
     }
-    let log = host.work.read("log");
-    let mut order: Vec<_> = log.lines().collect();
-    if !earlier_release_keeps_unknown_fields(store) {
-        // The queue was dropped, so all waiters run, but in any order.
-        order.sort_unstable();
-    }
-    assert_eq!(order, ["1", "2", "3"]);
+    assert_eq!(host.work.read("log"), "1\n2\n3\n");
 }
 
 #[test]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn status_shows_a_waiter_of_an_earlier_version_until_it_is_killed() {
-    if !earlier_release_has_queue() {
-        return leave_out("an earlier release with a queue for lock files");
-    }
     let host = Host::new(LockFiles);
     let waiting = || -> Value {
         host.tasklock("status --json job")

@@ -34,10 +34,9 @@ fn the_documented_acl_user_passes_doctor_and_can_run_wait_and_stop() {
 }
 
 #[rstest]
-#[case::versions_0_1_and_0_2("+config|get +cluster|slots")]
-#[case::version_0_3("+config|get +cluster|slots +cluster|keyslot")]
+#[case::with_config_get("+config|get +cluster|slots")]
 #[case::without_script_load("-@scripting +eval +evalsha +cluster|slots")]
-fn the_acl_rules_of_earlier_versions_get_no_warning(#[case] extra_rules: &str) {
+fn other_sufficient_acl_rules_get_no_warning(#[case] extra_rules: &str) {
     let rules = "resetchannels ~task_lock:* ~{task_lock:* &task_lock:* +@all -@dangerous +info";
     let server = Server::with()
         .persistent()

@@ -111,7 +111,7 @@ fn only_an_exit_code_in_success_codes_is_recorded_as_a_success(#[case] store: St
     assert_eq!(history["runs"][0]["success"], true);
     assert_eq!(history["runs"][0]["child_exit"], 24);
 
-    // Earlier versions read only the stored outcome.
+    // The stored outcome says so too.
     let stored = host.client("reader").history();
     assert_eq!(stored[0].outcome, RunOutcome::Exit(0));
 }

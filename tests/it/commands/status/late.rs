@@ -373,7 +373,7 @@ fn a_schedule_never_keeps_a_job_from_running(#[values(LockFiles, Redis)] store: 
     }
 }
 
-/// Version 0.11 can only read the stored spelling.
+/// Hosts compare the stored spelling.
 #[rstest]
 #[case("0 7 ? * Monday-FRIDAY UTC", "0 7 * * Mon-FRI UTC")]
 #[case("0 7 1 january,may,September ? UTC", "0 7 1 jan,may,Sep * UTC")]

@@ -6,7 +6,6 @@ use std::os::unix::fs::symlink;
 use rstest::rstest;
 
 use super::containers::CronContainer;
-use super::long_entry;
 use crate::docs::text;
 use crate::recipes::manual::{block, exact_blocks, table_rows};
 use crate::recipes::shell::{bash, cron, cron_email, crontab_commands, hold, log_lines, stub};
@@ -242,16 +241,12 @@ fn output_that_is_redirected_outside_the_quotes_is_both_logged_and_recorded() {
 }
 
 /// The entry runs every 300 seconds. The runs at 90 and 390 are the late host's.
-#[rstest]
-#[case::current(poll_entries()[1].clone())]
-#[case::version_0_15(long_entry("/srv/app"))]
-#[case::readme_of_0_15(long_entry("poll.sh"))]
-#[case::monitored_in_0_15(long_entry("--schedule"))]
-fn a_host_that_is_90_seconds_late_does_not_repeat_the_job(#[case] entry: String) {
+#[test]
+fn a_host_that_is_90_seconds_late_does_not_repeat_the_job() {
+    let entry = poll_entries()[1].clone();
     needs!(SettableClock);
     let host = host_at_0400();
     stub_poll(&host, "echo polled");
-    stub(&host, "poll.sh", "echo polled >>poll.log");
 
     for (seconds, code) in [(0, 0), (90, 75), (300, 0), (390, 75), (600, 0)] {
         host.clock().set(&format!(
@@ -296,10 +291,7 @@ fn a_failure_at_the_start_of_a_pipe_counts_only_with_pipefail() {
     let [plain, with_pipefail] = crontab_commands(&crontab).try_into().unwrap();
 
     cron(&host, &plain).run().expect_code(0);
-    for entry in [with_pipefail, long_entry("pipefail")] {
-        cron(&host, &entry).run().expect_code(3);
-        host.tasklock("stop --force dump").run().expect_code(0);
-    }
+    cron(&host, &with_pipefail).run().expect_code(3);
 }
 
 /// The commands that end in `grep -v INFO`, before and after the conversion.

@@ -5,8 +5,7 @@ use jiff::Timestamp;
 use nix::sys::signal::Signal;
 use serde_json::Value;
 
-use super::long_entry;
-use crate::recipes::shell::{adapt, crontab_command, log_lines, path_with_stubs, stub};
+use crate::recipes::shell::{adapt, log_lines, path_with_stubs, stub};
 use crate::support::clock::Clock;
 use crate::support::redis::Server;
 use crate::support::rights::needs;
@@ -48,8 +47,11 @@ impl Fleet {
             &format!("cd {here}; echo ran >>log; read end <gate; eval \"$end\""),
         );
         // With `--cron`, the emails about an outage would take ten real minutes.
-        let backup_entry = long_entry("backup");
-        let check_entry = crontab_command(include_str!("../earlier_manuals/daily-check.crontab"));
+        let backup_entry =
+            "tasklock -q --output-on-failure --require-redis --name backup --once-since 01:00 \
+            --wait 6h --schedule '0 2 * * *' --late-after 6h -- /usr/local/bin/backup.sh"
+                .to_owned();
+        let check_entry = "tasklock status -q --max-age 12h backup".to_owned();
 
         let started = Timestamp::now().as_second();
         let fleet = Fleet {

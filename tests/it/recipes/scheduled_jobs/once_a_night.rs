@@ -5,7 +5,6 @@ use jiff::tz::TimeZone;
 use rstest::rstest;
 use tasklock::cli::time_of_day::once_since;
 
-use super::long_entry;
 use crate::docs::text;
 use crate::recipes::manual::{block, exact_blocks};
 use crate::recipes::shell::{bash, cron, cron_email, crontab_command, log_lines, run_bash, stub};
@@ -19,10 +18,9 @@ fn nightly_entry() -> String {
 }
 
 /// The entry has `--output-on-failure --once-since 01:00 --wait 6h`. Each run stands for a host.
-#[rstest]
-#[case::current(nightly_entry())]
-#[case::version_0_15(long_entry("backup"))]
-fn a_standby_retries_a_failed_backup_and_the_other_hosts_skip_it(#[case] backup: String) {
+#[test]
+fn a_standby_retries_a_failed_backup_and_the_other_hosts_skip_it() {
+    let backup = nightly_entry();
     let host = Host::new(Redis);
     let mut exit_code = host.work.gate("gate");
     stub(
@@ -80,17 +78,17 @@ fn cron_emails_the_output_only_if_the_backup_fails(#[case] script: &str, #[case]
 }
 
 #[test]
-fn the_morning_check_of_0_10_prints_a_warning_only_if_no_backup_has_succeeded() {
+fn a_morning_check_prints_a_warning_only_if_no_backup_has_succeeded() {
     let host = Host::new(Redis);
-    let check = crontab_command(include_str!("../earlier_manuals/daily-check.crontab"));
+    let check = "tasklock status -q --max-age 12h backup";
 
-    cron(&host, &check)
+    cron(&host, check)
         .run()
         .expect_exact_stdout("WARNING: backup: no success is recorded\n")
         .expect_silent();
 
     host.tasklock("--name backup true").run().expect_code(0);
-    assert_eq!(cron_email(&host, &check), "");
+    assert_eq!(cron_email(&host, check), "");
 }
 
 /// With `--once-since`, only waiting runs give up after two failures. A run that starts later tries

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use rstest::rstest;
 
-use super::long_entry;
 use crate::docs::text;
 use crate::recipes::manual::block;
 use crate::recipes::shell::{cron, crontab_command, crontab_commands, log_lines, stub};
@@ -19,9 +18,8 @@ const RERUN: &str = "tasklock --name backup --once-per 0 -- \
 enum Form {
     /// As in the guide's code blocks.
     Short,
-    /// With the options from the guide's closing notes, as in the manual of 0.18.
+    /// With the options from the guide's closing notes.
     Long,
-    Version0_15,
 }
 
 /// Gives the inner run of each entry the options from the guide's closing notes.
@@ -41,14 +39,13 @@ fn entry(form: Form) -> String {
     let crontab = match form {
         Form::Short => short,
         Form::Long => with_more_options(&short),
-        Form::Version0_15 => return long_entry("--name db").replace("--require-redis", ""),
     };
     format!("TASKLOCK_REQUIRE_REDIS=false {}", crontab_command(&crontab))
 }
 
 #[rstest]
 fn the_backup_and_its_rerun_wait_for_a_deployment_and_then_run(
-    #[values(Form::Short, Form::Long, Form::Version0_15)] form: Form,
+    #[values(Form::Short, Form::Long)] form: Form,
     #[values(LockFiles, Redis)] store: Store,
 ) {
     let host = Host::new(store);
@@ -74,7 +71,6 @@ fn the_backup_and_its_rerun_wait_for_a_deployment_and_then_run(
 #[rstest]
 #[case::short(Form::Short, "db failed\n")]
 #[case::long(Form::Long, "backup failed\n")]
-#[case::version_0_15(Form::Version0_15, "backup failed\n")]
 fn a_failure_is_reported_once_by_the_innermost_run_with_a_hook(
     #[case] form: Form,
     #[case] alerts: &str,

@@ -243,7 +243,7 @@ fn only_a_marked_success_counts(#[values(LockFiles, Redis)] store: Store) {
             .code
     };
 
-    // This run leaves no mark, like that of an older version.
+    // This run leaves no mark.
     host.tasklock("--name job --min-hold 1m --once-per 1d ./backup")
         .run()
         .expect_code(0);

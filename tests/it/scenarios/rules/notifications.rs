@@ -47,12 +47,8 @@ pub(super) fn check_promptness(history: &History) -> Verdict {
 
 fn check_own_problem(history: &History, run: &PlayedRun) -> Verdict {
     let name = &run.name;
-    let is_own_problem = |sent: &&Notification| match sent.event.as_str() {
-        // Versions up to 0.8 may mention a crash in the message about the run's own failure.
-        "" => {
-            !is_about_a_crash(sent) || run.exit_code().is_some_and(|code| ![0, 75].contains(&code))
-        }
-        event => event != "crashed" && !OPTIONAL_EVENTS.contains(&event),
+    let is_own_problem = |sent: &&Notification| {
+        sent.event != "crashed" && !OPTIONAL_EVENTS.contains(&sent.event.as_str())
     };
     let sent: Vec<&Notification> = run.notifications.iter().filter(is_own_problem).collect();
 

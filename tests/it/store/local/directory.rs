@@ -57,7 +57,7 @@ fn lock_files_get_the_sticky_bit_so_that_systemd_does_not_delete_them() {
     needs!(LinuxHost);
     let host = Host::new(LockFiles);
 
-    // flock(1) and earlier versions create the files without the bit.
+    // flock(1) creates the files without the bit.
     for file in ["old.lock", "old.tasklock"] {
         host.locks.write(file, "");
     }

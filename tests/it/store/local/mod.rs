@@ -22,6 +22,7 @@ mod opened_files;
 mod power_cut;
 mod queue;
 mod release;
+mod sequence_backup;
 mod state_file;
 mod stop;
 mod unreadable;

@@ -101,7 +101,7 @@ fn doctor_finds_a_state_file_that_the_user_cannot_write() {
     let doctor = |args| host.tasklock(args).under(as_user(ANN)).run();
     doctor("doctor job").expect_code(0);
 
-    // Earlier versions left the file to root.
+    // Another program has left the file to root.
     chown(host.locks.file("job.tasklock"), Some(0), None).unwrap();
 
     doctor("doctor job")

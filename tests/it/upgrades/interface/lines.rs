@@ -1,6 +1,6 @@
-//! Command lines that people have written for earlier releases, and what they do.
+//! Command lines that people write, and what they do.
 //!
-//! A line of `lines.txt` has the first release with this result, the exit code, what is printed, and the command.
+//! A line of `lines.txt` has the exit code, what is printed, and the command.
 //! `silent` matters most, because cron emails any output. The lines of a paragraph run in this order on a new
 //! store: in Redis and in lock files, unless the title names one of them.
 //! The shell only sometimes reports that a background job was killed, so `wait $! 2>/dev/null` hides that report.
@@ -16,7 +16,7 @@ use tasklock::cli::Syntax;
 use super::Names;
 use crate::support::rights::needs;
 use crate::support::{Finished, Host, LockFiles, OwnLock, Redis, Store, TASKLOCK};
-use crate::upgrades::versions::{earlier_binary, earlier_release, parse_release};
+use crate::upgrades::versions::earlier_binary;
 
 const LINES: &str = include_str!("lines.txt");
 
@@ -104,20 +104,14 @@ fn fields_and_metrics(finished: &Finished) -> Names {
 
 /// A line of `lines.txt`.
 struct RecordedLine<'a> {
-    first_release: (u32, u32),
     result: &'a str,
     command: &'a str,
 }
 
 impl RecordedLine<'_> {
     fn parse(line: &str) -> RecordedLine<'_> {
-        let (version, rest) = line.split_once(' ').unwrap();
-        let (result, command) = rest.split_once("  ").unwrap();
-        RecordedLine {
-            first_release: parse_release(version),
-            result,
-            command,
-        }
+        let (result, command) = line.split_once("  ").unwrap();
+        RecordedLine { result, command }
     }
 
     /// Runs the line with the current version, and expects the recorded result.
@@ -193,9 +187,6 @@ fn every_command_line_has_the_result_and_the_fields_that_an_earlier_release_give
         // Dropping a result would kill the holders that its line has started for later lines.
         let mut results = Vec::new();
         for line in lines {
-            if line.first_release > earlier_release() {
-                continue;
-            }
             let command = line.command;
 
             let current = line.expect_recorded_result_on(&current_host);

@@ -1,4 +1,4 @@
-//! Lock files keep a backup of the numbers of `--sequence`, because version 0.1 drops them from the state file.
+//! Lock files keep a backup of the numbers of `--sequence`, in case the state file loses them.
 
 use std::fs;
 
@@ -6,29 +6,16 @@ use serde_json::Value;
 
 use crate::support::{Host, LockFiles, Scratch};
 
-/// The only fields that version 0.1 writes to a state file.
-const FIELDS_OF_0_1: [&str; 7] = [
-    "name",
-    "slots",
-    "limit",
-    "once",
-    "last_success",
-    "skips",
-    "ended",
-];
-
-/// Compacts the state file of the lock `job` as version 0.1 would.
-fn rewrite_like_0_1(locks: &Scratch) {
+/// Compacts the state file of the lock `job`, and leaves out its numbers.
+fn drop_numbers(locks: &Scratch) {
     let content = locks.read("job.tasklock");
     let mut state: Value = serde_json::from_str(content.lines().last().unwrap()).unwrap();
 
-    let fields = state.as_object_mut().unwrap();
-    fields.retain(|name, _| FIELDS_OF_0_1.contains(&name.as_str()));
+    state.as_object_mut().unwrap().remove("sequences").unwrap();
     locks.write("job.tasklock", format!("{state}\n"));
 }
 
 /// `--sequence` records the highest build number, and refuses a lower one with exit code 79.
-/// Version 0.1 drops that number when it rewrites the state file.
 #[test]
 #[ignore = "slow"]
 fn the_numbers_survive_a_state_file_that_was_rewritten_without_them() {
@@ -41,7 +28,7 @@ fn the_numbers_survive_a_state_file_that_was_rewritten_without_them() {
     // The numbers have a backup file.
     for build in 8..14 {
         deploy(build).expect_code(0);
-        rewrite_like_0_1(&host.locks);
+        drop_numbers(&host.locks);
 
         let status = host
             .tasklock("status --json job")
