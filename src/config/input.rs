@@ -14,7 +14,6 @@ use super::trust::{Opened, Weaknesses, is_in_private_directory};
 use crate::model::Failure;
 use crate::sys::mailbox::Mailbox;
 use crate::sys::{self, Tick, poll, user};
-use crate::text::pasted;
 use crate::text::printable;
 
 /// The default of `--store-timeout`, which also limits the wait for a FIFO's writer.
@@ -65,7 +64,7 @@ impl From<ReadError> for Failure {
 /// The content of a file.
 #[derive(Clone)]
 pub struct Input {
-    pub bytes: Vec<u8>,
+    bytes: Vec<u8>,
     pub exposure: Exposure,
     /// Whether the content came from a pipe or a file descriptor, and so can't be read a second time.
     pub is_stream: bool,
@@ -74,9 +73,18 @@ pub struct Input {
 }
 
 impl Input {
-    /// The content as text, or `None` if its encoding is neither UTF-8 nor UTF-16.
+    /// The content as text, or `None` if it is neither UTF-8, nor UTF-16 with a byte order mark.
     pub fn text(&self) -> Option<String> {
-        pasted::decode(&self.bytes)
+        let (text, _encoding, has_errors) = encoding_rs::UTF_8.decode(&self.bytes);
+        (!has_errors).then(|| text.replace("\r\n", "\n"))
+    }
+
+    /// Like [`Input::text`], but with U+FFFD in place of invalid bytes.
+    pub fn lossy_text(&self) -> String {
+        encoding_rs::UTF_8
+            .decode(&self.bytes)
+            .0
+            .replace("\r\n", "\n")
     }
 }
 

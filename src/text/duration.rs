@@ -2,22 +2,12 @@
 
 use std::time::Duration;
 
+use jiff::SpanRelativeTo;
+use jiff::fmt::friendly::SpanParser;
+
 /// The longest duration that we accept: 100 years. The limit ensures that adding a few durations can
 /// never overflow.
 const LONGEST_DURATION: Duration = Duration::from_hours(100 * 366 * 24);
-
-/// Each unit's accepted spellings and its length in seconds, largest unit first.
-const UNITS: [(&[&str], f64); 6] = [
-    (&["w", "week", "weeks"], 604_800.0),
-    (&["d", "day", "days"], 86_400.0),
-    (&["h", "hr", "hrs", "hour", "hours"], 3600.0),
-    (&["m", "min", "mins", "minute", "minutes"], 60.0),
-    (&["s", "sec", "secs", "second", "seconds"], 1.0),
-    (
-        &["ms", "msec", "msecs", "millisecond", "milliseconds"],
-        0.001,
-    ),
-];
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum InvalidDuration {
@@ -29,49 +19,32 @@ pub enum InvalidDuration {
 
 /// Parses a duration such as `0.5s`, `1h30m` or `10 minutes`. A bare number means seconds.
 pub fn parse_duration(text: &str) -> Result<Duration, InvalidDuration> {
-    let seconds = parse_seconds(text.trim()).ok_or(InvalidDuration::Malformed)?;
-    match Duration::try_from_secs_f64(seconds) {
-        Ok(duration) if duration <= LONGEST_DURATION => Ok(duration),
-        _ => Err(InvalidDuration::TooLong),
+    let text = text.trim();
+    let duration = if text.chars().all(|c| c.is_ascii_digit() || c == '.') {
+        let seconds = text.parse().map_err(|_| InvalidDuration::Malformed)?;
+        Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX)
+    } else {
+        parse_with_units(text).ok_or(InvalidDuration::Malformed)?
+    };
+
+    if duration > LONGEST_DURATION {
+        return Err(InvalidDuration::TooLong);
     }
+    Ok(duration)
 }
 
-fn parse_seconds(text: &str) -> Option<f64> {
-    if text.chars().all(is_part_of_number) {
-        return text.parse().ok();
+/// Returns `None` for months and years, which have no fixed length, and for a negative duration.
+fn parse_with_units(text: &str) -> Option<Duration> {
+    // jiff would read the time of day `01:00:00` as an hour, and `1,000s` as one second.
+    if text.contains([':', ',']) {
+        return None;
     }
 
-    // Each search resumes after the previous unit, so the units have to get smaller from left to
-    // right. That rejects likely typos such as `1m1h`.
-    let mut remaining_units = UNITS.iter();
-    let mut rest = text;
-    let mut seconds = 0.0;
-    while !rest.is_empty() {
-        let number: f64 = take_while(&mut rest, is_part_of_number).parse().ok()?;
-        let unit = take_while(&mut rest, char::is_alphabetic);
-
-        // A capital M could mean either months or minutes, so don't guess.
-        if unit == "M" {
-            return None;
-        }
-        let unit = unit.to_ascii_lowercase();
-        let (_, unit_length) = remaining_units.find(|(names, _)| names.contains(&unit.as_str()))?;
-        seconds += number * unit_length;
-    }
-    Some(seconds)
-}
-
-fn is_part_of_number(c: char) -> bool {
-    c.is_ascii_digit() || c == '.'
-}
-
-/// Removes the matching characters from the start of `rest` and returns them. Any whitespace that
-/// follows them is skipped.
-fn take_while<'a>(rest: &mut &'a str, matches: fn(char) -> bool) -> &'a str {
-    let end = rest.find(|c| !matches(c)).unwrap_or(rest.len());
-    let (taken, remainder) = rest.split_at(end);
-    *rest = remainder.trim_start();
-    taken
+    // jiff needs a digit before the point of `.5s`.
+    let zero = if text.starts_with('.') { "0" } else { "" };
+    let span = SpanParser::new().parse_span(format!("{zero}{text}")).ok()?;
+    let signed = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
+    signed.try_into().ok()
 }
 
 /// Formats a duration with at most two units, as in `1h30m`, `14m`, `2.5s` or `80ms`.
@@ -124,6 +97,19 @@ mod tests {
 
     use super::*;
 
+    /// Each unit's spellings and its length in seconds, largest unit first.
+    const UNITS: [(&[&str], f64); 6] = [
+        (&["w", "week", "weeks"], 604_800.0),
+        (&["d", "day", "days"], 86_400.0),
+        (&["h", "hr", "hrs", "hour", "hours"], 3600.0),
+        (&["m", "min", "mins", "minute", "minutes"], 60.0),
+        (&["s", "sec", "secs", "second", "seconds"], 1.0),
+        (
+            &["ms", "msec", "msecs", "millisecond", "milliseconds"],
+            0.001,
+        ),
+    ];
+
     #[test]
     fn durations_are_shown_in_at_most_two_units() {
         for (millis, text) in [
@@ -160,7 +146,8 @@ mod tests {
             ("1hr", 3_600_000),
             ("1day", 86_400_000),
             ("10 minutes", 600_000),
-            (" 2 Hours 5 MINS ", 7_500_000),
+            (" 2 hours 5 mins ", 7_500_000),
+            (".5s", 500),
         ] {
             assert_eq!(
                 parse_duration(text),
@@ -174,7 +161,8 @@ mod tests {
     fn an_unclear_duration_is_answered_with_examples() {
         for text in [
             "", " ", "-1", "1x", "ms", "5M", "1m1h", "1s1s", "1..5", "nan", "1e3", "٣", "1:30",
-            ":", "1 000", "1,5h", "1h30", "PT5M",
+            ":", "1 000", "1,5h", "1h30", "PT5M", "1month", "1y", "-5s", "5s ago", "01:00:00",
+            "1,000s",
         ] {
             assert!(
                 parse_duration(text)

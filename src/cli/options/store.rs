@@ -49,7 +49,8 @@ options! {
         /// FILE contains just the password, without percent-encoding. It is used unless the URL has
         /// a password of its own. A user name stays in the URL, as in `redis://USER@HOST`.
         ///
-        /// Everything in FILE is part of the password, except for a final line ending.
+        /// Everything in FILE is part of the password, except for a byte order mark and a final line
+        /// ending.
         ///
         /// tasklock ignores a password file that has a lower
         /// [precedence](configuration.md#precedence) than the URL, because its password may be

@@ -49,14 +49,13 @@ fn read(path: &Path, reader: &Reader) -> Result<String, InvalidSetting> {
     let invalid = |problem: String| InvalidSetting::new(&PASSWORD_FILE, problem);
 
     let input = secret_file::read(path, reader).map_err(invalid)?;
-    let text = String::from_utf8(input.bytes).map_err(|_| {
+    let text = input.text().ok_or_else(|| {
         invalid(format!(
             "{shown} is not valid UTF-8: save it in that encoding"
         ))
     })?;
 
-    let without_ending = text.strip_suffix("\r\n").or(text.strip_suffix('\n'));
-    match without_ending.unwrap_or(&text) {
+    match text.strip_suffix('\n').unwrap_or(&text) {
         "" => Err(invalid(format!("{shown} is empty"))),
         password => Ok(password.to_owned()),
     }

@@ -98,16 +98,16 @@ fn read_private_key(
 ) -> Result<PrivateKeyDer<'static>, InvalidSetting> {
     let input = secret_file::read(path, reader)
         .map_err(|problem| InvalidSetting::new(&TLS_KEY, problem))?;
-    pem::private_key(&input.bytes).map_err(|error| invalid_content(&TLS_KEY, path, error))
+    pem::private_key(&input.lossy_text()).map_err(|error| invalid_content(&TLS_KEY, path, error))
 }
 
 fn read_file(
     option: &'static RunOption,
     path: &Path,
     reader: &Reader,
-) -> Result<Vec<u8>, InvalidSetting> {
+) -> Result<String, InvalidSetting> {
     match reader.read(path) {
-        Ok(Some(input)) => Ok(input.bytes),
+        Ok(Some(input)) => Ok(input.lossy_text()),
         Ok(None) => {
             let message = format!(
                 "no such file: {}{}",

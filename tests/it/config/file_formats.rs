@@ -29,9 +29,7 @@ const ENCODINGS: &[(&str, Save)] = &[
     ("Windows line ends", |text| {
         text.replace('\n', "\r\n").into()
     }),
-    ("old Mac line ends", |text| text.replace('\n', "\r").into()),
     ("UTF-16", |text| utf16(&format!("\u{feff}{text}"))),
-    ("UTF-16 without a byte-order mark", utf16),
     ("UTF-16, big-endian", |text| {
         format!("\u{feff}{text}")
             .encode_utf16()
@@ -132,21 +130,20 @@ const PEM_COPIES: &[(&str, Save, [Expected; 3])] = &[
     (
         "escaped line ends",
         |text| text.replace('\n', "\\n").into(),
-        [Ok(()); 3],
-    ),
-    (
-        "spaces as line ends",
-        |text| text.replace('\n', " ").into(),
-        [Ok(()); 3],
-    ),
-    (
-        "indented",
-        |text| text.replace('\n', "\n    ").into(),
-        [Ok(()); 3],
+        [Err("damaged"); 3],
     ),
     (
         "four hyphens",
         |text| text.replace("-----BEGIN", "----BEGIN").into(),
+        [
+            Err("no certificate in PEM"),
+            Err("no certificate in PEM"),
+            Err("no private key in PEM"),
+        ],
+    ),
+    (
+        "text in Latin-1 after",
+        |text| [text.as_bytes(), b"name: caf\xe9\n"].concat(),
         [Ok(()); 3],
     ),
     (
@@ -238,17 +235,37 @@ fn text_files_are_read_in_every_unicode_encoding() {
     }
 }
 
+#[test]
+fn a_password_file_is_read_in_every_unicode_encoding() {
+    let server = Server::with().user("job on >hünter2 ~* &* +@all").start();
+    let host = Host::with_url(&server.url().replace("//", "//job@"));
+
+    for (encoding, save) in ENCODINGS {
+        write_private(&host.work.file("password"), save("hünter2\n"));
+
+        let run = host
+            .tasklock("--name job --password-file password true")
+            .run();
+
+        expect_accepted_or_refused(&run, Ok(()), encoding);
+    }
+}
+
 #[rstest]
-fn a_file_in_latin_1_is_refused(#[values("--config", "--url-file")] option: &str) {
+#[case::latin_1(b"# ok\nurl = \"redis://:hunter2@h\"\nreason = \"n\xe4chtlich\"".to_vec())]
+#[case::utf_16_without_a_byte_order_mark(utf16("url = \"redis://:hunter2@h\"\n"))]
+fn a_file_in_another_encoding_is_refused(
+    #[case] content: Vec<u8>,
+    #[values("--config", "--url-file")] option: &str,
+) {
     let host = Host::new(LockFiles);
-    host.work.write(
-        "file",
-        b"# ok\nurl = \"redis://h\"\nreason = \"n\xe4chtlich\"",
-    );
+    host.work.write("file", content);
 
     let config = host.tasklock("config").args([option, "file"]).run();
 
-    config.expect_error(78, "file is not valid UTF-8: save it in that encoding");
+    config
+        .expect_error(78, "file is not valid UTF-8: save it in that encoding")
+        .expect_not_printed("hunter2");
 }
 
 /// Each table pairs a file's text with `Ok`, or with a fragment of the expected error message.

@@ -440,7 +440,6 @@ fn a_suggested_command_repeats_only_a_path_that_it_needs_and_can_use(
 #[rstest]
 #[case::blank_first_line("\n41rd\n", ", and has a line break")]
 #[case::blank_last_line("41rd\r\n\r\n", ", and has a line break")]
-#[case::byte_order_mark("\u{feff}41rd\r\n", ", and has a byte order mark")]
 #[case::leading_space(" 41rd\n", ", and has a space at its start or end")]
 #[case::trailing_tab("41rd\t\n", ", and has a space at its start or end")]
 #[case::merely_wrong("old 41rd\r\n", "")]

@@ -133,9 +133,7 @@ fn describe_login(login: &Login) -> Option<String> {
 /// Names an invisible character that a template or an editor may have added to a password file. We can't
 /// just remove that character, because the server may have got its password from the same file.
 fn stray_character(password: &str) -> Option<&'static str> {
-    if password.contains('\u{feff}') {
-        Some("a byte order mark")
-    } else if password.contains(['\n', '\r']) {
+    if password.contains(['\n', '\r']) {
         Some("a line break")
     } else if password.trim() != password {
         Some("a space at its start or end")
