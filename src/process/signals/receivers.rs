@@ -62,7 +62,20 @@ pub fn receivers<'a>(
     // `pg_dump | psql`: if pg_dump died first, psql would see EOF and assume that the dump was
     // complete.
     let mut stack: Vec<_> = targets.iter().filter_map(|&pid| tree.get(pid)).collect();
+    let mut visited = HashSet::new();
     while let Some(process) = stack.pop() {
+        // In `dump > >(upload)`, the last stage is a child of the first. Come back to the writer later.
+        let readers = data_readers(tree, process, log_readers, signal);
+        let readers = Vec::from_iter(readers.filter(|reader| !visited.contains(&reader.pid)));
+        if !readers.is_empty() {
+            stack.push(process);
+            stack.extend(readers);
+            continue;
+        }
+        if !visited.insert(process.pid) {
+            continue;
+        }
+
         let has_children = tree.children(process.pid).next().is_some();
         let mut receiver = Receiver {
             process,
@@ -75,11 +88,29 @@ pub fn receivers<'a>(
             stack.extend(children.filter(|child| !is_spared(tree, child, process, log_readers)));
         } else {
             let descendants = tree.with_descendants(&[process.pid]).into_iter().skip(1);
-            receiver.dependents = descendants.map(|other| other.pid).collect();
+            let pids = descendants.map(|other| other.pid);
+            receiver.dependents = pids.filter(|pid| !visited.contains(pid)).collect();
         }
         receivers.push(receiver);
     }
     receivers
+}
+
+/// The children that read the standard output of `writer` as data, and would take its death for the
+/// end of that data.
+fn data_readers<'a>(
+    tree: &'a Snapshot,
+    writer: &Process,
+    log_readers: &HashSet<Pid>,
+    signal: Signal,
+) -> impl Iterator<Item = &'a Process> {
+    // A program that handles SIGHUP may only reload its configuration, and still needs its reader then.
+    let may_reload = signal == Signal::HUP && writer.caught_signals.contains(signal);
+    let has_data = writer.stdout.is_some() && !writer.is_shell() && !may_reload;
+
+    tree.children(writer.pid).filter(move |child| {
+        has_data && child.stdin == writer.stdout && !log_readers.contains(&child.pid)
+    })
 }
 
 /// Whether we have to signal the children of `process` ourselves, because it may not pass `signal`
@@ -174,9 +205,11 @@ fn logs_to(
     }
 
     // Stderr always carries log messages. Stdout may carry data, as in `pg_dump | psql`, so treat
-    // it as a log only if a script redirected its own stdout to a child, or if `writer` is itself
-    // an earlier stage of the logging pipeline.
-    let stdout_is_log = reader.parent == Some(writer.pid) || known_readers.contains(&writer.pid);
+    // it as a log only if a script has redirected its own stdout to a child, if another program's
+    // child is a known logger, or if `writer` is itself an earlier stage of the logging pipeline.
+    let is_logging_child = reader.parent == Some(writer.pid)
+        && (writer.is_shell() || is_known_logger(tree, reader.pid));
+    let stdout_is_log = is_logging_child || known_readers.contains(&writer.pid);
     writer.stderr == reader.stdin || (stdout_is_log && writer.stdout == reader.stdin)
 }
 

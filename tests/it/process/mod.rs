@@ -16,6 +16,7 @@ mod background_services;
 mod broken_streams;
 mod cancellation;
 mod command_lookup;
+mod data_readers;
 mod duplicate_signals;
 mod exit_status;
 mod forced_stop;
