@@ -4,17 +4,36 @@
 
 use std::ffi::{OsStr, OsString};
 
-use super::options::{self, COMMAND, DRY_RUN, NAME, RawValues, RunOption, TOKEN, URL, ValueKind};
+use super::options::{self, COMMAND, DRY_RUN, NAME, RawValues, RunOption, TOKEN, ValueKind};
 use super::scan::{Operand, Scan};
 use super::syntax::Parsed;
 use super::time_of_day::Span;
-use super::{Command, Syntax, UsageError, guess, help, leniency, name_option, usage};
+use super::{Command, Syntax, UsageError, background, guess, help, leniency, name_option, usage};
 use crate::model::Fence;
 use crate::output::tokens::Tokens;
 use crate::text::secrets::redact;
 
 /// The optional `run` keyword: `tasklock run --name …` is equivalent to `tasklock --name …`.
 const RUN: &str = "run";
+
+const ONE_STORE: &str = "a lock is in one store, so keep only one";
+
+/// The options whose last value must not simply win, because the user expects every value to count.
+/// Each has the advice for that user.
+static UNREPEATABLE: [(&RunOption, &str); 6] = [
+    (
+        &NAME,
+        "to hold both locks, write tasklock --name A -- tasklock --name B -- COMMAND",
+    ),
+    (&options::URL, ONE_STORE),
+    (&options::URL_FILE, ONE_STORE),
+    (&options::KEY_PREFIX, ONE_STORE),
+    (&options::ONCE_KEY, "join them into one key"),
+    (
+        &options::CRON,
+        "list all times in one value, as in '0 6,18 * * *'",
+    ),
+];
 
 /// A command line, which may be invalid.
 #[derive(Debug)]
@@ -26,14 +45,6 @@ pub struct CommandLine {
     parsed: Result<Parsed, UsageError>,
     /// The output of `--help`, `-h` or `--version`, if one of them was given.
     help: Option<String>,
-}
-
-/// Two different names from a repeated `--name`: the last one, which is used, and an earlier one,
-/// which is ignored.
-#[derive(Debug)]
-pub struct IgnoredName {
-    pub locked: String,
-    pub ignored: String,
 }
 
 impl CommandLine {
@@ -84,6 +95,7 @@ impl CommandLine {
             })
         });
 
+        parsed = parsed.and_then(|parsed| refuse_unlocked_work(&parsed.typed).map(|()| parsed));
         parsed = parsed.map_err(|error| match error {
             UsageError::Missing { .. } if syntax.is_run() && has_lock_file_for_name(&scan) => {
                 usage::lock_file_without_name()
@@ -224,28 +236,9 @@ impl CommandLine {
         tokens
     }
 
-    /// Whether `--url` was given more than once. Old scripts list several servers this way to request
-    /// a quorum lock, which tasklock doesn't support.
-    pub fn has_several_urls(&self) -> bool {
-        self.scan.values(URL.key).len() > 1
-    }
-
     /// Whether `option` was repeated with different values.
     pub fn has_different_values(&self, option: &RunOption) -> bool {
-        let values = self.scan.values(option.key);
-        values.windows(2).any(|pair| pair[0] != pair[1])
-    }
-
-    /// If `--name` was repeated with different values, returns the name that is used and one of the
-    /// ignored names. Always returns `None` for a subcommand.
-    pub fn ignored_name(&self) -> Option<IgnoredName> {
-        let names = self.scan.values(NAME.key);
-        let locked = names.last()?;
-        let ignored = names.iter().find(|name| *name != locked)?;
-        Some(IgnoredName {
-            locked: locked.to_string_lossy().into_owned(),
-            ignored: ignored.to_string_lossy().into_owned(),
-        })
+        self.scan.has_different_values(option.key)
     }
 }
 
@@ -319,8 +312,8 @@ fn has_fence_after_token(scan: &Scan) -> bool {
 
 /// Reports the mistakes that clap would overlook, or would explain in a misleading way.
 fn refuse_common_mistakes(syntax: &Syntax, scan: &Scan) -> Result<(), UsageError> {
-    // These checks need to know the operands, and clap is going to report the option anyway.
-    if scan.has_unknown_option() {
+    // These checks need to know the operands, and clap is going to report an unknown option anyway.
+    if scan.has_unknown_option() && !scan.has_short_option_after_text() {
         return Ok(());
     }
 
@@ -332,10 +325,35 @@ fn refuse_common_mistakes(syntax: &Syntax, scan: &Scan) -> Result<(), UsageError
     if scan.has(COMMAND.key) && scan.values(COMMAND.key).len() + scan.operands().len() > 1 {
         return Err(UsageError::TwoCommands);
     }
+    if scan.has_short_option_after_text() {
+        return Err(UsageError::OptionAfterText);
+    }
+
+    for (option, advice) in UNREPEATABLE {
+        if scan.has_different_values(option.key) {
+            let option = option.key;
+            return Err(UsageError::Repeated { option, advice });
+        }
+    }
+    if scan.has(options::URL.key) && scan.has(options::URL_FILE.key) {
+        return Err(UsageError::TwoUrls);
+    }
+
     if syntax.subcommand_name() == Some("pause") && lacks_pause_time(scan) {
         return Err(usage::missing_pause_time());
     }
     Ok(())
+}
+
+/// Refuses a valid command line under which work would go on without its lock.
+fn refuse_unlocked_work(command: &Command) -> Result<(), UsageError> {
+    match command {
+        Command::Run(args) => background::refuse_background_work(args),
+        Command::Acquire(args) if args.process.is_some() && args.conflict_exit_code == 0 => {
+            Err(UsageError::HiddenSkip)
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Whether this is `pause NAME` without a time. clap would mistake the lone operand for the time.
@@ -350,6 +368,11 @@ fn lacks_pause_time(scan: &Scan) -> bool {
 /// Renders the help or the version if the user asked for it. That also works after an invalid value,
 /// at which clap stops, as in `pause backup --help`.
 fn render_help_or_version(syntax: &Syntax, scan: &Scan, args: &[OsString]) -> Option<String> {
+    // In `-c df -h`, the help would take the place of the job, and tasklock would exit with 0.
+    if scan.has_short_option_after_text() {
+        return None;
+    }
+
     let mut options = scan.options_before_unknown().iter();
     let text = options.find_map(|option| match option.id.as_str() {
         "help" if args.iter().any(|arg| arg == "--help") => Some(help::long_help(syntax)),

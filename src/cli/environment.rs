@@ -16,7 +16,7 @@ pub const COMMAND_INTRODUCTION: &str = "The command inherits tasklock's environm
     tasklock sets these variables:";
 
 /// The variables that tell the command about its lock, each with its description.
-pub const SET_FOR_COMMAND: [(&str, &str); 8] = [
+pub const SET_FOR_COMMAND: [(&str, &str); 9] = [
     ("TASKLOCK_NAME", "The name of the lock."),
     (
         "TASKLOCK_FENCE",
@@ -45,6 +45,11 @@ pub const SET_FOR_COMMAND: [(&str, &str); 8] = [
         "_TASKLOCK_CHAIN_LOCKS",
         "Identifies the locks of the enclosing runs, so that `tasklock check` fails at once for any \
          other lock. Keep this variable together with TASKLOCK_CHAIN.",
+    ),
+    (
+        "_TASKLOCK_INHERITED",
+        "Tells a tasklock inside the command which store options come from this run, and names this \
+         run's password file. Keep this variable together with TASKLOCK_URL.",
     ),
     (
         "TASKLOCK_NOTIFIED",

@@ -5,7 +5,8 @@ use crate::exit::Code;
 /// The paragraph that introduces [`EXIT_CODES`].
 pub const INTRODUCTION: &str = "If the command runs and the lock is held throughout, tasklock \
     exits with the command's exit code. If a signal kills the command or interrupts the wait for \
-    the lock, tasklock terminates with the same signal. In all other cases, tasklock uses one of \
+    the lock, tasklock terminates with the same signal. It also terminates with SIGTERM if the command \
+    exits with 0 after tasklock has received that signal. In all other cases, tasklock uses one of \
     the codes below. The command may exit with these codes too, so use --report to find out \
     whether a code came from tasklock or from the command.";
 

@@ -7,13 +7,11 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use jiff::tz::TimeZone;
 
 use super::time_of_day::{self, InvalidTime, TimeOfDay};
 use super::timetable::{Timetable, zone_of_fields};
 use super::values::InvalidValue;
 use crate::model::limits::CLOCKS_DIFFER_MAX;
-use crate::text::cron::Cron;
 use crate::text::pasted::trim;
 
 #[derive(Clone, Debug)]
@@ -27,13 +25,13 @@ pub enum OnceSince {
 /// Why there is no telling when the current period began.
 #[derive(Debug, thiserror::Error)]
 pub enum UnknownPeriod {
-    #[error("\"due\" needs the job's crontab fields in --schedule or --cron")]
+    #[error("\"due\" needs the job's schedule in --schedule or --cron")]
     NoSchedule,
     #[error(
-        "--once-since due needs crontab fields in --schedule or --cron; with a period, use --once-per \
-         instead"
+        "schedulers disagree about */{step} beside another day field, so --once-since due cannot follow \
+         it: write {range}/{step} if either field has to match, or */100,{range}/{step} if both have to"
     )]
-    NoFields,
+    AmbiguousDays { step: u8, range: &'static str },
     #[error("--once-since due needs a schedule that has been due before")]
     NeverDue,
     #[error("{0}")]
@@ -63,17 +61,59 @@ impl OnceSince {
         timetable: Option<&Timetable>,
         now: Timestamp,
     ) -> Result<Duration, UnknownPeriod> {
-        match (self, timetable) {
-            (OnceSince::Time(time), _) => Ok(time_of_day::once_since(time, now, &time.zone()?)),
-            (OnceSince::Due, None) => Err(UnknownPeriod::NoSchedule),
-            (OnceSince::Due, Some(Timetable::Period(_))) => Err(UnknownPeriod::NoFields),
-            (OnceSince::Due, Some(Timetable::Cron { cron, zone, .. })) => {
-                let zone = zone_of_fields(zone.as_ref())?;
-                let start = period_start(cron, &zone, now).ok_or(UnknownPeriod::NeverDue)?;
-                Ok(now.duration_since(start).unsigned_abs())
+        let start = match (self, timetable) {
+            (OnceSince::Time(time), _) => {
+                let zone = time.zone_or(timetable.and_then(Timetable::named_zone))?;
+                return Ok(time_of_day::once_since(time, now, &zone));
             }
+            (OnceSince::Due, None) => return Err(UnknownPeriod::NoSchedule),
+            (OnceSince::Due, Some(&Timetable::Period(period))) => {
+                period_start(period, now, |time| latest_multiple(period, time))
+            }
+            (OnceSince::Due, Some(Timetable::Cron { fields, cron, zone })) => {
+                refuse_ambiguous_days(fields)?;
+                let zone = zone_of_fields(zone.as_ref())?;
+                period_start(cron.shortest_gap(), now, |time| {
+                    cron.latest_up_to(time, &zone)
+                })
+            }
+        };
+
+        let start = start.ok_or(UnknownPeriod::NeverDue)?;
+        Ok(now.duration_since(start).unsigned_abs())
+    }
+}
+
+/// Fails if both day fields are restricted, and one is a step such as `*/2`. cron then starts the job if
+/// both fields match, whereas Kubernetes starts it if either does, and we would skip those runs.
+fn refuse_ambiguous_days(fields: &str) -> Result<(), UnknownPeriod> {
+    let [_, _, day, _, weekday] = Vec::from_iter(fields.split(' '))[..] else {
+        return Ok(());
+    };
+    if [day, weekday]
+        .iter()
+        .any(|field| matches!(*field, "*" | "*/1"))
+    {
+        return Ok(());
+    }
+
+    // A longer step has a single value, and is the usual way to say that both fields have to match.
+    for (field, range, longest_step) in [(day, "1-31", 30), (weekday, "0-6", 6)] {
+        if let Some(Ok(step)) = field.strip_prefix("*/").map(str::parse)
+            && step <= longest_step
+        {
+            return Err(UnknownPeriod::AmbiguousDays { step, range });
         }
     }
+    Ok(())
+}
+
+/// The latest multiple of `period` since 1970 that isn't after `time`. Every host finds the same one,
+/// whenever its own timer was started.
+fn latest_multiple(period: Duration, time: Timestamp) -> Option<Timestamp> {
+    let period = i64::try_from(period.as_millis()).ok()?;
+    let time = time.as_millisecond();
+    Timestamp::from_millisecond(time - time.checked_rem_euclid(period)?).ok()
 }
 
 /// When the period that contains `now` began. Each period begins a margin before its due time:
@@ -87,8 +127,12 @@ impl OnceSince {
 /// A run that starts within the margin belongs to the coming due time. If it looked back to the previous
 /// one instead, it would find that period's success, and a host whose clock is behind that of its scheduler
 /// would lose runs.
-fn period_start(cron: &Cron, zone: &TimeZone, now: Timestamp) -> Option<Timestamp> {
-    let margin = CLOCKS_DIFFER_MAX.min(cron.shortest_gap() / 3);
-    let due_at = cron.latest_up_to(now.checked_add(margin).ok()?, zone)?;
+fn period_start(
+    shortest_gap: Duration,
+    now: Timestamp,
+    latest_due_up_to: impl Fn(Timestamp) -> Option<Timestamp>,
+) -> Option<Timestamp> {
+    let margin = CLOCKS_DIFFER_MAX.min(shortest_gap / 3);
+    let due_at = latest_due_up_to(now.checked_add(margin).ok()?)?;
     due_at.checked_sub(margin).ok()
 }

@@ -7,7 +7,7 @@
 //!   call its hook whatever the mistake is. `--name` and `--config` help to find them, `--dry-run`
 //!   turns them off, and `--log-format`, `--token` and `--help` affect the message.
 //! - Where is the first operand? It may be a subcommand, which decides the syntax for clap.
-//! - Was `--name` or `--url` repeated?
+//! - Was an option such as `--name` repeated, or does a short option follow `-c`?
 //!
 //! The scan only tells options, values and operands apart. It checks nothing, and never fails.
 
@@ -29,6 +29,7 @@ pub(super) struct Scan {
     /// How many options precede the first unknown option, if there is one.
     first_unknown: Option<usize>,
     has_double_dash: bool,
+    has_short_option_after_text: bool,
     /// The positions of the arguments that make up each known long option, even if it lacks its value.
     spans: Vec<(clap::Id, Range<usize>)>,
 }
@@ -109,6 +110,15 @@ impl Scan {
         }
     }
 
+    /// Whether a short option follows `-c TEXT`. It may be meant for the job, as in `-c ./prune -n`.
+    pub fn has_short_option_after_text(&self) -> bool {
+        self.has_short_option_after_text
+    }
+
+    pub fn has_different_values(&self, id: &str) -> bool {
+        self.values(id).windows(2).any(|pair| pair[0] != pair[1])
+    }
+
     pub fn has_unknown_option(&self) -> bool {
         self.first_unknown.is_some()
     }
@@ -177,6 +187,8 @@ impl<'a> Scanner<'a> {
 
     /// Reads a group of short options, such as `qw`, `qw5m` or `qw=5m`.
     fn read_short(&mut self, mut letters: &'a [u8]) {
+        self.scan.has_short_option_after_text |= self.scan.has(COMMAND.key);
+
         while let Some(&letter) = letters.split_off_first() {
             let mut options = self.definition.get_arguments();
             let option = options.find(|option| has_letter(option, letter.into()));

@@ -80,9 +80,9 @@ fn local_zone() -> Result<TimeZone, InvalidTime> {
 }
 
 impl TimeOfDay {
-    /// The time zone that was given with the time, or else the local time zone.
-    pub fn zone(&self) -> Result<TimeZone, InvalidTime> {
-        match &self.named_zone {
+    /// The time zone that was given with the time, or else `default`, or else the local time zone.
+    pub fn zone_or(&self, default: Option<&TimeZone>) -> Result<TimeZone, InvalidTime> {
+        match self.named_zone.as_ref().or(default) {
             Some(zone) => Ok(zone.clone()),
             None => local_zone(),
         }
@@ -178,7 +178,7 @@ impl FromStr for Span {
     fn from_str(text: &str) -> Result<Span, InvalidTime> {
         if text.contains(':') {
             let time: TimeOfDay = text.parse()?;
-            let zone = time.zone()?;
+            let zone = time.zone_or(None)?;
             return Ok(Span::OtherEnd(time, zone));
         }
         if is_time_without_colon(text) {
@@ -224,7 +224,7 @@ mod tests {
         ] {
             let now: Timestamp = now.parse().unwrap();
             let time: TimeOfDay = format!("{time} Europe/Berlin").parse().unwrap();
-            let age = time.since_last(now, &time.zone().unwrap());
+            let age = time.since_last(now, &time.zone_or(None).unwrap());
             assert_eq!(now - age, last.parse().unwrap(), "{time:?} at {now}");
         }
     }

@@ -95,6 +95,15 @@ pub(super) fn zone_of_fields(named: Option<&TimeZone>) -> Result<TimeZone, Inval
 }
 
 impl Timetable {
+    /// The time zone that is written in the schedule. Only this one applies to a time of day without a
+    /// zone, because the scheduler's zone would override the `TZ=` line of a crontab.
+    pub(super) fn named_zone(&self) -> Option<&TimeZone> {
+        match self {
+            Timetable::Cron { zone, .. } => zone.as_ref(),
+            Timetable::Period(_) => None,
+        }
+    }
+
     /// The record for the store. Fails if the local time zone is needed, but this host has no data for it.
     pub fn to_schedule(&self, late_after: Duration) -> Result<Schedule, InvalidTime> {
         let mut schedule = Schedule {

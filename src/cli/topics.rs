@@ -82,8 +82,8 @@ pub const RUN: Topic = Topic {
             command: r#"tasklock --name deploy --wait 10m --reason "release 1.4" -- ./deploy.sh"#,
         },
         Example {
-            purpose: "Run a nightly job on one of several hosts, with the others as fallbacks",
-            command: "tasklock -q --name nightly --once-since 01:00 --wait 6h -- ./nightly.sh",
+            purpose: "Run a nightly job on one of the hosts that share a Redis, with the others as fallbacks",
+            command: "tasklock -q --require-redis --name nightly --once-since 01:00 --wait 6h -- ./nightly.sh",
         },
         Example {
             purpose: "Allow four exports in parallel, and stop any that runs for over an hour",
@@ -215,8 +215,9 @@ pub const PAUSE: Topic = Topic {
     summary: "Block new runs temporarily, for example during maintenance",
     description: &[
         "Until TIME or `tasklock resume`, new runs are skipped, and runs with --wait keep waiting. \
-         Running jobs aren't interrupted. With lock files, a pause doesn't block flock(1), and a \
-         reboot ends the pause if the lock directory is in memory.",
+         Running jobs aren't interrupted, and a pattern never shortens a pause. With lock files, \
+         a pause doesn't block flock(1), and a reboot ends the pause if the lock directory is in \
+         memory.",
     ],
     examples: &[
         Example {

@@ -43,6 +43,36 @@ pub enum UsageError {
     StrayToken,
     #[error("-c cannot be used with another command: put the whole job in one pair of quotes")]
     TwoCommands,
+    #[error(
+        "a short option cannot follow -c TEXT: put the job's options inside the quotes, and \
+         tasklock's before -c"
+    )]
+    OptionAfterText,
+    /// An option whose values all seem to count, although only one could.
+    #[error("--{option} was given more than once, with different values: {advice}")]
+    Repeated {
+        option: &'static str,
+        advice: &'static str,
+    },
+    #[error(
+        "--url cannot be used with --url-file, because a lock is in one store: remove one of them"
+    )]
+    TwoUrls,
+    #[error(
+        "an & in the text of -c leaves work in the background, without the lock: remove the & or \
+         quote the URL that has it, add \"wait\" at the end, or write \"setsid COMMAND &\" for a service"
+    )]
+    BackgroundCommand,
+    #[error(
+        "the shell is dash, where &> leaves work in the background, without the lock: write \
+         >FILE 2>&1 or >>FILE 2>&1 instead"
+    )]
+    RedirectionInDash,
+    #[error(
+        "-E 0 cannot be used with --while, because a skipped script would go on without the lock: \
+         remove it, and test for the exit code 75 instead"
+    )]
+    HiddenSkip,
     #[error("{operand}: an option must start with - or -- (this one has {character})")]
     TypographicDash { operand: String, character: String },
 }
@@ -73,9 +103,15 @@ impl UsageError {
             UsageError::UnknownSubcommand { .. } | UsageError::ExtraOperand { .. } => {
                 "unknown argument".to_owned()
             }
-            UsageError::Missing { .. } | UsageError::StrayToken | UsageError::TwoCommands => {
-                self.to_string()
-            }
+            UsageError::Missing { .. }
+            | UsageError::StrayToken
+            | UsageError::TwoCommands
+            | UsageError::OptionAfterText
+            | UsageError::Repeated { .. }
+            | UsageError::TwoUrls
+            | UsageError::BackgroundCommand
+            | UsageError::RedirectionInDash
+            | UsageError::HiddenSkip => self.to_string(),
         }
     }
 

@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 use std::env;
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 
+use super::inherited::SELECTING;
 use super::layers::Layers;
 use super::merged::Merged;
 use super::secrets::has_password;
 use super::setting::{RawSetting, Source};
-use super::url;
-use crate::cli::options::{self, ValueKind};
+use super::{store, url};
+use crate::cli::options::{self, RunOption, ValueKind};
 use crate::store::Location;
 use crate::sys::spawn::Variable;
 
@@ -18,16 +19,22 @@ use crate::sys::spawn::Variable;
 /// result also includes the cron daemon's TZ.
 pub(super) fn exports(merged: &Merged, layers: &Layers, location: &Location) -> Vec<Variable> {
     let mut exports = Vec::new();
+    let mut inheritance = layers.inheritance().clone();
 
-    let url = merged.get_choice(&options::URL);
-    let exports_url = url.is_some_and(|url| needs_export(url, layers));
+    // As an environment variable, the URL would hide a password file in a configuration file, and no
+    // longer hide one in the environment. So an exported URL takes its password file along.
+    let passes_on_password = [&options::URL, &options::PASSWORD_FILE]
+        .into_iter()
+        .filter_map(|option| merged.get_choice(option))
+        .any(|setting| needs_export(setting, layers));
+    let has_users_password_file = merged
+        .origin(&options::PASSWORD_FILE)
+        .is_some_and(|origin| origin.source == Source::Variable);
 
     for option in options::for_store() {
-        if *option == options::PASSWORD_FILE && exports_url {
-            // As an environment variable, the URL would hide a password file in a configuration file, and
-            // no longer hide one in the environment. So the two travel together.
-            let path = location.password_file().map(|(path, _)| path.into());
-            exports.push((option.variable(), path));
+        if *option == options::PASSWORD_FILE && passes_on_password && !has_users_password_file {
+            inheritance.add_password_file(location);
+            exports.push((option.variable(), None));
         } else if let Some(setting) = merged.get_choice(option)
             && needs_export(setting, layers)
         {
@@ -40,6 +47,16 @@ pub(super) fn exports(merged: &Merged, layers: &Layers, location: &Location) -> 
         }
     }
 
+    for setting in SELECTING
+        .into_iter()
+        .filter_map(|option| merged.get_choice(option))
+    {
+        if setting.origin.source != Source::Variable && needs_export(setting, layers) {
+            inheritance.add_override(setting, original(setting.option(), layers, location));
+        }
+    }
+    exports.push(inheritance.to_variable());
+
     // The command should see the time zone in which cron scheduled it.
     if env::var_os("TZ").is_none()
         && let Some(zone) = layers.cron().and_then(|cron| cron.time_zone())
@@ -47,6 +64,29 @@ pub(super) fn exports(merged: &Merged, layers: &Layers, location: &Location) -> 
         exports.push(("TZ".to_owned(), Some(zone)));
     }
     exports
+}
+
+/// The value that the environment variable of `option` would have without this run and those around it.
+fn original(option: &'static RunOption, layers: &Layers, location: &Location) -> Option<OsString> {
+    let variable = layers.variable(option)?;
+    let inherited = layers.inheritance().find_override(variable);
+    if *option.choice() != options::URL {
+        return inherited.map_or(variable.value.clone().ok(), |outer| outer.original.clone());
+    }
+
+    let replaced = store::selected_by_url(variable, layers);
+    // An enclosing run's Redis is as much the place of an inner lock as the user's Redis is.
+    let hides_redis = location.is_local() && !replaced.as_ref().is_some_and(Location::is_local);
+    match inherited {
+        Some(outer) if !hides_redis => outer.original.clone(),
+        // An invalid URL becomes an empty one, which is invalid too, but can't contain a password.
+        _ => Some(
+            replaced
+                .map(|store| store.to_string())
+                .unwrap_or_default()
+                .into(),
+        ),
+    }
 }
 
 /// Whether `setting` has to be exported for a nested tasklock to see it. Most settings don't,

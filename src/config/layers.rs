@@ -9,6 +9,7 @@ use tracing::warn;
 
 use super::environment::{self, CronEnvironment};
 use super::file::{self, ConfigFile, FileState, Home, IgnoredKey};
+use super::inherited::{Inheritance, SELECTING};
 use super::input::{DEFAULT_TIMEOUT, Reader};
 use super::merged::Merged;
 use super::setting::{RawSetting, Setting, Source};
@@ -30,6 +31,7 @@ pub struct Layers {
     /// Why the command line is invalid, if it is.
     usage_error: Option<Failure>,
     variables: Vec<RawSetting>,
+    inheritance: Inheritance,
     /// The cron daemon that some of the `variables` may have come from.
     cron: Option<CronEnvironment>,
     /// Lowest precedence first, so the system-wide file comes before the user's file.
@@ -50,27 +52,29 @@ impl Layers {
     /// that are intact, and [`Layers::check`] reports the mistake.
     pub fn load(command_line: &CommandLine) -> Layers {
         let syntax = command_line.syntax();
-        let given = command_line.option_values().into_iter();
         let mut layers = Layers {
-            command_line: given
-                .map(|(option, value)| RawSetting::new(option, value, Source::CommandLine))
-                .collect(),
+            command_line: given_settings(command_line),
             usage_error: check_command_line(command_line).err(),
             variables: syntax.variables().filter_map(environment::read).collect(),
+            inheritance: Inheritance::from_environment(),
             ..Layers::default()
         };
 
         // Even after a usage error, the files may name a report to write or a hook to tell.
         let will_use_store = syntax.uses_store() && layers.usage_error.is_none();
         if command_line.help().is_none() && (will_use_store || command_line.uses_hook()) {
-            layers.read_files();
-            for fall_back in FALLBACKS {
-                if !layers.has_url(layers.lock_name()) {
-                    fall_back(&mut layers);
-                }
-            }
+            layers.read_files_and_fall_back();
         }
         layers
+    }
+
+    fn read_files_and_fall_back(&mut self) {
+        self.read_files();
+        for fall_back in FALLBACKS {
+            if !self.has_url(self.lock_name()) {
+                fall_back(self);
+            }
+        }
     }
 
     /// A copy with the current content of the files. What came from a pipe stays as it is.
@@ -111,13 +115,47 @@ impl Layers {
         stages
     }
 
-    /// A copy without the settings from the command line and the environment.
-    pub(super) fn only_files(&self) -> Layers {
-        Layers {
-            command_line: Vec::new(),
-            variables: Vec::new(),
+    /// The environment variables that select the store, and that an enclosing run has set.
+    pub(super) fn inherited_variables(&self) -> impl Iterator<Item = &RawSetting> {
+        let in_effect = SELECTING
+            .into_iter()
+            .filter_map(|option| self.command_line_or_variable(option));
+        in_effect.filter(|setting| self.inheritance.find_override(setting).is_some())
+    }
+
+    /// The settings that this process would have without its enclosing runs.
+    pub(super) fn without_enclosing_runs(&self) -> Layers {
+        let restore = |setting: &RawSetting| match self.inheritance.find_override(setting) {
+            Some(replaced) => {
+                let original = replaced.original.clone()?;
+                Some(RawSetting::new(
+                    setting.option().choice(),
+                    original,
+                    Source::Variable,
+                ))
+            }
+            None => Some(setting.clone()),
+        };
+
+        let mut layers = Layers {
+            variables: self.variables.iter().filter_map(restore).collect(),
             ..self.clone()
-        }
+        };
+        layers.read_files_and_fall_back();
+        layers
+    }
+
+    /// The environment variable of `option` or its alternative, even if the command line overrides it.
+    pub(super) fn variable(&self, option: &'static RunOption) -> Option<&RawSetting> {
+        let mut own = self
+            .variables
+            .iter()
+            .filter(|setting| setting.origin.source == Source::Variable);
+        own.find(|setting| setting.option().choice() == option.choice())
+    }
+
+    pub(super) fn inheritance(&self) -> &Inheritance {
+        &self.inheritance
     }
 
     pub(super) fn has_url(&self, lock: Option<&str>) -> bool {
@@ -354,6 +392,12 @@ impl Layers {
         settings.any(|setting| options.contains(&setting.option()))
     }
 
+    /// Whether the setting of `option` or its alternative that applies to `lock` is from its own section.
+    pub(super) fn section_decides(&self, lock: Option<&str>, option: &'static RunOption) -> bool {
+        let source = |lock| Some(&self.winner(option, lock)?.origin.source);
+        source(lock) != source(None)
+    }
+
     /// Whether a section of `lock` sets any of the store's options.
     pub(super) fn changes_store(&self, lock: Option<&str>) -> bool {
         self.section_sets(lock, StoreArgs::OPTIONS)
@@ -400,6 +444,21 @@ impl Layers {
         }
         layers
     }
+}
+
+/// The settings on the command line. A repeated `--schedule` is an invalid one, which doesn't stop a job.
+fn given_settings(command_line: &CommandLine) -> Vec<RawSetting> {
+    let mut settings = Vec::new();
+    for (option, value) in command_line.option_values() {
+        let mut setting = RawSetting::new(option, value, Source::CommandLine);
+        if *option == options::SCHEDULE && command_line.has_different_values(option) {
+            let problem =
+                "given more than once (list all times in one value, as in '0 6,18 * * *')";
+            setting.value = Err(problem.to_owned());
+        }
+        settings.push(setting);
+    }
+    settings
 }
 
 /// Fails if the command line is invalid, or if it passes a store URL to tasklock without `--url`.

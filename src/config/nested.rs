@@ -4,15 +4,13 @@
 
 use std::env;
 
-use tracing::warn;
-
 use super::setting::Source;
 use super::settings::Settings;
-use super::store::StoreSettings;
+use super::store;
 use crate::cli::options::OutputArgs;
 use crate::cli::{Command, CommandLine, options};
-use crate::model::{EventCode, History, LockName};
-use crate::output::log::ALWAYS;
+use crate::model::{Failure, History, LockName};
+use crate::store::Location;
 use crate::sys::spawn::Variable;
 
 impl Settings {
@@ -91,38 +89,54 @@ impl Settings {
             .any(|run| enclosing_runs.contains(&run.id))
     }
 
-    /// Warns if `command` acquires an inherited lock file, although its lock's own section names Redis.
-    pub fn warn_if_nesting_hides_redis(&self, command: &Command, enclosing_runs: &[String]) {
-        let Some(name) = command.acquired_lock() else {
-            return;
-        };
-        let url_options = [&options::URL, &options::URL_FILE];
-        if !self.inherits_lock_files(enclosing_runs)
-            || !self.layers.section_sets(Some(name.as_str()), &url_options)
-        {
-            return;
+    /// Fails if the store that a run or `acquire` has inherited isn't where the other users of the lock
+    /// `name` take it. That is certain only if the lock would otherwise be in Redis rather than in a lock
+    /// directory, or if its own section selects another store.
+    pub fn refuse_moved_lock(&self, name: &LockName) -> Result<(), Failure> {
+        let inherited = Vec::from_iter(self.layers.inherited_variables());
+        if inherited.is_empty() {
+            return Ok(());
         }
 
-        let files = self.layers.only_files();
-        let merged = files.merge(Some(name.as_str()));
-        let Ok(store) = merged.and_then(|merged| StoreSettings::new(&merged)) else {
-            return;
-        };
-        // A URL file that we can't read most likely holds a password for Redis.
-        if store
-            .locate(&files)
-            .is_ok_and(|location| location.is_local())
+        let lock = Some(name.as_str());
+        let alone = self.layers.without_enclosing_runs();
+        let usual = store::selected_for(lock, &alone);
+        if usual
+            .as_ref()
+            .is_some_and(|usual| usual.is_same(&self.location))
         {
-            return;
+            return Ok(());
         }
 
-        warn!(
-            target: ALWAYS,
-            event = EventCode::LocalOnly.as_str(),
-            "\"{name}\" does not exclude other hosts: it inherits {} from the enclosing run, although \
-             its section names Redis (to use Redis, put \"env -u TASKLOCK_URL -u TASKLOCK_URL_FILE \
-             -u TASKLOCK_PASSWORD_FILE\" before the inner tasklock)",
+        // A URL that we can't read most likely holds a password for Redis.
+        let belongs_in_redis =
+            alone.has_url(lock) && !usual.as_ref().is_some_and(Location::is_local);
+        let overrides_section = alone.section_decides(lock, &options::URL)
+            || (alone.section_decides(lock, &options::KEY_PREFIX)
+                && inherited
+                    .iter()
+                    .any(|setting| *setting.option() == options::KEY_PREFIX));
+        if !(overrides_section || self.location.is_local() && belongs_in_redis) {
+            return Ok(());
+        }
+
+        let variables = Vec::from_iter(inherited.iter().map(|setting| setting.origin.to_string()));
+        let was_set = inherited
+            .iter()
+            .any(|setting| alone.variable(setting.option()).is_some());
+        let remedy = if was_set {
+            format!("set {} again for this tasklock", variables.join(" and "))
+        } else {
+            format!(
+                "put \"env -u {}\" before this tasklock",
+                variables.join(" -u ")
+            )
+        };
+        let option = inherited[0].option().key;
+        Err(Failure::config(format!(
+            "\"{name}\" would not exclude its other runs, because the enclosing run's --{option} moves \
+             it to {}: {remedy}, or give it its own --{option}",
             self.location
-        );
+        )))
     }
 }

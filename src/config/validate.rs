@@ -160,7 +160,7 @@ fn check_once_since(
         (UnknownPeriod::NoSchedule, Some(since), _) => {
             Err(Failure::usage(format!("{since} {problem}")).about(options::SCHEDULE.key))
         }
-        (UnknownPeriod::NoFields | UnknownPeriod::NeverDue, _, Some(schedule)) => {
+        (UnknownPeriod::AmbiguousDays { .. } | UnknownPeriod::NeverDue, _, Some(schedule)) => {
             Err(schedule.failure(problem))
         }
         _ => Err(Failure::config(problem.to_string())),

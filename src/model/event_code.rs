@@ -11,8 +11,6 @@ pub enum EventCode {
     Acquired,
     /// The previous run left no result.
     AfterCrash,
-    /// The shell is dash, so the `&>` in its text starts a command in the background.
-    BackgroundCommand,
     /// The command has failed.
     CommandFailed,
     /// The command is starting.
@@ -49,8 +47,6 @@ pub enum EventCode {
     LocalOnly,
     /// The run has lost its lock, or was asked to stop.
     Lost,
-    /// --name was given more than once.
-    NameIgnored,
     /// `logs` found no saved output.
     NoOutput,
     /// Other programs that use the lock file ignore the pause.
@@ -81,8 +77,6 @@ pub enum EventCode {
     OutputOmitted,
     /// Another job may be running, because the lock's files were replaced or lost.
     Overlap,
-    /// A pattern of `pause` has shortened an earlier pause.
-    PauseShortened,
     /// The lock is kept for a process that has outlived the command.
     ProcessAwaited,
     /// The lease couldn't be renewed.
@@ -125,8 +119,6 @@ pub enum EventCode {
     Unavailable,
     /// A process of the job can't be stopped.
     Unkillable,
-    /// --url was given more than once.
-    UrlIgnored,
     /// The run or the subcommand is waiting for the lock.
     Waiting,
     /// The run is waiting for the store to become available.

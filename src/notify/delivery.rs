@@ -13,7 +13,7 @@ use super::records::StoredRecords;
 use super::repeats::{Dispatch, Message, Receipt, Repeats};
 use super::webhook::Webhook;
 use super::{marker, nested};
-use crate::config::{Layers, Setting, Settings, secret_variables};
+use crate::config::{Layers, Setting, Settings, inheritance_for_hook, secret_variables};
 use crate::model::{EventCode, Failure, LockName};
 use crate::output::log;
 use crate::process::hook::{Hook, HookError, HookOutput};
@@ -186,6 +186,7 @@ pub fn log_result(result: Result<Dispatch, impl Display>) -> bool {
 /// However, it gets no variable that holds a secret, such as a store URL with a password.
 fn variables(notification: &Notification, exports: &[Variable]) -> Vec<Variable> {
     let mut variables = exports.to_vec();
+    variables.push(inheritance_for_hook(exports));
     variables.extend(WITHHELD.map(|name| (name.to_owned(), None)));
     for name in secret_variables(exports) {
         variables.push((name, None));

@@ -19,7 +19,6 @@ use crate::model::{
     Displaced, Failure, OnUnavailable, Outcome, Plan, Skip, StoreError, Verdict, Wait,
 };
 use crate::output::run::dry_run::{Setup, log_cron, log_setup, log_verdict, warn_about_truncation};
-use crate::output::run::warn_about_background_command;
 use crate::output::store_warning::log_store_warning;
 use crate::sys::descriptor::is_truncated_file;
 use crate::{notify, process, store};
@@ -74,9 +73,6 @@ pub fn run(args: &RunArgs, settings: &Settings) -> Result<Exit> {
     if let Some(timing) = plan.cron {
         let requires_redis = args.options.store.require_redis && !settings.location.is_local();
         log_cron(timing, &plan, requires_redis);
-    }
-    if let Some(dash) = process::misreading_dash(&args.argv()) {
-        warn_about_background_command(&dash);
     }
 
     Ok(match verdict {

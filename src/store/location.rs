@@ -3,7 +3,7 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use super::local::{LocalRun, LocalStore, default_directory};
+use super::local::{LocalRun, LocalStore, default_directory_or_parent};
 use super::redis::{RedisRun, RedisStore, Target};
 use super::{LockClient, WarningHandler};
 use crate::sys::file_system;
@@ -54,6 +54,14 @@ impl Location {
         }
     }
 
+    /// Identifies the Redis server, whatever the database or the user.
+    pub fn server(&self) -> Option<String> {
+        match self {
+            Location::Redis { target, .. } => Some(target.identity()),
+            Location::Local(_) => None,
+        }
+    }
+
     /// The password file that is in use, and its password.
     pub fn password_file(&self) -> Option<(&Path, &str)> {
         match self {
@@ -62,12 +70,13 @@ impl Location {
         }
     }
 
-    /// Whether this is a lock directory that a reboot empties.
+    /// Whether this is a lock directory that a reboot empties. This creates nothing.
     pub fn is_in_memory(&self) -> bool {
-        let Location::Local(directory) = self else {
-            return false;
+        let directory = match self {
+            Location::Local(Some(directory)) => Some(directory.clone()),
+            Location::Local(None) => default_directory_or_parent(),
+            Location::Redis { .. } => None,
         };
-        let directory = directory.clone().or_else(|| default_directory().ok());
         directory
             .is_some_and(|directory| file_system::kind(&directory) == file_system::Kind::Memory)
     }

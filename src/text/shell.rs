@@ -1,5 +1,6 @@
 //! The little that tasklock knows about shell syntax.
 
+use std::path::Path;
 use std::{iter, mem};
 
 /// Keywords and built-in commands, which only a shell can run.
@@ -76,43 +77,86 @@ pub fn only_assigns_variables(text: &str) -> bool {
     !words.is_empty() && words.iter().all(is_assignment)
 }
 
-/// Whether `text` has the operator `&>`, which bash reads as a redirection, but dash as `&` and `>`.
-///
-/// The search ends at `<<`, because a here-document may be a script for another shell.
+/// Whether `text` certainly has the operator `&>`, which bash reads as a redirection, but dash as `&` and `>`.
 pub fn has_ampersand_redirection(text: &str) -> bool {
-    let runs = tokens(text).into_iter().filter_map(|token| match token {
-        Token::Operators(run) => Some(run),
-        Token::Word(_) => None,
-    });
-    let operators = Vec::from_iter(runs).join(" ");
+    let operators = certain_operators(text, Substitutions::Split);
+    operators.replace("&&", " ").contains("&>")
+}
 
-    let before_here_document = operators.split("<<").next().unwrap_or_default();
-    before_here_document.replace("&&", " ").contains("&>")
+/// Whether `text` certainly starts a command with `&`, and has no word that could take care of it.
+pub fn abandons_background_command(text: &str) -> bool {
+    const CARETAKERS: [&str; 5] = ["wait", "kill", "pkill", "killall", "setsid"];
+    const OTHER_OPERATORS: [&str; 6] = ["&&", ">&", "<&", "|&", ";&", "&>"];
+
+    // Such a word also counts in quotes, as in `trap 'kill 0' EXIT`.
+    let mut words = text.split(|c: char| c.is_whitespace() || ";&|<>()`'\"\\".contains(c));
+    let has_caretaker = words.any(|word| {
+        CARETAKERS
+            .iter()
+            .any(|name| Path::new(word).ends_with(name))
+    });
+    if has_caretaker || text.contains("$!") || text.contains("${!}") {
+        return false;
+    }
+
+    // A command substitution waits until its background commands have closed their output.
+    let mut operators = certain_operators(text, Substitutions::KeepWhole);
+    for operator in OTHER_OPERATORS {
+        operators = operators.replace(operator, " ");
+    }
+    operators.contains('&')
+}
+
+/// The runs of operators in `text`, separated by spaces, as far as its syntax can be followed. That
+/// ends at `<<` too, because a here-document may be a script for another shell.
+fn certain_operators(text: &str, substitutions: Substitutions) -> String {
+    let mut runs = Vec::new();
+    for token in tokens(text, substitutions) {
+        match token {
+            Token::Operators(run) if run.contains("<<") => break,
+            Token::Operators(run) => runs.push(run),
+            Token::Word(_) => {}
+            Token::Unclear => break,
+        }
+    }
+    runs.join(" ")
 }
 
 /// The words of all commands in `text`, without their quotes.
 fn unquoted_words(text: &str) -> Vec<String> {
-    let words = tokens(text).into_iter().filter_map(|token| match token {
-        Token::Word(word) if !word.is_empty() => Some(word),
-        _ => None,
-    });
+    let words = tokens(text, Substitutions::Split)
+        .into_iter()
+        .filter_map(|token| match token {
+            Token::Word(word) if !word.is_empty() => Some(word),
+            _ => None,
+        });
     words.collect()
 }
 
 enum Token {
     /// A word without its quotes, which may be empty.
     Word(String),
-    /// Operators that have nothing between them, as in `);` or `&&>`.
+    /// Operators that have nothing between them, as in `&&>`.
     Operators(String),
+    /// Syntax with quoting rules of its own begins here, so the remaining tokens may be wrong.
+    Unclear,
+}
+
+/// What to do with a command substitution that isn't in quotes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Substitutions {
+    Split,
+    KeepWhole,
 }
 
 /// Splits the shell command `text` into words and operators. Comments are left out, and nothing is expanded.
-fn tokens(text: &str) -> Vec<Token> {
-    let is_operator = |character: &char| ";&|<>()".contains(*character);
+fn tokens(text: &str, substitutions: Substitutions) -> Vec<Token> {
+    let is_operator = |character: &char| ";&|<>".contains(*character);
+    let keeps_whole = substitutions == Substitutions::KeepWhole;
 
     let mut tokens = Vec::new();
     let mut word = String::new();
-    // The characters that close the open quotes, innermost last. Quotes nest in `"$(echo "a b")"`.
+    // The characters that close the open quotes and expansions, innermost last. Quotes nest in `"$(echo "a b")"`.
     let mut closers = Vec::new();
     let mut characters = text.chars().peekable();
 
@@ -121,13 +165,30 @@ fn tokens(text: &str) -> Vec<Token> {
             (_, Some(&closer)) if character == closer => closers.truncate(closers.len() - 1),
             (_, Some('\'')) => word.push(character),
             ('\\', _) => word.extend(characters.next().filter(|&next| next != '\n')),
+
+            // Shells disagree about quotes in `${…}` and about `$'…'`, and `$[…]` and `=~` have their own
+            // syntax. In a substitution, a comment can have a lone quote, and a `case` has a lone `)`.
+            ('\'' | '"' | '`' | '(', Some('}')) | ('#', Some(')')) => tokens.push(Token::Unclear),
+            ('$', None | Some(')')) if matches!(characters.peek(), Some('\'' | '[')) => {
+                tokens.push(Token::Unclear)
+            }
+            ('~', None) if word == "=" => tokens.push(Token::Unclear),
+            (' ', Some(')')) if word.ends_with("case") => tokens.push(Token::Unclear),
+
             ('\'' | '"', None | Some(')')) | ('`', Some('"')) => closers.push(character),
+            ('$', _) if characters.next_if_eq(&'{').is_some() => {
+                word.push(character);
+                closers.push('}');
+            }
+            ('(', None) if characters.next_if_eq(&'(').is_some() => closers.extend([')', ')']),
+            ('(', None) if keeps_whole && !word.is_empty() => closers.push(')'),
+            ('`', None) if keeps_whole => closers.push(character),
             ('$', Some('"')) if characters.next_if_eq(&'(').is_some() => closers.push(')'),
             ('(', Some(')')) => closers.push(')'),
             ('#', None) if word.is_empty() => {
                 while characters.next_if(|&next| next != '\n').is_some() {}
             }
-            (_, None) if character.is_ascii_whitespace() => {
+            (_, None) if character.is_ascii_whitespace() || "()".contains(character) => {
                 tokens.push(Token::Word(mem::take(&mut word)));
             }
             (_, None) if is_operator(&character) => {

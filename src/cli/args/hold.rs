@@ -65,7 +65,7 @@ pub struct AcquireArgs {
     /// Exit with N if the lock is held or paused
     ///
     /// A script takes 0 to mean that it holds the lock, so `acquire` ignores `conflict-exit-code = 0`
-    /// in a configuration file, and exits with 75. The exit codes for errors don't change.
+    /// in a configuration file, and refuses `-E 0` with --while. The exit codes for errors don't change.
     #[arg(id = CONFLICT_EXIT_CODE.key, short = 'E', long = CONFLICT_EXIT_CODE.key)]
     #[arg(value_name = "N", default_value = CONFLICT_EXIT_CODE.default)]
     pub conflict_exit_code: u8,

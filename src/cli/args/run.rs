@@ -22,12 +22,8 @@ pub struct RunArgs {
     /// Runs with the same name and the same store exclude each other. A name has 1 to 200
     /// characters, and no braces or control characters.
     ///
-    /// If you repeat --name, only the last name is used. To hold two locks, run one tasklock inside
-    /// another, and take the locks in the same order in every job.
-    ///
-    /// tasklock warns if one command line repeats --name, --cron or --schedule with different
-    /// values. Because cron would email that warning after every run, it only appears in CI, at a
-    /// terminal, and with --verbose or --dry-run. --quiet hides it, and in CI so does --cron.
+    /// To hold two locks, run one tasklock inside another, and take the locks in the same order in
+    /// every job.
     #[arg(id = NAME.key, long = NAME.key, value_name = "NAME")]
     pub name: LockName,
 

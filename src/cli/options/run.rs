@@ -171,6 +171,10 @@ options! {
         /// within it already counts for the coming due time. Any successful run of the lock counts,
         /// even a run without this option.
         ///
+        /// A TIME without a zone is in the zone that is written in --schedule or --cron, or else in
+        /// the local one. If the schedule is a period, `due` stands for the multiples of that period
+        /// since 1970 in UTC, so the job succeeds at most once in each period.
+        ///
         /// If the job fails twice while a run is waiting for its lock, that run exits without
         /// running the job, so that a broken job isn't repeated on every host. A run that is
         /// started after those failures tries again.
@@ -304,6 +308,9 @@ options! {
         /// Put the whole job in quotes, as in `-c 'cd /srv/app && ./dump >db.sql'`, so that its
         /// pipes, redirections and `&&` happen under the lock. TEXT runs in `$SHELL`, or in `/bin/sh`
         /// if SHELL is unset, empty, `nologin`, `false` or `true`.
+        ///
+        /// The lock is released when the shell exits, so TEXT may only start a command with `&` if it
+        /// also has `wait`, `kill`, `setsid` or `$!`. Put tasklock's short options before -c.
         #[option(COMMAND = "command", parser = values::shell_text(),
             value_name = "TEXT", short = 'c', kind = ShellCommand, common)]
         pub(in crate::cli) shell_text: Option<OsString>,

@@ -59,7 +59,8 @@ options! {
         /// | Where the password file is named | Applies to |
         /// |---|---|
         /// | On the command line | Every URL. |
-        /// | In TASKLOCK_PASSWORD_FILE, even if that is inherited from an enclosing tasklock | Every URL, except one from --url or --url-file on the command line. |
+        /// | In TASKLOCK_PASSWORD_FILE | Every URL, except one from --url or --url-file on the command line. |
+        /// | By an enclosing tasklock | That run's server, with any database or user. |
         /// | In the user's configuration file | A URL in that file, or in the system-wide file. |
         /// | In the system-wide configuration file | A URL in that file. |
         ///

@@ -16,6 +16,8 @@ pub enum PasswordFile {
     None,
     /// The file has a lower precedence than the URL, so its password may be that of another server.
     Hidden(PathBuf),
+    /// An enclosing run has passed on a file, but for another server.
+    Withheld,
     Visible(PathBuf, Reader),
 }
 
@@ -26,6 +28,8 @@ impl PasswordFile {
 
         match self {
             PasswordFile::None => {}
+            PasswordFile::Withheld if has_password => {}
+            PasswordFile::Withheld => login.hint = Some(LoginHint::WithheldFile),
             PasswordFile::Hidden(path) | PasswordFile::Visible(path, _) if has_password => {
                 login
                     .hint

@@ -26,6 +26,8 @@ pub struct Ending {
     evident_signal: Option<Signal>,
     /// A signal to tasklock that arrived just before the exit, and so may have caused it.
     recent_signal: Option<Signal>,
+    /// Whether tasklock had received SIGTERM, even if another signal came first.
+    pub follows_sigterm: bool,
 }
 
 /// What happens to the processes that the main process has left behind, other than daemons.
@@ -85,12 +87,16 @@ impl Ending {
         received: &[(Signal, Tick)],
         now: Tick,
     ) -> Ending {
+        let signals = || received.iter().map(|&(signal, _)| signal);
+        let follows_sigterm = signals().any(|signal| signal == Signal::TERM);
+
         // If the status is unknown, assume what keeps the lock the longest.
         let Some(status) = status else {
             return Ending {
                 cleanup: Cleanup::TERMINATE_ALL,
                 evident_signal: None,
                 recent_signal: None,
+                follows_sigterm,
             };
         };
         let fatal_signal = status.signal().map(Signal::from_number);
@@ -102,7 +108,6 @@ impl Ending {
             }
         };
 
-        let signals = || received.iter().map(|&(signal, _)| signal);
         let evident = signals().find(|&signal| {
             matches!(signal, Signal::TERM | Signal::INT) || Some(signal) == reported
         });
@@ -117,7 +122,7 @@ impl Ending {
         let may_be_cut_short =
             !received.is_empty() || reported.is_some() || status.code() == Some(TIMED_OUT);
         let cleanup = match killed_by.or(interrupted_by) {
-            _ if signals().any(|signal| signal == Signal::TERM) => Cleanup::TERMINATE_ALL,
+            _ if follows_sigterm => Cleanup::TERMINATE_ALL,
             _ if has_carried_on => Cleanup::LeaveRunning,
             // nohup(1) promises that a process survives a hangup. It also marks the services of a
             // job that has succeeded in spite of a signal.
@@ -135,6 +140,7 @@ impl Ending {
             cleanup,
             evident_signal: evident,
             recent_signal: recent,
+            follows_sigterm,
         }
     }
 

@@ -66,6 +66,8 @@ pub struct Summary {
     pub assessment: Option<Assessment>,
     /// The signal that someone sent to tasklock, as Ctrl-C does, if it made the command exit.
     pub interrupted_by: Option<Signal>,
+    /// Whether tasklock received SIGTERM before the command exited.
+    pub was_terminated: bool,
     /// Why the run lost its lock, if it did.
     pub loss: Option<LossCause>,
     /// The store's reply to the release, if the lock was released.
@@ -86,6 +88,7 @@ impl Summary {
             command_status: None,
             assessment: None,
             interrupted_by: None,
+            was_terminated: false,
             loss: None,
             release: None,
             has_open_problem: false,

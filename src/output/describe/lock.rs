@@ -10,9 +10,6 @@ use crate::sys::user;
 use crate::text::duration::show_duration;
 use crate::text::printable::escape;
 
-/// Appended when another user's pause is still in effect after the caller's change.
-const OUTLASTED: &str = "; that pause outlasts yours and remains in effect";
-
 /// Sums up the lock's current state, as in `free` or `2 of 3 slots are held`.
 pub fn state(lock: &Status) -> String {
     match lock.paused() {
@@ -187,16 +184,21 @@ pub fn unknown_name(lock: &Status, hint: &str) -> String {
 /// `before` and `after` are the lock's status before and after the change.
 pub fn after_pause(before: &Status, after: &Status, who: &str) -> String {
     match after.paused() {
-        Some(pause) if pause.who != who => state(after) + OUTLASTED,
+        Some(pause) if pause.who != who => outlasting_pause(after),
         _ => state(after) + &earlier_pauses(before),
     }
+}
+
+/// Describes a lock whose pause lasts longer than the user has asked for.
+pub fn outlasting_pause(lock: &Status) -> String {
+    state(lock) + "; that pause outlasts yours and remains in effect"
 }
 
 /// Describes the state of a lock that has just been resumed, and the pauses that were lifted.
 pub fn after_resume(before: &Status, after: &Status) -> String {
     match after.paused() {
         // Someone has paused the lock again in the meantime.
-        Some(_) => state(after) + OUTLASTED,
+        Some(_) => outlasting_pause(after),
         None => state(after) + &earlier_pauses(before),
     }
 }

@@ -16,7 +16,8 @@ mod schedule;
 mod slot;
 
 pub use self::lock::{
-    after_pause, after_resume, details, health, separate_locks, state, suggestion, unknown_name,
+    after_pause, after_resume, details, health, outlasting_pause, separate_locks, state,
+    suggestion, unknown_name,
 };
 pub use self::participants::{absences, missing_hosts, shortfall};
 pub use self::pause::{paused, paused_and_held, until};

@@ -10,7 +10,6 @@ mod holding;
 pub mod skip;
 mod waiting;
 
-use std::path::Path;
 use std::time::Duration;
 
 use tracing::{debug, info, warn};
@@ -21,7 +20,6 @@ use self::waiting::WaitLog;
 use super::log::ALWAYS;
 use crate::model::{EventCode, Grant, LockName, Notice, Plan};
 use crate::text::duration::{millis, show_duration};
-use crate::text::printable;
 
 /// Logs what happens during a run. `--quiet` shows only errors, and messages whose target is
 /// [`ALWAYS`].
@@ -136,15 +134,4 @@ impl RunLog {
             Notice::ReleaseFailed(failure) => holding::release_failed(name, &failure),
         }
     }
-}
-
-/// Warns that the command's text has a `&>` that `shell` misreads. The text itself may hold a password.
-pub fn warn_about_background_command(shell: &Path) {
-    warn!(
-        target: ALWAYS,
-        event = EventCode::BackgroundCommand.as_str(),
-        "in {}, &> starts a command in the background, where the lock doesn't cover it: write \
-         >FILE 2>&1 or >>FILE 2>&1 instead",
-        printable::path(shell)
-    );
 }

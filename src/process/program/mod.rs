@@ -1,8 +1,7 @@
-//! Explains why a command's program can't be executed, or won't do what the user meant.
+//! Explains why a command's program can't be executed.
 //!
 //! Start with `spawn_failure.rs`, which turns a failed exec into a message. `preflight.rs` predicts
-//! such a failure without running anything, and `dash.rs` finds shell text that escapes the lock.
+//! such a failure without running anything.
 
-pub mod dash;
 pub mod preflight;
 pub mod spawn_failure;

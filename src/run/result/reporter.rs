@@ -133,7 +133,7 @@ impl<'a> Reporter<'a> {
 
         let exit = match interrupted_by {
             Some(signal) => Exit::Signal(signal),
-            None => exit_status(&finished.summary.outcome, args),
+            None => exit_status(&finished.summary, args),
         };
         notifier::after_run(self.notifier, &finished, exit, args, settings);
         exit
@@ -263,8 +263,12 @@ fn find_slip(run: &FinishedRun<'_>) -> Option<Slip> {
     }
 }
 
-fn exit_status(outcome: &Outcome, args: &RunArgs) -> Exit {
-    if outcome.is_already_done() && args.options.output.ok_if_done {
+fn exit_status(summary: &Summary, args: &RunArgs) -> Exit {
+    let outcome = &summary.outcome;
+    if summary.was_terminated && outcome.is_success() {
+        // The job has handled the signal, but the caller must not go on as if the work were done.
+        Exit::Signal(Signal::TERM)
+    } else if outcome.is_already_done() && args.options.output.ok_if_done {
         Code::Ok.into()
     } else {
         Exit::of_run(outcome, args.options.output.conflict_exit_code)

@@ -235,6 +235,7 @@ impl Command {
             command_status: self.exit_status(),
             assessment: Some(self.assessment(lock, cx)),
             interrupted_by: self.interrupted_by(cx),
+            was_terminated: self.ending().is_some_and(|ending| ending.follows_sigterm),
             loss: lock.loss().cloned(),
             release: None,
             has_open_problem: cx.has_open_problem() && !is_outcome_known,

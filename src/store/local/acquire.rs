@@ -174,7 +174,12 @@ impl Decider<'_, '_> {
 
         let state = &mut *self.state;
         let after_crash = state.clear_crashes(now);
-        let record = state.grant(slot.number, candidate.claim, candidate.started_at, now);
+        let record = state.grant(
+            slot.number,
+            candidate.claim,
+            candidate.earliest_start(),
+            now,
+        );
         record.uid = Some(user::id());
         let record = record.clone();
         state.record_request(candidate.participant());

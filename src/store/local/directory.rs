@@ -69,6 +69,14 @@ pub fn missing_default() -> Result<Option<PathBuf>> {
     Ok(path.symlink_metadata().is_err().then_some(path))
 }
 
+/// Returns the current user's default lock directory, or the directory in which it would be created.
+pub fn default_directory_or_parent() -> Option<PathBuf> {
+    let path = choose(user::id()).ok()?;
+    path.ancestors()
+        .find(|path| path.exists())
+        .map(Path::to_owned)
+}
+
 /// Chooses the path of a user's lock directory.
 ///
 /// All of the user's processes should pick the same path, even if their groups, capabilities and

@@ -17,6 +17,10 @@ use crate::text::duration::millis;
 /// within this time, we know that no duplicate of the request is in flight.
 const PROMPT_REPLY: Duration = Duration::from_millis(100);
 
+/// A reply that takes this long may have been held up by the server. A distant server answers sooner,
+/// even with a TLS handshake.
+const LATE_REPLY: Duration = Duration::from_secs(1);
+
 /// Builds a run's requests, and keeps the data from each reply that later requests will need.
 ///
 /// Each attempt to acquire the lock calls these methods in order: [`begin_acquire`],
@@ -31,9 +35,9 @@ pub struct RunState {
     /// When the run started, on the server's clock. The first reply to an acquire request sets
     /// this.
     started_at: Option<StoreTime>,
-    /// Whether `started_at` comes from a prompt reply. A request that was delayed on its way makes
-    /// the run look newer than it is, so until then, later replies may correct the time.
-    is_start_exact: bool,
+    /// The shortest time from the start of an attempt to a reply. A request that was delayed on its way makes
+    /// the run look newer than it is, so `started_at` may be too late by this much.
+    fastest_reply: Option<Duration>,
     /// When the run began waiting for the lock, which is when it first subscribed to its Pub/Sub
     /// channel.
     waiting_since: Option<Instant>,
@@ -69,6 +73,26 @@ enum AcquireRequests {
     MayBeInFlight,
 }
 
+/// How long the run had `waited` when its current attempt began. An attempt may take several requests.
+#[derive(Clone, Copy)]
+pub struct Age {
+    pub waited: Duration,
+    measured_at: Instant,
+}
+
+impl Age {
+    pub fn new(waited: Duration) -> Age {
+        Age {
+            waited,
+            measured_at: Instant::now(),
+        }
+    }
+
+    pub fn updated(self) -> Age {
+        Age::new(self.waited + self.measured_at.elapsed())
+    }
+}
+
 /// A snapshot of the server's clock, used to estimate the server's time later on.
 #[derive(Clone, Copy)]
 struct ServerClock {
@@ -88,6 +112,11 @@ impl RunState {
     /// subcommands that renew or release another process's lock.
     pub fn has_requested_lock(&self) -> bool {
         self.started_at.is_some()
+    }
+
+    /// Whether every reply so far has come late, so that the server may have misjudged when the run started.
+    pub fn is_start_doubtful(&self) -> bool {
+        self.fastest_reply.is_some_and(|time| time >= LATE_REPLY)
     }
 
     /// Whether the last acquire request got a reply. This is false before the first request.
@@ -159,15 +188,9 @@ impl RunState {
         }
     }
 
-    /// Records the `reply` to an acquire request, or `None` if the request failed. `waited` is the
-    /// time from the start of the run until the request was sent. `round_trip` is how long the
-    /// request took.
-    pub fn finish_acquire(
-        &mut self,
-        reply: Option<&Acquire>,
-        waited: Duration,
-        round_trip: Duration,
-    ) {
+    /// Records the `reply` to an acquire request, or `None` if the request failed. `round_trip` is
+    /// how long the request took.
+    pub fn finish_acquire(&mut self, reply: Option<&Acquire>, age: Age, round_trip: Duration) {
         if reply.is_none() || round_trip >= PROMPT_REPLY {
             self.acquire_requests = AcquireRequests::MayBeInFlight;
         } else if self.acquire_requests == AcquireRequests::Unknown {
@@ -177,10 +200,12 @@ impl RunState {
         if let Some(reply) = reply
             && let Some(clock) = self.server_clock
         {
-            if !self.is_start_exact {
-                let measured = clock.reading - waited;
+            if self.fastest_reply.is_none_or(|time| time >= PROMPT_REPLY) {
+                let measured = clock.reading - age.waited;
                 self.started_at = Some(self.started_at.unwrap_or(measured).min(measured));
-                self.is_start_exact = round_trip < PROMPT_REPLY;
+
+                let delay = age.measured_at.elapsed();
+                self.fastest_reply = Some(self.fastest_reply.unwrap_or(delay).min(delay));
             }
 
             self.last_queued = matches!(reply, Acquire::Queued(_)).then_some(clock.reading);

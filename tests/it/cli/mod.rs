@@ -1,9 +1,10 @@
 //! The command line: options, help, and what is said about mistakes.
 
 mod after_mistake;
-mod dash;
+mod background;
 mod help;
 mod hints;
+mod lost_words;
 mod names;
 mod one_wrong_word;
 mod options;

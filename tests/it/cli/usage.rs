@@ -250,14 +250,18 @@ fn an_en_dash_may_start_a_value_or_an_argument_after_the_double_hyphen() {
 
 #[rstest]
 fn a_long_argument_is_shortened_in_the_error_message(
-    #[values("--ttl ", "--name ", "--config ", "--quiet --")] prefix: &str,
+    #[values(
+        "--name=x --ttl ",
+        "--name ",
+        "--name=x --config ",
+        "--name=x --quiet --"
+    )]
+    prefix: &str,
 ) {
     let host = Host::new(LockFiles);
     let long = "x".repeat(5000);
 
-    let run = host
-        .tasklock(&format!("--name=x {prefix}{long} true"))
-        .run();
+    let run = host.tasklock(&format!("{prefix}{long} true")).run();
 
     run.expect_in_stderr(&long[..50]);
     assert!(run.stderr.len() < 300, "{run}");

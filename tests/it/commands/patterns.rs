@@ -158,31 +158,32 @@ fn during_an_outage_a_change_to_many_locks_gives_up_after_the_first() {
 }
 
 #[rstest]
-fn a_pattern_that_shortens_pauses_ends_with_a_warning_about_them(
-    #[values(LockFiles, Redis)] store: Store,
-) {
+fn a_pattern_never_shortens_a_pause_but_a_name_does(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     run_job_exiting_with(&host, "unpaused", 0);
+    let colleague = |args| host.tasklock(args).env("SUDO_USER", "other").run();
     for args in [
-        "pause purge vacuum named 7d --reason broken",
-        "pause brief 1h",
+        "pause purge named shared 7d --reason old",
+        "pause brief 1h --reason old",
     ] {
         host.tasklock(args).run().expect_code(0);
     }
-    let by_colleague = host.tasklock("pause lasting 7d").env("SUDO_USER", "other");
-    by_colleague.run().expect_code(0);
+    colleague("pause lasting shared 9d --reason theirs").expect_code(0);
 
-    let pause = host.tasklock("pause * named 2h").run();
+    let pause = host.tasklock("pause * named 2h --reason new").run();
 
-    pause.expect_code(0);
-    let warning = pause.stderr.lines().last().unwrap();
-    let quoted_names = Vec::from_iter(warning.split('"').skip(1).step_by(2));
-    assert_eq!(quoted_names, ["purge", "vacuum"], "{pause}");
-    assert!(warning.contains("\"purge\" was paused until 2"), "{pause}");
-    assert!(warning.ends_with("reason: broken"), "{pause}");
-
-    host.tasklock("pause * 3h")
-        .run()
-        .expect_code(0)
-        .expect_not_printed("the pattern");
+    pause.expect_code(0).expect_in_stdout("outlasts yours");
+    // Once the colleague's pauses are short, our own show.
+    colleague("pause lasting shared 1m").expect_code(0);
+    for (lock, reason) in [
+        ("purge", "old"),
+        ("shared", "old"),
+        ("named", "new"),
+        ("brief", "new"),
+        ("lasting", "new"),
+        ("unpaused", "new"),
+    ] {
+        let status = host.tasklock("status --json").arg(lock).run().json();
+        assert_eq!(status["pause"]["reason"], reason, "{lock}");
+    }
 }

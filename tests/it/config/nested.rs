@@ -2,7 +2,7 @@
 
 use rstest::rstest;
 
-use crate::support::{Finished, Host, Job, Redis};
+use crate::support::{Finished, Host, Redis};
 
 /// Runs `script` under the lock files `outer` and `inner`. In `config`, REDIS stands for the server's URL.
 fn run_under_lock_files(host: &Host, config: &str, script: &str) -> Finished {
@@ -39,42 +39,4 @@ fn require_redis_spares_only_subcommands_about_an_enclosing_lock(
     let config = "url = 'REDIS'\nrequire-redis = true";
 
     run_under_lock_files(&host, config, &format!("tasklock {args}")).expect_code(code);
-}
-
-#[rstest]
-fn a_nested_run_warns_that_it_ignores_the_redis_of_its_section(
-    #[values("url = 'REDIS'", "url-file = 'url'")] setting: &str,
-) {
-    let host = Host::new(Redis);
-    host.work.write("url", &host.url);
-    let config = format!("[lock.publish]\n{setting}");
-    let _other_host = Job::start(host.tasklock("--name publish"));
-    let publish = "tasklock -q --name publish true";
-    let remedy = "env -u TASKLOCK_URL -u TASKLOCK_URL_FILE -u TASKLOCK_PASSWORD_FILE";
-
-    run_under_lock_files(&host, &config, publish)
-        .expect_code(0)
-        .expect_in_stderr("\"publish\" does not exclude other hosts")
-        .expect_in_stderr(remedy);
-
-    run_under_lock_files(&host, &config, &format!("{remedy} {publish}"))
-        .expect_code(75)
-        .expect_silent();
-}
-
-#[rstest]
-#[case::no_section("url = 'REDIS'", "")]
-#[case::local_section("[lock.publish]\nurl = 'local:'", "")]
-#[case::own_choice("[lock.publish]\nurl = 'REDIS'", "--url $TASKLOCK_URL")]
-fn other_nested_runs_use_the_lock_files_quietly(#[case] config: &str, #[case] options: &str) {
-    let host = Host::new(Redis);
-
-    let run = run_under_lock_files(
-        &host,
-        config,
-        &format!("tasklock {options} --name publish true"),
-    );
-
-    run.expect_code(0).expect_silent();
-    assert!(host.locks.file("publish.lock").exists());
 }

@@ -56,7 +56,9 @@ fn the_environment_variables_that_a_command_gets_are_documented() {
 
     // Some environment variables are only set with these options.
     let run = host
-        .tasklock("--name job --slots 2 --notify true -- env")
+        .tasklock("--name job --slots 2 --notify true")
+        .url(&host.url)
+        .arg("env")
         .run();
 
     // `TASKLOCK_URL` comes from the test's host.

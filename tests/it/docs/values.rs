@@ -86,7 +86,7 @@ fn the_reference_has_the_limits_that_errors_name() {
         ("--config", large.display().to_string(), "1 MiB"),
     ] {
         let run = host
-            .tasklock("--name x")
+            .tasklock(if option == "--name" { "" } else { "--name x" })
             .args([option, &value, "echo", "ran"])
             .run();
 

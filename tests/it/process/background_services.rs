@@ -273,7 +273,8 @@ fn a_success_code_under_c_is_not_a_death_by_a_signal(
     #[case] service_survives: bool,
 ) {
     let host = Host::new(LockFiles);
-    let text = START_SERVICE_AND_EXIT_143.replace("exit 143", last_step);
+    // Without the `$!`, tasklock would refuse the text.
+    let text = START_SERVICE_AND_EXIT_143.replace("exit 143", &format!(": $!; {last_step}"));
     let run = host.tasklock(&format!(
         "--name job --kill-after 100ms --success-codes {codes} -c"
     ));

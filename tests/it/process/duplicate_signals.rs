@@ -214,7 +214,7 @@ fn a_signal_to_both_tasklock_and_its_guard_reaches_the_command_once(#[case] kill
         wait_for_logged_signals(&host, 1);
         thread::sleep(DUPLICATE_WINDOW);
         let_job_finish(&host);
-        run.wait().expect_code(0);
+        run.wait().expect_signal(SIGTERM);
         logged_signals(&host)
     });
 }
@@ -236,5 +236,5 @@ fn a_signal_that_is_repeated_without_pause_is_not_dropped_forever() {
     });
 
     let_job_finish(&host);
-    run.wait().expect_code(0);
+    run.wait().expect_signal(SIGTERM);
 }

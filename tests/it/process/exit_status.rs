@@ -1,6 +1,6 @@
 //! The exit status of a run is that of its command.
 
-use nix::sys::signal::Signal::{SIGINT, SIGTERM};
+use nix::sys::signal::Signal::{self, SIGHUP, SIGINT, SIGTERM};
 use rstest::rstest;
 
 use crate::support::process::{parent, send};
@@ -57,19 +57,56 @@ fn a_run_dies_from_a_signal_that_another_process_sent_to_its_command() {
     host.expect_free("job");
 }
 
+/// The job exits with `code` after the last of the `signals`. `None` stands for a death from SIGTERM.
 #[rstest]
-fn a_command_that_handles_a_signal_decides_the_exit_code(#[values(0, 9)] code: i32) {
+#[case::failure(&[SIGTERM], 9, Some(9))]
+#[case::success(&[SIGTERM], 0, None)]
+#[case::success_after_both(&[SIGINT, SIGTERM], 0, None)]
+#[case::success_after_sigint(&[SIGINT], 0, Some(0))]
+#[case::success_after_sighup(&[SIGHUP], 0, Some(0))]
+fn a_command_that_handles_a_signal_decides_the_exit_code_except_for_0_after_sigterm(
+    #[case] signals: &[Signal],
+    #[case] code: i32,
+    #[case] expected: Option<i32>,
+) {
     let host = Host::new(LockFiles);
+    let count = signals.len();
     let script = format!(
-        "exec 2> /dev/null; trap 'exit {code}' TERM; echo $$ > pid; while :; do sleep 0.02; done"
+        "exec 2> /dev/null; n=0; trap 'n=$((n + 1)); echo got $n' HUP INT TERM; echo got 0
+        while [ $n -lt {count} ]; do sleep 0.02; done; exit {code}"
     );
-    let run = host.tasklock("--name job").sh(&script).start();
-    host.work.wait_for_pid("pid");
+    let mut run = host.tasklock("--name job").sh(&script).start();
 
-    run.signal(SIGTERM);
+    for (index, signal) in signals.iter().enumerate() {
+        run.wait_for_stdout(&format!("got {index}"));
+        run.signal(*signal);
+    }
 
-    run.wait().expect_code(code).expect_silent();
+    let finished = run.wait();
+    match expected {
+        Some(code) => finished.expect_code(code).expect_silent(),
+        None => finished.expect_signal(SIGTERM).expect_silent(),
+    };
     host.expect_free("job");
+}
+
+#[test]
+fn an_outer_run_does_not_take_a_terminated_job_for_done() {
+    let host = Host::new(LockFiles);
+    let outer = || host.tasklock("--name outer --once-key v1 --");
+    let script = "trap 'exit 0' TERM; echo $INNER > pid; while :; do sleep 0.02; done";
+    let inner = [
+        "sh",
+        "-c",
+        "INNER=$$ exec tasklock --name job -- sh -c \"$0\"",
+        script,
+    ];
+    let run = outer().args(inner).start();
+
+    send(host.work.wait_for_pid("pid"), SIGTERM);
+
+    run.wait().expect_signal(SIGTERM);
+    outer().arg("true").run().expect_code(0);
 }
 
 /// tasklock kills itself with the signal that killed its command, and SIGQUIT normally dumps core.

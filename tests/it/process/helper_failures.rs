@@ -2,6 +2,7 @@
 
 use nix::sys::signal::Signal::{self, SIGKILL, SIGSTOP, SIGTERM, SIGWINCH};
 use rstest::rstest;
+use std::os::unix::process::ExitStatusExt;
 
 use super::fixtures::{
     WRITE_PID_AND_KEEP_LOGGING_SIGNALS, find_named, let_job_finish, logged_signals,
@@ -114,7 +115,7 @@ fn a_signal_is_forwarded_even_if_the_witness_is_dead_or_suspended(
 
     wait_for_logged_signals(&host, 1);
     let_job_finish(&host);
-    assert_eq!(terminal.wait().code(), Some(0));
+    assert_eq!(terminal.wait().signal(), Some(SIGTERM as i32));
     assert_eq!(logged_signals(&host), ["TERM"]);
 }
 

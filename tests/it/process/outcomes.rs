@@ -46,7 +46,8 @@ fn a_trap_that_exits_cancels_the_job(
     run.wait_for_stdout("terminating");
     host.expect_held("job");
     let_job_finish(&host);
-    run.wait().expect_code(code);
+    let status = if signal == SIGTERM { 143 } else { code };
+    assert_eq!(run.wait().shell_status(), status);
     assert_eq!(host.work.read("events"), notified_events);
 
     // A cancelled job doesn't count as done, even after exit 0.

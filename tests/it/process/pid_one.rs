@@ -27,6 +27,20 @@ fn a_signal_that_killed_the_command_is_reported_as_128_plus_its_number() {
 }
 
 #[test]
+fn a_job_that_exits_with_0_after_sigterm_is_reported_as_143() {
+    needs!(Namespaces);
+    let host = Host::new(LockFiles);
+    let script = "trap 'exit 0' TERM; kill -TERM 1; while :; do sleep 0.02; done";
+
+    let run = host
+        .tasklock("--name job")
+        .sh(script)
+        .under(process::pid_one());
+
+    run.run().expect_code(143);
+}
+
+#[test]
 fn orphans_are_reaped() {
     needs!(Namespaces);
     let host = Host::new(LockFiles);

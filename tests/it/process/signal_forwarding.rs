@@ -42,7 +42,7 @@ fn each_signal_to_tasklock_or_its_process_group_reaches_the_command_once() {
     }
 
     let_job_finish(&host);
-    run.wait().expect_code(0).expect_silent();
+    run.wait().expect_signal(SIGTERM).expect_silent();
     assert_eq!(logged_signals(&host), sent);
 }
 
@@ -60,7 +60,7 @@ fn with_foreground_the_command_shares_the_process_group_and_still_gets_signals()
 
     wait_for_logged_signals(&host, 1);
     let_job_finish(&host);
-    run.wait().expect_code(0);
+    run.wait().expect_signal(SIGTERM);
     assert_eq!(logged_signals(&host), ["TERM"]);
 }
 

@@ -129,7 +129,7 @@ fn a_signal_to_tasklock_alone_reaches_the_command_once() {
     }
 
     let_job_finish(&host);
-    assert_eq!(terminal.wait().code(), Some(0));
+    assert_eq!(terminal.wait().signal(), Some(SIGTERM as i32));
     assert_eq!(logged_signals(&host), ["TERM", "INT", "USR1"]);
 }
 
@@ -157,7 +157,7 @@ fn a_signal_to_the_whole_process_group_reaches_the_command_once() {
     wait_for_logged_signals(&host, 3);
 
     let_job_finish(&host);
-    assert_eq!(terminal.wait().code(), Some(0));
+    assert_eq!(terminal.wait().signal(), Some(SIGTERM as i32));
     assert_eq!(logged_signals(&host), ["TERM", "INT", "HUP"]);
 }
 

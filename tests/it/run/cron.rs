@@ -107,7 +107,7 @@ fn a_once_option_lifts_the_hold_and_the_limit_on_waiting() {
 #[test]
 fn lock_files_have_to_be_chosen_on_purpose() {
     let host = Host::new(LockFiles);
-    let job = |name| entry(&host, "@daily", "--name").arg(name);
+    let job = |name| host.tasklock("--cron @daily --name").arg(name);
     let nested = "tasklock --name inner true";
 
     entry(&host, "@daily", "true")

@@ -1,4 +1,4 @@
-//! `--once-since due` on random schedules, around the clock changes of several time zones.
+//! `--once-since due` on random periods, and on random schedules around the clock changes of several time zones.
 //!
 //! The expected due times come from a model of cron in this file, which shares no code with the program.
 
@@ -67,6 +67,21 @@ fn field(count: i8, likely: &'static [i8]) -> impl Strategy<Value = Field> {
     ]
 }
 
+fn options(schedule: &str) -> RunOptions {
+    let args = [
+        "--name=job",
+        "--once-since=due",
+        "--schedule",
+        schedule,
+        "true",
+    ]
+    .map(OsString::from);
+    match CommandLine::new(&args).parse().unwrap() {
+        Command::Run(args) => args.options,
+        other => panic!("{other:?}"),
+    }
+}
+
 #[derive(Debug)]
 struct Schedule {
     minute: Field,
@@ -78,13 +93,7 @@ struct Schedule {
 impl Schedule {
     fn options(&self) -> RunOptions {
         let [minute, hour, weekday] = [&self.minute, &self.hour, &self.weekday].map(Field::text);
-        let schedule = format!("--schedule={minute} {hour} * * {weekday} {}", self.zone);
-        let args = ["--name=job", &schedule, "--once-since=due", "true"].map(OsString::from);
-
-        match CommandLine::new(&args).parse().unwrap() {
-            Command::Run(args) => args.options,
-            other => panic!("{other:?}"),
-        }
+        options(&format!("{minute} {hour} * * {weekday} {}", self.zone))
     }
 
     fn matches(&self, time: DateTime) -> bool {
@@ -230,6 +239,27 @@ proptest! {
                     prop_assert_eq!(runs, 1, "due at {}", due_at.display_with_offset(zone.to_offset(due_at)));
                 }
             }
+        }
+    }
+
+    /// Each host's timer fires once in each period, with a phase of its own that is clear of the margins.
+    #[test]
+    fn every_period_gets_exactly_one_run_whatever_the_phases_of_the_timers(
+        seconds in prop_oneof![3..600_i64, 600..3_000_000_i64],
+        start in 1_700_000_000..2_200_000_000_i64,
+        timers in vec((0..=100, -49..=49), 1..4),
+    ) {
+        let options = options(&format!("{seconds}s"));
+        let period = SignedDuration::from_secs(seconds);
+        let margin = (period / 3).min(MINUTE * 2);
+        let first_due_at = Timestamp::from_second(start / seconds * seconds).unwrap();
+        let mut lock = LocalRules::default();
+
+        for due_at in (0..8).map(|number| first_due_at + period * number) {
+            let starts = timers.iter().map(|&(phase, error)| {
+                (due_at + (period - margin * 2) * phase / 100, margin * error / 100)
+            });
+            prop_assert_eq!(count_runs(&mut lock, &options, starts.collect()), 1, "due at {}", due_at);
         }
     }
 }

@@ -33,6 +33,7 @@ mod requests;
 mod retries;
 mod sequence;
 mod shared_lock;
+mod stalled_store;
 mod statistics;
 mod step_of;
 mod stop;

@@ -35,6 +35,8 @@ fn expect_codes(host: &Host, options: &str, runs: &[(&str, i32)]) {
 #[case("*/3 * * * *", ["09:00:00", "09:01:59", "09:02:01", "09:03:00"])]
 #[case("* * * * *", ["09:00:00", "09:00:39", "09:00:41", "09:01:00"])]
 #[case("0,1 9,17 * * *", ["09:01:00", "16:59:39", "16:59:41", "17:00:00"])]
+#[case("30m", ["09:14:00", "09:27:59", "09:28:01", "09:44:00"])]
+#[case("90s", ["09:00:00", "09:00:59", "09:01:01", "09:01:30"])]
 #[case("@hourly Asia/Kolkata", ["09:30:00", "10:27:59", "10:28:01", "10:30:00"])]
 fn a_period_begins_a_margin_before_its_due_time(
     #[case] schedule: &str,
@@ -107,13 +109,19 @@ fn a_schedule_without_a_zone_follows_the_local_time() {
     "",
     "",
     64,
-    "--once-since \"due\" needs the job's crontab fields in --schedule or --cron"
+    "--once-since \"due\" needs the job's schedule in --schedule or --cron"
 )]
 #[case(
     "",
-    "--schedule 5m",
+    "--schedule '0 3 */2 * 1-5'",
     64,
-    "in --schedule or --cron; with a period, use --once-per instead"
+    "write 1-31/2 if either field has to match, or */100,1-31/2 if both have to"
+)]
+#[case(
+    "",
+    "--schedule '0 3 1-7 * */3 UTC'",
+    64,
+    "write 0-6/3 if either field has to match, or */100,0-6/3 if"
 )]
 #[case(
     "",
@@ -137,10 +145,10 @@ fn a_schedule_without_a_zone_follows_the_local_time() {
     "--cron \"@daily Mars/Base\": this host has no time zone"
 )]
 #[case(
-    "schedule = '5m'",
+    "schedule = '0 3 */2 * mon'",
     "",
     78,
-    "config.toml:2: schedule: --once-since due needs crontab fields"
+    "config.toml:2: schedule: schedulers disagree"
 )]
 #[case(
     "schedule = '61 * * * *'",
@@ -167,13 +175,9 @@ fn a_run_without_usable_fields_is_refused(
 }
 
 #[rstest]
-#[case(
-    "",
-    64,
-    "config.toml:2: once-since \"due\" needs the job's crontab fields"
-)]
+#[case("", 64, "config.toml:2: once-since \"due\" needs the job's schedule")]
 #[case("--schedule often", 64, "--schedule \"often\"")]
-#[case("--schedule 5m", 64, "use --once-per")]
+#[case("--schedule '0 3 */2 * 1'", 64, "schedulers disagree")]
 fn due_in_a_section_needs_usable_fields_too(
     #[case] options: &str,
     #[case] code: i32,
@@ -277,21 +281,21 @@ fn config_and_doctor_leave_the_schedule_to_the_jobs_command_line(
 
     with_section(&host, "once-since = 'due'", args)
         .expect_code(0)
-        .expect_not_printed("crontab fields");
+        .expect_not_printed("needs the job");
 }
 
 #[rstest]
-fn config_and_doctor_report_a_period_beside_due(
+fn config_and_doctor_report_ambiguous_days_beside_due(
     #[values("config", "config job", "doctor", "doctor job")] args: &str,
 ) {
     let host = Host::new(LockFiles);
 
-    let check = with_section(&host, "once-since = 'due'\nschedule = '5m'", args);
+    let check = with_section(&host, "once-since = 'due'\nschedule = '0 3 */2 * 1'", args);
 
     assert_ne!(check.code, Some(0), "{check}");
     let output = format!("{}{}", check.stdout, check.stderr);
     assert!(
-        output.contains("config.toml:3: schedule: --once-since due needs crontab fields"),
+        output.contains("config.toml:3: schedule: schedulers disagree"),
         "{check}"
     );
 }
@@ -306,4 +310,51 @@ fn any_other_value_is_still_refused_with_a_hint_at_due(
     run.args([value, "echo", "ran"])
         .run()
         .expect_error(64, "or \"due\" to follow --schedule or --cron");
+}
+
+#[rstest]
+#[case("0 3 1-31/2 * 1-5", "due")]
+#[case("0 3 */100,1-31/2 * 1-5", "due")]
+#[case("0 3 1-7 * 0-6/3", "due")]
+#[case("0 3 1-7 * */100,0-6/3", "due")]
+#[case("0 3 */2 * *", "due")]
+#[case("0 3 */2 * ?", "due")]
+#[case("0 3 */1 * 1-5", "due")]
+#[case("0 3 * * */2", "due")]
+#[case("30 5 1-7 * */7", "due")]
+#[case("30 5 */31 * 1", "due")]
+#[case("0 3 */2 * 1-5", "01:00")]
+fn other_day_fields_are_accepted(#[case] fields: &str, #[case] since: &str) {
+    let host = Host::new(LockFiles);
+
+    let run = host
+        .tasklock("--dry-run --name job --once-since")
+        .args([since, "--schedule", fields, "--", "true"])
+        .run();
+
+    run.expect_code(0);
+}
+
+/// Madrid's clocks go forward on March 31, so its 01:00 is 00:00 in UTC until then, and 23:00 afterwards.
+#[rstest]
+#[case::zone_of_schedule("--schedule '0 1 * * * Europe/Madrid' --once-since 00:00", 0)]
+#[case::zone_of_cron("--cron '0 1 * * * Europe/Madrid' --once-since 00:00", 0)]
+#[case::own_zone("--schedule '0 1 * * * Europe/Madrid' --once-since '00:00 UTC'", 75)]
+#[case::no_zone("--schedule '0 1 * * *' --once-since 00:00", 75)]
+#[case::invalid_zone("--schedule '0 1 * * * Mars/Base' --once-since 00:00", 75)]
+fn a_time_of_day_without_a_zone_takes_the_one_in_the_schedule(
+    #[case] options: &str,
+    #[case] second_code: i32,
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(Redis);
+
+    for (time, code) in [("00:00:05", 0), ("23:00:05", second_code)] {
+        host.clock()
+            .stop_for_programs(&format!("2019-03-31T{time}Z"));
+        let run = host.shell(&format!(
+            "TZ=UTC CRON_TZ=Europe/Madrid tasklock --name job {options} -- true"
+        ));
+        run.run().expect_code(code);
+    }
 }

@@ -282,6 +282,11 @@ impl Finished {
         self
     }
 
+    /// What a shell would have in `$?`.
+    pub(crate) fn shell_status(&self) -> i32 {
+        self.code.unwrap_or_else(|| 128 + self.signal.unwrap())
+    }
+
     /// Standard output, parsed as one JSON value.
     #[track_caller]
     pub(crate) fn json(&self) -> Value {

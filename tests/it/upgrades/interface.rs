@@ -200,11 +200,8 @@ impl NameCollector {
     /// A run that logs every message as JSON, and writes a report.
     fn verbose_run(&self, lock: &str, args: &str) -> Cmd {
         let reporting = "--log-format json -vv --holder pod-7 --reason r --report report";
-
-        // If `args` has a second `--url`, the run also logs the warning `url_ignored`.
-        let url = &self.host.url;
         self.host
-            .tasklock(&format!("--name {lock} --url {url} {reporting} {args}"))
+            .tasklock(&format!("--name {lock} {reporting} {args}"))
     }
 
     /// Adds how a run ended, its report, and its messages.
@@ -241,20 +238,21 @@ impl NameCollector {
             "/",
             "--nonsense true",
             "--max-runtime 0.1 sleep 1000",
-            "--min-hold 1h --slots 1 --name short true",
-            "--min-hold 1h --slots 1 --name short true",
-            "--once-per 1h --name hourly true",
-            "--once-per 1h --name hourly true",
-            "--once-per 1h --name failing false",
-            "--once-per 1h --name failing false",
-            "--once-per 1h --name failing false",
-            "--once-key today --name daily true",
-            "--once-key today --name daily true",
             "--url redis://127.0.0.1:1 --store-timeout 0.1 true",
             "--url redis://127.0.0.1:1 --store-timeout 0.1 --on-unavailable skip true",
             "--url redis://127.0.0.1:1 --store-timeout 0.1 --on-unavailable run true",
         ] {
             self.run_and_add(self.verbose_run("job", args));
+        }
+        for (lock, args, count) in [
+            ("short", "--min-hold 1h --slots 1 true", 2),
+            ("hourly", "--once-per 1h true", 2),
+            ("failing", "--once-per 1h false", 3),
+            ("daily", "--once-key today true", 2),
+        ] {
+            for _ in 0..count {
+                self.run_and_add(self.verbose_run(lock, args));
+            }
         }
         self.run_and_add(self.verbose_run("job", "").sh("kill $$"));
         self.run_and_add(

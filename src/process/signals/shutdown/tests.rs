@@ -303,8 +303,11 @@ impl World {
                 self.deliver(signal, pid);
             } else if let Some(simulated) = self.find(pid) {
                 let parent = target.parent.and_then(|parent| processes.get(parent));
+                // A relay passes the signal on to its command, but not to the reader of its output.
+                let reads_parent = parent
+                    .is_some_and(|parent| parent.stdout.is_some() && parent.stdout == target.stdin);
                 assert!(
-                    parent.is_none_or(|parent| !parent.may_be_signalled),
+                    reads_parent || parent.is_none_or(|parent| !parent.may_be_signalled),
                     "the relay of {pid} is bypassed"
                 );
                 simulated.is_reported = true;

@@ -5,7 +5,6 @@ use std::mem;
 use std::time::Duration;
 
 use super::State;
-use super::once::attempts_start;
 use crate::model::limits::FENCE_MAX;
 use crate::model::{
     Blocker, Claim, Fence, Holder, Participant, RunOutcome, Skip, Slot, SlotState, StoreTime,
@@ -52,6 +51,12 @@ impl Candidate<'_> {
     /// requested the lock).
     pub fn participant(&self) -> Participant {
         Participant::new(&self.claim.holder, self.first_started_at)
+    }
+
+    /// The start time that decides the run's period. A stalled request makes `started_at` too late, and a
+    /// clock that was set back makes `first_started_at` too late.
+    pub fn earliest_start(&self) -> StoreTime {
+        self.started_at.min(self.first_started_at)
     }
 
     /// Returns an upper bound on when a newly discovered crash happened.
@@ -116,7 +121,7 @@ impl State {
         now: StoreTime,
     ) -> Option<Skip> {
         let claim = candidate.claim;
-        let started_at = candidate.started_at;
+        let started_at = candidate.earliest_start();
 
         if let Some(sequence) = &claim.sequence
             && let Some(later_build) = self.outdated_by(sequence)
@@ -137,10 +142,8 @@ impl State {
             return Some(Skip::DoneForKey);
         }
 
-        let counts_from = attempts_start(claim, started_at, candidate.first_started_at);
         let once = self.with_crashes(candidate.crashed_by(now), now);
-        if let Some(attempts) = once.exhausted_attempts(claim, self.running(now), counts_from, now)
-        {
+        if let Some(attempts) = once.exhausted_attempts(claim, self.running(now), started_at, now) {
             let has_new_crash = self.new_crashes(now).next().is_some();
             return Some(if has_new_crash {
                 Skip::CrashedInPeriod(attempts)

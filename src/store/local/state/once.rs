@@ -107,22 +107,6 @@ impl State {
     }
 }
 
-/// Returns the start time that decides which attempts count for a run. `started_at` is computed from
-/// the run's current request, and `first_started_at` from its first request.
-pub(super) fn attempts_start(
-    claim: &Claim,
-    started_at: StoreTime,
-    first_started_at: StoreTime,
-) -> StoreTime {
-    // `--once-since` counts the failures since the run started. A delayed request makes `started_at`
-    // too late, and a clock that was set back makes `first_started_at` too late, so use the earlier
-    // of the two.
-    match claim.once_since {
-        Some(_) => started_at.min(first_started_at),
-        None => started_at,
-    }
-}
-
 impl Once {
     pub(super) fn is_done_for_key(&self, claim: &Claim) -> bool {
         claim.once_key.is_some() && claim.once_key == self.key

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::State;
-use super::once::{PendingSuccess, attempts_start};
+use super::once::PendingSuccess;
 use crate::model::{Claim, Holder, Release, ReleaseReason, RunOutcome, RunResult, Slot, StoreTime};
 
 /// What a run tells the store when it releases its slot.
@@ -13,6 +13,13 @@ pub struct ReleaseRequest<'a> {
     pub reason: &'a ReleaseReason,
     /// When the run started, as worked out at its first request for the lock.
     pub first_started_at: StoreTime,
+}
+
+impl ReleaseRequest<'_> {
+    /// When the run started; see [`Candidate::earliest_start`](super::Candidate::earliest_start).
+    fn earliest_start(&self, result: &RunResult, now: StoreTime) -> StoreTime {
+        self.first_started_at.min(now - result.elapsed)
+    }
 }
 
 /// Returns the later of two start times. Ignores `recorded` if it is in the future, because the
@@ -106,13 +113,8 @@ impl State {
     /// Updates the records for `--once-per`, `--once-since` and `--once-key`. A run that
     /// `was_stopped` doesn't use up an attempt, because the waiter or the newer run that takes over
     /// could otherwise have none left.
-    fn record_result(
-        &mut self,
-        claim: &Claim,
-        reason: &ReleaseReason,
-        was_stopped: bool,
-        now: StoreTime,
-    ) {
+    fn record_result(&mut self, request: ReleaseRequest<'_>, was_stopped: bool, now: StoreTime) {
+        let ReleaseRequest { claim, reason, .. } = request;
         let is_attempt = finished_command(reason).is_some() && !was_stopped;
         match finished_command(reason) {
             Some(result) if result.outcome.is_success() => {
@@ -120,9 +122,9 @@ impl State {
                     self.once.key = claim.once_key.clone();
                 }
                 if claim.completes_job() {
-                    self.record_success(claim, started_at(result, now), now);
+                    self.record_success(claim, request.earliest_start(result, now), now);
                 } else if claim.once_per.is_some() {
-                    self.defer_success(claim, started_at(result, now));
+                    self.defer_success(claim, request.earliest_start(result, now));
                 }
             }
             _ if claim.once_per.is_some() && !is_attempt => self.once.uncount_attempt(),
@@ -172,18 +174,14 @@ impl State {
         request: ReleaseRequest<'_>,
         now: StoreTime,
     ) -> Release {
-        let ReleaseRequest {
-            claim,
-            reason,
-            first_started_at,
-        } = request;
+        let ReleaseRequest { claim, reason, .. } = request;
 
         let stored = self.slots.get(&granted.slot);
         let was_stopped = stored
             .is_some_and(|slot| slot.token == granted.token && slot.stop_requested_by.is_some());
 
         self.free_slot(granted, claim, reason, now);
-        self.record_result(claim, reason, was_stopped, now);
+        self.record_result(request, was_stopped, now);
 
         let is_success = finished_command(reason).is_some_and(|run| run.outcome.is_success());
         if is_success
@@ -195,8 +193,7 @@ impl State {
 
         match finished_command(reason) {
             Some(result) if !result.outcome.is_success() => {
-                let counts_from = attempts_start(claim, started_at(result, now), first_started_at);
-                self.after_failure(claim, counts_from, now)
+                self.after_failure(claim, request.earliest_start(result, now), now)
             }
             _ => Release::Released,
         }
@@ -209,9 +206,4 @@ fn finished_command(reason: &ReleaseReason) -> Option<&RunResult> {
         ReleaseReason::Ran(result) if result.outcome != RunOutcome::NotStarted => Some(result),
         _ => None,
     }
-}
-
-/// Returns when the run started.
-fn started_at(result: &RunResult, now: StoreTime) -> StoreTime {
-    now - result.elapsed
 }

@@ -64,12 +64,18 @@ impl State {
     /// Frees a slot for `stop --force`, and records its run as having lost the lock. If the slot is
     /// reserved, its pipeline is overtaken.
     pub fn free_by_force(&mut self, number: u32, now: StoreTime) {
-        let Some(slot) = self.slots.get(&number) else {
+        let Some(slot) = self.slots.get_mut(&number) else {
             return;
         };
         let state = slot.state(now);
         if state == SlotState::Reserved {
             return self.cancel_pipeline(number);
+        }
+
+        // A crashed run has only its minimum hold left. Its record stays, for the next run to report.
+        if state == SlotState::Crashed {
+            slot.min_hold_until = StoreTime::UNSET;
+            return;
         }
 
         // The holder won't get to release its slot, so refund its attempt unless a new period has begun.

@@ -78,12 +78,17 @@ pub enum LoginHint {
     HiddenFile(PathBuf),
     /// This password file isn't used, because the URL has a password.
     OverriddenFile(PathBuf),
+    /// An enclosing run's password file isn't used, because it is for another server.
+    WithheldFile,
 }
 
 impl LoginHint {
     pub fn is_about_file(&self) -> bool {
-        use LoginHint::{FromFile, HiddenFile, OverriddenFile};
-        matches!(self, FromFile(_) | HiddenFile(_) | OverriddenFile(_))
+        use LoginHint::{FromFile, HiddenFile, OverriddenFile, WithheldFile};
+        matches!(
+            self,
+            FromFile(_) | HiddenFile(_) | OverriddenFile(_) | WithheldFile
+        )
     }
 }
 

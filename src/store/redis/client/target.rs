@@ -1,5 +1,6 @@
 //! The servers listed in a store URL.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::{fmt, iter};
@@ -119,6 +120,20 @@ impl Target {
         };
         let tls = self.first_server.tls().cloned();
         server.clone().with_login(login.clone()).with_tls(tls)
+    }
+
+    /// Identifies who gets to see the password: the servers and how they are reached, but not the
+    /// database or the user.
+    pub fn identity(&self) -> String {
+        let addresses =
+            BTreeSet::from_iter(self.servers().map(|server| server.address().to_string()));
+        let scheme = if self.first_server.has_tls() {
+            "rediss"
+        } else {
+            "redis"
+        };
+        let master = self.master.as_ref().map_or("", |master| &master.name);
+        format!("{scheme} {} {master}", Vec::from_iter(addresses).join(","))
     }
 
     /// Whether both URLs have the same addresses, master and database.

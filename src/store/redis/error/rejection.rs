@@ -150,6 +150,10 @@ impl fmt::Display for LoginHint {
             LoginHint::UnexpandedVariable => "an environment variable in the URL was not expanded",
             LoginHint::OnlyUsername => "a password without a user is written :password@",
             LoginHint::PercentSignInPassword => "in the URL, a % in a password is written %25",
+            LoginHint::WithheldFile => {
+                "the URL has no password, and the enclosing run's password file applies only to that \
+                 run's server; pass --password-file"
+            }
             LoginHint::FromFile(file) => return write!(f, "the password is from {}", path(file)),
             LoginHint::HiddenFile(file) => {
                 return write!(

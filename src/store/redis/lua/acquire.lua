@@ -59,7 +59,7 @@
 --   queued(position, ask_in, held, pause, now)  Sent instead of 11, 12 or 14 if the run joins the queue.
 --   granted(fence, slot, since, after_crash)    The run holds the slot, whose record is attached.
 --
--- A token that already holds a slot is granted that slot again, right after check 4; see `is_repeated`.
+-- A token that already holds a slot is granted that slot again unless check 4 or 6 applies; see `is_repeated`.
 
 local Channel = require('lib.channel')
 local Cluster = require('lib.cluster')
@@ -102,17 +102,24 @@ local function is_repeated(request, lock, own)
   return not own.stop and (request.slots > 1 or Slot.is_exclusive(own, lock.limit))
 end
 
+--- Whether a repeated request is refused after all, so that the run has to release its slot. A first request has no
+--- `came`, so if it was delayed, it may have been judged in a later period than the run's own.
+local function is_obsolete(request, lock, now)
+  if request.sequence and Sequence.outdated_by(lock, request.sequence) then return true end
+  return Once.done_in_period(request, lock, Once.started_at(request, now), now) ~= nil
+end
+
 --- Checks whether the run must be skipped even if it is willing to wait. Returns the reason and the details
 --- for the reply, or nil.
 local function reason_to_give_up(keys, request, lock, survey, vacancy, now)
-  local started_at = now - request.waited
+  local started_at = Once.started_at(request, now)
 
   local later_build = request.sequence and Sequence.outdated_by(lock, request.sequence)
   if later_build then return 'outdated', later_build end
 
   if request.mode ~= 'try' then
     -- Prefer `came`, the start time that the run sends with each repeated request. Unlike `started_at`, it
-    -- doesn't vary with network delay.
+    -- never varies.
     local newer_run = Replace.find_replacement(lock, request, request.came or started_at, now)
     if newer_run then return 'replaced', newer_run end
   end
@@ -125,7 +132,7 @@ local function reason_to_give_up(keys, request, lock, survey, vacancy, now)
   if survey.unused then unfinished = unfinished + 1 end
   local once = Once.with_crashes(lock.once, survey.crashed)
 
-  local attempts = Once.exhausted_attempts(request, once, unfinished, Once.attempts_start(request, now), now)
+  local attempts = Once.exhausted_attempts(request, once, unfinished, started_at, now)
   if attempts then return 'failed_in_period', attempts end
 
   local pipeline = request.holder.step_of
@@ -206,8 +213,7 @@ end
 local function judge(keys, request, lock, survey, now)
   local vacancy = Vacancy.find(request, lock, survey, now)
 
-  local is_outdated = request.sequence and Sequence.outdated_by(lock, request.sequence)
-  if is_repeated(request, lock, survey.own) and not is_outdated then
+  if is_repeated(request, lock, survey.own) and not is_obsolete(request, lock, now) then
     return {survey = survey, vacancy = vacancy, is_repeated = true}
   end
 

@@ -146,7 +146,7 @@ end
 --- Records that the whole job has succeeded: either a single run, or the last step of a pipeline.
 local function record_success(keys, request, lock, now)
   local once = lock.once
-  local started_at = now - request.waited
+  local started_at = Once.started_at(request, now)
 
   -- Only update `success_started`, which --once-since checks, for a normal run. Whatever ran between
   -- `tasklock acquire` and `tasklock release` isn't the scheduled job.
@@ -168,7 +168,7 @@ end
 --- the pipeline has finished. The step's attempt is refunded, so that successful steps don't count toward
 --- the job's attempt limit.
 local function defer_success(request, once, now)
-  once.pending = {step_of = request.holder.step_of, started = now - request.waited}
+  once.pending = {step_of = request.holder.step_of, started = Once.started_at(request, now)}
   Once.uncount_attempt(once)
 end
 
@@ -257,7 +257,7 @@ local function after_failure(keys, request, lock, slot, now)
   local retriers = find_retriers(keys, request, lock, slot, now)
   if #retriers > 0 then return {retried = retriers} end
 
-  local attempts = exhausted_attempts_now(keys, request, lock, Once.attempts_start(request, now), now)
+  local attempts = exhausted_attempts_now(keys, request, lock, Once.started_at(request, now), now)
   if attempts then return {out_of_attempts = attempts} end
   return 'released'
 end

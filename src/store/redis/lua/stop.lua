@@ -54,6 +54,13 @@ local function refund_attempt(keys, once, slot)
   Once.save(keys, once)
 end
 
+--- Frees the slot of a crashed run, but leaves its record for the next run to report.
+local function end_min_hold(keys, lock, slot, now)
+  slot.closed_until = 0
+  Slot.save(keys, slot, now)
+  if slot.slot == 0 then Slot.sync_lock_key(keys, lock.pause, slot, now) end
+end
+
 local function free_by_force(keys, request, lock, slot, now)
   if Slot.state(slot, now) == 'held' then refund_attempt(keys, lock.once, slot) end
   if slot.token and slot.ends > 0 then History.append(keys, slot, {outcome = 'lost', is_neutral = true}, now) end
@@ -103,7 +110,9 @@ local function main()
   for _, seen in ipairs(request.seen) do
     local slot = Slot.read(keys, seen.slot, nil, now)
     if is_unchanged(slot, seen) then
-      if (is_forced or slot.reserved_for) and Slot.taken_until(slot, now) > now then
+      if is_forced and Slot.state(slot, now) == 'crashed' then
+        end_min_hold(keys, lock, slot, now)
+      elseif (is_forced or slot.reserved_for) and Slot.taken_until(slot, now) > now then
         free_by_force(keys, request, lock, slot, now)
         has_freed_slot = true
       elseif Slot.state(slot, now) == 'held' then

@@ -141,7 +141,7 @@ fn an_exit_code_in_success_codes_marks_the_job_as_done(#[values(LockFiles, Redis
 #[case::sigquit("", "kill -QUIT $PID", 131, 131, "exit 131")]
 #[case::sighup("", "kill -HUP $PID", 129, 129, "exit 129")]
 #[case::sigterm_and_own_code("", "kill -TERM $PID", 24, 24, "exit 24")]
-#[case::sigterm_and_clean_exit("", "kill -TERM $PID", 0, 0, "stopped by TERM")]
+#[case::sigterm_and_clean_exit("", "kill -TERM $PID", 0, 143, "stopped by TERM")]
 #[case::sigint_and_clean_exit("", "kill -INT $PID", 0, 0, "stopped by INT")]
 #[case::stop("", "tasklock stop job", 0, 79, "stopped by ")]
 #[case::replace(
@@ -172,7 +172,7 @@ fn a_run_that_was_told_to_stop_is_never_a_success(
         .env("PID", run.pid().to_string())
         .run();
 
-    run.wait().expect_code(expected_code);
+    assert_eq!(run.wait().shell_status(), expected_code);
     host.tasklock("history job")
         .run()
         .expect_in_stdout(&format!("  {expected_outcome}"));

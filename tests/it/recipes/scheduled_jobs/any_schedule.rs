@@ -10,7 +10,7 @@ use crate::support::{Host, LockFiles, Redis, Store, wait_until};
 
 /// The job is due every 15 minutes in Berlin, and its runs wait for up to ten minutes.
 fn recipe(store: Store) -> String {
-    let recipe = block("docs/other-schedulers.md", "A nightly job");
+    let recipe = block("docs/other-schedulers.md", "Once for each due time");
     match store {
         LockFiles => recipe.replace("--require-redis", ""),
         _ => recipe,

@@ -415,11 +415,12 @@ fn a_dry_run_names_the_server_and_leaves_the_job_to_the_real_run() {
 }
 
 #[rstest]
-#[case("/bin/bash", false)]
-#[case("/bin/dash", true)]
+#[case("/bin/bash", 0, "command /bin/bash")]
+#[case("/bin/dash", 64, "the shell is dash")]
 fn a_dry_run_with_the_crontabs_shell_judges_the_text_for_that_shell(
     #[case] shell: &str,
-    #[case] warns: bool,
+    #[case] code: i32,
+    #[case] message: &str,
 ) {
     let host = Host::new(Redis);
     symlink(TASKLOCK, host.work.file("tasklock")).unwrap();
@@ -430,9 +431,7 @@ fn a_dry_run_with_the_crontabs_shell_judges_the_text_for_that_shell(
 
     let run = bash(&host, &recipe).run();
 
-    run.expect_code(0)
-        .expect_in_stderr(&format!("command {shell}"));
-    assert_eq!(run.stderr.contains("&> starts"), warns, "{run}");
+    run.expect_code(code).expect_in_stderr(message);
 }
 
 #[rstest]

@@ -19,11 +19,18 @@ fn host_at_two(store: Store) -> Host {
     host
 }
 
-fn by_hand(host: &Host, args: &str) -> Cmd {
+fn entry(host: &Host, fields: &str) -> Cmd {
     with_notify(host, "--name job --ttl 3h --notify-interval 12h")
         .url(&host.url)
-        .args(["--cron", "0 * * * * UTC"])
-        .args(args.split_whitespace())
+        .args(["--cron", fields])
+}
+
+fn by_hand(host: &Host, args: &str) -> Cmd {
+    entry(host, "0 * * * * UTC").args(args.split_whitespace())
+}
+
+fn every_five_minutes(host: &Host) -> Cmd {
+    entry(host, "*/5 * * * * UTC").under(host.cron())
 }
 
 fn by_cron(host: &Host, args: &str) -> Cmd {
@@ -179,9 +186,7 @@ fn a_minimum_hold_from_an_earlier_due_time_is_no_sign_of_a_copy(
     by_cron(&host, "./backup").run().expect_code(0);
 
     host.clock().stop_for_programs("2030-01-01T02:10:01Z");
-    let second = by_cron(&host, "")
-        .args(["--cron", "*/5 * * * * UTC", "nice", "./backup"])
-        .run();
+    let second = every_five_minutes(&host).args(["nice", "./backup"]).run();
 
     if is_copy {
         second.expect_error(75, ADVICE);
@@ -202,9 +207,7 @@ fn an_entry_that_was_sped_up_shows_the_old_hold_but_sends_nothing(
     by_cron(&host, "./backup 0200").run().expect_code(0);
 
     host.clock().stop_for_programs("2030-01-01T02:05:01Z");
-    let faster = by_cron(&host, "")
-        .args(["--cron", "*/5 * * * * UTC"])
-        .args(edited.split(' '));
+    let faster = every_five_minutes(&host).args(edited.split(' '));
 
     faster
         .run()
@@ -225,8 +228,8 @@ fn without_a_start_in_the_mark_another_program_is_a_copy() {
         .command(&["EVAL", edit, "1", "{task_lock:job}:state"]);
 
     host.clock().stop_for_programs("2030-01-01T02:05:01Z");
-    by_cron(&host, "")
-        .args(["--cron", "*/5 * * * * UTC", "./cleanup"])
+    every_five_minutes(&host)
+        .args(["./cleanup"])
         .run()
         .expect_error(75, ADVICE);
 }

@@ -10,7 +10,7 @@ use super::{
     wait_for_notification, with_notify,
 };
 use crate::support::rights::needs;
-use crate::support::{Host, Job, LockFiles, Redis, Store, process};
+use crate::support::{Host, Job, LockFiles, Redis, Store, process, wait_until};
 
 /// Writes the hook's pid to `hook-pid`, and keeps the hook running until the file `go` exists.
 const WRITE_PID_AND_WAIT_FOR_GO: &str = "echo $$ >hook-pid; until [ -e go ]; do sleep 0.02; done";
@@ -209,4 +209,27 @@ fn a_crash_that_uses_up_the_attempts_is_reported_once(#[values(LockFiles, Redis)
 
     let notification = expect_one_notification(&host, "gave up after 2 attempts");
     assert_eq!(notification["TASKLOCK_FAILURES"], "2");
+}
+
+#[rstest]
+fn ending_the_minimum_hold_of_a_crashed_run_does_not_hide_the_crash(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let job = Job::start(host.tasklock("--name job --min-hold 1h"));
+    job.running.signal(Signal::SIGKILL);
+    job.wait();
+    let history = || host.tasklock("history job").run().stdout;
+    wait_until!(history().contains("no result"));
+    host.tasklock("--name job true").run().expect_code(75);
+
+    host.tasklock("stop --force job").run().expect_code(0);
+
+    with_notify(&host, "--name job true").run().expect_code(0);
+    assert_eq!(
+        expect_one_notification(&host, "crashed")["event"],
+        "crashed"
+    );
+    assert_eq!(history().matches("no result").count(), 1);
+    assert!(!history().contains("lost"));
 }

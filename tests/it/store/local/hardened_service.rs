@@ -53,13 +53,14 @@ fn hardened_service(host: &Host) -> Vec<String> {
     service
 }
 
-fn expect_service_to_wait_record_and_alert(host: &Host) {
+fn expect_service_to_wait_record_and_alert(host: &Host, options: &[&str]) {
     chmod(host.work.path(), 0o777);
     let service = hardened_service(host);
     let tasklock = |args| host.tasklock(args).under(&service);
 
     let holder = Job::start(tasklock("--name job"));
-    let waiter = tasklock("--name job --wait 10m --record-output --sequence 1")
+    let waiter = tasklock("--name job --wait 10m --record-output")
+        .args(options)
         .args(["--notify", "printenv TASKLOCK_OUTPUT > alert"])
         .sh("echo broken >&2; exit 7")
         .start_waiting();
@@ -88,7 +89,7 @@ fn a_hardened_service_works_in_the_lock_directories_of_the_manual(
     chown(host.locks.path(), Some(owner), Some(group)).unwrap();
     chmod(host.locks.path(), mode);
 
-    expect_service_to_wait_record_and_alert(&host);
+    expect_service_to_wait_record_and_alert(&host, &["--sequence", "1"]);
 }
 
 #[test]
@@ -99,5 +100,5 @@ fn a_hardened_service_works_in_its_default_directory() {
     let candidates = ["/run/lock", "/tmp"].map(|parent| format!("{parent}/tasklock-{APP}").into());
     let _cleanup = DefaultDirectories(candidates);
 
-    expect_service_to_wait_record_and_alert(&Host::with_url("local:"));
+    expect_service_to_wait_record_and_alert(&Host::with_url("local:"), &[]);
 }

@@ -115,7 +115,7 @@ function Grant.vacant_slot(keys, request, lock, survey, vacancy, now, micros)
     redis.call('HSET', keys.state, 'limit', request.slots, 'skips', 0)
   end
   if request.once_per then
-    Once.enter_period(lock.once, now - request.waited, request.once_per, now)
+    Once.enter_period(lock.once, Once.started_at(request, now), request.once_per, now)
     lock.once.attempts = lock.once.attempts + 1
     Once.save(keys, lock.once)
   end

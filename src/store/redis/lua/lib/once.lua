@@ -72,14 +72,10 @@ local function has_failed_twice(once, started_at, now)
   return once.failed_before ~= nil and once.failed_before > started_at and once.failed_before <= now
 end
 
---- Returns the start time that decides which attempts count for the caller's run.
-function Once.attempts_start(request, now)
-  local started_at = now - request.waited
-  if not request.once_since then return started_at end
-
-  -- --once-since counts the failures since the run started. A delayed request makes `started_at` too late,
-  -- and a clock that was set back makes `came` too late, so use the earlier of the two.
-  return math.min(request.came or started_at, started_at)
+--- Returns when the caller's run started, which decides its period. A delayed request makes `now - waited` too
+--- late, and a clock that was set back makes `came` too late, so this is the earlier of the two.
+function Once.started_at(request, now)
+  return math.min(request.came or now, now - request.waited)
 end
 
 --- Returns the number of attempts if the job may not be tried again, otherwise nil.
