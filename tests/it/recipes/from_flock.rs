@@ -1,8 +1,11 @@
 //! docs/from-flock.md
 
+use rstest::rstest;
+
 use crate::recipes::manual::{block, exact_blocks};
 use crate::recipes::shell::{adapt, cron_email, crontab_command, run_bash, stub};
-use crate::support::{Finished, Host, LockFiles, Redis};
+use crate::recipes::surroundings::Surroundings::{self, Alone, InAnotherRun};
+use crate::support::{Finished, Host, LockFiles, Redis, process, wait_until};
 
 /// Runs the recipe `inner` while the recipe `outer` holds its lock, and passes on its exit code.
 fn run_nested(host: &Host, outer: &str, inner: &str) -> Finished {
@@ -120,4 +123,36 @@ fn only_the_subcommands_that_change_a_lock_pass_over_a_key_under_another_prefix(
 
     run("stop --force backup").expect_code(0);
     assert_eq!(host.redis().text(&["GET", "jobs:backup"]), None);
+}
+
+#[rstest]
+fn a_daemon_is_started_once_and_stopped_after_a_second_start(
+    #[values(Alone, InAnotherRun)] surroundings: Surroundings,
+    #[values("exec sleep 600", "trap exit TERM; while :; do sleep 0.02; done")] work: &str,
+) {
+    let host = Host::new(LockFiles);
+    stub(&host, "daemon", &format!("echo $$ >>pid; {work}"));
+    let recipe = block(
+        "docs/from-flock.md",
+        "A script that starts and stops a daemon",
+    );
+    let script = |action| {
+        surroundings
+            .bash(&host, &format!("set -- {action}\n{recipe}"))
+            .run()
+    };
+
+    // Dropping a result would kill what its script has started.
+    let first = script("start");
+    let daemon = host.work.wait_for_pid("pid");
+    let second = script("start");
+    wait_until!(second.survivors().is_empty());
+    script("status").expect_code(75);
+
+    script("stop").expect_code(0);
+
+    process::wait_for_end(daemon);
+    script("status").expect_code(0);
+    first.expect_code(0).expect_silent();
+    assert_eq!(host.work.read("pid").lines().count(), 1);
 }

@@ -46,3 +46,19 @@ fn a_job_runs_on_the_first_day_of_its_period_on_which_a_host_is_up(
 
     assert_eq!(Vec::from_iter(host.work.read("log").lines()), expected);
 }
+
+#[test]
+fn a_run_by_hand_without_the_key_leaves_the_current_month_done() {
+    needs!(SettableClock);
+    let host = Host::with_clock(Redis);
+    host.clock().set("2041-01-02T07:00Z");
+    let entries = crontab_commands(&block("docs/scheduled-jobs.md", "Catch up after downtime"));
+    stub(&host, "invoices.sh", "true");
+    cron(&host, &entries[1]).run().expect_code(0);
+
+    host.tasklock("--name invoices ./invoices.sh 2040-12")
+        .run()
+        .expect_code(0);
+
+    cron(&host, &entries[1]).run().expect_code(75);
+}

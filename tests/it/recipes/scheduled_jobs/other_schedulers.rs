@@ -207,14 +207,19 @@ fn each_translated_timer_is_due_when_systemd_would_start_it() {
     needs!(SettableClock);
     needs_tools!("systemd-analyze");
 
-    for row in table_rows(
-        "docs/other-schedulers.md",
-        "| `OnCalendar` | `--schedule` |",
-    ) {
+    for row in table_rows("docs/other-schedulers.md", "| Timer | `--schedule` |") {
         let host = Host::with_clock(LockFiles);
         host.clock().set("2019-01-05T12:00Z");
         let run = |script: &str| bash(&host, script).env("TZ", "UTC").run();
         let [timer, schedule] = [&row[0], &row[1]].map(|cell| cell.trim_matches('`'));
+
+        let Some(timer) = timer.strip_prefix("OnCalendar=") else {
+            assert_eq!(timer, format!("OnUnitActiveSec={schedule}"));
+            let job = format!("tasklock --name job --schedule {schedule} --once-since due true");
+            run(&job).expect_code(0);
+            run(&job).expect_code(75);
+            continue;
+        };
 
         run(&format!("tasklock --name job --schedule {schedule} true")).expect_code(0);
         let due_at = run("tasklock status --json job").json()["due_at"].clone();

@@ -173,3 +173,35 @@ fn a_subshell_of_zsh_holds_the_lock_until_it_exits_and_keeps_its_status() {
     needs_tools!("zsh");
     expect_subshell_to_keep_its_status("zsh", "$(exec", Alone);
 }
+
+/// The script has the manual's `acquire` line and first trap, below an `EXIT` trap of its own.
+#[rstest]
+fn an_own_exit_trap_that_stays_in_place_runs_under_the_lock_and_after_a_skip(
+    #[values(Alone, InAnotherRun)] surroundings: Surroundings,
+) {
+    let host = Host::new(Redis);
+    let recipe = rest_of_a_script().replace("--wait 10m", "");
+    let lines = Vec::from_iter(
+        recipe
+            .lines()
+            .filter(|line| !line.contains("tasklock release")),
+    );
+    let script = format!(
+        "trap 'tasklock check import 2>/dev/null && echo held || echo skipped' EXIT\n{}",
+        lines.join("\n")
+    );
+    for step in ["fetch.sh", "load.sh"] {
+        stub(&host, step, "true");
+    }
+
+    let finished = surroundings.bash(&host, &script).run();
+    finished.expect_code(0).expect_exact_stdout("held\n");
+    host.wait_until_free("import");
+
+    let _other = hold(&host, "import");
+    surroundings
+        .bash(&host, &script)
+        .run()
+        .expect_code(75)
+        .expect_exact_stdout("skipped\n");
+}

@@ -1,0 +1,57 @@
+//! The steps around a deployment that tasklock can't wrap.
+
+use rstest::rstest;
+use tasklock::text::duration::parse_duration;
+use yaml_rust2::Yaml;
+
+use super::{github_steps, in_build, runner};
+use crate::recipes::manual::{block, yaml};
+use crate::recipes::shell::run_bash;
+
+fn job() -> Yaml {
+    yaml(&block("docs/ci.md", "A deployment in an action"))["jobs"]["deploy"].clone()
+}
+
+#[rstest]
+#[case("success", 0)]
+#[case("failure", 1)]
+#[case("cancelled", 1)]
+fn the_lock_is_reserved_beyond_the_time_limit_and_records_the_status(
+    #[case] status: &str,
+    #[case] code: i32,
+    #[values("", "tasklock --name outer -- ")] outer: &str,
+) {
+    let host = runner();
+    let [first, last] = github_steps(&job()).try_into().unwrap();
+    let step = |script: &str, build| {
+        let script = script
+            .replace("--wait 30m", "")
+            .replace("exec ", &format!("exec {outer}"));
+        in_build(&host, &script, build).env("STATUS", status).run()
+    };
+    let lock = || run_bash(&host, "tasklock status --json production").json();
+
+    step(&first, 1).expect_code(0);
+
+    // The action runs here.
+    let limit = format!("{}m", job()["timeout-minutes"].as_i64().unwrap());
+    let left_ms = lock()["holders"][0]["left_ms"].as_u64().unwrap();
+    assert!(u128::from(left_ms) > parse_duration(&limit).unwrap().as_millis());
+    step(&first, 2).expect_code(75);
+
+    step(&last, 1).expect_code(code);
+    assert_eq!(lock()["last_success_at"].is_string(), status == "success");
+    step(&first, 2).expect_code(0);
+}
+
+#[test]
+fn the_last_step_runs_whatever_the_status_but_only_if_the_first_got_the_lock() {
+    let steps = job()["steps"].as_vec().unwrap().clone();
+    let first = steps.iter().find(|step| step["run"].as_str().is_some());
+    let last = steps.last().unwrap();
+
+    let id = first.unwrap()["id"].as_str().unwrap();
+    let condition = format!("always() && steps.{id}.outcome == 'success'");
+    assert_eq!(last["if"].as_str(), Some(condition.as_str()));
+    assert_eq!(last["env"]["STATUS"].as_str(), Some("${{ job.status }}"));
+}
