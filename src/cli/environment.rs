@@ -129,8 +129,7 @@ pub const ALSO_READ: [(&str, &str); 9] = [
     (
         "CI",
         "If CI is set to anything other than `false`, a waiting run prints a message every five \
-         minutes, because some CI services cancel jobs that stay silent. Unless it is quiet, a run \
-         then also warns about a repeated --name, --cron or --schedule.",
+         minutes, because some CI services cancel jobs that stay silent.",
     ),
     (
         "NO_COLOR, TERM",

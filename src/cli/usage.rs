@@ -60,7 +60,8 @@ pub enum UsageError {
     TwoUrls,
     #[error(
         "an & in the text of -c leaves work in the background, without the lock: remove the & or \
-         quote the URL that has it, add \"wait\" at the end, or write \"setsid COMMAND &\" for a service"
+         quote the URL that has it, wait for each command (\"COMMAND & pid=$!; ...; wait $pid\"), or \
+         write \"setsid COMMAND &\" for a service"
     )]
     BackgroundCommand,
     #[error(

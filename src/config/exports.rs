@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::env;
 use std::ffi::{OsStr, OsString};
 
-use super::inherited::SELECTING;
+use super::inherited::{Inheritance, SELECTING};
 use super::layers::Layers;
 use super::merged::Merged;
 use super::secrets::has_password;
@@ -33,7 +33,7 @@ pub(super) fn exports(merged: &Merged, layers: &Layers, location: &Location) -> 
 
     for option in options::for_store() {
         if *option == options::PASSWORD_FILE && passes_on_password && !has_users_password_file {
-            inheritance.add_password_file(location);
+            pass_on_password_files(&mut inheritance, layers, location);
             exports.push((option.variable(), None));
         } else if let Some(setting) = merged.get_choice(option)
             && needs_export(setting, layers)
@@ -64,6 +64,23 @@ pub(super) fn exports(merged: &Merged, layers: &Layers, location: &Location) -> 
         exports.push(("TZ".to_owned(), Some(zone)));
     }
     exports
+}
+
+/// Passes on this run's password file, and also the one in the user's TASKLOCK_PASSWORD_FILE, which the
+/// command won't see. Otherwise a nested run that returns to the user's server would lack its password.
+fn pass_on_password_files(inheritance: &mut Inheritance, layers: &Layers, location: &Location) {
+    if let Some(variable) = layers.variable(&options::PASSWORD_FILE)
+        && let Ok(path) = &variable.value
+        && let Some(url) = layers.url_below_command_line()
+        && let Some(usual) = store::selected_by_url(url, layers)
+        && usual.server() != location.server()
+    {
+        inheritance.add_password_file(&usual, path.as_ref());
+    }
+
+    if let Some((path, _)) = location.password_file() {
+        inheritance.add_password_file(location, path);
+    }
 }
 
 /// The value that the environment variable of `option` would have without this run and those around it.

@@ -16,6 +16,7 @@ use crate::cli::options::{self, RunOption};
 use crate::store::Location;
 use crate::sys::spawn::Variable;
 use crate::text::pasted::unquote;
+use crate::text::secrets::redact::hide_credentials;
 
 /// The environment variable with the [`Inheritance`] as JSON, which never contains a password.
 const VARIABLE: &str = "_TASKLOCK_INHERITED";
@@ -29,7 +30,14 @@ pub(super) struct Inheritance {
     /// The environment variables that enclosing runs have set, by the key of their [`SELECTING`] option.
     overrides: BTreeMap<String, Override>,
     /// The password files of enclosing runs, by [server](Location::server).
-    password_files: BTreeMap<String, OsString>,
+    password_files: BTreeMap<String, PassedFile>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct PassedFile {
+    pub path: OsString,
+    /// The Redis user whose password the file holds.
+    pub user: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -76,16 +84,17 @@ impl Inheritance {
         !self.password_files.is_empty()
     }
 
-    pub(super) fn password_file_for(&self, location: &Location) -> Option<&Path> {
-        self.password_files.get(&location.server()?).map(Path::new)
+    pub(super) fn password_file_for(&self, location: &Location) -> Option<&PassedFile> {
+        self.password_files.get(&location.server()?)
     }
 
-    /// Passes on the password file that `location` uses, if any.
-    pub(super) fn add_password_file(&mut self, location: &Location) {
-        if let Some(server) = location.server()
-            && let Some((path, _)) = location.password_file()
-        {
-            self.password_files.insert(server, path.into());
+    /// Passes on `path` as the password file for the server of `location`.
+    pub(super) fn add_password_file(&mut self, location: &Location, path: &Path) {
+        if let Some(server) = location.server() {
+            let path = path.into();
+            let user = location.user().map(str::to_owned);
+            self.password_files
+                .insert(server, PassedFile { path, user });
         }
     }
 }
@@ -102,7 +111,9 @@ pub fn inheritance_for_hook(exports: &[Variable]) -> Variable {
 }
 
 /// A nested run strips quotes and spaces from most environment variables, so they are left out here.
+/// So is a password, which could be guessed from its digest.
 fn digest(setting: &RawSetting) -> String {
-    let text = format!("{}={}", setting.option().key, unquote(&setting.text()));
+    let value = hide_credentials(unquote(&setting.text()));
+    let text = format!("{}={value}", setting.option().key);
     sha1_smol::Sha1::from(text).digest().to_string()
 }

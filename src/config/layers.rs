@@ -154,6 +154,12 @@ impl Layers {
         own.find(|setting| setting.option().choice() == option.choice())
     }
 
+    /// The setting of `url` or `url-file` that would be in effect if the command line had neither.
+    pub(super) fn url_below_command_line(&self) -> Option<&RawSetting> {
+        self.candidates(&options::URL, self.lock_name())
+            .find(|url| !url.origin.is_command_line())
+    }
+
     pub(super) fn inheritance(&self) -> &Inheritance {
         &self.inheritance
     }

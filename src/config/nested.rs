@@ -132,10 +132,11 @@ impl Settings {
                 variables.join(" -u ")
             )
         };
-        let option = inherited[0].option().key;
+        let options = Vec::from_iter(inherited.iter().map(|setting| setting.option().key));
+        let option = options.join(" and --");
         Err(Failure::config(format!(
-            "\"{name}\" would not exclude its other runs, because the enclosing run's --{option} moves \
-             it to {}: {remedy}, or give it its own --{option}",
+            "\"{name}\" would not exclude its other runs, because the enclosing run has moved it to \
+             {} with --{option}: {remedy}, or give it its own --{option}",
             self.location
         )))
     }

@@ -310,7 +310,7 @@ options! {
         /// if SHELL is unset, empty, `nologin`, `false` or `true`.
         ///
         /// The lock is released when the shell exits, so TEXT may only start a command with `&` if it
-        /// also has `wait`, `kill`, `setsid` or `$!`. Put tasklock's short options before -c.
+        /// also has `wait`, `kill`, `setsid` or `$!`.
         #[option(COMMAND = "command", parser = values::shell_text(),
             value_name = "TEXT", short = 'c', kind = ShellCommand, common)]
         pub(in crate::cli) shell_text: Option<OsString>,

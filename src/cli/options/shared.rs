@@ -152,8 +152,7 @@ options! {
         /// tasklock records a success and exits with 0.
         ///
         /// This doesn't apply after tasklock has received SIGTERM or SIGINT. If systemd marks a
-        /// unit as failed because its job exits with 143 when you stop it, add
-        /// `SuccessExitStatus=143` to the unit.
+        /// unit as failed when you stop it, add `SuccessExitStatus=143 SIGTERM` to the unit.
         #[option(SUCCESS_CODES = "success-codes", parser = values::exit_code,
             value_name = "N", kind = List, files = OneLock)]
         pub success_codes: Vec<u8>,

@@ -11,7 +11,8 @@ use crate::support::{Cmd, Host, LockFiles};
 const DASH: &str = "/bin/dash";
 
 const REDIRECTION: &str = "write >FILE 2>&1 or >>FILE 2>&1 instead";
-const AMPERSAND: &str = "add \"wait\" at the end, or write \"setsid COMMAND &\" for a service";
+const AMPERSAND: &str =
+    r#"("COMMAND & pid=$!; ...; wait $pid"), or write "setsid COMMAND &" for a service"#;
 
 /// `tasklock --name job OPTIONS -c TEXT`, with dash as the user's shell.
 fn in_dash(host: &Host, options: &str, text: &str) -> Cmd {
@@ -234,4 +235,19 @@ fn only_a_text_with_the_operator_makes_tasklock_look_at_the_shell(
 
     run.run().expect_code(if looks { 64 } else { 0 });
     assert_eq!(host.work.read("trace").contains(DASH), looks);
+}
+
+/// A bare `wait` would exit with 0.
+#[test]
+fn the_advised_way_of_waiting_keeps_the_exit_code() {
+    let host = Host::new(LockFiles);
+    let run = |text: &str| {
+        host.shell(&format!("tasklock --name job -c '{text}'"))
+            .run()
+    };
+
+    let refusal = run("false &").expect_code(64).stderr.clone();
+    let advice = refusal.split('"').nth(1).unwrap();
+
+    run(&advice.replace("COMMAND", "(exit 3)").replace("...", "true")).expect_code(3);
 }

@@ -99,3 +99,53 @@ fn a_hook_gets_the_password_for_the_runs_server() {
 
     run("", &script).expect_in_stdout("exit 1");
 }
+
+#[test]
+fn another_user_of_the_same_server_gets_its_configured_password() {
+    let config = "url = 'redis://other@$A'\npassword-file = 'secret'";
+    let script = "redis-cli -u redis://$A -a hunter2 config set requirepass changed
+        (umask 077; echo changed >outer)
+        tasklock --url redis://$A --password-file outer --name outer -- \
+            env -u TASKLOCK_URL tasklock --name inner true";
+
+    run(config, script).expect_code(0);
+}
+
+#[test]
+fn a_password_file_that_replaces_the_configured_one_also_does_so_in_an_inner_run() {
+    let config = "url = 'redis://$A'\npassword-file = 'missing'";
+    let script = "tasklock --password-file secret --name outer -- tasklock --name inner true";
+
+    run(config, script).expect_code(0);
+}
+
+#[rstest]
+#[case::set_again("", "TASKLOCK_URL=redis://$A", "TASKLOCK_URL=redis://$A", 0)]
+#[case::configured("url = 'redis://$A'", "", "-u TASKLOCK_URL", 0)]
+#[case::another_server("", "TASKLOCK_URL=redis://$A", "TASKLOCK_URL=redis://$B", 77)]
+fn the_users_password_file_gets_past_an_outer_url_to_its_own_server(
+    #[case] config: &str,
+    #[case] users_url: &str,
+    #[case] change: &str,
+    #[case] code: i32,
+) {
+    let script = format!(
+        "{users_url} TASKLOCK_PASSWORD_FILE=secret tasklock --url $FILES --name outer -- \
+        sh -c 'cd / && env {change} tasklock --name inner true'"
+    );
+
+    run(config, &script).expect_code(code);
+}
+
+#[test]
+fn what_a_run_passes_on_does_not_depend_on_the_password_in_its_url() {
+    let script = "redis-cli -u redis://$A -a hunter2 acl setuser default '>second' >/dev/null 2>&1
+        for password in hunter2 second; do
+            tasklock -q --url redis://:$password@$A --name job printenv _TASKLOCK_INHERITED
+        done";
+
+    let finished = run("", script);
+
+    let lines = Vec::from_iter(finished.expect_code(0).stdout.lines());
+    assert_eq!(lines, [lines[0]; 2]);
+}
