@@ -96,7 +96,7 @@ pub fn receivers<'a>(
     receivers
 }
 
-/// The children that read the standard output of `writer` as data, and would take its death for the
+/// The children that read the output of `writer` as data, and would take its death for the
 /// end of that data.
 fn data_readers<'a>(
     tree: &'a Snapshot,
@@ -106,10 +106,14 @@ fn data_readers<'a>(
 ) -> impl Iterator<Item = &'a Process> {
     // A program that handles SIGHUP may only reload its configuration, and still needs its reader then.
     let may_reload = signal == Signal::HUP && writer.caught_signals.contains(signal);
-    let has_data = writer.stdout.is_some() && !writer.is_shell() && !may_reload;
+    let has_data = !writer.is_shell() && !may_reload;
+
+    // tee starts no children, so the one in `tee >(upload)` reads a copy of its standard output.
+    let is_tee = writer.tool_name() == "tee";
 
     tree.children(writer.pid).filter(move |child| {
-        has_data && child.stdin == writer.stdout && !log_readers.contains(&child.pid)
+        let reads_output = child.stdin.is_some() && (is_tee || child.stdin == writer.stdout);
+        has_data && reads_output && !log_readers.contains(&child.pid)
     })
 }
 
@@ -191,6 +195,14 @@ pub fn is_known_logger(tree: &Snapshot, pid: Pid) -> bool {
     tree.get(pid).is_some_and(is_listed) && tree.children(pid).next().is_none()
 }
 
+/// Whether `shell` passes its input to a pipeline of known loggers, as in `>(tee log | logger)`.
+fn runs_known_loggers(tree: &Snapshot, shell: &Process) -> bool {
+    let stages = || tree.children(shell.pid);
+    stages().count() > 1
+        && stages().any(|stage| stage.stdin == shell.stdin)
+        && stages().all(|stage| is_known_logger(tree, stage.pid))
+}
+
 /// Whether the process `writer` pipes log messages, as opposed to data, to the process `reader`.
 fn logs_to(
     tree: &Snapshot,
@@ -208,7 +220,9 @@ fn logs_to(
     // it as a log only if a script has redirected its own stdout to a child, if another program's
     // child is a known logger, or if `writer` is itself an earlier stage of the logging pipeline.
     let is_logging_child = reader.parent == Some(writer.pid)
-        && (writer.is_shell() || is_known_logger(tree, reader.pid));
+        && (writer.is_shell()
+            || is_known_logger(tree, reader.pid)
+            || runs_known_loggers(tree, reader));
     let stdout_is_log = is_logging_child || known_readers.contains(&writer.pid);
     writer.stderr == reader.stdin || (stdout_is_log && writer.stdout == reader.stdin)
 }

@@ -26,7 +26,8 @@ fn a_stopped_dump_is_not_published(
         "./dump > >(./upload)",
         "true; ./dump > >(./upload); true",
         "timeout 1h ./dump > >(./upload)",
-        "./dump > >(tr a-z A-Z | ./upload)"
+        "./dump > >(tr a-z A-Z | ./upload)",
+        "./dump | tee >(./upload) >copy"
     )]
     text: &str,
     #[values(SIGTERM, SIGHUP, SIGINT)] signal: Signal,
@@ -47,6 +48,7 @@ fn a_stopped_dump_is_not_published(
 /// The worker reloads on SIGHUP, and prints a last line after SIGTERM.
 #[rstest]
 #[case::known_logger("> >(exec tee log)", SIGTERM)]
+#[case::known_loggers("> >(cat | tee log)", SIGTERM)]
 #[case::both_streams("> >(./stamp) 2>&1", SIGTERM)]
 #[case::reload("> >(./stamp)", SIGHUP)]
 fn a_program_keeps_the_reader_of_its_log(#[case] redirection: &str, #[case] signal: Signal) {
