@@ -173,7 +173,8 @@ options! {
         ///
         /// A TIME without a zone is in the zone that is written in --schedule or --cron, or else in
         /// the local one. If the schedule is a period, `due` stands for the multiples of that period
-        /// since 1970 in UTC, so the job succeeds at most once in each period.
+        /// since 1970 in UTC, so the job succeeds at most once in each period. A job that starts at a
+        /// time of day needs crontab fields instead.
         ///
         /// If the job fails twice while a run is waiting for its lock, that run exits without
         /// running the job, so that a broken job isn't repeated on every host. A run that is

@@ -22,7 +22,7 @@ fn the_lock_is_reserved_beyond_the_time_limit_and_records_the_status(
     #[values("", "tasklock --name outer -- ")] outer: &str,
 ) {
     let host = runner();
-    let [first, last] = github_steps(&job()).try_into().unwrap();
+    let [first, last, release] = github_steps(&job()).try_into().unwrap();
     let step = |script: &str, build| {
         let script = script
             .replace("--wait 30m", "")
@@ -40,18 +40,37 @@ fn the_lock_is_reserved_beyond_the_time_limit_and_records_the_status(
     step(&first, 2).expect_code(75);
 
     step(&last, 1).expect_code(code);
+    step(&release, 1).expect_code(0);
     assert_eq!(lock()["last_success_at"].is_string(), status == "success");
     step(&first, 2).expect_code(0);
 }
 
 #[test]
-fn the_last_step_runs_whatever_the_status_but_only_if_the_first_got_the_lock() {
+fn the_status_is_recorded_whatever_it_is_but_only_if_the_first_got_the_lock() {
     let steps = job()["steps"].as_vec().unwrap().clone();
     let first = steps.iter().find(|step| step["run"].as_str().is_some());
-    let last = steps.last().unwrap();
+    let last = &steps[steps.len() - 2];
 
     let id = first.unwrap()["id"].as_str().unwrap();
     let condition = format!("always() && steps.{id}.outcome == 'success'");
     assert_eq!(last["if"].as_str(), Some(condition.as_str()));
     assert_eq!(last["env"]["STATUS"].as_str(), Some("${{ job.status }}"));
+}
+
+#[test]
+fn a_pause_during_the_action_neither_fails_the_job_nor_keeps_the_lock() {
+    let host = runner();
+    let [first, last, release] = github_steps(&job()).try_into().unwrap();
+    let step = |script: &str| in_build(&host, script, 1).env("STATUS", "success").run();
+
+    step(&first).expect_code(0);
+    run_bash(&host, "tasklock pause production 1h").expect_code(0);
+    step(&last).expect_code(0);
+    step(&release).expect_code(0);
+
+    run_bash(
+        &host,
+        "tasklock resume production && tasklock status production",
+    )
+    .expect_code(0);
 }
