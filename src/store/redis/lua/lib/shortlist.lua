@@ -18,7 +18,7 @@ local function needs_all_slots(request)
 end
 
 --- Returns the numbers of the slots to read, as the keys of a table.
-local function pick_numbers(keys, request, summary)
+local function pick_numbers(request, summary)
   local picked = {[0] = true}
 
   -- The run takes the first available slot, and wakes the next waiter if there is a second.
@@ -52,7 +52,7 @@ function Shortlist.read(keys, request, now)
   if not summary or Summary.has_lapsed(summary, now) then return nil end
 
   local slots = {}
-  for number in pairs(pick_numbers(keys, request, summary)) do
+  for number in pairs(pick_numbers(request, summary)) do
     local slot = Slot.read(keys, number, request.token, now)
     if Slot.summary_entry(slot, now) ~= Summary.get(summary, number) then return nil end
     table.insert(slots, slot)
