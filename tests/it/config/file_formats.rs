@@ -195,7 +195,7 @@ const PEM_COPIES: &[(&str, Save, [Expected; 3])] = &[
     ),
     (
         "damaged",
-        |text| text.replacen("\nM", "\nMIII", 1).into(),
+        |text| text.replacen("\nM", "\n!", 1).into(),
         [Err("damaged"), Err("damaged"), Err("damaged")],
     ),
 ];

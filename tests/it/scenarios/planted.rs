@@ -71,7 +71,11 @@ fn each_rule_notices_a_fault() {
 /// proof enough. Here a faulty tasklock causes the failure, and `confirm` gets the correct program,
 /// with which the failure can't recur.
 #[rstest]
-#[case::an_overlap("--slots=1", "--url=local:$HOME", "jobs overlap")]
+#[case::an_overlap(
+    "local:*",
+    r#"$arg; case "$*" in *--slots=1*) arg=local:$HOME ;; esac"#,
+    "jobs overlap"
+)]
 #[case::a_panic_in_a_run("--slots=1", PRINT_PANIC, "tasklock panics")]
 #[case::a_panic_in_a_dry_run("--dry-run", PRINT_PANIC, "tasklock panics")]
 #[case::a_panic_in_status("status", PRINT_PANIC, "tasklock panics")]
