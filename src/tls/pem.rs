@@ -2,6 +2,7 @@
 
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use x509_cert::der::{AnyRef, Decode};
 
 /// What is wrong with a PEM file. The error never quotes the file, which may contain a private key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -23,6 +24,14 @@ pub fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, PemError
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
     match found {
         Ok(certificates) if certificates.is_empty() => Err(PemError::NoCertificate),
+        // A block that has lost a line is still valid base64, and would only fail in the handshake.
+        Ok(certificates)
+            if certificates
+                .iter()
+                .any(|der| AnyRef::from_der(der).is_err()) =>
+        {
+            Err(PemError::DamagedCertificate)
+        }
         Ok(certificates) => Ok(certificates),
         Err(_) if has_encrypted_key(text) => Err(PemError::EncryptedKey),
         Err(_) => Err(PemError::DamagedCertificate),

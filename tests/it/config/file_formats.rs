@@ -198,6 +198,11 @@ const PEM_COPIES: &[(&str, Save, [Expected; 3])] = &[
         |text| text.replacen("\nM", "\n!", 1).into(),
         [Err("damaged"), Err("damaged"), Err("damaged")],
     ),
+    (
+        "damaged, but still base64",
+        |text| text.replacen("\nM", "\nMIIII", 1).into(),
+        [Err("damaged"); 3],
+    ),
 ];
 
 #[track_caller]
