@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 use std::env;
-use std::ffi::{OsStr, OsString};
+use std::ffi::OsStr;
 
-use super::inherited::{Inheritance, SELECTING};
+use super::inherited::{Original, SELECTING};
 use super::layers::Layers;
 use super::merged::Merged;
 use super::secrets::has_password;
@@ -33,7 +33,8 @@ pub(super) fn exports(merged: &Merged, layers: &Layers, location: &Location) -> 
 
     for option in options::for_store() {
         if *option == options::PASSWORD_FILE && passes_on_password && !has_users_password_file {
-            pass_on_password_files(&mut inheritance, layers, location);
+            inheritance.add_password_file(location, layers.configured_password_file());
+            inheritance.has_removed_password_file |= layers.variable(option).is_some();
             exports.push((option.variable(), None));
         } else if let Some(setting) = merged.get_choice(option)
             && needs_export(setting, layers)
@@ -66,44 +67,35 @@ pub(super) fn exports(merged: &Merged, layers: &Layers, location: &Location) -> 
     exports
 }
 
-/// Passes on this run's password file, and also the one in the user's TASKLOCK_PASSWORD_FILE, which the
-/// command won't see. Otherwise a nested run that returns to the user's server would lack its password.
-fn pass_on_password_files(inheritance: &mut Inheritance, layers: &Layers, location: &Location) {
-    if let Some(variable) = layers.variable(&options::PASSWORD_FILE)
-        && let Ok(path) = &variable.value
-        && let Some(url) = layers.url_below_command_line()
-        && let Some(usual) = store::selected_by_url(url, layers)
-        && usual.server() != location.server()
-    {
-        inheritance.add_password_file(&usual, path.as_ref());
-    }
-
-    if let Some((path, _)) = location.password_file() {
-        inheritance.add_password_file(location, path);
-    }
-}
-
-/// The value that the environment variable of `option` would have without this run and those around it.
-fn original(option: &'static RunOption, layers: &Layers, location: &Location) -> Option<OsString> {
+/// The environment variable that would set `option` without this run and those around it.
+fn original(option: &'static RunOption, layers: &Layers, location: &Location) -> Option<Original> {
     let variable = layers.variable(option)?;
+    let name = variable.option().variable();
     let inherited = layers.inheritance().find_override(variable);
     if *option.choice() != options::URL {
-        return inherited.map_or(variable.value.clone().ok(), |outer| outer.original.clone());
+        let own = variable
+            .value
+            .clone()
+            .ok()
+            .map(|value| Original { name, value });
+        return inherited.map_or(own, |outer| outer.original.clone());
     }
 
     let replaced = store::selected_by_url(variable, layers);
     // An enclosing run's Redis is as much the place of an inner lock as the user's Redis is.
     let hides_redis = location.is_local() && !replaced.as_ref().is_some_and(Location::is_local);
-    match inherited {
-        Some(outer) if !hides_redis => outer.original.clone(),
-        // An invalid URL becomes an empty one, which is invalid too, but can't contain a password.
-        _ => Some(
-            replaced
-                .map(|store| store.to_string())
-                .unwrap_or_default()
-                .into(),
-        ),
+    if let Some(outer) = inherited
+        && !hides_redis
+    {
+        return outer.original.clone();
     }
+
+    // An invalid URL becomes an empty one, which is invalid too, but can't contain a password.
+    let url = replaced.map(|store| store.to_string()).unwrap_or_default();
+    Some(Original {
+        name,
+        value: url.into(),
+    })
 }
 
 /// Whether `setting` has to be exported for a nested tasklock to see it. Most settings don't,
@@ -113,6 +105,8 @@ fn needs_export(setting: &RawSetting, layers: &Layers) -> bool {
         Source::CommandLine | Source::VariableOf { .. } => true,
         // `--cron` only changes a default, and only for its own run.
         Source::CronOption => false,
+        // This file is in the inheritance already.
+        Source::EnclosingRun => false,
         // Re-export paths in absolute form, because the command may change directory.
         Source::Variable => setting.option().kind == ValueKind::Path,
         // A nested tasklock can't read a pipe again, so settings from a pipe are exported. Passwords

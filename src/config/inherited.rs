@@ -7,7 +7,6 @@
 use std::collections::BTreeMap;
 use std::env;
 use std::ffi::{OsStr, OsString};
-use std::path::Path;
 
 use serde::{Deserialize, Serialize};
 
@@ -31,21 +30,30 @@ pub(super) struct Inheritance {
     overrides: BTreeMap<String, Override>,
     /// The password files of enclosing runs, by [server](Location::server).
     password_files: BTreeMap<String, PassedFile>,
+    /// Whether an enclosing run has removed the user's TASKLOCK_PASSWORD_FILE.
+    pub has_removed_password_file: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct PassedFile {
     pub path: OsString,
-    /// The Redis user whose password the file holds.
-    pub user: Option<String>,
+    /// The file that the configuration has for the run's URL, and that `path` stands in for.
+    pub replaces: Option<OsString>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(super) struct Override {
     /// A digest of the value that the run has set. Any other value is the user's.
     digest: String,
-    /// The value that the environment variable had before, without any credentials.
-    pub original: Option<OsString>,
+    pub original: Option<Original>,
+}
+
+/// An environment variable that a run has replaced.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(super) struct Original {
+    pub name: String,
+    /// The value without any credentials. For TASKLOCK_URL_FILE, this is the URL in the file.
+    pub value: OsString,
 }
 
 impl Inheritance {
@@ -73,8 +81,8 @@ impl Inheritance {
         is_unchanged.then_some(found)
     }
 
-    /// Notes that this run passes on `setting` in place of the value `original`.
-    pub(super) fn add_override(&mut self, setting: &RawSetting, original: Option<OsString>) {
+    /// Notes that this run passes on `setting` in place of `original`.
+    pub(super) fn add_override(&mut self, setting: &RawSetting, original: Option<Original>) {
         let digest = digest(setting);
         let key = setting.option().choice().key.to_owned();
         self.overrides.insert(key, Override { digest, original });
@@ -88,13 +96,14 @@ impl Inheritance {
         self.password_files.get(&location.server()?)
     }
 
-    /// Passes on `path` as the password file for the server of `location`.
-    pub(super) fn add_password_file(&mut self, location: &Location, path: &Path) {
-        if let Some(server) = location.server() {
+    /// Passes on the password file that `location` uses, if any.
+    pub(super) fn add_password_file(&mut self, location: &Location, replaces: Option<OsString>) {
+        if let Some(server) = location.server()
+            && let Some((path, _)) = location.password_file()
+        {
             let path = path.into();
-            let user = location.user().map(str::to_owned);
             self.password_files
-                .insert(server, PassedFile { path, user });
+                .insert(server, PassedFile { path, replaces });
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The raw settings from every source, and their order of precedence.
 
 use std::collections::BTreeSet;
-use std::ffi::OsStr;
+use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -127,7 +127,7 @@ impl Layers {
     pub(super) fn without_enclosing_runs(&self) -> Layers {
         let restore = |setting: &RawSetting| match self.inheritance.find_override(setting) {
             Some(replaced) => {
-                let original = replaced.original.clone()?;
+                let original = replaced.original.clone()?.value;
                 Some(RawSetting::new(
                     setting.option().choice(),
                     original,
@@ -154,10 +154,14 @@ impl Layers {
         own.find(|setting| setting.option().choice() == option.choice())
     }
 
-    /// The setting of `url` or `url-file` that would be in effect if the command line had neither.
-    pub(super) fn url_below_command_line(&self) -> Option<&RawSetting> {
-        self.candidates(&options::URL, self.lock_name())
-            .find(|url| !url.origin.is_command_line())
+    /// The password file in the configuration files, if the URL in effect comes from those files too.
+    pub(super) fn configured_password_file(&self) -> Option<OsString> {
+        let lock = self.lock_name();
+        self.winner(&options::URL, lock)
+            .filter(|url| url.origin.is_file())?;
+
+        let mut files = self.candidates(&options::PASSWORD_FILE, lock);
+        files.find(|file| file.origin.is_file())?.value.clone().ok()
     }
 
     pub(super) fn inheritance(&self) -> &Inheritance {

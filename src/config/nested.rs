@@ -4,7 +4,7 @@
 
 use std::env;
 
-use super::setting::Source;
+use super::setting::{RawSetting, Source};
 use super::settings::Settings;
 use super::store;
 use crate::cli::options::OutputArgs;
@@ -120,24 +120,50 @@ impl Settings {
             return Ok(());
         }
 
-        let variables = Vec::from_iter(inherited.iter().map(|setting| setting.origin.to_string()));
-        let was_set = inherited
-            .iter()
-            .any(|setting| alone.variable(setting.option()).is_some());
-        let remedy = if was_set {
-            format!("set {} again for this tasklock", variables.join(" and "))
-        } else {
-            format!(
-                "put \"env -u {}\" before this tasklock",
-                variables.join(" -u ")
-            )
-        };
         let options = Vec::from_iter(inherited.iter().map(|setting| setting.option().key));
         let option = options.join(" and --");
+        let remedy = self.how_to_move_back(&inherited);
         Err(Failure::config(format!(
             "\"{name}\" would not exclude its other runs, because the enclosing run has moved it to \
-             {} with --{option}: {remedy}, or give it its own --{option}",
+             {} with --{option}: {remedy}",
             self.location
         )))
+    }
+
+    /// Advice on how to undo the `inherited` environment variables for one tasklock.
+    fn how_to_move_back(&self, inherited: &[&RawSetting]) -> String {
+        let inheritance = self.layers.inheritance();
+        let mut to_unset = Vec::new();
+        let mut to_set = Vec::new();
+        let mut keys = Vec::new();
+
+        for setting in inherited {
+            let replaced = inheritance.find_override(setting);
+            let original = replaced.and_then(|replaced| replaced.original.as_ref());
+            let name = setting.option().variable();
+            if original.is_none_or(|original| original.name != name) {
+                to_unset.push(name);
+            }
+            to_set.extend(original.map(|original| original.name.clone()));
+            keys.push(setting.option().key);
+        }
+        if inheritance.has_removed_password_file {
+            to_set.push(options::PASSWORD_FILE.variable());
+            keys.push(options::PASSWORD_FILE.key);
+        }
+
+        let unset = format!(
+            "put \"env -u {}\" before this tasklock",
+            to_unset.join(" -u ")
+        );
+        let set = format!("set {} again", to_set.join(" and "));
+        let steps = if to_set.is_empty() {
+            unset
+        } else if to_unset.is_empty() {
+            format!("{set} for this tasklock")
+        } else {
+            format!("{unset} and {set} for it")
+        };
+        format!("{steps}, or give it its own --{}", keys.join(" and --"))
     }
 }

@@ -43,6 +43,8 @@ pub enum Source {
     VariableOf {
         process: &'static str,
     },
+    /// The password file that an enclosing run has passed on.
+    EnclosingRun,
     File {
         path: PathBuf,
         line: usize,
@@ -97,6 +99,10 @@ impl Origin {
         self.source == Source::CommandLine
     }
 
+    pub(super) fn is_file(&self) -> bool {
+        matches!(self.source, Source::File { .. })
+    }
+
     /// An error that blames this setting for `problem`.
     pub fn failure(&self, problem: impl fmt::Display) -> Failure {
         self.blame(format!("{self}: {problem}"))
@@ -145,6 +151,7 @@ impl fmt::Display for Origin {
             Source::CronOption => write!(f, "--{}", options::CRON.key),
             Source::Variable => write!(f, "{}", option.variable()),
             Source::VariableOf { process } => write!(f, "{} of {process}", option.variable()),
+            Source::EnclosingRun => write!(f, "--{} of the enclosing run", option.key),
             Source::File { path, line } => {
                 write!(f, "{}:{line}: {}", printable::path(path), option.key)
             }

@@ -17,7 +17,7 @@ use super::merged::Merged;
 use super::monitoring::{self, IgnoredSetting};
 use super::secret_file;
 use super::setting::Setting;
-use super::store::StoreSettings;
+use super::store::{self, StoreSettings};
 use super::url;
 use super::validate::{self, Purpose, StoreKind, validate};
 use crate::cli::options::{self, ChildArgs, RunOption, RunOptions, ValueKind, WaitArgs};
@@ -76,7 +76,7 @@ pub fn resolve(
     };
     refuse_different_stores(command_line, &layers)?;
 
-    let mut merged = layers.merge(layers.lock_name())?;
+    let mut merged = store::merge_for(layers.lock_name(), &layers)?;
     let command = command_line.parse()?;
     let is_inspection = matches!(command, Command::Config(_) | Command::Doctor(_));
 
@@ -150,7 +150,7 @@ impl Settings {
     /// Validates and returns the settings for running a command under `lock`. If `lock` is `None`,
     /// the `[lock.NAME]` sections are ignored.
     pub fn for_lock(&self, lock: Option<&str>) -> Result<LockSettings, Failure> {
-        let merged = self.layers.merge(lock)?;
+        let merged = store::merge_for(lock, &self.layers)?;
         let options = merged.parse(RunOptions::read)?;
 
         // Assume Redis if only the job's own user can read the files that describe its store.

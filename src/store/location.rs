@@ -62,14 +62,6 @@ impl Location {
         }
     }
 
-    /// The Redis user that the URL names.
-    pub fn user(&self) -> Option<&str> {
-        match self {
-            Location::Redis { target, .. } => target.user(),
-            Location::Local(_) => None,
-        }
-    }
-
     /// The password file that is in use, and its password.
     pub fn password_file(&self) -> Option<(&Path, &str)> {
         match self {

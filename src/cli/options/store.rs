@@ -60,7 +60,7 @@ options! {
         /// |---|---|
         /// | On the command line | Every URL. |
         /// | In TASKLOCK_PASSWORD_FILE | Every URL, except one from --url or --url-file on the command line. |
-        /// | By an enclosing tasklock | That run's server, with any database or user. |
+        /// | By an enclosing tasklock | That run's server, with any database or user, unless the URL has a password file of its own. |
         /// | In the user's configuration file | A URL in that file, or in the system-wide file. |
         /// | In the system-wide configuration file | A URL in that file. |
         ///

@@ -120,21 +120,92 @@ fn a_password_file_that_replaces_the_configured_one_also_does_so_in_an_inner_run
 }
 
 #[rstest]
-#[case::set_again("", "TASKLOCK_URL=redis://$A", "TASKLOCK_URL=redis://$A", 0)]
-#[case::configured("url = 'redis://$A'", "", "-u TASKLOCK_URL", 0)]
-#[case::another_server("", "TASKLOCK_URL=redis://$A", "TASKLOCK_URL=redis://$B", 77)]
-fn the_users_password_file_gets_past_an_outer_url_to_its_own_server(
-    #[case] config: &str,
-    #[case] users_url: &str,
-    #[case] change: &str,
-    #[case] code: i32,
-) {
+#[case::missing_file("--url redis://$A/1 --password-file outer", "rm outer")]
+#[case::pipe("--url redis://$A/1 --password-file /dev/stdin", ":")]
+fn a_configured_url_keeps_its_own_password_file(#[case] outer: &str, #[case] first_step: &str) {
+    let config = "url = 'redis://$A'\npassword-file = 'secret'";
     let script = format!(
-        "{users_url} TASKLOCK_PASSWORD_FILE=secret tasklock --url $FILES --name outer -- \
-        sh -c 'cd / && env {change} tasklock --name inner true'"
+        "cp -p secret outer; cat secret | tasklock {outer} --name outer -- \
+        sh -c '{first_step}; env -u TASKLOCK_URL tasklock --name inner true'"
     );
 
-    run(config, &script).expect_code(code);
+    run(config, &script).expect_code(0);
+}
+
+#[test]
+fn a_section_keeps_its_own_password_file() {
+    let config =
+        "url = 'redis://$A'\n[lock.inner]\nurl = 'redis://other@$A'\npassword-file = 'secret'";
+    let script = "cp -p secret outer; tasklock --password-file outer --name outer -- \
+        sh -c 'rm outer; tasklock --name inner true'";
+
+    run(config, script).expect_code(0);
+}
+
+#[rstest]
+fn the_users_variable_does_not_get_past_an_outer_url(
+    #[values("--url $FILES", "--url redis://$B --password-file secret")] outer: &str,
+) {
+    let script = format!(
+        "TASKLOCK_PASSWORD_FILE=secret tasklock {outer} --name outer -- \
+        env -u TASKLOCK_URL -u TASKLOCK_PASSWORD_FILE tasklock --name inner true"
+    );
+
+    run("url = 'redis://$A'", &script).expect_code(77);
+}
+
+#[rstest]
+#[case::url(
+    "",
+    "TASKLOCK_URL=redis://$A TASKLOCK_PASSWORD_FILE=secret",
+    "",
+    ": set TASKLOCK_URL and TASKLOCK_PASSWORD_FILE again for this tasklock, or give it its own --url and --password-file"
+)]
+#[case::url_file(
+    "",
+    "TASKLOCK_URL_FILE=url TASKLOCK_PASSWORD_FILE=secret",
+    "-u TASKLOCK_URL",
+    ": put \"env -u TASKLOCK_URL\" before this tasklock and set TASKLOCK_URL_FILE and TASKLOCK_PASSWORD_FILE again for it, or"
+)]
+#[case::section(
+    "[lock.inner]\nurl = 'redis://$A'",
+    "TASKLOCK_PASSWORD_FILE=secret",
+    "-u TASKLOCK_URL",
+    ": put \"env -u TASKLOCK_URL\" before this tasklock and set TASKLOCK_PASSWORD_FILE again for it, or"
+)]
+fn the_advice_for_a_moved_lock_restores_the_users_variables(
+    #[case] config: &str,
+    #[case] variables: &str,
+    #[case] unset: &str,
+    #[case] advice: &str,
+) {
+    let script = format!(
+        "echo redis://$A >url; {variables} tasklock --url $FILES --name outer -- \
+        sh -c 'tasklock --name inner true; env {unset} {variables} tasklock --name inner true'"
+    );
+
+    run(config, &script).expect_code(0).expect_in_stderr(advice);
+}
+
+#[test]
+fn an_inner_tasklock_names_the_outer_run_as_the_source_of_the_file() {
+    let config = "url = 'redis://$A'\npassword-file = 'configured'";
+    let script = "tasklock --password-file secret --name outer -- \
+        sh -c 'tasklock config; rm secret; tasklock --name inner true'";
+
+    run(config, script)
+        .expect_code(78)
+        .expect_in_stdout("/secret")
+        .expect_in_stderr("--password-file of the enclosing run: no such file");
+}
+
+#[test]
+fn an_inner_run_can_do_without_the_password() {
+    let script = "redis-cli -u redis://$A -a hunter2 acl setuser default nopass >/dev/null 2>&1
+        tasklock --url redis://other@$A --password-file secret --name outer -- \
+            env -u _TASKLOCK_INHERITED tasklock --url redis://$A --name inner true";
+
+    run("", script).expect_code(0);
 }
 
 #[test]

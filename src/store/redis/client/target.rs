@@ -90,11 +90,6 @@ impl Target {
         self.login().database
     }
 
-    /// The user who logs in to the server that holds the locks.
-    pub fn user(&self) -> Option<&str> {
-        self.login().username.as_deref()
-    }
-
     /// The login for the server that holds the locks.
     fn login(&self) -> &Login {
         match &self.master {
