@@ -105,7 +105,10 @@ fn data_readers<'a>(
     signal: Signal,
 ) -> impl Iterator<Item = &'a Process> {
     // A program that handles SIGHUP may only reload its configuration, and still needs its reader then.
-    let may_reload = signal == Signal::HUP && writer.caught_signals.contains(signal);
+    // A wrapper such as timeout(1) handles it too, but its children get the signal in any case.
+    let may_reload = signal == Signal::HUP
+        && writer.caught_signals.contains(signal)
+        && !children_need_signal(tree, writer, signal);
     let has_data = !writer.is_shell() && !may_reload;
 
     // tee starts no children, so the one in `tee >(upload)` reads a copy of its standard output.

@@ -10,6 +10,7 @@ use crate::sys::{Pid, Signal, SignalSet};
 ///
 /// - `&`: a script started the process with `&`, so it ignores SIGINT and SIGQUIT.
 /// - `!`: the process ignores SIGTERM and SIGHUP.
+/// - `~`: the process has a handler for SIGHUP.
 /// - `#`: the process belongs to another user, so we may not signal it.
 /// - `%`: the process has its own process group.
 /// - `@`: the process has its own process group and its own session.
@@ -17,7 +18,7 @@ use crate::sys::{Pid, Signal, SignalSet};
 ///
 /// In the last column, `celery(worker)` means that `worker` is signalled too if `celery` dies.
 #[rustfmt::skip]
-const JOBS: [(&str, &str, Signal, &str); 37] = [
+const JOBS: [(&str, &str, Signal, &str); 40] = [
     ("a program", "sleep", Signal::TERM, "sleep"),
     ("one with workers", "celery .worker ..helper", Signal::TERM, "celery(worker helper)"),
     ("one that ignores the signal", "watch! .work", Signal::HUP, "watch work"),
@@ -47,6 +48,9 @@ const JOBS: [(&str, &str, Signal, &str); 37] = [
     ("a user's doas", "doas .work#", Signal::TERM, "doas(work)"),
     ("su -c 'work; true'", "su .bash@ ..work", Signal::TERM, "bash work"),
     ("pg_dump | psql", "sh .pg_dump>p .psql<p", Signal::TERM, "sh psql pg_dump"),
+    ("timeout 9 dump > >(upload)", "timeout~>p .upload<p .dump>p", Signal::HUP, "upload dump"),
+    ("server > >(stamp), reload", "server~>p .stamp<p", Signal::HUP, "server(stamp)"),
+    ("sudo server > >(stamp), reload", "sudo~>p .stamp<p .server#>p", Signal::HUP, "sudo(stamp server)"),
     ("deploy 2>&1 | tee log", "sh .deploy>p^p .tee<p", Signal::TERM, "sh deploy"),
     ("exec > >(tee log)", "bash>p .tee<p .deploy>p", Signal::TERM, "bash deploy"),
     ("exec > >(tee log) 2>&1", "bash>p^p .tee<p .deploy>p^p", Signal::INT, "bash deploy"),
@@ -88,6 +92,10 @@ fn process(pid: Pid, notation: &str, parent: Option<&Process>) -> Process {
             ignored_signals.insert(signals[1]);
         }
     }
+    let mut caught_signals = SignalSet::default();
+    if marks.contains('~') {
+        caught_signals.insert(Signal::HUP);
+    }
     let pipe = |mark| {
         let (_, rest) = marks.split_once(mark)?;
         let inode = rest.chars().next()?.into();
@@ -102,7 +110,7 @@ fn process(pid: Pid, notation: &str, parent: Option<&Process>) -> Process {
         state: State::Running,
         program: program.to_owned(),
         script: None,
-        caught_signals: SignalSet::default(),
+        caught_signals,
         reads_null: false,
         may_be_signalled: !marks.contains('#'),
         ignored_signals,
