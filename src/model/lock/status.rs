@@ -12,7 +12,7 @@ use crate::model::{
 /// Snapshots of several locks, sorted by name.
 pub type Locks = BTreeMap<LockName, Status>;
 
-/// The runs that hold a lock, by the number of their slot.
+/// The holders of a lock, by the number of their slot. A lock file without a record has an anonymous holder.
 pub type Holders = BTreeMap<u32, Holder>;
 
 /// Which participants to read with a lock's status. Reading less makes long listings faster.

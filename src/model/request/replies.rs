@@ -38,6 +38,15 @@ impl Acquire {
             _ => None,
         }
     }
+
+    /// Whether a recovery pause keeps the run from starting.
+    pub fn is_delay(&self) -> bool {
+        match self {
+            Acquire::Queued(queued) => queued.pause.as_ref().is_some_and(Pause::is_recovery),
+            Acquire::Skipped(skip) => skip.is_delay(),
+            _ => false,
+        }
+    }
 }
 
 /// The run holds the lock.

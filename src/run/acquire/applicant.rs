@@ -13,6 +13,7 @@ use crate::store::{LockAdmin, LockClient, Result};
 pub struct Applicant {
     /// The run's claim. Its `ancestors` grow as the run finds holders that it is nested in.
     claim: Claim,
+    /// Whether the run has examined the holders at a time when none of their records was missing.
     has_checked_all_holders: bool,
     /// The ID of the holder that blocked the previous attempt.
     last_blocker: Option<String>,
@@ -66,7 +67,9 @@ impl Applicant {
             waited: age(),
         };
         let mut reply = store.acquire(&self.claim, attempt(), timeout)?;
-        if reply.is_blocked() && self.find_ancestors(store.admin(), reply.held(), timeout)? {
+        if reply.is_blocked()
+            && self.find_ancestors(store.admin(), reply.held(), reply.is_delay(), timeout)?
+        {
             reply = store.acquire(&self.claim, attempt(), timeout)?;
         }
 
@@ -95,7 +98,7 @@ impl Applicant {
         };
         let mut reply = store.preview(&self.claim, attempt, timeout)?;
         if let Some(skip) = reply.as_ref().filter(|skip| skip.is_obstacle())
-            && self.find_ancestors(store, skip.held(), timeout)?
+            && self.find_ancestors(store, skip.held(), skip.is_delay(), timeout)?
         {
             reply = store.preview(&self.claim, attempt, timeout)?;
         }
@@ -129,29 +132,46 @@ impl Applicant {
         &mut self,
         store: &mut dyn LockAdmin,
         held: Option<&Slot>,
+        is_recovering: bool,
         timeout: Duration,
     ) -> Result<bool> {
+        let known = self.claim.ancestors.len();
+
         // Examining a holder reads /proc, which thousands of waiters shouldn't do with every attempt.
         let blocker = held.map(|slot| slot.holder.id.clone());
-        if blocker.is_some() && blocker == self.last_blocker {
-            return Ok(false);
+        if blocker != self.last_blocker {
+            self.add_ancestors(held.and_then(Slot::run));
+            self.last_blocker = blocker;
         }
 
-        let known = self.claim.ancestors.len();
-        self.add_ancestors(held.and_then(Slot::run));
-
-        // Read the other holders once, because a run that acquires the lock later can't have started
-        // this one. Beside an exclusive holder, there are only runs that are nested in it.
-        let is_outside_exclusive_holder =
-            held.is_some_and(|slot| slot.is_exclusive() && !self.claim.is_nested_in(&slot.holder));
-        if !self.has_checked_all_holders && !is_outside_exclusive_holder {
-            let holders = store.holders(&self.claim.name, timeout)?;
-            self.add_ancestors(holders.values());
+        // One complete check is enough, because a run that acquires the lock later can't have started
+        // this one. Redis may lack some of the records during a recovery pause.
+        if !self.has_checked_all_holders {
+            let are_all_named = self.check_other_holders(store, held, timeout)?;
+            self.has_checked_all_holders = are_all_named && !is_recovering;
         }
-
-        self.has_checked_all_holders = true;
-        self.last_blocker = blocker;
         Ok(self.claim.ancestors.len() > known)
+    }
+
+    /// Looks for ancestors beside the holder of `held`, and returns whether the store could name every
+    /// holder. A run whose record was deleted looks like another program until it has restored that record.
+    fn check_other_holders(
+        &mut self,
+        store: &mut dyn LockAdmin,
+        held: Option<&Slot>,
+        timeout: Duration,
+    ) -> Result<bool> {
+        // Beside an exclusive holder, there are only runs that are nested in it.
+        if let Some(slot) = held
+            && slot.is_exclusive()
+            && !self.claim.is_nested_in(&slot.holder)
+        {
+            return Ok(slot.is_known());
+        }
+
+        let holders = store.holders(&self.claim.name, timeout)?;
+        self.add_ancestors(holders.values());
+        Ok(holders.values().all(Holder::is_run))
     }
 
     fn add_ancestors<'a>(&mut self, holders: impl IntoIterator<Item = &'a Holder>) {

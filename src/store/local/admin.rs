@@ -51,7 +51,8 @@ impl LockAdmin for LocalStore {
 
         let now = now();
         let slots = state.slots.into_values();
-        let held = slots.filter(|slot| slot.state(now) == SlotState::Held);
+        let held =
+            slots.filter(|slot| matches!(slot.state(now), SlotState::Held | SlotState::Foreign));
         Ok(held.map(|slot| (slot.slot, slot.holder)).collect())
     }
 

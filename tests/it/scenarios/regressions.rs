@@ -3,6 +3,8 @@
 //! `run a` starts a tasklock process called `a`, whose job runs until a later step finishes it. `step.rs`
 //! explains the other words. The rules in `rules/mod.rs` check the results that the comments describe.
 
+use rstest::rstest;
+
 use super::play_and_expect_no_broken_rule;
 
 /// Run `a` holds the lock. A reply from Redis is lost, so `b` repeats its request and finds itself in
@@ -267,4 +269,24 @@ fn a_nested_run_finishes_normally_if_the_outer_job_survives_sigterm() {
     play_and_expect_no_broken_rule(
         "on redis; run a stubborn; run b --slots=2 inside=a; terminate a",
     );
+}
+
+/// `e` arrives while the record of its parent `b` is missing, and has no `TASKLOCK_CHAIN` that names `b`.
+/// It must recognize `b` once that record is back. Otherwise it waits behind `c`, which waits for `b`.
+#[rstest]
+#[case::below_a_run("", "delete-all-files")]
+#[case::below_a_script("script", "delete-state-file")]
+#[ignore = "slow"]
+fn a_nested_run_finds_a_parent_whose_record_was_lost(
+    #[case] parent_options: &str,
+    #[case] loss: &str,
+) {
+    play_and_expect_no_broken_rule(&format!(
+        "on lock-files
+        run a --slots=2
+        run b --slots=2 {parent_options}
+        run c --wait
+        {loss} &
+        run e --wait --slots=3 inside=b cleared-environment"
+    ));
 }

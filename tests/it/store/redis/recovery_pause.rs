@@ -5,7 +5,7 @@ use rstest::rstest;
 use tasklock::model::{Acquire, Refresh};
 
 use super::recovery::{prolong_pause, start_pause};
-use crate::store::{read_record, write_record};
+use crate::store::{LOCK_KEY, STATE_KEY, read_record, write_record};
 use crate::support::proxy::{Loss, Proxy};
 use crate::support::store::TRY;
 use crate::support::{Host, Redis, wait_for_some, wait_until};
@@ -69,6 +69,43 @@ fn a_delayed_run_is_skipped_if_the_holder_of_its_slot_comes_back() {
 
     run.expect_skipped();
     assert_eq!(run.status().skips, 1);
+}
+
+/// The nested reader has no `TASKLOCK_CHAIN`, as under sudo, and arrives before its parent has taken its
+/// slot back. If it didn't look for that parent again, it would wait behind the writer, which waits for
+/// the parent.
+#[test]
+#[ignore = "slow"]
+fn a_nested_run_finds_a_parent_that_comes_back_during_the_pause() {
+    let host = Host::new(Redis);
+    let mut gate = host.work.gate("gate");
+    host.work.write(
+        "inner.sh",
+        "echo started; read _ <gate; tasklock --name job --slots 3 --wait 30s -- echo ran; exit $?",
+    );
+    let mut first = host.client("first").slots(2).holding();
+    let mut parent = host
+        .tasklock("--name job --slots 2 --ttl 1h -- env -u TASKLOCK_CHAIN sh inner.sh")
+        .start();
+    parent.wait_for_stdout("started\n");
+    let _writer = host
+        .tasklock("--name job --wait 1h -- true")
+        .start_waiting();
+
+    parent.signal(Signal::SIGSTOP);
+    host.redis().command(&["DEL", LOCK_KEY]);
+    host.redis().command(&["HDEL", STATE_KEY, "0", "1"]);
+    assert_eq!(first.refresh(), Refresh::Retaken);
+    prolong_pause(&host);
+    gate.open();
+    parent.wait_for_stderr("checking whether another run still holds the lock");
+
+    parent.signal(Signal::SIGCONT);
+    parent.wait_for_stderr("this one keeps it");
+    host.redis().command(&["HDEL", STATE_KEY, "pause"]);
+
+    let parent = parent.wait();
+    parent.expect_code(0).expect_exact_stdout("started\nran\n");
 }
 
 #[test]
