@@ -14,7 +14,6 @@ use super::shrink::{confirm, shrink};
 
 pub(super) struct Search<'a> {
     pub(super) program: &'a str,
-    /// The options that the program is too old for.
     pub(super) known: Vec<Kind>,
     /// No new seed is played after this time, but the failures so far are still shrunk.
     pub(super) deadline: Option<Instant>,

@@ -39,7 +39,9 @@ pub(super) fn is_ahead(
 
     // Nested runs go first, and so do the steps of a pipeline that has had the lock.
     let has_had_lock = |step: &PlayedRun| {
-        step.shares_pipeline_with(run) && (step.job.is_some() || history.was_signalled(step))
+        let may_have_started =
+            step.job.is_some() || step.lost.is_some() || history.was_signalled(step);
+        step.shares_pipeline_with(run) && may_have_started
     };
     if run.has(Flag::Inside) || history.others(run).any(has_had_lock) {
         return false;

@@ -165,19 +165,7 @@ fn may_reserve(history: &History, step: &PlayedRun) -> bool {
                 .is_some_and(|exit| exit < played.began.round)
     });
     let continues = history.was_told(step, &[Verb::Succeed]) && !step.has(Flag::Keep);
-
-    // Redis takes a step that has just died in the queue for a waiting one. The reservation for that
-    // step lasts as long as the minimum hold, which would keep the other runs out anyway.
-    let has_died_waiting = |run: &PlayedRun| {
-        run.shares_pipeline_with(step)
-            && run.job.is_none()
-            && history.was_told(run, &[Verb::Crash, Verb::Kill])
-    };
-    let covers_min_hold = history.store.is_redis()
-        && step.has(Flag::MinHold)
-        && history.runs.iter().any(has_died_waiting);
-
-    (continues || covers_min_hold) && !is_freed_later
+    continues && !is_freed_later
 }
 
 fn must_reserve(history: &History, step: &PlayedRun) -> bool {
