@@ -12,7 +12,8 @@ use crate::model::{
 /// Snapshots of several locks, sorted by name.
 pub type Locks = BTreeMap<LockName, Status>;
 
-/// The holders of a lock, by the number of their slot. A lock file without a record has an anonymous holder.
+/// The holders of a lock, by the number of their slot. With lock files, a holder that has no record,
+/// such as flock(1), is listed too, but without an ID.
 pub type Holders = BTreeMap<u32, Holder>;
 
 /// Which participants to read with a lock's status. Reading less makes long listings faster.

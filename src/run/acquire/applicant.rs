@@ -13,7 +13,7 @@ use crate::store::{LockAdmin, LockClient, Result};
 pub struct Applicant {
     /// The run's claim. Its `ancestors` grow as the run finds holders that it is nested in.
     claim: Claim,
-    /// Whether the run has examined the holders at a time when none of their records was missing.
+    /// Whether the run has examined the holders at a time when no record seemed to be missing.
     has_checked_all_holders: bool,
     /// The ID of the holder that blocked the previous attempt.
     last_blocker: Option<String>,
@@ -127,7 +127,8 @@ impl Applicant {
 
     /// Adds the holders that this run is nested in to its claim, and returns whether any of them
     /// weren't listed yet. Only a run that is blocked has to know, so a free lock costs nothing.
-    /// `held` is the occupied slot that the store has reported.
+    /// `held` is the occupied slot that the store has reported, and `is_recovering` says whether it
+    /// has reported a recovery pause.
     fn find_ancestors(
         &mut self,
         store: &mut dyn LockAdmin,
@@ -145,7 +146,8 @@ impl Applicant {
         }
 
         // One complete check is enough, because a run that acquires the lock later can't have started
-        // this one. Redis may lack some of the records during a recovery pause.
+        // this one. A check during a recovery pause doesn't count, because the parent may not have taken
+        // its slot back yet.
         if !self.has_checked_all_holders {
             let are_all_named = self.check_other_holders(store, held, timeout)?;
             self.has_checked_all_holders = are_all_named && !is_recovering;
