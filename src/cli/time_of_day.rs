@@ -100,17 +100,23 @@ impl TimeOfDay {
 
     /// The time since the clocks in `zone` last showed this time. If the last occurrence is outside
     /// jiff's range of dates, this returns zero.
-    ///
-    /// A time that occurs twice in a day counts only the first time. Otherwise, `--once-since` would
-    /// let a daily job run twice on that day.
     fn since_last(&self, now: Timestamp, zone: &TimeZone) -> Duration {
         let past = self
-            .occurrences(now, zone)
-            .map(|[first, _]| first)
+            .first_occurrences(now, zone)
             .take_while(|moment| *moment <= now);
         past.last().map_or(Duration::ZERO, |last| {
             now.duration_since(last).unsigned_abs()
         })
+    }
+
+    /// Like [`TimeOfDay::occurrences`], but a time that occurs twice in a day counts only the first time.
+    /// Otherwise, `--once-since` would let a daily job run twice on that day.
+    fn first_occurrences(
+        &self,
+        now: Timestamp,
+        zone: &TimeZone,
+    ) -> impl Iterator<Item = Timestamp> {
+        self.occurrences(now, zone).map(|[first, _]| first)
     }
 
     /// Returns [`TimeOfDay::occurrences_on`] for each day near `now`, earliest first. We search two
@@ -142,8 +148,15 @@ impl TimeOfDay {
 
 /// Returns how far back from `now` `--once-since` looks for a successful run. This is the time
 /// elapsed since `time` last occurred, plus a margin for clock skew between hosts.
+///
+/// The margin is at most half the time until the next `time`. Otherwise, a job that starts just before
+/// `time` would find its own success of the previous day.
 pub fn once_since(time: &TimeOfDay, now: Timestamp, zone: &TimeZone) -> Duration {
-    time.since_last(now, zone) + CLOCKS_DIFFER_MAX
+    let next = time.first_occurrences(now, zone).find(|next| *next > now);
+    let time_left = next.map_or(Duration::MAX, |next| {
+        now.duration_until(next).unsigned_abs()
+    });
+    time.since_last(now, zone) + CLOCKS_DIFFER_MAX.min(time_left / 2)
 }
 
 /// A span of time that begins or ends now. It is given either as a duration (`2h`) or as a time of

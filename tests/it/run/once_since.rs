@@ -306,3 +306,39 @@ fn a_tz_without_data_is_only_an_error_for_once_since() {
             .env("TZDIR", host.work.path()),
     );
 }
+
+/// Each case lists the starts of a job, and marks with `*` those that have to run it.
+#[rstest]
+#[case::in_the_last_minute("00:00", "*10T23:59:01 10T23:59:05 *11T23:59:01 *12T23:59:00")]
+#[case::within_the_margin("06:00", "*10T05:58:30 *11T05:58:30")]
+#[case::every_minute("00:00", "*10T00:00:01 10T23:58:01 10T23:59:01 *11T00:00:01")]
+#[case::after_a_clock_that_is_ahead("06:00", "*10T05:59:57 10T06:00:01 11T05:59:01 *11T06:00:01")]
+fn the_margin_is_at_most_half_the_time_until_the_next_period(
+    #[case] time: &str,
+    #[case] starts: &str,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+
+    for start in starts.split(' ') {
+        let code = if start.starts_with('*') { 0 } else { 75 };
+        let now = format!("2040-02-{}Z", start.trim_start_matches('*'));
+        host.clock().stop_for_programs(&now);
+
+        let run = host.tasklock("--name job --once-since");
+        run.args([&format!("{time} UTC"), "true"])
+            .run()
+            .expect_code(code);
+    }
+}
+
+#[test]
+fn a_time_that_the_clocks_repeat_does_not_shorten_the_margin() {
+    let berlin = TimeZone::posix("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
+    let before_the_repeat = "2026-10-25T02:29+01:00".parse().unwrap();
+
+    let look_back = once_since(&"02:30".parse().unwrap(), before_the_repeat, &berlin);
+
+    assert_eq!(look_back, Duration::from_mins(59 + 2));
+}
