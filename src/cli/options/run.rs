@@ -166,10 +166,10 @@ options! {
         /// over if the job fails.
         ///
         /// The job counts as done if a successful run started after the clock last showed TIME, or
-        /// up to two minutes before that, which allows for clock differences between hosts. With
-        /// `due`, that margin is at most a third of the schedule's shortest gap, and a run that starts
-        /// within it already counts for the coming due time. Any successful run of the lock counts,
-        /// even a run without this option.
+        /// up to two minutes before that, which allows for clock differences between hosts. That margin
+        /// is at most half the time until the next TIME. With `due`, it is at most a third of the
+        /// schedule's shortest gap, and a run that starts within it already counts for the coming due
+        /// time. Any successful run of the lock counts, even a run without this option.
         ///
         /// A TIME without a zone is in the zone that is written in --schedule or --cron, or else in
         /// the local one. If the schedule is a period, `due` stands for the multiples of that period
@@ -200,12 +200,13 @@ options! {
 
         /// Skip if KEY is the latest key that has succeeded
         ///
-        /// KEY identifies the work, as a date or a release number does. Earlier keys are forgotten,
-        /// so their work can run again. With --slots, two runs with the same KEY can run in parallel.
+        /// KEY identifies what the job puts in place, as a commit or a release number does. A lock
+        /// remembers only one key, so the work of an earlier key can run again.
         ///
-        /// A run with --replace or --sequence erases the previous key as soon as it gets the lock
-        /// with a new one. A failed deployment of v2 may have overwritten part of v1, so a rollback
-        /// with `--once-key v1` must run again.
+        /// A run erases the previous key as soon as it gets the lock with a new one. A failed
+        /// deployment of v2 may have overwritten part of v1, so a rollback with `--once-key v1` must
+        /// run again. For work that has to stay done, such as a month's invoices, [give each piece a
+        /// lock of its own](scheduled-jobs.md#catch-up-after-downtime).
         #[option(ONCE_KEY = "once-key", parser = values::once_key,
             value_name = "KEY", kind = Identifier, files = OneLock)]
         pub once_key: Option<String>,

@@ -112,12 +112,10 @@ impl Once {
         claim.once_key.is_some() && claim.once_key == self.key
     }
 
-    /// Erases the remembered `--once-key` when a deployment with another key begins. Even if that
-    /// deployment fails or is stopped, it may have changed things, so the remembered key's work has
-    /// to be done again.
+    /// Erases the remembered `--once-key` when a run with another key gets the lock. Even if that run
+    /// fails or is stopped, it may have changed things, so the remembered key's work has to be done again.
     pub(super) fn forget_other_key(&mut self, claim: &Claim) {
-        let is_deployment = claim.replace.is_some() || claim.sequence.is_some();
-        if is_deployment && claim.once_key.is_some() {
+        if claim.once_key.is_some() && claim.once_key != self.key {
             self.key = None;
         }
     }

@@ -197,21 +197,14 @@ fn has_same_key(run: &PlayedRun, other: &PlayedRun) -> bool {
     run.options.value(Flag::OnceKey) == other.options.value(Flag::OnceKey)
 }
 
-/// A key is no longer done once another key has succeeded, or once a deployment of another key has begun.
+/// A key is no longer done once the job of another key has begun.
 fn check_key_is_current(history: &History, run: &PlayedRun) -> Verdict {
     for other in history.others(run) {
         if !other.has(Flag::OnceKey) || has_same_key(run, other) {
             continue;
         }
 
-        let is_deployment = other.has(Flag::Replace) || other.has(Flag::Sequence);
-        let changed_in = if is_deployment {
-            other.start_round()
-        } else {
-            other
-                .exit_round()
-                .filter(|_| other.exit_code() == Some(0) && !history.was_cancelled(other))
-        };
+        let changed_in = other.start_round();
         let Some(changed_in) = changed_in.filter(|&round| round < run.launched.round) else {
             continue;
         };

@@ -21,10 +21,28 @@ fn only_the_key_of_the_latest_success_is_done(#[values(LockFiles, Redis)] store:
     assert_eq!(with_key(monday).skip_reason(), Some(Skip::DoneForKey));
 
     with_key("tuesday").run_job(SUCCEEDED);
-    assert_eq!(with_key(monday).skip_reason(), None);
     assert_eq!(with_key("tuesday").skip_reason(), Some(Skip::DoneForKey));
+    assert_eq!(with_key(monday).skip_reason(), None);
     // Likewise, the new key has left the period in place.
     assert_eq!(hourly().skip_reason(), Some(Skip::DoneInPeriod(None)));
+}
+
+#[rstest]
+fn a_run_with_another_key_erases_the_key_once_it_has_the_lock(
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let with_key = |key| host.client("a").once_key(key);
+    with_key("v1").run_job(SUCCEEDED);
+
+    // Neither a run without a key nor a run that doesn't get the lock erases it.
+    let mut holder = host.client("b").holding();
+    with_key("v2").expect_skipped();
+    holder.finish(FAILED);
+    assert_eq!(with_key("v1").skip_reason(), Some(Skip::DoneForKey));
+
+    with_key("v2").run_job(FAILED);
+    assert_eq!(with_key("v1").skip_reason(), None);
 }
 
 #[rstest]
@@ -38,7 +56,7 @@ fn a_key_is_reported_as_done_even_if_the_period_is_out_of_attempts(
     hourly_with_key("monday")
         .holding()
         .succeed_as_if_started_ago(40 * MINUTE);
-    hourly_with_key("tuesday").run_job(FAILED);
+    host.client("a").once_per(HOUR).run_job(FAILED);
 
     assert_eq!(
         hourly_with_key("monday").skip_reason(),

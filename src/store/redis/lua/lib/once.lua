@@ -104,11 +104,10 @@ function Once.save(keys, once)
   redis.call('HSET', keys.state, 'once', Records.encode(once))
 end
 
---- Erases the remembered --once-key when a deployment with another key begins. Even if that deployment fails
---- or is stopped, it may have changed things, so the remembered key's work has to be done again.
+--- Erases the remembered --once-key when a run with another key gets the lock. Even if that run fails or is
+--- stopped, it may have changed things, so the remembered key's work has to be done again.
 function Once.forget_other_key(keys, request, once)
-  local is_deployment = request.replace or request.sequence
-  if not is_deployment or not request.once_key or not once.key then return end
+  if not request.once_key or not once.key or once.key == request.once_key then return end
 
   once.key = nil
   Once.save(keys, once)

@@ -167,7 +167,7 @@ impl Rules {
         assert_eq!(stored.collect::<BTreeMap<_, _>>(), self.highest);
     }
 
-    /// A key is done from its success until a deployment with another key begins.
+    /// A key is done from its success until a run with another key gets the lock.
     fn check_key(&mut self, claim: &Claim, reply: &Acquire) {
         let is_done = claim.once_key.is_some() && claim.once_key == self.done_key;
         match reply {
@@ -176,8 +176,7 @@ impl Rules {
             _ => {}
         }
 
-        let is_deployment = claim.replace.is_some() || claim.sequence.is_some();
-        if matches!(reply, Acquire::Granted(_)) && is_deployment && claim.once_key.is_some() {
+        if matches!(reply, Acquire::Granted(_)) && claim.once_key.is_some() && !is_done {
             self.done_key = None;
         }
     }
