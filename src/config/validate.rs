@@ -58,6 +58,7 @@ pub(super) fn validate(
     check_conflicts(merged)?;
     let timing = timing(options, merged, store)?;
     check_on_unavailable(options, merged)?;
+    check_slots(options, merged)?;
     check_once_since(options, merged, purpose)?;
 
     // This fails if it needs a time zone that this host doesn't have.
@@ -140,6 +141,29 @@ fn check_on_unavailable(options: &RunOptions, merged: &Merged) -> Result<(), Fai
         return Err(origin.failure(format!("\"run\" cannot be combined with {conflicting}")));
     }
     Ok(())
+}
+
+/// Refuses a `--once-*` option with more than one slot. Work only counts as done once it has succeeded,
+/// so every free slot could start it again until then.
+fn check_slots(options: &RunOptions, merged: &Merged) -> Result<(), Failure> {
+    if options.wait.slots.unwrap_or(1) == 1 || !options.schedule.runs_only_once() {
+        return Ok(());
+    }
+    let once = merged
+        .get(&options::ONCE_KEY)
+        .or(merged.get_choice(&options::ONCE_PER));
+    let (Some(once), Some(slots)) = (once, merged.origin(&options::SLOTS)) else {
+        return Ok(());
+    };
+
+    let once = &once.origin;
+    let blamed = if once.is_command_line() { slots } else { once };
+    Err(blamed.blame(format!(
+        "{once} cannot be used with {slots}, because the same work could run twice at once: give each \
+         piece of work its own lock, and nest the pool inside, as in \"tasklock --name WORK --{} … -- \
+         tasklock --name POOL --slots N --wait forever -- COMMAND\"",
+        once.option.key
+    )))
 }
 
 /// Refuses a `--once-since` that doesn't say when the current period began.

@@ -38,6 +38,10 @@ options! {
         /// The lock becomes a semaphore with N slots (at most 1000). The command finds the number
         /// of its slot, from 0 to N-1, in TASKLOCK_SLOT. A run without --slots needs the whole
         /// lock, like the writer of a reader-writer lock.
+        ///
+        /// With N above 1, you can't add a `--once-*` option, because the same work could run in two
+        /// slots at once. Give each piece of work its own lock instead, and nest the pool inside, as in
+        /// `tasklock --name export-eu --once-key v2 -- tasklock --name pool --slots 3 --wait 1h -- ./export eu`.
         #[option(SLOTS = "slots", parser = value_parser!(u32).range(1..=SLOTS_MAX.into()),
             value_name = "N", files = OneLock, common)]
         pub slots: Option<u32>,

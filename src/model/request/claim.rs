@@ -101,10 +101,10 @@ impl Claim {
     }
 
     /// Whether an empty queue shows that nobody is waiting to retry this job. A waiter is only known
-    /// to do the same job with a `--once-*` option and a single slot. If the run is nested, the other
+    /// to do the same job with a `--once-*` option. If the run is nested, the other
     /// hosts may be waiting for the outer lock instead.
     pub fn queue_shows_retries(&self) -> bool {
-        self.is_once() && self.slots == 1 && self.ancestors.is_empty()
+        self.is_once() && self.ancestors.is_empty()
     }
 }
 

@@ -24,6 +24,7 @@ mod notify;
 mod on_unavailable;
 mod once_since;
 mod once_since_due;
+mod once_with_slots;
 mod outage;
 mod recorded_output;
 mod release;

@@ -184,7 +184,7 @@ impl Options {
         const EXCLUDES: [(Flag, &[Flag]); 6] = [
             (AfterDryRun, &[Script]),
             (NotifyAll, &[Notify, Script]),
-            (StepOf, &[Slots]),
+            (Slots, &[StepOf, OnceSince, OncePer, OnceKey]),
             (OnceSince, &[OncePer]),
             (Inside, &[StepOf, Script, User, Stubborn]),
             (

@@ -135,11 +135,7 @@ impl State {
 
     /// Builds the reply for a failed run. The reply says whether the job may be tried again.
     fn after_failure(&self, claim: &Claim, started_at: StoreTime, now: StoreTime) -> Release {
-        let running = self.running(now);
-        match self
-            .once
-            .exhausted_attempts(claim, running, started_at, now)
-        {
+        match self.once.exhausted_attempts(claim, 0, started_at, now) {
             Some(attempts) => Release::OutOfAttempts(attempts),
             None => Release::Released,
         }
@@ -150,7 +146,7 @@ impl State {
     pub fn may_be_retried(&self, claim: &Claim, reason: &ReleaseReason, now: StoreTime) -> bool {
         let has_failed = finished_command(reason).is_some_and(|run| !run.outcome.is_success());
         let is_taken = self.slots.get(&0).is_some_and(|slot| slot.is_taken(now));
-        has_failed && claim.is_once() && claim.slots == 1 && !is_taken
+        has_failed && claim.is_once() && !is_taken
     }
 
     /// Whether `waiter`, which started at `started_at`, will try the failed job of `claim` again.
@@ -161,9 +157,7 @@ impl State {
         started_at: StoreTime,
         now: StoreTime,
     ) -> bool {
-        let exhausted = self
-            .once
-            .exhausted_attempts(claim, self.running(now), started_at, now);
+        let exhausted = self.once.exhausted_attempts(claim, 0, started_at, now);
         waiter.program() == claim.holder.program() && exhausted.is_none()
     }
 

@@ -196,22 +196,11 @@ local function record_result(keys, request, lock, slot, was_stopped, now)
   if next(once) then Once.save(keys, once) end
 end
 
-local function count_running(keys, now)
-  local running = 0
-  for _, slot in ipairs(Slots.read_records(keys)) do
-    if Slot.state(slot, now) == 'held' then running = running + 1 end
-  end
-  return running
-end
-
---- Returns the number of attempts if the job may not be tried again, otherwise nil. Attempts that are still
---- running don't count, so this may have to read the other slots to find them.
+--- Returns the number of attempts if the job may not be tried again, otherwise nil. If the request is a duplicate
+--- of an earlier release, the next attempt may already be running, and doesn't count yet.
 local function exhausted_attempts_now(keys, request, lock, started_at, now)
-  local running = 0
-  if request.once_per and Once.is_same_period(lock.once.first, started_at, request.once_per, now) then
-    running = count_running(keys, now)
-  end
-  return Once.exhausted_attempts(request, lock.once, running, started_at, now)
+  local is_running = request.once_per and Slot.state(Slot.read(keys, 0, nil, now), now) == 'held'
+  return Once.exhausted_attempts(request, lock.once, is_running and 1 or 0, started_at, now)
 end
 
 --- Returns the holder records of the runs that will try the failed job again. `slot` is the record that
@@ -219,7 +208,7 @@ end
 local function find_retriers(keys, request, lock, slot, now)
   -- Without a --once-* option, the waiters may be running different jobs, so they don't count as retries.
   local is_scheduled = request.once_per or request.once_since or request.once_key
-  if request.slots ~= 1 or not is_scheduled then return {} end
+  if not is_scheduled then return {} end
 
   local program = program_of(request.holder)
   local retriers = {}

@@ -3,11 +3,11 @@
 use std::time::{Duration, Instant};
 
 use rstest::rstest;
-use tasklock::model::{Acquire, Attempt, Release, ReleaseReason, RunOutcome, Skip};
+use tasklock::model::{Acquire, Attempt, ReleaseReason, RunOutcome, Skip};
 
 use super::{HOUR, MINUTE, SHORT_TTL};
 use crate::support::store::{FAILED, NOT_STARTED, SUCCEEDED, TRY};
-use crate::support::{Host, LockFiles, Redis, Store, wait_until};
+use crate::support::{Host, LockFiles, Redis, Store};
 
 #[rstest]
 #[case::equal_clocks([0, 0, 0], 0, 1)]
@@ -198,36 +198,4 @@ fn waiters_are_not_skipped_until_the_last_attempt_has_failed(
     let mut fourth = hourly("fourth").waiting();
     third.finish(FAILED);
     assert_eq!(fourth.wait(), Acquire::Skipped(Skip::FailedInPeriod(2)));
-}
-
-#[rstest]
-fn attempts_that_are_still_running_do_not_count_as_failures(
-    #[values(LockFiles, Redis)] store: Store,
-) {
-    let host = Host::new(store);
-    let hourly = |who| host.client(who).once_per(HOUR);
-
-    let [mut first, mut second, mut third] =
-        ["a", "b", "c"].map(|who| hourly(who).slots(3).holding());
-
-    // The second failure reaches the limit. The number in the reply counts all three attempts.
-    assert_eq!(first.release(FAILED), Release::Released);
-    assert_eq!(second.release(FAILED), Release::OutOfAttempts(3));
-    assert_eq!(third.release(FAILED), Release::OutOfAttempts(3));
-    assert_eq!(hourly("late").skip_reason(), Some(Skip::FailedInPeriod(3)));
-}
-
-/// The reply to a release says if the period has no attempts left. Here, the crash and the failure use
-/// one attempt each.
-#[rstest]
-fn a_crash_in_another_slot_counts_as_a_failure(#[values(LockFiles, Redis)] store: Store) {
-    let host = Host::new(store);
-    let hourly = |who| host.client(who).once_per(HOUR).slots(2);
-    let crashing = hourly("crashing").ttl(SHORT_TTL).holding();
-    let mut last = hourly("last").holding();
-
-    crashing.crash();
-    wait_until!(last.status().held().count() == 1);
-
-    assert_eq!(last.release(FAILED), Release::OutOfAttempts(2));
 }

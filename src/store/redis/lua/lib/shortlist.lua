@@ -10,11 +10,9 @@ local Summary = require('lib.summary')
 
 local Shortlist = {}
 
---- Whether the reply to the run depends on all holders. An exclusive run and a pipeline need every slot, and the
---- --once-* options count the attempts that are running or have crashed.
+--- Whether the reply to the run depends on all holders. An exclusive run and a pipeline need every slot.
 local function needs_all_slots(request)
-  local is_once = request.once_per or request.once_since or request.once_key
-  return request.slots == 1 or request.holder.step_of or is_once or request.is_preview
+  return request.slots == 1 or request.holder.step_of or request.is_preview
 end
 
 --- Returns the numbers of the slots to read, as the keys of a table.

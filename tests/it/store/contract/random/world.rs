@@ -369,7 +369,7 @@ impl World<'_> {
             (claim.holder.step_of, claim.keep) = Default::default();
             claim.holder.by_token = true;
         }
-        if claim.holder.step_of.is_some() {
+        if claim.holder.step_of.is_some() || claim.is_once() {
             claim.slots = 1;
         }
         if self.has_crashed && claim.once_since.is_some() {
