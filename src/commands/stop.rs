@@ -211,7 +211,7 @@ fn print_result(
     }
 
     if !args.force && !before.is_held() && before.min_hold_left().is_some() {
-        state += "; add --force to end the minimum hold";
+        state += "; to run the job anyway, add --rerun to its command line";
     }
 
     // With `--slot`, `before` lacks the other slots, so it can't tell whether the lock is known.

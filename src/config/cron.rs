@@ -7,7 +7,7 @@ use super::merged::Merged;
 use super::setting::{Origin, RawSetting, Source};
 use crate::cli::options::{
     CRON, JITTER, MIN_HOLD, ON_UNAVAILABLE, ONCE_KEY, ONCE_PER, ONCE_SINCE, QUIET, REQUIRE_REDIS,
-    RunOption, RunOptions, SCHEDULE, WAIT,
+    RERUN, RunOption, RunOptions, SCHEDULE, WAIT,
 };
 use crate::cli::{Command, WaitLimit};
 use crate::model::{CronTiming, Failure, OnUnavailable, Starter};
@@ -44,6 +44,11 @@ pub(super) fn expand(
     } else {
         Starter::Other
     };
+    if starter == Starter::Cron && args.options.schedule.rerun {
+        let message = "--rerun is for a run by hand, and would make every host run this job: remove it \
+                       from the crontab entry";
+        return Err(Failure::usage(message).about(RERUN.key));
+    }
 
     let mut timing = CronTiming::for_gap(times.shortest_gap, starter);
     timing.retries = in_effect.locking.on_unavailable == OnUnavailable::Fail;

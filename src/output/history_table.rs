@@ -16,12 +16,13 @@ use crate::text::printable::escape;
 /// Waits shorter than this are left blank, because they are just the latency of the request.
 const MIN_SHOWN_WAIT: Duration = Duration::from_millis(500);
 
-const TERMINAL_COLUMNS: [Column; 8] = [
+const TERMINAL_COLUMNS: [Column; 9] = [
     Column::fixed("STARTED"),
     Column::new("NAME"),
     Column::optional("WAITED"),
     Column::new("TOOK"),
     Column::new("OUTCOME"),
+    Column::new("KEY"),
     Column::new("BY"),
     Column::new("REASON"),
     Column::optional("SKIPPED"),
@@ -98,7 +99,17 @@ fn render(rows: Vec<HistoryRow>, screen: Screen) -> Box<dyn Iterator<Item = Stri
 }
 
 fn for_pipe(row: HistoryRow) -> Row<{ PIPE_COLUMNS.len() }> {
-    let [started, name, waited, took, outcome, by, _reason, skipped] = row.cells;
+    let [
+        started,
+        name,
+        waited,
+        took,
+        outcome,
+        _key,
+        by,
+        _reason,
+        skipped,
+    ] = row.cells;
     let [took, outcome, by, skipped, waited] = [took, outcome, by, skipped, waited].map(or_dash);
     Row {
         cells: [started, name, took, outcome, by, skipped, waited],
@@ -122,6 +133,8 @@ struct Entry {
     waited: Option<Duration>,
     took: Option<Duration>,
     outcome: Styled,
+    /// The `--once-key` of a successful run.
+    key: Option<String>,
     /// Who started the run or the pause.
     by: String,
     /// The run's `--reason`. The outcome of a pause or a reservation already includes the reason.
@@ -145,6 +158,7 @@ impl Entry {
             waited: run.waited_ms.map(Duration::from_millis),
             took: run.duration_ms.map(Duration::from_millis),
             outcome: Styled::new(describe::outcome(run), Tone::of(run.assessment())),
+            key: run.once_key.as_deref().map(describe::once_key),
             by: describe::started_by(&run.holder),
             reason: run.holder.reason.clone(),
             skipped,
@@ -188,6 +202,7 @@ impl Entry {
             Styled::optional(waited.map(show_duration)),
             Styled::optional(self.took.map(show_duration)),
             self.outcome,
+            Styled::optional(self.key),
             Styled::plain(self.by),
             Styled::optional(self.reason.as_deref().map(escape)),
             Styled::optional(self.skipped),

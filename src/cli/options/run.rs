@@ -193,7 +193,7 @@ options! {
         /// Only the successes of runs with --once-per or --once-since count, so a manual run
         /// without either doesn't cause the next scheduled run to be skipped.
         ///
-        /// `--once-per 0` turns off a configuration file's `once-per` or `once-since` for this run.
+        /// `--once-per 0` turns off a configuration file's `once-per` or `once-since`.
         #[option(ONCE_PER = "once-per", parser = values::period,
             value_name = "DUR", files = OneLock)]
         once_per: Option<Duration>,
@@ -210,6 +210,21 @@ options! {
         #[option(ONCE_KEY = "once-key", parser = values::once_key,
             value_name = "KEY", kind = Identifier, files = OneLock)]
         pub once_key: Option<String>,
+
+        /// Run the job again, even if it is done
+        ///
+        /// Add this option to the job's own command line. The run ignores a minimum hold, and the
+        /// successes that finished before it started. A running job, the queue, a pause, a reservation
+        /// and --sequence still apply.
+        ///
+        /// If the job succeeds while the run is waiting, --once-since and --once-key skip it as usual.
+        /// Its own result is recorded as usual too, except that it turns off --once-per, so that a rerun
+        /// in the afternoon doesn't cancel the next night.
+        ///
+        /// A nested run doesn't inherit this option. With --cron, a run that cron has started refuses
+        /// it and exits with 64, because every host would run the job.
+        #[option(RERUN = "rerun", parser = values::boolean)]
+        pub rerun: bool,
 
         /// Delay the start by a random time of up to DUR
         ///

@@ -5,7 +5,9 @@ use std::time::Duration;
 use serde::Serialize;
 
 use crate::model::record::{is_default, record};
-use crate::model::{CronMark, Holder, LockName, RunOutcome, Schedule, Sequence, StoreTime, Token};
+use crate::model::{
+    CronMark, Holder, LockName, RunOutcome, Schedule, Sequence, Slot, StoreTime, Token,
+};
 use crate::sys::Tick;
 
 /// The lock that a run wants, and on what terms. A run sends its claim with every request.
@@ -28,6 +30,8 @@ pub struct Claim {
     pub once_since: Option<Duration>,
     /// Skip this run if the last successful run had the same key (`--once-key`).
     pub once_key: Option<String>,
+    /// Ignore a minimum hold, and the successes that finished before this run started (`--rerun`).
+    pub is_rerun: bool,
     /// When the job is due (`--schedule`). The store only records this.
     pub schedule: Option<Schedule>,
     /// The mark that a run with `--cron` leaves on its slot. The store only records this.
@@ -67,6 +71,7 @@ impl Claim {
             once_per: None,
             once_since: None,
             once_key: None,
+            is_rerun: false,
             schedule: None,
             cron_mark: None,
             sequence: None,
@@ -80,6 +85,16 @@ impl Claim {
     /// Whether the run was started, directly or indirectly, by the command or script of `holder`.
     pub fn is_nested_in(&self, holder: &Holder) -> bool {
         self.ancestors.contains(&holder.id)
+    }
+
+    /// Whether `slot` is unavailable to this run. The Lua counterpart is `Slot.available_at`.
+    pub fn is_kept_out_of(&self, slot: &Slot, now: StoreTime) -> bool {
+        slot.is_occupied(now) || self.is_under_min_hold_of(slot, now)
+    }
+
+    /// Whether `slot` has a minimum hold that applies to this run.
+    pub fn is_under_min_hold_of(&self, slot: &Slot, now: StoreTime) -> bool {
+        slot.is_in_min_hold(now) && !self.is_rerun
     }
 
     /// Whether the whole job is done if this run succeeds. In a pipeline, that is true only for the

@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::lease::Timing;
-use crate::model::{Claim, CronTiming, Repeat};
+use crate::model::{Claim, CronTiming, Repeat, Starter};
 use crate::sys::Signal;
 
 /// Everything that the supervisor's decisions depend on, apart from events and the time.
@@ -49,6 +49,14 @@ impl Plan {
     pub fn is_off_schedule(&self, started_at: Timestamp) -> bool {
         let cron = self.cron.zip(self.claim.schedule.as_ref());
         cron.is_some_and(|(cron, schedule)| cron.is_off_schedule(started_at, schedule))
+    }
+
+    /// Whether the user could add `--rerun` to this command line. `tasklock acquire` has no such option,
+    /// and a run that cron has started refuses it.
+    pub fn could_add_rerun(&self) -> bool {
+        let is_acquire = self.command.is_script || self.claim.holder.by_token;
+        let is_by_cron = self.cron.is_some_and(|cron| cron.starter == Starter::Cron);
+        !is_acquire && !is_by_cron && !self.claim.is_rerun
     }
 
     /// The minimum hold for a request that is sent at `now`. Only `--cron` makes it depend on the time.

@@ -7,6 +7,7 @@ use crate::output::time::{clock_time, store_minute};
 use crate::sys::Signal;
 use crate::text::duration::show_duration;
 use crate::text::printable::escape;
+use crate::text::secrets::redact::hide_secrets;
 
 /// Says who started a run, as in `root@web3`. For a pipeline step, this adds the pipeline's ID, as
 /// in `root@web3, step of 4711`.
@@ -16,6 +17,11 @@ pub fn started_by(run: &Holder) -> String {
         Some(pipeline) => format!("{who}, step of {}", escape(pipeline)),
         None => who,
     }
+}
+
+/// Formats a `--once-key`, which may be the URL of an artifact and so contain a password.
+pub fn once_key(key: &str) -> String {
+    escape(&hide_secrets(key))
 }
 
 /// Returns a clause such as ` after 14m`. Returns an empty string if the command never started, or

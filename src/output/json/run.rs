@@ -5,6 +5,7 @@ use serde::{Serialize, Serializer};
 
 use crate::model::{Holder, PastRun};
 use crate::output::time::utc_time;
+use crate::text::secrets::redact::hide_secrets;
 
 /// The identity of a run. Unlike the other views, this shows the record as it is stored, including
 /// any fields that a later version has added.
@@ -31,6 +32,7 @@ pub struct PastRunView<'a> {
     held_ms: Option<u64>,
     holder: HolderView<'a>,
     last_line: Option<&'a str>,
+    once_key: Option<String>,
     outcome: Option<&'static str>,
     /// How many runs were skipped between the previous run's start and this run's start.
     skips: u32,
@@ -53,6 +55,7 @@ impl<'a> PastRunView<'a> {
             held_ms: run.duration_ms,
             holder: HolderView(&run.holder),
             last_line: run.last_line.as_deref(),
+            once_key: run.once_key.as_deref().map(hide_secrets),
             outcome: run.outcome.json_name(),
             skips: run.skips,
             slot: run.slot,

@@ -96,7 +96,7 @@ fn log_out_of_attempts(claim: &Claim, attempts: u32) {
     error!(
         event = EventCode::FailedInPeriod.as_str(),
         attempts,
-        "\"{}\" failed {attempts} times, so {consequence}: fix the job and run it manually",
+        "\"{}\" failed {attempts} times, so {consequence}: fix the job and run it by hand with --rerun",
         claim.name
     );
 }

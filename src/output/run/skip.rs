@@ -1,5 +1,6 @@
 //! Explains why a run was skipped.
 
+use std::io::{self, IsTerminal};
 use std::time::Duration;
 
 use tracing::field::display;
@@ -40,11 +41,6 @@ pub fn log(skip: &Skip, summary: &Summary, plan: &Plan, done_by: Option<&Earlier
 pub fn log_with_advice(skip: &Skip, plan: &Plan, done_by: Option<&EarlierSuccess>) {
     let command = |subcommand| suggest(subcommand, plan);
     let advice = match skip {
-        Skip::DoneInPeriod(_)
-        | Skip::DoneByPlainRun(_)
-        | Skip::FailedInPeriod(_)
-        | Skip::CrashedInPeriod(_) => "; to run it anyway, add --once-per 0".to_owned(),
-        Skip::DoneForKey => "; to run it anyway, give another --once-key".to_owned(),
         Skip::Paused { .. } => format!("; to run it anyway, first run {}", command("resume")),
         Skip::Held(_) | Skip::WaiterAhead(_) | Skip::WaitOver { .. } => {
             "; to wait for the lock, add --wait forever".to_owned()
@@ -78,7 +74,7 @@ pub fn log_slip(slip: &Slip, skip: &Skip, plan: &Plan) {
         ),
     };
 
-    // A copy needs its own name. Ending the hold would only help until the next due time.
+    // A copy needs its own name. A rerun would only help until the next due time.
     let is_copy = matches!(slip, Slip::Clash(Clash::CopiedEntry(_)));
     if !is_copy && let Skip::MinHold { left, .. } = skip {
         text += &format!("; it {}", stays_locked(*left, plan));
@@ -88,10 +84,18 @@ pub fn log_slip(slip: &Slip, skip: &Skip, plan: &Plan) {
 
 fn stays_locked(time_left: Duration, plan: &Plan) -> String {
     format!(
-        "stays locked for another {} (minimum hold of the last run); to run it anyway, first run {}",
+        "stays locked for another {} (minimum hold of the last run){}",
         show_duration(time_left),
-        suggest("stop --force", plan)
+        offer_rerun(plan)
     )
+}
+
+fn offer_rerun(plan: &Plan) -> &'static str {
+    if plan.could_add_rerun() {
+        "; to run it anyway, add --rerun"
+    } else {
+        ""
+    }
 }
 
 /// The `subcommand` for the run's lock, in the run's store.
@@ -173,6 +177,17 @@ fn is_missed_during_pause(skip: &Skip, claim: &Claim) -> bool {
 
 /// Returns the text that follows `skipped: ` in the message.
 pub(super) fn explain(skip: &Skip, plan: &Plan, done_by: Option<&EarlierSuccess>) -> String {
+    let mut text = describe_skip(skip, plan, done_by);
+
+    // In a log, finished work is the normal case, and needs no advice.
+    let is_settled = skip.means_done() || matches!(skip, Skip::FailedInPeriod(_));
+    if is_settled && io::stderr().is_terminal() {
+        text += offer_rerun(plan);
+    }
+    text
+}
+
+fn describe_skip(skip: &Skip, plan: &Plan, done_by: Option<&EarlierSuccess>) -> String {
     let claim = &plan.claim;
     let name = &claim.name;
     let command = |subcommand| suggest(subcommand, plan);
@@ -201,9 +216,12 @@ pub(super) fn explain(skip: &Skip, plan: &Plan, done_by: Option<&EarlierSuccess>
             format!("\"{name}\" is free, but {waiter} is next in the queue")
         }
         Skip::MinHold { left, .. } => format!("\"{name}\" {}", stays_locked(*left, plan)),
-        Skip::DoneInPeriod(_) | Skip::DoneForKey => {
-            format!("\"{name}\" is done: {}", describe_success(done_by))
-        }
+        Skip::DoneInPeriod(_) => format!("\"{name}\" is done: {}", describe_success(done_by)),
+        Skip::DoneForKey => format!(
+            "\"{name}\" is done: {}, with --once-key {}",
+            describe_success(done_by),
+            describe::once_key(claim.once_key.as_deref().unwrap_or_default())
+        ),
         Skip::DoneByPlainRun(_) => {
             let mut text = format!("\"{name}\" is done: {}", describe_success(done_by));
             if let Some(program) = other_program(claim, done_by) {
@@ -224,7 +242,7 @@ pub(super) fn explain(skip: &Skip, plan: &Plan, done_by: Option<&EarlierSuccess>
         Skip::FailedInPeriod(attempts) => format!("\"{name}\" failed {attempts} times"),
         Skip::CrashedInPeriod(attempts) => format!(
             "\"{name}\" failed {attempts} times, and the last run left no result (see {}): fix the \
-             job and run it manually",
+             job and run it by hand with --rerun",
             command("history")
         ),
         Skip::Replaced(run) => {

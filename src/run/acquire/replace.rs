@@ -104,7 +104,7 @@ impl Replacer {
 
         // Nothing wakes the run when a minimum hold expires, and an older waiter could then start.
         for slot in &status.slots {
-            if has_min_hold(slot, status.now) {
+            if has_min_hold(claim, slot, status.now) {
                 let left = slot.min_hold_until.since(status.now);
                 queued.retry_in = queued.retry_in.min(left);
             }
@@ -246,7 +246,7 @@ fn can_expect_to_start(claim: &Claim, status: &Status, age: Duration) -> bool {
 
     // No run waits for a minimum hold, so the run gives up if the holders finish during theirs.
     let in_min_hold: Vec<&Slot> = relevant_slots(claim, status)
-        .filter(|slot| has_min_hold(slot, status.now))
+        .filter(|slot| has_min_hold(claim, slot, status.now))
         .collect();
     if claim.slots == 1 || in_min_hold.iter().any(|slot| slot.is_exclusive()) {
         in_min_hold
@@ -280,7 +280,7 @@ fn find_clearance(claim: &Claim, status: &Status, is_older: &dyn Fn(&Slot) -> bo
     let is_being_freed = |slot: &Slot| slot.is_occupied(now) && slot.stop_requested_by.is_some();
 
     let mut in_the_way: Vec<&Slot> = relevant_slots(claim, status)
-        .filter(|slot| slot.is_taken(now))
+        .filter(|slot| claim.is_kept_out_of(slot, now))
         .collect();
 
     // A run without `--slots` needs every slot. Any other run needs only one, unless an exclusive
@@ -317,15 +317,15 @@ fn relevant_slots<'a>(claim: &Claim, status: &'a Status) -> impl Iterator<Item =
 
 /// Whether `slot` would stay unavailable even if its holder stopped. Lock files store a reservation
 /// as a minimum hold too, but cancelling the reservation ends both.
-fn has_min_hold(slot: &Slot, now: StoreTime) -> bool {
-    slot.is_in_min_hold(now) && slot.state(now) != SlotState::Reserved
+fn has_min_hold(claim: &Claim, slot: &Slot, now: StoreTime) -> bool {
+    claim.is_under_min_hold_of(slot, now) && slot.state(now) != SlotState::Reserved
 }
 
 /// Whether the run may stop an older holder of `slot`, and would gain by it.
 fn may_stop(claim: &Claim, slot: &Slot, now: StoreTime) -> bool {
     // Another program, such as flock(1), would never see the request.
     let would_stop = slot.is_occupied(now) && slot.is_known() && slot.stop_requested_by.is_none();
-    would_stop && !has_min_hold(slot, now) && !is_own(claim, slot)
+    would_stop && !has_min_hold(claim, slot, now) && !is_own(claim, slot)
 }
 
 /// Whether `slot` is used by the run's own token or pipeline, or by a run that it is nested in.

@@ -122,9 +122,11 @@ fn claim(args: &RunArgs) -> Result<Claim> {
         holder,
         keep,
         min_hold: schedule.min_hold,
-        once_per: schedule.once_per(),
+        // A rerun in the afternoon would otherwise cancel the next night.
+        once_per: schedule.once_per().filter(|_| !schedule.rerun),
         once_since: schedule.once_since(Timestamp::now())?,
         once_key: schedule.once_key.clone(),
+        is_rerun: schedule.rerun,
         schedule: schedule.schedule()?,
         ..Claim::new(
             args.name.clone(),

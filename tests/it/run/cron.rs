@@ -162,7 +162,7 @@ fn a_skip_is_quiet_unless_the_fields_are_stale(#[case] time: &str, #[case] warns
         second
             .expect_error(75, "not due now according to --cron")
             .expect_in_stderr("stays locked for another ")
-            .expect_in_stderr("tasklock stop --force job");
+            .expect_not_printed("--rerun");
     } else {
         second.expect_silent();
     }
@@ -214,22 +214,6 @@ fn a_login_below_cron_counts_as_a_run_by_hand() {
 }
 
 #[test]
-fn the_command_that_ends_a_hold_keeps_the_runs_own_store() {
-    let host = Host::new(Redis);
-    let url = format!("local:{}", host.locks.path().display());
-    let job = || entry(&host, "@daily", "--url").args([&url, "true"]).run();
-    job().expect_code(0);
-
-    let skipped = host.tasklock("--name job --url").args([&url, "true"]).run();
-    let (_, advice) = skipped.stderr.split_once("first run ").unwrap();
-    // A URL could be masked on its way to the reader, so the advice has a placeholder.
-    let advice = advice.replace("--url URL", &format!("--url '{url}'"));
-    host.shell(&advice).run().expect_code(0);
-
-    job().expect_code(0);
-}
-
-#[test]
 fn the_hold_of_a_run_by_hand_counts_from_the_end_of_its_wait() {
     needs!(SettableClock, LinuxHost);
     let host = Host::with_clock(Redis);
@@ -248,7 +232,7 @@ fn the_hold_of_a_run_by_hand_counts_from_the_end_of_its_wait() {
 }
 
 #[test]
-fn whoever_reruns_a_failed_job_is_told_how_to_end_its_hold() {
+fn whoever_reruns_a_failed_job_is_told_how_to_get_past_its_hold() {
     needs!(LinuxHost);
     let host = Host::new(Redis);
     entry(&host, "@daily", "false")
@@ -259,8 +243,7 @@ fn whoever_reruns_a_failed_job_is_told_how_to_end_its_hold() {
     let rerun = host.tasklock("--name job true").run();
     let mut terminal = entry(&host, "@yearly", "false").on_terminal();
 
-    let advice =
-        "(minimum hold of the last run); to run it anyway, first run tasklock stop --force job";
+    let advice = "(minimum hold of the last run); to run it anyway, add --rerun";
     rerun
         .expect_error(75, advice)
         .expect_not_printed("--min-hold");
@@ -270,8 +253,7 @@ fn whoever_reruns_a_failed_job_is_told_how_to_end_its_hold() {
         "{}",
         terminal.screen()
     );
-    host.tasklock("stop --force job").run().expect_code(0);
-    host.tasklock("--name job true").run().expect_code(0);
+    entry(&host, "@daily", "--rerun true").run().expect_code(0);
 }
 
 #[test]

@@ -31,6 +31,7 @@ mod release;
 mod repeated_command;
 mod report;
 mod requests;
+mod rerun;
 mod retries;
 mod sequence;
 mod shared_lock;

@@ -102,6 +102,10 @@ fn options(run: &PlayedRun, url: &str) -> String {
                 let line = format!("notify {} $TASKLOCK_EVENT $TASKLOCK_MESSAGE", run.name);
                 format!("'echo \"{line}\" >>journal'")
             }
+            Flag::Rerun => {
+                options.push(flag.word().to_owned());
+                continue;
+            }
             Flag::Stubborn => {
                 options.push("--kill-after=300ms".to_owned());
                 continue;

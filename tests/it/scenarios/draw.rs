@@ -81,6 +81,14 @@ impl Draw {
             }
         }
 
+        // A rerun only differs from other runs beside one of these options.
+        let skips_work = [Flag::MinHold, Flag::OnceSince, Flag::OncePer, Flag::OnceKey]
+            .into_iter()
+            .any(|flag| features.contains(&Feature::Option(flag)));
+        if skips_work && rng.one_in(2) {
+            features.push(Feature::Option(Flag::Rerun));
+        }
+
         let of_store: &[Verb] = if is_redis {
             &MISHAPS_OF_REDIS
         } else {

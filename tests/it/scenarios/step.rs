@@ -116,6 +116,7 @@ words! {
         OnceSince = "--once-since",
         OncePer = "--once-per",
         OnceKey = "--once-key",
+        Rerun = "--rerun",
         StepOf = "--step-of",
         /// The value is always 0. A reservation without it outlasts the scenario.
         Keep = "--keep",
@@ -174,7 +175,7 @@ impl Options {
     pub(super) fn are_compatible(&self) -> bool {
         use Flag::{
             AfterDryRun, ClearedEnvironment, Inside, Keep, MinHold, Notify, NotifyAll, OnceKey,
-            OncePer, OnceSince, Replace, Script, Slots, StepOf, Stubborn, User, Wait,
+            OncePer, OnceSince, Replace, Rerun, Script, Slots, StepOf, Stubborn, User, Wait,
         };
         const NEEDS: [(Flag, Flag); 3] = [
             (Replace, Wait),
@@ -189,7 +190,7 @@ impl Options {
             (Inside, &[StepOf, Script, User, Stubborn]),
             (
                 Script,
-                &[MinHold, OnceSince, OncePer, OnceKey, StepOf, Notify],
+                &[MinHold, OnceSince, OncePer, OnceKey, Rerun, StepOf, Notify],
             ),
         ];
 

@@ -138,7 +138,7 @@ impl State {
         if let Some(done) = self.done_in_period(claim, started_at, now) {
             return Some(done);
         }
-        if self.once.is_done_for_key(claim) {
+        if self.once.is_done_for_key(claim, started_at, now) {
             return Some(Skip::DoneForKey);
         }
 
@@ -297,7 +297,8 @@ impl State {
 
         let slot_zero = self.slots.get(&0);
         let reservation = slot_zero.filter(|slot| slot.state(now) == SlotState::Reserved);
-        let exclusive = slot_zero.filter(|slot| slot.is_exclusive() && slot.is_taken(now));
+        let exclusive =
+            slot_zero.filter(|slot| slot.is_exclusive() && claim.is_kept_out_of(slot, now));
         let ancestor = exclusive.filter(|slot| claim.is_nested_in(&slot.holder));
         let schedule = self.schedule.as_ref().filter(|_| claim.schedule.is_some());
 

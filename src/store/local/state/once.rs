@@ -21,6 +21,9 @@ record! {
         /// The `--once-key` of the last successful run.
         #[serde(skip_serializing_if = "is_default")]
         pub key: Option<String>,
+        /// When the run with that key finished.
+        #[serde(skip_serializing_if = "is_default")]
+        pub key_done_at: Option<StoreTime>,
         /// When the first attempt of the current `--once-per` period started.
         pub first: StoreTime,
         /// The number of attempts in the current `--once-per` period.
@@ -64,6 +67,17 @@ fn is_same_period(
     started_at.since(earlier) < half && earlier.since(now) < half
 }
 
+/// Whether a success that `finished_at` this time can make the run unnecessary. For a rerun, it has to
+/// have finished since the run `started_at`.
+fn counts_for(
+    claim: &Claim,
+    finished_at: Option<StoreTime>,
+    started_at: StoreTime,
+    now: StoreTime,
+) -> bool {
+    !claim.is_rerun || finished_at.is_some_and(|time| started_at < time && time <= now)
+}
+
 impl State {
     /// Returns the reason to skip this run if an earlier success makes it unnecessary under `--once-per`
     /// or `--once-since`.
@@ -73,6 +87,10 @@ impl State {
         started_at: StoreTime,
         now: StoreTime,
     ) -> Option<Skip> {
+        if !counts_for(claim, self.last_success, started_at, now) {
+            return None;
+        }
+
         if let Some(period) = claim.once_per
             && let Some(success) = self.once.succeeded
             && is_same_period(success, started_at, period, now)
@@ -108,8 +126,14 @@ impl State {
 }
 
 impl Once {
-    pub(super) fn is_done_for_key(&self, claim: &Claim) -> bool {
-        claim.once_key.is_some() && claim.once_key == self.key
+    pub(super) fn is_done_for_key(
+        &self,
+        claim: &Claim,
+        started_at: StoreTime,
+        now: StoreTime,
+    ) -> bool {
+        let is_same_key = claim.once_key.is_some() && claim.once_key == self.key;
+        is_same_key && counts_for(claim, self.key_done_at, started_at, now)
     }
 
     /// Erases the remembered `--once-key` when a run with another key gets the lock. Even if that run
@@ -117,6 +141,7 @@ impl Once {
     pub(super) fn forget_other_key(&mut self, claim: &Claim) {
         if claim.once_key.is_some() && claim.once_key != self.key {
             self.key = None;
+            self.key_done_at = None;
         }
     }
 

@@ -120,6 +120,7 @@ impl State {
             Some(result) if result.outcome.is_success() => {
                 if claim.once_key.is_some() {
                     self.once.key = claim.once_key.clone();
+                    self.once.key_done_at = Some(now);
                 }
                 if claim.completes_job() {
                     self.record_success(claim, request.earliest_start(result, now), now);

@@ -93,7 +93,7 @@ impl State {
         let candidates = self
             .slots
             .values()
-            .filter(|slot| is_relevant(claim, slot) && slot.is_in_min_hold(now));
+            .filter(|slot| is_relevant(claim, slot) && claim.is_under_min_hold_of(slot, now));
 
         if claim.slots == 1 {
             candidates.max_by_key(|slot| slot.min_hold_until)

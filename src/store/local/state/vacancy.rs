@@ -22,7 +22,7 @@ impl State {
         let is_taken = |number: &u32| {
             self.slots
                 .get(number)
-                .is_some_and(|slot| slot.is_taken(now))
+                .is_some_and(|slot| claim.is_kept_out_of(slot, now))
         };
         if is_taken(&0) && self.is_taken_alone(claim) {
             return Vec::new();

@@ -28,6 +28,7 @@
 --   is_preview     Reply as usual, but change nothing and never queue the run. A grant has no details.
 --   schedule       The run's --schedule, which is only recorded. Optional.
 --   cron_mark      The mark of a run with --cron, which is only recorded. Optional.
+--   is_rerun       Whether the run has --rerun.
 --   in_cluster     For a Cluster URL, how many servers the URL names.
 --   slots, min_hold, keep, sequence, replace, once_per, once_since, once_key
 --                  The command-line options of the same names.
@@ -126,7 +127,7 @@ local function reason_to_give_up(keys, request, lock, survey, vacancy, now)
 
   local done = Once.done_in_period(request, lock, started_at, now)
   if done then return done, Denial.successful_blocker(lock, survey.by_number[0]) end
-  if Once.is_done_for_key(request, lock.once) then return 'done_for_key' end
+  if Once.is_done_for_key(request, lock.once, started_at, now) then return 'done_for_key' end
 
   local unfinished = survey.running
   if survey.unused then unfinished = unfinished + 1 end

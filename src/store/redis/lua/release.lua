@@ -180,7 +180,10 @@ local function record_result(keys, request, lock, slot, was_stopped, now)
   local completes_job = not request.holder.step_of or request.keep == 0
 
   if request.is_success then
-    once.key = request.once_key or once.key
+    if request.once_key then
+      once.key = request.once_key
+      once.key_done_at = now
+    end
     if completes_job then
       record_success(keys, request, lock, now)
       Schedule.settle_min_hold(keys, lock, slot, now)

@@ -112,7 +112,7 @@ fn the_same_command_names_the_causes_but_sends_nothing(#[values(LockFiles, Redis
             "a rerun, its crontab entry runs more often than its --cron says, or cron is",
         )
         .expect_in_stderr("stays locked for another 30m")
-        .expect_in_stderr("tasklock stop --force job");
+        .expect_not_printed("--rerun");
 
     expect_no_notification(&host);
 }

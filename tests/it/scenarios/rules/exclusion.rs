@@ -122,7 +122,14 @@ fn check_min_hold(history: &History, run: &PlayedRun) -> Verdict {
         }
 
         let since = earlier.start_round().unwrap();
+        // A rerun ignores the hold, and replaces it with its own.
+        let is_later_rerun =
+            |other: &PlayedRun| other.has(Flag::Rerun) && !other.started_before(earlier);
         let may_have_ended = history.happened(&[Verb::StopByForce, Verb::Forget], since..)
+            || history
+                .runs
+                .iter()
+                .any(|other| !other.is(earlier) && is_later_rerun(other))
             || history.happened(&LOSSES, since..);
         // A nested run could only have its slot beside an exclusive job, which then holds on to nothing.
         let is_nested = run.has(Flag::Inside) || earlier.has(Flag::Inside);
@@ -149,6 +156,17 @@ fn check_repetition(history: &History, run: &PlayedRun) -> Verdict {
             continue;
         }
 
+        // For a rerun, only a job counts that was told to finish during the rerun's wait.
+        let has_waited_for_it = history.arrived_in_calm(run)
+            && history.steps.iter().any(|played| {
+                let is_success =
+                    played.step.verb == Verb::Succeed && played.step.target == earlier.name;
+                is_success && played.began.round > run.launched.round
+            });
+        if run.has(Flag::Rerun) && !has_waited_for_it {
+            continue;
+        }
+
         let since = earlier.start_round().unwrap();
         if history.happened(&[Verb::Forget], since..) || history.happened(&LOSSES, since..) {
             continue;
@@ -156,8 +174,8 @@ fn check_repetition(history: &History, run: &PlayedRun) -> Verdict {
 
         // Only the last step of a pipeline counts as a success, but any step records its key.
         let counts = earlier.pipeline().is_none() || earlier.has(Flag::Keep);
-        let same_period =
-            run.has(Flag::OnceSince) || (run.has(Flag::OncePer) && earlier.has(Flag::OncePer));
+        let has_period = |run: &PlayedRun| run.has(Flag::OncePer) && !run.has(Flag::Rerun);
+        let same_period = run.has(Flag::OnceSince) || (has_period(run) && has_period(earlier));
         let key = run.options.value(Flag::OnceKey);
         let may_have_changed_key = |other: &PlayedRun| {
             let has_other_key =

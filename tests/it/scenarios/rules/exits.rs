@@ -150,8 +150,13 @@ fn check_skip(history: &History, run: &PlayedRun, cause: &str) -> Verdict {
     let may_have_started = |other: &PlayedRun| {
         other.job.is_some() || (other.exit.is_some() && other.skipped.is_none())
     };
-    let may_have_succeeded =
-        |other: &PlayedRun| history.was_told(other, &[Verb::Succeed, Verb::Release]);
+    let may_have_succeeded = |other: &PlayedRun| {
+        let was_over = other
+            .exit_round()
+            .is_some_and(|exit| exit < run.launched.round);
+        let is_ignored = run.has(Flag::Rerun) && was_over;
+        history.was_told(other, &[Verb::Succeed, Verb::Release]) && !is_ignored
+    };
 
     let has_reason = match cause {
         // Rule 2 checks that the lock was busy.
@@ -159,6 +164,7 @@ fn check_skip(history: &History, run: &PlayedRun, cause: &str) -> Verdict {
         // Only a user's pause skips a run. A recovery pause just delays it.
         "paused" => !run.has(Flag::Wait) && history.happened(&[Verb::Pause], ..),
         "replaced" => run.replaced_by.is_some(),
+        "min_hold" if run.has(Flag::Rerun) => false,
         "min_hold" => any_other(&|other| other.has(Flag::MinHold) && may_have_started(other)),
         "outdated" => {
             run.sequence().is_some() && any_other(&|other| other.sequence() > run.sequence())

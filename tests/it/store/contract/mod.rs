@@ -26,6 +26,7 @@ mod queue;
 mod random;
 mod replacing;
 mod replacing_limits;
+mod reruns;
 mod reservations;
 mod restoring;
 mod sequences;

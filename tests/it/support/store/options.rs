@@ -44,6 +44,11 @@ impl Client {
         self
     }
 
+    pub(crate) fn rerun(mut self) -> Client {
+        self.claim.is_rerun = true;
+        self
+    }
+
     /// `--step-of`, with `--keep 0` unless [`keep`](Self::keep) follows.
     pub(crate) fn step_of(mut self, pipeline: &str) -> Client {
         self.claim.holder.step_of = Some(pipeline.to_owned());

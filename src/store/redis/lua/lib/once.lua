@@ -1,7 +1,7 @@
 -- The rules for --once-per, --once-since and --once-key. They share the lock's `once` record:
 --
 --   succeeded              When the last successful run with --once-per or --once-since started.
---   key                    The --once-key of the last successful run.
+--   key, key_done_at       The --once-key of the last successful run, and when that run finished.
 --   first, attempts        When the period's first attempt started, and how many attempts there were.
 --   failed, failed_before  When the last two failed runs finished.
 --   pending                The latest step with --once-per whose pipeline hasn't finished yet, with the
@@ -22,6 +22,7 @@ function Once.decode(text)
 
   once.succeeded = Records.natural(once.succeeded)
   once.key = Records.text_or_nil(once.key)
+  once.key_done_at = Records.natural(once.key_done_at)
   once.first = Records.natural(once.first)
   once.attempts = Records.count_or_nil(once.attempts)
   once.failed = Records.natural(once.failed)
@@ -45,9 +46,17 @@ local function is_since(success, request, started_at, now)
   return success >= started_at - request.once_since and success <= now + Limits.CLOCKS_DIFFER_MAX
 end
 
+--- Whether a success that `finished_at` this time can make the run unnecessary. For a rerun, it has to have
+--- finished since the run `started_at`.
+local function counts_for(request, finished_at, started_at, now)
+  return not request.is_rerun or (finished_at ~= nil and started_at < finished_at and finished_at <= now)
+end
+
 --- Returns the reason to skip this run if the job has succeeded recently enough for --once-per or --once-since,
 --- otherwise nil.
 function Once.done_in_period(request, lock, started_at, now)
+  if not counts_for(request, lock.success, started_at, now) then return nil end
+
   if request.once_per and Once.is_same_period(lock.once.succeeded, started_at, request.once_per, now) then
     return 'done_in_period'
   end
@@ -62,8 +71,9 @@ function Once.done_in_period(request, lock, started_at, now)
   return 'done_by_plain_run'
 end
 
-function Once.is_done_for_key(request, once)
-  return request.once_key ~= nil and request.once_key == once.key
+function Once.is_done_for_key(request, once, started_at, now)
+  local is_same_key = request.once_key ~= nil and request.once_key == once.key
+  return is_same_key and counts_for(request, once.key_done_at, started_at, now)
 end
 
 --- Whether two other runs have failed since this run started, which uses up the job's attempts. Failures
@@ -110,6 +120,7 @@ function Once.forget_other_key(keys, request, once)
   if not request.once_key or not once.key or once.key == request.once_key then return end
 
   once.key = nil
+  once.key_done_at = nil
   Once.save(keys, once)
 end
 

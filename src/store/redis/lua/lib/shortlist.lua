@@ -10,9 +10,10 @@ local Summary = require('lib.summary')
 
 local Shortlist = {}
 
---- Whether the reply to the run depends on all holders. An exclusive run and a pipeline need every slot.
+--- Whether the reply to the run depends on all holders. An exclusive run and a pipeline need every slot, and a
+--- rerun can take a slot that the summary doesn't list as available.
 local function needs_all_slots(request)
-  return request.slots == 1 or request.holder.step_of or request.is_preview
+  return request.slots == 1 or request.holder.step_of or request.is_rerun or request.is_preview
 end
 
 --- Returns the numbers of the slots to read, as the keys of a table.

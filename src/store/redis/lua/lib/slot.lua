@@ -50,6 +50,12 @@ function Slot.taken_until(slot, now)
   return slot.ends
 end
 
+--- Like `Slot.taken_until`, but for the requesting run. A rerun ignores the minimum hold.
+function Slot.available_at(slot, request, now)
+  if request.is_rerun then return slot.ends end
+  return Slot.taken_until(slot, now)
+end
+
 --- Whether `slot` belongs to somebody who excludes all other runs, despite occupying only slot 0: a run
 --- without --slots, a pipeline, or a plain SET NX lock. Version 0.1 didn't record the holder's --slots, so
 --- its records fall back to `limit`, the --slots of the lock's last run.

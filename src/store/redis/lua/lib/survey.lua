@@ -108,7 +108,7 @@ local function examine(request, slots, now)
     end
 
     local state = Slot.state(slot, now)
-    local available_at = Slot.taken_until(slot, now)
+    local available_at = Slot.available_at(slot, request, now)
     local is_relevant = needs_all or slot.slot < request.slots
     survey.by_number[slot.slot] = slot
 

@@ -13,7 +13,7 @@ local function next_available(request, survey, first, now)
   for number = first, request.slots - 1 do
     -- A slot that a complete survey lacks has never been used. In any other survey, that slot may be held.
     local slot = survey.by_number[number] or (survey.is_complete and Slot.decode(number, false))
-    if slot and Slot.taken_until(slot, now) <= now then return slot end
+    if slot and Slot.available_at(slot, request, now) <= now then return slot end
   end
   return nil
 end
@@ -34,7 +34,7 @@ function Vacancy.find(request, lock, survey, now)
 
   -- An exclusive holder blocks every slot, except for runs that are nested in that holder.
   local nested_in
-  if Slot.taken_until(slot_zero, now) > now and Slot.is_exclusive(slot_zero, lock.limit) then
+  if Slot.available_at(slot_zero, request, now) > now and Slot.is_exclusive(slot_zero, lock.limit) then
     if not Survey.is_nested_in(request, slot_zero.holder) then return nil end
     nested_in = slot_zero.fence
   end

@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use tasklock::model::{Replace, RunOutcome};
 
-use super::steps::Choice::{self, MinHold, Nested, OnceKey, Sequence, Slots, StepOf, Wait};
+use super::steps::Choice::{
+    self, MinHold, Nested, OnceKey, OnceSince, Rerun, Sequence, Slots, StepOf, Wait,
+};
 use super::steps::Step;
 use super::{compare_stores, in_own_process, try_all};
 
@@ -61,5 +63,19 @@ fn all_short_sequences_of_readers_and_writers_follow_the_rules() {
         vec![Wait, Slots(2)],
         vec![Wait, Slots(2), Nested(0)],
         vec![Wait, Slots(2), Choice::Replace(Replace::Running)],
+    ]);
+}
+
+/// Each row holds the options of one run. A rerun is skipped only by a success during its wait, and never by a
+/// minimum hold.
+#[test]
+#[ignore = "slow"]
+fn all_short_sequences_with_reruns_follow_the_rules() {
+    check_every_sequence_of_three(&[
+        vec![Wait, MinHold(MINUTE)],
+        vec![Wait, OnceKey("x")],
+        vec![Wait, Rerun, OnceKey("x")],
+        vec![Wait, Rerun, OnceSince(MINUTE)],
+        vec![Wait, Rerun, Slots(2), Choice::Replace(Replace::Running)],
     ]);
 }

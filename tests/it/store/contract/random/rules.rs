@@ -20,6 +20,7 @@ pub(super) struct Rules {
     highest: BTreeMap<String, u64>,
     /// The `--once-key` whose work is done.
     done_key: Option<String>,
+    key_done_at: Option<StoreTime>,
     last_success: Option<StoreTime>,
     /// The pipelines whose last step is done, and that haven't been rerun since.
     finished: BTreeSet<String>,
@@ -107,7 +108,8 @@ impl Rules {
             self.finished.remove(pipeline);
         }
         self.check_sequence(claim, reply, change);
-        self.check_key(claim, reply);
+        self.check_key(claim, reply, change.after.now);
+        self.check_rerun(claim, reply, change.after.now);
         self.check_stops(claim, reply, change);
         self.check_effects_of_stop(claim, reply);
 
@@ -168,17 +170,41 @@ impl Rules {
     }
 
     /// A key is done from its success until a run with another key gets the lock.
-    fn check_key(&mut self, claim: &Claim, reply: &Acquire) {
-        let is_done = claim.once_key.is_some() && claim.once_key == self.done_key;
+    fn check_key(&mut self, claim: &Claim, reply: &Acquire, now: StoreTime) {
+        let has_done_key = claim.once_key.is_some() && claim.once_key == self.done_key;
+        let is_done =
+            has_done_key && (!claim.is_rerun || self.is_since_start(claim, self.key_done_at, now));
+
+        // The model's start time of a rerun is of no use once the clock has been set back.
+        let is_certain = !(claim.is_rerun && self.was_set_back);
         match reply {
+            _ if !is_certain => {}
             Acquire::Skipped(Skip::DoneForKey) => assert!(is_done, "the key isn't done"),
             Acquire::Granted(_) | Acquire::Queued(_) => assert!(!is_done, "the key is done"),
             _ => {}
         }
 
-        if matches!(reply, Acquire::Granted(_)) && claim.once_key.is_some() && !is_done {
+        if matches!(reply, Acquire::Granted(_)) && claim.once_key.is_some() && !has_done_key {
             self.done_key = None;
         }
+    }
+
+    /// Rule 11: neither a minimum hold nor an earlier success skips a rerun.
+    fn check_rerun(&self, claim: &Claim, reply: &Acquire, now: StoreTime) {
+        match reply {
+            _ if !claim.is_rerun => {}
+            Acquire::Skipped(Skip::MinHold { .. }) => panic!("a minimum hold has skipped a rerun"),
+            Acquire::Skipped(Skip::DoneInPeriod(_) | Skip::DoneByPlainRun(_)) => assert!(
+                self.is_since_start(claim, self.last_success, now) || self.was_set_back,
+                "an earlier success has skipped a rerun"
+            ),
+            _ => {}
+        }
+    }
+
+    fn is_since_start(&self, claim: &Claim, time: Option<StoreTime>, now: StoreTime) -> bool {
+        let started_at = StoreTime::from_millis(self.runs[&claim.holder.id].1);
+        time.is_some_and(|time| started_at < time && time <= now)
     }
 
     /// Rule 9: the run `newer` may displace the run `older`.
@@ -224,7 +250,7 @@ impl Rules {
             }
             assert!(matches!(reply, Acquire::Queued(_)), "{reply:?}");
             assert!(
-                !after.is_in_min_hold(after.now),
+                !after.is_in_min_hold(after.now) || claim.is_rerun,
                 "the newer run will give up"
             );
             self.check_displacement(&claim.holder.id, &after.holder.id);
@@ -293,6 +319,7 @@ impl Rules {
 
         if is_success && claim.once_key.is_some() {
             self.done_key = claim.once_key.clone();
+            self.key_done_at = Some(after.now);
         }
 
         if is_step {

@@ -42,6 +42,7 @@ pub(super) enum Choice {
     OncePer(Duration),
     OnceSince(Duration),
     OnceKey(&'static str),
+    Rerun,
     /// `--schedule` with this period, and `--late-after`.
     Schedule(Duration, Duration),
     Replace(Replace),
@@ -87,6 +88,7 @@ fn choices() -> impl Strategy<Value = Vec<Choice>> {
         3 => Just(Choice::Wait),
         2 => (2..5u32).prop_map(Choice::Slots),
         2 => duration().prop_map(Choice::MinHold),
+        3 => Just(Choice::Rerun),
         3 => (duration(), duration()).prop_map(|(period, late)| Choice::Schedule(period, late)),
         1 => select(vec![Replace::Waiting, Replace::Running]).prop_map(Choice::Replace),
         1 => (pipeline(), duration()).prop_map(|(id, keep)| Choice::StepOf(id, keep)),

@@ -331,6 +331,7 @@ impl World<'_> {
                 Choice::OncePer(time) => (claim.once_per, claim.once_since) = (Some(*time), None),
                 Choice::OnceSince(time) => (claim.once_per, claim.once_since) = (None, Some(*time)),
                 Choice::OnceKey(key) => claim.once_key = Some((*key).to_owned()),
+                Choice::Rerun => claim.is_rerun = true,
                 Choice::Schedule(period, late_after) => {
                     claim.schedule = Some(Schedule {
                         period: Some(millis(*period)),
@@ -368,10 +369,12 @@ impl World<'_> {
             ) = Default::default();
             (claim.holder.step_of, claim.keep) = Default::default();
             claim.holder.by_token = true;
+            claim.is_rerun = false;
         }
         if claim.holder.step_of.is_some() || claim.is_once() {
             claim.slots = 1;
         }
+        claim.once_per = claim.once_per.filter(|_| !claim.is_rerun);
         if self.has_crashed && claim.once_since.is_some() {
             late = Duration::ZERO;
         }
