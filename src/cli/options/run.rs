@@ -120,7 +120,8 @@ options! {
         /// | The store is unavailable | The run keeps trying for the start window, except at a terminal, or if --on-unavailable is `run` or `skip`. |
         /// | The command line has --jitter or --wait | If their sum is longer than the start window, tasklock exits with 64. |
         /// | A configuration file sets `jitter` or `wait` | They are shortened to fit into the start window. |
-        /// | The job has a `--once-*` option | There is no minimum hold, and no limit on --jitter and --wait. |
+        /// | cron starts the run after the minimum hold, as on a late host or in another time zone | The run is skipped if another host's cron has started the job for the same due time. If the job is due at most once a day, that means the same date and time on the schedule's clock, and otherwise the same instant. |
+        /// | The job has a `--once-*` option | Only that option keeps the job from being repeated. There is no minimum hold, and no limit on --jitter and --wait. |
         /// | The run is at a terminal, or wasn't started by a cron daemon | The minimum hold ends before the job is next due, so that a manual run doesn't block the scheduled run. |
         ///
         /// A skipped run prints nothing, unless it is at a terminal or the skip suggests a mistake

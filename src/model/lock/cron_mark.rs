@@ -1,4 +1,4 @@
-//! Finds out whether a run with `--cron` was kept out by a run of its own host.
+//! Tells the runs with `--cron` apart by their host, and finds out whether a run was kept out by its own.
 //!
 //! Most skips are healthy, because another host has done the job. But if someone copies a crontab entry
 //! and keeps its `--name`, one of the two jobs may never run. A holder's `who` can't reveal that, because
@@ -21,6 +21,10 @@ record! {
         /// record this.
         #[serde(skip_serializing_if = "is_default")]
         pub started: Option<u64>,
+        /// The due time that no other host's cron may take after this run, as [`Schedule::name_of`] spells
+        /// it. A run only has one if cron has started it, and if it has no `--once-*` option.
+        #[serde(skip_serializing_if = "is_default")]
+        pub takes: Option<String>,
         /// A digest of the kernel's boot ID and the PID namespace.
         pub host: String,
         /// A digest of the boot ID, the PID namespace, and the command with its arguments. The boot ID is
@@ -42,7 +46,7 @@ impl CronMark {
 }
 
 record! {
-    /// A run with a mark, whose minimum hold or success has kept another run out.
+    /// A run with a mark, whose minimum hold, success or due time keeps other runs out.
     pub struct Blocker {
         pub holder: Holder,
         pub mark: CronMark,

@@ -83,9 +83,10 @@ impl Participant {
         let (who, reason) = match skip {
             Skip::Paused { pause, .. } => (&pause.who, &pause.reason),
             Skip::Held(slot) => (&slot.holder.who, &slot.holder.reason),
-            Skip::WaiterAhead(run) | Skip::Replaced(run) | Skip::Overtaken(run) => {
-                (&run.who, &run.reason)
-            }
+            Skip::WaiterAhead(run)
+            | Skip::DueTimeTaken(run)
+            | Skip::Replaced(run)
+            | Skip::Overtaken(run) => (&run.who, &run.reason),
             Skip::Outdated(later) => (&later.holder.who, &later.holder.reason),
             _ => return self,
         };

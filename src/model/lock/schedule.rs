@@ -158,6 +158,26 @@ impl Schedule {
         }
     }
 
+    /// Names a due time so that hosts in different time zones agree on it.
+    ///
+    /// For a job that is due at most once a day, that is the date and time on the schedule's clock. For
+    /// any other job, it is the instant. Otherwise, an hourly job would lose a run when the clocks go
+    /// back, or when a host in the west takes over from one in the east.
+    pub fn name_of(&self, due_at: Timestamp) -> Option<String> {
+        let Rhythm::Cron(cron, zone) = self.rhythm()? else {
+            return None;
+        };
+        if cron.shortest_gap() < Duration::from_hours(24) {
+            return Some(due_at.to_string());
+        }
+
+        // If the clocks have skipped the job's time, it was due right after the change. A clock that
+        // never changes leads back to the time in the schedule.
+        let shown = TimeZone::UTC.to_timestamp(zone.to_datetime(due_at)).ok()?;
+        let scheduled = cron.latest_up_to(shown, &TimeZone::UTC)?;
+        Some(TimeZone::UTC.to_datetime(scheduled).to_string())
+    }
+
     /// The schedule as a value for `--schedule`, as in `0 7 * * 1-5 Europe/Berlin`.
     pub fn text(&self) -> String {
         let zone = self.zone();

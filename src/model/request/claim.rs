@@ -34,7 +34,7 @@ pub struct Claim {
     pub is_rerun: bool,
     /// When the job is due (`--schedule`). The store only records this.
     pub schedule: Option<Schedule>,
-    /// The mark that a run with `--cron` leaves on its slot. The store only records this.
+    /// The mark that a run with `--cron` leaves on its slot, including the due time that it takes.
     pub cron_mark: Option<CronMark>,
     /// Skip this run if a later build has already been granted the lock (`--sequence`).
     pub sequence: Option<Sequence>,

@@ -115,6 +115,8 @@ pub enum Skip {
         left: Duration,
         blocker: Option<Blocker>,
     },
+    /// The lock is free, but the cron of another host has started this run for the same due time.
+    DueTimeTaken(Holder),
     /// The job has already succeeded in the current period. The value is the successful run, if that run
     /// has left a mark and was the last to hold the lock.
     DoneInPeriod(Option<Blocker>),
@@ -178,6 +180,7 @@ impl Skip {
             Skip::WaitOver { .. } => Refusal::WaitOver,
             Skip::WaiterAhead(_) => Refusal::WaiterAhead,
             Skip::MinHold { .. } => Refusal::MinHold,
+            Skip::DueTimeTaken(_) => Refusal::DueTimeTaken,
             Skip::DoneInPeriod(_) | Skip::DoneByPlainRun(_) => Refusal::DoneInPeriod,
             Skip::DoneForKey | Skip::KeyOfEarlierStep(_) => Refusal::DoneForKey,
             Skip::FailedInPeriod(_) | Skip::CrashedInPeriod(_) => Refusal::FailedInPeriod,
@@ -305,6 +308,8 @@ pub enum Refusal {
     WaiterAhead,
     /// The previous run's `--min-hold` was still in effect.
     MinHold,
+    /// Another host's cron had started the job for the same due time.
+    DueTimeTaken,
     /// The job had already succeeded (`--once-per`, `--once-since`).
     DoneInPeriod,
     /// The job had already succeeded with the same `--once-key`.

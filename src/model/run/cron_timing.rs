@@ -62,6 +62,11 @@ impl CronTiming {
         self.hold.map(|_| self.window)
     }
 
+    /// Whether the run keeps the other hosts' cron from its due time, even after the minimum hold.
+    pub fn takes_due_time(self) -> bool {
+        self.starter == Starter::Cron && self.hold.is_some()
+    }
+
     /// The minimum hold for a request that is sent at `now`.
     ///
     /// cron's own run keeps the whole hold, however early or late it is. The other hosts have the same

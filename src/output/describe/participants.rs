@@ -104,6 +104,7 @@ fn refused(participant: &Participant, refusal: &Refusal) -> String {
         Refusal::DoneInPeriod | Refusal::DoneForKey => return "skipped (already done)".to_owned(),
         Refusal::FailedInPeriod => "too many failures".to_owned(),
         Refusal::MinHold => "minimum hold of the last run".to_owned(),
+        Refusal::DueTimeTaken => format!("already started by {blocker}"),
         Refusal::Replaced => format!("replaced by {blocker}"),
         Refusal::Overtaken if participant.by.is_none() => {
             "its pipeline was stopped or overtaken".to_owned()

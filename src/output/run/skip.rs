@@ -216,6 +216,9 @@ fn describe_skip(skip: &Skip, plan: &Plan, done_by: Option<&EarlierSuccess>) -> 
             format!("\"{name}\" is free, but {waiter} is next in the queue")
         }
         Skip::MinHold { left, .. } => format!("\"{name}\" {}", stays_locked(*left, plan)),
+        Skip::DueTimeTaken(run) => {
+            format!("\"{name}\" has already been started for this due time, by {run}")
+        }
         Skip::DoneInPeriod(_) => format!("\"{name}\" is done: {}", describe_success(done_by)),
         Skip::DoneForKey => format!(
             "\"{name}\" is done: {}, with --once-key {}",

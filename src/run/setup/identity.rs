@@ -7,7 +7,7 @@ use std::{env, io, process};
 use jiff::Timestamp;
 
 use crate::cli::{RunArgs, WaitArgs};
-use crate::model::{CronMark, Holder, Schedule, due_time_of, random_id};
+use crate::model::{CronMark, CronTiming, Holder, Schedule, due_time_of, random_id};
 use crate::notify::digest;
 use crate::sys::{host, process_table, user};
 use crate::text::printable::shorten_for_record;
@@ -32,7 +32,11 @@ pub fn holder(args: &WaitArgs, program: &OsStr) -> io::Result<Holder> {
 }
 
 /// The mark of a run with `--cron`, or `None` if the system doesn't say which host this is.
-pub fn cron_mark(args: &RunArgs, schedule: Option<&Schedule>) -> Option<CronMark> {
+pub fn cron_mark(
+    args: &RunArgs,
+    timing: CronTiming,
+    schedule: Option<&Schedule>,
+) -> Option<CronMark> {
     let host = process_table::id()?;
 
     // The shell for `-c` doesn't count, because cron's shell is rarely that of a person's login.
@@ -48,7 +52,9 @@ pub fn cron_mark(args: &RunArgs, schedule: Option<&Schedule>) -> Option<CronMark
 
     let now = Timestamp::now();
     let due_at = schedule.and_then(|schedule| due_time_of(now, schedule));
+    let taken = due_at.filter(|_| timing.takes_due_time());
     Some(CronMark {
+        takes: taken.and_then(|due_at| schedule?.name_of(due_at)),
         due: due_at.and_then(|time| time.as_millisecond().try_into().ok()),
         started: now.as_millisecond().try_into().ok(),
         host: digest(host.as_bytes()),

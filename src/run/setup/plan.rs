@@ -29,8 +29,8 @@ pub fn for_command(args: &RunArgs, settings: &Settings) -> Result<Plan> {
     if let Some(limit) = &mut plan.claim.wait_limit {
         *limit += delay;
     }
-    if plan.cron.is_some() {
-        plan.claim.cron_mark = identity::cron_mark(args, plan.claim.schedule.as_ref());
+    if let Some(cron) = plan.cron {
+        plan.claim.cron_mark = identity::cron_mark(args, cron, plan.claim.schedule.as_ref());
     }
 
     Ok(Plan {

@@ -14,6 +14,7 @@ mod due_times;
 mod environment;
 mod exclusion;
 mod guarantees;
+mod late_host;
 mod lease_deadline;
 mod listening;
 mod lost_lock;

@@ -158,6 +158,13 @@ impl State {
             return Some(Skip::Overtaken(other_run.clone()));
         }
 
+        // This only matters for a free lock, so a holder or a minimum hold is reported as usual.
+        if vacancy == Vacancy::Found
+            && let Some(rival) = self.once.rival_for_due_time(claim)
+        {
+            return Some(Skip::DueTimeTaken(rival.clone()));
+        }
+
         if vacancy == Vacancy::NotFound && self.occupied_for(claim, now).is_none() {
             return Some(Skip::MinHold {
                 left: self.min_hold_left(claim, now)?,
@@ -215,11 +222,16 @@ impl State {
         }
     }
 
-    /// Stores the run's `--schedule`, if it has one, whatever the `ruling`.
+    /// Stores the run's `--schedule`, if it has one.
     pub fn record_schedule(&mut self, claim: &Claim, ruling: &Ruling, now: StoreTime) {
         let Some(requested) = &claim.schedule else {
             return;
         };
+
+        // In this host's time zone, the job may only just have become due, and so would look late.
+        if matches!(ruling, Ruling::GiveUp(Skip::DueTimeTaken(_))) {
+            return;
+        }
 
         let mut schedule = requested.replacing(self.schedule.take(), self.last_success, now);
         if matches!(
@@ -329,6 +341,7 @@ impl State {
             self.once.attempts = self.once.attempts.saturating_add(1);
         }
         self.once.forget_other_key(claim);
+        self.once.take_due_time(claim);
         if let Some(sequence) = &claim.sequence {
             self.record_sequence(sequence, &claim.holder, now);
         }

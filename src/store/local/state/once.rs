@@ -36,6 +36,9 @@ record! {
         pub failed_before: StoreTime,
         #[serde(skip_serializing_if = "is_default")]
         pub pending: Option<PendingSuccess>,
+        /// The first run of the latest due time that a host's cron has taken; see `due_time.rs`.
+        #[serde(skip_serializing_if = "is_default")]
+        pub due_taken_by: Option<Box<Blocker>>,
         /// The lock has a `--schedule`. Its records are then kept for as long as those of `--once-since`.
         #[serde(rename = "scheduled", skip_serializing_if = "is_default")]
         pub is_scheduled: bool,

@@ -115,6 +115,10 @@ impl State {
     /// could otherwise have none left.
     fn record_result(&mut self, request: ReleaseRequest<'_>, was_stopped: bool, now: StoreTime) {
         let ReleaseRequest { claim, reason, .. } = request;
+        if finished_command(reason).is_none() {
+            self.once.give_back_due_time(claim);
+        }
+
         let is_attempt = finished_command(reason).is_some() && !was_stopped;
         match finished_command(reason) {
             Some(result) if result.outcome.is_success() => {

@@ -27,7 +27,7 @@
 --   ancestors      The ids of the runs that this run is nested in. Optional.
 --   is_preview     Reply as usual, but change nothing and never queue the run. A grant has no details.
 --   schedule       The run's --schedule, which is only recorded. Optional.
---   cron_mark      The mark of a run with --cron, which is only recorded. Optional.
+--   cron_mark      The mark of a run with --cron, including the due time that it takes. Optional.
 --   is_rerun       Whether the run has --rerun.
 --   in_cluster     For a Cluster URL, how many servers the URL names.
 --   slots, min_hold, keep, sequence, replace, once_per, once_since, once_key
@@ -47,7 +47,9 @@
 --    9. skipped: overtaken(holder)          Another run held the lock between two steps of this pipeline,
 --                                           or `tasklock stop` cancelled its reservation.
 --   10. skipped: min_hold(left, blocker)    A minimum hold blocks the run, and no holder does. Runs never
---                                           wait for a minimum hold. A paused lock can give this reply too.
+--                or due_time_taken(holder)  wait for a minimum hold. The second form means that the lock is
+--                                           free, but another host's cron has taken the run's due time.
+--                                           A paused lock can give these replies too.
 --   11. skipped: paused(pause, held, now)   The lock was paused by a user, or because Redis lost data.
 --                                           Such a recovery pause is only reported if a slot is available.
 --                                           No skip is recorded then, because the run will ask again.
@@ -66,6 +68,7 @@ local Channel = require('lib.channel')
 local Cluster = require('lib.cluster')
 local DataLoss = require('lib.data_loss')
 local Denial = require('lib.denial')
+local DueTime = require('lib.due_time')
 local Grant = require('lib.grant')
 local Lock = require('lib.lock')
 local Once = require('lib.once')
@@ -140,6 +143,10 @@ local function reason_to_give_up(keys, request, lock, survey, vacancy, now)
   if pipeline and Pipeline.is_overtaken(keys, pipeline, survey.by_number[0]) then
     return 'overtaken', Records.table_or_empty(survey.by_number[0].holder)
   end
+
+  -- This only matters for a free lock, so a holder or a minimum hold is reported as usual.
+  local rival = vacancy and DueTime.rival(request, lock.once)
+  if rival then return 'due_time_taken', rival end
 
   if survey.min_hold and not vacancy and not survey.occupied then
     return 'min_hold', {left = survey.min_hold.closed_until - now, blocker = Denial.blocker(survey.min_hold)}
@@ -316,7 +323,11 @@ local function main()
 
   Survey.save(keys, survey, now)
   record_crashes(keys, request, lock, survey, reason, now)
-  if request.schedule then Schedule.record(keys, lock, request.schedule, Denial.means_done(reason), now) end
+
+  -- In the time zone of a host whose due time is taken, the job may only just have become due, and so would look late.
+  if request.schedule and reason ~= 'due_time_taken' then
+    Schedule.record(keys, lock, request.schedule, Denial.means_done(reason), now)
+  end
   if reason then
     return Reply.finish(keys, now, Denial.give_up(keys, request, lock, survey, vacancy, reason, detail, now))
   end

@@ -32,6 +32,7 @@
 -- run belongs to or has ended.
 
 local Counter = require('lib.counter')
+local DueTime = require('lib.due_time')
 local Expiry = require('lib.expiry')
 local History = require('lib.history')
 local Lock = require('lib.lock')
@@ -178,6 +179,8 @@ local function record_result(keys, request, lock, slot, was_stopped, now)
   local once = lock.once
   local is_attempt = has_command_started(request) and not was_stopped
   local completes_job = not request.holder.step_of or request.keep == 0
+
+  if not has_command_started(request) then DueTime.give_back(keys, request, once) end
 
   if request.is_success then
     if request.once_key then

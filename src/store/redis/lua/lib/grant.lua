@@ -3,6 +3,7 @@
 --
 -- The twin for lock files is src/store/local/state/acquire.rs.
 
+local DueTime = require('lib.due_time')
 local History = require('lib.history')
 local Limits = require('lib.limits')
 local Once = require('lib.once')
@@ -120,6 +121,7 @@ function Grant.vacant_slot(keys, request, lock, survey, vacancy, now, micros)
     Once.save(keys, lock.once)
   end
   Once.forget_other_key(keys, request, lock.once)
+  DueTime.take(keys, request, lock.once)
   if request.sequence then Sequence.record(keys, lock, request.sequence, request.holder, now) end
   if request.holder.step_of then Pipeline.begin_step(keys, request.holder.step_of, slot.fence, now) end
   if vacancy.has_more then Queue.wake_first(keys, now) end

@@ -7,6 +7,7 @@
 --   pending                The latest step with --once-per whose pipeline hasn't finished yet, with the
 --                          fields `step_of` and `started`.
 --   reported_by            The id of the run that reported the last crash.
+--   due_taken_by           The run that has taken the latest due time of --cron; see due_time.lua.
 --   scheduled              The lock has a --schedule; see schedule.lua.
 --
 -- The twin for lock files is src/store/local/state/once.rs.

@@ -43,6 +43,8 @@ pub(super) enum Choice {
     OnceSince(Duration),
     OnceKey(&'static str),
     Rerun,
+    /// The cron of the participant's host has started the run for this due time.
+    DueTime(&'static str),
     /// `--schedule` with this period, and `--late-after`.
     Schedule(Duration, Duration),
     Replace(Replace),
@@ -89,6 +91,7 @@ fn choices() -> impl Strategy<Value = Vec<Choice>> {
         2 => (2..5u32).prop_map(Choice::Slots),
         2 => duration().prop_map(Choice::MinHold),
         3 => Just(Choice::Rerun),
+        3 => select(vec!["monday", "tuesday"]).prop_map(Choice::DueTime),
         3 => (duration(), duration()).prop_map(|(period, late)| Choice::Schedule(period, late)),
         1 => select(vec![Replace::Waiting, Replace::Running]).prop_map(Choice::Replace),
         1 => (pipeline(), duration()).prop_map(|(id, keep)| Choice::StepOf(id, keep)),

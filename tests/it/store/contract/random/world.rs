@@ -7,9 +7,9 @@ use std::time::{Duration, SystemTime};
 use serde_json::{Value, json};
 use tasklock::config::url::TlsFiles;
 use tasklock::model::{
-    Acquire, Attempt, AttemptOutcome, Claim, Detail, EndReservation, Forget, Grant, History,
-    Holder, LockName, Loss, PauseRequest, Queued, Refresh, Release, ReleaseReason, RunOutcome,
-    Schedule, Sequence, Skip, Slot, Status,
+    Acquire, Attempt, AttemptOutcome, Claim, CronMark, Detail, EndReservation, Forget, Grant,
+    History, Holder, LockName, Loss, PauseRequest, Queued, Refresh, Release, ReleaseReason,
+    RunOutcome, Schedule, Sequence, Skip, Slot, Status,
 };
 use tasklock::output::json::{LockView, PastRunView};
 use tasklock::run::applicant::Applicant;
@@ -332,6 +332,13 @@ impl World<'_> {
                 Choice::OnceSince(time) => (claim.once_per, claim.once_since) = (None, Some(*time)),
                 Choice::OnceKey(key) => claim.once_key = Some((*key).to_owned()),
                 Choice::Rerun => claim.is_rerun = true,
+                Choice::DueTime(time) => {
+                    claim.cron_mark = Some(CronMark {
+                        takes: Some((*time).to_owned()),
+                        host: WHO[who].split_once('@').unwrap().1.to_owned(),
+                        ..CronMark::default()
+                    });
+                }
                 Choice::Schedule(period, late_after) => {
                     claim.schedule = Some(Schedule {
                         period: Some(millis(*period)),
@@ -373,6 +380,9 @@ impl World<'_> {
         }
         if claim.holder.step_of.is_some() || claim.is_once() {
             claim.slots = 1;
+        }
+        if has_token || claim.is_once() || claim.is_rerun || claim.slots > 1 {
+            claim.cron_mark = None;
         }
         claim.once_per = claim.once_per.filter(|_| !claim.is_rerun);
         if self.has_crashed && claim.once_since.is_some() {
