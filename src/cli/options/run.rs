@@ -207,7 +207,7 @@ options! {
         /// A run erases the previous key as soon as it gets the lock with a new one. A failed
         /// deployment of v2 may have overwritten part of v1, so a rollback with `--once-key v1` must
         /// run again. For work that has to stay done, such as a month's invoices, [give each piece a
-        /// lock of its own](scheduled-jobs.md#catch-up-after-downtime).
+        /// lock of its own](scheduled-jobs.md#work-that-belongs-to-its-month).
         #[option(ONCE_KEY = "once-key", parser = values::once_key,
             value_name = "KEY", kind = Identifier, files = OneLock)]
         pub once_key: Option<String>,

@@ -222,14 +222,14 @@ fn force_is_suggested_for_a_token_but_not_for_a_job_that_may_be_cleaning_up() {
 
 /// Plain `stop` succeeds because no job is running, but it leaves the minimum hold in place.
 #[rstest]
-fn force_is_suggested_for_a_minimum_hold_and_ends_it(#[values(LockFiles, Redis)] store: Store) {
+fn only_force_ends_a_minimum_hold(#[values(LockFiles, Redis)] store: Store) {
     let host = Host::new(store);
     let run = |args| host.tasklock(args).run();
     run("--name job --min-hold 1h true").expect_code(0);
 
     run("stop job")
         .expect_code(0)
-        .expect_in_stdout("add --force");
+        .expect_in_stdout("add --rerun");
     run("--name job true").expect_code(75);
 
     run("stop job --force").expect_exact_stdout("job: free\n");

@@ -410,29 +410,33 @@ fn a_suggested_command_logs_in_to_the_store_of_the_run(#[case] options: &str) {
             .tasklock(&args.replace("--url URL", &format!("--url {other_url}")))
             .run()
     };
-    let job = format!("--name job --min-hold 1h --password-file right {options} true");
-    run(&job).expect_code(0);
+    let options = format!("--password-file right {options}");
+    run(&format!("pause job 1h {options}")).expect_code(0);
+    let job = format!("--name job --once-key k --wait 10ms {options} true");
 
     let skipped = run(&job);
-    let (_, suggestion) = skipped.stderr.split_once("first run tasklock ").unwrap();
+    let (_, suggestion) = skipped.stderr.split_once("\"tasklock ").unwrap();
+    let (suggestion, _) = suggestion.split_once("\" ends the pause").unwrap();
     run(suggestion).expect_code(0);
 
     run(&job).expect_code(0);
 }
 
 #[rstest]
-#[case::in_the_environment("", "--force job\n")]
-#[case::descriptor("--password-file /dev/stdin", "job --password-file FILE\n")]
-#[case::password("--password-file kT41rd", "job --password-file FILE\n")]
+#[case::in_the_environment("", "resume job\" ends")]
+#[case::descriptor("--password-file /dev/stdin", "job --password-file FILE\" ends")]
+#[case::password("--password-file kT41rd", "job --password-file FILE\" ends")]
 fn a_suggested_command_repeats_only_a_path_that_it_needs_and_can_use(
     #[case] option: &str,
     #[case] ending: &str,
 ) {
     let host = Host::new(LockFiles);
     let job = host
-        .tasklock(&format!("--name job --min-hold 1h {option} true"))
+        .tasklock(&format!(
+            "--name job --once-key k --wait 10ms {option} true"
+        ))
         .env("TASKLOCK_PASSWORD_FILE", "right");
-    job.clone().run().expect_code(0);
+    host.tasklock("pause job 1h").run().expect_code(0);
 
     job.run().expect_code(75).expect_in_stderr(ending);
 }

@@ -69,8 +69,8 @@ fn a_mistyped_path_is_shown_as_far_as_it_exists(
 
 /// Lock files need no key, so the run doesn't notice that the file is missing.
 #[rstest]
-#[case::key("kT9vQ2/kT9vQ2+w==", "--tls-key FILE\n", "/…")]
-#[case::file("key.pem", "/key.pem\n", "/key.pem")]
+#[case::key("kT9vQ2/kT9vQ2+w==", "--tls-key FILE\" ends", "/…")]
+#[case::file("key.pem", "/key.pem\" ends", "/key.pem")]
 fn an_unused_key_is_repeated_only_if_it_is_a_file(
     #[case] value: &str,
     #[case] suggested: &str,
@@ -78,8 +78,10 @@ fn an_unused_key_is_repeated_only_if_it_is_a_file(
 ) {
     let host = Host::new(LockFiles);
     host.work.write("key.pem", "");
-    let job = host.tasklock(&format!("--name job --min-hold 1h --tls-key {value} true"));
-    job.clone().run().expect_code(0);
+    let job = host.tasklock(&format!(
+        "--name job --once-key k --wait 10ms --tls-key {value} true"
+    ));
+    host.tasklock("pause job 1h").run().expect_code(0);
 
     let skipped = job.run();
     let config = host.tasklock(&format!("config --tls-key {value}")).run();

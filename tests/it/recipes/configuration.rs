@@ -28,13 +28,11 @@ fn keys_at_the_top_of_a_file_apply_to_every_lock() {
     }
 }
 
-/// The section sets `once-since`, `quiet` and `output-on-failure` for the backup. The manual run
-/// overrides the schedule with `--once-per 0`.
+/// The section sets `once-since`, `quiet` and `output-on-failure` for the backup.
 #[test]
 fn a_section_shortens_the_crontab_entry_and_can_be_overridden_for_a_manual_run() {
     let host = Host::new(Redis);
     let [config, crontab] = &exact_blocks("docs/configuration.md", "Settings for one lock");
-    let manual_run = &block("docs/scheduled-jobs.md", "How do I force a rerun?");
     let nightly = format!("{} 2>&1", crontab_command(crontab));
     stub(&host, "backup.sh", "echo ran | tee -a log");
 
@@ -46,7 +44,8 @@ fn a_section_shortens_the_crontab_entry_and_can_be_overridden_for_a_manual_run()
         assert_eq!(log_lines(&host), 1);
     }
 
-    with_config(&host, config, manual_run).run().expect_code(0);
+    let manual_run = nightly.replacen("tasklock", "tasklock --rerun", 1);
+    with_config(&host, config, &manual_run).run().expect_code(0);
     assert_eq!(log_lines(&host), 2);
 }
 

@@ -242,11 +242,15 @@ fn a_suggested_command_checks_the_certificate_as_the_run_did(
 ) {
     let certificates = Certificates::new();
     let host = tls_host("127.0.0.1", &certificates);
-    let job = host.tasklock(&format!("--name job --min-hold 1h {option} true"));
-    job.clone().run().expect_code(0);
+    let job = host.tasklock(&format!(
+        "--name job --once-key k --wait 10ms {option} true"
+    ));
+    let pause = host.tasklock(&format!("pause job 1h {option}"));
+    pause.run().expect_code(0);
 
     let skipped = job.clone().run();
-    let (_, suggestion) = skipped.stderr.split_once("first run tasklock ").unwrap();
+    let (_, suggestion) = skipped.stderr.split_once("\"tasklock ").unwrap();
+    let (suggestion, _) = suggestion.split_once("\" ends the pause").unwrap();
     host.tasklock(suggestion).run().expect_code(0);
 
     assert_eq!(suggestion.contains("--tls-insecure"), is_insecure);

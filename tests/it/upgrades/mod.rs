@@ -5,6 +5,7 @@
 //! `tests/release-checks latest-release` builds it, and runs them.
 
 mod exclusion;
+mod finished_work;
 mod history;
 mod interface;
 mod many_slots;

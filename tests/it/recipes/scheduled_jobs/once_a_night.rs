@@ -8,6 +8,7 @@ use tasklock::cli::time_of_day::once_since;
 use crate::docs::text;
 use crate::recipes::manual::{block, exact_blocks};
 use crate::recipes::shell::{bash, cron, cron_email, crontab_command, log_lines, run_bash, stub};
+use crate::support::rights::needs;
 use crate::support::{Host, Job, Redis, wait_until};
 
 const PAGE: &str = "docs/scheduled-jobs.md";
@@ -136,43 +137,25 @@ fn max_runtime_lets_a_standby_take_over_from_a_hung_backup() {
     standby.wait().expect_code(0);
 }
 
-/// The recipe runs the backup with `--once-per 0` instead of its usual option.
 #[rstest]
-#[case::once_since("--once-since 01:00")]
-#[case::once_per("--once-per 1h")]
-#[case::once_key("--once-key v1")]
-fn a_forced_rerun_repeats_a_job_that_is_done(#[case] option: &str) {
-    let host = Host::new(Redis);
-    stub(&host, "backup.sh", "echo backed up");
-    let scheduled = host.tasklock(&format!("--name backup {option} ./backup.sh"));
-    scheduled.clone().run().expect_code(0);
-    scheduled.run().expect_code(75);
+#[case::minimum_hold(block("docs/scheduled-jobs.md", "One host without Redis"))]
+#[case::once_since(block("docs/scheduled-jobs.md", "Once a night"))]
+fn a_forced_rerun_repeats_a_job_that_is_done(#[case] crontab: String) {
+    needs!(SettableClock);
+    let host = Host::with_clock(Redis);
+    host.clock().stop_for_programs("2030-01-01T12:00Z");
+    for program in ["sync.sh", "backup.sh"] {
+        stub(&host, program, "echo ran >>log");
+    }
+    let entry = crontab_command(&crontab).replace("local:", &host.url);
+    for code in [0, 75] {
+        cron(&host, &entry).run().expect_code(code);
+    }
 
-    let rerun = run_bash(
-        &host,
-        &block("docs/scheduled-jobs.md", "How do I force a rerun?"),
-    );
+    let rerun = run_bash(&host, &entry.replacen("tasklock", "tasklock --rerun", 1));
 
-    rerun.expect_code(0).expect_exact_stdout("backed up\n");
-}
-
-#[rstest]
-#[case::once_key("--once-key v1", "is done", "tasklock forget backup")]
-#[case::min_hold("--min-hold 1h", "stays locked", "tasklock stop --force backup")]
-fn the_suggested_command_lets_a_skipped_job_run_again(
-    #[case] option: &str,
-    #[case] message: &str,
-    #[case] remedy: &str,
-) {
-    let host = Host::new(Redis);
-    assert!(text(PAGE).contains(remedy));
-    let backup = || host.tasklock(&format!("--name backup {option} true")).run();
-    backup().expect_code(0);
-    backup().expect_code(75).expect_in_stderr(message);
-
-    run_bash(&host, remedy).expect_code(0);
-
-    backup().expect_code(0);
+    rerun.expect_code(0);
+    assert_eq!(log_lines(&host), 2);
 }
 
 #[test]

@@ -11,9 +11,6 @@ use crate::recipes::shell::{cron, crontab_command, crontab_commands, log_lines, 
 use crate::support::redis::Server;
 use crate::support::{Host, Job, LockFiles, Redis, Store};
 
-const RERUN: &str = "tasklock --name backup --once-per 0 -- \
-    tasklock --notify= --name db --wait forever -- /usr/local/bin/backup.sh";
-
 #[derive(Clone, Copy, Debug)]
 enum Form {
     /// As in the guide's code blocks.
@@ -52,16 +49,16 @@ fn the_backup_and_its_rerun_wait_for_a_deployment_and_then_run(
     let entry = entry(form);
     stub(&host, "backup.sh", "echo ran >>log");
 
-    for (earlier_backups, command) in [&entry, RERUN].into_iter().enumerate() {
+    let rerun = entry.replacen("tasklock", "tasklock --rerun", 1);
+
+    for (earlier_backups, command) in [&entry, &rerun].into_iter().enumerate() {
         let deployment = Job::start(host.tasklock("--name db"));
         let backup = cron(&host, command).start();
         host.wait_for_waiters("db", 1);
         assert_eq!(log_lines(&host), earlier_backups);
 
         deployment.succeed();
-        let finished = backup.wait();
-        finished.expect_code(0);
-        assert_eq!(finished.stderr.is_empty(), command == entry, "{finished}");
+        backup.wait().expect_code(0).expect_silent();
     }
 
     cron(&host, &entry).run().expect_code(75).expect_silent();

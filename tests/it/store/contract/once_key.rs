@@ -41,7 +41,9 @@ fn a_run_with_another_key_erases_the_key_once_it_has_the_lock(
     holder.finish(FAILED);
     assert_eq!(with_key("v1").skip_reason(), Some(Skip::DoneForKey));
 
-    with_key("v2").run_job(FAILED);
+    let mut broken = with_key("v2").holding();
+    with_key("v1").expect_skipped();
+    broken.finish(FAILED);
     assert_eq!(with_key("v1").skip_reason(), None);
 }
 

@@ -189,28 +189,6 @@ fn a_skipped_build_does_not_outdate_a_pipeline_that_is_under_way(
     last_step.acquire();
 }
 
-/// A run with `--sequence` or `--replace` is a deployment, which may change things even if it fails.
-#[rstest]
-#[case::sequence(|run: Client| run.sequence("1"), true)]
-#[case::replace(|run: Client| run.replace(Replace::Waiting), true)]
-#[case::ordinary_run(|run| run, false)]
-fn a_deployment_with_another_key_makes_the_previous_key_due_again(
-    #[case] add_options: fn(Client) -> Client,
-    #[case] is_deployment: bool,
-    #[values(LockFiles, Redis)] store: Store,
-) {
-    let host = Host::new(store);
-    let good = || host.client("good").once_key("good");
-    let is_good_key_due = || good().skip_reason() != Some(Skip::DoneForKey);
-    good().run_job(SUCCEEDED);
-
-    let mut broken = add_options(host.client("broken").once_key("broken")).holding();
-    assert_eq!(is_good_key_due(), is_deployment);
-
-    broken.finish(FAILED);
-    assert_eq!(is_good_key_due(), is_deployment);
-}
-
 /// A script may call `tasklock acquire` again with the token of the lock that it holds. A lower
 /// `--sequence` number is then refused, and a higher number becomes the one that later runs must reach.
 #[rstest]
