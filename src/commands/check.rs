@@ -10,7 +10,7 @@ use crate::exit::Code;
 use crate::model::Loss;
 
 pub fn run(args: &TokenArgs, settings: &Settings) -> Result<Code> {
-    let lock = HeldLock::from_args(args, &settings.location)?;
+    let lock = HeldLock::from_args(args, settings)?;
     let status = own_status::read(&lock, &mut held_lock::connect(settings))?;
 
     let Some(own_slot) = lock.find_slot(&status) else {

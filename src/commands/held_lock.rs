@@ -12,12 +12,11 @@ use std::env;
 
 use crate::cli::TokenArgs;
 use crate::commands::Client;
-use crate::config::Settings;
+use crate::config::{ChainLocks, Settings};
 use crate::model::{Failure, FailureKind, Holder, LockName, Loss, Slot, Status, Token};
 use crate::output::{describe, shell};
 use crate::process::holder_process;
 use crate::process::nesting::inherited_runs;
-use crate::run::setup::chain_locks;
 use crate::store::Location;
 use crate::sys::Pid;
 use crate::text::printable;
@@ -28,13 +27,16 @@ pub struct HeldLock<'a> {
     /// `None` if the caller passed no token, as when a script uses `acquire --while`.
     token: Option<&'a Token>,
     location: &'a Location,
+    chain_locks: &'a ChainLocks,
 }
 
 impl<'a> HeldLock<'a> {
     /// Takes the lock name and the token from the arguments. Fails if the name is missing, or if
     /// the caller has no token and is part of a run that went ahead without the lock.
-    pub fn from_args(args: &'a TokenArgs, location: &'a Location) -> Result<HeldLock<'a>, Failure> {
+    pub fn from_args(args: &'a TokenArgs, settings: &'a Settings) -> Result<HeldLock<'a>, Failure> {
         let name = require_name(args)?;
+        let location = &settings.location;
+        let chain_locks = settings.chain_locks();
 
         if args.token.is_none() && is_inside_unlocked_run(name) {
             let message = format!("this run does not hold \"{name}\" (--on-unavailable run)");
@@ -44,13 +46,14 @@ impl<'a> HeldLock<'a> {
         // A run's token can't hold a second lock file, so the token of an unrelated run counts as none.
         let is_unrelated = |token: &Token| {
             location.is_local()
-                && chain_locks::has_token(token)
-                && !chain_locks::may_include(name, location)
+                && chain_locks.has_token(token)
+                && !chain_locks.may_include(name, location)
         };
         Ok(HeldLock {
             name,
             token: args.token.as_ref().filter(|token| !is_unrelated(token)),
             location,
+            chain_locks,
         })
     }
 
@@ -93,14 +96,14 @@ impl<'a> HeldLock<'a> {
 
     /// Whether a run may hold the lock for the caller, whatever the store says.
     pub fn may_be_held_by_run(&self) -> bool {
-        if chain_locks::may_include(self.name, self.location) {
+        if self.chain_locks.may_include(self.name, self.location) {
             return true;
         }
 
         // Inside a run, the caller may have been given the token of another run that isn't in the chain.
         let is_foreign_token = self
             .token
-            .is_some_and(|token| !chain_locks::has_token(token));
+            .is_some_and(|token| !self.chain_locks.has_token(token));
         is_foreign_token && self.has_token_for_this_lock() && !inherited_runs().is_empty()
     }
 

@@ -10,7 +10,7 @@ use crate::exit::Code;
 use crate::model::{Claim, Refresh};
 
 pub fn run(args: &RefreshArgs, settings: &Settings) -> Result<Code> {
-    let lock = HeldLock::from_args(&args.token, &settings.location)?;
+    let lock = HeldLock::from_args(&args.token, settings)?;
 
     // Without a token, the caller can only be holding the lock through `acquire --while`. That
     // background process refreshes the lease itself, so just check that the lock is still held.

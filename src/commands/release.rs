@@ -61,7 +61,7 @@ fn end_reservation(name: &LockName, pipeline: &str, settings: &Settings) -> Resu
 /// Releases the caller's lock. If a background process holds the lock for the caller
 /// (`acquire --while`), this asks that process to release it. Otherwise, it uses the token.
 fn release_own_lock(args: &ReleaseArgs, settings: &Settings) -> Result<()> {
-    let lock = HeldLock::from_args(&args.token, &settings.location)?;
+    let lock = HeldLock::from_args(&args.token, settings)?;
     let mut client = held_lock::connect(settings);
     let status = own_status::read(&lock, &mut client);
 

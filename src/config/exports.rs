@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::env;
 use std::ffi::OsStr;
 
-use super::inherited::{Original, SELECTING};
+use super::enclosing::{Replaced, SELECTING};
 use super::layers::Layers;
 use super::merged::Merged;
 use super::secrets::has_password;
 use super::setting::{RawSetting, Source};
 use super::{store, url};
-use crate::cli::options::{self, RunOption, ValueKind};
+use crate::cli::options::{self, OutputArgs, ValueKind};
 use crate::store::Location;
 use crate::sys::spawn::Variable;
 
@@ -19,7 +19,7 @@ use crate::sys::spawn::Variable;
 /// result also includes the cron daemon's TZ.
 pub(super) fn exports(merged: &Merged, layers: &Layers, location: &Location) -> Vec<Variable> {
     let mut exports = Vec::new();
-    let mut inheritance = layers.inheritance().clone();
+    let mut passed_on = layers.enclosing().store.clone();
 
     // As an environment variable, the URL would hide a password file in a configuration file, and no
     // longer hide one in the environment. So an exported URL takes its password file along.
@@ -33,8 +33,8 @@ pub(super) fn exports(merged: &Merged, layers: &Layers, location: &Location) -> 
 
     for option in options::for_store() {
         if *option == options::PASSWORD_FILE && passes_on_password && !has_users_password_file {
-            inheritance.add_password_file(location, layers.configured_password_file());
-            inheritance.has_removed_password_file |= layers.variable(option).is_some();
+            let configured = layers.configured_password_file();
+            passed_on.password_files.add(location, configured);
             exports.push((option.variable(), None));
         } else if let Some(setting) = merged.get_choice(option)
             && needs_export(setting, layers)
@@ -53,10 +53,14 @@ pub(super) fn exports(merged: &Merged, layers: &Layers, location: &Location) -> 
         .filter_map(|option| merged.get_choice(option))
     {
         if setting.origin.source != Source::Variable && needs_export(setting, layers) {
-            inheritance.add_override(setting, original(setting.option(), layers, location));
+            let replaced = layers.variable(setting.option()).map(|variable| Replaced {
+                variable,
+                store: store::selected_by_url(variable, layers),
+            });
+            passed_on.overrides.add(setting, replaced, location);
         }
     }
-    exports.push(inheritance.to_variable());
+    exports.push(passed_on.to_variable());
 
     // The command should see the time zone in which cron scheduled it.
     if env::var_os("TZ").is_none()
@@ -67,35 +71,21 @@ pub(super) fn exports(merged: &Merged, layers: &Layers, location: &Location) -> 
     exports
 }
 
-/// The environment variable that would set `option` without this run and those around it.
-fn original(option: &'static RunOption, layers: &Layers, location: &Location) -> Option<Original> {
-    let variable = layers.variable(option)?;
-    let name = variable.option().variable();
-    let inherited = layers.inheritance().find_override(variable);
-    if *option.choice() != options::URL {
-        let own = variable
-            .value
-            .clone()
-            .ok()
-            .map(|value| Original { name, value });
-        return inherited.map_or(own, |outer| outer.original.clone());
-    }
+/// The environment variables that keep nested runs from recording the job's output, if the lock's
+/// section has turned recording off. A top-level value is only a default, which the section of a
+/// nested run may override.
+pub fn recording_opt_outs(output: &OutputArgs, layers: &Layers) -> Vec<Variable> {
+    let recordings = [
+        (&options::RECORD_OUTPUT, output.record_output),
+        (&options::RECORD_LAST_LINE, output.record_last_line),
+    ];
 
-    let replaced = store::selected_by_url(variable, layers);
-    // An enclosing run's Redis is as much the place of an inner lock as the user's Redis is.
-    let hides_redis = location.is_local() && !replaced.as_ref().is_some_and(Location::is_local);
-    if let Some(outer) = inherited
-        && !hides_redis
-    {
-        return outer.original.clone();
-    }
-
-    // An invalid URL becomes an empty one, which is invalid too, but can't contain a password.
-    let url = replaced.map(|store| store.to_string()).unwrap_or_default();
-    Some(Original {
-        name,
-        value: url.into(),
-    })
+    let lock = layers.lock_name();
+    recordings
+        .into_iter()
+        .filter(|&(option, is_on)| !is_on && layers.section_sets(lock, &[option]))
+        .map(|(option, _)| (option.variable(), Some("false".into())))
+        .collect()
 }
 
 /// Whether `setting` has to be exported for a nested tasklock to see it. Most settings don't,
@@ -105,7 +95,7 @@ fn needs_export(setting: &RawSetting, layers: &Layers) -> bool {
         Source::CommandLine | Source::VariableOf { .. } => true,
         // `--cron` only changes a default, and only for its own run.
         Source::CronOption => false,
-        // This file is in the inheritance already.
+        // This file is in `_TASKLOCK_INHERITED` already.
         Source::EnclosingRun => false,
         // Re-export paths in absolute form, because the command may change directory.
         Source::Variable => setting.option().kind == ValueKind::Path,

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use tracing::warn;
 
+use super::enclosing::{EnclosingRuns, SELECTING};
 use super::environment::{self, CronEnvironment};
 use super::file::{self, ConfigFile, FileState, Home, IgnoredKey};
-use super::inherited::{Inheritance, SELECTING};
 use super::input::{DEFAULT_TIMEOUT, Reader};
 use super::merged::Merged;
 use super::setting::{RawSetting, Setting, Source};
@@ -31,7 +31,7 @@ pub struct Layers {
     /// Why the command line is invalid, if it is.
     usage_error: Option<Failure>,
     variables: Vec<RawSetting>,
-    inheritance: Inheritance,
+    enclosing: EnclosingRuns,
     /// The cron daemon that some of the `variables` may have come from.
     cron: Option<CronEnvironment>,
     /// Lowest precedence first, so the system-wide file comes before the user's file.
@@ -50,13 +50,13 @@ const FALLBACKS: [fn(&mut Layers); 2] = [
 impl Layers {
     /// Collects the settings from all sources. A source that has a mistake contributes the settings
     /// that are intact, and [`Layers::check`] reports the mistake.
-    pub fn load(command_line: &CommandLine) -> Layers {
+    pub fn load(command_line: &CommandLine, enclosing: EnclosingRuns) -> Layers {
         let syntax = command_line.syntax();
         let mut layers = Layers {
             command_line: given_settings(command_line),
             usage_error: check_command_line(command_line).err(),
             variables: syntax.variables().filter_map(environment::read).collect(),
-            inheritance: Inheritance::from_environment(),
+            enclosing,
             ..Layers::default()
         };
 
@@ -115,30 +115,23 @@ impl Layers {
         stages
     }
 
-    /// The environment variables that select the store, and that an enclosing run has set.
-    pub(super) fn inherited_variables(&self) -> impl Iterator<Item = &RawSetting> {
-        let in_effect = SELECTING
+    /// The options that select the store, and whose value an enclosing run has set.
+    pub(super) fn inherited_options(&self) -> impl Iterator<Item = &'static RunOption> {
+        SELECTING
             .into_iter()
-            .filter_map(|option| self.command_line_or_variable(option));
-        in_effect.filter(|setting| self.inheritance.find_override(setting).is_some())
+            .filter_map(|option| self.command_line_or_variable(option))
+            .filter(|setting| self.enclosing.store.overrides.contains(setting))
+            .map(RawSetting::option)
     }
 
     /// The settings that this process would have without its enclosing runs.
     pub(super) fn without_enclosing_runs(&self) -> Layers {
-        let restore = |setting: &RawSetting| match self.inheritance.find_override(setting) {
-            Some(replaced) => {
-                let original = replaced.original.clone()?.value;
-                Some(RawSetting::new(
-                    setting.option().choice(),
-                    original,
-                    Source::Variable,
-                ))
-            }
-            None => Some(setting.clone()),
-        };
-
+        let overrides = &self.enclosing.store.overrides;
+        let variables = self.variables.iter();
         let mut layers = Layers {
-            variables: self.variables.iter().filter_map(restore).collect(),
+            variables: variables
+                .filter_map(|variable| overrides.undo(variable))
+                .collect(),
             ..self.clone()
         };
         layers.read_files_and_fall_back();
@@ -164,8 +157,8 @@ impl Layers {
         files.find(|file| file.origin.is_file())?.value.clone().ok()
     }
 
-    pub(super) fn inheritance(&self) -> &Inheritance {
-        &self.inheritance
+    pub fn enclosing(&self) -> &EnclosingRuns {
+        &self.enclosing
     }
 
     pub(super) fn has_url(&self, lock: Option<&str>) -> bool {

@@ -9,9 +9,10 @@ use crate::cli::options::{ONCE_KEY, ONCE_SINCE, RunOption, SEQUENCE};
 use crate::model::Failure;
 use crate::store::Location;
 
-/// How to get a lock directory on disk.
+/// How to get a lock directory on disk. Moving only one lock would also move the locks that are nested in it,
+/// away from their other users.
 pub(super) const REMEDY: &str = "run install -d -m 700 \"$HOME/.local/state/tasklock\", and pass \
-    --url \"local:$HOME/.local/state/tasklock\" to every tasklock that uses this lock";
+    --url \"local:$HOME/.local/state/tasklock\" to every tasklock that uses the default directory";
 
 pub(super) static OF_RUN: [&RunOption; 3] = [&ONCE_KEY, &ONCE_SINCE, &SEQUENCE];
 

@@ -9,6 +9,7 @@ use std::time::Duration;
 use rustls::pki_types::CertificateDer;
 
 use super::cron;
+use super::enclosing::ChainLocks;
 use super::exports::exports;
 use super::file::ConfigFile;
 use super::input::names_descriptor;
@@ -16,7 +17,7 @@ use super::layers::Layers;
 use super::merged::Merged;
 use super::monitoring::{self, IgnoredSetting};
 use super::secret_file;
-use super::setting::Setting;
+use super::setting::{Setting, Source};
 use super::store::{self, StoreSettings};
 use super::url;
 use super::validate::{self, Purpose, StoreKind, validate};
@@ -56,14 +57,13 @@ pub struct LockSettings {
 }
 
 /// Merges `layers`, which must have been loaded for `command_line`, and returns the subcommand and
-/// its settings. `enclosing_runs` are the IDs of the runs that this process is nested in.
+/// its settings.
 ///
 /// Only the options that the subcommand uses are parsed, so an invalid `ttl` in a file doesn't keep
 /// `tasklock status` from working.
 pub fn resolve(
     command_line: &CommandLine,
     layers: &Layers,
-    enclosing_runs: &[String],
 ) -> Result<(Command, Settings), Failure> {
     layers.check()?;
 
@@ -105,9 +105,7 @@ pub fn resolve(
 
     // Don't enforce `--require-redis` for `config` and `doctor`, because users run them to find out
     // why Redis isn't configured. They show a warning instead.
-    if !is_inspection
-        && !settings.inherits_exemption_from_redis(&command, command_line, enclosing_runs)
-    {
+    if !is_inspection && !settings.inherits_exemption_from_redis(&command, command_line) {
         settings
             .store
             .ensure_redis_if_required(&settings.location)?;
@@ -130,6 +128,38 @@ fn refuse_different_stores(command_line: &CommandLine, layers: &Layers) -> Resul
 }
 
 impl Settings {
+    /// Whether `command` is a subcommand about the lock files of enclosing runs, whose `--url local:`
+    /// has already overridden a `require-redis` from a file or an environment variable.
+    fn inherits_exemption_from_redis(&self, command: &Command, command_line: &CommandLine) -> bool {
+        let (Some(requirement), Some(url)) = (&self.store.require_redis, &self.store.url) else {
+            return false;
+        };
+        let inherits_lock_files = url.origin.source == Source::Variable && self.location.is_local();
+        if requirement.is_command_line()
+            || command.acquired_lock().is_some()
+            || !inherits_lock_files
+        {
+            return false;
+        }
+
+        // `check` can take its lock's name from the environment.
+        let mut names = command_line.lock_names();
+        if names.is_empty() {
+            names.extend(self.layers.raw_lock_name());
+        }
+
+        !names.is_empty()
+            && names.iter().all(|name| {
+                let name = name.to_string_lossy().parse();
+                name.is_ok_and(|name| self.chain_locks().may_include(&name, &self.location))
+            })
+    }
+
+    /// The locks of the runs that this process is nested in.
+    pub fn chain_locks(&self) -> &ChainLocks {
+        &self.layers.enclosing().locks
+    }
+
     /// Computes the timeouts for the current run. Fails if its options contradict each other.
     pub fn validate_run(&self, options: &RunOptions) -> Result<Timing, Failure> {
         let store = StoreKind::of(&self.location);

@@ -13,7 +13,7 @@ use super::records::StoredRecords;
 use super::repeats::{Dispatch, Message, Receipt, Repeats};
 use super::webhook::Webhook;
 use super::{marker, nested};
-use crate::config::{Layers, Setting, Settings, inheritance_for_hook, secret_variables};
+use crate::config::{EnclosingRuns, Layers, Setting, Settings, secret_variables};
 use crate::model::{EventCode, Failure, LockName};
 use crate::output::log;
 use crate::process::hook::{Hook, HookError, HookOutput};
@@ -57,6 +57,7 @@ pub struct Recipient<'a> {
     interval: Duration,
     /// The environment variables with the store's settings and the way to the network.
     exports: Vec<Variable>,
+    enclosing: &'a EnclosingRuns,
     /// The store and the lock through which the hosts agree on what was reported.
     shared: Option<(&'a Settings, LockName)>,
 }
@@ -71,6 +72,7 @@ impl<'a> Recipient<'a> {
             hook: hook.value,
             interval: layers.notify_interval(lock),
             exports: layers.hook_variables(),
+            enclosing: layers.enclosing(),
             shared: None,
         })
     }
@@ -144,7 +146,7 @@ impl<'a> Recipient<'a> {
             let command = Hook {
                 command: self.hook,
                 input: &input,
-                variables: &variables(notification, &self.exports),
+                variables: &variables(notification, &self.exports, self.enclosing),
                 output: hook_output(),
             };
             command.run()?;
@@ -184,9 +186,13 @@ pub fn log_result(result: Result<Dispatch, impl Display>) -> bool {
 ///
 /// Like the command, the hook gets the store's settings, so that it can call `tasklock history`.
 /// However, it gets no variable that holds a secret, such as a store URL with a password.
-fn variables(notification: &Notification, exports: &[Variable]) -> Vec<Variable> {
+fn variables(
+    notification: &Notification,
+    exports: &[Variable],
+    enclosing: &EnclosingRuns,
+) -> Vec<Variable> {
     let mut variables = exports.to_vec();
-    variables.push(inheritance_for_hook(exports));
+    variables.push(enclosing.store_for_hook(exports));
     variables.extend(WITHHELD.map(|name| (name.to_owned(), None)));
     for name in secret_variables(exports) {
         variables.push((name, None));

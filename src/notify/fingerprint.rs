@@ -1,12 +1,12 @@
 //! Decides which occurrences count as the same problem for `--notify-interval`.
 
 use serde::{Deserialize, Serialize};
-use sha1_smol::Sha1;
 
 use crate::model::{
     Claim, Course, FailureKind, Incident, LockName, StoreError, StoreErrorKind, StoreTime,
 };
 use crate::store::Location;
+use crate::text::digest;
 
 /// Identifies a problem.
 #[derive(Clone, Serialize, Deserialize)]
@@ -199,15 +199,6 @@ fn store_error_name(kind: StoreErrorKind) -> &'static str {
         Kind::UnknownScript => "UnknownScript",
         Kind::Bug => "Bug",
     }
-}
-
-/// A short hash for the IDs of stored entries, which is the same in every version.
-pub fn digest(bytes: &[u8]) -> String {
-    const LENGTH: usize = 12;
-
-    let mut hex = Sha1::from(bytes).digest().to_string();
-    hex.truncate(LENGTH);
-    hex
 }
 
 #[cfg(test)]

@@ -10,13 +10,14 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use super::fingerprint::{Fingerprint, Scope, digest};
+use super::fingerprint::{Fingerprint, Scope};
 use super::notification::Notification;
 use super::repeats::{Dispatch, Message, Receipt, Records, Repeats};
 use crate::model::limits::KEPT_DAYS;
 use crate::model::{HookEvent, StoreTime, expiry_in_days, random_id};
 use crate::output::json::Report;
 use crate::store::Location;
+use crate::text::digest;
 
 const ID_IN_STORE: &str = "marker";
 const DAY: Duration = Duration::from_hours(24);

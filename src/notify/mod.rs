@@ -35,7 +35,7 @@ mod wording;
 pub use self::aborted::after_error;
 pub use self::checklist::{Checklist, ChecklistEntry, quoted_name};
 pub use self::delivery::{Recipient, is_in_hook, log_result, validate};
-pub use self::fingerprint::{Fingerprint, Scope, digest};
+pub use self::fingerprint::{Fingerprint, Scope};
 pub use self::notification::Notification;
 pub use self::records::{LONGEST_WAIT, STORE_TIMEOUT_MAX};
 pub use self::repeats::{Dispatch, Message, Receipt, Records, Repeats};

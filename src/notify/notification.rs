@@ -13,12 +13,13 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 
 use super::checklist::Checklist;
-use super::fingerprint::{Fingerprint, Scope, digest};
+use super::fingerprint::{Fingerprint, Scope};
 use super::wording::{self, Facts};
 use crate::model::{Course, HookEvent, Incident, Retry, StoreTime};
 use crate::output::json::{self, Report};
 use crate::output::tokens::Tokens;
 use crate::store::Location;
+use crate::text::digest;
 use crate::text::secrets::KnownSecrets;
 use crate::text::secrets::redact;
 use crate::text::{Excerpt, last_line};

@@ -14,11 +14,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::fingerprint::{Fingerprint, Scope, digest};
+use super::fingerprint::{Fingerprint, Scope};
 use super::notification::Notification;
 use super::wording;
 use crate::model::{HookEvent, News, Occurrence, Reported, StoreError, StoreTime, random_id};
 use crate::store::Location;
+use crate::text::digest;
 use crate::text::duration::show_duration;
 
 /// Something to tell the hook, of which a part may have been sent before.

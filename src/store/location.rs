@@ -1,9 +1,10 @@
 //! Describes where the locks are stored, and opens a client for that store.
 
 use std::fmt;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use super::local::{LocalRun, LocalStore, default_directory_or_parent};
+use super::local::{LocalRun, LocalStore, default_directory_or_parent, default_path};
 use super::redis::{RedisRun, RedisStore, Target};
 use super::{LockClient, WarningHandler};
 use crate::sys::file_system;
@@ -38,10 +39,16 @@ impl Location {
         }
     }
 
-    /// Whether both have the same locks, whichever credentials they use.
+    /// Whether both have the same locks, whichever credentials or path they use.
     pub fn is_same(&self, other: &Location) -> bool {
         match (self, other) {
-            (Location::Local(ours), Location::Local(theirs)) => ours == theirs,
+            (Location::Local(ours), Location::Local(theirs)) => {
+                let is_same_directory = || {
+                    let id = directory_id(ours.as_deref());
+                    id.is_some() && id == directory_id(theirs.as_deref())
+                };
+                ours == theirs || is_same_directory()
+            }
             _ => self.to_string() == other.to_string() && self.key_prefix() == other.key_prefix(),
         }
     }
@@ -84,6 +91,13 @@ impl Location {
     pub fn is_local(&self) -> bool {
         matches!(self, Location::Local(_))
     }
+}
+
+/// The device and inode of a lock `directory`, or of the default one. Returns `None` if it doesn't exist.
+fn directory_id(directory: Option<&Path>) -> Option<(u64, u64)> {
+    let path = directory.map(Path::to_owned).or_else(default_path)?;
+    let metadata = path.metadata().ok()?;
+    Some((metadata.dev(), metadata.ino()))
 }
 
 impl fmt::Display for Location {

@@ -15,8 +15,8 @@ use crate::model::limits::KEPT_DAYS;
 use crate::model::{
     Detail, EventCode, LockName, Reported, Schedule, Status, StoreTime, expiry_in_days,
 };
-use crate::notify::digest;
 use crate::store;
+use crate::text::digest;
 
 /// The sections that a check covers.
 #[derive(Default)]

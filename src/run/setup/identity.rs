@@ -8,8 +8,8 @@ use jiff::Timestamp;
 
 use crate::cli::{RunArgs, WaitArgs};
 use crate::model::{CronMark, CronTiming, Holder, Schedule, due_time_of, random_id};
-use crate::notify::digest;
 use crate::sys::{host, process_table, user};
+use crate::text::digest;
 use crate::text::printable::shorten_for_record;
 use crate::text::secrets::redact;
 

@@ -5,14 +5,14 @@ use std::ffi::OsString;
 use std::time::Duration;
 
 use crate::cli::RunArgs;
-use crate::config::Settings;
+use crate::config::{Settings, recording_opt_outs};
 use crate::model::{Claim, Grant, HeldSlot, MainProcess, OnLost, Plan};
 use crate::output::log;
 use crate::process::nesting::CHAIN;
 use crate::process::{Capture, Grouping, Launcher, StoreAccess, Visibility};
 use crate::run::session::Session;
 use crate::run::session::worker::Worker;
-use crate::run::setup::{chain_locks, secrets};
+use crate::run::setup::secrets;
 use crate::sys::Pid;
 use crate::sys::spawn::{Program, Variable};
 
@@ -105,7 +105,7 @@ pub fn environment(
     settings: &Settings,
 ) -> Vec<Variable> {
     let mut variables = settings.exports.clone();
-    variables.extend(settings.recording_opt_outs(&args.options.output));
+    variables.extend(recording_opt_outs(&args.options.output, settings.layers()));
     variables.push(set("TASKLOCK_NAME", claim.name.as_str()));
 
     // The chain lists the IDs of the runs that hold a lock around the command, outermost first.
@@ -116,9 +116,11 @@ pub fn environment(
         variables.push(set("TASKLOCK_TOKEN", claim.token.as_str()));
         variables.push(set("TASKLOCK_HELD", "1"));
         chain.push(claim.holder.id.clone());
-
-        let locks = chain_locks::for_command(claim, &settings.location);
-        variables.push(set(chain_locks::VARIABLE, locks));
+        variables.push(
+            settings
+                .chain_locks()
+                .for_command(claim, &settings.location),
+        );
     } else {
         variables.push(remove("TASKLOCK_FENCE"));
         variables.push(remove("TASKLOCK_TOKEN"));

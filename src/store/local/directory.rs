@@ -69,9 +69,14 @@ pub fn missing_default() -> Result<Option<PathBuf>> {
     Ok(path.symlink_metadata().is_err().then_some(path))
 }
 
+/// Returns the current user's default lock directory, which may not exist.
+pub fn default_path() -> Option<PathBuf> {
+    choose(user::id()).ok()
+}
+
 /// Returns the current user's default lock directory, or the directory in which it would be created.
 pub fn default_directory_or_parent() -> Option<PathBuf> {
-    let path = choose(user::id()).ok()?;
+    let path = default_path()?;
     path.ancestors()
         .find(|path| path.exists())
         .map(Path::to_owned)

@@ -35,6 +35,9 @@ const OUTER: &str = "tasklock --url redis://$A --password-file secret --name out
 
 #[rstest]
 #[case::same_url("tasklock")]
+#[case::forwarded_by_a_pattern(
+    r#"sh -c 'exec env -i $(env | grep TASKLOCK) "$(command -v tasklock)" "$@"' sh"#
+)]
 #[case::other_directory(r#"sh -c 'cd / && exec tasklock "$@"' sh"#)]
 #[case::other_database("env TASKLOCK_URL=redis://$A/2 tasklock")]
 #[case::other_user("tasklock --url redis://other@$A")]
@@ -155,30 +158,23 @@ fn the_users_variable_does_not_get_past_an_outer_url(
 }
 
 #[rstest]
-#[case::url(
-    "",
-    "TASKLOCK_URL=redis://$A TASKLOCK_PASSWORD_FILE=secret",
-    "",
-    ": set TASKLOCK_URL and TASKLOCK_PASSWORD_FILE again for this tasklock, or give it its own --url and --password-file"
-)]
+#[case::url("", "TASKLOCK_URL=redis://$A TASKLOCK_PASSWORD_FILE=secret", "")]
 #[case::url_file(
     "",
     "TASKLOCK_URL_FILE=url TASKLOCK_PASSWORD_FILE=secret",
-    "-u TASKLOCK_URL",
-    ": put \"env -u TASKLOCK_URL\" before this tasklock and set TASKLOCK_URL_FILE and TASKLOCK_PASSWORD_FILE again for it, or"
+    "-u TASKLOCK_URL"
 )]
 #[case::section(
     "[lock.inner]\nurl = 'redis://$A'",
     "TASKLOCK_PASSWORD_FILE=secret",
-    "-u TASKLOCK_URL",
-    ": put \"env -u TASKLOCK_URL\" before this tasklock and set TASKLOCK_PASSWORD_FILE again for it, or"
+    "-u TASKLOCK_URL"
 )]
 fn the_advice_for_a_moved_lock_restores_the_users_variables(
     #[case] config: &str,
     #[case] variables: &str,
     #[case] unset: &str,
-    #[case] advice: &str,
 ) {
+    let advice = "the TASKLOCK_* environment variables that it has outside that run";
     let script = format!(
         "echo redis://$A >url; {variables} tasklock --url $FILES --name outer -- \
         sh -c 'tasklock --name inner true; env {unset} {variables} tasklock --name inner true'"

@@ -1,17 +1,23 @@
 //! An enclosing run's store never moves an inner lock away from where its other users take it.
 
+use std::os::unix::fs::symlink;
+
 use rstest::rstest;
 
 use crate::support::redis::Server;
 use crate::support::{Finished, Host, Job, Redis};
 
 /// Runs `script` with only the configuration `config`. In both, $REDIS and $OTHER stand for two servers, and
-/// $FILES for a lock directory. Another host holds the lock `db` in $REDIS.
+/// $FILES and $SPARE for two lock directories. $LINK is another path to $FILES. Another host holds the lock `db` in $REDIS.
 fn run(host: &Host, config: &str, script: &str) -> Finished {
     let other = Server::start();
+    let link = host.work.file("link");
+    symlink(host.locks.path(), &link).unwrap();
     let expand = |text: &str| {
         text.replace("$REDIS", &host.url)
             .replace("$OTHER", &other.url())
+            .replace("$SPARE", &format!("local:{}", host.work.path().display()))
+            .replace("$LINK", &format!("local:{}", link.display()))
             .replace("$FILES", &format!("local:{}", host.locks.path().display()))
     };
     host.work.write("url", &host.url);
@@ -28,6 +34,13 @@ fn run(host: &Host, config: &str, script: &str) -> Finished {
 #[rstest]
 #[case::configured("url = '$REDIS'", "tasklock --url $FILES --name a")]
 #[case::configured_file("url-file = 'url'", "tasklock --url $FILES --name a")]
+#[case::configured_files("url = '$SPARE'", "tasklock --url $FILES --name a")]
+#[case::configured_default("url = 'local:'", "tasklock --url $FILES --name a")]
+#[case::files_in_variable("", "TASKLOCK_URL=$SPARE tasklock --url $FILES --name a")]
+#[case::files_below_two_runs(
+    "url = '$SPARE'",
+    "tasklock --url $FILES --name a -- tasklock --url $FILES --name b"
+)]
 #[case::unreadable_file("url-file = 'missing'", "tasklock --url $FILES --name a")]
 #[case::variable("", "TASKLOCK_URL=$REDIS tasklock --url $FILES --name a")]
 #[case::missing_secret("", "TASKLOCK_URL= tasklock --url $FILES --name a")]
@@ -65,7 +78,14 @@ fn an_inner_lock_that_belongs_elsewhere_is_refused(#[case] config: &str, #[case]
 /// An inner run that reaches $REDIS is skipped.
 #[rstest]
 #[case::nothing_else("", "--url $FILES", "", 0)]
-#[case::other_files("url = 'local:/nowhere'", "--url $FILES", "", 0)]
+#[case::same_files("url = '$FILES'", "--url $FILES", "", 0)]
+#[case::another_path("url = '$LINK'", "--url $FILES/", "", 0)]
+#[case::back_in_the_configured_files(
+    "url = '$FILES'",
+    "--url $SPARE --name outermost -- tasklock --url $FILES",
+    "",
+    0
+)]
 #[case::other_server("url = '$OTHER'", "--url $REDIS", "", 75)]
 #[case::same_store("[lock.db]\nurl = '$REDIS/0'", "--url $REDIS", "", 75)]
 #[case::section_without_store("url = '$OTHER'\n[lock.db]\nttl = 90", "--url $REDIS", "", 75)]
@@ -107,21 +127,13 @@ fn lock_files_stay_available_on_purpose(#[case] script: &str) {
 }
 
 #[rstest]
-#[case(
-    "url = '$REDIS'",
-    "",
-    "put \"env -u TASKLOCK_URL\" before this tasklock"
-)]
-#[case(
-    "",
-    "TASKLOCK_URL=redis://:hunter2@127.0.0.1:1",
-    "set TASKLOCK_URL again"
-)]
+#[case("url = '$REDIS'", "")]
+#[case("", "TASKLOCK_URL=redis://:hunter2@127.0.0.1:1")]
 fn the_refusal_reaches_a_hook_that_can_take_a_lock_itself(
     #[case] config: &str,
     #[case] variable: &str,
-    #[case] remedy: &str,
 ) {
+    let remedy = "give this tasklock its own store options";
     let host = Host::new(Redis);
     let script = format!(
         "export TASKLOCK_NOTIFY='tasklock --name mail -- env >>sent'

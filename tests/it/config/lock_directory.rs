@@ -141,6 +141,7 @@ fn a_run_and_its_nested_run_use_the_directory_as_it_is_written(#[case] name: &st
     fs::create_dir(&directory).unwrap();
 
     host.tasklock("--name outer")
+        .env("TASKLOCK_URL", format!("local:{}/.", directory.display()))
         .url(&format!("local:{}", directory.display()))
         .sh("tasklock --name inner -- true")
         .run()

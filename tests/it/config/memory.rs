@@ -61,12 +61,30 @@ fn the_commands_in_the_alert_keep_the_job_done_across_a_reboot() {
     let alert = host.work.read("sent");
     let (_, advice) = alert.split_once(": run ").unwrap();
     let (create, rest) = advice.split_once(", and pass ").unwrap();
-    let (option, _) = rest.split_once(" to every").unwrap();
+    let (option, _) = rest
+        .split_once(" to every tasklock that uses the default directory")
+        .unwrap();
     let script = format!("{create}; tasklock {option} {job}; reboot; tasklock {option} {job}");
 
     after_boot(&host, &script)
         .expect_code(75)
         .expect_exact_stdout("ran\n");
+}
+
+#[rstest]
+#[case::by_its_path("/run/lock/tasklock-0", 0)]
+#[case::its_parent("/run/lock", 78)]
+fn a_configured_default_directory_is_only_the_same_store_as_its_own_path(
+    #[case] outer: &str,
+    #[case] code: i32,
+) {
+    needs!(LinuxHost, Root, Namespaces);
+    let script = format!(
+        "tasklock --name first true
+        tasklock --url local:{outer} --name outer -- tasklock --name inner true"
+    );
+
+    after_boot(&Host::with_url("local:"), &script).expect_code(code);
 }
 
 #[rstest]
