@@ -11,6 +11,11 @@ pub enum PemError {
     NoCertificate,
     #[error("a damaged certificate")]
     DamagedCertificate,
+    #[error(
+        "a certificate that cannot be read: each block needs BEGIN CERTIFICATE and END CERTIFICATE \
+         markers on lines of their own, with no indentation, byte order mark or TRUSTED"
+    )]
+    SkippedCertificate,
     #[error("no private key in PEM format")]
     NoKey,
     #[error("a damaged private key")]
@@ -22,7 +27,12 @@ pub enum PemError {
 /// Returns all certificates in a file. It is an error if there are none.
 pub fn certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, PemError> {
     let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(text.as_bytes()).collect();
+
+    // The parser skips a block that it doesn't recognize, which would go unnoticed until that CA is needed.
+    // Each block has two markers.
+    let markers = text.matches("CERTIFICATE-----").count();
     match found {
+        Ok(certificates) if markers > 2 * certificates.len() => Err(PemError::SkippedCertificate),
         Ok(certificates) if certificates.is_empty() => Err(PemError::NoCertificate),
         // A block that has lost a line is still valid base64, and would only fail in the handshake.
         Ok(certificates)

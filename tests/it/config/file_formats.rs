@@ -124,6 +124,8 @@ const CONFIGURATIONS: &[(&str, Expected)] = &[
     ("PASSWORD=hunter2", Err(":1: string values must be quoted")),
 ];
 
+const SKIPPED_BLOCK: Expected = Err("markers on lines of their own");
+
 /// How certificates and keys are copied, and whether that works for `--tls-ca`, `--tls-cert` and
 /// `--tls-key`.
 const PEM_COPIES: &[(&str, Save, [Expected; 3])] = &[
@@ -135,11 +137,7 @@ const PEM_COPIES: &[(&str, Save, [Expected; 3])] = &[
     (
         "four hyphens",
         |text| text.replace("-----BEGIN", "----BEGIN").into(),
-        [
-            Err("no certificate in PEM"),
-            Err("no certificate in PEM"),
-            Err("no private key in PEM"),
-        ],
+        [SKIPPED_BLOCK, SKIPPED_BLOCK, Err("no private key in PEM")],
     ),
     (
         "text in Latin-1 after",

@@ -52,6 +52,33 @@ fn a_certificate_for_the_host_name_is_accepted() {
     expect_released(host.redis());
 }
 
+/// The bundle has a second CA, and either CA may be the one that isn't in an ordinary block.
+#[rstest]
+#[case::plain(|block: &str| block.to_owned(), 0)]
+#[case::no_final_newline(|block: &str| block.trim_end().to_owned(), 78)]
+#[case::byte_order_mark(|block: &str| format!("\u{feff}{block}"), 78)]
+#[case::indented(|block: &str| block.lines().map(|line| format!("  {line}\n")).collect(), 78)]
+#[case::trusted(|block: &str| block.replace("CERTIFICATE", "TRUSTED CERTIFICATE"), 78)]
+fn a_bundle_is_read_whole_or_refused(#[case] save: fn(&str) -> String, #[case] code: i32) {
+    let certificates = Certificates::new();
+    let host = tls_host("127.0.0.1", &certificates);
+    let ours = host.work.read("ca.pem");
+    let other = fs::read_to_string(Certificates::foreign().ca()).unwrap();
+
+    for [saved, plain] in [[&ours, &other], [&other, &ours]] {
+        let bundle = format!("{plain}{}{plain}", save(saved));
+        host.work.write("bundle.pem", bundle);
+
+        let run = host.tasklock("--name job --tls-ca bundle.pem true").run();
+
+        run.expect_code(code);
+        if code != 0 {
+            run.expect_in_stderr("bundle.pem has a certificate that cannot be read: each block")
+                .expect_in_stderr("byte order mark or TRUSTED");
+        }
+    }
+}
+
 #[test]
 fn a_url_from_celery_connects_only_if_the_certificate_is_valid() {
     let certificates = Certificates::new();
