@@ -313,7 +313,7 @@ fn has_fence_after_token(scan: &Scan) -> bool {
 /// Reports the mistakes that clap would overlook, or would explain in a misleading way.
 fn refuse_common_mistakes(syntax: &Syntax, scan: &Scan) -> Result<(), UsageError> {
     // These checks need to know the operands, and clap is going to report an unknown option anyway.
-    if scan.has_unknown_option() && !scan.has_short_option_after_text() {
+    if scan.has_unknown_option() && !scan.may_have_option_of_job() {
         return Ok(());
     }
 
@@ -325,7 +325,7 @@ fn refuse_common_mistakes(syntax: &Syntax, scan: &Scan) -> Result<(), UsageError
     if scan.has(COMMAND.key) && scan.values(COMMAND.key).len() + scan.operands().len() > 1 {
         return Err(UsageError::TwoCommands);
     }
-    if scan.has_short_option_after_text() {
+    if scan.may_have_option_of_job() {
         return Err(UsageError::OptionAfterText);
     }
 
@@ -369,7 +369,7 @@ fn lacks_pause_time(scan: &Scan) -> bool {
 /// at which clap stops, as in `pause backup --help`.
 fn render_help_or_version(syntax: &Syntax, scan: &Scan, args: &[OsString]) -> Option<String> {
     // In `-c df -h`, the help would take the place of the job, and tasklock would exit with 0.
-    if scan.has_short_option_after_text() {
+    if scan.may_have_option_of_job() {
         return None;
     }
 

@@ -7,7 +7,7 @@
 //!   call its hook whatever the mistake is. `--name` and `--config` help to find them, `--dry-run`
 //!   turns them off, and `--log-format`, `--token` and `--help` affect the message.
 //! - Where is the first operand? It may be a subcommand, which decides the syntax for clap.
-//! - Was an option such as `--name` repeated, or does a short option follow `-c`?
+//! - Was an option such as `--name` repeated, or does an option of the job follow `-c`?
 //!
 //! The scan only tells options, values and operands apart. It checks nothing, and never fails.
 
@@ -29,7 +29,7 @@ pub(super) struct Scan {
     /// How many options precede the first unknown option, if there is one.
     first_unknown: Option<usize>,
     has_double_dash: bool,
-    has_short_option_after_text: bool,
+    may_have_option_of_job: bool,
     /// The positions of the arguments that make up each known long option, even if it lacks its value.
     spans: Vec<(clap::Id, Range<usize>)>,
 }
@@ -110,9 +110,10 @@ impl Scan {
         }
     }
 
-    /// Whether a short option follows `-c TEXT`. It may be meant for the job, as in `-c ./prune -n`.
-    pub fn has_short_option_after_text(&self) -> bool {
-        self.has_short_option_after_text
+    /// Whether a short option, `--help` or `--version` follows `-c TEXT`. Most programs have such options,
+    /// so it may be meant for the job, as in `-c ./prune -n`.
+    pub fn may_have_option_of_job(&self) -> bool {
+        self.may_have_option_of_job
     }
 
     pub fn has_different_values(&self, id: &str) -> bool {
@@ -178,6 +179,9 @@ impl<'a> Scanner<'a> {
     fn read_long(&mut self, text: &'a [u8]) -> Option<&'a Arg> {
         let mut parts = text.splitn(2, |byte| *byte == b'=');
         let name = parts.next();
+        if matches!(name, Some(b"help" | b"version")) {
+            self.scan.may_have_option_of_job |= self.scan.has(COMMAND.key);
+        }
 
         let mut options = self.definition.get_arguments();
         let option = options.find(|option| option.get_long().map(str::as_bytes) == name);
@@ -187,7 +191,7 @@ impl<'a> Scanner<'a> {
 
     /// Reads a group of short options, such as `qw`, `qw5m` or `qw=5m`.
     fn read_short(&mut self, mut letters: &'a [u8]) {
-        self.scan.has_short_option_after_text |= self.scan.has(COMMAND.key);
+        self.scan.may_have_option_of_job |= self.scan.has(COMMAND.key);
 
         while let Some(&letter) = letters.split_off_first() {
             let mut options = self.definition.get_arguments();

@@ -44,8 +44,8 @@ pub enum UsageError {
     #[error("-c cannot be used with another command: put the whole job in one pair of quotes")]
     TwoCommands,
     #[error(
-        "a short option cannot follow -c TEXT: put the job's options inside the quotes, and \
-         tasklock's before -c"
+        "a short option, --help or --version cannot follow -c TEXT: put the job's options inside the \
+         quotes, and tasklock's before -c"
     )]
     OptionAfterText,
     /// An option whose values all seem to count, although only one could.

@@ -19,6 +19,10 @@ fn with_hook(host: &Host, args: &str) -> Cmd {
 #[case("-c ./prune -n", "inside the quotes")]
 #[case("-c ./prune -h", "inside the quotes")]
 #[case("-c ./prune -V", "inside the quotes")]
+#[case("-c ./prune --help", "inside the quotes")]
+#[case("-c ./prune --version", "inside the quotes")]
+#[case("-c ./prune --version=hunter2", "inside the quotes")]
+#[case("-c ./prune --version hunter2", "one pair of quotes")]
 #[case("-c ./prune -phunter2", "inside the quotes")]
 #[case("--command ./prune --quiet -w 5", "inside the quotes")]
 #[case("-c ./prune hunter2", "one pair of quotes")]
@@ -49,6 +53,7 @@ fn a_word_that_would_get_lost_is_refused(#[case] args: &str, #[case] advice: &st
 #[rstest]
 #[case("-n -c ./prune")]
 #[case("-nc ./prune --quiet")]
+#[case("./prune --version --help")]
 #[case("--name job --once-key a --once-key=a --schedule 1h --schedule 1h -- ./prune")]
 #[case("--wait 1 --wait 2 ./prune --name other -c x -n")]
 fn a_harmless_order_or_repetition_is_accepted(#[case] args: &str) {
@@ -58,6 +63,16 @@ fn a_harmless_order_or_repetition_is_accepted(#[case] args: &str) {
 
     run.expect_code(0).expect_silent();
     assert!(host.work.file("ran").exists());
+}
+
+#[rstest]
+fn help_and_version_still_work_before_the_text(#[values("--help", "--version")] option: &str) {
+    let host = host_with_job();
+
+    let run = host.tasklock(&format!("--name job {option} -c ./prune"));
+
+    run.run().expect_code(0).expect_in_stdout("tasklock");
+    assert!(!host.work.file("ran").exists());
 }
 
 #[test]
