@@ -10,7 +10,7 @@ use super::values::{self, InvalidValue};
 use crate::model::Schedule;
 use crate::sys::time_zone::PortableZone;
 use crate::text::cron::{self, Cron, InvalidCron};
-use crate::text::duration::{millis, parse_duration};
+use crate::text::duration::{InvalidDuration, millis, parse_duration};
 use crate::text::pasted::trim;
 
 #[derive(Clone, Debug)]
@@ -71,7 +71,12 @@ impl FromStr for CronTimes {
 
 /// A period needs a unit, because a bare number is probably the first of five unquoted fields.
 fn is_period(text: &str) -> bool {
-    text.ends_with(char::is_alphabetic) && parse_duration(text).is_ok()
+    // A period with a known mistake counts too, so that its error names that mistake.
+    let is_duration = matches!(
+        parse_duration(text),
+        Ok(_) | Err(InvalidDuration::UppercaseUnit | InvalidDuration::MisplacedFraction)
+    );
+    text.ends_with(char::is_alphabetic) && is_duration
 }
 
 /// Returns the five fields or the shortcut, and the name of the time zone that follows them.

@@ -60,8 +60,9 @@ pub enum UsageError {
     TwoUrls,
     #[error(
         "an & in the text of -c leaves work in the background, without the lock: remove the & or \
-         quote the URL that has it, wait for each command (\"COMMAND & pid=$!; ...; wait $pid\"), or \
-         write \"setsid COMMAND &\" for a service"
+         quote the URL that has it, wait for each command (\"COMMAND & pid=$!; ...; wait $pid\"), \
+         stop a helper server at the end (SERVER & trap \"kill $!\" EXIT; ...), or write \
+         \"setsid COMMAND &\" for a service"
     )]
     BackgroundCommand,
     #[error(

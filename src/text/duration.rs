@@ -13,6 +13,13 @@ const LONGEST_DURATION: Duration = Duration::from_hours(100 * 366 * 24);
 pub enum InvalidDuration {
     #[error("not a duration (examples: 500ms, 30s, 5m, 1h30m, 1d)")]
     Malformed,
+    #[error("not a duration (units are lowercase, as in 1h30m)")]
+    UppercaseUnit,
+    #[error(
+        "not a duration (only the last part can have a fraction, and not of days or weeks: write 36h \
+         for 1.5d)"
+    )]
+    MisplacedFraction,
     #[error("must be at most 100 years")]
     TooLong,
 }
@@ -24,7 +31,7 @@ pub fn parse_duration(text: &str) -> Result<Duration, InvalidDuration> {
         let seconds = text.parse().map_err(|_| InvalidDuration::Malformed)?;
         Duration::try_from_secs_f64(seconds).unwrap_or(Duration::MAX)
     } else {
-        parse_with_units(text).ok_or(InvalidDuration::Malformed)?
+        parse_with_units(text).ok_or_else(|| find_mistake(text))?
     };
 
     if duration > LONGEST_DURATION {
@@ -45,6 +52,18 @@ fn parse_with_units(text: &str) -> Option<Duration> {
     let span = SpanParser::new().parse_span(format!("{zero}{text}")).ok()?;
     let signed = span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?;
     signed.try_into().ok()
+}
+
+/// Says why `text` isn't a duration. It isn't corrected, because `1M` may mean a month or a minute.
+fn find_mistake(text: &str) -> InvalidDuration {
+    let lowercase = text.to_ascii_lowercase();
+    if parse_with_units(&lowercase).is_some() {
+        InvalidDuration::UppercaseUnit
+    } else if parse_with_units(&lowercase.replacen('.', "", 1)).is_some() {
+        InvalidDuration::MisplacedFraction
+    } else {
+        InvalidDuration::Malformed
+    }
 }
 
 /// Formats a duration with at most two units, as in `1h30m`, `14m`, `2.5s` or `80ms`.
@@ -160,9 +179,8 @@ mod tests {
     #[test]
     fn an_unclear_duration_is_answered_with_examples() {
         for text in [
-            "", " ", "-1", "1x", "ms", "5M", "1m1h", "1s1s", "1..5", "nan", "1e3", "٣", "1:30",
-            ":", "1 000", "1,5h", "1h30", "PT5M", "1month", "1y", "-5s", "5s ago", "01:00:00",
-            "1,000s",
+            "", " ", "-1", "1x", "ms", "1m1h", "1s1s", "1..5", "nan", "1e3", "٣", "1:30", ":",
+            "1 000", "1,5h", "1h30", "PT5M", "1month", "1y", "-5s", "5s ago", "01:00:00", "1,000s",
         ] {
             assert!(
                 parse_duration(text)

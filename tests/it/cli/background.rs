@@ -6,13 +6,12 @@ use std::path::Path;
 use rstest::rstest;
 
 use crate::support::rights::{needs, needs_tools};
-use crate::support::{Cmd, Host, LockFiles};
+use crate::support::{Cmd, Host, LockFiles, process};
 
 const DASH: &str = "/bin/dash";
 
 const REDIRECTION: &str = "write >FILE 2>&1 or >>FILE 2>&1 instead";
-const AMPERSAND: &str =
-    r#"("COMMAND & pid=$!; ...; wait $pid"), or write "setsid COMMAND &" for a service"#;
+const AMPERSAND: &str = r#"("COMMAND & pid=$!; ...; wait $pid"), stop a helper server at the end"#;
 
 /// `tasklock --name job OPTIONS -c TEXT`, with dash as the user's shell.
 fn in_dash(host: &Host, options: &str, text: &str) -> Cmd {
@@ -41,6 +40,25 @@ fn a_refusal_runs_nothing_and_tells_the_hook_without_showing_the_text(
     let sent = host.work.read("sent");
     assert_eq!(sent.matches(advice).count(), 1, "{sent}");
     assert!(!sent.contains("hunter2") && !host.work.file("ran").exists());
+}
+
+#[rstest]
+fn the_advice_for_a_helper_server_stops_it_and_keeps_the_jobs_exit_code(
+    #[values("/bin/sh", "bash")] shell: &str,
+    #[values(0, 3)] code: i32,
+) {
+    let host = Host::new(LockFiles);
+    let refusal = in_dash(&host, "", "server & job").run().stderr;
+    let (_, advice) = refusal.split_once("at the end (").unwrap();
+    let (advice, _) = advice.split_once(')').unwrap();
+    let text = advice
+        .replace("SERVER", "sleep 600")
+        .replace("...", &format!("echo $! >pid; sh -c 'exit {code}'"));
+
+    let run = in_dash(&host, "", &text).env("SHELL", shell).run();
+
+    run.expect_code(code);
+    process::wait_for_end(host.work.wait_for_pid("pid"));
 }
 
 const ABANDONING: [&str; 14] = [

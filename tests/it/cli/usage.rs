@@ -495,3 +495,25 @@ fn every_option_is_in_the_help() {
         }
     }
 }
+
+#[rstest::rstest]
+#[case("1H", "units are lowercase")]
+#[case("5Min", "units are lowercase")]
+#[case("1.5d", "write 36h for 1.5d")]
+#[case("1.5h30m", "only the last part can have a fraction")]
+fn a_refused_duration_names_its_mistake(
+    #[case] duration: &str,
+    #[case] cause: &str,
+    #[values(
+        "--name job --wait DUR true",
+        "--name job --dry-run --schedule DUR -- true",
+        "pause job DUR"
+    )]
+    args: &str,
+) {
+    let host = Host::new(LockFiles);
+
+    let run = host.tasklock(&args.replace("DUR", duration)).run();
+
+    run.expect_error(64, cause);
+}
