@@ -4,6 +4,7 @@
 //! a hook can't inherit them. It adopts the orphans of its hooks, so none of them is mistaken for a
 //! process of the job. If tasklock is killed, the messenger still delivers what it was given.
 
+use std::collections::BTreeMap;
 use std::os::fd::AsFd;
 use std::time::Duration;
 
@@ -41,6 +42,10 @@ impl From<HookError> for HookFailure {
         }
     }
 }
+
+/// Identifies a message that the messenger has accepted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Receipt(usize);
 
 pub struct Messenger<Message, Answer> {
     helper: Helper<Message, HookResult<Answer>>,
@@ -87,20 +92,23 @@ where
         self.helper.pid()
     }
 
-    /// Passes `message` on without waiting for its hook.
-    pub fn send(&mut self, message: &Message) {
-        if self.helper.resume() && self.helper.channel().send(message).is_ok() {
-            self.sent += 1;
+    /// Passes `message` on without waiting for its hook. Returns `None` if the messenger is gone.
+    pub fn send(&mut self, message: &Message) -> Option<Receipt> {
+        if !self.helper.resume() || self.helper.channel().send(message).is_err() {
+            return None;
         }
+
+        let receipt = Receipt(self.sent as usize);
+        self.sent += 1;
+        Some(receipt)
     }
 
-    /// Waits for the hooks, and returns their results in order. Results are missing at the end if
-    /// the messenger has died.
+    /// Waits for the hooks, and returns their results. Some are missing if the messenger has died.
     ///
     /// Signals are passed on to the messenger, so they limit a hook's time as they do for any hook.
     /// That includes `earlier_signal`, which tasklock has received already, unless it was Ctrl-C.
-    pub fn finish(self, earlier_signal: Option<Signal>) -> Vec<HookResult<Answer>> {
-        let mut results = Vec::new();
+    pub fn finish(self, earlier_signal: Option<Signal>) -> BTreeMap<Receipt, HookResult<Answer>> {
+        let mut results = BTreeMap::new();
         if self.sent == 0 {
             return results;
         }
@@ -115,7 +123,8 @@ where
         while results.len() < self.sent as usize {
             match channel.try_receive() {
                 Ok(Some(result)) => {
-                    results.push(result);
+                    // The messenger answers in the order of the messages.
+                    results.insert(Receipt(results.len()), result);
                     continue;
                 }
                 Ok(None) => {}

@@ -24,6 +24,7 @@ mod history;
 mod ignored;
 mod lost_output;
 
+use std::collections::BTreeMap;
 use std::slice;
 
 use jiff::Timestamp;
@@ -38,10 +39,22 @@ use crate::notify::nested::{self, NestedRuns};
 use crate::notify::{Dispatch, Facts, LONGEST_WAIT, Notification, Recipient, log_result};
 use crate::output::json::Report;
 use crate::output::run::describe_process;
-use crate::process::messenger::Messenger;
+use crate::process::messenger::{Messenger, Receipt};
 use crate::sys::spawn::Variable;
 use crate::sys::{Pid, Signal, Tick};
 use crate::text::duration::millis;
+
+/// A message that is sent beside the run.
+struct EarlyMessage {
+    subject: Subject,
+    /// `None` if the messenger didn't get the message.
+    receipt: Option<Receipt>,
+}
+
+enum Subject {
+    IgnoredSetting(Box<Notification>),
+    Incident(Incident),
+}
 
 /// Sends the notifications of a run that has a hook.
 pub(crate) struct Notifier<'a> {
@@ -54,10 +67,7 @@ pub(crate) struct Notifier<'a> {
     waiting_since: Tick,
     /// `None` if the messenger couldn't be started.
     messenger: Option<Messenger<Notification, Dispatch>>,
-    /// The messages that were passed to the messenger first.
-    about_settings: Vec<Notification>,
-    /// The incidents that were passed to the messenger after those, oldest first.
-    early_incidents: Vec<Incident>,
+    early_messages: Vec<EarlyMessage>,
     /// When the last reported outage began.
     outage_since: Option<Tick>,
     nested: Option<NestedRuns>,
@@ -86,14 +96,15 @@ impl<'a> Notifier<'a> {
             recipient.dispatch(&notification)
         });
 
-        let mut about_settings = Vec::new();
+        let mut early_messages = Vec::new();
         for setting in &settings.ignored {
             let report = Report::new(name.as_str(), started_at, settings.location.to_string());
             let notification = ignored::notification(setting, report);
-            if let Some(messenger) = &mut messenger {
-                messenger.send(&notification);
-            }
-            about_settings.push(notification);
+            let receipt = messenger
+                .as_mut()
+                .and_then(|messenger| messenger.send(&notification));
+            let subject = Subject::IgnoredSetting(Box::new(notification));
+            early_messages.push(EarlyMessage { subject, receipt });
         }
 
         Some(Notifier {
@@ -105,8 +116,7 @@ impl<'a> Notifier<'a> {
             started_at,
             waiting_since: Tick::now(),
             messenger,
-            about_settings,
-            early_incidents: Vec::new(),
+            early_messages,
             outage_since: None,
             nested: NestedRuns::listen(),
             output: LatestOutput::default(),
@@ -193,14 +203,18 @@ impl<'a> Notifier<'a> {
             report,
             &self.settings.location,
         );
+
+        let mut receipt = None;
         if let (Some(messenger), Some(mut notification)) = (&mut self.messenger, notification) {
             // Only the holder of slot 0 saves its output before the run is over.
             let grant = facts.summary.and_then(|summary| summary.grant.as_ref());
             notification.is_output_saved = grant.is_some_and(|grant| grant.slot == 0);
             notification.output = self.output.get();
-            messenger.send(&notification);
+            receipt = messenger.send(&notification);
         }
-        self.early_incidents.push(incident);
+
+        let subject = Subject::Incident(incident);
+        self.early_messages.push(EarlyMessage { subject, receipt });
     }
 
     /// Whether this run's hook has to hear of `incident`.
@@ -215,28 +229,31 @@ impl<'a> Notifier<'a> {
     ///
     /// `interrupted_by` is the signal that has ended the job, if any.
     fn finish_early(&mut self, incidents: &mut Vec<Incident>, interrupted_by: Option<Signal>) {
-        let results = match self.messenger.take() {
+        let mut results = match self.messenger.take() {
             Some(messenger) => messenger.finish(interrupted_by),
-            None => Vec::new(),
+            None => BTreeMap::new(),
         };
 
-        let mut results = results.into_iter();
-        for notification in &self.about_settings {
-            match results.next() {
-                Some(result) => log_result(result),
-                None => self.recipient.send(notification),
-            };
-        }
+        for EarlyMessage { subject, receipt } in self.early_messages.drain(..) {
+            let result = receipt.and_then(|receipt| results.remove(&receipt));
+            match (subject, result) {
+                (Subject::IgnoredSetting(_), Some(result)) => {
+                    log_result(result);
+                }
+                (Subject::IgnoredSetting(notification), None) => {
+                    self.recipient.send(&*notification);
+                }
+                (Subject::Incident(incident), result) => {
+                    let is_unwanted =
+                        matches!(&result, Some(Err(failure)) if failure.is_deliberate);
+                    let is_settled = result.is_some_and(log_result) || is_unwanted;
 
-        for incident in self.early_incidents.drain(..) {
-            let result = results.next();
-            let is_unwanted = matches!(&result, Some(Err(failure)) if failure.is_deliberate);
-            let is_settled = result.is_some_and(log_result) || is_unwanted;
-
-            if is_settled && incident.is_about_command() {
-                incidents.retain(|incident| !incident.is_about_command());
-            } else if !is_settled && incident.event() == HookEvent::Crashed {
-                incidents.push(incident);
+                    if is_settled && incident.is_about_command() {
+                        incidents.retain(|incident| !incident.is_about_command());
+                    } else if !is_settled && incident.event() == HookEvent::Crashed {
+                        incidents.push(incident);
+                    }
+                }
             }
         }
     }
