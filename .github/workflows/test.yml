@@ -1,5 +1,9 @@
 name: test
-on: [push, pull_request]
+# Other branches are tested through their pull requests, which would otherwise run twice.
+on:
+  push:
+    branches: [main]
+  pull_request:
 
 permissions:
   contents: read

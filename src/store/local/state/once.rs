@@ -2,7 +2,7 @@
 //!
 //! With `--once-since`, the user says when a period begins. We can't work that out from a duration,
 //! because no single tolerance suits both nightly and hourly jobs. Fixed calendar periods don't work
-//! either: in a simulated year with late starts and manual reruns, they skipped 26 of 365 nightly runs.
+//! either, because a late start or a run by hand would use up the next night's period.
 
 use std::time::Duration;
 
@@ -105,8 +105,7 @@ impl State {
         let period_start = started_at - claim.once_since?;
         let period = period_start..=now + CLOCKS_DIFFER_MAX;
 
-        // Version 0.1 didn't write `success_started`, so also check `once.succeeded`. That version
-        // set it only for runs with `--once-per`.
+        // A stored record may have `once.succeeded` without `success_started`.
         let latest = self.success_started.max(self.once.succeeded)?;
         if !period.contains(&latest) {
             return None;

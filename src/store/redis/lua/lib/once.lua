@@ -63,7 +63,7 @@ function Once.done_in_period(request, lock, started_at, now)
   end
   if not request.once_since then return nil end
 
-  -- Version 0.1 didn't write `success_started`, and recorded a run's start time only with --once-per.
+  -- A stored record may have `once.succeeded` without `success_started`.
   local with_once = lock.once.succeeded or 0
   local latest = math.max(lock.success_started or 0, with_once)
   if not is_since(latest, request, started_at, now) then return nil end
