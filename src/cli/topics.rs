@@ -215,9 +215,9 @@ pub const PAUSE: Topic = Topic {
     summary: "Block new runs temporarily, for example during maintenance",
     description: &[
         "Until TIME or `tasklock resume`, new runs are skipped, and runs with --wait keep waiting. \
-         Running jobs aren't interrupted, and a pattern never shortens a pause. With lock files, \
-         a pause doesn't block flock(1), and a reboot ends the pause if the lock directory is in \
-         memory.",
+         A running job keeps its lock, but can't take another paused lock in a nested run. A pattern \
+         never shortens a pause. With lock files, a pause doesn't block flock(1), and a reboot ends \
+         the pause if the lock directory is in memory.",
     ],
     examples: &[
         Example {

@@ -6,6 +6,7 @@ import signal
 import subprocess
 
 import pipelines
+from cases import journal
 from host import PROGRAMS, ROOT, blocks, child, kill, wait_for
 
 COMMIT = "git init -q && git add --all && git -c user.name=a -c user.email=a@example.com commit -qm a"
@@ -104,7 +105,11 @@ class Steps(Deployment):
         return self.start_workflow(pipeline, workflow)
 
     def lock_id(self, pipeline: str) -> str:
-        return f"nektos/act-{pipeline}-1"
+        return next(work.pipeline_id for work in journal() if work.step == f"{pipeline} migrate")
+
+    def start_matrix(self, pipeline: str) -> str:
+        matrix = "    strategy: {matrix: {region: [eu, us]}}\n    runs-on:"
+        return self.start_workflow(pipeline, blocks("docs/ci.md", self.heading)[0].replace("    runs-on:", matrix))
 
     def kill_runner(self, run: str) -> None:
         kill(self.runs[int(run)])

@@ -46,10 +46,10 @@ class Work:
         self.begin, self.end = float(lines[0][0]), float(lines[-1][0])
         self.pid, self.name = lines[0][2:4]
         self.notes = list(dict.fromkeys(line[4] for line in lines))
+        # GitHub's pipeline ID has the form RUN-RANDOM.
+        self.pipeline_id = lines[0][5]
         # Such as "7 deploy"
-        # GitHub's pipeline ID has the form REPOSITORY-RUN-ATTEMPT.
-        pipeline = lines[0][5].removeprefix("nektos/act-").partition("-")[0]
-        self.step = f"{pipeline} {self.name.removesuffix('.sh')}"
+        self.step = f"{self.pipeline_id.partition('-')[0]} {self.name.removesuffix('.sh')}"
 
     def __str__(self) -> str:
         return f"{self.begin} to {self.end}: {self.name} {self.pid}: {', '.join(self.notes)}"

@@ -68,6 +68,10 @@ def two_start(recipe: Recipe) -> None:
     check(recipe, f"1 migrate, 1 deploy, 1 verify, {SECOND}", runs, [])
 
 
+def the_jobs_of_a_matrix_take_turns(recipe: Recipe) -> None:
+    check(recipe, f"{SECOND}, {SECOND}", [recipe.start_matrix("2")], [])
+
+
 def a_step_fails(recipe: Recipe) -> None:
     PLAN.write_text("ok\nfail\n")
     failed = start(recipe, "1")
@@ -186,6 +190,7 @@ def only_the_rollback_job_rolls_back(recipe: Recipe) -> None:
 
 CASES = {
     two_start: "start",
+    the_jobs_of_a_matrix_take_turns: "start_matrix",
     a_step_fails: "start",
     a_failed_step_rolls_back: "start",
     a_failed_run_starts_again: "start",

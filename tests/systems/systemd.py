@@ -6,7 +6,7 @@ import re
 import subprocess
 from typing import ClassVar
 
-from cases import PLAN, Recipe, journal, wait_for_waiter
+from cases import CASES, PLAN, Recipe, journal, start_long, wait_for_waiter
 from host import Host, blocks, wait_for
 
 # A systemd with cgroups of its own, and without the services of this machine
@@ -27,7 +27,16 @@ echo "$*" >/srv/mail-$(hostname)
 """
 
 
+def a_stop_sends_no_email(recipe: "Systemd") -> None:
+    run = start_long(recipe.start, "die")
+    recipe.cancel(run)
+    wait_for("the end of the run", lambda: recipe.state(run) not in ("running", "deactivating"))
+    assert recipe.state(run) == "done", f"the system shows {recipe.state(run)}"
+
+
 class Systemd(Recipe):
+    cases: ClassVar = {a_stop_sends_no_email: "cancel", **CASES}
+
     def __init__(self) -> None:
         self.hosts = {name: self.add_host(name) for name in ["web1", "web2"]}
         self.host = self.hosts["web1"]

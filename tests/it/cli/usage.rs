@@ -496,7 +496,7 @@ fn every_option_is_in_the_help() {
     }
 }
 
-#[rstest::rstest]
+#[rstest]
 #[case("1H", "units are lowercase")]
 #[case("5Min", "units are lowercase")]
 #[case("1.5d", "write 36h for 1.5d")]

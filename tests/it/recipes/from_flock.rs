@@ -125,34 +125,48 @@ fn only_the_subcommands_that_change_a_lock_pass_over_a_key_under_another_prefix(
     assert_eq!(host.redis().text(&["GET", "jobs:backup"]), None);
 }
 
+fn daemon_script(host: &Host, surroundings: Surroundings, action: &str) -> Finished {
+    let recipe = block(
+        "docs/from-flock.md",
+        "A script that starts and stops a daemon",
+    );
+    let script = format!("set -- {action}\n{recipe}");
+    surroundings.bash(host, &script).run()
+}
+
 #[rstest]
-fn a_daemon_is_started_once_and_stopped_after_a_second_start(
+#[ignore = "slow"]
+fn a_daemon_is_started_once_and_stopped_right_after_a_start(
     #[values(Alone, InAnotherRun)] surroundings: Surroundings,
     #[values("exec sleep 600", "trap exit TERM; while :; do sleep 0.02; done")] work: &str,
 ) {
     let host = Host::new(LockFiles);
     stub(&host, "daemon", &format!("echo $$ >>pid; {work}"));
-    let recipe = block(
-        "docs/from-flock.md",
-        "A script that starts and stops a daemon",
-    );
-    let script = |action| {
-        surroundings
-            .bash(&host, &format!("set -- {action}\n{recipe}"))
-            .run()
-    };
+    let script = |action| daemon_script(&host, surroundings, action);
 
     // Dropping a result would kill what its script has started.
     let first = script("start");
+    script("status").expect_code(75);
     let daemon = host.work.wait_for_pid("pid");
     let second = script("start");
     wait_until!(second.survivors().is_empty());
-    script("status").expect_code(75);
 
     script("stop").expect_code(0);
 
     process::wait_for_end(daemon);
     script("status").expect_code(0);
     first.expect_code(0).expect_silent();
+    second.expect_code(0).expect_silent();
     assert_eq!(host.work.read("pid").lines().count(), 1);
+}
+
+#[rstest]
+#[ignore = "slow"]
+fn start_fails_if_the_daemon_fails_or_detaches(
+    #[values("exit 3", "setsid sleep 600 &")] work: &str,
+) {
+    let host = Host::new(LockFiles);
+    stub(&host, "daemon", work);
+
+    daemon_script(&host, Alone, "start").expect_code(1);
 }

@@ -54,6 +54,7 @@ fn the_exported_metrics_raise_an_alert_for_the_failed_and_late_job(
     host.tasklock("--name late --schedule 1h --late-after 1ms false")
         .run()
         .expect_code(1);
+    host.tasklock("--name worker false").run().expect_code(1);
     host.tasklock("--name healthy --schedule 1h true")
         .run()
         .expect_code(0);

@@ -55,10 +55,10 @@ fn a_certificate_for_the_host_name_is_accepted() {
 /// The bundle has a second CA, and either CA may be the one that isn't in an ordinary block.
 #[rstest]
 #[case::plain(|block: &str| block.to_owned(), 0)]
-#[case::no_final_newline(|block: &str| block.trim_end().to_owned(), 78)]
-#[case::byte_order_mark(|block: &str| format!("\u{feff}{block}"), 78)]
-#[case::indented(|block: &str| block.lines().map(|line| format!("  {line}\n")).collect(), 78)]
-#[case::trusted(|block: &str| block.replace("CERTIFICATE", "TRUSTED CERTIFICATE"), 78)]
+#[case::no_final_newline(|block: &str| block.trim_end().to_owned(), 64)]
+#[case::byte_order_mark(|block: &str| format!("\u{feff}{block}"), 64)]
+#[case::indented(|block: &str| block.lines().map(|line| format!("  {line}\n")).collect(), 64)]
+#[case::trusted(|block: &str| block.replace("CERTIFICATE", "TRUSTED CERTIFICATE"), 64)]
 fn a_bundle_is_read_whole_or_refused(#[case] save: fn(&str) -> String, #[case] code: i32) {
     let certificates = Certificates::new();
     let host = tls_host("127.0.0.1", &certificates);

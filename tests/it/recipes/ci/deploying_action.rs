@@ -48,7 +48,10 @@ fn the_lock_is_reserved_beyond_the_time_limit_and_records_the_status(
 #[test]
 fn the_status_is_recorded_whatever_it_is_but_only_if_the_first_got_the_lock() {
     let steps = job()["steps"].as_vec().unwrap().clone();
-    let first = steps.iter().find(|step| step["run"].as_str().is_some());
+    let is_locking = |script: &str| script.contains("tasklock ");
+    let first = steps
+        .iter()
+        .find(|step| step["run"].as_str().is_some_and(is_locking));
     let last = &steps[steps.len() - 2];
 
     let id = first.unwrap()["id"].as_str().unwrap();
@@ -73,4 +76,23 @@ fn a_pause_during_the_action_neither_fails_the_job_nor_keeps_the_lock() {
         "tasklock resume production && tasklock status production",
     )
     .expect_code(0);
+}
+
+#[test]
+fn the_jobs_of_a_matrix_take_turns_and_an_older_build_is_refused() {
+    let host = runner();
+    let [first, last, release] = github_steps(&job()).try_into().unwrap();
+    let step = |script: &str, build, job| {
+        let step = in_build(&host, &script.replace("--wait 30m", ""), build);
+        step.env("JOB", job).env("STATUS", "success").run()
+    };
+
+    step(&first, 2, "eu").expect_code(0);
+    step(&first, 2, "us").expect_code(75);
+    step(&release, 2, "us").expect_code(0);
+    host.expect_held("production");
+
+    step(&last, 2, "eu").expect_code(0);
+    step(&first, 1, "eu").expect_code(79);
+    step(&first, 2, "us").expect_code(0);
 }

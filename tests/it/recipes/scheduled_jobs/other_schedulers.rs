@@ -26,7 +26,7 @@ fn each_minute_of_a_framework_scheduler_runs_once_despite_a_slow_task() {
     stub(
         &host,
         "php",
-        "echo $2 >>log; test $MINUTE != 00 || exec sleep 600",
+        "echo $2; echo $2 >>log; test $MINUTE != 00 || exec sleep 600",
     );
     let in_minute = |minute: &str| cron(&host, &entry).env("MINUTE", minute);
 
@@ -43,7 +43,7 @@ fn each_minute_of_a_framework_scheduler_runs_once_despite_a_slow_task() {
         clock.shift(seconds);
         in_minute(minute).run().expect_code(code).expect_silent();
     }
-    assert_eq!(host.work.read("log"), "schedule:run\n".repeat(4));
+    assert_eq!(host.work.read("schedule.log"), "schedule:run\n".repeat(4));
 }
 
 #[rstest]
@@ -66,9 +66,10 @@ fn a_failing_framework_scheduler_has_one_message_and_one_history(
                 "echo $TASKLOCK_NAME $TASKLOCK_EVENT >>events",
             )
             .env("TASKLOCK_NOTIFY_INTERVAL", "12h");
-        run.run().expect_code(3).expect_in_stderr("no database");
+        run.run().expect_code(3);
     }
 
+    assert_eq!(host.work.read("schedule.log"), "no database\n".repeat(3));
     assert_eq!(host.work.read("events"), "schedule failed\n");
     let history = host.tasklock("history --json schedule").run();
     assert_eq!(history.json()["runs"].as_array().unwrap().len(), 3);
@@ -158,7 +159,7 @@ fn run_parts_is_silent_about_a_skip_that_exits_with_0() {
 fn the_systemd_service_succeeds_only_once_the_backup_is_done() {
     let host = Host::new(Redis);
     let [service, _, _] = exact_blocks("docs/other-schedulers.md", "systemd timers");
-    assert!(!service.contains("SuccessExitStatus"));
+    assert!(service.contains("\nSuccessExitStatus=SIGTERM\n"));
     let command = exec_start(&service).replace("6h", "100ms");
     stub(&host, "backup.sh", "echo backing up");
 
@@ -265,6 +266,29 @@ fn a_kubernetes_pod_succeeds_only_once_the_backup_is_done() {
         .run()
         .expect_code(0)
         .expect_exact_stdout("");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_kubernetes_standby_gets_its_whole_time_limit_after_a_hung_pod() {
+    let host = Host::new(Redis);
+    let recipe = block("docs/other-schedulers.md", "Kubernetes");
+    assert!(!recipe.contains("activeDeadlineSeconds"));
+    let pod_spec = &yaml(&recipe)["spec"]["jobTemplate"]["spec"]["template"]["spec"];
+    let argv = pod_spec["containers"][0]["command"]
+        .as_vec()
+        .unwrap()
+        .iter();
+    let argv = argv.map(|arg| arg.as_str().unwrap().replace("2h", "3s"));
+    let pod = bash(&host, r#"exec "$0" "$@""#).args(argv);
+    stub(&host, "backup.sh", "echo up; exec sleep $DURATION");
+
+    let mut hung = pod.clone().env("DURATION", "600").start();
+    hung.wait_for_stdout("up\n");
+    let standby = pod.env("DURATION", "1").start();
+
+    hung.wait().expect_code(124);
+    standby.wait().expect_code(0).expect_exact_stdout("up\n");
 }
 
 /// The task's arguments include `--ok-if-done` and `--once-since`.

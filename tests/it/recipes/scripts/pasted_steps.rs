@@ -21,7 +21,9 @@ fn a_pasted_line_keeps_its_single_quotes_and_its_exported_variables(
     #[values(Alone, InAnotherRun)] surroundings: Surroundings,
 ) {
     let host = Host::new(LockFiles);
-    let line = "printf '[%s]' 'a  $b' \"$VERSION\"".replace('\'', &inline_code(PAGE, "'\\'"));
+    // Groovy drops the backslash before a quote.
+    let quote = inline_code(PAGE, "'\"'").replace('\\', "");
+    let line = "printf '[%s]' 'a  $b' \"$VERSION\"".replace('\'', &quote);
     let script = format!(
         "VERSION={version}; export VERSION\n{}",
         recipe_with(&host, &line)

@@ -205,3 +205,19 @@ fn an_own_exit_trap_that_stays_in_place_runs_under_the_lock_and_after_a_skip(
         .expect_code(75)
         .expect_exact_stdout("skipped\n");
 }
+
+#[rstest]
+fn a_script_that_ends_in_exec_records_its_result_under_the_advised_line(
+    #[values((0, "ok"), (3, "exit 3"))] result: (i32, &str),
+    #[values(Alone, InAnotherRun)] surroundings: Surroundings,
+) {
+    let (code, outcome) = result;
+    let line = inline_code("docs/scripts.md", "exec tasklock --name import");
+    let host = host_with_script(LockFiles, &line);
+    stub(&host, "load.sh", &format!("exit {code}"));
+
+    let run = surroundings.bash(&host, "sh import.sh").run();
+
+    run.expect_code(code);
+    expect_last_import(&host, outcome);
+}
