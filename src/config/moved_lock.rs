@@ -58,10 +58,12 @@ impl Settings {
         }
 
         let options = Vec::from_iter(inherited.iter().map(|option| option.key)).join(" and --");
+        let variables =
+            Vec::from_iter(inherited.iter().map(|option| option.variable())).join(" -u ");
         Err(Failure::config(format!(
             "\"{name}\" would not exclude its other runs, because the enclosing run has moved it to {} \
              with --{options}: give this tasklock its own store options, or the TASKLOCK_* environment \
-             variables that it has outside that run (\"env -u TASKLOCK_URL\" if that is unset there)",
+             variables that it has outside that run (\"env -u {variables}\" if that is unset there)",
             self.location
         )))
     }

@@ -151,7 +151,7 @@ impl Settings {
         !names.is_empty()
             && names.iter().all(|name| {
                 let name = name.to_string_lossy().parse();
-                name.is_ok_and(|name| self.chain_locks().may_include(&name, &self.location))
+                name.is_ok_and(|name| self.chain_locks().includes(&name, &self.location))
             })
     }
 

@@ -13,7 +13,7 @@ const LONGEST_DURATION: Duration = Duration::from_hours(100 * 366 * 24);
 pub enum InvalidDuration {
     #[error("not a duration (examples: 500ms, 30s, 5m, 1h30m, 1d)")]
     Malformed,
-    #[error("not a duration (units are lowercase, as in 1h30m)")]
+    #[error("not a duration (units are lowercase, as in 1h30m, and m means minutes)")]
     UppercaseUnit,
     #[error(
         "not a duration (only the last part can have a fraction, and not of days or weeks: write 36h \

@@ -20,6 +20,8 @@ pub struct ChainLocks {
     /// The IDs in `TASKLOCK_CHAIN`.
     run_ids: Vec<String>,
     entries: Vec<Entry>,
+    /// `TASKLOCK_NAME`, which a sandbox may have kept without the list.
+    innermost_name: Option<String>,
 }
 
 /// What one run has passed on.
@@ -46,9 +48,17 @@ impl Entry {
 }
 
 impl ChainLocks {
-    pub(super) fn parse(run_ids: Vec<String>, list: &str) -> ChainLocks {
+    pub(super) fn parse(
+        run_ids: Vec<String>,
+        list: &str,
+        innermost_name: Option<String>,
+    ) -> ChainLocks {
         let entries = list.split(',').filter_map(Entry::parse).collect();
-        ChainLocks { run_ids, entries }
+        ChainLocks {
+            run_ids,
+            entries,
+            innermost_name,
+        }
     }
 
     /// The list for the command of a run that has been granted `claim`.
@@ -63,6 +73,17 @@ impl ChainLocks {
 
         let list = Vec::from_iter(entries.iter().map(Entry::to_text)).join(",");
         (VARIABLE.to_owned(), Some(list.into()))
+    }
+
+    /// Whether one of the runs is known to hold the lock `name`.
+    pub fn includes(&self, name: &LockName, location: &Location) -> bool {
+        let wanted = lock_digest(name, location);
+        let is_innermost =
+            !self.run_ids.is_empty() && self.innermost_name.as_deref() == Some(name.as_str());
+        let mut entries = self.entries.iter();
+        is_innermost
+            || entries
+                .any(|entry| entry.lock_digest == wanted && self.run_ids.contains(&entry.run_id))
     }
 
     /// Whether one of the runs may hold the lock `name`.

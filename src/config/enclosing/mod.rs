@@ -37,8 +37,9 @@ impl EnclosingRuns {
     /// `run_ids` are the IDs in `TASKLOCK_CHAIN`.
     pub fn from_environment(run_ids: Vec<String>) -> EnclosingRuns {
         let locks = env::var(chain_locks::VARIABLE).unwrap_or_default();
+        let innermost_name = env::var("TASKLOCK_NAME").ok();
         EnclosingRuns {
-            locks: ChainLocks::parse(run_ids, &locks),
+            locks: ChainLocks::parse(run_ids, &locks, innermost_name),
             store: InheritedStore::parse(env::var_os(STORE_VARIABLE).as_deref()),
         }
     }

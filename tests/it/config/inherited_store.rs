@@ -148,3 +148,17 @@ fn the_refusal_reaches_a_hook_that_can_take_a_lock_itself(
     assert!(sent.contains(remedy) && sent.contains("exit 3"), "{sent}");
     assert!(!sent.contains("hunter2") && !host.work.read("seen").contains("hunter2"));
 }
+
+#[rstest]
+fn the_command_in_the_refusal_leads_back_to_the_configured_store(
+    #[values("--url $FILES", "--url-file files", "--config files.toml")] option: &str,
+) {
+    let script = format!(
+        "mkdir tasklock; cp config.toml tasklock; export XDG_CONFIG_HOME=$PWD; unset TASKLOCK_CONFIG
+        outer='tasklock {option} --name a --'
+        advice=$($outer tasklock --name db true 2>&1 | grep -o 'env -u [A-Z_]*')
+        $outer $advice tasklock --name db true"
+    );
+
+    run(&Host::new(Redis), "url = '$REDIS'", &script).expect_error(75, "is held");
+}

@@ -40,3 +40,17 @@ fn require_redis_spares_only_subcommands_about_an_enclosing_lock(
 
     run_under_lock_files(&host, config, &format!("tasklock {args}")).expect_code(code);
 }
+
+#[rstest]
+#[case("check", 0)]
+#[case("pause other 1h", 78)]
+fn a_job_that_forwards_only_the_public_variables_is_spared_only_for_its_own_lock(
+    #[case] args: &str,
+    #[case] code: i32,
+) {
+    let host = Host::new(Redis);
+    let config = "url = 'REDIS'\nrequire-redis = true";
+    let script = format!("env -u _TASKLOCK_CHAIN_LOCKS tasklock {args}");
+
+    run_under_lock_files(&host, config, &script).expect_code(code);
+}
