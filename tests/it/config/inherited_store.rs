@@ -154,7 +154,7 @@ fn the_command_in_the_refusal_leads_back_to_the_configured_store(
     #[values("--url $FILES", "--url-file files", "--config files.toml")] option: &str,
 ) {
     let script = format!(
-        "mkdir tasklock; cp config.toml tasklock; export XDG_CONFIG_HOME=$PWD; unset TASKLOCK_CONFIG
+        "mkdir -p .config/tasklock; cp config.toml .config/tasklock; export HOME=$PWD; unset TASKLOCK_CONFIG
         outer='tasklock {option} --name a --'
         advice=$($outer tasklock --name db true 2>&1 | grep -o 'env -u [A-Z_]*')
         $outer $advice tasklock --name db true"
