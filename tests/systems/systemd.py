@@ -6,7 +6,7 @@ import re
 import subprocess
 from typing import ClassVar
 
-from cases import CASES, PLAN, Recipe, journal, start_long, wait_for_waiter
+from cases import CASES, PLAN, Recipe, check, journal, wait_for_waiter
 from host import Host, blocks, wait_for
 
 # A systemd with cgroups of its own, and without the services of this machine
@@ -27,21 +27,20 @@ echo "$*" >/srv/mail-$(hostname)
 """
 
 
-def a_stop_sends_no_email(recipe: "Systemd") -> None:
-    run = start_long(recipe.start, "die")
-    recipe.cancel(run)
-    wait_for("the end of the run", lambda: recipe.state(run) not in ("running", "deactivating"))
-    assert recipe.state(run) == "done", f"the system shows {recipe.state(run)}"
+def a_killed_job_sends_an_email(recipe: Recipe) -> None:
+    PLAN.write_text("die\n")
+    check(recipe, recipe.start(), done=0)
 
 
 class Systemd(Recipe):
-    cases: ClassVar = {a_stop_sends_no_email: "cancel", **CASES}
+    cases: ClassVar = {a_killed_job_sends_an_email: "start", **CASES}
 
     def __init__(self) -> None:
         self.hosts = {name: self.add_host(name) for name in ["web1", "web2"]}
         self.host = self.hosts["web1"]
         self.names = itertools.cycle(self.hosts)
         self.starts: dict[str, subprocess.Popen[str]] = {}
+        self.stopped: set[str] = set()
 
     def add_host(self, name: str) -> Host:
         host = Host(name, "sh", "-ec", INIT)
@@ -54,6 +53,7 @@ class Systemd(Recipe):
 
     def start(self, *settings: str) -> str:
         name = next(self.names)
+        self.stopped.discard(name)
         self.hosts[name].write("/etc/systemd/system/backup.service.d/test.conf", "\n".join(["[Service]", *settings]))
         self.hosts[name].run("systemctl", "daemon-reload")
         pathlib.Path(f"/srv/mail-{name}").unlink(missing_ok=True)
@@ -67,11 +67,15 @@ class Systemd(Recipe):
         if self.starts[run].poll() is None:
             return "running"
         state = self.hosts[run].run("systemctl", "show", "--value", "--property=ActiveState", "backup").strip()
+        if run in self.stopped:
+            # The work isn't done, but a stop is no reason for an alert.
+            return "failed" if state == "inactive" else f"{state} after a stop"
         if state == "failed" and not pathlib.Path(f"/srv/mail-{run}").exists():
             return "failed without a mail"
         return "done" if state == "inactive" else state
 
     def cancel(self, run: str) -> None:
+        self.stopped.add(run)
         self.hosts[run].run("systemctl", "stop", "--no-block", "backup")
 
     def start_with_limit(self) -> str:

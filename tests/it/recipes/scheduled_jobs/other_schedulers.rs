@@ -179,6 +179,22 @@ fn the_systemd_service_succeeds_only_once_the_backup_is_done() {
 }
 
 #[test]
+fn the_systemd_service_dies_from_sigterm_only_if_it_is_stopped() {
+    let host = Host::new(Redis);
+    let [service, _, _] = exact_blocks("docs/other-schedulers.md", "systemd timers");
+    let service = || bash(&host, &format!("exec {}", exec_start(&service)));
+
+    stub(&host, "backup.sh", "kill $$");
+    service().run().expect_code(143);
+
+    stub(&host, "backup.sh", "echo up; exec sleep 600");
+    let mut running = service().start();
+    running.wait_for_stdout("up\n");
+    running.signal(Signal::SIGTERM);
+    running.wait().expect_signal(Signal::SIGTERM);
+}
+
+#[test]
 fn the_systemd_units_are_valid_and_email_the_journal_after_a_failure() {
     let host = Host::new(Redis);
     let [service, timer, alert] = exact_blocks("docs/other-schedulers.md", "systemd timers");
