@@ -220,7 +220,7 @@ options! {
         ///
         /// If the job succeeds while the run is waiting, --once-since and --once-key skip it as usual.
         /// Its own result is recorded as usual too, except that it turns off --once-per, so that a rerun
-        /// in the afternoon doesn't cancel the next night.
+        /// in the afternoon doesn't cancel the next night. If it fails, the earlier success still counts.
         ///
         /// A nested run doesn't inherit this option. With --cron, a run that cron has started refuses
         /// it and exits with 64, because every host would run the job.

@@ -90,6 +90,40 @@ fn a_failed_job_is_tried_again_the_next_day(#[case] entry: String, #[case] expec
     assert_eq!(log(&host), expected);
 }
 
+#[test]
+fn hosts_in_distant_zones_run_the_weekly_job_once_if_its_schedule_names_a_zone() {
+    needs!(SettableClock);
+    let host = host();
+    let schedule = inline_code("docs/scheduled-jobs.md", "'0 0 * * 1 ");
+    let entry = digest().replace("'0 0 * * 1'", &schedule);
+
+    for day in ["06", "07", "08"] {
+        for (zone, hour) in [("Europe/Berlin", "05"), ("America/Los_Angeles", "14")] {
+            host.clock().set(&format!("2041-01-{day}T{hour}:00Z"));
+            cron(&host, &entry).env("TZ", zone).run().expect_silent();
+        }
+    }
+
+    assert_eq!(log(&host), "2041-01-06 2041-01-07");
+}
+
+#[test]
+fn a_failed_month_is_reported_under_the_name_of_the_job() {
+    needs!(SettableClock, LinuxHost);
+    let host = host();
+    host.work.write("broken", "");
+    let hook = "export TASKLOCK_NOTIFY='echo $TASKLOCK_NAME $TASKLOCK_EVENT >>events'";
+
+    by_cron(
+        &host,
+        &format!("{hook}; {}", invoices()),
+        "2041-01-07T07:00Z",
+    )
+    .expect_code(1);
+
+    assert_eq!(host.work.read("events"), "invoices failed\n");
+}
+
 #[rstest]
 fn only_a_rerun_of_the_inner_run_bills_a_month_again(
     #[values("", "tasklock --name outer -- ")] enclosing_run: &str,
