@@ -213,8 +213,9 @@ proptest! {
             Err(error) => error.message,
         };
 
-        // If the mutation has removed the @, the former password is part of the host name.
-        let has_password = url.contains('@') && text.contains(SECRET);
+        // If the mutation has removed the @, or moved it forward, the former password is part of the host name.
+        let after_login = url.rsplit_once('@').map(|(_, rest)| rest.split('/').next().unwrap());
+        let has_password = after_login.is_some_and(|host| !host.contains(SECRET)) && text.contains(SECRET);
         prop_assert!(!has_password && !text.contains(char::is_control), "{text:?}");
     }
 
