@@ -169,3 +169,20 @@ fn an_outage_that_outlasts_the_wait_gives_one_warning_and_exit_code_69() {
         assert_eq!(finished.stderr.matches("; trying again").count(), 1);
     }
 }
+
+#[test]
+fn the_command_that_ends_a_pause_keeps_the_runs_own_store() {
+    let host = Host::new(Redis);
+    let url = format!("local:{}", host.locks.path().display());
+    let run = |args: &str| host.tasklock(&args.replace("URL", &url)).run();
+    let job = "--url URL --name job --once-key k --wait 10ms true";
+    run("pause job 1h --url URL").expect_code(0);
+
+    let skipped = run(job);
+    let (_, advice) = skipped.stderr.split_once("; \"tasklock ").unwrap();
+    let (advice, _) = advice.split_once('"').unwrap();
+    // A URL could be masked on its way to the reader, so the advice has the placeholder URL too.
+    run(advice).expect_code(0);
+
+    run(job).expect_code(0);
+}
