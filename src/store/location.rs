@@ -42,12 +42,10 @@ impl Location {
     /// Whether both have the same locks, whichever credentials or path they use.
     pub fn is_same(&self, other: &Location) -> bool {
         match (self, other) {
+            (Location::Local(ours), Location::Local(theirs)) if ours == theirs => true,
             (Location::Local(ours), Location::Local(theirs)) => {
-                let is_same_directory = || {
-                    let id = directory_id(ours.as_deref());
-                    id.is_some() && id == directory_id(theirs.as_deref())
-                };
-                ours == theirs || is_same_directory()
+                let id = directory_id(ours.as_deref());
+                id.is_some() && id == directory_id(theirs.as_deref())
             }
             _ => self.to_string() == other.to_string() && self.key_prefix() == other.key_prefix(),
         }

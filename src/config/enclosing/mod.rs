@@ -71,8 +71,11 @@ impl InheritedStore {
 
     /// The value has no spaces, so that a job can pass it on with `env -i $(env | grep TASKLOCK)`.
     pub(super) fn to_variable(&self) -> Variable {
-        let is_empty = *self == InheritedStore::default();
-        let json = serde_json::to_string(self).ok().filter(|_| !is_empty);
+        if *self == InheritedStore::default() {
+            return (STORE_VARIABLE.to_owned(), None);
+        }
+
+        let json = serde_json::to_string(self).ok();
         let value = json.map(|json| OsString::from(json.replace(' ', r"\u0020")));
         (STORE_VARIABLE.to_owned(), value)
     }

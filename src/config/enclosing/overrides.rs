@@ -69,8 +69,9 @@ impl Overrides {
             .insert(setting.option().choice().key.to_owned(), entry);
     }
 
-    /// The original is the user's own value, even below several runs. The exception is a lock directory
-    /// that replaces an enclosing run's Redis, which is as much the place of an inner lock as the user's.
+    /// Normally, the original is the user's own value, even below several runs. But if this run replaces an
+    /// enclosing run's Redis with a lock directory, that Redis counts as the original, because the inner
+    /// locks would otherwise be there.
     fn original_value(&self, replaced: Replaced<'_>, location: &Location) -> Option<OsString> {
         let Replaced { variable, store } = replaced;
         let is_url = *variable.option().choice() == options::URL;

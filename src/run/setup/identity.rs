@@ -52,9 +52,12 @@ pub fn cron_mark(
 
     let now = Timestamp::now();
     let due_at = schedule.and_then(|schedule| due_time_of(now, schedule));
-    let taken = due_at.filter(|_| timing.takes_due_time());
+    let takes = match (schedule, due_at) {
+        (Some(schedule), Some(due_at)) if timing.takes_due_time() => schedule.name_of(due_at),
+        _ => None,
+    };
     Some(CronMark {
-        takes: taken.and_then(|due_at| schedule?.name_of(due_at)),
+        takes,
         due: due_at.and_then(|time| time.as_millisecond().try_into().ok()),
         started: now.as_millisecond().try_into().ok(),
         host: digest(host.as_bytes()),

@@ -123,7 +123,11 @@ fn claim(args: &RunArgs) -> Result<Claim> {
         keep,
         min_hold: schedule.min_hold,
         // A rerun in the afternoon would otherwise cancel the next night.
-        once_per: schedule.once_per().filter(|_| !schedule.rerun),
+        once_per: if schedule.rerun {
+            None
+        } else {
+            schedule.once_per()
+        },
         once_since: schedule.once_since(Timestamp::now())?,
         once_key: schedule.once_key.clone(),
         is_rerun: schedule.rerun,

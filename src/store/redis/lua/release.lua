@@ -205,8 +205,9 @@ end
 --- Returns the number of attempts if the job may not be tried again, otherwise nil. If the request is a duplicate
 --- of an earlier release, the next attempt may already be running, and doesn't count yet.
 local function exhausted_attempts_now(keys, request, lock, started_at, now)
-  local is_running = request.once_per and Slot.state(Slot.read(keys, 0, nil, now), now) == 'held'
-  return Once.exhausted_attempts(request, lock.once, is_running and 1 or 0, started_at, now)
+  local running = 0
+  if request.once_per and Slot.state(Slot.read(keys, 0, nil, now), now) == 'held' then running = 1 end
+  return Once.exhausted_attempts(request, lock.once, running, started_at, now)
 end
 
 --- Returns the holder records of the runs that will try the failed job again. `slot` is the record that
