@@ -152,6 +152,8 @@ fn a_forced_rerun_repeats_a_job_that_is_done(#[case] crontab: String) {
         cron(&host, &entry).run().expect_code(code);
     }
 
+    // On a clock that stands still, the success would seem to have finished while the rerun was starting.
+    host.clock().stop_for_programs("2030-01-01T12:01Z");
     let rerun = run_bash(&host, &entry.replacen("tasklock", "tasklock --rerun", 1));
 
     rerun.expect_code(0);
