@@ -35,7 +35,7 @@ fn is_our_cron(pid: Pid) -> bool {
     };
     let is_cron = match path.file_name().and_then(|name| name.to_str()) {
         Some("cron" | "crond" | "bcron-exec") => true,
-        Some("busybox") => process_table::name(pid).is_some_and(|name| name == "crond"),
+        Some("busybox") => program_name(pid).is_some_and(|name| name == "crond"),
         _ => false,
     };
 
@@ -54,10 +54,21 @@ pub fn variable_of(pid: Pid, name: &str) -> Option<OsString> {
 /// `TASKLOCK_URL` from our environment.
 pub fn environment_clearer() -> Option<&'static str> {
     let ancestors = process_table::ancestors().into_iter();
-    let names: Vec<_> = ancestors.filter_map(process_table::name).collect();
+    let names: Vec<_> = ancestors.filter_map(program_name).collect();
 
     let mut programs = ENVIRONMENT_CLEARERS.into_iter();
     programs.find(|program| names.iter().any(|name| name == program))
+}
+
+/// The name of the process `pid`, or `crond` if it was started as `busybox crond`. busybox only takes the
+/// name of its applet if it is started through a link.
+fn program_name(pid: Pid) -> Option<String> {
+    let name = process_table::name(pid)?;
+    let is_crond = name == "busybox"
+        && process_table::arguments(pid)
+            .get(1)
+            .is_some_and(|applet| applet == "crond");
+    Some(if is_crond { "crond".to_owned() } else { name })
 }
 
 fn runs_as_us(pid: Pid) -> bool {

@@ -8,7 +8,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::{env, fs};
 
-use super::{SETUID_OR_SETGID, runs_as_us};
+use super::{SETUID_OR_SETGID, program_name, runs_as_us};
 use crate::sys::{Pid, process_table};
 
 /// The environment with which Debian starts its cron daemon. Unlike the daemon, every user can read it.
@@ -60,10 +60,10 @@ impl Daemon {
     /// Returns `None` unless `pid` is a cron daemon. If the daemon runs as another user, we can only
     /// see its name. That is no basis for trust, but it is enough to choose a time zone or a hold.
     fn of(pid: Pid) -> Option<Daemon> {
-        let kind_by_name = Kind::named(&process_table::name(pid)?)?;
+        let kind_by_name = Kind::named(&program_name(pid)?)?;
         let Some((path, file)) = process_table::executable(pid) else {
             let kind = match kind_by_name {
-                Kind::Cronie if is_crontab_from_busybox() => Kind::Busybox,
+                Kind::Cronie if seems_busybox(pid) => Kind::Busybox,
                 kind => kind,
             };
             let defaults = fs::read_to_string(DEBIAN_DEFAULTS)
@@ -128,8 +128,13 @@ fn zone_in_defaults(defaults: &str) -> Option<ZoneSetting> {
     Some(ZoneSetting::Value(value.trim_matches(['"', '\'']).into()))
 }
 
-/// Both cronie and busybox call their daemon `crond`. bbsuid is Alpine's setuid wrapper for busybox.
-fn is_crontab_from_busybox() -> bool {
+/// Tells whether the `crond` with this `pid` is busybox's or cronie's, without seeing its executable.
+fn seems_busybox(pid: Pid) -> bool {
+    if process_table::name(pid).is_some_and(|name| name == "busybox") {
+        return true;
+    }
+
+    // bbsuid is Alpine's setuid wrapper for busybox.
     let program =
         fs::canonicalize("/usr/bin/crontab").or_else(|_| fs::canonicalize("/bin/crontab"));
     program.is_ok_and(|program| program.ends_with("busybox") || program.ends_with("bbsuid"))

@@ -7,6 +7,7 @@ use crate::support::redis::Server;
 use crate::support::{Cmd, Finished, Host, wait_until};
 use tasklock::model::StoreTime;
 
+mod busybox_crond;
 mod credential_rotation;
 mod cron;
 mod dry_run;
