@@ -96,8 +96,9 @@ fn log_out_of_attempts(claim: &Claim, attempts: u32) {
     error!(
         event = EventCode::FailedInPeriod.as_str(),
         attempts,
-        "\"{}\" failed {attempts} times, so {consequence}: fix the job and run it by hand with --rerun",
-        claim.name
+        "\"{}\" failed {attempts} times, so {consequence}: {}",
+        claim.name,
+        skip::advice_after_failures(claim)
     );
 }
 

@@ -98,6 +98,15 @@ fn offer_rerun(plan: &Plan) -> &'static str {
     }
 }
 
+/// What to do about a job that has used up its attempts. With `--once-since`, a new run tries again by
+/// itself, and `--rerun` would repeat the work if another host has succeeded in the meantime.
+pub(super) fn advice_after_failures(claim: &Claim) -> &'static str {
+    match claim.once_since {
+        Some(_) => "fix the job and run it by hand",
+        None => "fix the job and run it by hand with --rerun",
+    }
+}
+
 /// The `subcommand` for the run's lock, in the run's store.
 fn suggest(subcommand: &str, plan: &Plan) -> shell::Suggestion {
     let mut command = shell::Suggestion::for_lock(subcommand, plan.claim.name.as_str());
@@ -177,14 +186,17 @@ fn is_missed_during_pause(skip: &Skip, claim: &Claim) -> bool {
 
 /// Returns the text that follows `skipped: ` in the message.
 pub(super) fn explain(skip: &Skip, plan: &Plan, done_by: Option<&EarlierSuccess>) -> String {
-    let mut text = describe_skip(skip, plan, done_by);
-
-    // In a log, finished work is the normal case, and needs no advice.
-    let is_settled = skip.means_done() || matches!(skip, Skip::FailedInPeriod(_));
-    if is_settled && io::stderr().is_terminal() {
-        text += offer_rerun(plan);
-    }
-    text
+    let advice = match skip {
+        // In a log, finished work is the normal case, and needs no advice.
+        _ if !io::stderr().is_terminal() => "",
+        Skip::FailedInPeriod(_) if plan.claim.once_since.is_some() => {
+            "; to try again, repeat the command"
+        }
+        Skip::FailedInPeriod(_) => offer_rerun(plan),
+        _ if skip.means_done() => offer_rerun(plan),
+        _ => "",
+    };
+    describe_skip(skip, plan, done_by) + advice
 }
 
 fn describe_skip(skip: &Skip, plan: &Plan, done_by: Option<&EarlierSuccess>) -> String {
@@ -244,9 +256,9 @@ fn describe_skip(skip: &Skip, plan: &Plan, done_by: Option<&EarlierSuccess>) -> 
         }
         Skip::FailedInPeriod(attempts) => format!("\"{name}\" failed {attempts} times"),
         Skip::CrashedInPeriod(attempts) => format!(
-            "\"{name}\" failed {attempts} times, and the last run left no result (see {}): fix the \
-             job and run it by hand with --rerun",
-            command("history")
+            "\"{name}\" failed {attempts} times, and the last run left no result (see {}): {}",
+            command("history"),
+            advice_after_failures(claim)
         ),
         Skip::Replaced(run) => {
             let reason = describe::because(run.reason.as_deref());

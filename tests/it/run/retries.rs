@@ -1,5 +1,6 @@
 //! What a failed `--once-since` or `--once-per` job says about the next attempt.
 
+use nix::sys::signal::Signal;
 use rstest::rstest;
 
 use super::expect_skipped;
@@ -152,4 +153,60 @@ fn with_quiet_only_the_last_attempt_says_that_none_is_left(
 
     let not_quiet = host.tasklock("--name job --once-per 1h false").run();
     not_quiet.expect_error(75, "skipped: \"job\" failed 2 times\n");
+}
+
+/// A plain run is skipped once another host has succeeded, whereas `--rerun` would repeat that work.
+#[rstest]
+#[case::once_since("--once-since 00:00", "fix the job and run it by hand\n", 0)]
+#[case::once_per("--once-per 1d", "fix the job and run it by hand with --rerun\n", 75)]
+fn after_two_failures_a_rerun_is_advised_only_if_a_plain_run_would_be_skipped(
+    #[case] option: &str,
+    #[case] advice: &str,
+    #[case] code_of_plain_run: i32,
+    #[values(false, true)] is_last_attempt_killed: bool,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let run = || host.tasklock(&format!("--name job {option} --wait 10m"));
+    let mut gate = host.work.gate("gate");
+    let first = Job::start(run());
+    let mut second = run().sh("echo up; read _ <gate; exit 1").start_waiting();
+    let third = run().arg("true").start_waiting();
+
+    first.exit_with(1);
+    second.wait_for_stdout("up\n");
+    if is_last_attempt_killed {
+        second.signal(Signal::SIGKILL);
+        third.wait().expect_code(75).expect_in_stderr(advice);
+    } else {
+        gate.open();
+        second.wait().expect_code(1).expect_in_stderr(advice);
+        third.wait().expect_code(75);
+    }
+
+    host.client("clock").wait_for_clock_tick();
+    run().arg("true").run().expect_code(code_of_plain_run);
+}
+
+#[rstest]
+#[case::once_since("--once-since 00:00", "to try again, repeat the command")]
+#[case::once_per("--once-per 1d", "to run it anyway, add --rerun")]
+fn a_waiter_at_a_terminal_says_how_to_go_on_after_two_failures(
+    #[case] option: &str,
+    #[case] advice: &str,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    let host = Host::new(store);
+    let run = || host.tasklock(&format!("--name job {option} --wait 10m"));
+    let first = Job::start(run());
+    let _second = run().arg("false").start_waiting();
+    let mut terminal = run().arg("true").on_terminal();
+    host.wait_for_waiters("job", 2);
+
+    first.exit_with(1);
+
+    terminal.wait();
+    let screen = terminal.screen();
+    let expected = format!("failed 2 times; {advice}");
+    assert!(screen.trim_end().ends_with(&expected), "{screen}");
 }

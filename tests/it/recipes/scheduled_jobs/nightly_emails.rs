@@ -257,7 +257,7 @@ fn a_failure_on_all_hosts(fleet: &mut Fleet, day: i64) {
     fleet.gate.send("exit 4");
     expect_email(
         second,
-        "tasklock: \"backup\" failed 2 times, so the waiting runs will not retry it (--once-since): fix the job and run it by hand with --rerun\n\
+        "tasklock: \"backup\" failed 2 times, so the waiting runs will not retry it (--once-since): fix the job and run it by hand\n\
          tasklock: \"backup\" failed: exit 4 after *s\n",
     );
     // One email for each failure is enough.
@@ -404,7 +404,7 @@ fn two_killed_runs(fleet: &mut Fleet, day: i64) {
     expect_email(
         third,
         "tasklock: skipped: \"backup\" failed 2 times, and the last run left no result (see tasklock \
-         history backup): fix the job and run it by hand with --rerun\n",
+         history backup): fix the job and run it by hand\n",
     );
 
     fleet.check_in_the_morning(
