@@ -42,12 +42,13 @@ impl FromStr for Timetable {
     }
 }
 
-/// The value of `--cron`. Its fields decide about the lock, so they have to be valid. Its time zone
-/// normally only serves monitoring, and is judged when `text` is read as a [`Timetable`].
+/// The value of `--cron`. Its fields decide about the minimum hold, so they have to be valid. The job can
+/// run without its time zone, which is judged when `text` is read as a [`Timetable`].
 #[derive(Clone, Debug)]
 pub struct CronTimes {
     pub text: String,
     pub shortest_gap: Duration,
+    pub names_zone: bool,
 }
 
 impl FromStr for CronTimes {
@@ -59,12 +60,13 @@ impl FromStr for CronTimes {
             return Err(InvalidValue::CronPeriod);
         }
 
-        let (fields, _zone) = split_off_zone(text).ok_or(InvalidValue::CronFieldCount)?;
+        let (fields, zone) = split_off_zone(text).ok_or(InvalidValue::CronFieldCount)?;
         let cron: Cron = fields.parse()?;
         cron.ensure_is_ever_due()?;
         Ok(CronTimes {
             text: text.to_owned(),
             shortest_gap: cron.shortest_gap(),
+            names_zone: zone.is_some(),
         })
     }
 }

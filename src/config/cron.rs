@@ -51,6 +51,7 @@ pub(super) fn expand(
     }
 
     let mut timing = CronTiming::for_gap(times.shortest_gap, starter);
+    timing.names_zone = times.names_zone;
     timing.retries = in_effect.locking.on_unavailable == OnUnavailable::Fail;
     // A dry run never retries, but says what the entry would do under cron.
     if is_at_terminal && !args.options.locking.dry_run {

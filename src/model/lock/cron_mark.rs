@@ -22,7 +22,7 @@ record! {
         #[serde(skip_serializing_if = "is_default")]
         pub started: Option<u64>,
         /// The due time that no other host's cron may take after this run, as [`Schedule::name_of`] spells
-        /// it. A run only has one if cron has started it, and if it has no `--once-*` option.
+        /// it. [`CronTiming::takes_due_time`](crate::model::CronTiming::takes_due_time) says which runs have one.
         #[serde(skip_serializing_if = "is_default")]
         pub takes: Option<String>,
         /// A digest of the kernel's boot ID and the PID namespace.

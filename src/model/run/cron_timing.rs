@@ -35,6 +35,10 @@ pub struct CronTiming {
     /// Whether the run keeps trying an unavailable store for the whole window.
     pub retries: bool,
     pub starter: Starter,
+    /// The shortest time between two due times, which is at most 24 hours.
+    pub shortest_gap: Duration,
+    /// Whether `--cron` ends with a time zone.
+    pub names_zone: bool,
 }
 
 /// Who has started a run with `--cron`.
@@ -54,6 +58,8 @@ impl CronTiming {
             window: Duration::from_secs(hold.as_secs() / 3),
             retries: true,
             starter,
+            shortest_gap,
+            names_zone: false,
         }
     }
 
@@ -62,9 +68,19 @@ impl CronTiming {
         self.hold.map(|_| self.window)
     }
 
-    /// Whether the run keeps the other hosts' cron from its due time, even after the minimum hold.
-    pub fn takes_due_time(self) -> bool {
-        self.starter == Starter::Cron && self.hold.is_some()
+    /// Whether a run that `started_at` this time competes with the other hosts' cron for the due time
+    /// `due_at`, even after the minimum hold.
+    ///
+    /// A start that is far from its due time suggests that `--cron` is stale, or that we have misread
+    /// cron's time zone. Many starts would then share one due time, and a host that has rebooted would
+    /// skip them all. With a zone in `--cron`, however, a far start is normal on a host in another zone.
+    pub fn takes_due_time(self, started_at: Timestamp, due_at: Timestamp) -> bool {
+        if self.starter != Starter::Cron || self.hold.is_none() {
+            return false;
+        }
+
+        let is_near = started_at + EARLY_START < due_at + self.shortest_gap;
+        is_near || self.names_zone
     }
 
     /// The minimum hold for a request that is sent at `now`.

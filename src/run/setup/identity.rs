@@ -53,7 +53,9 @@ pub fn cron_mark(
     let now = Timestamp::now();
     let due_at = schedule.and_then(|schedule| due_time_of(now, schedule));
     let takes = match (schedule, due_at) {
-        (Some(schedule), Some(due_at)) if timing.takes_due_time() => schedule.name_of(due_at),
+        (Some(schedule), Some(due_at)) if timing.takes_due_time(now, due_at) => {
+            schedule.name_of(due_at)
+        }
         _ => None,
     };
     Some(CronMark {

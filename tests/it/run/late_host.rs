@@ -8,12 +8,12 @@ use crate::support::{Cmd, Host, LockFiles, Redis, Store};
 
 const BERLIN: &str = "CET-1CEST,M3.5.0,M10.5.0/3";
 
-/// A crontab entry, which `who` starts at a `time` in 2040 such as `02-10T02:00`, in UTC.
+/// A crontab entry, which `who` starts at a `time` in 2040 such as `02-10T02:00` or `02-10T01:59:55`, in UTC.
 ///
 /// `a` is the cron of this host, and `b` that of another. Their capital letters stand for the same
 /// hosts in Berlin, and `person` for a run by hand on the other host.
 fn start(host: &Host, fields: &str, who: &str, time: &str) -> Cmd {
-    host.clock().stop_for_programs(&format!("2040-{time}:01Z"));
+    host.clock().stop_for_programs(&format!("2040-{time}Z"));
     let zone = if matches!(who, "A" | "B") {
         BERLIN
     } else {
@@ -32,7 +32,21 @@ fn start(host: &Host, fields: &str, who: &str, time: &str) -> Cmd {
     }
 }
 
-/// Each case lists starts as `WHO@TIME`, and marks with `*` those that have to run the job.
+/// `starts` lists each start as `WHO@TIME`, and marks with `*` those that have to run the job.
+fn expect_runs(store: Store, fields: &str, starts: &str) {
+    needs!(SettableClock, BootId, RootlessContainers);
+    let host = Host::with_clock(store);
+
+    for item in starts.split(' ') {
+        let code = if item.starts_with('*') { 0 } else { 75 };
+        let (who, time) = item.trim_start_matches('*').split_once('@').unwrap();
+
+        let run = start(&host, fields, who, time).arg("true").run();
+
+        run.expect_code(code).expect_silent();
+    }
+}
+
 #[rstest]
 #[case::late("0 2 * * *", "*a@02-10T02:05 b@02-10T02:45 *b@02-11T02:45")]
 #[case::late_and_hourly("0 * * * *", "*a@02-10T02:00 b@02-10T02:45 *b@02-10T03:45")]
@@ -49,17 +63,33 @@ fn another_hosts_cron_does_not_repeat_a_due_time(
     #[case] starts: &str,
     #[values(LockFiles, Redis)] store: Store,
 ) {
-    needs!(SettableClock, BootId, RootlessContainers);
-    let host = Host::with_clock(store);
+    expect_runs(store, fields, starts);
+}
 
-    for item in starts.split(' ') {
-        let code = if item.starts_with('*') { 0 } else { 75 };
-        let (who, time) = item.trim_start_matches('*').split_once('@').unwrap();
+/// A reboot makes a host look like another. 02-06 is a Monday.
+#[rstest]
+#[case::a_misread_zone("0 8-18 * * *", "*a@02-10T18:00 *b@02-10T19:00 *a@02-10T20:00")]
+#[case::a_stale_option("0 2 * * 1", "*a@02-06T02:00 *b@02-07T02:00 *a@02-08T02:00")]
+#[case::a_gap_late("0 8-18 * * *", "*a@02-10T18:00 b@02-10T18:59:54 *b@02-10T18:59:55")]
+#[case::a_day_late("0 2 * * 1", "*a@02-06T02:00 b@02-07T01:59:54 *b@02-07T01:59:55")]
+#[case::before_a_near_start("0 2 * * 1", "*A@02-07T01:00 *b@02-07T01:45")]
+fn a_start_far_from_its_due_time_neither_takes_it_nor_is_skipped_by_it(
+    #[case] fields: &str,
+    #[case] starts: &str,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    expect_runs(store, fields, starts);
+}
 
-        let run = start(&host, fields, who, time).arg("true").run();
-
-        run.expect_code(code).expect_silent();
-    }
+/// Berlin's cron starts the job an hour before it is due, which is almost a week after it was last due.
+#[rstest]
+#[case::is_skipped("*a@02-06T02:00 B@02-13T01:00 *a@02-13T02:00")]
+#[case::takes_it("*B@02-13T01:00 a@02-13T01:45")]
+fn a_far_start_keeps_its_due_time_if_the_option_names_a_zone(
+    #[case] starts: &str,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    expect_runs(store, "0 2 * * 1 UTC", starts);
 }
 
 /// The skip neither makes a job late that has succeeded, nor hides that it has failed.
