@@ -59,14 +59,15 @@ fn a_program_keeps_the_reader_of_its_log(#[case] redirection: &str, #[case] sign
         "stamp",
         "#!/bin/sh\nwhile read -r line; do echo $line >>log; done\n",
     );
-    let worker = "import signal, sys, time
+    // The signal can arrive before the first write has returned, and `print` isn't reentrant.
+    let worker = "import os, signal, sys, time
 def finish(*_):
     time.sleep(0.2)
-    print('cleaned', flush=True)
+    os.write(1, b'cleaned\\n')
     sys.exit(1)
 signal.signal(signal.SIGTERM, finish)
 signal.signal(signal.SIGHUP, finish)
-print('up', flush=True)
+os.write(1, b'up\\n')
 time.sleep(600)";
     host.work.write("worker.py", worker);
     let text = format!("exec python3 worker.py {redirection}");
