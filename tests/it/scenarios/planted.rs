@@ -40,6 +40,8 @@ fn each_rule_notices_a_fault() {
     #[rustfmt::skip]
     let cases = [
         (1, "--slots=2", "--slots=3", "run a --slots=2; run b --slots=2 &; run c --slots=2"),
+        (1, "--min-hold=*", "--min-hold=0", "run a --min-hold; run b --rerun; succeed a &; run c --wait"),
+        (1, "--min-hold=*", "--min-hold=0", "run a --min-hold; run b --wait; run c --wait --rerun; succeed a"),
         (2, "--slots=2", "--slots=1", "run a --slots=2; run b --slots=2 --wait"),
         (3, "--sequence=1", "--step-of=P", "run a --sequence=1; run b --wait; run c --wait --sequence=1"),
         (4, "--sequence=1", "--sequence=3", "run a --sequence=2; succeed a; run b --sequence=1"),

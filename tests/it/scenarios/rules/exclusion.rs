@@ -1,7 +1,7 @@
 //! Rule 1: no more jobs run than the lock allows.
 
 use super::Verdict;
-use crate::scenarios::history::{History, LOSSES, PlayedRun};
+use crate::scenarios::history::{History, LOSSES, OUTAGES, PlayedRun};
 use crate::scenarios::step::{Flag, Verb};
 
 /// Two jobs never overlap without an excuse, however briefly.
@@ -122,14 +122,11 @@ fn check_min_hold(history: &History, run: &PlayedRun) -> Verdict {
         }
 
         let since = earlier.start_round().unwrap();
-        // A rerun ignores the hold, and replaces it with its own.
-        let is_later_rerun =
-            |other: &PlayedRun| other.has(Flag::Rerun) && !other.started_before(earlier);
         let may_have_ended = history.happened(&[Verb::StopByForce, Verb::Forget], since..)
             || history
                 .runs
                 .iter()
-                .any(|other| !other.is(earlier) && is_later_rerun(other))
+                .any(|other| may_have_ended_hold(history, other, earlier, run))
             || history.happened(&LOSSES, since..);
         // A nested run could only have its slot beside an exclusive job, which then holds on to nothing.
         let is_nested = run.has(Flag::Inside) || earlier.has(Flag::Inside);
@@ -144,6 +141,30 @@ fn check_min_hold(history: &History, run: &PlayedRun) -> Verdict {
         }
     }
     Ok(())
+}
+
+/// Whether `other` is a rerun that may have got the lock after `earlier`, and no later than `run`.
+fn may_have_ended_hold(
+    history: &History,
+    other: &PlayedRun,
+    earlier: &PlayedRun,
+    run: &PlayedRun,
+) -> bool {
+    if !other.has(Flag::Rerun) || other.is(earlier) {
+        return false;
+    }
+    if other.job.is_some() {
+        return !other.started_before(earlier) && !run.started_before(other);
+    }
+
+    // A rerun may have been granted the lock, and been interrupted before its job could say so.
+    let was_interrupted = history.was_cancelled(other)
+        || other.lost.is_some()
+        || history.was_affected_by(&OUTAGES, other.launched, history.now);
+    let was_over = other
+        .exit_round()
+        .is_some_and(|exit| Some(exit) < earlier.start_round());
+    was_interrupted && !was_over
 }
 
 /// The `--once-*` options keep a job from running again after a success.

@@ -22,6 +22,8 @@ pub(super) struct Rules {
     done_key: Option<String>,
     key_done_at: Option<StoreTime>,
     last_success: Option<StoreTime>,
+    /// The first run that was granted the lock for the latest due time of `--cron`.
+    due_taken_by: Option<Claim>,
     /// The pipelines whose last step is done, and that haven't been rerun since.
     finished: BTreeSet<String>,
     /// The unfinished pipelines whose reservation a user has cancelled with `stop`.
@@ -110,6 +112,7 @@ impl Rules {
         self.check_sequence(claim, reply, change);
         self.check_key(claim, reply, change.after.now);
         self.check_rerun(claim, reply, change.after.now);
+        self.check_due_time(claim, reply);
         self.check_stops(claim, reply, change);
         self.check_effects_of_stop(claim, reply);
 
@@ -200,6 +203,35 @@ impl Rules {
             ),
             _ => {}
         }
+    }
+
+    /// Rule 12: a due time goes to one host, and skips no other runs.
+    fn check_due_time(&mut self, claim: &Claim, reply: &Acquire) {
+        let due_time = |claim: &Claim| claim.cron_mark.as_ref()?.takes.clone();
+        let host = |claim: &Claim| Some(claim.cron_mark.as_ref()?.host.clone());
+
+        let taker = self.due_taken_by.as_ref();
+        let taker = taker.filter(|taker| due_time(taker) == due_time(claim));
+        let rival = taker.filter(|taker| host(taker) != host(claim));
+        let rival = rival.map(|rival| &rival.holder.id);
+
+        match reply {
+            Acquire::Skipped(Skip::DueTimeTaken(by)) => {
+                assert_eq!(Some(&by.id), rival, "that run hasn't taken the due time");
+            }
+            Acquire::Granted(_) => {
+                assert_eq!(rival, None, "two hosts have got one due time");
+                if due_time(claim).is_some() && taker.is_none() {
+                    self.due_taken_by = Some(claim.clone());
+                }
+            }
+            _ => {}
+        }
+    }
+
+    /// Rule 12, for a run that has released the lock without starting its command.
+    pub(super) fn give_back_due_time(&mut self, id: &str) {
+        self.due_taken_by.take_if(|taker| taker.holder.id == id);
     }
 
     fn is_since_start(&self, claim: &Claim, time: Option<StoreTime>, now: StoreTime) -> bool {
@@ -372,6 +404,7 @@ impl Rules {
         self.finished.clear();
         self.cancelled.clear();
         self.done_key = None;
+        self.due_taken_by = None;
         self.last_success = None;
     }
 }

@@ -556,6 +556,9 @@ impl World<'_> {
         }
         let replies = run.send(|store, claim| store.release(claim, &end, LONG));
         self.rules.stop_waiting(run.id());
+        if matches!(outcome, None | Some(RunOutcome::NotStarted)) {
+            self.rules.give_back_due_time(run.id());
+        }
         if let ReleaseReason::Ran(result) = &end
             && !matches!(replies[0], Release::Lost(_))
         {
