@@ -4,6 +4,7 @@ use jiff::{Timestamp, ToSpan};
 use rstest::rstest;
 
 use super::versions::{Version, earlier_tasklock};
+use crate::support::process::pid_one;
 use crate::support::rights::needs;
 use crate::support::{Host, LockFiles, Redis, Store};
 
@@ -173,4 +174,26 @@ fn an_earlier_version_shares_the_successes_of_due(#[values(LockFiles, Redis)] st
 
     with_time("b").expect_code(0);
     with_due(Version::Current, "b").expect_code(75);
+}
+
+#[rstest]
+#[ignore = "needs an earlier release: tests/release-checks"]
+fn a_due_time_that_one_version_has_taken_skips_a_late_host_with_the_other(
+    #[values(Version::Earlier, Version::Current)] first: Version,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock, BootId, RootlessContainers);
+    let host = Host::with_clock(store);
+    let entry_at = |version: Version, time: &str| {
+        host.clock().set(time);
+        let entry = version.command(&host, "--name job --cron @daily");
+        entry.url(&host.url).arg("true").env("TZ", "UTC")
+    };
+    let punctual = entry_at(first, "2040-02-10T00:00Z").under(host.cron());
+    punctual.run().expect_code(0);
+
+    let other_host = pid_one().into_iter().chain(host.cron());
+    let late = entry_at(first.other(), "2040-02-10T12:00Z").under(other_host);
+
+    late.run().expect_code(75).expect_silent();
 }

@@ -10,7 +10,7 @@
 //! - Releases 0.7 and 0.8 couldn't see who was waiting for a lock file. In their output, `waiting` is 0
 //!   instead of null, and killed waiters are `interrupted` instead of `waiting`.
 //! - The named pipes of the killed waiters for the lock `abandoned` are missing, because Git can't store them.
-//! - The digest of the host in the `cron_mark` of 0.17 was replaced with zeros, so that it matches no real host.
+//! - The digest of the host in the marks of 0.17 and 0.24 was replaced with zeros, so that it matches no real host.
 //! - Only the Redis commands were kept for 0.18, whose one new record exists only there.
 //! - The reservation of 0.22 was extended by 100 years, and its state files were given the fields `next` and
 //!   `next_step`, as earlier releases wrote them.
@@ -35,8 +35,10 @@ fn fixture(release: &str, name: &str) -> PathBuf {
 
 /// A host whose store has the records that `release` has written.
 fn host_with_records_of(release: &str, store: Store) -> Host {
-    let host = Host::new(store);
+    with_records_of(release, store, Host::new(store))
+}
 
+fn with_records_of(release: &str, store: Store, host: Host) -> Host {
     if store == Redis {
         let commands = fs::read_to_string(fixture(release, "redis.jsonl")).unwrap();
         for line in commands.lines() {
@@ -507,4 +509,23 @@ fn the_records_of_0_22_open_with_the_fields_that_are_no_longer_written(
         let runs = history.expect_silent().json()["runs"].take();
         assert_eq!(runs.as_array().unwrap().len(), 3, "{history}");
     }
+}
+
+/// In the fixture, another host's cron has taken the due time of 2027, and `release` is done for the key 1.4.
+#[rstest]
+fn the_due_time_and_the_key_of_0_24_still_skip_runs(#[values(LockFiles, Redis)] store: Store) {
+    needs!(SettableClock, BootId);
+    let host = with_records_of("0.24", store, Host::with_clock(store));
+    let yearly = host.tasklock("--name yearly --report /dev/stdout --cron");
+    let yearly = yearly.args(["@yearly UTC", "--url", &host.url, "true"]);
+    let yearly = yearly.under(host.cron());
+    let release = || host.tasklock("--name release --once-key 1.4");
+
+    host.clock().set("2027-01-06T12:00Z");
+    assert_eq!(yearly.clone().run().json()["cause"], "due_time_taken");
+    release().arg("true").run().expect_code(75);
+    release().args(["--rerun", "true"]).run().expect_code(0);
+
+    host.clock().set("2028-01-01T00:00Z");
+    yearly.run().expect_code(0);
 }
