@@ -40,7 +40,6 @@ class Systemd(Recipe):
         self.host = self.hosts["web1"]
         self.names = itertools.cycle(self.hosts)
         self.starts: dict[str, subprocess.Popen[str]] = {}
-        self.stopped: set[str] = set()
 
     def add_host(self, name: str) -> Host:
         host = Host(name, "sh", "-ec", INIT)
@@ -53,7 +52,6 @@ class Systemd(Recipe):
 
     def start(self, *settings: str) -> str:
         name = next(self.names)
-        self.stopped.discard(name)
         self.hosts[name].write("/etc/systemd/system/backup.service.d/test.conf", "\n".join(["[Service]", *settings]))
         self.hosts[name].run("systemctl", "daemon-reload")
         pathlib.Path(f"/srv/mail-{name}").unlink(missing_ok=True)
@@ -67,15 +65,11 @@ class Systemd(Recipe):
         if self.starts[run].poll() is None:
             return "running"
         state = self.hosts[run].run("systemctl", "show", "--value", "--property=ActiveState", "backup").strip()
-        if run in self.stopped:
-            # The work isn't done, but a stop is no reason for an alert.
-            return "failed" if state == "inactive" else f"{state} after a stop"
         if state == "failed" and not pathlib.Path(f"/srv/mail-{run}").exists():
             return "failed without a mail"
         return "done" if state == "inactive" else state
 
     def cancel(self, run: str) -> None:
-        self.stopped.add(run)
         self.hosts[run].run("systemctl", "stop", "--no-block", "backup")
 
     def start_with_limit(self) -> str:

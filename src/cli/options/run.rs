@@ -120,9 +120,15 @@ options! {
         /// | The store is unavailable | The run keeps trying for the start window, except at a terminal, or if --on-unavailable is `run` or `skip`. |
         /// | The command line has --jitter or --wait | If their sum is longer than the start window, tasklock exits with 64. |
         /// | A configuration file sets `jitter` or `wait` | They are shortened to fit into the start window. |
-        /// | cron starts the run after the minimum hold, as on a late host or in another time zone | The run is skipped if another host's cron has started the job for the same due time. If the job is due at most once a day, that means the same date and time on the schedule's clock, and otherwise the same instant. |
         /// | The job has a `--once-*` option | Only that option keeps the job from being repeated. There is no minimum hold, and no limit on --jitter and --wait. |
         /// | The run is at a terminal, or wasn't started by a cron daemon | The minimum hold ends before the job is next due, so that a manual run doesn't block the scheduled run. |
+        ///
+        /// Even after the minimum hold, a run is skipped if another host has taken its due time, which is
+        /// the latest one up to five seconds after its start. This only applies between runs without a
+        /// `--once-*` option that can see cron among their parent processes, which `hidepid=2` prevents.
+        /// Unless WHEN names a zone, both runs also have to be late by less than the shortest gap and
+        /// less than 24 hours, counting those five seconds. Due times are compared by their date and time
+        /// on the schedule's clock if the job is due at most once a day, and otherwise by the instant.
         ///
         /// A skipped run prints nothing, unless it is at a terminal or the skip suggests a mistake
         /// in the crontab. A "copied entry" is one that you have copied for another job without
@@ -214,9 +220,9 @@ options! {
 
         /// Run the job again, even if it is done
         ///
-        /// Add this option to the job's own command line. The run ignores a minimum hold, and the
-        /// successes that finished before it started. A running job, the queue, a pause, a reservation
-        /// and --sequence still apply.
+        /// Add this option to the job's own command line. The run ignores the successes that finished
+        /// before it started, and ends a minimum hold by taking its slot. A running job, the queue, a
+        /// pause, a reservation and --sequence still apply.
         ///
         /// If the job succeeds while the run is waiting, --once-since and --once-key skip it as usual.
         /// Its own result is recorded as usual too, except that it turns off --once-per, so that a rerun
@@ -428,8 +434,8 @@ options! {
         /// reported every night. By default, or with 0, every occurrence is reported.
         ///
         /// Two failures are the same problem if they have the same lock, program (whatever its
-        /// arguments), reason, exit code and hook. With a `--once-*` option, a failure that will be
-        /// retried and one that won't are different problems.
+        /// arguments), kind of failure, exit code and hook. With a `--once-*` option, a failure that
+        /// will be retried and one that won't are different problems.
         ///
         /// | Within DUR of an alert | Another alert |
         /// |---|---|

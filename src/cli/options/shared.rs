@@ -153,10 +153,7 @@ options! {
         /// Treat additional exit codes as success
         ///
         /// Separate several codes with commas, as in `1,24`. If the command exits with one of them,
-        /// tasklock records a success and exits with 0.
-        ///
-        /// This doesn't apply after tasklock has received SIGTERM or SIGINT. If systemd marks a
-        /// unit as failed when you stop it, add `SuccessExitStatus=143 SIGTERM` to the unit.
+        /// tasklock records a success and exits with 0, unless it has received SIGTERM or SIGINT.
         #[option(SUCCESS_CODES = "success-codes", parser = values::exit_code,
             value_name = "N", kind = List, files = OneLock)]
         pub success_codes: Vec<u8>,

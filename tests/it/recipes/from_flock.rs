@@ -4,7 +4,7 @@ use rstest::rstest;
 
 use crate::recipes::manual::{block, exact_blocks};
 use crate::recipes::shell::{adapt, cron_email, crontab_command, run_bash, stub};
-use crate::recipes::surroundings::Surroundings::{self, Alone, InAnotherRun};
+use crate::recipes::surroundings::Surroundings::{self, Alone, InAnotherRun, SkipsSucceed};
 use crate::support::{Finished, Host, LockFiles, Redis, process, wait_until};
 
 /// Runs the recipe `inner` while the recipe `outer` holds its lock, and passes on its exit code.
@@ -21,7 +21,7 @@ fn run_nested(host: &Host, outer: &str, inner: &str) -> Finished {
 fn the_backup_runs_at_every_stage_of_the_migration() {
     let host = Host::new(Redis);
     stub(&host, "backup.sh", "echo backing up");
-    let [flock, local] = exact_blocks("docs/from-flock.md", "1. Replace flock on one host");
+    let [flock, local, _] = exact_blocks("docs/from-flock.md", "1. Replace flock on one host");
     let both = block("docs/from-flock.md", "A lock file with another name");
     let distributed = block("docs/from-flock.md", "3. Share the lock between hosts");
 
@@ -36,7 +36,7 @@ fn the_backup_runs_at_every_stage_of_the_migration() {
 #[test]
 fn flock_and_tasklock_exclude_each_other() {
     let host = Host::new(Redis);
-    let [flock, tasklock] = exact_blocks("docs/from-flock.md", "1. Replace flock on one host");
+    let [flock, tasklock, _] = exact_blocks("docs/from-flock.md", "1. Replace flock on one host");
 
     run_nested(&host, &flock, &tasklock).expect_code(75);
     run_nested(&host, &tasklock, &flock).expect_code(1);
@@ -90,7 +90,7 @@ fn the_converted_entry_is_skipped_while_flock_holds_the_old_lock_file() {
 /// procmail's `lockfile` creates a read-only file that contains a 0.
 #[test]
 fn a_lock_that_is_only_an_existing_path_does_not_exclude_tasklock() {
-    let [_, tasklock] = exact_blocks("docs/from-flock.md", "1. Replace flock on one host");
+    let [_, tasklock, _] = exact_blocks("docs/from-flock.md", "1. Replace flock on one host");
 
     for take_lock in [
         "mkdir backup.lock",
@@ -130,7 +130,7 @@ fn daemon_script(host: &Host, surroundings: Surroundings, action: &str) -> Finis
         "docs/from-flock.md",
         "A script that starts and stops a daemon",
     );
-    let script = format!("set -- {action}\n{recipe}");
+    let script = format!("set -o pipefail; set -- {action}\n{recipe}");
     surroundings.bash(host, &script).run()
 }
 
@@ -169,4 +169,25 @@ fn start_fails_if_the_daemon_fails_or_detaches(
     stub(&host, "daemon", work);
 
     daemon_script(&host, Alone, "start").expect_code(1);
+}
+
+#[rstest]
+#[ignore = "slow"]
+fn during_a_pause_start_succeeds_only_if_the_daemon_is_already_running(
+    #[values(Alone, InAnotherRun, SkipsSucceed)] surroundings: Surroundings,
+) {
+    let host = Host::new(LockFiles);
+    stub(&host, "daemon", "exec sleep 600");
+    let script = |action| daemon_script(&host, surroundings, action);
+    let _first = script("start");
+    run_bash(&host, "tasklock pause --url local:/run/lock daemon 1h").expect_code(0);
+
+    script("start").expect_code(0).expect_silent();
+    script("stop").expect_code(0);
+    host.work.write("daemon.log", "");
+
+    script("start")
+        .expect_code(1)
+        .expect_in_stderr("not started: see daemon.log");
+    assert!(host.work.read("daemon.log").contains("paused by"));
 }

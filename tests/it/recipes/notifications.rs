@@ -8,7 +8,7 @@ use rstest::rstest;
 use serde_json::Value;
 
 use crate::docs::text;
-use crate::recipes::manual::{block, blocks, exact_blocks};
+use crate::recipes::manual::{block, blocks, exact_blocks, inline_code};
 use crate::recipes::shell::{
     adapt, bash, cron, crontab_command, crontab_commands, run_bash, stub, with_config,
 };
@@ -248,6 +248,27 @@ fn the_section_of_a_lock_turns_off_its_alerts() {
     .run();
 
     assert!(chat.only_message().text().starts_with("\"sync\""));
+}
+
+#[rstest]
+fn a_long_limit_turns_off_the_late_alerts_of_any_job(
+    #[values("", "--once-since 01:00", "--once-since due")] option: &str,
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(Redis);
+    let check_after_failure = |limit: &str, year: u32| {
+        host.clock().set(&format!("{year}-01-01T02:00Z"));
+        let entry = format!("tasklock --name job --cron '0 2 * * * UTC' {option} {limit} false");
+        run_bash(&host, &entry).expect_code(1);
+
+        host.clock().set(&format!("{year}-12-31T02:00Z"));
+        host.tasklock("status --late").run()
+    };
+    check_after_failure("", 2040).expect_code(1);
+
+    let limit = format!("--late-after {}", inline_code("docs/alerts.md", "3650"));
+
+    check_after_failure(&limit, 2041).expect_code(0);
 }
 
 /// The job is due every five minutes, and the section's `late-after` is 20 minutes.

@@ -2,7 +2,7 @@
 
 use rstest::rstest;
 
-use crate::recipes::manual::{block, inline_code};
+use crate::recipes::manual::block;
 use crate::recipes::shell::{bash, log_lines, stub};
 use crate::recipes::surroundings::Surroundings;
 use crate::support::rights::needs;
@@ -138,24 +138,4 @@ fn an_empty_variable_in_place_of_the_schedule_runs_nothing(
     let recipe = recipe(Redis).replace("'*/15 * * * * Europe/Berlin'", schedule);
 
     bash(&host, &recipe).run().expect_error(64, "--schedule");
-}
-
-/// The advice in docs/alerts.md for a job that has to keep its schedule.
-#[rstest]
-fn the_job_is_reported_as_late_unless_it_has_the_long_limit(
-    #[values(false, true)] has_limit: bool,
-) {
-    needs!(SettableClock);
-    let host = host_with_job(Redis);
-    let option = inline_code("docs/alerts.md", "--late-after ");
-    let mut recipe = recipe(Redis);
-    if has_limit {
-        recipe = recipe.replace("--wait", &format!("{option} --wait"));
-    }
-
-    assert_eq!(start_at(&host, &recipe, "01-07T09:00", 0), RAN);
-    assert_eq!(start_at(&host, &recipe, "12-31T09:00", 3), FAILED);
-
-    let check = host.tasklock("status --late").run();
-    check.expect_code(if has_limit { 0 } else { 1 });
 }

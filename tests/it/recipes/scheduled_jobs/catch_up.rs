@@ -148,6 +148,36 @@ fn only_a_rerun_of_the_inner_run_bills_a_month_again(
     assert_eq!(log(&host), "2041-01 2040-11 2040-12 2040-12");
 }
 
+/// docs/troubleshooting.md, "Redis is down". The job has been run with lock files on the first of the month.
+#[rstest]
+#[case::marked(true, "2041-01 2041-02")]
+#[case::not_marked(false, "2041-01 2041-01 2041-02")]
+fn a_month_that_was_billed_during_an_outage_runs_again_unless_it_is_marked_as_done(
+    #[case] is_marked: bool,
+    #[case] expected: &str,
+    #[values("", "tasklock --name outer -- ")] enclosing_run: &str,
+) {
+    needs!(SettableClock, LinuxHost);
+    let host = host();
+    let by_hand = |entry: &str| {
+        let (_, command) = entry.split_once("tasklock").unwrap();
+        let line = format!("M=2041-01 {enclosing_run}tasklock{command}");
+        bash(&host, &line).run().expect_code(0).expect_silent();
+    };
+    host.clock().set("2041-01-01T09:00Z");
+    let local = invoices().replace("tasklock", "tasklock --url local:/run/lock");
+    by_hand(&local.replace("--once-key done", ""));
+
+    if is_marked {
+        by_hand(&invoices().replace("/usr/local/bin/invoices.sh", "true"));
+    }
+
+    for day in ["01-02", "02-01"] {
+        by_cron(&host, &invoices(), &format!("2041-{day}T07:00Z")).expect_code(0);
+    }
+    assert_eq!(log(&host), expected);
+}
+
 #[rstest]
 fn switching_from_a_date_as_the_key_repeats_and_loses_nothing(
     #[values(true, false)] is_month_done: bool,

@@ -6,7 +6,7 @@ use rstest::rstest;
 use tasklock::cli::time_of_day::once_since;
 
 use crate::docs::text;
-use crate::recipes::manual::{block, exact_blocks};
+use crate::recipes::manual::{block, exact_blocks, inline_code};
 use crate::recipes::shell::{bash, cron, cron_email, crontab_command, log_lines, run_bash, stub};
 use crate::support::rights::needs;
 use crate::support::{Host, Job, Redis, wait_until};
@@ -178,6 +178,28 @@ fn a_renamed_job_no_longer_runs_under_its_old_name_and_is_not_reported_as_late()
     host.tasklock("--name backup true").run().expect_code(75);
     let check = host.tasklock("status --late").run();
     check.expect_code(0).expect_not_printed("backup");
+}
+
+/// Berlin's clocks go forward on March 25 and back on October 28, and its cron starts the job first.
+#[rstest]
+#[case::spring("03", [("24", "01"), ("25", "01"), ("26", "00"), ("27", "00")])]
+#[case::autumn("10", [("27", "00"), ("28", "00"), ("29", "01"), ("30", "01")])]
+fn hosts_in_two_zones_run_once_each_night_with_the_easternmost_zone(
+    #[case] month: &str,
+    #[case] starts_in_berlin: [(&str, &str); 4],
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(Redis);
+    stub(&host, "backup.sh", "exit 0");
+    let option = inline_code(PAGE, "--once-since '01:00 ");
+    let entry = nightly_entry().replace("--once-since 01:00", &option);
+
+    for (day, hour) in starts_in_berlin {
+        for (zone, hour, code) in [("Europe/Berlin", hour, 0), ("UTC", "02", 75)] {
+            host.clock().set(&format!("2040-{month}-{day}T{hour}:00Z"));
+            cron(&host, &entry).env("TZ", zone).run().expect_code(code);
+        }
+    }
 }
 
 const BERLIN: &str = "CET-1CEST,M3.5.0,M10.5.0/3";

@@ -75,6 +75,25 @@ fn a_failing_framework_scheduler_has_one_message_and_one_history(
     assert_eq!(history.json()["runs"].as_array().unwrap().len(), 3);
 }
 
+/// The crontab rules put every redirection but a final `>>log 2>&1` inside the quotes of `-c`.
+#[test]
+fn a_framework_schedulers_own_redirection_neither_hides_an_error_nor_loses_its_file() {
+    let host = Host::new(Redis);
+    let entry = crontab_command(&block("docs/other-schedulers.md", "Framework schedulers"));
+    let (wrapper, _) = entry.rsplit_once(" -- ").unwrap();
+    let entry = format!("{wrapper} -c 'php artisan schedule:run >last-run 2>&1'");
+    stub(&host, "date", "echo 00");
+    stub(&host, "php", "echo $2");
+
+    for code in [0, 75] {
+        cron(&host, &entry).run().expect_code(code).expect_silent();
+        assert_eq!(host.work.read("last-run"), "schedule:run\n");
+    }
+
+    let without_url = cron(&host, &format!("unset TASKLOCK_URL; {entry}")).run();
+    without_url.expect_error(78, "Redis");
+}
+
 /// How Debian's crontab runs the daily scripts.
 const RUN_PARTS: &str = "run-parts --report cron.daily";
 
@@ -159,7 +178,7 @@ fn run_parts_is_silent_about_a_skip_that_exits_with_0() {
 fn the_systemd_service_succeeds_only_once_the_backup_is_done() {
     let host = Host::new(Redis);
     let [service, _, _] = exact_blocks("docs/other-schedulers.md", "systemd timers");
-    assert!(service.contains("\nSuccessExitStatus=SIGTERM\n"));
+    assert!(!service.contains("SuccessExitStatus"));
     let command = exec_start(&service).replace("6h", "100ms");
     stub(&host, "backup.sh", "echo backing up");
 
@@ -178,20 +197,19 @@ fn the_systemd_service_succeeds_only_once_the_backup_is_done() {
         .expect_exact_stdout("");
 }
 
+/// systemd splits `ExecStart=` into words by itself, so no shell may see them.
 #[test]
-fn the_systemd_service_dies_from_sigterm_only_if_it_is_stopped() {
+fn the_systemd_service_passes_on_the_jobs_arguments_and_its_failure() {
     let host = Host::new(Redis);
     let [service, _, _] = exact_blocks("docs/other-schedulers.md", "systemd timers");
-    let service = || bash(&host, &format!("exec {}", exec_start(&service)));
+    let command = exec_start(&service).replace("backup.sh", "backup.sh *.sh a|true");
+    stub(&host, "backup.sh", "echo \"$1 $2\"; exit 3");
 
-    stub(&host, "backup.sh", "kill $$");
-    service().run().expect_code(143);
+    let run = bash(&host, r#"exec "$0" "$@""#).args(adapt(&host, &command).split(' '));
 
-    stub(&host, "backup.sh", "echo up; exec sleep 600");
-    let mut running = service().start();
-    running.wait_for_stdout("up\n");
-    running.signal(Signal::SIGTERM);
-    running.wait().expect_signal(Signal::SIGTERM);
+    run.run()
+        .expect_code(3)
+        .expect_exact_stdout("*.sh a|true\n");
 }
 
 #[test]

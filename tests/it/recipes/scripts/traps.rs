@@ -174,6 +174,32 @@ fn a_subshell_of_zsh_holds_the_lock_until_it_exits_and_keeps_its_status() {
     expect_subshell_to_keep_its_status("zsh", "$(exec", Alone);
 }
 
+/// The script is called by another, which must not go on either. The subshell has a cleanup of its own.
+#[rstest]
+fn ctrl_c_in_a_subshell_cleans_up_and_ends_the_whole_script(
+    #[values(("bash", "$BASHPID"), ("sh", "$(exec"))] shell_and_pid: (&str, &str),
+    #[values(Alone, InAnotherRun)] surroundings: Surroundings,
+) {
+    let (shell, pid) = shell_and_pid;
+    let [_, _, trap] = exact_blocks("docs/from-flock.md", "1. Replace flock on one host");
+    let subshell = with_cleanup().replace("$$", &inline_code("docs/from-flock.md", pid));
+    let script = format!("{trap}(\n{subshell}./load.sh\n)\n./report.sh");
+    let host = host_with_script(LockFiles, &script);
+    stub(&host, "load.sh", "echo up; exec sleep 600");
+    let caller = format!("{shell} import.sh; echo caller");
+    let mut terminal = surroundings.bash(&host, &caller).on_terminal();
+    terminal.wait_for("up");
+
+    terminal.type_keys("\x03");
+
+    terminal.wait();
+    let screen = terminal.screen();
+    assert!(!screen.contains("report"), "{screen}");
+    assert!(!screen.contains("caller"), "{screen}");
+    assert!(screen.contains("rm under the lock"), "{screen}");
+    expect_last_import(&host, "exit 143");
+}
+
 /// The script has the manual's `acquire` line and first trap, below an `EXIT` trap of its own.
 #[rstest]
 fn an_own_exit_trap_that_stays_in_place_runs_under_the_lock_and_after_a_skip(
