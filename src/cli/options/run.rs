@@ -125,7 +125,7 @@ options! {
         ///
         /// Even after the minimum hold, a run is skipped if another host has taken its due time, which is
         /// the latest one up to five seconds after its start. This only applies between runs without a
-        /// `--once-*` option that can see cron among their parent processes, which `hidepid=2` prevents.
+        /// `--once-*` option that can see cron among their parent processes, which `hidepid` can prevent.
         /// Unless WHEN names a zone, both runs also have to be late by less than the shortest gap and
         /// less than 24 hours, counting those five seconds. Due times are compared by their date and time
         /// on the schedule's clock if the job is due at most once a day, and otherwise by the instant.
