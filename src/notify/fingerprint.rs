@@ -98,6 +98,11 @@ impl Fingerprint {
         Fingerprint::new(Scope::Store, ["copied entry"])
     }
 
+    /// The lock's crontab entry starts more often than its `--cron` says, at whichever minute and on whichever host.
+    pub fn extra_start() -> Fingerprint {
+        Fingerprint::new(Scope::Store, ["extra start"])
+    }
+
     /// A job is late, counting from this time. If it succeeds and is late again, that is a new problem.
     pub fn late(name: &LockName, counted_from: StoreTime) -> Fingerprint {
         Fingerprint::new(

@@ -5,10 +5,15 @@
 //! hosts may have equal names, and the two entries may belong to different users. So each run leaves a
 //! [`CronMark`] on its slot, and the store returns that mark to the runs that it skips.
 
+use std::time::Duration;
+
 use jiff::{SignedDuration, Timestamp};
 
 use crate::model::record::{is_default, record};
 use crate::model::{Claim, Holder, Schedule, Skip, Slot, due_time_of};
+
+/// How much the delay between cron's waking up and tasklock's start may vary from one start to the next.
+const START_TOLERANCE: Duration = Duration::from_secs(3);
 
 record! {
     /// Tells apart the runs with `--cron` that share a lock.
@@ -43,6 +48,22 @@ impl CronMark {
         }
         due_at.as_millisecond().try_into().ok()
     }
+
+    /// If cron has scheduled this run for the same due time as the `earlier` one, returns the whole minutes
+    /// between their starts.
+    ///
+    /// When cron catches up after a jump of the clock, it also starts an entry several times for one due time,
+    /// but ten seconds apart. So a start doesn't count if it is within the start `window`, or between two minutes.
+    fn scheduled_after(&self, earlier: &CronMark, window: Duration) -> Option<Duration> {
+        if self.takes.is_none() || self.takes != earlier.takes {
+            return None;
+        }
+
+        let delay = Duration::from_millis(self.started?.checked_sub(earlier.started?)?);
+        let whole_minutes = Duration::from_mins((delay + START_TOLERANCE).as_secs() / 60);
+        let is_on_the_minute = delay.abs_diff(whole_minutes) <= START_TOLERANCE;
+        (delay > window && is_on_the_minute).then_some(whole_minutes)
+    }
 }
 
 record! {
@@ -72,10 +93,14 @@ pub enum Clash {
     /// The same job has started again during its minimum hold. That happens when cron catches up, or after
     /// the entry was sped up, so this isn't always a mistake.
     Repeat,
+    /// A repeat that cron has scheduled this long after the run for the same due time, so the entry starts
+    /// more often than its `--cron` says.
+    ExtraStart(Duration),
 }
 
 impl Clash {
-    pub fn find(skip: &Skip, claim: &Claim) -> Option<Clash> {
+    /// `window` is the start window of the skipped run.
+    pub fn find(skip: &Skip, claim: &Claim, window: Duration) -> Option<Clash> {
         let own = claim.cron_mark.as_ref()?;
         let Blocker { holder, mark, .. } = skip.blocker()?;
         if mark.host != own.host {
@@ -96,7 +121,9 @@ impl Clash {
         let is_same_command = mark.command == own.command;
         let is_copy = match skip {
             Skip::MinHold { .. } if is_same_command => {
-                return (holder.who == claim.holder.who).then_some(Clash::Repeat);
+                let delay = own.scheduled_after(&mark, window);
+                let clash = delay.map_or(Clash::Repeat, Clash::ExtraStart);
+                return (holder.who == claim.holder.who).then_some(clash);
             }
             Skip::MinHold { .. } if is_earlier_run => return Some(Clash::Repeat),
             Skip::MinHold { .. } => true,

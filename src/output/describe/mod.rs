@@ -23,7 +23,8 @@ pub use self::participants::{absences, missing_hosts, shortfall};
 pub use self::pause::{paused, paused_and_held, until};
 pub use self::queue::{next_runs, position, queued, wait};
 pub use self::run::{
-    copied_entry, ending, last_line, once_key, outcome, outcome_briefly, started_by, took,
+    copied_entry, ending, extra_start, last_line, once_key, outcome, outcome_briefly, started_by,
+    took,
 };
 pub use self::schedule::{
     Advice, Cause, due, due_briefly, late_job_background, not_late, unrequested, unseen, why_late,

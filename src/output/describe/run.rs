@@ -124,3 +124,13 @@ pub fn copied_entry(other: &Holder, skipped: &Holder) -> String {
         escape(&skipped.command)
     )
 }
+
+/// Says why a run didn't start that came `delay` after its entry's run for the same due time. The advice is
+/// conditional, because following it would turn a deliberate second start into a second run.
+pub fn extra_start(delay: Duration) -> String {
+    format!(
+        "was skipped, because cron started it again {} after its run for the same due time; if it has to \
+         run that often, give --cron the same fields as the crontab entry",
+        show_duration(delay)
+    )
+}

@@ -64,7 +64,7 @@ pub fn log_slip(slip: &Slip, skip: &Skip, plan: &Plan) {
                 describe::copied_entry(other, &claim.holder)
             )
         }
-        Slip::Clash(Clash::Repeat) => format!(
+        Slip::Clash(Clash::Repeat | Clash::ExtraStart(_)) => format!(
             "\"{name}\" has just run on this host, so this is a rerun, its crontab entry runs more \
              often than its --cron says, or cron is catching up"
         ),

@@ -59,6 +59,6 @@ impl<'a> FinishedRun<'a> {
         let Outcome::Skipped(skip) = &self.summary.outcome else {
             return None;
         };
-        Clash::find(skip, &self.plan.claim)
+        Clash::find(skip, &self.plan.claim, self.plan.cron?.window)
     }
 }

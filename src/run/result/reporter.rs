@@ -258,7 +258,9 @@ fn find_slip(run: &FinishedRun<'_>) -> Option<Slip> {
         && run.plan.is_off_schedule(run.started_at);
 
     match run.clash() {
-        None | Some(Clash::Repeat) if is_off_schedule => Some(Slip::OffSchedule),
+        None | Some(Clash::Repeat | Clash::ExtraStart(_)) if is_off_schedule => {
+            Some(Slip::OffSchedule)
+        }
         clash => clash.map(Slip::Clash),
     }
 }

@@ -14,11 +14,11 @@
 //! | this file | decides when a run sends a message |
 //! | `duplicates.rs` | keeps nested runs from reporting the same incident |
 //! | `ignored.rs` | reports the settings that the run does without |
-//! | `copied_entry.rs` | reports two crontab entries with one lock name |
+//! | `clash.rs` | reports two crontab entries with one lock name, and an entry with a stale `--cron` |
 //! | `lost_output.rs` | reports output that couldn't be written |
 //! | `history.rs` | reads what a message needs from the store, such as the failures in a row |
 
-mod copied_entry;
+mod clash;
 mod duplicates;
 mod history;
 mod ignored;
@@ -268,7 +268,7 @@ pub(super) fn after_run(
     settings: &Settings,
 ) {
     report_incidents(notifier, run, exit, args, settings);
-    copied_entry::notify(run, args, settings);
+    clash::notify(run, args, settings);
     lost_output::notify(run, args, settings);
 }
 

@@ -19,6 +19,7 @@ mod mistakes;
 mod nested;
 mod outages;
 mod repeats;
+mod stale_cron;
 mod status_alert;
 mod triggers;
 mod webhook;

@@ -1,6 +1,7 @@
-//! Tells the hook if two crontab entries of this host share a lock name.
+//! Tells the hook if two crontab entries of this host share a lock name, or if an entry starts more often than
+//! its `--cron` says.
 //!
-//! The late check can't notice the job that is skipped, because the other job's success counts for both.
+//! The late check can't notice these skipped runs, because the other run's success counts for the due time.
 
 use crate::cli::RunArgs;
 use crate::config::Settings;
@@ -13,26 +14,33 @@ use crate::text::printable::escape;
 
 /// Sends nothing unless cron has started the run, because a person may try a job with other arguments.
 pub(super) fn notify(run: &FinishedRun<'_>, args: &RunArgs, settings: &Settings) {
-    let Some(Clash::CopiedEntry(other)) = run.clash() else {
-        return;
-    };
     if run.plan.cron.map(|cron| cron.starter) != Some(Starter::Cron) {
         return;
     }
+
     let claim = &run.plan.claim;
+    let (problem, fingerprint) = match run.clash() {
+        Some(Clash::CopiedEntry(other)) => (
+            describe::copied_entry(&other, &claim.holder),
+            Fingerprint::copied_entry(),
+        ),
+        Some(Clash::ExtraStart(delay)) => {
+            (describe::extra_start(delay), Fingerprint::extra_start())
+        }
+        Some(Clash::Repeat) | None => return,
+    };
     let Some(recipient) = Recipient::find(settings.layers(), Some(claim.name.as_str())) else {
         return;
     };
 
     let text = format!(
-        "\"{}\" on {} {}",
+        "\"{}\" on {} {problem}",
         escape(claim.name.as_str()),
-        escape(&host::name()),
-        describe::copied_entry(&other, &claim.holder)
+        escape(&host::name())
     );
     let report = report::of_run(run, args, settings);
     let mut notification = Notification::new(HookEvent::Misconfigured, &text, report);
-    notification.fingerprints.push(Fingerprint::copied_entry());
+    notification.fingerprints.push(fingerprint);
     recipient
         .with_store(settings, claim.name.clone())
         .send(&notification);
