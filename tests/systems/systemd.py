@@ -22,8 +22,10 @@ exec unshare --cgroup sh -ec '
     mount -t cgroup2 cgroup2 /sys/fs/cgroup
     exec /lib/systemd/systemd --unit=empty.target >/srv/$(hostname).log 2>&1'
 """
+# Like Debian's exim, it exits once it has the text, and delivers the email in the background.
 MAIL = """#!/bin/sh
-echo "$*" >/srv/mail-$(hostname)
+cat >/dev/null
+setsid -f sh -c 'sleep 1; echo "$*" >/srv/mail-$(hostname)' sh "$@"
 """
 
 

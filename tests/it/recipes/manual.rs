@@ -64,6 +64,18 @@ pub(super) fn inline_code(page: &str, start: &str) -> String {
         .to_owned()
 }
 
+/// The text of a page between the first `before` and the next `after`.
+#[track_caller]
+pub(super) fn passage(page: &str, before: &str, after: &str) -> String {
+    let source = text(page);
+    let found = source
+        .split_once(before)
+        .and_then(|(_, rest)| rest.split_once(after));
+
+    let (passage, _) = found.unwrap_or_else(|| panic!("{page} has no {before:?} before {after:?}"));
+    passage.to_owned()
+}
+
 /// The cells in each row of the table that has this header line.
 #[track_caller]
 pub(super) fn table_rows(page: &str, header: &str) -> Vec<Vec<String>> {

@@ -16,7 +16,7 @@ fn digest() -> String {
     crontab_command(&block("docs/scheduled-jobs.md", "Catch up after downtime"))
 }
 
-fn invoices() -> String {
+pub(super) fn invoices() -> String {
     crontab_command(&block(
         "docs/scheduled-jobs.md",
         "Work that belongs to its month",
@@ -24,19 +24,19 @@ fn invoices() -> String {
 }
 
 /// The digest logs its day, and the invoices their month. Both fail while the file `broken` exists.
-fn host() -> Host {
+pub(super) fn host() -> Host {
     let host = Host::with_clock(Redis);
     stub(&host, "digest.sh", "[ ! -e broken ] && date +%F >>log");
     stub(&host, "invoices.sh", "[ ! -e broken ] && echo $1 >>log");
     host
 }
 
-fn by_cron(host: &Host, entry: &str, time: &str) -> Finished {
+pub(super) fn by_cron(host: &Host, entry: &str, time: &str) -> Finished {
     host.clock().set(time);
     cron(host, entry).under(host.cron()).env("TZ", "UTC").run()
 }
 
-fn log(host: &Host) -> String {
+pub(super) fn log(host: &Host) -> String {
     Vec::from_iter(host.work.read("log").lines()).join(" ")
 }
 
@@ -146,36 +146,6 @@ fn only_a_rerun_of_the_inner_run_bills_a_month_again(
     let with_inner_rerun = invoices().replace("exec tasklock", "exec tasklock --rerun");
     by_hand("2040-12", &with_inner_rerun);
     assert_eq!(log(&host), "2041-01 2040-11 2040-12 2040-12");
-}
-
-/// docs/troubleshooting.md, "Redis is down". The job has been run with lock files on the first of the month.
-#[rstest]
-#[case::marked(true, "2041-01 2041-02")]
-#[case::not_marked(false, "2041-01 2041-01 2041-02")]
-fn a_month_that_was_billed_during_an_outage_runs_again_unless_it_is_marked_as_done(
-    #[case] is_marked: bool,
-    #[case] expected: &str,
-    #[values("", "tasklock --name outer -- ")] enclosing_run: &str,
-) {
-    needs!(SettableClock, LinuxHost);
-    let host = host();
-    let by_hand = |entry: &str| {
-        let (_, command) = entry.split_once("tasklock").unwrap();
-        let line = format!("M=2041-01 {enclosing_run}tasklock{command}");
-        bash(&host, &line).run().expect_code(0).expect_silent();
-    };
-    host.clock().set("2041-01-01T09:00Z");
-    let local = invoices().replace("tasklock", "tasklock --url local:/run/lock");
-    by_hand(&local.replace("--once-key done", ""));
-
-    if is_marked {
-        by_hand(&invoices().replace("/usr/local/bin/invoices.sh", "true"));
-    }
-
-    for day in ["01-02", "02-01"] {
-        by_cron(&host, &invoices(), &format!("2041-{day}T07:00Z")).expect_code(0);
-    }
-    assert_eq!(log(&host), expected);
 }
 
 #[rstest]

@@ -113,6 +113,26 @@ fn a_backup_that_is_scheduled_every_half_hour_is_retried_until_it_succeeds() {
     cron(&host, &backup).run().expect_code(75).expect_silent();
 }
 
+#[rstest]
+#[case::due("due", 0)]
+#[case::a_time_of_day("01:00", 75)]
+fn a_second_time_of_day_runs_only_with_due(#[case] since: &str, #[case] second_code: i32) {
+    needs!(SettableClock);
+    assert!(text(PAGE).contains("several times a day, write `due` instead of a time"));
+    let host = Host::with_clock(Redis);
+    stub(&host, "backup.sh", "exit 0");
+    let entry = nightly_entry()
+        .replace("'0 2 * * *'", "'0 2,14 * * *'")
+        .replace("01:00", since);
+
+    for (hour, first_code) in [("02", 0), ("14", second_code)] {
+        host.clock().set(&format!("2040-02-10T{hour}:00Z"));
+        for code in [first_code, 75] {
+            cron(&host, &entry).env("TZ", "UTC").run().expect_code(code);
+        }
+    }
+}
+
 #[test]
 #[ignore = "slow"]
 fn max_runtime_lets_a_standby_take_over_from_a_hung_backup() {

@@ -176,14 +176,23 @@ fn a_subshell_of_zsh_holds_the_lock_until_it_exits_and_keeps_its_status() {
 
 /// The script is called by another, which must not go on either. The subshell has a cleanup of its own.
 #[rstest]
+#[case::bash("bash", "$BASHPID", "RECIPE")]
+#[case::sh("sh", "$(exec", "RECIPE")]
+#[case::a_loop_in_a_pipeline(
+    "bash",
+    "$BASHPID",
+    "seq 2 | while read _; do\nRECIPE\n./report.sh; done"
+)]
 fn ctrl_c_in_a_subshell_cleans_up_and_ends_the_whole_script(
-    #[values(("bash", "$BASHPID"), ("sh", "$(exec"))] shell_and_pid: (&str, &str),
+    #[case] shell: &str,
+    #[case] pid: &str,
+    #[case] script: &str,
     #[values(Alone, InAnotherRun)] surroundings: Surroundings,
 ) {
-    let (shell, pid) = shell_and_pid;
     let [_, _, trap] = exact_blocks("docs/from-flock.md", "1. Replace flock on one host");
     let subshell = with_cleanup().replace("$$", &inline_code("docs/from-flock.md", pid));
-    let script = format!("{trap}(\n{subshell}./load.sh\n)\n./report.sh");
+    let recipe = format!("{trap}(\n{subshell}./load.sh\n)");
+    let script = script.replace("RECIPE", &recipe) + "\n./report.sh";
     let host = host_with_script(LockFiles, &script);
     stub(&host, "load.sh", "echo up; exec sleep 600");
     let caller = format!("{shell} import.sh; echo caller");
