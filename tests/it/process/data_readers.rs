@@ -37,6 +37,10 @@ fn a_stopped_dump_is_not_published(
     let run = host.tasklock("--name job -- bash -c").arg(text).start();
     let dump = host.work.wait_for_pid("pid");
     wait_until!(process::name(dump).as_deref() == Some("sleep") && host.work.file("part").exists());
+    // bash starts the upload before it executes tee.
+    if text.contains("tee") {
+        host.work.wait_for_line("copy");
+    }
 
     run.signal(signal);
 
