@@ -6,6 +6,7 @@ use super::{doctor, expect_all_ok, finding, url_with_login};
 use crate::recipes::advice::recommended_user;
 use crate::support::cluster::Cluster;
 use crate::support::redis::Server;
+use crate::support::rights::leave_out;
 use crate::support::{Host, Job};
 
 /// The ACL rule for the user `tasklock` is read from docs/redis.md, and gets the password "secret".
@@ -46,6 +47,26 @@ fn other_sufficient_acl_rules_get_no_warning(#[case] extra_rules: &str) {
     let report = doctor(&url_with_login(&server.url(), "job"), "");
 
     expect_all_ok(&report);
+}
+
+#[rstest]
+#[case::by_the_argument_of_select("-select +select|5")]
+#[case::by_a_database_rule("db=5")]
+fn a_user_who_may_only_use_the_database_in_the_url_gets_no_warning(#[case] rules: &str) {
+    let server = Server::with()
+        .persistent()
+        .user("job on nopass ~* &* +@all")
+        .start();
+    let command = ["ACL", "SETUSER", "job"].into_iter();
+    let result = server.try_command(&Vec::from_iter(command.chain(rules.split(' '))));
+    if result.is_err() && rules.starts_with("db=") {
+        return leave_out("Valkey 9.1");
+    }
+    result.unwrap();
+    let url = url_with_login(&server.url(), "job");
+
+    expect_all_ok(&doctor(&format!("{url}/5"), ""));
+    doctor(&format!("{url}/6"), "").expect_code(77);
 }
 
 #[test]
