@@ -3,6 +3,7 @@
 use super::{ConfigFiles, Settings, set_mode, write_private};
 use crate::support::rights::needs;
 use crate::support::{Finished, Host, LockFiles};
+use rstest::rstest;
 use std::collections::BTreeSet;
 
 /// The lines that `config` prints for a lock's section, without their comments.
@@ -82,6 +83,34 @@ fn settings_that_were_probably_not_meant_are_pointed_out() {
         run.expect_in_stdout(line);
     }
     assert_eq!(run.stdout.matches("# warning").count(), 4, "{run}");
+}
+
+/// Kubernetes describes each Service of a namespace to all of its pods.
+#[rstest]
+fn the_environment_variables_of_a_kubernetes_service_are_no_mistake(
+    #[values("TASKLOCK_REDIS", "TASKLOCK")] service: &str,
+    #[values("config", "doctor")] subcommand: &str,
+) {
+    let host = Host::new(LockFiles);
+    let others = ["SERVICE_PORT", "SERVICE_PORT_TLS", "PORT", "PORT_6379_TCP"];
+    let others = others.map(|suffix| format!("{service}_{suffix}"));
+    let mistakes = ["TASKLOCK_REDIS_URL", "TASKLOCK_VALKEY_PORT"];
+    let names = others.iter().map(String::as_str).chain(mistakes);
+    let command = names.fold(host.tasklock(subcommand), |command, name| {
+        command.env(name, "6379")
+    });
+
+    let without_host = command.clone().run();
+    let with_host = command
+        .env(&format!("{service}_SERVICE_HOST"), "192.0.2.1")
+        .run();
+
+    let count = |output: &str| output.matches("has no effect").count();
+    assert_eq!(count(&without_host.stdout), 6, "{without_host}");
+    assert_eq!(count(&with_host.stdout), 2, "{with_host}");
+    for name in mistakes {
+        with_host.expect_in_stdout(&format!("{name} has no effect"));
+    }
 }
 
 /// Any name is valid in `[lock.NAME]`, so this output is how a user notices a typo such as
