@@ -29,6 +29,34 @@ fn making_room_spares_the_record_of_an_overtaken_pipeline() {
     run("--name prod --step-of old true").expect_code(79);
 }
 
+/// A run that finds no room leaves an empty state file behind, which the next run deletes.
+#[rstest]
+#[case::alone(false, 69)]
+#[case::before_a_history(true, 0)]
+#[ignore = "slow"]
+fn an_empty_state_file_does_not_count_as_a_deleted_history(
+    #[case] has_idle_lock: bool,
+    #[case] code: i32,
+) {
+    needs!(Root, Namespaces);
+    let host = Host::new(LockFiles);
+    let disk = SmallDisk::mount(&host);
+    if has_idle_lock {
+        host.tasklock("--name idle true").run().expect_code(0);
+    }
+    disk.fill();
+    set_age_in_days(&host.locks.write("empty.tasklock", ""), 1);
+
+    let run = host.tasklock("--name job --store-timeout 500ms true").run();
+
+    run.expect_code(code).expect_not_printed("\"\"");
+    assert_eq!(
+        run.stderr.contains("deleted the history of \"idle\", "),
+        has_idle_lock,
+        "{run}"
+    );
+}
+
 /// On a full disk, a run deletes the records of idle locks, but not a crash that the lock's next
 /// run has yet to report. "other" therefore finds no room, and exits with 69.
 #[test]
