@@ -53,7 +53,8 @@ impl CronMark {
     /// between their starts.
     ///
     /// When cron catches up after a jump of the clock, it also starts an entry several times for one due time,
-    /// but ten seconds apart. So a start doesn't count if it is within the start `window`, or between two minutes.
+    /// at most ten seconds apart. So a start doesn't count if it is within the start `window`, or between two
+    /// minutes. With `--jitter`, such a start can still fall on a whole minute, and then it does count.
     fn scheduled_after(&self, earlier: &CronMark, window: Duration) -> Option<Duration> {
         if self.takes.is_none() || self.takes != earlier.takes {
             return None;
