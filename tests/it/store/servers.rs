@@ -178,7 +178,7 @@ fn a_plain_url_may_name_one_node_of_a_cluster() {
 fn a_single_node_cluster_works_through_a_tunnel() {
     // The node announces an address that cannot be reached from here.
     let server = healthy_server()
-        .config("cluster-enabled", "yes")
+        .cluster_node()
         .config("cluster-announce-port", &free_port().to_string())
         .start();
     cluster::change_slots(&server, "ADDSLOTS", 0..cluster::SLOTS);

@@ -45,7 +45,7 @@ impl Cluster {
     pub(crate) fn with(more: impl Fn(Builder) -> Builder + Sync) -> Cluster {
         let start = || {
             let builder = Server::with()
-                .config("cluster-enabled", "yes")
+                .cluster_node()
                 .config(
                     "cluster-node-timeout",
                     &NODE_TIMEOUT.as_millis().to_string(),
