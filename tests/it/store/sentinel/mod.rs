@@ -11,6 +11,7 @@ mod failover_jobs;
 mod failover_requests;
 mod misconfiguration;
 mod quorum;
+mod replica_shortage;
 mod replicas;
 
 fn url_of_fakes(sentinels: &[&Fake]) -> String {

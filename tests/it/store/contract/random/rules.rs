@@ -135,6 +135,7 @@ impl Rules {
                     self.refuse(id);
                 }
             }
+            Acquire::FewReplicas(_) => panic!("no run requires replicas"),
             Acquire::Refused => panic!("every run has a new token"),
         }
     }
