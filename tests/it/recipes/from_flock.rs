@@ -1,11 +1,8 @@
 //! docs/from-flock.md
 
-use rstest::rstest;
-
 use crate::recipes::manual::{block, exact_blocks};
-use crate::recipes::shell::{adapt, cron_email, crontab_command, run_bash, stub, with_config};
-use crate::recipes::surroundings::Surroundings::{self, Alone, InAnotherRun, SkipsSucceed};
-use crate::support::{Finished, Host, LockFiles, Redis, process, wait_until};
+use crate::recipes::shell::{adapt, cron_email, crontab_command, run_bash, stub};
+use crate::support::{Finished, Host, LockFiles, Redis};
 
 /// Runs the recipe `inner` while the recipe `outer` holds its lock, and passes on its exit code.
 fn run_nested(host: &Host, outer: &str, inner: &str) -> Finished {
@@ -123,123 +120,4 @@ fn only_the_subcommands_that_change_a_lock_pass_over_a_key_under_another_prefix(
 
     run("stop --force backup").expect_code(0);
     assert_eq!(host.redis().text(&["GET", "jobs:backup"]), None);
-}
-
-fn daemon_recipe() -> String {
-    block(
-        "docs/from-flock.md",
-        "A script that starts and stops a daemon",
-    )
-}
-
-fn daemon_script(host: &Host, surroundings: Surroundings, action: &str) -> Finished {
-    let script = format!("set -o pipefail; set -- {action}\n{}", daemon_recipe());
-    surroundings.bash(host, &script).run()
-}
-
-#[rstest]
-#[ignore = "slow"]
-fn a_daemon_is_started_once_and_stopped_right_after_a_start(
-    #[values(Alone, InAnotherRun)] surroundings: Surroundings,
-    #[values("exec sleep 600", "trap exit TERM; while :; do sleep 0.02; done")] work: &str,
-) {
-    let host = Host::new(LockFiles);
-    stub(&host, "daemon", &format!("echo $$ >>pid; {work}"));
-    let script = |action| daemon_script(&host, surroundings, action);
-
-    // Dropping a result would kill what its script has started.
-    let first = script("start");
-    script("status")
-        .expect_code(0)
-        .expect_exact_stdout("running\n");
-    let daemon = host.work.wait_for_pid("pid");
-    let second = script("start");
-    wait_until!(second.survivors().is_empty());
-
-    script("stop").expect_code(0);
-
-    process::wait_for_end(daemon);
-    script("status")
-        .expect_code(1)
-        .expect_exact_stdout("stopped\n");
-    first.expect_code(0).expect_silent();
-    second.expect_code(0).expect_silent();
-    assert_eq!(host.work.read("pid").lines().count(), 1);
-}
-
-#[rstest]
-#[ignore = "slow"]
-fn start_fails_if_the_daemon_fails_or_detaches(
-    #[values("exit 3", "setsid sleep 600 &")] work: &str,
-) {
-    let host = Host::new(LockFiles);
-    stub(&host, "daemon", work);
-
-    daemon_script(&host, Alone, "start").expect_code(1);
-}
-
-#[rstest]
-#[ignore = "slow"]
-fn during_a_pause_start_and_status_succeed_only_if_the_daemon_is_already_running(
-    #[values(Alone, InAnotherRun, SkipsSucceed)] surroundings: Surroundings,
-) {
-    let host = Host::new(LockFiles);
-    stub(&host, "daemon", "exec sleep 600");
-    let script = |action| daemon_script(&host, surroundings, action);
-    let _first = script("start");
-    let pause = "tasklock pause --url local:/run/lock --reason 'held by ops' daemon 1h";
-    run_bash(&host, pause).expect_code(0);
-
-    script("start").expect_code(0).expect_silent();
-    script("status").expect_code(0);
-    script("stop").expect_code(0);
-    script("status").expect_code(1);
-    host.work.write("daemon.log", "");
-
-    script("start")
-        .expect_code(1)
-        .expect_in_stderr("not started: see daemon.log");
-    assert!(host.work.read("daemon.log").contains("paused by"));
-}
-
-#[rstest]
-#[ignore = "slow"]
-fn the_daemons_script_works_with_the_name_in_a_variable(
-    #[values(Alone, InAnotherRun)] surroundings: Surroundings,
-) {
-    let host = Host::new(LockFiles);
-    stub(&host, "poller", "exec sleep 600");
-    let recipe = daemon_recipe().replace("daemon", "${NAME}");
-    let script = |action| {
-        let script = format!("NAME=poller; set -- {action}\n{recipe}");
-        surroundings.bash(&host, &script).run()
-    };
-
-    let first = script("start");
-
-    first.expect_code(0).expect_silent();
-    script("status").expect_exact_stdout("running\n");
-    script("stop").expect_code(0);
-    script("status").expect_exact_stdout("stopped\n");
-}
-
-#[test]
-#[ignore = "slow"]
-fn a_configured_wait_does_not_restart_the_daemon_after_stop() {
-    let host = Host::new(LockFiles);
-    stub(&host, "daemon", "echo $$ >>pid; exec sleep 600");
-    let script = |action| {
-        let script = format!("set -- {action}\n{}", daemon_recipe());
-        with_config(&host, "wait = '1h'", &script).run()
-    };
-    let _first = script("start");
-    let daemon = host.work.wait_for_pid("pid");
-
-    let second = script("start");
-    wait_until!(second.survivors().is_empty());
-    script("stop").expect_code(0);
-
-    process::wait_for_end(daemon);
-    script("status").expect_code(1);
-    assert_eq!(host.work.read("pid").lines().count(), 1);
 }

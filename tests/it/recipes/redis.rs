@@ -25,7 +25,7 @@ fn an_environment_with_another_key_prefix_has_its_own_locks() {
     staging.expect_code(0).expect_in_stdout("backup  free");
 }
 
-/// The recipe is `tasklock forget 'deploy-*'`.
+/// The recipe is `tasklock forget 'preview-*'`, and docs/ci.md suggests the name `deploy-staging`.
 #[test]
 fn forget_deletes_only_the_records_of_the_matching_locks() {
     let host = Host::new(Redis);
@@ -33,18 +33,18 @@ fn forget_deletes_only_the_records_of_the_matching_locks() {
         host.tasklock(&format!("--name {name} --once-key v1 true"))
             .run()
     };
-    for name in ["deploy-a", "deploy-b", "backup"] {
+    for name in ["preview-a", "preview-b", "deploy-staging"] {
         run_once(name).expect_code(0);
     }
 
     let forget = run_bash(&host, &block("docs/redis.md", "Delete old records"));
 
     forget.expect_code(0).expect_exact_stdout(
-        "deploy-a: forgotten, so its job can run again (--once-key)\n\
-         deploy-b: forgotten, so its job can run again (--once-key)\n",
+        "preview-a: forgotten, so its job can run again (--once-key)\n\
+         preview-b: forgotten, so its job can run again (--once-key)\n",
     );
-    run_once("deploy-a").expect_code(0);
-    run_once("backup").expect_code(75);
+    run_once("preview-a").expect_code(0);
+    run_once("deploy-staging").expect_code(75);
 }
 
 /// The recipe pauses all locks on the old server, with the reason "Redis has moved", and waits for

@@ -3,6 +3,7 @@
 use rstest::rstest;
 
 use super::catch_up::{by_cron, host, invoices, log};
+use crate::docs::text;
 use crate::recipes::manual::{block, passage};
 use crate::recipes::shell::{crontab_command, stub};
 use crate::recipes::surroundings::Surroundings::{self, Alone, InAnotherRun};
@@ -84,6 +85,27 @@ fn an_entry_runs_with_lock_files_while_redis_is_down(
 
     run.expect_code(0).expect_silent();
     assert_eq!(log(&host), "ran");
+}
+
+/// Inside quotes, a shell keeps the backslash, which only cron removes.
+#[rstest]
+#[case::outage(PAGE, with_lock_files)]
+#[case::rerun("docs/scheduled-jobs.md", with_rerun)]
+fn a_run_by_hand_gets_the_same_quoted_date_as_a_run_by_cron(
+    #[case] page: &str,
+    #[case] change: fn(&str) -> String,
+    #[values(Alone, InAnotherRun)] surroundings: Surroundings,
+) {
+    needs!(SettableClock, LinuxHost);
+    assert!(text(page).contains("by hand, with `%` for each `\\%`"));
+    let host = host();
+    let entry = r#"tasklock --name invoices --cron '0 7 * * *' -- ./invoices.sh "$(date '+\%F')""#;
+    by_cron(&host, entry, "2041-06-01T07:00Z").expect_code(0);
+
+    let run = by_hand(&host, surroundings, &change(entry), "2041-06-01T07:10Z");
+
+    run.expect_code(0).expect_silent();
+    assert_eq!(log(&host), "2041-06-01 2041-06-01");
 }
 
 #[rstest]

@@ -97,8 +97,11 @@ fn a_morning_check_prints_a_warning_only_if_no_backup_has_succeeded() {
 #[test]
 fn a_backup_that_is_scheduled_every_half_hour_is_retried_until_it_succeeds() {
     let host = Host::new(Redis);
-    assert!(text(PAGE).contains("(`*/30 1-8 * * *`) and leave out `--wait`"));
-    let backup = nightly_entry().replace("--wait 6h ", "");
+    let advice = "(`*/30 1-8 * * *`), keep `--once-since 01:00`, and leave out `--wait`";
+    assert!(text(PAGE).contains(advice));
+    let backup = nightly_entry()
+        .replace("0 2 * * *", "*/30 1-8 * * *")
+        .replace("--wait 6h ", "");
 
     stub(&host, "backup.sh", "exit 3");
     for _ in 0..3 {

@@ -5,9 +5,10 @@ use std::fs;
 use jiff::Timestamp;
 use nix::sys::signal::Signal;
 use rstest::rstest;
+use yaml_rust2::Yaml;
 
 use super::host_with_clock;
-use crate::recipes::manual::{block, exact_blocks, table_rows, yaml};
+use crate::recipes::manual::{block, exact_blocks, passage, table_rows, yaml};
 use crate::recipes::shell::{
     adapt, bash, cron, cron_email, crontab_command, exec_start, hold, kill_all, log_lines,
     run_bash, stub, verify_units,
@@ -265,6 +266,65 @@ fn each_translated_timer_is_due_when_systemd_would_start_it() {
     }
 }
 
+/// The command of the CronJob's pod.
+fn pod_argv(cron_job: &Yaml) -> Vec<String> {
+    let container = &cron_job["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"][0];
+    let argv = container["command"].as_vec().unwrap().iter();
+    argv.map(|arg| arg.as_str().unwrap().to_owned()).collect()
+}
+
+#[test]
+fn the_cron_job_is_scheduled_in_the_zone_of_its_once_since() {
+    let cron_job = yaml(&block("docs/other-schedulers.md", "Kubernetes"));
+
+    assert_eq!(cron_job["spec"]["timeZone"].as_str(), Some("Etc/UTC"));
+    assert!(pod_argv(&cron_job).contains(&"01:00 UTC".to_owned()));
+}
+
+#[test]
+fn a_kubernetes_job_survives_two_evictions() {
+    let host = Host::new(Redis);
+    let cron_job = yaml(&block("docs/other-schedulers.md", "Kubernetes"));
+    let retries = cron_job["spec"]["jobTemplate"]["spec"]["backoffLimit"].as_i64();
+    let pod = bash(&host, r#"exec "$0" "$@""#).args(pod_argv(&cron_job));
+    assert!(retries >= Some(2));
+
+    stub(&host, "backup.sh", "echo up; exec sleep 600");
+    for _ in 0..2 {
+        let mut evicted = pod.clone().start();
+        evicted.wait_for_stdout("up\n");
+        evicted.signal(Signal::SIGTERM);
+        assert_eq!(evicted.wait().shell_status(), 143);
+    }
+
+    stub(&host, "backup.sh", "echo backing up");
+    pod.run().expect_code(0).expect_exact_stdout("backing up\n");
+}
+
+#[test]
+fn a_kubernetes_job_that_is_created_by_hand_needs_rerun_after_a_success() {
+    needs!(SettableClock);
+    let host = Host::with_clock(Redis);
+    stub(&host, "backup.sh", "echo backing up");
+    let mut argv = pod_argv(&yaml(&block("docs/other-schedulers.md", "Kubernetes")));
+    let run_at = |time: &str, argv: &[String]| {
+        host.clock().set(&format!("2040-02-10T{time}Z"));
+        let run = bash(&host, r#"exec "$0" "$@""#).args(argv).run();
+        run.expect_code(0).stdout.clone()
+    };
+    assert_eq!(run_at("02:00", &argv), "backing up\n");
+    assert_eq!(run_at("09:00", &argv), "");
+
+    let line = passage(
+        "docs/other-schedulers.md",
+        "add a line `",
+        "` below `- tasklock`",
+    );
+    argv.insert(1, yaml(&line)[0].as_str().unwrap().to_owned());
+
+    assert_eq!(run_at("09:10", &argv), "backing up\n");
+}
+
 /// The pod's command has `--ok-if-done`, `--once-since` and `--wait 6h`. The short TTL lets the lease
 /// of the killed pod expire soon.
 #[test]
@@ -272,14 +332,9 @@ fn each_translated_timer_is_due_when_systemd_would_start_it() {
 fn a_kubernetes_pod_succeeds_only_once_the_backup_is_done() {
     let host = Host::new(Redis);
     let cron_job = yaml(&block("docs/other-schedulers.md", "Kubernetes"));
-    assert_eq!(
-        cron_job["spec"]["jobTemplate"]["spec"]["backoffLimit"].as_i64(),
-        Some(1)
-    );
-    let container = &cron_job["spec"]["jobTemplate"]["spec"]["template"]["spec"]["containers"][0];
     let pod_with_wait = |wait: &str| {
-        let argv = container["command"].as_vec().unwrap().iter();
-        let argv = argv.map(|arg| arg.as_str().unwrap().replace("6h", wait));
+        let argv = pod_argv(&cron_job).into_iter();
+        let argv = argv.map(|arg| arg.replace("6h", wait));
         bash(&host, r#"exec "$0" "$@""#)
             .args(argv)
             .env("TASKLOCK_TTL", "3s")
@@ -308,12 +363,8 @@ fn a_kubernetes_standby_gets_its_whole_time_limit_after_a_hung_pod() {
     let host = Host::new(Redis);
     let recipe = block("docs/other-schedulers.md", "Kubernetes");
     assert!(!recipe.contains("activeDeadlineSeconds"));
-    let pod_spec = &yaml(&recipe)["spec"]["jobTemplate"]["spec"]["template"]["spec"];
-    let argv = pod_spec["containers"][0]["command"]
-        .as_vec()
-        .unwrap()
-        .iter();
-    let argv = argv.map(|arg| arg.as_str().unwrap().replace("2h", "3s"));
+    let argv = pod_argv(&yaml(&recipe)).into_iter();
+    let argv = argv.map(|arg| arg.replace("2h", "3s"));
     let pod = bash(&host, r#"exec "$0" "$@""#).args(argv);
     stub(&host, "backup.sh", "echo up; exec sleep $DURATION");
 
