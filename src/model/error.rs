@@ -106,7 +106,7 @@ pub enum StoreErrorKind {
     /// Redis command, it retries, because the error may be temporary. If the command is optional,
     /// tasklock assumes that the server doesn't allow it.
     UnknownError,
-    /// Too few replicas are ready for a grant. Or too few acknowledged it, so we released the lock again.
+    /// Too few replicas acknowledged the grant, so we released the lock again.
     NotReplicated,
     /// A lock file was released, but the run's result couldn't be written. Repeating the release
     /// wouldn't help, because another run may hold the lock by then.

@@ -54,8 +54,7 @@ pub use self::outcome::summary::{LossCause, Outcome, Summary};
 pub use self::outcome::verdict::{Displaced, Verdict};
 pub use self::request::claim::{Attempt, Claim, ReleaseReason, Replace, Replacement, RunResult};
 pub use self::request::replies::{
-    Acquire, EndReservation, Forget, Grant, Loss, Queued, Refresh, Refusal, Release,
-    ReplicaShortage, Skip,
+    Acquire, EndReservation, Forget, Grant, Loss, Queued, Refresh, Refusal, Release, Skip,
 };
 pub use self::request::warning::StoreWarning;
 pub use self::run::cron_timing::{CronTiming, Starter, due_time_of};

@@ -78,13 +78,9 @@ options! {
         /// Require N Redis replicas to confirm the lock
         ///
         /// A failover can lose a lock that hasn't been replicated. If fewer than N replicas
-        /// confirm, tasklock exits with 69, or does what --on-unavailable says. Use this option
-        /// only with Sentinel or Cluster.
-        ///
-        /// If Redis reports missing replicas, as after a failover, a run first waits for them: with
-        /// --wait for up to a minute (or a longer --store-timeout), and otherwise for as long as in
-        /// an outage. It doesn't wait for them if it has --replace, or `--on-unavailable run`
-        /// without --wait.
+        /// confirm within half of --store-timeout, the run gives up at once, even with --wait or
+        /// --cron. It exits with 69, or does what --on-unavailable says. Use this option only with
+        /// Sentinel or Cluster.
         ///
         /// With the URL of a single server, tasklock can't tell whether a missing replica has
         /// become the new master. N replicas then have to confirm each renewal too, or tasklock

@@ -31,9 +31,7 @@ impl AttemptOutcome {
         match self {
             AttemptOutcome::Replied(Acquire::Granted(_) | Acquire::Queued(_))
             | AttemptOutcome::Nested => true,
-            AttemptOutcome::Replied(
-                Acquire::Skipped(_) | Acquire::FewReplicas(_) | Acquire::Refused,
-            ) => false,
+            AttemptOutcome::Replied(Acquire::Skipped(_) | Acquire::Refused) => false,
         }
     }
 }

@@ -83,7 +83,7 @@ impl Replacer {
                 let _ = self.displace(store, claim, Targets::default(), timeout);
                 return Ok(());
             }
-            Acquire::Skipped(_) | Acquire::FewReplicas(_) | Acquire::Refused => return Ok(()),
+            Acquire::Skipped(_) | Acquire::Refused => return Ok(()),
         };
 
         // Take a second reading of the clock, in case the reply with the first was delayed.

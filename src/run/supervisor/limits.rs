@@ -1,13 +1,8 @@
 //! How long a run keeps requesting the lock. A limit of `None` means forever.
 
-use std::time::Duration;
-
 use super::earliest;
 use crate::model::{CronTiming, Plan};
 use crate::sys::Tick;
-
-/// Replicas are missing for 10 to 20 seconds after a failover. If that lasts much longer, somebody has to be told.
-const REPLICAS_WAIT_MAX: Duration = Duration::from_mins(1);
 
 #[derive(Debug)]
 pub struct Limits {
@@ -46,14 +41,6 @@ impl Limits {
             .usual
             .map(|usual| usual.max(self.cron_retries.unwrap_or(usual)));
         earliest([extended, self.deadline])
-    }
-
-    /// When a waiter stops waiting for replicas that have been missing `since` this time. Like a run that
-    /// doesn't wait, it gives them at least the store timeout.
-    pub fn for_replicas(&self, since: Tick, plan: &Plan) -> Tick {
-        let latest = since + REPLICAS_WAIT_MAX;
-        let limit = self.usual.map_or(latest, |usual| usual.min(latest));
-        self.within_deadline(limit.max(since + plan.store_timeout))
     }
 
     pub fn is_outage_silent(&self, now: Tick) -> bool {

@@ -168,9 +168,7 @@ fn a_token_can_be_tried_again_until_it_gets_the_lock() {
 fn a_failed_acquire_frees_the_lock_only_if_the_token_did_not_hold_it_before() {
     let host = Host::new(Redis);
     let acquire = "acquire job --ttl 5m --token some-token";
-    // Without INFO, the server grants the lock although it has no replica to confirm it.
-    host.redis()
-        .command(&["ACL", "SETUSER", "default", "-info"]);
+    // The server grants the lock, but has no replica to confirm it.
     let failing_acquire = format!("{acquire} --replicas 1");
 
     host.tasklock(&failing_acquire).run().expect_code(69);

@@ -11,7 +11,6 @@ mod failover_jobs;
 mod failover_requests;
 mod misconfiguration;
 mod quorum;
-mod replica_shortage;
 mod replicas;
 
 fn url_of_fakes(sentinels: &[&Fake]) -> String {

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
+use rstest::rstest;
 use tasklock::model::{Acquire, StoreErrorKind};
 
 use super::{demote, master_and_replica, promote, url_of_fakes};
@@ -11,7 +12,7 @@ use crate::support::proxy::{Loss, Proxy};
 use crate::support::redis::Server;
 use crate::support::sentinel::{Fake, Watched, wait_for_copy};
 use crate::support::store::{Client, FAILED, SUCCEEDED, TIMEOUT, TRY};
-use crate::support::{DONE, Host, Job, cluster, wait_until};
+use crate::support::{DONE, Host, Job, Redis, cluster, wait_until};
 
 /// The lock has its own name, because other tests use the shared Cluster too.
 fn client_requiring_replicas(url: &str, replicas: u32) -> Client {
@@ -64,6 +65,42 @@ fn a_lock_that_too_few_replicas_have_is_given_back() {
         other.acquire();
         other.finish(FAILED);
     }
+}
+
+/// The wait and the start window of `--cron` are both longer than the test may take.
+#[rstest]
+#[case::wait(&["--wait", "1h"], 69, "")]
+#[case::cron(&["--cron", "0 * * * *"], 69, "")]
+#[case::skip(&["--wait", "1h", "--on-unavailable", "skip"], 75, "")]
+#[case::run(&["--wait", "1h", "--on-unavailable", "run"], 0, "ran\n")]
+#[ignore = "slow"]
+fn a_run_gives_up_at_once_if_its_replica_is_missing(
+    #[case] args: &[&str],
+    #[case] code: i32,
+    #[case] output: &str,
+) {
+    let host = Host::new(Redis);
+
+    let run = host.tasklock("--name job --replicas 1").args(args);
+
+    run.sh("echo ran")
+        .run()
+        .expect_code(code)
+        .expect_exact_stdout(output)
+        .expect_in_stderr("0 of 1 replicas of redis://");
+}
+
+/// The reader finds a free slot, but the missing replica isn't what keeps it out.
+#[test]
+fn a_reader_behind_a_waiting_writer_is_only_skipped_while_the_replica_is_missing() {
+    let host = Host::new(Redis);
+    let _holder = Job::start(host.tasklock("--name job --slots 3"));
+    let writer = host.tasklock("--name job --replicas 1 --wait 1h true");
+    let _writer = writer.start_waiting();
+
+    let reader = host.tasklock("--name job --replicas 1 --slots 3 true");
+
+    reader.run().expect_error(75, "is next in the queue");
 }
 
 #[test]

@@ -39,9 +39,8 @@ function Denial.result_for_reason(reason, detail)
   return {skipped = reason}
 end
 
---- Builds the result that says what blocks the run.
+--- Builds the `skipped` result that says what blocks the run.
 function Denial.result_for_obstacle(obstacle, now)
-  if obstacle.shortage then return {few_replicas = obstacle.shortage} end
   if obstacle.first_waiter then
     return {skipped = {waiter_ahead = Records.table_or_empty(obstacle.first_waiter.holder)}}
   end
@@ -112,9 +111,8 @@ function Denial.skip(keys, request, obstacle, now)
   end
 
   -- Only a run that won't wait counts as skipped. Any other run will subscribe and then ask again, and every
-  -- run waits for the end of a recovery pause, and for missing replicas.
-  local is_delay = Pause.is_recovery(obstacle.pause) or obstacle.shortage
-  if request.mode == 'try' and not is_delay then Skips.record(keys, request, obstacle, now) end
+  -- run waits for the end of a recovery pause.
+  if request.mode == 'try' and not Pause.is_recovery(obstacle.pause) then Skips.record(keys, request, obstacle, now) end
   return Denial.result_for_obstacle(obstacle, now)
 end
 

@@ -135,7 +135,6 @@ impl Rules {
                     self.refuse(id);
                 }
             }
-            Acquire::FewReplicas(_) => panic!("no run requires replicas"),
             Acquire::Refused => panic!("every run has a new token"),
         }
     }

@@ -495,9 +495,7 @@ impl World<'_> {
                 }
             }
             Acquire::Queued(_) => {}
-            Acquire::Skipped(_) | Acquire::FewReplicas(_) | Acquire::Refused => {
-                self.runs[who] = None
-            }
+            Acquire::Skipped(_) | Acquire::Refused => self.runs[who] = None,
         }
 
         let after = &self.status();
