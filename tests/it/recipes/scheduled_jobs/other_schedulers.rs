@@ -31,7 +31,8 @@ fn each_minute_of_a_framework_scheduler_runs_once_despite_a_slow_task() {
     );
     let in_minute = |minute: &str| cron(&host, &entry).env("MINUTE", minute);
 
-    let _slow_task = in_minute("00").start();
+    // The lease has to outlast the jumps of the server's clock.
+    let _slow_task = in_minute("00").env("TASKLOCK_TTL", "3h").start();
     wait_until!(log_lines(&host) == 1);
 
     for (seconds, minute, code) in [
