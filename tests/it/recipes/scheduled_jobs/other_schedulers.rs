@@ -288,7 +288,7 @@ fn a_kubernetes_job_survives_two_evictions() {
     let cron_job = yaml(&block("docs/other-schedulers.md", "Kubernetes"));
     let retries = cron_job["spec"]["jobTemplate"]["spec"]["backoffLimit"].as_i64();
     let pod = bash(&host, r#"exec "$0" "$@""#).args(pod_argv(&cron_job));
-    assert!(retries >= Some(2));
+    assert_eq!(retries, Some(3));
 
     stub(&host, "backup.sh", "echo up; exec sleep 600");
     for _ in 0..2 {
