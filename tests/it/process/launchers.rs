@@ -250,6 +250,9 @@ fn a_step_that_doas_leaves_running_is_reported_and_keeps_the_lock() {
     let run = as_sudoer(&host, shell).start();
     let step = host.work.wait_for_pid("pid");
 
+    // doas installs its handler after it has started the script. An earlier SIGTERM would only kill doas.
+    let doas = parent(step).and_then(parent).unwrap();
+    wait_until!(process::catches(doas, SIGTERM));
     run.signal(SIGTERM);
 
     let alarm = format!("cannot send TERM to pid {step} (job) of another user");
