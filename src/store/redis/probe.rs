@@ -213,10 +213,10 @@ impl Probe {
     /// rights.
     pub fn forbidden_commands(&mut self, lock: &LockName, timeout: Duration) -> Vec<&'static str> {
         let channel = self.store.keyspace().channel(lock, "doctor");
-        let database = self.target().database();
+
+        // SELECT isn't tried here, because each connection has already sent it if the URL calls for it.
         let commands = [
             ("scan", cmd("scan").arg(0).take()),
-            ("select", cmd("select").arg(database).take()),
             ("wait", cmd("wait").arg(0).arg(0).take()),
             ("asking", cmd("asking")),
             ("cluster|slots", cmd("cluster").arg("slots").take()),

@@ -70,6 +70,19 @@ fn a_user_who_may_only_use_the_database_in_the_url_gets_no_warning(#[case] rules
 }
 
 #[test]
+fn select_is_only_needed_for_another_database_than_zero() {
+    let server = Server::with()
+        .persistent()
+        .user("job on nopass ~* &* +@all -select")
+        .start();
+    let url = url_with_login(&server.url(), "job");
+
+    expect_all_ok(&doctor(&url, ""));
+    expect_all_ok(&doctor(&format!("{url}/0"), ""));
+    doctor(&format!("{url}/1"), "").expect_code(77);
+}
+
+#[test]
 #[ignore = "slow"]
 fn the_failover_time_of_a_cluster_is_unknown_to_a_user_without_config() {
     let cluster = Cluster::with(|node| node.persistent().user("job on nopass ~* &* +@all -config"));
