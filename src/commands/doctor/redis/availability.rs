@@ -102,7 +102,8 @@ fn false_majority(report: &SentinelReport) -> Option<Finding> {
         (
             "that is too few for a real majority",
             "list every Sentinel in the URL, or use a name that resolves to all of them; a load \
-             balancer counts as one",
+             balancer counts as one. Sentinels that are gone still count until you run \"SENTINEL \
+             RESET MASTER-NAME\" on each of the others, 30 seconds apart",
         )
     } else {
         return None;

@@ -4,7 +4,7 @@ use super::{doctor, finding, url_with_login};
 use crate::support::proxy::Proxy;
 use crate::support::redis::{Builder, Server};
 use crate::support::rights::needs;
-use crate::support::sentinel::{Fake, Watched, url_of};
+use crate::support::sentinel::{Fake, MASTER, Watched, url_of};
 use crate::support::{Host, cluster, wait_until};
 
 /// Starts a replica, and waits until `master` has a replica that is online.
@@ -204,6 +204,27 @@ fn the_sentinels_in_the_url_have_to_give_a_real_majority() {
             .expect_level(level)
             .expect_in_text(fragment);
     }
+}
+
+#[test]
+#[ignore = "slow"]
+fn the_advice_about_replaced_sentinels_removes_the_warning() {
+    let watched = Watched::start();
+    let [remaining, replaced @ ..] = &watched.sentinels[..] else {
+        unreachable!()
+    };
+    for sentinel in replaced {
+        sentinel.kill();
+    }
+    let url = url_of(&[remaining.address()]);
+
+    let failover = finding(&doctor(&url, "--json"), "failover");
+    failover.expect_in_text("stands for 1 of 3 Sentinels");
+    let command = failover.advice.split('"').nth(1).expect(&failover.advice);
+    let command = command.replace("MASTER-NAME", MASTER);
+    remaining.command(&Vec::from_iter(command.split(' ')));
+
+    finding(&doctor(&url, "--json"), "failover").expect_level("ok");
 }
 
 #[test]
