@@ -82,7 +82,7 @@ pub(super) fn apply(command: &mut Command, values: &[&OsStr]) {
         Command::Status(args) => args.names = names,
         Command::History(args) => args.names = names,
         Command::Stats(args) => args.patterns = names,
-        Command::Pause(args) => args.locks.names = names,
+        Command::Pause(args) => args.names = names,
         Command::Resume(args) => args.names = names,
         Command::Forget(args) => args.locks.names = names,
         Command::Logs(args) => args.name = first,

@@ -15,8 +15,6 @@ use crate::model::limits::SLOTS_MAX;
 #[derive(Clone, Debug, Args)]
 pub struct LockArgs {
     /// Lock names, or patterns that match existing locks
-    ///
-    /// A pattern such as 'backup-*' doesn't cover a job that first runs later.
     #[arg(id = "name", value_name = "NAME", required = true)]
     pub names: Vec<LockName>,
 }
@@ -77,8 +75,11 @@ impl StopArgs {
 /// The arguments of `tasklock pause`.
 #[derive(Clone, Debug, Args)]
 pub struct PauseArgs {
-    #[command(flatten)]
-    pub locks: LockArgs,
+    /// Lock names, or patterns that match existing locks
+    ///
+    /// A pattern such as 'backup-*' doesn't cover a job that first runs later.
+    #[arg(id = "name", value_name = "NAME", required = true)]
+    pub names: Vec<LockName>,
 
     /// Duration or end of the pause, such as 2h or 18:00
     ///
