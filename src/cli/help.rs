@@ -31,7 +31,7 @@ const SHORT_LAYOUT_FOR_RUN: &str = "{about}\n{usage-heading} {usage}\n\n{all-arg
 const SHORT_NOTES_FOR_RUN: &str = "\
 WHEN repeats the five fields of the crontab entry, as in '*/5 * * * *'.
 DUR is a duration such as 30s or 5m. The exit code is the command's own, or
-75 (skipped), 79 (lock lost), 69 (store unreachable) or 124 (timed out).";
+75 (skipped), 79 (lock lost), 69 (store unavailable) or 124 (timed out).";
 
 /// Renders `-h` for the main command or a subcommand.
 pub fn short_help(syntax: &Syntax) -> String {

@@ -190,7 +190,7 @@ fn clause(incident: &Incident, facts: &Facts<'_>) -> String {
             )
         }
         Incident::StoreFailed(error) => format!("did not run: {}", escape(&error.message)),
-        Incident::RanUnlocked => "ran without the lock, because the store was unreachable".into(),
+        Incident::RanUnlocked => "ran without the lock, because the store was unavailable".into(),
         Incident::PreviousRunCrashed(slot) => {
             format!(
                 "found that the previous run on {} {}",

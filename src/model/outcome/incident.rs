@@ -17,9 +17,9 @@ pub enum Incident {
     /// An error kept the command from starting.
     NotStarted(Failure),
     LockLost(LossCause),
-    /// The store was unreachable or refused the request.
+    /// The store was unavailable or refused the request.
     StoreFailed(StoreError),
-    /// The store was unreachable, so the command ran without the lock (`--on-unavailable run`).
+    /// The store was unavailable, so the command ran without the lock (`--on-unavailable run`).
     RanUnlocked,
     /// The previous run, which held this slot, left no result.
     PreviousRunCrashed(Box<Slot>),
@@ -27,7 +27,7 @@ pub enum Incident {
     LastAttemptCrashed,
     /// This signal to tasklock ended the job.
     Terminated(Signal),
-    /// The run is still waiting, but hasn't reached the store for a long time.
+    /// The run is still waiting, and the store has been unavailable for a long time.
     WaitingForStore(StoreError),
     /// The command succeeded, but the store doesn't know that.
     SuccessNotRecorded,

@@ -93,7 +93,7 @@ impl Advice {
             ),
             // A run that can't reach the store leaves no trace there.
             Advice::Abandoned => format!(
-                "its entry may have been moved or removed, or the store was unreachable; if it is \
+                "its entry may have been moved or removed, or the store was unavailable; if it is \
                  retired, run: {}",
                 command("forget")
             ),

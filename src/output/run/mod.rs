@@ -71,7 +71,7 @@ impl RunLog {
             Notice::StoreIsBack => info!(
                 target: ALWAYS,
                 event = EventCode::Acquired.as_str(),
-                "the store is reachable again: got \"{name}\", starting the command"
+                "the store is available again: got \"{name}\", starting the command"
             ),
             Notice::Acquired { fence, waited } => info!(
                 event = EventCode::Acquired.as_str(),

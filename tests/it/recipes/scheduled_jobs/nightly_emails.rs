@@ -294,7 +294,7 @@ fn ten_minutes_without_redis(fleet: &mut Fleet, day: i64) {
         let end = match email.contains("skipped") {
             true => "skipped: \"backup\" is done: root@web* did it at 02:* ago)\n",
             false => {
-                "the store is reachable again: got \"backup\", starting the command\n\
+                "the store is available again: got \"backup\", starting the command\n\
                  tasklock: \"backup\" succeeded after *s\n"
             }
         };
@@ -323,7 +323,7 @@ fn an_outage_at_the_end(fleet: &mut Fleet, day: i64) {
         second,
         "tasklock: waiting for \"backup\": cannot reach redis://127.0.0.1:*: connection refused; \
          trying again\n\
-         tasklock: the store is reachable again: got \"backup\", starting the command\n\
+         tasklock: the store is available again: got \"backup\", starting the command\n\
          tasklock: the last run of \"backup\" left no result (root@web1, 02:0*): it was killed, \
          or its host or Redis went down; running the command again\n\
          tasklock: \"backup\" succeeded after *s\n",
