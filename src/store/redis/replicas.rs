@@ -103,9 +103,10 @@ impl Replication {
             return Ok(());
         };
 
-        // Only Sentinels can tell us that a master which accepts writes has been replaced.
+        // Only with Sentinel or a Cluster can we tell that a master which accepts writes may be replaced.
         let route = store.route_mut();
-        let may_be_replaced = route.target().master().is_some() && !route.confirm_master(deadline);
+        let can_tell = route.target().master().is_some() || route.is_cluster();
+        let may_be_replaced = can_tell && !route.confirm_master(deadline);
         let missed_at = self.result_missed_at.get_or_insert_with(Instant::now);
         if may_be_replaced || missed_at.elapsed() < PROMOTION_UNNOTICED_MAX {
             return Err(Error::MasterInDoubt(shortfall));

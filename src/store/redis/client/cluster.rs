@@ -13,11 +13,16 @@ use redis::{
 };
 
 use super::connection::Connection;
+use super::resolver::{self, Freshness};
 use super::server::Server;
+use super::socket::Socket;
 use crate::store::redis::error::Result;
 
 /// The placeholder that a node announces if the Cluster prefers host names but the node has none.
 const UNKNOWN_HOST: &str = "?";
+
+/// A Cluster with fewer masters can't promote a replica, because that takes a majority of the masters.
+const MASTERS_FOR_FAILOVER: usize = 3;
 
 /// The nodes that the Cluster last listed. Clones share the list, so that a connection that is opened
 /// late in a run, such as the one for recorded output, works even if the nodes in the URL are gone.
@@ -85,6 +90,32 @@ pub fn is_standalone(connection: &mut Connection, deadline: Instant) -> Result<b
     };
     let fields: HashMap<String, Value> = from_redis_value(reply).unwrap_or_default();
     Ok(matches!(fields.get("mode"), Some(Value::BulkString(mode)) if mode == b"standalone"))
+}
+
+/// Whether the masters that this host can't reach are enough to replace the master behind `connection`.
+/// If that master is cut off together with this host, it goes on accepting writes until its
+/// `cluster-node-timeout` has passed.
+///
+/// A server that refuses to list the masters is trusted, so that a missing replica doesn't stop its jobs.
+pub fn is_cut_off(connection: &mut Connection, deadline: Instant) -> Result<bool> {
+    let masters = match connection.query(&slots_command(), deadline) {
+        Ok(reply) => masters(reply, &connection.endpoint().server),
+        Err(error) if error.is_reply() => return Ok(false),
+        Err(error) => return Err(error),
+    };
+    if masters.len() < MASTERS_FOR_FAILOVER {
+        return Ok(false);
+    }
+
+    let addresses: Vec<_> = masters
+        .iter()
+        .filter_map(|master| resolver::resolve(master, Freshness::Remembered, deadline).ok())
+        .map(|answer| answer.addresses)
+        .collect();
+
+    // Only connect, because on a distant Cluster, TLS and a login would outlast the deadline.
+    let half = masters.len().div_ceil(2);
+    Ok(!Socket::can_reach(half, &addresses, deadline))
 }
 
 pub fn slots_command() -> Cmd {

@@ -415,10 +415,16 @@ impl Route {
     /// Whether we can be sure that the server in use is still the only master. Call this when
     /// replicas are missing, because one of them may have been promoted.
     pub fn confirm_master(&mut self, deadline: Instant) -> bool {
-        // A Cluster master refuses writes once it is cut off from the other nodes, so we can trust
-        // it. With a standalone server, we have no way to tell.
+        if self.is_cluster() {
+            // Don't use `send`. During a migration, it would replace the connection, and with it the
+            // holder's subscription.
+            let result = self.on_connection(|connection| cluster::is_cut_off(connection, deadline));
+            return matches!(result, Some(Ok(false)));
+        }
+
+        // With a standalone server, we have no way to tell.
         if self.target.master().is_none() {
-            return self.is_cluster();
+            return false;
         }
 
         let is_confirmed = self.vote(halfway(deadline));

@@ -1,5 +1,6 @@
 //! A socket whose reads and writes time out at a deadline.
 
+use std::collections::BTreeSet;
 use std::io::{self, ErrorKind, Read, Write};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::{Duration, Instant};
@@ -99,6 +100,31 @@ impl Socket {
 
         race.untried = untried.len();
         race
+    }
+
+    /// Whether at least `wanted` of the `servers` accept a connection at one of their addresses. All are
+    /// tried in parallel, so that a dead server delays nothing.
+    pub fn can_reach(wanted: usize, servers: &[Vec<SockAddr>], deadline: Instant) -> bool {
+        let mut pending: Vec<(usize, Socket)> = Vec::new();
+        for (server, addresses) in servers.iter().enumerate() {
+            for address in addresses {
+                if let Ok(socket) = Socket::start_connecting(address, deadline) {
+                    pending.push((server, socket));
+                }
+            }
+        }
+
+        let mut reached = BTreeSet::new();
+        while reached.len() < wanted && !pending.is_empty() && !deadline::has_passed(deadline) {
+            let sockets: Vec<_> = pending.iter().map(|(_, socket)| socket.as_fd()).collect();
+            if let Some(index) = poll::first_writable(&sockets, deadline::time_left(deadline)) {
+                let (server, socket) = pending.swap_remove(index);
+                if matches!(socket.inner.take_error(), Ok(None)) {
+                    reached.insert(server);
+                }
+            }
+        }
+        reached.len() >= wanted
     }
 
     /// Returns a socket that becomes writable once it has connected or failed.

@@ -2,4 +2,5 @@
 
 mod discovery;
 mod failover;
+mod partition;
 mod resharding;

@@ -13,7 +13,7 @@ use crate::support::rights::{leave_out, needs};
 use crate::support::{DONE, Host, Job, Scratch, static_binary, wait_for_some};
 
 /// Makes connections to `address` time out, as if its host were gone, by filling a listener's backlog.
-pub(super) fn swallow_connections(address: SocketAddr) -> (Socket, Vec<TcpStream>) {
+pub(crate) fn swallow_connections(address: SocketAddr) -> (Socket, Vec<TcpStream>) {
     let listener = Socket::new(Domain::IPV4, Type::STREAM, None).unwrap();
     listener.set_reuse_address(true).unwrap();
     listener.bind(&address.into()).unwrap();

@@ -4,7 +4,7 @@ mod clock;
 mod connecting;
 mod data_loss;
 mod flush;
-mod host_names;
+pub(super) mod host_names;
 mod key_expiry;
 mod keys;
 mod killed_waiters;
