@@ -106,8 +106,10 @@ pub enum StoreErrorKind {
     /// Redis command, it retries, because the error may be temporary. If the command is optional,
     /// tasklock assumes that the server doesn't allow it.
     UnknownError,
-    /// Too few replicas acknowledged the grant, so we released the lock again.
+    /// Too few replicas acknowledged the grant, so we gave it back, or too few acknowledged its return.
     NotReplicated,
+    /// Like `NotReplicated`, but the run was asked to stop while it had the grant.
+    StoppedUnconfirmed,
     /// A lock file was released, but the run's result couldn't be written. Repeating the release
     /// wouldn't help, because another run may hold the lock by then.
     NotRecorded,
@@ -202,6 +204,7 @@ impl StoreError {
     /// Whether the store is to blame for the error, rather than the configuration or a bug. These
     /// are the errors that `--on-unavailable` applies to.
     pub fn is_unavailable(&self) -> bool {
-        self.is_transient() || self.kind == StoreErrorKind::NotReplicated
+        use StoreErrorKind::{NotReplicated, StoppedUnconfirmed};
+        self.is_transient() || matches!(self.kind, NotReplicated | StoppedUnconfirmed)
     }
 }

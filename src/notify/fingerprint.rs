@@ -194,7 +194,7 @@ fn store_error_name(kind: StoreErrorKind) -> &'static str {
         | Kind::Moving
         | Kind::Resolving
         | Kind::UnknownError => "unavailable",
-        Kind::NotReplicated => "NotReplicated",
+        Kind::NotReplicated | Kind::StoppedUnconfirmed => "NotReplicated",
         Kind::NotRecorded => "NotRecorded",
         Kind::Denied => "Denied",
         Kind::NoPermission => "NoPermission",

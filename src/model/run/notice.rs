@@ -27,7 +27,7 @@ pub enum Notice {
     },
     /// A run without `--wait` sleeps for this long because of a recovery pause.
     Delayed(Duration),
-    /// A waiting run can't reach the store. This notice is sent after every failed attempt.
+    /// The store is unavailable to a waiting run. This notice is sent after every failed attempt.
     WaitingForStore {
         error: StoreError,
         outage: Outage,
@@ -112,12 +112,14 @@ pub struct ReleaseFailure {
     pub expires_in: Option<Duration>,
 }
 
-/// A period in which a waiting run can't reach the store.
+/// A period in which the store is unavailable to a waiting run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Outage {
     pub since: Tick,
     /// Whether the outage has lasted too long to be an ordinary server restart.
     pub is_long: bool,
+    /// When the run will give up, if it is waiting for replicas.
+    pub replica_limit: Option<Tick>,
 }
 
 /// What happens to the command after a timeout or the loss of the lock.

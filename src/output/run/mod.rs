@@ -30,10 +30,9 @@ pub struct RunLog {
 
 impl RunLog {
     pub fn new(plan: &Plan, display: WaitDisplay) -> RunLog {
-        let name = plan.claim.name.clone();
         RunLog {
-            wait: WaitLog::new(name.clone(), display, plan.reminders),
-            name,
+            name: plan.claim.name.clone(),
+            wait: WaitLog::new(plan, display),
         }
     }
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tracing::{Level, enabled, warn};
 
-use crate::model::{EventCode, Grant, LockName, Outage, Queued, Repeat, Slot, StoreError};
+use crate::model::{EventCode, Grant, LockName, Outage, Plan, Queued, Repeat, Slot, StoreError};
 use crate::output::describe;
 use crate::output::log::{ALWAYS, Json, status_line};
 use crate::output::time::clock_time_in;
@@ -26,20 +26,26 @@ pub struct WaitLog {
     display: WaitDisplay,
     /// How often to repeat the message about an ongoing outage.
     reminders: Repeat,
-    /// When the user was first shown that the run is in the queue.
-    queued_at: Option<Tick>,
+    /// When the run's first request was due. An outage can precede the run's time in the queue.
+    waiting_since: Tick,
+    /// Whether the user has been shown that the run is in the queue.
+    was_queued: bool,
     /// When the last message about an outage was shown.
     outage_shown_at: Option<Tick>,
+    /// The last limit on the wait for replicas that the user has been told.
+    shown_replica_limit: Option<Tick>,
 }
 
 impl WaitLog {
-    pub fn new(name: LockName, display: WaitDisplay, reminders: Repeat) -> WaitLog {
+    pub fn new(plan: &Plan, display: WaitDisplay) -> WaitLog {
         WaitLog {
-            name,
+            name: plan.claim.name.clone(),
             display,
-            reminders,
-            queued_at: None,
+            reminders: plan.reminders,
+            waiting_since: Tick::now() + plan.delay,
+            was_queued: false,
             outage_shown_at: None,
+            shown_replica_limit: None,
         }
     }
 
@@ -62,12 +68,12 @@ impl WaitLog {
     /// Redraws the status line. `until` is when the run gives up, or `None` if it waits forever.
     pub fn update_status_line(&mut self, queued: &Queued, until: Option<Tick>) {
         let now = Tick::now();
-        let queued_at = *self.queued_at.get_or_insert(now);
+        self.was_queued = true;
         let time_left = until.map(|until| until.since(now));
         status_line::show(&describe::wait(
             &self.name,
             queued,
-            now.since(queued_at),
+            now.since(self.waiting_since),
             time_left,
             status_line::columns(),
         ));
@@ -77,7 +83,7 @@ impl WaitLog {
     /// forever.
     pub fn log_queued(&mut self, queued: &Queued, until: Option<Tick>) {
         let now = Tick::now();
-        self.queued_at.get_or_insert(now);
+        self.was_queued = true;
 
         let time_left = until.map(|until| until.since(now));
         let limit = match time_left {
@@ -97,8 +103,8 @@ impl WaitLog {
         );
     }
 
-    /// Logs an outage when it is first noticed, and again whenever a reminder is due. With
-    /// `--quiet`, only long outages are logged.
+    /// Logs an outage when it is first noticed, when it turns into a wait for replicas, and whenever a
+    /// reminder is due. With `--quiet`, only long outages are logged.
     pub fn log_outage(&mut self, error: &StoreError, outage: Outage) {
         if !outage.is_long && !enabled!(Level::WARN) {
             return;
@@ -108,15 +114,24 @@ impl WaitLog {
 
         // Ignore the last message if it was about an earlier outage.
         let last_shown = self.outage_shown_at.filter(|&time| time > outage.since);
-        if !self.reminders.is_due(last_shown, now) {
+        let has_new_limit = outage.replica_limit > self.shown_replica_limit;
+        if !has_new_limit && !self.reminders.is_due(last_shown, now) {
             return;
         }
 
         self.outage_shown_at = Some(now);
+        self.shown_replica_limit = self.shown_replica_limit.max(outage.replica_limit);
+
+        let time_left = outage.replica_limit.map(|limit| limit.since(now));
+        let limit = match time_left {
+            Some(time_left) => format!(" for about {}", show_duration(time_left)),
+            None => String::new(),
+        };
         warn!(
             target: ALWAYS,
             event = EventCode::WaitingForStore.as_str(),
-            "waiting for \"{}\": {error}; trying again",
+            left_ms = time_left.map(millis),
+            "waiting for \"{}\": {error}; trying again{limit}",
             self.name
         );
     }
@@ -126,11 +141,11 @@ impl WaitLog {
         status_line::clear();
 
         // With `-v`, an "acquired" message has already been logged, so don't repeat it.
-        if let Some(queued_at) = self.queued_at
+        if self.was_queued
             && let Some(grant) = grant
             && !enabled!(Level::INFO)
         {
-            let waited = Tick::now().since(queued_at);
+            let waited = Tick::now().since(self.waiting_since);
             warn!(
                 event = EventCode::Acquired.as_str(),
                 fence = grant.fence.0,

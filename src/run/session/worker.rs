@@ -16,7 +16,7 @@ use crate::model::{Acquire, Attempt, AttemptOutcome, Claim, HeldSlot, ReleaseRea
 use crate::output::store_warning::log_store_warning;
 use crate::run::acquire::applicant::Applicant;
 use crate::store::redis::adopt_hosts;
-use crate::store::{Location, LockClient, wait_for_lookups};
+use crate::store::{self, Location, LockClient, wait_for_lookups};
 use crate::sys::mailbox::MailboxSender;
 use crate::sys::{self, Tick};
 
@@ -254,14 +254,8 @@ impl Task {
                 acquire_after_lookup(&mut *store, applicant, attempt, timeout)
             }
             Request::Probe => {
-                // A preview needs no more rights than the request for the lock.
                 let sent_at = Tick::now();
-                let attempt = Attempt {
-                    waits: false,
-                    waited: Duration::ZERO,
-                };
-                let result = store.admin().preview(applicant.claim(), attempt, timeout);
-                Reply::Probed(sent_at, result.map(drop))
+                Reply::Probed(sent_at, probe(&mut *store, applicant.claim(), timeout))
             }
             Request::Refresh => {
                 let sent_at = Tick::now();
@@ -273,6 +267,19 @@ impl Task {
         };
         Answer { reply, store }
     }
+}
+
+/// Finds out whether the store is ready for a request for the lock.
+fn probe(store: &mut dyn LockClient, claim: &Claim, timeout: Duration) -> store::Result<()> {
+    store.confirm_return(claim, timeout)?;
+
+    // A preview needs no more rights than the request for the lock.
+    let attempt = Attempt {
+        waits: false,
+        waited: Duration::ZERO,
+    };
+    store.admin().preview(claim, attempt, timeout)?;
+    Ok(())
 }
 
 /// Requests the lock, first waiting for DNS if the server's name hasn't been looked up yet.

@@ -3,7 +3,7 @@
 //! A lock's main key, which the scripts call `lock`, is the key prefix followed by the lock's name,
 //! as in `jobs:backup`. Its other keys add braces and a suffix, as in `{jobs:backup}:state`.
 
-use crate::model::{LockName, Slot};
+use crate::model::LockName;
 
 /// The part of a Redis database that belongs to tasklock, as set by `--key-prefix`.
 #[derive(Clone)]
@@ -87,9 +87,9 @@ impl LockKeys {
     /// While a Cluster is migrating the keys to another node, it rejects any script call that lists
     /// a nonexistent key. The `lock` key only exists while semaphore slot 0 is held, so a run that
     /// holds any other slot passes `state` twice instead.
-    pub fn minimal(&self, own_slot: Option<&Slot>) -> Vec<String> {
+    pub fn minimal(&self, own_slot: Option<u32>) -> Vec<String> {
         let state = self.tagged("state");
-        if own_slot.is_some_and(|slot| slot.slot > 0) {
+        if own_slot.is_some_and(|number| number > 0) {
             vec![state.clone(), state]
         } else {
             vec![self.lock.clone(), state]

@@ -7,7 +7,7 @@ use super::client::Receipt;
 use super::client::deadline::{halfway, time_left};
 use super::error::{Error, Result, Shortfall};
 use super::store::RedisStore;
-use crate::model::{Claim, StoreWarning};
+use crate::model::{Claim, Fence, StoreWarning};
 
 /// How long to wait for replicas that already failed to acknowledge the previous renewal. Keep this
 /// short, because it delays every renewal's result, which may include a request to stop the job.
@@ -16,6 +16,16 @@ const DEGRADED_WAIT: Duration = Duration::from_millis(100);
 /// How long after promoting a replica the Sentinels may still name the old master. They need about
 /// two seconds to notice the promotion and tell each other.
 const PROMOTION_UNNOTICED_MAX: Duration = Duration::from_secs(5);
+
+/// A grant that too few replicas have acknowledged, so that the run has to give it back.
+#[derive(Clone)]
+pub struct UnconfirmedGrant {
+    pub slot_number: u32,
+    pub fence: Fence,
+    /// How long the run had waited for the grant.
+    pub waited: Duration,
+    pub shortfall: Shortfall,
+}
 
 /// What a run knows about the replicas.
 #[derive(Default)]
@@ -40,7 +50,7 @@ impl Replication {
         }
 
         // Use only half of the remaining time. If replicas are missing, the caller needs the other
-        // half to check for a failover or to release the lock.
+        // half to check for a failover or to give the lock back.
         let mut wait = time_left(halfway(deadline));
         if self.is_degraded {
             wait = wait.min(DEGRADED_WAIT);

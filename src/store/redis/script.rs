@@ -15,6 +15,7 @@ pub static ACQUIRE: Script = script!("acquire.lua");
 pub static END_RESERVATION: Script = script!("end_reservation.lua");
 pub static EXPIRE: Script = script!("expire.lua");
 pub static FORGET: Script = script!("forget.lua");
+pub static GIVE_BACK: Script = script!("give_back.lua");
 pub static HOLDERS: Script = script!("holders.lua");
 pub static OUTPUT: Script = script!("output.lua");
 pub static PAUSE: Script = script!("pause.lua");

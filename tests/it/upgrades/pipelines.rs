@@ -42,6 +42,23 @@ fn either_version_continues_the_pipeline_of_the_other(
     next_pipeline.wait().expect_code(0);
 }
 
+/// The server has no replica, so the step gives its grant back.
+#[rstest]
+#[ignore = "needs an earlier release: tests/release-checks"]
+fn either_version_can_begin_a_pipeline_whose_first_grant_was_given_back(
+    #[values(Earlier, Current)] version: Version,
+) {
+    let host = Host::new(Redis);
+    host.client("crashed").holding().kill();
+    let step = "--name job --step-of 4711 --keep 0";
+    let unconfirmed = Current.command(&host, step).args(["--replicas", "1"]);
+    unconfirmed.arg("true").run().expect_code(69);
+
+    for args in ["status job", "--name job true", &format!("{step} true")] {
+        version.command(&host, args).run().expect_code(0);
+    }
+}
+
 /// A pipeline (`--step-of ID`) is overtaken if another run gets the lock between its steps. Its
 /// next step exits with 79, because it could undo the newer work.
 #[rstest]

@@ -89,6 +89,9 @@ pub enum Error {
     #[error(transparent)]
     NotReplicated(Shortfall),
 
+    #[error("{0}, and the run was asked to stop")]
+    StoppedUnconfirmed(Shortfall),
+
     /// Too few replicas acknowledged a renewal or a result, and one of the missing replicas may have been
     /// promoted to master.
     #[error(transparent)]
@@ -164,6 +167,7 @@ impl Error {
             Error::ClosesOnScripts { .. } => StoreErrorKind::Closed,
             Error::IsSentinel { .. } => StoreErrorKind::UnknownCommand,
             Error::NotReplicated(_) => StoreErrorKind::NotReplicated,
+            Error::StoppedUnconfirmed(_) => StoreErrorKind::StoppedUnconfirmed,
             Error::DamagedRecord => StoreErrorKind::Bug,
 
             Error::SentinelsDisagree

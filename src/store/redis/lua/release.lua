@@ -31,7 +31,6 @@
 -- If the run's result is recorded, the reply's attachment is the length of the series of failures that the
 -- run belongs to or has ended.
 
-local Counter = require('lib.counter')
 local DueTime = require('lib.due_time')
 local Expiry = require('lib.expiry')
 local History = require('lib.history')
@@ -50,7 +49,7 @@ local Schedule = require('lib.schedule')
 local Skips = require('lib.skips')
 local Slot = require('lib.slot')
 local Slots = require('lib.slots')
-local Tally = require('lib.tally')
+local UnusedGrant = require('lib.unused_grant')
 
 --- How many milliseconds a released token is barred from acquiring the lock again. The token is barred for
 --- longer if an acquire request went unanswered, because that request may still be in flight.
@@ -110,30 +109,14 @@ local function bar_token(keys, request, mark, slot, is_late)
   redis.call('SET', keys.released, mark, 'PX', length)
 end
 
---- Frees the caller's slot and returns the slot's new record.
-local function free_slot(keys, request, lock, slot, now)
-  if request.outcome then
-    History.append(keys, slot, request, now)
-  else
-    -- The run never used its grant. Give the lock back the count of skipped runs that the grant moved into
-    -- the slot.
-    Counter.increment(keys, 'skips', slot.skips or 0)
-    Tally.add(keys, Tally.checked(slot.skip_tally))
-  end
+--- Moves the caller's run to the history. Returns the slot's new record, which has yet to be saved.
+local function finish_run(keys, request, slot, now)
+  History.append(keys, slot, request, now)
 
   slot.ends = 0
   if not has_command_started(request) then slot.closed_until = 0 end
 
-  local reserved_until = Records.natural(slot.reserved_until) or 0
-  if request.holder.step_of and request.is_success then
-    slot = Pipeline.complete_step(keys, request, slot, now)
-  elseif request.holder.step_of and not request.outcome and reserved_until > now then
-    -- The step never used its grant, so its pipeline gets the rest of its reservation back.
-    slot = Pipeline.reserve(slot, request, reserved_until - now, now)
-  end
-
-  Slot.save(keys, slot, now)
-  if slot.slot == 0 then Slot.sync_lock_key(keys, lock.pause, slot, now) end
+  if request.holder.step_of and request.is_success then return Pipeline.complete_step(keys, request, slot, now) end
   return slot
 end
 
@@ -200,6 +183,20 @@ local function record_result(keys, request, lock, slot, was_stopped, now)
   end
 
   if next(once) then Once.save(keys, once) end
+end
+
+--- Frees the caller's slot and returns the slot's new record.
+local function free_slot(keys, request, lock, slot, now)
+  if request.outcome then
+    record_result(keys, request, lock, slot, slot.stop ~= nil, now)
+    slot = finish_run(keys, request, slot, now)
+  else
+    slot = UnusedGrant.undo(keys, request, lock, slot, now)
+  end
+
+  Slot.save(keys, slot, now)
+  if slot.slot == 0 then Slot.sync_lock_key(keys, lock.pause, slot, now) end
+  return slot
 end
 
 --- Returns the number of attempts if the job may not be tried again, otherwise nil. If the request is a duplicate
@@ -311,10 +308,7 @@ local function main()
     Restore.records(keys, request, lock, slot)
     Restore.protect_other_holders(keys, lock, slot, now)
   end
-  if slot then
-    record_result(keys, request, lock, slot, slot.stop ~= nil, now)
-    slot = free_slot(keys, request, lock, slot, now)
-  end
+  if slot then slot = free_slot(keys, request, lock, slot, now) end
   local is_lost = not slot and not is_repeated
   if is_lost then OwnSlot.record_loss(keys, request.token, 0, now) end
   if keys.queue then Queue.wake_first(keys, now) end

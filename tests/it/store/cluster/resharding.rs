@@ -4,12 +4,13 @@ use std::thread;
 use std::time::Duration;
 
 use redis::Value;
+use rstest::rstest;
 use tasklock::model::{Release, StoreErrorKind};
 
-use crate::store::{LOCK_KEY, STATE_KEY, acquire_error};
+use crate::store::{LOCK_KEY, STATE_KEY, acquire_error, read_record};
 use crate::support::cluster::{Cluster, id_of, slot_of};
 use crate::support::redis::Server;
-use crate::support::store::{FAILED, wait_for_wake};
+use crate::support::store::{FAILED, TRY, wait_for_wake};
 use crate::support::{Host, wait_for_some, wait_until};
 
 /// Moves keys between two nodes.
@@ -118,6 +119,35 @@ fn a_lock_can_be_released_during_a_migration() {
     hosts[0].client("next").acquire();
 }
 
+/// No lock is granted during a migration, so this one begins while the run is waiting for its replicas.
+#[rstest]
+#[ignore = "slow"]
+fn an_unconfirmed_grant_can_be_given_back_during_a_migration(#[values(0, 1)] slot: u32) {
+    let cluster = Cluster::start();
+    let host = Host::with_url(&cluster.url());
+    let source = cluster.master_of(LOCK_KEY);
+    let other = (slot == 1).then(|| host.client("other").slots(2).holding());
+    let mut run = host.client("run").slots(2);
+    run.claim.replicas = 2;
+
+    thread::scope(|scope| {
+        let attempt = scope.spawn(|| run.store.acquire(&run.claim, TRY, Duration::from_secs(12)));
+        wait_until!(source.number(&["HEXISTS", STATE_KEY, &slot.to_string()]) == 1);
+
+        // This deletes the lock key, which the return of slot 1 has to do without.
+        if let Some(mut other) = other {
+            other.finish(FAILED);
+        }
+        begin_migration(source, cluster.other_than(LOCK_KEY));
+        assert_ne!(read_record(source, &slot.to_string())["ends"], 0);
+
+        let error = attempt.join().unwrap().unwrap_err();
+        assert_eq!(error.kind, StoreErrorKind::NotReplicated, "{error}");
+    });
+
+    assert_eq!(read_record(source, &slot.to_string())["ends"], 0);
+}
+
 /// During a migration, Redis refuses a script if only some of its keys are on the node. The lock
 /// key exists only while slot 0 is held, so the holder of slot 1 has to renew without that key.
 #[test]
@@ -140,15 +170,20 @@ fn the_second_slot_of_a_semaphore_can_be_renewed_during_a_migration() {
 
 /// A holder hears of stop requests through a Pub/Sub subscription, which has to follow the lock to
 /// its new node.
-#[test]
+#[rstest]
+#[case::plain(0)]
+#[case::after_checking_the_masters_for_lack_of_a_replica(2)]
 #[ignore = "slow"]
-fn a_stop_request_wakes_a_holder_that_renewed_while_its_lock_moved() {
+fn a_stop_request_wakes_a_holder_that_renewed_while_its_lock_moved(#[case] replicas: u32) {
     let cluster = Cluster::start();
     let host = Host::with_url(&cluster.url());
     let source = cluster.master_of(LOCK_KEY);
     let target = cluster.other_than(LOCK_KEY);
     let mut holder = host.client("holder");
     holder.acquire();
+
+    // Only the first renewal waits long for a missing replica, which leaves it no time to subscribe.
+    holder.claim.replicas = replicas;
     holder.renew();
 
     begin_migration(source, target);

@@ -371,6 +371,27 @@ fn a_waiter_looks_up_the_name_again_before_it_takes_a_released_lock() {
     wait_until!(servers.new.text(&["GET", "task_lock:job"]).is_some());
 }
 
+/// With `--ttl 1h`, the run's next regular lookup is ten minutes away.
+#[test]
+#[ignore = "slow"]
+fn a_run_that_has_waited_for_its_replica_looks_up_the_name_again_before_it_starts() {
+    needs!(LinuxHost, Root);
+    let servers = OldAndNewServer::start();
+    let (other_master, _other_replica) = master_and_replica();
+    servers.new_address.lead_to(other_master.address());
+    let host = servers.new_host();
+    let replica = &servers.new;
+    replica.freeze();
+    let _run = host
+        .tasklock("--name job --ttl 1h --wait 5m --replicas 1 sleep 1000")
+        .start_waiting();
+
+    host.name_server.point_to_proxies([&servers.new_address]);
+    replica.thaw();
+
+    wait_until!(other_master.text(&["GET", "task_lock:job"]).is_some());
+}
+
 /// A rejected login makes the holder read `--url-file` again. Here the new server doesn't know the
 /// user, and the file now has a wrong password, so the holder must remember the first password.
 #[test]

@@ -9,7 +9,9 @@ use crate::support::wait_until;
 mod discovery;
 mod failover_jobs;
 mod failover_requests;
+mod giving_back;
 mod misconfiguration;
+mod missing_replicas;
 mod quorum;
 mod replicas;
 

@@ -3,7 +3,6 @@
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
-use rstest::rstest;
 use tasklock::model::{Acquire, StoreErrorKind};
 
 use super::{demote, master_and_replica, promote, url_of_fakes};
@@ -59,35 +58,12 @@ fn a_lock_that_too_few_replicas_have_is_given_back() {
         let text = format!("{replicas} of {} replicas of redis://", replicas + 1);
         assert!(error.message.starts_with(&text), "{error}");
 
-        // The failed run's token has been released, and the lock is free.
-        assert_eq!(run.request(TRY), Acquire::Refused);
-        let mut other = client_requiring_replicas(&url, 0);
-        other.acquire();
-        other.finish(FAILED);
+        // The lock is free, and the run may request it again once the replicas have its return.
+        client_requiring_replicas(&url, 0).run_job(FAILED);
+        run.claim.replicas = replicas;
+        run.store.confirm_return(&run.claim, TIMEOUT).unwrap();
+        run.run_job(FAILED);
     }
-}
-
-/// The wait and the start window of `--cron` are both longer than the test may take.
-#[rstest]
-#[case::wait(&["--wait", "1h"], 69, "")]
-#[case::cron(&["--cron", "0 * * * *"], 69, "")]
-#[case::skip(&["--wait", "1h", "--on-unavailable", "skip"], 75, "")]
-#[case::run(&["--wait", "1h", "--on-unavailable", "run"], 0, "ran\n")]
-#[ignore = "slow"]
-fn a_run_gives_up_at_once_if_its_replica_is_missing(
-    #[case] args: &[&str],
-    #[case] code: i32,
-    #[case] output: &str,
-) {
-    let host = Host::new(Redis);
-
-    let run = host.tasklock("--name job --replicas 1").args(args);
-
-    run.sh("echo ran")
-        .run()
-        .expect_code(code)
-        .expect_exact_stdout(output)
-        .expect_in_stderr("0 of 1 replicas of redis://");
 }
 
 /// The reader finds a free slot, but the missing replica isn't what keeps it out.

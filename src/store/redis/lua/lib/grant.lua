@@ -78,7 +78,7 @@ end
 --- Makes the run the holder of the vacant slot. Returns the result and the new slot.
 function Grant.vacant_slot(keys, request, lock, survey, vacancy, now, micros)
   if request.queued > 0 then Queue.leave(keys, request.holder.id) end
-  local after_crash = clear_crashes(keys, survey.crashed, now)
+  local after_crash = clear_crashes(keys, survey.crashed, now) or vacancy.slot.unreported_crash
   if survey.unused then
     undo_grant(keys, request, lock, survey.unused, now)
     after_crash = after_crash or survey.unused.after_crash
@@ -108,6 +108,7 @@ function Grant.vacant_slot(keys, request, lock, survey, vacancy, now, micros)
     after_crash = after_crash,
   }
   if request.once_per then slot.is_attempt = true end
+  if request.holder.step_of and not Pipeline.has_begun(keys, request.holder.step_of) then slot.is_first_step = true end
   if vacancy.is_reserved then slot.reserved_until = vacancy.slot.ends end
   Slot.extend_lease(keys, slot, now)
   Participants.record_request(keys, request, nil, nil, now)

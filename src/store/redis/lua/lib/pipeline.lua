@@ -45,6 +45,10 @@ function Pipeline.has_lock(slot_zero, pipeline, now)
   return Pipeline.is_running_step_of(slot_zero, pipeline, now) or Pipeline.is_reserved_for(slot_zero, pipeline, now)
 end
 
+function Pipeline.has_begun(keys, pipeline)
+  return read_pipelines(keys, 'steps')[pipeline] ~= nil
+end
+
 --- Whether another run has held the lock since the latest step of `pipeline`. A pipeline that has already
 --- finished never counts as overtaken, because rerunning one of its steps is a deliberate rollback.
 function Pipeline.is_overtaken(keys, pipeline, slot_zero)
@@ -74,11 +78,15 @@ function Pipeline.restore_step(keys, holder, fence)
   if holder.step_of then record_pipeline(keys, 'steps', holder.step_of, fence) end
 end
 
-local function finish_pipeline(keys, pipeline, fence)
+--- Lets the pipeline's next step count as its first.
+function Pipeline.forget_steps(keys, pipeline)
   local steps = read_pipelines(keys, 'steps')
   steps[pipeline] = nil
   save_pipelines(keys, 'steps', steps)
+end
 
+local function finish_pipeline(keys, pipeline, fence)
+  Pipeline.forget_steps(keys, pipeline)
   record_pipeline(keys, 'finished', pipeline, fence)
 end
 
