@@ -20,7 +20,7 @@ fn by_hand(host: &Host, surroundings: Surroundings, entry: &str, time: &str) -> 
 
 /// The `entry` with lock files, and without the options that the page says to remove.
 fn with_lock_files(entry: &str) -> String {
-    let advice = passage(PAGE, "To run a job in the meantime", "Do that on only");
+    let advice = passage(PAGE, "To run a job in the meantime", "on only one host");
     let is_named = |option: &str| advice.contains(&format!("`{option}`"));
 
     let runs = entry.split("tasklock ").map(|run| {

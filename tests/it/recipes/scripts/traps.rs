@@ -256,3 +256,21 @@ fn a_script_that_ends_in_exec_records_its_result_under_the_advised_line(
     run.expect_code(code);
     expect_last_import(&host, outcome);
 }
+
+/// The `EXIT` trap runs after the function has returned.
+#[rstest]
+#[case::global("", 0)]
+#[case::local("local", 79)]
+fn a_variable_in_the_name_has_to_be_global(
+    #[case] declaration: &str,
+    #[case] code: i32,
+    #[values(Alone, InAnotherRun)] surroundings: Surroundings,
+) {
+    let recipe = rest_of_a_script().replace(" import ", " import$site ");
+    let script = format!("main() {{\n{declaration} site=-east\n{recipe}}}\nmain");
+    let host = host_with_script(Redis, &script);
+
+    let run = surroundings.bash(&host, "bash import.sh").run();
+
+    run.expect_code(code).expect_exact_stdout("fetch\nload\n");
+}
