@@ -65,7 +65,6 @@ local function main()
   if lock.is_newer and not has_grant(request, slot) then return Reply.build(keys, now, 'newer') end
   Request.start_writing(keys)
 
-  local result = was_stopped(keys, request, slot) and 'stopped' or 'done'
   if has_grant(request, slot) then
     undo_grant(keys, request, lock, slot, now)
   else
@@ -73,7 +72,9 @@ local function main()
     -- Adding zero changes nothing, but is replicated.
     Counter.increment(keys, 'skips', 0)
   end
-  return Reply.finish(keys, now, result)
+
+  if was_stopped(keys, request, slot) then return Reply.finish(keys, now, 'stopped') end
+  return Reply.finish(keys, now, 'done')
 end
 
 return main()
