@@ -11,7 +11,7 @@
 //!   instead of null, and killed waiters are `interrupted` instead of `waiting`.
 //! - The named pipes of the killed waiters for the lock `abandoned` are missing, because Git can't store them.
 //! - The digest of the host in the marks of 0.17 and 0.24 was replaced with zeros, so that it matches no real host.
-//! - Only the Redis commands were kept for 0.18, whose one new record exists only there.
+//! - Only the Redis commands were kept for 0.18 and 0.24.4, whose new records and fields exist only there.
 //! - The reservation of 0.22 was extended by 100 years, and its state files were given the fields `next` and
 //!   `next_step`, as earlier releases wrote them.
 
@@ -528,4 +528,26 @@ fn the_due_time_and_the_key_of_0_24_still_skip_runs(#[values(LockFiles, Redis)] 
 
     host.clock().set("2028-01-01T00:00Z");
     yearly.run().expect_code(0);
+}
+
+/// In the fixture, a grant of `returned` found a crash on web1 and was given back, and a pipeline's first
+/// step holds `first`.
+#[test]
+fn the_returned_grant_and_the_first_step_of_0_24_4_keep_their_meaning() {
+    let host = host_with_records_of("0.24.4", Redis);
+
+    host.tasklock("--name returned --notify")
+        .args(["echo $TASKLOCK_EVENT $TASKLOCK_MESSAGE >> events", "true"])
+        .run()
+        .expect_code(0);
+    let events = host.work.read("events");
+    assert!(
+        events.starts_with("crashed \"returned\" on web1"),
+        "{events}"
+    );
+
+    host.tasklock("--name first true")
+        .run()
+        .expect_code(75)
+        .expect_in_stderr("held by root@ci pid ");
 }
