@@ -313,10 +313,11 @@ local function main()
   if is_lost then OwnSlot.record_loss(keys, request.token, 0, now) end
   if keys.queue then Queue.wake_first(keys, now) end
 
-  -- A repeated release changes no record, and has to be cheap. If the server falls behind while many runs exit,
-  -- all of them repeat their releases, and by then the lock is idle, so `Expiry.update` would read every slot.
+  -- A repeated release changes no record unless it drops a killed waiter, and has to be cheap. If the server falls
+  -- behind while many runs exit, all of them repeat their releases, and by then the lock is idle, so
+  -- `Expiry.update` would read every slot.
   local has_given_up = not request.outcome
-  if slot or has_given_up then Expiry.update(keys, now) end
+  if slot or has_given_up or lock.awaited then Expiry.update(keys, now) end
 
   if is_lost then return Reply.build(keys, now, {lost = OwnSlot.explain_loss(keys, request, now)}) end
 

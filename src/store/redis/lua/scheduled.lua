@@ -20,7 +20,7 @@ local function must_be_read(state_key)
   local schedule, minimum_reader, sequences, once = unpack(fields)
   if schedule or (minimum_reader and Lock.needs_newer_version(minimum_reader)) then return true end
 
-  -- Any other lock without an expiry is held, paused or abandoned, and status.lua lets abandoned records expire.
+  -- Any other lock without an expiry is in use, paused or abandoned, and status.lua lets abandoned records expire.
   local once_key = once and Records.text_or_nil(Records.decode(once).key)
   return not Expiry.is_permanent(once_key, sequences) and redis.call('PTTL', state_key) == -1
 end

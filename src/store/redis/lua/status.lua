@@ -1,4 +1,4 @@
--- Reads the records of one or more locks. Its only write is in `Expiry.set_if_missing`.
+-- Reads the records of one or more locks. It only writes to let the records of an abandoned lock expire.
 --
 -- The twin for lock files is src/store/local/state/status.rs.
 --
@@ -16,6 +16,7 @@
 --   {limit, skips, success, pause, number of waiters, {waiters}, {runs}, {slots}, {participants},
 --    failures in a row, {sequences}, skip tally, schedule, the pause before a recovery pause}
 
+local Awaited = require('lib.awaited')
 local Expiry = require('lib.expiry')
 local History = require('lib.history')
 local Limits = require('lib.limits')
@@ -112,9 +113,10 @@ end
 --- Returns the entry for one lock, and how many records were read for it.
 local function read_status(keys, request, now)
   local texts = redis.call('HMGET', keys.state,
-    'limit', 'skips', 'success', 'pause', 'runs', 'minimum_reader', 'last_pause', 'sequences', 'skip_tally', 'schedule')
-  local limit, skips, success, pause, run_count, minimum_reader, last_pause, sequences_text, tally, schedule =
-    unpack(without_oversized(texts))
+    'limit', 'skips', 'success', 'pause', 'runs', 'minimum_reader', 'last_pause', 'sequences', 'skip_tally', 'schedule',
+    'awaited', 'last_queued')
+  local limit, skips, success, pause, run_count, minimum_reader, last_pause, sequences_text, tally, schedule,
+    awaited, last_queued = unpack(without_oversized(texts))
   if Lock.needs_newer_version(minimum_reader) then return 'newer', 1 end
 
   local waiters, waiter_count = read_waiters(keys, now)
@@ -128,7 +130,9 @@ local function read_status(keys, request, now)
 
   -- Ignore errors, because a replica or a Redis user that may only read has to get its answer too.
   local has_pause_expired = pause and not Pause.decode(pause, now)
-  if #crashes > 0 or has_pause_expired then pcall(Expiry.set_if_missing, keys, now) end
+  local have_waiters_vanished = awaited and not Awaited.unless_lapsed(awaited, Records.natural(last_queued) or 0, now)
+  if have_waiters_vanished then redis.pcall('HDEL', keys.state, 'awaited') end
+  if #crashes > 0 or has_pause_expired or have_waiters_vanished then pcall(Expiry.set_if_missing, keys, now) end
 
   local participants = {}
   if request.with_participants then participants = without_oversized(select(2, Participants.read_all(keys))) end

@@ -1,6 +1,6 @@
-//! A lock's records in Redis expire unless a run holds the lock. Lock files are deleted by age instead.
+//! A lock's records in Redis expire unless a run holds or awaits the lock. Lock files are deleted by age instead.
 
-use tasklock::model::{Acquire, Holder, Participant, Refresh, StoreTime};
+use tasklock::model::{Acquire, Holder, Participant, Refresh, ReleaseReason, StoreTime};
 
 use crate::store::SHORT_TIMEOUT;
 use crate::support::store::{FAILED, QUEUE, TIMEOUT, TRY, name};
@@ -30,19 +30,20 @@ fn requests_that_change_nothing_leave_the_expiry_in_place() {
     assert!(records_will_expire(&host));
 }
 
-/// The Redis key with a lock's records has an expiry unless the lock is held. The frozen server runs
-/// the waiter's script (`EVALSHA`) after the waiter's timeout, and mustn't make that key permanent.
+/// The frozen server runs the script (`EVALSHA`) after the run's timeout, and mustn't make the Redis key
+/// with the lock's records permanent. The skip tells the run the server's time, which a timeout needs.
 #[test]
 #[ignore = "slow"]
 fn a_request_that_arrives_after_its_timeout_leaves_the_expiry_in_place() {
     let host = Host::new(Redis);
     let mut holder = host.client("holder").holding();
-    let mut waiter = host.client("waiter").waiting();
+    let mut late = host.client("late");
+    late.expect_skipped();
     holder.finish(FAILED);
 
     let monitor = host.redis().monitor();
     host.redis().freeze();
-    let reply = waiter.store.acquire(&waiter.claim, QUEUE, SHORT_TIMEOUT);
+    let reply = late.store.acquire(&late.claim, QUEUE, SHORT_TIMEOUT);
     host.redis().thaw();
     wait_until!(monitor.names().contains(&"EVALSHA".to_owned()));
 
@@ -50,17 +51,16 @@ fn a_request_that_arrives_after_its_timeout_leaves_the_expiry_in_place() {
     assert!(records_will_expire(&host));
 }
 
-/// The Redis key with a lock's records has an expiry unless a tasklock run holds the lock. Here the
-/// holder is another program, which wouldn't restore that expiry when it releases the lock.
+/// The holder is another program, which wouldn't restore the records' expiry when it releases the lock.
 #[test]
-fn the_records_expire_while_runs_wait_for_a_plain_set_nx_lock() {
+fn the_records_of_a_plain_set_nx_lock_expire_once_no_run_waits_for_it() {
     let host = Host::new(Redis);
     host.redis().command(&["SET", "task_lock:job", "1"]);
 
     let mut waiter = host.client("waiter").waiting();
-    assert!(records_will_expire(&host));
+    assert!(!records_will_expire(&host));
 
-    waiter.queue();
+    waiter.release(ReleaseReason::Skipped);
     assert!(records_will_expire(&host));
 }
 

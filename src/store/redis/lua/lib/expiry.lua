@@ -31,7 +31,8 @@ end
 --- Returns how many milliseconds the lock's records have to be kept, or nil if they must not expire.
 ---
 --- Some eviction policies delete any key that has an expiry, so the records have none while their loss would free
---- a held lock, end a user's pause or hide a late job.
+--- a held lock, end a user's pause or hide a late job. Nor do they have one while a run is waiting. That run would
+--- take each eviction for a data loss and start another recovery pause, and couldn't learn that its job is done.
 local function records_lifetime(keys, now)
   -- Look at slot 0 first, because that settles most requests for a busy lock.
   if Slot.state(Slot.decode(0, redis.call('HGET', keys.state, 0)), now) == 'held' then return nil end
@@ -40,6 +41,7 @@ local function records_lifetime(keys, now)
   local lock = Lock.read(keys, now)
   if lock.is_newer or Expiry.is_permanent(lock.once.key, lock.sequences_text) then return nil end
   if Pause.is_by_user(lock.pause) or lock.has_schedule or is_for_alerts(keys) then return nil end
+  if lock.awaited then return nil end
 
   local kept_until = now + Limits.KEPT_DAYS * Limits.DAY
   if next(lock.once) then kept_until = now + Limits.KEPT_DAYS_ONCE * Limits.DAY end
@@ -61,8 +63,8 @@ function Expiry.update(keys, now)
   end
 end
 
---- Lets the records of a lock expire after its lease or pause has run out. They had no expiry until then, and a
---- listing may be the only request that ever sees this lock again.
+--- Lets the records of a lock expire after its lease, pause or queue has run out. They had no expiry until then, and
+--- a listing may be the only request that ever sees this lock again.
 function Expiry.set_if_missing(keys, now)
   if redis.call('PTTL', keys.state) ~= -1 then return end
 

@@ -1,5 +1,6 @@
 -- Reads the records that belong to the lock as a whole, rather than to one of its slots.
 
+local Awaited = require('lib.awaited')
 local Limits = require('lib.limits')
 local Once = require('lib.once')
 local Pause = require('lib.pause')
@@ -15,14 +16,15 @@ end
 --- Reads the lock-wide fields of the state hash, which request.lua describes.
 function Lock.read(keys, now)
   local once, skips, limit, runs, success_started, minimum_reader, pause, replaced_by, sequences, last_queued,
-    schedule, success = unpack(redis.call('HMGET', keys.state,
+    schedule, success, awaited = unpack(redis.call('HMGET', keys.state,
       'once', 'skips', 'limit', 'runs', 'success_started', 'minimum_reader', 'pause', 'replaced_by',
-      'sequences', 'last_queued', 'schedule', 'success'))
+      'sequences', 'last_queued', 'schedule', 'success', 'awaited'))
 
   -- Delete an oversized record, because fetching it for every request would block the server.
   if once and #once > Records.RECORD_MAX_BYTES then redis.call('HDEL', keys.state, 'once') end
 
   limit = math.min(Records.natural(limit) or 1, Limits.SLOTS_MAX)
+  last_queued = Records.natural(last_queued) or 0
   return {
     once = Once.decode(once),
     skips = Records.natural(skips) or 0,
@@ -36,7 +38,8 @@ function Lock.read(keys, now)
     pause_text = pause,
     has_schedule = schedule ~= false,
     replaced_by = Records.decode(replaced_by),
-    last_queued = Records.natural(last_queued) or 0,
+    last_queued = last_queued,
+    awaited = Awaited.unless_lapsed(awaited, last_queued, now),
     -- Only runs with --sequence need to decode this record.
     sequences_text = sequences,
   }

@@ -10,6 +10,7 @@
 -- A release only wakes the first waiter. Granting it the lock as well would save 0.2 ms, but its job
 -- would be stopped at once if Redis failed within the next 100 ms.
 
+local Awaited = require('lib.awaited')
 local Channel = require('lib.channel')
 local Records = require('lib.records')
 
@@ -45,8 +46,11 @@ function Queue.is_waiting(waiter, now)
 end
 
 function Queue.leave(keys, id)
-  redis.call('ZREM', keys.queue, id)
-  redis.call('HDEL', keys.waiters, id)
+  local had_place = redis.call('ZREM', keys.queue, id) == 1
+  local had_record = redis.call('HDEL', keys.waiters, id) == 1
+
+  -- If either was missing, its key may have been evicted, and an empty queue then proves nothing.
+  if had_place and had_record then Awaited.clear_after_last_waiter(keys) end
 end
 
 --- Moves a waiter to the front of the queue. Waiters that have been moved stay in order of arrival.

@@ -19,6 +19,7 @@
 --               schedule           when the job is due
 --               reported           the problems whose repeats --notify-interval holds back
 --               last_queued        when a waiter last joined the queue or renewed its place
+--               awaited            whether runs are waiting, even if the queue has been evicted
 --               replaced_by        the latest run with --replace
 --               steps              for each unfinished pipeline, its latest step's fencing token
 --               finished           for each finished pipeline, its last step's fencing token

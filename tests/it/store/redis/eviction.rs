@@ -1,0 +1,166 @@
+//! A `volatile-*` policy evicts every key that has an expiry, so a lock's records have none while a run is
+//! waiting for the lock.
+
+use std::time::Duration;
+
+use rstest::rstest;
+use tasklock::model::{Acquire, ReleaseReason};
+
+use crate::store::{STATE_KEY, write_record};
+use crate::support::redis::Server;
+use crate::support::store::{Client, FAILED, QUEUE, SUCCEEDED};
+use crate::support::{Host, Job, Redis, wait_until};
+
+const QUEUE_KEY: &str = "{task_lock:job}:queue";
+const WAITERS_KEY: &str = "{task_lock:job}:waiters";
+const HOUR: Duration = Duration::from_hours(1);
+const CENTURY: Duration = Duration::from_hours(36_500 * 24);
+
+fn host_with_evicting_server() -> Host {
+    let server = Server::with().config("maxmemory-policy", "volatile-lru");
+    Host::with_server(server.start())
+}
+
+/// From now on, the server evicts each key with an expiry before it runs the next command.
+fn fill_memory(host: &Host) {
+    host.redis().command(&["CONFIG", "SET", "maxmemory", "1"]);
+    wait_until!(host.redis().info("stats")["evicted_keys"] != "0");
+}
+
+#[track_caller]
+fn records_will_expire(host: &Host) -> bool {
+    let ttl = host.redis().number(&["TTL", STATE_KEY]);
+    assert_ne!(ttl, -2, "the key doesn't exist");
+    ttl > 0
+}
+
+/// Lets a minute pass since the last request of any waiter.
+fn outlive_queue(host: &Host) {
+    let last_queued = host.redis().text(&["HGET", STATE_KEY, "last_queued"]);
+    let last_queued: u64 = last_queued.unwrap().parse().unwrap();
+
+    write_record(
+        host.redis(),
+        "last_queued",
+        &(last_queued - 60_000).to_string(),
+    );
+    host.redis().command(&["DEL", QUEUE_KEY, WAITERS_KEY]);
+}
+
+#[rstest]
+#[case::standby("--wait forever", 0, "ran\nran\n")]
+#[case::finished_job("--wait 6h --once-per 36500d", 75, "")]
+#[ignore = "slow"]
+fn on_a_full_server_the_waiters_take_over_but_repeat_no_finished_job(
+    #[case] options: &str,
+    #[case] code: i32,
+    #[case] log: &str,
+) {
+    let host = host_with_evicting_server();
+    let run = || host.tasklock(&format!("--name job {options}"));
+    let holder = Job::start(run());
+    let waiters = [(); 2].map(|()| run().sh("echo ran >> log").start_waiting());
+
+    fill_memory(&host);
+    holder.succeed();
+
+    for waiter in waiters {
+        waiter.wait().expect_code(code);
+    }
+    assert_eq!(host.work.read("log"), log);
+}
+
+#[rstest]
+#[case::runs(|waiter: &mut Client| { waiter.wait_for_grant(); waiter.finish(FAILED) })]
+#[case::wait_is_over(|waiter: &mut Client| drop(waiter.release(ReleaseReason::Skipped)))]
+#[case::is_interrupted(|waiter: &mut Client| drop(waiter.release(ReleaseReason::Cancelled)))]
+#[case::finds_the_job_done(|waiter: &mut Client| {
+    waiter.claim.once_per = Some(CENTURY);
+    assert!(matches!(waiter.request(QUEUE), Acquire::Skipped(_)));
+})]
+#[ignore = "slow"]
+fn the_records_expire_again_as_soon_as_the_last_waiter_has_left(#[case] leave: fn(&mut Client)) {
+    let host = Host::new(Redis);
+    let mut holder = host.client("holder").once_per(CENTURY).holding();
+    let mut first = host.client("first").waiting();
+    let mut last = host.client("last").waiting();
+    holder.finish(SUCCEEDED);
+
+    leave(&mut first);
+    assert!(!records_will_expire(&host));
+
+    leave(&mut last);
+    assert!(records_will_expire(&host));
+}
+
+/// If the server is full only for a moment, a waiter can find itself alone in the queue.
+#[rstest]
+fn an_evicted_queue_does_not_prove_that_the_last_waiter_has_left(
+    #[values(&[QUEUE_KEY][..], &[WAITERS_KEY], &[QUEUE_KEY, WAITERS_KEY])] evicted: &[&str],
+    #[values(false, true)] has_rejoined: bool,
+) {
+    let host = Host::new(Redis);
+    let mut holder = host.client("holder").holding();
+    let mut leaving = host.client("leaving").waiting();
+    let _staying = host.client("staying").waiting();
+
+    host.redis().command(&[&["DEL"], evicted].concat());
+    if has_rejoined {
+        leaving.queue();
+        leaving.queue();
+    }
+    leaving.release(ReleaseReason::Cancelled);
+    holder.finish(FAILED);
+
+    assert!(!records_will_expire(&host));
+}
+
+#[rstest]
+fn any_request_a_minute_after_a_waiter_was_killed_lets_the_records_expire_again(
+    #[values("list", "status job", "status --late", "--name job true")] args: &str,
+) {
+    let host = Host::new(Redis);
+    host.redis().command(&["SET", "task_lock:job", "1"]);
+    host.client("waiter").waiting().crash();
+    host.tasklock(args).run();
+    assert!(!records_will_expire(&host));
+
+    outlive_queue(&host);
+    host.tasklock(args).run();
+
+    assert!(records_will_expire(&host));
+}
+
+/// With `--sequence`, the records never expire, so their expiry can't show that the waiter was dealt with.
+#[test]
+fn a_waiter_adds_nothing_to_the_cost_of_a_listing_but_its_record() {
+    let host = Host::new(Redis);
+    let commands_of_list = || {
+        let monitor = host.redis().monitor();
+        host.tasklock("list").run().expect_code(0);
+        monitor.in_scripts().len()
+    };
+    let _holder = host.client("holder").ttl(HOUR).sequence("1").holding();
+    let without_waiter = commands_of_list();
+
+    let waiter = host.client("waiter").waiting();
+    assert_eq!(commands_of_list(), without_waiter + 1);
+
+    waiter.crash();
+    outlive_queue(&host);
+    commands_of_list();
+    assert_eq!(commands_of_list(), without_waiter);
+}
+
+/// A script may release its lock both in a step and in a trap.
+#[test]
+fn a_repeated_release_that_drops_a_killed_waiter_lets_the_records_expire_again() {
+    let host = Host::new(Redis);
+    let mut holder = host.client("holder").holding();
+    host.client("waiter").waiting().crash();
+
+    wait_until!({
+        holder.finish(FAILED);
+        records_will_expire(&host)
+    });
+}
