@@ -6,7 +6,7 @@
 use std::collections::HashMap;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use redis::{
     Cmd, ErrorKind, RedisError, ServerErrorKind, Value, cmd, from_redis_value, from_redis_value_ref,
@@ -21,7 +21,8 @@ use crate::store::redis::error::Result;
 /// The placeholder that a node announces if the Cluster prefers host names but the node has none.
 const UNKNOWN_HOST: &str = "?";
 
-/// A Cluster with fewer masters can't promote a replica, because that takes a majority of the masters.
+/// A Cluster with fewer masters can't promote a replica by itself, because that takes a majority of the
+/// masters. An operator still can.
 const MASTERS_FOR_FAILOVER: usize = 3;
 
 /// The nodes that the Cluster last listed. Clones share the list, so that a connection that is opened
@@ -115,7 +116,15 @@ pub fn is_cut_off(connection: &mut Connection, deadline: Instant) -> Result<bool
 
     // Only connect, because on a distant Cluster, TLS and a login would outlast the deadline.
     let half = masters.len().div_ceil(2);
-    Ok(!Socket::can_reach(half, &addresses, deadline))
+    if Socket::can_reach(half, &addresses, deadline) {
+        return Ok(false);
+    }
+
+    // The masters may have restarted at other addresses, which the next check will then try.
+    for master in &masters {
+        resolver::renew_in_background(master, Duration::ZERO);
+    }
+    Ok(true)
 }
 
 pub fn slots_command() -> Cmd {

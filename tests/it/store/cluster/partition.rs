@@ -10,8 +10,10 @@ use crate::store::LOCK_KEY;
 use crate::store::redis::host_names::swallow_connections;
 use crate::support::cluster::{self, Cluster};
 use crate::support::port::free_port;
+use crate::support::process::with_file;
 use crate::support::proxy::Proxy;
 use crate::support::redis::Server;
+use crate::support::rights::{leave_out, needs};
 use crate::support::store::Client;
 use crate::support::{Host, Job, wait_until};
 
@@ -91,6 +93,51 @@ fn an_unconfirmed_renewal_needs_one_of_the_two_other_masters(
     }
 
     assert_eq!(counts_without_replica(&mut run), counts);
+}
+
+/// The nodes keep 127.0.0.1 for each other and for the test, but the job only knows their names.
+#[test]
+#[ignore = "slow"]
+fn a_job_outlives_a_missing_replica_after_the_other_masters_have_moved() {
+    needs!(LinuxHost);
+    let cluster = patient_cluster();
+    let own_master = cluster.master_of(LOCK_KEY);
+    let use_names = [
+        "CONFIG",
+        "SET",
+        "cluster-preferred-endpoint-type",
+        "hostname",
+    ];
+    if own_master.try_command(&use_names).is_err() {
+        return leave_out("Redis 7 or later");
+    }
+    for master in other_masters(&cluster) {
+        master.command(&["CONFIG", "SET", "cluster-announce-hostname", "other.test"]);
+    }
+    wait_until!({
+        let nodes = own_master.text(&["CLUSTER", "NODES"]).unwrap();
+        nodes.matches("other.test").count() == 2
+    });
+
+    let host = Host::with_url(&cluster::url_of([own_master]));
+    let move_other_masters = |address: &str| {
+        for master in other_masters(&cluster) {
+            master.command(&["CONFIG", "SET", "bind", &format!("127.0.0.1 {address}")]);
+        }
+        host.work.write("hosts", format!("{address} other.test\n"))
+    };
+    let hosts = move_other_masters("127.0.0.2");
+    let run = host.tasklock("--name job --ttl 20s --replicas 1");
+    let mut job = Job::start(run.under(with_file("/etc/hosts", &hosts)));
+    cluster.replica_of(LOCK_KEY).kill();
+    job.running.wait_for_stderr("0 of 1 replicas");
+
+    move_other_masters("127.0.0.3");
+
+    let after_lease = own_master.first_slot().ends + Duration::from_secs(20);
+    wait_until!(own_master.first_slot().ends > after_lease || !job.running.is_running());
+    assert!(job.running.is_running(), "{}", job.running.stderr());
+    job.succeed();
 }
 
 #[test]
