@@ -79,8 +79,9 @@ options! {
         ///
         /// A failover can lose a lock that hasn't been replicated. If fewer than N replicas
         /// confirm within half of --store-timeout, the run gives the lock back, and keeps trying
-        /// as in an outage, but for no more than about a minute. Then it exits with 69, or does what
-        /// --on-unavailable says. Use this option only with Sentinel or Cluster.
+        /// as in an outage, except that `--wait forever` gives up after about a minute. If the
+        /// replicas stay away, it exits with 69, or does what --on-unavailable says. Use this option
+        /// only with Sentinel or Cluster.
         ///
         /// With the URL of a single server, tasklock can't tell whether a missing replica has
         /// become the new master. N replicas then have to confirm each renewal too, or tasklock

@@ -58,13 +58,21 @@ impl Run {
 }
 
 #[test]
-fn a_run_waits_for_replicas_as_in_an_outage_but_for_a_minute_at_most() {
+fn a_run_waits_for_replicas_as_in_an_outage_but_not_forever() {
     for (plan, limit) in [
         (plan(), 5000 - WAIT_MS),
         (waiting(20), 20_000 - WAIT_MS),
-        (waiting(3600), 60_000),
+        (waiting(3600), 3_600_000 - WAIT_MS),
         (standby(), 60_000),
-        (hourly(), 60_000),
+        (hourly(), 600_000 - WAIT_MS),
+        // The start window shortens a wait from a configuration file.
+        (
+            Plan {
+                wait: Wait::Forever,
+                ..hourly()
+            },
+            600_000 - WAIT_MS,
+        ),
     ] {
         let mut run = Run::asking(plan);
 

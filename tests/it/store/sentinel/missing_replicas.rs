@@ -1,5 +1,5 @@
 //! `--replicas`: a run whose grant isn't confirmed keeps trying, as in an outage. The supervisor's tests
-//! cover the limit of a minute.
+//! cover the limits.
 
 use std::ops::RangeInclusive;
 use std::time::Instant;
@@ -122,8 +122,9 @@ fn a_run_that_is_stopped_during_its_unconfirmed_grant_never_starts(
 
 /// A failover begins as an outage, about which the run has already told the user.
 #[rstest]
-#[case::the_limit("forever", 45_000..=60_000)]
-#[case::a_shorter_wait("40s", 1..=40_000)]
+#[case::forever("forever", 45_000..=60_000)]
+#[case::a_short_wait("40s", 1..=40_000)]
+#[case::a_long_wait("6h", 21_000_000..=21_600_000)]
 #[ignore = "slow"]
 fn a_run_says_for_how_long_it_will_wait_for_replicas(
     #[case] wait: &str,
