@@ -89,6 +89,9 @@ impl<'a> Attendance<'a> {
     /// Why the participant's latest run didn't get the lock, or `None` if it got the lock.
     pub fn refusal(&self, participant: &Participant) -> Option<Refusal> {
         let recorded = participant.cause.clone()?;
+        if participant.awaits_replicas {
+            return Some(recorded);
+        }
 
         // A waiter that is killed can't update its record, but it does disappear from the queue. We
         // can only rely on that if we see every waiter, and a long queue is listed only in part.
@@ -99,8 +102,8 @@ impl<'a> Attendance<'a> {
         Some(recorded)
     }
 
-    /// The participants that didn't run the last time the job was due. Participants that are still
-    /// waiting are left out.
+    /// The participants that didn't run the last time the job was due. Participants that are in
+    /// the queue are left out.
     pub fn absences(&self) -> Vec<(&Participant, Absence)> {
         let missing = self.missing_hosts();
         let request_times = self.participants.iter().map(|participant| participant.at);

@@ -34,6 +34,10 @@ record! {
         /// Why the run didn't get the lock, or `None` if it got the lock.
         #[serde(skip_serializing_if = "is_default")]
         pub cause: Option<Refusal>,
+        /// Whether a waiting run has given the lock back for lack of replicas. Such a run isn't in the
+        /// queue.
+        #[serde(skip_serializing_if = "is_default")]
+        pub awaits_replicas: bool,
         /// Who was holding the lock, or who had paused it.
         #[serde(skip_serializing_if = "is_default")]
         pub by: Option<String>,

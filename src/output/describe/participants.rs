@@ -99,6 +99,9 @@ fn refused(participant: &Participant, refusal: &Refusal) -> String {
         None => ANOTHER_PROGRAM.to_owned(),
     };
     let cause = match refusal {
+        Refusal::Waiting if participant.awaits_replicas => {
+            return "started waiting for replicas".to_owned();
+        }
         Refusal::Waiting => return "started waiting".to_owned(),
         Refusal::Interrupted => return "interrupted while waiting".to_owned(),
         Refusal::DoneInPeriod | Refusal::DoneForKey => return "skipped (already done)".to_owned(),

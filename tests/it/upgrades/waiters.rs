@@ -144,3 +144,20 @@ fn status_shows_a_waiter_of_an_earlier_version_until_it_is_killed() {
     earlier.signal(Signal::SIGKILL);
     wait_until!(waiting() == 1);
 }
+
+#[test]
+#[ignore = "needs an earlier release: tests/release-checks"]
+fn the_earlier_version_reads_the_record_of_a_run_that_waits_for_replicas() {
+    let host = Host::new(Redis);
+    let run = host.tasklock("--name job --holder web1 --replicas 1 --wait 1h true");
+    let mut run = run.start();
+    run.wait_for_stderr("0 of 1 replicas");
+
+    let status = earlier_tasklock(&host, "status job --json").run();
+
+    status.expect_code(0).expect_silent();
+    assert_eq!(status.json()["participants"][0]["who"], "web1");
+    earlier_tasklock(&host, "--name job true")
+        .run()
+        .expect_code(0);
+}

@@ -51,7 +51,6 @@ local function undo_grant(keys, request, lock, slot, now)
   Slot.save(keys, freed, now)
   if freed.slot == 0 then Slot.sync_lock_key(keys, lock.pause, freed, now) end
 
-  Participants.record_request(keys, request, 'waiting', nil, now)
   if keys.queue then Queue.wake_first(keys, now) end
 end
 
@@ -65,12 +64,18 @@ local function main()
   if lock.is_newer and not has_grant(request, slot) then return Reply.build(keys, now, 'newer') end
   Request.start_writing(keys)
 
-  if has_grant(request, slot) then
+  local is_first_return = has_grant(request, slot)
+  if is_first_return then
     undo_grant(keys, request, lock, slot, now)
   else
     -- WAIT only waits for its connection's last write, and would otherwise count a replica that has fallen silent.
     -- Adding zero changes nothing, but is replicated.
     Counter.increment(keys, 'skips', 0)
+  end
+
+  -- After a failover, the new master may have missed both the grant and its first return.
+  if is_first_return or Participants.predates_wait_for_replicas(keys, request, now) then
+    Participants.record_request(keys, request, 'waiting', Participants.MISSING_REPLICAS, now)
   end
 
   if was_stopped(keys, request, slot) then return Reply.finish(keys, now, 'stopped') end

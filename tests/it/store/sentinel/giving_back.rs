@@ -4,10 +4,11 @@ use std::thread;
 use std::time::Duration;
 
 use rstest::rstest;
-use tasklock::model::{Acquire, Skip, StoreErrorKind};
+use serde_json::Value;
+use tasklock::model::{Acquire, ReleaseReason, Skip, StoreErrorKind};
 
 use super::master_and_replica;
-use crate::store::SHORT_TIMEOUT;
+use crate::store::{SHORT_TIMEOUT, STATE_KEY};
 use crate::support::proxy::Proxy;
 use crate::support::store::{Client, FAILED, QUEUE, SUCCEEDED, TIMEOUT, wait_for_wake};
 use crate::support::{Host, Job, Redis, wait_until};
@@ -17,16 +18,34 @@ pub(super) const RETURN: &str = "\"number\":";
 
 const HOUR: Duration = Duration::from_hours(1);
 
-/// Has the server, which has no replica, grant the lock to `run`, which gives it back. Afterwards the run
-/// no longer requires a replica, so it can go on as if one had acknowledged the return.
+/// Has the server, which has no replica, grant the lock to `run`, which gives it back.
 #[track_caller]
-fn give_back(run: &mut Client) {
+fn fail_for_lack_of_replicas(run: &mut Client) {
     run.claim.replicas = 1;
     let result = run.store.acquire(&run.claim, QUEUE, SHORT_TIMEOUT);
     assert_eq!(result.unwrap_err().kind, StoreErrorKind::NotReplicated);
+}
 
+/// Afterwards the run no longer requires a replica, so it can go on as if one had acknowledged the return.
+#[track_caller]
+fn repeat_return(run: &mut Client) {
     run.claim.replicas = 0;
     run.store.confirm_return(&run.claim, TIMEOUT).unwrap();
+}
+
+#[track_caller]
+fn give_back(run: &mut Client) {
+    fail_for_lack_of_replicas(run);
+    repeat_return(run);
+}
+
+/// The `cause` of the participant `run`.
+#[track_caller]
+fn cause_in_status(host: &Host) -> Value {
+    let status = host.tasklock("status job --json").run().json();
+    let mut participants = status["participants"].as_array().unwrap().iter();
+    let run = participants.find(|participant| participant["who"] == "run");
+    run.unwrap()["cause"].clone()
 }
 
 #[test]
@@ -52,11 +71,66 @@ fn a_run_that_has_given_the_lock_back_does_not_count_as_started() {
 
     give_back(&mut host.client("run"));
 
-    let status = host.tasklock("status job --json").run().json();
-    assert_eq!(
-        status["participants"][0]["cause"], "interrupted",
-        "{status}"
-    );
+    assert_eq!(cause_in_status(&host), "waiting");
+}
+
+#[test]
+#[ignore = "slow"]
+fn a_run_that_is_killed_in_the_queue_after_a_return_counts_as_interrupted() {
+    let host = Host::new(Redis);
+    let mut run = host.client("run");
+    give_back(&mut run);
+    let mut holder = host.client("holder").holding();
+
+    run.waiting().crash();
+    holder.finish(SUCCEEDED);
+
+    wait_until!(cause_in_status(&host) == "interrupted");
+}
+
+/// Restoring the records stands for a failover to a replica that has missed the grant and its return.
+#[rstest]
+#[ignore = "slow"]
+fn a_repeated_return_tells_a_new_master_that_the_run_waits_for_replicas(
+    #[values(false, true)] was_queued: bool,
+) {
+    let host = Host::new(Redis);
+    let mut holder = host.client("run").holding();
+    let mut run = host.client("run");
+    run.wait_for_clock_tick();
+    if was_queued {
+        run.queue();
+    }
+    holder.finish(SUCCEEDED);
+    host.redis().command(&["COPY", STATE_KEY, "replica"]);
+    fail_for_lack_of_replicas(&mut run);
+    host.redis().command(&["RENAME", "replica", STATE_KEY]);
+
+    repeat_return(&mut run);
+
+    assert_eq!(cause_in_status(&host), "waiting");
+}
+
+#[rstest]
+#[case::the_run_has_given_up(true, Value::from("interrupted"))]
+#[case::the_host_has_a_newer_run(false, Value::Null)]
+#[ignore = "slow"]
+fn a_repeated_return_does_not_hide_a_later_request(
+    #[case] has_given_up: bool,
+    #[case] cause: Value,
+) {
+    let host = Host::new(Redis);
+    let mut run = host.client("run");
+    fail_for_lack_of_replicas(&mut run);
+    if has_given_up {
+        run.release(ReleaseReason::Cancelled);
+    } else {
+        host.client("run").run_job(SUCCEEDED);
+    }
+
+    repeat_return(&mut run);
+
+    assert_eq!(cause_in_status(&host), cause);
 }
 
 #[test]
@@ -138,9 +212,7 @@ fn each_repeat_of_a_return_is_a_write() {
     let host = Host::new(Redis);
     let writes = || host.redis().info("persistence")["rdb_changes_since_last_save"].clone();
     let mut run = host.client("run");
-    run.claim.replicas = 1;
-    let result = run.store.acquire(&run.claim, QUEUE, SHORT_TIMEOUT);
-    assert_eq!(result.unwrap_err().kind, StoreErrorKind::NotReplicated);
+    fail_for_lack_of_replicas(&mut run);
 
     // The records of a held lock have no expiry, whose update would count as a write.
     let _holder = host.client("holder").holding();

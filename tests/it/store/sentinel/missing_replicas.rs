@@ -172,3 +172,23 @@ fn the_reported_wait_includes_the_wait_for_replicas() {
     let waited_ms = acquired.unwrap()["waited_ms"].as_u64().unwrap();
     assert!(u128::from(waited_ms) >= at_least_ms, "{finished}");
 }
+
+#[test]
+#[ignore = "slow"]
+fn status_calls_a_run_that_waits_for_replicas_interrupted_only_once_it_has_given_up() {
+    let host = Host::new(Redis);
+    let expect_status = |line: &str, cause: &str| {
+        host.tasklock("status job").run().expect_in_stdout(line);
+        let status = host.tasklock("status job --json").run().json();
+        assert_eq!(status["participants"][0]["cause"], cause, "{status}");
+    };
+    let run = host.tasklock("--name job --holder web1 --replicas 1 --wait 1h true");
+    let mut run = run.start();
+
+    run.wait_for_stderr(SHORTAGE);
+    expect_status("started waiting for replicas: web1 (", "waiting");
+
+    run.signal(Signal::SIGTERM);
+    run.wait();
+    expect_status("interrupted while waiting: web1 (", "interrupted");
+}

@@ -8,6 +8,9 @@ local Records = require('lib.records')
 
 local Participants = {}
 
+--- The blocker of a run that has given the lock back, and waits outside the queue.
+Participants.MISSING_REPLICAS = {}
+
 function Participants.field(who)
   return 'participant:' .. who
 end
@@ -53,8 +56,15 @@ function Participants.is_skip_recorded(keys, holder)
   return last.id == holder.id and last.cause and last.cause ~= 'waiting'
 end
 
+--- Whether the participant's record is from before the run of `request` began to wait for replicas.
+function Participants.predates_wait_for_replicas(keys, request, now)
+  local last = read_participant(keys, request.holder.who)
+  if last.id == request.holder.id then return last.cause == 'waiting' and not last.awaits_replicas end
+  return (Records.natural(last.at) or 0) < (request.came or now - request.waited)
+end
+
 --- Records a participant's latest request. If the run didn't start, `cause` says why, and `blocker` is
---- the holder, the reservation or the pause that was in the way.
+--- the holder, the reservation or the pause that was in the way, or `Participants.MISSING_REPLICAS`.
 function Participants.record_request(keys, request, cause, blocker, now)
   local holder = request.holder
   local started_at = request.came or now - request.waited
@@ -70,6 +80,7 @@ function Participants.record_request(keys, request, cause, blocker, now)
     by = Records.text_or_nil(blocker.who),
     reason = Records.text_or_nil(blocker.reason),
     reserved_for = Records.text_or_nil(blocker.reserved_for),
+    awaits_replicas = blocker == Participants.MISSING_REPLICAS or nil,
     days = Records.natural(last.days) or 0,
     before = last_at,
   }
