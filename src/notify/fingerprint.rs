@@ -16,7 +16,8 @@ pub struct Fingerprint {
     /// a message that a version rewords. Only a digest of it is stored.
     identity: String,
     pub(super) course: Course,
-    /// Whether this is an outage of the whole store, which only the first of the host's jobs reports.
+    /// Whether this is an outage of the whole store or a shortage of replicas, which only the first of the
+    /// host's jobs reports.
     pub(super) is_about_all_jobs: bool,
 }
 
@@ -79,7 +80,8 @@ impl Fingerprint {
         let parts = [store_error_name(error.kind), &store.to_string(), lock];
         if error.is_unavailable() {
             Fingerprint {
-                is_about_all_jobs: error.is_outage() && !error.is_about_one_lock,
+                is_about_all_jobs: error.kind != StoreErrorKind::UnknownError
+                    && !error.is_about_one_lock,
                 ..Fingerprint::of_outage(parts)
             }
         } else {

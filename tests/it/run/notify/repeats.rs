@@ -431,6 +431,24 @@ fn an_outage_is_reported_once_by_each_host_until_it_has_been_over_for_30_minutes
 
 #[test]
 #[ignore = "slow"]
+fn the_alert_about_missing_replicas_says_that_it_stands_for_the_hosts_other_jobs() {
+    needs!(Root, Namespaces);
+    let host = Host::new(Redis);
+
+    for lock in ["poll", "backup"] {
+        let args = format!("--name {lock} --replicas 1 --store-timeout 5 true");
+        on_machine(&host, "web1", &args).run().expect_code(69);
+    }
+
+    let alert = expect_one_notification(&host, "0 of 1 replicas").to_string();
+    assert!(
+        alert.contains("stands for all of this host's jobs"),
+        "{alert}"
+    );
+}
+
+#[test]
+#[ignore = "slow"]
 fn an_outage_is_reported_once_more_after_90_minutes() {
     needs!(Root, Namespaces, SettableClock);
     let host = Host::with_clock(LockFiles);
