@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::exit::Code;
-use crate::model::StoreError;
+use crate::model::{StoreError, StoreErrorKind};
 use crate::output::style::Tone;
 
 /// Where the tasklock packages install the Redis setup guide.
@@ -55,7 +55,12 @@ impl Finding {
     }
 
     pub fn error(error: StoreError) -> Finding {
-        Finding::new(Level::Error(error.kind.into()), error.message, "")
+        // The messages of the other errors include any advice that there is.
+        let advice = match error.kind {
+            StoreErrorKind::NotReplicated => "bring the missing replica back, or lower --replicas",
+            _ => "",
+        };
+        Finding::new(Level::Error(error.kind.into()), error.message, advice)
     }
 }
 

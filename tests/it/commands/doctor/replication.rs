@@ -121,7 +121,9 @@ fn a_frozen_replica_is_an_error_if_the_lock_requires_a_replica() {
         .tasklock("doctor --config config.toml --store-timeout 2s backup")
         .run();
 
-    report.expect_code(69);
+    report
+        .expect_code(69)
+        .expect_in_stdout("bring the missing replica back, or lower --replicas");
     assert!(
         report
             .stdout
