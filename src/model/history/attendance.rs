@@ -95,7 +95,8 @@ impl<'a> Attendance<'a> {
 
         // A waiter that is killed can't update its record, but it does disappear from the queue. We
         // can only rely on that if we see every waiter, and a long queue is listed only in part.
-        let is_queue_complete = self.lock.waiting == Some(self.lock.waiters.len() as u32);
+        let is_listed_in_full = self.lock.waiting == Some(self.lock.waiters.len() as u32);
+        let is_queue_complete = is_listed_in_full && !self.lock.is_queue_evicted;
         if recorded == Refusal::Waiting && is_queue_complete && !self.is_waiting(participant) {
             return Some(Refusal::Interrupted);
         }

@@ -78,7 +78,8 @@ impl ScriptReply {
             skip_tally,
             schedule,
             pause_before_recovery,
-        ] = <[Value; 14]>::try_from(fields).ok()?;
+            is_queue_evicted,
+        ] = <[Value; 15]>::try_from(fields).ok()?;
 
         let mut sequences: Vec<GrantedSequence> = records(sequences);
         sequences.sort_by(|a, b| a.source.cmp(&b.source));
@@ -97,6 +98,7 @@ impl ScriptReply {
             schedule: record(schedule),
             waiting: number(&waiting),
             waiters: records(waiters),
+            is_queue_evicted: number(&is_queue_evicted) == Some(1),
             slots: slots.collect(),
             participants: records(participants),
             failures_in_a_row: number(&failures_in_a_row).unwrap_or(0),

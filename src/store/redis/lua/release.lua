@@ -25,12 +25,14 @@
 --   released
 --   retried(holders)        The run failed, and these waiters will try the same job again.
 --   out_of_attempts(count)  The run failed, and the job may not be tried again.
+--   queue_evicted           The run failed, and the queue can't tell whether a waiter will try the job again.
 --   lost: expired, freed or taken_over(slot)
 --   newer                   Only a later version of tasklock may use this lock.
 --
 -- If the run's result is recorded, the reply's attachment is the length of the series of failures that the
 -- run belongs to or has ended.
 
+local Awaited = require('lib.awaited')
 local DueTime = require('lib.due_time')
 local Expiry = require('lib.expiry')
 local History = require('lib.history')
@@ -252,6 +254,11 @@ local function after_failure(keys, request, lock, slot, now)
 
   local attempts = exhausted_attempts_now(keys, request, lock, Once.started_at(request, now), now)
   if attempts then return {out_of_attempts = attempts} end
+
+  -- Read the lock again, because this release may have emptied the queue by dropping killed waiters.
+  if lock.awaited and keys.queue and Awaited.is_queue_evicted(keys, Lock.read(keys, now)) then
+    return 'queue_evicted'
+  end
   return 'released'
 end
 

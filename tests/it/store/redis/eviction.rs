@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use rstest::rstest;
-use tasklock::model::{Acquire, ReleaseReason};
+use tasklock::model::{Acquire, Release, ReleaseReason};
 
 use crate::store::{STATE_KEY, write_record};
 use crate::support::redis::Server;
@@ -68,6 +68,50 @@ fn on_a_full_server_the_waiters_take_over_but_repeat_no_finished_job(
         waiter.wait().expect_code(code);
     }
     assert_eq!(host.work.read("log"), log);
+}
+
+#[rstest]
+#[case::healthy_server(false, "yes\n")]
+#[case::full_server(true, "\n")]
+#[ignore = "slow"]
+fn an_alert_never_denies_a_retry_that_follows(#[case] is_full: bool, #[case] retry: &str) {
+    let host = host_with_evicting_server();
+    let run = || host.tasklock("--name job --wait 6h --once-per 36500d");
+    let holder = Job::start(run().args(["--notify", "echo $TASKLOCK_RETRY > retry"]));
+    let waiter = run().sh("true").start_waiting();
+    if is_full {
+        fill_memory(&host);
+    }
+
+    holder.finish();
+
+    waiter.wait().expect_code(0);
+    assert_eq!(host.work.read("retry"), retry);
+}
+
+/// The release itself empties the queue, which must not look like an eviction.
+#[test]
+fn a_killed_waiter_is_known_not_to_retry() {
+    let host = Host::new(Redis);
+    let mut holder = host.client("holder").once_per(CENTURY).holding();
+    let waiter = host.client("waiter").once_per(CENTURY).waiting();
+    let id = &waiter.claim.holder.id;
+    host.redis()
+        .command(&["HSET", WAITERS_KEY, id, r#"{"expires":1}"#]);
+
+    assert_eq!(holder.release(FAILED), Release::Released);
+}
+
+#[test]
+fn on_a_full_server_status_does_not_call_a_waiter_interrupted() {
+    let host = host_with_evicting_server();
+    let _holder = host.client("holder").holding();
+    let _waiter = host.client("standby").waiting();
+
+    fill_memory(&host);
+
+    let status = host.tasklock("status job").run();
+    status.expect_in_stdout("started waiting: standby (");
 }
 
 #[rstest]

@@ -19,11 +19,16 @@ function Awaited.unless_lapsed(value, last_queued, now)
   return nil
 end
 
+--- Whether runs may be waiting that the queue doesn't show. The queue mustn't have changed since `lock` was read.
+function Awaited.is_queue_evicted(keys, lock)
+  if not lock.awaited then return false end
+  return lock.awaited == EVICTED or redis.call('EXISTS', keys.queue, keys.waiters) < 2
+end
+
 --- Returns the value that a waiter's request has to store. Call this before the request changes the queue.
 function Awaited.next_value(keys, lock)
-  if not lock.awaited then return IN_QUEUE end
-  if redis.call('EXISTS', keys.queue, keys.waiters) < 2 then return EVICTED end
-  return lock.awaited
+  if Awaited.is_queue_evicted(keys, lock) then return EVICTED end
+  return IN_QUEUE
 end
 
 --- Deletes the field if the waiter that has just been removed from the queue was the last one.
