@@ -62,9 +62,6 @@ fn redis_arguments_per_repeated_request(waiters: usize) -> usize {
     host.client("holder").acquire();
     let mut queue = lasting_queue(host.redis(), &host, waiters);
 
-    // A request in the same millisecond as the previous one has no need to update `last_queued`.
-    thread::sleep(Duration::from_millis(2));
-
     let monitor = host.redis().monitor();
     queue[waiters - 1].queue();
     monitor.words_in_scripts()
