@@ -88,6 +88,15 @@ local function record_giving_up(keys, request, lock, slot, now)
   end
 end
 
+--- Returns the value that an earlier release has given the `released` key, if any. A full server evicts that key, and
+--- a release during a Cluster migration can't write it, so a run's own result in the history stands for 'released'.
+local function read_mark(keys, request, slot)
+  local mark = keys.released and redis.call('GET', keys.released)
+  if mark or slot or not request.outcome or not is_from_run(request) then return mark end
+
+  return History.has_result(keys, request.holder.id, request) and 'released'
+end
+
 --- Sets the `released` key, which keeps a delayed acquire request from taking the lock again, and lets a
 --- repeated release get the same reply. `mark` is the key's previous value. `is_late` means that
 --- `tasklock release` was called after the lease had expired.
@@ -287,7 +296,7 @@ local function main()
     return Reply.finish(keys, now, 'released')
   end
 
-  local mark = keys.released and redis.call('GET', keys.released)
+  local mark = read_mark(keys, request, slot)
 
   -- A run that gives up must not free a slot that a later or an earlier run has acquired with the same token.
   if slot and not request.outcome and (slot.holder.id ~= request.holder.id or slot.is_inherited) then

@@ -16,13 +16,13 @@ const WAITERS_KEY: &str = "{task_lock:job}:waiters";
 const HOUR: Duration = Duration::from_hours(1);
 const CENTURY: Duration = Duration::from_hours(36_500 * 24);
 
-fn host_with_evicting_server() -> Host {
+pub(super) fn host_with_evicting_server() -> Host {
     let server = Server::with().config("maxmemory-policy", "volatile-lru");
     Host::with_server(server.start())
 }
 
 /// From now on, the server evicts each key with an expiry before it runs the next command.
-fn fill_memory(host: &Host) {
+pub(super) fn fill_memory(host: &Host) {
     host.redis().command(&["CONFIG", "SET", "maxmemory", "1"]);
     wait_until!(host.redis().info("stats")["evicted_keys"] != "0");
 }

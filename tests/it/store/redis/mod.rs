@@ -3,6 +3,7 @@
 mod clock;
 mod connecting;
 mod data_loss;
+mod evicted_marker;
 mod eviction;
 mod flush;
 pub(super) mod host_names;

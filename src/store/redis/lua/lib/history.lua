@@ -79,6 +79,20 @@ function History.find_run(keys, id)
   return nil
 end
 
+--- Whether the history has the `result` that the run `id` has reported in a release request.
+function History.has_result(keys, id, result)
+  local run = History.find_run(keys, id)
+  if not run or Records.encode(run.outcome) ~= Records.encode(result.outcome) then return false end
+
+  -- A forced stop or the next grant records a run that has lost its slot as `lost` or `vanished`. A run can report
+  -- those outcomes too, but only its own record has the time that it reported.
+  if run.outcome == 'vanished' then return run.gone_at == result.ended_at end
+  if run.outcome == 'lost' then
+    return (Records.natural(run.started) or 0) + (Records.natural(run.ms) or 0) == result.ended_at
+  end
+  return true
+end
+
 --- Returns the number of consecutive failed runs, counting back from run number `newest`.
 ---
 --- A run's record normally includes this count, so only one record is read. Versions up to 0.7 don't
