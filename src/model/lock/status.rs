@@ -55,7 +55,7 @@ pub struct Status {
     pub waiting: Option<u32>,
     /// The first 100 waiters in the queue.
     pub waiters: Vec<Waiter>,
-    /// Whether Redis has evicted the queue, so that `waiting` and `waiters` leave out live waiters.
+    /// Whether Redis has evicted the queue, so that `waiting` and `waiters` may leave out live waiters.
     pub is_queue_evicted: bool,
     /// The run that finished or crashed last. Only a [`History`](crate::model::History) has the
     /// earlier runs.

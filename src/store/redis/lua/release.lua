@@ -265,7 +265,7 @@ local function after_failure(keys, request, lock, slot, now)
   if attempts then return {out_of_attempts = attempts} end
 
   -- Read the lock again, because this release may have emptied the queue by dropping killed waiters.
-  if lock.awaited and keys.queue and Awaited.is_queue_evicted(keys, Lock.read(keys, now)) then
+  if lock.awaited and keys.queue and Awaited.is_queue_evicted(keys, Lock.read(keys, now).awaited) then
     return 'queue_evicted'
   end
   return 'released'

@@ -15,7 +15,7 @@
 -- records are JSON:
 --   {limit, skips, success, pause, number of waiters, {waiters}, {runs}, {slots}, {participants},
 --    failures in a row, {sequences}, skip tally, schedule, the pause before a recovery pause,
---    1 if the queue has been evicted}
+--    1 if the queue may lack waiters because of an eviction}
 
 local Awaited = require('lib.awaited')
 local Expiry = require('lib.expiry')
@@ -35,19 +35,19 @@ local WAITERS_SHOWN = 100
 --- The script stops after reading about this many records. Reading them blocks the server for roughly 5 ms.
 local RECORDS_PER_CALL = 2000
 
---- Returns the records of up to WAITERS_SHOWN waiters from the front of the queue, the total number of
---- waiters, and whether the queue exists.
+--- Returns the records of up to WAITERS_SHOWN waiters from the front of the queue, and the total number of
+--- waiters.
 local function read_waiters(keys, now)
   local ids = redis.call('ZRANGE', keys.queue, 0, WAITERS_SHOWN - 1)
-  if #ids == 0 then return {}, 0, false end
+  if #ids == 0 then return {}, 0 end
 
   local waiters = {}
   for _, text in ipairs(redis.call('HMGET', keys.waiters, unpack(ids))) do
     if Queue.is_waiting(Records.decode(text), now) then table.insert(waiters, text) end
   end
 
-  if #ids < WAITERS_SHOWN then return waiters, #waiters, true end
-  return waiters, #waiters + redis.call('ZCARD', keys.queue) - WAITERS_SHOWN, true
+  if #ids < WAITERS_SHOWN then return waiters, #waiters end
+  return waiters, #waiters + redis.call('ZCARD', keys.queue) - WAITERS_SHOWN
 end
 
 --- Returns the runs that finished within `period`, plus one older run, oldest first. Without a period,
@@ -117,12 +117,12 @@ local function read_status(keys, request, now)
     'limit', 'skips', 'success', 'pause', 'runs', 'minimum_reader', 'last_pause', 'sequences', 'skip_tally', 'schedule',
     'awaited', 'last_queued')
   local limit, skips, success, pause, run_count, minimum_reader, last_pause, sequences_text, tally, schedule,
-    awaited, last_queued = unpack(without_oversized(texts))
+    awaited_text, last_queued = unpack(without_oversized(texts))
   if Lock.needs_newer_version(minimum_reader) then return 'newer', 1 end
 
-  local waiters, waiter_count, has_queue = read_waiters(keys, now)
-  local is_awaited = Awaited.unless_lapsed(awaited, Records.natural(last_queued) or 0, now) ~= nil
-  local is_queue_evicted = is_awaited and not has_queue
+  local waiters, waiter_count = read_waiters(keys, now)
+  local awaited = Awaited.unless_lapsed(awaited_text, Records.natural(last_queued) or 0, now)
+  local is_queue_evicted = Awaited.is_queue_evicted(keys, awaited)
 
   local newest_run = Records.natural(run_count) or 0
   local runs = read_history(keys, newest_run, request.history, now)
@@ -134,7 +134,7 @@ local function read_status(keys, request, now)
 
   -- Ignore errors, because a replica or a Redis user that may only read has to get its answer too.
   local has_pause_expired = pause and not Pause.decode(pause, now)
-  local have_waiters_vanished = awaited and not is_awaited
+  local have_waiters_vanished = awaited_text and not awaited
   if have_waiters_vanished then redis.pcall('HDEL', keys.state, 'awaited') end
   if #crashes > 0 or has_pause_expired or have_waiters_vanished then pcall(Expiry.set_if_missing, keys, now) end
 

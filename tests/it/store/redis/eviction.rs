@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use rstest::rstest;
+use serde_json::Value;
 use tasklock::model::{Acquire, Release, ReleaseReason};
 
 use crate::store::{STATE_KEY, write_record};
@@ -32,6 +33,14 @@ fn records_will_expire(host: &Host) -> bool {
     let ttl = host.redis().number(&["TTL", STATE_KEY]);
     assert_ne!(ttl, -2, "the key doesn't exist");
     ttl > 0
+}
+
+/// Why `who` didn't get the lock, according to `status`.
+#[track_caller]
+fn cause_in_status(host: &Host, who: &str) -> Value {
+    let status = host.tasklock("status --json job").run().json();
+    let mut participants = status["participants"].as_array().unwrap().iter();
+    participants.find(|entry| entry["who"] == who).unwrap()["cause"].clone()
 }
 
 /// Lets a minute pass since the last request of any waiter.
@@ -114,6 +123,41 @@ fn on_a_full_server_status_does_not_call_a_waiter_interrupted() {
     status.expect_in_stdout("started waiting: standby (");
 }
 
+/// Redis evicts one key at a time, and the waiters rejoin one by one.
+#[rstest]
+fn status_does_not_call_a_waiter_interrupted_that_has_yet_to_rejoin_the_queue(
+    #[values(&[QUEUE_KEY][..], &[WAITERS_KEY], &[QUEUE_KEY, WAITERS_KEY])] evicted: &[&str],
+    #[values(false, true)] has_other_rejoined: bool,
+) {
+    let host = Host::new(Redis);
+    let _holder = host.client("holder").holding();
+    let mut other = host.client("other").waiting();
+    let _asleep = host.client("asleep").waiting();
+
+    host.redis().command(&[&["DEL"], evicted].concat());
+    if has_other_rejoined {
+        other.queue();
+    }
+
+    assert_eq!(cause_in_status(&host, "asleep"), "waiting");
+}
+
+#[test]
+fn without_an_eviction_status_calls_a_killed_waiter_interrupted_while_another_is_waiting() {
+    let host = Host::new(Redis);
+    let _holder = host.client("holder").holding();
+    let mut other = host.client("other").waiting();
+    let killed = host.client("killed").waiting();
+    let id = &killed.claim.holder.id;
+    host.redis()
+        .command(&["HSET", WAITERS_KEY, id, r#"{"expires":1}"#]);
+
+    other.queue();
+
+    assert_eq!(cause_in_status(&host, "killed"), "interrupted");
+    assert_eq!(cause_in_status(&host, "other"), "waiting");
+}
+
 #[rstest]
 #[case::runs(|waiter: &mut Client| { waiter.wait_for_grant(); waiter.finish(FAILED) })]
 #[case::wait_is_over(|waiter: &mut Client| drop(waiter.release(ReleaseReason::Skipped)))]
@@ -177,7 +221,7 @@ fn any_request_a_minute_after_a_waiter_was_killed_lets_the_records_expire_again(
 
 /// With `--sequence`, the records never expire, so their expiry can't show that the waiter was dealt with.
 #[test]
-fn a_waiter_adds_nothing_to_the_cost_of_a_listing_but_its_record() {
+fn a_listing_pays_for_a_waiter_only_with_its_record_and_a_check_for_eviction() {
     let host = Host::new(Redis);
     let commands_of_list = || {
         let monitor = host.redis().monitor();
@@ -188,7 +232,7 @@ fn a_waiter_adds_nothing_to_the_cost_of_a_listing_but_its_record() {
     let without_waiter = commands_of_list();
 
     let waiter = host.client("waiter").waiting();
-    assert_eq!(commands_of_list(), without_waiter + 1);
+    assert_eq!(commands_of_list(), without_waiter + 2);
 
     waiter.crash();
     outlive_queue(&host);

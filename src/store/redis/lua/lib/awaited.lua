@@ -19,15 +19,16 @@ function Awaited.unless_lapsed(value, last_queued, now)
   return nil
 end
 
---- Whether runs may be waiting that the queue doesn't show. The queue mustn't have changed since `lock` was read.
-function Awaited.is_queue_evicted(keys, lock)
-  if not lock.awaited then return false end
-  return lock.awaited == EVICTED or redis.call('EXISTS', keys.queue, keys.waiters) < 2
+--- Whether runs may be waiting that the queue doesn't show. `awaited` is the result of `Awaited.unless_lapsed`, and
+--- the queue mustn't have changed since the field was read.
+function Awaited.is_queue_evicted(keys, awaited)
+  if not awaited then return false end
+  return awaited == EVICTED or redis.call('EXISTS', keys.queue, keys.waiters) < 2
 end
 
 --- Returns the value that a waiter's request has to store. Call this before the request changes the queue.
 function Awaited.next_value(keys, lock)
-  if Awaited.is_queue_evicted(keys, lock) then return EVICTED end
+  if Awaited.is_queue_evicted(keys, lock.awaited) then return EVICTED end
   return IN_QUEUE
 end
 
