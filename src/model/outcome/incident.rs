@@ -144,7 +144,7 @@ impl Summary {
             Release::Retried(_) => Some(Retry::ByWaiter),
             Release::OutOfAttempts(attempts) => Some(Retry::OutOfAttempts(*attempts)),
             Release::Released if plan.claim.queue_shows_retries() => Some(Retry::NobodyWaits),
-            Release::Released | Release::QueueEvicted | Release::Lost(_) => None,
+            Release::Released | Release::RetryUnknown | Release::Lost(_) => None,
         }
     }
 }

@@ -10,8 +10,8 @@ use tasklock::model::{Release, StoreErrorKind};
 use crate::store::{LOCK_KEY, STATE_KEY, acquire_error, read_record};
 use crate::support::cluster::{Cluster, id_of, slot_of};
 use crate::support::redis::Server;
-use crate::support::store::{FAILED, TRY, wait_for_wake};
-use crate::support::{Host, wait_for_some, wait_until};
+use crate::support::store::{Client, FAILED, TRY, wait_for_wake};
+use crate::support::{Host, Job, wait_for_some, wait_until};
 
 /// Moves keys between two nodes.
 #[track_caller]
@@ -117,6 +117,59 @@ fn a_lock_can_be_released_during_a_migration() {
         node.command(&["CLUSTER", "SETSLOT", &slot, "STABLE"]);
     }
     hosts[0].client("next").acquire();
+}
+
+/// A release during a migration can't read the queue.
+#[rstest]
+#[case::with_a_waiter(true, "\n")]
+#[case::without_a_waiter(false, "no\n")]
+#[ignore = "slow"]
+fn an_alert_during_a_migration_denies_a_retry_only_if_nobody_was_waiting(
+    #[case] has_waiter: bool,
+    #[case] retry: &str,
+) {
+    let cluster = Cluster::start();
+    let host = Host::with_url(&cluster.url());
+    let source = cluster.master_of(LOCK_KEY);
+    let hook = "echo $TASKLOCK_RETRY >retry; echo $TASKLOCK_MESSAGE >message";
+    let holder = Job::start(host.tasklock("--name job --once-key k --notify").arg(hook));
+    let _waiter = has_waiter.then(|| host.client("waiter").once_key("k").waiting());
+
+    begin_migration(source, cluster.other_than(LOCK_KEY));
+    holder.exit_with(3).expect_code(3);
+
+    assert_eq!(host.work.read("retry"), retry);
+    let message = host.work.read("message");
+    assert_eq!(message.contains("retry"), !has_waiter, "{message}");
+}
+
+/// A release during a migration can't write the marker that identifies its repeat.
+#[test]
+#[ignore = "slow"]
+fn a_release_during_a_migration_can_be_repeated() {
+    let cluster = Cluster::start();
+    let host = Host::with_url(&cluster.url());
+    let source = cluster.master_of(LOCK_KEY);
+    let target = cluster.other_than(LOCK_KEY);
+    let mut runs = ["first", "second"].map(|who| host.client(who).slots(2).holding());
+    let release = |run: &mut Client| {
+        let timeout = Duration::from_secs(4);
+        wait_for_some!(run.store.release(&run.claim, &FAILED, timeout).ok())
+    };
+
+    begin_migration(source, target);
+    assert_eq!(
+        runs.each_mut().map(release),
+        [Release::Released, Release::Released]
+    );
+
+    // Slot 0 needs the lock key, which is gone, so its repeat only gets through after the migration.
+    assert_eq!(release(&mut runs[1]), Release::Released);
+    migrate_keys(source, target, &[STATE_KEY]);
+    finish_migration(&cluster, source, target);
+    assert_eq!(release(&mut runs[0]), Release::Released);
+
+    assert_eq!(runs[0].history().len(), 2);
 }
 
 /// No lock is granted during a migration, so this one begins while the run is waiting for its replicas.
