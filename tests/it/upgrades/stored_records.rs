@@ -11,7 +11,8 @@
 //!   instead of null, and killed waiters are `interrupted` instead of `waiting`.
 //! - The named pipes of the killed waiters for the lock `abandoned` are missing, because Git can't store them.
 //! - The digest of the host in the marks of 0.17 and 0.24 was replaced with zeros, so that it matches no real host.
-//! - Only the Redis commands were kept for 0.18 and 0.24.4, whose new records and fields exist only there.
+//! - Only the Redis commands were kept for 0.18, 0.24.4 and 0.24.5, whose new records and fields exist only there.
+//! - The queue of 0.24.5 was left out, as after an eviction.
 //! - The reservation of 0.22 was extended by 100 years, and its state files were given the fields `next` and
 //!   `next_step`, as earlier releases wrote them.
 
@@ -550,4 +551,19 @@ fn the_returned_grant_and_the_first_step_of_0_24_4_keep_their_meaning() {
         .run()
         .expect_code(75)
         .expect_in_stderr("held by root@ci pid ");
+}
+
+/// In the fixture, web2 is waiting for `awaited`, and web3 has given `unconfirmed` back for lack of replicas.
+#[test]
+fn the_waiting_runs_of_0_24_5_keep_their_meaning() {
+    let host = host_with_records_of("0.24.5", Redis);
+    let status = |lock: &str| host.tasklock("status").arg(lock).run();
+
+    status("unconfirmed").expect_in_stdout("started waiting for replicas: root@web3");
+
+    // The field `awaited` only counts for a minute after the waiter's last request.
+    let state = "{task_lock:awaited}:state";
+    let now = Timestamp::now().as_millisecond().to_string();
+    host.redis().command(&["HSET", state, "last_queued", &now]);
+    status("awaited").expect_in_stdout("started waiting: root@web2");
 }
