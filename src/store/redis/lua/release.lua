@@ -25,7 +25,7 @@
 --   released
 --   retried(holders)        The run failed, and these waiters will try the same job again.
 --   out_of_attempts(count)  The run failed, and the job may not be tried again.
---   retry_unknown           The run failed while others were waiting, but the queue has been evicted or can't be read.
+--   retry_unknown           The run failed, and the queue can't tell whether a waiter will try the job again.
 --   lost: expired, freed or taken_over(slot)
 --   newer                   Only a later version of tasklock may use this lock.
 --
@@ -264,13 +264,11 @@ local function after_failure(keys, request, lock, slot, now)
   local attempts = exhausted_attempts_now(keys, request, lock, Once.started_at(request, now), now)
   if attempts then return {out_of_attempts = attempts} end
 
-  if not lock.awaited then return 'released' end
-
-  -- During a Cluster migration, the request doesn't name the queue, so nobody knows what the waiters will do.
+  -- During a Cluster migration, the queue can't be read, and no waiter can set or renew `awaited`.
   if not keys.queue then return 'retry_unknown' end
 
   -- Read the lock again, because this release may have emptied the queue by dropping killed waiters.
-  if Awaited.is_queue_evicted(keys, Lock.read(keys, now).awaited) then return 'retry_unknown' end
+  if lock.awaited and Awaited.is_queue_evicted(keys, Lock.read(keys, now).awaited) then return 'retry_unknown' end
   return 'released'
 end
 

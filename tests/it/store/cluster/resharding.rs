@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use redis::Value;
 use rstest::rstest;
-use tasklock::model::{Release, StoreErrorKind};
+use tasklock::model::{Release, ReleaseReason, StoreErrorKind};
 
 use crate::store::{LOCK_KEY, STATE_KEY, acquire_error, read_record};
 use crate::support::cluster::{Cluster, id_of, slot_of};
 use crate::support::redis::Server;
-use crate::support::store::{Client, FAILED, TRY, wait_for_wake};
+use crate::support::store::{Client, FAILED, SUCCEEDED, TRY, wait_for_wake};
 use crate::support::{Host, Job, wait_for_some, wait_until};
 
 /// Moves keys between two nodes.
@@ -83,6 +83,21 @@ fn begin_migration(source: &Server, target: &Server) {
     source.command(&["CLUSTER", "SETSLOT", &slot, "MIGRATING", &id_of(target)]);
 }
 
+#[track_caller]
+fn cancel_migration(source: &Server, target: &Server) {
+    let slot = slot_of(source, LOCK_KEY).to_string();
+    for node in [target, source] {
+        node.command(&["CLUSTER", "SETSLOT", &slot, "STABLE"]);
+    }
+}
+
+/// Repeats a release until it gets a reply, as the program does.
+#[track_caller]
+fn release_patiently(run: &mut Client, reason: &ReleaseReason) -> Release {
+    let timeout = Duration::from_secs(4);
+    wait_for_some!(run.store.release(&run.claim, reason, timeout).ok())
+}
+
 #[test]
 #[ignore = "slow"]
 fn a_lock_can_be_released_during_a_migration() {
@@ -97,13 +112,10 @@ fn a_lock_can_be_released_during_a_migration() {
 
     begin_migration(source, target);
     for mut run in runs {
-        // The program also repeats a release that gets no reply.
-        let mut release = || {
-            run.store
-                .release(&run.claim, &FAILED, Duration::from_secs(4))
-                .ok()
-        };
-        assert!(!matches!(wait_for_some!(release()), Release::Lost(_)));
+        assert!(!matches!(
+            release_patiently(&mut run, &FAILED),
+            Release::Lost(_)
+        ));
     }
 
     assert_eq!(
@@ -112,35 +124,36 @@ fn a_lock_can_be_released_during_a_migration() {
     );
 
     // Once the migration is cancelled, the whole lock is free.
-    let slot = slot_of(source, LOCK_KEY).to_string();
-    for node in [target, source] {
-        node.command(&["CLUSTER", "SETSLOT", &slot, "STABLE"]);
-    }
+    cancel_migration(source, target);
     hosts[0].client("next").acquire();
 }
 
-/// A release during a migration can't read the queue.
+/// A release during a migration can't read the queue, and a run that arrives then can't even join it.
 #[rstest]
-#[case::with_a_waiter(true, "\n")]
-#[case::without_a_waiter(false, "no\n")]
 #[ignore = "slow"]
-fn an_alert_during_a_migration_denies_a_retry_only_if_nobody_was_waiting(
-    #[case] has_waiter: bool,
-    #[case] retry: &str,
+fn an_alert_during_a_migration_never_denies_a_retry_that_follows(
+    #[values(true, false)] is_waiter_queued: bool,
 ) {
     let cluster = Cluster::start();
     let host = Host::with_url(&cluster.url());
     let source = cluster.master_of(LOCK_KEY);
+    let run = || host.tasklock("--name job --once-key k --wait 1h");
     let hook = "echo $TASKLOCK_RETRY >retry; echo $TASKLOCK_MESSAGE >message";
-    let holder = Job::start(host.tasklock("--name job --once-key k --notify").arg(hook));
-    let _waiter = has_waiter.then(|| host.client("waiter").once_key("k").waiting());
+    let holder = Job::start(run().args(["--notify", hook]));
+    let queued = is_waiter_queued.then(|| run().sh("echo retried").start_waiting());
 
     begin_migration(source, cluster.other_than(LOCK_KEY));
+    let waiter = queued.unwrap_or_else(|| run().sh("echo retried").start());
     holder.exit_with(3).expect_code(3);
+    cancel_migration(source, cluster.other_than(LOCK_KEY));
 
-    assert_eq!(host.work.read("retry"), retry);
+    waiter.wait().expect_exact_stdout("retried\n");
+    assert_eq!(host.work.read("retry"), "\n");
     let message = host.work.read("message");
-    assert_eq!(message.contains("retry"), !has_waiter, "{message}");
+    assert!(
+        message.contains("exit 3") && !message.contains("retry"),
+        "{message}"
+    );
 }
 
 /// A release during a migration can't write the marker that identifies its repeat.
@@ -152,10 +165,7 @@ fn a_release_during_a_migration_can_be_repeated() {
     let source = cluster.master_of(LOCK_KEY);
     let target = cluster.other_than(LOCK_KEY);
     let mut runs = ["first", "second"].map(|who| host.client(who).slots(2).holding());
-    let release = |run: &mut Client| {
-        let timeout = Duration::from_secs(4);
-        wait_for_some!(run.store.release(&run.claim, &FAILED, timeout).ok())
-    };
+    let release = |run: &mut Client| release_patiently(run, &SUCCEEDED);
 
     begin_migration(source, target);
     assert_eq!(
