@@ -213,8 +213,9 @@ end
 --- Returns the number of attempts if the job may not be tried again, otherwise nil. If the request is a duplicate
 --- of an earlier release, the next attempt may already be running, and doesn't count yet.
 local function exhausted_attempts_now(keys, request, lock, started_at, now)
-  local running = 0
-  if request.once_per and Slot.state(Slot.read(keys, 0, nil, now), now) == 'held' then running = 1 end
+  -- Read only the record. This release may have deleted the lock key, and a migrating Cluster refuses a missing key.
+  local is_held = request.once_per and Slot.state(Slot.decode(0, redis.call('HGET', keys.state, 0)), now) == 'held'
+  local running = is_held and 1 or 0
   return Once.exhausted_attempts(request, lock.once, running, started_at, now)
 end
 

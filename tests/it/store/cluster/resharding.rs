@@ -156,6 +156,26 @@ fn an_alert_during_a_migration_never_denies_a_retry_that_follows(
     );
 }
 
+#[test]
+#[ignore = "slow"]
+fn a_release_during_a_migration_still_knows_that_the_attempts_are_used_up() {
+    let cluster = Cluster::start();
+    let host = Host::with_url(&cluster.url());
+    let run = || {
+        host.client("run")
+            .once_per(Duration::from_hours(36_500 * 24))
+    };
+    run().run_job(FAILED);
+    let mut last = run().holding();
+
+    begin_migration(cluster.master_of(LOCK_KEY), cluster.other_than(LOCK_KEY));
+
+    assert_eq!(
+        release_patiently(&mut last, &FAILED),
+        Release::OutOfAttempts(2)
+    );
+}
+
 /// A release during a migration can't write the marker that identifies its repeat.
 #[test]
 #[ignore = "slow"]
