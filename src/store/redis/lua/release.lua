@@ -94,7 +94,8 @@ local function read_mark(keys, request, slot)
   local mark = keys.released and redis.call('GET', keys.released)
   if mark or slot or not request.outcome or not is_from_run(request) then return mark end
 
-  return History.has_result(keys, request.holder.id, request) and 'released'
+  if History.has_result(keys, request.holder.id, request) then return 'released' end
+  return nil
 end
 
 --- Sets the `released` key, which keeps a delayed acquire request from taking the lock again, and lets a
@@ -215,7 +216,9 @@ end
 local function exhausted_attempts_now(keys, request, lock, started_at, now)
   -- Read only the record. This release may have deleted the lock key, and a migrating Cluster refuses a missing key.
   local is_held = request.once_per and Slot.state(Slot.decode(0, redis.call('HGET', keys.state, 0)), now) == 'held'
-  local running = is_held and 1 or 0
+
+  local running = 0
+  if is_held then running = 1 end
   return Once.exhausted_attempts(request, lock.once, running, started_at, now)
 end
 
