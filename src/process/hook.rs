@@ -143,7 +143,7 @@ fn kill(shell: Pid) {
     let mut round = KillRound::default();
     round.stop_group(shell);
     round.kill_trees(vec![shell]);
-    round.kill_stopped_group();
+    round.kill_stopped();
 
     RelaySignals::default().send_final(round.relays(), Signal::send);
 

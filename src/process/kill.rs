@@ -5,6 +5,7 @@
 //! Instead, a relay gets a *final signal*, which makes it kill its command two seconds later.
 
 use std::collections::HashSet;
+use std::mem;
 
 use super::known_launchers::{LiveProcesses, final_signal, is_relay};
 use super::table::scan;
@@ -25,23 +26,40 @@ impl Relay {
     }
 }
 
+/// The processes that a round stops first, and only kills in [`KillRound::kill_stopped`].
+#[derive(Default)]
+enum StopsFirst {
+    #[default]
+    Nothing,
+    Group(Pid),
+    EveryProcess,
+}
+
 /// One round of SIGKILL, which spares the relays.
 #[derive(Default)]
 pub struct KillRound {
     killed: HashSet<Pid>,
     spared: HashSet<Pid>,
     outermost_relays: Vec<Relay>,
-    stopped_group: Option<Pid>,
-    /// The members of the stopped group that have yet to be killed, each parent before its children.
-    stopped_members: Vec<Pid>,
+    stops_first: StopsFirst,
+    /// The stopped processes that have yet to be killed, each parent before its children.
+    stopped: Vec<Pid>,
 }
 
 impl KillRound {
+    /// A round that only stops each process, until [`KillRound::kill_stopped`] kills them all.
+    pub fn stopping_first() -> KillRound {
+        KillRound {
+            stops_first: StopsFirst::EveryProcess,
+            ..KillRound::default()
+        }
+    }
+
     /// Halts a whole process group at once, with SIGSTOP because it may contain a relay. Its members
-    /// are only killed by [`KillRound::kill_stopped_group`].
+    /// are only killed by [`KillRound::kill_stopped`].
     pub fn stop_group(&mut self, group: Pid) {
         Signal::STOP.send_to_group(group);
-        self.stopped_group = Some(group);
+        self.stops_first = StopsFirst::Group(group);
     }
 
     /// Kills `pid` unless it is a relay. Call this for a parent before its children.
@@ -50,10 +68,15 @@ impl KillRound {
             return;
         }
         let Some(relay) = Relay::at(pid) else {
-            if self.stopped_group.is_some() && pid.group() == self.stopped_group {
-                self.stopped_members.push(pid);
-            } else {
-                Signal::KILL.send(pid);
+            match self.stops_first {
+                StopsFirst::EveryProcess => {
+                    Signal::STOP.send(pid);
+                    self.stopped.push(pid);
+                }
+                StopsFirst::Group(group) if pid.group() == Some(group) => self.stopped.push(pid),
+                StopsFirst::Group(_) | StopsFirst::Nothing => {
+                    Signal::KILL.send(pid);
+                }
             }
             self.killed.insert(pid);
             return;
@@ -73,22 +96,21 @@ impl KillRound {
         scan::walk(roots, |pid| self.kill(pid));
     }
 
-    /// Kills the stopped group, if there is one, apart from the relays, which are resumed.
-    pub fn kill_stopped_group(&mut self) {
-        let Some(group) = self.stopped_group.take() else {
-            return;
-        };
-        if self.spared.is_empty() {
-            Signal::KILL.send_to_group(group);
+    /// Kills what the round has stopped, apart from the relays in a stopped group, which are resumed.
+    pub fn kill_stopped(&mut self) {
+        if let StopsFirst::Group(group) = mem::take(&mut self.stops_first) {
+            if self.spared.is_empty() {
+                Signal::KILL.send_to_group(group);
+            }
+            for &relay in &self.spared {
+                Signal::CONT.send(relay);
+            }
         }
 
-        // The leader goes last. Without a subreaper its exit orphans the group, and the kernel sends
+        // A group's leader goes last. Without a subreaper its exit orphans the group, and the kernel sends
         // SIGHUP to an orphaned group that still has a stopped member.
-        for &relay in &self.spared {
-            Signal::CONT.send(relay);
-        }
-        while let Some(member) = self.stopped_members.pop() {
-            Signal::KILL.send(member);
+        while let Some(process) = self.stopped.pop() {
+            Signal::KILL.send(process);
         }
     }
 

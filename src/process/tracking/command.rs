@@ -265,7 +265,7 @@ impl Main for Command {
             keepers.kill_others(&mut round, self.adopted());
         }
         keepers.kill_others(&mut round, self.orphans.search());
-        round.kill_stopped_group();
+        round.kill_stopped();
         round
     }
 

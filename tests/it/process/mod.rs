@@ -26,6 +26,7 @@ mod host_suspend;
 mod inheritance;
 mod job_control;
 mod kernel_features;
+mod killed_pipelines;
 mod killed_tasklock;
 mod launchers;
 mod loggers;
