@@ -131,4 +131,10 @@ pub struct ForgetArgs {
     /// is no longer reported.
     #[arg(long, value_name = "HOST")]
     pub host: Option<String>,
+
+    /// Let '*' erase the records of all locks
+    ///
+    /// Without --host, `forget` refuses a name that consists only of stars unless you pass --yes.
+    #[arg(short, long)]
+    pub yes: bool,
 }

@@ -6,7 +6,7 @@ use crate::support::{Host, Job, Redis};
 
 #[rstest]
 fn a_pattern_passes_over_the_keys_of_an_application(
-    #[values("stop --yes --force *", "pause --wait 1h * 1h", "forget *")] command: &str,
+    #[values("stop --yes --force *", "pause --wait 1h * 1h", "forget -y *")] command: &str,
 ) {
     let host = Host::new(Redis);
     let run = |args| {

@@ -19,7 +19,7 @@ fn an_unknown_name_is_no_error_and_gets_a_suggestion(#[values(LockFiles, Redis)]
 
 /// A script may have a terminal too, for example under `ssh -t`.
 #[test]
-fn no_confirmation_is_needed_at_a_terminal_but_yes_is_accepted() {
+fn a_narrower_pattern_needs_no_confirmation_even_at_a_terminal() {
     let host = Host::new(LockFiles);
     run_job_exiting_with(&host, "job-1", 0);
     run_job_exiting_with(&host, "job-2", 0);
@@ -46,4 +46,28 @@ fn forget_says_which_jobs_can_now_run_again(#[values(LockFiles, Redis)] store: S
     forget.expect_exact_stdout(
         "daily: forgotten, so its job can run again (--once-key)\nplain: forgotten\n",
     );
+}
+
+/// An unset variable in `"$PREFIX*"` leaves only stars, and so does `--host web1 '*'` without its option.
+#[rstest]
+fn a_name_of_only_stars_erases_nothing_without_yes(
+    #[values(LockFiles, Redis)] store: Store,
+    #[values("-y", "--yes")] yes: &str,
+) {
+    let host = Host::new(store);
+    let invoices = || host.tasklock("--name invoices --once-key v1 true").run();
+    invoices().expect_code(0);
+
+    for names in ["*", "**", "web1 *", "invoices *"] {
+        host.tasklock(&format!("forget {names}"))
+            .run()
+            .expect_error(64, "add --yes to do that, or --host HOST");
+    }
+    host.tasklock("forget --host web1 *").run().expect_code(0);
+    invoices().expect_code(75);
+
+    host.tasklock(&format!("forget {yes} *"))
+        .run()
+        .expect_code(0);
+    invoices().expect_code(0);
 }

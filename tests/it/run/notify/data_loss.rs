@@ -79,7 +79,7 @@ fn neither_forget_nor_the_passing_of_time_is_a_loss(#[values(LockFiles, Redis)] 
     for day in ["2019-01-07", "2019-03-07", "2019-05-07", "2019-12-07"] {
         host.clock().set(&format!("{day}T09:00Z"));
         check(&host, "web1").run().expect_code(0);
-        host.tasklock("forget *").run().expect_code(0);
+        host.tasklock("forget -y *").run().expect_code(0);
     }
 
     expect_no_notification(&host);
