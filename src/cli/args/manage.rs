@@ -99,8 +99,9 @@ pub struct PauseArgs {
     /// for a CI pipeline's next step (see --step-of). The pause remains in effect.
     ///
     /// So that a typo doesn't look like a finished job, `pause --wait` fails without pausing
-    /// anything if a pattern matches no lock, or if an unknown name resembles an existing one. It
-    /// also does so if it can't read a lock's state.
+    /// anything if a pattern matches no lock, or if it can't read a lock's state. It also refuses an
+    /// unknown name that resembles an existing one, or that may come from an unquoted `*` because the
+    /// names include every visible file of the current directory.
     #[arg(id = "free_within", short = 'w', long = "wait", value_name = "DUR")]
     #[arg(value_parser = values::wait_limit)]
     wait: Option<WaitLimit>,

@@ -303,6 +303,55 @@ fn pause_with_wait_rejects_names_that_are_probably_mistyped(
         .expect_code(0);
 }
 
+/// A directory with these files and a hidden one, on a host whose lock `backup` has had a run.
+fn host_with_files(store: Store, files: &str) -> Host {
+    let host = Host::new(store);
+    host.tasklock("--name backup -- true").run().expect_code(0);
+    for file in files.split_whitespace().chain([".profile"]) {
+        host.work.write(file, "");
+    }
+    host
+}
+
+/// Otherwise, `pause --wait 30m * 2h && reboot` would pause the files' names, and reboot under running jobs.
+#[rstest]
+#[case::one_file("notes.txt", "*", "write '*'")]
+#[case::a_known_lock_among_the_files("backup notes.txt", "*", "write '*'")]
+#[case::a_further_name("notes.txt", "backup *", "write '*'")]
+#[case::a_similar_lock("bakcup", "*", "did you mean backup?")]
+fn pause_with_wait_rejects_an_unquoted_star(
+    #[values(LockFiles, Redis)] store: Store,
+    #[case] files: &str,
+    #[case] names: &str,
+    #[case] advice: &str,
+) {
+    let host = host_with_files(store, files);
+
+    let pause = host
+        .shell(&format!("tasklock pause --wait 1m {names} 1h"))
+        .run();
+
+    pause.expect_error(64, advice);
+    host.tasklock("list").run().expect_not_printed("paused");
+}
+
+#[rstest]
+#[case::one_of_several_files("deploy notes.txt", "--wait 1m deploy")]
+#[case::beside_a_quoted_star("deploy", "--wait 1m '*' deploy")]
+#[case::only_hidden_files("", "--wait 1m deploy")]
+#[case::a_known_lock("backup", "--wait 1m backup")]
+#[case::without_wait("deploy", "deploy")]
+fn pause_accepts_other_names_that_are_also_files(#[case] files: &str, #[case] args: &str) {
+    let host = host_with_files(LockFiles, files);
+    let name = args.rsplit(' ').next().unwrap();
+
+    let pause = host.shell(&format!("tasklock pause {args} 1h")).run();
+
+    pause
+        .expect_code(0)
+        .expect_in_stdout(&format!("{name}: paused"));
+}
+
 #[rstest]
 #[ignore = "slow"]
 fn pause_with_wait_returns_once_all_holders_have_finished(
