@@ -260,8 +260,9 @@ local function find_retriers(keys, request, lock, slot, now)
   return retriers
 end
 
---- Returns the result for a failed run, which says whether the job will be tried again.
-local function after_failure(keys, request, lock, slot, now)
+--- Returns the result for a failed run, which says whether the job will be tried again. `was_forgotten` means that the
+--- server had lost the run's grant.
+local function after_failure(keys, request, lock, slot, was_forgotten, now)
   local retriers = find_retriers(keys, request, lock, slot, now)
   if #retriers > 0 then return {retried = retriers} end
 
@@ -271,8 +272,9 @@ local function after_failure(keys, request, lock, slot, now)
   -- During a Cluster migration, the queue can't be read, and no waiter can set or renew `awaited`.
   if not keys.queue then return 'retry_unknown' end
 
-  -- Read the lock again, because this release may have emptied the queue by dropping killed waiters.
-  if lock.awaited and Awaited.is_queue_evicted(keys, Lock.read(keys, now).awaited) then return 'retry_unknown' end
+  -- Waiters that an outage has cut off may yet come back. The server may have lost them along with the grant, or this
+  -- release may have dropped them as expired. `lock` was read before that, so the emptied queue counts as evicted.
+  if was_forgotten or Awaited.is_queue_evicted(keys, lock.awaited) then return 'retry_unknown' end
   return 'released'
 end
 
@@ -346,7 +348,7 @@ local function main()
   if is_expired then
     result = {lost = 'expired'}
   elseif has_command_started(request) and not request.is_success then
-    result = after_failure(keys, request, lock, slot, now)
+    result = after_failure(keys, request, lock, slot, was_forgotten, now)
   end
   return Reply.build(keys, now, result, request.outcome and series_length(keys, request.holder.id))
 end

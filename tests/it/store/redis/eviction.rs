@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use rstest::rstest;
 use serde_json::Value;
-use tasklock::model::{Acquire, Release, ReleaseReason};
+use tasklock::model::{Acquire, ReleaseReason};
 
 use crate::store::{STATE_KEY, write_record};
 use crate::support::redis::Server;
@@ -96,19 +96,6 @@ fn an_alert_never_denies_a_retry_that_follows(#[case] is_full: bool, #[case] ret
 
     waiter.wait().expect_code(0);
     assert_eq!(host.work.read("retry"), retry);
-}
-
-/// The release itself empties the queue, which must not look like an eviction.
-#[test]
-fn a_killed_waiter_is_known_not_to_retry() {
-    let host = Host::new(Redis);
-    let mut holder = host.client("holder").once_per(CENTURY).holding();
-    let waiter = host.client("waiter").once_per(CENTURY).waiting();
-    let id = &waiter.claim.holder.id;
-    host.redis()
-        .command(&["HSET", WAITERS_KEY, id, r#"{"expires":1}"#]);
-
-    assert_eq!(holder.release(FAILED), Release::Released);
 }
 
 #[test]

@@ -1,14 +1,16 @@
 //! Waiters that have lost their subscription, because they were killed or are reconnecting.
 
+use nix::sys::signal::Signal;
 use serde_json::json;
 use tasklock::model::{Acquire, Skip};
 
 use super::queue::holder_and_waiters;
 use crate::support::redis::Server;
 use crate::support::store::{Client, FAILED, QUEUE, TRY, wait_for_wake};
-use crate::support::{Host, Redis, wait_until};
+use crate::support::{Cmd, Host, Job, Redis, process, wait_until};
 
 const QUEUE_KEY: &str = "{task_lock:job}:queue";
+const WAITERS_KEY: &str = "{task_lock:job}:waiters";
 
 /// Adds the records that `count` waiters leave behind if they are killed right after a request. The records
 /// don't expire during a test.
@@ -23,15 +25,7 @@ fn add_killed_waiters(server: &Server, count: usize) {
         json!({"holder": {"who": "killed"}, "since": 1, "expires": 99_999_999_999_999_u64});
     let count = count.to_string();
     let record = record.to_string();
-    server.command(&[
-        "EVAL",
-        SCRIPT,
-        "2",
-        QUEUE_KEY,
-        "{task_lock:job}:waiters",
-        &count,
-        &record,
-    ]);
+    server.command(&["EVAL", SCRIPT, "2", QUEUE_KEY, WAITERS_KEY, &count, &record]);
 }
 
 /// Lets `waiter` repeat its request for as long as the store wants it to come back soon, and returns how many
@@ -154,5 +148,55 @@ fn a_run_that_does_not_wait_is_skipped_only_for_a_live_waiter() {
     assert_eq!(
         reply,
         Acquire::Skipped(Skip::WaiterAhead(waiter.claim.holder.clone()))
+    );
+}
+
+/// A job with `--once-key` whose hook writes what it is told about retries to the file `alert`.
+pub(super) fn job_with_alert(host: &Host) -> Cmd {
+    let hook = "echo \"[$TASKLOCK_RETRY] $TASKLOCK_MESSAGE\" >alert";
+    host.tasklock("--name job --ttl 10m --once-key v1 --wait 10m")
+        .args(["--notify", hook])
+}
+
+#[track_caller]
+pub(super) fn expect_nothing_about_retries(host: &Host) {
+    let alert = host.work.read("alert");
+    assert!(
+        alert.starts_with("[] ") && !alert.contains("retry"),
+        "{alert}"
+    );
+}
+
+/// The frozen waiter stands for one that an outage has cut off for so long that its record has expired.
+#[test]
+fn a_release_that_drops_the_last_waiter_says_nothing_about_retries() {
+    let host = Host::new(Redis);
+    let holder = Job::start(job_with_alert(&host));
+    let waiter = job_with_alert(&host).sh("echo retried").start_waiting();
+    process::freeze(waiter.pid());
+    let expire = r#"redis.call('HSET', KEYS[1], redis.call('HKEYS', KEYS[1])[1], '{"expires":1}')"#;
+    host.redis().command(&["EVAL", expire, "1", WAITERS_KEY]);
+
+    holder.finish();
+    process::thaw(waiter.pid());
+
+    waiter.wait().expect_exact_stdout("retried\n");
+    expect_nothing_about_retries(&host);
+}
+
+#[test]
+fn a_waiter_that_has_left_the_queue_is_known_not_to_retry() {
+    let host = Host::new(Redis);
+    let holder = Job::start(job_with_alert(&host));
+    let waiter = job_with_alert(&host).sh("true").start_waiting();
+    waiter.signal(Signal::SIGTERM);
+    waiter.wait();
+
+    holder.finish();
+
+    let alert = host.work.read("alert");
+    assert!(
+        alert.starts_with("[no] ") && alert.contains("no host is waiting to retry"),
+        "{alert}"
     );
 }

@@ -19,8 +19,8 @@ function Awaited.unless_lapsed(value, last_queued, now)
   return nil
 end
 
---- Whether runs may be waiting that the queue doesn't show. `awaited` is the result of `Awaited.unless_lapsed`, and
---- the queue mustn't have changed since the field was read.
+--- Whether runs may be waiting that the queue doesn't show. `awaited` is the result of `Awaited.unless_lapsed`. A
+--- queue that the caller has emptied since it read the field counts as evicted too.
 function Awaited.is_queue_evicted(keys, awaited)
   if not awaited then return false end
   return awaited == EVICTED or redis.call('EXISTS', keys.queue, keys.waiters) < 2

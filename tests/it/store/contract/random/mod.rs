@@ -9,6 +9,7 @@
 //! - Only Redis has leases. So what follows a crash here does so after the end of the lease, and the clock is not set
 //!   back before it. Lock files do not show when the crash was, which matters to runs that were delayed since.
 //! - Only Redis has tokens. On lock files, a run takes their place. It knows which slot it has lost, and a token does not.
+//! - Only lock files know that a waiter is dead. A release that drops the last waiter in Redis says nothing about retries.
 //! - `forget` deletes a state file, but keeps the fences of Redis for two minutes, in case its clock is set back. If
 //!   several runs hold the lock, it names any of them.
 //! - Redis keeps the last fencing token of each slot, but lock files keep only the highest token of the released slots

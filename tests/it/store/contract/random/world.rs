@@ -534,6 +534,10 @@ impl World<'_> {
         has_ended
     }
 
+    fn has_queue_in_redis(&self) -> bool {
+        self.server.number(&["EXISTS", "{task_lock:job}:queue"]) == 1
+    }
+
     fn finish(&mut self, who: usize, outcome: Option<RunOutcome>) {
         let Some(mut run) = self.runs[who].take() else {
             return;
@@ -554,7 +558,12 @@ impl World<'_> {
         if !run.claims[0].keep.is_zero() {
             self.ends.push(self.now + millis(run.claims[0].keep));
         }
-        let replies = run.send(|store, claim| store.release(claim, &end, LONG));
+        let had_queue = self.has_crashed && self.has_queue_in_redis();
+        let mut replies = run.send(|store, claim| store.release(claim, &end, LONG));
+        let has_dropped_last_waiter = had_queue && !self.has_queue_in_redis();
+        if has_dropped_last_waiter && replies == [Release::RetryUnknown, Release::Released] {
+            replies[0] = Release::Released;
+        }
         self.rules.stop_waiting(run.id());
         if matches!(outcome, None | Some(RunOutcome::NotStarted)) {
             self.rules.give_back_due_time(run.id());
