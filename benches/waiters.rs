@@ -91,6 +91,7 @@ impl Waiter {
         let attempt = Attempt {
             waits: true,
             waited: self.started_at.elapsed(),
+            follows_failure: false,
         };
 
         let retry_in = match self.client.acquire(&self.claim, attempt, STORE_TIMEOUT) {

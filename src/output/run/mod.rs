@@ -63,7 +63,7 @@ impl RunLog {
             Notice::Delayed(delay) => info!(
                 event = EventCode::Waiting.as_str(),
                 left_ms = millis(delay),
-                "waiting {} for \"{name}\": Redis has lost data, and a holder may still come back",
+                "waiting {} for \"{name}\": Redis may have lost data, and a holder may still come back",
                 show_duration(delay)
             ),
             Notice::WaitingForStore { error, outage } => self.wait.log_outage(&error, outage),

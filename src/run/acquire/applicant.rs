@@ -46,12 +46,12 @@ impl Applicant {
         self.claim.min_hold = min_hold;
     }
 
-    /// Requests the lock, and joins the queue if the lock isn't free and the run `waits`. `age`
-    /// returns how long ago the run started.
+    /// Requests the lock, and joins the queue if the lock isn't free and the run waits. `age` returns
+    /// how long ago the run started, and updates `attempt.waited` for each request.
     pub fn attempt(
         &mut self,
         store: &mut dyn LockClient,
-        waits: bool,
+        attempt: Attempt,
         age: &dyn Fn() -> Duration,
         timeout: Duration,
     ) -> Result<AttemptOutcome> {
@@ -63,8 +63,8 @@ impl Applicant {
         }
 
         let attempt = || Attempt {
-            waits,
             waited: age(),
+            ..attempt
         };
         let mut reply = store.acquire(&self.claim, attempt(), timeout)?;
         if reply.is_blocked()
@@ -95,6 +95,7 @@ impl Applicant {
         let attempt = Attempt {
             waits,
             waited: Duration::ZERO,
+            follows_failure: false,
         };
         let mut reply = store.preview(&self.claim, attempt, timeout)?;
         if let Some(skip) = reply.as_ref().filter(|skip| skip.is_obstacle())

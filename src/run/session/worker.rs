@@ -277,6 +277,7 @@ fn probe(store: &mut dyn LockClient, claim: &Claim, timeout: Duration) -> store:
     let attempt = Attempt {
         waits: false,
         waited: Duration::ZERO,
+        follows_failure: false,
     };
     store.admin().preview(claim, attempt, timeout)?;
     Ok(())
@@ -300,7 +301,7 @@ fn acquire_after_lookup(
     let mut sent_at = started_at;
     let result = wait_for_lookups(timeout, || {
         sent_at = Tick::now();
-        applicant.attempt(store, attempt.waits, &age, timeout)
+        applicant.attempt(store, attempt, &age, timeout)
     });
 
     // If the client had to resend a request, the original may still reach the server and take the

@@ -56,6 +56,7 @@ impl Lock for SimulatedLock<'_> {
         let reply = holder.request(Attempt {
             waits: false,
             waited,
+            follows_failure: false,
         });
         self.holder = Some(holder);
 

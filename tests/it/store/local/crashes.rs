@@ -82,6 +82,7 @@ fn a_crash_uses_up_an_attempt_even_if_another_program_locks_the_file_next() {
         let after_a_wait = Attempt {
             waits: true,
             waited: Duration::from_mins(1),
+            follows_failure: false,
         };
         for skip in [Skip::CrashedInPeriod(2), Skip::FailedInPeriod(2)] {
             assert_eq!(run("waiter").request(after_a_wait), Acquire::Skipped(skip));

@@ -18,6 +18,7 @@ mod queue_cost;
 mod recovery;
 mod recovery_pause;
 mod refused_commands;
+mod restart;
 mod retaking;
 mod retries;
 mod scanning;

@@ -62,11 +62,13 @@ local function must_search_for_holders(request, lock, survey)
 end
 
 --- Returns a loss if the lock has no record of any slot although a run may be holding it, otherwise nil.
-function DataLoss.shown_by_channels(keys, request, lock, survey)
+function DataLoss.suspected_without_records(keys, request, lock, survey)
   if not must_search_for_holders(request, lock, survey) then return nil end
 
   local possible_holders = Channel.find_possible_holders(keys, request.holder.id)
-  if #possible_holders > 0 then return {possible_holders = possible_holders} end
+
+  -- After an outage, the lack of a channel proves nothing, because a holder has none until it has reconnected.
+  if #possible_holders > 0 or request.follows_failure then return {possible_holders = possible_holders} end
   return nil
 end
 

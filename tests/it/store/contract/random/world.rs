@@ -405,6 +405,7 @@ impl World<'_> {
             Attempt {
                 waits,
                 waited: late,
+                follows_failure: false,
             },
         );
         self.replies[who] = None;
@@ -452,9 +453,14 @@ impl World<'_> {
         }
 
         let age = self.uptime - run.started;
+        let attempt = Attempt {
+            waits: run.waits,
+            waited: age,
+            follows_failure: false,
+        };
         let outcomes = [0, 1].map(|store| {
             let client = &mut *run.stores[store];
-            let outcome = run.applicants[store].attempt(client, run.waits, &|| age, LONG);
+            let outcome = run.applicants[store].attempt(client, attempt, &|| age, LONG);
             outcome.unwrap()
         });
         let replies = match outcomes {
