@@ -92,11 +92,41 @@ fn a_scripts_own_cleanup_runs_under_the_lock_and_keeps_the_exit_code(
     expect_last_import(&host, outcome);
 }
 
+/// The recipe for a few lines, with the `EXIT` trap that the manual offers for it.
+fn few_lines_with_exit_trap() -> String {
+    let rest = rest_of_a_script();
+    let trap = rest.lines().find(|line| line.ends_with(" EXIT")).unwrap();
+    block("docs/scripts.md", "A few lines of a script")
+        .replace("./load.sh", &format!("{trap}\n./load.sh\ntrap - EXIT"))
+}
+
+/// As in `import.sh | head -n 1`. Without a trap for SIGPIPE, bash runs the `EXIT` trap with 0 in `$?`.
+#[rstest]
+#[case::rest(rest_of_a_script())]
+#[case::cleanup(with_cleanup().replace("rm -rf", ": ") + "./load.sh\n")]
+#[case::few_lines(few_lines_with_exit_trap())]
+fn a_script_whose_reader_has_gone_records_a_failure(
+    #[case] recipe: String,
+    #[values(("sh", LockFiles, Alone), ("bash", Redis, Alone), ("bash", LockFiles, InAnotherRun))]
+    setup: (&str, Store, Surroundings),
+) {
+    let (shell, store, surroundings) = setup;
+    let work = "echo started; read _ <gate; echo progress; touch finished";
+    let host = host_with_script(store, &recipe.replace("./load.sh", work));
+    let _gate = host.work.gate("gate");
+    let pipeline = format!("{shell} import.sh | {{ grep -q started; exec <&-; echo >gate; }}");
+
+    surroundings.bash(&host, &pipeline).run();
+
+    assert!(!host.work.file("finished").exists());
+    expect_last_import(&host, "exit 143");
+}
+
 /// The recipe with `fetch.sh` in the background, as the manual advises. Its trap says when it runs.
 fn with_background_process() -> String {
     let start = inline_code("docs/scripts.md", "work & ").replace("work", "./fetch.sh");
     let trap = inline_code("docs/scripts.md", "'wait $pid").replace("'wait", "'echo trap; wait");
-    let lines = format!("{start}\ntrap {trap} HUP INT TERM\necho up; wait $pid");
+    let lines = format!("{start}\ntrap {trap} HUP INT PIPE TERM\necho up; wait $pid");
     rest_of_a_script().replace("./fetch.sh", &lines)
 }
 
