@@ -6,7 +6,7 @@ use rstest::rstest;
 use super::expect_skipped;
 use crate::support::proxy::{Loss, Proxy};
 use crate::support::script::RELEASE;
-use crate::support::{Host, Job, LockFiles, Redis, Store, process};
+use crate::support::{Host, Job, LockFiles, Redis, Running, Store, process};
 
 const WILL_RETRY: &str = "; another host is waiting and will retry\n";
 const NOBODY_RETRIES: &str = "; no other host is waiting to retry\n";
@@ -35,36 +35,54 @@ fn a_failed_run_says_whether_a_waiter_will_retry(
     waiter.wait();
 }
 
-/// By the time that the release is repeated, the waiter may have left the queue and started its job.
-/// A waiter only counts as a retry if it runs the same program, which for a `Job` is /bin/sh.
-#[rstest]
-#[case::retry_is_running("", &["/bin/sh", "-c", "exec sleep 1000"], WILL_RETRY)]
-#[case::retry_has_finished("", &["/bin/sh", "-c", "exit 0"], WILL_RETRY)]
-#[case::another_program("", &["/bin/echo"], NOBODY_RETRIES)]
-#[case::minimum_hold_outlasts_the_wait("--min-hold 1h", &["/bin/sh", "-c", "exit 0"], NOBODY_RETRIES)]
-#[ignore = "slow"]
-fn a_failed_run_says_whether_a_waiter_will_retry_even_if_its_release_is_repeated(
-    #[case] options: &str,
-    #[case] waiting_command: &[&str],
-    #[case] message: &str,
-) {
-    let host = Host::new(Redis);
-    let proxy = Proxy::start(host.redis().address());
+/// Starts a job with these `options` whose release has to be repeated, and a waiter with this command.
+fn job_and_waiter(host: &Host, proxy: &Proxy, options: &str, command: &[&str]) -> (Job, Running) {
     let first = host.tasklock(&format!(
         "{ONCE_SINCE_WITH_WAIT} --ttl 12s --holder a@web1 {options}"
     ));
     let first = Job::start(first.url(&proxy.url()));
     let waiter = host.tasklock(&format!("{ONCE_SINCE_WITH_WAIT} --ttl 12s --holder a@web2"));
-    let waiter = waiter.args(waiting_command).start_waiting();
-    if options.contains("--min-hold") {
-        // Otherwise the waiter would give up before the release is repeated.
-        process::freeze(waiter.pid());
-    }
+    let waiter = waiter.args(command).start_waiting();
 
     proxy.lose_reply_to(&RELEASE, Loss::Silent);
+    (first, waiter)
+}
+
+/// By the time that the release is repeated, the waiter may have left the queue and started its job.
+/// A waiter only counts as a retry if it runs the same program, which for a `Job` is /bin/sh.
+#[rstest]
+#[case::retry_is_running(&["/bin/sh", "-c", "exec sleep 1000"], WILL_RETRY)]
+#[case::retry_has_finished(&["/bin/sh", "-c", "exit 0"], WILL_RETRY)]
+#[case::another_program(&["/bin/echo"], NOBODY_RETRIES)]
+#[ignore = "slow"]
+fn a_failed_run_says_whether_a_waiter_will_retry_even_if_its_release_is_repeated(
+    #[case] waiting_command: &[&str],
+    #[case] message: &str,
+) {
+    let host = Host::new(Redis);
+    let proxy = Proxy::start(host.redis().address());
+    let (first, _waiter) = job_and_waiter(&host, &proxy, "", waiting_command);
+
     let failed = first.exit_with(7);
 
     assert!(failed.stderr.ends_with(message));
+}
+
+/// The waiter is frozen, because it would otherwise give up before the release is repeated. If its turn has run
+/// out by then, the release drops it, and says nothing about retries instead of denying one.
+#[test]
+#[ignore = "slow"]
+fn a_repeated_release_announces_no_retry_during_a_minimum_hold() {
+    let host = Host::new(Redis);
+    let proxy = Proxy::start(host.redis().address());
+    let (first, waiter) = job_and_waiter(&host, &proxy, "--min-hold 1h", &["/bin/sh", "-c", ":"]);
+    process::freeze(waiter.pid());
+
+    let failed = first.exit_with(7);
+
+    failed
+        .expect_in_stderr("failed: exit 7")
+        .expect_not_printed(WILL_RETRY);
 }
 
 /// A failed `--once-since` run ends its message by saying whether a waiter will retry the job.

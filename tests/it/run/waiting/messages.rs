@@ -6,6 +6,7 @@ use nix::sys::signal::Signal;
 use rstest::rstest;
 
 use crate::support::pty::Terminal;
+use crate::support::redis::Server;
 use crate::support::{Host, Job, LockFiles, Redis, Store, TASKLOCK};
 
 const ERASE_LINE: &str = "\r\x1b[2K";
@@ -221,8 +222,10 @@ fn a_terminal_shows_when_the_jitter_is_over_until_ctrl_c_erases_the_line() {
 #[test]
 #[ignore = "slow"]
 fn a_short_outage_is_reported_in_one_line_unless_the_waiter_is_quiet() {
-    let host = Host::new(Redis);
-    host.redis().kill();
+    // A lock without a record would get a recovery pause after the outage.
+    let host = Host::with_server(Server::with().persistent().start());
+    host.tasklock("--name job true").run().expect_code(0);
+    host.redis().stop();
     // With two slots, neither run has to wait for the other.
     let args = "--name job --slots 2 --wait 10m --store-timeout 2s true";
     let mut normal = host.tasklock(args).start();

@@ -10,6 +10,7 @@ use rstest::rstest;
 use super::giving_back::RETURN;
 use super::master_and_replica;
 use crate::support::proxy::Proxy;
+use crate::support::redis::Server;
 use crate::support::sentinel::Watched;
 use crate::support::{Host, Job, Redis, wait_until};
 
@@ -130,7 +131,9 @@ fn a_run_says_for_how_long_it_will_wait_for_replicas(
     #[case] wait: &str,
     #[case] expected_ms: RangeInclusive<u64>,
 ) {
-    let host = Host::new(Redis);
+    // A lock without a record would get a recovery pause after the outage.
+    let host = Host::with_server(Server::with().persistent().start());
+    host.tasklock("--name job true").run().expect_code(0);
     host.redis().stop();
     let run = host.tasklock("--name job --replicas 1 --store-timeout 2s --log-format json --wait");
     let mut run = run.args([wait, "true"]).start();
