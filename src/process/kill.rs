@@ -5,7 +5,7 @@
 //! Instead, a relay gets a *final signal*, which makes it kill its command two seconds later.
 
 use std::collections::HashSet;
-use std::mem;
+use std::{iter, mem};
 
 use super::known_launchers::{LiveProcesses, final_signal, is_relay};
 use super::table::scan;
@@ -44,6 +44,9 @@ pub struct KillRound {
     stops_first: StopsFirst,
     /// The stopped processes that have yet to be killed, each parent before its children.
     stopped: Vec<Pid>,
+    /// The descendants of relays that have yet to be killed, in the same order. They aren't stopped, because
+    /// sudo reacts to that by stopping its own process group, which can include the caller of tasklock.
+    below_relays: Vec<Pid>,
 }
 
 impl KillRound {
@@ -69,6 +72,7 @@ impl KillRound {
         }
         let Some(relay) = Relay::at(pid) else {
             match self.stops_first {
+                StopsFirst::EveryProcess if self.is_below_relay(pid) => self.below_relays.push(pid),
                 StopsFirst::EveryProcess => {
                     Signal::STOP.send(pid);
                     self.stopped.push(pid);
@@ -91,12 +95,17 @@ impl KillRound {
         }
     }
 
+    fn is_below_relay(&self, pid: Pid) -> bool {
+        let mut lineage = iter::successors(Some(pid), |&pid| process_table::parent(pid));
+        !self.spared.is_empty() && lineage.any(|pid| self.spared.contains(&pid))
+    }
+
     /// Kills `roots` and their descendants.
     pub fn kill_trees(&mut self, roots: Vec<Pid>) {
         scan::walk(roots, |pid| self.kill(pid));
     }
 
-    /// Kills what the round has stopped, apart from the relays in a stopped group, which are resumed.
+    /// Kills the processes that the round has put off. The relays in a stopped group are resumed instead.
     pub fn kill_stopped(&mut self) {
         if let StopsFirst::Group(group) = mem::take(&mut self.stops_first) {
             if self.spared.is_empty() {
@@ -105,6 +114,11 @@ impl KillRound {
             for &relay in &self.spared {
                 Signal::CONT.send(relay);
             }
+        }
+
+        // These are still running, so a script has to die before its step, or it would start the next one.
+        for process in self.below_relays.drain(..) {
+            Signal::KILL.send(process);
         }
 
         // A group's leader goes last. Without a subreaper its exit orphans the group, and the kernel sends

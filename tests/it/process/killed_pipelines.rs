@@ -4,11 +4,14 @@
 use nix::sys::signal::Signal::SIGKILL;
 use rstest::rstest;
 
+use super::fixtures::{AS_NOBODY, open_to_all_users};
+use super::launchers::sudoer_prefix;
 use crate::support::rights::{needs, needs_tools};
 use crate::support::{Host, LockFiles, Redis, Running, Store, process, wait_until};
 
-/// Starts a job in which `script` uses the programs `dump` and `load`. Returns the run and the pid of its tasklock.
-fn start_with_slow_signals(host: &Host, script: &str) -> (Running, i32) {
+/// Starts a job in which `script` uses the programs `dump` and `load`, with `prefix` in front of tasklock. Returns
+/// the run and the pid of its tasklock.
+fn start_with_slow_signals(host: &Host, prefix: &[String], script: &str) -> (Running, i32) {
     host.work.write("dump", "echo $$ >writer; exec sleep 1000");
     host.work
         .write("load", "echo $$ >reader; read _; : >committed");
@@ -17,7 +20,7 @@ fn start_with_slow_signals(host: &Host, script: &str) -> (Running, i32) {
     let run = host
         .tasklock("--name job --ttl 10m bash -c")
         .arg(format!("echo $$ >shell; {script}"))
-        .under(strace.split(' '))
+        .under(strace.split(' ').chain(prefix.iter().map(String::as_str)))
         .start();
 
     host.work.wait_for_pid("writer");
@@ -46,7 +49,7 @@ fn a_reader_is_stopped_before_its_writer_is_killed(#[case] store: Store, #[case]
     needs!(LinuxHost);
     needs_tools!("strace");
     let host = Host::new(store);
-    let (_run, tasklock) = start_with_slow_signals(&host, script);
+    let (_run, tasklock) = start_with_slow_signals(&host, &[], script);
     let [writer, reader] = ["writer", "reader"].map(|name| host.work.wait_for_pid(name));
 
     process::send(tasklock, SIGKILL);
@@ -72,7 +75,7 @@ fn a_reader_that_starts_just_before_its_parent_is_stopped_commits_nothing() {
     let host = Host::new(LockFiles);
     let mut gate = host.work.gate("gate");
     let script = "exec 3< <(sh dump); read _ <gate; sh load <&3; :";
-    let (_run, tasklock) = start_with_slow_signals(&host, script);
+    let (_run, tasklock) = start_with_slow_signals(&host, &[], script);
     let signal_to_shell = format!("kill({}, SIG", host.work.wait_for_pid("shell"));
 
     process::send(tasklock, SIGKILL);
@@ -80,4 +83,29 @@ fn a_reader_that_starts_just_before_its_parent_is_stopped_commits_nothing() {
     gate.open();
 
     expect_no_commit(&host);
+}
+
+/// The writer belongs to tasklock's user again. If it were stopped, runuser(1) or a second sudo would stop too, and at a
+/// terminal the outer sudo would then stop the script that has called tasklock.
+#[test]
+#[ignore = "slow"]
+fn a_writer_under_sudo_is_killed_after_the_reader_is_stopped_but_is_never_stopped_itself() {
+    needs!(LinuxHost, Root, SetuidPrograms);
+    needs_tools!("strace", "sudo");
+    let host = Host::new(Redis);
+    let as_nobody = AS_NOBODY.join(" ");
+    let script = format!("sudo sh -c '{as_nobody} sh dump; :' | sh load");
+    open_to_all_users(&host);
+    let (_run, tasklock) = start_with_slow_signals(&host, &sudoer_prefix(&host), &script);
+    let [writer, _reader] = ["writer", "reader"].map(|name| host.work.wait_for_pid(name));
+
+    process::send(tasklock, SIGKILL);
+
+    expect_no_commit(&host);
+    assert!(!process::alive(writer));
+    let trace = host.work.read("trace");
+    assert!(
+        !trace.contains(&format!("kill({writer}, SIGSTOP")),
+        "{trace}"
+    );
 }

@@ -84,9 +84,13 @@ fn host_with_job() -> Host {
     host
 }
 
-/// Runs `command` as a user who may use sudo and doas. The rules that allow this lie over /etc in a
-/// private mount namespace, so the machine's own files stay as they are.
 fn as_sudoer(host: &Host, command: Cmd) -> Cmd {
+    command.under(sudoer_prefix(host))
+}
+
+/// For [`Cmd::under`]: runs a command as a user who may use sudo and doas. The rules that allow this lie
+/// over /etc in a private mount namespace, so the machine's own files stay as they are.
+pub(super) fn sudoer_prefix(host: &Host) -> Vec<String> {
     let script = r#"set -e; umask 022
         mount -t tmpfs -o mode=755 tmpfs etc
         echo "$SUDOERS" >etc/sudoers
@@ -96,10 +100,11 @@ fn as_sudoer(host: &Host, command: Cmd) -> Cmd {
         exec "$@""#;
     fs::create_dir(host.work.file("etc")).unwrap();
 
-    let mut prefix = vec!["unshare".to_owned(), "--mount".to_owned()];
+    let mut prefix = vec!["env".to_owned(), format!("SUDOERS={SUDOERS}")];
+    prefix.extend(["unshare", "--mount"].map(str::to_owned));
     prefix.extend(calling_script(script));
     prefix.extend(AS_NOBODY.map(str::to_owned));
-    command.env("SUDOERS", SUDOERS).under(prefix)
+    prefix
 }
 
 /// Runs tasklock with `args` until `ending`. Expects that the job is gone by the time the lock is free,

@@ -18,8 +18,8 @@ const PASSES: usize = 2;
 
 /// Kills all of the guard's descendants, and blocks until they are gone.
 ///
-/// They are all stopped before any of them is killed. In `dump | load`, `load` could otherwise see the
-/// end of its input, and commit half of a dump.
+/// Except under sudo or doas, they are all stopped before any of them is killed. In `dump | load`, `load`
+/// could otherwise see the end of its input, and commit half of a dump.
 ///
 /// The lease isn't renewed during this loop, so a Redis lease can expire while an unkillable
 /// process is still running.
