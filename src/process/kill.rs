@@ -116,7 +116,7 @@ impl KillRound {
             }
         }
 
-        // These are still running, so a script has to die before its step, or it would start the next one.
+        // These are still running, so a script has to die before its current step, or it would carry on.
         for process in self.below_relays.drain(..) {
             Signal::KILL.send(process);
         }
