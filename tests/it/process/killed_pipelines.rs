@@ -1,5 +1,7 @@
 //! After `kill -9` of tasklock, no reader in the job sees the end of its input, so `dump | load` doesn't commit
 //! half of a dump. strace(1) delays each signal, which gives a reader that is still running the time to commit.
+//!
+//! Without a subreaper, the guard probes every process on the host with kill(2), which that delay makes too slow.
 
 use nix::sys::signal::Signal::SIGKILL;
 use rstest::rstest;
@@ -46,7 +48,7 @@ fn expect_no_commit(host: &Host) {
 #[case::nested_run(LockFiles, "tasklock --name inner -c 'sh dump | sh load'; :")]
 #[ignore = "slow"]
 fn a_reader_is_stopped_before_its_writer_is_killed(#[case] store: Store, #[case] script: &str) {
-    needs!(LinuxHost);
+    needs!(Subreaper);
     needs_tools!("strace");
     let host = Host::new(store);
     let (_run, tasklock) = start_with_slow_signals(&host, &[], script);
@@ -70,7 +72,7 @@ fn a_reader_is_stopped_before_its_writer_is_killed(#[case] store: Store, #[case]
 #[test]
 #[ignore = "slow"]
 fn a_reader_that_starts_just_before_its_parent_is_stopped_commits_nothing() {
-    needs!(LinuxHost);
+    needs!(Subreaper);
     needs_tools!("strace");
     let host = Host::new(LockFiles);
     let mut gate = host.work.gate("gate");
@@ -90,7 +92,7 @@ fn a_reader_that_starts_just_before_its_parent_is_stopped_commits_nothing() {
 #[test]
 #[ignore = "slow"]
 fn a_writer_under_sudo_is_killed_after_the_reader_is_stopped_but_is_never_stopped_itself() {
-    needs!(LinuxHost, Root, SetuidPrograms);
+    needs!(Subreaper, Root, SetuidPrograms);
     needs_tools!("strace", "sudo");
     let host = Host::new(Redis);
     let as_nobody = AS_NOBODY.join(" ");
