@@ -21,6 +21,8 @@ pub enum Reply {
 pub enum AttemptOutcome {
     /// The store's reply, which the run can act on directly.
     Replied(Acquire),
+    /// The client has sat out an outage with this `error`, and the `reply` then reported a recovery pause.
+    DelayedAfterOutage { reply: Acquire, error: StoreError },
     /// The lock is held by a run that is waiting for this run to exit, so waiting would deadlock.
     Nested,
 }
@@ -31,6 +33,7 @@ impl AttemptOutcome {
         match self {
             AttemptOutcome::Replied(Acquire::Granted(_) | Acquire::Queued(_))
             | AttemptOutcome::Nested => true,
+            AttemptOutcome::DelayedAfterOutage { reply, .. } => matches!(reply, Acquire::Queued(_)),
             AttemptOutcome::Replied(Acquire::Skipped(_) | Acquire::Refused) => false,
         }
     }

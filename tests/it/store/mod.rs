@@ -16,6 +16,7 @@ mod local;
 mod reconnecting;
 mod records;
 mod redis;
+mod restarted_master;
 mod sentinel;
 mod servers;
 mod tls_policies;
