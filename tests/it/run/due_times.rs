@@ -5,6 +5,7 @@
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::mem;
+use std::time::Duration;
 
 use jiff::civil::{DateTime, date};
 use jiff::tz::TimeZone;
@@ -13,6 +14,7 @@ use proptest::collection::{btree_set, vec};
 use proptest::prelude::*;
 use proptest::sample::select;
 use proptest::test_runner::{RngSeed, contextualize_config};
+use rstest::rstest;
 use tasklock::cli::{Command, CommandLine, RunOptions};
 
 use super::once_since::LocalRules;
@@ -161,16 +163,30 @@ enum Start {
     ByScheduler,
     /// After this percentage of the time in which it is clear that the next due time hasn't come.
     Late(i32),
+    /// When the period begins by its own clock, as if it tried the job every minute.
+    WithPeriod,
 }
 
-/// The hosts that start the job for one due time, each with its clock's error in percent of the margin.
+/// The hosts that start the job for one due time, each with its clock's error in percent of the margin. If one
+/// starts with the period, the clocks differ by less than half the margin.
 fn hosts() -> impl Strategy<Value = Vec<(Start, i32)>> {
     let start = prop_oneof![
         Just(Start::ByOwnClock),
         Just(Start::ByScheduler),
         (0..=100).prop_map(Start::Late),
+        Just(Start::WithPeriod),
     ];
-    vec((start, -49..=49), 1..4)
+    vec((start, -49..=49), 1..4).prop_map(|mut hosts| {
+        if hosts
+            .iter()
+            .any(|(start, _)| matches!(start, Start::WithPeriod))
+        {
+            for (_, error) in &mut hosts {
+                *error /= 2;
+            }
+        }
+        hosts
+    })
 }
 
 /// Lets each host start the job at a time, with the error of its clock. Returns how many have run it.
@@ -229,6 +245,8 @@ proptest! {
                         Start::ByOwnClock => -clock_error,
                         Start::ByScheduler => SignedDuration::ZERO,
                         Start::Late(percent) => (gap - margin * 2).max(SignedDuration::ZERO) * percent / 100,
+                        Start::WithPeriod if is_crowded => SignedDuration::ZERO,
+                        Start::WithPeriod => -margin - clock_error,
                     };
                     starts.push((due_at + delay, clock_error));
                 }
@@ -262,4 +280,48 @@ proptest! {
             prop_assert_eq!(count_runs(&mut lock, &options, starts.collect()), 1, "due at {}", due_at);
         }
     }
+
+    /// Each host tries the job as the period begins by its own clock, and again at some later time.
+    #[test]
+    fn every_period_gets_exactly_one_run_if_the_hosts_try_from_its_beginning(
+        seconds in prop_oneof![3..600_i64, 600..3_000_000_i64],
+        start in 1_700_000_000..2_200_000_000_i64,
+        hosts in vec((0..100, -24..=24), 1..4),
+    ) {
+        let options = options(&format!("{seconds}s"));
+        let period = SignedDuration::from_secs(seconds);
+        let margin = (period / 3).min(MINUTE * 2);
+        let first_due_at = Timestamp::from_second(start / seconds * seconds).unwrap();
+        let mut lock = LocalRules::default();
+
+        for due_at in (0..8).map(|number| first_due_at + period * number) {
+            let starts = hosts.iter().flat_map(|&(phase, error)| {
+                let clock_error = margin * error / 100;
+                let first_try = due_at - margin - clock_error;
+                [(first_try, clock_error), (first_try + period * phase / 100, clock_error)]
+            });
+            prop_assert_eq!(count_runs(&mut lock, &options, starts.collect()), 1, "due at {}", due_at);
+        }
+    }
+}
+
+/// The job is due at 09:15. A later date than the margin's middle would be lost sooner if the store's clock went back.
+#[rstest]
+#[case("15m", "09:12:59", 0)]
+#[case("15m", "09:13:00", 60)]
+#[case("15m", "09:13:45", 15)]
+#[case("15m", "09:14:00", 0)]
+#[case("15m", "09:15:00", 0)]
+#[case("* * * * * UTC", "09:14:41", 9)]
+#[case("* * * * * UTC", "09:14:51", 0)]
+fn only_a_success_in_the_first_half_of_the_margin_is_dated_to_its_middle(
+    #[case] schedule: &str,
+    #[case] started_at: &str,
+    #[case] seconds: u64,
+) {
+    let now = format!("2019-01-07T{started_at}Z").parse().unwrap();
+
+    let period = options(schedule).schedule.once_since(now).unwrap().unwrap();
+
+    assert_eq!(period.postdate_by, Duration::from_secs(seconds));
 }

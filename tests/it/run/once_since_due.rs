@@ -54,6 +54,34 @@ fn a_period_begins_a_margin_before_its_due_time(
     );
 }
 
+/// A time zone in which the clock is this many seconds behind UTC. It stands for a host with a wrong clock.
+fn behind_by(seconds: u32) -> String {
+    format!("LATE0:{:02}:{:02}", seconds / 60, seconds % 60)
+}
+
+/// The first run starts just as the period begins, and the second host's clock is a quarter of the margin behind.
+#[rstest]
+#[case("*/15 * * * *", ["09:13:00", "09:14:00", "09:28:00"], 30)]
+#[case("* * * * *", ["09:00:40", "09:00:50", "09:01:40"], 5)]
+fn a_success_at_the_beginning_of_a_period_counts_for_a_clock_that_is_behind(
+    #[case] schedule: &str,
+    #[case] times: [&str; 3],
+    #[case] lag: u32,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+    let [first, second, next_period] = times;
+
+    for (time, lag, code) in [(first, 0, 0), (second, lag, 75), (next_period, 0, 0)] {
+        host.clock()
+            .stop_for_programs(&format!("2019-01-07T{time}Z"));
+        let run = host.tasklock("--name job --once-since due --schedule");
+        let run = run.args([schedule, "true"]).env("TZ", behind_by(lag));
+        run.run().expect_code(code);
+    }
+}
+
 /// January 7 is a Monday, and 07:00 in Berlin is 06:00 in UTC.
 #[rstest]
 #[case("--schedule '0 7 * * mon Europe/Berlin'")]

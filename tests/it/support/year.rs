@@ -5,6 +5,8 @@ use std::time::Duration;
 use jiff::civil::{Date, date};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan};
+use tasklock::cli::Period;
+use tasklock::cli::time_of_day::once_since;
 
 /// Two of these zones change the clock by an hour at 2 or 3 o'clock, one at midnight, and one by half an hour.
 pub const ZONES: [&str; 5] = [
@@ -19,17 +21,23 @@ pub const ZONES: [&str; 5] = [
 #[derive(Clone, Copy)]
 pub struct Run {
     pub started: Timestamp,
-    /// How long before the start the time of `--once-since` was, if the run uses that option.
-    pub since: Option<Duration>,
+    /// The period of `--once-since`, if the run uses that option.
+    pub since: Option<Period>,
 }
 
 /// The store under test.
 pub trait Lock {
-    /// How long before `now` the clock in `zone` last showed `time`.
-    fn since(&self, time: &str, now: Timestamp, zone: &TimeZone) -> Duration;
     /// Requests the lock, which nobody holds, and returns whether the run may start.
     fn start(&mut self, run: Run, now: Timestamp) -> bool;
     fn end(&mut self, run: Run, now: Timestamp, is_success: bool);
+}
+
+/// The period that began when the clock in `zone` last showed `time`.
+fn period_since(time: &str, now: Timestamp, zone: &TimeZone) -> Period {
+    Period {
+        look_back: once_since(&time.parse().unwrap(), now, zone),
+        postdate_by: Duration::ZERO,
+    }
 }
 
 /// The clocks of four hosts, in seconds ahead of the right time.
@@ -40,7 +48,7 @@ const JOB_DURATION: Duration = Duration::from_secs(20 * 60);
 pub fn wrong_nights(lock: &mut impl Lock, zone: &TimeZone) -> Vec<(Date, u32)> {
     days_without_one_success(365, |number, day| {
         let cron = at(day, 2, zone);
-        let since = Some(lock.since("01:00", cron, zone));
+        let since = Some(period_since("01:00", cron, zone));
         let mut runs = CLOCK_OFFSETS.map(|ahead| Run {
             started: cron - ahead.seconds(),
             since,
@@ -54,7 +62,7 @@ pub fn wrong_nights(lock: &mut impl Lock, zone: &TimeZone) -> Vec<(Date, u32)> {
             let started = cron + 5.hours() + (host as i64).minutes();
             runs[host] = Run {
                 started,
-                since: Some(lock.since("01:00", started, zone)),
+                since: Some(period_since("01:00", started, zone)),
             };
         }
 
@@ -82,7 +90,7 @@ pub fn wrong_nights_in_two_zones(lock: &mut impl Lock) -> Vec<(Date, u32)> {
             let started = at(day, 2, &zones[host]);
             Run {
                 started,
-                since: Some(lock.since("22:00", started, &TimeZone::UTC)),
+                since: Some(period_since("22:00", started, &TimeZone::UTC)),
             }
         });
         count_successes(lock, &mut runs, |attempt| number % 7 != 3 || attempt > 0)
@@ -97,7 +105,7 @@ pub fn wrong_reports(lock: &mut impl Lock, zone: &TimeZone, days: u32) -> Vec<(D
         let next = at(day.tomorrow().unwrap(), 0, zone);
         let mut hour = at(day, 0, zone);
         while hour < next {
-            let since = Some(lock.since("00:00", hour, zone));
+            let since = Some(period_since("00:00", hour, zone));
             let mut runs = [0, 1].map(|host| Run {
                 started: hour + host.seconds(),
                 since,

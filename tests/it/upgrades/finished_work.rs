@@ -27,6 +27,29 @@ fn a_rerun_repeats_the_work_of_either_version_and_leaves_it_done(
     job(Earlier, "true").expect_code(75);
 }
 
+/// Either version finds the other's success from the beginning of a period, and begins the next period on time.
+#[rstest]
+#[ignore = "needs an earlier release: tests/release-checks"]
+fn both_versions_have_the_same_periods_for_due(
+    #[values(Earlier, Current)] first: Version,
+    #[values(LockFiles, Redis)] store: Store,
+) {
+    needs!(SettableClock);
+    let host = Host::with_clock(store);
+
+    for (version, time, code) in [
+        (first, "09:13:05", 0),
+        (first.other(), "09:13:10", 75),
+        (first.other(), "09:27:59", 75),
+        (first.other(), "09:28:05", 0),
+    ] {
+        host.clock()
+            .stop_for_programs(&format!("2040-02-10T{time}Z"));
+        let run = version.command(&host, "--name job --schedule 15m --once-since due true");
+        run.run().expect_code(code);
+    }
+}
+
 #[rstest]
 #[ignore = "needs an earlier release: tests/release-checks"]
 fn an_earlier_version_keeps_the_due_time_that_a_host_has_taken(

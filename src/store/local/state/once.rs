@@ -15,7 +15,8 @@ use crate::text::duration::millis;
 record! {
     /// The results of runs with `--once-per`, `--once-since` and `--once-key`.
     pub struct Once {
-        /// When the last successful run with `--once-per` or `--once-since` started.
+        /// When the last successful run with `--once-per` or `--once-since` started, plus its
+        /// [`Claim::postdate_by`]. That time can be up to a minute in the future.
         #[serde(skip_serializing_if = "is_default")]
         pub succeeded: Option<StoreTime>,
         /// The `--once-key` of the last successful run.

@@ -41,6 +41,8 @@ pub(super) enum Choice {
     MinHold(Duration),
     OncePer(Duration),
     OnceSince(Duration),
+    /// `--once-since due` for a period that began a second ago. A success is dated this much later.
+    EarlyInPeriod(Duration),
     OnceKey(&'static str),
     Rerun,
     /// The cron of the participant's host has started the run for this due time.
@@ -84,6 +86,8 @@ fn choices() -> impl Strategy<Value = Vec<Choice>> {
     let schedule = prop_oneof![
         duration().prop_map(Choice::OncePer),
         duration().prop_map(Choice::OnceSince),
+        select(vec![1, 10, 59])
+            .prop_map(|seconds| Choice::EarlyInPeriod(Duration::from_secs(seconds))),
         select(vec!["x", "y"]).prop_map(Choice::OnceKey),
     ];
     let other = prop_oneof![
