@@ -6,6 +6,7 @@
 use std::ops::Range;
 
 use super::redis_logins::BEFORE_HOST_LIST;
+use super::search::is_name_character;
 use super::url_credentials::{InDoubt, Scheme, secrets_in_urls};
 
 const TOKEN_MARKER: &str = "TASKLOCK_TOKEN=";
@@ -62,11 +63,11 @@ fn cut_after(text: &str, markers: &[&str]) -> String {
     }
 }
 
-/// If `arg` is a shell assignment, returns it without its value, as in `PGPASSWORD=…`.
+/// If `arg` is an assignment as for a shell or env(1), returns it without its value, as in `PGPASSWORD=…`.
 pub fn hide_assigned_value(arg: &str) -> Option<String> {
     let (name, _) = arg.split_once('=')?;
     let is_variable = name.starts_with(|c: char| c == '_' || c.is_ascii_alphabetic())
-        && name.chars().all(|c| c == '_' || c.is_ascii_alphanumeric());
+        && name.chars().all(is_name_character);
     is_variable.then(|| format!("{name}=…"))
 }
 

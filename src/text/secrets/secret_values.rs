@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use super::quotes::Quotes;
-use super::search::{is_secret_name, search_ranges};
+use super::search::{is_name_character, is_secret_name, search_ranges};
 use crate::text::control_codes::last_state;
 
 /// Masking a shorter value, such as `1` or `true`, would garble the rest of the output.
@@ -43,7 +43,7 @@ pub fn assigned_in(args: &[String], environment: impl Fn(&str) -> Option<String>
     for (position, arg) in args.iter().enumerate() {
         let name_before = |start: usize| {
             arg[..start - 1]
-                .rsplit(is_outside_name)
+                .rsplit(|c| !is_name_character(c))
                 .next()
                 .unwrap_or_default()
         };
@@ -94,10 +94,10 @@ pub fn assigned_in(args: &[String], environment: impl Fn(&str) -> Option<String>
 /// The name in a `word` such as `$NAME` or `${NAME:?}`.
 fn referenced_variable(word: &str) -> Option<&str> {
     let reference = word.strip_prefix('$')?.trim_start_matches('{');
-    reference.split(is_outside_name).next()
+    reference.split(is_outside_shell_name).next()
 }
 
-fn is_outside_name(character: char) -> bool {
+fn is_outside_shell_name(character: char) -> bool {
     !character.is_ascii_alphanumeric() && character != '_'
 }
 

@@ -253,6 +253,65 @@ fn the_value_of_a_secret_environment_variable_is_masked(
     assert!(!last_line_in_history(&host).contains("hunter2"));
 }
 
+#[derive(Clone, Copy)]
+enum Origin {
+    Environment,
+    CommandLine,
+}
+
+/// The job prints the value without its name. It uses bash, because dash would drop the variable.
+#[rstest]
+#[case("db.pass", "…")]
+#[case("api.key", "…")]
+#[case("DB.PWD", "…")]
+#[case("secret.key.base", "…")]
+#[case("secret-key-base", "…")]
+#[case("db.bypass", "hunter2")]
+#[case("key.file", "hunter2")]
+fn a_dot_or_a_hyphen_in_the_name_of_a_variable_counts_as_an_underscore(
+    #[case] name: &str,
+    #[case] recorded: &str,
+    #[values(Origin::Environment, Origin::CommandLine)] origin: Origin,
+) {
+    let host = Host::new(LockFiles);
+    let job = host.tasklock("--name job --record-output --");
+    let job = match origin {
+        Origin::Environment => job.env(name, "hunter2"),
+        Origin::CommandLine => job.args(["env", &format!("{name}=hunter2")]),
+    };
+
+    let script = format!("printenv {name} >&2; exit 1");
+    job.args(["bash", "-c", &script]).run().expect_code(1);
+
+    let logs = host.tasklock("logs job").run();
+    logs.expect_in_stdout(&format!("\n{recorded}\n"));
+}
+
+#[test]
+fn an_assignment_with_a_dot_that_lacks_its_env_is_not_saved_as_the_program() {
+    let host = Host::new(LockFiles);
+
+    let run = host.tasklock("--name job -- db.pass=hunter2 true").run();
+
+    run.expect_error(127, "put env in front of it: env db.pass=…");
+    let history = host.tasklock("history --json job").run();
+    history
+        .expect_in_stdout("db.pass=…")
+        .expect_not_printed("hunter2");
+}
+
+#[test]
+fn a_dot_in_the_name_of_a_url_parameter_counts_as_an_underscore() {
+    let host = Host::new(LockFiles);
+    let reason = "see https://db.test/?api.key=hunter2&page.size=20";
+
+    let pause = host.tasklock("pause job 1h --reason").arg(reason).run();
+
+    pause.expect_code(0).expect_not_printed("hunter2");
+    let status = host.tasklock("status job").run();
+    status.expect_in_stdout("/?api.key=…&page.size=20");
+}
+
 #[rstest]
 #[case::plain("PGPASSWORD=hunter2 ./job")]
 #[case::exported("cd . && export PGPASSWORD=hunter2; ./job")]
