@@ -6,7 +6,8 @@ use std::time::Duration;
 use tasklock::model::{Replace, RunOutcome};
 
 use super::steps::Choice::{
-    self, MinHold, Nested, OnceKey, OnceSince, Rerun, Sequence, Slots, StepOf, Wait,
+    self, EarlyInPeriod, MinHold, Nested, OnceKey, OncePer, OnceSince, Rerun, Sequence, Slots,
+    StepOf, Wait,
 };
 use super::steps::Step;
 use super::{compare_stores, in_own_process, try_all};
@@ -78,4 +79,27 @@ fn all_short_sequences_with_reruns_follow_the_rules() {
         vec![Wait, Rerun, OnceSince(MINUTE)],
         vec![Wait, Rerun, Slots(2), Choice::Replace(Replace::Running)],
     ]);
+}
+
+/// An early success is dated in the future, which the other rules for periods and wrong clocks then have to judge.
+#[test]
+#[ignore = "slow"]
+fn all_short_sequences_with_early_successes_follow_the_rules() {
+    let seconds = Duration::from_secs;
+    let succeed = |choices: &[Choice]| Step::Run(0, choices.to_vec(), SUCCESS);
+    let steps = [
+        succeed(&[EarlyInPeriod(seconds(59))]),
+        succeed(&[EarlyInPeriod(seconds(10)), Rerun]),
+        succeed(&[OnceSince(seconds(1))]),
+        succeed(&[OncePer(MINUTE)]),
+        Step::Pass(seconds(40)),
+        Step::SetBack(seconds(70)),
+    ];
+
+    in_own_process(|clock, server| {
+        try_all(3, &steps, |steps| {
+            compare_stores(clock, server, steps.to_vec());
+            true
+        });
+    });
 }
